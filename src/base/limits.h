@@ -40,6 +40,7 @@ inline constexpr uint64_t kMaxOutcomes =
     1'024;  // requests of one session: so far past the first unacknowledged
 inline constexpr size_t kMaxOpenFiles = 1'000'000;   // of one session
 inline constexpr size_t kMaxLocks = 10'000;          // on a file, and files of a session with locks
+inline constexpr size_t kMaxSessionLocks = 100'000;  // that a session can say again to a new leader
 inline constexpr size_t kMaxReply = 64 << 10;        // bytes of a reply that is remembered
 inline constexpr size_t kMaxSessionBytes = 1 << 20;  // of remembered replies of one session
 

@@ -221,7 +221,7 @@ Result<bool> FinishUploads(object::DiskCacheStore& cache, const std::string& nam
   if (!drained.ok()) return Fail(std::move(drained));
   if (cache.stats().waiting_objects == 0) return true;
   Log(LogLevel::kWarning,
-      name + ": all is in the store, but a cache disk does not let go of what was uploaded");
+      name + ": the uploads have ended, but a cache disk does not let go of what lay there");
   return false;
 }
 

@@ -4,6 +4,8 @@
 #include <fcntl.h>
 #include <gtest/gtest.h>
 
+#include <thread>
+
 #include "cli/dump.h"
 #include "cli/fsck.h"
 #include "cli/standalone.h"
@@ -137,6 +139,27 @@ TEST_F(DataStackTest, AnEmptiedCacheDirectoryIsNoticed) {
   Status s = TryOpen();
   EXPECT_EQ(s.code(), Code::kNotFound);
   EXPECT_NE(s.message().find("mount the cache disk"), std::string::npos) << s.message();
+}
+
+// It was synced to the cache disk in the background, so that nothing is left to sync.
+TEST_F(DataStackTest, FsyncSaysWhatWasLostBeforeItsUpload) {
+  options_.stack.cache_dirs = {"/cache"};
+  options_.stack.writeback = true;
+  away_ = true;
+  Open();
+  auto file = fs_->vfs().Create(kRoot, kRootInode, "file", 0644, O_RDWR);
+  ASSERT_TRUE(file);
+  const InodeId inode = file->entry.inode.id;
+  ASSERT_TRUE(fs_->vfs().Write(inode, file->opened.handle, 0, BufferSlice::CopyOf(large_), {}));
+  ASSERT_TRUE(fs_->vfs().Store({inode}).ok());
+  ASSERT_TRUE(fs_->copyset().Sync().ok());
+  for (const auto& [path, content] : disk_.Files()) {
+    if (path.starts_with("/cache/") && path.find("/write/") != path.npos) disk_.SetContent(path, "damaged");
+  }
+  while (fs_->cache()->stats().waiting_objects > 0) std::this_thread::yield();
+  EXPECT_EQ(fs_->vfs().Fsync(inode, file->opened.handle, false).code(), Code::kIo);
+  EXPECT_TRUE(fs_->vfs().Fsync(inode, file->opened.handle, false).ok()) << "said once";
+  fs_->vfs().Release(inode, file->opened.handle);
 }
 
 TEST_F(DataStackTest, FsckCountsWhatWaits) {

@@ -1,5 +1,6 @@
 #include "cli/fsck.h"
 
+#include <algorithm>
 #include <functional>
 #include <memory>
 #include <utility>
@@ -9,6 +10,8 @@
 #include "cli/objects.h"
 #include "cli/offline.h"
 #include "cli/owned_state.h"
+#include "meta/txn.h"
+#include "metaserver/copyset.h"
 
 namespace curvefs::cli {
 namespace {
@@ -70,6 +73,22 @@ Status Repair(const kv::View& view, const Commit& commit, object::ObjectStore& o
   }
   return {Code::kCorrupt,
           "repairing did not come to an end; this is a defect of curvefs: keep the directory and report it"};
+}
+
+// The next mount takes what nothing refers to, at the end of the ids, for what a crash has left.
+Status PutOutOfItsReach(OfflineStore& store, object::ObjectStore& objects) {
+  uint64_t highest = 0;
+  CURVEFS_CHECK_OK(objects.List(ChunkId(0), [&](const object::ObjectName& name) {
+    highest = std::max(highest, name.chunk.value);
+    return true;
+  }));
+  const meta::FsContext fs{};
+  CURVEFS_TRY(meta::PartitionRecord counters, meta::Reader(store.view(), fs).GetPartition(PartitionId(0)));
+  counters.next_chunk = std::max(counters.next_chunk, highest + 1 + metaserver::kChunkWindow);
+  counters.sweep_from = 0;
+  kv::WriteBatch batch;
+  batch.Set(meta::PartitionKey(fs.fs, PartitionId(0)), meta::EncodePartition(counters));
+  return store.Commit(batch);
 }
 
 }  // namespace
@@ -164,6 +183,7 @@ Result<FsckReport> Fsck(Disk& disk, const std::string& path, const FsckOptions& 
     CURVEFS_CHECK_OK(
         Repair(store->view(), commit, *objects, options, /*keep_objects=*/!cut.empty(), &report));
     if (!cut.empty()) {
+      CURVEFS_CHECK_OK(PutOutOfItsReach(*store, *objects));
       report.findings.insert(report.findings.begin(),
                              {Finding::Level::kRepairable, "journal", "cut at the corruption: " + cut});
       ++report.counts["journal"];

@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <functional>
 
 #include "cli/offline.h"
@@ -76,6 +77,22 @@ class FsckTest : public ::testing::Test {
     ASSERT_TRUE((*store)->Commit(batch).ok());
     ASSERT_TRUE((*store)->Finish().ok());
     ASSERT_TRUE((*dir)->Clean().ok());
+  }
+  // The frame before the last but one: the last says that it was durable, so it is no torn tail.
+  void DamageJournal() {
+    bool damaged = false;
+    for (const auto& [path, content] : disk_.Files()) {
+      if (!path.starts_with("/fs/meta/journal/")) continue;
+      std::vector<size_t> frames;
+      for (size_t at = content.find("CFRM"); at != content.npos; at = content.find("CFRM", at + 1))
+        frames.push_back(at);
+      if (frames.size() < 3) continue;
+      std::string bytes = content;
+      bytes[frames[frames.size() - 3] + 60] ^= 1;
+      disk_.SetContent(path, bytes);
+      damaged = true;
+    }
+    ASSERT_TRUE(damaged);
   }
   void DamageInode(InodeId id, const std::function<void(meta::Inode*)>& change) {
     Damage([&](const kv::View& view, kv::WriteBatch* batch) {
@@ -464,20 +481,7 @@ TEST_F(FsckTest, CorruptJournalIsCutOnlyOnRequest) {
       ASSERT_TRUE(fs->vfs().SyncFs().ok());
     }
   }
-  // The frame before the last but one: the last says that it was durable, so it is no torn tail.
-  bool damaged = false;
-  for (const auto& [path, content] : disk_.Files()) {
-    if (!path.starts_with("/fs/meta/journal/")) continue;
-    std::vector<size_t> frames;
-    for (size_t at = content.find("CFRM"); at != content.npos; at = content.find("CFRM", at + 1))
-      frames.push_back(at);
-    if (frames.size() < 3) continue;
-    std::string bytes = content;
-    bytes[frames[frames.size() - 3] + 60] ^= 1;
-    disk_.SetContent(path, bytes);
-    damaged = true;
-  }
-  ASSERT_TRUE(damaged);
+  DamageJournal();
   auto report = Fsck(disk_, "/fs", {});
   ASSERT_FALSE(report);
   EXPECT_EQ(report.error().code(), Code::kCorrupt);
@@ -486,6 +490,33 @@ TEST_F(FsckTest, CorruptJournalIsCutOnlyOnRequest) {
   EXPECT_EQ(repaired.errors_left, 0u);
   ExpectClean();
   EXPECT_FALSE(Open()->vfs().Lookup(kRoot, kRootInode, "c"));
+}
+// Who has the journal elsewhere may put it back: what it named is there for him.
+TEST_F(FsckTest, WhatACutJournalHadNamedOutlivesTheNextMounts) {
+  Damage([](const kv::View&, kv::WriteBatch*) {});
+  const auto objects = [this] {
+    return std::ranges::count_if(disk_.Files(),
+                                 [](const auto& file) { return file.first.starts_with("/fs/objects/"); });
+  };
+  {
+    auto fs = Open();
+    for (const char* name : {"a", "b", "c"}) {
+      Write(fs->vfs(), kRootInode, name, std::string(200'000, 'y'));
+      ASSERT_TRUE(fs->vfs().SyncFs().ok());
+    }
+    ASSERT_TRUE(fs->vfs().MkDir(kRoot, kRootInode, "says that those were durable", 0755));
+    ASSERT_TRUE(fs->vfs().SyncFs().ok());
+  }
+  const auto before = objects();
+  ASSERT_EQ(before, 4);
+  DamageJournal();
+  EXPECT_GT(Check({.repair = true}).leaked, 0u);
+  for (int i = 0; i < 2; ++i) {
+    auto fs = Open();
+    Write(fs->vfs(), kRootInode, std::to_string(i), std::string(200'000, 'z'));
+    ASSERT_TRUE(fs->Shutdown().ok());
+  }
+  EXPECT_EQ(objects(), before + 2);
 }
 // Metadata that are gone cannot be mended: the objects stay for whoever puts them back.
 TEST_F(FsckTest, WithoutMetadataNothingIsTouched) {

@@ -17,12 +17,23 @@ namespace {
 constexpr size_t kDeleteSlice = 1'000;
 constexpr Duration kHeardFromAll = std::chrono::seconds(15);  // mounts try a few times a second
 
+Status WithAdvice(const Status& s) {
+  if (s.code() != Code::kNotSupported) return s;
+  return {s.code(), s.message() + "; if nothing can have been written lately, give --older-than 0s"};
+}
+
 // Those of the objects that nothing names that are old enough.
 Result<std::vector<GcObject>> OldEnough(const Checker& checker, const Clock& clock,
                                         object::ObjectStore& objects, const GcOptions& options,
                                         GcReport* report) {
   std::vector<GcObject> old;
-  const Timestamp now = clock.Wall();
+  Timestamp now = clock.Wall();
+  // What is deleted must not depend on how right that is. To ask the store is to write there.
+  if (options.remove && options.older_than.count() > 0 && !checker.leaked().empty()) {
+    auto there = objects.StoreTime();
+    if (!there) return Fail(WithAdvice(there.error()));
+    now = *there;
+  }
   uint64_t looked_at = 0;
   for (const auto& leaked : checker.leaked()) {
     if (options.progress) options.progress(++looked_at, checker.leaked().size());
@@ -31,12 +42,7 @@ Result<std::vector<GcObject>> OldEnough(const Checker& checker, const Clock& clo
       Result<Timestamp> written =
           leaked.written.ns != 0 ? Result<Timestamp>(leaked.written) : objects.WrittenAt(leaked.name);
       if (!written && written.error().code() == Code::kNotFound) continue;
-      if (!written && written.error().code() == Code::kNotSupported) {
-        return Fail(
-            Code::kNotSupported,
-            written.error().message() + "; if nothing can have been written lately, give --older-than 0s");
-      }
-      if (!written) return Fail(written.error());
+      if (!written) return Fail(WithAdvice(written.error()));
       object.age = Duration(now.ns - written->ns);
       if (object.age < options.older_than) {
         ++report->kept_young;

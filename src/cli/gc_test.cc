@@ -34,9 +34,10 @@ class GcTest : public testing::Test {
       ASSERT_TRUE((*fs)->vfs().Fsync(file_, 0, false).ok());
     }
     ASSERT_TRUE((*fs)->Shutdown().ok());
-    store_->SetWrittenAt([this](const object::ObjectName& name) {
-      return Timestamp{clock_.Wall().ns -
-                       (name.chunk == ChunkId(90'000) ? 60 : 7200) * int64_t{1'000'000'000}};
+    store_->SetWrittenAt([now = clock_.Wall().ns](const object::ObjectName& name) {
+      // What has no chunk has just been written, to learn the time.
+      const int64_t age_s = !name.chunk ? 0 : name.chunk == ChunkId(90'000) ? 60 : 7200;
+      return Timestamp{now - age_s * 1'000'000'000};
     });
     // Two that nothing names, one of them a minute old.
     for (uint64_t chunk : {80'000, 90'000})
@@ -101,6 +102,16 @@ TEST_F(GcTest, ListsWhatNothingNamesAndDeletesItOnlyWhenAsked) {
   EXPECT_EQ(report->deleted, 1u);
   report = Run({});
   EXPECT_EQ(report->found + report->kept_young, 0u);
+}
+
+TEST_F(GcTest, AClockThatIsAheadMakesNothingOlder) {
+  const uint64_t all = Count();
+  clock_.Advance(std::chrono::hours(2));
+  auto report = Run({.remove = true});
+  ASSERT_TRUE(report) << report.error().ToString();
+  EXPECT_EQ(report->kept_young, 1u);
+  EXPECT_EQ(report->deleted, 1u);
+  EXPECT_EQ(Count(), all - 1);
 }
 
 TEST_F(GcTest, AStoreWithoutAgesMustBeAskedWithoutAge) {

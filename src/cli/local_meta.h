@@ -13,10 +13,10 @@ namespace curvefs::cli {
 class LocalMeta final : public client::MetaClient {
  public:
   // `more_stats`: lines to add to StatsText. `durable`: changes of names and attributes are, when they
-  // return.
+  // return. `lost`: how many objects are that had been stored.
   explicit LocalMeta(metaserver::Copyset& copyset, std::function<std::string()> more_stats = nullptr,
-                     bool durable = false)
-      : copyset_(copyset), more_stats_(std::move(more_stats)), durable_(durable) {}
+                     bool durable = false, std::function<uint64_t()> lost = nullptr)
+      : copyset_(copyset), more_stats_(std::move(more_stats)), durable_(durable), lost_(std::move(lost)) {}
 
   FsId fs() const override { return copyset_.fs().fs; }
   InodeId root() const override { return copyset_.super().root; }
@@ -50,6 +50,7 @@ class LocalMeta final : public client::MetaClient {
 
   void ReleaseOrphan(InodeId inode) override { copyset_.ReleaseOrphan(inode); }
   Status Sync() override { return copyset_.Sync(); }
+  uint64_t Lost() override { return lost_ ? lost_() : 0; }
   Result<client::MetaUsage> Usage() override;
   Status TrackUsage() override { return copyset_.TrackUsage(); }
   bool tracks_usage() const override { return copyset_.tracks_usage(); }
@@ -74,6 +75,7 @@ class LocalMeta final : public client::MetaClient {
   metaserver::Copyset& copyset_;
   const std::function<std::string()> more_stats_;
   const bool durable_;
+  const std::function<uint64_t()> lost_;
 };
 
 }  // namespace curvefs::cli

@@ -47,10 +47,15 @@ Result<s3::ClientOptions> ToClientOptions(const DataPlace& place, const s3::Loca
 }
 
 Status Look(s3::Client& client, const s3::Location& location, const FsDescription& description,
-            ObjectsUse use, s3::Owner* owner = nullptr) {
+            ObjectsUse use, const MountedObjects& mount) {
   CURVEFS_CHECK_OK(s3::Probe(client, location, use == ObjectsUse::kRead));
-  if (use == ObjectsUse::kMake) return s3::Claim(client, location, description.uuid, description.name, owner);
-  return s3::CheckClaim(client, location, description.uuid, owner);
+  s3::Owner owner;
+  CURVEFS_CHECK_OK(use == ObjectsUse::kMake
+                       ? s3::Claim(client, location, description.uuid, description.name, &owner)
+                       : s3::CheckClaim(client, location, description.uuid, &owner));
+  if (!mount.begin_turn) return {};
+  CURVEFS_TRY(owner.turn, mount.begin_turn(owner.turn));
+  return s3::TakeTurn(client, location, owner);
 }
 
 }  // namespace
@@ -91,8 +96,9 @@ Result<DataPlace> ChoosePlace(const DataPlace& remembered, bool fresh, const Obj
 }
 
 Result<OpenedObjects> OpenObjects(Disk& disk, const FsDir& dir, const DataPlace& place,
-                                  const ObjectsOptions& options, ObjectsUse use, bool may_be_away) {
-  if (!place.data.empty()) return OpenS3Objects(disk, dir.description(), place, options, use, may_be_away);
+                                  const ObjectsOptions& options, ObjectsUse use,
+                                  const MountedObjects& mount) {
+  if (!place.data.empty()) return OpenS3Objects(disk, dir.description(), place, options, use, mount);
   OpenedObjects opened;
   opened.store = object::MakeDirectoryStore(disk, dir.objects_dir());
   return opened;
@@ -106,7 +112,8 @@ void TuneForS3(data::DataOptions* options) {
 }
 
 Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description, const DataPlace& place,
-                                    const ObjectsOptions& options, ObjectsUse use, bool may_be_away) {
+                                    const ObjectsOptions& options, ObjectsUse use,
+                                    const MountedObjects& mount) {
   OpenedObjects opened;
   CURVEFS_TRY(const s3::Location location, s3::Location::Parse(place.data));
   CURVEFS_TRY(const s3::ClientOptions client_options, ToClientOptions(place, location, options));
@@ -114,21 +121,18 @@ Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description
   quick.retry_total = std::min(quick.retry_total, kProbeTries);
   quick.request_timeout = std::min(quick.request_timeout, 2 * kProbeTries);
   CURVEFS_TRY(std::shared_ptr<s3::Client> prober, s3::Client::Make(quick, Keys(disk), Clock::System()));
-  s3::Owner owner;
-  Status looked = Look(*prober, location, description, use, &owner);
-  if (!looked.ok() && !(may_be_away && looked.code() == Code::kUnavailable)) return Fail(std::move(looked));
+  auto look = [prober, location, description, use, mount] {
+    return Look(*prober, location, description, use, mount);
+  };
+  Status looked = look();
+  if (!looked.ok() && !(mount.may_be_away && looked.code() == Code::kUnavailable))
+    return Fail(std::move(looked));
 
   CURVEFS_TRY(std::shared_ptr<s3::Client> client,
               s3::Client::Make(client_options, Keys(disk), Clock::System()));
   opened.stats_text = [client] { return s3::StatsText(client->stats()); };
   opened.give_up = [client] { client->GiveUp(); };
   opened.store = s3::MakeS3Store(client, location);
-  if (looked.ok() && use != ObjectsUse::kRead) {
-    opened.last_turn = owner.turn;
-    opened.take_turn = [prober, location, owner](const std::string& turn) {
-      return s3::TakeTurn(*prober, location, {owner.uuid, owner.name, turn});
-    };
-  }
   if (looked.ok()) return opened;
 
   Log(LogLevel::kWarning, looked.message() +
@@ -136,10 +140,7 @@ Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description
                               "is served, reads of other data fail until the store is back");
   auto late = std::make_unique<object::LateStore>(
       std::move(opened.store),
-      object::LateStoreOptions{
-          .look = [prober, location, d = description, use] { return Look(*prober, location, d, use); },
-          .patience = options.s3_timeout},
-      std::move(looked));
+      object::LateStoreOptions{.look = std::move(look), .patience = options.s3_timeout}, std::move(looked));
   opened.reached = [store = late.get()] { return store->reached(); };
   opened.give_up = [client, prober, store = late.get()] {
     prober->GiveUp();

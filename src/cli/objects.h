@@ -38,22 +38,29 @@ struct OpenedObjects {
   // False: a store in S3 could not be reached. It is looked for in the background, and used when it is there.
   std::function<bool()> reached = [] { return true; };
   std::function<std::string()> stats_text = [] { return std::string(); };  // lines for .stats
-  // Of a store in S3 that has been reached: says that another turn begins (s3::TakeTurn).
-  std::function<Status(const std::string& turn)> take_turn;
-  std::string last_turn;  // before that
   // Nothing more is waited for, and what the store is asked fails: for the end of a process.
   std::function<void()> give_up = [] {};
 };
 
+// What a mount asks of a store in S3.
+struct MountedObjects {
+  bool may_be_away = false;  // that it cannot be reached is no error
+  // Takes a turn (s3::TakeTurn): is given the last one there, empty if there was none, and returns the next.
+  // Called before the store is used; by another thread if it was away, and again if the store did not hear of
+  // it.
+  std::function<Result<std::string>(const std::string& last)> begin_turn;
+};
+
 // kMake: the place becomes this file system's. kUse, kRead: it must be. In each case a store in S3 is probed
-// first; with kRead nothing is written to it. kUnavailable: it cannot be reached; with `may_be_away` that is
-// no error.
+// first; with kRead nothing is written to it. kUnavailable: it cannot be reached.
 enum class ObjectsUse { kMake, kUse, kRead };
 Result<OpenedObjects> OpenObjects(Disk& disk, const FsDir& dir, const DataPlace& place,
-                                  const ObjectsOptions& options, ObjectsUse use, bool may_be_away = false);
+                                  const ObjectsOptions& options, ObjectsUse use,
+                                  const MountedObjects& mount = {});
 // Those in S3 (`place.data` is not empty) of the file system that is described: its uuid and name.
 Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description, const DataPlace& place,
-                                    const ObjectsOptions& options, ObjectsUse use, bool may_be_away = false);
+                                    const ObjectsOptions& options, ObjectsUse use,
+                                    const MountedObjects& mount = {});
 // What suits a store that takes its time for each request, and many at once.
 void TuneForS3(data::DataOptions* options);
 

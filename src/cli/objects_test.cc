@@ -5,6 +5,7 @@
 #include <gtest/gtest.h>
 
 #include <cstdlib>
+#include <thread>
 
 #include "cli/dump.h"
 #include "cli/fsck.h"
@@ -358,6 +359,34 @@ TEST_F(AwayTest, OnlyWithACacheAndOnlyIfItIsAway) {
   ObjectsOptions fresh = InS3("s3://bucket/new");
   fresh.s3_timeout = std::chrono::milliseconds(50);
   EXPECT_NE(OpenFails(fresh, "/new").find("broke"), std::string::npos) << "a new one needs its store";
+}
+
+// The other copy's objects are not to be deleted, though whose turn it was is learnt late.
+TEST_F(AwayTest, ACopyOfTheDirectoryMountedMeanwhileKeepsWhatItDoesNotKnow) {
+  Make();
+  const std::string copy = Toml();
+  ExpectWorks({});
+  const std::string key = object::s3::ObjectKey({"bucket", "fs"}, {ChunkId(900), 0, 0, FsId(1), InodeId(77)});
+  server_.SetObject(key, "x");
+  disk_.SetContent("/fs/curvefs.toml", copy);
+  SetAway(true);
+  Open();
+  SetAway(false);
+  while (ReadLarge(*fs_) != content_) std::this_thread::yield();
+  fs_.reset();  // killed: it has taken its turn, and not swept yet
+  SetAway(true);
+  Open();
+  SetAway(false);
+  while (!fs_->copyset().swept()) ASSERT_TRUE(fs_->copyset().DrainDeletions().ok());
+  EXPECT_TRUE(server_.Objects().contains(key));
+  Close();
+  ExpectWorks({});
+  EXPECT_TRUE(server_.Objects().contains(key)) << "nor later";
+  server_.SetObject(object::s3::ObjectKey({"bucket", "fs"}, {ChunkId(1 << 30), 0, 0, FsId(1), InodeId(77)}),
+                    "crashed");
+  const size_t all = server_.Objects().size();
+  ExpectWorks({});
+  EXPECT_EQ(server_.Objects().size(), all - 1) << "it is no copy any more";
 }
 
 // ---- how much is asked of the store

@@ -120,7 +120,8 @@ Result<std::unique_ptr<Standalone>> Standalone::Open(Disk& disk, const Clock& cl
   options.copyset.root_gid = ::getegid();
   options.copyset.read_only = read_only;
   options.copyset.objects_reached = fs->opened_.reached;
-  options.copyset.keep_unknown = fs->missed_a_turn_;
+  options.copyset.keep_unknown = [p = fs.get()] { return !p->unnoted_turn_.empty(); };
+  options.copyset.late_puts = !description.place.data.empty() && fs->dir_->crashed_user().pid != 0;
   CURVEFS_TRY(fs->copyset_,
               metaserver::Copyset::Open(disk, fs->dir_->meta_dir(), *fs->objects_,
                                         description.ready() ? nullptr : &format, options.copyset, clock));
@@ -147,7 +148,7 @@ Result<std::unique_ptr<Standalone>> Standalone::Open(Disk& disk, const Clock& cl
       [cache = fs->cache_, of_store = fs->opened_.stats_text] {
         return of_store() + (cache != nullptr ? CacheStatsText(cache->stats()) : std::string());
       },
-      options.durable_names);
+      options.durable_names, [cache = fs->cache_] { return cache != nullptr ? cache->lost() : 0; });
   options.vfs.config_text = Facts(*fs->dir_) + options.vfs.config_text;
   AddControlCommands(fs->control_, *fs);
   options.vfs.control = [server = &fs->control_](const std::string& request, client::ControlReply& reply) {
@@ -174,27 +175,32 @@ Result<OpenedObjects> Standalone::OpenObjectStore(Disk& disk, const StandaloneOp
                                                : ObjectsUse::kMake;
   // A way to the store that has worked before may be interrupted; then a cache is worth having. A new way has
   // to be tried out.
-  const bool may_be_away =
-      use != ObjectsUse::kMake && place == description.place && !options.stack.cache_dirs.empty();
-  CURVEFS_TRY(OpenedObjects opened, OpenObjects(disk, *dir_, place, options.objects, use, may_be_away));
+  MountedObjects mount{.may_be_away = use != ObjectsUse::kMake && place == description.place &&
+                                      !options.stack.cache_dirs.empty()};
+  if (!read_only) mount.begin_turn = [this](const std::string& last) { return BeginTurn(last); };
+  CURVEFS_TRY(OpenedObjects opened, OpenObjects(disk, *dir_, place, options.objects, use, mount));
   // Only now: it is the same store.
   if (!read_only && place != description.place) CURVEFS_CHECK_OK(dir_->SetPlace(place));
-  if (opened.take_turn) {
-    const std::string last = opened.last_turn;
-    missed_a_turn_ = !last.empty() && last != description.turn && last != description.turn_before;
-    if (missed_a_turn_)
-      Log(LogLevel::kWarning,
-          "the data in " + place.data + " were written since by a mount of another copy of " + dir_->path() +
-              " (copied, restored, or loaded from a dump). What only that one knows is kept until 'curvefs "
-              "gc'; but "
-              "what one of them deletes the other has no more: use one of them from now on");
-    // The directory first: one that does not know its own turn would be taken for a copy.
-    uint64_t random = RandomSeed();
-    const std::string turn = NewUuid(&random);
-    CURVEFS_CHECK_OK(dir_->BeginTurn(turn, last));
-    CURVEFS_CHECK_OK(opened.take_turn(turn));
-  }
   return opened;
+}
+
+// If the store was away, by another thread: then nothing else changes the description, nor reads the turns.
+Result<std::string> Standalone::BeginTurn(const std::string& last) {
+  const FsDescription& d = dir_->description();
+  uint64_t random = RandomSeed();
+  std::string turn = NewUuid(&random);
+  if (last.empty() || last == d.turn || last == d.turn_before) {
+    // The directory first: one that does not know its own turn is taken for a copy.
+    CURVEFS_CHECK_OK(dir_->BeginTurn(turn, last));
+    return turn;
+  }
+  if (unnoted_turn_.empty())
+    Log(LogLevel::kWarning,
+        "the data of " + dir_->path() +
+            " were written since by a mount of another copy of it (copied, restored, or loaded from a dump). "
+            "What only that one knows is kept until 'curvefs gc'; but what one of them deletes the other has "
+            "no more: use one of them from now on");
+  return unnoted_turn_ = turn;
 }
 
 Standalone::~Standalone() = default;
@@ -208,6 +214,8 @@ Status Standalone::Shutdown() {
     return stored;
   }
   CURVEFS_CHECK_OK(copyset_->Shutdown());
+  // Not before: what only the other copy knows is out of reach of the next start now.
+  if (copyset_->swept() && !unnoted_turn_.empty()) CURVEFS_CHECK_OK(dir_->BeginTurn(unnoted_turn_, ""));
   if (cache_ != nullptr) {
     CURVEFS_TRY(const bool all, FinishUploads(*cache_, dir_->path(), [this](uint64_t count, uint64_t bytes) {
                   return !draining_ || draining_(count, bytes);

@@ -68,13 +68,16 @@ class Standalone {
  private:
   Standalone() = default;
   Result<OpenedObjects> OpenObjectStore(Disk& disk, const StandaloneOptions& options);
-  bool missed_a_turn_ = false;  // another copy of the directory was mounted since
+  Result<std::string> BeginTurn(const std::string& last);
 
   Disk* disk_ = nullptr;
   std::function<bool(uint64_t objects, uint64_t bytes)> draining_;
   // In the order of construction; each uses those before it.
   ControlServer control_;
   std::unique_ptr<FsDir> dir_;
+  // Another copy of the directory was mounted since: our turn, of which the directory does not know yet. May
+  // be read once the store is reached.
+  std::string unnoted_turn_;
   OpenedObjects opened_;  // `store` has moved to objects_
   std::unique_ptr<object::ObjectStore> objects_;
   object::DiskCacheStore* cache_ = nullptr;  // within objects_

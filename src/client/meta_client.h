@@ -125,6 +125,10 @@ class MetaClient {
   virtual bool PlaceHolds(InodeId, std::string_view, InodeId) { return false; }
   // Empty: nobody is told any more; returns when no call is under way.
   virtual void WatchAttributes(AttributeWatcher) {}
+  // `lost` is called, on a thread of the client, with a file that a lock to write it was lost of, since this
+  // mount was not heard of for too long: what was written under it, and is not stored, must never be. Until
+  // it returns nothing of the file is. Null: returns when no call is under way.
+  virtual void WatchLocks(std::function<void(InodeId)>) {}
   // Advisory locks, where `shared`; elsewhere the kernel's own are enough. kWouldBlock: somebody else has it;
   // nothing waits here. kNoMemory: there are too many.
   virtual Status SetLock(InodeId, const meta::FileLock&) { return Code::kNotSupported; }

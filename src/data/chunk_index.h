@@ -44,8 +44,9 @@ class ChunkIndex {
   // inode is gone: its data may be dropped; kBusy: it is not `made_of` that any more. Other errors, of all:
   // nothing was changed, or MayHaveHappened.
   virtual Result<std::vector<Appended>> Append(std::vector<FileRecords> files) = 0;
-  // False: what was written to the file is worth nothing any more, as if its inode were gone.
-  virtual bool MayAppend(InodeId) { return true; }
+  // kNotFound: what was written to the file is worth nothing any more, as if its inode were gone. Other
+  // errors: not now.
+  virtual Status MayAppend(InodeId) { return {}; }
 
   struct Replacement {
     InodeId inode;

@@ -16,8 +16,6 @@ constexpr size_t kMaxQueued = 100'000;  // beyond it a chunk waits for its next 
 constexpr size_t kMaxTogether = 1000;   // chunks whose turn has come
 constexpr int kAgain = 6;               // idle times until the next attempt
 constexpr Duration kNow = Duration::zero();
-// After ten minutes 'curvefs gc' may take an object that nothing names yet.
-constexpr Duration kNamedWithin = std::chrono::minutes(5);
 
 uint32_t NextCompaction(const std::vector<meta::ChunkRecord>& records) {
   uint32_t highest = 0;

@@ -28,6 +28,9 @@
 
 namespace curvefs::data {
 
+// After ten minutes 'curvefs gc' may take an object that nothing names yet.
+inline constexpr Duration kNamedWithin = std::chrono::minutes(5);
+
 struct DataCache::Core {
   // What is not yet stored of one file. Kept while there is something, or someone is using it.
   struct File {

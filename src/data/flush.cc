@@ -347,14 +347,22 @@ Status DataCache::Core::StoreObjects(File& file) {
     for (const Range& range : part) records.push_back(ZeroRecord(range));
     CURVEFS_CHECK_OK(CommitRecords(file, std::move(records), part));
   }
+  size_t together = kMaxObjectsPerAppend;
   for (size_t first = 0; first < plan.size();) {
     size_t last = first, records_planned = 0;
-    while (last < plan.size() && last - first < kMaxObjectsPerAppend &&
+    while (last < plan.size() && last - first < together &&
            (last == first || records_planned + plan[last].parts.size() <= kMaxRecordsPerAppend)) {
       records_planned += plan[last++].parts.size();
     }
     const auto begin = plan.begin() + static_cast<ptrdiff_t>(first);
+    const SteadyTime began = clock.Steady();
     CURVEFS_TRY(auto records, PutObjects(file, std::span(begin, last - first)));
+    if (last - first > 1 && clock.Steady() - began > kNamedWithin) {
+      // Those that came first may be taken for left over: one by one, then.
+      DeleteObjects(records);
+      together = 1;
+      continue;
+    }
     std::vector<Range> done;
     for (size_t i = first; i < last; ++i) std::ranges::copy(plan[i].parts, std::back_inserter(done));
     CURVEFS_CHECK_OK(CommitRecords(file, std::move(records), std::move(done)));
@@ -387,7 +395,10 @@ std::vector<Status> DataCache::Core::Commit(std::vector<Stored> stored) {
       MutexLock lock(file.mu);
       if (file.forgotten) continue;
     }
-    if (!index.MayAppend(file.inode)) continue;
+    if (Status may = index.MayAppend(file.inode); !may.ok()) {
+      statuses[i] = std::move(may);
+      continue;
+    }
     inline_records += static_cast<uint64_t>(std::ranges::count_if(records, &meta::ChunkRecord::is_inline));
     std::ranges::sort(records, {}, &meta::ChunkRecord::offset);  // the last one's end raises the length
     files.push_back({file.inode, std::move(records), stored[i].made_of});

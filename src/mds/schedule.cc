@@ -27,10 +27,16 @@ bool IsMoot(const Operator& op, const CopysetView& copyset, const ClusterView& v
   return old != view.metaservers.end() && old->second.health == Health::kOnline && !old->second.retired;
 }
 
+// The replica that came in its place is not there, so a good one must not go.
+bool IsNeeded(uint64_t replica, const Operator& op, const ClusterView& view) {
+  return op.add != 0 && !IsOnline(view, MetaserverOfReplica(op.add)) &&
+         IsOnline(view, MetaserverOfReplica(replica));
+}
+
 // The metaserver that it needs will not come back soon.
 bool IsHopeless(const Operator& op, const CopysetView& copyset, const ClusterView& view) {
   const Member* added = op.add == 0 ? nullptr : Find(copyset, op.add);
-  if (op.add == 0 || (added != nullptr && !added->learner)) return false;
+  if (op.add == 0 || (added != nullptr && !added->learner && !IsNeeded(op.remove, op, view))) return false;
   if (added != nullptr && added->failed) return true;
   auto target = view.metaservers.find(MetaserverOfReplica(op.add));
   return target == view.metaservers.end() || target->second.health == Health::kOffline;
@@ -72,6 +78,7 @@ NextStep NextStepOf(const Operator& op, const CopysetView& copyset, const Cluste
     if (member->learner) return {Step::kPromote, copyset.leader, op.add};
   }
   if (op.remove != 0 && Find(copyset, op.remove) != nullptr) {
+    if (IsNeeded(op.remove, op, view)) return {Step::kRemove, 0, op.remove};
     if (copyset.leader != MetaserverOfReplica(op.remove)) return {Step::kRemove, copyset.leader, op.remove};
     // A leader does not remove itself.
     for (const Member& member : copyset.members) {

@@ -435,6 +435,21 @@ TEST(Schedule, WhatTakesTooLongIsGivenUp) {
   EXPECT_EQ(schedule.operators().begin()->second.add, ReplicaId(2, 4)) << "another replica than before";
 }
 
+// Balancing: the new replica is a member, and its host dies before the old one has gone.
+TEST(Schedule, AGoodReplicaStaysUntilTheOneInItsPlaceIsThere) {
+  ClusterView view;
+  for (uint32_t id = 1; id <= 4; ++id)
+    view.metaservers[id] = {id, id, 1, Health::kOnline, true, false, false};
+  const CopysetView copyset{7, 1, {{1, false}, {2, false}, {3, false}, {4, false}}, 2, {1, 2, 3, 4}};
+  const Operator op{.copyset = 7, .by = Scheduler::kCopyset, .add = 4, .remove = 1};
+  EXPECT_EQ(NextStepOf(op, copyset, view).at, 2u);
+  EXPECT_EQ(NextStepOf(op, copyset, view).step, Step::kRemove);
+  view.metaservers[4].health = Health::kUnstable;
+  EXPECT_EQ(NextStepOf(op, copyset, view).at, 0u) << "nobody is told to remove it";
+  view.metaservers[1].health = Health::kOffline;
+  EXPECT_EQ(NextStepOf(op, copyset, view).at, 2u) << "it is no better";
+}
+
 // Say it keeps its state in another way, and cannot take this one: another metaserver is asked.
 TEST(Schedule, WhoDoesNotGetAReplicaInTimeIsNotTheFirstToBeAskedAgain) {
   Schedule schedule({});

@@ -76,7 +76,7 @@ Status LockGuard::Judge(std::string_view key, const std::string& value, bool wri
   auto lock = DecodeLock(value);
   if (!lock) return lock.error();
   if (self_ == lock->txn || (!writing && !lock->writes)) return {};
-  by_ = {lock->txn, lock->coordinator, PartitionOfKey(key), Duration(now_.ns - lock->since.ns)};
+  by_ = {lock->txn, lock->coordinator, PartitionOfKey(key), AgeOf(lock->since, now_)};
   return Code::kLocked;
 }
 

@@ -81,6 +81,14 @@ inline constexpr size_t kMaxTransactionBytes = 512 << 10;  // of a part: keys an
 inline constexpr size_t kMaxParticipants = 64;             // partitions
 // An intent is one value: the writes, and twice as many keys (two preparations may differ).
 static_assert(kMaxTransactionBytes + 2 * kMaxTransactionKeys * kMaxKey < kMaxValue);
+// A transaction whose locks are older may have been left behind: others ask what has become of it.
+inline constexpr Duration kLockIsOld = Duration(1'000'000'000);
+// Of a lock or an intent. One from far in the future was made by a clock that has been set back since, or is
+// another leader's: it is old.
+inline Duration AgeOf(Timestamp since, Timestamp now) {
+  const Duration age(now.ns - since.ns);
+  return age < -kLockIsOld ? Duration::max() : age;
+}
 inline constexpr Duration kDecisionIsKept = Duration(3600'000'000'000);  // an hour
 
 // Whether a client may read the key, or the range, for a transaction: of the kinds that names are made of,

@@ -222,9 +222,13 @@ class Runner {
     for (PartitionId p : prepared_) {
       if (p != coordinator_) participants.push_back(p);
     }
+    const Timestamp begun = calls_.Now();
     Status s = calls_.Commit(coordinator_, id_, own, participants, &by_);
     if (IsUnknown(s.code())) {
       auto decision = calls_.Resolve(coordinator_, id_);
+      // After so long it may be forgotten that it was committed.
+      if (decision && !decision->committed && calls_.Now().ns - begun.ns > kDecisionIsKept.count() / 2)
+        decision = Fail(Code::kTimedOut, "this client has slept for too long");
       if (!decision) {
         // Whoever meets the intents will find out.
         done_ = true;

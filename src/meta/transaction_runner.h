@@ -59,7 +59,6 @@ Status RunTransaction(PartitionCalls& calls, const FsContext& fs, PartitionId co
 
 // What to do about a lock that is in the way before trying again: waits, or finishes the transaction if the
 // lock is so old that its client is probably gone.
-inline constexpr Duration kLockIsOld = Duration(1'000'000'000);
 Status WaitForLock(PartitionCalls& calls, const LockedBy& by, int round);
 
 }  // namespace curvefs::meta

@@ -33,6 +33,10 @@
 
 namespace curvefs::metaserver {
 
+// Chunk ids are reserved in runs (client): a crash can leave unreferenced objects up to this far below the
+// counter. So far back a start looks for them.
+inline constexpr uint64_t kChunkWindow = 8'192;
+
 struct CopysetOptions {
   MetaEngine engine = MetaEngine::kMemory;
   kv::RocksOptions rocks;
@@ -45,8 +49,11 @@ struct CopysetOptions {
   // Whether the objects can be asked for by now; null: from the start. Until they can, what a crash has left
   // among them stays.
   std::function<bool()> objects_reached;
-  // Objects that no record names may be another's: none is deleted at the start.
-  bool keep_unknown = false;
+  // Whether objects that no record names may be another's: then a start deletes none. Asked once the objects
+  // can be; null: no.
+  std::function<bool()> keep_unknown;
+  // The last process was killed, and the store may carry out yet what that one had asked for.
+  bool late_puts = false;
   bool background = true;  // false: no timers; tests and offline tools call CommitNow, SnapshotNow
 };
 
@@ -120,6 +127,8 @@ class Copyset {
   Status Shutdown();
 
   CopysetStats stats() const;
+  // Whether all that a crash may have left among the objects has been looked for.
+  bool swept() const { return sweep_below_ == 0; }
   kv::KVStore& store() { return *store_; }
 
  private:
@@ -193,6 +202,7 @@ class Copyset {
   // Where the search for those of before the start goes on; empty: done.
   std::string sparse_next_ CURVEFS_GUARDED_BY(sparse_search_mu_);
   std::atomic<uint64_t> sweep_below_{0};  // of a sweep that had to be put off: chunk ids of before the start
+  SteadyTime sweep_after_{};              // fixed once open
   std::atomic<bool> deleting_fails_{false};
   bool housekeeping_failing_ = false;  // and the log says so; of the housekeeping loop
   bool snapshot_failing_ = false;      // of the housekeeping loop

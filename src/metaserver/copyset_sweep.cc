@@ -7,19 +7,18 @@
 #include "base/log.h"
 #include "meta/ops/content.h"
 #include "metaserver/copyset.h"
+#include "metaserver/space.h"
 
 namespace curvefs::metaserver {
 namespace {
 
-// Chunk ids are reserved in runs (client): a crash can leave unreferenced objects up to this far below the
-// counter.
-constexpr uint64_t kChunkWindow = 8'192;
 // Ids that batches lost in a crash had handed out lie above the recovered counter, where a list of the
 // objects would show the highest. Without one the counter goes past any that they can have reached.
 constexpr uint32_t kChunkLeap = 1 << 24;
+// So long after a process was killed an object of it may still appear.
+constexpr Duration kLatePuts = std::chrono::minutes(10);
 constexpr uint64_t kEverything = std::numeric_limits<uint64_t>::max();
-constexpr size_t kLookSlice = 256;     // objects looked up between two turns of others
-constexpr size_t kSparseSlice = 4096;  // records of use
+constexpr size_t kLookSlice = 256;  // objects looked up between two turns of others
 
 }  // namespace
 
@@ -30,24 +29,28 @@ Status Copyset::SweepOrDefer() {
   uint64_t from = counters.next_chunk > kChunkWindow ? counters.next_chunk - kChunkWindow : 0;
   if (counters.sweep_from != 0) from = std::min(from, counters.sweep_from);
   from = std::max<uint64_t>(from, 1);
-  if (!options_.objects_reached || options_.objects_reached()) {
-    CURVEFS_CHECK_OK(Sweep(from, kEverything, counters.next_chunk));
+  const bool reached = !options_.objects_reached || options_.objects_reached();
+  if (reached) CURVEFS_CHECK_OK(Sweep(from, kEverything, counters.next_chunk));
+  if (reached && !options_.late_puts) {
     if (counters.sweep_from == 0) return {};
     return Change([](meta::Txn& txn) { return txn.SetSweepFrom(PartitionId(0), 0); });
   }
-  // The store remembers how far back to look, so that it is not forgotten if we end before the objects can be
-  // asked for.
+  // The store remembers how far back to look, so that it is not forgotten if we end before. An id that is yet
+  // to appear is not handed out again: the old object would take the place of the new one.
+  const uint32_t leap = reached ? kChunkWindow : kChunkLeap;
   auto first = Change([&](meta::Txn& txn) -> Result<ChunkId> {
     CURVEFS_CHECK_OK(txn.SetSweepFrom(PartitionId(0), from));
-    return txn.NewChunks(PartitionId(0), kChunkLeap);
+    return txn.NewChunks(PartitionId(0), leap);
   });
   if (!first) return first.error();
-  sweep_below_ = first->value + kChunkLeap;
+  if (reached) sweep_after_ = clock_.Steady() + kLatePuts;
+  sweep_below_ = first->value + leap;
   return {};
 }
 
 Status Copyset::SweepDeferred() {
-  if (sweep_below_ == 0 || !options_.objects_reached()) return {};
+  if (sweep_below_ == 0 || clock_.Steady() < sweep_after_) return {};
+  if (options_.objects_reached && !options_.objects_reached()) return {};
   auto counters = Read([](const meta::Reader& r) { return r.GetPartition(PartitionId(0)); });
   if (!counters) return counters.error();
   CURVEFS_CHECK_OK(Sweep(counters->sweep_from, sweep_below_, kEverything));
@@ -70,17 +73,20 @@ Status Copyset::Sweep(uint64_t from, uint64_t below, uint64_t unused_from) {
   }));
   CURVEFS_TRY(auto unreferenced, Unreferenced(perhaps, ChunkId(from)));
   std::ranges::copy(unreferenced, std::back_inserter(lost));
-  if (!lost.empty() && !options_.keep_unknown) {
+  const bool keep = options_.keep_unknown && options_.keep_unknown();
+  if (!lost.empty() && !keep) {
     CURVEFS_CHECK_OK(objects_.DeleteMany(lost));
     Log(LogLevel::kInfo,
         dir_ + ": deleted " + std::to_string(lost.size()) + " objects that a crash had left unreferenced");
   }
-  if (highest < unused_from) return {};
-  // Ids that the lost batches had handed out are not handed out again.
+  if (highest == 0) return {};
+  // Ids that the lost batches had handed out are not handed out again, and what is kept stays out of reach of
+  // the next start.
+  const uint64_t next = highest + 1 + (keep ? kChunkWindow : 0);
   return Change([&](meta::Txn& txn) -> Status {
-    // And what is kept stays out of reach of the next start.
-    const uint64_t leap = options_.keep_unknown ? kChunkWindow : 0;
-    auto first = txn.NewChunks(PartitionId(0), static_cast<uint32_t>(highest - unused_from + 1 + leap));
+    CURVEFS_TRY(const meta::PartitionRecord counters, txn.GetPartition(PartitionId(0)));
+    if (counters.next_chunk >= next) return {};
+    auto first = txn.NewChunks(PartitionId(0), static_cast<uint32_t>(next - counters.next_chunk));
     return first ? Status() : first.error();
   });
 }
@@ -134,35 +140,18 @@ Result<std::set<ChunkId>> Copyset::ReferencedFrom(const meta::Reader& reader, Ch
 
 // What TakeSparse knew when the last process ended: the next slice of the records that say it.
 void Copyset::FindSparse() {
-  const std::string all = meta::KindPrefix(fs_.fs, PartitionId(0), meta::KeyKind::kRefs);
   MutexLock one_at_a_time(sparse_search_mu_);
   if (sparse_next_.empty()) return;
-  std::vector<ChunkId> found;
-  size_t looked_at = 0;
-  std::string next;
-  Status s = Read([&, from = sparse_next_](const meta::Reader& reader) {
-    return reader.view().Scan(from, kv::PrefixEnd(all), [&](std::string_view key, std::string_view value) {
-      if (looked_at++ == kSparseSlice) {
-        next = key;
-        return false;
-      }
-      meta::ParsedKey parsed;
-      auto refs = meta::DecodeRefs(value);
-      std::string shared;
-      // What is malformed is for fsck to say.
-      if (!refs || refs->live == 0 || !meta::ParseKey(key, &parsed)) return true;
-      if (!reader.view().Get(meta::SharedKey(fs_.fs, parsed.partition, parsed.chunk), &shared).ok())
-        return true;
-      auto object = meta::DecodeShared(parsed.chunk, shared);
-      if (object && refs->live < object->size / 2) found.push_back(parsed.chunk);
-      return true;
-    });
+  std::vector<meta::SharedObject> found;
+  std::string next = sparse_next_;
+  const Status s = Read([&](const meta::Reader& reader) {
+    return metaserver::FindSparse(reader.view(), fs_.fs, PartitionId(0), kSparseSlice, &next, &found);
   });
   if (!s.ok()) return;  // again with the next call
   sparse_next_ = std::move(next);
   MutexLock lock(mu_);
-  for (ChunkId chunk : found) {
-    if (sparse_.size() < kMaxSparse) sparse_.insert(chunk);
+  for (const meta::SharedObject& object : found) {
+    if (sparse_.size() < kMaxSparse) sparse_.insert(object.chunk);
   }
 }
 

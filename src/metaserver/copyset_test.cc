@@ -225,6 +225,35 @@ TEST_P(CopysetTest, WhatACrashLeftIsDeletedWhenTheObjectsCanBeAskedFor) {
   }
 }
 
+TEST_P(CopysetTest, WhatAKilledProcessHadSentMayAppearLate) {
+  remote = true;
+  objects = object::MakeMemoryObjectStore();
+  Open();
+  ASSERT_TRUE(c->Sync().ok());
+  const ChunkId lost = *c->Change([](Txn& t) { return t.NewChunks(PartitionId(0), 10); });
+  for (const bool ends_before : {false, true}) {
+    SCOPED_TRACE(ends_before);
+    disk.Crash(1, test::SimDisk::Keep::kNothing);
+    options.late_puts = true;
+    Open();
+    const ChunkId fresh = *c->Change([](Txn& t) { return t.NewChunks(PartitionId(0), 1); });
+    EXPECT_GT(fresh.value, lost.value + 1000);
+    ASSERT_TRUE(objects->Put({lost, 0, 0, FsId(1), InodeId(9)}, {BufferSlice::CopyOf("late")}));
+    ASSERT_TRUE(c->DrainDeletions().ok());
+    EXPECT_EQ(CountObjects(), 1u) << "it is too early to look";
+    if (ends_before) {
+      ASSERT_TRUE(c->Shutdown().ok());
+      options.late_puts = false;
+      Open();
+    } else {
+      loop.Advance(std::chrono::hours(1));
+      ASSERT_TRUE(c->DrainDeletions().ok());
+    }
+    EXPECT_EQ(CountObjects(), 0u);
+    EXPECT_TRUE(c->swept());
+  }
+}
+
 TEST_P(CopysetTest, DeletedFilesFreeTheirObjectsOnceTheDeletionIsDurable) {
   Open();
   auto f = MakeFile("f");

@@ -83,6 +83,7 @@ constexpr auto kMethods = std::to_array<MetaMethod>({
     {to_underlying(MetaCall::kResumeChanges), "ResumeChanges", false, &calls::ResumeChanges},
     {to_underlying(MetaCall::kReadState), "ReadState", false, &calls::ReadState},
     {to_underlying(MetaCall::kUnpinState), "UnpinState", false, &calls::UnpinState},
+    {to_underlying(MetaCall::kListSparse), "ListSparse", false, &calls::ListSparse},
 });
 
 }  // namespace

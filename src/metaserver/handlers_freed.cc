@@ -22,7 +22,35 @@ Status Listing(const MetaTarget& target, const meta::Reader&, const proto::ListF
   return {};
 }
 
+Status ListingSparse(const MetaTarget& target, const meta::Reader& reader, const proto::ListSparseRequest& in,
+                     proto::ListSparseResponse* out) {
+  const PartitionId partition(in.header().partition_id());
+  const uint64_t session = in.header().session_id();
+  if (!target.copyset->KeepAlive(session, in.header().acknowledged()))
+    return {Code::kFenced, "there is no such session, or it has ended"};
+  CURVEFS_CHECK_OK(meta::CheckHere(reader.view(), target.fs, partition));
+  if (!target.copyset->HasTurn(session, target.fs)) return {};
+  std::string next = in.after();
+  std::vector<meta::SharedObject> found;
+  CURVEFS_CHECK_OK(FindSparse(reader.view(), target.fs, partition, kSparseSlice, &next, &found));
+  out->set_last(next);
+  for (const meta::SharedObject& shared : found) {
+    proto::SparseObject* object = out->add_object();
+    object->set_chunk_id(shared.chunk.value);
+    object->set_size(shared.size);
+    for (const auto& user : shared.users) {
+      object->add_inode_id(user.inode.value);
+      object->add_chunk_index(user.chunk_index);
+    }
+  }
+  return {};
+}
+
 }  // namespace
+
+void ListSparse(const MetaTarget& target, std::string_view bytes, Answer answer) {
+  AtLeader(&ListingSparse, target, bytes, std::move(answer), Locks::kNone);
+}
 
 void ListFreed(const MetaTarget& target, std::string_view bytes, Answer answer) {
   AtLeader(&Listing, target, bytes, std::move(answer), Locks::kNone);

@@ -1,4 +1,4 @@
-// Calls about objects that wait for deletion: rows of handlers.cc.
+// Calls about objects that wait for deletion, or of which most is unused: rows of handlers.cc.
 #pragma once
 
 #include "metaserver/handlers.h"
@@ -7,5 +7,6 @@ namespace curvefs::metaserver::calls {
 
 void ListFreed(const MetaTarget& target, std::string_view request, Answer answer);
 void DropFreed(const MetaTarget& target, std::string_view request, Answer answer);
+void ListSparse(const MetaTarget& target, std::string_view request, Answer answer);
 
 }  // namespace curvefs::metaserver::calls

@@ -1,11 +1,10 @@
 #include "metaserver/handlers_locks.h"
 
+#include "base/limits.h"
 #include "metaserver/handler_call.h"
 
 namespace curvefs::metaserver::calls {
 namespace {
-
-constexpr int kMaxSaid = 100'000;  // locks of one SayLocks
 
 Status Heard(const MetaTarget& target, const proto::RequestHeader& header) {
   if (target.copyset->KeepAlive(header.session_id(), header.acknowledged())) return {};
@@ -62,7 +61,9 @@ Status Getting(const MetaTarget& target, const meta::Reader&, const proto::GetLo
 Status Saying(const MetaTarget& target, const meta::Reader&, const proto::SayLocksRequest& in,
               proto::SayLocksResponse* out) {
   CURVEFS_CHECK_OK(Heard(target, in.header()));
-  if (in.held_size() > kMaxSaid) return {Code::kTooBig, "too many locks in one request"};
+  // One more: a lock that was changed in its middle.
+  if (in.held_size() > static_cast<int>(kMaxSessionLocks) + 2)
+    return {Code::kTooBig, "too many locks in one request"};
   std::vector<std::pair<OpenFile, meta::FileLock>> held;
   for (const auto& said : in.held()) {
     CURVEFS_TRY(const meta::FileLock lock, FromWire(in.header().session_id(), said.lock()));

@@ -597,6 +597,47 @@ TEST_F(OpenFilesTest, FreedObjectsAreDeletedByOneClientAtATime) {
   EXPECT_EQ(copyset->freed_objects_waiting(), 0u);
 }
 
+// Two files share an object; when the larger one is gone, what is left is named, to one client at a time.
+TEST_F(OpenFilesTest, SharedObjectsThatAreMostlyUnusedAreNamed) {
+  Open({raft::ReplicaId(1)});
+  const uint64_t one = OpenSession(), two = OpenSession();
+  const uint64_t small = Make(1, "small").inode().inode_id(), large = Make(1, "large").inode().inode_id();
+  proto::AppendChunksRequest append;
+  uint64_t at = 0;
+  for (auto [inode, len] : {std::pair(small, 1000u), std::pair(large, 5000u)}) {
+    auto* file = append.add_file();
+    file->set_inode_id(inode);
+    proto::S3ChunkInfo* chunk = file->add_chunk();
+    chunk->set_chunk_id(7);
+    chunk->set_len(len);
+    chunk->set_size(6000);
+    chunk->set_object_offset(at);
+    chunk->set_object_inode(small);
+    at += len;
+  }
+  ASSERT_EQ(CodeOf(Call<proto::AppendChunksResponse>("AppendChunks", append)), Code::kOk);
+  auto list = [&](uint64_t session) {
+    proto::ListSparseRequest request;
+    request.mutable_header()->set_session_id(session);
+    return Call<proto::ListSparseResponse>("ListSparse", request);
+  };
+  EXPECT_EQ(list(one).object_size(), 0) << "all of it is in use";
+  Unlink("large");
+  Housekeep(2);
+  EXPECT_EQ(list(two).object_size(), 0) << "the other is at it";
+  const auto sparse = list(one);
+  ASSERT_EQ(sparse.object_size(), 1);
+  EXPECT_EQ(sparse.object(0).chunk_id(), 7u);
+  EXPECT_EQ(sparse.object(0).size(), 6000u);
+  EXPECT_EQ(sparse.object(0).inode_id_size(), 2);
+  EXPECT_EQ(sparse.last(), "");
+  proto::ListSparseRequest elsewhere;
+  elsewhere.mutable_header()->set_session_id(one);
+  elsewhere.set_after("somewhere else");
+  EXPECT_EQ(CodeOf(Call<proto::ListSparseResponse>("ListSparse", elsewhere)), Code::kInvalid);
+  EXPECT_EQ(CodeOf(list(99)), Code::kFenced);
+}
+
 TEST_F(HandlersTest, WhatIsNoRequestIsRefused) {
   Open({raft::ReplicaId(1)});
   for (const MetaMethod& method : MetaMethods()) {

@@ -67,10 +67,10 @@ Status Listing(const MetaTarget& target, const meta::Reader& reader, const proto
                proto::ListTransactionsResponse* out) {
   const PartitionId partition(in.header().partition_id());
   CURVEFS_CHECK_OK(meta::CheckHere(reader.view(), reader.fs().fs, partition));
-  const int64_t before = target.copyset->now().ns - int64_t{in.older_than_ms()} * 1'000'000;
+  const Duration old = std::chrono::milliseconds(in.older_than_ms());
   CURVEFS_CHECK_OK(
       meta::ForEachIntent(reader, partition, [&](const meta::TransactionId& id, const meta::Intent& intent) {
-        if (intent.since.ns > before) return true;
+        if (meta::AgeOf(intent.since, target.copyset->now()) < old) return true;
         auto* left = out->add_intent();
         left->set_transaction(ToWire(id));
         left->set_coordinator(intent.coordinator.value);

@@ -25,6 +25,7 @@ void LockTable::DropAll(uint64_t session, Holder* holder) {
     if (it->second.empty()) files_.erase(it);
   }
   holder->files.clear();
+  holder->locks = 0;
 }
 
 void LockTable::Ended(uint64_t session) {
@@ -43,10 +44,14 @@ Status LockTable::Number(Holder* holder, uint64_t order) const {
 
 void LockTable::Change(Holder* holder, OpenFile file, const meta::FileLock& lock) {
   meta::FileLocks& locks = files_[file];
+  auto own = [&] {
+    return static_cast<size_t>(std::ranges::count(locks.all(), lock.session, &meta::FileLock::session));
+  };
+  const size_t before = own();
   locks.Apply(lock);
-  bool holds = false;
-  for (const meta::FileLock& held : locks.all()) holds |= held.session == lock.session;
-  if (holds)
+  const size_t holds = own();
+  holder->locks += holds - before;
+  if (holds > 0)
     holder->files.insert(file);
   else
     holder->files.erase(file);
@@ -68,8 +73,16 @@ Status LockTable::Set(uint64_t order, OpenFile file, const meta::FileLock& lock)
     }
   }
   if (Conflict(file, lock) != nullptr) return Code::kWouldBlock;
+  auto it = files_.find(file);
+  auto splits = [&](const meta::FileLock& held) {
+    return held.session == lock.session && held.owner == lock.owner && held.kind == lock.kind &&
+           held.begin < lock.begin && lock.last < held.last;
+  };
+  if (holder.locks >= kMaxSessionLocks &&
+      (lock.type != meta::LockType::kUnlock ||
+       (it != files_.end() && std::ranges::any_of(it->second.all(), splits))))
+    return {Code::kNoMemory, "the session has " + std::to_string(kMaxSessionLocks) + " locks"};
   if (lock.type != meta::LockType::kUnlock) {
-    auto it = files_.find(file);
     if (it != files_.end() && it->second.size() >= kMaxLocks)
       return {Code::kNoMemory, "there are " + std::to_string(kMaxLocks) + " locks on the file"};
     if (holder.files.size() >= kMaxLocks)

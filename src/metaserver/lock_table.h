@@ -25,7 +25,8 @@ class LockTable {
   bool expecting() const { return expected_ > 0; }
   void Ended(uint64_t session);
 
-  // kWouldBlock: somebody else has it. kNoMemory: the session has kMaxLocks. kUnavailable: say again first.
+  // kWouldBlock: somebody else has it. kNoMemory: there are too many, also if giving back a part would make
+  // two of one. kUnavailable: say again first.
   Status Set(uint64_t order, OpenFile file, const meta::FileLock& lock);
   // All that the session holds: in the place of what was known of it. Returns which of them somebody else has
   // got meanwhile, by index.
@@ -42,6 +43,7 @@ class LockTable {
     uint64_t order = 0;     // of the last request
     bool expected = false;  // to say again
     std::set<OpenFile> files;
+    size_t locks = 0;
   };
   Status Number(Holder* holder, uint64_t order) const;
   void Change(Holder* holder, OpenFile file, const meta::FileLock& lock);

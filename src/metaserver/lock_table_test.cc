@@ -84,5 +84,32 @@ TEST(LockTableTest, IsBounded) {
   EXPECT_EQ(table.size(), 1u);
 }
 
+// All that a session holds it must be able to say again.
+TEST(LockTableTest, ASessionHoldsNoMoreThanItCanSay) {
+  LockTable table;
+  uint64_t order = 0;
+  FileLock byte = Of(1, LockType::kWrite);
+  size_t held = 0;
+  for (uint64_t file = 100; held < kMaxSessionLocks; ++file) {
+    for (uint64_t i = 0; i < kMaxLocks / 10 && held < kMaxSessionLocks; ++i, ++held) {
+      byte.begin = byte.last = 2 * i;
+      ASSERT_TRUE(table.Set(++order, {FsId(1), InodeId(file)}, byte).ok());
+    }
+  }
+  FileLock more = Of(1, LockType::kWrite);
+  EXPECT_EQ(table.Set(++order, kOther, more).code(), Code::kNoMemory);
+  byte.type = LockType::kUnlock;
+  byte.begin = byte.last = 0;
+  EXPECT_TRUE(table.Set(++order, {FsId(1), InodeId(100)}, byte).ok());
+  more.begin = 0;
+  more.last = 100;
+  EXPECT_TRUE(table.Set(++order, kOther, more).ok());
+  more.type = LockType::kUnlock;
+  more.begin = more.last = 50;
+  EXPECT_EQ(table.Set(++order, kOther, more).code(), Code::kNoMemory) << "two would become of one";
+  more.begin = 0;
+  EXPECT_TRUE(table.Set(++order, kOther, more).ok());
+}
+
 }  // namespace
 }  // namespace curvefs::metaserver

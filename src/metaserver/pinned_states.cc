@@ -24,11 +24,15 @@ void PinnedStates::Clear() {
   Release();
 }
 
-uint64_t PinnedStates::Hold(FsId fs, Duration time, SteadyTime now) {
+Result<uint64_t> PinnedStates::Hold(FsId fs, Duration time, SteadyTime now) {
+  if (pins_.size() >= kMaxPins)
+    return Fail(Code::kBusy, "the state is being read by " + std::to_string(kMaxPins) +
+                                 " others; try again when some have ended");
+  if (!holding_) held_since_ = now;
   const uint64_t id = next_++;
   pins_[id] = {.fs = fs,
                .holds = true,
-               .hold_until = now + std::min(time, kLongestHold),
+               .hold_until = std::min(now + time, held_since_ + kLongestHold),
                .idle_until = now + kIdle,
                .before = nullptr};
   holding_ = true;
@@ -86,7 +90,7 @@ void PinnedStates::Keep(Pin* pin, std::string_view key) const {
   pin->kept += kPerKey + 2 * key.size() + value.size();
   // A value that cannot be read must not be taken for one that is not there.
   const bool unread = !s.ok() && s.code() != Code::kNotFound;
-  if (!unread && pin->kept <= max_kept_) return;
+  if (!unread && pin->kept <= max_kept_ / pins_.size()) return;
   pin->before.reset();  // its reader is told, and begins anew
   pin->changed.clear();
 }

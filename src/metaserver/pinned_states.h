@@ -33,8 +33,9 @@ class PinnedStates {
   static constexpr Duration kLongestHold = std::chrono::seconds(5);
   static constexpr Duration kIdle = std::chrono::seconds(60);  // a pin that nobody reads for so long goes
   static constexpr size_t kMaxKept = size_t{256} << 20;
+  static constexpr size_t kMaxPins = 16;
 
-  // A pin that comes to keep more than `max_kept` bytes goes.
+  // A pin that comes to keep more than its part of `max_kept` bytes goes.
   explicit PinnedStates(const kv::View& state, size_t max_kept = kMaxKept)
       : state_(state), max_kept_(max_kept) {}
 
@@ -43,7 +44,8 @@ class PinnedStates {
   // What waits goes on.
   void Clear();
 
-  uint64_t Hold(FsId fs, Duration time, SteadyTime now);
+  // kBusy: there are kMaxPins. Changes wait for kLongestHold at most, whoever holds them.
+  Result<uint64_t> Hold(FsId fs, Duration time, SteadyTime now);
   void Take(uint64_t pin);
   // kStale: changes have not waited all the time. kNotFound: there is no such pin.
   Status Resume(uint64_t pin, FsId fs);
@@ -82,6 +84,7 @@ class PinnedStates {
   uint64_t next_ = 1;
   std::map<uint64_t, Pin> pins_;
   bool holding_ = false;
+  SteadyTime held_since_{};  // while holding_
   std::vector<std::function<void()>> waiting_;
 };
 

@@ -62,7 +62,7 @@ TEST_F(PinnedStatesTest, AreAsTheStateWas) {
     }
     Apply(batch);
     if (i % 500 != 0) continue;
-    const uint64_t pin = pins_.Hold(kFs, kSecond, kNow);
+    const uint64_t pin = *pins_.Hold(kFs, kSecond, kNow);
     pins_.Take(pin);
     expected[pin] = All(*store_);
   }
@@ -78,7 +78,7 @@ TEST_F(PinnedStatesTest, AreAsTheStateWas) {
 TEST_F(PinnedStatesTest, AreOfOneFileSystem) {
   Set(1, "before");
   Set(1, "before", kOther);
-  const uint64_t pin = pins_.Hold(kFs, kSecond, kNow);
+  const uint64_t pin = *pins_.Hold(kFs, kSecond, kNow);
   EXPECT_EQ(pins_.Find(pin, kFs, kNow), nullptr) << "it is not taken yet";
   pins_.Take(pin);
   Set(1, "after");
@@ -95,7 +95,7 @@ TEST_F(PinnedStatesTest, AreOfOneFileSystem) {
 
 TEST_F(PinnedStatesTest, ChangesWaitForAllWhoHoldThem) {
   int done = 0;
-  const uint64_t one = pins_.Hold(kFs, kSecond, kNow), two = pins_.Hold(kFs, 2 * kSecond, kNow);
+  const uint64_t one = *pins_.Hold(kFs, kSecond, kNow), two = *pins_.Hold(kFs, 2 * kSecond, kNow);
   ASSERT_TRUE(pins_.holding());
   pins_.WhenResumed([&] { ++done; });
   pins_.WhenResumed([&] { ++done; });
@@ -117,7 +117,7 @@ TEST_F(PinnedStatesTest, ChangesWaitForAllWhoHoldThem) {
 }
 
 TEST_F(PinnedStatesTest, GoWhenNobodyReadsOrTooMuchChanges) {
-  const uint64_t idle = pins_.Hold(kFs, kSecond, kNow), large = pins_.Hold(kFs, kSecond, kNow);
+  const uint64_t idle = *pins_.Hold(kFs, kSecond, kNow), large = *pins_.Hold(kFs, kSecond, kNow);
   pins_.Take(idle);
   pins_.Take(large);
   const SteadyTime later = kNow + PinnedStates::kIdle - kSecond;
@@ -127,11 +127,23 @@ TEST_F(PinnedStatesTest, GoWhenNobodyReadsOrTooMuchChanges) {
   ASSERT_NE(pins_.Find(large, kFs, later), nullptr);
   for (uint64_t i = 0; i < kMaxKept / kValue; ++i) Set(i, std::string(kValue, 'x'));
   ASSERT_NE(pins_.Find(large, kFs, later), nullptr) << "hardly anything is kept of what was not there";
-  const uint64_t full = pins_.Hold(kFs, kSecond, later);
+  const uint64_t full = *pins_.Hold(kFs, kSecond, later);
   pins_.Take(full);
   for (uint64_t i = 0; i < kMaxKept / kValue; ++i) Set(i, "");
   EXPECT_EQ(pins_.Find(full, kFs, later), nullptr);
   EXPECT_NE(pins_.Find(large, kFs, later), nullptr);
+}
+
+TEST_F(PinnedStatesTest, AreFewAndNobodyIsHeldUpForLong) {
+  for (size_t i = 0; i < PinnedStates::kMaxPins; ++i) {
+    const SteadyTime now = kNow + static_cast<int64_t>(i) * kSecond / 4;
+    const auto pin = pins_.Hold(kFs, PinnedStates::kLongestHold, now);
+    ASSERT_TRUE(pin);
+    pins_.Take(*pin);
+  }
+  EXPECT_EQ(pins_.Hold(kFs, kSecond, kNow).error().code(), Code::kBusy);
+  pins_.Tick(kNow + PinnedStates::kLongestHold);
+  EXPECT_FALSE(pins_.holding()) << "one after the other they may not hold for longer";
 }
 
 }  // namespace

@@ -97,8 +97,9 @@ void ReplicatedCopyset::PinState(FsId fs, Duration hold, std::function<void(Resu
   if (!group_->leads()) return done(Fail(Code::kNotLeader));
   if (!Settled()) return done(Fail(Unsettled()));
   if (Status s = PassWriteLease(fs, 0, Locks::kKept); !s.ok()) return done(Fail(s));
-  const uint64_t pin = pins_.Hold(fs, hold, clock_.Steady());
-  WhenSettled([this, pin, fs, done = std::move(done)](const Status& s) {
+  const auto held = pins_.Hold(fs, hold, clock_.Steady());
+  if (!held) return done(held);
+  WhenSettled([this, pin = *held, fs, done = std::move(done)](const Status& s) {
     if (s.ok()) {
       pins_.Take(pin);
       return done(pin);

@@ -277,6 +277,8 @@ class ReplicatedCopyset final : public raft::StateMachine {
   const LockTable& locks() const { return locks_; }
   size_t open_files() const { return sessions_.open_files(); }
   const ReplicatedOptions& options() const { return options_; }
+  // The loop stood still for so long: its clients are not to blame for their silence.
+  void Excuse(Duration time) { sessions_.Excuse(time, clock_.Steady()); }
   // Call it about once a second: ends sessions that are silent for too long, forgets what is acknowledged,
   // reclaims orphans that nobody has open, deletes freed objects, counts usage. Only a leader does anything.
   // Sessions have their whole time again when the leader changes.
@@ -359,6 +361,8 @@ class ReplicatedCopyset final : public raft::StateMachine {
   // The first `max` of a file system that wait, for a client that deletes them: for one session at a time,
   // until it has not asked for kFreedTurn. None if they are deleted here.
   std::vector<object::ObjectName> FreedFor(uint64_t session, FsId fs, size_t max);
+  // Whether it is the turn of that session to look after objects; until it has not asked for kFreedTurn.
+  bool HasTurn(uint64_t session, FsId fs);
   size_t freed_objects_waiting() const { return freed_.size(); }
 
   const kv::KVStore& store() const { return *store_; }

@@ -352,14 +352,18 @@ void ReplicatedCopyset::DeleteFreed() {
                  });
 }
 
-std::vector<object::ObjectName> ReplicatedCopyset::FreedFor(uint64_t session, FsId fs, size_t max) {
-  std::vector<object::ObjectName> names;
-  if (objects_ != nullptr || freed_.empty()) return names;
+bool ReplicatedCopyset::HasTurn(uint64_t session, FsId fs) {
   auto& [whose, until] = freed_turns_[fs];
   const SteadyTime now = clock_.Steady();
-  if (whose != session && now < until) return names;
+  if (whose != session && now < until) return false;
   whose = session;
   until = now + kFreedTurn;
+  return true;
+}
+
+std::vector<object::ObjectName> ReplicatedCopyset::FreedFor(uint64_t session, FsId fs, size_t max) {
+  std::vector<object::ObjectName> names;
+  if (objects_ != nullptr || freed_.empty() || !HasTurn(session, fs)) return names;
   // Those whose record has gone are deleted.
   std::erase_if(freed_, [&](const object::ObjectName& name) {
     if (name.fs != fs || names.size() >= max) return false;

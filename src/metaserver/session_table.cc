@@ -155,6 +155,10 @@ bool SessionTable::Hear(uint64_t session, uint64_t acknowledged, SteadyTime now)
   return true;
 }
 
+void SessionTable::Excuse(Duration time, SteadyTime now) {
+  for (auto& [id, entry] : sessions_) entry.heard = std::min(entry.heard + time, now);
+}
+
 std::vector<uint64_t> SessionTable::Silent(SteadyTime now, Duration timeout) const {
   std::vector<uint64_t> silent;
   for (const auto& [id, entry] : sessions_) {

@@ -75,6 +75,8 @@ class SessionTable {
   void Ended(uint64_t session);
   // False if there is no such session.
   bool Hear(uint64_t session, uint64_t acknowledged, SteadyTime now);
+  // Nobody could be heard for so long, since this process did not run.
+  void Excuse(Duration time, SteadyTime now);
   // Not heard of for so long.
   std::vector<uint64_t> Silent(SteadyTime now, Duration timeout) const;
   // Sessions that remember what is acknowledged and have nothing under way that would take it away, with up

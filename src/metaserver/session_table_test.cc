@@ -111,6 +111,17 @@ TEST_F(Sessions, SilenceAndTheEnd) {
   EXPECT_FALSE(table_.Hear(2, 0, Now()));
 }
 
+TEST_F(Sessions, NobodyIsToBlameWhileThisProcessStandsStill) {
+  constexpr Duration kTimeout = std::chrono::seconds(30);
+  now_ += std::chrono::seconds(40);
+  EXPECT_EQ(table_.Silent(Now(), kTimeout).size(), 1u);
+  table_.Excuse(std::chrono::seconds(35), Now());
+  EXPECT_TRUE(table_.Silent(Now(), kTimeout).empty());
+  table_.Excuse(std::chrono::hours(1), Now());
+  now_ += kTimeout + std::chrono::seconds(1);
+  EXPECT_EQ(table_.Silent(Now(), kTimeout).size(), 1u) << "not in advance";
+}
+
 TEST_F(Sessions, OpenFilesGoWithTheirSessions) {
   table_.Opened(2, "you", Now());
   const OpenFile a{FsId(1), InodeId(5)}, b{FsId(2), InodeId(5)};

@@ -41,6 +41,30 @@ Status FindFreed(const kv::View& state, FsId fs, PartitionId partition,
   });
 }
 
+Status FindSparse(const kv::View& state, FsId fs, PartitionId partition, size_t max, std::string* from,
+                  std::vector<meta::SharedObject>* found) {
+  const std::string all = meta::KindPrefix(fs, partition, meta::KeyKind::kRefs);
+  if (!from->empty() && !from->starts_with(all)) return {Code::kInvalid, "a place in another partition"};
+  const std::string begin = from->empty() ? all : *from;
+  from->clear();
+  return state.Scan(begin, kv::PrefixEnd(all), [&](std::string_view key, std::string_view value) {
+    if (max-- == 0 || found->size() >= kSparseListed) {
+      *from = key;
+      return false;
+    }
+    meta::ParsedKey parsed;
+    const auto refs = meta::DecodeRefs(value);
+    std::string shared;
+    // What is malformed is for fsck to say.
+    if (!refs || refs->live == 0 || !meta::ParseKey(key, &parsed) ||
+        !state.Get(meta::SharedKey(fs, partition, parsed.chunk), &shared).ok())
+      return true;
+    auto object = meta::DecodeShared(parsed.chunk, shared);
+    if (object && refs->live < object->size / 2) found->push_back(*std::move(object));
+    return true;
+  });
+}
+
 Status FindOrphans(const kv::View& state, FsId fs, PartitionId partition,
                    const std::function<bool(InodeId)>& visit) {
   const std::string begin = meta::KindPrefix(fs, partition, meta::KeyKind::kOrphan);

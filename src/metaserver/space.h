@@ -5,6 +5,7 @@
 
 #include <cstddef>
 #include <functional>
+#include <string>
 #include <vector>
 
 #include "base/ids.h"
@@ -23,6 +24,8 @@ inline constexpr size_t kWrongFiguresTold = 1'000;  // directories
 inline constexpr uint32_t kReclaimSlice =
     2'000;  // chunk records per transaction in the background, so that others get their turn
 inline constexpr size_t kDeleteSlice = 1'000;  // objects deleted in one go
+inline constexpr size_t kSparseSlice = 1'000;  // uses of objects looked at for a mount
+inline constexpr size_t kSparseListed = 100;   // told to it at once, each with up to 1,000 users
 inline constexpr size_t kFreedListed = 5'000;  // told to a mount, which may have to hold them back for long
 
 inline object::ObjectName NameOf(FsId fs, const meta::ObjectRef& o) {
@@ -34,6 +37,10 @@ Status ForEachPartition(const kv::View& state, const std::function<bool(FsId, Pa
 
 Status FindFreed(const kv::View& state, FsId fs, PartitionId partition,
                  std::vector<object::ObjectName>* found);
+// Objects that files share and of which less than half is still used, among the next `max` that count their
+// uses, from *from on; empty: from the first. *from becomes where to go on; empty: there are no more.
+Status FindSparse(const kv::View& state, FsId fs, PartitionId partition, size_t max, std::string* from,
+                  std::vector<meta::SharedObject>* found);
 // In their order, until `visit` returns false.
 Status FindOrphans(const kv::View& state, FsId fs, PartitionId partition,
                    const std::function<bool(InodeId)>& visit);

@@ -1,5 +1,7 @@
 #include "object/object_store.h"
 
+#include <random>
+
 namespace curvefs::object {
 
 Status ObjectStore::DeleteMany(std::span<const ObjectName> names) {
@@ -17,6 +19,16 @@ Status ObjectStore::ListDetails(ChunkId from, const std::function<bool(const Obj
 
 Result<Timestamp> ObjectStore::WrittenAt(const ObjectName& name) {
   return Fail(Code::kNotSupported, "the object store cannot say when " + name.ToString() + " was written");
+}
+
+Result<Timestamp> ObjectStore::StoreTime() {
+  // No file system has chunk 0, so no list shows this one. Others may ask at the same time.
+  const ObjectName probe{ChunkId(0), 0, 0, FsId(0), InodeId(std::random_device()())};
+  CURVEFS_TRY(const uint32_t digest, Put(probe, {BufferSlice::CopyOf("now")}));
+  (void)digest;
+  auto now = WrittenAt(probe);
+  CURVEFS_CHECK_OK(Delete(probe));
+  return now;
 }
 
 Result<uint64_t> ObjectStore::Size(const ObjectName& name) {

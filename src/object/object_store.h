@@ -87,6 +87,9 @@ class ObjectStore {
   // A wrapper forwards it.
   virtual Result<Timestamp> WrittenAt(const ObjectName& name);
 
+  // What time it is by that clock: writes a small object, and deletes it. Errors as of WrittenAt, Put.
+  virtual Result<Timestamp> StoreTime();
+
   // Calls visit for each object with name.chunk >= from, in order of chunk, until it returns false. Entries
   // that are not objects of ours are passed over and counted in *foreign if given.
   virtual Status List(ChunkId from, const std::function<bool(const ObjectName&)>& visit,

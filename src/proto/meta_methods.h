@@ -66,6 +66,7 @@ enum class MetaCall : uint16_t {
   kResumeChanges,
   kReadState,
   kUnpinState,
+  kListSparse,
 };
 
 // LeaseNews: of the server, by itself.

@@ -42,6 +42,7 @@ class Burst:
             assert time.monotonic() < end, f"nothing is kept back though nobody else is there: {stats()}"
             for _ in range(10):
                 self.one(rng)
+            time.sleep(0.02)  # what is overwritten takes room until it is deleted
 
     def one(self, rng):
         name = f"f{rng.randrange(1000)}"

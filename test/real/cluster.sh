@@ -42,7 +42,7 @@ trap 'exit 130' INT TERM
 
 # The objects are on a disk of their own, whose power can fail.
 disk() {
-  [ "$(id -u)" = 0 ] && truncate -s 1G "$base/disk" && mkfs.ext4 -q "$base/disk" && mount -o loop "$base/disk" "$base/store"
+  [ "$(id -u)" = 0 ] && truncate -s 4G "$base/disk" && mkfs.ext4 -q "$base/disk" && mount -o loop "$base/disk" "$base/store"
 }
 disk 2>/dev/null || disk=none
 mkdir "$objects"

@@ -129,7 +129,6 @@ part_trash() {
   rmdir "$mnt/t2/s" "$mnt/t2" || fail "rmdir"
   kept=$(find "$mnt"/.trash/*/ -maxdepth 1 -name '*-t2')
   mv "$kept" "$mnt/t2" && [ -d "$other/t2" ] || fail "a directory does not come back"
-  python3 "$here/moved_directories.py" "$mnt" "$other" >"$base/moved.out" 2>&1 || fail "$(tail -n 1 "$base/moved.out")"
   # A tree below the trash, of whichever partition: what is deleted there is gone.
   mv "$mnt/t1" "$mnt/.trash/t1"; touch "$mnt/.trash/t1/moved/d"
   rm -r "$mnt/.trash/t1" || fail "rm -r in the trash"
@@ -138,6 +137,7 @@ part_trash() {
   attach "$fresh"
   emptied() { [ "$(ls "$mnt/.trash" | grep -c 2020)" = 0 ]; }
   wait_for 20 emptied || fail "not emptied: $(ls -R "$mnt/.trash")"
+  python3 "$here/moved_directories.py" "$mnt" "$other" >"$base/moved.out" 2>&1 || fail "$(tail -n 1 "$base/moved.out")"
   for m in "$fresh" "$mnt" "$other"; do "$curvefs" umount "$m" || fail "umount"; done
 }
 

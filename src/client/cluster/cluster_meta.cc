@@ -19,6 +19,7 @@ constexpr Duration kFindAgain = std::chrono::seconds(1);    // the MDS is asked 
 constexpr Duration kUpkeep = std::chrono::seconds(10);      // between two looks at what is left
 constexpr Duration kLearn = std::chrono::minutes(1);        // of new partitions
 constexpr Duration kLeftBehind = std::chrono::seconds(10);  // so old is what nobody will finish
+constexpr Duration kSparsePause = std::chrono::minutes(1);  // between two looks at all shared objects
 constexpr size_t kInodesAtOnce = 1'000;                     // of one GetInodes
 constexpr Duration kIsTrashFor = std::chrono::seconds(1);
 constexpr size_t kMostHours = 1000;
@@ -162,7 +163,8 @@ Result<ClusterMeta::MemberPtr> ClusterMeta::OpenMember(uint64_t copyset) {
     if (opened) {
       auto member = std::make_shared<Member>();
       member->client = *std::move(opened);
-      member->meta = std::make_unique<RemoteMeta>(*member->client);
+      member->meta =
+          std::make_unique<RemoteMeta>(*member->client, [this](InodeId inode) { LostLock(inode); });
       MutexLock lock(mu_);
       if (watcher_.changed) member->client->leases().Watch(watcher_);
       members_[copyset] = member;
@@ -207,6 +209,16 @@ void ClusterMeta::WatchAttributes(AttributeWatcher watcher) {
   MutexLock lock(mu_);
   for (auto& [id, member] : members_) member->client->leases().Watch(watcher);
   watcher_ = std::move(watcher);
+}
+
+void ClusterMeta::WatchLocks(std::function<void(InodeId)> lost) {
+  MutexLock lock(lost_mu_);
+  lost_lock_ = std::move(lost);
+}
+
+void ClusterMeta::LostLock(InodeId inode) {
+  MutexLock lock(lost_mu_);
+  if (lost_lock_) lost_lock_(inode);
 }
 
 ClusterMeta::Sole ClusterMeta::SoleCopyset() {
@@ -550,6 +562,29 @@ Result<std::vector<Status>> ClusterMeta::ReplaceChunks(const std::vector<meta::R
   }
   CURVEFS_TRY(const MemberPtr member, Of(requests.front().inode));
   return member->meta->ReplaceChunks(requests);
+}
+
+std::vector<meta::SharedObject> ClusterMeta::TakeSparse(uint32_t) {
+  const SteadyTime now = Clock::System().Steady();
+  if (now < sparse_pause_) return {};
+  auto partitions = Partitions();
+  std::ranges::sort(partitions, {}, &Routes::Partition::id);
+  const auto at = std::ranges::find_if(partitions, [&](const auto& p) { return p.id >= sparse_partition_; });
+  if (at == partitions.end()) {
+    sparse_pause_ = now + kSparsePause;
+    sparse_partition_ = PartitionId(0);
+    return {};
+  }
+  if (at->id != sparse_partition_) sparse_from_.clear();
+  sparse_partition_ = at->id;
+  const auto member = Of(at->id);
+  auto found = member ? (*member)->meta->Sparse(at->id, &sparse_from_) : Fail(member.error());
+  // What cannot be asked now is asked in the next round.
+  if (!found || sparse_from_.empty()) {
+    sparse_from_.clear();
+    sparse_partition_ = PartitionId(at->id.value + 1);
+  }
+  return found.value_or(std::vector<meta::SharedObject>());
 }
 
 Result<meta::CloneReply> ClusterMeta::CloneRange(const meta::CloneRequest& request) {

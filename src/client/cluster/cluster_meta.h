@@ -87,7 +87,8 @@ class ClusterMeta final : public MetaClient {
   Result<std::vector<Result<meta::AppendReply>>> AppendChunks(
       const std::vector<meta::AppendRequest>& requests) override;
   Result<std::vector<Status>> ReplaceChunks(const std::vector<meta::ReplaceRequest>& requests) override;
-  std::vector<meta::SharedObject> TakeSparse(uint32_t) override { return {}; }
+  // Some of one partition after the other, then none for a while. From one thread.
+  std::vector<meta::SharedObject> TakeSparse(uint32_t max) override;
   Result<meta::Inode> ZeroRange(InodeId inode, uint64_t offset, uint64_t len, bool kill_suid_gid) override;
   Result<meta::Inode> Allocate(InodeId inode, uint64_t end, bool extend, bool kill_suid_gid) override;
   // kCrossDevice: files of different partitions share no objects; the content is to be copied.
@@ -102,6 +103,7 @@ class ClusterMeta final : public MetaClient {
   Duration AttributesHold(const meta::Inode& inode) override;
   bool PlaceHolds(InodeId parent, std::string_view name, InodeId dir) override;
   void WatchAttributes(AttributeWatcher watcher) override;
+  void WatchLocks(std::function<void(InodeId)> lost) override;
   Status SetLock(InodeId inode, const meta::FileLock& lock) override;
   Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& wanted) override;
   bool HoldsLock(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) override;
@@ -156,6 +158,8 @@ class ClusterMeta final : public MetaClient {
   Status CheckLimits(uint64_t inodes, uint64_t bytes);
   Status LearnUsage(Duration old);  // if it is older than that
 
+  void LostLock(InodeId inode);
+
   const ClusterMetaOptions options_;
   meta::FsContext context_;
   InodeId root_ = kRootInode;
@@ -164,6 +168,11 @@ class ClusterMeta final : public MetaClient {
   const SteadyTime opened_ = Clock::System().Steady();
   SteadyTime upkept_{}, learned_ = opened_;  // of Upkeep's thread
 
+  PartitionId sparse_partition_;  // where TakeSparse goes on
+  std::string sparse_from_;
+  SteadyTime sparse_pause_{};
+  Mutex lost_mu_;  // held while it is called
+  std::function<void(InodeId)> lost_lock_ CURVEFS_GUARDED_BY(lost_mu_);
   Mutex used_mu_;  // a leaf
   MetaUsage used_ CURVEFS_GUARDED_BY(used_mu_);
   SteadyTime used_at_ CURVEFS_GUARDED_BY(used_mu_){};

@@ -97,8 +97,8 @@ bool ContentLease::Keep(InodeId inode, uint64_t version) {
   return false;
 }
 
-bool ContentLease::MayStore(InodeId inode, const std::function<std::optional<uint64_t>()>& version) {
-  if (!any_) return true;
+Status ContentLease::MayStore(InodeId inode, const std::function<Result<uint64_t>()>& version) {
+  if (!any_) return {};
   uint64_t known = 0;
   {
     MutexLock lock(mu_);
@@ -108,17 +108,17 @@ bool ContentLease::MayStore(InodeId inode, const std::function<std::optional<uin
       changed_.WaitUntil(mu_, Clock::System().Steady() + kAgain);
     }
     const auto it = lost_.find(inode);
-    if (it == lost_.end()) return true;
+    if (it == lost_.end()) return {};
     known = it->second;
   }
-  const std::optional<uint64_t> now = version();
+  CURVEFS_TRY(const uint64_t now, version());
   MutexLock lock(mu_);
   lost_.erase(inode);
-  if (now == known) return true;
+  if (now == known) return {};
   ++counters_.lost;
   Log(LogLevel::kError, "what was written to inode " + std::to_string(inode.value) +
                             " is lost: this mount was silent for too long, and others have changed the file");
-  return false;
+  return Code::kStale;
 }
 
 void ContentLease::Stored(InodeId inode) {
@@ -127,6 +127,21 @@ void ContentLease::Stored(InodeId inode) {
   kept_.erase(inode);
   lost_.erase(inode);
   any_ = !kept_.empty() || !lost_.empty();
+}
+
+// What was kept back was based on the version before, unless others have changed the file too.
+void ContentLease::Cut(InodeId inode, uint64_t length, uint64_t changes, uint64_t version) {
+  if (!any_) return;
+  MutexLock lock(mu_);
+  for (auto* files : {&kept_, &lost_}) {
+    const auto it = files->find(inode);
+    if (it == files->end()) continue;
+    if (length == 0) {
+      files->erase(it);  // nothing is left of it
+    } else if (it->second + changes == version) {
+      it->second = version;
+    }
+  }
 }
 
 // ---- The lease
@@ -146,7 +161,7 @@ void ContentLease::Store() {
   } else {
     not_before_ = Clock::System().Steady() + kLongestPause;  // files are stored as they are closed
   }
-  if (phase_ != Phase::kStoring || number != stores_) return;        // that was of a lease before
+  if (phase_ != Phase::kStoring || number != stores_) return;  // that was of a lease before
   phase_ = Phase::kReturning;
   changed_.NotifyAll();
 }

@@ -40,8 +40,9 @@ class ContentLease final : public KeptBack {
   // Never waits.
   bool Keep(InodeId inode, uint64_t version) override;
   // Waits for the copyset if the lease may be lost.
-  bool MayStore(InodeId inode, const std::function<std::optional<uint64_t>()>& version) override;
+  Status MayStore(InodeId inode, const std::function<Result<uint64_t>()>& version) override;
   void Stored(InodeId inode) override;
+  void Cut(InodeId inode, uint64_t length, uint64_t changes, uint64_t version) override;
 
   // Gives the lease back, and takes it no more; `store` is not called any more. All has been stored before.
   // Waits for the copyset's answer, or its client's end.
@@ -74,7 +75,8 @@ class ContentLease final : public KeptBack {
   std::atomic<bool> any_ = false;  // of both
   uint64_t stores_ CURVEFS_GUARDED_BY(mu_) = 0;
   Duration time_ CURVEFS_GUARDED_BY(mu_){};  // for so long after a request that was answered it holds
-  SteadyTime until_ CURVEFS_GUARDED_BY(mu_){}, used_ CURVEFS_GUARDED_BY(mu_){}, taken_ CURVEFS_GUARDED_BY(mu_){};
+  SteadyTime until_ CURVEFS_GUARDED_BY(mu_){}, used_ CURVEFS_GUARDED_BY(mu_){},
+      taken_ CURVEFS_GUARDED_BY(mu_){};
   SteadyTime not_before_ CURVEFS_GUARDED_BY(mu_){};
   Duration pause_ CURVEFS_GUARDED_BY(mu_), retry_ CURVEFS_GUARDED_BY(mu_);
   int in_a_row_ CURVEFS_GUARDED_BY(mu_) = 0;

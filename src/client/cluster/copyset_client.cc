@@ -18,7 +18,7 @@ constexpr Duration kGoodbye = std::chrono::milliseconds(500);
 // An idle mount hears of a new leader that soon: until all mounts have, that one grants no locks.
 constexpr Duration kRenewWithin = std::chrono::seconds(2);
 constexpr Duration kNudged = std::chrono::milliseconds(50);  // the soonest, when there seems to be one
-constexpr size_t kMaxServers = 64;                           // named, and learned by hints
+constexpr size_t kMaxServers = 4096;                         // named, and learned since
 constexpr Duration kLookAgain = std::chrono::seconds(1);
 constexpr Duration kTellAgain = std::chrono::milliseconds(500);
 
@@ -165,11 +165,15 @@ Status CopysetClient::LookForOthers() {
   if (now) {
     const auto found = options_.find_servers();
     if (!found) status = found.error();
+    std::vector<size_t> there;
     for (const net::Address& address : found.value_or(std::vector<net::Address>())) {
       const size_t known = servers();
       const size_t at = Find(address.ToString());
+      if (at < kMaxServers) there.push_back(at);
       if (at == known && at < kMaxServers) leader_.store(at, std::memory_order_relaxed);
     }
+    MutexLock lock(servers_mu_);
+    if (!there.empty()) asked_ = std::move(there);
   }
   looking_ = false;
   return status;
@@ -187,8 +191,10 @@ CopysetClient::Asked CopysetClient::Ask(proto::MetaCall call, const std::string&
     attempts_.fetch_add(1, std::memory_order_relaxed);
     size_t at = leader_.load(std::memory_order_relaxed);
     auto elsewhere = [&] {
-      leader_.compare_exchange_strong(at, (at + 1) % servers());
-      if (++lost % servers() == 0) looked = LookForOthers();
+      size_t of = 0;
+      const size_t next = NextServer(at, &of);
+      leader_.compare_exchange_strong(at, next);
+      if (++lost % of == 0) looked = LookForOthers();
     };
     Duration pause = round < 4 ? kShortPause : std::min<Duration>(kShortPause * round, kLongPause);
     asked.attempt = leases_.Sending(at);
@@ -360,6 +366,14 @@ net::BlockingClient& CopysetClient::server(size_t i) {
   return *servers_[i].client;
 }
 
+// Those that have moved away are not asked in turn.
+size_t CopysetClient::NextServer(size_t at, size_t* of) {
+  MutexLock lock(servers_mu_);
+  *of = asked_.size();
+  const auto it = std::ranges::find(asked_, at);
+  return it == asked_.end() || it + 1 == asked_.end() ? asked_.front() : *(it + 1);
+}
+
 size_t CopysetClient::servers() {
   MutexLock lock(servers_mu_);
   return servers_.size();
@@ -391,6 +405,7 @@ size_t CopysetClient::Find(const std::string& text) {
                                  }};
   servers_.push_back({*address, std::make_unique<net::BlockingClient>(options, std::move(events))});
   *self = servers_.back().client.get();
+  asked_.push_back(at);
   return at;
 }
 

@@ -113,15 +113,20 @@ class CopysetClient {
   uint64_t copyset() const { return options_.copyset; }
   bool keeps_leases() const { return options_.leases; }
 
-  // `timeout`: 0 is that of the options.
+  // `timeout`: 0 is that of the options. `within`: in that session alone, if it is not 0: kFenced if it is
+  // over, and nothing was done.
   template <typename Response, typename Request>
   Result<Response> Change(proto::MetaCall call, Request request, Duration timeout = Duration(),
-                          meta::LockedBy* by = nullptr) {
+                          meta::LockedBy* by = nullptr, uint64_t within = 0) {
     if (timeout == Duration()) timeout = options_.timeout;
     Address(request.mutable_header());
     for (int round = 0;; ++round) {
       if (options_.early) MakeRoom();
       const Ticket ticket = Number(request.mutable_header());
+      if (within != 0 && ticket.session != within) {
+        Done(ticket);
+        return Fail(Code::kFenced, "the session has ended");
+      }
       Asked asked = Ask(call, request.SerializeAsString(), timeout, &ticket);
       if (!asked.kept) Done(ticket);
       if (WaitForLock(&asked, by, round)) continue;
@@ -243,10 +248,11 @@ class CopysetClient {
   void Nudge();
   void HeardOf(uint64_t session, uint64_t term);
   bool Pause(Duration time);  // false: stopped
-  Status LookForOthers();  // kStale: as find_servers
+  Status LookForOthers();     // kStale: as find_servers
   net::BlockingClient& server(size_t i);
   size_t servers();
-  size_t Find(const std::string& address);  // servers() if there can be none
+  size_t NextServer(size_t at, size_t* of);  // *of: how many are asked in turn
+  size_t Find(const std::string& address);   // servers() if there can be none
   void OnNews(net::BlockingClient& from, std::string_view bytes);
 
   template <typename Response>
@@ -267,6 +273,9 @@ class CopysetClient {
     std::unique_ptr<net::BlockingClient> client;
   };
   std::vector<Server> servers_ CURVEFS_GUARDED_BY(servers_mu_);  // only grows
+  // Those that are asked in turn: named in the options, or by find_servers when it was last asked, or learned
+  // since. Never empty.
+  std::vector<size_t> asked_ CURVEFS_GUARDED_BY(servers_mu_);
   SteadyTime looked_ CURVEFS_GUARDED_BY(servers_mu_){};
   std::atomic<size_t> leader_{0};  // a guess
   std::atomic<uint64_t> calls_{0}, attempts_{0}, not_leader_{0}, unavailable_{0}, unknown_{0}, sessions_{0};

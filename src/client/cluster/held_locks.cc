@@ -24,7 +24,42 @@ void ToWire(const FileLock& lock, proto::FileLock* out) {
   out->set_pid(lock.pid);
 }
 
+// What is written under it is for whoever has it next.
+bool Guards(const FileLock& lock) {
+  return lock.type == meta::LockType::kWrite && lock.kind != meta::LockKind::kAppend;
+}
+
 }  // namespace
+
+HeldLocks::HeldLocks(CopysetClient& copyset, std::function<void(InodeId)> drop)
+    : copyset_(copyset), drop_(std::move(drop)), drop_later_(Duration(), [this] { Drop(); }) {}
+
+void HeldLocks::Drop() {
+  MutexLock guard(mu_);
+  while (!dropping_.empty()) {
+    const InodeId inode = *dropping_.begin();
+    mu_.Unlock();
+    if (drop_) drop_(inode);
+    mu_.Lock();
+    dropping_.erase(inode);
+    dropped_.NotifyAll();
+  }
+}
+
+Result<uint64_t> HeldLocks::SessionFor(std::span<const InodeId> files) {
+  const uint64_t session = copyset_.session();
+  MutexLock guard(mu_);
+  if (held_.empty() && dropping_.empty()) return 0;
+  Within(session);
+  bool guarded = false;
+  for (const InodeId inode : files) {
+    if (dropping_.contains(inode))
+      return Fail(Code::kFenced, "the lock under which this was written is lost");
+    const auto it = held_.find(inode);
+    guarded |= it != held_.end() && std::ranges::any_of(it->second.all(), Guards);
+  }
+  return guarded ? session_ : 0;
+}
 
 // `*again`: a new leader was told what is held while this was under way, and perhaps without it.
 Status HeldLocks::SetOnce(InodeId inode, const FileLock& lock, bool* again) {
@@ -36,6 +71,8 @@ Status HeldLocks::SetOnce(InodeId inode, const FileLock& lock, bool* again) {
   {
     MutexLock guard(mu_);
     Within(session);
+    // Whoever has the lock now reads what is there, and not what is being dropped.
+    while (lock.type != meta::LockType::kUnlock && dropping_.contains(inode)) dropped_.Wait(mu_);
     request.set_order(++order_);
     round = rounds_;
   }
@@ -86,7 +123,11 @@ void HeldLocks::Within(uint64_t session) {
   Log(LogLevel::kWarning, "advisory locks on " + std::to_string(held_.size()) +
                               " files are lost with the session that held them; whoever relied on them must "
                               "take them again");
+  for (const auto& [inode, locks] : held_) {
+    if (std::ranges::any_of(locks.all(), Guards)) dropping_.insert(inode);
+  }
   held_.clear();
+  if (!dropping_.empty()) drop_later_.Hurry();
 }
 
 Result<std::optional<FileLock>> HeldLocks::Conflict(InodeId inode, const FileLock& wanted) {

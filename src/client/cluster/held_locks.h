@@ -6,8 +6,11 @@
 #include <functional>
 #include <map>
 #include <optional>
+#include <set>
+#include <span>
 
 #include "base/ids.h"
+#include "base/later.h"
 #include "base/mutex.h"
 #include "base/status.h"
 #include "client/cluster/copyset_client.h"
@@ -17,8 +20,9 @@ namespace curvefs::client {
 
 class HeldLocks {
  public:
-  // `copyset` outlives it.
-  explicit HeldLocks(CopysetClient& copyset) : copyset_(copyset) {}
+  // `copyset` outlives it. `drop`: a lock to write the file was lost with its session; what was written under
+  // it, and is not stored, must not come over what others write now. On a thread of its own.
+  HeldLocks(CopysetClient& copyset, std::function<void(InodeId)> drop);
 
   // kWouldBlock: somebody else has it; nobody waits here. kNoMemory: there are too many.
   Status Set(InodeId inode, const meta::FileLock& lock);
@@ -31,9 +35,14 @@ class HeldLocks {
   // lost: others may have had it meanwhile.
   Status SayAgain();
 
+  // Those files are about to be changed: in that session alone; 0: in any. kFenced: what was written under a
+  // lost lock is not dropped yet.
+  Result<uint64_t> SessionFor(std::span<const InodeId> files);
+
   size_t size();
 
  private:
+  void Drop();
   Status SetOnce(InodeId inode, const meta::FileLock& lock, bool* again);
   void Within(uint64_t session) CURVEFS_REQUIRES(mu_);
 
@@ -44,6 +53,10 @@ class HeldLocks {
   uint64_t rounds_ CURVEFS_GUARDED_BY(mu_) = 0;   // of SayAgain
   uint64_t session_ CURVEFS_GUARDED_BY(mu_) = 0;  // under which all of these are held
   std::map<InodeId, meta::FileLocks> held_ CURVEFS_GUARDED_BY(mu_);
+  std::set<InodeId> dropping_ CURVEFS_GUARDED_BY(mu_);
+  CondVar dropped_;
+  const std::function<void(InodeId)> drop_;
+  Later drop_later_;
 };
 
 }  // namespace curvefs::client

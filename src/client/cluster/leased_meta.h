@@ -68,6 +68,7 @@ class LeasedMeta final : public MetaClient {
   bool shared() const override { return true; }
   Duration AttributesHold(const meta::Inode& inode) override;
   void WatchAttributes(AttributeWatcher watcher) override { below_.WatchAttributes(std::move(watcher)); }
+  void WatchLocks(std::function<void(InodeId)> lost) override { below_.WatchLocks(std::move(lost)); }
   Status SetLock(InodeId inode, const meta::FileLock& lock) override;
   Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& wanted) override;
   bool HoldsLock(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) override;

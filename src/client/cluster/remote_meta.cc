@@ -64,8 +64,8 @@ void AddTo(std::vector<Limit>* limits, const Limits& in) {
 
 }  // namespace
 
-RemoteMeta::RemoteMeta(CopysetClient& copyset)
-    : copyset_(copyset), access_(copyset), open_(copyset), locks_(copyset) {
+RemoteMeta::RemoteMeta(CopysetClient& copyset, std::function<void(InodeId)> lost_lock)
+    : copyset_(copyset), access_(copyset), open_(copyset), locks_(copyset, std::move(lost_lock)) {
   copyset_.OnNewLeader([this] {
     // Fenced: there will be another session, and another call.
     auto helps = [](const Status& s) {
@@ -389,6 +389,7 @@ Result<std::vector<Result<meta::AppendReply>>> RemoteMeta::AppendChunks(
     const std::vector<meta::AppendRequest>& requests) {
   std::vector<InodeId> files;
   for (const meta::AppendRequest& r : requests) files.push_back(r.inode);
+  CURVEFS_TRY(const uint64_t session, locks_.SessionFor(files));
   const LeaseCache::Changing changing(leases(), std::move(files));
   proto::AppendChunksRequest request;
   for (const meta::AppendRequest& r : requests) {
@@ -402,7 +403,8 @@ Result<std::vector<Result<meta::AppendReply>>> RemoteMeta::AppendChunks(
     for (const meta::ChunkRecord& record : r.records) ToWire(r.inode, record, file->add_chunk());
   }
   CURVEFS_TRY(const proto::AppendChunksResponse response,
-              copyset_.Change<proto::AppendChunksResponse>(MetaCall::kAppendChunks, std::move(request)));
+              copyset_.Change<proto::AppendChunksResponse>(MetaCall::kAppendChunks, std::move(request),
+                                                           Duration(), nullptr, session));
   if (static_cast<size_t>(response.file_size()) != requests.size())
     return Fail(Code::kIo, "an answer for other files than were asked about");
   std::vector<Result<meta::AppendReply>> replies;
@@ -476,6 +478,22 @@ Result<meta::CloneReply> RemoteMeta::CloneRange(const meta::CloneRequest& in) {
   CURVEFS_TRY(const proto::CloneRangeResponse response,
               copyset_.Change<proto::CloneRangeResponse>(MetaCall::kCloneRange, std::move(request)));
   return meta::CloneReply{.bytes = response.bytes(), .to = FromWire(response.to())};
+}
+
+Result<std::vector<meta::SharedObject>> RemoteMeta::Sparse(PartitionId partition, std::string* from) {
+  proto::ListSparseRequest request;
+  request.mutable_header()->set_partition_id(partition.value);
+  request.set_after(*from);
+  CURVEFS_TRY(auto response, copyset_.InSession<proto::ListSparseResponse>(MetaCall::kListSparse, request));
+  *from = std::move(*response.mutable_last());
+  std::vector<meta::SharedObject> objects;
+  for (const proto::SparseObject& in : response.object()) {
+    meta::SharedObject object{.chunk = ChunkId(in.chunk_id()), .size = in.size(), .users = {}};
+    for (int i = 0; i < std::min(in.inode_id_size(), in.chunk_index_size()); ++i)
+      object.users.push_back({InodeId(in.inode_id(i)), in.chunk_index(i)});
+    objects.push_back(std::move(object));
+  }
+  return objects;
 }
 
 Result<ChunkId> RemoteMeta::NewChunks(uint32_t n) {

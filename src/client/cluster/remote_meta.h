@@ -20,7 +20,8 @@ namespace curvefs::client {
 class RemoteMeta final {
  public:
   // `copyset` outlives it.
-  explicit RemoteMeta(CopysetClient& copyset);
+  // `lost_lock`: see HeldLocks.
+  RemoteMeta(CopysetClient& copyset, std::function<void(InodeId)> lost_lock);
   ~RemoteMeta() { copyset_.OnNewLeader(nullptr); }
 
   Result<meta::Inode> GetInode(InodeId inode);
@@ -52,6 +53,8 @@ class RemoteMeta final {
   Result<meta::Inode> Allocate(InodeId inode, uint64_t end, bool extend, bool kill_suid_gid);
   Result<meta::CloneReply> CloneRange(const meta::CloneRequest& request);
   Result<ChunkId> NewChunks(uint32_t n);
+  // A few of them, from *from on, which becomes where to go on; empty: the first, and that there are no more.
+  Result<std::vector<meta::SharedObject>> Sparse(PartitionId partition, std::string* from);
 
   Result<meta::Inode> OpenInode(InodeId inode);
   void NoteClosed(InodeId inode) { open_.Close(inode); }

@@ -105,6 +105,8 @@ Result<meta::Inode> Vfs::SetAttributes(const Caller& caller, InodeId id, const S
     CURVEFS_CHECK_OK(judge());
     if (c.LetOwnerWait(request)) return c.Attributes(id);
   }
+  // Of what was answered before, and may go with this.
+  const auto had = c.late.GetWaiting(id);
   // The owner is looked at when what was written is there, which may take long.
   if (caller.uid != 0 && (request.mode || request.uid || request.gid) && c.written.Get(id)) c.Settle(id);
   CURVEFS_CHECK_OK(judge());
@@ -123,6 +125,7 @@ Result<meta::Inode> Vfs::SetAttributes(const Caller& caller, InodeId id, const S
     if (inode && request.kill_suid_gid) inode = c.DropForeignSetgid(caller, *std::move(inode));
   } else {
     inode = c.meta.SetAttributes(request);
+    if (!inode && had && inode.error().code() != Code::kNotFound) c.late.PutBack(id, *had);
   }
   if (inode) c.ApplyDirty(&*inode, dirty);
   if (inode && !resized) c.ShowBlocks(&*inode);
@@ -243,9 +246,7 @@ Status Vfs::SyncFs() {
   Core& c = *core_;
   if (c.options.read_only) return Status();
   Status flushed = c.data.FlushAll();
-  if (!flushed.ok()) {
-    for (const InodeId inode : c.late.Waiting()) c.SetWaiting(inode);
-  }
+  for (const InodeId inode : c.late.Waiting()) c.SetWaiting(inode);  // with no content to go with
   Status synced = c.meta.Sync();
   return flushed.ok() ? synced : flushed;
 }

@@ -5,9 +5,11 @@
 // Thread-safe.
 #pragma once
 
+#include <array>
 #include <atomic>
 #include <optional>
 #include <unordered_map>
+#include <utility>
 #include <vector>
 
 #include "base/mutex.h"
@@ -29,14 +31,33 @@ class LateAttributes {
   // In the place of what was there. `wait`: for whatever stores the content next; else the caller does, and
   // takes back what is left. False: content is being stored without them. True and nothing to be stored
   // (which WrittenTimes says, asked afterwards): the caller must Take them back.
-  bool Put(InodeId inode, const meta::SetAttrRequest& attributes, bool wait) {
+  // `stored`: the file as the metadata have it, see ChangedSince.
+  bool Put(InodeId inode, const meta::SetAttrRequest& attributes, bool wait, const meta::Inode& stored) {
     MutexLock lock(mu_);
     File& file = files_[inode];
     if (file.sending) return false;
+    if (!file.attributes) file.was = OwnerOf(stored);
     file.attributes = attributes;
     file.wait = wait;
     any_ = true;
     return true;
+  }
+  // What was taken, and could not be set: it waits again, for whatever comes next.
+  void PutBack(InodeId inode, const meta::SetAttrRequest& attributes) {
+    MutexLock lock(mu_);
+    File& file = files_[inode];
+    meta::SetAttrRequest both = file.attributes.value_or(meta::SetAttrRequest{.inode = inode});
+    AddEarlier(attributes, &both);
+    if (!both.ctime) both.ctime = attributes.ctime;
+    file.attributes = both;
+    file.wait = any_ = true;
+  }
+  // Whether somebody else has set owner or mode since the first of these began to wait.
+  bool ChangedSince(const meta::Inode& stored) const {
+    if (!any_) return false;
+    MutexLock lock(mu_);
+    auto it = files_.find(stored.id);
+    return it != files_.end() && it->second.was && *it->second.was != OwnerOf(stored);
   }
   // The time of a write counts from here on, not one that was set before.
   void Wrote(InodeId inode) {
@@ -56,6 +77,7 @@ class LateAttributes {
     MutexLock lock(mu_);
     File& file = files_[inode];
     file.sending = any_ = true;
+    file.sent = file.attributes;
     return file.attributes;
   }
   void Sent(InodeId inode, bool stored) {
@@ -63,13 +85,32 @@ class LateAttributes {
     auto it = files_.find(inode);
     if (it == files_.end()) return;
     it->second.sending = false;
-    if (stored || !it->second.attributes) Erase(it);
+    if ((stored && it->second.attributes == it->second.sent) || !it->second.attributes) Erase(it);
   }
   // What is still here goes another way, or nowhere.
-  std::optional<meta::SetAttrRequest> Take(InodeId inode) { return Take(inode, /*waiting_only=*/false); }
-  // The same for what waits: nobody else sees to it.
-  std::optional<meta::SetAttrRequest> TakeWaiting(InodeId inode) {
-    return Take(inode, /*waiting_only=*/true);
+  std::optional<meta::SetAttrRequest> Take(InodeId inode) {
+    if (!any_) return std::nullopt;
+    MutexLock lock(mu_);
+    auto it = files_.find(inode);
+    if (it == files_.end()) return std::nullopt;
+    auto was = std::exchange(it->second.attributes, std::nullopt);
+    if (!it->second.sending) Erase(it);
+    return was;
+  }
+  // What waits: nobody else sees to it.
+  std::optional<meta::SetAttrRequest> GetWaiting(InodeId inode) const {
+    if (!any_) return std::nullopt;
+    MutexLock lock(mu_);
+    auto it = files_.find(inode);
+    return it == files_.end() || !it->second.wait ? std::nullopt : it->second.attributes;
+  }
+  // They are set, or there is nothing any more to set them on. Others that came meanwhile stay.
+  void Settled(InodeId inode, const meta::SetAttrRequest& attributes) {
+    MutexLock lock(mu_);
+    auto it = files_.find(inode);
+    if (it == files_.end() || it->second.attributes != attributes) return;
+    it->second.attributes.reset();
+    if (!it->second.sending) Erase(it);
   }
   std::vector<InodeId> Waiting() const {
     MutexLock lock(mu_);
@@ -81,19 +122,13 @@ class LateAttributes {
   }
 
  private:
+  using Owner = std::array<uint32_t, 3>;
+  static Owner OwnerOf(const meta::Inode& inode) { return {inode.mode, inode.uid, inode.gid}; }
   struct File {
-    std::optional<meta::SetAttrRequest> attributes;
+    std::optional<meta::SetAttrRequest> attributes, sent;
+    std::optional<Owner> was;  // in the metadata, when the first began to wait
     bool wait = false, sending = false;
   };
-  std::optional<meta::SetAttrRequest> Take(InodeId inode, bool waiting_only) {
-    if (!any_) return std::nullopt;
-    MutexLock lock(mu_);
-    auto it = files_.find(inode);
-    if (it == files_.end() || (waiting_only && !it->second.wait)) return std::nullopt;
-    auto was = std::exchange(it->second.attributes, std::nullopt);
-    if (!it->second.sending) Erase(it);
-    return was;
-  }
   void Erase(std::unordered_map<InodeId, File>::iterator it) CURVEFS_REQUIRES(mu_) {
     files_.erase(it);
     any_ = !files_.empty();

@@ -3,6 +3,7 @@
 #include <thread>
 
 #include "base/blocking.h"
+#include "base/log.h"
 #include "client/served_caller.h"
 #include "client/vfs/vfs_core.h"
 
@@ -37,13 +38,23 @@ Status Vfs::SetLock(InodeId inode, HandleId handle, meta::FileLock lock) {
 // so.
 Status Vfs::Core::Store(InodeId id) {
   Status s = data.Flush(id, true);
-  if (!s.ok()) SetWaiting(id);
-  if (!meta.shared() || !IsNoRoom(s.code())) return s;
-  files.Refuse(id, s.code());
+  SetWaiting(id);
+  if (meta.shared() && IsNoRoom(s.code())) LetGo(id, s.code());
+  return s;
+}
+
+void Vfs::Core::LetGo(InodeId id, Code why) {
+  files.Refuse(id, why);
   (void)data.Change(id, 0, ~uint64_t{0}, [] { return Status(); });
   Dropped(id);
   pages.Forget(id);
-  return s;
+}
+
+void Vfs::Core::LostLock(InodeId id) {
+  if (data.DirtyEnd(id) == 0) return pages.Forget(id);
+  Log(LogLevel::kError, "what was written last to inode " + std::to_string(id.value) +
+                            " is dropped: the lock on it was lost, since this mount was silent for too long");
+  LetGo(id, Code::kIo);
 }
 
 Result<std::optional<meta::FileLock>> Vfs::LockConflict(InodeId inode, const meta::FileLock& wanted) {

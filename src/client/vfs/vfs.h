@@ -114,10 +114,13 @@ class KeptBack {
   virtual ~KeptBack() = default;
   // The file is closed, and its stored content has that version: whether the rest may wait.
   virtual bool Keep(InodeId inode, uint64_t version) = 0;
-  // Its content is about to be stored. False: others may have looked meanwhile, and have changed it (`version`
-  // asks for that of now, nothing: it is gone); what was kept back is worth nothing any more.
-  virtual bool MayStore(InodeId inode, const std::function<std::optional<uint64_t>()>& version) = 0;
+  // Its content is about to be stored. kStale: others may have looked meanwhile, and have changed it
+  // (`version` asks for that of now); what was kept back is worth nothing any more. Errors of `version`: not
+  // now.
+  virtual Status MayStore(InodeId inode, const std::function<Result<uint64_t>()>& version) = 0;
   virtual void Stored(InodeId inode) = 0;
+  // This mount has cut or grown the stored content, in so many changes, and it has that version now.
+  virtual void Cut(InodeId inode, uint64_t length, uint64_t changes, uint64_t version) = 0;
 };
 
 struct VfsOptions {

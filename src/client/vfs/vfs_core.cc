@@ -53,20 +53,19 @@ Result<std::vector<meta::ChunkRecord>> MetaChunkIndex::Records(InodeId inode, ui
   return meta_.Records(inode, offset, len);
 }
 
-bool MetaChunkIndex::MayAppend(InodeId id) {
-  if (kept_back_ == nullptr) return true;
-  const bool may = kept_back_->MayStore(id, [&]() -> std::optional<uint64_t> {
-    const auto inode = meta_.GetInode(id);
-    if (!inode) return std::nullopt;
-    // Others may have changed the owner or mode since, which leaves the version as it is.
-    if (const auto set = late_.Get(id); set && set->ctime && *set->ctime < inode->ctime) (void)late_.Take(id);
-    return inode->version;
+Status MetaChunkIndex::MayAppend(InodeId id) {
+  if (kept_back_ == nullptr) return {};
+  const Status may = kept_back_->MayStore(id, [&]() -> Result<uint64_t> {
+    CURVEFS_TRY(const meta::Inode inode, meta_.GetInode(id));
+    // The version says nothing of these.
+    if (late_.ChangedSince(inode)) (void)late_.Take(id);
+    return inode.version;
   });
-  if (!may) {
-    (void)written_.Forget(id);
-    (void)late_.Take(id);
-  }
-  return may;
+  if (may.code() != Code::kStale) return may;
+  (void)written_.Forget(id);
+  (void)late_.Take(id);
+  lost_(id);
+  return Code::kNotFound;
 }
 
 Result<std::vector<MetaChunkIndex::Appended>> MetaChunkIndex::Append(std::vector<FileRecords> files) {
@@ -184,15 +183,17 @@ bool Vfs::Core::OwnerMayWait(const meta::SetAttrRequest& request) {
 
 bool Vfs::Core::LetOwnerWait(const meta::SetAttrRequest& request) {
   const InodeId id = request.inode;
+  const auto stored = meta.GetInode(id);
+  if (!stored) return false;
   const auto had = late.Get(id);
   meta::SetAttrRequest set = request;
   if (had) AddEarlier(*had, &set);
   if (!set.ctime) set.ctime = clock.Wall();
-  if (!late.Put(id, set, /*wait=*/true)) return false;  // content is on its way without them
+  if (!late.Put(id, set, /*wait=*/true, *stored)) return false;  // content is on its way without them
   if (OwnerMayWait(request)) return true;
   // Some has been stored without them meanwhile; or with them.
   if (!late.Take(id)) return true;
-  if (had) (void)late.Put(id, *had, /*wait=*/true);
+  if (had) late.PutBack(id, *had);
   return false;
 }
 
@@ -210,7 +211,7 @@ Result<bool> Vfs::Core::SetWithContent(meta::SetAttrRequest* request) {
     const bool times_only = same && (IsPlain(inode) || !(set.uid || set.gid || set.kill_suid_gid));
     if (times_only) set = {.inode = id, .atime = set.atime, .mtime = set.mtime};
     if (!set.ctime) set.ctime = clock.Wall();
-    noted = late.Put(id, set, times_only);  // else other content is on its way, and goes first
+    noted = late.Put(id, set, times_only, inode);  // else other content is on its way, and goes first
     if (noted && times_only && written.Get(id)) return true;
     (void)data.Flush(id, true);
   }
@@ -221,10 +222,17 @@ Result<bool> Vfs::Core::SetWithContent(meta::SetAttrRequest* request) {
 }
 
 void Vfs::Core::SetWaiting(InodeId inode) {
-  const auto left = late.TakeWaiting(inode);
-  if (!left) return;
-  if (left->mtime) (void)written.Forget(inode);
-  (void)meta.SetAttributes(*left);
+  if (!late.GetWaiting(inode)) return;
+  // In turn with content, which may take them along.
+  (void)data.Change(inode, 0, 0, [&]() -> Status {
+    const auto left = late.GetWaiting(inode);
+    if (!left) return {};
+    const auto set = meta.SetAttributes(*left);
+    if (!set && set.error().code() != Code::kNotFound) return set.error();  // they wait on
+    if (left->mtime) (void)written.Forget(inode);
+    late.Settled(inode, *left);
+    return {};
+  });
 }
 
 void Vfs::Core::Dropped(InodeId inode) {
@@ -299,23 +307,24 @@ Result<meta::Inode> Vfs::Core::Truncate(meta::SetAttrRequest request) {
   const uint64_t size = *request.size;
   // What stays of what was written goes first: the new length would show zeros if that were lost.
   if (size > 0 && data.DirtyEnd(request.inode) > 0) (void)data.Flush(request.inode, false);
-  const auto left = late.TakeWaiting(request.inode);
-  if (left) {
-    const auto mtime = request.mtime;  // the length changes the time anew
-    AddEarlier(*left, &request);
-    request.mtime = mtime;
-  }
   const Status cut = data.Change(request.inode, size, ~uint64_t{0}, [&]() -> Status {
+    const auto waiting = late.GetWaiting(request.inode);
+    if (waiting) {
+      const auto mtime = request.mtime;  // the length changes the time anew
+      AddEarlier(*waiting, &request);
+      request.mtime = mtime;
+    }
+    uint64_t steps = 0;
     do {  // a file of very many records takes several steps
       reply = meta.SetAttributes(request);
       if (!reply) return reply.error();
+      ++steps;
     } while (reply->length > size);
+    if (waiting) late.Settled(request.inode, *waiting);
+    if (options.kept_back != nullptr) options.kept_back->Cut(request.inode, size, steps, reply->version);
     return Status();
   });
-  if (!cut.ok()) {
-    if (left) (void)meta.SetAttributes(*left);
-    return Fail(cut);
-  }
+  if (!cut.ok()) return Fail(cut);
   if (meta.shared()) Dropped(request.inode);
   // What was dirty beyond is gone.
   if (meta.tracks_usage()) (void)meta.AnnounceLength(request.inode, size, /*exactly=*/true);

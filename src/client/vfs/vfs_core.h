@@ -189,11 +189,13 @@ class VirtualFiles {
 // data::ChunkIndex over the metadata service. Chunk ids are fetched in runs.
 class MetaChunkIndex final : public data::ChunkIndex {
  public:
-  // `kept_back`: may be null.
-  MetaChunkIndex(MetaClient& meta, WrittenTimes& written, LateAttributes& late, KeptBack* kept_back)
-      : meta_(meta), written_(written), late_(late), kept_back_(kept_back) {}
+  // `kept_back`: may be null. `lost`: what was written to that file is worth nothing any more, since others
+  // have changed it.
+  MetaChunkIndex(MetaClient& meta, WrittenTimes& written, LateAttributes& late, KeptBack* kept_back,
+                 std::function<void(InodeId)> lost)
+      : meta_(meta), written_(written), late_(late), kept_back_(kept_back), lost_(std::move(lost)) {}
   Result<std::vector<meta::ChunkRecord>> Records(InodeId inode, uint64_t offset, uint64_t len) override;
-  bool MayAppend(InodeId inode) override;
+  Status MayAppend(InodeId inode) override;
   Result<std::vector<Appended>> Append(std::vector<FileRecords> files) override;
   Result<std::vector<Status>> Replace(std::vector<Replacement> chunks) override;
   std::vector<meta::SharedObject> TakeSparse(uint32_t max) override { return meta_.TakeSparse(max); }
@@ -212,6 +214,7 @@ class MetaChunkIndex final : public data::ChunkIndex {
   WrittenTimes& written_;
   LateAttributes& late_;
   KeptBack* const kept_back_;
+  const std::function<void(InodeId)> lost_;
   Mutex lengths_mu_;  // a leaf
   std::map<InodeId, uint64_t> lengths_ CURVEFS_GUARDED_BY(lengths_mu_);
   Mutex mu_;  // held while the next run is fetched: whoever else wants ids waits for the same
@@ -270,11 +273,18 @@ struct Vfs::Core {
         objects(o),
         options(std::move(v)),
         clock(c),
-        index(m, written, late, options.kept_back),
+        index(m, written, late, options.kept_back,
+              [this](InodeId id) {
+                files.Refuse(id, Code::kIo);
+                pages.Forget(id);
+              }),
         data(index, o, d),
         trash(m, c, options.read_only ? Duration() : options.trash, options.control_uid,
               [this](InodeId dir) { Changed(dir); }),
-        control(options.control) {}
+        control(options.control) {
+    meta.WatchLocks([this](InodeId id) { LostLock(id); });
+  }
+  ~Core() { meta.WatchLocks(nullptr); }
 
   MetaClient& meta;
   object::ObjectStore& objects;
@@ -355,6 +365,9 @@ struct Vfs::Core {
   void Dropped(InodeId inode);
   Result<Opened> MakeOpenedFile(const meta::Inode& inode, int flags);  // whose attributes are of now
   Status Store(InodeId id);
+  // Drops what is not stored, and each open file will say why.
+  void LetGo(InodeId id, Code why);
+  void LostLock(InodeId id);  // as of MetaClient::WatchLocks
   // Whether content that the metadata have not yet may wait.
   bool KeepBack(const meta::Inode& inode);
   // Of an executable, which a write takes away.

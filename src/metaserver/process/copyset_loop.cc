@@ -69,9 +69,8 @@ Status CopysetLoop::Add(std::unique_ptr<HeldCopyset> held, bool create) {
 // Opens the state. Any thread may, as long as nobody else has `held`.
 Status CopysetLoop::OpenState(HeldCopyset& held) const {
   const CopysetDescription& d = held.description;
-  CURVEFS_TRY(held.copyset,
-              ReplicatedCopyset::Open(*parts_.disk, parts_.dir->CopysetDir(d.id), d.first, held.fs,
-                                      Clock::System(), *background_, parts_.copyset));
+  CURVEFS_TRY(held.copyset, ReplicatedCopyset::Open(*parts_.disk, parts_.dir->CopysetDir(d.id), d.first,
+                                                    held.fs, Clock::System(), *background_, parts_.copyset));
   return {};
 }
 
@@ -133,7 +132,13 @@ void CopysetLoop::Tick() {
 }
 
 void CopysetLoop::Housekeep() {
-  for (auto& [id, held] : copysets_) held->copyset->Housekeep();
+  const SteadyTime now = loop_.clock().Steady();
+  const Duration late = housekept_ == SteadyTime() ? Duration() : now - housekept_ - kHousekeeping;
+  housekept_ = now;
+  for (auto& [id, held] : copysets_) {
+    if (late > kHousekeeping) held->copyset->Excuse(late);
+    held->copyset->Housekeep();
+  }
   if (loop_.clock().Steady() >= look_for_room_) ReopenTheFull();
   loop_.After(kHousekeeping, [this] { Housekeep(); });
 }

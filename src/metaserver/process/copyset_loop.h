@@ -116,6 +116,7 @@ class CopysetLoop {
   std::unique_ptr<raft::Host> host_;  // goes first: its groups use the copysets
   std::set<raft::GroupId> creating_;  // or being opened again
   std::map<raft::GroupId, Broken> broken_;
+  SteadyTime housekept_{};  // last
   SteadyTime look_for_room_;
   bool hurries_ = false;  // the host is told to hurry soon
 };

@@ -19,6 +19,7 @@
 // Threads: as ObjectStore. None of its locks is held over I/O of the store or of a disk, and mu_ is a leaf.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <deque>
 #include <functional>
@@ -85,6 +86,7 @@ class DiskCacheStore final : public ObjectStore {
   Status DeleteMany(std::span<const ObjectName> names) override;
   Result<ObjectStat> Stat(const ObjectName& name) override;
   Result<Timestamp> WrittenAt(const ObjectName& name) override;
+  Result<Timestamp> StoreTime() override { return inner_->StoreTime(); }
   Status List(ChunkId from, const std::function<bool(const ObjectName&)>& visit, uint64_t* foreign) override;
   Status ListDetails(ChunkId from, const std::function<bool(const ObjectDetails&)>& visit,
                      uint64_t* foreign) override;
@@ -112,6 +114,8 @@ class DiskCacheStore final : public ObjectStore {
   void AwaitFills();
 
   DiskCacheStats stats() const;
+  // How many objects this process has lost on a disk before their upload. Cheap.
+  uint64_t lost() const { return lost_count_.load(std::memory_order_acquire); }
 
  private:
   static constexpr size_t kWholeFrom = 1 << 20;
@@ -218,7 +222,9 @@ class DiskCacheStore final : public ObjectStore {
   std::deque<ObjectName> uploads_ CURVEFS_GUARDED_BY(mu_);  // some may have been deleted since
   // Those with which the disk has trouble: each waits for itself, the others go on.
   std::multimap<SteadyTime, ObjectName> later_ CURVEFS_GUARDED_BY(mu_);
-  std::map<ObjectName, bool> lost_ CURVEFS_GUARDED_BY(mu_);  // put aside; whether a Sync has said so
+  // Given up, whether or not the disk lets go of them; whether a Sync has said so.
+  std::map<ObjectName, bool> lost_ CURVEFS_GUARDED_BY(mu_);
+  std::atomic<uint64_t> lost_count_{0};
   uint64_t waiting_ CURVEFS_GUARDED_BY(mu_) = 0, waiting_bytes_ CURVEFS_GUARDED_BY(mu_) = 0;
   uint64_t round_ CURVEFS_GUARDED_BY(mu_) = 1;  // what an earlier process left is of round 0
   uint32_t failures_in_a_row_ CURVEFS_GUARDED_BY(mu_) = 0;

@@ -594,6 +594,27 @@ TEST_F(WritebackTest, WhatCannotBeReadIsPutAsideInTheEnd) {
   EXPECT_TRUE(disk_.Files().contains("/cache/uuid/damaged/" + Name(1).ToString()));
 }
 
+TEST_F(WritebackTest, ADiskThatIsDeadCostsOnlyWhatWaitedThere) {
+  options_.min_backoff = std::chrono::microseconds(10);
+  Open();
+  for (auto op : {SimDisk::Op::kRead, SimDisk::Op::kRename, SimDisk::Op::kRemove, SimDisk::Op::kSync})
+    disk_.FailNth(op, 1, Code::kIo, uint64_t{1} << 40);
+  Put(1, "one");
+  EXPECT_TRUE(store_->Drain({}).ok()) << "nothing more will come of it";
+  EXPECT_EQ(store_->lost(), 1u);
+  Put(2, "two");
+  const std::vector both{Name(1), Name(2)};
+  EXPECT_EQ(store_->Sync(both).code(), Code::kIo);
+  EXPECT_TRUE(store_->Sync(both).ok()) << "said once";
+  EXPECT_FALSE(store_->DeleteMany(both).ok());
+  EXPECT_EQ(Inside(), std::set<uint64_t>{}) << "the other one is deleted";
+  EXPECT_TRUE(store_->Sync(std::vector{Name(1)}).ok()) << "nor is it said again while it cannot be deleted";
+  disk_.ClearFaults();
+  while (store_->stats().waiting_objects > 0) std::this_thread::yield();
+  EXPECT_EQ(Inside(), std::set<uint64_t>{1}) << "the disk has come back";
+  EXPECT_EQ(store_->lost(), 1u);
+}
+
 // Its file leaves write/ by a rename to damaged/, which a sync of write/ alone does not make durable.
 TEST_F(WritebackTest, AnObjectSetAsideAndDeletedDoesNotComeBackWithACrash) {
   for (const uint64_t chunk : {1, 2}) {

@@ -175,9 +175,11 @@ Status DiskCacheStore::DropLocal(const ObjectName& name, SteadyTime until, bool*
     return true;
   });
   if (!AwaitIdle(name, until)) return Code::kBusy;
-  lost_.erase(name);
   auto it = entries_.find(name);
-  if (it == entries_.end()) return {};
+  if (it == entries_.end()) {
+    lost_.erase(name);
+    return {};
+  }
   if (options_.read_only) return {Code::kReadOnly, "the cache is opened for reading only"};
   CacheDisk& disk = *shelves_[it->second.disk].disk;
   if (it->second.state == State::kClean) {
@@ -199,6 +201,7 @@ Status DiskCacheStore::DropLocal(const ObjectName& name, SteadyTime until, bool*
     waiting_bytes_ -= e.bytes;
     shelves_[e.disk].bytes -= e.bytes;
     entries_.erase(name);
+    lost_.erase(name);
   } else {
     e.state = State::kWaiting;
     uploads_.push_back(name);
@@ -234,7 +237,13 @@ Status DiskCacheStore::DeleteIdle(std::span<const ObjectName> names, SteadyTime 
     }
   }
   // Before the store: else a crash could bring one back, to be uploaded again when nobody knows it any more.
-  for (Shelf& shelf : shelves_) CURVEFS_CHECK_OK(shelf.disk->SyncRemoved(names));
+  for (Shelf& shelf : shelves_) {
+    Status s = shelf.disk->SyncRemoved(names);
+    if (s.ok()) continue;
+    if (first.ok()) first = std::move(s);
+    std::erase_if(inside,
+                  [&](const ObjectName& name) { return !shelf.disk->SyncRemoved(std::span(&name, 1)).ok(); });
+  }
   if (inside.empty()) return first;
   Status s = StoreIsAway()
                  ? Status(Code::kUnavailable, "the store is away; objects are deleted when it is back")
@@ -329,8 +338,11 @@ void DiskCacheStore::EndUpload(const ObjectName& name, Status status, Fault faul
   const bool damaged =
       fault == Fault::kDamaged ||
       (fault == Fault::kUnreadable && status.code() == Code::kIo && e.faults >= kMostUnreadable);
+  const bool news = damaged && lost_.emplace(name, false).second;
+  lost_count_ += news;
   if (status.ok()) {
     e.stored = true;
+    lost_.erase(name);  // the disk has come back
     if (failures_in_a_row_ >= kFailuresToTell) Log(LogLevel::kInfo, "uploads to the store work again");
     failures_in_a_row_ = 0;
     retry_at_ = {};
@@ -339,15 +351,16 @@ void DiskCacheStore::EndUpload(const ObjectName& name, Status status, Fault faul
     while (e.pins > 0) changed_.Wait(mu_);
     e.in_write = false;  // from here on it is read in read/, or in the store
     mu_.Unlock();
-    if (damaged) {
-      Log(LogLevel::kError, "object " + name.ToString() +
-                                " was lost on the cache disk before it was uploaded (" + status.ToString() +
-                                "); what there is of it is put aside as " + disk.path() + "/damaged/" +
-                                name.ToString() + ", and the file of inode " +
-                                std::to_string(name.inode.value) + " lacks it: run curvefs fsck");
-    }
     Status removed = damaged ? disk.SetAside(name) : disk.RemoveWritten(name);
     disk.Note(removed);
+    if (news) {
+      Log(LogLevel::kError,
+          "object " + name.ToString() + " was lost on the cache disk before it was uploaded (" +
+              status.ToString() + "); what there is of it is " +
+              (removed.ok() ? "put aside as " + disk.path() + "/damaged/" + name.ToString()
+                            : "still in " + disk.path() + "/write") +
+              ", and the file of inode " + std::to_string(name.inode.value) + " lacks it: run curvefs fsck");
+    }
     mu_.Lock();
     if (!removed.ok()) {
       e.in_write = true;
@@ -355,7 +368,6 @@ void DiskCacheStore::EndUpload(const ObjectName& name, Status status, Fault faul
     } else {
       --waiting_;
       waiting_bytes_ -= e.bytes;
-      if (damaged) lost_.emplace(name, false);
       if (e.in_read && !damaged) {
         AddClean(name, &e);
       } else {
@@ -384,11 +396,12 @@ void DiskCacheStore::EndUpload(const ObjectName& name, Status status, Fault faul
   upload_work_.NotifyOne();
 }
 
-// Then all that waits is to be taken off a disk that does not let go of it.
+// Or given up. Then all that waits is to be taken off a disk that does not let go of it.
 bool DiskCacheStore::AllStored() {
   if (waiting_ > later_.size()) return false;  // quick
-  return std::ranges::all_of(
-      entries_, [](const auto& e) { return e.second.state == State::kClean || e.second.stored; });
+  return std::ranges::all_of(entries_, [&](const auto& e) CURVEFS_REQUIRES(mu_) {
+    return e.second.state == State::kClean || e.second.stored || lost_.contains(e.first);
+  });
 }
 
 Status DiskCacheStore::Drain(const std::function<bool(uint64_t objects, uint64_t bytes)>& go_on) {

@@ -34,6 +34,7 @@ class CodedStore final : public ObjectStore {
   Status DeleteMany(std::span<const ObjectName> names) override;
   Result<ObjectStat> Stat(const ObjectName& name) override;
   Result<Timestamp> WrittenAt(const ObjectName& name) override { return inner_->WrittenAt(name); }
+  Result<Timestamp> StoreTime() override { return inner_->StoreTime(); }
   Status List(ChunkId from, const std::function<bool(const ObjectName&)>& visit, uint64_t* foreign) override {
     return inner_->List(from, visit, foreign);
   }

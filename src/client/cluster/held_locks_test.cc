@@ -1,0 +1,48 @@
+#include "client/cluster/held_locks.h"
+
+#include <gtest/gtest.h>
+
+#include <future>
+#include <thread>
+#include <vector>
+
+#include "client/cluster/fake_metaserver_test.h"
+
+namespace curvefs::client {
+namespace {
+
+constexpr InodeId kFile{5}, kRead{6}, kAppended{7};
+
+// This mount was not heard of for too long, and others may have the lock.
+TEST(HeldLocks, WhatWasWrittenUnderALostOneIsDroppedBeforeItCanBeStored) {
+  FakeCopyset f;
+  std::promise<void> go_on;
+  std::vector<InodeId> dropped;
+  HeldLocks locks(*f.copyset, [&, wait = go_on.get_future().share()](InodeId inode) {
+    dropped.push_back(inode);
+    wait.wait();
+  });
+  ASSERT_TRUE(locks.Set(kFile, {.type = meta::LockType::kWrite}).ok());
+  ASSERT_TRUE(locks.Set(kRead, {.type = meta::LockType::kRead}).ok());
+  ASSERT_TRUE(locks.Set(kAppended, {.kind = meta::LockKind::kAppend}).ok());
+  const uint64_t session = f.copyset->session();
+  EXPECT_EQ(*locks.SessionFor(std::vector{kRead, kAppended}), 0u) << "in any";
+  EXPECT_EQ(*locks.SessionFor(std::vector{kRead, kFile}), session);
+
+  ASSERT_TRUE(f.copyset->Renew(session).ok());
+  const auto late = f.copyset->Change<proto::CreateResponse>(proto::MetaCall::kCreate, proto::CreateRequest(),
+                                                             Duration(), nullptr, session);
+  ASSERT_FALSE(late);
+  EXPECT_EQ(late.error().code(), Code::kFenced);
+  const auto refused = locks.SessionFor(std::vector{kFile});
+  ASSERT_FALSE(refused);
+  EXPECT_EQ(refused.error().code(), Code::kFenced);
+  EXPECT_EQ(*locks.SessionFor(std::vector{kRead}), 0u);
+  go_on.set_value();
+  ASSERT_TRUE(locks.Set(kFile, {.type = meta::LockType::kWrite}).ok()) << "it waits for that";
+  EXPECT_EQ(dropped, std::vector{kFile});
+  EXPECT_EQ(*locks.SessionFor(std::vector{kFile}), f.copyset->session());
+}
+
+}  // namespace
+}  // namespace curvefs::client
