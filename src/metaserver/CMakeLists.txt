@@ -10,7 +10,6 @@ add_executable(metaserver_calls_test handlers_test.cc handlers_early_test.cc han
                handlers_usage_test.cc handlers_write_leases_test.cc)
 target_include_directories(metaserver_calls_test PRIVATE ${CMAKE_SOURCE_DIR})
 target_link_libraries(metaserver_calls_test PRIVATE curvefs_metaserver curvefs_raft_etcd curvefs_test_support GTest::gtest_main)
-target_precompile_headers(metaserver_calls_test PRIVATE <gtest/gtest.h>)
 add_test(NAME metaserver_calls COMMAND metaserver_calls_test)
 set_tests_properties(metaserver_calls PROPERTIES TIMEOUT 600)
 
