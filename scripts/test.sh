@@ -2,8 +2,8 @@
 # Builds and runs the tests, and ends with one line: "N passed, N failed".
 #   scripts/test.sh fast   the fast tests, release build
 #   scripts/test.sh full   those, the slow ones (ctest label "full"), and the fast ones under the sanitizers and built
-#                          with clang, which checks the lock annotations
-#   scripts/test.sh asan | tsan | clang | slow   one part of full
+#                          with clang, which checks the lock annotations; and each fuzzer for a while
+#   scripts/test.sh asan | tsan | clang | slow | fuzz   one part of full
 #   scripts/test.sh libraries   the tests of the libraries that take input from others, under the address sanitizer
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
@@ -37,6 +37,11 @@ run() {
     --output-junit "$out/ctest.xml" "$@"
 }
 
+fuzz() {
+  targets=(fuzzers)
+  run fuzz -R "^fuzz_"
+}
+
 case ${1:-fast} in
   fast) run release -LE full ;;
   libraries)
@@ -48,15 +53,17 @@ case ${1:-fast} in
   tsan) run tsan -LE "full|real" ;;
   clang) run clang -LE "full|real" ;;
   slow) run release -L full ;;
+  fuzz) fuzz ;;
   full)
     run release -LE full
     run asan -LE "full|real"
     run tsan -LE "full|real"
     run clang -LE "full|real"
     run release -L full
+    fuzz
     ;;
   *)
-    echo "test.sh: there are fast, full, libraries, asan, tsan, clang and slow" >&2
+    echo "test.sh: there are fast, full, libraries, asan, tsan, clang, slow and fuzz" >&2
     exit 2
     ;;
 esac

@@ -3,6 +3,7 @@
 #include <xxhash.h>
 
 #include "base/bytes.h"
+#include "base/limits.h"
 
 namespace curvefs::meta {
 
@@ -165,15 +166,12 @@ bool ParseKey(std::string_view key, ParsedKey* out) {
     default:
       return false;
   }
-  if (out->kind == KeyKind::kDentry) {
-    out->name_hash = r.Be(kNameHashBytes);
-    out->name = r.Bytes(r.remaining());
-    return r.ok() && !out->name.empty();
-  }
+  if (out->kind == KeyKind::kDentry) out->name_hash = r.Be(kNameHashBytes);
   if (out->kind == KeyKind::kLink) out->parent = InodeId(r.Be(8));
-  if (out->kind == KeyKind::kXattr || out->kind == KeyKind::kLink) {
+  if (out->kind == KeyKind::kDentry || out->kind == KeyKind::kXattr || out->kind == KeyKind::kLink) {
+    static_assert(kMaxXattrName == kMaxName);
     out->name = r.Bytes(r.remaining());
-    return r.ok() && !out->name.empty();
+    return r.ok() && !out->name.empty() && out->name.size() <= kMaxName;
   }
   if (out->kind == KeyKind::kChunk) {
     out->chunk_index = static_cast<uint32_t>(r.Be(4));

@@ -6,6 +6,7 @@
 #include "base/bytes.h"
 #include "base/protowire.h"
 #include "meta/lock_guard.h"
+#include "meta/well_formed.h"
 
 namespace curvefs::meta {
 namespace {
@@ -35,25 +36,6 @@ Result<std::optional<Decision>> FindDecision(const Txn& txn, PartitionId partiti
 }
 
 // ---- What comes from clients
-
-bool IsValue(const ParsedKey& key, std::string_view value) {
-  switch (key.kind) {
-    case KeyKind::kInode:
-      return DecodeInode(key.inode, value).has_value();
-    case KeyKind::kDentry:
-      return DecodeDentry(value).has_value();
-    case KeyKind::kQuota:
-      return DecodeQuota(value).has_value();
-    case KeyKind::kXattr:
-      return key.name.size() <= kMaxXattrName && value.size() <= kMaxXattrValue;
-    case KeyKind::kOrphan:
-      return value == "1";
-    case KeyKind::kLink:
-      return value.empty();
-    default:
-      return false;
-  }
-}
 
 bool IsOfNames(KeyKind kind) {
   switch (kind) {
@@ -105,7 +87,7 @@ Status CheckPart(FsId fs, PartitionId partition, const TransactionPart& part) {
         failure = check.Key(key, value.size(), &parsed);
         if (!failure.ok()) return;
         if (parsed.kind == KeyKind::kMutex) failure = Invalid("a write of the mutex");
-        if (type == kv::RecordType::kSet && failure.ok() && !IsValue(parsed, value))
+        if (type == kv::RecordType::kSet && failure.ok() && !IsWellFormed(parsed, value))
           failure = Invalid("a malformed record");
       }));
   CURVEFS_CHECK_OK(failure);

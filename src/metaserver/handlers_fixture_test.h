@@ -55,16 +55,21 @@ class HandlersTest : public testing::Test {
     engine = raft::MakeEtcdEngine();
     host = std::make_unique<raft::Host>(raft::GroupOptions(), *engine, *log, transport, *syncer);
   }
-  void Open(std::vector<raft::ReplicaId> voters) {
+  // With no voters: again, from the disk.
+  void Start(std::vector<raft::ReplicaId> voters = {}) {
+    const raft::GroupId id(5);
+    const bool again = voters.empty();
+    host->Close(id);
     auto opened =
         ReplicatedCopyset::Open(disk, "/copyset", {.voters = std::move(voters)}, fs, loop, background);
     ASSERT_TRUE(opened.has_value()) << opened.error().ToString();
     copyset = *std::move(opened);
-    auto group = host->Create(raft::GroupId(5), raft::ReplicaId(1), *copyset);
+    auto group =
+        again ? host->Open(id, raft::ReplicaId(1), *copyset) : host->Create(id, raft::ReplicaId(1), *copyset);
     ASSERT_TRUE(group.has_value());
     copyset->Attach(*group);
-    target = {.copyset = copyset.get(), .group = *group, .fs = fs.fs, .address_of = [](raft::ReplicaId id) {
-                return "host" + std::to_string(id.value);
+    target = {.copyset = copyset.get(), .group = *group, .fs = fs.fs, .address_of = [](raft::ReplicaId of) {
+                return "host" + std::to_string(of.value);
               }};
     if ((*group)->status().members.voters.size() > 1) return;
     // One that has just begun may have promised its vote to a leader before.
@@ -74,6 +79,10 @@ class HandlersTest : public testing::Test {
       Turn();
     }
     ASSERT_TRUE((*group)->leads());
+  }
+  void Open(const std::vector<raft::ReplicaId>& voters) {
+    ASSERT_NO_FATAL_FAILURE(Start(voters));
+    if (voters.size() > 1) return;
     std::optional<Status> formatted;
     copyset->Change(
         [](meta::Txn& txn) -> Status {

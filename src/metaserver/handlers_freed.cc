@@ -29,7 +29,7 @@ Status ListingSparse(const MetaTarget& target, const meta::Reader& reader, const
   if (!target.copyset->KeepAlive(session, in.header().acknowledged()))
     return {Code::kFenced, "there is no such session, or it has ended"};
   CURVEFS_CHECK_OK(meta::CheckHere(reader.view(), target.fs, partition));
-  if (!target.copyset->HasTurn(session, target.fs)) return {};
+  if (!target.copyset->HasTurn(session, target.fs, ReplicatedCopyset::Chore::kRepack)) return {};
   std::string next = in.after();
   std::vector<meta::SharedObject> found;
   CURVEFS_CHECK_OK(FindSparse(reader.view(), target.fs, partition, kSparseSlice, &next, &found));

@@ -6,6 +6,7 @@
 #include "base/bytes.h"
 #include "base/limits.h"
 #include "meta/keys.h"
+#include "meta/well_formed.h"
 #include "metaserver/handler_call.h"
 
 namespace curvefs::metaserver::calls {
@@ -56,6 +57,8 @@ Status WriteOne(meta::Txn& txn, kv::RecordType type, std::string_view key, std::
     return {Code::kInvalid, "a record that is not the client's to write"};
   if (type == kv::RecordType::kDel) {
     txn.Del(key);
+  } else if (!meta::IsWellFormed(parsed, value)) {
+    return {Code::kInvalid, "a malformed record"};
   } else if (parsed.kind == meta::KeyKind::kOrphan) {
     txn.PutOrphan(parsed.inode);
   } else if (parsed.kind == meta::KeyKind::kFree) {

@@ -362,7 +362,8 @@ class ReplicatedCopyset final : public raft::StateMachine {
   // until it has not asked for kFreedTurn. None if they are deleted here.
   std::vector<object::ObjectName> FreedFor(uint64_t session, FsId fs, size_t max);
   // Whether it is the turn of that session to look after objects; until it has not asked for kFreedTurn.
-  bool HasTurn(uint64_t session, FsId fs);
+  enum class Chore { kDelete, kRepack };
+  bool HasTurn(uint64_t session, FsId fs, Chore chore);
   size_t freed_objects_waiting() const { return freed_.size(); }
 
   const kv::KVStore& store() const { return *store_; }
@@ -545,10 +546,10 @@ class ReplicatedCopyset final : public raft::StateMachine {
   bool found_sessions_ = false;  // of leaders before
   object::ObjectStore* objects_ = nullptr;
   Background* deleting_ = nullptr;
-  std::deque<object::ObjectName> freed_;                         // by committed batches, while this leads
-  bool deletes_ = false;                                         // some are being deleted
-  std::map<FsId, std::pair<uint64_t, SteadyTime>> freed_turns_;  // which session deletes, and until when
-  bool deleting_fails_ = false;                                  // and the log says so
+  std::deque<object::ObjectName> freed_;  // by committed batches, while this leads
+  bool deletes_ = false;                  // some are being deleted
+  std::map<std::pair<FsId, Chore>, std::pair<uint64_t, SteadyTime>> turns_;  // which session, until when
+  bool deleting_fails_ = false;                                              // and the log says so
   std::set<OpenFile> reclaiming_;
   static constexpr int kLooksForName = 60;  // there is one in a second
   std::map<OpenFile, int> whole_orphans_;   // how often they are passed over yet

@@ -192,7 +192,7 @@ void ReplicatedCopyset::StopSpace() {
     fs.context.track_usage = false;
   }
   freed_.clear();
-  freed_turns_.clear();
+  turns_.clear();
   reclaiming_.clear();
   whole_orphans_.clear();
 }
@@ -352,8 +352,8 @@ void ReplicatedCopyset::DeleteFreed() {
                  });
 }
 
-bool ReplicatedCopyset::HasTurn(uint64_t session, FsId fs) {
-  auto& [whose, until] = freed_turns_[fs];
+bool ReplicatedCopyset::HasTurn(uint64_t session, FsId fs, Chore chore) {
+  auto& [whose, until] = turns_[{fs, chore}];
   const SteadyTime now = clock_.Steady();
   if (whose != session && now < until) return false;
   whose = session;
@@ -363,7 +363,7 @@ bool ReplicatedCopyset::HasTurn(uint64_t session, FsId fs) {
 
 std::vector<object::ObjectName> ReplicatedCopyset::FreedFor(uint64_t session, FsId fs, size_t max) {
   std::vector<object::ObjectName> names;
-  if (objects_ != nullptr || freed_.empty() || !HasTurn(session, fs)) return names;
+  if (objects_ != nullptr || freed_.empty() || !HasTurn(session, fs, Chore::kDelete)) return names;
   // Those whose record has gone are deleted.
   std::erase_if(freed_, [&](const object::ObjectName& name) {
     if (name.fs != fs || names.size() >= max) return false;

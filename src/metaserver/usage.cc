@@ -32,6 +32,16 @@ Usage UsageTree::WeightOf(InodeId inode, const meta::UsageShare& share) const {
   return weight;
 }
 
+// The records may be damaged, or a client's own, and say anything: wrong figures are the worst to come of it.
+void UsageTree::SetParent(Node* node, Node* parent) {
+  if (node->parent != nullptr) --std::exchange(node->parent, nullptr)->children;
+  for (const Node* at = parent; at != nullptr; at = at->parent) {
+    if (at == node) return;
+  }
+  node->parent = parent;
+  if (parent != nullptr) ++parent->children;
+}
+
 void UsageTree::AddAbove(Node* from, const Usage& what) {
   for (Node* at = from; at != nullptr; at = at->parent) {
     at->below.files += what.files;
@@ -57,19 +67,20 @@ void UsageTree::ApplyOne(const meta::UsageChange& change) {
   const meta::UsageShare &before = change.before, &after = change.after;
   if (before.home) {
     TakeAbove(NodeOf(before.home), WeightOf(change.inode, before));
-    if (before.is_dir) NodeOf(change.inode)->parent = nullptr;
+    if (before.is_dir) SetParent(NodeOf(change.inode), nullptr);
   }
   if (!after.home) {
     announced_.erase(change.inode);
     if (auto node = nodes_.find(change.inode); before.is_dir && node != nodes_.end()) {
       SetQuota(change.inode, {});
-      nodes_.erase(node);
+      SetParent(&node->second, nullptr);
+      if (node->second.children == 0) nodes_.erase(node);
     }
     return;
   }
   if (after.bytes < before.bytes) announced_.erase(change.inode);  // shortened: what lay beyond is gone
   AddAbove(NodeOf(after.home), WeightOf(change.inode, after));
-  if (after.is_dir) NodeOf(change.inode)->parent = NodeOf(after.home);
+  if (after.is_dir) SetParent(NodeOf(change.inode), NodeOf(after.home));
   if (auto a = announced_.find(change.inode); a != announced_.end() && a->second <= after.bytes)
     announced_.erase(a);
 }

@@ -73,7 +73,8 @@ class UsageTree {
  private:
   struct Node {
     InodeId id;
-    Node* parent = nullptr;  // null: the root, or not yet known
+    Node* parent = nullptr;  // null: the root, or not yet known. No node is above itself
+    size_t children = 0;     // nodes whose parent it is: it stays for them
     Usage below;
     meta::Quota quota;
   };
@@ -85,6 +86,7 @@ class UsageTree {
   uint64_t Effective(InodeId inode, const meta::UsageShare& share) const;
   Usage WeightOf(InodeId inode, const meta::UsageShare& share) const;
   void ApplyOne(const meta::UsageChange& change);
+  static void SetParent(Node* node, Node* parent);
   static void AddAbove(Node* from, const Usage& what);
   static void TakeAbove(Node* from, const Usage& what);
   static Status Allowed(const Node& node, const Delta& delta);

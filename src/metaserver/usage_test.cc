@@ -22,6 +22,25 @@ namespace {
 
 using meta::Txn;
 
+TEST(UsageTree, DirectoriesThatAreBelowThemselvesOrBelowNothingDoNoHarm) {
+  auto dir_in = [](uint64_t home) { return meta::UsageShare{.home = InodeId(home), .is_dir = true}; };
+  UsageTree tree({.bytes = 100});
+  tree.Add(InodeId(2), dir_in(3));
+  tree.Add(InodeId(3), dir_in(2));
+  tree.Add(InodeId(4), dir_in(4));
+  tree.Add(InodeId(5), dir_in(1));
+  tree.Add(InodeId(6), dir_in(5));
+  tree.Complete();
+  tree.Apply(std::vector<meta::UsageChange>{{InodeId(5), dir_in(1), {}}});
+  for (const uint64_t home : {2, 4, 6}) {
+    const std::vector<meta::UsageChange> file{{InodeId(10 + home), {}, {.home = InodeId(home), .bytes = 7}}};
+    EXPECT_TRUE(tree.Check(file).ok());
+    tree.Apply(file);
+    EXPECT_EQ(tree.Below(InodeId(home)).bytes, 7u);
+  }
+  EXPECT_EQ(tree.Below(kRootInode).bytes, 0u);
+}
+
 class UsageTest : public testing::Test {
  protected:
   UsageTest() {

@@ -47,6 +47,7 @@ bool Peek(std::string_view request, PeekedHeader* out) {
 bool ChangesFiles(const MetaMethod& method) {
   using proto::MetaCall;
   const auto call = static_cast<MetaCall>(method.number);
+  if (call == MetaCall::kListFreed || call == MetaCall::kListSparse) return true;  // takes the turn to do so
   return method.changes && call != MetaCall::kOpenSession && call != MetaCall::kRenewSession &&
          call != MetaCall::kCloseSession;
 }

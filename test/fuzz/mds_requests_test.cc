@@ -1,0 +1,163 @@
+// Clients and metaservers that send an MDS anything: each request is answered, it stays in office, and
+// whoever is elected next can load what it has stored, and says the same.
+#include <map>
+
+#include "base/log.h"
+#include "mds/mds_fixture_test.h"
+#include "test/fuzz/random_messages.h"
+
+namespace curvefs::mds {
+namespace {
+
+constexpr int kRequests = 600;  // of one life
+constexpr const char* kToken = "the same for all metaservers";
+
+class Life {
+ public:
+  // `served` counts, by type, the requests that succeeded.
+  Life(uint64_t seed, std::map<std::string, int>* served) : random_(seed), served_(*served) {
+    SetLogSink([](LogLevel, const std::string&) {});
+    cluster_.Begin(1);
+    for (int i = 1; i <= 6; ++i) Join(i);
+    EXPECT_TRUE(cluster_.Ready(cluster_.MakeFs("a")->fs_id()).ok());
+    random_.Texts("fs_name", {"a", "a", "b", "c"});
+    random_.Texts("uuid", {"", "", "uuid1", "uuid2", "new", "01234567-89ab-cdef-0123-456789abcdef"});
+    random_.Texts("address", {"127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:9"});
+    random_.Texts("token", {kToken, kToken, ""});
+    random_.Numbers("fs_id", {1, 1, 2});
+    random_.Texts("hash", {std::string(32, 'a'), std::string(32, 'b')});
+    for (const char* field : {"directory", "dir"}) random_.Texts(field, {"/a", "/b"});
+    for (const char* field : {"compression", "with", "key", "subdir"}) random_.Texts(field, {""});
+    for (const char* field : {"size", "known_id", "failure", "hash_seed"}) random_.Numbers(field, {0});
+    random_.Numbers("id", {1, 2, 3, 4, 5, 6});
+    AddAll(&CreateFs, &MountFs, &UmountFs, &GetFsInfo, &UpdateFsInfo, &DeleteFsInfo, &SetWaitingCaches,
+           &AllocateS3Chunk, &CreateFsToken, &ListFsTokens, &RevokeFsToken, &CreatePool, &DeletePool,
+           &CreateZone, &DeleteZone, &CreateServer, &DeleteServer, &JoinCluster, &RetireMetaserver,
+           &DeleteMetaserver, &CreatePartition, &ListPartition);
+  }
+
+  void Live() {
+    for (int i = 0; i < kRequests; ++i) {
+      random_.OneIn(3) ? Heartbeat() : random_.OneOf(calls_)();
+      if (random_.OneIn(10)) cluster_.loop_.Advance(3s);
+    }
+    EXPECT_EQ(cluster_.At(1).counters().offices, 1u);
+    cluster_.loop_.Advance(3min);  // sessions end, what was deleted goes
+  }
+  bool TheNextSaysTheSame() {
+    const std::string before = Said();
+    cluster_.Kill(1);
+    cluster_.Begin(2);
+    return cluster_.Leader() != nullptr && Said() == before;
+  }
+  void ChangeInMemoryOnly() {
+    proto::Pool pool;
+    pool.set_pool_id(99);
+    Draft draft(const_cast<State&>(cluster_.At(1).state()));
+    draft.Put(pool);
+    (void)draft.Take();
+  }
+
+ private:
+  void Join(int n) {
+    proto::RegisterMetaserverRequest q;
+    q.set_uuid("uuid" + std::to_string(n));
+    q.set_pool("pool");
+    q.set_zone("zone" + std::to_string(n % 3));
+    q.set_host_name(q.uuid());
+    q.set_address("127.0.0.1:" + std::to_string(n));
+    q.set_token(kToken);
+    proto::RegisterMetaserverResponse joined;
+    const Status s = cluster_.Change([&](Draft& d, Volatile& v) { return JoinCluster(d, v, q, &joined); });
+    EXPECT_TRUE(s.ok()) << s.ToString();
+    random_.Texts("cluster_uuid", {joined.cluster_uuid()});
+  }
+  std::string Said() {
+    proto::ListFsInfoResponse all;
+    proto::ListTopologyResponse topology;
+    proto::ListCopysetResponse copysets;
+    const Status read = cluster_.Read([&](const State& s) -> Status {
+      CURVEFS_CHECK_OK(ListFsInfo(s, &all));
+      CURVEFS_CHECK_OK(ListTopology(s, &topology));
+      return ListCopyset(s, &copysets);
+    });
+    EXPECT_TRUE(read.ok()) << read.ToString();
+    return all.DebugString() + topology.DebugString() + copysets.DebugString();
+  }
+
+  template <typename Request, typename Response, typename F>
+  void Ask(F call) {
+    Request request;
+    Response response;
+    random_.Fill(&request);
+    const Status s = call(request, &response);
+    EXPECT_NE(s.code(), Code::kInterrupted) << "no answer to " << request.GetTypeName();
+    served_[request.GetTypeName()] += s.ok();
+    if (s.ok()) random_.Learn(response);
+  }
+  void Heartbeat() {
+    Ask<proto::HeartbeatRequest, proto::HeartbeatResponse>([this](const auto& request, auto* response) {
+      auto result = std::make_shared<std::optional<Status>>();
+      cluster_.At(1).Dispatch([&](Dispatcher& d) { return d.Heartbeat(request, response); },
+                              [result](Status s) { *result = std::move(s); });
+      return cluster_.Wait(result);
+    });
+  }
+
+  // Operations come in these shapes.
+  template <typename Q, typename R = proto::UmountFsResponse, typename F>
+  void AddChange(F f) {
+    calls_.push_back([this, f] {
+      Ask<Q, R>([&](const Q& q, R* r) {
+        return cluster_.Change([&](Draft& d, Volatile& v) { return f(d, v, q, r); });
+      });
+    });
+  }
+  template <typename Q, typename R>
+  void Add(Status (*f)(Draft&, Volatile&, const Q&, R*)) {
+    AddChange<Q, R>(f);
+  }
+  template <typename Q, typename R>
+  void Add(Status (*f)(Draft&, const Q&, R*)) {
+    AddChange<Q, R>([f](Draft& d, Volatile&, const Q& q, R* r) { return f(d, q, r); });
+  }
+  template <typename Q, typename R>
+  void Add(Status (*f)(const State&, const Q&, R*)) {
+    AddChange<Q, R>([f](Draft& d, Volatile&, const Q& q, R* r) { return f(d.state(), q, r); });
+  }
+  template <typename Q>
+  void Add(Status (*f)(Draft&, const Q&)) {
+    AddChange<Q>([f](Draft& d, Volatile&, const Q& q, auto*) { return f(d, q); });
+  }
+  template <typename Q>
+  void Add(Status (*f)(Draft&, const Volatile&, const Q&)) {
+    AddChange<Q>([f](Draft& d, Volatile& v, const Q& q, auto*) { return f(d, v, q); });
+  }
+  void AddAll(auto... operations) { (Add(operations), ...); }
+
+  Cluster cluster_;
+  test::RandomMessages random_;
+  std::map<std::string, int>& served_;
+  std::vector<std::function<void()>> calls_;
+};
+
+TEST(MdsRequests, LeaveAStateThatTheNextCanLoad) {
+  std::map<std::string, int> served;
+  test::ForEachSeed(50, [&](uint64_t seed) {
+    Life life(seed, &served);
+    life.Live();
+    EXPECT_TRUE(life.TheNextSaysTheSame());
+  });
+  if (HasFailure()) return;
+  for (const auto& [type, count] : served) EXPECT_GT(count, 0) << "no " << type << " was good enough";
+}
+
+TEST(MdsRequests, CanaryWhatIsNotStoredIsMissed) {
+  std::map<std::string, int> served;
+  Life life(1, &served);
+  life.ChangeInMemoryOnly();
+  EXPECT_FALSE(life.TheNextSaysTheSame());
+}
+
+}  // namespace
+}  // namespace curvefs::mds

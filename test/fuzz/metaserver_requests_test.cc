@@ -1,0 +1,217 @@
+// Clients that send a copyset anything: they may ruin their own file system, and nothing else. Each request
+// is answered once, the replica goes on, and another file system in it is as it was, and is served.
+#include <map>
+
+#include "metaserver/handlers_fixture_test.h"
+#include "test/fuzz/random_messages.h"
+
+namespace curvefs::metaserver {
+namespace {
+
+using google::protobuf::Message;
+using Pairs = std::vector<std::pair<std::string, std::string>>;
+
+constexpr int kRequests = 2'000;              // of one life
+constexpr uint32_t kBystander = 2, kOwn = 3;  // file systems
+
+struct DeafLink final : ClientLink {
+  uint64_t number() const override { return 1; }
+  void Send(uint16_t, std::string) override {}
+};
+
+std::unique_ptr<Message> NewMessage(std::string_view method, const char* ending) {
+  const auto* type = google::protobuf::DescriptorPool::generated_pool()->FindMessageTypeByName(
+      "curvefs.proto." + std::string(method) + ending);
+  return std::unique_ptr<Message>(
+      google::protobuf::MessageFactory::generated_factory()->GetPrototype(type)->New());
+}
+
+template <typename Header>
+Header* HeaderOf(Message* m) {
+  return static_cast<Header*>(
+      m->GetReflection()->MutableMessage(m, m->GetDescriptor()->FindFieldByName("header")));
+}
+
+class Life final : public HandlersTest {
+ public:
+  // `served` counts, by call, the requests that succeeded.
+  Life(uint64_t seed, std::map<std::string_view, int>* served) : random_(seed), served_(*served) {
+    Open({raft::ReplicaId(1)});
+    target.link = std::make_shared<DeafLink>();
+    for (const uint32_t id : {kBystander, kOwn}) {
+      EXPECT_TRUE(Format(id, std::to_string(id)).ok());
+      now = id;
+      for (uint64_t dir = 1; dir <= 3; ++dir) Make(dir, "a", S_IFDIR | 0755);
+      for (uint64_t dir = 1; dir <= 3; ++dir) Make(dir, "b");
+    }
+    bystander_ = RecordsOf(kBystander);
+    random_.Numbers("inode_id", {1, 2, 3, 4, 5, 6, 7});
+    random_.Numbers("parent_inode_id", {1, 2, 3, 4});
+    random_.Numbers("trash_inode_id", {0, 0, 0, 2});
+    random_.Numbers("mode", {S_IFREG | 0644, S_IFREG | 06755, S_IFDIR | 0755, S_IFLNK | 0777, S_IFIFO});
+    random_.Numbers("size", {8, 4096});
+    random_.Texts("name", {"a", "b", "c", "..", "user.a", "system.posix_acl_access"});
+    random_.Texts("inline_data", {"", "", "", "a"});
+    random_.Texts("transaction", {std::string(16, 'a'), std::string(16, 'b'), std::string(16, 'c')});
+    NewSession();
+  }
+
+  void Live() {
+    std::vector<const MetaMethod*> some;  // a few at a time, so that they meet
+    for (int i = 0; i < kRequests; ++i) {
+      if (i % 100 == 0) {
+        some.clear();
+        for (int n = 0; n < 8; ++n) some.push_back(&random_.OneOf(MetaMethods()));
+        if (random_.OneIn(4))
+          some = {some[0], FindMetaMethod("TakeWriteLease"), FindMetaMethod("WriteRecords")};
+      }
+      if (random_.OneIn(500) && open_.empty()) StartAgain();
+      Send(*random_.OneOf(some));
+      for (uint64_t turns = random_.Below(6); turns > 0; --turns) Turn();
+      if (random_.OneIn(20)) PassASecond();
+      if (random_.OneIn(100) || ended_) NewSession();
+    }
+    for (int i = 0; i < 100; ++i) PassASecond();  // sessions end, and what they held
+  }
+  // What is wrong after it.
+  std::string Harm() {
+    if (!open_.empty()) return "no answer to " + open_.begin()->second;
+    if (!target.group->leads()) return "it leads no more: " + target.group->status().failure.ToString();
+    if (RecordsOf(kBystander) != bystander_) return "the other file system was changed";
+    return MakeInTheOther() ? "" : "the other file system is not served";
+  }
+  bool MakeInTheOther() {
+    now = kBystander;
+    return CodeOf(Make(1, "new")) == Code::kOk;
+  }
+
+ private:
+  void TestBody() override {}
+
+  void PassASecond() {
+    loop.Advance(std::chrono::seconds(1));
+    host->Tick();
+    copyset->TickLeases();
+    copyset->Housekeep();
+    for (int i = 0; i < 4; ++i) Turn();
+  }
+  // Whoever leads next must get along with what is stored.
+  void StartAgain() {
+    for (int i = 0; i < 10; ++i) Turn();
+    const auto link = target.link;
+    Start();
+    target.link = link;
+  }
+  void NewSession() {
+    ended_ = false;
+    Send(*FindMetaMethod("OpenSession"));
+  }
+  Pairs RecordsOf(uint32_t id) const {
+    const std::string prefix = meta::SuperBlockKey(FsId(id)).substr(0, 4);
+    Pairs pairs;
+    auto add = [&](std::string_view key, std::string_view value) {
+      pairs.emplace_back(key, value);
+      return true;
+    };
+    EXPECT_TRUE(copyset->store().Scan(prefix, kv::PrefixEnd(prefix), add).ok());
+    return pairs;
+  }
+
+  // What is there, or nearly.
+  std::string Forged(const std::string& key, const std::string& value) {
+    meta::ParsedKey parsed;
+    if (!meta::ParseKey(key, &parsed) || random_.OneIn(3)) return random_.Damaged(value);
+    if (auto inode = meta::DecodeInode(parsed.inode, value); inode && parsed.kind == meta::KeyKind::kInode) {
+      if (random_.OneIn(2)) inode->parent = InodeId(random_.Below(8));
+      if (random_.OneIn(4)) inode->nlink = static_cast<uint32_t>(random_.Below(3));
+      if (random_.OneIn(4)) inode->length = random_.EdgeNumber();
+      if (random_.OneIn(8)) inode->mode ^= S_IFREG | S_IFDIR;
+      return meta::EncodeInode(*inode);
+    }
+    if (parsed.kind != meta::KeyKind::kPartition) return value;
+    return meta::EncodePartition({.next_inode = random_.EdgeNumber(), .next_chunk = random_.EdgeNumber()});
+  }
+  // For the calls that take keys and batches, whose checksums no chance would get right.
+  void OfferRecords() {
+    const Pairs pairs = RecordsOf(random_.OneIn(10) ? kBystander : kOwn);
+    if (pairs.empty()) return;
+    kv::WriteBatch batch;
+    for (uint64_t n = random_.Below(3); n > 0; --n) {
+      const auto& [key, value] = random_.OneOf(pairs);
+      const std::string at = random_.OneIn(8) ? random_.Damaged(key) : key;
+      if (at.empty() || at.size() > kMaxKey) continue;
+      random_.OneIn(5) ? batch.Del(at) : batch.Set(at, Forged(key, value));
+    }
+    const auto& [key, value] = random_.OneOf(pairs);
+    for (const char* field : {"records", "writes"}) random_.Texts(field, {std::string(batch.encoded())});
+    for (const char* field : {"key", "locked", "begin", "after"}) random_.Texts(field, {key, key, ""});
+    random_.Texts("empty", {key.substr(0, meta::kInodePrefix)});
+    random_.Texts("end", {kv::PrefixEnd(key.substr(0, meta::kInodePrefix)), ""});
+    random_.Texts("value", {value});
+  }
+
+  void Send(const MetaMethod& method) {
+    const uint64_t number = ++sent_;
+    OfferRecords();
+    random_.Numbers("order", {number, number, 0});
+    const auto request = NewMessage(method.name, "Request");
+    random_.Fill(request.get());
+    auto* header = HeaderOf<proto::RequestHeader>(request.get());
+    if (!random_.OneIn(20)) {  // else hardly any would get past it
+      header->Clear();
+      header->set_session_id(random_.OneIn(10) ? 0 : session_);
+      header->set_acknowledged(sequence_);
+      header->set_sequence(++sequence_);
+      header->set_early(random_.OneIn(8));
+      header->set_keeps_leases(random_.OneIn(8));
+    }
+    header->set_copyset_id(0);
+    header->set_fs_id(kOwn);
+    open_[number] = method.name;
+    method.run(target, request->SerializeAsString(), [this, &method, number](const std::string& bytes) {
+      EXPECT_EQ(open_.erase(number), 1u) << method.name << " is answered twice";
+      Answered(method, bytes);
+    });
+  }
+  void Answered(const MetaMethod& method, const std::string& bytes) {
+    const auto response = NewMessage(method.name, "Response");
+    ASSERT_TRUE(response->ParseFromString(bytes)) << method.name;
+    const Code code = StatusOf(*HeaderOf<proto::ResponseHeader>(response.get())).code();
+    ended_ |= code == Code::kFenced && !copyset->KeepAlive(session_, 0);
+    if (code != Code::kOk) return;
+    ++served_[method.name];
+    random_.Learn(*response);
+    if (method.name != "OpenSession") return;
+    session_ = static_cast<proto::OpenSessionResponse&>(*response).session_id();
+    sequence_ = 0;
+  }
+
+  test::RandomMessages random_;
+  std::map<std::string_view, int>& served_;
+  Pairs bystander_;
+  std::map<uint64_t, std::string> open_;  // calls without an answer
+  uint64_t sent_ = 0, session_ = 0, sequence_ = 0;
+  bool ended_ = false;  // the session
+};
+
+TEST(MetaserverRequests, HarmNobodyElse) {
+  std::map<std::string_view, int> served;
+  test::ForEachSeed(50, [&](uint64_t seed) {
+    Life life(seed, &served);
+    life.Live();
+    EXPECT_EQ(life.Harm(), "");
+  });
+  if (HasFailure()) return;
+  for (const MetaMethod& method : MetaMethods())
+    EXPECT_GT(served[method.name], 0) << "no request was good enough for " << method.name;
+}
+
+TEST(MetaserverRequests, CanaryAChangeOfTheOtherFileSystemIsFound) {
+  std::map<std::string_view, int> served;
+  Life life(1, &served);
+  ASSERT_TRUE(life.MakeInTheOther());
+  EXPECT_EQ(life.Harm(), "the other file system was changed");
+}
+
+}  // namespace
+}  // namespace curvefs::metaserver

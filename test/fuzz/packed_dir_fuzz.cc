@@ -1,0 +1,35 @@
+// Any list and content as a peer's packed directory, with a right checksum: nothing is written outside the
+// directory. The first byte is the length of the list, the second that of the pieces in which it comes.
+#include <cstdint>
+#include <string>
+
+#include "base/bytes.h"
+#include "base/crc32c.h"
+#include "kv/packed_dir.h"
+#include "test/support/sim_disk.h"
+
+extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
+  using namespace curvefs;
+  if (size < 2 || data[0] > size - 2) return 0;
+  const std::string_view rest(reinterpret_cast<const char*>(data) + 2, size - 2);
+  std::string stream(kv::kPackMagic);
+  PutLe<uint32_t>(&stream, kv::kPackVersion);
+  PutLe<uint32_t>(&stream, data[0]);
+  stream += rest.substr(0, data[0]);
+  PutLe<uint32_t>(&stream, Crc32c(stream));
+  stream += rest.substr(data[0]);
+  for (const std::string_view bytes : {std::string_view(stream), rest}) {
+    test::SimDisk disk;
+    CURVEFS_CHECK(disk.MakeDir("/to").ok());
+    kv::Unpacker unpacker(disk, "/to");
+    Status s;
+    const size_t piece = data[1] + size_t{1};
+    for (size_t at = 0; s.ok() && at < bytes.size(); at += piece)
+      s = unpacker.Append(bytes.substr(at, piece));
+    if (s.ok()) s = unpacker.Finish();
+    CURVEFS_CHECK(s.ok() || s.code() == Code::kCorrupt || s.code() == Code::kUnsupportedVersion);
+    for (const auto& [path, content] : disk.Files())
+      CURVEFS_CHECK(path.starts_with("/to/") && path.rfind('/') == 3);
+  }
+  return 0;
+}

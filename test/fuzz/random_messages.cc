@@ -1,0 +1,132 @@
+#include "test/fuzz/random_messages.h"
+
+#include <gtest/gtest.h>
+
+#include <algorithm>
+#include <cstdlib>
+
+namespace curvefs::test {
+namespace {
+
+using google::protobuf::Message;
+using Field = google::protobuf::FieldDescriptor;
+
+constexpr size_t kMostKnown = 24;  // values of one name: few, so that requests meet
+
+template <typename T>
+const std::vector<T>* Known(const std::map<std::string, std::vector<T>>& all, std::string field) {
+  for (;;) {
+    if (const auto it = all.find(field); it != all.end()) return &it->second;
+    if (!field.contains('_')) return nullptr;
+    field.erase(0, field.find('_') + 1);
+  }
+}
+
+}  // namespace
+
+uint64_t RandomMessages::EdgeNumber() {
+  constexpr int kBits[] = {0, 12, 16, 22, 24, 26, 31, 32, 40, 58, 62, 63};
+  const uint64_t power = OneIn(6) ? 0 : uint64_t{1} << OneOf(kBits);
+  return power + Below(3) - 1;
+}
+
+std::string RandomMessages::Damaged(std::string bytes) {
+  if (bytes.empty() || OneIn(4)) return bytes + std::string(size_t{1} << Below(14), 'x');
+  if (OneIn(3)) return bytes.substr(0, Below(bytes.size()));
+  char& byte = bytes[Below(bytes.size())];
+  byte = static_cast<char>(OneIn(2) ? Below(8) : Below(128));  // what was UTF-8 still is
+  return bytes;
+}
+
+uint64_t RandomMessages::Number(const std::string& field) {
+  if (OneIn(odd_)) return EdgeNumber();
+  const auto* known = Known(numbers_, field);
+  return known != nullptr ? OneOf(*known) : Below(4);
+}
+
+std::string RandomMessages::Text(const std::string& field) {
+  const auto* known = Known(texts_, field);
+  const std::string text = known != nullptr ? OneOf(*known) : std::string(Below(3), 'a');
+  return OneIn(odd_) ? Damaged(text) : text;
+}
+
+void RandomMessages::Fill(Message* message) {
+  odd_ = uint64_t{3} << Below(7);
+  FillAll(message);
+}
+
+void RandomMessages::FillAll(Message* message) {
+  for (int i = 0; i < message->GetDescriptor()->field_count(); ++i) {
+    const Field* field = message->GetDescriptor()->field(i);
+    uint64_t times = field->containing_oneof() != nullptr ? OneIn(3) : !OneIn(odd_);
+    if (field->is_repeated()) times = OneIn(2) ? Below(2) : Below(5);
+    for (; times > 0; --times) FillOne(message, field);
+  }
+}
+
+void RandomMessages::FillOne(Message* m, const Field* f) {
+  using R = google::protobuf::Reflection;
+  const R* r = m->GetReflection();
+  auto put = [&](auto set, auto add, auto value) { (r->*(f->is_repeated() ? add : set))(m, f, value); };
+  switch (f->cpp_type()) {
+    case Field::CPPTYPE_MESSAGE:
+      return FillAll(f->is_repeated() ? r->AddMessage(m, f) : r->MutableMessage(m, f));
+    case Field::CPPTYPE_STRING:
+      return put(&R::SetString, &R::AddString, Text(f->name()));
+    case Field::CPPTYPE_BOOL:
+      return put(&R::SetBool, &R::AddBool, OneIn(4));
+    case Field::CPPTYPE_ENUM:
+      return put(&R::SetEnumValue, &R::AddEnumValue, static_cast<int>(Number(f->name())));
+    case Field::CPPTYPE_UINT32:
+      return put(&R::SetUInt32, &R::AddUInt32, static_cast<uint32_t>(Number(f->name())));
+    case Field::CPPTYPE_INT64:
+      return put(&R::SetInt64, &R::AddInt64, static_cast<int64_t>(Number(f->name())));
+    case Field::CPPTYPE_UINT64:
+      return put(&R::SetUInt64, &R::AddUInt64, Number(f->name()));
+    default:
+      ADD_FAILURE() << f->full_name() << " is of a type that no message has had so far";
+  }
+}
+
+// The first half stays: what the test has given, and what was made first.
+template <typename T>
+void RandomMessages::Keep(std::vector<T>* known, T value) {
+  if (std::ranges::find(*known, value) != known->end()) return;
+  if (known->size() < kMostKnown) return known->push_back(std::move(value));
+  (*known)[kMostKnown / 2 + Below(kMostKnown / 2)] = std::move(value);
+}
+
+void RandomMessages::Learn(const Message& m) {
+  const auto* r = m.GetReflection();
+  std::vector<const Field*> fields;
+  r->ListFields(m, &fields);
+  for (const Field* f : fields) {
+    if (f->is_repeated()) {
+      for (int i = 0; f->message_type() != nullptr && i < r->FieldSize(m, f); ++i)
+        Learn(r->GetRepeatedMessage(m, f, i));
+    } else if (f->message_type() != nullptr) {
+      Learn(r->GetMessage(m, f));
+    } else if (f->cpp_type() == Field::CPPTYPE_STRING) {
+      Keep(&texts_[f->name()], r->GetString(m, f));
+    } else if (f->cpp_type() == Field::CPPTYPE_UINT64) {
+      Keep(&numbers_[f->name()], r->GetUInt64(m, f));
+    } else if (f->cpp_type() == Field::CPPTYPE_UINT32) {
+      Keep(&numbers_[f->name()], uint64_t{r->GetUInt32(m, f)});
+    }
+  }
+}
+
+void ForEachSeed(uint64_t seeds, const std::function<void(uint64_t)>& life) {
+  auto number = [](const char* name, uint64_t otherwise) -> uint64_t {
+    const char* text = std::getenv(name);
+    return text != nullptr ? std::strtoull(text, nullptr, 10) : otherwise;
+  };
+  const uint64_t first = number("CURVEFS_FUZZ_SEED", 1), end = first + number("CURVEFS_FUZZ_SEEDS", seeds);
+  for (uint64_t seed = first; seed < end && !testing::Test::HasFailure(); ++seed) {
+    // Before: a crash or an endless loop says nothing any more.
+    std::fprintf(stderr, "CURVEFS_FUZZ_SEED=%llu\n", static_cast<unsigned long long>(seed));
+    life(seed);
+  }
+}
+
+}  // namespace curvefs::test

@@ -1,0 +1,44 @@
+// Any bytes as a record of the metadata, of each kind: refused, or read as something that is written and read
+// again as the same. The first byte is the length of the key.
+#include <cstdint>
+#include <string_view>
+
+#include "meta/acl.h"
+#include "meta/session.h"
+#include "meta/transaction.h"
+#include "meta/well_formed.h"
+
+namespace {
+
+void RoundTrip(std::string_view value, auto decode, auto encode) {
+  const auto record = decode(value);
+  if (!record) return;
+  const std::string written = encode(*record);
+  const auto again = decode(written);
+  CURVEFS_CHECK(again && encode(*again) == written);
+}
+
+}  // namespace
+
+extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
+  using namespace curvefs::meta;
+  if (size == 0 || data[0] >= size) return 0;
+  const std::string_view all(reinterpret_cast<const char*>(data) + 1, size - 1), value = all.substr(data[0]);
+  ParsedKey key;
+  if (ParseKey(all.substr(0, data[0]), &key)) (void)IsWellFormed(key, value);
+  RoundTrip(value, [&](auto v) { return DecodeInode(key.inode, v); }, EncodeInode);
+  RoundTrip(value, [&](auto v) { return DecodeFreeObject(key.chunk, v); }, EncodeFreeObject);
+  RoundTrip(value, [&](auto v) { return DecodeShared(key.chunk, v); }, EncodeShared);
+  RoundTrip(value, DecodeDentry, EncodeDentry);
+  RoundTrip(value, DecodePartition, EncodePartition);
+  RoundTrip(value, DecodeSuperBlock, EncodeSuperBlock);
+  RoundTrip(value, DecodeQuota, EncodeQuota);
+  RoundTrip(value, DecodeRefs, EncodeRefs);
+  RoundTrip(value, DecodeSession, EncodeSession);
+  RoundTrip(value, DecodeOutcome, EncodeOutcome);
+  RoundTrip(value, DecodeLock, EncodeLock);
+  RoundTrip(value, DecodeIntent, EncodeIntent);
+  RoundTrip(value, DecodeDecision, EncodeDecision);
+  RoundTrip(value, ParseAcl, FormatAcl);
+  return 0;
+}
