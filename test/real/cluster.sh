@@ -1,6 +1,6 @@
 #!/bin/sh
 # cluster.sh [--curvefs BIN] [--work DIR] [--keep] [PART...]: a file system whose metadata are on three metaservers, mounted
-# twice. Parts: shared power locks failover away posix; without one all but posix. Leaves nothing mounted or running.
+# twice. Parts: shared power locks failover away silent posix; without one all but posix. Leaves nothing mounted or running.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../.." && pwd)
@@ -16,7 +16,7 @@ while [ $# -gt 0 ]; do
   esac
   shift
 done
-[ -n "$parts" ] || parts="shared power locks failover away"
+[ -n "$parts" ] || parts="shared power locks failover away silent"
 bin=$(dirname "$curvefs")
 server=$bin/curvefs-metaserver
 for p in "$curvefs" "$server"; do [ -x "$p" ] || { echo "cluster: no $p; build it" >&2; exit 2; }; done
@@ -60,12 +60,12 @@ join=1=127.0.0.1:$1,2=127.0.0.1:$2,3=127.0.0.1:$3
 servers=127.0.0.1:$1,127.0.0.1:$2,127.0.0.1:$3
 address() { echo "$servers" | cut -d , -f "$1"; }
 serve() { # serve N
-  "$server" --dir "$base/server$1" --listen "$(address "$1")" --join "$join" --grpc-listen off --http-listen off \
+  "$server" --dir "$base/server$1" --listen "$(address "$1")" --join "$join" --grpc-listen off --http-listen off --session-timeout "${session:-30s}" \
     --log-file "$base/server$1.log" >"$base/server$1.out" 2>&1 8>&- 9>&- &
   eval "pid$1=$!"
 }
 attach() { # attach N: mounts it at $base/N, in front of a process of ours
-  "$curvefs" mount -f "meta://$servers/1" "$base/$1" --data "dir:$objects" >>"$base/mount$1.log" 2>&1 8>&- 9>&- &
+  "$curvefs" mount -f "meta://$servers/1" "$base/$1" --data "dir:$objects" ${patience:+--timeout "$patience"} >>"$base/mount$1.log" 2>&1 8>&- 9>&- &
   eval "mount$1=$!"
   there() { grep -q " $base/$1 fuse" /proc/mounts && stat "$base/$1/." >/dev/null; }
   wait_for 30 there "$1" || fail "does not mount: $(tail -n 3 "$base/mount$1.log")"
@@ -241,6 +241,40 @@ part_away() {
   for i in 1 2 3; do serve $i; done
   wait_for 30 leader 1 >/dev/null || fail "no leader"
   attach 1
+}
+
+# With --timeout calls fail while nobody answers, and go on afterwards. A mount that is silent for longer than its session loses its
+# locks, and nothing that was written under them comes over what the next holder writes.
+part_silent() {
+  detach 1; patience=2s; attach 1; patience=
+  for i in 1 2 3; do eval "end_process \$pid$i KILL"; done
+  ! timeout 30 mkdir "$mnt/impatient" 2>"$base/out" && grep -q "Input/output error" "$base/out" || fail "with --timeout: '$(cat "$base/out")'"
+  session=4s; for i in 1 2 3; do serve $i; done
+  wait_for 30 mkdir -p "$mnt/impatient" && [ -d "$other/impatient" ] || fail "it does not go on"
+  detach 1; attach 1; detach 2; attach 2
+  python3 - "$mnt" "$other" "$mount1" <<'P' || fail "see above"
+import errno, fcntl, os, signal, sys
+def fails(call, *arguments):
+    try: call(*arguments)
+    except OSError as e: return e.errno == errno.EIO
+ours, theirs = (os.open(f"{m}/guarded", os.O_RDWR | os.O_CREAT) for m in sys.argv[1:3])
+fcntl.flock(ours, fcntl.LOCK_EX)
+os.kill(int(sys.argv[3]), signal.SIGSTOP)
+try:
+    fcntl.flock(theirs, fcntl.LOCK_EX)
+    os.pwrite(theirs, b"next", 0)
+    fcntl.flock(theirs, fcntl.LOCK_UN)
+finally:
+    os.kill(int(sys.argv[3]), signal.SIGCONT)
+for _ in range(3):  # before the mount knows, and after
+    assert fails(lambda: (os.pwrite(ours, b"late", 0), os.fsync(ours))), "written without the lock"
+assert fails(fcntl.flock, ours, fcntl.LOCK_UN), "the loss is not told"
+fcntl.flock(ours, fcntl.LOCK_EX)
+assert os.pread(ours, 9, 0) == os.pread(theirs, 9, 0) == b"next"
+os.pwrite(ours, b"anew", 0)
+fcntl.flock(ours, fcntl.LOCK_UN)
+assert open(f"{sys.argv[2]}/guarded").read() == "anew"
+P
 }
 
 part_posix() { # the conformance suite, on one of the two

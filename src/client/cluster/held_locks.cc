@@ -47,10 +47,9 @@ void HeldLocks::Drop() {
 }
 
 Result<uint64_t> HeldLocks::SessionFor(std::span<const InodeId> files) {
-  const uint64_t session = copyset_.session();
   MutexLock guard(mu_);
   if (held_.empty() && dropping_.empty()) return 0;
-  Within(session);
+  Session();
   bool guarded = false;
   for (const InodeId inode : files) {
     if (dropping_.contains(inode))
@@ -66,11 +65,10 @@ Status HeldLocks::SetOnce(InodeId inode, const FileLock& lock, bool* again) {
   proto::SetLockRequest request;
   request.set_inode_id(inode.value);
   ToWire(lock, request.mutable_lock());
-  const uint64_t session = copyset_.session();
-  uint64_t round = 0;
+  uint64_t session = 0, round = 0;
   {
     MutexLock guard(mu_);
-    Within(session);
+    session = Session();
     // Whoever has the lock now reads what is there, and not what is being dropped.
     while (lock.type != meta::LockType::kUnlock && dropping_.contains(inode)) dropped_.Wait(mu_);
     request.set_order(++order_);
@@ -84,7 +82,7 @@ Status HeldLocks::SetOnce(InodeId inode, const FileLock& lock, bool* again) {
     return {};
   }
   MutexLock guard(mu_);
-  *again = round != rounds_ || code == Code::kBusy;
+  *again = round != rounds_ || session != session_ || code == Code::kBusy;
   if (*again) return {};
   FileLock change = lock;
   // To change a whole lock is to give the old one up first.
@@ -116,10 +114,9 @@ Status HeldLocks::Set(InodeId inode, const FileLock& lock) {
 }
 
 // What was got under another session is lost: others may have had it meanwhile.
-void HeldLocks::Within(uint64_t session) {
-  if (session == session_) return;
-  session_ = session;
-  if (held_.empty()) return;
+uint64_t HeldLocks::Session() {
+  const uint64_t before = std::exchange(session_, copyset_.session());
+  if (before == session_ || held_.empty()) return session_;
   Log(LogLevel::kWarning, "advisory locks on " + std::to_string(held_.size()) +
                               " files are lost with the session that held them; whoever relied on them must "
                               "take them again");
@@ -128,6 +125,7 @@ void HeldLocks::Within(uint64_t session) {
   }
   held_.clear();
   if (!dropping_.empty()) drop_later_.Hurry();
+  return session_;
 }
 
 Result<std::optional<FileLock>> HeldLocks::Conflict(InodeId inode, const FileLock& wanted) {
@@ -169,12 +167,12 @@ bool HeldLocks::Release(InodeId inode, const std::function<bool(const FileLock&)
 }
 
 Status HeldLocks::SayAgain() {
-  const uint64_t session = copyset_.session();
+  uint64_t session = 0;
   proto::SayLocksRequest request;
   std::vector<std::pair<InodeId, FileLock>> said;
   {
     MutexLock guard(mu_);
-    Within(session);
+    session = Session();
     request.set_order(++order_);
     ++rounds_;
     for (const auto& [inode, locks] : held_) {
@@ -198,6 +196,7 @@ Status HeldLocks::SayAgain() {
     auto it = held_.find(inode);
     if (it == held_.end()) continue;
     it->second.Drop([&](const FileLock& held) { return held == lock; });
+    if (Guards(lock) && dropping_.insert(inode).second) drop_later_.Hurry();
     if (it->second.empty()) held_.erase(it);
   }
   return {};

@@ -44,7 +44,7 @@ class HeldLocks {
  private:
   void Drop();
   Status SetOnce(InodeId inode, const meta::FileLock& lock, bool* again);
-  void Within(uint64_t session) CURVEFS_REQUIRES(mu_);
+  uint64_t Session() CURVEFS_REQUIRES(mu_);  // the client's of now; takes its lock after mu_
 
   CopysetClient& copyset_;
   Mutex saying_;  // held during a SetLock: the order of requests is that of their numbers. Before mu_

@@ -105,10 +105,10 @@ Result<meta::Inode> Vfs::SetAttributes(const Caller& caller, InodeId id, const S
     CURVEFS_CHECK_OK(judge());
     if (c.LetOwnerWait(request)) return c.Attributes(id);
   }
-  // Of what was answered before, and may go with this.
-  const auto had = c.late.GetWaiting(id);
   // The owner is looked at when what was written is there, which may take long.
   if (caller.uid != 0 && (request.mode || request.uid || request.gid) && c.written.Get(id)) c.Settle(id);
+  // Of what was answered before, and may go with this.
+  const auto had = c.late.GetWaiting(id);
   CURVEFS_CHECK_OK(judge());
   if (!resized && c.meta.shared()) {
     CURVEFS_TRY(const bool done, c.SetWithContent(&request));

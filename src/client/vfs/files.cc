@@ -141,8 +141,11 @@ Result<size_t> Vfs::Write(InodeId id, HandleId handle, uint64_t offset, BufferSl
     return data.size;
   }
   CURVEFS_CHECK_OK(c.CheckWritable(id));
-  if (auto file = c.files.Find(handle); file && !Writes(file->flags) && !flags.from_page_cache)
-    return Fail(Code::kBadHandle);
+  if (const auto file = c.files.Find(handle)) {
+    if (!Writes(file->flags) && !flags.from_page_cache) return Fail(Code::kBadHandle);
+    if (file->lock == OpenFile::Lock::kLost)
+      return Fail(Code::kIo, "the lock under which this is written is lost");
+  }
   const size_t n = data.size;
   if (n == 0) return size_t{0};
   const bool touch = !flags.from_page_cache || !c.options.kernel_times || flags.kill_suid_gid;

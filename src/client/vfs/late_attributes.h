@@ -63,8 +63,10 @@ class LateAttributes {
   void Wrote(InodeId inode) {
     if (!any_) return;
     MutexLock lock(mu_);
-    if (auto it = files_.find(inode); it != files_.end() && it->second.attributes)
-      it->second.attributes->mtime.reset();
+    const auto it = files_.find(inode);
+    if (it == files_.end()) return;
+    if (it->second.attributes) it->second.attributes->mtime.reset();
+    if (it->second.sent) it->second.sent->mtime.reset();  // the rest is no news for that
   }
   std::optional<meta::SetAttrRequest> Get(InodeId inode) const {
     if (!any_) return std::nullopt;

@@ -80,6 +80,15 @@ TEST(LateAttributes, TellWhetherOthersHaveSetOwnerOrMode) {
   EXPECT_TRUE(late.ChangedSince(Stored(0600)));
 }
 
+TEST(LateAttributes, AreSentOnceThoughSomethingIsWrittenMeanwhile) {
+  LateAttributes late;
+  ASSERT_TRUE(late.Put(kFile, {.inode = kFile, .mode = 0600, .mtime = Timestamp{1}}, true, kStored));
+  late.Send(kFile);
+  late.Wrote(kFile);
+  late.Sent(kFile, true);
+  EXPECT_EQ(late.Get(kFile), std::nullopt);
+}
+
 TEST(LateAttributes, ALaterWriteHasItsOwnTime) {
   LateAttributes late;
   late.Wrote(kFile);

@@ -30,6 +30,18 @@ Status Vfs::SetLock(InodeId inode, HandleId handle, meta::FileLock lock) {
   if (!stored.ok() && lock.type == meta::LockType::kRead) return stored;
   lock.handle = handle;
   Status set = c.meta.SetLock(inode, lock);
+  if (const auto file = c.files.Find(handle)) {
+    using Lock = OpenFile::Lock;
+    Lock was = file->lock;
+    const bool holds = c.meta.HoldsLock(inode, [handle](const meta::FileLock& held) {
+      return held.type == meta::LockType::kWrite && held.handle == handle;
+    });
+    // A loss counts until the program gives the lock up: until then it believes that it has it.
+    const bool unlocks = lock.type == meta::LockType::kUnlock;
+    if (was != Lock::kLost || unlocks)
+      file->lock.compare_exchange_strong(was, holds ? Lock::kHeld : Lock::kNone);
+    if (was == Lock::kLost && unlocks) return {Code::kIo, "the lock had been lost"};
+  }
   return set.ok() ? stored : set;
 }
 
@@ -45,12 +57,16 @@ Status Vfs::Core::Store(InodeId id) {
 
 void Vfs::Core::LetGo(InodeId id, Code why) {
   files.Refuse(id, why);
-  (void)data.Change(id, 0, ~uint64_t{0}, [] { return Status(); });
+  (void)data.Change(id, 0, ~uint64_t{0}, [&] {
+    if (options.kept_back != nullptr) options.kept_back->Stored(id);  // nothing is kept back any more
+    return Status();
+  });
   Dropped(id);
   pages.Forget(id);
 }
 
 void Vfs::Core::LostLock(InodeId id) {
+  files.LoseLocks(id);
   if (data.DirtyEnd(id) == 0) return pages.Forget(id);
   Log(LogLevel::kError, "what was written last to inode " + std::to_string(id.value) +
                             " is dropped: the lock on it was lost, since this mount was silent for too long");

@@ -61,10 +61,11 @@ Status MetaChunkIndex::MayAppend(InodeId id) {
     if (late_.ChangedSince(inode)) (void)late_.Take(id);
     return inode.version;
   });
-  if (may.code() != Code::kStale) return may;
+  if (may.code() != Code::kStale && may.code() != Code::kNotFound) return may;
+  kept_back_->Stored(id);
   (void)written_.Forget(id);
   (void)late_.Take(id);
-  lost_(id);
+  if (may.code() == Code::kStale) lost_(id);
   return Code::kNotFound;
 }
 
