@@ -1,9 +1,11 @@
 // Compaction: rewriting chunks so that fewer records, and larger objects, hold them (SPEC §7).
 //
 // Two forms. A chunk with too many records is rewritten whole: what is visible goes into new objects, one
-// record for each run. A chunk that only holds much inline data has those records moved to an object one by
-// one, each in its place: the large objects beside them are not touched.
+// record for each run. A chunk that only holds much inline data, or the last of objects that are mostly cut
+// off, has those records moved to an object one by one, each in its place: the large objects beside them are
+// not touched.
 #include <algorithm>
+#include <map>
 #include <utility>
 
 #include "base/crc32c.h"
@@ -12,9 +14,10 @@
 namespace curvefs::data {
 namespace {
 
-constexpr size_t kMaxQueued = 100'000;  // beyond it a chunk waits for its next flush
-constexpr size_t kMaxTogether = 1000;   // chunks whose turn has come
-constexpr int kAgain = 6;               // idle times until the next attempt
+constexpr size_t kMaxQueued = 100'000;        // beyond it a chunk waits for its next flush
+constexpr size_t kMaxTogether = 1000;         // chunks whose turn has come
+constexpr int kAgain = 6;                     // idle times until the next attempt
+constexpr uint64_t kWorthFreeing = 64 << 10;  // unused bytes of an object
 constexpr Duration kNow = Duration::zero();
 
 uint32_t NextCompaction(const std::vector<meta::ChunkRecord>& records) {
@@ -45,6 +48,20 @@ bool IsSmallSynced(const ChunkLoad& load, const std::vector<meta::ChunkRecord>& 
          std::ranges::none_of(records, &meta::ChunkRecord::in_object);
 }
 
+// Those that are better off in a new object. Objects that are named after other files are for Repack.
+std::vector<meta::ChunkRecord> WorthMoving(InodeId inode, std::vector<meta::ChunkRecord> records,
+                                           bool inline_ones) {
+  std::map<ChunkId, uint64_t> used;
+  for (const auto& r : records) used[r.chunk_id] += r.len;
+  std::erase_if(records, [&](const auto& r) {
+    if (r.is_inline()) return !inline_ones;
+    const uint64_t bytes = used[r.chunk_id];
+    return !r.in_object() || r.object_inode != inode ||
+           bytes + std::max(bytes, kWorthFreeing) > r.object_size;
+  });
+  return records;
+}
+
 }  // namespace
 
 // ---- the background thread ----
@@ -57,6 +74,15 @@ void DataCache::Core::ConsiderCompaction(InodeId inode, const std::vector<ChunkL
     MutexLock lock(mu_);
     CompactAt({inode, load.chunk_index}, due, load.inline_bytes);
   }
+}
+
+// Whoever wrote it may have ended before it came to that.
+void DataCache::Core::ConsiderTidying(InodeId inode, const std::vector<meta::ChunkRecord>& read) {
+  if (WorthTidying(LoadOf(0, read), options.inline_max)) TidyLater(inode, read.front().offset);
+}
+
+void DataCache::Core::TidyLater(InodeId inode, uint64_t offset) {
+  if (options.tidies) CompactAgain({{inode, static_cast<uint32_t>(offset / kChunkSize)}});
 }
 
 void DataCache::Core::CompactAt(const ChunkOfFile& chunk, SteadyTime due, uint64_t staged) {
@@ -109,7 +135,7 @@ void DataCache::Core::CompactorMain() {
     if (clock.Steady() >= next_repack) {
       lock.Unlock();
       DeleteThoseOfLater();
-      (void)Repack();  // best effort, as below
+      if (options.tidies) (void)Repack();  // best effort, as below
       lock.Lock();
       next_repack = clock.Steady() + options.idle;
       continue;
@@ -208,11 +234,10 @@ Status DataCache::Core::CompactOnce(File& file, uint32_t chunk_index, bool asked
   Status s;
   if (rewrite) {
     s = RewriteVisible(file.inode, before, pieces, plan, &after);
-  } else if (load.inline_bytes > options.inline_max) {
-    std::erase_if(before, [](const auto& r) { return !r.is_inline(); });
-    s = MoveInlineOut(file.inode, before, &after);
   } else {
-    return {};
+    before = WorthMoving(file.inode, std::move(before), load.inline_bytes > options.inline_max);
+    if (before.empty()) return {};
+    s = MoveOut(file.inode, before, &after);
   }
   if (s.ok()) {
     // Between a Change and its commit nothing is replaced.
@@ -272,9 +297,9 @@ Status DataCache::Core::RewriteVisible(InodeId inode, const std::vector<meta::Ch
   return {};
 }
 
-// Stores the bytes of inline records in objects, with one record in place of each.
-Status DataCache::Core::MoveInlineOut(InodeId inode, const std::vector<meta::ChunkRecord>& before,
-                                      std::vector<meta::ChunkRecord>* after) {
+// Stores the bytes of records in new objects, with one record in place of each.
+Status DataCache::Core::MoveOut(InodeId inode, const std::vector<meta::ChunkRecord>& before,
+                                std::vector<meta::ChunkRecord>* after) {
   for (size_t first = 0; first < before.size();) {
     PlannedObject plan;
     BufferList bytes;

@@ -158,6 +158,7 @@ struct DataCache::Core {
                                 bool whole_objects);
   std::vector<Segment> NotYetStored(InodeId inode, Range range) const;
   bool Anticipate(InodeId inode, Range range, uint64_t length, ReadStream* stream);
+  void ReadFilesAhead(InodeId inode, const meta::ChunkRecord& first);
   void ReadStridesAhead(InodeId inode, uint64_t begin, uint64_t n, uint64_t length, const ReadStream& stream);
   void ReadAhead(InodeId inode, Range range, uint64_t length, ReadStream& stream);
   Result<uint64_t> Seek(InodeId inode, uint64_t offset, uint64_t length, bool data);
@@ -168,10 +169,12 @@ struct DataCache::Core {
   Status RewriteVisible(InodeId inode, const std::vector<meta::ChunkRecord>& before,
                         const std::vector<Piece>& pieces, const std::vector<PlannedObject>& plan,
                         std::vector<meta::ChunkRecord>* after);
-  Status MoveInlineOut(InodeId inode, const std::vector<meta::ChunkRecord>& before,
-                       std::vector<meta::ChunkRecord>* after);
+  Status MoveOut(InodeId inode, const std::vector<meta::ChunkRecord>& before,
+                 std::vector<meta::ChunkRecord>* after);
   Status ReplaceOne(ChunkIndex::Replacement replacement);
   void ConsiderCompaction(InodeId inode, const std::vector<ChunkLoad>& loads);
+  void ConsiderTidying(InodeId inode, const std::vector<meta::ChunkRecord>& read);
+  void TidyLater(InodeId inode, uint64_t offset);
   void CompactorMain();
   void CompactTogether(std::vector<ChunkOfFile> chunks);
   void CompactAt(const ChunkOfFile& chunk, SteadyTime due, uint64_t staged) CURVEFS_REQUIRES(mu_);
@@ -188,6 +191,10 @@ struct DataCache::Core {
   const DataOptions options;
   Clock& clock = Clock::System();
   Budget budget;
+  // The shared object that was read of last, and the inodes that were, in order. Readers race harmlessly.
+  struct {
+    std::atomic<uint64_t> object{0}, first{0}, last{0};
+  } file_stream;
   ReadCache read_cache;
   Workers putters;
 

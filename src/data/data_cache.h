@@ -40,6 +40,9 @@ struct DataOptions {
   uint64_t readahead_bytes = 16 << 20;           // ahead of a sequential reader
   Duration flush_age = std::chrono::seconds(1);  // dirty data older than this is flushed in the background
   Duration idle = std::chrono::seconds(5);       // nobody wrote for so long: objects are tidied up
+  // Whether the background also rewrites what was not just written through this cache: objects that are
+  // mostly unused, and what a read finds in pieces, or left in the metadata.
+  bool tidies = true;
   uint32_t flush_threads = 2;
   uint32_t put_threads = 1;           // that store objects beside those: several of one file at once
   uint32_t ahead_threads = 2;         // that read ahead
@@ -114,7 +117,8 @@ class DataCache {
   Result<uint64_t> SeekData(InodeId inode, uint64_t offset, uint64_t length);
   Result<uint64_t> SeekHole(InodeId inode, uint64_t offset, uint64_t length);
 
-  // Rewrites one chunk of a file so that fewer, larger, objects hold it (SPEC §7). Called in the background
+  // Rewrites one chunk of a file so that fewer, larger, objects hold it, and none
+  // that is mostly cut off (SPEC §7). Called in the background
   // when a chunk is worth it; ok if there was nothing to do.
   Status Compact(InodeId inode, uint32_t chunk_index);
 

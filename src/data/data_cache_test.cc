@@ -576,6 +576,36 @@ TEST_F(DataCacheTest, ManyRecordsAreCompactedInTheBackground) {
   EXPECT_TRUE(Read(0, Length()) == expected.substr(0, Length()));
 }
 
+TEST_F(DataCacheTest, WhatIsCutOffLeavesTheStore) {
+  options_.idle = std::chrono::milliseconds(1);
+  Start();
+  const std::string bytes = Pattern(2 * kBlockSize);
+  ASSERT_TRUE(Write(0, bytes).ok());
+  ASSERT_TRUE(cache_->Flush(kFile, false).ok());
+  const auto whole = *index_.Objects().begin();
+  ASSERT_TRUE(Truncate(2 * kBlockSize - 100'000).ok());
+  ASSERT_TRUE(cache_->Compact(kFile, 0).ok());
+  EXPECT_EQ(objects_.puts(), 2u) << "that is too little to copy the rest for";
+  ASSERT_TRUE(Truncate(kBlockSize + 100).ok());
+  while (index_.All(kFile).back().object_size != 100) std::this_thread::yield();
+  EXPECT_EQ(index_.Objects().size(), 2u);
+  EXPECT_TRUE(index_.Objects().contains(whole));
+  EXPECT_TRUE(Read(0, Length()) == bytes.substr(0, kBlockSize + 100));
+}
+
+TEST_F(DataCacheTest, WhatAnEarlierProcessLeftInTheMetadataMovesOutOnceItIsRead) {
+  options_.idle = kNever;
+  Start();
+  ASSERT_TRUE(Write(0, Pattern(100'000)).ok());
+  ASSERT_TRUE(cache_->Flush(kFile, true).ok());
+  options_.idle = std::chrono::milliseconds(1);
+  Start();
+  ASSERT_TRUE(index_.All(kFile).front().is_inline());
+  EXPECT_TRUE(Read(0, 10) == Pattern(10));
+  while (index_.All(kFile).front().is_inline()) std::this_thread::yield();
+  EXPECT_TRUE(Read(0, Length()) == Pattern(100'000));
+}
+
 TEST_F(DataCacheTest, InlineDataMovesOutWithoutRewritingItsNeighbours) {
   Start();
   std::string expected = Pattern(kBlockSize);

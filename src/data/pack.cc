@@ -125,7 +125,8 @@ void DataCache::Core::StoreTogether(std::vector<Member> members, std::vector<Fil
 // Files of different partitions have nothing to do with one another: their records are not in one place.
 std::vector<DataCache::Core::FilePtr> DataCache::Core::FlushTogether(const std::vector<FilePtr>& all) {
   std::vector<FilePtr> files = all;
-  std::ranges::stable_sort(files, {}, [](const FilePtr& file) { return PartitionOf(file->inode); });
+  // By partition, and as they were made: so they are often read, and deleted.
+  std::ranges::sort(files, {}, [](const FilePtr& file) { return file->inode; });
   std::vector<FilePtr> left;
   std::vector<Member> members;
   uint64_t bytes = 0;

@@ -239,6 +239,25 @@ TEST_F(PackTest, TheSecondFileOfAnObjectBringsTheOthers) {
   EXPECT_EQ(objects_.reads() - before, 2u);
 }
 
+TEST_F(PackTest, FilesThatAreReadInTheirOrderBringTheNextObjects) {
+  options_.far_objects = true;
+  Start();
+  for (uint64_t file = 1; file <= 100; ++file) {
+    Write(file, 20'000);
+    ASSERT_TRUE(file % 10 != 0 || cache_->FlushAll().ok());
+  }
+  ASSERT_EQ(StoredObjects(), 10u);
+  auto read = [&](uint64_t file) { ASSERT_TRUE(cache_->Read(InodeId(file), 0, 20'000, 20'000, nullptr)); };
+  auto cached = [&] { return cache_->stats().read_cache_bytes / 200'000; };
+  for (uint64_t file = 80; file > 60; --file) read(file);
+  for (uint64_t file = 1; file <= 12; ++file) read(file);
+  while (cached() < 8) std::this_thread::yield();
+  const uint64_t before = objects_.reads();
+  for (const uint64_t file : {55, 25, 45, 35}) read(file);
+  EXPECT_EQ(objects_.reads(), before);
+  EXPECT_EQ(cached(), 8u) << "none ahead of who reads backwards";
+}
+
 TEST_F(PackTest, MostlyUnusedObjectsAreRepacked) {
   options_.inline_max = 0;
   Start();

@@ -16,7 +16,10 @@ constexpr uint64_t kOvertaking = 4;
 constexpr uint64_t kOutOfOrder = 64 << 10;
 constexpr uint32_t kStridesFrom = 2;  // equal distances in a row that make a reader strided
 constexpr int64_t kStridesAhead = 4;
-constexpr uint32_t kSequentialFrom = 2;  // reads in a row that make a reader sequential
+constexpr uint32_t kSequentialFrom = 2;    // reads in a row that make a reader sequential
+constexpr uint64_t kNextFileWithin = 4;    // inode ids: directories, and files without objects, lie between
+constexpr uint64_t kFilesInOrderFrom = 4;  // of one object
+constexpr uint64_t kSharedAhead = 4;       // objects
 constexpr int kMaxAttempts = 5;
 constexpr Duration kFirstLook =
     std::chrono::milliseconds(10);  // for an object that is to come; doubled up to
@@ -72,6 +75,11 @@ bool IsMissing(const Status& s) {
   return s.code() == Code::kStale || s.code() == Code::kCorrupt;
 }
 
+// Whether it looks like a part of an object that small files share.
+bool IsShared(const meta::ChunkRecord& r) {
+  return r.in_object() && r.len > 0 && r.len < r.object_size && r.len <= kPackBelow;
+}
+
 ObjectRef RefOf(const object::ObjectName& name, const meta::ChunkRecord& r) {
   return {name, r.digest, r.object_size};
 }
@@ -111,8 +119,7 @@ Result<BufferSlice> DataCache::Core::ReadPiece(InodeId inode, const meta::ChunkR
   }
   counters.read_misses.fetch_add(1, std::memory_order_relaxed);
   // Files that were stored together are often read together: the second one brings all.
-  const bool together = options.far_objects && r.len < r.object_size && r.len <= kPackBelow &&
-                        read_cache.IsReadWith(name, inode);
+  const bool together = options.far_objects && IsShared(r) && read_cache.IsReadWith(name, inode);
   const bool whole_object = whole_objects || r.object_size <= kReadWhole || together;
   if (options.far_objects || whole_objects || n > kReadWhole) AboutToBlock();
   if (whole_object) {
@@ -141,6 +148,8 @@ Result<BufferList> DataCache::Core::ReadOnce(InodeId inode, Range range, bool se
   if (!gaps.empty()) {
     const Range hull{gaps.front().begin, gaps.back().end};
     CURVEFS_TRY(const auto records, index.Records(inode, hull.begin, hull.size()));
+    ConsiderTidying(inode, records);
+    if (options.far_objects && range.begin == 0 && !records.empty()) ReadFilesAhead(inode, records.front());
     const auto pieces = Resolve(records, hull.begin, hull.size());
     auto piece = pieces.begin();
     for (const Range& gap : gaps) {
@@ -241,6 +250,26 @@ void DataCache::Core::ReadAhead(InodeId inode, Range range, uint64_t length, Rea
     stream.prefetched_to = p.end();
   }
   stream.prefetched_to = to;
+}
+
+// Whoever reads small files in the order in which they were made will want the objects that were made next.
+// Their names are not known, but inode ids rise: it looks as many files ahead as were read of the last
+// object.
+void DataCache::Core::ReadFilesAhead(InodeId inode, const meta::ChunkRecord& first) {
+  if (!IsShared(first)) return;
+  const bool in_order = inode.value - file_stream.last.exchange(inode.value) <= kNextFileWithin;
+  const bool same_object = file_stream.object.exchange(first.chunk_id.value) == first.chunk_id.value;
+  if (in_order && same_object) return;
+  const uint64_t files = inode.value - file_stream.first.exchange(inode.value);
+  if (!in_order || files < kFilesInOrderFrom) return;
+  // What is read ahead must stay until it is wanted.
+  for (uint64_t i = 1; i <= std::min(kSharedAhead, options.read_cache_bytes / kBlockSize / 4); ++i) {
+    const InodeId later(inode.value + i * files + files / 2);
+    if (PartitionOf(later) != PartitionOf(inode)) return;
+    const auto records = index.Records(later, 0, 1);
+    if (records && !records->empty() && IsShared(records->front()))
+      (void)read_cache.Prefetch(RefOf(NameOf(records->front()), records->front()));
+  }
 }
 
 // Asks for the objects under the next runs, each of `n` bytes.

@@ -153,6 +153,9 @@ Status DataCache::Core::Change(InodeId inode, uint64_t offset, uint64_t len,
     }
   }
   Release(std::move(file));
+  for (const uint64_t edge : {offset, end}) {  // an object there may have lost most of its use
+    if (s.ok() && edge % kChunkSize != 0 && edge < kMaxFileSize) TidyLater(inode, edge);
+  }
   return s;
 }
 
