@@ -83,8 +83,10 @@ Result<ClusterFs::Found> ClusterFs::FindByName(Disk& disk, const ClusterFsOption
                                                      .dirs = options.stack.cache_dirs,
                                                      .session = [this] { return session_->id(); }}));
   if (cache_ != nullptr && !read_only) waiting_->Follow(*cache_);
-  Found found{
-      .fs = FsId(fs.fs_id()), .facts = DataFact(DataText(fs)) + CodesText(description), .far = fs.has_s3()};
+  Found found{.fs = FsId(fs.fs_id()),
+              .facts = DataFact(DataText(fs)) + CodesText(description),
+              .far = fs.has_s3(),
+              .encrypted = !description.wrapped_key.empty()};
   if (cache_ != nullptr) {
     found.facts += "fs.cache = \"" + options.stack.cache_dirs.front() + "/" + fs.uuid() + "\"\n";
   }
@@ -151,6 +153,9 @@ Result<std::unique_ptr<ClusterFs>> ClusterFs::Open(Disk& disk, ClusterFsOptions 
                                           " cannot be read: " + found.error().ToString());
   }
   if (found.far) TuneForS3(&options.cache);
+  if (found.encrypted) CURVEFS_CHECK_OK(TuneForEncryption(&options.cache));
+  // What others have in the store must not come to depend on a cache disk of this machine.
+  options.cache.tidies = !options.vfs.read_only && !options.stack.writeback;
   std::function<Result<client::CacheRounds>()> rounds;
   if (by_name) {
     options.cache.elsewhere = [caches = fs->waiting_.get()] { return caches->Elsewhere(); };
@@ -168,10 +173,14 @@ Result<std::unique_ptr<ClusterFs>> ClusterFs::Open(Disk& disk, ClusterFsOptions 
     server->Serve(request, reply);
   };
   options.vfs.control_uid = ::geteuid();
-  if (options.write_lease && !options.vfs.read_only && fs->meta_->SoleCopyset().meta != nullptr)
+  if (options.write_lease && fs->meta_->SoleCopyset().meta == nullptr)
+    return Fail(Code::kNotSupported, "--write-lease is for file systems of one partition, and " + fs->place_ +
+                                         " has several; leave it out, or take --early-answers");
+  if (options.write_lease && !options.vfs.read_only)
     fs->leased_ = std::make_unique<client::LeasedMeta>(
         *fs->meta_, client::WriteLease::Options{.timeout = options.timeout});
-  if (options.keep_back && !options.vfs.read_only && !fs->leased_ && fs->meta_->SoleCopyset().copyset != nullptr) {
+  if (options.keep_back && !options.vfs.read_only && !fs->leased_ &&
+      fs->meta_->SoleCopyset().copyset != nullptr) {
     fs->content_ = std::make_unique<client::ContentLease>(
         *fs->meta_->SoleCopyset().copyset,
         client::ContentLease::Options{.store = [p = fs.get()](const std::vector<InodeId>& inodes) {

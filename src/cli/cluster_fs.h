@@ -20,8 +20,8 @@
 #include "cli/objects.h"
 #include "cli/trash_loop.h"
 #include "client/cluster/cluster_meta.h"
-#include "client/cluster/freed_objects.h"
 #include "client/cluster/content_lease.h"
+#include "client/cluster/freed_objects.h"
 #include "client/cluster/leased_meta.h"
 #include "client/cluster/mds_routes.h"
 #include "client/cluster/mds_session.h"
@@ -77,6 +77,7 @@ class ClusterFs {
     std::function<Result<client::Routes>()> find;
     std::string facts;  // lines for .config
     bool far = false;   // it is in S3
+    bool encrypted = false;
   };
   Result<Found> FindByCopyset(Disk& disk, const ClusterFsOptions& options);
   Result<Found> FindByName(Disk& disk, const ClusterFsOptions& options);
@@ -99,7 +100,7 @@ class ClusterFs {
   std::unique_ptr<object::ObjectStore> objects_;
   object::DiskCacheStore* cache_ = nullptr;  // within objects_
   std::unique_ptr<client::ClusterMeta> meta_;
-  std::unique_ptr<client::LeasedMeta> leased_;  // null: no write leases
+  std::unique_ptr<client::LeasedMeta> leased_;     // null: no write leases
   std::unique_ptr<client::ContentLease> content_;  // null: what was written is stored when its file is closed
   std::unique_ptr<client::Vfs> vfs_;
   std::unique_ptr<client::MdsSession> session_;

@@ -141,6 +141,24 @@ TEST_F(DataStackTest, AnEmptiedCacheDirectoryIsNoticed) {
   EXPECT_NE(s.message().find("mount the cache disk"), std::string::npos) << s.message();
 }
 
+TEST_F(DataStackTest, NoContentOfAnEncryptedFileSystemIsInItsMetadata) {
+  options_.data = {};
+  options_.stack.secret.passphrase = "correct horse";
+  Open();
+  const std::string secret = "what nobody may read";
+  Write("small", secret);
+  auto file = fs_->vfs().Create(kRoot, kRootInode, "synced", 0644, O_RDWR);
+  ASSERT_TRUE(file);
+  ASSERT_TRUE(fs_->vfs().Write(file->entry.inode.id, file->opened.handle, 50'000, BufferSlice::CopyOf(secret),
+                               {.sync = true}));
+  fs_->vfs().Release(file->entry.inode.id, file->opened.handle);
+  for (const auto& [path, content] : disk_.Files()) EXPECT_FALSE(content.contains(secret)) << path;
+  EXPECT_EQ(Read("small"), secret);
+  Close();
+  options_.data.inline_max = 64 << 10;
+  EXPECT_EQ(TryOpen().code(), Code::kInvalid);
+}
+
 // It was synced to the cache disk in the background, so that nothing is left to sync.
 TEST_F(DataStackTest, FsyncSaysWhatWasLostBeforeItsUpload) {
   options_.stack.cache_dirs = {"/cache"};

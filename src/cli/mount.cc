@@ -127,7 +127,7 @@ Status CheckClusterKnobs(const MountRequest& r) {
 // And those that say how to reach a cluster.
 Status CheckStandaloneKnobs(const MountRequest& r) {
   for (const char* knob : {"cluster", "timeout", "tls-ca", "tls-cert", "tls-key", "token-file", "attr-cache",
-                           "entry-cache", "early-answers", "write-lease", "upload-wait"}) {
+                           "entry-cache", "early-answers", "write-lease", "store-at-close", "upload-wait"}) {
     if (r.config.is_given(knob))
       return {Code::kInvalid,
               std::string("--") + knob +

@@ -111,6 +111,15 @@ void TuneForS3(data::DataOptions* options) {
   options->far_objects = true;
 }
 
+Status TuneForEncryption(data::DataOptions* options) {
+  if (options->inline_max != 0 && options->inline_max != kDefaultInlineMax)
+    return {Code::kInvalid,
+            "the file system is encrypted, and keeps no content in the metadata, which are not; leave "
+            "--inline-max out"};
+  options->inline_max = options->staged_max = 0;
+  return {};
+}
+
 Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description, const DataPlace& place,
                                     const ObjectsOptions& options, ObjectsUse use,
                                     const MountedObjects& mount) {

@@ -63,5 +63,7 @@ Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description
                                     const MountedObjects& mount = {});
 // What suits a store that takes its time for each request, and many at once.
 void TuneForS3(data::DataOptions* options);
+// Objects are encrypted and metadata are not: no content goes there. kInvalid: --inline-max asks for that.
+Status TuneForEncryption(data::DataOptions* options);
 
 }  // namespace curvefs::cli

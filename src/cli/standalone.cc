@@ -158,6 +158,8 @@ Result<std::unique_ptr<Standalone>> Standalone::Open(Disk& disk, const Clock& cl
   if (!fs->dir_->description().place.data.empty()) {
     TuneForS3(&options.data);
   }
+  if (!description.wrapped_key.empty()) CURVEFS_CHECK_OK(TuneForEncryption(&options.data));
+  options.data.tidies = !read_only;
   fs->vfs_ = std::make_unique<client::Vfs>(*fs->meta_, *fs->objects_, options.data, options.vfs, clock);
   if (options.vfs.trash.count() > 0 && options.copyset.background && !read_only) {
     fs->trash_ = std::make_unique<TrashLoop>(*fs->vfs_);

@@ -62,7 +62,11 @@ CURVEFS_PASSPHRASE="correct horse" "$curvefs" mount "$place" "$other" --log-file
 yes "a line that everybody would know" | head -c 9000001 >"$base/large"
 cp "$base/large" "$mnt/large"
 cmp "$base/large" "$other/large" || fail "the other mount reads something else"
-! grep -rq "everybody would know" "$dir/objects/sealed" "$base/cache" || fail "it can be read in the objects"
+for bytes in 100 50000; do
+  head -c $bytes "$base/large" | dd of="$mnt/synced$bytes" conv=fsync status=none
+  cmp -n $bytes "$base/large" "$other/synced$bytes" || fail "the other mount reads something else of a small file"
+done
+! grep -rl -D skip "everybody would know" "$dir" "$base/cache" || fail "it can be read in the objects, or the metadata"
 [ "$(du -sk "$dir/objects/sealed" | cut -f 1)" -lt 2000 ] || fail "it is not compressed: $(du -sk "$dir/objects/sealed")"
 grep -qx 'fs.compress = "zstd"' "$mnt/.config" && grep -qx 'fs.encrypted = true' "$mnt/.config" || fail ".config: $(cat "$mnt/.config")"
 dd if=/dev/urandom of="$other/pieces" bs=200k count=20 oflag=sync status=none
