@@ -69,7 +69,8 @@ constexpr auto kKnobs = std::to_array<Knob>({
      "enough, to "
      "open it the private one is needed."},
     {"inline-max", KnobKind::kSize, &MountConfig::inline_max, 0, kMaxInlineRecord, "",
-     "Files up to this size are kept in the metadata and need no object. 0: none are."},
+     "Files up to this size are kept in the metadata and need no object. 0: none are, as in each file system "
+     "that is encrypted."},
     {"sync-close", KnobKind::kSwitch, &MountConfig::sync_close, 0, 0, "", "Makes close as durable as fsync."},
     {"trash", KnobKind::kDuration, &MountConfig::trash, 0, kMaxTrashSeconds * 1000, "",
      "How long what is deleted stays in /.trash, by the hour, before its space is given back; 0s: it is not "
@@ -106,7 +107,8 @@ constexpr auto kKnobs = std::to_array<Knob>({
      "without "
      "(docs/SEMANTICS.md)."},
     {"store-at-close", KnobKind::kSwitch, &MountConfig::store_at_close, 0, 0, "",
-     "Of a cluster's file system: what was written is on the disks of a majority whenever close returns. Else, "
+     "Of a cluster's file system: what was written is on the disks of a majority whenever close returns. "
+     "Else, "
      "while this mount is the only one that uses the file system, a moment later, many files together, "
      "and before others look (docs/SEMANTICS.md)."},
     {"upload-wait", KnobKind::kDuration, &MountConfig::upload_wait, 0, 86'400'000, "",
@@ -305,6 +307,9 @@ constexpr auto kMdsKnobs = std::to_array<Knob>({
     {"offline-after", KnobKind::kDuration, &MdsConfig::offline_after, 200, 604'800'000, "",
      "After so long without a heartbeat a metaserver's replicas are replaced by others elsewhere. More than "
      "--unstable-after."},
+    {"copyset-records", KnobKind::kCount, &MdsConfig::copyset_records, 100, uint64_t{1} << 40, "",
+     "A copyset with so many records (a small file has three) is full: a new one is made, and new "
+     "directories go elsewhere. Of a file system with one partition it is only said."},
     {"log-file", KnobKind::kText, &MdsConfig::log_file, 0, 0, "",
      "Where the process writes its messages: a file, 'syslog', or '-' for standard error."},
     {"log-level", KnobKind::kChoice, &MdsConfig::log_level, 0, 0, "info|warn|error",
@@ -402,7 +407,7 @@ Result<uint64_t> ParseRatio(std::string_view text) {
 template <typename Config>
 std::string ValueText(const Config& config, const Knob& knob) {
   return std::visit(
-      [&]<typename T, typename Of>(T Of::*member) -> std::string {
+      [&]<typename T, typename Of>(T Of::* member) -> std::string {
         const T* at = nullptr;
         if constexpr (std::is_same_v<Of, Config>) at = &(config.*member);
         CURVEFS_CHECK(at != nullptr);

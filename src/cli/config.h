@@ -117,6 +117,7 @@ struct MdsConfig {
   Duration heartbeat_interval = std::chrono::seconds(5);
   Duration unstable_after = std::chrono::seconds(20);
   Duration offline_after = std::chrono::minutes(10);
+  uint64_t copyset_records = 16'000'000;
   std::string log_file = "-";
   std::string log_level = "info";
 

@@ -13,7 +13,9 @@
 #include "cli/mds_args.h"
 #include "cli/mounts.h"
 #include "cli/progress_line.h"
+#include "cli/token_file.h"
 #include "cli/values.h"
+#include "client/cluster/cluster_meta.h"
 #include "client/cluster/mds_routes.h"
 #include "client/cluster/pause.h"
 
@@ -303,11 +305,56 @@ Status EndLostMount(client::MdsClient& mds, const std::string& fs, const std::st
   return ended ? Status() : ended.error();
 }
 
+// With several partitions nobody could keep them, or even take them away.
+Status CheckNoQuotas(const FsArgs& args, const proto::FsInfo& fs, client::Routes routes) {
+  client::ClusterMetaOptions to;
+  to.routes = std::move(routes);
+  to.client.fs = FsId(fs.fs_id());
+  to.client.cluster = args.mds.cluster;
+  to.client.owner = "curvefs fs update";
+  CURVEFS_TRY(to.client.timeout, ParseDuration(args.mds.timeout));
+  CURVEFS_TRY(to.client.connection.tls, net::LoadTls(args.mds.tls));
+  CURVEFS_TRY(to.client.token, ReadToken(""));
+  CURVEFS_TRY(const auto meta, client::ClusterMeta::Open(std::move(to)));
+  CURVEFS_TRY(const auto quotas, meta->ListQuotas());
+  if (std::ranges::all_of(quotas, [](const auto& q) { return q.dir == kRootInode; })) return {};
+  return {Code::kNotSupported,
+          "directories of '" + args.name +
+              "' have quotas, which need one partition; 'curvefs quota list MNT' names them"};
+}
+
+// Returns when mounts can use them.
+Status AddPartitions(const FsArgs& args, client::MdsClient& mds, const proto::FsInfo& fs) {
+  CURVEFS_TRY(client::Routes routes, client::FindRoutes(mds, fs.fs_id()));
+  auto open = [&] { return std::ranges::count_if(routes.partitions, &client::Routes::Partition::grows); };
+  if (open() > args.partitions)
+    return {Code::kInvalid, "'" + args.name + "' has " + std::to_string(open()) +
+                                " partitions with room, and none can be taken away"};
+  if (routes.partitions.size() == 1 && args.partitions > 1) CURVEFS_CHECK_OK(CheckNoQuotas(args, fs, routes));
+  proto::CreatePartitionRequest request;
+  request.set_fs_id(fs.fs_id());
+  request.set_count(args.partitions);
+  if (auto made = mds.Call<proto::CreatePartitionResponse>("TopologyService/CreatePartition", request); !made)
+    return made.error();
+  CURVEFS_TRY(const Duration timeout, ParseDuration(args.mds.timeout));
+  for (const SteadyTime end = Clock::System().Steady() + timeout; open() < args.partitions;) {
+    if (Clock::System().Steady() > end)
+      return {Code::kUnavailable,
+              "the partitions are recorded, and are made when metaservers answer the MDS ('curvefs status' "
+              "shows which do)"};
+    client::PauseFor(kPause);
+    CURVEFS_TRY(routes, client::FindRoutes(mds, fs.fs_id()));
+  }
+  return {};
+}
+
 Status Update(const FsArgs& args) {
   const bool limits = !args.capacity.empty() || !args.inodes.empty();
-  if (!limits && args.trash.empty() && args.lost_cache.empty() && args.lost_mount.empty())
+  if (!limits && args.partitions == 0 && args.trash.empty() && args.lost_cache.empty() &&
+      args.lost_mount.empty())
     return {Code::kInvalid,
-            "say what is to change: --capacity SIZE, --inodes N, --trash TIME; 0: no limit, no trash"};
+            "say what is to change: --capacity SIZE, --inodes N, --trash TIME (0: no limit, no trash), "
+            "--partitions N"};
   proto::UpdateFsInfoRequest request;
   request.set_fs_name(args.name);
   if (!args.capacity.empty()) {
@@ -329,6 +376,7 @@ Status Update(const FsArgs& args) {
   CURVEFS_TRY(const auto updated, mds->Call<proto::UpdateFsInfoResponse>("MdsService/UpdateFsInfo", request));
   CURVEFS_TRY(fs, AwaitReady(args, *mds, updated.fs()));
   if (limits) CURVEFS_CHECK_OK(ApplyLimits(args, *mds, fs));
+  if (args.partitions != 0) CURVEFS_CHECK_OK(AddPartitions(args, *mds, fs));
   CURVEFS_CHECK_OK(CheckTrash(args, fs));
   Print(args, fs);
   return {};
@@ -363,8 +411,7 @@ Status Delete(const FsArgs& args) {
   uint64_t objects = 0, foreign = 0;
   if (args.delete_data) {
     ProgressLine line("objects deleted");
-    auto gone = DeleteData(
-        Disk::Posix(), fs, *opened.store, [&](uint64_t n) { line.Show(n, 0); }, &foreign);
+    auto gone = DeleteData(Disk::Posix(), fs, *opened.store, [&](uint64_t n) { line.Show(n, 0); }, &foreign);
     line.End();
     opened.give_up();
     if (!gone)
@@ -462,7 +509,8 @@ void AddFs(CLI::App& app, int* exit_code) {
       ->type_name("SIZE");
   create
       ->add_option("--partitions", args->partitions,
-                   "Of its metadata, to begin with; several are in as many copysets; 0: one")
+                   "Of its metadata, to begin with; 0: one. Several are in up to three copysets, and more "
+                   "are made as those fill up")
       ->type_name("N");
   create->add_flag("--require-token", args->require_token,
                    "It is mounted with a token only ('fs token create'), from the beginning");
@@ -479,9 +527,15 @@ void AddFs(CLI::App& app, int* exit_code) {
   add("info", "Show a file system: its limits, where its data are, who has mounted it", true, &Info)
       ->footer("Example:\n  curvefs fs info home --mds 10.0.0.1:8300");
   CLI::App* update =
-      add("update", "Change the limits and the trash of a file system, mounted or not", true, &Update);
+      add("update", "Change the limits, the trash and the partitions of a file system, mounted or not", true,
+          &Update);
   AddMetaserverOptions(*update, &args->mds);
   AddLimits(*update, args.get());
+  update
+      ->add_option("--partitions", args->partitions,
+                   "More of them, for new directories. With several there are no quotas or usage of "
+                   "directories, and there is no way back")
+      ->type_name("N");
   update
       ->add_option(
           "--lost-cache", args->lost_cache,
@@ -494,7 +548,7 @@ void AddFs(CLI::App& app, int* exit_code) {
                    "forgotten by themselves")
       ->type_name("HOST:DIR");
   update->footer(
-      "Mounts learn of it within ten seconds.\n\nExamples:\n"
+      "Mounts learn of it within ten seconds, of partitions within a minute.\n\nExamples:\n"
       "  curvefs fs update home --capacity 2T --mds 10.0.0.1:8300\n"
       "  curvefs fs update home --trash 7d");
   CLI::App* remove = add("delete", "Delete a file system that nobody has mounted", true, &Delete);

@@ -158,7 +158,10 @@ void AddFsToken(CLI::App& fs, int* exit_code) {
   create->add_flag("--read-only", args->read_only, "It gives read-only mounts");
   create->add_option("--expires", args->expires, "How long it is good for: 12h, 30d; default: for ever")
       ->type_name("TIME");
-  create->add_option("--subdir", args->subdir, "It mounts this directory, /a/b, as if it were all there is")
+  create
+      ->add_option("--subdir", args->subdir,
+                   "It mounts this directory, /a/b, as if it were all there is. Against mistakes, not "
+                   "against whoever goes past the MDS")
       ->type_name("PATH");
   create->add_option("--comment", args->comment, "For people: whose it is")->type_name("TEXT");
   create->add_option("--out", args->out, "Write it to this new file, and do not show it")->type_name("FILE");

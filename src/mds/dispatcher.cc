@@ -61,20 +61,33 @@ void Dispatcher::RecordMembers() {
   }
 }
 
+void Dispatcher::Tell(Notice notice) {
+  Log(notice.warning ? LogLevel::kWarning : LogLevel::kInfo, notice.text);
+  if (events_.size() == kMostEvents) events_.pop_front();
+  events_.push_back({loop_.clock().Steady(), std::move(notice)});
+}
+
+void Dispatcher::Extend(uint32_t fs, std::string reason, std::function<Status(Draft&, Volatile&)> change) {
+  if (!extending_.insert(fs).second) return;
+  change_(std::move(change), IfAlive([this, fs, reason = std::move(reason)](const Status& s) {
+            extending_.erase(fs);
+            const std::string text =
+                "file system " + std::to_string(fs) + ", " + reason +
+                (s.ok() ? ", gets new partitions" : ", gets no new partition: " + s.ToString());
+            if (told_.size() > kMostTold) told_.clear();
+            if (told_.insert(text).second) Tell({text, !s.ok()});
+          }));
+}
+
 void Dispatcher::Upkeep() {
+  for (const auto& [fs, id] : CopysetsToRelieve(state_, fleet_.FullCopysets())) {
+    Extend(fs, "whose copyset " + std::to_string(id) + " is full",
+           [fs, id](Draft& draft, Volatile& v) { return RelieveCopyset(draft, v, fs, id); });
+  }
   for (const auto& [fs, wanted] : PartitionsNeeded(state_)) {
-    if (!extending_.insert(fs).second) continue;
-    change_(
-        [fs, wanted](Draft& draft, Volatile& v) {
-          return EnsurePartitions(draft, v, fs, wanted, [](const proto::Partition&) {});
-        },
-        IfAlive([this, fs](const Status& s) {
-          extending_.erase(fs);
-          const std::string text =
-              "no new partition for file system " + std::to_string(fs) + ": " + s.ToString();
-          if (told_.size() > kMostTold) told_.clear();
-          if (!s.ok() && told_.insert(text).second) Log(LogLevel::kWarning, text);
-        }));
+    Extend(fs, "of which few partitions have room", [fs, wanted](Draft& draft, Volatile& v) {
+      return EnsurePartitions(draft, v, fs, wanted, [](const proto::Partition&) {});
+    });
   }
   for (const uint32_t id : CopysetsToPlaceAnew(state_, known_)) {
     if (!placing_.insert(id).second) continue;
@@ -113,11 +126,7 @@ void Dispatcher::Round() {
       events.push_back(std::move(event));
     Upkeep();
   }
-  for (Notice& event : events) {
-    Log(event.warning ? LogLevel::kWarning : LogLevel::kInfo, event.text);
-    if (events_.size() == kMostEvents) events_.pop_front();
-    events_.push_back({now, std::move(event)});
-  }
+  for (Notice& event : events) Tell(std::move(event));
   loop_.After(fleet_.options().interval, IfAlive([this] { Round(); }));
 }
 

@@ -36,6 +36,9 @@ class Dispatcher {
   void Round();
   void RecordMembers();
   void Upkeep();
+  // One change of a file system's partitions at a time.
+  void Extend(uint32_t fs, std::string reason, std::function<Status(Draft&, Volatile&)> change);
+  void Tell(Notice notice);
   uint32_t NextGeneration();
   void CatchUpWith(const proto::HeartbeatRequest& heartbeat);
 

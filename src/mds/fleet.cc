@@ -56,9 +56,17 @@ Status Fleet::Heard(const State& state, const proto::HeartbeatRequest& heartbeat
     Leader& leader = leaders_[id];
     // An older one that does not know yet, or an answer that was overtaken.
     if (std::pair{replica.term(), replica.applied()} < std::pair{leader.term, leader.applied}) continue;
-    leader = {row->metaserver_id(), replica.term(), replica.applied(), now, replica.peer()};
+    leader = {row->metaserver_id(), replica.term(), replica.applied(), now, replica.peer(), replica.pairs()};
   }
   return {};
+}
+
+std::set<uint32_t> Fleet::FullCopysets() const {
+  std::set<uint32_t> full;
+  for (const auto& [id, leader] : leaders_) {
+    if (leader.records >= options_.copyset_records) full.insert(id);
+  }
+  return full;
 }
 
 proto::HeartbeatRequest Fleet::WithoutStrangers(const State& state, proto::HeartbeatRequest heartbeat) {

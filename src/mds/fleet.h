@@ -25,6 +25,7 @@ struct FleetOptions {
   Duration offline_after = std::chrono::minutes(10);   // of silence: its replicas are replaced
   Duration settle_after = std::chrono::minutes(1);     // back for so long, it is given something again
   double full_at = 0.9;                                // share of the disk in use: no more replicas
+  uint64_t copyset_records = 16'000'000;               // with so many it is full: about 2 GB
 };
 
 class Fleet {
@@ -38,6 +39,8 @@ class Fleet {
   // Copysets whose leader says of its members what the state does not; with those.
   std::vector<std::pair<uint32_t, google::protobuf::RepeatedPtrField<proto::CopysetPeer>>> MembersToRecord(
       const State& state) const;
+  // Copysets whose leader has last spoken of `copyset_records` or more.
+  std::set<uint32_t> FullCopysets() const;
   ClusterView View(const State& state, SteadyTime now) const;
   // The heartbeat without replicas of copysets whose ids this state has given to others, as after etcd was
   // restored from a backup: nobody must take them for replicas of those, or destroy them.
@@ -66,6 +69,7 @@ class Fleet {
     uint64_t term = 0, applied = 0;
     SteadyTime at{};
     google::protobuf::RepeatedPtrField<proto::CopysetPeer> members;
+    uint64_t records = 0;
   };
   Health HealthOf(const proto::Metaserver& metaserver, SteadyTime now) const;
   Duration Silence(uint32_t metaserver, SteadyTime now) const;

@@ -120,6 +120,11 @@ std::string NewUuid(Volatile& v);
 // File systems of whose partitions some are full, with how many should be able to make inodes: three. So a
 // client finds the next one there already.
 std::vector<std::pair<uint32_t, uint32_t>> PartitionsNeeded(const State& state);
+// Of the copysets that are `full` one for each file system (the key) that still takes new directories.
+std::map<uint32_t, uint32_t> CopysetsToRelieve(const State& state, const std::set<uint32_t>& full);
+// Its partitions take none any more, and as many new ones are made elsewhere (docs/adr/0024). kNotSupported:
+// the file system has one partition, and keeps what only those have. kUnavailable: as EnsurePartitions.
+Status RelieveCopyset(Draft& draft, Volatile& v, uint32_t fs, uint32_t copyset);
 std::vector<uint32_t> FsToEnd(const State& state);
 // A part of what there is of a file system that is DELETING, and at last its own record. Its replicas go when
 // their metaservers speak of them and there is no such copyset any more.

@@ -194,7 +194,9 @@ Status MountFs(Draft& draft, Volatile& v, const proto::MountFsRequest& request,
   if (token != nullptr) response->set_subdir(token->subdir());
   const uint32_t token_id = token == nullptr ? 0 : token->token_id();
   const proto::Mountpoint* there = nullptr;
+  size_t mounts = 0;
   draft.state().ForEach<proto::Mountpoint>(MountPrefix(fs->fs_id()), [&](const proto::Mountpoint& m) {
+    ++mounts;
     if (m.host() == request.host() && m.mount_dir() == request.mount_dir()) there = &m;
   });
   response->set_session_time_ms(v.session_time_ms);
@@ -209,6 +211,9 @@ Status MountFs(Draft& draft, Volatile& v, const proto::MountFsRequest& request,
     FillForMount(draft.state(), *fs, response->mutable_fs());
     return {};
   }
+  if (mounts >= kMaxSessions)  // no copyset would take more
+    return {Code::kNoSpace, "'" + request.fs_name() + "' is mounted " + std::to_string(mounts) +
+                                " times, and can be no more; 'curvefs fs info' says where"};
   proto::Mountpoint mount;
   mount.set_fs_id(fs->fs_id());
   mount.set_session_id(draft.NextIds(kSessionIds));

@@ -7,6 +7,35 @@
 namespace curvefs::mds {
 namespace {
 
+TEST(MdsMounts, AreNoMoreThanACopysetHasSessions) {
+  State state;
+  Volatile v;
+  Draft draft(state);
+  proto::FsInfo fs;
+  fs.set_fs_id(1);
+  fs.set_fs_name("fs");
+  fs.set_state(proto::FS_INITED);
+  draft.Put(fs);
+  for (size_t i = 1; i < kMaxSessions; ++i) {
+    proto::Mountpoint mount;
+    mount.set_fs_id(1);
+    mount.set_session_id(draft.NextIds(kSessionIds));
+    draft.Put(mount);
+  }
+  auto mount = [&](const std::string& dir) {
+    proto::MountFsRequest request;
+    request.set_fs_name("fs");
+    request.set_host("host");
+    request.set_mount_dir(dir);
+    request.set_client_uuid(dir);
+    proto::MountFsResponse response;
+    return MountFs(draft, v, request, &response).code();
+  };
+  EXPECT_EQ(mount("/last"), Code::kOk);
+  EXPECT_EQ(mount("/more"), Code::kNoSpace);
+  EXPECT_EQ(mount("/last"), Code::kOk) << "the same again";
+}
+
 TEST(Mds, AFileSystemsLife) {
   Cluster c;
   c.Begin(1);

@@ -1,4 +1,5 @@
 // Partitions, and the copysets that hold them.
+#include <algorithm>
 #include <utility>
 
 #include "base/ids.h"
@@ -8,27 +9,19 @@
 namespace curvefs::mds {
 namespace {
 
-// Of the copysets that have room the one with the fewest partitions, another one than `not_this` if there is.
-// A file system's partitions are spread, so a copyset that has none of them comes first.
-const proto::Copyset* RoomIn(const State& state, uint32_t fs) {
-  std::map<uint32_t, size_t> partitions, own;
-  for (const auto& [key, partition] : state.All<proto::Partition>()) {
-    ++partitions[partition.copyset_id()];
-    if (partition.fs_id() == fs) ++own[partition.copyset_id()];
-  }
-  const proto::Copyset* best = nullptr;
-  std::pair<size_t, size_t> least;
-  for (const auto& [key, copyset] : state.All<proto::Copyset>()) {
-    // A replica group is told of its file system when it is made (copyset.proto), so it holds partitions of
-    // one.
-    if (copyset.fs_id() != fs) continue;
-    const uint32_t id = copyset.copyset_id();
-    const std::pair<size_t, size_t> rank{own[id], partitions[id]};
-    if (rank.second >= kMostPartitionsOfCopyset || (best != nullptr && rank >= least)) continue;
-    best = &copyset;
-    least = rank;
-  }
-  return best;
+// The copysets of a file system that are not full, with how many partitions each has. (A replica group is
+// told of its file system when it is made (copyset.proto), so it holds partitions of one.)
+std::map<uint32_t, size_t> OpenCopysets(const State& state, uint32_t fs) {
+  std::map<uint32_t, size_t> partitions;
+  std::set<uint32_t> open;
+  state.ForEach<proto::Partition>(PartitionPrefix(fs), [&](const proto::Partition& p) {
+    ++partitions[p.copyset_id()];
+    if (p.state() == proto::PARTITION_READ_WRITE) open.insert(p.copyset_id());
+  });
+  std::erase_if(partitions, [&](const auto& c) {
+    return !open.contains(c.first) || c.second >= kMostPartitionsOfCopyset;
+  });
+  return partitions;
 }
 
 // It makes no new inodes from now on: its ids, or its copyset, are used up.
@@ -73,11 +66,9 @@ Status EnsurePartitions(Draft& draft, Volatile& v, uint32_t fs, uint32_t wanted,
     return {Code::kInvalid,
             "at most " + std::to_string(kMostPartitionsAtOnce) + " partitions are made at once"};
   uint32_t have = 0;
-  size_t copysets = 0;
   draft.state().ForEach<proto::Partition>(PartitionPrefix(fs), [&](const proto::Partition& p) {
     have += p.state() == proto::PARTITION_READ_WRITE;
   });
-  for (const auto& [key, copyset] : draft.state().All<proto::Copyset>()) copysets += copyset.fs_id() == fs;
   for (; have < wanted; ++have) {
     const auto id = static_cast<uint32_t>(draft.NextIds(PartitionIds(fs)) - 1);  // from 0 on: it has the root
     if (id >= kEndOfPartitionIds)
@@ -86,13 +77,12 @@ Status EnsurePartitions(Draft& draft, Volatile& v, uint32_t fs, uint32_t wanted,
     partition.set_fs_id(fs);
     partition.set_partition_id(id);
     // Few copysets at first: as many as partitions to begin with, then more only when those are full.
-    const proto::Copyset* room = copysets < kFirstPartitions ? nullptr : RoomIn(draft.state(), fs);
-    if (room != nullptr) {
-      partition.set_copyset_id(room->copyset_id());
+    if (const auto open = OpenCopysets(draft.state(), fs); open.size() >= kFirstPartitions) {
+      partition.set_copyset_id(
+          std::ranges::min_element(open, {}, [](const auto& c) { return c.second; })->first);
     } else {
       CURVEFS_TRY(const uint32_t copyset, NewCopyset(draft, v, fs));
       partition.set_copyset_id(copyset);
-      ++copysets;
     }
     partition.set_start(id == 0 ? kRootInode.value : MakeInodeId(PartitionId(id), 0).value);
     partition.set_end(MakeInodeId(PartitionId(id), kInodeCounterMask).value);
@@ -100,6 +90,34 @@ Status EnsurePartitions(Draft& draft, Volatile& v, uint32_t fs, uint32_t wanted,
     draft.Put(std::move(partition));
   }
   return {};
+}
+
+std::map<uint32_t, uint32_t> CopysetsToRelieve(const State& state, const std::set<uint32_t>& full) {
+  std::map<uint32_t, uint32_t> found;
+  if (full.empty()) return found;
+  for (const auto& [key, p] : state.All<proto::Partition>()) {
+    if (p.state() == proto::PARTITION_READ_WRITE && full.contains(p.copyset_id()))
+      found.emplace(p.fs_id(), p.copyset_id());
+  }
+  return found;
+}
+
+Status RelieveCopyset(Draft& draft, Volatile& v, uint32_t fs, uint32_t copyset) {
+  const auto* info = draft.state().Find<proto::FsInfo>(FsKey(fs));
+  if (info == nullptr || info->state() != proto::FS_INITED) return {};
+  uint32_t in_use = 0, open = 0;
+  std::vector<uint32_t> full;
+  draft.state().ForEach<proto::Partition>(PartitionPrefix(fs), [&](const proto::Partition& p) {
+    in_use += p.formatted();
+    open += p.state() == proto::PARTITION_READ_WRITE;
+    if (p.copyset_id() == copyset) full.push_back(p.partition_id());
+  });
+  if (in_use < 2)
+    return {Code::kNotSupported, "its only one has grown large; 'curvefs fs update " + info->fs_name() +
+                                     " --partitions 3' lets it spread over more metaservers"};
+  for (const uint32_t id : full) CURVEFS_CHECK_OK(PartitionIsFull(draft, fs, id));
+  return EnsurePartitions(draft, v, fs, std::min(open, kMostPartitionsAtOnce),
+                          [](const proto::Partition&) {});
 }
 
 std::vector<uint32_t> CopysetsToPlaceAnew(const State& state, const Volatile& v) {

@@ -71,6 +71,25 @@ TEST_F(UpkeepTest, AFullPartitionIsFollowedByANewOne) {
   EXPECT_EQ(state_.All<proto::Partition>().size(), 8u);
 }
 
+TEST_F(UpkeepTest, AFullCopysetIsFollowedByANewOneUnlessItIsTheOnlyOne) {
+  const uint32_t six = MakeFs("six", 6), one = MakeFs("one", 1);
+  ASSERT_TRUE(Do([&](Draft& d) { return PartitionsAreKnown(d, six, {0, 1, 2, 3, 4, 5}); }).ok());
+  ASSERT_TRUE(Do([&](Draft& d) { return PartitionsAreKnown(d, one, {0}); }).ok());
+  using ByFs = std::map<uint32_t, uint32_t>;
+  EXPECT_EQ(CopysetsToRelieve(state_, {2, 4, 99}), (ByFs{{six, 2}, {one, 4}}));
+  auto relieve = [&](uint32_t fs, uint32_t id) {
+    return Do([&](Draft& d) { return RelieveCopyset(d, known_, fs, id); }).code();
+  };
+  EXPECT_EQ(relieve(one, 4), Code::kNotSupported);
+  EXPECT_EQ(relieve(six, 2), Code::kOk);
+  EXPECT_EQ(CopysetsToRelieve(state_, {2}), ByFs{});
+  std::multiset<uint32_t> open;
+  state_.ForEach<proto::Partition>(PartitionPrefix(six), [&](const proto::Partition& p) {
+    if (p.state() == proto::PARTITION_READ_WRITE) open.insert(p.copyset_id());
+  });
+  EXPECT_EQ(open, (std::multiset<uint32_t>{1, 1, 3, 3, 5, 5}));
+}
+
 TEST_F(UpkeepTest, NothingIsLeftOfADeletedFileSystem) {
   MakeFs("other", 3);
   const auto before = state_.Dump();

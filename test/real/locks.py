@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
-"""locks.py A B: advisory locks, appends and databases of a file system that is mounted at A and at B.
+"""locks.py A B [C D] [TEST...]: advisory locks, appends and databases of a file system that is mounted at each of those.
 
 Each test is a function; what is wrong is an AssertionError. Ends with "ok" and a line of what was counted."""
 import errno, fcntl, os, signal, sqlite3, struct, subprocess, sys, threading, time
 
-A, B = sys.argv[1], sys.argv[2]
+MOUNTS = [argument for argument in sys.argv[1:] if os.path.isdir(argument)]
+A, B, C, D = (MOUNTS * 2)[:4]
 done = []
 
 
@@ -132,7 +133,7 @@ for _ in range(int(sys.argv[2])):
 def counters_under_a_lock():
     for kind in "flock", "lockf":
         open(f"{A}/count.{kind}", "w").close()
-        workers = [run(COUNT, f"{m}/count.{kind}", 40, kind) for m in (A, B, A, B)]
+        workers = [run(COUNT, f"{m}/count.{kind}", 40, kind) for m in (A, B, C, D)]
         assert all(w.wait(120) == 0 for w in workers)
         counted = open(f"{A}/count.{kind}").read()
         assert counted == "160", counted
@@ -149,9 +150,9 @@ for _ in range(int(sys.argv[2])):
     os.unlink(sys.argv[1] + ".lock")
 """
     open(f"{A}/excl", "w").close()
-    workers = [run(code, f"{m}/excl", 30) for m in (A, B)]
+    workers = [run(code, f"{m}/excl", 30) for m in MOUNTS]
     assert all(w.wait(120) == 0 for w in workers)
-    assert open(f"{B}/excl").read() == "60"
+    assert open(f"{B}/excl").read() == str(30 * len(MOUNTS))
 
 
 def whoever_creates_second_opens_what_is_there():
@@ -162,7 +163,7 @@ for i in range(int(sys.argv[2])):
     os.close(fd)
 """
     os.mkdir(f"{A}/made")
-    workers = [run(code, f"{m}/made", 300) for m in (A, B, A, B)]
+    workers = [run(code, f"{m}/made", 300) for m in (A, B, C, D)]
     assert all(w.wait(180) == 0 for w in workers)
     for i in range(300): assert open(f"{B}/made/{i}").read() == "xxxx", i
 
@@ -175,7 +176,7 @@ for i in range(int(sys.argv[3])):
     assert os.write(fd, line.encode()) == len(line)
 """
     each = 60
-    workers = [run(code, f"{m}/log", k, each) for k, m in enumerate((A, B, A, B))]
+    workers = [run(code, f"{m}/log", k, each) for k, m in enumerate((A, B, C, D))]
     assert all(w.wait(180) == 0 for w in workers)
     for m in A, B:
         lines = open(f"{m}/log").read().splitlines()
@@ -199,18 +200,18 @@ db = sqlite3.connect(sys.argv[1], timeout=60, isolation_level=None)
 for i in range(int(sys.argv[3])):
     db.execute("begin immediate"); db.execute("insert into t values (?, ?)", (int(sys.argv[2]), i)); db.execute("commit")
 """
-    workers = [run(code, f"{m}/db", k, 25) for k, m in enumerate((A, B))]
+    workers = [run(code, f"{m}/db", k, 25) for k, m in enumerate(MOUNTS)]
     assert all(w.wait(180) == 0 for w in workers)
     for m in A, B:
         db = sqlite3.connect(f"{m}/db", timeout=60)
-        assert db.execute("select who, count(*), max(i) from t group by who").fetchall() == [(0, 25, 24), (1, 25, 24)]
+        assert db.execute("select who, count(*), max(i) from t group by who").fetchall() == [(k, 25, 24) for k in range(len(MOUNTS))]
         assert db.execute("pragma integrity_check").fetchone() == ("ok",)
         db.close()
 
 
 tests = [f for n, f in list(globals().items()) if callable(f) and getattr(f, "__module__", "") == "__main__"
          and n not in ("run", "refused", "until")]
-wanted = sys.argv[3:]
+wanted = sys.argv[1 + len(MOUNTS):]
 for test in tests:
     if wanted and test.__name__ not in wanted: continue
     begin = time.time()

@@ -1,7 +1,8 @@
 #!/bin/sh
-# partitions.sh [--curvefs BIN] [--work DIR] [--keep] [storm|trash|posix]...: a file system with three partitions on three copysets (`curvefs cluster up`), mounted
+# partitions.sh [--curvefs BIN] [--work DIR] [--keep] [storm|trash|grow|four|posix]...: a file system with three partitions on three copysets (`curvefs cluster up`), mounted
 # twice; storm: renames, links and removes between its partitions from both, while one mount and a leader are killed; trash: what is deleted, by partition;
-# posix: the conformance suite, with its directories spread over the partitions. trash and storm by default. Leaves nothing mounted or running.
+# grow: one partition becomes several, and more as they fill up; four: real programs on four mounts at once;
+# posix: the conformance suite, with its directories spread over the partitions. All but that by default. Leaves nothing mounted or running.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../.." && pwd)
@@ -12,8 +13,8 @@ while [ $# -gt 0 ]; do
   --curvefs) curvefs=$2; shift ;;
   --work) base=$2; shift ;;
   --keep) keep=1 ;;
-  storm | trash | posix) parts="$parts $1" ;;
-  *) sed -n '2,4s/^# //p' "$0" >&2; exit 2 ;;
+  storm | trash | grow | four | posix) parts="$parts $1" ;;
+  *) sed -n '2,5s/^# //p' "$0" >&2; exit 2 ;;
   esac
   shift
 done
@@ -21,7 +22,7 @@ done
 [ -x /usr/bin/etcd ] || { echo "partitions: no etcd here" >&2; exit 77; }
 [ -x "$(dirname "$curvefs")/curvefs-metaserver" ] || { echo "partitions: no curvefs-metaserver here" >&2; exit 77; }
 base=$(mktemp -d "${base:-${TMPDIR:-/tmp}}/curvefs-partitions.XXXXXX")
-mkdir "$base/1" "$base/2" "$base/3"
+mkdir "$base/1" "$base/2" "$base/3" "$base/4"
 dir=$base/cluster mnt=$base/1 other=$base/2 fresh=$base/3
 . "$root/test/support/mount.sh"
 pids=
@@ -30,7 +31,7 @@ cleanup() {
   trap - EXIT INT TERM
   cd /
   for p in $pids; do kill -9 "$p" 2>/dev/null || true; done
-  for m in "$mnt" "$other" "$fresh"; do ! grep -q " $m fuse" /proc/mounts || "$curvefs" umount "$m" || umount -l "$m" || true; done
+  for m in "$base"/[1-4]; do ! grep -q " $m fuse" /proc/mounts || "$curvefs" umount "$m" || umount -l "$m" || true; done
   "$curvefs" cluster down --force "$dir" >/dev/null 2>&1 || true
   if [ -n "$keep" ] && [ $status != 0 ]; then echo "kept: $base"; else rm -rf "$base"; fi
   exit "$status"
@@ -61,7 +62,6 @@ part=up
 "$curvefs" cluster up --etcd 1 --mds 1 "$dir" >"$base/up" || { cat "$base/up"; exit 1; }
 mds=$("$curvefs" cluster status --json "$dir" | json "d['mds']")
 CURVEFS_MDS=$mds; export CURVEFS_MDS
-place=mds://$mds/home
 "$curvefs" fs create home --partitions 3 --trash 1d --data "dir:$dir/objects/home" >"$base/out" || fail "fs create: $(cat "$base/out")"
 [ "$("$curvefs" partition list home --json | json "len({p['copyset'] for p in d})")" = 3 ] || fail "not on three copysets: $("$curvefs" partition list home)"
 
@@ -141,6 +141,70 @@ part_trash() {
   for m in "$fresh" "$mnt" "$other"; do "$curvefs" umount "$m" || fail "umount"; done
 }
 
+make_fs() { # make_fs NAME OPTION...: and it is the one that is mounted from now on
+  place=mds://$mds/$1
+  "$curvefs" fs create "$@" --data "dir:$dir/objects/$1" >"$base/out" || fail "fs create: $(cat "$base/out")"
+}
+refused() { # refused TEXT ARGUMENT...
+  text=$1; shift
+  ! "$curvefs" "$@" >"$base/out" 2>&1 && grep -q "$text" "$base/out" || fail "curvefs $*: $(cat "$base/out")"
+}
+
+part_four() {
+  make_fs four --partitions 3
+  refused "of one partition" mount "$place" "$mnt" --write-lease
+  for m in "$base"/[1-4]; do attach "$m"; done
+  mkdir "$mnt/a" "$mnt/b"
+  python3 "$here/locks.py" "$base"/[1-4]/a || fail "locks.py"
+  git init -q "$mnt/b"
+  for round in 1 2; do
+    for m in "$base"/[1-4]; do
+      [ -z "$(git -C "$m/b" status --porcelain)" ] || fail "git on $m does not find what was committed before"
+      echo "$round" >>"$m/b/all"; echo "$round" >"$m/b/of$(basename "$m")"
+      git -C "$m/b" add -A && git -C "$m/b" -c user.name=n -c user.email=n@example.org commit -qm "$round" || fail "git commit on $m"
+    done
+    git -C "$base/$round/b" gc -q || fail "git gc"
+  done
+  git -C "$mnt/b" fsck --strict && [ "$(git -C "$fresh/b" rev-list --count HEAD)" = 8 ] || fail "the repository is not whole"
+  for m in "$base"/[1-4]; do "$curvefs" umount "$m" || fail "umount"; done
+  sound "$place"
+}
+
+part_grow() {
+  # In the place of the MDS one for which a copyset is soon full.
+  pid=$("$curvefs" cluster status --json "$dir" | json "[p['pid'] for p in d['processes'] if p['name'] == 'mds1'][0]")
+  command=$(tr '\0' ' ' <"/proc/$pid/cmdline")
+  "$curvefs" cluster kill "$dir" mds1 >/dev/null
+  $command --copyset-records 600 --heartbeat-interval 300ms >"$base/mds.log" 2>&1 & pids="$pids $!"
+  make_fs grow --inodes 900
+  attach "$mnt"; attach "$other"
+  fill() { (cd "$1" && seq 300 | xargs touch) || fail "no files in $1"; }
+  partition_of() { echo $(($(stat -c %i "$1") >> 40)); }
+  copysets() { [ "$("$curvefs" partition list grow --json | json "len({p['copyset'] for p in d})")" = "$1" ]; }
+  mkdir -p "$mnt/a/b"; fill "$mnt/a"
+  warned() { "$curvefs" status --operators | grep -q "fs update grow --partitions"; }
+  wait_for 30 warned && copysets 1 || fail "one that is large is not left alone, with advice: $("$curvefs" status --operators)"
+  "$curvefs" quota set "$mnt/a" --bytes 1G >/dev/null
+  refused "have quotas" fs update grow --partitions 3
+  "$curvefs" quota set "$mnt/a" --bytes 0 >/dev/null
+  "$curvefs" fs update grow --partitions 3 >"$base/out" || fail "fs update: $(cat "$base/out")"
+  wait_for 30 copysets 4 || fail "no copyset follows the first: $("$curvefs" partition list grow)"
+  attach "$fresh"
+  mkdir -p "$fresh/a/b/c/d"; echo new >"$fresh/a/b/c/d/f"; echo old >"$fresh/a/b/f"
+  [ "$(partition_of "$fresh/a/b/c")" != 0 ] || fail "a directory is made in a partition that is full"
+  [ "$(partition_of "$fresh/a/b/c/d")" = "$(partition_of "$fresh/a/b/c")" ] || fail "a directory leaves a partition that has room"
+  # Those that were mounted before find what they have never heard of.
+  [ "$(cat "$mnt/a/b/c/d/f" "$mnt/a/b/f" | xargs)" = "new old" ] || fail "an older mount does not read it"
+  mv "$other/a/b/f" "$other/a/b/c/g" && [ -f "$mnt/a/b/c/g" ] || fail "an older mount does not move it"
+  fill "$mnt/a/b/c"
+  wait_for 30 copysets 5 || fail "no copyset follows the second: $("$curvefs" partition list grow)"
+  ! (cd "$mnt/a/b" && seq 400 | xargs touch) 2>"$base/out" && grep -q "No space" "$base/out" || fail "the limit is not of all partitions together"
+  fsck "$place"
+  rm -r "$other/a" && [ ! -e "$fresh/a" ] || fail "rm -r"
+  for m in "$fresh" "$mnt" "$other"; do "$curvefs" umount "$m" || fail "umount"; done
+  sound "$place"
+}
+
 part_posix() {
   "$curvefs" fs update home --trash 0 >"$base/out" || fail "fs update: $(cat "$base/out")"  # there, unlinked files keep a link
   attach "$fresh"
@@ -150,7 +214,7 @@ part_posix() {
   "$curvefs" umount "$fresh" || fail "umount"
 }
 
-for part in ${parts:-trash storm}; do part_"$part"; done
+for part in ${parts:-trash storm four grow}; do place=mds://$mds/home; part_"$part"; done
 "$curvefs" cluster down "$dir" >/dev/null || fail "down"
 [ $bad = 0 ] && echo "1 passed, 0 failed"
 [ $bad = 0 ]

@@ -60,6 +60,7 @@ Result<mds::MdsServerOptions> MakeOptions(const MdsConfig& config) {
   fleet.interval = config.heartbeat_interval;
   fleet.unstable_after = config.unstable_after;
   fleet.offline_after = config.offline_after;
+  fleet.copyset_records = config.copyset_records;
   fleet.settle_after = 3 * config.unstable_after;
   if (fleet.interval >= fleet.unstable_after || fleet.unstable_after >= fleet.offline_after)
     return Fail(Code::kInvalid,

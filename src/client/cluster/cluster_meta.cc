@@ -5,6 +5,7 @@
 #include <set>
 #include <utility>
 
+#include "base/blocking.h"
 #include "base/log.h"
 #include "client/cluster/pause.h"
 #include "client/served_caller.h"
@@ -13,7 +14,7 @@
 namespace curvefs::client {
 namespace {
 
-constexpr Duration kTokenPause = std::chrono::milliseconds(200);
+constexpr Duration kPause = std::chrono::milliseconds(200);
 constexpr Duration kOpenAgain = std::chrono::seconds(2);    // of one attempt to open a session
 constexpr Duration kFindAgain = std::chrono::seconds(1);    // the MDS is asked no more often
 constexpr Duration kUpkeep = std::chrono::seconds(10);      // between two looks at what is left
@@ -88,18 +89,26 @@ void ClusterMeta::Finish() {
   for (auto& [id, member] : Members()) member->meta->Finish();
 }
 
+// One that is not known may be new: then this waits for an MDS, as calls do for a leader.
 Result<uint64_t> ClusterMeta::CopysetOf(PartitionId partition) {
-  for (bool again = true;; again = Refresh()) {
+  const Duration timeout = options_.client.timeout;
+  std::optional<SteadyTime> begin;
+  for (bool asked = false;; asked = Refresh()) {
     {
       MutexLock lock(mu_);
       const auto found = std::ranges::find(routes_.partitions, partition, &Routes::Partition::id);
       if (found != routes_.partitions.end()) return found->copyset;
+      asked |= deleted_;
     }
-    if (!again)
+    if (!options_.find)
+      return Fail(Code::kIo, "the file system has several copysets; mount it by its name (mds://)");
+    const SteadyTime now = Clock::System().Steady();
+    if (asked || stopped_ || CallerWasKilled() || (begin && timeout != Duration() && now - *begin > timeout))
       return Fail(Code::kIo, "no copyset is known that has partition " + std::to_string(partition.value) +
                                  " of the file system");
-    if (!options_.find) again = false;
-    if (!again) return Fail(Code::kIo, "the file system has several copysets; mount it by its name (mds://)");
+    AboutToBlock();
+    if (begin) PauseFor(kPause);
+    begin = begin.value_or(now);
   }
 }
 
@@ -178,7 +187,7 @@ Result<ClusterMeta::MemberPtr> ClusterMeta::OpenMember(uint64_t copyset) {
     const bool waits = !first && opened.error().code() == Code::kUnavailable &&
                        (to.timeout == Duration() || now - begin < to.timeout) && !CallerWasKilled();
     if (!soon && !waits) return Fail(opened.error());
-    PauseFor(kTokenPause);
+    PauseFor(kPause);
   }
 }
 
@@ -295,14 +304,15 @@ Result<T> ClusterMeta::Transact(PartitionId coordinator,
   return *std::move(reply);
 }
 
-// Directories below the root, in turn.
-PartitionId ClusterMeta::PartitionForDirectory() {
+// Its parent's; but below the root, and where that one is full, those that are not in turn.
+PartitionId ClusterMeta::PartitionForDirectory(InodeId parent) {
   MutexLock lock(mu_);
   std::vector<PartitionId> growing;
   for (const Routes::Partition& p : routes_.partitions) {
+    if (p.grows && p.id == PartitionOf(parent) && parent != kRootInode) return p.id;
     if (p.grows) growing.push_back(p.id);
   }
-  return growing.empty() ? PartitionId(0) : growing[next_spread_++ % growing.size()];
+  return growing.empty() ? PartitionOf(parent) : growing[next_spread_++ % growing.size()];
 }
 
 Result<meta::Inode> ClusterMeta::MakeElsewhere(const meta::CreateRequest& request, PartitionId partition) {
@@ -373,8 +383,8 @@ Result<std::vector<MetaClient::Listed>> ClusterMeta::List(InodeId dir, uint64_t 
 }
 
 Result<meta::Inode> ClusterMeta::Create(const meta::CreateRequest& request) {
-  const bool spread = S_ISDIR(request.mode) && request.parent == kRootInode;
-  return CreateIn(spread ? PartitionForDirectory() : PartitionOf(request.parent), request);
+  return CreateIn(S_ISDIR(request.mode) ? PartitionForDirectory(request.parent) : PartitionOf(request.parent),
+                  request);
 }
 
 Result<meta::Inode> ClusterMeta::CreateIn(PartitionId partition, const meta::CreateRequest& request) {

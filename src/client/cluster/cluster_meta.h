@@ -146,7 +146,7 @@ class ClusterMeta final : public MetaClient {
   Result<uint64_t> CopysetOf(PartitionId partition);
   bool Refresh();
   std::vector<Routes::Partition> Partitions();
-  PartitionId PartitionForDirectory();
+  PartitionId PartitionForDirectory(InodeId parent);
   template <typename T>
   Result<T> Transact(PartitionId coordinator, const std::function<Result<T>(meta::Txn&)>& evaluate);
   bool IsTrash(InodeId hour, InodeId top);
