@@ -1,11 +1,14 @@
 #!/usr/bin/env python3
-"""nemesis.py --curvefs BIN [--writer BIN] [--seconds N] [--seed S] [--work DIR] [--keep]
+"""nemesis.py --curvefs BIN [--writer BIN] [--seconds N] [--seed S] [--partitions N] [--s3] [--deeds A,B] [--work DIR] [--keep]
 
 A cluster of `curvefs cluster up`, mounted twice, under a load that keeps a manifest of what was fsynced
 (test/crash/crash_writer.cc), while processes of every sort are killed (SIGKILL) and stopped (SIGSTOP), ports are
 cut off in one direction or both, the disk of a metaserver and of an etcd member is full, other disks are slow, and
 everything loses its power. Then all is made well, and: every promise holds on both mounts, both list the same tree, link counts
 are right, the replicas hold the same, and `curvefs fsck --deep` finds nothing. In the end the checks are held against damage of ours (canaries).
+
+With several partitions names are moved and linked between them meanwhile (partitions_storm.py). With --s3 the data are on the tests' S3
+server, which refuses and resets some requests, and is stopped at times. Now and then a mount is stopped for longer than its session lasts.
 
 In namespaces of its own: needs root, and leaves nothing mounted. Without what it needs it exits with 77. What
 was done, when, is printed; --seed does the same in the same order again, the moments differ.
@@ -27,6 +30,8 @@ import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 TMPFS_MB = 256  # the disks that get full; the state grows for as long as the load lasts, and is there twice at times
+SESSION = 30  # seconds, as the metaservers have it
+STORM = [sys.executable, f"{HERE}/partitions_storm.py"]
 PATIENCE = 180  # seconds for what must come
 
 
@@ -134,7 +139,8 @@ class Mount:
         self.cluster, self.number = cluster, number
         self.path = f"{cluster.base}/mnt{number}"
         os.mkdir(self.path)
-        self.process = self.writer = None
+        self.process = self.writer = self.storm = None
+        self.models = []  # of the storms
         self.generation = 0
         self.manifests = []  # (directory below the root, manifest)
 
@@ -156,8 +162,19 @@ class Mount:
         with open(f"{self.cluster.base}/writer{self.number}.log", "ab") as log:
             self.writer = subprocess.Popen([self.cluster.writer, "run", f"{self.path}/{name}", manifest, "--threads", "1",
                                             "--seed", str(self.cluster.seed * 100 + self.generation)], stdout=log, stderr=log)
+            if self.cluster.storms:
+                self.models.append(f"{self.cluster.base}/{name}.json")
+                self.storm = subprocess.Popen([*STORM, "run", f"{self.path}/storm", "inf", name, self.models[-1]], stdout=log, stderr=log)
+
+    def stop_storm(self):
+        if self.storm:
+            self.storm.terminate()
+            if self.storm.wait(PATIENCE) == -signal.SIGTERM:  # before it had begun
+                self.models.pop()
+            self.storm = None
 
     def stop_load(self):
+        self.stop_storm()
         if self.writer:
             self.writer.kill()
             self.writer.wait(PATIENCE)
@@ -169,6 +186,7 @@ class Mount:
             self.process.kill()
             self.process.wait()
             self.process = None
+        self.stop_storm()
         for _ in range(20):
             if run("umount", "-l", self.path, check=False).returncode != 0:
                 break
@@ -181,7 +199,8 @@ class Cluster:
     def __init__(self, base, args):
         self.base, self.curvefs, self.writer, self.seed = base, args.curvefs, args.writer, args.seed
         self.dir = base + "/cluster"
-        self.mds = None
+        self.mds = self.s3 = None
+        self.storms = args.partitions > 1
         self.disk_mb = TMPFS_MB + int(args.seconds / 5)
         self.disks = {}  # name of a process: its directory, a tmpfs
 
@@ -189,6 +208,13 @@ class Cluster:
         run(self.curvefs, "cluster", "up", self.dir)
         self.mds = self.status()["mds"]
         os.environ["CURVEFS_MDS"] = self.mds
+
+    def start_s3(self):
+        """What `fs create` is to be told of it."""
+        os.environ.update(AWS_ACCESS_KEY_ID="TESTACCESSKEY", AWS_SECRET_ACCESS_KEY="test-secret-key")
+        self.s3 = subprocess.Popen([f"{os.path.dirname(self.curvefs)}/test/support/s3_test_server", "--secret-key", "test-secret-key",
+                                    "--slow-down", "0.01", "--reset", "0.01"], stdout=subprocess.PIPE, text=True)
+        return ["s3://bucket/home", "--s3-endpoint", self.s3.stdout.readline().strip(), "--s3-region", "test-region-1"]
 
     def status(self):
         return json.loads(run(self.curvefs, "cluster", "status", "--json", self.dir, check=False).stdout)
@@ -314,6 +340,23 @@ class Nemesis:
         mount.process.send_signal(signal.SIGSTOP)
         return lambda: mount.process.send_signal(signal.SIGCONT)
 
+    def deed_silence(self):
+        mount = self.rng.choice(self.mounts)
+        self.say(f"stop mount {mount.number} until its session has ended")
+        mount.process.send_signal(signal.SIGSTOP)
+        threading.Event().wait(SESSION + 2)
+
+        def again():  # what was under way may fail: nobody knows any more what became of it
+            mount.process.send_signal(signal.SIGCONT)
+            mount.stop_load()
+            mount.load()
+        return again
+
+    def deed_store(self):
+        self.say("stop the S3 server")
+        self.cluster.s3.send_signal(signal.SIGSTOP)
+        return lambda: self.cluster.s3.send_signal(signal.SIGCONT)
+
     def deed_power(self):
         self.say("power off: every process is killed")
         pids = self.cluster.pids()
@@ -344,7 +387,7 @@ class Nemesis:
             mend()
         self.say("well again")
         for mount in self.mounts:
-            if mount.writer and mount.writer.poll() is not None:
+            if any(load and load.poll() is not None for load in (mount.writer, mount.storm)):
                 raise RuntimeError(f"the load on mount {mount.number} was told an error: see writer{mount.number}.log")
         await_that("the cluster is healthy — " + run(self.cluster.curvefs, "status", check=False).stdout, self.cluster.healthy)
         threading.Event().wait(self.rng.uniform(0.5, 2))
@@ -425,6 +468,10 @@ def judge(cluster, mounts):
         for found in pool.map(lambda what: verify(cluster, what[0], [what[1]]), [(mount, m) for mount in mounts for m in manifests]):
             wrong += found
     print(f"  verified on both mounts within {time.monotonic() - began:.0f} s", flush=True)
+    if cluster.storms:
+        done = run(*STORM, "check", f"{mounts[0].path}/storm", *(m for mount in mounts for m in mount.models), check=False, timeout=900)
+        print(f"  between partitions: {done.stdout.strip()}", flush=True)
+        wrong += ["names between partitions are not as was acknowledged"] if done.returncode != 0 else []
     trees = [tree(mount.path) for mount in mounts]
     wrong += wrong_trees(*trees)
     wrong += fsck(cluster)
@@ -467,6 +514,8 @@ def main():
     parser.add_argument("--writer")
     parser.add_argument("--seconds", type=float, default=60)
     parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(1 << 20))
+    parser.add_argument("--partitions", type=int, default=1)
+    parser.add_argument("--s3", action="store_true")
     parser.add_argument("--deeds", default="", help="only these, separated by commas")
     parser.add_argument("--work", default=tempfile.gettempdir())
     parser.add_argument("--keep", action="store_true")
@@ -493,14 +542,19 @@ def main():
         cluster.up()
         cluster.small_disk("metaserver3")
         cluster.small_disk("etcd3")
-        run(args.curvefs, "fs", "create", "home", "--data", f"dir:{cluster.dir}/objects/home")
+        data = cluster.start_s3() if args.s3 else [f"dir:{cluster.dir}/objects/home"]
+        run(args.curvefs, "fs", "create", "home", "--partitions", str(args.partitions), "--data", *data)
         await_that("the cluster is healthy", cluster.healthy)
         mounts = [Mount(cluster, 1), Mount(cluster, 2)]
         for mount in mounts:
             mount.attach()
+        for i in range(6 if cluster.storms else 0):  # below the root they are spread, and they keep their partitions
+            os.makedirs(f"{mounts[0].path}/d{i}/s{i}")
+            os.renames(f"{mounts[0].path}/d{i}", f"{mounts[0].path}/storm/d{i}")
+        for mount in mounts:
             mount.load()
         nemesis = Nemesis(cluster, mounts, rng)
-        deeds = args.deeds.split(",") if args.deeds else ["kill", "stop", "cut", "fill", "slow", "client", "pause", "power"]
+        deeds = args.deeds.split(",") if args.deeds else ["kill", "stop", "cut", "fill", "slow", "client", "pause", "silence", "power"] + ["store"] * args.s3
         nemesis.disk = slow_disk(base)
         if "slow" in deeds and nemesis.disk is None:
             print("NOT TESTED: slow disks: no control groups here, or the files are on no disk", file=sys.stderr)
@@ -535,6 +589,8 @@ def main():
                 mount.writer.kill()
             mount.kill()
         run(args.curvefs, "cluster", "down", "--force", cluster.dir, check=False)
+        if cluster.s3:
+            cluster.s3.kill()
         for place in cluster.disks.values():
             if bad and args.keep:
                 run("cp", "-a", place, place + ".kept", check=False)

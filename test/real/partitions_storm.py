@@ -1,7 +1,7 @@
 """partitions_storm.py run MOUNT SECONDS NAME MODEL [SEED]: renames, links and removes between top-level directories d0, d1 … of MOUNT, where others do the
-same; what was acknowledged goes to MODEL.
+same; what was acknowledged goes to MODEL. SIGTERM ends it sooner.
 partitions_storm.py check MOUNT MODEL...: walks all of MOUNT, and compares it with what was acknowledged. Exit code 1: something is wrong."""
-import errno, json, os, random, sys, time
+import errno, json, os, random, signal, sys, time
 
 TOPS, SUBS = 6, 6
 # What others' renames may make of an operation.
@@ -90,8 +90,9 @@ class Storm:
 
     def run(self, seconds):
         end = time.time() + seconds
-        error = None
-        while time.time() < end:
+        error, ended = None, []
+        signal.signal(signal.SIGTERM, lambda *_: ended.append(True))
+        while time.time() < end and not ended:
             try:
                 self.step()
                 self.done += 1

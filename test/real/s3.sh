@@ -2,7 +2,7 @@
 # s3.sh [--server SERVER] [--full] [--curvefs BIN] [--work DIR] [--keep] [PART...]: a file system whose data are in S3, on the
 # tests' own server (test, the default), on Ceph's radosgw, which is installed if it is missing (rgw), or on minio, seaweedfs,
 # garage or rclone (test/support/s3_peer.sh). Parts: programs kill compact away minute eio absent gc delete faults refusals; without
-# one all, minute only with --full, faults only with the tests' own. Returns 77 where there can be no such server. Leaves nothing mounted or running.
+# one all, minute only with --full. Returns 77 where there can be no such server. Leaves nothing mounted or running.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../.." && pwd)
@@ -26,9 +26,8 @@ for p in "$curvefs" "$writer" "$test_server"; do [ -x "$p" ] || { echo "s3: no $
 [ -e /dev/fuse ] || { echo "s3: no /dev/fuse here" >&2; exit 2; }
 rounds=2; [ -z "$full" ] || rounds=10
 if [ -z "$parts" ]; then
-  parts="programs kill compact away eio absent gc delete refusals"
+  parts="programs kill compact away eio absent gc delete refusals faults"
   [ -z "$full" ] || parts="$parts minute"
-  [ "$server" != test ] || parts="$parts faults"
 fi
 base=$(mktemp -d "${base:-${TMPDIR:-/tmp}}/curvefs-s3.XXXXXX")
 mnt=$base/mnt; mkdir "$mnt"
@@ -57,9 +56,9 @@ cleanup() {
 trap cleanup EXIT
 trap 'exit 130' INT TERM
 
-start_test_server() { # start_test_server [options]
+start_test_server() {
   : >"$base/endpoint"
-  "$test_server" --secret-key test-secret-key "$@" >"$base/endpoint" & server_pid=$!
+  "$test_server" --secret-key test-secret-key >"$base/endpoint" & server_pid=$!
   wait_for 10 test -s "$base/endpoint" || { echo "s3: the test server does not start" >&2; exit 1; }
   endpoint=$(cat "$base/endpoint") region=test-region-1
 }
@@ -290,13 +289,19 @@ part_delete() {
   stop; fsck "$dir"; no_leaks
 }
 
-# A server that refuses and resets one request in twenty.
+# Between the mount and the server one request in five is delayed, refused, reset, cut short or never answered.
 part_faults() {
-  stop_server; start_test_server --slow-down 0.03 --reset 0.02
+  python3 "$root/test/support/fault_proxy.py" "$endpoint" 5 >"$base/proxy" 2>"$base/proxy.log" & helper=$!
+  wait_for 10 test -s "$base/proxy" || { fail "the proxy does not start"; return; }
   manifest=$base/faults.manifest; : >"$manifest"
-  make faults || return 0
+  make faults && stop && start "$dir" --s3-endpoint "$(head -n 1 "$base/proxy")" || return 0
   "$writer" run "$mnt" "$manifest" --threads 4 --seed 9 --seconds 4 || fail "the writer was told an error: $?"
-  verify "$manifest"; stop; fsck "$dir"
+  head -c 150000001 /dev/urandom >"$base/large"
+  dd if="$base/large" of="$mnt/large" bs=1M conv=fsync status=none || fail "a large file is not written"
+  stop; start "$dir" || return 0
+  cmp "$base/large" "$mnt/large" || fail "a large file differs"
+  verify "$manifest"; stop; fsck "$dir"; no_garbage
+  [ "$(sed 1d "$base/proxy" | sort -u | wc -l)" = 8 ] || fail "not all faults had their turn: $(sed 1d "$base/proxy" | sort -u | xargs)"
 }
 
 refused() { # refused TEXT command...: it fails and says so
