@@ -271,6 +271,9 @@ TEST_F(Transactions, RefusesWhatNoClientOfOursSends) {
   EXPECT_EQ(refused(LockKey(key), "x"), Code::kInvalid);
   EXPECT_EQ(refused(SessionKey(1), "x"), Code::kInvalid);
   EXPECT_EQ(refused(DirectoryRenameKey(fs.fs), "x"), Code::kInvalid);
+  TransactionPart longest;  // the key of its lock would be longer than a key can be
+  longest.locked.push_back(XattrKey(fs.fs, away.id, std::string(kMaxKey - kInodePrefix, 'x')));
+  EXPECT_EQ(Prepare(kA, longest).code(), Code::kInvalid);
   TransactionPart many;
   for (size_t i = 0; i <= kMaxTransactionKeys; ++i)
     many.locked.push_back(InodeKey(fs.fs, InodeId(away.id.value + i)));

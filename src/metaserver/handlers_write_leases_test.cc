@@ -226,6 +226,7 @@ TEST_F(WriteLeasesTest, WhatIsNotTheClientsIsNotWritten) {
   for (const std::string& key :
        {meta::SessionKey(sessions[1]), meta::SuperBlockKey(fs.fs), std::string("x"),
         meta::InodeKey(FsId(2), kRootInode), meta::QuotaKey(fs.fs, kRootInode),
+        meta::InodeKey(fs.fs, kRootInode), meta::PartitionKey(fs.fs, PartitionId(0)),  // but not so
         meta::LockKey(meta::InodeKey(fs.fs, kRootInode)), std::string(ReplicatedCopyset::kMembersKey)}) {
     kv::WriteBatch batch = Made("half");
     batch.Set(key, "v");

@@ -12,6 +12,7 @@
 #include <set>
 #include <utility>
 
+#include "net/call_limit.h"
 #include "net/grpc/credentials.h"
 #include "proto/heartbeat.pb.h"
 #include "proto/mds.pb.h"
@@ -108,14 +109,21 @@ class Running final : public GrpcService {
               [running = &running_, work = std::move(work), for_all = IsForAll(method)](
                   grpc::CallbackServerContext* context, const Request* request, Response* response) {
                 auto* reactor = context->DefaultReactor();
-                if (!for_all && !net::PeerMayServe(*context)) {
-                  response->mutable_header()->set_status(proto::NOT_PERMITTED);
-                  response->mutable_header()->set_message(net::kForMountsAlone);
+                const std::string peer = context->peer();
+                const size_t size = request->ByteSizeLong();
+                const Status let_in = for_all || net::PeerMayServe(*context)
+                                          ? running->limit_.Begin(peer, size)
+                                          : Status(Code::kNotPermitted, net::kForMountsAlone);
+                if (!let_in.ok()) {
+                  response->mutable_header()->set_status(ToWire(let_in.code()));
+                  response->mutable_header()->set_message(let_in.message());
                   reactor->Finish(grpc::Status::OK);
                   return reactor;
                 }
-                running->template Handle<Request, Response>(*request, response, work,
-                                                            [reactor] { reactor->Finish(grpc::Status::OK); });
+                running->template Handle<Request, Response>(*request, response, work, [=] {
+                  running->limit_.End(peer, size);
+                  reactor->Finish(grpc::Status::OK);
+                });
                 return reactor;
               }));
     }
@@ -203,6 +211,7 @@ class Running final : public GrpcService {
   Loop& loop_;
   Mds* mds_ = nullptr;  // of the loop
   std::atomic<int> open_{0};
+  net::CallLimit limit_;
   std::atomic<uint64_t> requests_{0};
   MdsService mds_service_;
   TopologyService topology_service_;

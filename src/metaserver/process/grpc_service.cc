@@ -12,6 +12,7 @@
 #include "base/clock.h"
 #include "metaserver/process/admin_calls.h"
 #include "metaserver/process/server.h"
+#include "net/call_limit.h"
 #include "net/grpc/credentials.h"
 #include "proto/copyset.pb.h"
 #include "proto/meta_wire.h"
@@ -47,18 +48,26 @@ class BytesService final : public grpc::Service {
                                                      grpc::internal::RpcMethod::NORMAL_RPC, nullptr));
       MarkMethodRawCallback(
           i, new grpc::internal::CallbackUnaryHandler<grpc::ByteBuffer, grpc::ByteBuffer>(
-                 [&server, number](grpc::CallbackServerContext* context, const grpc::ByteBuffer* request,
-                                   grpc::ByteBuffer* response) {
+                 [this, &server, number](grpc::CallbackServerContext* context,
+                                         const grpc::ByteBuffer* request, grpc::ByteBuffer* response) {
                    auto* reactor = context->DefaultReactor();
                    auto answer = [reactor, response](const std::string& bytes) {
                      const grpc::Slice slice(bytes);
                      *response = grpc::ByteBuffer(&slice, 1);
                      reactor->Finish(grpc::Status::OK);
                    };
+                   const std::string peer = context->peer();
+                   const size_t size = request->Length();
                    if (IsForAdministrators(number) && !net::PeerMayServe(*context)) {
                      answer(EncodeFailure({Code::kNotPermitted, net::kForMountsAlone}, 0, ""));
+                   } else if (const Status room = limit_.Begin(peer, size); !room.ok()) {
+                     answer(EncodeFailure(room, 0, ""));
                    } else {
-                     server.Handle(number, Flat(*request), answer);
+                     server.Handle(number, Flat(*request),
+                                   [this, peer, size, answer](const std::string& bytes) {
+                                     limit_.End(peer, size);
+                                     answer(bytes);
+                                   });
                    }
                    return reactor;
                  }));
@@ -67,6 +76,7 @@ class BytesService final : public grpc::Service {
 
  private:
   std::vector<std::string> names_;
+  net::CallLimit limit_;
 };
 
 class Running final : public GrpcService {
