@@ -17,7 +17,8 @@ namespace curvefs::kv {
 namespace {
 
 constexpr size_t kChunk = 256 << 10;  // bytes of frames in one piece of memory; a larger frame has its own
-constexpr size_t kFreeChunks = 16;    // kept to be used again
+constexpr uint64_t kPrepareStep = 2 << 20;  // bytes of a spare segment
+constexpr size_t kFreeChunks = 16;          // kept to be used again
 
 // Frames in order, in pieces, so that growing moves nothing.
 using Frames = std::vector<std::string>;
@@ -303,8 +304,12 @@ void FileJournal::PrepareSpare() {
   Status made = [&]() -> Status {
     CURVEFS_TRY(auto file, disk_.Open(temporary, Disk::Mode::kCreate));
     CURVEFS_CHECK_OK(file->Truncate(0));
-    CURVEFS_CHECK_OK(file->Allocate(options_.segment_bytes));
-    CURVEFS_CHECK_OK(file->Sync());
+    // In steps: a commit waits for whatever the disk was given before it.
+    for (uint64_t size = 0; size < options_.segment_bytes;) {
+      size = std::min(size + kPrepareStep, options_.segment_bytes);
+      CURVEFS_CHECK_OK(file->Allocate(size));
+      CURVEFS_CHECK_OK(file->Sync());
+    }
     return disk_.Rename(temporary, Path(kSpareName));
   }();
   if (!made.ok()) (void)disk_.Remove(temporary);
