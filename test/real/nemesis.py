@@ -169,7 +169,7 @@ class Mount:
     def stop_storm(self):
         if self.storm:
             self.storm.terminate()
-            if self.storm.wait(PATIENCE) == -signal.SIGTERM:  # before it had begun
+            if self.storm.wait(PATIENCE) == -signal.SIGTERM and not os.path.exists(self.models[-1]):  # before it had begun
                 self.models.pop()
             self.storm = None
 

@@ -1,8 +1,8 @@
 #!/bin/sh
-# partitions.sh [--curvefs BIN] [--work DIR] [--keep] [storm|trash|grow|four|posix]...: a file system with three partitions on three copysets (`curvefs cluster up`), mounted
+# partitions.sh [--curvefs BIN] [--work DIR] [--keep] [storm|trash|grow|four|lost|posix]...: a file system with three partitions on three copysets (`curvefs cluster up`), mounted
 # twice; storm: renames, links and removes between its partitions from both, while one mount and a leader are killed; trash: what is deleted, by partition;
 # grow: one partition becomes several, and more as they fill up; four: real programs on four mounts at once;
-# posix: the conformance suite, with its directories spread over the partitions. All but that by default. Leaves nothing mounted or running.
+# lost: three of six metaservers are lost for good, one after the other, under load; posix: the conformance suite, with its directories spread over the partitions. All but those two by default. Leaves nothing mounted or running.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../.." && pwd)
@@ -13,7 +13,7 @@ while [ $# -gt 0 ]; do
   --curvefs) curvefs=$2; shift ;;
   --work) base=$2; shift ;;
   --keep) keep=1 ;;
-  storm | trash | grow | four | posix) parts="$parts $1" ;;
+  storm | trash | grow | four | lost | posix) parts="$parts $1" ;;
   *) sed -n '2,5s/^# //p' "$0" >&2; exit 2 ;;
   esac
   shift
@@ -59,7 +59,8 @@ leader_of() {
 storm="python3 $here/partitions_storm.py"
 
 part=up
-"$curvefs" cluster up --etcd 1 --mds 1 "$dir" >"$base/up" || { cat "$base/up"; exit 1; }
+case $parts in *lost*) metaservers=6 ;; *) metaservers=3 ;; esac
+"$curvefs" cluster up --etcd 1 --mds 1 --metaservers $metaservers "$dir" >"$base/up" || { cat "$base/up"; exit 1; }
 mds=$("$curvefs" cluster status --json "$dir" | json "d['mds']")
 CURVEFS_MDS=$mds; export CURVEFS_MDS
 "$curvefs" fs create home --partitions 3 --trash 1d --data "dir:$dir/objects/home" >"$base/out" || fail "fs create: $(cat "$base/out")"
@@ -145,6 +146,12 @@ make_fs() { # make_fs NAME OPTION...: and it is the one that is mounted from now
   place=mds://$mds/$1
   "$curvefs" fs create "$@" --data "dir:$dir/objects/$1" >"$base/out" || fail "fs create: $(cat "$base/out")"
 }
+other_mds() { # other_mds OPTION...: in the place of the cluster's; once
+  pid=$("$curvefs" cluster status --json "$dir" | json "[p['pid'] for p in d['processes'] if p['name'] == 'mds1'][0]")
+  command=$(tr '\0' ' ' <"/proc/$pid/cmdline")
+  "$curvefs" cluster kill "$dir" mds1 >/dev/null
+  $command --heartbeat-interval 300ms "$@" >"$base/mds.log" 2>&1 & pids="$pids $!"
+}
 refused() { # refused TEXT ARGUMENT...
   text=$1; shift
   ! "$curvefs" "$@" >"$base/out" 2>&1 && grep -q "$text" "$base/out" || fail "curvefs $*: $(cat "$base/out")"
@@ -171,11 +178,7 @@ part_four() {
 }
 
 part_grow() {
-  # In the place of the MDS one for which a copyset is soon full.
-  pid=$("$curvefs" cluster status --json "$dir" | json "[p['pid'] for p in d['processes'] if p['name'] == 'mds1'][0]")
-  command=$(tr '\0' ' ' <"/proc/$pid/cmdline")
-  "$curvefs" cluster kill "$dir" mds1 >/dev/null
-  $command --copyset-records 600 --heartbeat-interval 300ms >"$base/mds.log" 2>&1 & pids="$pids $!"
+  other_mds --copyset-records 600
   make_fs grow --inodes 900
   attach "$mnt"; attach "$other"
   fill() { (cd "$1" && seq 300 | xargs touch) || fail "no files in $1"; }
@@ -202,6 +205,28 @@ part_grow() {
   fsck "$place"
   rm -r "$other/a" && [ ! -e "$fresh/a" ] || fail "rm -r"
   for m in "$fresh" "$mnt" "$other"; do "$curvefs" umount "$m" || fail "umount"; done
+  sound "$place"
+}
+
+# In the end no replica of the root is where the mount has first found one.
+part_lost() {
+  other_mds --unstable-after 6s --offline-after 8s
+  make_fs lost --partitions 3
+  attach "$mnt"
+  for i in 0 1 2 3 4 5; do mkdir -p "$mnt/d$i/s$i"; done
+  $storm run "$mnt" inf a "$base/lost.json" & load=$! pids="$pids $!"
+  first=$("$curvefs" partition list lost --json | json "d[0]['copyset']")
+  replaced() { "$curvefs" copyset list --json | json "all(len(c['peers']) == 3 and '$1' not in [p['address'] for p in c['peers']] for c in d)" | grep -q True; }
+  for address in $("$curvefs" copyset list --json | json "*[p['address'] for c in d if c['copyset'] == $first for p in c['peers']]"); do
+    name=$("$curvefs" cluster status --json "$dir" | json "[p['name'] for p in d['processes'] if p['address'] == '$address'][0]")
+    "$curvefs" cluster kill "$dir" "$name" >/dev/null; rm -r "${dir:?}/${name:?}"
+    wait_for 120 replaced "$address" || { fail "$name is not replaced: $("$curvefs" status --operators)"; return; }
+  done
+  kill "$load"; wait "$load"
+  [ "$(json "d['error']" <"$base/lost.json")" = None ] || fail "the load was told an error"
+  attach "$fresh"
+  $storm check "$fresh" "$base/lost.json" || fail "the tree is not what was acknowledged"
+  for m in "$fresh" "$mnt"; do "$curvefs" umount "$m" || fail "umount"; done
   sound "$place"
 }
 
