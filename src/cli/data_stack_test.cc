@@ -141,6 +141,28 @@ TEST_F(DataStackTest, AnEmptiedCacheDirectoryIsNoticed) {
   EXPECT_NE(s.message().find("mount the cache disk"), std::string::npos) << s.message();
 }
 
+TEST_F(DataStackTest, CompactionFreesWhatAHoleHidesAndWhatIsCutOff) {
+  Open();
+  const std::string content(kBlockSize, 'x');
+  for (const char* name : {"holed", "cut"}) Write(name, content);
+  client::Vfs& vfs = fs_->vfs();
+  const InodeId holed = vfs.Lookup(kRoot, kRootInode, "holed")->inode.id,
+                cut = vfs.Lookup(kRoot, kRootInode, "cut")->inode.id;
+  ASSERT_TRUE(
+      vfs.Fallocate(kRoot, holed, client::kFallocPunchHole | client::kFallocKeepSize, 10, kBlockSize - 20)
+          .ok());
+  ASSERT_TRUE(vfs.SetAttributes(kRoot, cut, {.what = client::SetAttr::kSize, .size = 5}));
+  for (const InodeId inode : {holed, cut}) ASSERT_TRUE(vfs.Compact(inode, [] { return false; }).ok());
+  EXPECT_TRUE(Read("holed") ==
+              content.substr(0, 10) + std::string(kBlockSize - 20, '\0') + content.substr(0, 10));
+  EXPECT_EQ(Read("cut"), "xxxxx");
+  Close();
+  uint64_t bytes = 0;
+  ASSERT_TRUE(
+      base_->List(ChunkId(0), [&](const auto& name) { return bytes += *base_->Size(name), true; }).ok());
+  EXPECT_EQ(bytes, 25u);
+}
+
 TEST_F(DataStackTest, NoContentOfAnEncryptedFileSystemIsInItsMetadata) {
   options_.data = {};
   options_.stack.secret.passphrase = "correct horse";

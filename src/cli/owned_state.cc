@@ -125,17 +125,17 @@ Status OwnedState::ReadKind(client::CopysetClient& copyset, const std::string& p
 Status OwnedState::Commit(const kv::WriteBatch& batch) {
   std::map<client::CopysetClient*, kv::WriteBatch> parts;
   bool known = true;
-  kv::WriteBatch::ForEachTrusted(
-      batch.encoded(), [&](kv::RecordType type, std::string_view key, std::string_view value) {
-        const auto at = copysets_.find(PartitionId(static_cast<uint32_t>(GetBe(key.data() + 4, 3))));
-        if (at == copysets_.end()) {
-          known = false;
-        } else if (type == kv::RecordType::kDel) {
-          parts[at->second].Del(key);
-        } else {
-          parts[at->second].Set(key, value);
-        }
-      });
+  kv::WriteBatch::ForEachTrusted(batch.encoded(),
+                                 [&](kv::RecordType type, std::string_view key, std::string_view value) {
+                                   const auto at = copysets_.find(meta::PartitionOfKey(key));
+                                   if (at == copysets_.end()) {
+                                     known = false;
+                                   } else if (type == kv::RecordType::kDel) {
+                                     parts[at->second].Del(key);
+                                   } else {
+                                     parts[at->second].Set(key, value);
+                                   }
+                                 });
   if (!known)
     return {Code::kCorrupt, "a repair of a partition that is not known; this is a defect of curvefs"};
   for (const auto& [copyset, part] : parts) {

@@ -137,6 +137,9 @@ class MetaClient {
   }
   // Whether this mount has one of those.
   virtual bool HoldsLock(InodeId, const std::function<bool(const meta::FileLock&)>&) { return false; }
+  // kFenced: a lock to write the file is lost, and whoever had it has neither given it up nor taken it anew.
+  // So long its content is not to be changed. Asks nobody.
+  virtual Status CheckLocks(InodeId) { return {}; }
   // Gives back those of this mount; whether there were any.
   virtual bool ReleaseLocks(InodeId, const std::function<bool(const meta::FileLock&)>&) { return false; }
 

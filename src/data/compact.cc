@@ -48,6 +48,18 @@ bool IsSmallSynced(const ChunkLoad& load, const std::vector<meta::ChunkRecord>& 
          std::ranges::none_of(records, &meta::ChunkRecord::in_object);
 }
 
+bool IsMostlyUnused(uint64_t bytes, uint64_t used) {
+  return used + std::max(used, kWorthFreeing) <= bytes;
+}
+
+// Whether more of what records have in objects is hidden by others than is to be seen of the whole chunk.
+bool IsMostlyHidden(const std::vector<meta::ChunkRecord>& records, const std::vector<Range>& visible) {
+  uint64_t stored = 0, seen = 0;
+  for (const auto& r : records) stored += r.in_object() ? r.len : 0;
+  for (const Range& run : visible) seen += run.size();
+  return IsMostlyUnused(stored, seen);
+}
+
 // Those that are better off in a new object. Objects that are named after other files are for Repack.
 std::vector<meta::ChunkRecord> WorthMoving(InodeId inode, std::vector<meta::ChunkRecord> records,
                                            bool inline_ones) {
@@ -55,9 +67,7 @@ std::vector<meta::ChunkRecord> WorthMoving(InodeId inode, std::vector<meta::Chun
   for (const auto& r : records) used[r.chunk_id] += r.len;
   std::erase_if(records, [&](const auto& r) {
     if (r.is_inline()) return !inline_ones;
-    const uint64_t bytes = used[r.chunk_id];
-    return !r.in_object() || r.object_inode != inode ||
-           bytes + std::max(bytes, kWorthFreeing) > r.object_size;
+    return !r.in_object() || r.object_inode != inode || !IsMostlyUnused(r.object_size, used[r.chunk_id]);
   });
   return records;
 }
@@ -232,7 +242,7 @@ Status DataCache::Core::CompactOnce(File& file, uint32_t chunk_index, bool asked
 
   std::vector<meta::ChunkRecord> after;
   Status s;
-  if (rewrite) {
+  if (rewrite || IsMostlyHidden(before, runs)) {
     s = RewriteVisible(file.inode, before, pieces, plan, &after);
   } else {
     before = WorthMoving(file.inode, std::move(before), load.inline_bytes > options.inline_max);

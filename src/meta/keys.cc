@@ -123,6 +123,10 @@ std::string DecisionKey(FsId fs, PartitionId coordinator, const TransactionId& i
   return TransactionKey(fs, coordinator, KeyKind::kDecision, id);
 }
 
+PartitionId PartitionOfKey(std::string_view key) {
+  return PartitionId(static_cast<uint32_t>(GetBe(key.data() + 4, 3)));
+}
+
 bool ParseKey(std::string_view key, ParsedKey* out) {
   *out = {};
   ByteReader r(key);

@@ -111,6 +111,8 @@ inline std::string DirectoryRenameKey(FsId fs) {
   return KindPrefix(fs, PartitionId(0), KeyKind::kMutex);
 }
 
+PartitionId PartitionOfKey(std::string_view key);  // or of a prefix, of kKeyHeader bytes at least
+
 // Takes a key apart. Fields that the kind does not have stay zero.
 struct ParsedKey {
   FsId fs;

@@ -3,13 +3,6 @@
 #include "base/bytes.h"
 
 namespace curvefs::meta {
-namespace {
-
-PartitionId PartitionOfKey(std::string_view key) {
-  return PartitionId(static_cast<uint32_t>(GetBe(key.data() + 4, 3)));
-}
-
-}  // namespace
 
 Status CheckHere(const kv::View& view, FsId fs, PartitionId partition) {
   std::string value;

@@ -199,7 +199,7 @@ Result<PartitionId> CheckReadable(FsId fs, std::string_view begin, std::string_v
   if (prefix.size() < kInodePrefix || GetBe(begin.data(), 4) != fs.value || begin.size() > kMaxKey ||
       !IsOfNames(static_cast<KeyKind>(begin[kKeyHeader - 1])) || end <= begin || end > kv::PrefixEnd(prefix))
     return Fail(Invalid("a read of a range that is not of one inode"));
-  return PartitionId(static_cast<uint32_t>(GetBe(begin.data() + 4, 3)));
+  return PartitionOfKey(begin);
 }
 
 Status Prepare(Txn& txn, PartitionId partition, const TransactionId& id, PartitionId coordinator,

@@ -4,17 +4,11 @@
 #include <map>
 #include <set>
 
-#include "base/bytes.h"
-
 namespace curvefs::meta {
 namespace {
 
 constexpr int kOptimisticRounds = 2;
 constexpr int kMaxRounds = 200;
-
-PartitionId PartitionOfKey(std::string_view key) {
-  return PartitionId(static_cast<uint32_t>(GetBe(key.data() + 4, 3)));
-}
 
 // What a transaction reads, each key once.
 class FetchedView final : public kv::View {

@@ -52,9 +52,7 @@ class Partitions {
   }
 
   StoreInMemory& Of(PartitionId partition) { return stores_[std::min(partition.value, 2u)]; }
-  StoreInMemory& OfKey(std::string_view key) {
-    return Of(PartitionId(static_cast<uint32_t>(GetBe(key.data() + 4, 3))));
-  }
+  StoreInMemory& OfKey(std::string_view key) { return Of(PartitionOfKey(key)); }
 
   InodeId ParentOf(InodeId dir) {
     auto inode = Reader(Of(PartitionOf(dir)), fs).GetInode(dir);

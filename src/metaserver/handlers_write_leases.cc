@@ -40,7 +40,7 @@ bool MayWrite(meta::KeyKind kind) {
 // here.
 bool MayWriteIn(const meta::Txn& txn, std::string_view key, bool repairs) {
   if (key.size() < meta::kKeyHeader || GetBe(key.data(), 4) != txn.fs().fs.value) return false;
-  const PartitionId partition(static_cast<uint32_t>(GetBe(key.data() + 4, 3)));
+  const PartitionId partition = meta::PartitionOfKey(key);
   std::string counters;
   return partition == PartitionId(0) ||
          (repairs && txn.view().Get(meta::PartitionKey(txn.fs().fs, partition), &counters).ok());

@@ -22,7 +22,7 @@ Status ForEachPartition(const kv::View& state, const std::function<bool(FsId, Pa
       continue;
     }
     const FsId fs(static_cast<uint32_t>(GetBe(key.data(), 4)));
-    const PartitionId partition(static_cast<uint32_t>(GetBe(key.data() + 4, 3)));
+    const PartitionId partition = meta::PartitionOfKey(key);
     if (!visit(fs, partition)) return {};
     from = kv::PrefixEnd(key.substr(0, kPartitionPrefix));
   }

@@ -267,6 +267,7 @@ try:
 finally:
     os.kill(int(sys.argv[3]), signal.SIGCONT)
 for _ in range(3):  # before the mount knows, and after
+    assert fails(os.ftruncate, ours, 0), "cut without the lock"
     assert fails(lambda: (os.pwrite(ours, b"late", 0), os.fsync(ours))), "written without the lock"
 assert fails(fcntl.flock, ours, fcntl.LOCK_UN), "the loss is not told"
 fcntl.flock(ours, fcntl.LOCK_EX)

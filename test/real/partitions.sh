@@ -150,7 +150,7 @@ other_mds() { # other_mds OPTION...: in the place of the cluster's; once
   pid=$("$curvefs" cluster status --json "$dir" | json "[p['pid'] for p in d['processes'] if p['name'] == 'mds1'][0]")
   command=$(tr '\0' ' ' <"/proc/$pid/cmdline")
   "$curvefs" cluster kill "$dir" mds1 >/dev/null
-  $command --heartbeat-interval 300ms "$@" >"$base/mds.log" 2>&1 & pids="$pids $!"
+  $command --heartbeat-interval 300ms "$@" >"$base/mds.log" 2>&1 & mds_pid=$! pids="$pids $!"
 }
 refused() { # refused TEXT ARGUMENT...
   text=$1; shift
@@ -192,6 +192,8 @@ part_grow() {
   "$curvefs" quota set "$mnt/a" --bytes 0 >/dev/null
   "$curvefs" fs update grow --partitions 3 >"$base/out" || fail "fs update: $(cat "$base/out")"
   wait_for 30 copysets 4 || fail "no copyset follows the first: $("$curvefs" partition list grow)"
+  refused "this one has" quota set "$other/a" --inodes 3
+  kill -STOP "$mds_pid"; timeout -s KILL 10 cat "$mnt/.stats" >/dev/null || fail ".stats waits for an MDS"; kill -CONT "$mds_pid"
   attach "$fresh"
   mkdir -p "$fresh/a/b/c/d"; echo new >"$fresh/a/b/c/d/f"; echo old >"$fresh/a/b/f"
   [ "$(partition_of "$fresh/a/b/c")" != 0 ] || fail "a directory is made in a partition that is full"

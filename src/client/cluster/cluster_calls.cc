@@ -4,7 +4,6 @@
 #include <random>
 #include <utility>
 
-#include "base/bytes.h"
 #include "client/cluster/pause.h"
 #include "client/served_caller.h"
 
@@ -17,10 +16,6 @@ namespace {
 constexpr Duration kShortPause = std::chrono::milliseconds(2);
 constexpr Duration kLongPause = std::chrono::milliseconds(100);
 constexpr int kWorthALook = 8;  // rounds, until whether the caller still lives matters
-
-PartitionId PartitionOfKey(std::string_view key) {
-  return PartitionId(static_cast<uint32_t>(GetBe(key.data() + 4, 3)));
-}
 
 template <typename Request>
 Request Of(PartitionId partition, const meta::TransactionId& id) {
@@ -47,7 +42,7 @@ Status StatusOnly(const Result<Response>& response) {
 
 Status ClusterCalls::Get(const meta::TransactionId& id, std::string_view key, std::string* value,
                          meta::LockedBy* by) {
-  CURVEFS_TRY(const auto copyset, find_(PartitionOfKey(key)));
+  CURVEFS_TRY(const auto copyset, find_(meta::PartitionOfKey(key)));
   proto::GetRecordsRequest request;
   request.set_transaction(ToWire(id));
   request.add_key(key.data(), key.size());
@@ -62,7 +57,7 @@ Status ClusterCalls::Get(const meta::TransactionId& id, std::string_view key, st
 Result<std::optional<ClusterCalls::KeyValue>> ClusterCalls::First(const meta::TransactionId& id,
                                                                   std::string_view begin,
                                                                   std::string_view end, meta::LockedBy* by) {
-  CURVEFS_TRY(const auto copyset, find_(PartitionOfKey(begin)));
+  CURVEFS_TRY(const auto copyset, find_(meta::PartitionOfKey(begin)));
   proto::GetRecordsRequest request;
   request.set_transaction(ToWire(id));
   request.set_begin(std::string(begin));

@@ -545,6 +545,11 @@ bool ClusterMeta::HoldsLock(InodeId inode, const std::function<bool(const meta::
   auto member = Of(inode);
   return member && (*member)->meta->HoldsLock(inode, which);
 }
+Status ClusterMeta::CheckLocks(InodeId inode) {
+  CURVEFS_TRY(const MemberPtr member, Of(inode));
+  const auto session = member->meta->SessionFor(inode);
+  return session ? Status() : session.error();
+}
 bool ClusterMeta::ReleaseLocks(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) {
   auto member = Of(inode);
   return member && (*member)->meta->ReleaseLocks(inode, which);

@@ -107,6 +107,7 @@ class ClusterMeta final : public MetaClient {
   Status SetLock(InodeId inode, const meta::FileLock& lock) override;
   Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& wanted) override;
   bool HoldsLock(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) override;
+  Status CheckLocks(InodeId inode) override;
   bool ReleaseLocks(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) override;
   void ReleaseOrphan(InodeId) override {}
   // Waits for what was answered early.

@@ -97,6 +97,7 @@ Result<std::vector<Limit>> ClusterMeta::QuotasAbove(InodeId inode) {
 }
 
 Status ClusterMeta::SetQuota(InodeId dir, const meta::Quota& quota) {
+  (void)Refresh();  // it may have got more partitions, and then nobody could take this away again
   CURVEFS_CHECK_OK(TrackUsage());
   if (dir == kRootInode)
     return {Code::kNotSupported,

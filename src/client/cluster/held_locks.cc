@@ -46,13 +46,32 @@ void HeldLocks::Drop() {
   }
 }
 
+void HeldLocks::Lose(InodeId inode, const FileLock& lock) {
+  if (!Guards(lock)) return;
+  lost_[inode].Apply(lock);
+  if (dropping_.insert(inode).second) drop_later_.Hurry();
+}
+
+// Of that owner and range; whether there was any.
+bool HeldLocks::ForgetLost(InodeId inode, FileLock lock) {
+  MutexLock guard(mu_);
+  const auto it = lost_.find(inode);
+  if (it == lost_.end()) return false;
+  const std::vector<FileLock> before = it->second.all();
+  lock.type = meta::LockType::kUnlock;
+  it->second.Apply(lock);
+  const bool any = it->second.all() != before;
+  if (it->second.empty()) lost_.erase(it);
+  return any;
+}
+
 Result<uint64_t> HeldLocks::SessionFor(std::span<const InodeId> files) {
   MutexLock guard(mu_);
-  if (held_.empty() && dropping_.empty()) return 0;
+  if (held_.empty() && lost_.empty() && dropping_.empty()) return 0;
   Session();
   bool guarded = false;
   for (const InodeId inode : files) {
-    if (dropping_.contains(inode))
+    if (lost_.contains(inode) || dropping_.contains(inode))
       return Fail(Code::kFenced, "the lock under which this was written is lost");
     const auto it = held_.find(inode);
     guarded |= it != held_.end() && std::ranges::any_of(it->second.all(), Guards);
@@ -109,7 +128,9 @@ Status HeldLocks::Set(InodeId inode, const FileLock& lock) {
     if (again) continue;
     // It is not known whether the leader has done it. Saying all again settles it.
     if (IsNoAnswer(s.code())) copyset_.TellAgain();
-    return s;
+    const bool unlocks = lock.type == meta::LockType::kUnlock;
+    const bool was_lost = (s.ok() || unlocks) && ForgetLost(inode, lock);
+    return was_lost && unlocks ? Status(Code::kIo, "the lock had been lost") : s;
   }
 }
 
@@ -121,10 +142,9 @@ uint64_t HeldLocks::Session() {
                               " files are lost with the session that held them; whoever relied on them must "
                               "take them again");
   for (const auto& [inode, locks] : held_) {
-    if (std::ranges::any_of(locks.all(), Guards)) dropping_.insert(inode);
+    for (const FileLock& lock : locks.all()) Lose(inode, lock);
   }
   held_.clear();
-  if (!dropping_.empty()) drop_later_.Hurry();
   return session_;
 }
 
@@ -153,9 +173,10 @@ bool HeldLocks::Release(InodeId inode, const std::function<bool(const FileLock&)
   std::vector<FileLock> going;
   {
     MutexLock guard(mu_);
-    auto it = held_.find(inode);
-    if (it == held_.end()) return false;
-    std::ranges::copy_if(it->second.all(), std::back_inserter(going), which);
+    for (const auto* locks : {&held_, &lost_}) {
+      if (const auto it = locks->find(inode); it != locks->end())
+        std::ranges::copy_if(it->second.all(), std::back_inserter(going), which);
+    }
   }
   for (FileLock& lock : going) {
     lock.type = meta::LockType::kUnlock;
@@ -195,8 +216,7 @@ Status HeldLocks::SayAgain() {
                                 " is lost: another mount has got it while no leader knew of it");
     auto it = held_.find(inode);
     if (it == held_.end()) continue;
-    it->second.Drop([&](const FileLock& held) { return held == lock; });
-    if (Guards(lock) && dropping_.insert(inode).second) drop_later_.Hurry();
+    if (it->second.Drop([&](const FileLock& held) { return held == lock; })) Lose(inode, lock);
     if (it->second.empty()) held_.erase(it);
   }
   return {};

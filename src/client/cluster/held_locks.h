@@ -24,7 +24,8 @@ class HeldLocks {
   // it, and is not stored, must not come over what others write now. On a thread of its own.
   HeldLocks(CopysetClient& copyset, std::function<void(InodeId)> drop);
 
-  // kWouldBlock: somebody else has it; nobody waits here. kNoMemory: there are too many.
+  // kWouldBlock: somebody else has it; nobody waits here. kNoMemory: there are too many. kIo: it is given up,
+  // and had been lost.
   Status Set(InodeId inode, const meta::FileLock& lock);
   // What is in the way of `wanted`; of another mount's, the pid is 0.
   Result<std::optional<meta::FileLock>> Conflict(InodeId inode, const meta::FileLock& wanted);
@@ -35,14 +36,16 @@ class HeldLocks {
   // lost: others may have had it meanwhile.
   Status SayAgain();
 
-  // Those files are about to be changed: in that session alone; 0: in any. kFenced: what was written under a
-  // lost lock is not dropped yet.
+  // Those files are about to be changed: in that session alone; 0: in any. kFenced: a lock to write one of
+  // them is lost, and its owner has neither given it up nor taken it anew.
   Result<uint64_t> SessionFor(std::span<const InodeId> files);
 
   size_t size();
 
  private:
   void Drop();
+  void Lose(InodeId inode, const meta::FileLock& lock) CURVEFS_REQUIRES(mu_);
+  bool ForgetLost(InodeId inode, meta::FileLock lock);
   Status SetOnce(InodeId inode, const meta::FileLock& lock, bool* again);
   uint64_t Session() CURVEFS_REQUIRES(mu_);  // the client's of now; takes its lock after mu_
 
@@ -53,6 +56,8 @@ class HeldLocks {
   uint64_t rounds_ CURVEFS_GUARDED_BY(mu_) = 0;   // of SayAgain
   uint64_t session_ CURVEFS_GUARDED_BY(mu_) = 0;  // under which all of these are held
   std::map<InodeId, meta::FileLocks> held_ CURVEFS_GUARDED_BY(mu_);
+  std::map<InodeId, meta::FileLocks> lost_
+      CURVEFS_GUARDED_BY(mu_);  // their owners believe that they have them
   std::set<InodeId> dropping_ CURVEFS_GUARDED_BY(mu_);
   CondVar dropped_;
   const std::function<void(InodeId)> drop_;

@@ -44,5 +44,19 @@ TEST(HeldLocks, WhatWasWrittenUnderALostOneIsDroppedBeforeItCanBeStored) {
   EXPECT_EQ(*locks.SessionFor(std::vector{kFile}), f.copyset->session());
 }
 
+TEST(HeldLocks, ALossCountsUntilAllThatWasLostIsGivenUp) {
+  FakeCopyset f;
+  HeldLocks locks(*f.copyset, nullptr);
+  ASSERT_TRUE(locks.Set(kFile, {.begin = 0, .last = 9}).ok());
+  ASSERT_TRUE(locks.Set(kFile, {.begin = 20, .last = 29}).ok());
+  ASSERT_TRUE(f.copyset->Renew(f.copyset->session()).ok());
+  ASSERT_TRUE(locks.Set(kFile, {.begin = 40, .last = 49}).ok());
+  EXPECT_TRUE(locks.Set(kFile, {.type = meta::LockType::kUnlock, .begin = 40}).ok());
+  EXPECT_EQ(locks.Set(kFile, {.type = meta::LockType::kUnlock, .begin = 20}).code(), Code::kIo);
+  EXPECT_FALSE(locks.SessionFor(std::vector{kFile}));
+  EXPECT_TRUE(locks.Release(kFile, [](const meta::FileLock&) { return true; })) << "as by close";
+  EXPECT_TRUE(locks.SessionFor(std::vector{kFile}));
+}
+
 }  // namespace
 }  // namespace curvefs::client

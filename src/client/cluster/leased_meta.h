@@ -72,6 +72,7 @@ class LeasedMeta final : public MetaClient {
   Status SetLock(InodeId inode, const meta::FileLock& lock) override;
   Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& wanted) override;
   bool HoldsLock(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) override;
+  Status CheckLocks(InodeId inode) override { return below_.CheckLocks(inode); }
   bool ReleaseLocks(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) override;
   void ReleaseOrphan(InodeId inode) override;
   Status Sync() override;

@@ -296,12 +296,13 @@ Result<meta::RenameReply> RemoteMeta::Rename(const meta::RenameRequest& in) {
 }
 
 Result<meta::Inode> RemoteMeta::SetAttributes(const meta::SetAttrRequest& in) {
+  CURVEFS_TRY(const uint64_t session, in.size ? SessionFor(in.inode) : 0);
   const LeaseCache::Changing changing(leases(), {in.inode});
   if (in.atime) access_.Forget(in.inode);
   proto::UpdateInodeRequest request;
   ToWire(in, &request);
-  return WithAccess(
-      InodeOf(copyset_.Change<proto::UpdateInodeResponse>(MetaCall::kUpdateInode, std::move(request))));
+  return WithAccess(InodeOf(copyset_.Change<proto::UpdateInodeResponse>(
+      MetaCall::kUpdateInode, std::move(request), Duration(), nullptr, session)));
 }
 
 Result<meta::Inode> RemoteMeta::SetXattr(const meta::SetXattrRequest& in) {
@@ -448,12 +449,14 @@ Result<std::vector<Status>> RemoteMeta::ReplaceChunks(const std::vector<meta::Re
 }
 
 Result<meta::Inode> RemoteMeta::ZeroRange(InodeId inode, uint64_t offset, uint64_t len, bool kill_suid_gid) {
+  CURVEFS_TRY(const uint64_t session, SessionFor(inode));
   const LeaseCache::Changing changing(leases(), {inode});
   auto request = OfInode<proto::ZeroRangeRequest>(inode);
   request.set_offset(offset);
   request.set_len(len);
   request.set_kill_suid_gid(kill_suid_gid);
-  return InodeOf(copyset_.Change<proto::ZeroRangeResponse>(MetaCall::kZeroRange, std::move(request)));
+  return InodeOf(copyset_.Change<proto::ZeroRangeResponse>(MetaCall::kZeroRange, std::move(request),
+                                                           Duration(), nullptr, session));
 }
 
 Result<meta::Inode> RemoteMeta::Allocate(InodeId inode, uint64_t end, bool extend, bool kill_suid_gid) {
@@ -466,6 +469,7 @@ Result<meta::Inode> RemoteMeta::Allocate(InodeId inode, uint64_t end, bool exten
 }
 
 Result<meta::CloneReply> RemoteMeta::CloneRange(const meta::CloneRequest& in) {
+  CURVEFS_TRY(const uint64_t session, SessionFor(in.to));
   const LeaseCache::Changing changing(leases(), {in.from, in.to});
   proto::CloneRangeRequest request;
   request.set_from_inode_id(in.from.value);
@@ -476,7 +480,8 @@ Result<meta::CloneReply> RemoteMeta::CloneRange(const meta::CloneRequest& in) {
   request.set_max_records(in.max_records);
   request.set_kill_suid_gid(in.kill_suid_gid);
   CURVEFS_TRY(const proto::CloneRangeResponse response,
-              copyset_.Change<proto::CloneRangeResponse>(MetaCall::kCloneRange, std::move(request)));
+              copyset_.Change<proto::CloneRangeResponse>(MetaCall::kCloneRange, std::move(request),
+                                                         Duration(), nullptr, session));
   return meta::CloneReply{.bytes = response.bytes(), .to = FromWire(response.to())};
 }
 

@@ -63,6 +63,7 @@ class RemoteMeta final {
   Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& wanted) {
     return locks_.Conflict(inode, wanted);
   }
+  Result<uint64_t> SessionFor(InodeId inode) { return locks_.SessionFor({&inode, 1}); }
   bool HoldsLock(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) {
     return locks_.Holds(inode, which);
   }

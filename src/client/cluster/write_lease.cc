@@ -24,8 +24,7 @@ constexpr size_t kMostBytes = 2 << 20;    // who changes more waits
 
 // The lease is of partition 0, where all is unless the file system has grown since it was mounted.
 bool IsElsewhere(const meta::KeptState::Range& range) {
-  meta::ParsedKey key;
-  return meta::ParseKey(range.begin, &key) && key.partition != PartitionId(0);
+  return meta::PartitionOfKey(range.begin) != PartitionId(0);
 }
 
 }  // namespace

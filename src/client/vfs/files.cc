@@ -141,11 +141,9 @@ Result<size_t> Vfs::Write(InodeId id, HandleId handle, uint64_t offset, BufferSl
     return data.size;
   }
   CURVEFS_CHECK_OK(c.CheckWritable(id));
-  if (const auto file = c.files.Find(handle)) {
-    if (!Writes(file->flags) && !flags.from_page_cache) return Fail(Code::kBadHandle);
-    if (file->lock == OpenFile::Lock::kLost)
-      return Fail(Code::kIo, "the lock under which this is written is lost");
-  }
+  if (auto file = c.files.Find(handle); file && !Writes(file->flags) && !flags.from_page_cache)
+    return Fail(Code::kBadHandle);
+  CURVEFS_CHECK_OK(c.meta.CheckLocks(id));
   const size_t n = data.size;
   if (n == 0) return size_t{0};
   const bool touch = !flags.from_page_cache || !c.options.kernel_times || flags.kill_suid_gid;
@@ -279,7 +277,7 @@ bool Vfs::Release(InodeId inode, HandleId handle) {
   auto file = c.files.Remove(handle);
   if (!file) return false;
   if (VirtualFiles::IsVirtual(inode)) c.control.Close(handle);
-  if (c.meta.shared())
+  if (c.meta.shared() && !VirtualFiles::IsVirtual(inode))
     c.meta.ReleaseLocks(inode, [handle](const meta::FileLock& held) { return held.handle == handle; });
   const bool reclaim = c.refs.DropOpen(inode, Writes(file->flags));
   if (VirtualFiles::IsVirtual(inode)) return false;

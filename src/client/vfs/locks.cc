@@ -30,18 +30,6 @@ Status Vfs::SetLock(InodeId inode, HandleId handle, meta::FileLock lock) {
   if (!stored.ok() && lock.type == meta::LockType::kRead) return stored;
   lock.handle = handle;
   Status set = c.meta.SetLock(inode, lock);
-  if (const auto file = c.files.Find(handle)) {
-    using Lock = OpenFile::Lock;
-    Lock was = file->lock;
-    const bool holds = c.meta.HoldsLock(inode, [handle](const meta::FileLock& held) {
-      return held.type == meta::LockType::kWrite && held.handle == handle;
-    });
-    // A loss counts until the program gives the lock up: until then it believes that it has it.
-    const bool unlocks = lock.type == meta::LockType::kUnlock;
-    if (was != Lock::kLost || unlocks)
-      file->lock.compare_exchange_strong(was, holds ? Lock::kHeld : Lock::kNone);
-    if (was == Lock::kLost && unlocks) return {Code::kIo, "the lock had been lost"};
-  }
   return set.ok() ? stored : set;
 }
 
@@ -66,7 +54,6 @@ void Vfs::Core::LetGo(InodeId id, Code why) {
 }
 
 void Vfs::Core::LostLock(InodeId id) {
-  files.LoseLocks(id);
   if (data.DirtyEnd(id) == 0) return pages.Forget(id);
   Log(LogLevel::kError, "what was written last to inode " + std::to_string(id.value) +
                             " is dropped: the lock on it was lost, since this mount was silent for too long");
@@ -79,6 +66,7 @@ Result<std::optional<meta::FileLock>> Vfs::LockConflict(InodeId inode, const met
 }
 
 bool Vfs::ReleaseLocks(InodeId inode, uint64_t owner) {
+  if (VirtualFiles::IsVirtual(inode)) return false;
   return core_->meta.ReleaseLocks(inode, [owner](const meta::FileLock& held) {
     return held.kind == meta::LockKind::kRange && held.owner == owner;
   });

@@ -110,9 +110,6 @@ struct OpenFile {
   data::ReadStream stream;
   std::atomic<uint64_t> lost_told = 0;    // of MetaClient::Lost
   std::atomic<Code> refused = Code::kOk;  // why data of the file were let go of, until fsync has said so
-  // A lock to write that was taken through it. While that is lost, nothing is written through it.
-  enum class Lock { kNone, kHeld, kLost };
-  std::atomic<Lock> lock = Lock::kNone;
   std::atomic<SteadyTime> plain_until{};  // it had no capabilities lately
   std::atomic<bool> cut = false;  // the file was emptied when it was opened: its new content follows soon
 };
@@ -148,26 +145,15 @@ class OpenFiles {
   }
   // Each that the file has been opened by to write: see OpenFile::refused.
   void Refuse(InodeId inode, Code code) {
-    ForEach(inode, [code](OpenFile& file) {
-      if ((file.flags & O_ACCMODE) != O_RDONLY) file.refused = code;
-    });
-  }
-  void LoseLocks(InodeId inode) {
-    ForEach(inode, [](OpenFile& file) {
-      auto held = OpenFile::Lock::kHeld;
-      file.lock.compare_exchange_strong(held, OpenFile::Lock::kLost);
-    });
-  }
-
- private:
-  void ForEach(InodeId inode, const std::function<void(OpenFile&)>& visit) {
     for (Shard& s : shards_) {
       MutexLock lock(s.mu);
       for (auto& [id, file] : s.files) {
-        if (file->inode == inode) visit(*file);
+        if (file->inode == inode && (file->flags & O_ACCMODE) != O_RDONLY) file->refused = code;
       }
     }
   }
+
+ private:
   struct alignas(64) Shard {
     Mutex mu;
     absl::flat_hash_map<HandleId, std::shared_ptr<OpenFile>> files CURVEFS_GUARDED_BY(mu);
