@@ -2,7 +2,7 @@
 """spans.py MNT [FILES]: where the time of one create goes, on a mount of a cluster that is on this machine (`curvefs cluster up`).
 
 Makes files one after another while `perf` records the kernel's tracepoints of FUSE, sockets and fdatasync, follows each create from
-process to process, and prints the median of each span in Markdown. Needs root, perf and Linux 6.12. Tracing costs about a tenth."""
+process to process, and prints the median of each span in Markdown. Needs root, perf and a kernel that has those. Tracing itself takes some time."""
 import collections
 import re
 import statistics
