@@ -74,7 +74,7 @@ before=$(md5sum <"$other/pieces")
 expect 0 "" "$curvefs" compact "$other/pieces"
 expect 0 "" "$curvefs" warmup "$mnt/pieces"
 [ "$(md5sum <"$mnt/pieces")" = "$before" ] || fail "after 'compact' the other mount reads something else"
-rm "$mnt/pieces" "$mnt/large"
+rm "$mnt/pieces" "$mnt/large" "$mnt"/synced*
 no_objects() { [ -z "$(find "$dir/objects/$1/objects" -type f)" ]; }
 wait_for 30 no_objects sealed || fail "objects of deleted files stay: $(find "$dir/objects/sealed" -type f | head -n 3)"
 cp "$base/large" "$mnt/large"
