@@ -3,8 +3,7 @@
 #include <sstream>
 
 #include "base/disk.h"
-#define TOML_EXCEPTIONS 0
-#include <toml++/toml.h>
+#include "base/toml.h"
 
 namespace curvefs::cli {
 namespace {

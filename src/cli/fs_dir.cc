@@ -7,11 +7,9 @@
 #include <string>
 #include <vector>
 
+#include "base/toml.h"
 #include "object/coded/data_key.h"
 #include "object/s3/location.h"
-
-#define TOML_EXCEPTIONS 0
-#include <toml++/toml.h>
 
 namespace curvefs::cli {
 namespace {

@@ -2,8 +2,8 @@
 
 #include <cstdio>
 #include <random>
-#define TOML_EXCEPTIONS 0
-#include <toml++/toml.h>
+
+#include "base/toml.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -6,8 +6,8 @@
 #include <charconv>
 #include <optional>
 #include <sstream>
-#define TOML_EXCEPTIONS 0
-#include <toml++/toml.h>
+
+#include "base/toml.h"
 
 namespace curvefs::metaserver {
 namespace {
