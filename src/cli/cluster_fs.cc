@@ -51,12 +51,6 @@ Result<ClusterFs::Found> ClusterFs::FindByName(Disk& disk, const ClusterFsOption
                                                    .is_gone = IsGone,
                                                    .news = [this](const proto::FsInfo& fs) { Learn(fs); }}));
   const proto::FsInfo& fs = session_->fs();
-  if (fs.block_size() != kBlockSize || fs.chunk_size() != kChunkSize) {
-    return Fail(Code::kNotSupported, "'" + fs.fs_name() + "' has blocks of " +
-                                         std::to_string(fs.block_size()) + " and chunks of " +
-                                         std::to_string(fs.chunk_size()) +
-                                         " bytes, which this version does not know");
-  }
   const bool read_only = options.vfs.read_only || session_->read_only();
   CURVEFS_TRY(const FsDescription description, DescriptionOf(fs));
   if (fs.unclaimed() && !read_only) {
@@ -152,6 +146,12 @@ Result<std::unique_ptr<ClusterFs>> ClusterFs::Open(Disk& disk, ClusterFsOptions 
     return Fail(found.error().code(), "the root directory of " + options.place.ToString() +
                                           " cannot be read: " + found.error().ToString());
   }
+  CURVEFS_TRY(options.cache.layout, fs->meta_->LearnLayout());
+  if (by_name &&
+      options.cache.layout != Layout{fs->session_->fs().block_size(), fs->session_->fs().chunk_size()})
+    return Fail(Code::kNotSupported, "the metaservers of " + fs->place_ +
+                                         " are older than the MDS, or were when it was made, and do not know "
+                                         "its sizes of blocks and chunks");
   if (found.far) TuneForS3(&options.cache);
   if (found.encrypted) CURVEFS_CHECK_OK(TuneForEncryption(&options.cache));
   // What others have in the store must not come to depend on a cache disk of this machine.

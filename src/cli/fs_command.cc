@@ -503,9 +503,14 @@ void AddFs(CLI::App& app, int* exit_code) {
           "the private one")
       ->type_name("PEM");
   AddLimits(*create, args.get());
-  create->add_option("--block-size", args->block_size, "Of an object: 4MiB; this version has no other")
+  create
+      ->add_option("--block-size", args->block_size,
+                   "Of the largest object, for good: a power of two from 256KiB to 4MiB, the default")
       ->type_name("SIZE");
-  create->add_option("--chunk-size", args->chunk_size, "Of the index: 64MiB; this version has no other")
+  create
+      ->add_option("--chunk-size", args->chunk_size,
+                   "Of the part of a file that is indexed and compacted as one, for good: a power of two, of "
+                   "1 to 256 blocks. Default: 64MiB")
       ->type_name("SIZE");
   create
       ->add_option("--partitions", args->partitions,

@@ -167,6 +167,7 @@ class Checker {
   const NamedNow named_now_;
   FsId fs_{1};
   uint64_t hash_seed_ = 0;
+  uint64_t chunk_size_ = 0;  // 0: not known
   std::optional<meta::SuperBlock> super_;
   std::unordered_map<uint64_t, InodeFacts> inodes_;
   std::unordered_map<uint64_t, ObjectFacts> chunks_;  // by chunk id

@@ -20,6 +20,11 @@ Status Checker::ScanAll() {
     fs_ = parsed.fs;
     return false;
   }));
+  // The super block comes behind the records that are judged by it.
+  std::string encoded;
+  if (Status s = view_.Get(meta::SuperBlockKey(fs_), &encoded); !s.ok() && s.code() != Code::kNotFound)
+    return s;
+  if (const auto super = meta::DecodeSuperBlock(encoded)) chunk_size_ = super->chunk_size;
   return view_.Scan("", "", [&](std::string_view key, std::string_view value) {
     TakePair(key, value);
     return true;
@@ -158,7 +163,8 @@ void Checker::CheckRecord(const meta::ParsedKey& key, const meta::ChunkRecord& r
     if (level == Level::kRepairable) Drop(raw_key);
   };
   if (record.end() > kMaxFileSize) return bad(Level::kRepairable, "a chunk record past the largest file");
-  if (record.offset / kChunkSize != key.chunk_index || (record.end() - 1) / kChunkSize != key.chunk_index) {
+  if (chunk_size_ != 0 && (record.offset / chunk_size_ != key.chunk_index ||
+                           (record.end() - 1) / chunk_size_ != key.chunk_index)) {
     return bad(Level::kRepairable, "a chunk record that is not within its chunk");
   }
   if (record.in_object() && record.object_size > kBlockSize)

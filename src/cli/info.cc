@@ -54,7 +54,7 @@ Result<Json> Ask(const std::string& path) {
   }
   text.resize(static_cast<size_t>(n));
   Json j = Json::parse(text, nullptr, /*allow_exceptions=*/false);
-  struct stat st {};
+  struct stat st{};
   if (j.is_object() && ::lstat(path.c_str(), &st) == 0 && S_ISDIR(st.st_mode)) {
     j["entries"] = Number(j, "length");
     for (const char* figure : kDirectoryFigures) {
@@ -89,9 +89,8 @@ void Print(const std::string& path, const Json& j) {
   if (records == j.end() || !records->is_array() || records->empty()) return;
   std::printf("  %-6s %14s %12s  %-7s %s\n", "chunk", "offset", "length", "kind", "object, and offset in it");
   for (const Json& r : *records) {
-    std::printf("  %-6llu %14llu %12llu  %-7s %s", u(Number(r, "offset") / kChunkSize),
-                u(Number(r, "offset")), u(Number(r, "len")), Text(r, "kind").c_str(),
-                Text(r, "object").c_str());
+    std::printf("  %-6llu %14llu %12llu  %-7s %s", u(Number(r, "chunk")), u(Number(r, "offset")),
+                u(Number(r, "len")), Text(r, "kind").c_str(), Text(r, "object").c_str());
     if (!Text(r, "object").empty()) std::printf(" + %llu", u(Number(r, "object_offset")));
     std::printf("\n");
   }

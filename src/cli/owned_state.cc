@@ -62,6 +62,7 @@ Status OwnedState::TakeLeases() {
   if (copysets_.size() > 1) CURVEFS_CHECK_OK(FinishTransactions());
   proto::TakeWriteLeaseRequest take;
   take.set_repairs(true);
+  take.set_knows_layout(true);
   for (client::CopysetClient* copyset : all_) {
     const auto taken = copyset->Change<proto::TakeWriteLeaseResponse>(MetaCall::kTakeWriteLease, take);
     if (!taken) return taken.error();

@@ -2,7 +2,7 @@
 // by a fake in tests.
 //
 // The content of a file is what its chunk records say, the highest sequence winning where they overlap, zeros
-// where there is none, up to the file's length (SPEC D1). No record crosses a chunk boundary (kChunkSize).
+// where there is none, up to the file's length (SPEC D1). No record crosses a chunk boundary.
 // Threads: any. All functions may block.
 #pragma once
 

@@ -43,9 +43,9 @@ bool IsSmallFile(const std::vector<meta::ChunkRecord>& records, uint64_t inline_
 // Whether these are the bytes of a small file that were synced, and wait in the metadata for an object, which
 // they may share.
 bool IsSmallSynced(const ChunkLoad& load, const std::vector<meta::ChunkRecord>& records,
-                   uint64_t inline_max) {
-  return load.inline_bytes > inline_max && load.inline_bytes <= kPackBelow && !TooManyRecords(load) &&
-         std::ranges::none_of(records, &meta::ChunkRecord::in_object);
+                   const DataOptions& options) {
+  return load.inline_bytes > options.inline_max && load.inline_bytes <= PackBelow(options.layout) &&
+         !TooManyRecords(load) && std::ranges::none_of(records, &meta::ChunkRecord::in_object);
 }
 
 bool IsMostlyUnused(uint64_t bytes, uint64_t used) {
@@ -92,7 +92,7 @@ void DataCache::Core::ConsiderTidying(InodeId inode, const std::vector<meta::Chu
 }
 
 void DataCache::Core::TidyLater(InodeId inode, uint64_t offset) {
-  if (options.tidies) CompactAgain({{inode, static_cast<uint32_t>(offset / kChunkSize)}});
+  if (options.tidies) CompactAgain({{inode, layout.ChunkOf(offset)}});
 }
 
 void DataCache::Core::CompactAt(const ChunkOfFile& chunk, SteadyTime due, uint64_t staged) {
@@ -187,8 +187,8 @@ void DataCache::Core::CompactTogether(std::vector<ChunkOfFile> chunks) {
     if (stopping()) return;
     const auto [inode, chunk_index] = chunk;
     Moves moves;
-    auto records = index.Records(inode, chunk_index * kChunkSize, kChunkSize);
-    if (records && IsSmallSynced(LoadOf(chunk_index, *records), *records, options.inline_max) &&
+    auto records = index.Records(inode, chunk_index * layout.chunk_size, layout.chunk_size);
+    if (records && IsSmallSynced(LoadOf(chunk_index, *records), *records, options) &&
         Collect(inode, *std::move(records), &meta::ChunkRecord::is_inline, &moves).ok()) {
       (void)Add(std::move(moves), &together, &left);
     } else if (Status s = Compact(inode, chunk_index, /*asked_for=*/false); !s.ok()) {
@@ -217,12 +217,12 @@ Status DataCache::Core::Compact(InodeId inode, uint32_t chunk_index, bool asked_
 
 Status DataCache::Core::CompactOnce(File& file, uint32_t chunk_index, bool asked_for, bool exclusive) {
   const SteadyTime began = clock.Steady();
-  CURVEFS_TRY(auto before, index.Records(file.inode, chunk_index * kChunkSize, kChunkSize));
+  CURVEFS_TRY(auto before, index.Records(file.inode, chunk_index * layout.chunk_size, layout.chunk_size));
   if (before.empty() || IsSmallFile(before, options.inline_max)) return {};
   const ChunkLoad load = LoadOf(chunk_index, before);
 
   std::vector<Range> runs;
-  const auto pieces = Resolve(before, chunk_index * kChunkSize, kChunkSize);
+  const auto pieces = Resolve(before, chunk_index * layout.chunk_size, layout.chunk_size);
   for (const Piece& p : pieces) {
     if (p.record < 0) continue;
     const auto& r = before[static_cast<size_t>(p.record)];
@@ -233,7 +233,7 @@ Status DataCache::Core::CompactOnce(File& file, uint32_t chunk_index, bool asked
       runs.push_back({p.offset, p.end()});
     }
   }
-  const auto plan = PlanObjects(runs);
+  const auto plan = PlanObjects(layout, runs);
   size_t records_after = 0;
   for (const auto& object : plan) records_after += object.parts.size();
   // Rewriting a chunk of scattered runs may gain little; in the background half of the records have to go.
@@ -314,7 +314,8 @@ Status DataCache::Core::MoveOut(InodeId inode, const std::vector<meta::ChunkReco
     PlannedObject plan;
     BufferList bytes;
     size_t last = first;
-    for (; last < before.size() && plan.bytes + before[last].len <= kBlockSize; ++last) {
+    for (; last < before.size() && (last == first || plan.bytes + before[last].len <= layout.block_size);
+         ++last) {
       const auto& r = before[last];
       CURVEFS_TRY(auto slice, ReadPiece(inode, r, {r.offset, r.end()}, false));  // verifies it
       bytes.push_back(std::move(slice));

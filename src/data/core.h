@@ -189,6 +189,7 @@ struct DataCache::Core {
   ChunkIndex& index;
   object::ObjectStore& objects;
   const DataOptions options;
+  const Layout& layout = options.layout;
   Clock& clock = Clock::System();
   Budget budget;
   // The shared object that was read of last, and the inodes that were, in order. Readers race harmlessly.

@@ -1,7 +1,7 @@
 // DataCache: the content of files between the mount and the object store (SPEC D3–D8).
 //
 // Written data waits in the write cache, per file a map of non-overlapping dirty extents; the newest write
-// wins. Flush gathers them into objects of at most kBlockSize (scattered small extents share one object),
+// wins. Flush gathers them into objects of at most a block (scattered small extents share one object),
 // stores those, and only then commits the records that name them. Small files and small synced changes skip
 // the object: their bytes are in the record itself ("inline"). Reads take dirty bytes first, then what the
 // records say.
@@ -22,6 +22,7 @@
 
 #include "base/buffer.h"
 #include "base/ids.h"
+#include "base/layout.h"
 #include "base/limits.h"
 #include "base/loop.h"
 #include "base/status.h"
@@ -31,6 +32,7 @@
 namespace curvefs::data {
 
 struct DataOptions {
+  Layout layout;                           // of the file system
   uint64_t write_cache_bytes = 256 << 20;  // hard limit of dirty and flushing bytes
   uint64_t read_cache_bytes = 256 << 20;
   uint64_t inline_max = kDefaultInlineMax;       // files up to this long live in the metadata; 0: never

@@ -32,8 +32,9 @@ class Model {
         faults_(faults),
         memory_(object::MakeMemoryObjectStore()),
         objects_(*memory_, seed),
-        index_(objects_),
-        cache_(std::make_unique<DataCache>(index_, objects_, options)) {
+        index_(objects_, options.layout),
+        cache_(std::make_unique<DataCache>(index_, objects_, options)),
+        layout_(options.layout) {
     index_.Create(kFile);
   }
 
@@ -60,7 +61,7 @@ class Model {
         return {};
       }
       case 6: {
-        const Status s = cache_->Compact(kFile, static_cast<uint32_t>(Below(span_ / kChunkSize + 1)));
+        const Status s = cache_->Compact(kFile, static_cast<uint32_t>(Below(layout_.ChunkOf(span_) + 1)));
         return s.ok() || s.code() == Code::kIo ? std::string() : "compact: " + s.ToString();
       }
       case 7:
@@ -225,6 +226,7 @@ class Model {
   test::FakeChunkIndex index_;
   std::unique_ptr<DataCache> cache_;
   std::string bytes_;
+  const Layout layout_;
   ReadStream stream_;
   uint64_t tail_ = 0;
   bool small_ = true;
@@ -237,6 +239,7 @@ DataOptions Options(uint32_t seed) {
   o.flush_age = seed % 2 == 0 ? Duration(1) : Duration(std::chrono::hours(1));
   if (seed % 5 == 0) o.inline_max = 0;
   if (seed % 7 == 0) o.staged_max = 0;
+  if (seed > 16) o.layout = {.block_size = 256u << 10 << seed % 3, .chunk_size = 1u << 20 << seed % 4};
   return o;
 }
 
@@ -264,7 +267,7 @@ TEST_P(DataCacheModel, RandomOperationsOnAFailingStore) {
   EXPECT_EQ(model.CheckAll(), "");
 }
 
-INSTANTIATE_TEST_SUITE_P(Seeds, DataCacheModel, testing::Range(1u, 17u));
+INSTANTIATE_TEST_SUITE_P(Seeds, DataCacheModel, testing::Range(1u, 24u));
 
 // Canary: the check does see one wrong bit.
 TEST(DataCacheModelCanary, OneWrongBitIsSeen) {

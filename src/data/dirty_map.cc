@@ -249,13 +249,13 @@ std::vector<Range> DirtyMap::Runs(uint64_t begin, uint64_t end, bool zeros) cons
   return runs;
 }
 
-std::vector<Range> DirtyMap::FullBlocks() const {
+std::vector<Range> DirtyMap::FullBlocks(uint64_t block_size) const {
   std::vector<Range> blocks;
   uint64_t begin = 0, end = 0;  // of the run so far
   auto close = [&] {
-    const uint64_t first = (begin + kBlockSize - 1) / kBlockSize * kBlockSize;
-    for (uint64_t at = first; at + kBlockSize <= end; at += kBlockSize)
-      blocks.push_back({at, at + kBlockSize});
+    const uint64_t first = (begin + block_size - 1) / block_size * block_size;
+    for (uint64_t at = first; at + block_size <= end; at += block_size)
+      blocks.push_back({at, at + block_size});
   };
   for (const auto& [offset, extent] : extents_) {
     if (offset != end) {

@@ -66,8 +66,8 @@ class DirtyMap {
   std::vector<Segment> Collect(uint64_t begin, uint64_t end) const;
   // Maximal runs of bytes held in [begin, end), zero bytes and others apart: `zeros` chooses.
   std::vector<Range> Runs(uint64_t begin, uint64_t end, bool zeros) const;
-  // The blocks of kBlockSize that are held completely.
-  std::vector<Range> FullBlocks() const;
+  // The blocks that are held completely.
+  std::vector<Range> FullBlocks(uint64_t block_size) const;
 
  private:
   // A buffer and what is charged for it. Its byte `i` is byte `origin + i` of the file.

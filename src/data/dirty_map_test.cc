@@ -104,11 +104,11 @@ TEST(DirtyMap, FullBlocks) {
   Budget budget(kPlenty);
   DirtyMap map(budget);
   Put(budget, map, 100, Filled(kBlockSize, 'a'));
-  EXPECT_TRUE(map.FullBlocks().empty());
+  EXPECT_TRUE(map.FullBlocks(kBlockSize).empty());
   Put(budget, map, kBlockSize + 100, Filled(kBlockSize, 'b'));
-  EXPECT_EQ(map.FullBlocks(), (std::vector<Range>{{kBlockSize, 2 * kBlockSize}}));
+  EXPECT_EQ(map.FullBlocks(kBlockSize), (std::vector<Range>{{kBlockSize, 2 * kBlockSize}}));
   Put(budget, map, 0, Filled(100, 'c'));
-  EXPECT_EQ(map.FullBlocks().size(), 2u);
+  EXPECT_EQ(map.FullBlocks(kBlockSize).size(), 2u);
   DirtyMap out(budget);
   map.Remove(0, 2 * kBlockSize, &out);
   EXPECT_EQ(map.bytes(), 100u);

@@ -87,7 +87,7 @@ TEST(Compacting, WhatIsWorthIt) {
 }
 
 TEST(Plan, LargeRunsAreCutAtBlocks) {
-  auto plan = PlanObjects({{kBlockSize / 2, 3 * kBlockSize}});
+  auto plan = PlanObjects({}, {{kBlockSize / 2, 3 * kBlockSize}});
   ASSERT_EQ(plan.size(), 3u);
   EXPECT_EQ(plan[0].bytes, kBlockSize / 2);
   EXPECT_EQ(plan[1].parts, (std::vector<Range>{{kBlockSize, 2 * kBlockSize}}));
@@ -96,12 +96,12 @@ TEST(Plan, LargeRunsAreCutAtBlocks) {
 TEST(Plan, SmallRunsOfAChunkShareAnObject) {
   std::vector<Range> runs;
   for (uint64_t i = 0; i < 100; ++i) runs.push_back({i * 100'000, i * 100'000 + 5000});
-  auto plan = PlanObjects(runs);
+  auto plan = PlanObjects({}, runs);
   ASSERT_EQ(plan.size(), 1u);
   EXPECT_GE(plan[0].parts.size(), 100u);
   EXPECT_EQ(plan[0].bytes, 500'000u);
 
-  plan = PlanObjects({{kChunkSize - 10, kChunkSize}, {kChunkSize, kChunkSize + 10}});
+  plan = PlanObjects({}, {{kChunkSize - 10, kChunkSize}, {kChunkSize, kChunkSize + 10}});
   EXPECT_EQ(plan.size(), 2u) << "a record must not be of two chunks' objects";
 }
 
@@ -109,7 +109,7 @@ TEST(Plan, AnObjectIsAtMostABlock) {
   std::vector<Range> runs;
   for (uint64_t i = 0; i < 60; ++i) runs.push_back({i << 20, (i << 20) + 900'000});
   uint64_t bytes = 0;
-  for (const auto& object : PlanObjects(runs)) {
+  for (const auto& object : PlanObjects({}, runs)) {
     uint64_t sum = 0;
     for (const auto& part : object.parts) sum += part.size();
     EXPECT_EQ(sum, object.bytes);

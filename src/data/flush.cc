@@ -196,7 +196,7 @@ Status DataCache::Core::FlushFile(const FilePtr& file, FlushMode mode) {
 bool DataCache::Core::BeginFlush(File& file, FlushMode mode) {
   MutexLock lock(file.mu);
   if (mode == FlushMode::kFullBlocks) {
-    for (const Range& block : file.dirty.FullBlocks())
+    for (const Range& block : file.dirty.FullBlocks(layout.block_size))
       file.dirty.Remove(block.begin, block.end, &file.flushing);
   } else {
     std::swap(file.dirty, file.flushing);
@@ -299,9 +299,10 @@ Status DataCache::Core::StoreInline(File& file) {
     if (records.size() < kMaxRecordsPerAppend) return {};
     return CommitRecords(file, std::exchange(records, {}), std::exchange(done, {}));
   };
-  const auto zeros = CutAt(file.being_stored().Runs(0, kAll, true), kChunkSize, kChunkSize);
+  const auto zeros = CutAt(file.being_stored().Runs(0, kAll, true), layout.chunk_size, layout.chunk_size);
   for (const Range& part : zeros) CURVEFS_CHECK_OK(add(ZeroRecord(part), part));
-  for (const Range& part : CutAt(file.being_stored().Runs(0, kAll, false), kChunkSize, kMaxInlineRecord)) {
+  for (const Range& part :
+       CutAt(file.being_stored().Runs(0, kAll, false), layout.chunk_size, kMaxInlineRecord)) {
     std::string bytes = Joined(file.being_stored().Collect(part.begin, part.end), part.size());
     CURVEFS_CHECK_OK(add(InlineRecord(part.begin, std::move(bytes)), part));
   }
@@ -337,8 +338,8 @@ Result<std::vector<meta::ChunkRecord>> DataCache::Core::PutObjects(const File& f
 
 Status DataCache::Core::StoreObjects(File& file) {
   constexpr uint64_t kAll = ~uint64_t{0};
-  const auto zeros = CutAt(file.being_stored().Runs(0, kAll, true), kChunkSize, kChunkSize);
-  const auto plan = PlanObjects(file.being_stored().Runs(0, kAll, false));
+  const auto zeros = CutAt(file.being_stored().Runs(0, kAll, true), layout.chunk_size, layout.chunk_size);
+  const auto plan = PlanObjects(layout, file.being_stored().Runs(0, kAll, false));
   for (size_t i = 0; i < zeros.size(); i += kMaxRecordsPerAppend) {
     const std::vector<Range> part(
         zeros.begin() + static_cast<ptrdiff_t>(i),
@@ -456,7 +457,7 @@ meta::ChunkRecord DataCache::Core::NewObject(InodeId inode, uint64_t begin, uint
                                              ChunkId chunk) const {
   meta::ChunkRecord r;
   r.chunk_id = chunk;
-  r.block = static_cast<uint32_t>(begin % kChunkSize / kBlockSize);
+  r.block = static_cast<uint32_t>(begin % layout.chunk_size / layout.block_size);
   r.object_inode = inode;
   r.object_size = bytes;
   return r;

@@ -8,10 +8,9 @@
 namespace curvefs::data {
 namespace {
 
-constexpr uint64_t kMaxWaiting = kPackBelow;  // bytes of a file that shares an object
-constexpr size_t kMaxParts = 64;              // of such a file
-constexpr size_t kMaxRecords = 1000;          // in one change of the metadata
-constexpr size_t kMaxGroup = 1000;            // files
+constexpr size_t kMaxParts = 64;      // of a file that shares an object
+constexpr size_t kMaxRecords = 1000;  // in one change of the metadata
+constexpr size_t kMaxGroup = 1000;    // files
 constexpr size_t kMaxLookedAt = 4 * kMaxGroup;
 
 }  // namespace
@@ -28,7 +27,7 @@ struct DataCache::Core::Member {
 // Adds files that are due soon to the one that is due now, as long as all fit into one object.
 void DataCache::Core::TakeSmallDue(std::vector<FilePtr>* group) {
   uint64_t bytes = group->front()->waiting;
-  if (bytes > kMaxWaiting || group->front()->failures != 0) return;
+  if (bytes > PackBelow(layout) || group->front()->failures != 0) return;
   const SteadyTime until = clock.Steady() + options.flush_age / 2;
   const bool pressed = budget.pressed();
   size_t looked_at = 0;
@@ -36,12 +35,12 @@ void DataCache::Core::TakeSmallDue(std::vector<FilePtr>* group) {
     if ((!pressed && it->first > until) || ++looked_at > kMaxLookedAt) return;
     const FilePtr& file = it->second;
     const uint64_t waiting = file->waiting;
-    if (waiting > kMaxWaiting || file->failures != 0 ||
+    if (waiting > PackBelow(layout) || file->failures != 0 ||
         PartitionOf(file->inode) != PartitionOf(group->front()->inode)) {
       ++it;
       continue;
     }
-    if (bytes + waiting > kBlockSize) return;
+    if (bytes + waiting > layout.block_size) return;
     bytes += waiting;
     file->scheduled = false;
     group->push_back(file);
@@ -65,10 +64,10 @@ Result<bool> DataCache::Core::Join(Member* member) {
   if (!small) return Fail(EndFlush(file, small.error()));
   if (*small) return true;
   constexpr uint64_t kAll = ~uint64_t{0};
-  member->parts = CutAt(file->being_stored().Runs(0, kAll, false), kChunkSize, kBlockSize);
-  const auto zeros = CutAt(file->being_stored().Runs(0, kAll, true), kChunkSize, kChunkSize);
+  member->parts = CutAt(file->being_stored().Runs(0, kAll, false), layout.chunk_size, layout.block_size);
+  const auto zeros = CutAt(file->being_stored().Runs(0, kAll, true), layout.chunk_size, layout.chunk_size);
   for (const Range& part : member->parts) member->bytes += part.size();
-  if (member->parts.size() + zeros.size() > kMaxParts || member->bytes > kMaxWaiting) {
+  if (member->parts.size() + zeros.size() > kMaxParts || member->bytes > PackBelow(layout)) {
     CURVEFS_CHECK_OK(EndFlush(file, StoreFlushing(*file, /*durable_soon=*/false)));
     return false;
   }
@@ -133,7 +132,7 @@ std::vector<DataCache::Core::FilePtr> DataCache::Core::FlushTogether(const std::
   size_t records = 0;
   for (const FilePtr& file : files) {
     Member m{.file = file};
-    if (file->waiting <= kMaxWaiting) m.flush_lock = std::unique_lock(file->flush_mu, std::try_to_lock);
+    if (file->waiting <= PackBelow(layout)) m.flush_lock = std::unique_lock(file->flush_mu, std::try_to_lock);
     if (!m.flush_lock.owns_lock()) {
       left.push_back(file);
       continue;
@@ -144,7 +143,7 @@ std::vector<DataCache::Core::FilePtr> DataCache::Core::FlushTogether(const std::
     const size_t more = m.parts.size() + m.stored.records.size();
     const bool other =
         !members.empty() && PartitionOf(members.back().file->inode) != PartitionOf(file->inode);
-    if (other || bytes + m.bytes > kBlockSize || records + more > kMaxRecords) {
+    if (other || bytes + m.bytes > layout.block_size || records + more > kMaxRecords) {
       StoreTogether(std::exchange(members, {}), &left);
       bytes = records = 0;
     }

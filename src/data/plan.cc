@@ -2,8 +2,6 @@
 
 #include <algorithm>
 
-#include "base/limits.h"
-
 namespace curvefs::data {
 
 std::vector<Range> CutAt(const std::vector<Range>& runs, uint64_t unit, uint64_t most) {
@@ -19,20 +17,20 @@ std::vector<Range> CutAt(const std::vector<Range>& runs, uint64_t unit, uint64_t
   return parts;
 }
 
-std::vector<PlannedObject> PlanObjects(const std::vector<Range>& runs) {
+std::vector<PlannedObject> PlanObjects(const Layout& layout, const std::vector<Range>& runs) {
   std::vector<PlannedObject> objects;
   PlannedObject pack;
   auto close = [&] {
     if (!pack.parts.empty()) objects.push_back(std::exchange(pack, {}));
   };
-  for (const Range& part : CutAt(runs, kBlockSize, kBlockSize)) {
-    if (part.size() >= kPackBelow) {
+  for (const Range& part : CutAt(runs, layout.block_size, layout.block_size)) {
+    if (part.size() >= PackBelow(layout)) {
       objects.push_back({{part}, part.size()});
       continue;
     }
     const bool same_chunk =
-        !pack.parts.empty() && pack.parts.back().begin / kChunkSize == part.begin / kChunkSize;
-    if (!same_chunk || pack.bytes + part.size() > kBlockSize) close();
+        !pack.parts.empty() && pack.parts.back().begin / layout.chunk_size == part.begin / layout.chunk_size;
+    if (!same_chunk || pack.bytes + part.size() > layout.block_size) close();
     pack.parts.push_back(part);
     pack.bytes += part.size();
   }

@@ -76,8 +76,8 @@ bool IsMissing(const Status& s) {
 }
 
 // Whether it looks like a part of an object that small files share.
-bool IsShared(const meta::ChunkRecord& r) {
-  return r.in_object() && r.len > 0 && r.len < r.object_size && r.len <= kPackBelow;
+bool IsShared(const Layout& layout, const meta::ChunkRecord& r) {
+  return r.in_object() && r.len > 0 && r.len < r.object_size && r.len <= PackBelow(layout);
 }
 
 ObjectRef RefOf(const object::ObjectName& name, const meta::ChunkRecord& r) {
@@ -119,7 +119,7 @@ Result<BufferSlice> DataCache::Core::ReadPiece(InodeId inode, const meta::ChunkR
   }
   counters.read_misses.fetch_add(1, std::memory_order_relaxed);
   // Files that were stored together are often read together: the second one brings all.
-  const bool together = options.far_objects && IsShared(r) && read_cache.IsReadWith(name, inode);
+  const bool together = options.far_objects && IsShared(layout, r) && read_cache.IsReadWith(name, inode);
   const bool whole_object = whole_objects || r.object_size <= kReadWhole || together;
   if (options.far_objects || whole_objects || n > kReadWhole) AboutToBlock();
   if (whole_object) {
@@ -236,9 +236,9 @@ Result<BufferList> DataCache::Core::AwaitObjects(InodeId inode, Range range, boo
 void DataCache::Core::ReadAhead(InodeId inode, Range range, uint64_t length, ReadStream& stream) {
   const uint32_t run = stream.run.load(std::memory_order_relaxed);
   const uint64_t window =
-      std::min(options.readahead_bytes, kBlockSize << std::min<uint32_t>(run - kSequentialFrom, 8));
+      std::min(options.readahead_bytes, layout.block_size << std::min<uint32_t>(run - kSequentialFrom, 8));
   // Whole blocks, each as soon as the window reaches its end.
-  const uint64_t to = std::min(length, (range.end + window) / kBlockSize * kBlockSize);
+  const uint64_t to = std::min(length, (range.end + window) / layout.block_size * layout.block_size);
   const uint64_t from = std::max(range.end, stream.prefetched_to.load(std::memory_order_relaxed));
   if (from >= to) return;
   auto records = index.Records(inode, from, to - from);
@@ -256,18 +256,18 @@ void DataCache::Core::ReadAhead(InodeId inode, Range range, uint64_t length, Rea
 // Their names are not known, but inode ids rise: it looks as many files ahead as were read of the last
 // object.
 void DataCache::Core::ReadFilesAhead(InodeId inode, const meta::ChunkRecord& first) {
-  if (!IsShared(first)) return;
+  if (!IsShared(layout, first)) return;
   const bool in_order = inode.value - file_stream.last.exchange(inode.value) <= kNextFileWithin;
   const bool same_object = file_stream.object.exchange(first.chunk_id.value) == first.chunk_id.value;
   if (in_order && same_object) return;
   const uint64_t files = inode.value - file_stream.first.exchange(inode.value);
   if (!in_order || files < kFilesInOrderFrom) return;
   // What is read ahead must stay until it is wanted.
-  for (uint64_t i = 1; i <= std::min(kSharedAhead, options.read_cache_bytes / kBlockSize / 4); ++i) {
+  for (uint64_t i = 1; i <= std::min(kSharedAhead, options.read_cache_bytes / layout.block_size / 4); ++i) {
     const InodeId later(inode.value + i * files + files / 2);
     if (PartitionOf(later) != PartitionOf(inode)) return;
     const auto records = index.Records(later, 0, 1);
-    if (records && !records->empty() && IsShared(records->front()))
+    if (records && !records->empty() && IsShared(layout, records->front()))
       (void)read_cache.Prefetch(RefOf(NameOf(records->front()), records->front()));
   }
 }
@@ -293,7 +293,7 @@ void DataCache::Core::ReadStridesAhead(InodeId inode, uint64_t begin, uint64_t n
 Result<uint64_t> DataCache::Core::Seek(InodeId inode, uint64_t offset, uint64_t length, bool data) {
   if (offset >= length) return Fail(Code::kNoSuchExtent);
   // Windows that double, so that neither a small file nor a hole of a terabyte takes long.
-  uint64_t window = kChunkSize;
+  uint64_t window = layout.chunk_size;
   for (uint64_t at = offset; at < length; window *= 2) {
     const Range range{at, at + std::min(window, length - at)};
     const auto dirty = NotYetStored(inode, range);

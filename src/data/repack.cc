@@ -24,7 +24,7 @@ Status DataCache::Core::Repack() {
   for (const auto& [chunk, objects] : wanted) {
     if (stopping()) break;
     const auto [inode, chunk_index] = chunk;
-    auto records = index.Records(inode, chunk_index * kChunkSize, kChunkSize);
+    auto records = index.Records(inode, chunk_index * layout.chunk_size, layout.chunk_size);
     if (!records && records.error().code() == Code::kNotFound) continue;
     Moves of_chunk;
     auto uses = [&of = objects](const meta::ChunkRecord& r) {
@@ -43,7 +43,7 @@ Status DataCache::Core::Add(Moves more, Moves* moves, std::vector<ChunkOfFile>* 
   if (more.size == 0) return {};
   Status s;
   if (moves->size > 0 &&
-      (moves->size + more.size > kBlockSize || moves->records + more.records > kMaxRecordsMoved ||
+      (moves->size + more.size > layout.block_size || moves->records + more.records > kMaxRecordsMoved ||
        PartitionOf(moves->chunks.front().inode) != PartitionOf(more.chunks.front().inode)))
     s = Move(std::exchange(*moves, {}), left);
   moves->size += more.size;
@@ -59,7 +59,7 @@ Status DataCache::Core::Collect(InodeId inode, std::vector<meta::ChunkRecord> re
   ChunkIndex::Replacement replacement{.inode = inode};
   for (auto& r : records) {
     if (!meant(r)) continue;
-    if (moves->size + r.len > kBlockSize || moves->records >= kMaxRecordsMoved) break;
+    if (moves->size + r.len > layout.block_size || moves->records >= kMaxRecordsMoved) break;
     CURVEFS_TRY(auto slice, ReadPiece(inode, r, {r.offset, r.end()}, false));
     moves->bytes.push_back(std::move(slice));
     meta::ChunkRecord after{.offset = r.offset, .len = r.len};
@@ -77,8 +77,8 @@ Status DataCache::Core::Collect(InodeId inode, std::vector<meta::ChunkRecord> re
 Status DataCache::Core::Move(Moves moves, std::vector<ChunkOfFile>* left) {
   if (moves.chunks.empty()) return {};
   std::vector<ChunkOfFile> stay;
-  auto chunk_of = [](const ChunkIndex::Replacement& c) {
-    return ChunkOfFile(c.inode, static_cast<uint32_t>(c.before.front().offset / kChunkSize));
+  auto chunk_of = [this](const ChunkIndex::Replacement& c) {
+    return ChunkOfFile(c.inode, layout.ChunkOf(c.before.front().offset));
   };
   std::ranges::transform(moves.chunks, std::back_inserter(stay), chunk_of);
   Status s = [&]() -> Status {

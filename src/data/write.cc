@@ -73,7 +73,8 @@ Status DataCache::Core::CheckSpace(uint64_t more) {
 
 Status DataCache::Core::Write(InodeId inode, uint64_t offset, BufferSlice data) {
   if (data.size == 0) return {Code::kInvalid, "an empty write"};
-  if (offset > kMaxFileSize || data.size > kMaxFileSize - offset) return Code::kFileTooBig;
+  if (offset > layout.max_file_size() || data.size > layout.max_file_size() - offset)
+    return Code::kFileTooBig;
   CURVEFS_CHECK_OK(CheckSpace(data.is_zero() ? 0 : data.size));
   if (data.is_zero() || data.buffer->size() <= kLargestKept) {
     CURVEFS_CHECK_OK(WritePiece(inode, offset, data));
@@ -106,8 +107,8 @@ Status DataCache::Core::WritePiece(InodeId inode, uint64_t offset, const BufferS
         file->dirty.Insert(offset, data);
         file->waiting = file->dirty.bytes();
         Schedule(file, now + options.flush_age);
-        const uint64_t block = offset / kBlockSize * kBlockSize;
-        if (end >= block + kBlockSize && file->dirty.Covers(block, block + kBlockSize))
+        const uint64_t block = offset / layout.block_size * layout.block_size;
+        if (end >= block + layout.block_size && file->dirty.Covers(block, block + layout.block_size))
           ScheduleFullBlocks(file);
         if (budget.pressed()) flusher_work_.NotifyOne();
         return {};
@@ -154,7 +155,7 @@ Status DataCache::Core::Change(InodeId inode, uint64_t offset, uint64_t len,
   }
   Release(std::move(file));
   for (const uint64_t edge : {offset, end}) {  // an object there may have lost most of its use
-    if (s.ok() && edge % kChunkSize != 0 && edge < kMaxFileSize) TidyLater(inode, edge);
+    if (s.ok() && edge % layout.chunk_size != 0 && edge < layout.max_file_size()) TidyLater(inode, edge);
   }
   return s;
 }

@@ -123,6 +123,8 @@ void Builder::Format(const Plans::Format& plan, int peer) {
   request.mutable_header()->set_office_term(CommandTerm(state_, term_));
   request.set_fs_id(plan.fs.fs_id());
   request.set_fs_name(plan.fs.fs_name());
+  request.set_block_size(plan.fs.block_size());
+  request.set_chunk_size(plan.fs.chunk_size());
   for (const uint32_t partition : plan.partitions) request.add_partition_id(partition);
   if (std::ranges::find(plan.partitions, 0u) != plan.partitions.end()) {
     request.set_bytes(plan.fs.capacity());

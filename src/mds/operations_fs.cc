@@ -2,6 +2,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/layout.h"
 #include "base/limits.h"
 #include "mds/operations.h"
 #include "proto/shared_numbers.h"
@@ -103,9 +104,7 @@ Status CreateFs(Draft& draft, Volatile& v, const proto::CreateFsRequest& request
     return {Code::kInvalid, "where its data lie must be said: in S3, in a directory, or on a volume"};
   if (request.has_volume())
     return {Code::kNotSupported, "volumes are not served yet; S3 and directories are"};
-  if ((request.block_size() != 0 && request.block_size() != kBlockSize) ||
-      (request.chunk_size() != 0 && request.chunk_size() != kChunkSize))
-    return {Code::kNotSupported, "blocks are 4 MiB and chunks 64 MiB"};
+  CURVEFS_TRY(const Layout layout, Layout::Make(request.block_size(), request.chunk_size()));
   CURVEFS_CHECK_OK(CheckTrash(request.trash_s()));
   CURVEFS_CHECK_OK(CheckCodes(request.codes()));
   CURVEFS_CHECK_OK(CheckPlace(request));
@@ -126,8 +125,8 @@ Status CreateFs(Draft& draft, Volatile& v, const proto::CreateFsRequest& request
   fs.set_root_inode_id(kRootInode.value);
   fs.set_capacity(request.capacity());
   fs.set_inodes(request.inodes());
-  fs.set_block_size(kBlockSize);
-  fs.set_chunk_size(kChunkSize);
+  fs.set_block_size(layout.block_size);
+  fs.set_chunk_size(layout.chunk_size);
   if (request.has_s3()) *fs.mutable_s3() = request.s3();
   if (request.storage_case() == proto::CreateFsRequest::kDirectory) fs.set_directory(request.directory());
   fs.set_uuid(request.uuid().empty() ? NewUuid(v) : request.uuid());

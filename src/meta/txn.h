@@ -15,6 +15,7 @@
 
 #include "base/clock.h"
 #include "base/ids.h"
+#include "base/layout.h"
 #include "base/limits.h"
 #include "base/status.h"
 #include "kv/overlay.h"
@@ -30,6 +31,7 @@ struct FsContext {
   uint64_t hash_seed = 0;
   uint64_t chunk_size = kChunkSize;
   bool track_usage = false;  // transactions note how usage changes
+  uint64_t max_file_size() const { return MaxFileSize(chunk_size); }
 };
 
 // Reads of single records; for operations that change nothing, and the base of Txn.

@@ -240,6 +240,12 @@ Status GetUsage(const Reader& reader, const proto::GetUsageRequest& in, proto::G
               reader.GetPartition(PartitionId(in.header().partition_id())));
   out->set_inodes(counters.inodes);
   out->set_bytes(counters.bytes);
+  std::string value;
+  if (Status s = reader.view().Get(meta::SuperBlockKey(reader.fs().fs), &value); !s.ok())
+    return s.code() == Code::kNotFound ? Status() : s;
+  CURVEFS_TRY(const meta::SuperBlock super, meta::DecodeSuperBlock(value));
+  out->set_block_size(super.block_size);
+  out->set_chunk_size(super.chunk_size);
   return {};
 }
 

@@ -169,6 +169,9 @@ void TakeWriteLease(const MetaTarget& at, std::string_view bytes, Answer answer)
     return answer(FailureOf(target, s));
   auto take = [target, session](meta::Txn& txn, const proto::TakeWriteLeaseRequest& in,
                                 proto::TakeWriteLeaseResponse* out) -> Status {
+    if (!in.content() && !in.knows_layout() && txn.fs().chunk_size != kChunkSize)
+      return {Code::kNotSupported,
+              "the file system has chunks of a size that this client is too old to know"};
     const auto open = in.content() ? std::vector<InodeId>()
                                    : target.copyset->OpenElsewhere(session, target.fs, kMaxOpen + 1);
     if (open.size() > kMaxOpen) return {Code::kBusy, "others have too many files open"};

@@ -89,7 +89,32 @@ place=mds://$CURVEFS_MDS/plain
 expect 32 "without encryption" "$curvefs" mount "$place" "$mnt" --encrypt-passphrase-file "$base/pass"
 echo "  codes: $([ $bad = 0 ] && echo ok || echo FAILED)"
 
+part=layout
+expect 16 "power of two" "$curvefs" fs create odd --data "dir:$dir/objects/odd" --block-size 3M
+expect 0 "is ready" "$curvefs" fs create fine --data "dir:$dir/objects/fine" --block-size 256K --chunk-size 1M
+place=mds://$CURVEFS_MDS/fine
+attach "$mnt" --write-lease
+for i in 1 2 3 4 5 6; do touch "$mnt/$i"; done
+for at in "$base" "$mnt"; do
+  cp "$base/large" "$at/cut"
+  dd if="$base/large" of="$at/cut" bs=70001 seek=14 count=30 conv=notrunc oflag=sync status=none
+  fallocate --punch-hole --offset 4000000 --length 1500000 "$at/cut"
+  truncate -s 8000001 "$at/cut"
+done
+attach "$other"
+cmp "$base/cut" "$other/cut" || fail "the other mount reads something else"
+expect 0 "" "$curvefs" compact "$other/cut"
+expect 0 "^  7 " "$curvefs" info "$other/cut"
+expect 1 "too large" truncate -s 5P "$other/cut"
+cp "$other/cut" "$other/copy"
+cmp "$base/cut" "$mnt/copy" || fail "after 'compact' a copy is something else"
+[ -z "$(find "$dir/objects/fine" -size +260k)" ] || fail "objects are larger than blocks"
+"$curvefs" umount "$mnt" && "$curvefs" umount "$other" || fail "umount"
+expect 0 "" "$curvefs" fsck --deep "$place"
+echo "  layout: $([ $bad = 0 ] && echo ok || echo FAILED)"
+
 part=writeback
+place=mds://$CURVEFS_MDS/plain
 store=$dir/objects/plain/objects
 stats() { awk -v name="$1" '$1 == name { print $2 }' "$mnt/.stats"; }
 waits() { [ "$(stats cache_waiting_objects)" -gt 0 ]; }

@@ -9,10 +9,6 @@
 namespace curvefs::test {
 namespace {
 
-uint32_t ChunkOf(uint64_t offset) {
-  return static_cast<uint32_t>(offset / kChunkSize);
-}
-
 bool Same(const meta::ChunkRecord& a, const meta::ChunkRecord& b) {
   auto fields = [](const meta::ChunkRecord& r) {
     return std::tie(r.sequence, r.offset, r.len, r.chunk_id, r.block, r.compaction, r.object_inode,
@@ -41,6 +37,7 @@ object::ObjectName FakeChunkIndex::NameOf(const meta::ChunkRecord& r) const {
 }
 
 void FakeChunkIndex::Use(const meta::ChunkRecord& r) {
+  CURVEFS_CHECK(r.object_size <= layout_.block_size);
   if (r.in_object()) ++uses_[NameOf(r)];
 }
 
@@ -79,7 +76,7 @@ Result<std::vector<data::ChunkIndex::Appended>> FakeChunkIndex::Append(std::vect
     records += added.size();
     if (!files_.contains(inode)) continue;
     if (made_of) {
-      auto covered = files_[inode].chunks[ChunkOf(added.front().offset)];
+      auto covered = files_[inode].chunks[layout_.ChunkOf(added.front().offset)];
       const uint64_t begin = added.front().offset, end = added.front().end();
       std::erase_if(covered, [&](const auto& r) { return r.end() <= begin || r.offset >= end; });
       if (meta::MarkOf(covered) != *made_of) {
@@ -111,17 +108,17 @@ std::vector<data::ChunkLoad> FakeChunkIndex::AppendTo(File* to, std::vector<meta
   File& file = *to;
   std::set<uint32_t> touched;
   for (auto& r : records) {
-    CURVEFS_CHECK(r.len > 0 && ChunkOf(r.offset) == ChunkOf(r.end() - 1));
+    CURVEFS_CHECK(r.len > 0 && layout_.ChunkOf(r.offset) == layout_.ChunkOf(r.end() - 1));
     CURVEFS_CHECK(!r.is_inline() || (r.inline_data.size() == r.len && Crc32c(r.inline_data) == r.inline_crc));
     CURVEFS_CHECK(r.inline_data.size() <= kMaxInlineRecord);
     r.sequence = next_sequence_++;
-    auto& chunk = file.chunks[ChunkOf(r.offset)];
+    auto& chunk = file.chunks[layout_.ChunkOf(r.offset)];
     std::erase_if(chunk, [&](const auto& old) {
       const bool covered = old.offset >= r.offset && old.end() <= r.end();
       if (covered) Unuse(old);
       return covered;
     });
-    touched.insert(ChunkOf(r.offset));
+    touched.insert(layout_.ChunkOf(r.offset));
     file.length = std::max(file.length, r.end());
     chunk.push_back(std::move(r));
   }
@@ -182,7 +179,7 @@ std::vector<meta::SharedObject> FakeChunkIndex::TakeSparse(uint32_t max) {
 Status FakeChunkIndex::ReplaceIn(File* file, const std::vector<meta::ChunkRecord>& before,
                                  std::vector<meta::ChunkRecord> after) {
   if (before.empty()) return Code::kInvalid;
-  auto& chunk = file->chunks[ChunkOf(before.front().offset)];
+  auto& chunk = file->chunks[layout_.ChunkOf(before.front().offset)];
   for (const auto& b : before) {
     if (std::ranges::none_of(chunk, [&](const auto& r) { return Same(r, b); })) return Code::kBusy;
   }

@@ -9,6 +9,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/layout.h"
 #include "data/chunk_index.h"
 #include "object/object_store.h"
 
@@ -17,7 +18,8 @@ namespace curvefs::test {
 // Thread-safe.
 class FakeChunkIndex final : public data::ChunkIndex {
  public:
-  explicit FakeChunkIndex(object::ObjectStore& objects) : objects_(objects) {}
+  explicit FakeChunkIndex(object::ObjectStore& objects, Layout layout = {})
+      : objects_(objects), layout_(layout) {}
 
   Result<std::vector<meta::ChunkRecord>> Records(InodeId inode, uint64_t offset, uint64_t len) override;
   Result<std::vector<Appended>> Append(std::vector<FileRecords> files) override;
@@ -61,6 +63,7 @@ class FakeChunkIndex final : public data::ChunkIndex {
   void Cut(File* file, uint64_t begin, uint64_t end);
 
   object::ObjectStore& objects_;
+  const Layout layout_;
   mutable std::mutex mu_;
   std::map<InodeId, File> files_;
   std::map<object::ObjectName, uint64_t> uses_;

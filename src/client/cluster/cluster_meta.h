@@ -41,6 +41,8 @@ class ClusterMeta final : public MetaClient {
   void Stop();
   // Says what can be said later, if copysets answer soon: at the end of a mount.
   void Finish();
+  // Asks how the content of files is cut up; before anybody else calls.
+  Result<Layout> LearnLayout();
   // The directory that is mounted; before anybody else calls.
   void SetRoot(InodeId root) { root_ = root; }
   // Of the whole file system. With one partition its copyset keeps to them; with several each mount does, by

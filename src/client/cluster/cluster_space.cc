@@ -12,6 +12,18 @@ constexpr Duration kBeforeRefusal = std::chrono::milliseconds(20);  // something
 
 }  // namespace
 
+Result<Layout> ClusterMeta::LearnLayout() {
+  CURVEFS_TRY(const MemberPtr member, Of(kRootInode));
+  CURVEFS_TRY(const auto said, member->client->Read<proto::GetUsageResponse>(proto::MetaCall::kGetUsage,
+                                                                             proto::GetUsageRequest()));
+  const auto layout = Layout::Make(said.block_size(), said.chunk_size());
+  if (!layout)
+    return Fail(Code::kNotSupported,
+                "the file system needs a newer curvefs; it has " + layout.error().message());
+  context_.chunk_size = layout->chunk_size;
+  return layout;
+}
+
 Result<MetaUsage> ClusterMeta::Usage() {
   MetaUsage sum;
   for (const Routes::Partition& p : Partitions()) {

@@ -272,8 +272,9 @@ void WriteLease::Take() {
   options_.before_taking();
   copyset_.leases().Clear();  // the leader forgets them before it decides
   const SteadyTime sent = Clock::System().Steady();
-  const auto taken = copyset_.Change<proto::TakeWriteLeaseResponse>(MetaCall::kTakeWriteLease,
-                                                                    proto::TakeWriteLeaseRequest());
+  proto::TakeWriteLeaseRequest request;
+  request.set_knows_layout(true);
+  const auto taken = copyset_.Change<proto::TakeWriteLeaseResponse>(MetaCall::kTakeWriteLease, request);
   copyset_.leases().Clear();
   mu_.Lock();
   now = Clock::System().Steady();

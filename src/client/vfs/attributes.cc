@@ -32,7 +32,8 @@ std::string WithoutTrusted(std::string_view names) {
   return out;
 }
 
-std::string DescribeInode(FsId fs, const meta::Inode& inode, const std::vector<meta::ChunkRecord>& records) {
+std::string DescribeInode(FsId fs, const Layout& layout, const meta::Inode& inode,
+                          const std::vector<meta::ChunkRecord>& records) {
   std::string out = "{\"inode\":" + std::to_string(inode.id.value) +
                     ",\"partition\":" + std::to_string(PartitionOf(inode.id).value) +
                     ",\"length\":" + std::to_string(inode.length) +
@@ -41,7 +42,8 @@ std::string DescribeInode(FsId fs, const meta::Inode& inode, const std::vector<m
   for (const auto& r : records) {
     if (!first) out += ',';
     first = false;
-    out += "{\"offset\":" + std::to_string(r.offset) + ",\"len\":" + std::to_string(r.len);
+    out += "{\"offset\":" + std::to_string(r.offset) + ",\"len\":" + std::to_string(r.len) +
+           ",\"chunk\":" + std::to_string(layout.ChunkOf(r.offset));
     if (r.in_object()) {
       object::ObjectName name{r.chunk_id, r.block, r.compaction, fs, r.object_inode};
       out += ",\"kind\":\"object\",\"object\":\"" + name.ToString() +
@@ -185,7 +187,7 @@ Result<std::string> Vfs::GetXattr(InodeId id, std::string_view name) {
     if (inode.is_file()) {
       CURVEFS_TRY(records, c.meta.Records(id, 0, inode.length));
     }
-    return DescribeInode(c.meta.fs(), inode, records);
+    return DescribeInode(c.meta.fs(), c.layout, inode, records);
   }
   if (name.starts_with(kUsagePrefix)) return c.UsageText(id, name.substr(kUsagePrefix.size()));
   CURVEFS_CHECK_OK(CheckXattrName(name));

@@ -167,7 +167,7 @@ Result<size_t> Vfs::Write(InodeId id, HandleId handle, uint64_t offset, BufferSl
   }
   if (flags.changes_attributes != nullptr) *flags.changes_attributes = privileged || first;
   auto take = [&](uint64_t at, BufferSlice bytes) -> Status {
-    if (at > kMaxFileSize || n > kMaxFileSize - at) return Code::kFileTooBig;
+    if (at > c.layout.max_file_size() || n > c.layout.max_file_size() - at) return Code::kFileTooBig;
     if (const bool tracks = c.meta.tracks_usage(); tracks && at + n > c.data.DirtyEnd(id)) {
       CURVEFS_CHECK_OK(c.meta.AnnounceLength(id, at + n, /*exactly=*/false));
     }
@@ -293,7 +293,7 @@ Status Vfs::Fallocate(const Caller& caller, InodeId id, uint32_t mode, uint64_t 
   c.Count(Call::kFallocate);
   CURVEFS_CHECK_OK(c.CheckWritable(id));
   if (len == 0) return Code::kInvalid;
-  if (offset > kMaxFileSize || len > kMaxFileSize - offset) return Code::kFileTooBig;
+  if (offset > c.layout.max_file_size() || len > c.layout.max_file_size() - offset) return Code::kFileTooBig;
   const bool keep_size = (mode & kFallocKeepSize) != 0;
   const bool zero = (mode & (kFallocPunchHole | kFallocZeroRange)) != 0;
   if ((mode & kFallocPunchHole) != 0 && !keep_size) return Code::kNotSupported;
@@ -331,7 +331,8 @@ Result<size_t> Vfs::CopyFileRange(const Caller& caller, InodeId from, uint64_t f
   CURVEFS_CHECK_OK(c.CheckWritable(to));
   if (VirtualFiles::IsVirtual(from)) return Fail(Code::kNotSupported);
   len = std::min(len, kMaxCopy);
-  if (to_offset > kMaxFileSize || len > kMaxFileSize - to_offset) return Fail(Code::kFileTooBig);
+  if (to_offset > c.layout.max_file_size() || len > c.layout.max_file_size() - to_offset)
+    return Fail(Code::kFileTooBig);
   CURVEFS_CHECK_OK(c.data.Flush(from, false));
   CURVEFS_CHECK_OK(c.data.Flush(to, false));
   CURVEFS_TRY(meta::Inode source, c.meta.GetInode(from));

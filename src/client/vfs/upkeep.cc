@@ -20,8 +20,8 @@ Result<ReadCost> Vfs::CostOfReading(InodeId id) {
       if (data.error().code() == Code::kNoSuchExtent) break;
       return Fail(data.error());
     }
-    const uint64_t begin = *data / kChunkSize * kChunkSize;
-    const uint64_t n = std::min(kChunkSize, inode.length - begin);
+    const uint64_t begin = *data / c.layout.chunk_size * c.layout.chunk_size;
+    const uint64_t n = std::min(c.layout.chunk_size, inode.length - begin);
     CURVEFS_TRY(auto records, c.meta.Records(id, begin, n));
     cost.records += records.size();
     const meta::ChunkRecord* last = nullptr;
@@ -38,7 +38,7 @@ Result<ReadCost> Vfs::CostOfReading(InodeId id) {
       last = r;
       last_end = from + piece.len;
     }
-    at = begin + kChunkSize;
+    at = begin + c.layout.chunk_size;
   }
   cost.objects = objects.size();
   return cost;
@@ -88,9 +88,9 @@ Status Vfs::Compact(InodeId id, const std::function<bool()>& cancelled) {
     if (cancelled && cancelled()) return Code::kInterrupted;
     auto data = c.data.SeekData(id, at, inode.length);
     if (!data) return data.error().code() == Code::kNoSuchExtent ? Status() : data.error();
-    const uint64_t chunk = *data / kChunkSize;
+    const uint64_t chunk = *data / c.layout.chunk_size;
     CURVEFS_CHECK_OK(c.data.Compact(id, static_cast<uint32_t>(chunk)));
-    at = (chunk + 1) * kChunkSize;
+    at = (chunk + 1) * c.layout.chunk_size;
   }
   return {};
 }

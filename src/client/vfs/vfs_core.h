@@ -272,6 +272,7 @@ struct Vfs::Core {
       : meta(m),
         objects(o),
         options(std::move(v)),
+        layout(d.layout),
         clock(c),
         index(m, written, late, options.kept_back,
               [this](InodeId id) {
@@ -289,6 +290,7 @@ struct Vfs::Core {
   MetaClient& meta;
   object::ObjectStore& objects;
   const VfsOptions options;
+  const Layout layout;
   const Clock& clock;
   WrittenTimes written;
   LateAttributes late;

@@ -13,7 +13,7 @@ constexpr uint32_t kMaxCut = 20'000;
 Status SetSize(Txn& txn, Inode* inode, uint64_t size) {
   if (inode->is_dir()) return Code::kIsDirectory;
   if (!inode->is_file()) return Code::kInvalid;
-  if (size > kMaxFileSize) return Code::kFileTooBig;
+  if (size > txn.fs().max_file_size()) return Code::kFileTooBig;
   if (size < inode->length) {
     CURVEFS_TRY(bool all, CutTail(txn, inode, size, kMaxCut));
     static_cast<void>(all);  // inode->length says how far it got

@@ -56,7 +56,7 @@ std::pair<uint64_t, uint64_t> Uncovered(uint64_t from, uint64_t to, const Ranges
 
 Status CheckRecord(const Txn& txn, const ChunkRecord& r) {
   uint64_t chunk = txn.fs().chunk_size;
-  if (r.len == 0 || r.end() < r.offset || r.end() > kMaxFileSize) return Code::kFileTooBig;
+  if (r.len == 0 || r.end() < r.offset || r.end() > txn.fs().max_file_size()) return Code::kFileTooBig;
   if (r.offset / chunk != (r.end() - 1) / chunk)
     return {Code::kInvalid, "a chunk record crosses a chunk boundary"};
   if (r.is_inline() && (r.inline_data.size() != r.len || r.len > kMaxInlineRecord)) {
@@ -367,7 +367,7 @@ Result<Inode> ZeroRange(Txn& txn, InodeId id, uint64_t offset, uint64_t len, boo
 
 Result<Inode> Allocate(Txn& txn, InodeId id, uint64_t end, bool extend, bool kill_suid_gid) {
   CURVEFS_TRY(Inode inode, GetFile(txn, id));
-  if (end > kMaxFileSize) return Fail(Code::kFileTooBig);
+  if (end > txn.fs().max_file_size()) return Fail(Code::kFileTooBig);
   if (extend && end > inode.length) {
     inode.length = end;
   }
@@ -384,7 +384,7 @@ Result<CloneReply> CloneRange(Txn& txn, const CloneRequest& request) {
   if (request.from_offset + request.len > from.length ||
       request.from_offset + request.len < request.from_offset)
     return Fail(Code::kInvalid);
-  if (request.to_offset + request.len > kMaxFileSize) return Fail(Code::kFileTooBig);
+  if (request.to_offset + request.len > txn.fs().max_file_size()) return Fail(Code::kFileTooBig);
   CURVEFS_TRY(auto records, RecordsInRange(txn, request.from, request.from_offset, request.len));
 
   // The source's pieces, cut where the target's chunks end, as records of the target.
@@ -500,7 +500,8 @@ Result<std::vector<ChunkRecord>> RecordsInRange(const Reader& reader, InodeId in
   std::vector<ChunkRecord> records;
   if (len == 0) return records;
   const uint64_t chunk = reader.fs().chunk_size;
-  uint64_t end = len > kMaxFileSize - std::min(offset, kMaxFileSize) ? kMaxFileSize : offset + len;
+  const uint64_t most = reader.fs().max_file_size();
+  uint64_t end = len > most - std::min(offset, most) ? most : offset + len;
   if (offset >= end) return records;
   auto first = static_cast<uint32_t>(offset / chunk);
   uint64_t last = (end - 1) / chunk;

@@ -242,12 +242,14 @@ std::string NewUuid() {
 void Format(Site site, HeldCopyset& held, const proto::FormatCopysetRequest& in, Answer answer) {
   const CopysetDescription& d = held.description;
   if (in.fs_id() == 0) return answer(EncodeFailure({Code::kInvalid, "a file system without an id"}, 0, ""));
+  const auto layout = Layout::Make(in.block_size(), in.chunk_size());
+  if (!layout) return answer(EncodeFailure(layout.error(), 0, ""));
   meta::SuperBlock super{.fs = FsId(in.fs_id()),
                          .name = in.fs_name(),
                          .uuid = NewUuid(),
                          .root = kRootInode,
-                         .chunk_size = d.chunk_size,
-                         .block_size = kBlockSize,
+                         .chunk_size = layout->chunk_size,
+                         .block_size = layout->block_size,
                          .created = Clock::System().Wall(),
                          .hash_seed = d.hash_seed,
                          .homes = true};
