@@ -1,1 +1,2 @@
-curvefs_folder(base USES xxhash TEST_USES curvefs_test_support)
+find_package(OpenSSL REQUIRED)
+curvefs_folder(base USES xxhash OpenSSL::Crypto TEST_USES curvefs_test_support)

@@ -160,7 +160,7 @@ Result<OpenedObjects> OpenData(Disk& disk, const proto::FsInfo& fs, const Object
 
 Status DescribeCodes(const DataStackOptions& stack, proto::CreateFsRequest* request) {
   FsDescription fresh{.uuid = request->uuid()};
-  std::optional<object::DataKey> key;
+  std::optional<DataKey> key;
   CURVEFS_CHECK_OK(ChooseCodes(stack, &fresh, &key));
   if (fresh.compress != object::Compression::kNone)
     request->mutable_codes()->set_compression(std::string(object::CompressionName(fresh.compress)));

@@ -22,6 +22,12 @@ std::string DataFact(const std::string& data) {
   return "fs.data = \"" + data + "\"\n";
 }
 
+Result<object::s3::Credentials> KeysOf(const client::MdsSession* session) {
+  const auto keys = session != nullptr ? session->s3_keys() : Fail(Code::kNotFound, "the mount ends");
+  if (!keys) return Fail(Code::kNotFound, "The MDS hands out none: " + keys.error().message());
+  return object::s3::Credentials{keys->access_key(), keys->secret_key(), keys->session_token()};
+}
+
 }  // namespace
 
 Result<ClusterFs::Found> ClusterFs::FindByCopyset(Disk& disk, const ClusterFsOptions& options) {
@@ -53,15 +59,17 @@ Result<ClusterFs::Found> ClusterFs::FindByName(Disk& disk, const ClusterFsOption
   const proto::FsInfo& fs = session_->fs();
   const bool read_only = options.vfs.read_only || session_->read_only();
   CURVEFS_TRY(const FsDescription description, DescriptionOf(fs));
+  ObjectsOptions objects = options.objects;
+  objects.other_keys = [session = std::weak_ptr(session_)] { return KeysOf(session.lock().get()); };
   if (fs.unclaimed() && !read_only) {
-    CURVEFS_CHECK_OK(ClaimData(disk, fs, options.objects));
+    CURVEFS_CHECK_OK(ClaimData(disk, fs, objects));
     proto::UpdateFsInfoRequest request;
     request.set_fs_name(fs.fs_name());
     request.set_claimed(true);
     const auto updated = mds_->Call<proto::UpdateFsInfoResponse>("MdsService/UpdateFsInfo", request);
     if (!updated) return Fail(updated.error());
   }
-  CURVEFS_TRY(opened_, OpenData(disk, fs, options.objects, read_only));
+  CURVEFS_TRY(opened_, OpenData(disk, fs, objects, read_only));
   CURVEFS_TRY(
       DataStack stack,
       MakeDataStack(
@@ -240,6 +248,10 @@ Status ClusterFs::Shutdown() {
 }
 
 ClusterFs::~ClusterFs() {
+  {
+    const MutexLock lock(news_mu_);
+    takes_news_ = false;
+  }
   if (content_) {  // it uses the vfs
     StopCalls();
     content_->Finish();

@@ -103,7 +103,7 @@ class ClusterFs {
   std::unique_ptr<client::LeasedMeta> leased_;     // null: no write leases
   std::unique_ptr<client::ContentLease> content_;  // null: what was written is stored when its file is closed
   std::unique_ptr<client::Vfs> vfs_;
-  std::unique_ptr<client::MdsSession> session_;
+  std::shared_ptr<client::MdsSession> session_;  // the store, which ends later, asks it for keys
   std::unique_ptr<client::FreedObjects> freed_;
   std::unique_ptr<TrashLoop> trash_;
 };

@@ -287,6 +287,9 @@ constexpr auto kMdsKnobs = std::to_array<Knob>({
     {"etcd-cert", KnobKind::kText, &MdsConfig::etcd_cert, 0, 0, "",
      "A file (PEM) with the certificate that is shown to etcd. Needs --etcd-ca and --etcd-key."},
     {"etcd-key", KnobKind::kText, &MdsConfig::etcd_key, 0, 0, "", "A file (PEM) with the key to it."},
+    {"master-key-file", KnobKind::kText, &MdsConfig::master_key_file, 0, 0, "",
+     "A file with 32 random bytes or more, the same on all MDS: it encrypts the keys to S3 that are kept in "
+     "etcd for mounts ('curvefs fs keys'). Without it none are."},
     {"election-timeout", KnobKind::kDuration, &MdsConfig::election_timeout, 100, 50'000, "",
      "etcd's own --election-timeout."},
     {"lease-time", KnobKind::kDuration, &MdsConfig::lease_time, 1'000, 600'000, "",

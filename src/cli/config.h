@@ -109,6 +109,7 @@ struct MdsConfig {
   std::string cluster = "curvefs";
   std::string tls_ca, tls_cert, tls_key;
   std::string etcd_ca, etcd_cert, etcd_key;
+  std::string master_key_file;
   Duration election_timeout = std::chrono::seconds(3);
   Duration lease_time = std::chrono::seconds(10);
   Duration periodic_get_time = std::chrono::seconds(2);

@@ -66,7 +66,7 @@ Status CheckMark(Disk& disk, const FsDir& dir, const std::vector<std::string>& m
   return {};
 }
 
-Result<std::optional<object::DataKey>> OpenKey(const StackOwner& owner, const Secret& secret, bool needed) {
+Result<std::optional<DataKey>> OpenKey(const StackOwner& owner, const Secret& secret, bool needed) {
   const FsDescription& d = owner.fs;
   if (d.wrapped_key.empty()) {
     if (!secret.given()) return std::nullopt;
@@ -139,11 +139,10 @@ Result<Secret> ReadSecret(Disk& disk, const std::string& passphrase_file, const 
   return secret;
 }
 
-Status ChooseCodes(const DataStackOptions& options, FsDescription* fresh,
-                   std::optional<object::DataKey>* key) {
+Status ChooseCodes(const DataStackOptions& options, FsDescription* fresh, std::optional<DataKey>* key) {
   fresh->compress = options.compress.value_or(object::Compression::kNone);
   if (!options.secret.given()) return {};
-  CURVEFS_TRY(*key, object::DataKey::Random());
+  CURVEFS_TRY(*key, DataKey::Random());
   auto wrapped = options.secret.passphrase.empty()
                      ? object::WrapWithRsa(**key, fresh->uuid, options.secret.rsa_pem)
                      : object::WrapWithPassphrase(**key, fresh->uuid, options.secret.passphrase);
@@ -154,7 +153,7 @@ Status ChooseCodes(const DataStackOptions& options, FsDescription* fresh,
 
 Result<DataStack> MakeDataStack(Disk& disk, const StackOwner& owner,
                                 std::unique_ptr<object::ObjectStore> store, const DataStackOptions& options,
-                                StackUse use, const std::optional<object::DataKey>& key) {
+                                StackUse use, const std::optional<DataKey>& key) {
   const FsDescription& d = owner.fs;
   const bool mounts = use == StackUse::kMount || use == StackUse::kMountReadOnly;
   if (options.compress && *options.compress != d.compress) {
@@ -162,7 +161,7 @@ Result<DataStack> MakeDataStack(Disk& disk, const StackOwner& owner,
                                     std::string(object::CompressionName(d.compress)) +
                                     ", and keeps it; leave --compress out");
   }
-  std::optional<object::DataKey> data_key = key;
+  std::optional<DataKey> data_key = key;
   if (!data_key) {
     CURVEFS_TRY(data_key, OpenKey(owner, options.secret, mounts));
   }

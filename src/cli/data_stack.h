@@ -45,8 +45,7 @@ struct DataStackOptions {
 };
 
 // The codes of a new file system: a fresh data key, wrapped, if there is a secret.
-Status ChooseCodes(const DataStackOptions& options, FsDescription* fresh,
-                   std::optional<object::DataKey>* key);
+Status ChooseCodes(const DataStackOptions& options, FsDescription* fresh, std::optional<DataKey>* key);
 
 enum class StackUse {
   kMount,
@@ -78,7 +77,7 @@ struct DataStack {
 // The directory of `owner` outlives the stack.
 Result<DataStack> MakeDataStack(Disk& disk, const StackOwner& owner,
                                 std::unique_ptr<object::ObjectStore> store, const DataStackOptions& options,
-                                StackUse use, const std::optional<object::DataKey>& key = std::nullopt);
+                                StackUse use, const std::optional<DataKey>& key = std::nullopt);
 
 // Lines "fs.compress = …" and "fs.encrypted = …" for .config.
 std::string CodesText(const FsDescription& fs);

@@ -59,7 +59,11 @@ Json ToJson(const proto::FsInfo& fs) {
          {"encrypted", !fs.codes().encrypted_with().empty()}};
   if (!fs.codes().encrypted_with().empty()) j["encrypted_with"] = fs.codes().encrypted_with();
   if (fs.has_s3())
-    j["s3"] = {{"endpoint", fs.s3().endpoint()}, {"region", fs.s3().region()}, {"style", fs.s3().style()}};
+    j["s3"] = {{"endpoint", fs.s3().endpoint()},
+               {"region", fs.s3().region()},
+               {"style", fs.s3().style()},
+               {"keys", fs.has_s3_keys()},
+               {"read_keys", fs.has_s3_read_keys()}};
   j["waiting_caches"] = Json::array();
   for (const auto& c : fs.waiting_cache())
     j["waiting_caches"].push_back({{"id", c.id()}, {"host", c.host()}, {"dir", c.dir()}});
@@ -91,6 +95,8 @@ void Print(const FsArgs& args, const proto::FsInfo& fs) {
   std::printf("compression %s\n", CompressionOf(fs).c_str());
   if (!fs.codes().encrypted_with().empty())
     std::printf("encrypted   opened by its %s\n", fs.codes().encrypted_with().c_str());
+  if (fs.has_s3_keys()) std::printf("S3 keys     handed to mounts that may write\n");
+  if (fs.has_s3_read_keys()) std::printf("S3 keys     handed to mounts with a read-only token\n");
   if (fs.require_token()) std::printf("token       needed to mount it\n");
   for (const auto& m : fs.mountpoints())
     std::printf("  %s:%s (session %llu)\n", m.host().c_str(), m.mount_dir().c_str(),
@@ -522,7 +528,8 @@ void AddFs(CLI::App& app, int* exit_code) {
   create->add_flag("--no-wait", args->no_wait,
                    "Return when it is recorded; its limits are then to be set with 'fs update'");
   create->footer(
-      "The keys to S3 come from the environment or ~/.aws/credentials, here and at each mount.\n\nExamples:\n"
+      "The keys to S3 come from the environment or ~/.aws/credentials, here and at each mount; or "
+      "see\n'curvefs fs keys'.\n\nExamples:\n"
       "  curvefs fs create home --mds 10.0.0.1:8300,10.0.0.2:8300 --data s3://bucket/home --s3-endpoint "
       "https://s3.example.org --capacity 1T\n"
       "  CURVEFS_MDS=127.0.0.1:8300 curvefs fs create scratch --data dir:/shared/scratch --compress lz4 "
@@ -567,6 +574,7 @@ void AddFs(CLI::App& app, int* exit_code) {
       "Examples:\n  curvefs fs delete scratch --yes --mds 10.0.0.1:8300\n"
       "  curvefs fs delete scratch --yes --data");
   AddFsToken(*command, exit_code);
+  AddFsKeys(*command, exit_code);
   command->footer(
       "Examples:\n"
       "  curvefs fs create home --mds 10.0.0.1:8300,10.0.0.2:8300 --data dir:/shared/home\n"

@@ -22,8 +22,13 @@ constexpr uint32_t kRemotePutThreads = 14;
 constexpr uint32_t kRemoteAheadThreads = 8;
 constexpr uint64_t kRemoteReadAhead = 64 << 20;
 
-s3::Client::CredentialSource Keys(Disk& disk) {
-  return [&disk] { return s3::FindCredentials([](const char* name) { return std::getenv(name); }, disk); };
+s3::Client::CredentialSource Keys(Disk& disk, const ObjectsOptions& options) {
+  return [&disk, other_keys = options.other_keys]() -> Result<s3::Credentials> {
+    auto own = OwnS3Keys(disk);
+    if (own || own.error().code() != Code::kNotFound || !other_keys) return own;
+    auto other = other_keys();
+    return other ? other : Fail(Code::kNotFound, own.error().message() + ". " + other.error().message());
+  };
 }
 
 Result<s3::ClientOptions> ToClientOptions(const DataPlace& place, const s3::Location& location,
@@ -59,6 +64,10 @@ Status Look(s3::Client& client, const s3::Location& location, const FsDescriptio
 }
 
 }  // namespace
+
+Result<s3::Credentials> OwnS3Keys(Disk& disk) {
+  return s3::FindCredentials([](const char* name) { return std::getenv(name); }, disk);
+}
 
 Result<DataPlace> ChoosePlace(const DataPlace& remembered, bool fresh, const ObjectsOptions& options,
                               const std::string& dir) {
@@ -129,7 +138,8 @@ Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description
   s3::ClientOptions quick = client_options;
   quick.retry_total = std::min(quick.retry_total, kProbeTries);
   quick.request_timeout = std::min(quick.request_timeout, 2 * kProbeTries);
-  CURVEFS_TRY(std::shared_ptr<s3::Client> prober, s3::Client::Make(quick, Keys(disk), Clock::System()));
+  CURVEFS_TRY(std::shared_ptr<s3::Client> prober,
+              s3::Client::Make(quick, Keys(disk, options), Clock::System()));
   auto look = [prober, location, description, use, mount] {
     return Look(*prober, location, description, use, mount);
   };
@@ -138,7 +148,7 @@ Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description
     return Fail(std::move(looked));
 
   CURVEFS_TRY(std::shared_ptr<s3::Client> client,
-              s3::Client::Make(client_options, Keys(disk), Clock::System()));
+              s3::Client::Make(client_options, Keys(disk, options), Clock::System()));
   opened.stats_text = [client] { return s3::StatsText(client->stats()); };
   opened.give_up = [client] { client->GiveUp(); };
   opened.store = s3::MakeS3Store(client, location);

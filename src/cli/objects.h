@@ -13,6 +13,7 @@
 #include "cli/fs_dir.h"
 #include "data/data_cache.h"
 #include "object/object_store.h"
+#include "object/s3/credentials.h"
 
 namespace curvefs::cli {
 
@@ -24,7 +25,12 @@ struct ObjectsOptions {
   uint64_t s3_uploads = 16, s3_downloads = 32;          // at once
   uint64_t s3_upload_limit = 0, s3_download_limit = 0;  // bytes per second; 0: none
   Duration s3_timeout = std::chrono::seconds(60);       // of tries, until an operation fails
+  // Where keys come from if this machine has none; asked again when S3 refuses them. May be null.
+  std::function<Result<object::s3::Credentials>()> other_keys;
 };
+
+// Those of this process's environment, as s3::FindCredentials.
+Result<object::s3::Credentials> OwnS3Keys(Disk& disk);
 
 // The place of a file system's objects, from what curvefs.toml says and what is given now. `fresh`: none is
 // kept there yet, so the given one counts. Otherwise the way to the store may change (endpoint, region,

@@ -74,7 +74,7 @@ Result<std::unique_ptr<Standalone>> Standalone::Open(Disk& disk, const Clock& cl
   if (options.objects.data) {
     CURVEFS_TRY(fresh.place, ChoosePlace({}, /*fresh=*/true, options.objects, dir));
   }
-  std::optional<object::DataKey> data_key;
+  std::optional<DataKey> data_key;
   CURVEFS_TRY(const bool described, disk.Exists(dir + "/curvefs.toml"));
   if (!described) CURVEFS_CHECK_OK(ChooseCodes(options.stack, &fresh, &data_key));
 

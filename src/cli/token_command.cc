@@ -1,15 +1,14 @@
 // `curvefs fs token`: the tokens by which a file system is mounted.
-#include <fcntl.h>
 #include <unistd.h>
 
 #include <CLI/CLI.hpp>
-#include <cerrno>
 #include <cstdio>
 #include <ctime>
 #include <memory>
 
 #include "cli/commands.h"
 #include "cli/mds_args.h"
+#include "cli/token_file.h"
 #include "cli/values.h"
 #include "net/token.h"
 #include "proto/mds.pb.h"
@@ -43,18 +42,6 @@ std::string RightsText(const proto::FsToken& token, int64_t now) {
 Json ToJson(const proto::FsToken& token) {
   return {{"id", token.token_id()},       {"read_only", token.read_only()}, {"created", token.created_s()},
           {"expires", token.expires_s()}, {"subdir", token.subdir()},       {"comment", token.comment()}};
-}
-
-// A new file that nobody else can read.
-Status WriteSecret(const std::string& path, const std::string& token) {
-  const int fd = ::open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-  if (fd < 0) return FromErrno(errno, "--out: make " + path);
-  const std::string line = token + "\n";
-  const bool written =
-      ::write(fd, line.data(), line.size()) == static_cast<ssize_t>(line.size()) && ::fsync(fd) == 0;
-  const int error = errno;
-  ::close(fd);
-  return written ? Status() : FromErrno(error, "--out: write " + path);
 }
 
 Status Create(const TokenArgs& args) {

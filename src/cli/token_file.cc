@@ -1,7 +1,10 @@
 #include "cli/token_file.h"
 
+#include <fcntl.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
+#include <cerrno>
 #include <cstdlib>
 
 #include "base/disk.h"
@@ -30,6 +33,17 @@ Result<std::string> ReadToken(const std::string& file) {
   if (token) return token;
   return Fail(token.error().code(), (file.empty() ? "CURVEFS_TOKEN" : "--token-file " + file) +
                                         std::string(": ") + token.error().message());
+}
+
+Status WriteSecret(const std::string& path, const std::string& secret) {
+  const int fd = ::open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+  if (fd < 0) return FromErrno(errno, "make " + path);
+  const std::string line = secret + "\n";
+  const bool written =
+      ::write(fd, line.data(), line.size()) == static_cast<ssize_t>(line.size()) && ::fsync(fd) == 0;
+  const int error = errno;
+  ::close(fd);
+  return written ? Status() : FromErrno(error, "write " + path);
 }
 
 }  // namespace curvefs::cli

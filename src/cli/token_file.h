@@ -11,4 +11,7 @@ namespace curvefs::cli {
 // kInvalid: there is no such file, or no token in it.
 Result<std::string> ReadToken(const std::string& file);
 
+// As one line, durably, to a new file that nobody else can read. kExists.
+Status WriteSecret(const std::string& path, const std::string& secret);
+
 }  // namespace curvefs::cli

@@ -32,6 +32,7 @@ struct MdsOptions {
   ElectionOptions election;         // name: where this MDS serves; prefix is set from the one below
   std::string prefix = "curvefs/";  // of everything in the store that is this cluster's
   Duration session_time = std::chrono::seconds(60);  // of a mount that says nothing
+  std::optional<MasterKey> master_key;               // none: it keeps no secrets
   std::function<uint64_t()> random;
   std::function<void(bool serves)> serves;  // told when it begins and when it ends; may be none
   LedgerOptions ledger;                     // prefix is set from the one above

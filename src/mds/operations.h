@@ -2,18 +2,20 @@
 // fill the response. The header of the response is the caller's business; the Status is what it says. A draft
 // whose function failed is thrown away.
 //
-// Files: operations_fs.cc, operations_token.cc, operations_topology.cc, operations_register.cc,
-// operations_upkeep.cc, operations_partition.cc (with the choice of places).
+// Files: operations_fs.cc, operations_token.cc, operations_keys.cc, operations_topology.cc,
+// operations_register.cc, operations_upkeep.cc, operations_partition.cc (with the choice of places).
 #pragma once
 
 #include <cstdint>
 #include <functional>
+#include <optional>
 #include <set>
 #include <string>
 #include <utility>
 #include <vector>
 
 #include "base/status.h"
+#include "mds/master_key.h"
 #include "mds/state.h"
 #include "proto/heartbeat.pb.h"
 
@@ -36,6 +38,7 @@ struct Volatile {
   uint64_t chunk_batch = 1 << 20;  // taken from the counter at a time
   std::function<uint64_t()> random = [] { return uint64_t{0}; };
   uint32_t session_time_ms = 0;
+  std::optional<MasterKey> master_key;
   std::function<int64_t()> now_s = [] { return int64_t{0}; };  // seconds since 1970
   // Metaservers that no new replica should go to; those of them that are not heard of.
   std::set<uint32_t> unreachable, silent;
@@ -53,6 +56,13 @@ Status FsIsReady(Draft& draft, uint32_t fs);
 Status PartitionsAreKnown(Draft& draft, uint32_t fs, const std::vector<uint32_t>& partitions);
 Status MountFs(Draft& draft, Volatile& v, const proto::MountFsRequest& request,
                proto::MountFsResponse* response);
+// As FindFs; kNotFound.
+Result<const proto::FsInfo*> Named(const State& state, const std::string& name);
+// ---- Keys to S3 (operations_keys.cc)
+Status SetS3Keys(Draft& draft, Volatile& v, const proto::SetS3KeysRequest& request,
+                 proto::SetS3KeysResponse*);
+// Those for a mount that is let in, as far as `response` says that it may write; or why there are none.
+void HandOutS3Keys(const Volatile& v, const proto::FsInfo& fs, proto::MountFsResponse* response);
 // ---- Tokens (operations_token.cc)
 Status CreateFsToken(Draft& draft, const proto::CreateFsTokenRequest& request,
                      proto::CreateFsTokenResponse* response);

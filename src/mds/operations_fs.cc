@@ -34,6 +34,8 @@ Status CheckTrash(uint64_t seconds) {
 void Fill(const State& state, const proto::FsInfo& fs, proto::FsInfo* out) {
   *out = fs;
   if (out->has_codes()) out->mutable_codes()->clear_wrapped_key();
+  if (out->has_s3_keys()) out->mutable_s3_keys()->clear_sealed();
+  if (out->has_s3_read_keys()) out->mutable_s3_read_keys()->clear_sealed();
   state.ForEach<proto::Mountpoint>(MountPrefix(fs.fs_id()),
                                    [&](const auto& mount) { *out->add_mountpoints() = mount; });
   out->set_mount_num(static_cast<uint32_t>(out->mountpoints_size()));
@@ -71,12 +73,6 @@ bool DropWaitingCache(proto::FsInfo* fs, const std::string& id, uint64_t round) 
   return true;
 }
 
-Result<const proto::FsInfo*> Named(const State& state, const std::string& name) {
-  const proto::FsInfo* fs = FindFs(state, name);
-  if (fs == nullptr) return Fail(Code::kNotFound, "there is no file system '" + name + "'");
-  return fs;
-}
-
 }  // namespace
 
 std::string NewUuid(Volatile& v) {
@@ -95,6 +91,12 @@ const proto::FsInfo* FindFs(const State& state, const std::string& name) {
     if (fs.fs_name() == name && fs.state() != proto::FS_DELETING) return &fs;
   }
   return nullptr;
+}
+
+Result<const proto::FsInfo*> Named(const State& state, const std::string& name) {
+  const proto::FsInfo* fs = FindFs(state, name);
+  if (fs == nullptr) return Fail(Code::kNotFound, "there is no file system '" + name + "'");
+  return fs;
 }
 
 Status CreateFs(Draft& draft, Volatile& v, const proto::CreateFsRequest& request,
@@ -191,6 +193,7 @@ Status MountFs(Draft& draft, Volatile& v, const proto::MountFsRequest& request,
                 "know; mount it with a newer curvefs"};
   response->set_read_only(token != nullptr && token->read_only());
   if (token != nullptr) response->set_subdir(token->subdir());
+  if (fs->has_s3()) HandOutS3Keys(v, *fs, response);
   const uint32_t token_id = token == nullptr ? 0 : token->token_id();
   const proto::Mountpoint* there = nullptr;
   size_t mounts = 0;

@@ -25,12 +25,6 @@ Status CheckSubdir(const std::string& subdir) {
   return {Code::kInvalid, "'" + subdir + "' is no directory from the root of the file system on, as /a/b is"};
 }
 
-Result<const proto::FsInfo*> Named(const State& state, const std::string& name) {
-  const proto::FsInfo* fs = FindFs(state, name);
-  if (fs == nullptr) return Fail(Code::kNotFound, "there is no file system '" + name + "'");
-  return fs;
-}
-
 template <typename F>
 const proto::FsToken* FindToken(const State& state, uint32_t fs, F is_it) {
   const proto::FsToken* found = nullptr;

@@ -14,6 +14,7 @@ class TokenTest : public testing::Test {
     volatile_.now_s = [this] { return now_; };
     proto::FsInfo fs;
     fs.set_fs_id(7);
+    fs.mutable_s3()->set_bucket("bucket");
     fs.set_fs_name("home");
     fs.set_state(proto::FS_INITED);
     Draft draft(state_);
@@ -53,6 +54,17 @@ class TokenTest : public testing::Test {
     request.set_fs_name("home");
     request.set_token_id(id);
     return Change([&](Draft& d) { return RevokeFsToken(d, request); });
+  }
+  // Without a secret they are taken away.
+  Status SetKeys(const std::string& secret, bool read_only = false) {
+    proto::SetS3KeysRequest request;
+    request.set_fs_name("home");
+    request.set_read_only(read_only);
+    if (!secret.empty()) {
+      request.mutable_keys()->set_access_key("ACCESS");
+      request.mutable_keys()->set_secret_key(secret);
+    }
+    return Change([&](Draft& d) { return SetS3Keys(d, volatile_, request, nullptr); });
   }
   proto::AccessRules Rules() {
     proto::AccessRules rules;
@@ -150,6 +162,44 @@ TEST_F(TokenTest, ReadOnlyExpiredAndRevoked) {
   EXPECT_EQ(Rules().fs_size(), 1) << "and metaservers let nobody in";
   for (const auto& [key, value] : state_.Dump())
     EXPECT_EQ(value.find("writer"), std::string::npos) << key << " has the token itself";
+}
+
+TEST_F(TokenTest, KeysToS3AreSealedAndGoToThoseWhoMayMount) {
+  EXPECT_EQ(SetKeys("to write").code(), Code::kNotSupported);
+  volatile_.master_key = MasterKey::From(std::string(32, 'k')).value();
+  EXPECT_EQ(SetKeys("a\r\nheader: b").code(), Code::kInvalid);
+  ASSERT_TRUE(SetKeys("to write").ok() && Make("all") && Make("reader", /*read_only=*/true));
+  EXPECT_EQ(Mount("/w", "all").value().s3_keys().secret_key(), "to write");
+  EXPECT_FALSE(Mount("/r", "reader").value().has_s3_keys());
+  ASSERT_TRUE(SetKeys("to read", /*read_only=*/true).ok());
+  EXPECT_EQ(Mount("/r", "reader").value().s3_keys().secret_key(), "to read");
+
+  const proto::FsInfo record = *FindFs(state_, "home");
+  for (const char* secret : {"ACCESS", "to write", "to read"})
+    EXPECT_FALSE(record.SerializeAsString().contains(secret));
+  proto::ListFsInfoResponse list;
+  ASSERT_TRUE(ListFsInfo(state_, &list).ok());
+  EXPECT_EQ(list.fs(0).s3_keys().sealed() + list.fs(0).s3_read_keys().sealed(), "");
+
+  ASSERT_TRUE(SetKeys("", /*read_only=*/true).ok());
+  EXPECT_FALSE(Mount("/r", "reader").value().has_s3_keys());
+  // Who has keys of his own still mounts.
+  volatile_.master_key = MasterKey::From(std::string(32, 'x')).value();
+  EXPECT_TRUE(Mount("/w", "all").value().why_no_s3_keys().contains("another --master-key-file"));
+}
+
+TEST(MasterKey, OpensOnlyWhatIsWholeAndForThatOwner) {
+  EXPECT_FALSE(MasterKey::From("short").has_value());
+  const MasterKey key = MasterKey::From(std::string(64, 'k')).value();
+  const std::string sealed = key.Seal("one", "secret").value();
+  EXPECT_NE(key.Seal("one", "secret").value(), sealed);
+  EXPECT_EQ(MasterKey::From(std::string(64, 'k') + "\n").value().Open("one", sealed).value(), "secret");
+  EXPECT_FALSE(key.Open("another", sealed).has_value());
+  for (size_t i = 0; i < sealed.size(); ++i) {
+    std::string damaged = sealed;
+    damaged[i] ^= 1;
+    EXPECT_FALSE(key.Open("one", damaged) || key.Open("one", sealed.substr(0, i))) << i;
+  }
 }
 
 }  // namespace

@@ -20,6 +20,8 @@ class Life {
     cluster_.Begin(1);
     for (int i = 1; i <= 6; ++i) Join(i);
     EXPECT_TRUE(cluster_.Ready(cluster_.MakeFs("a")->fs_id()).ok());
+    MakeFsInS3("c");
+    for (const char* field : {"access_key", "secret_key"}) random_.Texts(field, {"k"});
     random_.Texts("fs_name", {"a", "a", "b", "c"});
     random_.Texts("uuid", {"", "", "uuid1", "uuid2", "new", "01234567-89ab-cdef-0123-456789abcdef"});
     random_.Texts("address", {"127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:9"});
@@ -31,9 +33,9 @@ class Life {
     for (const char* field : {"size", "known_id", "failure", "hash_seed"}) random_.Numbers(field, {0});
     random_.Numbers("id", {1, 2, 3, 4, 5, 6});
     AddAll(&CreateFs, &MountFs, &UmountFs, &GetFsInfo, &UpdateFsInfo, &DeleteFsInfo, &SetWaitingCaches,
-           &AllocateS3Chunk, &CreateFsToken, &ListFsTokens, &RevokeFsToken, &CreatePool, &DeletePool,
-           &CreateZone, &DeleteZone, &CreateServer, &DeleteServer, &JoinCluster, &RetireMetaserver,
-           &DeleteMetaserver, &CreatePartition, &ListPartition);
+           &AllocateS3Chunk, &CreateFsToken, &ListFsTokens, &RevokeFsToken, &SetS3Keys, &CreatePool,
+           &DeletePool, &CreateZone, &DeleteZone, &CreateServer, &DeleteServer, &JoinCluster,
+           &RetireMetaserver, &DeleteMetaserver, &CreatePartition, &ListPartition);
   }
 
   void Live() {
@@ -59,6 +61,18 @@ class Life {
   }
 
  private:
+  // And the MDS can keep keys for it.
+  void MakeFsInS3(const std::string& name) {
+    proto::CreateFsRequest q;
+    q.set_fs_name(name);
+    q.mutable_s3()->set_bucket("bucket");
+    proto::CreateFsResponse made;
+    const Status s = cluster_.Change([&](Draft& d, Volatile& v) {
+      v.master_key = MasterKey::From(std::string(32, 'k')).value();
+      return CreateFs(d, v, q, &made);
+    });
+    EXPECT_TRUE(s.ok()) << s.ToString();
+  }
   void Join(int n) {
     proto::RegisterMetaserverRequest q;
     q.set_uuid("uuid" + std::to_string(n));

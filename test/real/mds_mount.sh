@@ -247,6 +247,17 @@ if [ -x "$test_server" ]; then
   expect 8 "another file system" "$curvefs" fs create far2 --data s3://bucket/far --s3-endpoint "$(cat "$base/endpoint")" --s3-region test-region-1
   expect 32 "no S3 keys" env -u AWS_ACCESS_KEY_ID -u AWS_SECRET_ACCESS_KEY HOME="$base" "$curvefs" mount "mds://$mds/far" "$base/taken"
   expect 32 "leave --data out" "$curvefs" mount "mds://$mds/far" "$base/taken" --data s3://bucket/far
+  # Keys by way of the MDS.
+  keyless() { env -u AWS_ACCESS_KEY_ID -u AWS_SECRET_ACCESS_KEY HOME="$base" "$curvefs" mount "mds://$mds/far" "$base/taken" --log-file "$base/mount.log"; }
+  expect 8 "SignatureDoesNotMatch" env AWS_SECRET_ACCESS_KEY=wrong "$curvefs" fs keys set far
+  expect 16 "not in S3" "$curvefs" fs keys set home
+  expect 0 "from the MDS" "$curvefs" fs keys set far
+  keyless && dd if=/dev/urandom of="$base/taken/f" bs=1M count=1 conv=fsync status=none || fail "no mount with keys of the MDS"
+  "$curvefs" fs info far --json >"$base/info"
+  ! grep -rl -D skip test-secret-key "$dir" "$base/info" "$base/mount.log" "$base/taken/.config" || fail "the key to S3 can be read"
+  rm "$base/taken/f"; "$curvefs" umount "$base/taken"
+  expect 0 "keys of their own" "$curvefs" fs keys remove far
+  expect 32 "fs keys set far" keyless
   mkdir "$base/far" "$base/cache"
   # As mount(8) calls it for a line of fstab.
   ln -s "$(readlink -f "$curvefs")" "$base/mount.curvefs"

@@ -22,8 +22,10 @@
 #include "cli/log.h"
 #include "cli/mds_args.h"
 #include "cli/mounts.h"
+#include "cli/token_file.h"
 #include "client/cluster/pause.h"
 #include "net/authority.h"
+#include "net/token.h"
 #include "proto/mds.pb.h"
 
 namespace curvefs::cli {
@@ -99,6 +101,19 @@ Status MakeCertificates(const ClusterPlan& plan, const std::string& dir) {
     if (!issued) return issued.error();
   }
   return {};
+}
+
+// Whole or not at all, and only once.
+Status EnsureMasterKey(const std::string& dir) {
+  Disk& disk = Disk::Posix();
+  const std::string path = dir + kMasterKeyFile, mine = path + "." + std::to_string(::getpid());
+  CURVEFS_TRY(const bool there, disk.Exists(path));
+  if (there) return {};
+  CURVEFS_TRY(const std::string random, net::NewToken());
+  Status s = WriteSecret(mine, random.substr(random.find('_') + 1));
+  if (s.ok()) s = disk.Link(mine, path);
+  (void)disk.Remove(mine);
+  return s.ok() || s.code() == Code::kExists ? disk.SyncDir(dir) : s;
 }
 
 // The plan of DIR; a missing or empty DIR gets one.
@@ -184,8 +199,7 @@ Json UpJson(const LocalArgs& args, const ClusterPlan& plan) {
 }
 
 // In a process of its own, or in this one in front.
-Status RunSupervisor(const LocalArgs& args, const std::vector<ProcessPlan>& processes,
-                     Readiness& readiness) {
+Status RunSupervisor(const LocalArgs& args, const std::vector<ProcessPlan>& processes, Readiness& readiness) {
   CURVEFS_CHECK_OK(StartLog(args.dir + "/log/supervisor.log", "info"));
   return Supervise(args.dir, processes, [&] { readiness.Ready(); });
 }
@@ -239,6 +253,7 @@ Status Up(const LocalArgs& args) {
   CURVEFS_TRY(const ClusterPlan plan, PlanOf(args));
   const auto processes = ProcessesOf(plan, args.dir, programs);
   for (const char* sub : {"/log", "/objects"}) CURVEFS_CHECK_OK(Disk::Posix().MakeDir(args.dir + sub));
+  CURVEFS_CHECK_OK(EnsureMasterKey(args.dir));
   if (SupervisorStatus(args.dir)) {
     if (args.foreground)
       return {Code::kBusy, "the cluster in " + args.dir + " is up already, in the background"};

@@ -105,13 +105,13 @@ ProcessPlan Etcd(const ClusterPlan& p, uint32_t n, const std::string& dir) {
 // soon.
 ProcessPlan Mds(const ClusterPlan& p, uint32_t n, const std::string& dir, const std::string& programs) {
   const uint16_t port = MdsPort(p, n), metrics = port + 1;
-  ProcessPlan process{
-      .command = {programs + "/curvefs-mds", "--etcd",
-                  Joined(p.etcd, [&](uint32_t i) { return At(EtcdPort(p, i)); }), "--listen", At(port),
-                  "--metrics", At(metrics), "--cluster", p.name, "--election-timeout", "1s", "--lease-time",
-                  "5s", "--periodic-get-time", "1s", "--get-timeout", "3s"},
-      .address = At(port),
-      .ports = {port, metrics}};
+  ProcessPlan process{.command = {programs + "/curvefs-mds", "--etcd",
+                                  Joined(p.etcd, [&](uint32_t i) { return At(EtcdPort(p, i)); }), "--listen",
+                                  At(port), "--metrics", At(metrics), "--cluster", p.name,
+                                  "--election-timeout", "1s", "--lease-time", "5s", "--periodic-get-time",
+                                  "1s", "--get-timeout", "3s", "--master-key-file", dir + kMasterKeyFile},
+                      .address = At(port),
+                      .ports = {port, metrics}};
   if (p.tls) {
     const net::TlsFiles tls = TlsOf(dir, "mds" + std::to_string(n));
     OwnTls(tls, &process);

@@ -50,4 +50,6 @@ net::TlsFiles TlsOfClients(const ClusterPlan& plan, const std::string& dir);
 
 inline constexpr const char* kEtcdProgram = "/usr/bin/etcd";
 
+inline constexpr char kMasterKeyFile[] = "/master.key";  // of the MDS, in DIR
+
 }  // namespace curvefs::cli

@@ -7,6 +7,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/disk.h"
 #include "base/log.h"
 #include "cli/commands.h"
 #include "cli/config.h"
@@ -30,6 +31,14 @@ Result<std::vector<std::string>> ParseEndpoints(const std::string& text) {
   }
   if (endpoints.empty()) return Fail(Code::kInvalid, "--etcd is needed: HOST:PORT of the members of etcd");
   return endpoints;
+}
+
+Result<mds::MasterKey> ReadMasterKey(const std::string& path) {
+  constexpr size_t kMaxFile = 4096;
+  const auto text = Disk::Posix().ReadWholeFile(path, kMaxFile);
+  auto key = text ? mds::MasterKey::From(*text) : Fail(text.error());
+  if (!key) return Fail(Code::kInvalid, "--master-key-file: " + key.error().message());
+  return key;
 }
 
 Result<mds::MdsServerOptions> MakeOptions(const MdsConfig& config) {
@@ -56,6 +65,9 @@ Result<mds::MdsServerOptions> MakeOptions(const MdsConfig& config) {
   if (config.cluster.empty()) return Fail(Code::kInvalid, "--cluster is empty");
   options.mds.prefix = config.cluster + "/";
   options.mds.session_time = config.session_time;
+  if (!config.master_key_file.empty()) {
+    CURVEFS_TRY(options.mds.master_key, ReadMasterKey(config.master_key_file));
+  }
   auto& fleet = options.mds.dispatcher.fleet;
   fleet.interval = config.heartbeat_interval;
   fleet.unstable_after = config.unstable_after;

@@ -76,6 +76,16 @@ uint64_t MdsSession::id() const {
   return id_;
 }
 
+Result<proto::S3Keys> MdsSession::s3_keys() const {
+  const MutexLock lock(mu_);
+  return s3_keys_;
+}
+
+// Of the keys for this mount; 0: there are none.
+uint64_t MdsSession::KeysVersion(const proto::FsInfo& fs) const {
+  return (read_only_ ? fs.s3_read_keys() : fs.s3_keys()).version();
+}
+
 uint64_t MdsSession::begun() const {
   const MutexLock lock(mu_);
   return begun_;
@@ -125,8 +135,13 @@ Status MdsSession::Mount() {
     return {Code::kNotFound, "the file system '" + options_.fs + "' was deleted, and another has its name"};
   }
   const MutexLock lock(mu_);
-  id_ = mounted->session_id();
-  ++begun_;
+  if (std::exchange(id_, mounted->session_id()) != mounted->session_id()) ++begun_;
+  if (mounted->has_s3_keys()) {
+    s3_keys_ = mounted->s3_keys();
+    keys_version_ = KeysVersion(mounted->fs());
+  } else if (!s3_keys_) {
+    s3_keys_ = Fail(Code::kNotFound, mounted->why_no_s3_keys());
+  }
   time_ = std::max<Duration>(std::chrono::milliseconds(mounted->session_time_ms()), kLeastTime);
   return {};
 }
@@ -144,7 +159,9 @@ Status MdsSession::Refresh() {
       get.set_fs_id(fs_.fs_id());
       CURVEFS_TRY(const auto info, mds_->Call<proto::GetFsInfoResponse>("MdsService/GetFsInfo", get));
       options_.news(info.fs());
-      return {};
+      // Asked for again it is the same mount, with the keys of now.
+      const uint64_t version = KeysVersion(info.fs());
+      return version == 0 || version == keys_version_ ? Status() : Mount();
     }
     const MutexLock lock(mu_);
     id_ = 0;

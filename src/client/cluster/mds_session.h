@@ -42,6 +42,8 @@ class MdsSession {
   const proto::FsInfo& fs() const { return fs_; }        // as of the begin
   bool read_only() const { return read_only_; }          // all that the token allows
   const std::string& subdir() const { return subdir_; }  // what the token is for; empty: all
+  // The newest that the MDS has handed out; never waits. kNotFound, with why.
+  Result<proto::S3Keys> s3_keys() const;
   uint64_t id() const;
   uint64_t begun() const;  // how many sessions there were
 
@@ -51,6 +53,7 @@ class MdsSession {
   Result<proto::MountFsResponse> MountOnce();
   Status Mount();
   Status Refresh();
+  uint64_t KeysVersion(const proto::FsInfo& fs) const;
   void Run();
 
   const MdsSessionOptions options_;
@@ -58,12 +61,14 @@ class MdsSession {
   proto::FsInfo fs_;
   bool read_only_ = false;
   std::string subdir_;
+  uint64_t keys_version_ = 0;  // of s3_keys_; the thread's
   mutable Mutex mu_;
   CondVar changed_;
   bool stopped_ CURVEFS_GUARDED_BY(mu_) = false;
   uint64_t id_ CURVEFS_GUARDED_BY(mu_) = 0;  // 0: none
   uint64_t begun_ CURVEFS_GUARDED_BY(mu_) = 0;
   Duration time_ CURVEFS_GUARDED_BY(mu_){};  // that a session lasts without a sign of life
+  Result<proto::S3Keys> s3_keys_ CURVEFS_GUARDED_BY(mu_) = Fail(Code::kNotFound);
   std::thread thread_;
 };
 

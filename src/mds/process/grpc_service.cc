@@ -255,6 +255,7 @@ void Running::MdsService::Fill() {
   Change<proto::RevokeFsTokenRequest, proto::RevokeFsTokenResponse>(
       "RevokeFsToken", [](Draft& d, Volatile&, const proto::RevokeFsTokenRequest& q,
                           proto::RevokeFsTokenResponse*) { return RevokeFsToken(d, q); });
+  Change<proto::SetS3KeysRequest, proto::SetS3KeysResponse>("SetS3Keys", &SetS3Keys);
 }
 
 // In the order of topology.proto.

@@ -20,10 +20,10 @@
 #include <vector>
 
 #include "base/buffer.h"
+#include "base/gcm.h"
 #include "base/limits.h"
 #include "base/status.h"
 #include "object/coded/data_key.h"
-#include "object/coded/gcm.h"
 #include "object/object_store.h"
 
 namespace curvefs::object {

@@ -11,7 +11,7 @@
 #include <memory>
 #include <vector>
 
-#include "object/coded/gcm.h"
+#include "base/gcm.h"
 
 namespace curvefs::object {
 namespace {
@@ -136,10 +136,6 @@ Result<DataKey> KeyOf(std::string_view bytes) {
   return DataKey(out);
 }
 
-std::string_view BytesOf(const DataKey& key) {
-  return {reinterpret_cast<const char*>(key.data()), DataKey::kBytes};
-}
-
 Result<DataKey> UnwrapScrypt(const std::vector<std::string_view>& parts, std::string_view uuid,
                              std::string_view secret) {
   uint32_t log_n = 0;
@@ -166,17 +162,6 @@ Result<DataKey> UnwrapScrypt(const std::vector<std::string_view>& parts, std::st
 
 }  // namespace
 
-DataKey::~DataKey() {
-  OPENSSL_cleanse(bytes_.data(), bytes_.size());
-}
-
-Result<DataKey> DataKey::Random() {
-  std::array<unsigned char, kBytes> bytes;
-  if (RAND_priv_bytes(bytes.data(), kBytes) != 1)
-    return Fail(Code::kIo, "the system gives no random numbers");
-  return DataKey(bytes);
-}
-
 Result<std::string> WrapWithPassphrase(const DataKey& key, std::string_view uuid, std::string_view passphrase,
                                        uint32_t log_n) {
   if (passphrase.empty()) return Fail(Code::kInvalid, "the passphrase is empty");
@@ -184,7 +169,7 @@ Result<std::string> WrapWithPassphrase(const DataKey& key, std::string_view uuid
   CURVEFS_TRY(const DataKey wrapping, DeriveFromPassphrase(passphrase, salt, log_n));
   std::string sealed(DataKey::kBytes + Gcm::kTagBytes, '\0');
   // The nonce is fixed: the wrapping key, of a random salt, seals this one thing.
-  Gcm(wrapping).Seal(0, uuid, BytesOf(key), sealed.data());
+  Gcm(wrapping).Seal(0, uuid, key.view(), sealed.data());
   return std::string(kScrypt) + ":" + std::to_string(log_n) + ":" + Base64(salt) + ":" + Base64(sealed);
 }
 
@@ -194,7 +179,7 @@ Result<std::string> WrapWithRsa(const DataKey& key, std::string_view uuid, std::
     return Fail(Code::kInvalid, "not an RSA key of at least " + std::to_string(kMinRsaBits) +
                                     " bits in PEM, without a passphrase of its own");
   }
-  const std::string sealed = Oaep(rsa.get(), /*encrypt=*/true, uuid, BytesOf(key));
+  const std::string sealed = Oaep(rsa.get(), /*encrypt=*/true, uuid, key.view());
   if (sealed.empty()) return Fail(Code::kInvalid, "the RSA key cannot be used to encrypt");
   return std::string(kRsa) + ":" + Base64(sealed);
 }

@@ -5,33 +5,14 @@
 // passphrase can be changed without touching an object.
 #pragma once
 
-#include <array>
-#include <cstddef>
 #include <cstdint>
 #include <string>
 #include <string_view>
 
+#include "base/gcm.h"
 #include "base/status.h"
 
 namespace curvefs::object {
-
-// 32 bytes that are wiped when they go.
-class DataKey {
- public:
-  static constexpr size_t kBytes = 32;
-
-  static Result<DataKey> Random();
-  explicit DataKey(const std::array<unsigned char, kBytes>& bytes) : bytes_(bytes) {}
-  DataKey(const DataKey&) = default;
-  DataKey& operator=(const DataKey&) = default;
-  ~DataKey();
-
-  const unsigned char* data() const { return bytes_.data(); }
-  friend bool operator==(const DataKey&, const DataKey&) = default;
-
- private:
-  std::array<unsigned char, kBytes> bytes_;
-};
 
 // What scrypt costs: 2^log_n × 1 KiB of memory; 17: 128 MiB and a few tenths of a second.
 inline constexpr uint32_t kScryptLogN = 17;

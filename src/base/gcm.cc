@@ -1,12 +1,13 @@
-#include "object/coded/gcm.h"
+#include "base/gcm.h"
 
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
+#include <openssl/rand.h>
 
 #include <cstring>
 #include <memory>
 
-namespace curvefs::object {
+namespace curvefs {
 namespace {
 
 constexpr size_t kNonceBytes = 12;
@@ -32,6 +33,17 @@ const unsigned char* In(std::string_view s) {
 }
 
 }  // namespace
+
+DataKey::~DataKey() {
+  OPENSSL_cleanse(bytes_.data(), bytes_.size());
+}
+
+Result<DataKey> DataKey::Random() {
+  std::array<unsigned char, kBytes> bytes;
+  if (RAND_priv_bytes(bytes.data(), kBytes) != 1)
+    return Fail(Code::kIo, "the system gives no random numbers");
+  return DataKey(bytes);
+}
 
 void Gcm::Seal(uint64_t number, std::string_view bound, std::string_view plain, char* out) const {
   EVP_CIPHER_CTX* c = ThreadContext();
@@ -69,4 +81,4 @@ bool Gcm::Open(uint64_t number, std::string_view bound, std::string_view sealed,
   return good;
 }
 
-}  // namespace curvefs::object
+}  // namespace curvefs
