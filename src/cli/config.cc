@@ -190,6 +190,8 @@ constexpr auto kServerKnobs = std::to_array<Knob>({
     {"http-listen", KnobKind::kText, &ServerConfig::http_listen, 0, 0, "",
      "HOST:PORT for /metrics and /health. 'off': not served. Default: the host of --listen, and its port + "
      "2."},
+    {"metrics-scheme", KnobKind::kChoice, &ServerConfig::metrics_scheme, 0, 0, "http|https",
+     "https: /metrics and /health are served with --tls-cert, to those who show a certificate of --tls-ca."},
     {"cluster", KnobKind::kText, &ServerConfig::cluster, 0, 0, "",
      "A name that all metaservers and clients of a cluster must give alike, so that strangers are refused."},
     {"mds", KnobKind::kText, &ServerConfig::mds, 0, 0, "",
@@ -274,6 +276,8 @@ constexpr auto kMdsKnobs = std::to_array<Knob>({
     {"metrics", KnobKind::kText, &MdsConfig::metrics, 0, 0, "",
      "HOST:PORT for /metrics and /health. 'off': not served. Default: the host of --listen, and its port + "
      "1."},
+    {"metrics-scheme", KnobKind::kChoice, &MdsConfig::metrics_scheme, 0, 0, "http|https",
+     "https: /metrics and /health are served with --tls-cert, to those who show a certificate of --tls-ca."},
     {"cluster", KnobKind::kText, &MdsConfig::cluster, 0, 0, "",
      "The name of the cluster: what its keys in etcd begin with. The same on all its MDS."},
     {"tls-ca", KnobKind::kText, &MdsConfig::tls_ca, 0, 0, "",
@@ -650,6 +654,13 @@ Result<MountConfig> MakeMountConfig(const std::function<const char*(const char*)
   if (config.atime == "noatime") config.kernel_flags |= MS_NOATIME;
   if (config.read_only) config.kernel_flags |= MS_RDONLY;
   return config;
+}
+
+Result<net::TlsFiles> MetricsTls(std::string_view scheme, const net::TlsFiles& tls) {
+  if (scheme == "http") return net::TlsFiles();
+  if (!tls.given())
+    return Fail(Code::kInvalid, "--metrics-scheme https needs --tls-ca, --tls-cert and --tls-key");
+  return tls;
 }
 
 std::string ConfigText(const MountConfig& config) {

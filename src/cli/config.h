@@ -16,6 +16,7 @@
 #include "base/clock.h"
 #include "base/limits.h"
 #include "base/status.h"
+#include "net/tls.h"
 
 namespace curvefs::cli {
 
@@ -78,6 +79,7 @@ struct ServerConfig {
   std::string join;
   std::string grpc_listen;
   std::string http_listen;
+  std::string metrics_scheme = "http";
   std::string cluster;
   std::string mds, pool = "default", zone = "default", host_name;
   std::string tls_ca, tls_cert, tls_key;
@@ -106,6 +108,7 @@ struct MdsConfig {
   std::string listen = "127.0.0.1:8300";
   std::string advertise;
   std::string metrics;
+  std::string metrics_scheme = "http";
   std::string cluster = "curvefs";
   std::string tls_ca, tls_cert, tls_key;
   std::string etcd_ca, etcd_cert, etcd_key;
@@ -167,6 +170,9 @@ Result<ServerConfig> MakeServerConfig(const std::function<const char*(const char
 
 Result<MdsConfig> MakeMdsConfig(const std::function<const char*(const char*)>& getenv,
                                 const std::vector<std::pair<std::string, std::string>>& flags);
+
+// What /metrics is served with, by --metrics-scheme and --tls-…. kInvalid: https without those.
+Result<net::TlsFiles> MetricsTls(std::string_view scheme, const net::TlsFiles& tls);
 
 // "mount.NAME = VALUE" lines for .config.
 std::string ConfigText(const MountConfig& config);

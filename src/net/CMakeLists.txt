@@ -13,7 +13,7 @@ pkg_check_modules(CURVEFS_GRPC REQUIRED IMPORTED_TARGET grpc++)
 add_library(curvefs_grpc_tls STATIC grpc/credentials.cc)
 target_link_libraries(curvefs_grpc_tls PUBLIC curvefs_net PkgConfig::CURVEFS_GRPC)
 
-# What servers show by plain HTTP. A library of its own, so that the client does not link an HTTP server.
+# What servers show by HTTP. A library of its own, so that the client does not link an HTTP server.
 pkg_check_modules(CURVEFS_HTTPLIB REQUIRED IMPORTED_TARGET cpp-httplib)
 add_library(curvefs_http STATIC http/http_service.cc)
-target_link_libraries(curvefs_http PUBLIC curvefs_base PRIVATE PkgConfig::CURVEFS_HTTPLIB)
+target_link_libraries(curvefs_http PUBLIC curvefs_net PRIVATE OpenSSL::SSL PkgConfig::CURVEFS_HTTPLIB)

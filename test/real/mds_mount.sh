@@ -415,6 +415,11 @@ echo more >>"$mnt/f" && sync "$mnt/f" || fail "cannot write with a token to writ
 fsck "$place" --token-file "$base/writer"
 ! cat "$base/mount.log" "$dir"/log/* | grep -q -F -e "$(cat "$base/writer")" -e "$(cat "$base/reader")" || fail "a token is in a log"
 ! ps -eo args | grep -q "[c]fs_[0-9a-f]\{64\}" || fail "a token is on a command line"
+for at in $("$curvefs" cluster status "$dir" --json | json "d['mds'].split(',')[0]"):1 $("$curvefs" topology list metaserver --json | json "d[0]['address']"):2; do
+  metrics=$(echo "$at" | awk -F : '{ print $1 ":" $2 + $3 "/metrics" }')
+  expect 0 curvefs_uptime curl -sS --noproxy '*' --cacert "$CURVEFS_TLS_CA" --cert "$dir/tls/mount.pem" --key "$dir/tls/mount.key" "https://$metrics"
+  ! curl -sk --noproxy '*' "https://$metrics" "http://$metrics" | grep -q curvefs_ || fail "$metrics is shown without a certificate"
+done
 # A token for a directory: it is the root, and nothing else can be named.
 mkdir -p "$mnt/team/docs"; echo inside >"$mnt/team/docs/f"; ln -s /f "$mnt/team/docs/link"; sync "$mnt/team/docs/f"
 expect 16 "no directory from the root" "$curvefs" fs token create home --subdir team/docs

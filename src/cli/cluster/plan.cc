@@ -56,7 +56,8 @@ void EtcdTls(const ClusterPlan& p, uint32_t n, const std::string& dir, ProcessPl
   process->ports.push_back(health);
 }
 void OwnTls(const net::TlsFiles& tls, ProcessPlan* process) {
-  Append(&process->command, {"--tls-ca", tls.ca, "--tls-cert", tls.cert, "--tls-key", tls.key});
+  Append(&process->command,
+         {"--tls-ca", tls.ca, "--tls-cert", tls.cert, "--tls-key", tls.key, "--metrics-scheme", "https"});
 }
 
 ProcessPlan Etcd(const ClusterPlan& p, uint32_t n, const std::string& dir) {

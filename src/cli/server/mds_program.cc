@@ -61,6 +61,7 @@ Result<mds::MdsServerOptions> MakeOptions(const MdsConfig& config) {
     }
     options.metrics_host = metrics.host;
     options.metrics_port = metrics.port;
+    CURVEFS_TRY(options.metrics_tls, MetricsTls(config.metrics_scheme, options.tls));
   }
   if (config.cluster.empty()) return Fail(Code::kInvalid, "--cluster is empty");
   options.mds.prefix = config.cluster + "/";

@@ -158,9 +158,10 @@ Result<Services> StartAll(const ServerConfig& config, const EngineParts& engine)
   CURVEFS_TRY(auto http, Beside(config.http_listen, at, 2));
   if (http) {
     MetaServer& server = *s.server;
+    CURVEFS_TRY(const net::TlsFiles tls, MetricsTls(config.metrics_scheme, TlsOf(config)));
     CURVEFS_TRY(s.http, net::HttpService::Start(
                             http->host, http->port, [&server] { return server.MetricsText(); },
-                            [] { return std::string("serving\n"); }));
+                            [] { return std::string("serving\n"); }, tls));
     where += "http " + net::Address{http->host, static_cast<uint16_t>(s.http->port())}.ToString() + "\n";
   }
   CURVEFS_CHECK_OK(s.server->Announce(where));

@@ -27,7 +27,7 @@ Status MdsServer::Open() {
   if (options_.metrics_port >= 0) {
     CURVEFS_TRY(http_, net::HttpService::Start(
                            options_.metrics_host, options_.metrics_port, [this] { return MetricsText(); },
-                           [] { return std::string("serving\n"); }));
+                           [] { return std::string("serving\n"); }, options_.metrics_tls));
   }
   MdsOptions mds = options_.mds;
   mds.election.name = address_;

@@ -19,7 +19,8 @@ struct MdsServerOptions {
   std::string
       advertise;  // HOST:PORT at which others reach it; empty: that of listen, with the port that it got
   std::string metrics_host;
-  int metrics_port = -1;  // of HTTP; 0: any, -1: not served
+  int metrics_port = -1;      // of HTTP; 0: any, -1: not served
+  net::TlsFiles metrics_tls;  // all three, or none
   EtcdOptions etcd;
   net::TlsFiles tls;  // of gRPC, from clients and to metaservers; all three, or none
   MdsOptions mds;     // election.name and random are set here

@@ -1,4 +1,4 @@
-// What a browser, Prometheus and a load balancer ask: GET /metrics and GET /health, by plain HTTP.
+// What a browser, Prometheus and a load balancer ask: GET /metrics and GET /health, by HTTP or HTTPS.
 #pragma once
 
 #include <functional>
@@ -6,6 +6,7 @@
 #include <string>
 
 #include "base/status.h"
+#include "net/tls.h"
 
 namespace curvefs::net {
 
@@ -15,8 +16,9 @@ class HttpService {
   using Page = std::function<std::string()>;
 
   // Serves on "HOST:PORT", port 0: any. kUnavailable: the address is not to be had.
+  // With `tls` only to those who show a certificate of its authority; kInvalid: as LoadTls.
   static Result<std::unique_ptr<HttpService>> Start(const std::string& host, int port, Page metrics,
-                                                    Page health);
+                                                    Page health, const TlsFiles& tls = {});
   ~HttpService();  // waits for requests under way
 
   int port() const;
