@@ -181,13 +181,18 @@ Result<std::unique_ptr<ClusterFs>> ClusterFs::Open(Disk& disk, ClusterFsOptions 
     server->Serve(request, reply);
   };
   options.vfs.control_uid = ::geteuid();
+  const bool confined = by_name && fs->session_->confined();
+  if (options.write_lease && confined)
+    return Fail(Code::kNotSupported,
+                "--write-lease takes the whole file system, and the token is for a directory; leave it out, "
+                "or take --early-answers");
   if (options.write_lease && fs->meta_->SoleCopyset().meta == nullptr)
     return Fail(Code::kNotSupported, "--write-lease is for file systems of one partition, and " + fs->place_ +
                                          " has several; leave it out, or take --early-answers");
   if (options.write_lease && !options.vfs.read_only)
     fs->leased_ = std::make_unique<client::LeasedMeta>(
         *fs->meta_, client::WriteLease::Options{.timeout = options.timeout});
-  if (options.keep_back && !options.vfs.read_only && !fs->leased_ &&
+  if (options.keep_back && !confined && !options.vfs.read_only && !fs->leased_ &&
       fs->meta_->SoleCopyset().copyset != nullptr) {
     fs->content_ = std::make_unique<client::ContentLease>(
         *fs->meta_->SoleCopyset().copyset,
@@ -208,7 +213,7 @@ Result<std::unique_ptr<ClusterFs>> ClusterFs::Open(Disk& disk, ClusterFsOptions 
   if (!options.vfs.read_only) {
     fs->freed_ = std::make_unique<client::FreedObjects>(*fs->meta_, *fs->objects_, found.fs, kLookForFreed,
                                                         std::move(rounds));
-    if (fs->session_) fs->trash_ = std::make_unique<TrashLoop>(*fs->vfs_);
+    if (by_name && !confined) fs->trash_ = std::make_unique<TrashLoop>(*fs->vfs_);
   }
   return fs;
 }

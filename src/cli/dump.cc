@@ -110,6 +110,7 @@ Status InodeToJson(const meta::ParsedKey& key, std::string_view value, Json* j) 
   (*j)["ctime_ns"] = i.ctime.ns;
   Put(j, "rdev", i.rdev);
   Put(j, "parent", i.parent.value);
+  Put(j, "former_home", i.former_home.value);
   if (!i.symlink.empty()) PutBytes(j, "symlink", i.symlink);
   Put(j, "version", i.version);
   Put(j, "flags", i.flags);
@@ -130,6 +131,7 @@ std::string InodeFromJson(InodeId id, Fields& f) {
   i.ctime = f.Time("ctime_ns");
   i.rdev = f.Number32("rdev");
   i.parent = InodeId(f.Number("parent"));
+  i.former_home = InodeId(f.Number("former_home"));
   i.symlink = f.Bytes("symlink");
   i.version = f.Number("version");
   i.flags = f.Number32("flags");

@@ -20,7 +20,7 @@ struct TokenArgs {
   MdsArgs mds;
   std::string fs, expires, comment, out, subdir;
   uint32_t id = 0;
-  bool read_only = false;
+  bool read_only = false, trust_client = false;
 };
 
 std::string TimeText(int64_t seconds) {
@@ -34,14 +34,15 @@ std::string TimeText(int64_t seconds) {
 
 std::string RightsText(const proto::FsToken& token, int64_t now) {
   std::string text = token.read_only() ? "read-only" : "read-write";
-  if (!token.subdir().empty()) text += ", " + token.subdir() + " alone";
+  if (!token.subdir().empty()) text += ", " + token.subdir() + (token.confined() ? " alone" : " (on trust)");
   if (token.expires_s() == 0) return text + ", for ever";
   return text + (token.expires_s() <= now ? ", expired " : ", until ") + TimeText(token.expires_s());
 }
 
 Json ToJson(const proto::FsToken& token) {
   return {{"id", token.token_id()},       {"read_only", token.read_only()}, {"created", token.created_s()},
-          {"expires", token.expires_s()}, {"subdir", token.subdir()},       {"comment", token.comment()}};
+          {"expires", token.expires_s()}, {"subdir", token.subdir()},       {"confined", token.confined()},
+          {"comment", token.comment()}};
 }
 
 Status Create(const TokenArgs& args) {
@@ -52,6 +53,7 @@ Status Create(const TokenArgs& args) {
   request.set_created_s(now);
   request.set_comment(args.comment);
   request.set_subdir(args.subdir);
+  request.set_trust_client(args.trust_client);
   if (!args.expires.empty()) {
     auto left = ParseDuration(args.expires);
     if (!left) return {Code::kInvalid, "--expires: " + left.error().message()};
@@ -146,10 +148,15 @@ void AddFsToken(CLI::App& fs, int* exit_code) {
   create->add_option("--expires", args->expires, "How long it is good for: 12h, 30d; default: for ever")
       ->type_name("TIME");
   create
-      ->add_option("--subdir", args->subdir,
-                   "It mounts this directory, /a/b, as if it were all there is. Against mistakes, not "
-                   "against whoever goes past the MDS")
+      ->add_option(
+          "--subdir", args->subdir,
+          "It mounts this directory, /a/b, as if it were all there is. Metaservers refuse it all else")
       ->type_name("PATH");
+  create
+      ->add_flag("--trust-client", args->trust_client,
+                 "Only the mount keeps to --subdir: against mistakes, not against whoever goes past the MDS. "
+                 "For file systems with several partitions")
+      ->needs("--subdir");
   create->add_option("--comment", args->comment, "For people: whose it is")->type_name("TEXT");
   create->add_option("--out", args->out, "Write it to this new file, and do not show it")->type_name("FILE");
   create->footer(

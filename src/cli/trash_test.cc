@@ -80,7 +80,7 @@ class TrashTest : public testing::Test {
     return found->inode.id;
   }
   InodeId Top() { return Find(kRootInode, ".trash"); }
-  InodeId Hour() { return Find(Top(), client::HourName(clock_.Wall())); }
+  InodeId Hour() { return Find(Top(), meta::HourName(clock_.Wall())); }
   static std::string Kept(InodeId dir, InodeId inode, const std::string& name) {
     return std::to_string(dir.value) + "-" + std::to_string(inode.value) + "-" + name;
   }
@@ -92,14 +92,14 @@ class TrashTest : public testing::Test {
 };
 
 TEST(TrashHours, AreNamedAndRead) {
-  EXPECT_EQ(client::HourName({1'700'000'000'000'000'000}), "2023-11-14-22");
-  EXPECT_EQ(client::ParseHourName("2023-11-14-22")->sec(), 1'699'999'200);
-  EXPECT_EQ(client::HourName({1'700'000'000'000'000'000}, PartitionId(12)), "2023-11-14-22.12");
-  EXPECT_EQ(client::ParseHourName("2023-11-14-22.12")->sec(), 1'699'999'200);
+  EXPECT_EQ(meta::HourName({1'700'000'000'000'000'000}), "2023-11-14-22");
+  EXPECT_EQ(meta::ParseHourName("2023-11-14-22")->sec(), 1'699'999'200);
+  EXPECT_EQ(meta::HourName({1'700'000'000'000'000'000}, PartitionId(12)), "2023-11-14-22.12");
+  EXPECT_EQ(meta::ParseHourName("2023-11-14-22.12")->sec(), 1'699'999'200);
   for (const char* name :
        {"", "2023-11-14-22.", "2023-11-14-22.0", "2023-11-14-22.02", "2023-11-14-22-1", "2023-11-14-22.x",
         "2023-11-14", "2023-11-14-24", "2023-13-01-00", "2023-11-14-2x", "x023-11-14-22"})
-    EXPECT_FALSE(client::ParseHourName(name)) << name;
+    EXPECT_FALSE(meta::ParseHourName(name)) << name;
 }
 
 TEST_F(TrashTest, DeletedFilesAndDirectoriesGoThereAndComeBack) {
@@ -129,7 +129,7 @@ TEST_F(TrashTest, DeletedFilesAndDirectoriesGoThereAndComeBack) {
 TEST_F(TrashTest, AnHourThatIsMovedOutIsMadeAnew) {
   const InodeId f = Write(kRootInode, "f", "1");
   ASSERT_TRUE(vfs().Unlink(kRoot, kRootInode, "f").ok());
-  const std::string hour = client::HourName(clock_.Wall());
+  const std::string hour = meta::HourName(clock_.Wall());
   for (const std::string place : {"recovered", "again"}) {
     ASSERT_TRUE(vfs().Rename(kRoot, Top(), hour, kRootInode, place, client::RenameMode::kNoReplace).ok());
     const InodeId g = Write(kRootInode, "g", "2");
@@ -193,7 +193,7 @@ TEST_F(TrashTest, WithoutTheDirectoryOfTheHourANewOneIsMade) {
   ASSERT_TRUE(vfs().Unlink(kRoot, kRootInode, "f").ok());
   const InodeId hour = Hour();
   ASSERT_TRUE(vfs().Unlink(kRoot, hour, *Names(hour).begin()).ok());
-  ASSERT_TRUE(vfs().RmDir(kRoot, Top(), client::HourName(clock_.Wall())).ok());
+  ASSERT_TRUE(vfs().RmDir(kRoot, Top(), meta::HourName(clock_.Wall())).ok());
   ASSERT_TRUE(vfs().Unlink(kRoot, kRootInode, "g").ok());
   EXPECT_NE(Hour(), hour);
   EXPECT_EQ(Names(Hour()).size(), 1u);

@@ -75,6 +75,8 @@ Result<const proto::FsToken*> CheckToken(const State& state, const proto::FsInfo
 // Whether who shows this token may say something of the mount: kNotPermitted.
 Status CheckMountToken(const State& state, const proto::FsInfo& fs, const proto::Mountpoint& mount,
                        const std::string& token);
+// kNotSupported: it has a token with which it must keep to one partition.
+Status CheckNoConfinedTokens(const State& state, uint32_t fs);
 void FillAccess(const State& state, proto::AccessRules* rules);
 
 Status UmountFs(Draft& draft, const proto::UmountFsRequest& request);

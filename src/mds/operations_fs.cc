@@ -193,6 +193,7 @@ Status MountFs(Draft& draft, Volatile& v, const proto::MountFsRequest& request,
                 "know; mount it with a newer curvefs"};
   response->set_read_only(token != nullptr && token->read_only());
   if (token != nullptr) response->set_subdir(token->subdir());
+  response->set_confined(token != nullptr && token->confined());
   if (fs->has_s3()) HandOutS3Keys(v, *fs, response);
   const uint32_t token_id = token == nullptr ? 0 : token->token_id();
   const proto::Mountpoint* there = nullptr;

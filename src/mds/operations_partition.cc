@@ -69,6 +69,7 @@ Status EnsurePartitions(Draft& draft, Volatile& v, uint32_t fs, uint32_t wanted,
   draft.state().ForEach<proto::Partition>(PartitionPrefix(fs), [&](const proto::Partition& p) {
     have += p.state() == proto::PARTITION_READ_WRITE;
   });
+  if (have < wanted) CURVEFS_CHECK_OK(CheckNoConfinedTokens(draft.state(), fs));
   for (; have < wanted; ++have) {
     const auto id = static_cast<uint32_t>(draft.NextIds(PartitionIds(fs)) - 1);  // from 0 on: it has the root
     if (id >= kEndOfPartitionIds)

@@ -50,6 +50,12 @@ Status CreateFsToken(Draft& draft, const proto::CreateFsTokenRequest& request,
     response->mutable_token()->clear_hash();
     return {};
   }
+  const bool confined = !request.subdir().empty() && !request.trust_client();
+  if (confined && draft.state().Find<proto::Partition>(PartitionKey(id, 1)) != nullptr)
+    return {Code::kNotSupported,
+            "'" + request.fs_name() +
+                "' has several partitions, so no metaserver can tell what is below a directory; make a file "
+                "system of its own for it, or add --trust-client"};
   size_t tokens = 0, mounts = 0;
   draft.state().ForEach<proto::FsToken>(TokenPrefix(id), [&](const auto&) { ++tokens; });
   if (tokens >= kMostTokens)
@@ -73,6 +79,7 @@ Status CreateFsToken(Draft& draft, const proto::CreateFsTokenRequest& request,
   token.set_expires_s(request.expires_s());
   token.set_comment(request.comment());
   token.set_subdir(request.subdir());
+  token.set_confined(confined);
   draft.Put(token);
   token.clear_hash();
   *response->mutable_token() = std::move(token);
@@ -142,6 +149,14 @@ Status CheckMountToken(const State& state, const proto::FsInfo& fs, const proto:
   return {Code::kNotPermitted, "the mount of '" + fs.fs_name() + "' was made with another token"};
 }
 
+Status CheckNoConfinedTokens(const State& state, uint32_t fs) {
+  const proto::FsToken* token = FindToken(state, fs, [](const auto& t) { return t.confined(); });
+  if (token == nullptr) return {};
+  return {Code::kNotSupported,
+          "token " + std::to_string(token->token_id()) + " is confined to " + token->subdir() +
+              ", which needs one partition; revoke it, and make another with --trust-client"};
+}
+
 void FillAccess(const State& state, proto::AccessRules* rules) {
   for (const auto& [key, fs] : state.All<proto::FsInfo>()) {
     if (!fs.require_token()) continue;
@@ -152,6 +167,7 @@ void FillAccess(const State& state, proto::AccessRules* rules) {
       token->set_hash(t.hash());
       token->set_read_only(t.read_only());
       token->set_expires_s(t.expires_s());
+      if (t.confined()) token->set_subdir(t.subdir());
     });
   }
 }

@@ -202,5 +202,29 @@ TEST(MasterKey, OpensOnlyWhatIsWholeAndForThatOwner) {
   }
 }
 
+TEST_F(TokenTest, ConfinedTokensAndSeveralPartitionsExcludeOneAnother) {
+  proto::CreateFsTokenRequest request;
+  request.set_fs_name("home");
+  request.set_hash(net::TokenHash("part"));
+  request.set_subdir("/a");
+  proto::CreateFsTokenResponse made;
+  const auto make = [&] { return Change([&](Draft& d) { return CreateFsToken(d, request, &made); }).code(); };
+  ASSERT_EQ(make(), Code::kOk);
+  EXPECT_EQ(Rules().fs(0).token(0).subdir(), "/a");
+  EXPECT_TRUE(Mount("/m", "part").value().confined());
+  EXPECT_EQ(Change([&](Draft& d) { return EnsurePartitions(d, volatile_, 7, 2, [](const auto&) {}); }).code(),
+            Code::kNotSupported);
+
+  ASSERT_TRUE(Revoke(made.token().token_id()).ok());
+  proto::Partition second;
+  second.set_fs_id(7);
+  second.set_partition_id(1);
+  ASSERT_TRUE(Change([&](Draft& d) { return d.Put(second), Status(); }).ok());
+  EXPECT_EQ(make(), Code::kNotSupported);
+  request.set_trust_client(true);
+  ASSERT_EQ(make(), Code::kOk);
+  EXPECT_EQ(Rules().fs(0).token(0).subdir(), "");
+}
+
 }  // namespace
 }  // namespace curvefs::mds

@@ -34,6 +34,7 @@ std::string EncodeInode(const Inode& i) {
   w.Varint(12, i.version);
   w.Varint(13, i.flags);
   w.Varint(15, i.bytes);
+  w.Varint(16, i.former_home.value);
   return out;
 }
 
@@ -84,6 +85,9 @@ Result<Inode> DecodeInode(InodeId id, std::string_view value) {
         break;
       case 15:
         i.bytes = r.number();
+        break;
+      case 16:
+        i.former_home = InodeId(r.number());
         break;
       default:
         break;

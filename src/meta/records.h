@@ -29,6 +29,8 @@ struct Inode {
   // Of a directory: where it is; the root is its own parent; a removed one has none. Of anything else: its
   // home, the directory where it counts; see Txn::AddDentry.
   InodeId parent;
+  // Of what has no name, or only one in the trash: a directory that it was below (meta/subtree.h).
+  InodeId former_home;
   std::string symlink;   // the target
   uint64_t version = 0;  // counts changes of the data
   uint32_t flags = 0;    // InodeFlag

@@ -138,6 +138,7 @@ void Txn::AddDentry(Inode* parent, std::string_view name, Inode* child) {
     Set(LinkKey(fs().fs, child->id, parent->id, name), {});
     child->flags |= kHasLinks;
   }
+  child->former_home = InodeId();
   ++parent->length;
   if (child->is_dir()) ++parent->nlink;
   parent->mtime = parent->ctime = now_;
@@ -151,6 +152,7 @@ Status Txn::RemoveDentry(Inode* parent, std::string_view name, Inode* child) {
   } else {
     CURVEFS_CHECK_OK(RemoveLinkRecord(parent->id, name, child));
   }
+  if (!child->parent) child->former_home = parent->id;
   if (parent->length > 0) --parent->length;
   if (child->is_dir() && parent->nlink > 2) --parent->nlink;
   parent->mtime = parent->ctime = now_;

@@ -15,6 +15,8 @@
 #include <type_traits>
 #include <utility>
 
+#include "meta/subtree.h"
+#include "metaserver/confinement.h"
 #include "metaserver/handlers.h"
 #include "metaserver/handlers_leases.h"
 #include "proto/meta_wire.h"
@@ -24,6 +26,9 @@ namespace curvefs::metaserver {
 // Whether this copyset is meant, and can answer.
 Status CheckHeader(const MetaTarget& target, const proto::RequestHeader& header);
 
+// Whether the client's token reaches all that the request names: see Confine.
+Status CheckReach(const MetaTarget& target, const meta::Reader& reader, google::protobuf::Message* request);
+
 // From here on `target` is the file system that the request is for.
 template <typename Request>
 std::shared_ptr<Request> Decode(MetaTarget& target, std::string_view bytes, const Answer& answer) {
@@ -32,7 +37,9 @@ std::shared_ptr<Request> Decode(MetaTarget& target, std::string_view bytes, cons
     answer(FailureOf(target, {Code::kInvalid, "a request that is no message of its kind"}));
     return nullptr;
   }
-  if (Status s = CheckHeader(target, request->header()); !s.ok()) {
+  Status s = CheckHeader(target, request->header());
+  if (s.ok() && target.subdir) s = CheckConfinedCall(*request);
+  if (!s.ok()) {
     answer(FailureOf(target, s));
     return nullptr;
   }
@@ -102,6 +109,7 @@ void RunCall(Status (*f)(const meta::Reader&, const Request&, Response*), MetaTa
   if (!request) return;
   target.copyset->Read(target.fs,
                        [f, target, request](const meta::Reader& reader) -> Result<std::string> {
+                         CURVEFS_CHECK_OK(CheckReach(target, reader, request.get()));
                          google::protobuf::Arena arena(SmallParts());
                          auto* response = google::protobuf::Arena::CreateMessage<Response>(&arena);
                          const Status s = f(reader, *request, response);
@@ -128,6 +136,7 @@ void AtLeader(Status (*f)(const MetaTarget&, const meta::Reader&, const Request&
   if (!request) return;
   target.copyset->Read(target.fs,
                        [f, target, request](const meta::Reader& reader) -> Result<std::string> {
+                         CURVEFS_CHECK_OK(CheckReach(target, reader, request.get()));
                          Response response;
                          const Status s = f(target, reader, *request, &response);
                          return Answered(target, *request, s, &response);
@@ -168,9 +177,12 @@ void RunChange(std::function<Status(meta::Txn&, const Request&, Response*)> f, M
                std::string_view bytes, Answer answer, Locks locks = Locks::kKept) {
   auto request = Decode<Request>(target, bytes, answer);
   if (!request) return;
-  auto evaluate = [f = std::move(f), request](meta::Txn& txn) -> Result<std::string> {
+  auto evaluate = [f = std::move(f), request, subdir = target.subdir,
+                   copyset = target.copyset](meta::Txn& txn) -> Result<std::string> {
+    CURVEFS_TRY(const InodeId top, subdir ? Confine(txn, *subdir, copyset->now(), request.get()) : InodeId());
     Response response;
     CURVEFS_CHECK_OK(f(txn, *request, &response));
+    if (top) CURVEFS_CHECK_OK(meta::KeepOrphansInside(txn, top));
     return response.SerializeAsString();
   };
   const proto::RequestHeader& header = request->header();

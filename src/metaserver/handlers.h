@@ -30,6 +30,8 @@ struct MetaTarget {
   std::function<std::string(raft::ReplicaId)> address_of;
   // If it is not empty, the request must be for that one: the one of which its token was looked at.
   std::optional<FsId> let_in;
+  // The directory that this token is for, "/a/b" (confinement.h). Null: all.
+  std::shared_ptr<const std::string> subdir;
   std::shared_ptr<ClientLink> link;  // of the client that asks; null: it cannot be told anything later
 };
 

@@ -65,12 +65,18 @@ Status Saying(const MetaTarget& target, const meta::Reader&, const proto::SayLoc
   if (in.held_size() > static_cast<int>(kMaxSessionLocks) + 2)
     return {Code::kTooBig, "too many locks in one request"};
   std::vector<std::pair<OpenFile, meta::FileLock>> held;
-  for (const auto& said : in.held()) {
+  std::vector<uint32_t> places;  // of those, in the request
+  for (uint32_t place = 0; const auto& said : in.held()) {
     CURVEFS_TRY(const meta::FileLock lock, FromWire(in.header().session_id(), said.lock()));
+    if (said.inode_id() == 0) {  // out of its token's reach by now
+      out->add_lost(place++);
+      continue;
+    }
     held.push_back({{target.fs, InodeId(said.inode_id())}, lock});
+    places.push_back(place++);
   }
   CURVEFS_TRY(const auto lost, target.copyset->locks().SayAgain(in.header().session_id(), in.order(), held));
-  for (const size_t i : lost) out->add_lost(static_cast<uint32_t>(i));
+  for (const size_t i : lost) out->add_lost(places[i]);
   return {};
 }
 

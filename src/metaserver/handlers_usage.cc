@@ -21,44 +21,48 @@ void ToWire(const QuotaUsage& limit, proto::DirLimit* out) {
 // The figures are of what is proposed, so an answer waits until that is committed: as that of a change which
 // has nothing to do.
 template <typename Request, typename Response>
-void OfFigures(Status (*f)(ReplicatedCopyset&, const meta::Reader&, const Request&, Response*),
+void OfFigures(Status (*f)(const MetaTarget&, const meta::Reader&, const Request&, Response*),
                MetaTarget target, std::string_view bytes, Answer answer) {
   auto request = Decode<Request>(target, bytes, answer);
   if (!request) return;
   target.copyset->Change(
       target.fs,
-      [f, copyset = target.copyset, request](meta::Txn& txn) -> Result<std::string> {
+      [f, target, request](meta::Txn& txn) -> Result<std::string> {
         Response response;
-        CURVEFS_CHECK_OK(f(*copyset, txn, *request, &response));
+        CURVEFS_CHECK_OK(CheckReach(target, txn, request.get()));
+        CURVEFS_CHECK_OK(f(target, txn, *request, &response));
         return response.SerializeAsString();
       },
       Deliver(target, request, std::move(answer)));
 }
 
-Status Below(ReplicatedCopyset& copyset, const meta::Reader& reader, const proto::GetDirUsageRequest& in,
+Status Below(const MetaTarget& target, const meta::Reader& reader, const proto::GetDirUsageRequest& in,
              proto::GetDirUsageResponse* out) {
   CURVEFS_TRY(const meta::Inode inode, reader.GetInode(InodeId(in.inode_id())));
-  CURVEFS_TRY(const UsageTree* usage, copyset.CountedUsage(reader.fs().fs));
+  CURVEFS_TRY(const UsageTree* usage, target.copyset->CountedUsage(reader.fs().fs));
   if (inode.is_dir()) ToWire(usage->Below(inode.id), out->mutable_usage());
   for (const QuotaUsage& limit : usage->QuotasAbove(inode.is_dir() ? inode.id : inode.parent))
     ToWire(limit, out->add_limit());
   return {};
 }
 
-Status Limits(ReplicatedCopyset& copyset, const meta::Reader& reader, const proto::ListQuotasRequest& in,
+Status Limits(const MetaTarget& target, const meta::Reader& reader, const proto::ListQuotasRequest& in,
               proto::ListQuotasResponse* out) {
-  CURVEFS_TRY(const UsageTree* usage, copyset.CountedUsage(reader.fs().fs));
+  CURVEFS_TRY(const UsageTree* usage, target.copyset->CountedUsage(reader.fs().fs));
+  CURVEFS_TRY(const meta::Subtree tree,
+              meta::Subtree::At(reader, target.subdir ? std::string_view(*target.subdir) : "/"));
   for (const QuotaUsage& limit : usage->AllQuotas()) {
     if (limit.dir.value <= in.after_inode_id()) continue;
+    if (target.subdir && !tree.CheckDirectory(limit.dir).ok()) continue;
     ToWire(limit, out->add_limit());
     if (static_cast<size_t>(out->limit_size()) == kMaxListed) break;
   }
   return {};
 }
 
-Status Checked(ReplicatedCopyset& copyset, const meta::Reader& reader, const proto::CheckUsageRequest& in,
+Status Checked(const MetaTarget& target, const meta::Reader& reader, const proto::CheckUsageRequest& in,
                proto::CheckUsageResponse* out) {
-  CURVEFS_TRY(const auto wrong, copyset.CheckUsage(reader.fs().fs, in.repair()));
+  CURVEFS_TRY(const auto wrong, target.copyset->CheckUsage(reader.fs().fs, in.repair()));
   for (const InodeId dir : wrong) out->add_wrong_inode_id(dir.value);
   return {};
 }
@@ -85,12 +89,18 @@ void SetQuota(const MetaTarget& at, std::string_view bytes, Answer answer) {
   if (dir == kRootInode)
     return answer(
         FailureOf(target, {Code::kInvalid, "the limits of a whole file system are set by SetLimits"}));
-  auto deliver = Deliver(target, request, std::move(answer));
-  target.copyset->SetQuota(target.fs, dir, {request->bytes(), request->inodes()},
-                           [deliver = std::move(deliver)](const Status& s) {
-                             if (!s.ok()) return deliver(Fail(s));
-                             deliver(proto::SetQuotaResponse().SerializeAsString());
-                           });
+  auto set = [target, request, dir,
+              deliver = Deliver(target, request, std::move(answer))](const Status& may) {
+    if (!may.ok()) return deliver(Fail(may));
+    target.copyset->SetQuota(target.fs, dir, {request->bytes(), request->inodes()},
+                             [deliver](const Status& s) {
+                               if (!s.ok()) return deliver(Fail(s));
+                               deliver(proto::SetQuotaResponse().SerializeAsString());
+                             });
+  };
+  if (!target.subdir) return set({});
+  target.copyset->Change(
+      target.fs, [target, request](meta::Txn& txn) { return CheckReach(target, txn, request.get()); }, set);
 }
 
 }  // namespace curvefs::metaserver::calls

@@ -1,6 +1,7 @@
 // Clients that send a copyset anything: they may ruin their own file system, and nothing else. Each request
 // is answered once, the replica goes on, and another file system in it is as it was, and is served.
 #include <map>
+#include <set>
 
 #include "metaserver/handlers_fixture_test.h"
 #include "test/fuzz/random_messages.h"
@@ -45,6 +46,7 @@ class Life final : public HandlersTest {
       for (uint64_t dir = 1; dir <= 3; ++dir) Make(dir, "b");
     }
     bystander_ = RecordsOf(kBystander);
+    outside_ = RecordsOutside();
     random_.Numbers("inode_id", {1, 2, 3, 4, 5, 6, 7});
     random_.Numbers("parent_inode_id", {1, 2, 3, 4});
     random_.Numbers("trash_inode_id", {0, 0, 0, 2});
@@ -80,6 +82,10 @@ class Life final : public HandlersTest {
     if (RecordsOf(kBystander) != bystander_) return "the other file system was changed";
     return MakeInTheOther() ? "" : "the other file system is not served";
   }
+  // With a token for /a/a, which has the inodes 3, 4 and 7.
+  void Confine() { target.subdir = std::make_shared<std::string>("/a/a"); }
+  bool ChangedOutside() const { return RecordsOutside() != outside_; }
+  bool saw_outside() const { return saw_outside_; }
   bool MakeInTheOther() {
     now = kBystander;
     return CodeOf(Make(1, "new")) == Code::kOk;
@@ -99,8 +105,10 @@ class Life final : public HandlersTest {
   void StartAgain() {
     for (int i = 0; i < 10; ++i) Turn();
     const auto link = target.link;
+    const auto subdir = target.subdir;
     Start();
     target.link = link;
+    target.subdir = subdir;
   }
   void NewSession() {
     ended_ = false;
@@ -114,6 +122,14 @@ class Life final : public HandlersTest {
       return true;
     };
     EXPECT_TRUE(copyset->store().Scan(prefix, kv::PrefixEnd(prefix), add).ok());
+    return pairs;
+  }
+  Pairs RecordsOutside() const {
+    Pairs pairs = RecordsOf(kOwn);
+    std::erase_if(pairs, [](const auto& pair) {
+      meta::ParsedKey key;
+      return !meta::ParseKey(pair.first, &key) || !std::set<uint64_t>{1, 2, 5, 6}.contains(key.inode.value);
+    });
     return pairs;
   }
 
@@ -181,6 +197,10 @@ class Life final : public HandlersTest {
     if (code != Code::kOk) return;
     ++served_[method.name];
     random_.Learn(*response);
+    const std::string text = response->ShortDebugString();
+    for (const char* file :
+         {" inode_id: 5 fs_id", " inode_id: 5 type", " inode_id: 6 fs_id", " inode_id: 6 type"})
+      saw_outside_ |= text.contains(file);
     if (method.name != "OpenSession") return;
     session_ = static_cast<proto::OpenSessionResponse&>(*response).session_id();
     sequence_ = 0;
@@ -188,7 +208,8 @@ class Life final : public HandlersTest {
 
   test::RandomMessages random_;
   std::map<std::string_view, int>& served_;
-  Pairs bystander_;
+  Pairs bystander_, outside_;
+  bool saw_outside_ = false;
   std::map<uint64_t, std::string> open_;  // calls without an answer
   uint64_t sent_ = 0, session_ = 0, sequence_ = 0;
   bool ended_ = false;  // the session
@@ -211,6 +232,29 @@ TEST(MetaserverRequests, CanaryAChangeOfTheOtherFileSystemIsFound) {
   Life life(1, &served);
   ASSERT_TRUE(life.MakeInTheOther());
   EXPECT_EQ(life.Harm(), "the other file system was changed");
+}
+
+TEST(MetaserverRequests, ATokenForADirectoryReachesNothingElse) {
+  std::map<std::string_view, int> served;
+  test::ForEachSeed(30, [&](uint64_t seed) {
+    Life life(seed, &served);
+    life.Confine();
+    life.Live();
+    EXPECT_FALSE(life.ChangedOutside());
+    EXPECT_FALSE(life.saw_outside());
+  });
+  for (const char* call : {"Create", "Link", "Rename", "Unlink", "AppendChunks", "SetQuota"})
+    EXPECT_GT(served[call], 0) << call;
+  for (const char* call : {"GetRecords", "ReadState", "TakeWriteLease", "CommitTransaction"})
+    EXPECT_EQ(served[call], 0) << call;
+}
+
+TEST(MetaserverRequests, CanaryWithATokenForAllTheOutsideIsSeenAndChanged) {
+  std::map<std::string_view, int> served;
+  Life life(1, &served);
+  life.Live();
+  EXPECT_TRUE(life.ChangedOutside());
+  EXPECT_TRUE(life.saw_outside());
 }
 
 }  // namespace

@@ -434,7 +434,13 @@ expect 0 "kept for" "$curvefs" fs update home --trash 1d
 trashed() { echo x >"$base/taken/gone" && rm "$base/taken/gone" && [ -n "$(find "$mnt"/.trash/*/ -name "*-gone" 2>/dev/null)" ]; }
 wait_for 60 trashed || fail "what is deleted below a directory is not kept"
 [ ! -e "$base/taken/.trash" ] || fail "a directory shows the trash"
+(exec 3<>"$base/taken/open" && rm "$base/taken/open" && head -c 300000 /dev/urandom >&3 && sync /proc/self/fd/3) || fail "a file in the trash is not open any more"
+mkdir "$base/taken/q"
+expect 0 "1MiB" "$curvefs" quota set "$base/taken/q" --bytes 1M
+expect 0 "/q" "$curvefs" quota list "$base/taken"
 "$curvefs" umount "$base/taken" || fail "umount of a directory"
+expect 32 "the token is for a directory" "$curvefs" mount "$place" "$base/taken" --token-file "$base/part" --write-lease
+expect 8 "the token is for a directory" "$curvefs" fsck "$place" --token-file "$base/part"
 "$curvefs" fs token create home --subdir /not/there --out "$base/nowhere" >/dev/null
 expect 32 "/not/there" "$curvefs" mount "$place" "$base/taken" --token-file "$base/nowhere"
 # Past the MDS, as a client would that keeps no rules: metaservers have the last word.
@@ -452,6 +458,12 @@ expect 8 "needs a token" "$curvefs" fsck "$place"
 CURVEFS_TOKEN=$(cat "$base/reader") "$curvefs" mount "$past" "$base/taken" --data "dir:$dir/objects/home" --cluster "$name" --log-file "$base/mount.log" || fail "not mounted past the MDS"
 [ "$(tail -n 1 "$base/taken/f")" = more ] || fail "past the MDS it reads '$(cat "$base/taken/f")'"
 ! mkdir "$base/taken/new" 2>/dev/null || fail "a metaserver lets a token to read write"
+"$curvefs" umount "$base/taken" || fail "umount past the MDS"
+"$curvefs" mount "$past" "$base/taken" --token-file "$base/part" --data "dir:$dir/objects/home" --cluster "$name" --log-file "$base/mount.log" || fail "not mounted past the MDS"
+expect 0 inside cat "$base/taken/team/docs/f"
+expect 1 "Permission denied" cat "$base/taken/f"
+expect 2 "Permission denied" ls "$base/taken/team"
+expect 1 "Permission denied" chmod 777 "$base/taken"
 "$curvefs" umount "$base/taken" || fail "umount past the MDS"
 id=$("$curvefs" fs token list home --json | json "[t['id'] for t in d if t['comment']][0]")
 expect 0 "is revoked" "$curvefs" fs token revoke home "$id"

@@ -128,6 +128,7 @@ Status MdsSession::Mount() {
     fs_ = mounted->fs();
     read_only_ = mounted->read_only();
     subdir_ = mounted->subdir();
+    confined_ = mounted->confined();
   }
   if (mounted->fs().fs_id() != fs_.fs_id()) {
     (void)mds_->Call<proto::UmountFsResponse>("MdsService/UmountFs",

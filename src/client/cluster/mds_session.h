@@ -42,6 +42,7 @@ class MdsSession {
   const proto::FsInfo& fs() const { return fs_; }        // as of the begin
   bool read_only() const { return read_only_; }          // all that the token allows
   const std::string& subdir() const { return subdir_; }  // what the token is for; empty: all
+  bool confined() const { return confined_; }            // metaservers refuse what is outside of that
   // The newest that the MDS has handed out; never waits. kNotFound, with why.
   Result<proto::S3Keys> s3_keys() const;
   uint64_t id() const;
@@ -59,7 +60,7 @@ class MdsSession {
   const MdsSessionOptions options_;
   const std::unique_ptr<MdsClient> mds_;
   proto::FsInfo fs_;
-  bool read_only_ = false;
+  bool read_only_ = false, confined_ = false;
   std::string subdir_;
   uint64_t keys_version_ = 0;  // of s3_keys_; the thread's
   mutable Mutex mu_;

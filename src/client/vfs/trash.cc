@@ -1,10 +1,7 @@
 #include "client/vfs/trash.h"
 
 #include <sys/stat.h>
-#include <time.h>
 
-#include <charconv>
-#include <cstdio>
 #include <utility>
 
 namespace curvefs::client {
@@ -12,34 +9,8 @@ namespace {
 
 constexpr uint32_t kPage = 256;
 constexpr int64_t kHour = 3'600'000'000'000;
-constexpr size_t kHourSize = 13;  // YYYY-MM-DD-HH
 
 }  // namespace
-
-std::string HourName(Timestamp time, PartitionId partition) {
-  const time_t seconds = time.sec();
-  tm parts{};
-  ::gmtime_r(&seconds, &parts);
-  char text[64];
-  std::snprintf(text, sizeof text, "%04d-%02d-%02d-%02d", parts.tm_year + 1900, parts.tm_mon + 1,
-                parts.tm_mday, parts.tm_hour);
-  return partition == PartitionId(0) ? text : text + ("." + std::to_string(partition.value));
-}
-
-std::optional<Timestamp> ParseHourName(std::string_view name) {
-  tm parts{};
-  uint32_t partition = 0;
-  if (name.size() > kHourSize + 1)
-    std::from_chars(name.data() + kHourSize + 1, name.data() + name.size(), partition);
-  if (name.size() < kHourSize || std::sscanf(std::string(name).c_str(), "%4d-%2d-%2d-%2d", &parts.tm_year,
-                                             &parts.tm_mon, &parts.tm_mday, &parts.tm_hour) != 4)
-    return std::nullopt;
-  parts.tm_year -= 1900;
-  parts.tm_mon -= 1;
-  const Timestamp begin = Timestamp::From(::timegm(&parts), 0);
-  if (HourName(begin, PartitionId(partition)) != name) return std::nullopt;
-  return begin;
-}
 
 Result<InodeId> Trash::Make(InodeId parent, std::string_view name, PartitionId partition) {
   uint32_t owner = uid_;
@@ -73,7 +44,7 @@ Result<InodeId> Trash::Directory(InodeId parent, std::string_view name, Partitio
 }
 
 Result<InodeId> Trash::Hour(PartitionId partition, bool anew) {
-  const std::string name = HourName(clock_.Wall(), partition);
+  const std::string name = meta::HourName(clock_.Wall(), partition);
   {
     MutexLock lock(mu_);
     if (const Hours& last = hours_[partition]; !anew && name == last.name) return last.dir;
@@ -135,7 +106,7 @@ Result<std::vector<MetaClient::Listed>> Trash::Due(InodeId top, size_t max) {
     if (page.empty()) break;
     cookie = page.back().cookie;
     for (auto& entry : page) {
-      const auto begin = ParseHourName(entry.name);
+      const auto begin = meta::ParseHourName(entry.name);
       if (begin && begin->ns <= until && entry.dentry.type == S_IFDIR >> 12) due.push_back(std::move(entry));
     }
   }

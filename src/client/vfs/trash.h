@@ -27,10 +27,6 @@ namespace curvefs::client {
 
 using meta::kTrashName;
 
-std::string HourName(Timestamp time, PartitionId partition = PartitionId(0));
-// When the hour begins, whichever partition's it is.
-std::optional<Timestamp> ParseHourName(std::string_view name);
-
 // Thread-safe.
 class Trash {
  public:

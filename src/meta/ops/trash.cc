@@ -1,8 +1,39 @@
 #include "meta/ops/trash.h"
 
+#include <time.h>
+
+#include <charconv>
+#include <cstdio>
+
 #include "meta/ops/create.h"
 
 namespace curvefs::meta {
+
+std::string HourName(Timestamp time, PartitionId partition) {
+  const time_t seconds = time.sec();
+  tm parts{};
+  ::gmtime_r(&seconds, &parts);
+  char text[64];
+  std::snprintf(text, sizeof text, "%04d-%02d-%02d-%02d", parts.tm_year + 1900, parts.tm_mon + 1,
+                parts.tm_mday, parts.tm_hour);
+  return partition == PartitionId(0) ? text : text + ("." + std::to_string(partition.value));
+}
+
+std::optional<Timestamp> ParseHourName(std::string_view name) {
+  constexpr size_t kHourSize = 13;  // YYYY-MM-DD-HH
+  tm parts{};
+  uint32_t partition = 0;
+  if (name.size() > kHourSize + 1)
+    std::from_chars(name.data() + kHourSize + 1, name.data() + name.size(), partition);
+  if (name.size() < kHourSize || std::sscanf(std::string(name).c_str(), "%4d-%2d-%2d-%2d", &parts.tm_year,
+                                             &parts.tm_mon, &parts.tm_mday, &parts.tm_hour) != 4)
+    return std::nullopt;
+  parts.tm_year -= 1900;
+  parts.tm_mon -= 1;
+  const Timestamp begin = Timestamp::From(::timegm(&parts), 0);
+  if (HourName(begin, PartitionId(partition)) != name) return std::nullopt;
+  return begin;
+}
 
 std::string TrashName(InodeId parent, InodeId inode, std::string_view name) {
   std::string out = std::to_string(parent.value) + "-" + std::to_string(inode.value) + "-";
@@ -52,6 +83,7 @@ Result<bool> MoveToTrash(Txn& txn, Inode* parent, std::string_view name, Inode* 
   txn.PassQuotas();
   CURVEFS_CHECK_OK(txn.RemoveDentry(parent, name, child));
   txn.AddDentry(&*hour, kept, child);
+  child->former_home = parent->id;
   child->ctime = txn.now();
   txn.PutInode(*child);
   txn.PutInode(*parent);

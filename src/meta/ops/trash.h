@@ -2,6 +2,7 @@
 // the hour, which lies in the trash directory, and move there what they would have removed.
 #pragma once
 
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -10,6 +11,11 @@
 namespace curvefs::meta {
 
 inline constexpr std::string_view kTrashName = ".trash";  // in the root directory
+
+// "YYYY-MM-DD-HH" in UTC, and ".PARTITION" but for the first: a directory of the trash.
+std::string HourName(Timestamp time, PartitionId partition = PartitionId(0));
+// When the hour begins, whichever partition's it is.
+std::optional<Timestamp> ParseHourName(std::string_view name);
 
 // "<inode of the directory>-<inode>-<name>": what a name is called in the trash; a long name is cut.
 std::string TrashName(InodeId parent, InodeId inode, std::string_view name);

@@ -34,7 +34,10 @@ void Access::Use(const proto::AccessRules& rules) {
   for (const auto& fs : rules.fs()) {
     Rights& rights = (*table)[fs.fs_id()];
     for (const auto& token : fs.token())
-      rights[token.hash()] = {.read_only = token.read_only(), .until = token.expires_s()};
+      rights[token.hash()] = {
+          .read_only = token.read_only(),
+          .until = token.expires_s(),
+          .subdir = token.subdir().empty() ? nullptr : std::make_shared<std::string>(token.subdir())};
   }
   any_ = !table->empty();
   const MutexLock lock(mu_);
@@ -50,28 +53,28 @@ Status Access::Learn(const proto::AccessRules& rules) {
   return {};
 }
 
-Status Access::Check(const Request& request, Timestamp now) const {
-  if (!any_) return {};
+Result<Access::Subdir> Access::Check(const Request& request, Timestamp now) const {
+  if (!any_) return nullptr;
   std::shared_ptr<const Table> table;
   {
     const MutexLock lock(mu_);
     table = table_;
   }
   const auto fs = table->find(request.fs);
-  if (fs == table->end()) return {};
+  if (fs == table->end()) return nullptr;
   const std::string name = "file system " + std::to_string(request.fs);
   if (request.token.empty())
-    return {Code::kNotPermitted, name +
-                                     " needs a token, and the request shows none: mount it with one "
-                                     "(--token-file FILE, or CURVEFS_TOKEN)"};
+    return Fail(Code::kNotPermitted, name +
+                                         " needs a token, and the request shows none: mount it with one "
+                                         "(--token-file FILE, or CURVEFS_TOKEN)");
   const auto right = fs->second.find(net::TokenHash(request.token));
   if (right == fs->second.end())
-    return {Code::kNotPermitted, "that is no token of " + name + ", or none any more"};
+    return Fail(Code::kNotPermitted, "that is no token of " + name + ", or none any more");
   if (right->second.until != 0 && now.sec() >= right->second.until)
-    return {Code::kNotPermitted, "the token of " + name + " has expired"};
+    return Fail(Code::kNotPermitted, "the token of " + name + " has expired");
   if (request.changes && right->second.read_only)
-    return {Code::kNotPermitted, "the token of " + name + " allows to read only"};
-  return {};
+    return Fail(Code::kNotPermitted, "the token of " + name + " allows to read only");
+  return right->second.subdir;
 }
 
 }  // namespace curvefs::metaserver

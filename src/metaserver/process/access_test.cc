@@ -28,7 +28,8 @@ proto::AccessRules Rules() {
 }
 
 Code Ask(const Access& access, uint32_t fs, std::string_view token, bool changes) {
-  return access.Check({.fs = fs, .token = token, .changes = changes}, kNow).code();
+  const auto checked = access.Check({.fs = fs, .token = token, .changes = changes}, kNow);
+  return checked ? Code::kOk : checked.error().code();
 }
 
 void ExpectRules(const Access& access) {

@@ -304,28 +304,27 @@ void MetaServer::Handle(uint16_t number, std::string_view request, Answer answer
   PeekedHeader header;
   if (!Peek(request, &header))
     return answer(EncodeFailure({Code::kInvalid, "a request that is no message of its kind"}, 0, ""));
-  if (Status s = access_->Check({.fs = header.fs, .token = header.token, .changes = ChangesFiles(*method)},
-                                Clock::System().Wall());
-      !s.ok())
-    return answer(EncodeFailure(s, 0, ""));
+  const auto subdir = access_->Check(
+      {.fs = header.fs, .token = header.token, .changes = ChangesFiles(*method)}, Clock::System().Wall());
+  if (!subdir) return answer(EncodeFailure(subdir.error(), 0, ""));
   CopysetLoop& loop = LoopFor(header.copyset);
   const SteadyTime arrived = Clock::System().Steady();
   if (loop.loop().InLoop())
-    return HandleMeta(*method, loop, header.copyset, FsId(header.fs), request, std::move(answer),
+    return HandleMeta(*method, loop, header.copyset, FsId(header.fs), *subdir, request, std::move(answer),
                       std::move(link), arrived);
-  loop.loop().Post([this, method, &loop, header, bytes = std::string(request), answer = std::move(answer),
-                    link = std::move(link), arrived]() mutable {
+  loop.loop().Post([this, method, &loop, header, subdir = *subdir, bytes = std::string(request),
+                    answer = std::move(answer), link = std::move(link), arrived]() mutable {
     if (header.timeout > Duration::zero() && Clock::System().Steady() - arrived > header.timeout)
       return answer(
           EncodeFailure({Code::kUnavailable, "the request waited for longer than its time-out"}, 0, ""));
-    HandleMeta(*method, loop, header.copyset, FsId(header.fs), bytes, std::move(answer), std::move(link),
-               arrived);
+    HandleMeta(*method, loop, header.copyset, FsId(header.fs), subdir, bytes, std::move(answer),
+               std::move(link), arrived);
   });
 }
 
 void MetaServer::HandleMeta(const MetaMethod& method, CopysetLoop& loop, raft::GroupId id, FsId fs,
-                            std::string_view request, Answer answer, std::shared_ptr<ClientLink> link,
-                            SteadyTime arrived) {
+                            Access::Subdir subdir, std::string_view request, Answer answer,
+                            std::shared_ptr<ClientLink> link, SteadyTime arrived) {
   HeldCopyset* held = loop.Find(id);
   if (held == nullptr) {
     // It may have been moved away: no inode and no name is missing, the client has to ask somebody else.
@@ -337,6 +336,7 @@ void MetaServer::HandleMeta(const MetaMethod& method, CopysetLoop& loop, raft::G
   // The histograms: answers come while the copyset is closed at the latest.
   MetaTarget target = held->target;
   target.let_in = fs;
+  target.subdir = std::move(subdir);
   target.link = std::move(link);
   method.run(target, request,
              [&of_copyset, &of_method, arrived, answer = std::move(answer)](std::string bytes) {

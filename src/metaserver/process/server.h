@@ -105,8 +105,8 @@ class MetaServer final : public raft::NetTransport::Receiver {
   Status Listen();
   void EndLoops();
   void HandleMeta(const MetaMethod& method, CopysetLoop& loop, raft::GroupId id, FsId fs,
-                  std::string_view request, Answer answer, std::shared_ptr<ClientLink> link,
-                  SteadyTime arrived);
+                  Access::Subdir subdir, std::string_view request, Answer answer,
+                  std::shared_ptr<ClientLink> link, SteadyTime arrived);
 
   ServerOptions options_;
   std::unique_ptr<ServerDir> dir_;

@@ -1,0 +1,87 @@
+#include "meta/subtree.h"
+
+#include <gtest/gtest.h>
+
+#include "meta/ops/content.h"
+#include "meta/ops/create.h"
+#include "meta/ops/names.h"
+#include "meta/ops/rename.h"
+#include "meta/ops/trash.h"
+
+namespace curvefs::meta {
+namespace {
+
+constexpr Timestamp kNow{1'700'000'000'000'000'000};
+constexpr Code kInside = Code::kOk, kOutside = Code::kAccessDenied;
+
+struct Nothing final : kv::View {
+  Status Get(std::string_view, std::string*) const override { return Code::kNotFound; }
+  Status Scan(std::string_view, std::string_view, const Visitor&) const override { return {}; }
+};
+
+// The subtree is /home/ann.
+class SubtreeTest : public testing::Test {
+ protected:
+  InodeId Make(InodeId parent, std::string_view name, uint32_t type = S_IFDIR) {
+    return Create(txn, {.parent = parent, .name = name, .mode = type | 0700}).value().id;
+  }
+  bool Move(InodeId from, std::string_view name, InodeId to) {
+    return Rename(txn, {.parent = from, .name = name, .new_parent = to, .new_name = name}).has_value();
+  }
+  Subtree Tree() { return Subtree::At(txn, "/home/ann").value(); }
+  Code Where(InodeId inode) { return Tree().CheckInode(inode).code(); }
+
+  Nothing nothing;
+  FsContext fs;
+  Txn txn{nothing, fs, kNow};
+  const InodeId root = MakeRoot(txn, 0755, 7, 0).id, home = Make(root, "home");
+  const InodeId ann = Make(home, "ann"), bob = Make(home, "bob"), dir = Make(ann, "dir");
+  const InodeId hers = Make(dir, "hers", S_IFREG), his = Make(bob, "his", S_IFREG);
+  const InodeId trash = Make(root, kTrashName), hour = Make(trash, HourName(kNow));
+};
+
+TEST_F(SubtreeTest, OfTheOutsideOnlyTheWayIsSeen) {
+  for (const InodeId inode : {ann, dir, hers}) EXPECT_EQ(Where(inode), kInside);
+  for (const InodeId inode : {root, home, bob, his, trash, hour}) EXPECT_EQ(Where(inode), kOutside);
+  EXPECT_EQ(Tree().CheckGetInode(home).code(), kInside);
+  EXPECT_EQ(Tree().CheckGetInode(bob).code(), kOutside);
+  EXPECT_EQ(Tree().CheckLookup(home, "ann", kNow).code(), kInside);
+  for (const char* name : {"bob", "nobody", "home"})
+    EXPECT_EQ(Tree().CheckLookup(home, name, kNow).code(), kOutside);
+}
+
+TEST_F(SubtreeTest, ItFollowsMovesAndLinks) {
+  for (const InodeId in : {root, bob, dir}) ASSERT_TRUE(Link(txn, his, in, "link").has_value());
+  EXPECT_EQ(Where(his), kInside);
+  ASSERT_TRUE(Move(ann, "dir", bob));
+  for (const InodeId inode : {dir, hers, his}) EXPECT_EQ(Where(inode), kOutside);
+  ASSERT_TRUE(Move(home, "ann", root));
+  EXPECT_EQ(Where(ann), kOutside);
+}
+
+TEST_F(SubtreeTest, WhatIsDeletedStaysWhereItWas) {
+  ASSERT_TRUE(Unlink(txn, dir, "hers", InodeId()) && RemoveDirectory(txn, ann, "dir", InodeId()));
+  EXPECT_EQ(Where(hers), kInside);
+  ASSERT_TRUE(KeepOrphansInside(txn, ann).ok() && Reclaim(txn, dir, 10).value());
+  EXPECT_EQ(Where(hers), kInside);
+  ASSERT_TRUE(Unlink(txn, bob, "his", InodeId()).has_value());
+  EXPECT_EQ(Where(his), kOutside);
+}
+
+TEST_F(SubtreeTest, TheTrashIsNoWayOut) {
+  ASSERT_TRUE(Unlink(txn, dir, "hers", hour) && RemoveDirectory(txn, ann, "dir", hour) &&
+              Unlink(txn, bob, "his", hour));
+  EXPECT_EQ(Where(hers), kInside);
+  EXPECT_EQ(Where(his), kOutside);
+  EXPECT_EQ(Tree().CheckDirectory(dir).code(), Code::kNotFound);
+  EXPECT_EQ(Tree().CheckLookup(hour, TrashName(bob, his, "his"), kNow).code(), kOutside);
+  EXPECT_EQ(Tree().CheckCreate(trash, HourName(kNow), S_IFDIR | 0700, 7, kNow).code(), kInside);
+  EXPECT_EQ(Tree().CheckCreate(trash, HourName(kNow), S_IFDIR | 0777, 7, kNow).code(), kOutside);
+  EXPECT_EQ(Tree().CheckCreate(trash, HourName(kNow), S_IFDIR | 0700, 8, kNow).code(), kOutside);
+  EXPECT_EQ(Tree().CheckCreate(trash, "2030-01-01-00", S_IFDIR | 0700, 7, kNow).code(), kOutside);
+  ASSERT_TRUE(Move(trash, HourName(kNow), bob));
+  EXPECT_EQ(Where(hers), kOutside);
+}
+
+}  // namespace
+}  // namespace curvefs::meta
