@@ -1,9 +1,11 @@
 #include "fuse/channel.h"
 
 #include <fcntl.h>
+#include <linux/capability.h>
 #include <spawn.h>
 #include <sys/ioctl.h>
 #include <sys/mount.h>
+#include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
@@ -22,6 +24,11 @@
 
 namespace curvefs::fuse {
 namespace {
+
+// By itself, without fusermount3: root, or a service that was given CAP_SYS_ADMIN.
+bool MayMount() {
+  return ::geteuid() == 0 || ::prctl(PR_CAP_AMBIENT, PR_CAP_AMBIENT_IS_SET, CAP_SYS_ADMIN, 0, 0) == 1;
+}
 
 constexpr char kDevice[] = "/dev/fuse";
 constexpr char kFusermount[] = "fusermount3";
@@ -148,7 +155,7 @@ uint64_t DeviceOf(const std::string& mountpoint) {
 void RemoveDeadMount(const std::string& mountpoint) {
   struct statfs st;
   if (::statfs(mountpoint.c_str(), &st) == 0 || errno != ENOTCONN) return;
-  if (::geteuid() == 0)
+  if (MayMount())
     ::umount2(mountpoint.c_str(), MNT_DETACH | UMOUNT_NOFOLLOW);
   else
     (void)RunFusermount({"-u", "-z", "--", mountpoint}, -1).ok();
@@ -179,7 +186,7 @@ Result<std::unique_ptr<Channel>> Channel::Mount(const std::string& mountpoint, c
   if (::stat(resolved, &st) < 0) return Fail(FromErrno(errno, mountpoint));
   if (!S_ISDIR(st.st_mode)) return Fail(Code::kNotDirectory, mountpoint + " is not a directory");
   CURVEFS_TRY(int fd,
-              ::geteuid() == 0 ? MountAsRoot(resolved, st.st_mode, options) : MountAsUser(resolved, options));
+              MayMount() ? MountAsRoot(resolved, st.st_mode, options) : MountAsUser(resolved, options));
   return std::unique_ptr<Channel>(new Channel(fd, resolved));
 }
 
@@ -213,7 +220,7 @@ Status Channel::Unmount(bool lazy) {
   if (mountpoint_.empty()) return {};
   if (uint64_t device = DeviceOf(mountpoint_); device != 0 && device != device_)
     return {};  // not ours any more
-  if (::geteuid() == 0) {
+  if (MayMount()) {
     if (::umount2(mountpoint_.c_str(), UMOUNT_NOFOLLOW | (lazy ? MNT_DETACH : 0)) == 0) return {};
     if (errno == EINVAL || errno == ENOENT) return {};  // not mounted any more
     return FromErrno(errno, "unmount " + mountpoint_);

@@ -3,12 +3,12 @@
 
 A cluster of `curvefs cluster up`, mounted twice, under a load that keeps a manifest of what was fsynced
 (test/crash/crash_writer.cc), while processes of every sort are killed (SIGKILL) and stopped (SIGSTOP), ports are
-cut off in one direction or both, the disk of a metaserver and of an etcd member is full, other disks are slow, and
-everything loses its power. Then all is made well, and: every promise holds on both mounts, both list the same tree, link counts
+cut off in one direction or both, the disk of a metaserver, of an etcd member and the write-back cache of a mount are full, other disks are slow, and
+everything loses its power, and with it what was not synced. Then all is made well, and: every promise holds on both mounts, both list the same tree, link counts
 are right, the replicas hold the same, and `curvefs fsck --deep` finds nothing. In the end the checks are held against damage of ours (canaries).
 
 With several partitions names are moved and linked between them meanwhile (partitions_storm.py). With --s3 the data are on the tests' S3
-server, which refuses and resets some requests, and is stopped at times. Now and then a mount is stopped for longer than its session lasts.
+server, which refuses and resets some requests, and is stopped at times. Now and then a mount is stopped or cut off, also for longer than its session lasts.
 
 In namespaces of its own: needs root, and leaves nothing mounted. Without what it needs it exits with 77. What
 was done, when, is printed; --seed does the same in the same order again, the moments differ.
@@ -16,12 +16,14 @@ was done, when, is printed; --seed does the same in the same order again, the mo
 import argparse
 import concurrent.futures
 import ctypes
+import fcntl
 import json
 import os
 import random
 import shutil
 import signal
 import stat
+import struct
 import subprocess
 import sys
 import tempfile
@@ -32,6 +34,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 TMPFS_MB = 256  # the disks that get full; the state grows for as long as the load lasts, and is there twice at times
 SESSION = 30  # seconds, as the metaservers have it
 STORM = [sys.executable, f"{HERE}/partitions_storm.py"]
+CAPABILITIES = "+sys_admin,+dac_override"  # of a mount
 PATIENCE = 180  # seconds for what must come
 
 
@@ -134,9 +137,42 @@ def slow_disk(path):
     return None
 
 
+class VolatileDisk:
+    """An ext4 on a loop device that can lose what was not synced."""
+
+    def __init__(self, image, path):
+        self.path = path
+        run("truncate", "-s", "64G", image)
+        run("mkfs.ext4", "-q", "-J", "size=64", image)
+        done = run("losetup", "--find", "--show", image, check=False)
+        if done.returncode != 0:
+            skip(f"no loop device: {done.stdout.strip()}")
+        self.device = done.stdout.strip()
+        self.held = os.open(self.device, os.O_RDONLY)
+        run("losetup", "--detach", self.device)  # once this process and its mounts are gone
+        os.mkdir(path)
+        self.mount()
+
+    def mount(self):
+        run("mount", "-o", "noinit_itable", self.device, self.path)
+
+    def cut_power(self):
+        """Nobody uses it any more. What was mounted below it is not afterwards."""
+        shutdown, no_log_flush = 0x8004587D, 2  # EXT4_IOC_SHUTDOWN of linux/ext4.h
+        canary = f"{self.path}/unsynced-{time.monotonic_ns()}"
+        with open(canary, "wb", buffering=0) as f:
+            f.write(b"lost")
+            fcntl.ioctl(f, shutdown, struct.pack("I", no_log_flush))
+        await_that("the disk is unmounted", lambda: run("umount", "-R", self.path))
+        self.mount()
+        if os.path.exists(canary) and os.path.getsize(canary) > 0:
+            raise RuntimeError("the power cut has kept what was not synced")
+
+
 class Mount:
-    def __init__(self, cluster, number):
-        self.cluster, self.number = cluster, number
+    def __init__(self, cluster, number, *options):
+        self.cluster, self.number, self.options = cluster, number, options
+        self.uid = 60000 + number  # by which its packets are told from others'
         self.path = f"{cluster.base}/mnt{number}"
         os.mkdir(self.path)
         self.process = self.writer = self.storm = None
@@ -146,8 +182,10 @@ class Mount:
 
     def attach(self):
         with open(f"{self.cluster.base}/mount{self.number}.log", "ab") as log:
-            self.process = subprocess.Popen([self.cluster.curvefs, "mount", "-f", f"mds://{self.cluster.mds}/home", self.path],
-                                            stdout=log, stderr=log)
+            self.process = subprocess.Popen(["setpriv", "--reuid", str(self.uid), "--securebits", "+no_setuid_fixup",
+                                             "--inh-caps", CAPABILITIES, "--ambient-caps", CAPABILITIES,
+                                             self.cluster.curvefs, "mount", "-f", "--allow-other", f"mds://{self.cluster.mds}/home", self.path,
+                                             *self.options], stdout=log, stderr=log)
         # Asked in a process of its own: it may have to wait.
         await_that(f"mount {self.number}", lambda: os.path.ismount(self.path) and
                    run("stat", self.path + "/.", check=False, timeout=60).returncode == 0)
@@ -198,11 +236,13 @@ class Mount:
 class Cluster:
     def __init__(self, base, args):
         self.base, self.curvefs, self.writer, self.seed = base, args.curvefs, args.writer, args.seed
-        self.dir = base + "/cluster"
+        self.disk = VolatileDisk(base + "/image", base + "/disk")
+        self.dir = self.disk.path + "/cluster"
         self.mds = self.s3 = None
         self.storms = args.partitions > 1
         self.disk_mb = TMPFS_MB + int(args.seconds / 5)
         self.disks = {}  # name of a process: its directory, a tmpfs
+        self.bound = []  # (one of those, where its process has it)
 
     def up(self):
         run(self.curvefs, "cluster", "up", self.dir)
@@ -230,17 +270,26 @@ class Cluster:
                 ports.append(int(line.split()[3].rsplit(":", 1)[1]))
         return sorted(set(ports))
 
-    def small_disk(self, name):
+    def small_disk(self, name, size_mb):
+        self.disks[name] = place = f"{self.base}/{name}.disk"
+        os.mkdir(place)
+        run("mount", "-t", "tmpfs", "-o", f"size={size_mb}m,mode=700", "nemesis", place)
+        return place
+
+    def cut_power(self):
+        self.disk.cut_power()
+        for pair in self.bound:
+            run("mount", "--bind", *pair)
+
+    def move_to_small_disk(self, name):
         """Moves what the process has to a small file system of its own."""
         place = f"{self.dir}/{name}"
         run(self.curvefs, "cluster", "kill", self.dir, name)
-        shutil.move(place, place + ".moved")
-        os.mkdir(place, 0o700)
-        run("mount", "-t", "tmpfs", "-o", f"size={self.disk_mb}m,mode=700", "nemesis", place)
-        run("cp", "-a", place + ".moved/.", place)
-        shutil.rmtree(place + ".moved")
+        small = self.small_disk(name, self.disk_mb)
+        run("cp", "-a", place + "/.", small)
+        run("mount", "--bind", small, place)
+        self.bound.append((small, place))
         run(self.curvefs, "cluster", "start", self.dir, name)
-        self.disks[name] = place
 
     def healthy(self):
         return run(self.curvefs, "status", check=False).returncode == 0
@@ -257,6 +306,15 @@ def go_on(pid):
         os.kill(pid, signal.SIGCONT)
     except ProcessLookupError:
         pass
+
+
+def add_rules(rules):
+    """Of routing. Returns how they are taken away."""
+    def each(verb):
+        for rule in rules:
+            run("ip", "rule", verb, "pref", "10", *rule.split())
+    each("add")
+    return lambda: each("del")
 
 
 class Nemesis:
@@ -298,13 +356,12 @@ class Nemesis:
         for port in ports:
             rules += [f"ipproto tcp dport {port} blackhole"] if "to" in way.split() else []
             rules += [f"ipproto tcp sport {port} blackhole"] if "from" in way else []
-        for rule in rules:
-            run("ip", "rule", "add", "pref", "10", *rule.split())
+        return add_rules(rules)
 
-        def mend():
-            for rule in rules:
-                run("ip", "rule", "del", "pref", "10", *rule.split())
-        return mend
+    def deed_unplug(self, mount=None):
+        mount = mount or self.rng.choice(self.mounts)
+        self.say(f"cut from mount {mount.number}")
+        return add_rules([f"uidrange {mount.uid}-{mount.uid} blackhole"])
 
     def deed_fill(self):
         name = self.rng.choice(sorted(self.cluster.disks))
@@ -319,8 +376,9 @@ class Nemesis:
         return lambda: os.path.exists(filler) and os.remove(filler)
 
     def deed_slow(self):
-        name = self.rng.choice([n for n in sorted(self.cluster.pids()) if n[:4] in ("etcd", "meta") and n not in self.cluster.disks])
-        pid, writes = self.cluster.pids()[name], self.rng.choice([5, 20, 60])
+        pids = {**self.cluster.pids(), **{f"mount{m.number}": m.process.pid for m in self.mounts}}
+        name = self.rng.choice([n for n in sorted(pids) if not n.startswith("mds") and n not in self.cluster.disks])
+        pid, writes = pids[name], self.rng.choice([5, 20, 60])
         self.say(f"the disk of {name} is slow: {writes} writes per second")
         return self.disk.slow(pid, writes)
 
@@ -334,20 +392,20 @@ class Nemesis:
             mount.load()
         return again
 
-    def deed_pause(self):
-        mount = self.rng.choice(self.mounts)
+    def deed_pause(self, mount=None):
+        mount = mount or self.rng.choice(self.mounts)
         self.say(f"stop mount {mount.number}")
         mount.process.send_signal(signal.SIGSTOP)
         return lambda: mount.process.send_signal(signal.SIGCONT)
 
     def deed_silence(self):
         mount = self.rng.choice(self.mounts)
-        self.say(f"stop mount {mount.number} until its session has ended")
-        mount.process.send_signal(signal.SIGSTOP)
+        mend = self.rng.choice([self.deed_pause, self.deed_unplug])(mount)
+        self.say("until its session has ended")
         threading.Event().wait(SESSION + 2)
 
         def again():  # what was under way may fail: nobody knows any more what became of it
-            mount.process.send_signal(signal.SIGCONT)
+            mend()
             mount.stop_load()
             mount.load()
         return again
@@ -358,7 +416,7 @@ class Nemesis:
         return lambda: self.cluster.s3.send_signal(signal.SIGCONT)
 
     def deed_power(self):
-        self.say("power off: every process is killed")
+        self.say("power off: every process is killed, and the disk loses what was not synced")
         pids = self.cluster.pids()
         supervisor = int(run("ps", "-o", "ppid=", "-p", str(pids["mds1"])).stdout)
         for pid in [supervisor, *pids.values()]:
@@ -368,6 +426,7 @@ class Nemesis:
                 pass  # the supervisor's end took it along
         for mount in self.mounts:
             mount.kill()
+        self.cluster.cut_power()
 
         def on():
             await_that("the cluster is up", lambda: self.cluster.up() or True)
@@ -540,12 +599,12 @@ def main():
     mounts, bad, nemesis = [], [], None
     try:
         cluster.up()
-        cluster.small_disk("metaserver3")
-        cluster.small_disk("etcd3")
+        cluster.move_to_small_disk("metaserver3")
+        cluster.move_to_small_disk("etcd3")
         data = cluster.start_s3() if args.s3 else [f"dir:{cluster.dir}/objects/home"]
         run(args.curvefs, "fs", "create", "home", "--partitions", str(args.partitions), "--data", *data)
         await_that("the cluster is healthy", cluster.healthy)
-        mounts = [Mount(cluster, 1), Mount(cluster, 2)]
+        mounts = [Mount(cluster, 1), Mount(cluster, 2, "--writeback", "--cache-dir", cluster.small_disk("mount2", TMPFS_MB))]
         for mount in mounts:
             mount.attach()
         for i in range(6 if cluster.storms else 0):  # below the root they are spread, and they keep their partitions
@@ -554,8 +613,8 @@ def main():
         for mount in mounts:
             mount.load()
         nemesis = Nemesis(cluster, mounts, rng)
-        deeds = args.deeds.split(",") if args.deeds else ["kill", "stop", "cut", "fill", "slow", "client", "pause", "silence", "power"] + ["store"] * args.s3
-        nemesis.disk = slow_disk(base)
+        deeds = args.deeds.split(",") if args.deeds else ["kill", "stop", "cut", "fill", "slow", "client", "pause", "unplug", "silence", "power"] + ["store"] * args.s3
+        nemesis.disk = slow_disk(cluster.dir)
         if "slow" in deeds and nemesis.disk is None:
             print("NOT TESTED: slow disks: no control groups here, or the files are on no disk", file=sys.stderr)
             deeds.remove("slow")
@@ -591,7 +650,7 @@ def main():
         run(args.curvefs, "cluster", "down", "--force", cluster.dir, check=False)
         if cluster.s3:
             cluster.s3.kill()
-        for place in cluster.disks.values():
+        for place in (*cluster.disks.values(), cluster.disk.path):
             if bad and args.keep:
                 run("cp", "-a", place, place + ".kept", check=False)
             run("umount", "-l", place, check=False)
