@@ -125,6 +125,28 @@ Result<InodeId> ClusterFs::FindRootOf(const std::string& subdir) {
   return at;
 }
 
+// Those that a mount takes when it is alone. Gives who says which closed files may wait; null: none may.
+Result<client::KeptBack*> ClusterFs::UseLeases(const ClusterFsOptions& options) {
+  const bool confined = session_ && session_->confined();
+  client::CopysetClient* sole = meta_->SoleCopyset().copyset;
+  if (options.write_lease && (confined || sole == nullptr))
+    return Fail(
+        Code::kNotSupported,
+        (confined ? "--write-lease takes the whole file system, and the token is for a directory"
+                  : "--write-lease is for file systems of one partition, and " + place_ + " has several") +
+            "; leave it out, or take --early-answers");
+  if (read_only_ || confined || sole == nullptr) return nullptr;
+  auto store = [this](const std::vector<InodeId>& inodes) { return vfs_->Store(inodes).ok(); };
+  if (options.write_lease) {
+    leased_ = std::make_unique<client::LeasedMeta>(
+        *meta_, client::WriteLease::Options{.store = store, .timeout = options.timeout});
+    return options.keep_back ? &leased_->kept_back() : nullptr;
+  }
+  if (options.keep_back)
+    content_ = std::make_unique<client::ContentLease>(*sole, client::ContentLease::Options{.store = store});
+  return content_.get();
+}
+
 Result<std::unique_ptr<ClusterFs>> ClusterFs::Open(Disk& disk, ClusterFsOptions options) {
   std::unique_ptr<ClusterFs> fs(new ClusterFs);
   const bool by_name = options.place.by_name();
@@ -181,26 +203,7 @@ Result<std::unique_ptr<ClusterFs>> ClusterFs::Open(Disk& disk, ClusterFsOptions 
     server->Serve(request, reply);
   };
   options.vfs.control_uid = ::geteuid();
-  const bool confined = by_name && fs->session_->confined();
-  if (options.write_lease && confined)
-    return Fail(Code::kNotSupported,
-                "--write-lease takes the whole file system, and the token is for a directory; leave it out, "
-                "or take --early-answers");
-  if (options.write_lease && fs->meta_->SoleCopyset().meta == nullptr)
-    return Fail(Code::kNotSupported, "--write-lease is for file systems of one partition, and " + fs->place_ +
-                                         " has several; leave it out, or take --early-answers");
-  if (options.write_lease && !options.vfs.read_only)
-    fs->leased_ = std::make_unique<client::LeasedMeta>(
-        *fs->meta_, client::WriteLease::Options{.timeout = options.timeout});
-  if (options.keep_back && !confined && !options.vfs.read_only && !fs->leased_ &&
-      fs->meta_->SoleCopyset().copyset != nullptr) {
-    fs->content_ = std::make_unique<client::ContentLease>(
-        *fs->meta_->SoleCopyset().copyset,
-        client::ContentLease::Options{.store = [p = fs.get()](const std::vector<InodeId>& inodes) {
-          return p->vfs_->Store(inodes).ok();
-        }});
-    options.vfs.kept_back = fs->content_.get();
-  }
+  CURVEFS_TRY(options.vfs.kept_back, fs->UseLeases(options));
   fs->vfs_ =
       std::make_unique<client::Vfs>(fs->meta(), *fs->objects_, options.cache, options.vfs, Clock::System());
   if (fs->session_) {
@@ -213,7 +216,7 @@ Result<std::unique_ptr<ClusterFs>> ClusterFs::Open(Disk& disk, ClusterFsOptions 
   if (!options.vfs.read_only) {
     fs->freed_ = std::make_unique<client::FreedObjects>(*fs->meta_, *fs->objects_, found.fs, kLookForFreed,
                                                         std::move(rounds));
-    if (by_name && !confined) fs->trash_ = std::make_unique<TrashLoop>(*fs->vfs_);
+    if (by_name && !fs->session_->confined()) fs->trash_ = std::make_unique<TrashLoop>(*fs->vfs_);
   }
   return fs;
 }
@@ -257,10 +260,9 @@ ClusterFs::~ClusterFs() {
     const MutexLock lock(news_mu_);
     takes_news_ = false;
   }
-  if (content_) {  // it uses the vfs
-    StopCalls();
-    content_->Finish();
-  }
+  if (content_ || leased_) StopCalls();  // they use the vfs
+  if (content_) content_->Finish();
+  if (leased_) leased_->Finish();
   if (waiting_) waiting_->Stop();
   if (mds_) mds_->Stop();
 }

@@ -81,6 +81,7 @@ class ClusterFs {
   };
   Result<Found> FindByCopyset(Disk& disk, const ClusterFsOptions& options);
   Result<Found> FindByName(Disk& disk, const ClusterFsOptions& options);
+  Result<client::KeptBack*> UseLeases(const ClusterFsOptions& options);
   void StopCalls();
   Status FinishUploads();
   Result<InodeId> FindRootOf(const std::string& subdir);

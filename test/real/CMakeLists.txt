@@ -46,6 +46,8 @@ set_tests_properties(real_postgres PROPERTIES LABELS real SKIP_RETURN_CODE 77 TI
 if(CURVEFS_RAFT)
   add_test(NAME real_cluster COMMAND sh ${CMAKE_CURRENT_SOURCE_DIR}/cluster.sh --curvefs $<TARGET_FILE:curvefs>)
   add_test(NAME real_cluster_posix COMMAND sh ${CMAKE_CURRENT_SOURCE_DIR}/cluster.sh --curvefs $<TARGET_FILE:curvefs> posix)
+  add_test(NAME real_cluster_write_lease COMMAND sh ${CMAKE_CURRENT_SOURCE_DIR}/cluster.sh --curvefs $<TARGET_FILE:curvefs> shared locks)
+  set_tests_properties(real_cluster_write_lease PROPERTIES LABELS "real;full" TIMEOUT 1800 RUN_SERIAL ON ENVIRONMENT CURVEFS_WRITE_LEASE=true)
   # A whole cluster by `curvefs cluster up`, mounted by name. Elections have real time limits.
   add_test(NAME real_cluster_mds COMMAND sh ${CMAKE_CURRENT_SOURCE_DIR}/mds_mount.sh --curvefs $<TARGET_FILE:curvefs>)
   add_test(NAME real_cluster_data COMMAND sh ${CMAKE_CURRENT_SOURCE_DIR}/mds_data.sh --curvefs $<TARGET_FILE:curvefs>)

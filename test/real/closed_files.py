@@ -18,6 +18,10 @@ def stats():
         return {name: int(value) for name, value in (line.split() for line in lines)}
 
 
+def kept_back():
+    return sum(value for name, value in stats().items() if name.endswith("_lease_files"))
+
+
 def write(path, content, mode="wb"):
     with open(path, mode) as f:
         f.write(content)
@@ -37,8 +41,8 @@ class Burst:
     def __init__(self, name, rng):
         self.dir, self.there, self.files = f"{mount}/{name}", f"{other}/{name}", {}
         os.mkdir(self.dir)
-        before, end = stats()["content_lease_files"], time.monotonic() + PATIENCE
-        while stats()["content_lease_files"] < before + 20:
+        before, end = kept_back(), time.monotonic() + PATIENCE
+        while kept_back() < before + 20:
             assert time.monotonic() < end, f"nothing is kept back though nobody else is there: {stats()}"
             for _ in range(10):
                 self.one(rng)

@@ -10,6 +10,7 @@ import time
 mount, other = sys.argv[1:3]
 TIME = 1_000_000_000
 PATIENCE = 90  # seconds until a mount is alone again, after others have often wanted to look
+WRITE_LEASE = "CURVEFS_WRITE_LEASE" in os.environ
 alone = False  # the other mount looks only at the end
 later = []     # what it is to see then
 
@@ -21,7 +22,7 @@ def counter(name):
 
 def become_alone():
     end = time.monotonic() + PATIENCE
-    while counter("content_lease_held") == 0:
+    while counter("write_lease_held" if WRITE_LEASE else "content_lease_held") == 0:
         assert time.monotonic() < end, "nothing is kept back though nobody else is there"
         for _ in range(10):
             with tempfile.NamedTemporaryFile(dir=mount + "/late") as f:
@@ -87,6 +88,8 @@ def an_archive_is_unpacked():
         g.unpack(owner=0)
         g.close()
     asked, enough = counter("meta_calls") - before, 100 if alone else 200
+    if WRITE_LEASE and not alone:
+        enough += 100  # who has tried for the lease has forgotten which names there are
     assert asked < enough * 3 / 2, f"{asked} requests for 100 files, about {enough} are enough"
 
 

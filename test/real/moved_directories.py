@@ -85,7 +85,19 @@ def moves(top, there):
     return longest
 
 
-for test in (names_are_not_asked_for_again, whoever_moves_a_directory_is_waited_for):
+def also_by_who_has_the_write_lease():
+    os.makedirs(mount + "/moved.leased/a")
+    end = time.monotonic() + 90
+    while counter("write_lease_held") == 0:
+        assert time.monotonic() < end, "the lease is not taken though nobody else is there"
+        os.utime(mount + "/moved.leased")
+    os.mkdir(mount + "/moved.leased/a/b")
+    os.rename(other + "/moved.leased/a/b", other + "/moved.leased/b")
+    assert is_gone(mount + "/moved.leased/a/b"), "still there"
+
+
+leased = [also_by_who_has_the_write_lease] if "CURVEFS_WRITE_LEASE" in os.environ else []
+for test in (*leased, names_are_not_asked_for_again, whoever_moves_a_directory_is_waited_for):
     test()
     print(f"{test.__name__}: ok")
 for name in os.listdir(mount):

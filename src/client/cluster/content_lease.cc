@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/log.h"
 #include "client/cluster/pause.h"
 
 namespace curvefs::client {
@@ -64,8 +63,8 @@ std::string ContentLease::StatsText() {
            {"taken", counters_.taken},
            {"refused", counters_.refused},
            {"wanted", counters_.wanted},
-           {"files", counters_.files},
-           {"lost", counters_.lost},
+           {"files", files_kept()},
+           {"lost", files_lost()},
        }) {
     text += std::string("content_lease_") + name + " " + std::to_string(value) + "\n";
   }
@@ -85,9 +84,7 @@ bool ContentLease::Keep(InodeId inode, uint64_t version) {
   in_a_row_ = now - std::exchange(used_, now) < kInARow ? in_a_row_ + 1 : 1;
   if (phase_ == Phase::kHeld) {
     if (wanted_ || finish_ || !Holds(now)) return false;
-    kept_[inode] = version;
-    any_ = true;
-    ++counters_.files;
+    AddFile(inode, version);
     return true;
   }
   if (phase_ == Phase::kNone && in_a_row_ > options_.after_files && now >= not_before_ && !finish_) {
@@ -97,71 +94,27 @@ bool ContentLease::Keep(InodeId inode, uint64_t version) {
   return false;
 }
 
-Status ContentLease::MayStore(InodeId inode, const std::function<Result<uint64_t>()>& version) {
-  if (!any_) return {};
-  uint64_t known = 0;
-  {
-    MutexLock lock(mu_);
-    // A mount that has slept asks first whether it has the lease yet.
-    while (!stop_ && kept_.contains(inode) && !Holds(Clock::System().Steady())) {
-      changed_.NotifyAll();
-      changed_.WaitUntil(mu_, Clock::System().Steady() + kAgain);
-    }
-    const auto it = lost_.find(inode);
-    if (it == lost_.end()) return {};
-    known = it->second;
+Status ContentLease::AwaitLease(InodeId inode) {
+  MutexLock lock(mu_);
+  while (!stop_ && IsKept(inode) && !Holds(Clock::System().Steady())) {
+    changed_.NotifyAll();
+    changed_.WaitUntil(mu_, Clock::System().Steady() + kAgain);
   }
-  CURVEFS_TRY(const uint64_t now, version());
-  MutexLock lock(mu_);
-  lost_.erase(inode);
-  if (now == known) return {};
-  ++counters_.lost;
-  Log(LogLevel::kError, "what was written to inode " + std::to_string(inode.value) +
-                            " is lost: this mount was silent for too long, and others have changed the file");
-  return Code::kStale;
-}
-
-void ContentLease::Stored(InodeId inode) {
-  if (!any_) return;
-  MutexLock lock(mu_);
-  kept_.erase(inode);
-  lost_.erase(inode);
-  any_ = !kept_.empty() || !lost_.empty();
-}
-
-// What was kept back was based on the version before, unless others have changed the file too.
-void ContentLease::Cut(InodeId inode, uint64_t length, uint64_t changes, uint64_t version) {
-  if (!any_) return;
-  MutexLock lock(mu_);
-  for (auto* files : {&kept_, &lost_}) {
-    const auto it = files->find(inode);
-    if (it == files->end()) continue;
-    if (length == 0) {
-      files->erase(it);  // nothing is left of it
-    } else if (it->second + changes == version) {
-      it->second = version;
-    }
-  }
+  return {};
 }
 
 // ---- The lease
 
 void ContentLease::Store() {
-  std::vector<InodeId> inodes;
   uint64_t number = 0;
   {
     MutexLock lock(mu_);
     number = stores_;
-    for (const auto& [inode, version] : kept_) inodes.push_back(inode);
   }
-  const bool all = options_.store(inodes);
+  const bool all = StoreKept(options_.store);
   MutexLock lock(mu_);
-  if (all) {
-    for (const InodeId inode : inodes) kept_.erase(inode);  // also those that have been deleted
-  } else {
-    not_before_ = Clock::System().Steady() + kLongestPause;  // files are stored as they are closed
-  }
-  if (phase_ != Phase::kStoring || number != stores_) return;  // that was of a lease before
+  if (!all) not_before_ = Clock::System().Steady() + kLongestPause;  // files are stored as they are closed
+  if (phase_ != Phase::kStoring || number != stores_) return;        // that was of a lease before
   phase_ = Phase::kReturning;
   changed_.NotifyAll();
 }
@@ -239,9 +192,7 @@ void ContentLease::Leave() {
     not_before_ = std::max(not_before_, now + pause_);
   }
   phase_ = Phase::kNone;
-  lost_.merge(kept_);  // what could not be stored: others may come first now
-  kept_.clear();
-  any_ = !lost_.empty();
+  ExposeKept();
   wanted_ = false;
   in_a_row_ = 0;
 }

@@ -7,26 +7,21 @@
 // Thread-safe.
 #pragma once
 
-#include <atomic>
-#include <functional>
-#include <map>
 #include <string>
 #include <thread>
-#include <vector>
 
 #include "base/clock.h"
 #include "base/later.h"
 #include "base/mutex.h"
 #include "client/cluster/copyset_client.h"
-#include "client/vfs/vfs.h"
+#include "client/cluster/kept_files.h"
 
 namespace curvefs::client {
 
-class ContentLease final : public KeptBack {
+class ContentLease final : public KeptFiles {
  public:
   struct Options {
-    // Stores what was kept back of those files; false: not all. On a thread of its own.
-    std::function<bool(const std::vector<InodeId>&)> store;
+    StoreFiles store;                                 // on a thread of its own
     int after_files = 3;                              // so many, each closed soon after the one before
     Duration idle = std::chrono::milliseconds(500);   // after so long without a file it is given back
     Duration pause = std::chrono::seconds(1);         // not taken again for so long when others wanted it
@@ -39,10 +34,6 @@ class ContentLease final : public KeptBack {
 
   // Never waits.
   bool Keep(InodeId inode, uint64_t version) override;
-  // Waits for the copyset if the lease may be lost.
-  Status MayStore(InodeId inode, const std::function<Result<uint64_t>()>& version) override;
-  void Stored(InodeId inode) override;
-  void Cut(InodeId inode, uint64_t length, uint64_t changes, uint64_t version) override;
 
   // Gives the lease back, and takes it no more; `store` is not called any more. All has been stored before.
   // Waits for the copyset's answer, or its client's end.
@@ -54,6 +45,7 @@ class ContentLease final : public KeptBack {
 
  private:
   enum class Phase { kNone, kTaking, kHeld, kStoring, kReturning };
+  Status AwaitLease(InodeId inode) override;
   void Run();
   void Take() CURVEFS_REQUIRES(mu_);
   // Tells the copyset that it is still wanted, or no more.
@@ -69,10 +61,6 @@ class ContentLease final : public KeptBack {
   Phase phase_ CURVEFS_GUARDED_BY(mu_) = Phase::kNone;
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false, finish_ CURVEFS_GUARDED_BY(mu_) = false;
   bool wanted_ CURVEFS_GUARDED_BY(mu_) = false;
-  // What was kept back and not stored since, and the version of what was stored before. `lost_`: of a lease
-  // that was taken away, so others may have written it.
-  std::map<InodeId, uint64_t> kept_ CURVEFS_GUARDED_BY(mu_), lost_ CURVEFS_GUARDED_BY(mu_);
-  std::atomic<bool> any_ = false;  // of both
   uint64_t stores_ CURVEFS_GUARDED_BY(mu_) = 0;
   Duration time_ CURVEFS_GUARDED_BY(mu_){};  // for so long after a request that was answered it holds
   SteadyTime until_ CURVEFS_GUARDED_BY(mu_){}, used_ CURVEFS_GUARDED_BY(mu_){},
@@ -81,7 +69,7 @@ class ContentLease final : public KeptBack {
   Duration pause_ CURVEFS_GUARDED_BY(mu_), retry_ CURVEFS_GUARDED_BY(mu_);
   int in_a_row_ CURVEFS_GUARDED_BY(mu_) = 0;
   struct {
-    uint64_t taken = 0, refused = 0, wanted = 0, files = 0, lost = 0;
+    uint64_t taken = 0, refused = 0, wanted = 0;
   } counters_ CURVEFS_GUARDED_BY(mu_);
   Later store_;
   std::thread thread_;

@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "client/cluster/pause.h"
 #include "client/list_page.h"
 
 namespace curvefs::client {
@@ -32,6 +33,10 @@ WriteLease::Options LeasedMeta::Complete(WriteLease::Options options) {
   };
   options.before_giving_back = [this] {
     remote_.leases().Clear();  // nothing is kept there; the kernel relies on what was evaluated here
+    // It cannot be told to forget where directories are, and the leader does not know that it relies on that.
+    proto::LeaseNews all;
+    all.set_all(true);
+    PauseFor(remote_.leases().PlacesRelied(all));
     return remote_.SayOpen();
   };
   return options;
@@ -104,6 +109,7 @@ Result<meta::Inode> LeasedMeta::GetInode(InodeId inode) {
   return Read([&](const Reader& r) { return r.GetInode(inode); }, [&] { return below_.GetInode(inode); });
 }
 Result<meta::Inode> LeasedMeta::SetAttributes(const meta::SetAttrRequest& request) {
+  if (request.size) CURVEFS_CHECK_OK(CheckLocks(request.inode));
   return Change([&](Txn& t) { return meta::SetAttributes(t, request); },
                 [&] { return below_.SetAttributes(request); });
 }
@@ -140,6 +146,10 @@ Duration LeasedMeta::AttributesHold(const meta::Inode& inode) {
   return held > Duration() ? held : below_.AttributesHold(inode);
 }
 
+bool LeasedMeta::PlaceHolds(InodeId parent, std::string_view name, InodeId dir) {
+  return lease_.Holds() > Duration() || below_.PlaceHolds(parent, name, dir);
+}
+
 // ---- Content
 
 Result<std::vector<meta::ChunkRecord>> LeasedMeta::Records(InodeId inode, uint64_t offset, uint64_t len) {
@@ -156,6 +166,7 @@ Result<std::vector<Status>> LeasedMeta::ReplaceChunks(const std::vector<meta::Re
                 [&] { return below_.ReplaceChunks(requests); });
 }
 Result<meta::Inode> LeasedMeta::ZeroRange(InodeId inode, uint64_t offset, uint64_t len, bool kill_suid_gid) {
+  CURVEFS_CHECK_OK(CheckLocks(inode));
   return Change([&](Txn& t) { return meta::ZeroRange(t, inode, offset, len, kill_suid_gid); },
                 [&] { return below_.ZeroRange(inode, offset, len, kill_suid_gid); });
 }
@@ -164,6 +175,7 @@ Result<meta::Inode> LeasedMeta::Allocate(InodeId inode, uint64_t end, bool exten
                 [&] { return below_.Allocate(inode, end, extend, kill_suid_gid); });
 }
 Result<meta::CloneReply> LeasedMeta::CloneRange(const meta::CloneRequest& request) {
+  CURVEFS_CHECK_OK(CheckLocks(request.to));
   return Change([&](Txn& t) { return meta::CloneRange(t, request); },
                 [&] { return below_.CloneRange(request); });
 }
@@ -281,6 +293,8 @@ std::string LeasedMeta::StatsText() {
            {"reads", c.reads},
            {"records", c.records},
            {"lost", c.lost},
+           {"files", lease_.files_kept()},
+           {"files_lost", lease_.files_lost()},
        }) {
     text += std::string("write_lease_") + name + " " + std::to_string(value) + "\n";
   }

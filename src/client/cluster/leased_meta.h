@@ -29,6 +29,7 @@ class LeasedMeta final : public MetaClient {
   void Finish();
   // Who waits fails: for the end of a process. Before ClusterMeta::Stop.
   void Stop() { lease_.Stop(); }
+  KeptBack& kept_back() { return lease_; }
 
   FsId fs() const override { return below_.fs(); }
   InodeId root() const override { return below_.root(); }
@@ -67,6 +68,7 @@ class LeasedMeta final : public MetaClient {
   Result<meta::Inode> CreateOpen(const meta::CreateRequest& request) override;
   bool shared() const override { return true; }
   Duration AttributesHold(const meta::Inode& inode) override;
+  bool PlaceHolds(InodeId parent, std::string_view name, InodeId dir) override;
   void WatchAttributes(AttributeWatcher watcher) override { below_.WatchAttributes(std::move(watcher)); }
   void WatchLocks(std::function<void(InodeId)> lost) override { below_.WatchLocks(std::move(lost)); }
   Status SetLock(InodeId inode, const meta::FileLock& lock) override;

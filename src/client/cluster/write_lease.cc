@@ -53,6 +53,7 @@ void WriteLease::Finish() {
     changed_.NotifyAll();
   }
   if (sender_.joinable()) sender_.join();
+  store_.Stop();
   copyset_.OnWriteLeaseWanted(nullptr);
 }
 
@@ -71,7 +72,7 @@ bool WriteLease::Begin(bool changes, bool section) {
   for (bool told = false;;) {
     const SteadyTime now = Clock::System().Steady();
     // A section that is under way comes to its end before the lease is returned; no other begins meanwhile.
-    const bool joins = phase_ == Phase::kReturning && sections_ > 0 && !section;
+    const bool joins = phase_ == Phase::kReturning && Unfinished() && !section;
     if (!lost_ && (phase_ == Phase::kHeld || joins)) {
       ++own_;
       used_ = now;
@@ -244,6 +245,36 @@ bool WriteLease::OpenElsewhere(InodeId inode) {
   return elsewhere_.contains(inode);
 }
 
+// ---- Content of closed files
+
+bool WriteLease::Keep(InodeId inode, uint64_t version) {
+  MutexLock lock(mu_);
+  const SteadyTime now = Clock::System().Steady();
+  // What a lease before has kept may be being stored yet.
+  if (phase_ != Phase::kHeld || wanted_ || now >= until_ || now < keeps_from_ ||
+      content_ == Content::kStoring || PartitionOf(inode) != PartitionId(0))
+    return false;
+  content_ = Content::kKept;
+  AddFile(inode, version);
+  return true;
+}
+
+Status WriteLease::AwaitLease(InodeId inode) {
+  Operation operation(*this, /*changes=*/false);
+  MutexLock lock(mu_);
+  Status s = operation.own() ? AwaitRoom(/*changes=*/true, /*first=*/true)
+                             : Status(Code::kUnavailable, "the mount ends");
+  return IsKept(inode) ? s : Status();
+}
+
+void WriteLease::StoreContent() {
+  const bool all = StoreKept(options_.store);
+  MutexLock lock(mu_);
+  if (!all) keeps_from_ = Clock::System().Steady() + kLongestPause;  // files are stored as they are closed
+  content_ = Content::kNone;
+  changed_.NotifyAll();
+}
+
 // ---- Taking it
 
 bool WriteLease::ShouldTake(SteadyTime now) {
@@ -331,7 +362,11 @@ bool WriteLease::Step(SteadyTime* wake) {
   const SteadyTime idle = used_ + options_.idle;
   if (phase_ == Phase::kHeld && (wanted_ || finish_ || now >= idle)) phase_ = Phase::kReturning;
   const bool leaves = phase_ == Phase::kReturning;
-  if (leaves && own_ == 0 && sections_ == 0) {
+  if (leaves && content_ == Content::kKept) {
+    content_ = Content::kStoring;
+    store_.Ask();
+  }
+  if (leaves && own_ == 0 && !Unfinished()) {
     Send(!state_.changed());
     return true;
   }
@@ -387,6 +422,8 @@ void WriteLease::Leave() {
     pause_ = now - taken_at_ < kWantedSoon ? std::min(pause_ * 2, kLongestPause) : options_.pause;
     not_before_ = now + pause_;
   }
+  ExposeKept();
+  if (content_ == Content::kKept) content_ = Content::kNone;
   phase_ = Phase::kNone;
   wanted_ = hurry_ = lost_ = refused_ = false;
   in_a_row_ = 0;
@@ -400,6 +437,7 @@ void WriteLease::Lose(const Status& why) {
   if (lost_ || phase_ == Phase::kNone) return;
   lost_ = true;
   ++losses_;
+  ExposeKept();
   if (const uint64_t changes = made_ - committed_; changes > 0) {
     counters_.lost += changes;
     Log(LogLevel::kError, std::to_string(changes) +

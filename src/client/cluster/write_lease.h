@@ -19,14 +19,16 @@
 #include <vector>
 
 #include "base/clock.h"
+#include "base/later.h"
 #include "base/mutex.h"
 #include "client/cluster/copyset_client.h"
+#include "client/cluster/kept_files.h"
 #include "meta/kept_state.h"
 #include "meta/txn.h"
 
 namespace curvefs::client {
 
-class WriteLease {
+class WriteLease final : public KeptFiles {
  public:
   struct Options {
     meta::FsContext context;
@@ -34,6 +36,7 @@ class WriteLease {
     // it is given back.
     std::function<void()> before_taking;
     std::function<Status()> before_giving_back;
+    StoreFiles store;                                 // on a thread of its own; needed if Keep is called
     int after_changes = 3;                            // so many, each soon after the one before
     Duration gather = std::chrono::milliseconds(10);  // changes of that time are sent together
     Duration idle = std::chrono::milliseconds(500);   // after so long without any operation it is given back
@@ -45,7 +48,7 @@ class WriteLease {
 
   // `copyset` outlives it.
   WriteLease(CopysetClient& copyset, Options options);
-  ~WriteLease() { Finish(); }
+  ~WriteLease() override { Finish(); }
 
   // While it lives the lease is neither taken nor given back; so it is short, and waits for no other.
   class Operation {
@@ -89,6 +92,9 @@ class WriteLease {
   // For how long from now nobody else changes anything, unless it is given back. 0: it is not had.
   Duration Holds();
 
+  // Never waits. What is kept is stored before the lease is given back.
+  bool Keep(InodeId inode, uint64_t version) override;
+
   // A series of operations that must not be torn apart by others': while there is one, the lease is kept.
   // False: it is not had.
   bool BeginSection();
@@ -113,6 +119,7 @@ class WriteLease {
 
  private:
   enum class Phase { kNone, kTaking, kHeld, kReturning };
+  enum class Content { kNone, kKept, kStoring };  // of closed files
   using Attempt = std::function<kv::WriteBatch(const kv::View&)>;
 
   bool Begin(bool changes, bool section = false);
@@ -125,6 +132,10 @@ class WriteLease {
   Timestamp Now() CURVEFS_REQUIRES(mu_);
   bool ShouldTake(SteadyTime now) CURVEFS_REQUIRES(mu_);
   void Take() CURVEFS_REQUIRES(mu_);
+  Status AwaitLease(InodeId inode) override;
+  void StoreContent();
+  // Operations must still be let in, though the lease is to be given back.
+  bool Unfinished() const CURVEFS_REQUIRES(mu_) { return sections_ > 0 || content_ != Content::kNone; }
   void Run();
   // What is to be done about the lease now; false: nothing, until *wake.
   bool Step(SteadyTime* wake) CURVEFS_REQUIRES(mu_);
@@ -146,6 +157,8 @@ class WriteLease {
   // Operations under way: evaluated here, asked of the copyset; and series of them.
   size_t own_ CURVEFS_GUARDED_BY(mu_) = 0, asking_ CURVEFS_GUARDED_BY(mu_) = 0;
   size_t sections_ CURVEFS_GUARDED_BY(mu_) = 0;
+  Content content_ CURVEFS_GUARDED_BY(mu_) = Content::kNone;
+  SteadyTime keeps_from_ CURVEFS_GUARDED_BY(mu_){};
 
   meta::KeptState state_ CURVEFS_GUARDED_BY(mu_);
   uint64_t generation_ CURVEFS_GUARDED_BY(mu_) = 0;  // of state_: grows when it is cleared
@@ -165,6 +178,7 @@ class WriteLease {
   Duration pause_ CURVEFS_GUARDED_BY(mu_){};
   uint64_t lost_told_ CURVEFS_GUARDED_BY(mu_) = 0;
   Counters counters_ CURVEFS_GUARDED_BY(mu_);
+  Later store_{Duration(), [this] { StoreContent(); }};
   std::thread sender_;
 };
 

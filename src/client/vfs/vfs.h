@@ -108,7 +108,7 @@ enum class RenameMode { kReplace, kNoReplace, kExchange, kWhiteout, kWhiteoutNoR
 // Bits of `mode` for Fallocate.
 enum : uint32_t { kFallocKeepSize = 1, kFallocPunchHole = 2, kFallocZeroRange = 4 };
 
-// Closed files of which content is not stored yet, since nobody else looks (cluster/content_lease.h).
+// Closed files of which content is not stored yet, since nobody else looks (cluster/kept_files.h).
 class KeptBack {
  public:
   virtual ~KeptBack() = default;

@@ -261,6 +261,7 @@ void Vfs::Core::Reclaim(InodeId inode) {
   data.Forget(inode);
   (void)written.Forget(inode);
   (void)late.Take(inode);
+  if (options.kept_back != nullptr) options.kept_back->Stored(inode);
   meta.ReleaseOrphan(inode);
 }
 

@@ -1,0 +1,81 @@
+#include "client/cluster/kept_files.h"
+
+#include "base/log.h"
+
+namespace curvefs::client {
+
+void KeptFiles::AddFile(InodeId inode, uint64_t version) {
+  MutexLock lock(files_mu_);
+  kept_[inode] = version;
+  any_ = true;
+  ++files_kept_;
+}
+
+bool KeptFiles::IsKept(InodeId inode) {
+  MutexLock lock(files_mu_);
+  return kept_.contains(inode);
+}
+
+bool KeptFiles::StoreKept(const StoreFiles& store) {
+  std::vector<InodeId> inodes;
+  {
+    MutexLock lock(files_mu_);
+    for (const auto& [inode, version] : kept_) inodes.push_back(inode);
+  }
+  if (!store(inodes)) return false;
+  MutexLock lock(files_mu_);
+  for (const InodeId inode : inodes) kept_.erase(inode);  // also those that had nothing left
+  return true;
+}
+
+void KeptFiles::ExposeKept() {
+  MutexLock lock(files_mu_);
+  exposed_.merge(kept_);
+  kept_.clear();
+  any_ = !exposed_.empty();
+}
+
+Status KeptFiles::MayStore(InodeId inode, const std::function<Result<uint64_t>()>& version) {
+  if (!any_) return {};
+  if (IsKept(inode)) CURVEFS_CHECK_OK(AwaitLease(inode));
+  uint64_t known = 0;
+  {
+    MutexLock lock(files_mu_);
+    const auto it = exposed_.find(inode);
+    if (it == exposed_.end()) return {};
+    known = it->second;
+  }
+  CURVEFS_TRY(const uint64_t now, version());
+  MutexLock lock(files_mu_);
+  exposed_.erase(inode);
+  if (now == known) return {};
+  ++files_lost_;
+  Log(LogLevel::kError, "what was written to inode " + std::to_string(inode.value) +
+                            " is lost: this mount was silent for too long, and others have changed the file");
+  return Code::kStale;
+}
+
+void KeptFiles::Stored(InodeId inode) {
+  if (!any_) return;
+  MutexLock lock(files_mu_);
+  kept_.erase(inode);
+  exposed_.erase(inode);
+  any_ = !kept_.empty() || !exposed_.empty();
+}
+
+// What was kept back was based on the version before, unless others have changed the file too.
+void KeptFiles::Cut(InodeId inode, uint64_t length, uint64_t changes, uint64_t version) {
+  if (!any_) return;
+  MutexLock lock(files_mu_);
+  for (auto* files : {&kept_, &exposed_}) {
+    const auto it = files->find(inode);
+    if (it == files->end()) continue;
+    if (length == 0) {
+      files->erase(it);  // nothing is left of it
+    } else if (it->second + changes == version) {
+      it->second = version;
+    }
+  }
+}
+
+}  // namespace curvefs::client
