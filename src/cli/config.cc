@@ -71,6 +71,9 @@ constexpr auto kKnobs = std::to_array<Knob>({
     {"inline-max", KnobKind::kSize, &MountConfig::inline_max, 0, kMaxInlineRecord, "",
      "Files up to this size are kept in the metadata and need no object. 0: none are, as in each file system "
      "that is encrypted."},
+    {"stage-max", KnobKind::kSize, &MountConfig::stage_max, 0, kStagedInlineMax, "",
+     "An fsync of up to so many bytes makes them durable in the log of the metadata, and their object "
+     "follows some seconds later. 0: fsync waits for the object, as in each file system that is encrypted."},
     {"sync-close", KnobKind::kSwitch, &MountConfig::sync_close, 0, 0, "", "Makes close as durable as fsync."},
     {"trash", KnobKind::kDuration, &MountConfig::trash, 0, kMaxTrashSeconds * 1000, "",
      "How long what is deleted stays in /.trash, by the hour, before its space is given back; 0s: it is not "

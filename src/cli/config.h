@@ -38,6 +38,7 @@ struct MountConfig {
   std::string encrypt_passphrase_file;
   std::string encrypt_rsa_key;
   uint64_t inline_max = kDefaultInlineMax;
+  uint64_t stage_max = kStagedInlineMax;
   bool sync_close = false;
   Duration trash = Duration();
   std::string atime = "relatime";

@@ -481,6 +481,7 @@ StandaloneOptions ToStandaloneOptions(const MountRequest& r) {
   o.stack.upload_threads = static_cast<uint32_t>(c.upload_threads);
   if (c.is_given("compress")) o.stack.compress = *object::ParseCompression(c.compress);
   o.data.inline_max = c.inline_max;
+  o.data.staged_max = c.stage_max;
   o.data.flush_age = c.commit_interval;
   o.durable_names = (c.kernel_flags & (MS_SYNCHRONOUS | MS_DIRSYNC)) != 0;
   o.vfs.read_only = c.read_only;

@@ -121,10 +121,11 @@ void TuneForS3(data::DataOptions* options) {
 }
 
 Status TuneForEncryption(data::DataOptions* options) {
-  if (options->inline_max != 0 && options->inline_max != kDefaultInlineMax)
+  if ((options->inline_max != 0 && options->inline_max != kDefaultInlineMax) ||
+      (options->staged_max != 0 && options->staged_max != kStagedInlineMax))
     return {Code::kInvalid,
             "the file system is encrypted, and keeps no content in the metadata, which are not; leave "
-            "--inline-max out"};
+            "--stage-max and --inline-max out"};
   options->inline_max = options->staged_max = 0;
   return {};
 }
