@@ -804,5 +804,16 @@ TEST_F(Ops, ALoopOfDirectoriesIsReportedNotFollowed) {
   EXPECT_TRUE(reader().GetInode(c));
 }
 
+TEST_F(Ops, HolesOfAnySizeAreClonedAndZeroedAtOnce) {
+  const InodeId from = File(kRootInode, "from"), to = File(kRootInode, "to");
+  const ChunkRecord last{.offset = kMaxFileSize - 1, .len = 1, .inline_data = "x"};
+  ASSERT_TRUE(
+      Change([&](Txn& t) { return AppendChunks(t, AppendRequest{.inode = from, .records = {last}}); }));
+  ASSERT_TRUE(Change([&](Txn& t) { return CloneRange(t, {.from = from, .to = to, .len = kMaxFileSize}); }));
+  EXPECT_EQ(reader().GetInode(to)->bytes, 1u);
+  ASSERT_TRUE(Change([&](Txn& t) { return ZeroRange(t, to, 1, kMaxFileSize, false); }));
+  EXPECT_EQ(reader().GetInode(to)->bytes, 0u);
+}
+
 }  // namespace
 }  // namespace curvefs::meta

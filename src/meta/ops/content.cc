@@ -133,6 +133,18 @@ uint32_t ChunkOf(const Txn& txn, uint64_t offset) {
   return static_cast<uint32_t>(offset / txn.fs().chunk_size);
 }
 
+// The first chunk from `index` on that has records.
+Result<std::optional<uint32_t>> NextUsedChunk(const Txn& txn, InodeId inode, uint32_t index) {
+  std::optional<uint32_t> found;
+  const std::string end = kv::PrefixEnd(InodePrefix(txn.fs().fs, KeyKind::kChunk, inode));
+  CURVEFS_CHECK_OK(txn.view().Scan(ChunkPrefix(txn.fs().fs, inode, index), end,
+                                   [&](std::string_view key, std::string_view) {
+                                     if (ParsedKey parsed; ParseKey(key, &parsed)) found = parsed.chunk_index;
+                                     return !found;
+                                   }));
+  return found;
+}
+
 // Counts the uses of new objects.
 class NewObjects {
  public:
@@ -331,6 +343,10 @@ Result<std::vector<Status>> ReplaceChunks(Txn& txn, const std::vector<ReplaceReq
 Status ClearRange(Txn& txn, Inode* inode, uint64_t offset, uint64_t len) {
   const uint64_t chunk = txn.fs().chunk_size;
   for (uint64_t at = offset; at < offset + len;) {
+    // Past holes in one step: they may be billions of chunks.
+    CURVEFS_TRY(const auto next, NextUsedChunk(txn, inode->id, ChunkOf(txn, at)));
+    if (!next || *next * chunk >= offset + len) break;
+    at = std::max(at, *next * chunk);
     uint64_t to = std::min(offset + len, (at / chunk + 1) * chunk);
     CURVEFS_TRY(auto existing, txn.ChunkRecords(inode->id, ChunkOf(txn, at)));
     bool split = false;
@@ -394,8 +410,9 @@ Result<CloneReply> CloneRange(Txn& txn, const CloneRequest& request) {
     for (uint64_t at = piece.offset; at < piece.end();) {
       if (copies.size() >= request.max_records) break;
       uint64_t to_offset = request.to_offset + (at - request.from_offset);
-      uint64_t n = std::min(piece.end() - at, txn.fs().chunk_size - to_offset % txn.fs().chunk_size);
+      uint64_t n = piece.end() - at;
       if (piece.record >= 0) {
+        n = std::min(n, txn.fs().chunk_size - to_offset % txn.fs().chunk_size);
         const ChunkRecord& source = records[static_cast<size_t>(piece.record)];
         ChunkRecord copy = source;
         copy.offset = to_offset;
