@@ -516,7 +516,7 @@ void AddFs(CLI::App& app, int* exit_code) {
   create
       ->add_option("--chunk-size", args->chunk_size,
                    "Of the part of a file that is indexed and compacted as one, for good: a power of two, of "
-                   "1 to 256 blocks. Default: 64MiB")
+                   "1 to 256 blocks, 256MiB at most. Default: 64MiB")
       ->type_name("SIZE");
   create
       ->add_option("--partitions", args->partitions,

@@ -40,6 +40,9 @@ Status Change(const KeysArgs& args, bool set) {
     return done.error();
   if (set && !args.mds.tls.given())
     std::fprintf(stderr, "warning: the cluster has no TLS, so whoever reaches an MDS can have these keys\n");
+  if (set && !fs.require_token())
+    std::fprintf(stderr,
+                 "warning: the file system has no tokens, so every client of the cluster gets them\n");
   if (args.mds.json) {
     PrintJson({{"fs", args.fs}, {"read_only", args.read_only}, {"keys", set}});
   } else {

@@ -25,9 +25,9 @@ constexpr uint64_t kRemoteReadAhead = 64 << 20;
 s3::Client::CredentialSource Keys(Disk& disk, const ObjectsOptions& options) {
   return [&disk, other_keys = options.other_keys]() -> Result<s3::Credentials> {
     auto own = OwnS3Keys(disk);
-    if (own || own.error().code() != Code::kNotFound || !other_keys) return own;
+    if (own || !other_keys) return own;
     auto other = other_keys();
-    return other ? other : Fail(Code::kNotFound, own.error().message() + ". " + other.error().message());
+    return other ? other : Fail(own.error().code(), own.error().message() + ". " + other.error().message());
   };
 }
 

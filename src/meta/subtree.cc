@@ -9,10 +9,9 @@
 namespace curvefs::meta {
 namespace {
 
-// Bounds on the work that one inode of a request makes; what lies beyond them counts as outside.
-constexpr int kMostSteps = 2'048;           // a path has 4,096 bytes
-constexpr size_t kMostDirectories = 4'096;  // in which one file has names
-constexpr int64_t kClocksDiffer = 86'400;   // seconds
+// Of one request, which holds up all others: enough for all locks of a session. It ends loops, too.
+constexpr size_t kMostReads = 2 * kMaxSessionLocks;
+constexpr int64_t kClocksDiffer = 86'400;  // seconds
 
 Status Verdict(const Result<bool>& inside) {
   if (!inside) return inside.error();
@@ -43,6 +42,11 @@ Result<Subtree> Subtree::At(const Reader& reader, std::string_view path) {
   return tree;
 }
 
+Result<Inode> Subtree::Get(InodeId id) const {
+  if (++reads_ > kMostReads) return Fail(Code::kTooBig, "too many inodes and directories in one request");
+  return reader_.GetInode(id);
+}
+
 Result<bool> Subtree::IsTrash(InodeId dir) const {
   const auto trash = reader_.GetDentry(kRootInode, kTrashName);
   return trash ? trash->inode == dir : FalseIfMissing(trash.error());
@@ -52,55 +56,65 @@ Result<bool> Subtree::IsDeleted(const Inode& inode) const {
   if (!inode.former_home) return false;
   if (!inode.parent) return true;
   // The directory of its hour may have been brought back as a whole.
-  CURVEFS_TRY(const Inode hour, reader_.GetInode(inode.parent));
+  CURVEFS_TRY(const Inode hour, Get(inode.parent));
   return IsTrash(hour.parent);
 }
 
-Result<bool> Subtree::Reaches(Inode from, bool deleted_too) const {
-  if (from.id == top_) return true;
-  for (int steps = 0; steps < kMostSteps && from.id != kRootInode; ++steps) {
-    CURVEFS_TRY(const bool deleted, deleted_too ? IsDeleted(from) : false);
-    // What has a name in a deleted directory was put there later, by somebody else.
-    deleted_too = deleted;
-    const InodeId above = deleted ? from.former_home : from.parent;
-    if (!above || above == top_) return static_cast<bool>(above);
-    auto next = reader_.GetInode(above);
-    if (!next) return FalseIfMissing(next.error());
-    from = *std::move(next);
+Result<bool> Subtree::IsInside(InodeId dir) const {
+  std::vector<InodeId> passed;
+  while (dir && dir != top_ && dir != kRootInode && !inside_.contains(dir)) {
+    passed.push_back(dir);
+    const auto inode = Get(dir);
+    if (!inode) return FalseIfMissing(inode.error());
+    dir = inode->parent;
   }
-  return false;
+  const bool inside = dir && (dir == top_ || inside_[dir]);
+  for (const InodeId below : passed) inside_[below] = inside;
+  return inside;
+}
+
+// The directories that it was in may have been deleted after it.
+Result<bool> Subtree::WasInside(Inode deleted) const {
+  for (;;) {
+    auto home = Get(deleted.former_home);
+    if (!home) return FalseIfMissing(home.error());
+    CURVEFS_TRY(const bool too, IsDeleted(*home));
+    if (!too) return IsInside(home->id);
+    deleted = *std::move(home);
+  }
 }
 
 // Link records are sorted by directory: one of each is looked at.
 Result<bool> Subtree::HasLinkInside(InodeId file) const {
   std::string from = InodePrefix(reader_.fs().fs, KeyKind::kLink, file);
   const std::string end = kv::PrefixEnd(from);
-  for (size_t i = 0; i < kMostDirectories; ++i) {
+  for (;;) {
     ParsedKey link;
     CURVEFS_CHECK_OK(reader_.view().Scan(
         from, end, [&](std::string_view key, std::string_view) { return !ParseKey(key, &link); }));
-    if (!link.parent) break;
-    CURVEFS_TRY(Inode dir, reader_.GetInode(link.parent));
-    if (auto inside = Reaches(std::move(dir), /*deleted_too=*/false); !inside || *inside) return inside;
+    if (!link.parent) return false;
+    CURVEFS_TRY(const Inode dir, Get(link.parent));
+    if (auto inside = IsInside(dir.id); !inside || *inside) return inside;
     from = kv::PrefixEnd(LinkKey(reader_.fs().fs, file, link.parent, ""));
   }
-  return false;
 }
 
-Status Subtree::CheckInode(InodeId id) const {
-  CURVEFS_TRY(const Inode inode, reader_.GetInode(id));
-  CURVEFS_TRY(const bool at_home, Reaches(inode, /*deleted_too=*/true));
+Status Subtree::CheckInode(InodeId id, Timestamp trashed_since) const {
+  CURVEFS_TRY(const Inode inode, Get(id));
+  CURVEFS_TRY(const bool deleted, IsDeleted(inode));
+  if (deleted) return Verdict(!inode.parent || inode.ctime >= trashed_since ? WasInside(inode) : false);
+  CURVEFS_TRY(const bool at_home, IsInside(id == top_ ? id : inode.parent));
   return Verdict(at_home || (inode.flags & kHasLinks) == 0 ? at_home : HasLinkInside(id));
 }
 
 Status Subtree::CheckDirectory(InodeId id) const {
-  CURVEFS_TRY(const Inode inode, reader_.GetInode(id));
+  CURVEFS_TRY(const Inode inode, Get(id));
   CURVEFS_TRY(const bool deleted, IsDeleted(inode));
-  return deleted ? Status(Code::kNotFound) : Verdict(Reaches(inode, /*deleted_too=*/false));
+  return deleted ? Status(Code::kNotFound) : Verdict(IsInside(id == top_ ? id : inode.parent));
 }
 
-Status Subtree::CheckGetInode(InodeId id) const {
-  return std::ranges::find(way_, id, &Step::parent) != way_.end() ? Status() : CheckInode(id);
+bool Subtree::IsOnTheWay(InodeId id) const {
+  return std::ranges::find(way_, id, &Step::parent) != way_.end();
 }
 
 Result<bool> Subtree::IsWayToTrash(InodeId parent, std::string_view name, Timestamp now) const {

@@ -29,7 +29,7 @@ class SubtreeTest : public testing::Test {
     return Rename(txn, {.parent = from, .name = name, .new_parent = to, .new_name = name}).has_value();
   }
   Subtree Tree() { return Subtree::At(txn, "/home/ann").value(); }
-  Code Where(InodeId inode) { return Tree().CheckInode(inode).code(); }
+  Code Where(InodeId inode) { return Tree().CheckInode(inode, kNow).code(); }
 
   Nothing nothing;
   FsContext fs;
@@ -43,8 +43,8 @@ class SubtreeTest : public testing::Test {
 TEST_F(SubtreeTest, OfTheOutsideOnlyTheWayIsSeen) {
   for (const InodeId inode : {ann, dir, hers}) EXPECT_EQ(Where(inode), kInside);
   for (const InodeId inode : {root, home, bob, his, trash, hour}) EXPECT_EQ(Where(inode), kOutside);
-  EXPECT_EQ(Tree().CheckGetInode(home).code(), kInside);
-  EXPECT_EQ(Tree().CheckGetInode(bob).code(), kOutside);
+  EXPECT_TRUE(Tree().IsOnTheWay(home));
+  EXPECT_FALSE(Tree().IsOnTheWay(bob));
   EXPECT_EQ(Tree().CheckLookup(home, "ann", kNow).code(), kInside);
   for (const char* name : {"bob", "nobody", "home"})
     EXPECT_EQ(Tree().CheckLookup(home, name, kNow).code(), kOutside);
@@ -73,6 +73,7 @@ TEST_F(SubtreeTest, TheTrashIsNoWayOut) {
               Unlink(txn, bob, "his", hour));
   EXPECT_EQ(Where(hers), kInside);
   EXPECT_EQ(Where(his), kOutside);
+  EXPECT_EQ(Tree().CheckInode(hers, {kNow.ns + 1}).code(), kOutside);
   EXPECT_EQ(Tree().CheckDirectory(dir).code(), Code::kNotFound);
   EXPECT_EQ(Tree().CheckLookup(hour, TrashName(bob, his, "his"), kNow).code(), kOutside);
   EXPECT_EQ(Tree().CheckCreate(trash, HourName(kNow), S_IFDIR | 0700, 7, kNow).code(), kInside);
@@ -81,6 +82,16 @@ TEST_F(SubtreeTest, TheTrashIsNoWayOut) {
   EXPECT_EQ(Tree().CheckCreate(trash, "2030-01-01-00", S_IFDIR | 0700, 7, kNow).code(), kOutside);
   ASSERT_TRUE(Move(trash, HourName(kNow), bob));
   EXPECT_EQ(Where(hers), kOutside);
+}
+
+TEST_F(SubtreeTest, OneRequestMakesOnlySoMuchWork) {
+  InodeId deep = dir;
+  for (int i = 0; i < 5'000; ++i) deep = Make(deep, "d");
+  const Subtree tree = Tree();
+  size_t checks = 0;
+  while (tree.CheckInode(deep, kNow).ok()) ++checks;
+  EXPECT_GT(checks, kMaxSessionLocks);
+  EXPECT_EQ(tree.CheckInode(deep, kNow).code(), Code::kTooBig);
 }
 
 }  // namespace

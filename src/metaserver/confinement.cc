@@ -13,23 +13,44 @@ using google::protobuf::Descriptor;
 using google::protobuf::Message;
 using namespace proto;  // NOLINT: the table names most of its messages
 
+// A mount says a moment later what it has opened, and may have deleted it by then.
+constexpr Duration kSaidWithin = std::chrono::seconds(10);
+constexpr Timestamp kAlways{INT64_MIN}, kNever{INT64_MAX};
+
 struct Scope {
   const meta::Subtree& tree;
+  const MetaTarget& target;
+  uint64_t session;
   Timestamp now;
 
-  Status Has(uint64_t inode) const { return tree.CheckInode(InodeId(inode)); }
+  // What the session has opened stays its own wherever its names go. A new leader does not know that yet.
+  Status Has(uint64_t inode) const {
+    const Timestamp lately = target.copyset->settling() ? kAlways : Timestamp{now.ns - kSaidWithin.count()};
+    const Status s = tree.CheckInode(InodeId(inode), lately);
+    return s.code() == Code::kAccessDenied && target.copyset->HasOpen(session, {target.fs, InodeId(inode)})
+               ? Status()
+               : s;
+  }
   Status HasDirectory(uint64_t dir) const { return tree.CheckDirectory(InodeId(dir)); }
-  // The same, or 0 if it is outside.
-  Result<uint64_t> Hide(uint64_t inode) const {
+
+  // One that is not there may be somebody else's tomorrow: what outlasts the request must not name it.
+  enum class Missing { kHide, kPass };
+  Result<uint64_t> Hide(uint64_t inode, Missing missing) const {
     const Status s = Has(inode);
-    if (s.ok()) return inode;
+    if (s.ok() || (s.code() == Code::kNotFound && missing == Missing::kPass)) return inode;
     if (s.code() == Code::kAccessDenied || s.code() == Code::kNotFound) return 0;
     return Fail(s);
   }
-  template <typename Items>
-  Status HideEach(Items* items) const {
-    for (auto& item : *items) {
-      CURVEFS_TRY(const uint64_t inode, Hide(item.inode_id()));
+  Status HideEach(google::protobuf::RepeatedField<uint64_t>* inodes) const {
+    for (uint64_t& inode : *inodes) {
+      CURVEFS_TRY(inode, Hide(inode, Missing::kHide));
+    }
+    return {};
+  }
+  template <typename Item>
+  Status HideEach(google::protobuf::RepeatedPtrField<Item>* items, Missing missing = Missing::kHide) const {
+    for (Item& item : *items) {
+      CURVEFS_TRY(const uint64_t inode, Hide(item.inode_id(), missing));
       item.set_inode_id(inode);
     }
     return {};
@@ -56,14 +77,14 @@ void AllowNames(Rules& rules) {
   Allow<ReadDirRequest, ListDentryRequest>(
       rules, [](const Scope& s, auto& in) { return s.HasDirectory(in.dir_inode_id()); });
   Allow<CreateRequest>(rules, [](const Scope& s, auto& in) {
-    return s.tree.CheckCreate(InodeId(in.parent_inode_id()), in.name(), in.mode() & ~(in.umask() & 0777),
-                              in.uid(), s.now);
+    if (in.umask() != 0 || in.gid() != 0 || in.open_order() != 0) return s.HasDirectory(in.parent_inode_id());
+    return s.tree.CheckCreate(InodeId(in.parent_inode_id()), in.name(), in.mode(), in.uid(), s.now);
   });
   // That trash_inode_id is in the trash the operations see themselves.
   Allow<UnlinkRequest, RemoveDirectoryRequest, DeleteDentryRequest, CreateInodeRequest>(
       rules, [](const Scope& s, auto& in) { return s.HasDirectory(in.parent_inode_id()); });
   const auto link = [](const Scope& s, const auto& in) -> Status {
-    CURVEFS_CHECK_OK(s.Has(in.inode_id()));
+    CURVEFS_CHECK_OK(s.tree.CheckInode(InodeId(in.inode_id()), kNever));
     return s.HasDirectory(in.parent_inode_id());
   };
   Allow<LinkRequest>(rules, link);
@@ -76,8 +97,9 @@ void AllowNames(Rules& rules) {
 }
 
 void AllowInodes(Rules& rules) {
-  Allow<GetInodeRequest>(
-      rules, [](const Scope& s, auto& in) { return s.tree.CheckGetInode(InodeId(in.inode_id())); });
+  Allow<GetInodeRequest>(rules, [](const Scope& s, auto& in) {
+    return s.tree.IsOnTheWay(InodeId(in.inode_id())) ? Status() : s.Has(in.inode_id());
+  });
   Allow<UpdateInodeRequest, DeleteInodeRequest, SetXattrRequest, RemoveXattrRequest, GetXattrRequest,
         ListXattrRequest, ListChunksRequest, ZeroRangeRequest, AllocateRequest, GetLockRequest,
         GetDirUsageRequest>(rules, [](const Scope& s, auto& in) { return s.Has(in.inode_id()); });
@@ -85,25 +107,18 @@ void AllowInodes(Rules& rules) {
     CURVEFS_CHECK_OK(s.Has(in.from_inode_id()));
     return s.Has(in.to_inode_id());
   });
-  // Not hidden: a writer would take the file for deleted, and drop what it has without a word.
-  Allow<AppendChunksRequest, ReplaceChunksRequest>(rules, [](const Scope& s, auto& in) -> Status {
-    for (const auto& file : in.file()) {
-      if (Status has = s.Has(file.inode_id()); !has.ok() && has.code() != Code::kNotFound) return has;
-    }
-    return {};
-  });
+  Allow<AppendChunksRequest, ReplaceChunksRequest>(
+      rules, [](const Scope& s, auto& in) { return s.HideEach(in.mutable_file(), Scope::Missing::kPass); });
   Allow<SetLockRequest>(rules, [](const Scope& s, auto& in) {
     return in.lock().type() == UNLOCK ? Status() : s.Has(in.inode_id());
   });
   Allow<SetQuotaRequest>(rules, [](const Scope& s, auto& in) {
     return InodeId(in.inode_id()) == s.tree.top() ? NeedsAll() : s.HasDirectory(in.inode_id());
   });
-  Allow<GetInodesRequest, OpenInodeRequest>(rules, [](const Scope& s, auto& in) -> Status {
-    for (uint64_t& inode : *in.mutable_inode_id()) {
-      CURVEFS_TRY(inode, s.Hide(inode));
-    }
-    return {};
-  });
+  Allow<GetInodesRequest, OpenInodeRequest>(
+      rules, [](const Scope& s, auto& in) { return s.HideEach(in.mutable_inode_id()); });
+  Allow<DropLeasesRequest>(rules,
+                           [](const Scope& s, auto& in) { return s.HideEach(in.mutable_open_inode_id()); });
   Allow<TouchInodesRequest>(rules, [](const Scope& s, auto& in) { return s.HideEach(in.mutable_touched()); });
   Allow<SayLocksRequest>(rules, [](const Scope& s, auto& in) { return s.HideEach(in.mutable_held()); });
 }
@@ -114,8 +129,8 @@ const Rules& AllRules() {
     AllowNames(rules);
     AllowInodes(rules);
     // These show and change no file; ListQuotas leaves out what is outside.
-    Allow<OpenSessionRequest, RenewSessionRequest, CloseSessionRequest, CloseInodeRequest, DropLeasesRequest,
-          NewChunksRequest, GetUsageRequest, ListFreedRequest, DropFreedRequest, ListQuotasRequest>(
+    Allow<OpenSessionRequest, RenewSessionRequest, CloseSessionRequest, CloseInodeRequest, NewChunksRequest,
+          GetUsageRequest, ListFreedRequest, DropFreedRequest, ListQuotasRequest>(
         rules, [](const Scope&, auto&) { return Status(); });
     return rules;
   }();
@@ -128,11 +143,13 @@ Status CheckConfinedCall(const Message& request) {
   return AllRules().contains(request.GetDescriptor()) ? Status() : NeedsAll();
 }
 
-Result<InodeId> Confine(const meta::Reader& reader, std::string_view subdir, Timestamp now,
+Result<InodeId> Confine(const MetaTarget& target, const meta::Reader& reader, uint64_t session,
                         Message* request) {
+  if (!target.subdir) return InodeId();
   CURVEFS_CHECK_OK(CheckConfinedCall(*request));
-  CURVEFS_TRY(const meta::Subtree tree, meta::Subtree::At(reader, subdir));
-  CURVEFS_CHECK_OK(AllRules().at(request->GetDescriptor())({tree, now}, *request));
+  CURVEFS_TRY(const meta::Subtree tree, meta::Subtree::At(reader, *target.subdir));
+  CURVEFS_CHECK_OK(
+      AllRules().at(request->GetDescriptor())({tree, target, session, target.copyset->now()}, *request));
   return tree.top();
 }
 

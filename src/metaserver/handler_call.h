@@ -26,9 +26,6 @@ namespace curvefs::metaserver {
 // Whether this copyset is meant, and can answer.
 Status CheckHeader(const MetaTarget& target, const proto::RequestHeader& header);
 
-// Whether the client's token reaches all that the request names: see Confine.
-Status CheckReach(const MetaTarget& target, const meta::Reader& reader, google::protobuf::Message* request);
-
 // From here on `target` is the file system that the request is for.
 template <typename Request>
 std::shared_ptr<Request> Decode(MetaTarget& target, std::string_view bytes, const Answer& answer) {
@@ -177,9 +174,8 @@ void RunChange(std::function<Status(meta::Txn&, const Request&, Response*)> f, M
                std::string_view bytes, Answer answer, Locks locks = Locks::kKept) {
   auto request = Decode<Request>(target, bytes, answer);
   if (!request) return;
-  auto evaluate = [f = std::move(f), request, subdir = target.subdir,
-                   copyset = target.copyset](meta::Txn& txn) -> Result<std::string> {
-    CURVEFS_TRY(const InodeId top, subdir ? Confine(txn, *subdir, copyset->now(), request.get()) : InodeId());
+  auto evaluate = [f = std::move(f), request, target](meta::Txn& txn) -> Result<std::string> {
+    CURVEFS_TRY(const InodeId top, Confine(target, txn, request->header().session_id(), request.get()));
     Response response;
     CURVEFS_CHECK_OK(f(txn, *request, &response));
     if (top) CURVEFS_CHECK_OK(meta::KeepOrphansInside(txn, top));

@@ -112,12 +112,6 @@ std::string FailureOf(const MetaTarget& target, const Status& status) {
   return EncodeFailure(status, leader.value, leader ? target.address_of(leader) : std::string());
 }
 
-Status CheckReach(const MetaTarget& target, const meta::Reader& reader, google::protobuf::Message* request) {
-  if (!target.subdir) return {};
-  const auto top = Confine(reader, *target.subdir, target.copyset->now(), request);
-  return top ? Status() : top.error();
-}
-
 Status CheckHeader(const MetaTarget& target, const proto::RequestHeader& header) {
   // Only who leads knows for sure; others say who that is.
   const FsId fs(header.fs_id());

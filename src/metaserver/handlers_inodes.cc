@@ -169,7 +169,8 @@ Status AppendChunks(Txn& txn, const proto::AppendChunksRequest& in, proto::Appen
   for (const auto& reply : replies) {
     auto* file = out->add_file();
     if (!reply) {
-      file->set_status(ToWire(reply.error().code()));
+      const bool hidden = in.file(out->file_size() - 1).inode_id() == 0;  // confinement.h
+      file->set_status(ToWire(hidden ? Code::kAccessDenied : reply.error().code()));
       continue;
     }
     ToWire(txn.fs().fs, reply->inode, file->mutable_inode());

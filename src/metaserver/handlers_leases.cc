@@ -69,8 +69,11 @@ void DropLeases(const MetaTarget& at, std::string_view bytes, Answer answer) {
   auto request = Decode<proto::DropLeasesRequest>(target, bytes, answer);
   if (!request) return;
   if (!target.group->leads()) return answer(FailureOf(target, Code::kNotLeader));
+  if (!CheckReach(target, target.copyset->Proposed(target.fs), request.get()).ok())
+    request->clear_open_inode_id();
   const uint64_t session = request->header().session_id();
   for (const uint64_t id : request->open_inode_id()) {
+    if (id == 0) continue;
     // Of a session that has ended nothing is open.
     if (!target.copyset->NoteOpen(session, {target.fs, InodeId(id)}, request->open_order()).ok()) break;
   }

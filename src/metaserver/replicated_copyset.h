@@ -155,6 +155,9 @@ class ReplicatedCopyset final : public raft::StateMachine {
     if (!refused.ok()) shared->second(R(Convert<R>(refused)));
   }
 
+  // At the leader: with what may never be committed. For who cannot wait, and tells nobody what it sees.
+  meta::Reader Proposed(FsId fs) const { return {*overlay_, ContextOf(fs)}; }
+
   // Evaluates f(const Reader&) against a state that has all that was committed when Read was called.
   template <typename F, typename Done>
   void Read(F f, Done done) {
@@ -262,6 +265,7 @@ class ReplicatedCopyset final : public raft::StateMachine {
     return sessions_.NoteClosed(session, file, order);
   }
   bool IsOpen(OpenFile file) const { return sessions_.IsOpen(file); }
+  bool HasOpen(uint64_t session, OpenFile file) const { return sessions_.HasOpen(session, file); }
   // An orphan that became one under this leader, and of which nothing has been reclaimed: whoever looked it
   // up before its last name went may open it yet.
   bool IsWhole(OpenFile orphan) const { return whole_orphans_.contains(orphan); }

@@ -212,6 +212,11 @@ std::vector<InodeId> SessionTable::OpenElsewhere(uint64_t session, FsId fs, size
   return open;
 }
 
+bool SessionTable::HasOpen(uint64_t session, OpenFile file) const {
+  const auto found = sessions_.find(session);
+  return found != sessions_.end() && found->second.open.contains(file);
+}
+
 bool SessionTable::Runs(uint64_t session) const {
   auto found = sessions_.find(session);
   return found != sessions_.end() && !found->second.running.empty();

@@ -89,6 +89,7 @@ class SessionTable {
   Status NoteOpen(uint64_t session, OpenFile file, uint64_t order);
   Status NoteClosed(uint64_t session, OpenFile file, uint64_t order);
   bool IsOpen(OpenFile file) const { return open_.contains(file); }
+  bool HasOpen(uint64_t session, OpenFile file) const;
   // Those of Load that were ahead.
   std::vector<uint64_t> Ahead() const;
   bool Runs(uint64_t session) const;  // something of it is under way

@@ -435,6 +435,8 @@ trashed() { echo x >"$base/taken/gone" && rm "$base/taken/gone" && [ -n "$(find 
 wait_for 60 trashed || fail "what is deleted below a directory is not kept"
 [ ! -e "$base/taken/.trash" ] || fail "a directory shows the trash"
 (exec 3<>"$base/taken/open" && rm "$base/taken/open" && head -c 300000 /dev/urandom >&3 && sync /proc/self/fd/3) || fail "a file in the trash is not open any more"
+(exec 3>"$base/taken/leaves" && mv "$mnt/team/docs/leaves" "$mnt/left" && echo still >&3 && sync /proc/self/fd/3) || fail "a file that was moved out is not open any more"
+expect 0 still cat "$mnt/left"
 mkdir "$base/taken/q"
 expect 0 "1MiB" "$curvefs" quota set "$base/taken/q" --bytes 1M
 expect 0 "/q" "$curvefs" quota list "$base/taken"

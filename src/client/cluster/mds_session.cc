@@ -162,7 +162,11 @@ Status MdsSession::Refresh() {
       options_.news(info.fs());
       // Asked for again it is the same mount, with the keys of now.
       const uint64_t version = KeysVersion(info.fs());
-      return version == 0 || version == keys_version_ ? Status() : Mount();
+      if (version == 0 || version == keys_version_) return {};
+      CURVEFS_CHECK_OK(Mount());
+      if (version == keys_version_) return {};
+      return {Code::kAccessDenied,
+              "it cannot open the keys to S3 that it keeps; have all MDS the same --master-key-file?"};
     }
     const MutexLock lock(mu_);
     id_ = 0;

@@ -6,6 +6,8 @@
 #include <fstream>
 #include <sstream>
 
+#include "base/log.h"
+
 namespace curvefs::client {
 
 meta::Inode VirtualFiles::Make(std::string content, Timestamp now, uint32_t mode, uint32_t uid) {
@@ -69,6 +71,15 @@ Status MetaChunkIndex::MayAppend(InodeId id) {
   return Code::kNotFound;
 }
 
+// Kept, it would fill the write cache for good. Who has the file open is told.
+Status MetaChunkIndex::OutOfReach(InodeId id) {
+  Log(LogLevel::kError, "what was written last to inode " + std::to_string(id.value) +
+                            " is dropped: the file has left the directory that the token is for");
+  (void)written_.Forget(id);
+  lost_(id);
+  return Code::kNotFound;
+}
+
 Result<std::vector<MetaChunkIndex::Appended>> MetaChunkIndex::Append(std::vector<FileRecords> files) {
   std::vector<meta::AppendRequest> requests;
   requests.reserve(files.size());
@@ -94,8 +105,10 @@ Result<std::vector<MetaChunkIndex::Appended>> MetaChunkIndex::Append(std::vector
   for (size_t i = 0; i < replies.size(); ++i) {
     const auto& reply = replies[i];
     if (!reply) {
-      sent(i, reply.error().code() == Code::kNotFound);
-      appended.push_back(Fail(reply.error()));
+      const Status why =
+          reply.error().code() == Code::kAccessDenied ? OutOfReach(requests[i].inode) : reply.error();
+      sent(i, why.code() == Code::kNotFound);
+      appended.push_back(Fail(why));
       continue;
     }
     if (requests[i].written) written_.Stored(requests[i].inode, *requests[i].written);

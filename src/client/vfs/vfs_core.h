@@ -209,6 +209,7 @@ class MetaChunkIndex final : public data::ChunkIndex {
 
  private:
   static constexpr uint32_t kRun = 256;
+  Status OutOfReach(InodeId id);
   std::optional<uint64_t> Followed(InodeId inode);
   MetaClient& meta_;
   WrittenTimes& written_;
