@@ -48,6 +48,9 @@ uint32_t Portable(uint32_t crc, const char* data, size_t n) {
 // that three long ones fit in a checksum unit of an object (4096 bytes).
 constexpr size_t kLong = 1344;
 constexpr size_t kShort = 168;
+// Three runs within a page are no pattern that the processor follows by itself. Also past the end: callers go
+// through a block unit by unit, and a prefetch never faults.
+constexpr uintptr_t kAhead = 4096;
 
 // Shifts a checksum over `Bytes` zero bytes: linear, so a table per byte of the checksum.
 using ShiftTable = std::array<std::array<uint32_t, 256>, 4>;
@@ -77,6 +80,7 @@ __attribute__((target("sse4.2"))) inline uint64_t ThreeParts(uint64_t c, const c
   for (; n >= 3 * Part; n -= 3 * Part, data += 3 * Part) {
     uint64_t c1 = 0, c2 = 0, v0, v1, v2;
     for (size_t i = 0; i < Part; i += 8) {
+      __builtin_prefetch(reinterpret_cast<const void*>(reinterpret_cast<uintptr_t>(data) + kAhead + 3 * i));
       std::memcpy(&v0, data + i, 8);
       std::memcpy(&v1, data + Part + i, 8);
       std::memcpy(&v2, data + 2 * Part + i, 8);
