@@ -813,6 +813,8 @@ TEST_F(Ops, HolesOfAnySizeAreClonedAndZeroedAtOnce) {
   EXPECT_EQ(reader().GetInode(to)->bytes, 1u);
   ASSERT_TRUE(Change([&](Txn& t) { return ZeroRange(t, to, 1, kMaxFileSize, false); }));
   EXPECT_EQ(reader().GetInode(to)->bytes, 0u);
+  EXPECT_FALSE(Change(
+      [&](Txn& t) { return CloneRange(t, {.from = from, .to = to, .to_offset = ~uint64_t{0}, .len = 2}); }));
 }
 
 }  // namespace

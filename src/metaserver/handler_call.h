@@ -151,6 +151,10 @@ Status NoteMade(const MetaTarget& target, const Request& request, const std::str
     if (request.open_order() == 0 || request.header().replay()) return {};
     Response response;
     if (!response.ParseFromString(encoded)) return Code::kCorrupt;
+    // What is remembered under its number may be the answer to any call.
+    proto::GetXattrRequest look;
+    look.set_inode_id(response.inode().inode_id());
+    CURVEFS_CHECK_OK(CheckReach(target, target.copyset->Proposed(target.fs), &look));
     return target.copyset->NoteOpen(request.header().session_id(),
                                     {target.fs, InodeId(response.inode().inode_id())}, request.open_order());
   }

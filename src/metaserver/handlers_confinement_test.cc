@@ -74,5 +74,17 @@ TEST_F(ConfinementTest, OneFileOutsideDoesNotFailTheOthers) {
   EXPECT_EQ(std::vector(said.lost().begin(), said.lost().end()), (std::vector<uint32_t>{0, 2}));
 }
 
+// Read as the answer to Create, that to AppendChunks for no file names the root.
+TEST_F(ConfinementTest, ARememberedAnswerOpensNothing) {
+  proto::AppendChunksRequest append;
+  append.add_file()->set_inode_id(999);
+  ASSERT_EQ(CodeOf(AsAnn<proto::AppendChunksResponse>("AppendChunks", append)), Code::kOk);
+  --sequence;
+  proto::CreateRequest create;
+  create.set_open_order(1);
+  EXPECT_EQ(CodeOf(AsAnn<proto::CreateResponse>("Create", create)), Code::kAccessDenied);
+  EXPECT_FALSE(copyset->IsOpen({fs.fs, kRootInode}));
+}
+
 }  // namespace
 }  // namespace curvefs::metaserver

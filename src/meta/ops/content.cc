@@ -400,7 +400,9 @@ Result<CloneReply> CloneRange(Txn& txn, const CloneRequest& request) {
   if (request.from_offset + request.len > from.length ||
       request.from_offset + request.len < request.from_offset)
     return Fail(Code::kInvalid);
-  if (request.to_offset + request.len > txn.fs().max_file_size()) return Fail(Code::kFileTooBig);
+  if (const uint64_t most = txn.fs().max_file_size();
+      request.len > most || request.to_offset > most - request.len)
+    return Fail(Code::kFileTooBig);
   CURVEFS_TRY(auto records, RecordsInRange(txn, request.from, request.from_offset, request.len));
 
   // The source's pieces, cut where the target's chunks end, as records of the target.
