@@ -35,7 +35,7 @@ class ChunkIndex {
   struct FileRecords {
     InodeId inode;
     std::vector<meta::ChunkRecord> records;
-    std::optional<uint64_t> made_of;  // meta::AppendRequest
+    std::optional<uint64_t> made_of, version;  // meta::AppendRequest
   };
   using Appended = Result<std::vector<ChunkLoad>>;
   // To each of these files, all different, adds records, in this order, as the newest of their chunks (their
@@ -44,9 +44,11 @@ class ChunkIndex {
   // inode is gone: its data may be dropped; kBusy: it is not `made_of` that any more. Other errors, of all:
   // nothing was changed, or MayHaveHappened.
   virtual Result<std::vector<Appended>> Append(std::vector<FileRecords> files) = 0;
-  // kNotFound: what was written to the file is worth nothing any more, as if its inode were gone. Other
-  // errors: not now.
-  virtual Status MayAppend(InodeId) { return {}; }
+  // Gives FileRecords::version. kNotFound: what was written to the file is worth nothing any more, as if its
+  // inode were gone. Other errors: not now.
+  virtual Result<std::optional<uint64_t>> MayAppend(InodeId) { return std::nullopt; }
+  // All that was written to the file is stored. Called under the file's lock, and must not block.
+  virtual void Clean(InodeId) {}
 
   struct Replacement {
     InodeId inode;

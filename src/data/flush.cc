@@ -215,12 +215,14 @@ Status DataCache::Core::EndFlush(const FilePtr& file, Status s) {
   counters.flushing_bytes -= file->flushing.bytes();  // nothing, if all went well
   if (s.code() == Code::kNotFound || file->forgotten) {
     file->flushing.Clear();  // the inode has been deleted
+    if (file->dirty.empty()) index.Clean(file->inode);
     return {};
   }
   const bool overtaken = s.code() == Code::kBusy;  // others have changed the file: that is no failure
   if (!overtaken) file->refused = IsNoRoom(s.code()) ? s.code() : Code::kOk;
   if (s.ok()) {
     file->failures = 0;
+    if (file->dirty.empty()) index.Clean(file->inode);
     return {};
   }
   file->dirty.InsertUnder(&file->flushing);
@@ -396,13 +398,14 @@ std::vector<Status> DataCache::Core::Commit(std::vector<Stored> stored) {
       MutexLock lock(file.mu);
       if (file.forgotten) continue;
     }
-    if (Status may = index.MayAppend(file.inode); !may.ok()) {
-      statuses[i] = std::move(may);
+    const auto version = index.MayAppend(file.inode);
+    if (!version) {
+      statuses[i] = version.error();
       continue;
     }
     inline_records += static_cast<uint64_t>(std::ranges::count_if(records, &meta::ChunkRecord::is_inline));
     std::ranges::sort(records, {}, &meta::ChunkRecord::offset);  // the last one's end raises the length
-    files.push_back({file.inode, std::move(records), stored[i].made_of});
+    files.push_back({file.inode, std::move(records), stored[i].made_of, *version});
     places.push_back(i);
   }
   Status failure;

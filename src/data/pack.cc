@@ -130,7 +130,13 @@ std::vector<DataCache::Core::FilePtr> DataCache::Core::FlushTogether(const std::
   std::vector<Member> members;
   uint64_t bytes = 0;
   size_t records = 0;
+  auto store = [&] {
+    StoreTogether(std::exchange(members, {}), &left);
+    bytes = records = 0;
+  };
   for (const FilePtr& file : files) {
+    // Before that partition is asked anything: it may wait for a lease that waits for these.
+    if (!members.empty() && PartitionOf(members.back().file->inode) != PartitionOf(file->inode)) store();
     Member m{.file = file};
     if (file->waiting <= PackBelow(layout)) m.flush_lock = std::unique_lock(file->flush_mu, std::try_to_lock);
     if (!m.flush_lock.owns_lock()) {
@@ -141,17 +147,12 @@ std::vector<DataCache::Core::FilePtr> DataCache::Core::FlushTogether(const std::
     if (!joined) left.push_back(file);
     if (!joined || !*joined) continue;
     const size_t more = m.parts.size() + m.stored.records.size();
-    const bool other =
-        !members.empty() && PartitionOf(members.back().file->inode) != PartitionOf(file->inode);
-    if (other || bytes + m.bytes > layout.block_size || records + more > kMaxRecords) {
-      StoreTogether(std::exchange(members, {}), &left);
-      bytes = records = 0;
-    }
+    if (bytes + m.bytes > layout.block_size || records + more > kMaxRecords) store();
     bytes += m.bytes;
     records += more;
     members.push_back(std::move(m));
   }
-  StoreTogether(std::move(members), &left);
+  store();
   return left;
 }
 

@@ -700,7 +700,7 @@ TEST_F(Content, AttributesComeWithContent) {
   EXPECT_EQ(append({.inode = b, .mode = 0600}).error().code(), Code::kInvalid);
 }
 
-TEST_F(Content, WhatFollowsAnotherLengthIsRefused) {
+TEST_F(Content, WhatFollowsAnotherLengthOrVersionIsRefused) {
   std::mt19937_64 rng(1);
   std::string bytes;
   auto append = [&](uint64_t length) {
@@ -714,6 +714,9 @@ TEST_F(Content, WhatFollowsAnotherLengthIsRefused) {
   EXPECT_EQ(late.error().code(), Code::kBusy);
   EXPECT_EQ(Get(a).length, 10u);
   EXPECT_TRUE(append(10));
+  const AppendRequest once{.inode = a, .version = Get(a).version};
+  EXPECT_TRUE(Change([&](Txn& t) { return AppendChunks(t, once); }));
+  EXPECT_FALSE(Change([&](Txn& t) { return AppendChunks(t, once); }));
 }
 
 TEST_F(Content, TruncateUpAfterDownReadsZeros) {

@@ -163,6 +163,7 @@ Status AppendChunks(Txn& txn, const proto::AppendChunksRequest& in, proto::Appen
                         .written = written,
                         .made_of = made_of,
                         .length = length,
+                        .version = file.has_version() ? std::optional(file.version()) : std::nullopt,
                         .attributes = attributes});
   }
   CURVEFS_TRY(const auto replies, meta::AppendChunks(txn, requests));

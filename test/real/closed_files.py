@@ -77,6 +77,17 @@ def the_other_mount_sees_all():
         burst.check()
 
 
+def also_the_tail_behind_a_block_that_was_on_its_way():
+    burst = Burst("tail", random.Random(5))
+    content = random.randbytes((4 << 20) + 1000)
+    while stats()["data_dirty_bytes"] > 0:
+        time.sleep(0.01)
+    write(burst.dir + "/large", content)
+    while (now := stats())["data_dirty_bytes"] + now["data_flushing_bytes"] >= 4 << 20:
+        pass
+    assert os.stat(burst.there + "/large").st_size == len(content), "it is seen without its tail"
+
+
 def a_stopped_mount_does_not_hold_up_others():
     Burst("stopped", random.Random(9))
     pid = next(int(p) for p in os.listdir("/proc") if p.isdigit() and serves(p))
@@ -138,6 +149,7 @@ def canary():
 
 canary()
 what_was_just_written_is_read()
+also_the_tail_behind_a_block_that_was_on_its_way()
 the_other_mount_sees_all()
 a_stopped_mount_does_not_hold_up_others()
 print("closed_files: ok")

@@ -72,7 +72,7 @@ Result<std::vector<data::ChunkIndex::Appended>> FakeChunkIndex::Append(std::vect
     return Fail(Code::kQuotaExceeded);
   size_t records = 0;
   std::set<InodeId> others;  // that are made of something else by now
-  for (const auto& [inode, added, made_of] : files) {
+  for (const auto& [inode, added, made_of, version] : files) {
     records += added.size();
     if (!files_.contains(inode)) continue;
     if (made_of) {
@@ -88,7 +88,7 @@ Result<std::vector<data::ChunkIndex::Appended>> FakeChunkIndex::Append(std::vect
   }
   CURVEFS_CHECK(records <= 1000);
   std::vector<Appended> appended;
-  for (auto& [inode, added, made_of] : files) {
+  for (auto& [inode, added, made_of, version] : files) {
     auto it = files_.find(inode);
     if (others.contains(inode)) {
       appended.push_back(Fail(Code::kBusy));

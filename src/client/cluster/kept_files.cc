@@ -1,8 +1,15 @@
 #include "client/cluster/kept_files.h"
 
+#include <utility>
+
 #include "base/log.h"
 
 namespace curvefs::client {
+namespace {
+
+constexpr uint64_t kNoVersion = uint64_t{1} << 63;  // that any file has
+
+}  // namespace
 
 void KeptFiles::AddFile(InodeId inode, uint64_t version) {
   MutexLock lock(files_mu_);
@@ -35,24 +42,41 @@ void KeptFiles::ExposeKept() {
   any_ = !exposed_.empty();
 }
 
-Status KeptFiles::MayStore(InodeId inode, const std::function<Result<uint64_t>()>& version) {
-  if (!any_) return {};
-  if (IsKept(inode)) CURVEFS_CHECK_OK(AwaitLease(inode));
+void KeptFiles::VoidKept() {
+  MutexLock lock(files_mu_);
+  for (const auto& [inode, version] : std::exchange(kept_, {})) exposed_[inode] = kNoVersion;
+}
+
+bool KeptFiles::IsVoid(InodeId inode) {
+  MutexLock lock(files_mu_);
+  const auto it = exposed_.find(inode);
+  return it != exposed_.end() && it->second == kNoVersion;
+}
+
+Result<std::optional<uint64_t>> KeptFiles::MayStore(InodeId inode, const AskVersion& version) {
+  if (!any_) return std::nullopt;
+  if (IsKept(inode)) {
+    // In this order: the lease has held when the version was read.
+    CURVEFS_TRY(const uint64_t own, version(/*exposed=*/false));
+    CURVEFS_CHECK_OK(AwaitLease(inode));
+    MutexLock lock(files_mu_);
+    if (const auto it = kept_.find(inode); it != kept_.end() && !exposed_.contains(inode))
+      return it->second = own;
+  }
   uint64_t known = 0;
   {
     MutexLock lock(files_mu_);
     const auto it = exposed_.find(inode);
-    if (it == exposed_.end()) return {};
+    if (it == exposed_.end()) return std::nullopt;
     known = it->second;
   }
-  CURVEFS_TRY(const uint64_t now, version());
-  MutexLock lock(files_mu_);
-  exposed_.erase(inode);
-  if (now == known) return {};
+  CURVEFS_TRY(const uint64_t now, version(/*exposed=*/true));
+  if (now == known) return now;
   ++files_lost_;
-  Log(LogLevel::kError, "what was written to inode " + std::to_string(inode.value) +
-                            " is lost: this mount was silent for too long, and others have changed the file");
-  return Code::kStale;
+  Log(LogLevel::kError,
+      "what was written to inode " + std::to_string(inode.value) +
+          " is lost: this mount was silent for too long, and others may have changed the file");
+  return Fail(Code::kStale);
 }
 
 void KeptFiles::Stored(InodeId inode) {
@@ -64,7 +88,7 @@ void KeptFiles::Stored(InodeId inode) {
 }
 
 // What was kept back was based on the version before, unless others have changed the file too.
-void KeptFiles::Cut(InodeId inode, uint64_t length, uint64_t changes, uint64_t version) {
+void KeptFiles::Changed(InodeId inode, uint64_t length, uint64_t changes, uint64_t version) {
   if (!any_) return;
   MutexLock lock(files_mu_);
   for (auto* files : {&kept_, &exposed_}) {

@@ -19,9 +19,10 @@ class KeptFiles : public KeptBack {
   using StoreFiles = std::function<bool(const std::vector<InodeId>&)>;
 
   // Waits for the copyset if the lease may be lost.
-  Status MayStore(InodeId inode, const std::function<Result<uint64_t>()>& version) final;
+  Result<std::optional<uint64_t>> MayStore(InodeId inode, const AskVersion& version) final;
   void Stored(InodeId inode) final;
-  void Cut(InodeId inode, uint64_t length, uint64_t changes, uint64_t version) final;
+  void Changed(InodeId inode, uint64_t length, uint64_t changes, uint64_t version) final;
+  bool IsVoid(InodeId inode);
 
   uint64_t files_kept() const { return files_kept_; }  // so far
   uint64_t files_lost() const { return files_lost_; }
@@ -32,6 +33,8 @@ class KeptFiles : public KeptBack {
   bool StoreKept(const StoreFiles& store);  // false: not all
   // The lease is over: others may come first now with what could not be stored.
   void ExposeKept();
+  // The same, and changes are lost with it: versions say nothing any more, and nothing is to be stored.
+  void VoidKept();
 
  private:
   // Returns when the lease holds, or the file is not kept any more: a mount that has slept must ask first.

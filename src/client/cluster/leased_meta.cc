@@ -1,5 +1,6 @@
 #include "client/cluster/leased_meta.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "client/cluster/pause.h"
@@ -159,7 +160,12 @@ Result<std::vector<meta::ChunkRecord>> LeasedMeta::Records(InodeId inode, uint64
 Result<std::vector<Result<meta::AppendReply>>> LeasedMeta::AppendChunks(
     const std::vector<meta::AppendRequest>& requests) {
   return Change([&](Txn& t) { return meta::AppendChunks(t, requests); },
-                [&] { return below_.AppendChunks(requests); });
+                [&]() -> Result<std::vector<Result<meta::AppendReply>>> {
+                  // The lease was lost on the way here, and with it what their versions count.
+                  if (std::ranges::any_of(requests, [&](const auto& r) { return lease_.IsVoid(r.inode); }))
+                    return Fail(Code::kBusy);
+                  return below_.AppendChunks(requests);
+                });
 }
 Result<std::vector<Status>> LeasedMeta::ReplaceChunks(const std::vector<meta::ReplaceRequest>& requests) {
   return Change([&](Txn& t) { return meta::ReplaceChunks(t, requests); },

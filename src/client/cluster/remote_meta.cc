@@ -399,6 +399,7 @@ Result<std::vector<Result<meta::AppendReply>>> RemoteMeta::AppendChunks(
     if (r.written) file->set_written_ns(r.written->ns);
     if (r.made_of) file->set_made_of(*r.made_of);
     if (r.length) file->set_length(*r.length);
+    if (r.version) file->set_version(*r.version);
     if (r.attributes) ToWire(*r.attributes, file->mutable_attributes());
     if (r.attributes && r.attributes->atime) access_.Forget(r.inode);
     for (const meta::ChunkRecord& record : r.records) ToWire(r.inode, record, file->add_chunk());

@@ -437,7 +437,7 @@ void WriteLease::Lose(const Status& why) {
   if (lost_ || phase_ == Phase::kNone) return;
   lost_ = true;
   ++losses_;
-  ExposeKept();
+  made_ > committed_ ? VoidKept() : ExposeKept();
   if (const uint64_t changes = made_ - committed_; changes > 0) {
     counters_.lost += changes;
     Log(LogLevel::kError, std::to_string(changes) +

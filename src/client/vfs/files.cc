@@ -227,18 +227,18 @@ Status Vfs::Flush(InodeId inode, HandleId handle) {
   return file ? file->refused.load() : Code::kOk;
 }
 
-// Small content goes into the metadata, so that it need not wait for the store; several files at once.
-Status Vfs::Store(const std::vector<InodeId>& inodes) {
+// Small content goes first, and into the metadata, so that it need not wait for the store; several files at
+// once. What fails stays dirty: nobody has it open who could be told.
+Status Vfs::Store(std::vector<InodeId> inodes) {
   constexpr size_t kAtOnce = 8;
+  std::ranges::partition(inodes, [&](InodeId id) { return core_->data.DirtyBytes(id) <= kStagedInlineMax; });
   std::atomic<size_t> next = 0;
   std::atomic<Code> failure = Code::kOk;
   auto work = [&] {
     for (size_t i = next++; i < inodes.size(); i = next++) {
-      if (failure != Code::kOk) {
-        core_->SetWaiting(inodes[i]);
-      } else if (Status s = core_->Store(inodes[i]); !s.ok()) {
-        failure = s.code();
-      }
+      const Status s = failure == Code::kOk ? core_->data.Flush(inodes[i], true) : Status();
+      if (!s.ok()) failure = s.code();
+      core_->SetWaiting(inodes[i]);
     }
   };
   std::vector<std::thread> others;

@@ -38,6 +38,7 @@ Status Vfs::SetLock(InodeId inode, HandleId handle, meta::FileLock lock) {
 // so.
 Status Vfs::Core::Store(InodeId id) {
   Status s = data.Flush(id, true);
+  if (s.code() == Code::kBusy) s = data.Flush(id, true);  // see KeptBack::MayStore: it is judged anew
   SetWaiting(id);
   if (meta.shared() && IsNoRoom(s.code())) LetGo(id, s.code());
   return s;

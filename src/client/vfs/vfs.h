@@ -114,13 +114,15 @@ class KeptBack {
   virtual ~KeptBack() = default;
   // The file is closed, and its stored content has that version: whether the rest may wait.
   virtual bool Keep(InodeId inode, uint64_t version) = 0;
-  // Its content is about to be stored. kStale: others may have looked meanwhile, and have changed it
-  // (`version` asks for that of now); what was kept back is worth nothing any more. Errors of `version`: not
-  // now.
-  virtual Status MayStore(InodeId inode, const std::function<Result<uint64_t>()>& version) = 0;
-  virtual void Stored(InodeId inode) = 0;
-  // This mount has cut or grown the stored content, in so many changes, and it has that version now.
-  virtual void Cut(InodeId inode, uint64_t length, uint64_t changes, uint64_t version) = 0;
+  // The version of now. `exposed`: others may have been served since the file was kept.
+  using AskVersion = std::function<Result<uint64_t>(bool exposed)>;
+  // Content is about to be stored: if some was kept back, only on condition that the file still has the
+  // version that this gives. kStale: others have changed it; what was kept back is worth nothing any more.
+  // Other errors: not now.
+  virtual Result<std::optional<uint64_t>> MayStore(InodeId inode, const AskVersion& version) = 0;
+  virtual void Stored(InodeId inode) = 0;  // all of it, or nothing is left; never waits
+  // This mount has made so many changes to the stored content, which has that length and version now.
+  virtual void Changed(InodeId inode, uint64_t length, uint64_t changes, uint64_t version) = 0;
 };
 
 struct VfsOptions {
@@ -193,7 +195,7 @@ class Vfs {
   Result<size_t> Write(InodeId inode, HandleId handle, uint64_t offset, BufferSlice data, WriteFlags flags);
   Status Flush(InodeId inode, HandleId handle);  // close(2) of one descriptor
   // What was written to those files, which may be closed. Fails if something could not be stored, and stays.
-  Status Store(const std::vector<InodeId>& inodes);
+  Status Store(std::vector<InodeId> inodes);
   // Advisory locks, of a file system that other mounts share; elsewhere the kernel keeps them. Nothing waits:
   // kWouldBlock. Giving a lock back stores what is dirty first. A closed handle gives back what was got
   // through it.

@@ -55,20 +55,23 @@ Result<std::vector<meta::ChunkRecord>> MetaChunkIndex::Records(InodeId inode, ui
   return meta_.Records(inode, offset, len);
 }
 
-Status MetaChunkIndex::MayAppend(InodeId id) {
-  if (kept_back_ == nullptr) return {};
-  const Status may = kept_back_->MayStore(id, [&]() -> Result<uint64_t> {
+Result<std::optional<uint64_t>> MetaChunkIndex::MayAppend(InodeId id) {
+  if (kept_back_ == nullptr) return std::nullopt;
+  const auto may = kept_back_->MayStore(id, [&](bool exposed) -> Result<uint64_t> {
     CURVEFS_TRY(const meta::Inode inode, meta_.GetInode(id));
     // The version says nothing of these.
-    if (late_.ChangedSince(inode)) (void)late_.Take(id);
+    if (exposed && late_.ChangedSince(inode)) (void)late_.Take(id);
     return inode.version;
   });
-  if (may.code() != Code::kStale && may.code() != Code::kNotFound) return may;
-  kept_back_->Stored(id);
+  if (may || (may.error().code() != Code::kStale && may.error().code() != Code::kNotFound)) return may;
   (void)written_.Forget(id);
   (void)late_.Take(id);
-  if (may.code() == Code::kStale) lost_(id);
-  return Code::kNotFound;
+  if (may.error().code() == Code::kStale) lost_(id);
+  return Fail(Code::kNotFound);
+}
+
+void MetaChunkIndex::Clean(InodeId id) {
+  if (kept_back_ != nullptr) kept_back_->Stored(id);
 }
 
 // Kept, it would fill the write cache for good. Who has the file open is told.
@@ -89,6 +92,7 @@ Result<std::vector<MetaChunkIndex::Appended>> MetaChunkIndex::Append(std::vector
                         .written = written_.Get(file.inode),
                         .made_of = file.made_of,
                         .length = Followed(file.inode),
+                        .version = file.version,
                         .attributes = meta_.shared() ? late_.Send(file.inode) : std::nullopt});
   }
   auto sent = [&](size_t i, bool stored) {
@@ -112,7 +116,8 @@ Result<std::vector<MetaChunkIndex::Appended>> MetaChunkIndex::Append(std::vector
       continue;
     }
     if (requests[i].written) written_.Stored(requests[i].inode, *requests[i].written);
-    if (kept_back_ != nullptr) kept_back_->Stored(requests[i].inode);
+    if (kept_back_ != nullptr)
+      kept_back_->Changed(requests[i].inode, reply->inode.length, 1, reply->inode.version);
     // An older metaserver has taken the content alone.
     const bool missing = requests[i].attributes && !reply->has_attributes;
     sent(i, !missing || meta_.SetAttributes(*requests[i].attributes).has_value());
@@ -336,7 +341,7 @@ Result<meta::Inode> Vfs::Core::Truncate(meta::SetAttrRequest request) {
       ++steps;
     } while (reply->length > size);
     if (waiting) late.Settled(request.inode, *waiting);
-    if (options.kept_back != nullptr) options.kept_back->Cut(request.inode, size, steps, reply->version);
+    if (options.kept_back != nullptr) options.kept_back->Changed(request.inode, size, steps, reply->version);
     return Status();
   });
   if (!cut.ok()) return Fail(cut);

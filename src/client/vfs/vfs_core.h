@@ -195,7 +195,8 @@ class MetaChunkIndex final : public data::ChunkIndex {
                  std::function<void(InodeId)> lost)
       : meta_(meta), written_(written), late_(late), kept_back_(kept_back), lost_(std::move(lost)) {}
   Result<std::vector<meta::ChunkRecord>> Records(InodeId inode, uint64_t offset, uint64_t len) override;
-  Status MayAppend(InodeId inode) override;
+  Result<std::optional<uint64_t>> MayAppend(InodeId inode) override;
+  void Clean(InodeId inode) override;
   Result<std::vector<Appended>> Append(std::vector<FileRecords> files) override;
   Result<std::vector<Status>> Replace(std::vector<Replacement> chunks) override;
   std::vector<meta::SharedObject> TakeSparse(uint32_t max) override { return meta_.TakeSparse(max); }

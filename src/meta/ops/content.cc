@@ -176,10 +176,11 @@ class NewObjects {
   std::map<ChunkId, Use> objects_;
 };
 
-// kBusy if the first record covers others than it was made of, or the file has another length than it
-// follows.
+// kBusy if the first record covers others than it was made of, or the file has another length or version than
+// it follows.
 Status CheckStillSo(const Txn& txn, const Inode& inode, const AppendRequest& request) {
   if (request.length && *request.length != inode.length) return Code::kBusy;
+  if (request.version && *request.version != inode.version) return Code::kBusy;
   if (!request.made_of || request.records.empty()) return {};
   const ChunkRecord& record = request.records.front();
   CURVEFS_TRY(auto covered, txn.ChunkRecords(request.inode, ChunkOf(txn, record.offset)));

@@ -26,6 +26,7 @@ struct AppendRequest {
   // nothing is done.
   std::optional<uint64_t> made_of;
   std::optional<uint64_t> length;            // if given, the file is still so long, or nothing is done
+  std::optional<uint64_t> version;           // likewise
   std::optional<SetAttrRequest> attributes;  // of the same file, without a size: set after the content
 };
 struct AppendReply {
