@@ -1,7 +1,7 @@
 #!/bin/sh
 # s3.sh [--server SERVER] [--full] [--curvefs BIN] [--work DIR] [--keep] [PART...]: a file system whose data are in S3, on the
 # tests' own server (test, the default), on Ceph's radosgw, which is installed if it is missing (rgw), or on minio, seaweedfs,
-# garage or rclone (test/support/s3_peer.sh). Parts: programs kill compact away minute eio absent gc delete faults refusals; without
+# garage or rclone (test/support/s3_peer.sh). Parts: programs unstaged kill compact away minute eio absent gc delete faults refusals; without
 # one all, minute only with --full. Returns 77 where there can be no such server. Leaves nothing mounted or running.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
@@ -26,7 +26,7 @@ for p in "$curvefs" "$writer" "$test_server"; do [ -x "$p" ] || { echo "s3: no $
 [ -e /dev/fuse ] || { echo "s3: no /dev/fuse here" >&2; exit 2; }
 rounds=2; [ -z "$full" ] || rounds=10
 if [ -z "$parts" ]; then
-  parts="programs kill compact away eio absent gc delete refusals faults"
+  parts="programs unstaged kill compact away eio absent gc delete refusals faults"
   [ -z "$full" ] || parts="$parts minute"
 fi
 base=$(mktemp -d "${base:-${TMPDIR:-/tmp}}/curvefs-s3.XXXXXX")
@@ -81,6 +81,13 @@ make() { # make NAME [options]: a new file system
 dry_gc() { "$curvefs" gc "$dir" --older-than 0s --json >"$base/gc.out" 2>&1 || fail "gc returned $?: $(tail -n 3 "$base/gc.out")"; }
 no_garbage() { dry_gc; grep -q '"found": 0' "$base/gc.out" || fail "gc finds: $(head -n 3 "$base/gc.out")"; }
 no_leaks() { ! grep -q leaked "$base/fsck" || fail "objects that nothing refers to: $(grep leaked "$base/fsck")"; }
+
+part_unstaged() { # fsync means "in S3" for the least of changes
+  make unstaged --stage-max 0 --inline-max 0 || return 0
+  echo x | dd of="$mnt/f" conv=fsync status=none
+  "$curvefs" info --json "$mnt/f" | grep -q '"object"' || fail "it is in no object: $("$curvefs" info "$mnt/f")"
+  stop
+}
 
 part_programs() {
   make programs || return 0

@@ -179,6 +179,25 @@ TEST(MdsSessionTest, ALife) {
   EXPECT_NE(gone.error().message().find("was deleted"), std::string::npos) << gone.error().message();
 }
 
+TEST(MdsSessionTest, NewKeysToS3ReachAMountThatRuns) {
+  InMemoryMds mds(1, 3s);
+  auto client = To(mds.addresses());
+  mds.MakeReady(MakeFs(*client, "fs", /*in_s3=*/true).value());
+  auto options = At(mds, "one");
+  options.news = [](const proto::FsInfo&) {};
+  const auto session = MdsSession::Begin(options).value();
+  EXPECT_FALSE(session->s3_keys().has_value());
+  for (const char* secret : {"first", "second"}) {
+    proto::SetS3KeysRequest set;
+    set.set_fs_name("fs");
+    set.mutable_keys()->set_access_key("access");
+    set.mutable_keys()->set_secret_key(secret);
+    ASSERT_TRUE(client->Call<proto::SetS3KeysResponse>("MdsService/SetS3Keys", set));
+    EXPECT_TRUE(Becomes([&] { return session->s3_keys().value_or(proto::S3Keys()).secret_key() == secret; }));
+  }
+  EXPECT_EQ(MountsOf(*client), 1u);
+}
+
 TEST(MdsSessionTest, WhoIsGoneMakesRoom) {
   InMemoryMds mds;
   auto client = To(mds.addresses());

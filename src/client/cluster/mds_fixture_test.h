@@ -103,6 +103,7 @@ class InMemoryMds {
       server.coordinator = store_->Connect(server.address);
       mds::MdsOptions options{
           .session_time = session_time_,
+          .master_key = mds::MasterKey::From(std::string(32, 'k')).value(),
           .random = [random = std::make_shared<std::mt19937_64>(i)] { return (*random)(); }};
       options.election = {.name = server.address,
                           .election_timeout = std::chrono::milliseconds(500),
@@ -123,7 +124,7 @@ class InMemoryMds {
 };
 
 // Three zones with a metaserver each (which nobody ever asks), and the file system `name`, not ready. Its id.
-inline Result<uint32_t> MakeFs(MdsClient& mds, const std::string& name) {
+inline Result<uint32_t> MakeFs(MdsClient& mds, const std::string& name, bool in_s3 = false) {
   proto::CreatePoolRequest pool;
   pool.set_name("pool");
   CURVEFS_TRY(const auto in, mds.Call<proto::CreatePoolResponse>("TopologyService/CreatePool", pool));
@@ -148,6 +149,7 @@ inline Result<uint32_t> MakeFs(MdsClient& mds, const std::string& name) {
   proto::CreateFsRequest create;
   create.set_fs_name(name);
   create.set_directory("/objects");
+  if (in_s3) create.mutable_s3()->set_bucket("bucket");
   CURVEFS_TRY(const auto made, mds.Call<proto::CreateFsResponse>("MdsService/CreateFs", create));
   return made.fs().fs_id();
 }
