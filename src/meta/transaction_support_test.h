@@ -54,11 +54,6 @@ class Partitions {
   StoreInMemory& Of(PartitionId partition) { return stores_[std::min(partition.value, 2u)]; }
   StoreInMemory& OfKey(std::string_view key) { return Of(PartitionOfKey(key)); }
 
-  InodeId ParentOf(InodeId dir) {
-    auto inode = Reader(Of(PartitionOf(dir)), fs).GetInode(dir);
-    return inode ? inode->parent : InodeId();
-  }
-
   // One change of one copyset that passes no lock check.
   template <typename F>
   auto Change(PartitionId partition, F&& f) -> decltype(f(std::declval<Txn&>())) {
