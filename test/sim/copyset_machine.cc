@@ -33,10 +33,10 @@ class StrangeClock final : public Clock {
 class CopysetMachine final : public Machine, public metaserver::Background {
  public:
   CopysetMachine(Disk& disk, const Clock& clock, const std::string& dir, const raft::Members& first,
-                 Watcher watcher, metaserver::ReplicatedOptions::Canary canary)
+                 Watcher watcher, const metaserver::ReplicatedOptions& options, bool strange_clock)
       : watcher_(std::move(watcher)), clock_(clock) {
-    auto copyset = metaserver::ReplicatedCopyset::Open(
-        disk, dir, first, fs_, clock_, *this, {.session_timeout = std::chrono::seconds(1), .canary = canary});
+    auto copyset = metaserver::ReplicatedCopyset::Open(disk, dir, first, kFs, strange_clock ? clock_ : clock,
+                                                       *this, options);
     if (!copyset) CheckFailed(__FILE__, __LINE__, "the copyset opens", copyset.error().ToString());
     copyset_ = *std::move(copyset);
   }
@@ -108,7 +108,6 @@ class CopysetMachine final : public Machine, public metaserver::Background {
 
   Watcher watcher_;
   StrangeClock clock_;
-  meta::FsContext fs_{.fs = FsId(1), .hash_seed = 7};
   std::unique_ptr<metaserver::ReplicatedCopyset> copyset_;
 };
 
@@ -117,7 +116,24 @@ class CopysetMachine final : public Machine, public metaserver::Background {
 std::unique_ptr<Machine> MakeCopysetMachine(Disk& disk, const Clock& clock, const std::string& dir,
                                             const raft::Members& first, Watcher watcher,
                                             metaserver::ReplicatedOptions::Canary canary) {
-  return std::make_unique<CopysetMachine>(disk, clock, dir, first, std::move(watcher), canary);
+  const metaserver::ReplicatedOptions options{.session_timeout = std::chrono::seconds(1), .canary = canary};
+  return std::make_unique<CopysetMachine>(disk, clock, dir, first, std::move(watcher), options, true);
+}
+
+std::unique_ptr<Machine> MakeClusterMachine(Disk& disk, const Clock& clock, const std::string& dir,
+                                            const raft::Members& first, Watcher watcher) {
+  const metaserver::ReplicatedOptions options{.session_timeout = std::chrono::seconds(2)};
+  return std::make_unique<CopysetMachine>(disk, clock, dir, first, std::move(watcher), options, false);
+}
+
+void Format(Machine& machine, const std::vector<PartitionId>& partitions, std::function<void(Status)> done) {
+  const meta::SuperBlock super{.fs = kFs.fs,
+                               .uuid = std::string(16, 'u'),
+                               .root = kRootInode,
+                               .chunk_size = kChunkSize,
+                               .block_size = kBlockSize,
+                               .hash_seed = kFs.hash_seed};
+  machine.copyset()->Format(super, partitions, 0755, 0, 0, std::move(done));
 }
 
 Status WriteRegister(meta::Txn& txn, uint64_t key, uint64_t value, size_t padding) {

@@ -4,6 +4,7 @@
 
 #include "test/sim/copyset_machine.h"
 #include "test/sim/session_client.h"
+#include "test/sim/trouble.h"
 
 namespace curvefs::sim {
 namespace {
@@ -36,6 +37,7 @@ class Life {
     Heal();
     result_.failure = world_.failure();
     result_.trace_hash = world_.trace_hash();
+    result_.crashes = world_.crashes();
     result_.events = world_.events();
     result_.acknowledged = world_.acknowledged();
     result_.snapshots = world_.snapshots_installed();
@@ -114,47 +116,9 @@ class Life {
     world_.At(random_.Between(10 * kMillisecond, 400 * kMillisecond), [this] { Trouble(); });
     const size_t machine = AnyMachine(), other = AnyMachine();
     const GroupId group = AnyGroup();
-    WorldOptions& options = world_.options();
-    switch (random_.Below(options_.change_members ? 16 : 11)) {
-      case 0:
-      case 1:
-        return CrashFor(machine, random_.Between(10 * kMillisecond, 2 * kSecond));
-      case 2: {  // the whole room, now and then
-        if (!random_.Percent(30)) return;
-        for (size_t i = 0; i < options.machines; ++i)
-          CrashFor(i, random_.Between(10 * kMillisecond, kSecond));
-        return;
-      }
-      case 3:
-        if (machine != other) world_.Cut(machine, other, true);
-        return;
-      case 4:
-        return world_.Isolate(machine, true);
-      case 5:
-      case 6:
-        return world_.HealNetwork();
-      case 7: {
-        options.loss_percent = random_.Percent(50) ? 0 : static_cast<double>(random_.Below(20));
-        options.duplicate_percent = random_.Percent(50) ? 0 : static_cast<double>(random_.Below(30));
-        options.late_percent = random_.Percent(50) ? 0 : static_cast<double>(random_.Below(20));
-        return;
-      }
-      case 8: {
-        options.slow_sync_percent = random_.Percent(50) ? 0 : static_cast<double>(random_.Below(20));
-        options.failed_sync_percent = random_.Percent(70) ? 0 : static_cast<double>(random_.Below(10));
-        return;
-      }
-      case 9:
-        if (raft::Group* leader = Leader(group)) {
-          (void)leader->TransferLeadership(world_.replica_on(group, machine));
-        }
-        return;
-      case 10:
-        if (raft::Group* replica = world_.replica(group, machine)) replica->SnapshotNow();
-        return;
-      default:
-        return ChangeMembers(group, machine);
-    }
+    const uint64_t sort = random_.Below(kSortsOfTrouble + (options_.change_members ? 5 : 0));
+    if (sort >= kSortsOfTrouble) return ChangeMembers(group, machine);
+    MakeTrouble(world_, sort, group, machine, other);
   }
 
   void Lulls() {
@@ -173,14 +137,14 @@ class Life {
     world_.HealNetwork();
     const int leader = world_.leader(AnyGroup());
     if (leader >= 0) world_.Isolate(static_cast<size_t>(leader), true);
-    if (random_.Percent(30)) CrashFor(AnyMachine(), random_.Between(kMillisecond, 100 * kMillisecond));
+    if (random_.Percent(30)) world_.CrashFor(AnyMachine(), random_.Between(kMillisecond, 100 * kMillisecond));
   }
 
   // All begin anew, two stand at once, and a third falls over while it votes.
   void Election() {
     world_.At(random_.Between(300 * kMillisecond, 900 * kMillisecond), [this] { Trouble(); });
     world_.options().late_percent = 40;
-    for (size_t i = 0; i < world_.options().machines; ++i) CrashFor(i, kMillisecond);
+    for (size_t i = 0; i < world_.options().machines; ++i) world_.CrashFor(i, kMillisecond);
     const size_t one = AnyMachine();
     for (size_t i = 0; i < 2; ++i) {
       world_.At(10 * kMillisecond, [this, machine = (one + i) % world_.options().machines] {
@@ -189,15 +153,10 @@ class Life {
     }
     for (int i = 0; i < 4; ++i) {
       world_.At(random_.Between(11 * kMillisecond, 100 * kMillisecond),
-                [this, machine = (one + 2) % world_.options().machines] { CrashFor(machine, kMillisecond); });
+                [this, machine = (one + 2) % world_.options().machines] {
+                  world_.CrashFor(machine, kMillisecond);
+                });
     }
-  }
-
-  void CrashFor(size_t machine, Time time) {
-    if (!world_.up(machine)) return;
-    ++result_.crashes;
-    world_.Crash(machine);
-    world_.At(time, [this, machine] { world_.Start(machine); });
   }
 
   raft::Group* Leader(GroupId group) {

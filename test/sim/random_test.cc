@@ -1,33 +1,18 @@
 // Lives by the hundred, fixed and changing members, and canaries: mistakes that the simulator must notice.
-//
-//   CURVEFS_SIM_SEEDS=5000       how many seeds of each sort
-//   CURVEFS_SIM_SEED=17          only this one, with CURVEFS_SIM_TRACE=1 in all detail
 #include <gtest/gtest.h>
 
-#include <cstdlib>
 #include <string>
 
 #include "test/sim/random_run.h"
+#include "test/sim/seeds.h"
 
 namespace curvefs::sim {
 namespace {
 
-uint64_t FromEnvironment(const char* name, uint64_t otherwise) {
-  const char* value = std::getenv(name);
-  return value ? std::strtoull(value, nullptr, 10) : otherwise;
-}
-
-void RunMany(const char* name, RunOptions options) {
+void RunMany(RunOptions options) {
   const bool change_members = options.change_members;
-  uint64_t first = 1, count = FromEnvironment("CURVEFS_SIM_SEEDS", options.early ? 200 : 50);
-  if (uint64_t only = FromEnvironment("CURVEFS_SIM_SEED", 0); only > 0) first = only, count = 1;
   RunResult sum;
-  for (uint64_t seed = first; seed < first + count; ++seed) {
-    options.seed = seed;
-    options.trace = FromEnvironment("CURVEFS_SIM_TRACE", 0) != 0;
-    RunResult result = RunSeed(options);
-    EXPECT_EQ(result.failure, "") << "replay: CURVEFS_SIM_SEED=" << seed
-                                  << " CURVEFS_SIM_TRACE=1 sim_test --gtest_filter=Random." << name;
+  const uint64_t count = RunSeeds(options, options.early ? 200 : 50, [&](const RunResult& result) {
     sum.events += result.events;
     sum.acknowledged += result.acknowledged;
     sum.reads += result.reads;
@@ -40,7 +25,7 @@ void RunMany(const char* name, RunOptions options) {
     sum.replayed += result.replayed;
     sum.redone += result.redone;
     sum.asleep += result.asleep;
-  }
+  });
   std::printf(
       "%llu seeds: %llu events, %llu writes acknowledged, %llu reads, %llu crashes, %llu snapshots "
       "installed, %llu changes of members, %llu ticks asleep\n",
@@ -82,43 +67,40 @@ void RunMany(const char* name, RunOptions options) {
 }
 
 TEST(Random, FixedMembers) {
-  RunMany("FixedMembers", {});
+  RunMany({});
 }
 TEST(Random, ChangingMembers) {
-  RunMany("ChangingMembers", {.change_members = true});
+  RunMany({.change_members = true});
 }
 TEST(Random, Leases) {
-  RunMany("Leases", {.lease = true});
+  RunMany({.lease = true});
 }
 TEST(Random, LeasesAndChangingMembers) {
-  RunMany("LeasesAndChangingMembers", {.change_members = true, .lease = true});
+  RunMany({.change_members = true, .lease = true});
 }
 // Metadata operations on real copysets.
 TEST(Random, Copysets) {
-  RunMany("Copysets", {.change_members = true, .copyset = true});
+  RunMany({.change_members = true, .copyset = true});
 }
 // Requests of sessions, sent again and again.
 TEST(Random, Sessions) {
-  RunMany("Sessions", {.copyset = true, .sessions = true});
+  RunMany({.copyset = true, .sessions = true});
 }
 TEST(Random, SessionsLeasesAndChangingMembers) {
-  RunMany("SessionsLeasesAndChangingMembers",
-          {.change_members = true, .copyset = true, .sessions = true, .lease = true});
+  RunMany({.change_members = true, .copyset = true, .sessions = true, .lease = true});
 }
 
 // Answers before the commit: what a leader takes with it is sent again to the next.
 TEST(Random, EarlyAnswers) {
-  RunMany("EarlyAnswers", {.copyset = true, .sessions = true, .early = true, .lease = true});
+  RunMany({.copyset = true, .sessions = true, .early = true, .lease = true});
 }
 TEST(Random, EarlyAnswersAndChangingMembers) {
-  RunMany("EarlyAnswersAndChangingMembers",
-          {.change_members = true, .copyset = true, .sessions = true, .early = true, .lease = true});
+  RunMany({.change_members = true, .copyset = true, .sessions = true, .early = true, .lease = true});
 }
 
 // Leaders that nobody hears, but their clients: they answer as long as nobody else can lead.
 TEST(Random, EarlyAnswersOfLeadersThatAreCutOff) {
-  RunMany("EarlyAnswersOfLeadersThatAreCutOff",
-          {.copyset = true, .sessions = true, .early = true, .lease = true, .cut_leaders = true});
+  RunMany({.copyset = true, .sessions = true, .early = true, .lease = true, .cut_leaders = true});
 }
 
 // Lives that ended badly once.

@@ -223,7 +223,7 @@ std::string World::Path(GroupId group, ReplicaId id) const {
 
 void World::Start(size_t machine) {
   Server& m = machines_[machine];
-  if (m.host) return;
+  if (m.host || m.lost) return;
   ++m.epoch;
   Trace("start " + std::to_string(machine));
   raft::LogOptions log_options{
@@ -291,6 +291,7 @@ void World::OpenReplica(size_t machine, GroupId group, bool create) {
 void World::Crash(size_t machine) {
   Server& m = machines_[machine];
   if (!m.host) return;
+  ++crashes_;
   Trace("crash " + std::to_string(machine));
   if (random_.Percent(30)) {  // in the middle of a sync
     m.disk->SetFailedSyncKeeps(test::SimDisk::Keep::kSome);
@@ -306,6 +307,17 @@ void World::Crash(size_t machine) {
   m.engine.reset();
   m.log.reset();
   m.disk->Crash(random_.Next());
+}
+
+void World::CrashFor(size_t machine, Time time) {
+  if (!up(machine)) return;
+  Crash(machine);
+  At(time, [this, machine] { Start(machine); });
+}
+
+void World::Lose(size_t machine) {
+  Crash(machine);
+  machines_[machine].lost = true;
 }
 
 void World::Cut(size_t from, size_t to, bool cut) {
@@ -358,15 +370,20 @@ void World::Deliver(size_t from, ReplicaId to, GroupId group, std::string bytes,
                    " commit " + std::to_string(m->commit)
              : ""));
   }
+  auto arrive = [this, from, machine, bytes = std::move(bytes), kind] {
+    if (up(machine) && !cut(from, machine)) Arrive(machine, bytes, kind);
+  };
+  Transmit(std::move(arrive), patient);
+}
+
+void World::Transmit(const std::function<void()>& arrive, bool patient) {
   for (int copy = 0; copy < 2; ++copy) {
     if (copy == 1 && !random_.Percent(options_.duplicate_percent)) break;
     if (random_.Percent(options_.loss_percent)) continue;
     Time delay = random_.Between(options_.min_delay, options_.max_delay);
     if (random_.Percent(options_.late_percent)) delay = random_.Below(300 * kMillisecond);
     if (patient) delay += random_.Below(kPatience);
-    At(delay, [this, from, machine, bytes, kind] {
-      if (up(machine) && !cuts_.contains({from, machine})) Arrive(machine, bytes, kind);
-    });
+    At(delay, arrive);
   }
 }
 
@@ -426,15 +443,24 @@ void World::Campaign(GroupId group, size_t machine) {
 }
 
 ReplicaId World::Join(GroupId group, size_t machine) {
+  const ReplicaId id(next_replica_++);
+  Place(group, machine, id, {});
+  return id;
+}
+
+void World::Place(GroupId group, size_t machine, ReplicaId id, const Members& first) {
   Server& m = machines_[machine];
   CURVEFS_CHECK(m.host && !m.replicas.contains(group));
-  ReplicaId id(next_replica_++);
-  m.replicas[group] = {.id = id, .joined = true};
+  if (first_members_.try_emplace(group, first).second) {
+    histories_[group];
+    newest_members_[group] = {1, first};
+    ever_members_[group].insert(first.voters.begin(), first.voters.end());
+  }
+  m.replicas[group] = {.id = id, .joined = first.voters.empty()};
   routes_[group][id] = machine;
   Trace("replica " + std::to_string(id.value) + " on " + std::to_string(machine));
   OpenReplica(machine, group, true);
   Pump(machine);
-  return id;
 }
 
 bool World::WasRemoved(GroupId group, size_t machine) const {

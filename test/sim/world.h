@@ -88,16 +88,22 @@ class World {
   // ---- Faults
   void Crash(size_t machine);  // power off: what was not synced is lost, in parts
   void Start(size_t machine);
+  void CrashFor(size_t machine, Time time);
+  void Lose(size_t machine);  // for good: it does not start again
   bool up(size_t machine) const { return machines_[machine].host != nullptr; }
   void Cut(size_t from, size_t to, bool cut);  // one direction
   void Isolate(size_t machine, bool cut);      // both, to all
   void HealNetwork();
+  bool cut(size_t from, size_t to) const { return cuts_.contains({from, to}); }
+  // A message of any sort: it arrives later, perhaps twice, perhaps never.
+  void Transmit(const std::function<void()>& arrive, bool patient = false);
   // Clients have nothing to do, so that groups fall asleep. They ask for it themselves.
   void SetLull(bool lull) { lull_ = lull; }
   bool lull() const { return lull_; }
   void SetCalm();  // from now on no loss, no slow disks, no failures of syncs
   // From now on the machine's clock runs so much faster (or, below 1, slower) than true time.
   void SetClockRate(size_t machine, double rate);
+  void AdvanceWallClocks(Duration time) { wall_ahead_ += time; }
   test::SimDisk& disk(size_t machine) { return *machines_[machine].disk; }
   WorldOptions& options() { return options_; }
 
@@ -110,6 +116,8 @@ class World {
   void Campaign(GroupId group, size_t machine);
   // Puts an empty replica on a machine, to be added to the group. Its id is new.
   ReplicaId Join(GroupId group, size_t machine);
+  // The same with a given id; or, with voters in `first`, one of those that a new group begins with.
+  void Place(GroupId group, size_t machine, ReplicaId id, const Members& first);
   // True if the machine's replica was a member, and by what anybody has applied is none any more.
   bool WasRemoved(GroupId group, size_t machine) const;
   const Members& newest_members(GroupId group) const { return newest_members_.at(group).second; }
@@ -135,6 +143,7 @@ class World {
   void CheckSettled(GroupId group);
   void CheckHistory(GroupId group);
   uint64_t events() const { return events_; }
+  uint64_t crashes() const { return crashes_; }
   uint64_t asleep() const { return asleep_; }  // ticks that replicas slept through
   uint64_t snapshots_installed() const { return snapshots_installed_; }
   uint64_t messages() const { return sent_[0]; }
@@ -152,7 +161,7 @@ class World {
   // A machine's own time, which is none of the others'.
   struct MachineClock final : Clock {
     explicit MachineClock(const World& w) : world(w) {}
-    Timestamp Wall() const override { return {Steady().time_since_epoch().count()}; }
+    Timestamp Wall() const override { return {(Steady().time_since_epoch() + world.wall_ahead_).count()}; }
     SteadyTime Steady() const override {
       const auto since = static_cast<double>(world.now_ - from) * 1000;
       return SteadyTime(at + Duration(static_cast<int64_t>(since * rate)));
@@ -176,6 +185,7 @@ class World {
     std::unique_ptr<test::SimDisk> disk;
     std::unique_ptr<MachineClock> clock;
     uint64_t epoch = 0;  // counts starts
+    bool lost = false;
     Time tick = 0;
     std::map<GroupId, Replica> replicas;  // the ids outlive a crash
     std::unique_ptr<raft::LogStore> log;
@@ -208,6 +218,7 @@ class World {
   WorldOptions options_;
   Random random_;
   Time now_ = 0;
+  Duration wall_ahead_{};
   uint64_t events_ = 0, event_number_ = 0;
   std::map<std::pair<Time, uint64_t>, std::function<void()>> queue_;
   std::vector<Server> machines_;
@@ -224,7 +235,7 @@ class World {
   std::map<GroupId, std::vector<Operation>> histories_;
   size_t acknowledged_ = 0;
   uint64_t sent_[3] = {};
-  uint64_t snapshots_installed_ = 0, asleep_ = 0;
+  uint64_t snapshots_installed_ = 0, asleep_ = 0, crashes_ = 0;
   bool lull_ = false;
   std::string failure_;
   uint64_t trace_hash_ = 0;
