@@ -1,0 +1,92 @@
+#include "test/sim/metaserver.h"
+
+#include <algorithm>
+
+#include "test/sim/copyset_machine.h"
+
+namespace curvefs::sim {
+
+void Metaserver::Describe(proto::HeartbeatRequest* heartbeat) const {
+  heartbeat->set_office_term(office_term_);
+  for (size_t g = 0; g < Cluster::kCopysets; ++g) {
+    const raft::Group* replica = world_.replica(world_.group(g), machine_);
+    if (replica == nullptr) continue;
+    const raft::GroupStatus status = replica->status();
+    proto::CopysetStatus* out = heartbeat->add_copyset();
+    out->set_copyset_id(world_.group(g).value);
+    out->set_replica_id(status.self.value);
+    out->set_leads(status.leads);
+    out->set_term(status.term);
+    out->set_applied(status.applied);
+    for (const ReplicaId voter : status.members.voters) out->add_peer()->set_replica_id(voter.value);
+    for (const ReplicaId learner : status.members.learners) {
+      proto::CopysetPeer* peer = out->add_peer();
+      peer->set_replica_id(learner.value);
+      peer->set_learner(cluster_.canary != ClusterCanary::kLearnersVote);
+    }
+  }
+}
+
+bool Metaserver::InOffice(const proto::CopysetRequestHeader& header) {
+  office_term_ = std::max(office_term_, header.office_term());
+  return header.office_term() == office_term_;
+}
+
+raft::Group* Metaserver::Target(const proto::CopysetRequestHeader& header) {
+  return InOffice(header) ? world_.replica(GroupId(header.copyset_id()), machine_) : nullptr;
+}
+
+void Metaserver::Carry(const proto::HeartbeatCommand& command) {
+  world_.Trace("machine " + std::to_string(machine_) + " is told: " + command.ShortDebugString());
+  if (command.has_create()) (void)Create(command.create());
+  if (command.has_change()) Change(command.change());
+  if (command.has_destroy()) Destroy(command.destroy());
+  if (raft::Group* replica = command.has_transfer() ? Target(command.transfer().header()) : nullptr)
+    cluster_.tally["transfers begun"] +=
+        replica->TransferLeadership(ReplicaId(command.transfer().replica_id())).ok();
+  world_.Pump(machine_);
+}
+
+Status Metaserver::Create(const proto::CreateCopysetRequest& request) {
+  if (!InOffice(request.header())) return Code::kNotPermitted;
+  const GroupId group(request.header().copyset_id());
+  const ReplicaId id(request.replica_id());
+  if (const ReplicaId there = world_.replica_on(group, machine_)) return there == id ? Status() : Code::kBusy;
+  Members first;
+  for (const proto::CopysetPeer& peer : request.peer()) first.voters.emplace_back(peer.replica_id());
+  std::ranges::sort(first.voters);
+  world_.Place(group, machine_, id, first);
+  return {};
+}
+
+void Metaserver::Format(const proto::FormatCopysetRequest& request, std::function<void(Status)> done) {
+  if (Target(request.header()) == nullptr) return done(Code::kNotFound);
+  const std::vector<PartitionId> partitions(request.partition_id().begin(), request.partition_id().end());
+  sim::Format(*world_.state(GroupId(request.header().copyset_id()), machine_), partitions, std::move(done));
+  world_.Pump(machine_);
+}
+
+void Metaserver::Change(const proto::ChangePeersRequest& request) {
+  raft::Group* replica = Target(request.header());
+  if (replica == nullptr) return;
+  using enum raft::MemberChange::Kind;
+  const auto kind = request.change() == proto::ADD_LEARNER ? kAddLearner
+                    : request.change() == proto::PROMOTE   ? kPromote
+                                                           : kRemove;
+  replica->ChangeMembers({.kind = kind, .replica = ReplicaId(request.peer().replica_id())},
+                         [this, kind](const Result<Index>& index) {
+                           cluster_.tally["promotions under load"] +=
+                               index && kind == kPromote && cluster_.troubles;
+                         });
+}
+
+void Metaserver::Destroy(const proto::DestroyCopysetRequest& request) {
+  if (Target(request.header()) == nullptr) return;
+  const GroupId group(request.header().copyset_id());
+  if (world_.newest_members(group).IsVoter(world_.replica_on(group, machine_)))
+    return world_.Fail("the MDS has a voter destroyed");
+  ++cluster_.tally["replicas destroyed"];
+  world_.Leave(group, machine_);
+}
+
+}  // namespace curvefs::sim
