@@ -33,6 +33,13 @@ bool IsNeeded(uint64_t replica, const Operator& op, const ClusterView& view) {
          IsOnline(view, MetaserverOfReplica(replica));
 }
 
+// Another voter has gone since it began: by a command of the MDS before, which was not committed yet.
+bool LeavesTooFew(const Operator& op, const CopysetView& copyset) {
+  const Member& member = *Find(copyset, op.remove);
+  const auto voters = static_cast<size_t>(std::ranges::count(copyset.members, false, &Member::learner));
+  return !member.learner && !member.failed && voters <= op.keeps;
+}
+
 // The metaserver that it needs will not come back soon.
 bool IsHopeless(const Operator& op, const CopysetView& copyset, const ClusterView& view) {
   const Member* added = op.add == 0 ? nullptr : Find(copyset, op.add);
@@ -77,7 +84,7 @@ NextStep NextStepOf(const Operator& op, const CopysetView& copyset, const Cluste
     }
     if (member->learner) return {Step::kPromote, copyset.leader, op.add};
   }
-  if (op.remove != 0 && Find(copyset, op.remove) != nullptr) {
+  if (op.remove != 0 && Find(copyset, op.remove) != nullptr && !LeavesTooFew(op, copyset)) {
     if (IsNeeded(op.remove, op, view)) return {Step::kRemove, 0, op.remove};
     if (copyset.leader != MetaserverOfReplica(op.remove)) return {Step::kRemove, copyset.leader, op.remove};
     // A leader does not remove itself.

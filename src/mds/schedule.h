@@ -77,6 +77,7 @@ struct Operator {
   uint64_t add = 0, remove = 0;  // replicas; 0: none
   uint32_t lead = 0;             // metaserver; 0: as it comes
   uint32_t source = 0;           // the metaserver that led when it began: it sends the state
+  size_t keeps = 0;              // voters: of so many it removes none that works
   std::string reason;
   SteadyTime begun{}, deadline{};
 };

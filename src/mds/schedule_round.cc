@@ -132,6 +132,8 @@ bool Round::Begin(Scheduler by, const CopysetView& copyset, uint32_t target, uin
 }
 
 void Round::BeginAdding(Operator op, const CopysetView& copyset) {
+  op.keeps = std::min(options_.replicas,
+                      static_cast<size_t>(std::ranges::count(copyset.members, false, &Member::learner)));
   if (op.add != 0) {
     const bool there = std::ranges::find(copyset.members, op.add, &Member::replica) != copyset.members.end();
     Reload(MetaserverOfReplica(op.add), there ? 0 : 1, 1);
@@ -205,6 +207,8 @@ void Round::Recover() {
 
 bool Round::MayStay(const CopysetView& copyset, const Member& learner, uint64_t without) const {
   if (learner.failed) return false;
+  // It was destroyed as nobody's while the command that added it was on its way.
+  if (std::ranges::find(copyset.present, learner.replica) == copyset.present.end()) return false;
   auto load = loads_.find(MetaserverOfReplica(learner.replica));
   if (load == loads_.end() || load->second.view == nullptr || load->second.view->retired ||
       load->second.view->health != Health::kOnline || load->second.receives >= options_.most_per_metaserver)

@@ -472,11 +472,43 @@ TEST(Schedule, WhoDoesNotGetAReplicaInTimeIsNotTheFirstToBeAskedAgain) {
       const bool there =
           std::ranges::find(copyset.members, op->second.add, &Member::replica) != copyset.members.end();
       if (!there) copyset.members.push_back({op->second.add, true});  // where it stays, and learns nothing
+      copyset.present = {op->second.add};
     } else if (op->second.remove != 0) {
       std::erase_if(copyset.members, [&](const Member& m) { return m.replica == op->second.remove; });
     }
   }
   EXPECT_EQ(asked, (std::set<uint32_t>{4, 5}));
+}
+
+// Copyset 1 with a member on each of four metaservers, of which the last two share a zone.
+ClusterView FourMembers() {
+  ClusterView view;
+  view.copysets[1] = {
+      .id = 1, .pool = 1, .members = {{1}, {2}, {3}, {4}}, .leader = 1, .present = {1, 2, 3, 4}};
+  for (uint32_t id = 1; id <= 4; ++id)
+    view.metaservers[id] = {.id = id, .zone = std::min(id, 3u), .pool = 1, .health = Health::kOnline};
+  return view;
+}
+
+TEST(Schedule, AVoterStaysIfAnotherHasGoneMeanwhile) {
+  Schedule schedule({});
+  ClusterView view = FourMembers();
+  schedule.Tick(view, SteadyTime{1h}, [] { return 1; });
+  const Operator& op = schedule.operators().at(1);
+  CopysetView& copyset = view.copysets[1];
+  EXPECT_EQ(NextStepOf(op, copyset, view).step, Step::kRemove);
+  copyset.members = {{1}, {2}, {op.remove}};
+  EXPECT_EQ(NextStepOf(op, copyset, view).step, Step::kDone);
+}
+
+TEST(Schedule, NobodyWaitsForALearnerThatWasDestroyed) {
+  Schedule schedule({});
+  ClusterView view = FourMembers();
+  view.metaservers[3].health = Health::kOffline;
+  view.copysets[1].members.back().learner = true;
+  view.copysets[1].present.pop_back();
+  schedule.Tick(view, SteadyTime{1h}, [] { return 1; });
+  EXPECT_EQ(schedule.operators().at(1).remove, 4u);
 }
 
 TEST(Schedule, CanaryWithoutToleranceItNeverEnds) {
