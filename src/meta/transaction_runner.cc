@@ -218,7 +218,9 @@ class Runner {
     }
     const Timestamp begun = calls_.Now();
     Status s = calls_.Commit(coordinator_, id_, own, participants, &by_);
-    if (IsUnknown(s.code())) {
+    // kLocked is no outcome that a session remembers: another copy of the request may commit all the same.
+    const bool locked = s.code() == Code::kLocked;
+    if (locked || IsUnknown(s.code())) {
       auto decision = calls_.Resolve(coordinator_, id_);
       // After so long it may be forgotten that it was committed.
       if (decision && !decision->committed && calls_.Now().ns - begun.ns > kDecisionIsKept.count() / 2)
@@ -229,7 +231,7 @@ class Runner {
         return {Code::kTimedOut, "whether a change of several partitions has happened is not known yet: " +
                                      decision.error().ToString()};
       }
-      s = decision->committed ? Status() : Status(Code::kStale);
+      s = decision->committed ? Status() : Status(locked ? Code::kLocked : Code::kStale);
     }
     CURVEFS_CHECK_OK(s);
     done_ = true;

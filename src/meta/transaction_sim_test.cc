@@ -219,8 +219,17 @@ Status Client::Prepare(PartitionId partition, const TransactionId& id, Partition
 Status Client::Commit(PartitionId coordinator, const TransactionId& id, const TransactionPart& part,
                       const std::vector<PartitionId>& participants, LockedBy* by) {
   ++sim_.transactions;
-  return Change(coordinator,
-                [&](Txn& t) { return meta::Commit(t, coordinator, id, part, participants, by); });
+  const Status s =
+      Change(coordinator, [&](Txn& t) { return meta::Commit(t, coordinator, id, part, participants, by); });
+  // No session remembers that answer, so a copy that was sent before and comes late is evaluated anew.
+  if (s.code() == Code::kLocked) {
+    sim_.late.push_back([=, sim = &sim_] {
+      LockedBy other;
+      (void)sim->partitions.Change(
+          coordinator, [&](Txn& t) { return meta::Commit(t, coordinator, id, part, participants, &other); });
+    });
+  }
+  return s;
 }
 
 Status Client::Finish(PartitionId partition, const TransactionId& id, bool committed) {
