@@ -208,7 +208,8 @@ void RunChange(std::function<Status(meta::Txn&, const Request&, Response*)> f, M
                               .acknowledged = header.acknowledged(),
                               .early = header.early() && kMayBeEarly<Request> && locks == Locks::kKept,
                               .replay = header.replay(),
-                              .at = {header.evaluated_ns()}},
+                              .at = {header.evaluated_ns()},
+                              .withdraw = header.withdraw()},
                              std::move(evaluate), std::move(deliver), locks);
 }
 

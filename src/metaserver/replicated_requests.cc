@@ -101,7 +101,7 @@ void ReplicatedCopyset::EvaluateOnce(FsId fs, const RequestId& id, const Evaluat
   const Timestamp now = id.replay ? id.at : clock_.Wall();
   auto txn =
       std::make_unique<meta::Txn>(kept ? static_cast<const kv::View&>(guard) : *overlay_, ContextOf(fs), now);
-  Result<std::string> result = evaluation.f(*txn);
+  Result<std::string> result = id.withdraw ? Fail(Code::kWouldBlock) : evaluation.f(*txn);
   if (result && result->size() > kMaxReply) {
     result = Fail(Code::kTooBig, "a reply of " + std::to_string(result->size()) + " bytes");
   }

@@ -35,6 +35,7 @@ struct RequestId {
   // the time that it saw then.
   bool early = false, replay = false;
   Timestamp at{};
+  bool withdraw = false;  // if it has no outcome yet, that is kWouldBlock
 };
 
 // A file that somebody has open.

@@ -64,7 +64,15 @@ Result<std::string> Caller::Call(PartitionId partition, bool changes, const Serv
     header.set_acknowledged(session.sequence + 1);
     if (changes) header.set_sequence(++session.sequence);
     bool unknown = false;
-    CURVEFS_TRY(const Reply reply, Ask(group, header, serve, &unknown));
+    CURVEFS_TRY(Reply reply, Ask(group, header, serve, &unknown));
+    const bool put_off = reply.header.status() == proto::LOCKED || reply.header.status() == proto::ELSEWHERE;
+    if (changes && unknown && put_off) {
+      header.set_withdraw(true);
+      CURVEFS_TRY(const Reply last, Ask(group, header, serve, &unknown));
+      ++cluster_.tally[last.header.status() == proto::WOULD_BLOCK ? "changes withdrawn"
+                                                                  : "changes done before their withdrawal"];
+      if (last.header.status() != proto::WOULD_BLOCK) reply = last;
+    }
     const Status s = StatusOf(reply.header);
     cluster_.tally["changes sent again"] += changes && unknown;
     if (s.ok()) return reply.bytes;
@@ -118,13 +126,19 @@ Caller::Reply Caller::Attempt(GroupId group, size_t machine, const proto::Reques
       Wake(wait);
     });
   };
-  world.Transmit([=, &world, arrived = std::make_shared<bool>()] {
+  auto arrive = [=, &world, arrived = std::make_shared<bool>()] {
     if (std::exchange(*arrived, true)) return;
     const raft::Group* replica = world.replica(group, machine);
     if (replica == nullptr) return answer(0, EncodeFailure(Code::kUnavailable, 0, ""));
     serve(TargetAt(world, group, machine), header, std::bind_front(answer, replica->status().term));
     world.Pump(machine);
-  });
+  };
+  if (cluster_.troubles && header.sequence() != 0 && world.random().Percent(5)) {
+    world.At(kAttemptLimit + world.random().Between(20, 80) * kMillisecond,
+             arrive);  // just behind the next attempt
+  } else {
+    world.Transmit(arrive);
+  }
   answer_ = EncodeFailure(Code::kTimedOut, 0, "");
   Wait(kAttemptLimit);
   proto::CloseSessionResponse any;  // has a header and nothing else

@@ -33,9 +33,13 @@ Result<InodeId> TransactionClient::Local(PartitionId at, const Operation& operat
   };
   auto serve = [evaluate](const metaserver::MetaTarget& target, const proto::RequestHeader& in,
                           metaserver::Answer answer) {
-    target.copyset->ChangeOnce(
-        {.session = in.session_id(), .sequence = in.sequence(), .acknowledged = in.acknowledged()}, evaluate,
-        [=](const Result<std::string>& reply) { answer(reply ? *reply : FailureOf(target, reply.error())); });
+    target.copyset->ChangeOnce({.session = in.session_id(),
+                                .sequence = in.sequence(),
+                                .acknowledged = in.acknowledged(),
+                                .withdraw = in.withdraw()},
+                               evaluate, [=](const Result<std::string>& reply) {
+                                 answer(reply ? *reply : FailureOf(target, reply.error()));
+                               });
   };
   CURVEFS_TRY(const std::string bytes, caller_.Call(at, true, serve, by));
   proto::CreateResponse response;

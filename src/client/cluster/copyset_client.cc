@@ -239,6 +239,7 @@ CopysetClient::Asked CopysetClient::Ask(proto::MetaCall call, const std::string&
           break;
         default:
           asked.session_over = last.code() == Code::kFenced;
+          asked.put_off = last.code() == Code::kLocked || last.code() == Code::kElsewhere;
           if (last.code() == Code::kLocked) asked.locked = FromWire(header.locked_by());
           return asked;
       }
@@ -255,6 +256,15 @@ CopysetClient::Asked CopysetClient::Ask(proto::MetaCall call, const std::string&
                "no leader of copyset " + std::to_string(options_.copyset) + " answers: " + last.ToString());
       return asked;
     }
+  }
+}
+
+void CopysetClient::Withdrawn(Asked last, Asked* asked) {
+  if (!last.answer || last.put_off) {  // the latter by a metaserver that is too old to know of it
+    *asked = {.answer = Fail(Code::kIo, "a change had no answer; whether it was done is unknown")};
+  } else if (StatusOf(HeaderOf(*last.answer)).code() != Code::kWouldBlock) {
+    *asked = std::move(last);
+    asked->unknown = true;
   }
 }
 

@@ -128,6 +128,11 @@ class CopysetClient {
         return Fail(Code::kFenced, "the session has ended");
       }
       Asked asked = Ask(call, request.SerializeAsString(), timeout, &ticket);
+      if (asked.unknown && asked.put_off) {
+        Request last = request;
+        last.mutable_header()->set_withdraw(true);
+        Withdrawn(Ask(call, last.SerializeAsString(), timeout, &ticket), &asked);
+      }
       if (!asked.kept) Done(ticket);
       if (WaitForLock(&asked, by, round)) continue;
       if (!asked.session_over) return Decode<Response>(std::move(asked.answer));
@@ -202,7 +207,10 @@ class CopysetClient {
     std::optional<meta::LockedBy> locked = std::nullopt;  // it was kLocked
     LeaseCache::Attempt attempt{};                        // the last
     bool kept = false;                                    // it is not committed yet
+    bool put_off = false;  // it was kLocked or kElsewhere, which the session does not remember
   };
+  // What `asked` comes to, by the answer to its withdrawal (RequestHeader.withdraw).
+  static void Withdrawn(Asked last, Asked* asked);
   explicit CopysetClient(CopysetClientOptions options);
 
   void Address(proto::RequestHeader* header) const;

@@ -121,6 +121,24 @@ TEST(CopysetClient, WhatMayHaveBeenDoneIsNotDoneAgainInAnotherSession) {
   EXPECT_EQ(server.sessions(), 2u);
 }
 
+TEST(CopysetClient, WhatMayYetBeDoneIsWithdrawnBeforeItIsDoneAnotherWay) {
+  FakeServer server;
+  auto client = Open({server.address()});
+  const auto withdrawn = [&](Code answer) {
+    server.Script({FakeServer::Failure(Code::kTimedOut), FakeServer::Failure(Code::kElsewhere),
+                   FakeServer::Failure(answer)});
+    const auto made = Create(*client);
+    const auto seen = server.Changes();
+    EXPECT_TRUE(seen.back().header.withdraw());
+    EXPECT_EQ(seen.back().header.sequence(), seen[seen.size() - 2].header.sequence());
+    return made ? Code::kOk : made.error().code();
+  };
+  EXPECT_EQ(withdrawn(Code::kWouldBlock), Code::kElsewhere);
+  EXPECT_EQ(withdrawn(Code::kExists), Code::kExists) << "the first attempt has had that outcome";
+  EXPECT_EQ(withdrawn(Code::kElsewhere), Code::kIo);
+  EXPECT_EQ(withdrawn(Code::kFenced), Code::kIo);
+}
+
 TEST(CopysetClient, GivesUpInTime) {
   FakeServer server;
   auto client = Open({server.address()}, 200ms);
