@@ -258,6 +258,9 @@ void Fleet::Answer(const State& state, const ClusterView& view, const Schedule& 
                          : next.step == Step::kPromote  ? proto::PROMOTE
                                                         : proto::REMOVE);
       peer_of(next.replica, change->mutable_peer());
+      // A command of the MDS before may be carried out first.
+      change->set_voters(
+          static_cast<uint32_t>(std::ranges::count(copyset->second.members, false, &Member::learner)));
     }
   }
 }

@@ -68,7 +68,7 @@ void Metaserver::Format(const proto::FormatCopysetRequest& request, std::functio
 
 void Metaserver::Change(const proto::ChangePeersRequest& request) {
   raft::Group* replica = Target(request.header());
-  if (replica == nullptr) return;
+  if (replica == nullptr || request.voters() != replica->status().members.voters.size()) return;
   using enum raft::MemberChange::Kind;
   const auto kind = request.change() == proto::ADD_LEARNER ? kAddLearner
                     : request.change() == proto::PROMOTE   ? kPromote

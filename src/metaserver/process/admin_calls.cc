@@ -170,6 +170,8 @@ void ChangePeers(Site site, HeldCopyset& held, const proto::ChangePeersRequest& 
   const auto kind = static_cast<size_t>(in.change());
   if (kind >= std::size(kKinds) || !replica)
     return answer(EncodeFailure({Code::kInvalid, "a change is of a kind, and of a replica"}, 0, ""));
+  if (in.voters() != 0 && held.group->leads() && in.voters() != held.group->status().members.voters.size())
+    return answer(EncodeFailure({Code::kBusy, "the members have changed since this was decided"}, 0, ""));
   site.server.LearnAddress(replica, in.peer().address());
   if (kKinds[kind] == raft::MemberChange::Kind::kAddLearner && site.server.AddressOf(replica).empty()) {
     return answer(
