@@ -44,6 +44,7 @@ TEST(RandomCluster, Transactions) {
            {"resolved as committed", 2},
            {"resolved as given up", 5},
            {"changes sent again", 50},
+           {"changes withdrawn", 5},
            {"clients died", 10}});
 }
 TEST(RandomCluster, DirectoriesThatMove) {
