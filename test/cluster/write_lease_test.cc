@@ -95,6 +95,12 @@ TEST_F(WriteLeaseOfMounts, ManyChangesAreFewRequests) {
   EXPECT_TRUE(Eventually([&] { return one.Counter("held") == 0; }));
 }
 
+TEST_F(WriteLeaseOfMounts, EachSyncIsOneRequest) {
+  Mount one(addresses);
+  for (int i = 0; i < 200; ++i) ASSERT_TRUE(one.Make(kRootInode, std::to_string(i)) && one->Sync().ok());
+  EXPECT_LT(one.Counter("batches"), 220u);
+}
+
 // Each does something, many times in a row or once, and the other looks at once.
 TEST_F(WriteLeaseOfMounts, EachSeesWhatTheOtherHasDone) {
   Mount mounts[2] = {Mount(addresses), Mount(addresses)};

@@ -216,10 +216,13 @@ Status WriteLease::Fetch(const std::vector<meta::KeptState::Range>& ranges, uint
 Status WriteLease::Commit() {
   MutexLock lock(mu_);
   const uint64_t last = made_, losses = losses_;
-  for (bool told = false; committed_ < last;) {
-    if (stop_ || CallerWasKilled()) return {Code::kIo, "whether all is stored is not known: the mount ends"};
+  // Not for what is on its way: an empty batch would follow, and the next fsync would wait for that.
+  if (committed_ < last && state_.changed()) {
     hurry_ = true;
     changed_.NotifyAll();
+  }
+  for (bool told = false; committed_ < last;) {
+    if (stop_ || CallerWasKilled()) return {Code::kIo, "whether all is stored is not known: the mount ends"};
     if (!std::exchange(told, true)) {
       mu_.Unlock();
       AboutToBlock();
