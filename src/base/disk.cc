@@ -189,7 +189,7 @@ class PosixFile final : public File {
         errno != ENOSYS) {
       return Error("reserve " + std::to_string(size) + " bytes for", path_);
     }
-    static constexpr size_t kZeros = 1 << 20;
+    static constexpr size_t kZeros = 64 << 10;  // larger writes take huge pages, and hold up commits longer
     static const std::vector<char> zeros(kZeros);
     for (uint64_t at = old_size; at < size;) {
       size_t n = static_cast<size_t>(std::min<uint64_t>(kZeros, size - at));
