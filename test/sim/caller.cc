@@ -133,7 +133,9 @@ Caller::Reply Caller::Attempt(GroupId group, size_t machine, const proto::Reques
     serve(TargetAt(world, group, machine), header, std::bind_front(answer, replica->status().term));
     world.Pump(machine);
   };
-  if (cluster_.troubles && header.sequence() != 0 && world.random().Percent(5)) {
+  // Not with canaries, which need clients that meet often.
+  if (cluster_.troubles && cluster_.canary == ClusterCanary::kNone && header.sequence() != 0 &&
+      world.random().Percent(5)) {
     world.At(kAttemptLimit + world.random().Between(20, 80) * kMillisecond,
              arrive);  // just behind the next attempt
   } else {

@@ -68,7 +68,10 @@ void Metaserver::Format(const proto::FormatCopysetRequest& request, std::functio
 
 void Metaserver::Change(const proto::ChangePeersRequest& request) {
   raft::Group* replica = Target(request.header());
-  if (replica == nullptr || request.voters() != replica->status().members.voters.size()) return;
+  if (replica == nullptr) return;
+  const Members members = replica->status().members;
+  const size_t mistaken = cluster_.canary == ClusterCanary::kLearnersVote ? members.learners.size() : 0;
+  if (request.voters() != members.voters.size() + mistaken) return;
   using enum raft::MemberChange::Kind;
   const auto kind = request.change() == proto::ADD_LEARNER ? kAddLearner
                     : request.change() == proto::PROMOTE   ? kPromote
