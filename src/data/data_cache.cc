@@ -103,8 +103,7 @@ Status DataCache::FlushAll() {
 }
 
 void DataCache::FlushWithin(InodeId inode, Duration time) {
-  auto file = core_->Find(inode);
-  if (file == nullptr) return;
+  auto file = core_->FindOrMake(inode);
   core_->FlushWithin(file, time);
   core_->Release(std::move(file));
 }

@@ -67,6 +67,7 @@ void DataCache::Core::FlushWithin(const FilePtr& file, Duration time) {
   SteadyTime due = clock.Steady() + time;
   {
     MutexLock lock(file->mu);
+    if (file->dirty.empty() && file->flushing.empty()) index.Clean(file->inode);  // since the caller looked
     if (file->dirty.empty() || file->failures > 0) return;
     file->oldest = std::min(file->oldest, due - options.flush_age);  // as if it had been written then
     due = file->oldest + options.flush_age;
@@ -400,6 +401,12 @@ std::vector<Status> DataCache::Core::Commit(std::vector<Stored> stored) {
     }
     const auto version = index.MayAppend(file.inode);
     if (!version) {
+      if (version.error().code() == Code::kNotFound) {  // the rest of it, too; what comes from now on counts
+        MutexLock lock(file.mu);
+        file.dirty.Clear();
+        file.waiting = 0;
+        index.Clean(file.inode);
+      }
       statuses[i] = version.error();
       continue;
     }

@@ -236,7 +236,7 @@ Status Vfs::Store(std::vector<InodeId> inodes) {
   std::atomic<Code> failure = Code::kOk;
   auto work = [&] {
     for (size_t i = next++; i < inodes.size(); i = next++) {
-      const Status s = failure == Code::kOk ? core_->data.Flush(inodes[i], true) : Status();
+      const Status s = failure == Code::kOk ? core_->Flush(inodes[i], true) : Status();
       if (!s.ok()) failure = s.code();
       core_->SetWaiting(inodes[i]);
     }
@@ -299,7 +299,7 @@ Status Vfs::Fallocate(const Caller& caller, InodeId id, uint32_t mode, uint64_t 
   if ((mode & kFallocPunchHole) != 0 && !keep_size) return Code::kNotSupported;
   const bool kill = caller.uid != 0;
   // The length in the metadata must be the true one before dirty bytes are dropped, and before it is raised.
-  CURVEFS_CHECK_OK(c.data.Flush(id, false));
+  CURVEFS_CHECK_OK(c.Flush(id, false));
   if (!zero) {
     CURVEFS_TRY(meta::Inode inode, c.Attributes(id));
     uint64_t grown = offset + len > inode.length ? offset + len - std::max(offset, inode.length) : 0;
@@ -333,8 +333,8 @@ Result<size_t> Vfs::CopyFileRange(const Caller& caller, InodeId from, uint64_t f
   len = std::min(len, kMaxCopy);
   if (to_offset > c.layout.max_file_size() || len > c.layout.max_file_size() - to_offset)
     return Fail(Code::kFileTooBig);
-  CURVEFS_CHECK_OK(c.data.Flush(from, false));
-  CURVEFS_CHECK_OK(c.data.Flush(to, false));
+  CURVEFS_CHECK_OK(c.Flush(from, false));
+  CURVEFS_CHECK_OK(c.Flush(to, false));
   CURVEFS_TRY(meta::Inode source, c.meta.GetInode(from));
   if (source.is_dir()) return Fail(Code::kIsDirectory);
   if (from_offset >= source.length) return size_t{0};

@@ -33,12 +33,16 @@ Status Vfs::SetLock(InodeId inode, HandleId handle, meta::FileLock lock) {
   return set.ok() ? stored : set;
 }
 
+Status Vfs::Core::Flush(InodeId id, bool durable_soon) {
+  Status s = data.Flush(id, durable_soon);
+  return s.code() == Code::kBusy ? data.Flush(id, durable_soon) : s;
+}
+
 // Stores what was written. What others may write to, too, and is refused for lack of room, is let go of:
 // later it might come over theirs, and until then it would take everybody's memory. Each open file will say
 // so.
 Status Vfs::Core::Store(InodeId id) {
-  Status s = data.Flush(id, true);
-  if (s.code() == Code::kBusy) s = data.Flush(id, true);  // see KeptBack::MayStore: it is judged anew
+  Status s = Flush(id, true);
   SetWaiting(id);
   if (meta.shared() && IsNoRoom(s.code())) LetGo(id, s.code());
   return s;

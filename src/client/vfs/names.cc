@@ -157,7 +157,7 @@ Status Vfs::Rename(const Caller& caller, InodeId parent, std::string_view name, 
   if (c.AnyDirty()) {
     auto source = c.meta.Lookup(parent, name);
     if (source && source->is_file() && c.data.IsDirty(source->id))
-      CURVEFS_CHECK_OK(c.data.Flush(source->id, false));
+      CURVEFS_CHECK_OK(c.Flush(source->id, false));
   }
   meta::RenameRequest request{.parent = parent,
                               .name = name,

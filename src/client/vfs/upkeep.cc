@@ -82,7 +82,7 @@ Status Vfs::Compact(InodeId id, const std::function<bool()>& cancelled) {
   CURVEFS_CHECK_OK(c.CheckWritable(id));
   CURVEFS_TRY(meta::Inode inode, c.meta.GetInode(id));
   if (!inode.is_file()) return {};
-  CURVEFS_CHECK_OK(c.data.Flush(id, false));
+  CURVEFS_CHECK_OK(c.Flush(id, false));
   CURVEFS_TRY(inode, c.meta.GetInode(id));
   for (uint64_t at = 0; at < inode.length;) {
     if (cancelled && cancelled()) return Code::kInterrupted;

@@ -368,6 +368,8 @@ struct Vfs::Core {
   // Dirty data have been let go of, perhaps all.
   void Dropped(InodeId inode);
   Result<Opened> MakeOpenedFile(const meta::Inode& inode, int flags);  // whose attributes are of now
+  // As DataCache::Flush; once more if the condition of KeptBack::MayStore has failed.
+  Status Flush(InodeId id, bool durable_soon);
   Status Store(InodeId id);
   // Drops what is not stored, and each open file will say why.
   void LetGo(InodeId id, Code why);
