@@ -104,6 +104,8 @@ def a_stopped_mount_does_not_hold_up_others():
     time.sleep(3)  # what it had yet to store is stored by now, or not at all
     for path in (mount, other):
         assert agrees(path + "/stopped/both", b"what came later"), "what was kept back has come over what another mount wrote later"
+    if stats().get("write_lease_lost", 0) > 0:  # told once, to whoever syncs next
+        assert subprocess.run(["sync", mount], stderr=subprocess.DEVNULL, check=False).returncode != 0, "lost changes are not told"
     write(mount + "/stopped/after", b"it goes on")
     assert agrees(other + "/stopped/after", b"it goes on")
 
