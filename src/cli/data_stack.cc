@@ -182,6 +182,7 @@ Result<DataStack> MakeDataStack(Disk& disk, const StackOwner& owner,
     cache.free_space_ratio = options.free_space_ratio;
     cache.writeback = options.writeback && use == StackUse::kMount;
     cache.read_only = use == StackUse::kCheck;
+    cache.only_waiting = !mounts;
     cache.upload_threads = use == StackUse::kMount ? options.upload_threads : 0;
     cache.before_writeback = owner.before_writeback;
     if (owner.dir != nullptr)

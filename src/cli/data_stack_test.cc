@@ -9,6 +9,7 @@
 #include "cli/dump.h"
 #include "cli/fsck.h"
 #include "cli/standalone.h"
+#include "test/support/eventually.h"
 #include "test/support/fault_object_store.h"
 #include "test/support/sim_disk.h"
 
@@ -200,6 +201,35 @@ TEST_F(DataStackTest, FsyncSaysWhatWasLostBeforeItsUpload) {
   EXPECT_EQ(fs_->vfs().Fsync(inode, file->opened.handle, false).code(), Code::kIo);
   EXPECT_TRUE(fs_->vfs().Fsync(inode, file->opened.handle, false).ok()) << "said once";
   fs_->vfs().Release(inode, file->opened.handle);
+}
+
+TEST_F(DataStackTest, FsckReadsInTheStoreThoughThereIsACopy) {
+  options_.stack.cache_dirs = {"/cache"};
+  options_.stack.writeback = true;
+  Open();
+  Write("file", large_);
+  ASSERT_TRUE(test::Eventually([&] { return fs_->vfs().StatsText().contains("\ncache_uploads 1\n"); }));
+  fs_.reset();
+  object::ObjectName name;
+  ASSERT_TRUE(base_->List(ChunkId(0), [&](const auto& n) { return name = n, true; }).ok());
+  ASSERT_TRUE(object::MakeDirectoryStore(disk_, "/fs/objects")->Put(name, {BufferSlice::CopyOf(large_)}));
+  const std::string path = "/fs/objects/" + object::DirectoryStorePath(name);
+  std::string damaged = disk_.Files().at(path);
+  damaged[100'000] = 'y';
+  ASSERT_TRUE(disk_.WriteFileAtomically(path, damaged).ok());
+  auto report = Fsck(disk_, "/fs", {.deep = true});
+  ASSERT_TRUE(report) << report.error().ToString();
+  EXPECT_EQ(report->errors, 1u);
+}
+
+TEST_F(DataStackTest, WhatACrashLeftAndCannotBeDeletedYetStopsNoMount) {
+  Open();
+  fs_.reset();
+  ASSERT_TRUE(base_->Put({ChunkId(5), 0, 0, FsId(1), InodeId(9)}, {BufferSlice::CopyOf("left")}));
+  auto busy = std::make_unique<test::FaultObjectStore>(*base_, 1, test::ObjectFaults{.delete_fails = 1});
+  EXPECT_TRUE(Standalone::Open(disk_, Clock::System(), "/fs", options_, std::move(busy)));
+  Open();
+  EXPECT_EQ(Inside(), 0u);
 }
 
 TEST_F(DataStackTest, FsckCountsWhatWaits) {

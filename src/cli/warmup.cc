@@ -24,12 +24,15 @@ struct Wanted {
   object::ObjectName name;
   uint32_t digest = 0;
   uint64_t bytes = 0;
+  InodeId file;         // one that needs it,
+  uint64_t offset = 0;  // there
 };
 
 // Deals with objects on threads of its own, as they are found.
 class Work {
  public:
-  Work(object::DiskCacheStore& cache, Mode mode, size_t threads) : cache_(cache), mode_(mode) {
+  Work(client::MetaClient& meta, object::DiskCacheStore& cache, Mode mode, size_t threads)
+      : meta_(meta), cache_(cache), mode_(mode) {
     for (size_t i = 0; i < threads; ++i) threads_.emplace_back([this] { Main(); });
   }
   ~Work() { Finish(/*drop=*/true); }
@@ -71,6 +74,17 @@ class Work {
       if (t.joinable()) t.join();
     }
   }
+  // After Finish: what came later may have pushed out what came first.
+  void Recount() {
+    MutexLock lock(mu_);
+    for (const auto& [name, bytes] : filled_) {
+      if (cache_.Cached(name)) continue;
+      --cached_objects_;
+      cached_bytes_ -= bytes;
+      if (failed_++ == 0)
+        failure_ = "it has left the cache again, which may be too small for all; see --cache-size";
+    }
+  }
   ControlFields Sums() {
     MutexLock lock(mu_);
     return {{"files", files_},
@@ -85,6 +99,12 @@ class Work {
   }
 
  private:
+  // The file may have been deleted or rewritten meanwhile.
+  bool IsNeededYet(const Wanted& wanted) {
+    const auto records = meta_.Records(wanted.file, wanted.offset, 1);
+    if (!records) return records.error().code() != Code::kNotFound;
+    return std::ranges::count(*records, wanted.name.chunk, &meta::ChunkRecord::chunk_id) > 0;
+  }
   void Main() {
     RelockableMutexLock lock(mu_);
     while (true) {
@@ -100,6 +120,7 @@ class Work {
       if (mode_ == Mode::kFill && !before) {
         s = cache_.Warm(wanted.name, wanted.digest);
         changed = s.ok();
+        if (s.code() == Code::kNotFound && !IsNeededYet(wanted)) s = {};
       } else if (mode_ == Mode::kEvict && before) {
         changed = cache_.Evict(wanted.name);
       }
@@ -110,19 +131,20 @@ class Work {
       changed_ += changed;
       cached_objects_ += after;
       cached_bytes_ += after ? wanted.bytes : 0;
-      if (!s.ok() && s.code() != Code::kNotFound) {  // not found: deleted or rewritten meanwhile
-        if (failed_++ == 0) failure_ = s.ToString();
-      }
+      if (after && mode_ == Mode::kFill) filled_.emplace_back(wanted.name, wanted.bytes);
+      if (!s.ok() && failed_++ == 0) failure_ = s.ToString();
       room_.NotifyAll();
     }
   }
 
+  client::MetaClient& meta_;
   object::DiskCacheStore& cache_;
   const Mode mode_;
   Mutex mu_;
   CondVar work_, room_;
   std::deque<Wanted> queue_ CURVEFS_GUARDED_BY(mu_);
   std::set<ChunkId> seen_ CURVEFS_GUARDED_BY(mu_);
+  std::vector<std::pair<object::ObjectName, uint64_t>> filled_ CURVEFS_GUARDED_BY(mu_);  // with their bytes
   size_t busy_ CURVEFS_GUARDED_BY(mu_) = 0;
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
   uint64_t files_ CURVEFS_GUARDED_BY(mu_) = 0, objects_ CURVEFS_GUARDED_BY(mu_) = 0,
@@ -149,7 +171,11 @@ Result<std::vector<Wanted>> ObjectsOf(client::MetaClient& meta, const curvefs::m
   for (size_t i : visible) {
     const curvefs::meta::ChunkRecord& r = (*records)[i];
     if (!r.in_object()) continue;
-    out.push_back({{r.chunk_id, r.block, r.compaction, meta.fs(), r.object_inode}, r.digest, r.object_size});
+    out.push_back({{r.chunk_id, r.block, r.compaction, meta.fs(), r.object_inode},
+                   r.digest,
+                   r.object_size,
+                   file.id,
+                   r.offset});
   }
   return out;
 }
@@ -171,7 +197,7 @@ Result<ControlFields> Warmup(client::MetaClient& meta, object::DiskCacheStore* c
   const uint64_t threads =
       std::clamp<uint64_t>(FieldOr<uint64_t>(arguments, "threads", 8), 1, kMaxWarmupThreads);
   if (mode != Mode::kCheck) cache->AwaitFills();
-  Work work(*cache, mode, mode == Mode::kFill ? threads : 1);
+  Work work(meta, *cache, mode, mode == Mode::kFill ? threads : 1);
   SteadyTime told = Clock::System().Steady();
   auto go_on = [&] {
     if (progress.cancelled()) return false;
@@ -202,6 +228,7 @@ Result<ControlFields> Warmup(client::MetaClient& meta, object::DiskCacheStore* c
     if (!go_on()) return Fail(Code::kInterrupted);
   }
   work.Finish(/*drop=*/false);
+  work.Recount();
   return work.Sums();
 }
 

@@ -29,8 +29,11 @@ Status Copyset::SweepOrDefer() {
   uint64_t from = counters.next_chunk > kChunkWindow ? counters.next_chunk - kChunkWindow : 0;
   if (counters.sweep_from != 0) from = std::min(from, counters.sweep_from);
   from = std::max<uint64_t>(from, 1);
-  const bool reached = !options_.objects_reached || options_.objects_reached();
-  if (reached) CURVEFS_CHECK_OK(Sweep(from, kEverything, counters.next_chunk));
+  bool reached = !options_.objects_reached || options_.objects_reached();
+  if (const Status s = reached ? Sweep(from, kEverything, counters.next_chunk) : Status(); !s.ok()) {
+    Log(LogLevel::kWarning, dir_ + ": objects that a crash may have left are deleted later: " + s.ToString());
+    reached = false;
+  }
   if (reached && !options_.late_puts) {
     if (counters.sweep_from == 0) return {};
     return Change([](meta::Txn& txn) { return txn.SetSweepFrom(PartitionId(0), 0); });

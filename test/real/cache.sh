@@ -142,6 +142,11 @@ same "with a cache that is half full"
 [ "$(stat_of cache_hits)" -gt 0 ] || fail "no read was answered by the cache"
 refused "no such file\|No such file" "$curvefs" warmup "$mnt/none"
 check umount "$curvefs" umount "$mnt"
+mount_it --cache-dir "$cache" --cache-size 16M
+dd if=/dev/urandom of="$mnt/large" bs=1M count=40 conv=fsync status=none
+refused "too small" "$curvefs" warmup --threads 1 "$mnt/large"
+rm "$mnt/large"
+check umount "$curvefs" umount "$mnt"
 mount_it
 refused "no disk cache" "$curvefs" warmup "$mnt/f"
 check umount "$curvefs" umount "$mnt"

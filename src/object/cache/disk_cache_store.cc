@@ -257,7 +257,8 @@ DiskCacheStore::Local DiskCacheStore::ReadLocal(const ObjectName& name,
       if (e == nullptr || e->state == State::kLeaving || !(e->in_read || e->in_write)) return Local::kMiss;
       disk = shelves_[e->disk].disk.get();
       written = e->in_write;
-      if (disk->out() && !written) return Local::kMiss;  // what waits is nowhere else
+      if ((disk->out() || options_.only_waiting) && !written)
+        return Local::kMiss;  // what waits is nowhere else
       if (e->state == State::kClean) {
         auto& by_use = shelves_[e->disk].by_use;
         by_use.splice(by_use.begin(), by_use, e->by_use);
@@ -346,9 +347,9 @@ Status DiskCacheStore::Read(const ObjectName& name, uint32_t digest, uint64_t of
       return s;
     }
     ++stats_.misses;
-    whole = Touch(name) || (offset > 0 && n >= kWholeFrom);
+    whole = (Touch(name) || (offset > 0 && n >= kWholeFrom)) && Now() >= no_room_until_;
   }
-  if (options_.read_only || ShelfFor(name) < 0 || n == 0 || (offset > 0 && !whole)) {
+  if (options_.read_only || options_.only_waiting || ShelfFor(name) < 0 || n == 0 || (offset > 0 && !whole)) {
     return inner_->Read(name, digest, offset, out, n);
   }
   CURVEFS_TRY(const auto bytes, Fetch(name, digest, offset + n, whole));
@@ -461,7 +462,8 @@ Status DiskCacheStore::ListDetails(ChunkId from, const std::function<bool(const 
 
 void DiskCacheStore::Enqueue(const ObjectName& name, BufferList data, uint64_t bytes) {
   MutexLock lock(mu_);
-  if (stop_ || options_.read_only || fill_bytes_ + bytes > kMaxFillQueue || fills_.size() >= kMaxFills) {
+  if (stop_ || options_.read_only || options_.only_waiting || fill_bytes_ + bytes > kMaxFillQueue ||
+      fills_.size() >= kMaxFills) {
     ++stats_.fills_skipped;
     return;
   }
@@ -474,13 +476,17 @@ void DiskCacheStore::Enqueue(const ObjectName& name, BufferList data, uint64_t b
 Status DiskCacheStore::FillNow(const ObjectName& name, const BufferList& data, uint64_t bytes) {
   {
     MutexLock lock(mu_);
+    if (auto it = entries_.find(name);
+        it != entries_.end() && it->second.state == State::kClean && shelves_[it->second.disk].disk->out())
+      Take(it);
     if (entries_.contains(name) || !filling_.insert(name).second) return {};
   }
   const int shelf = ShelfFor(name);
   Status s = shelf < 0 ? Status(Code::kUnavailable, "no cache disk is in use") : Status();
   const auto disk = static_cast<uint16_t>(std::max(shelf, 0));
   if (s.ok() && !MakeRoom(disk, bytes))
-    s = {Code::kNoSpace, "the cache is full of what waits for its upload"};
+    s = {Code::kNoSpace,
+         "the cache has no room: it is full of what waits for its upload, or its disk of other things"};
   if (s.ok()) {
     auto put = shelves_[disk].disk->read().Put(name, data);
     if (!put) {
@@ -494,6 +500,7 @@ Status DiskCacheStore::FillNow(const ObjectName& name, const BufferList& data, u
   filling_.erase(name);
   changed_.NotifyAll();
   if (!s.ok()) {
+    no_room_until_ = Now() + kNoRoomFor;
     ++stats_.fills_skipped;
     return s;
   }
@@ -503,6 +510,7 @@ Status DiskCacheStore::FillNow(const ObjectName& name, const BufferList& data, u
   e.in_read = true;
   AddClean(name, &e);
   ++stats_.fills;
+  no_room_until_ = {};
   return {};
 }
 

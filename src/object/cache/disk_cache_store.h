@@ -48,6 +48,7 @@ struct DiskCacheOptions {
   double free_space_ratio = 0.1;              // of each disk that stays free for others
   bool writeback = false;
   bool read_only = false;       // the disks are left as they are and nothing is uploaded (fsck)
+  bool only_waiting = false;    // what is in the store is read there, and not kept (fsck)
   uint32_t upload_threads = 8;  // 0: nothing is uploaded, what waits goes on waiting
   Duration min_backoff = std::chrono::milliseconds(100);
   Duration max_backoff = std::chrono::seconds(30);
@@ -126,9 +127,10 @@ class DiskCacheStore final : public ObjectStore {
   static constexpr size_t kFillThreads = 2;
   static constexpr size_t kMaxAttempts = 4;
   static constexpr Duration kUploadPatience = std::chrono::seconds(1);  // of a deletion with an upload
-  static constexpr uint64_t kFillsPerSave = 50'000;                     // the order of use is saved so often
-  static constexpr uint32_t kFailuresToTell = 3;                        // in a row, until the log says so
-  static constexpr uint8_t kMostUnreadable = 10;                        // times; then an object is put aside
+  static constexpr Duration kNoRoomFor = std::chrono::seconds(10);
+  static constexpr uint64_t kFillsPerSave = 50'000;  // the order of use is saved so often
+  static constexpr uint32_t kFailuresToTell = 3;     // in a row, until the log says so
+  static constexpr uint8_t kMostUnreadable = 10;     // times; then an object is put aside
 
   enum class State : uint8_t {
     kClean,      // in the store too
@@ -228,7 +230,9 @@ class DiskCacheStore final : public ObjectStore {
   uint64_t waiting_ CURVEFS_GUARDED_BY(mu_) = 0, waiting_bytes_ CURVEFS_GUARDED_BY(mu_) = 0;
   uint64_t round_ CURVEFS_GUARDED_BY(mu_) = 1;  // what an earlier process left is of round 0
   uint32_t failures_in_a_row_ CURVEFS_GUARDED_BY(mu_) = 0;
-  SteadyTime retry_at_ CURVEFS_GUARDED_BY(mu_){};  // no upload begins before
+  bool store_is_full_ CURVEFS_GUARDED_BY(mu_) = false;  // so said the last of them
+  SteadyTime no_room_until_ CURVEFS_GUARDED_BY(mu_){};  // a fill has failed: only what is asked for is read
+  SteadyTime retry_at_ CURVEFS_GUARDED_BY(mu_){};       // no upload begins before
   std::unordered_map<ObjectName, std::shared_ptr<Flight>, NameHash> flights_ CURVEFS_GUARDED_BY(mu_);
   std::deque<Fill> fills_ CURVEFS_GUARDED_BY(mu_);
   std::set<ObjectName> filling_ CURVEFS_GUARDED_BY(mu_);  // being written to a disk now

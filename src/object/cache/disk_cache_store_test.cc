@@ -10,6 +10,7 @@
 
 #include "base/log.h"
 #include "object/object_format.h"
+#include "test/support/eventually.h"
 #include "test/support/fault_object_store.h"
 #include "test/support/sim_disk.h"
 
@@ -103,6 +104,18 @@ TEST_F(DiskCacheTest, AnUploadThatTakesLongHoldsUpNoDeletion) {
   ASSERT_TRUE(store_->Drain(nullptr).ok());
   EXPECT_EQ(Inside(), std::set<uint64_t>{1});
   EXPECT_TRUE(store_->DeleteMany(all).ok());
+  EXPECT_EQ(Inside(), std::set<uint64_t>{});
+}
+
+TEST_F(DiskCacheTest, AFullStoreIsAskedToDelete) {
+  options_.writeback = true;
+  Open();
+  Put(1, "old");
+  ASSERT_TRUE(store_->Drain(nullptr).ok());
+  inner_->SetFaults({.put_fails = 1, .code = Code::kQuotaExceeded});
+  Put(2, "new");
+  ASSERT_TRUE(test::Eventually([&] { return store_->stats().upload_failures > 5; }));
+  EXPECT_TRUE(store_->Delete(Name(1)).ok());
   EXPECT_EQ(Inside(), std::set<uint64_t>{});
 }
 
@@ -249,6 +262,27 @@ TEST_F(DiskCacheTest, AFullDiskCostsNothingButSpeed) {
   for (auto [i, digest] : digests) EXPECT_EQ(*Read(i, digest, 0, 60'000), Bytes(60'000, i));
   EXPECT_EQ(store_->stats().disks_out, 0u);
   EXPECT_GT(store_->stats().fills, 2u) << "room is made by evicting";
+}
+
+TEST_F(DiskCacheTest, WhatADiskOutOfUseHadGoesToAnother) {
+  options_.dirs = {"/cache", "/other"};
+  Open();
+  const uint32_t digest = Put(1, Bytes(10'000, 1));
+  store_->AwaitFills();
+  disk_.FailNth(SimDisk::Op::kRead, 1, Code::kIo, 1'000'000);
+  while (store_->stats().disks_out == 0) ASSERT_TRUE(Read(1, digest, 5, 100));
+  store_->AwaitFills();
+  EXPECT_TRUE(store_->Warm(Name(1), digest).ok());
+  EXPECT_TRUE(store_->Cached(Name(1)));
+}
+
+TEST_F(DiskCacheTest, WhatCannotBeKeptIsNotFetchedWhole) {
+  options_.size_bytes = 1000;
+  Open();
+  const uint32_t digest = Put(1, Bytes(1 << 20, 1));
+  store_->AwaitFills();
+  for (int i = 0; i < 50; ++i) ASSERT_TRUE(Read(1, digest, 4096, 4096));
+  EXPECT_LT(inner_->read_bytes(), 2u << 20);
 }
 
 TEST_F(DiskCacheTest, LeavesOthersTheirShareOfTheDisk) {

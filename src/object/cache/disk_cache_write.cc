@@ -218,7 +218,7 @@ Status DiskCacheStore::Delete(const ObjectName& name) {
 // Whether the uploads, which go on trying, find the store away: then it need not be asked for anything else.
 bool DiskCacheStore::StoreIsAway() {
   MutexLock lock(mu_);
-  return waiting_ > 0 && failures_in_a_row_ >= kFailuresToTell;
+  return waiting_ > 0 && failures_in_a_row_ >= kFailuresToTell && !store_is_full_;
 }
 
 // Adds to `busy` what is still being uploaded at `until`.
@@ -382,6 +382,7 @@ void DiskCacheStore::EndUpload(const ObjectName& name, Status status, Fault faul
     e.state = State::kWaiting;
     uploads_.push_back(name);
     ++stats_.upload_failures;
+    store_is_full_ = IsNoRoom(status.code());
     // All wait: most likely it is not this object but the store.
     const uint32_t doublings = std::min<uint32_t>(failures_in_a_row_++, 20);
     retry_at_ =
