@@ -182,7 +182,7 @@ Result<std::unique_ptr<ClusterFs>> ClusterFs::Open(Disk& disk, ClusterFsOptions 
     return Fail(Code::kNotSupported, "the metaservers of " + fs->place_ +
                                          " are older than the MDS, or were when it was made, and do not know "
                                          "its sizes of blocks and chunks");
-  if (found.far) TuneForS3(&options.cache);
+  if (found.far) TuneForS3(options.objects, &options.cache);
   if (found.encrypted) CURVEFS_CHECK_OK(TuneForEncryption(&options.cache));
   // What others have in the store must not come to depend on a cache disk of this machine.
   options.cache.tidies = !options.vfs.read_only && !options.stack.writeback;

@@ -18,7 +18,7 @@ constexpr size_t kDeleteSlice = 1'000;
 constexpr Duration kHeardFromAll = std::chrono::seconds(15);  // mounts try a few times a second
 
 Status WithAdvice(const Status& s) {
-  if (s.code() != Code::kNotSupported) return s;
+  if (s.code() != Code::kNotSupported && !IsNoRoom(s.code())) return s;
   return {s.code(), s.message() + "; if nothing can have been written lately, give --older-than 0s"};
 }
 

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "base/log.h"
+#include "base/mutex.h"
 #include "object/late_store.h"
 #include "object/s3/client.h"
 #include "object/s3/credentials.h"
@@ -18,9 +19,8 @@ namespace s3 = object::s3;
 
 constexpr Duration kProbeTries = std::chrono::seconds(5);  // somebody waits for the mount
 constexpr const char* kDefaultRegion = "us-east-1";
-constexpr uint32_t kRemotePutThreads = 14;
-constexpr uint32_t kRemoteAheadThreads = 8;
-constexpr uint64_t kRemoteReadAhead = 64 << 20;
+constexpr uint32_t kRemoteFlushThreads = 8;
+constexpr uint64_t kMostThreads = 128;  // of a kind
 
 s3::Client::CredentialSource Keys(Disk& disk, const ObjectsOptions& options) {
   return [&disk, other_keys = options.other_keys]() -> Result<s3::Credentials> {
@@ -51,16 +51,44 @@ Result<s3::ClientOptions> ToClientOptions(const DataPlace& place, const s3::Loca
   return o;
 }
 
+// The turn of a mount that found the store full. It is taken before anything else is written there.
+class OwedTurn {
+ public:
+  void Set(s3::Owner owner) {
+    MutexLock lock(mu_);
+    owner_ = std::move(owner);
+  }
+  Status Take(s3::Client& client, const s3::Location& location) {
+    RelockableMutexLock lock(mu_);
+    if (!owner_) return {};
+    const s3::Owner owner = *owner_;
+    lock.Unlock();
+    CURVEFS_CHECK_OK(s3::TakeTurn(client, location, owner));
+    lock.Lock();
+    owner_.reset();
+    return {};
+  }
+
+ private:
+  Mutex mu_;  // a leaf
+  std::optional<s3::Owner> owner_ CURVEFS_GUARDED_BY(mu_);
+};
+
 Status Look(s3::Client& client, const s3::Location& location, const FsDescription& description,
-            ObjectsUse use, const MountedObjects& mount) {
-  CURVEFS_CHECK_OK(s3::Probe(client, location, use == ObjectsUse::kRead));
+            ObjectsUse use, const MountedObjects& mount, OwedTurn& owed) {
+  if (Status s = s3::Probe(client, location, use == ObjectsUse::kRead); !s.ok()) {
+    if (!IsNoRoom(s.code()) || use == ObjectsUse::kMake) return s;
+    Log(LogLevel::kWarning, s.message() + "; files can be read and deleted meanwhile");
+  }
   s3::Owner owner;
   CURVEFS_CHECK_OK(use == ObjectsUse::kMake
                        ? s3::Claim(client, location, description.uuid, description.name, &owner)
                        : s3::CheckClaim(client, location, description.uuid, &owner));
   if (!mount.begin_turn) return {};
   CURVEFS_TRY(owner.turn, mount.begin_turn(owner.turn));
-  return s3::TakeTurn(client, location, owner);
+  owed.Set(std::move(owner));
+  const Status taken = owed.Take(client, location);
+  return IsNoRoom(taken.code()) ? Status() : taken;
 }
 
 }  // namespace
@@ -113,10 +141,13 @@ Result<OpenedObjects> OpenObjects(Disk& disk, const FsDir& dir, const DataPlace&
   return opened;
 }
 
-void TuneForS3(data::DataOptions* options) {
-  options->put_threads = kRemotePutThreads;
-  options->ahead_threads = kRemoteAheadThreads;
-  options->readahead_bytes = kRemoteReadAhead;
+void TuneForS3(const ObjectsOptions& objects, data::DataOptions* options) {
+  options->flush_threads = kRemoteFlushThreads;
+  // One large file leaves a place for another's upload, and reading ahead half of them to those who wait.
+  options->put_threads = static_cast<uint32_t>(std::clamp<uint64_t>(objects.s3_uploads, 2, kMostThreads) - 2);
+  options->ahead_threads =
+      static_cast<uint32_t>(std::clamp<uint64_t>(objects.s3_downloads / 2, 1, kMostThreads));
+  options->readahead_bytes = std::max(options->readahead_bytes, options->ahead_threads * kBlockSize);
   options->far_objects = true;
 }
 
@@ -141,8 +172,9 @@ Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description
   quick.request_timeout = std::min(quick.request_timeout, 2 * kProbeTries);
   CURVEFS_TRY(std::shared_ptr<s3::Client> prober,
               s3::Client::Make(quick, Keys(disk, options), Clock::System()));
-  auto look = [prober, location, description, use, mount] {
-    return Look(*prober, location, description, use, mount);
+  auto owed = std::make_shared<OwedTurn>();
+  auto look = [prober, owed, location, description, use, mount] {
+    return Look(*prober, location, description, use, mount, *owed);
   };
   Status looked = look();
   if (!looked.ok() && !(mount.may_be_away && looked.code() == Code::kUnavailable))
@@ -152,7 +184,7 @@ Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description
               s3::Client::Make(client_options, Keys(disk, options), Clock::System()));
   opened.stats_text = [client] { return s3::StatsText(client->stats()); };
   opened.give_up = [client] { client->GiveUp(); };
-  opened.store = s3::MakeS3Store(client, location);
+  opened.store = s3::MakeS3Store(client, location, [=] { return owed->Take(*client, location); });
   if (looked.ok()) return opened;
 
   Log(LogLevel::kWarning, looked.message() +

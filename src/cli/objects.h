@@ -68,7 +68,7 @@ Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description
                                     const ObjectsOptions& options, ObjectsUse use,
                                     const MountedObjects& mount = {});
 // What suits a store that takes its time for each request, and many at once.
-void TuneForS3(data::DataOptions* options);
+void TuneForS3(const ObjectsOptions& objects, data::DataOptions* options);
 // Objects are encrypted and metadata are not: no content goes there. kInvalid: --inline-max asks for that.
 Status TuneForEncryption(data::DataOptions* options);
 

@@ -102,6 +102,21 @@ TEST_F(ObjectsTest, ThePlaceIsRememberedAndTheKeysAreNot) {
   EXPECT_NE(Toml().find("format = 2"), std::string::npos) << "older programs keep away";
 }
 
+TEST_F(ObjectsTest, AFullBucketIsMountedAndTheTurnTakenWhenThereIsRoom) {
+  Make();
+  const std::string marker = server_.Objects().at("fs/curvefs.json");
+  server_.Inject({.kind = test::S3Fault::Kind::kFull, .method = "PUT", .count = 1'000'000});
+  auto fs = Open({});
+  ASSERT_TRUE(fs) << fs.error().ToString();
+  client::Vfs& vfs = (*fs)->vfs();
+  ASSERT_TRUE(vfs.Unlink(kRoot, kRootInode, "large").ok());
+  server_.ClearFaults();
+  auto file = vfs.Create(kRoot, kRootInode, "large", 0644, O_RDWR);
+  ASSERT_TRUE(vfs.Write(file->entry.inode.id, file->opened.handle, 0, BufferSlice::CopyOf(content_), {}));
+  EXPECT_TRUE((*fs)->Shutdown().ok());
+  EXPECT_NE(server_.Objects().at("fs/curvefs.json"), marker);
+}
+
 TEST_F(ObjectsTest, ContradictionsAreRefused) {
   Make();
   std::string said = OpenFails({.data = "s3://bucket/other"});

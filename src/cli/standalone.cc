@@ -156,9 +156,10 @@ Result<std::unique_ptr<Standalone>> Standalone::Open(Disk& disk, const Clock& cl
   };
   options.vfs.control_uid = ::geteuid();
   if (!fs->dir_->description().place.data.empty()) {
-    TuneForS3(&options.data);
+    TuneForS3(options.objects, &options.data);
   }
   if (!description.wrapped_key.empty()) CURVEFS_CHECK_OK(TuneForEncryption(&options.data));
+  options.data.named_within = Duration::max();  // no gc runs beside this mount
   options.data.tidies = !read_only;
   fs->vfs_ = std::make_unique<client::Vfs>(*fs->meta_, *fs->objects_, options.data, options.vfs, clock);
   if (options.vfs.trash.count() > 0 && options.copyset.background && !read_only) {

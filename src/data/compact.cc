@@ -14,10 +14,11 @@
 namespace curvefs::data {
 namespace {
 
-constexpr size_t kMaxQueued = 100'000;        // beyond it a chunk waits for its next flush
-constexpr size_t kMaxTogether = 1000;         // chunks whose turn has come
-constexpr int kAgain = 6;                     // idle times until the next attempt
-constexpr uint64_t kWorthFreeing = 64 << 10;  // unused bytes of an object
+constexpr size_t kMaxQueued = 100'000;                // beyond it a chunk waits for its next flush
+constexpr size_t kMaxTogether = 1000;                 // chunks whose turn has come
+constexpr int kAgain = 6;                             // idle times until the next attempt
+constexpr uint64_t kWorthFreeing = 64 << 10;          // unused bytes of an object
+constexpr Duration kPause = std::chrono::seconds(1);  // when nothing could be moved, however much is staged
 constexpr Duration kNow = Duration::zero();
 
 uint32_t NextCompaction(const std::vector<meta::ChunkRecord>& records) {
@@ -92,7 +93,9 @@ void DataCache::Core::ConsiderTidying(InodeId inode, const std::vector<meta::Chu
 }
 
 void DataCache::Core::TidyLater(InodeId inode, uint64_t offset) {
-  if (options.tidies) CompactAgain({{inode, layout.ChunkOf(offset)}});
+  if (!options.tidies) return;
+  MutexLock lock(mu_);
+  CompactAgain({inode, layout.ChunkOf(offset)}, 0);
 }
 
 void DataCache::Core::CompactAt(const ChunkOfFile& chunk, SteadyTime due, uint64_t staged) {
@@ -115,32 +118,35 @@ void DataCache::Core::CompactAt(const ChunkOfFile& chunk, SteadyTime due, uint64
 }
 
 // What could not be moved, perhaps because the store is away, would stay in the metadata for good otherwise.
-void DataCache::Core::CompactAgain(const std::vector<ChunkOfFile>& chunks) {
-  MutexLock lock(mu_);
-  for (const ChunkOfFile& chunk : chunks) {
-    if (!compactions_.contains(chunk)) CompactAt(chunk, clock.Steady() + kAgain * options.idle, 0);
-  }
+void DataCache::Core::CompactAgain(const ChunkOfFile& chunk, uint64_t staged) {
+  if (!compactions_.contains(chunk)) CompactAt(chunk, clock.Steady() + kAgain * options.idle, staged);
 }
 
-void DataCache::Core::DeleteLater(const object::ObjectName& name) {
+bool DataCache::Core::MayStage(uint64_t bytes) const {
   MutexLock lock(mu_);
-  if (delete_later_.size() < kMaxQueued) delete_later_.push_back(name);  // fsck finds the others
+  return bytes <= options.staged_max && staged_ + moving_ + bytes <= 2 * options.staged_total;
 }
 
-void DataCache::Core::DeleteThoseOfLater() {
-  std::vector<object::ObjectName> names;
-  {
-    MutexLock lock(mu_);
-    names = std::exchange(delete_later_, {});
+// With what is staged of each. Those that are nearly due go along: they may share objects.
+std::map<DataCache::Core::ChunkOfFile, uint64_t> DataCache::Core::TakeDueChunks(bool hurry) {
+  std::map<ChunkOfFile, uint64_t> due;
+  const SteadyTime until = clock.Steady() + options.idle / 2;
+  for (auto next = compactions_by_time_.begin();
+       next != compactions_by_time_.end() && due.size() < kMaxTogether &&
+       moving_ <= options.staged_total / 2 &&
+       (next->first <= until || (hurry && staged_ > options.staged_total / 2));
+       next = compactions_by_time_.erase(next)) {
+    const uint64_t staged = compactions_.extract(next->second).mapped().staged;
+    due[next->second] = staged;
+    staged_ -= staged;
+    moving_ += staged;
   }
-  if (names.empty() || objects.DeleteMany(names).ok()) return;
-  MutexLock lock(mu_);
-  delete_later_.insert(delete_later_.end(), names.begin(), names.end());
+  return due;
 }
 
 void DataCache::Core::CompactorMain() {
   RelockableMutexLock lock(mu_);
-  SteadyTime next_repack = clock.Steady() + options.idle;
+  SteadyTime next_repack = clock.Steady() + options.idle, hurry_from;
   while (!stop_) {
     if (clock.Steady() >= next_repack) {
       lock.Unlock();
@@ -154,37 +160,31 @@ void DataCache::Core::CompactorMain() {
       compactor_work_.WaitUntil(mu_, next_repack);
       continue;
     }
-    auto next = compactions_by_time_.begin();
-    const bool too_much = TooMuchStaged();  // then those that were written longest ago are not waited for
-    if (next->first > clock.Steady() && !too_much) {
-      const SteadyTime due = std::min(next->first, next_repack);  // the entry may go while we wait
-      compactor_work_.WaitUntil(mu_, due);
+    // With too much staged those that were written longest ago are not waited for.
+    const bool hurry = TooMuchStaged();
+    const SteadyTime next =
+        std::min(compactions_by_time_.begin()->first, hurry ? hurry_from : SteadyTime::max());
+    if (next > clock.Steady()) {
+      compactor_work_.WaitUntil(mu_, std::min(next, next_repack));
       continue;
     }
-    // Those that are nearly due go along: they may share objects.
-    std::vector<ChunkOfFile> due;
-    for (const SteadyTime until = clock.Steady() + options.idle / 2;
-         next != compactions_by_time_.end() && due.size() < kMaxTogether &&
-         (next->first <= until || (too_much && staged_ > options.staged_total / 2));) {
-      due.push_back(next->second);
-      const auto planned = compactions_.find(next->second);
-      staged_ -= planned->second.staged;
-      compactions_.erase(planned);
-      next = compactions_by_time_.erase(next);
-    }
+    const auto due = TakeDueChunks(hurry);
     lock.Unlock();
-    CompactTogether(due);
+    const auto left = CompactTogether(due);
     lock.Lock();
+    moving_ = 0;
+    for (const ChunkOfFile& chunk : left) CompactAgain(chunk, due.at(chunk));
+    if (left.size() == due.size()) hurry_from = clock.Steady() + kPause;
   }
 }
 
-// Best effort: the data is right as it is.
-void DataCache::Core::CompactTogether(std::vector<ChunkOfFile> chunks) {
-  std::ranges::sort(chunks);  // those of a file are neighbours
+// Best effort: the data is right as it is. Returns those that are worth another attempt.
+std::vector<DataCache::Core::ChunkOfFile> DataCache::Core::CompactTogether(
+    const std::map<ChunkOfFile, uint64_t>& chunks) {
   Moves together;
   std::vector<ChunkOfFile> left;
-  for (const ChunkOfFile& chunk : chunks) {
-    if (stopping()) return;
+  for (const auto& [chunk, staged] : chunks) {
+    if (stopping()) return {};
     const auto [inode, chunk_index] = chunk;
     Moves moves;
     auto records = index.Records(inode, chunk_index * layout.chunk_size, layout.chunk_size);
@@ -192,11 +192,11 @@ void DataCache::Core::CompactTogether(std::vector<ChunkOfFile> chunks) {
         Collect(inode, *std::move(records), &meta::ChunkRecord::is_inline, &moves).ok()) {
       (void)Add(std::move(moves), &together, &left);
     } else if (Status s = Compact(inode, chunk_index, /*asked_for=*/false); !s.ok()) {
-      if (s.code() != Code::kCorrupt) left.push_back(chunk);
+      if (s.code() != Code::kCorrupt && s.code() != Code::kTooBig) left.push_back(chunk);
     }
   }
   (void)Move(std::move(together), &left);
-  CompactAgain(left);
+  return left;
 }
 
 // ---- one chunk ----
@@ -253,9 +253,9 @@ Status DataCache::Core::CompactOnce(File& file, uint32_t chunk_index, bool asked
     // Between a Change and its commit nothing is replaced.
     std::unique_lock<Turn> flush_lock(file.flush_mu, std::defer_lock);
     if (!exclusive) flush_lock.lock();
-    s = clock.Steady() - began < kNamedWithin
+    s = clock.Steady() - began < options.named_within
             ? ReplaceOne({file.inode, std::move(before), after})
-            : Status(Code::kUnavailable, "the store is too slow to compact a chunk");
+            : Status(Code::kTooBig, "the store is too slow to compact a chunk");
     if (s.ok()) counters.compactions.fetch_add(1, std::memory_order_relaxed);
     if (s.ok() || MayHaveHappened(s.code())) return s;
   }
@@ -275,6 +275,50 @@ bool DataCache::Core::stopping() const {
   return stop_;
 }
 
+// The bytes of an object that is to be made. Thousands of pieces may come from one old object: each is read
+// once, from the first of them to the last.
+Result<BufferSlice> DataCache::Core::Gather(InodeId inode, const std::vector<meta::ChunkRecord>& records,
+                                            const std::vector<Piece>& pieces, const PlannedObject& plan) {
+  struct Copy {
+    const meta::ChunkRecord* record;
+    Range range;  // of the file
+    char* to;
+    uint64_t from() const { return record->object_offset + (range.begin - record->offset); }
+  };
+  BufferSlice out{Buffer::Make(plan.bytes), 0, plan.bytes};
+  char* to = out.buffer->data();
+  std::map<object::ObjectName, std::vector<Copy>> by_object;
+  for (const Range& part : plan.parts) {
+    for (auto p = std::ranges::upper_bound(pieces, part.begin, {}, &Piece::offset) - 1;
+         p != pieces.end() && p->offset < part.end; ++p) {
+      const auto& r = records[static_cast<size_t>(p->record)];
+      const Range range{std::max(part.begin, p->offset), std::min(part.end, p->end())};
+      by_object[NameOf(r)].push_back({&r, range, std::exchange(to, to + range.size())});
+    }
+  }
+  for (const auto& [name, copies] : by_object) {
+    Range hull{~uint64_t{0}, 0};
+    for (const Copy& c : copies)
+      hull = {std::min(hull.begin, c.from()), std::max(hull.end, c.from() + c.range.size())};
+    meta::ChunkRecord whole = *copies.front().record;
+    whole.offset = whole.object_offset = 0;
+    whole.len = whole.object_size;
+    std::optional<BufferSlice> read;
+    if (whole.in_object()) {
+      auto bytes = ReadPiece(inode, whole, hull, false);
+      if (!bytes && bytes.error().code() != Code::kCorrupt)
+        return bytes;  // damage may lie between the pieces
+      if (bytes) read = *std::move(bytes);
+    }
+    for (const Copy& c : copies) {
+      CURVEFS_TRY(const BufferSlice bytes, read ? read->Sub(c.from() - hull.begin, c.range.size())
+                                                : ReadPiece(inode, *c.record, c.range, false));
+      CopyOut({bytes}, c.to);
+    }
+  }
+  return out;
+}
+
 // Stores what the records show in new objects, block by block.
 Status DataCache::Core::RewriteVisible(InodeId inode, const std::vector<meta::ChunkRecord>& before,
                                        const std::vector<Piece>& pieces,
@@ -283,25 +327,10 @@ Status DataCache::Core::RewriteVisible(InodeId inode, const std::vector<meta::Ch
   if (plan.empty()) return {};
   const uint32_t compaction = NextCompaction(before);
   CURVEFS_TRY(const ChunkId chunk, index.NewChunks(static_cast<uint32_t>(plan.size())));
-  auto piece = pieces.begin();
   for (size_t i = 0; i < plan.size(); ++i) {
     if (stopping()) return {Code::kInterrupted, "compaction was interrupted by the end of the mount"};
-    BufferList bytes;
-    for (const Range& part : plan[i].parts) {
-      for (uint64_t at = part.begin; at < part.end;) {
-        while (piece != pieces.end() && piece->end() <= at) ++piece;
-        // Packs of small runs and large runs take turns in the plan, so a part may lie before the last one.
-        if (piece == pieces.end() || piece->offset > at) {
-          piece = std::ranges::upper_bound(pieces, at, {}, &Piece::offset) - 1;
-        }
-        const uint64_t end = std::min(part.end, piece->end());
-        CURVEFS_TRY(auto slice,
-                    ReadPiece(inode, before[static_cast<size_t>(piece->record)], {at, end}, false));
-        bytes.push_back(std::move(slice));
-        at = end;
-      }
-    }
-    CURVEFS_TRY(auto records, PutObject(inode, plan[i], bytes, ChunkId(chunk.value + i), compaction));
+    CURVEFS_TRY(const BufferSlice bytes, Gather(inode, before, pieces, plan[i]));
+    CURVEFS_TRY(auto records, PutObject(inode, plan[i], {bytes}, ChunkId(chunk.value + i), compaction));
     std::ranges::move(records, std::back_inserter(*after));
   }
   return {};

@@ -1,5 +1,5 @@
-// The inside of DataCache, shared by its sources: write.cc, flush.cc, pack.cc, repack.cc,
-// read.cc, compact.cc.
+// The inside of DataCache, shared by its sources: write.cc, flusher.cc, flush.cc, objects.cc, pack.cc,
+// repack.cc, read.cc, compact.cc.
 #pragma once
 
 #include <atomic>
@@ -21,15 +21,13 @@
 #include "data/data_cache.h"
 #include "data/dirty_map.h"
 #include "data/extents.h"
+#include "data/outage.h"
 #include "data/plan.h"
 #include "data/read_cache.h"
 #include "data/turn.h"
 #include "data/workers.h"
 
 namespace curvefs::data {
-
-// After ten minutes 'curvefs gc' may take an object that nothing names yet.
-inline constexpr Duration kNamedWithin = std::chrono::minutes(5);
 
 struct DataCache::Core {
   // What is not yet stored of one file. Kept while there is something, or someone is using it.
@@ -59,6 +57,7 @@ struct DataCache::Core {
     bool scheduled = false;  // in due_, at `due`
     SteadyTime due;
     bool urgent = false;  // in urgent_
+    bool taken = false;   // a flusher is at it
 
     // `flushing`, for the holder of flush_mu, who needs no lock to look at it.
     const DirtyMap& being_stored() const CURVEFS_REQUIRES(flush_mu) CURVEFS_NO_THREAD_SAFETY_ANALYSIS {
@@ -67,7 +66,7 @@ struct DataCache::Core {
   };
   using FilePtr = std::shared_ptr<File>;
   using ChunkOfFile = std::pair<InodeId, uint32_t>;
-  enum class FlushMode { kAll, kDurableSoon, kFullBlocks };
+  enum class FlushMode { kAll, kDurableSoon, kFullBlocks, kNoObjects };
 
   Core(ChunkIndex& i, object::ObjectStore& o, DataOptions opts);
   ~Core();
@@ -85,6 +84,17 @@ struct DataCache::Core {
   void Release(FilePtr file);  // removes the file's state if it is clean and nobody else uses it
   std::vector<FilePtr> AllFiles() const;
 
+  // flusher.cc
+  void Schedule(const FilePtr& file, SteadyTime due);
+  void FlushWithin(const FilePtr& file, Duration time);
+  void ScheduleFullBlocks(const FilePtr& file);
+  Status WaitForMemory(uint64_t n);
+  void FlusherMain();
+  FilePtr NextToFlush(FlushMode* mode) CURVEFS_REQUIRES(mu_);
+  void FlushInBackground(const FilePtr& file, FlushMode mode);
+  FilePtr TakeUrgent() CURVEFS_REQUIRES(mu_);
+  FilePtr TakeDue(const std::function<bool(const File&)>& suits, SteadyTime until) CURVEFS_REQUIRES(mu_);
+
   // flush.cc
   // Records ready to be committed, and the parts of `flushing` that they store.
   struct Stored {
@@ -94,27 +104,23 @@ struct DataCache::Core {
     std::optional<uint64_t> made_of;
   };
   Status FlushFile(const FilePtr& file, FlushMode mode);
+  void TakeFullBlocks(File& file) CURVEFS_REQUIRES(file.mu);
   bool BeginFlush(File& file, FlushMode mode) CURVEFS_REQUIRES(file.flush_mu);
   Status EndFlush(const FilePtr& file, Status s) CURVEFS_REQUIRES(file->flush_mu);
   Status FlushAll();
-  void Schedule(const FilePtr& file, SteadyTime due);
-  void FlushWithin(const FilePtr& file, Duration time);
-  void ScheduleFullBlocks(const FilePtr& file);
-  Status WaitForMemory(uint64_t n);
-  void FlusherMain();
-  FilePtr NextToFlush(FlushMode* mode) CURVEFS_REQUIRES(mu_);
-  void FlushInBackground(const FilePtr& file, FlushMode mode);
-  Status StoreFlushing(File& file, bool durable_soon) CURVEFS_REQUIRES(file.flush_mu);
+  Status StoreFlushing(File& file, FlushMode mode) CURVEFS_REQUIRES(file.flush_mu);
   Status StoreInline(File& file) CURVEFS_REQUIRES(file.flush_mu);
   static meta::ChunkRecord ZeroRecord(Range range);
   Result<bool> SmallFile(const File& file, Stored* stored) CURVEFS_REQUIRES(file.flush_mu);
   Status StoreObjects(File& file) CURVEFS_REQUIRES(file.flush_mu);
-  Result<std::vector<meta::ChunkRecord>> PutObjects(const File& file, std::span<const PlannedObject> plan)
+  Result<size_t> PutAndCommit(File& file, std::span<const PlannedObject> plan)
       CURVEFS_REQUIRES(file.flush_mu);
   std::vector<Status> Commit(std::vector<Stored> stored);  // flush_mu of all of them is held
   void LetGo(const Stored& stored, const std::vector<ChunkLoad>& loads);
   Status CommitRecords(File& file, std::vector<meta::ChunkRecord> records, std::vector<Range> done)
       CURVEFS_REQUIRES(file.flush_mu);
+
+  // objects.cc
   Result<std::vector<meta::ChunkRecord>> PutObject(InodeId inode, const PlannedObject& plan,
                                                    const BufferList& bytes, ChunkId chunk,
                                                    uint32_t compaction);
@@ -122,11 +128,13 @@ struct DataCache::Core {
   Status Put(meta::ChunkRecord* record, const BufferList& bytes);
   static meta::ChunkRecord TakePart(meta::ChunkRecord* stored, const Range& part);
   void DeleteObjects(const std::vector<meta::ChunkRecord>& records);
+  void DeleteLater(std::span<const object::ObjectName> names);
+  void DeleteThoseOfLater();
   object::ObjectName NameOf(const meta::ChunkRecord& record) const;
 
   // pack.cc
   void TakeSmallDue(std::vector<FilePtr>* group) CURVEFS_REQUIRES(mu_);
-  std::vector<FilePtr> FlushTogether(const std::vector<FilePtr>& files);
+  std::vector<FilePtr> FlushTogether(const std::vector<FilePtr>& files, const Outage::Watch& watch);
   void FlushGroup(const std::vector<FilePtr>& group);
   struct Member;
   Result<bool> Join(Member* member);
@@ -160,6 +168,7 @@ struct DataCache::Core {
   bool Anticipate(InodeId inode, Range range, uint64_t length, ReadStream* stream);
   void ReadFilesAhead(InodeId inode, const meta::ChunkRecord& first);
   void ReadStridesAhead(InodeId inode, uint64_t begin, uint64_t n, uint64_t length, const ReadStream& stream);
+  uint64_t ShareOfCache(ReadStream& stream, uint64_t read_bytes);
   void ReadAhead(InodeId inode, Range range, uint64_t length, ReadStream& stream);
   Result<uint64_t> Seek(InodeId inode, uint64_t offset, uint64_t length, bool data);
 
@@ -169,6 +178,8 @@ struct DataCache::Core {
   Status RewriteVisible(InodeId inode, const std::vector<meta::ChunkRecord>& before,
                         const std::vector<Piece>& pieces, const std::vector<PlannedObject>& plan,
                         std::vector<meta::ChunkRecord>* after);
+  Result<BufferSlice> Gather(InodeId inode, const std::vector<meta::ChunkRecord>& records,
+                             const std::vector<Piece>& pieces, const PlannedObject& plan);
   Status MoveOut(InodeId inode, const std::vector<meta::ChunkRecord>& before,
                  std::vector<meta::ChunkRecord>* after);
   Status ReplaceOne(ChunkIndex::Replacement replacement);
@@ -176,12 +187,12 @@ struct DataCache::Core {
   void ConsiderTidying(InodeId inode, const std::vector<meta::ChunkRecord>& read);
   void TidyLater(InodeId inode, uint64_t offset);
   void CompactorMain();
-  void CompactTogether(std::vector<ChunkOfFile> chunks);
+  std::vector<ChunkOfFile> CompactTogether(const std::map<ChunkOfFile, uint64_t>& chunks);
   void CompactAt(const ChunkOfFile& chunk, SteadyTime due, uint64_t staged) CURVEFS_REQUIRES(mu_);
   bool TooMuchStaged() const CURVEFS_REQUIRES(mu_) { return staged_ > options.staged_total; }
-  void CompactAgain(const std::vector<ChunkOfFile>& chunks);
-  void DeleteLater(const object::ObjectName& name);
-  void DeleteThoseOfLater();
+  bool MayStage(uint64_t bytes) const;
+  std::map<ChunkOfFile, uint64_t> TakeDueChunks(bool hurry) CURVEFS_REQUIRES(mu_);
+  void CompactAgain(const ChunkOfFile& chunk, uint64_t staged) CURVEFS_REQUIRES(mu_);
   bool stopping() const;
 
   DataStats Stats() const;
@@ -196,7 +207,9 @@ struct DataCache::Core {
   struct {
     std::atomic<uint64_t> object{0}, first{0}, last{0};
   } file_stream;
+  std::atomic<uint64_t> streamed_bytes{0};  // by all sequential readers
   ReadCache read_cache;
+  Outage outage;
   Workers putters;
 
   // Files by inode. A shard's lock comes after File::flush_mu and before File::mu.
@@ -214,6 +227,7 @@ struct DataCache::Core {
   CondVar flusher_work_;
   std::multimap<SteadyTime, FilePtr> due_ CURVEFS_GUARDED_BY(mu_);
   std::deque<FilePtr> urgent_ CURVEFS_GUARDED_BY(mu_);
+  bool urgent_first_ CURVEFS_GUARDED_BY(mu_) = false;  // the two take turns
   CondVar compactor_work_;
   std::vector<object::ObjectName> delete_later_ CURVEFS_GUARDED_BY(mu_);
   struct Planned {
@@ -222,6 +236,7 @@ struct DataCache::Core {
   };
   std::map<ChunkOfFile, Planned> compactions_ CURVEFS_GUARDED_BY(mu_);
   uint64_t staged_ CURVEFS_GUARDED_BY(mu_) = 0;  // of all of them
+  uint64_t moving_ CURVEFS_GUARDED_BY(mu_) = 0;  // staged bytes that the compactor is at
   std::multimap<SteadyTime, ChunkOfFile> compactions_by_time_ CURVEFS_GUARDED_BY(mu_);
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
   std::vector<std::thread> threads_;

@@ -38,14 +38,17 @@ struct DataOptions {
   uint64_t inline_max = kDefaultInlineMax;       // files up to this long live in the metadata; 0: never
   uint64_t staged_max = kStagedInlineMax;        // durable flushes of up to this many bytes go inline first;
                                                  // compaction moves them out later,
-  uint64_t staged_total = 128 << 20;             // or at once what is more than that, of all files together
+  uint64_t staged_total = 128 << 20;             // or at once what is more than that, of all files together.
+                                                 // At twice as much nothing more is staged
   uint64_t readahead_bytes = 16 << 20;           // ahead of a sequential reader
   Duration flush_age = std::chrono::seconds(1);  // dirty data older than this is flushed in the background
   Duration idle = std::chrono::seconds(5);       // nobody wrote for so long: objects are tidied up
   // Whether the background also rewrites what was not just written through this cache: objects that are
   // mostly unused, and what a read finds in pieces, or left in the metadata.
   bool tidies = true;
-  uint32_t flush_threads = 2;
+  // Objects that took longer are not named any more: after ten minutes 'curvefs gc' may take them.
+  Duration named_within = std::chrono::minutes(5);
+  uint32_t flush_threads = 2;         // each at one file, or one pack of them
   uint32_t put_threads = 1;           // that store objects beside those: several of one file at once
   uint32_t ahead_threads = 2;         // that read ahead
   bool far_objects = false;           // each read of the store may take long, however short it is
@@ -72,6 +75,8 @@ struct ReadStream {
   std::atomic<uint64_t> run_begin{0};  // where they began
   std::atomic<int64_t> stride{0};      // from the beginning of the run before to that
   std::atomic<uint32_t> strides{0};    // how often in a row it was the same
+  // What it has read lately, and what all sequential readers had read before that.
+  std::atomic<uint64_t> lately_bytes{0}, all_before{0};
 };
 
 class DataCache {
@@ -100,7 +105,9 @@ class DataCache {
   // Stores all that is dirty now and commits its records. `durable_soon` says that the caller will sync the
   // journal next, so small data goes through it. Ok if the inode has been deleted meanwhile.
   Status Flush(InodeId inode, bool durable_soon);
-  Status FlushAll();  // every file; the first error, after trying all
+  // Every file; the first error. Once the store is found to be away it is asked no more: what is small goes
+  // into the metadata then, the rest fails.
+  Status FlushAll();
   // The background stores what is dirty now within that time, if `flush_age` is longer.
   void FlushWithin(InodeId inode, Duration time);
 

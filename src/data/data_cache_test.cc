@@ -6,6 +6,7 @@
 #include <thread>
 
 #include "data/extents.h"
+#include "test/support/eventually.h"
 #include "test/support/fake_chunk_index.h"
 #include "test/support/fault_object_store.h"
 
@@ -39,6 +40,11 @@ class DataCacheTest : public testing::Test {
   }
   Status Truncate(uint64_t length) {
     return cache_->Change(kFile, length, ~uint64_t{0}, [&] { return index_.Truncate(kFile, length); });
+  }
+  uint64_t StoredObjects() {
+    uint64_t n = 0;
+    EXPECT_TRUE(memory_->List(ChunkId(0), [&](const auto&) { return ++n, true; }).ok());
+    return n;
   }
   static std::string Pattern(size_t n, int seed = 0) {
     std::string s(n, '\0');
@@ -134,9 +140,7 @@ TEST_F(DataCacheTest, AnOutageLeavesNoObjects) {
   EXPECT_EQ(cache_->Flush(kFile, false).code(), Code::kUnavailable);
   objects_.SetFaults({});
   ASSERT_TRUE(cache_->FlushAll().ok());
-  uint64_t n = 0;
-  EXPECT_TRUE(memory_->List(ChunkId(0), [&](const auto&) { return ++n, true; }).ok());
-  EXPECT_EQ(n, 1u);
+  EXPECT_EQ(StoredObjects(), 1u);
 }
 
 // Somebody over a quota does not fill the cache of all.
@@ -212,6 +216,62 @@ TEST_F(DataCacheTest, FullBlocksAreStoredInTheBackground) {
   ASSERT_TRUE(cache_->Flush(kFile, false).ok());
   EXPECT_EQ(objects_.puts(), 2u);
   EXPECT_EQ(index_.Objects().size(), 2u);
+}
+
+TEST_F(DataCacheTest, WhatLiesBeforeAFullBlockIsStoredWithIt) {
+  Start();
+  ASSERT_TRUE(Write(0, Pattern(1000)).ok());
+  ASSERT_TRUE(cache_->Flush(kFile, false).ok());
+  ASSERT_TRUE(Write(1000, Pattern(2 * kBlockSize)).ok());
+  ASSERT_TRUE(test::Eventually([&] { return index_.Length(kFile) == 2 * kBlockSize; }));
+  Start();  // a crash
+  EXPECT_TRUE(Read(1000, 2 * kBlockSize) == Pattern(2 * kBlockSize - 1000));
+}
+
+TEST_F(DataCacheTest, FullBlocksDoNotKeepOtherBytesYoung) {
+  options_.flush_threads = 1;
+  Start();
+  objects_.HoldPuts(true);
+  ASSERT_TRUE(Write(kBlockSize, Pattern(kBlockSize)).ok());
+  objects_.AwaitBlockedPuts(1);
+  ASSERT_TRUE(Write(0, "header").ok());
+  ASSERT_TRUE(Write(2 * kBlockSize, Pattern(kBlockSize)).ok());
+  cache_->FlushWithin(kFile, Duration(0));
+  objects_.HoldPuts(false);
+  EXPECT_TRUE(test::Eventually([&] { return !cache_->IsDirty(kFile); }));
+}
+
+TEST_F(DataCacheTest, ASlowObjectHoldsUpNoOtherFile) {
+  constexpr InodeId kOther{8};
+  index_.Create(kOther);
+  Start();
+  objects_.HoldPuts(true);
+  ASSERT_TRUE(Write(0, Pattern(kBlockSize)).ok());
+  objects_.AwaitBlockedPuts(1);
+  ASSERT_TRUE(Write(kBlockSize, Pattern(kBlockSize)).ok());
+  ASSERT_TRUE(cache_->Write(kOther, 0, BufferSlice::CopyOf("small")).ok());
+  cache_->FlushWithin(kOther, Duration(0));
+  EXPECT_TRUE(test::Eventually([&] { return index_.Length(kOther) == 5; }));
+  objects_.HoldPuts(false);
+}
+
+TEST_F(DataCacheTest, AStoreThatIsTooSlowForSeveralObjectsGetsThemOneByOne) {
+  options_.named_within = Duration(0);
+  Start();
+  for (uint64_t i = 0; i < 20; ++i) ASSERT_TRUE(Write(i * kChunkSize, Pattern(10'000)).ok());
+  ASSERT_TRUE(cache_->Flush(kFile, false).ok());
+  EXPECT_EQ(index_.append_calls(), 20u);
+  EXPECT_EQ(StoredObjects(), 20u);
+}
+
+TEST_F(DataCacheTest, AFlushThatFailsHalfWayLeavesNoObjects) {
+  Start();
+  for (uint64_t i = 0; i < 40; ++i) ASSERT_TRUE(Write(i * kChunkSize, Pattern(10'000)).ok());
+  objects_.SetFaults({.put_fails = .3, .delete_fails = 1});
+  EXPECT_FALSE(cache_->Flush(kFile, false).ok());
+  objects_.SetFaults({});
+  ASSERT_TRUE(cache_->FlushAll().ok());
+  EXPECT_EQ(StoredObjects(), index_.Objects().size());
 }
 
 TEST_F(DataCacheTest, OldDataIsFlushedInTheBackground) {
@@ -354,6 +414,24 @@ TEST_F(DataCacheTest, SequentialReadsFetchEachObjectOnce) {
   EXPECT_TRUE(got == bytes);
   EXPECT_LE(objects_.reads(), 6u) << "the first read, then each object whole";
   EXPECT_GE(stream.prefetched_to, bytes.size());
+}
+
+TEST_F(DataCacheTest, ReadersShareTheCacheThatIsReadAheadInto) {
+  constexpr uint64_t kReaders = 4, kEach = 8 * kBlockSize, kStep = kBlockSize / 4;
+  options_.readahead_bytes = options_.read_cache_bytes = 16 * kBlockSize;
+  Start();
+  const std::string block = Pattern(kBlockSize);
+  for (uint64_t at = 0; at < kReaders * kEach; at += kBlockSize) ASSERT_TRUE(Write(at, block).ok());
+  ASSERT_TRUE(cache_->Flush(kFile, false).ok());
+  ReadStream streams[kReaders];
+  for (uint64_t at = 0; at < kEach / 2; at += kStep) {
+    for (uint64_t i = 0; i < kReaders; ++i) Read(i * kEach + at, kStep, &streams[i]);
+  }
+  for (uint64_t i = 0; i < kReaders; ++i) {
+    const uint64_t ahead = streams[i].prefetched_to - (i * kEach + kEach / 2);
+    EXPECT_GE(ahead, kBlockSize);
+    EXPECT_LT(ahead, options_.read_cache_bytes / kReaders);
+  }
 }
 
 TEST_F(DataCacheTest, StridedReadersAreReadAheadOf) {
@@ -532,6 +610,7 @@ TEST_F(DataCacheTest, CompactionLeavesFewRecordsAndTheSameBytes) {
   ASSERT_TRUE(cache_->Compact(kFile, 0).ok());
   EXPECT_EQ(index_.All(kFile).size(), 1u);
   EXPECT_EQ(index_.All(kFile)[0].compaction, 1u);
+  EXPECT_EQ(objects_.reads(), 10u) << "each object once, not each piece";
   EXPECT_EQ(index_.Objects().size(), 1u);
   EXPECT_TRUE(Read(0, 3 << 20) == expected);
   EXPECT_EQ(cache_->stats().compactions, 1u);

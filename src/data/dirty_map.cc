@@ -253,9 +253,8 @@ std::vector<Range> DirtyMap::FullBlocks(uint64_t block_size) const {
   std::vector<Range> blocks;
   uint64_t begin = 0, end = 0;  // of the run so far
   auto close = [&] {
-    const uint64_t first = (begin + block_size - 1) / block_size * block_size;
-    for (uint64_t at = first; at + block_size <= end; at += block_size)
-      blocks.push_back({at, at + block_size});
+    const uint64_t last = end / block_size * block_size;
+    if (last >= begin + block_size) blocks.push_back({begin, last});
   };
   for (const auto& [offset, extent] : extents_) {
     if (offset != end) {

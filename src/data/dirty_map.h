@@ -58,6 +58,7 @@ class DirtyMap {
   void Clear() { Remove(0, ~uint64_t{0}, nullptr); }
 
   bool empty() const { return extents_.empty(); }
+  uint64_t begin() const { return empty() ? 0 : extents_.begin()->first; }
   uint64_t end() const;  // of the last byte; 0 if empty
   uint64_t bytes() const { return bytes_; }
   bool Covers(uint64_t begin, uint64_t end) const;
@@ -66,7 +67,7 @@ class DirtyMap {
   std::vector<Segment> Collect(uint64_t begin, uint64_t end) const;
   // Maximal runs of bytes held in [begin, end), zero bytes and others apart: `zeros` chooses.
   std::vector<Range> Runs(uint64_t begin, uint64_t end, bool zeros) const;
-  // The blocks that are held completely.
+  // The runs that hold a block completely, each up to the end of the last such block.
   std::vector<Range> FullBlocks(uint64_t block_size) const;
 
  private:

@@ -11,7 +11,8 @@ namespace curvefs::data {
 namespace {
 
 constexpr size_t kMaxRecordsPerAppend = 1000;
-constexpr size_t kMaxObjectsPerAppend = 16;  // then memory is given back
+constexpr size_t kObjectsPerAppend = 8;  // at least; then memory is given back
+constexpr size_t kMaxObjectsPerRound = 128;
 constexpr int kMostMerges = 4;
 constexpr Duration kRetryFirst = std::chrono::milliseconds(100);
 constexpr uint32_t kRetryDoublings = 6;
@@ -43,145 +44,17 @@ std::string Joined(const std::vector<Segment>& segments, size_t n) {
 
 }  // namespace
 
-// ---- the background threads ----
-
-// Has the file flushed at `due`, or earlier if it was to be flushed earlier anyway.
-void DataCache::Core::Schedule(const FilePtr& file, SteadyTime due) {
-  bool first;
-  {
-    MutexLock lock(mu_);
-    if (file->scheduled) {
-      if (file->due <= due) return;
-      auto [from, to] = due_.equal_range(file->due);
-      due_.erase(std::find_if(from, to, [&](const auto& e) { return e.second == file; }));
-    }
-    file->scheduled = true;
-    file->due = due;
-    auto added = due_.emplace(due, file);
-    first = added == due_.begin();
-  }
-  if (first) flusher_work_.NotifyOne();
-}
-
-void DataCache::Core::FlushWithin(const FilePtr& file, Duration time) {
-  SteadyTime due = clock.Steady() + time;
-  {
-    MutexLock lock(file->mu);
-    if (file->dirty.empty() && file->flushing.empty()) index.Clean(file->inode);  // since the caller looked
-    if (file->dirty.empty() || file->failures > 0) return;
-    file->oldest = std::min(file->oldest, due - options.flush_age);  // as if it had been written then
-    due = file->oldest + options.flush_age;
-  }
-  Schedule(file, due);
-}
-
-// Waits for memory, with the flushers knowing that somebody does.
-Status DataCache::Core::WaitForMemory(uint64_t n) {
-  counters.waits.fetch_add(1, std::memory_order_relaxed);
-  budget.BeginWait();
-  {
-    MutexLock lock(mu_);
-  }  // a flusher that has seen no waiter is asleep by now, and hears us
-  flusher_work_.NotifyAll();
-  return budget.Wait(n);
-}
-
-void DataCache::Core::ScheduleFullBlocks(const FilePtr& file) {
-  {
-    MutexLock lock(mu_);
-    if (file->urgent) return;
-    file->urgent = true;
-    urgent_.push_back(file);
-  }
-  flusher_work_.NotifyOne();
-}
-
-// The next file to work on: one with a full block, one whose data is old enough, or, when memory runs short,
-// the oldest. Null when the threads have to end.
-DataCache::Core::FilePtr DataCache::Core::NextToFlush(FlushMode* mode) {
-  while (!stop_) {
-    if (!urgent_.empty()) {
-      FilePtr file = std::move(urgent_.front());
-      urgent_.pop_front();
-      file->urgent = false;
-      *mode = FlushMode::kFullBlocks;
-      return file;
-    }
-    if (due_.empty()) {
-      flusher_work_.Wait(mu_);
-      continue;
-    }
-    auto next = due_.begin();
-    if (next->first > clock.Steady()) {
-      // Files that failed lately wait for their time, unless a writer waits for them.
-      auto pick = due_.end();
-      if (budget.has_waiters()) {
-        pick = next;
-      } else if (budget.pressed()) {
-        pick = std::ranges::find_if(due_, [](const auto& entry) { return entry.second->failures == 0; });
-      }
-      if (pick == due_.end()) {
-        const SteadyTime due = next->first;  // the entry may go while we wait
-        flusher_work_.WaitUntil(mu_, due);
-        continue;
-      }
-      next = pick;
-    }
-    FilePtr file = std::move(next->second);
-    due_.erase(next);
-    file->scheduled = false;
-    *mode = FlushMode::kAll;
-    return file;
-  }
-  return nullptr;
-}
-
-void DataCache::Core::FlushInBackground(const FilePtr& file, FlushMode mode) {
-  if (mode == FlushMode::kAll && file->failures == 0 && !budget.pressed()) {
-    SteadyTime due;
-    {
-      MutexLock lock(file->mu);
-      if (file->dirty.empty()) return;
-      due = file->oldest + options.flush_age;
-    }
-    if (due > clock.Steady()) {  // flushed since it was scheduled, and written again
-      Schedule(file, due);
-      return;
-    }
-  }
-  // The error stays with the data: the file is scheduled again, and whoever calls Flush, or waits for memory,
-  // gets it.
-  (void)FlushFile(file, mode);
-}
-
-void DataCache::Core::FlusherMain() {
-  RelockableMutexLock lock(mu_);
-  FlushMode mode;
-  std::vector<FilePtr> group;
-  while (FilePtr file = NextToFlush(&mode)) {
-    group.push_back(std::move(file));
-    if (mode == FlushMode::kAll) TakeSmallDue(&group);
-    lock.Unlock();
-    if (group.size() == 1) {
-      FlushInBackground(group.front(), mode);
-    } else {
-      FlushGroup(group);
-    }
-    for (FilePtr& f : group) Release(std::move(f));
-    group.clear();
-    lock.Lock();
-  }
-}
-
 Status DataCache::Core::FlushAll() {
   Status first;
   std::vector<FilePtr> files = AllFiles();
-  for (const FilePtr& file : FlushTogether(files)) {
-    Status s = FlushFile(file, FlushMode::kAll);
+  const Outage::Watch watch(outage);
+  for (const FilePtr& file : FlushTogether(files, watch)) {
+    Status s = FlushFile(file, watch.away() ? FlushMode::kNoObjects : FlushMode::kAll);
+    if (!s.ok() && watch.away()) s = FlushFile(file, FlushMode::kNoObjects);
     if (first.ok()) first = std::move(s);
   }
   for (FilePtr& file : files) Release(std::move(file));
-  if (first.ok()) DeleteThoseOfLater();
+  if (first.ok() && !watch.away()) DeleteThoseOfLater();
   return first;
 }
 
@@ -190,21 +63,34 @@ Status DataCache::Core::FlushAll() {
 Status DataCache::Core::FlushFile(const FilePtr& file, FlushMode mode) {
   TurnLock flush_lock(file->flush_mu);
   if (!BeginFlush(*file, mode)) return {};
-  return EndFlush(file, StoreFlushing(*file, mode == FlushMode::kDurableSoon));
+  return EndFlush(file, StoreFlushing(*file, mode));
+}
+
+// The block behind the last full one is being filled, and counts as young. Other bytes go along once they are
+// old.
+void DataCache::Core::TakeFullBlocks(File& file) {
+  const std::vector<Range> runs = file.dirty.FullBlocks(layout.block_size);
+  if (runs.empty()) return;
+  for (const Range& run : runs) file.dirty.Remove(run.begin, run.end, &file.flushing);
+  const Range young{runs.back().end, runs.back().end + layout.block_size};
+  const SteadyTime now = clock.Steady();
+  if (now - file.oldest >= options.flush_age) {
+    file.dirty.Remove(0, young.begin, &file.flushing);
+    file.dirty.Remove(young.end, ~uint64_t{0}, &file.flushing);
+  }
+  if (file.dirty.begin() >= young.begin && file.dirty.end() <= young.end) file.oldest = now;
 }
 
 // Moves what is to be stored to `flushing`; false if there is nothing. flush_mu is held until EndFlush.
 bool DataCache::Core::BeginFlush(File& file, FlushMode mode) {
   MutexLock lock(file.mu);
   if (mode == FlushMode::kFullBlocks) {
-    for (const Range& block : file.dirty.FullBlocks(layout.block_size))
-      file.dirty.Remove(block.begin, block.end, &file.flushing);
+    TakeFullBlocks(file);
   } else {
     std::swap(file.dirty, file.flushing);
   }
   file.waiting = file.dirty.bytes();
   if (file.flushing.empty()) return false;
-  if (!file.dirty.empty()) file.oldest = clock.Steady();
   counters.flushing_bytes += file.flushing.bytes();
   return true;
 }
@@ -239,7 +125,7 @@ Status DataCache::Core::EndFlush(const FilePtr& file, Status s) {
   return s;
 }
 
-Status DataCache::Core::StoreFlushing(File& file, bool durable_soon) {
+Status DataCache::Core::StoreFlushing(File& file, FlushMode mode) {
   for (int i = 0; i < kMostMerges; ++i) {
     Stored stored{.file = &file};
     CURVEFS_TRY(const bool small, SmallFile(file, &stored));
@@ -250,8 +136,9 @@ Status DataCache::Core::StoreFlushing(File& file, bool durable_soon) {
     if (s.code() != Code::kBusy) return s;
     if (i + 1 == kMostMerges) return StoreInline(file);  // others write all the time: beside theirs
   }
-  if (durable_soon && file.being_stored().bytes() <= options.staged_max) return StoreInline(file);
-  return StoreObjects(file);
+  const bool stages = mode == FlushMode::kDurableSoon || mode == FlushMode::kNoObjects;
+  if (stages && MayStage(file.being_stored().bytes())) return StoreInline(file);
+  return mode == FlushMode::kNoObjects ? outage.last_error() : StoreObjects(file);
 }
 
 // If the file, with what is now added, is small enough to live in the metadata, a record of all its content.
@@ -312,31 +199,57 @@ Status DataCache::Core::StoreInline(File& file) {
   return CommitRecords(file, std::move(records), std::move(done));
 }
 
-// Stores planned objects, several at once, and returns their records; none stays if one fails.
-Result<std::vector<meta::ChunkRecord>> DataCache::Core::PutObjects(const File& file,
-                                                                   std::span<const PlannedObject> plan) {
+// Stores planned objects, several at once, and meanwhile commits those before which none is missing. Returns
+// how many it has: fewer than all if the store is too slow for several at once. The others do not stay.
+Result<size_t> DataCache::Core::PutAndCommit(File& file, std::span<const PlannedObject> plan) {
   CURVEFS_TRY(const ChunkId chunk, index.NewChunks(static_cast<uint32_t>(plan.size())));
-  std::vector<Result<std::vector<meta::ChunkRecord>>> puts(plan.size());
-  const DirtyMap& flushing = file.being_stored();
-  putters.Run(plan.size(), [&](size_t i) {
+  struct Upload {
     BufferList bytes;
-    for (const Range& part : plan[i].parts) {
-      for (Segment& s : flushing.Collect(part.begin, part.end)) bytes.push_back(std::move(s.bytes));
-    }
-    puts[i] = PutObject(file.inode, plan[i], bytes, ChunkId(chunk.value + i), 0);
-  });
-  std::vector<meta::ChunkRecord> records;
-  Status failure;
-  for (auto& put : puts) {
-    if (put) {
-      std::ranges::move(*put, std::back_inserter(records));
-    } else if (failure.ok()) {
-      failure = put.error();
-    }
+    SteadyTime began;
+    Result<std::vector<meta::ChunkRecord>> records;
+    std::atomic<bool> stored{false};  // publishes the others
+  };
+  std::vector<Upload> uploads(plan.size());
+  for (size_t i = 0; i < plan.size(); ++i) {
+    for (const Range& part : plan[i].parts)
+      std::ranges::move(BytesOf(file.being_stored().Collect(part.begin, part.end)),
+                        std::back_inserter(uploads[i].bytes));
   }
-  if (failure.ok()) return records;
-  DeleteObjects(records);
-  return Fail(std::move(failure));
+  std::atomic<bool> stop{false};
+  const auto put = [&](size_t i) {
+    if (stop) return;
+    Upload& u = uploads[i];
+    u.began = clock.Steady();
+    u.records = PutObject(file.inode, plan[i], std::exchange(u.bytes, {}), ChunkId(chunk.value + i), 0);
+    (u.records ? u.stored : stop) = true;
+  };
+  size_t next = 0;  // those before it have been given to Commit
+  Status failure;
+  const auto commit = [&](size_t at_least) {
+    file.flush_mu.AssertHeld();
+    size_t end = next;
+    while (end < plan.size() && uploads[end].stored) ++end;
+    if (!failure.ok() || end - next < at_least) return;
+    const bool late = plan.size() > 1 && clock.Steady() - uploads[next].began > options.named_within;
+    std::vector<meta::ChunkRecord> records;
+    std::vector<Range> done;
+    for (; !late && next < end; ++next) {
+      std::ranges::move(*uploads[next].records, std::back_inserter(records));
+      std::ranges::copy(plan[next].parts, std::back_inserter(done));
+    }
+    failure = CommitRecords(file, std::move(records), std::move(done));
+    if (late || !failure.ok()) stop = true;
+  };
+  putters.Run(plan.size(), put, [&] { commit(kObjectsPerAppend); });
+  commit(1);
+  std::vector<meta::ChunkRecord> unnamed;
+  for (const Upload& u : std::span(uploads).subspan(next)) {
+    if (u.stored) unnamed.push_back(u.records->front());
+    if (!u.records && failure.ok()) failure = u.records.error();
+  }
+  DeleteObjects(unnamed);
+  CURVEFS_CHECK_OK(failure);
+  return next;
 }
 
 Status DataCache::Core::StoreObjects(File& file) {
@@ -351,26 +264,16 @@ Status DataCache::Core::StoreObjects(File& file) {
     for (const Range& range : part) records.push_back(ZeroRecord(range));
     CURVEFS_CHECK_OK(CommitRecords(file, std::move(records), part));
   }
-  size_t together = kMaxObjectsPerAppend;
+  size_t together = kMaxObjectsPerRound;
   for (size_t first = 0; first < plan.size();) {
     size_t last = first, records_planned = 0;
     while (last < plan.size() && last - first < together &&
            (last == first || records_planned + plan[last].parts.size() <= kMaxRecordsPerAppend)) {
       records_planned += plan[last++].parts.size();
     }
-    const auto begin = plan.begin() + static_cast<ptrdiff_t>(first);
-    const SteadyTime began = clock.Steady();
-    CURVEFS_TRY(auto records, PutObjects(file, std::span(begin, last - first)));
-    if (last - first > 1 && clock.Steady() - began > kNamedWithin) {
-      // Those that came first may be taken for left over: one by one, then.
-      DeleteObjects(records);
-      together = 1;
-      continue;
-    }
-    std::vector<Range> done;
-    for (size_t i = first; i < last; ++i) std::ranges::copy(plan[i].parts, std::back_inserter(done));
-    CURVEFS_CHECK_OK(CommitRecords(file, std::move(records), std::move(done)));
-    first = last;
+    CURVEFS_TRY(const size_t committed, PutAndCommit(file, std::span(plan).subspan(first, last - first)));
+    first += committed;
+    if (first < last) together = 1;
   }
   return {};
 }
@@ -456,75 +359,6 @@ void DataCache::Core::LetGo(const Stored& stored, const std::vector<ChunkLoad>& 
     counters.flushing_bytes -= before - file.flushing.bytes();
   }
   ConsiderCompaction(file.inode, loads);
-}
-
-object::ObjectName DataCache::Core::NameOf(const meta::ChunkRecord& r) const {
-  return {r.chunk_id, r.block, r.compaction, index.fs(), r.object_inode};
-}
-
-// A record of an object yet to be stored: all but its digest, and the place of a part.
-meta::ChunkRecord DataCache::Core::NewObject(InodeId inode, uint64_t begin, uint64_t bytes,
-                                             ChunkId chunk) const {
-  meta::ChunkRecord r;
-  r.chunk_id = chunk;
-  r.block = static_cast<uint32_t>(begin % layout.chunk_size / layout.block_size);
-  r.object_inode = inode;
-  r.object_size = bytes;
-  return r;
-}
-
-// Stores the object that the record names, and sets its digest.
-Status DataCache::Core::Put(meta::ChunkRecord* record, const BufferList& bytes) {
-  const object::ObjectName name = NameOf(*record);
-  auto digest = objects.Put(name, bytes);
-  if (digest && index.durable_at_once()) {
-    if (Status s = objects.Sync(std::span(&name, 1)); !s.ok()) digest = Fail(s);
-  }
-  if (!digest) {
-    // It may be there, half or whole, or yet arrive; and a store that is away is not waited for once more.
-    DeleteLater(name);
-    // Only the index says that an inode is gone.
-    if (digest.error().code() == Code::kNotFound)
-      return {Code::kIo, "the object store has no place for " + object::DirectoryStorePath(name) + ": " +
-                             digest.error().ToString()};
-    return digest.error();
-  }
-  record->digest = *digest;
-  counters.objects_put.fetch_add(1, std::memory_order_relaxed);
-  free_bytes.fetch_sub(static_cast<int64_t>(record->object_size), std::memory_order_relaxed);
-  return {};
-}
-
-// Stores one object and returns the records for its parts.
-Result<std::vector<meta::ChunkRecord>> DataCache::Core::PutObject(InodeId inode, const PlannedObject& plan,
-                                                                  const BufferList& bytes, ChunkId chunk,
-                                                                  uint32_t compaction) {
-  meta::ChunkRecord r = NewObject(inode, plan.parts.front().begin, plan.bytes, chunk);
-  r.compaction = compaction;
-  CURVEFS_CHECK_OK(Put(&r, bytes));
-  std::vector<meta::ChunkRecord> records;
-  records.reserve(plan.parts.size());
-  for (const Range& part : plan.parts) records.push_back(TakePart(&r, part));
-  return records;
-}
-
-// The record of the next part of a file in an object, whose parts lie one behind the other. `stored` goes on
-// to the part behind it.
-meta::ChunkRecord DataCache::Core::TakePart(meta::ChunkRecord* stored, const Range& part) {
-  meta::ChunkRecord record = *stored;
-  record.offset = part.begin;
-  record.len = part.size();
-  stored->object_offset += part.size();
-  return record;
-}
-
-void DataCache::Core::DeleteObjects(const std::vector<meta::ChunkRecord>& records) {
-  const meta::ChunkRecord* last = nullptr;
-  for (const auto& r : records) {
-    if (!r.in_object() || (last != nullptr && NameOf(*last) == NameOf(r))) continue;
-    last = &r;
-    (void)objects.Delete(NameOf(r));  // best effort: fsck finds what stays
-  }
 }
 
 }  // namespace curvefs::data

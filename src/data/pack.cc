@@ -35,7 +35,7 @@ void DataCache::Core::TakeSmallDue(std::vector<FilePtr>* group) {
     if ((!pressed && it->first > until) || ++looked_at > kMaxLookedAt) return;
     const FilePtr& file = it->second;
     const uint64_t waiting = file->waiting;
-    if (waiting > PackBelow(layout) || file->failures != 0 ||
+    if (waiting > PackBelow(layout) || file->failures != 0 || file->taken ||
         PartitionOf(file->inode) != PartitionOf(group->front()->inode)) {
       ++it;
       continue;
@@ -49,7 +49,7 @@ void DataCache::Core::TakeSmallDue(std::vector<FilePtr>* group) {
 }
 
 void DataCache::Core::FlushGroup(const std::vector<FilePtr>& group) {
-  for (const FilePtr& file : FlushTogether(group)) {
+  for (const FilePtr& file : FlushTogether(group, Outage::Watch(outage))) {
     if (file->failures == 0) FlushInBackground(file, FlushMode::kAll);  // else it is scheduled again
   }
 }
@@ -68,7 +68,7 @@ Result<bool> DataCache::Core::Join(Member* member) {
   const auto zeros = CutAt(file->being_stored().Runs(0, kAll, true), layout.chunk_size, layout.chunk_size);
   for (const Range& part : member->parts) member->bytes += part.size();
   if (member->parts.size() + zeros.size() > kMaxParts || member->bytes > PackBelow(layout)) {
-    CURVEFS_CHECK_OK(EndFlush(file, StoreFlushing(*file, /*durable_soon=*/false)));
+    CURVEFS_CHECK_OK(EndFlush(file, StoreFlushing(*file, FlushMode::kAll)));
     return false;
   }
   for (const Range& part : zeros) member->stored.records.push_back(ZeroRecord(part));
@@ -114,7 +114,7 @@ void DataCache::Core::StoreTogether(std::vector<Member> members, std::vector<Fil
     file->flush_mu.AssertHeld();
     // Perhaps only another one of them is over its limit.
     if (members.size() > 1 && put.ok() && statuses[i].code() == Code::kQuotaExceeded)
-      statuses[i] = StoreFlushing(*file, /*durable_soon=*/false);
+      statuses[i] = StoreFlushing(*file, FlushMode::kAll);
     if (!EndFlush(file, statuses[i]).ok()) left->push_back(file);
   }
 }
@@ -122,7 +122,8 @@ void DataCache::Core::StoreTogether(std::vector<Member> members, std::vector<Fil
 // Flushes those of the files that are small; returns those that are left to be flushed alone, because they
 // are large, or just being flushed, or because it failed.
 // Files of different partitions have nothing to do with one another: their records are not in one place.
-std::vector<DataCache::Core::FilePtr> DataCache::Core::FlushTogether(const std::vector<FilePtr>& all) {
+std::vector<DataCache::Core::FilePtr> DataCache::Core::FlushTogether(const std::vector<FilePtr>& all,
+                                                                     const Outage::Watch& watch) {
   std::vector<FilePtr> files = all;
   // By partition, and as they were made: so they are often read, and deleted.
   std::ranges::sort(files, {}, [](const FilePtr& file) { return file->inode; });
@@ -138,7 +139,8 @@ std::vector<DataCache::Core::FilePtr> DataCache::Core::FlushTogether(const std::
     // Before that partition is asked anything: it may wait for a lease that waits for these.
     if (!members.empty() && PartitionOf(members.back().file->inode) != PartitionOf(file->inode)) store();
     Member m{.file = file};
-    if (file->waiting <= PackBelow(layout)) m.flush_lock = std::unique_lock(file->flush_mu, std::try_to_lock);
+    if (file->waiting <= PackBelow(layout) && !watch.away())
+      m.flush_lock = std::unique_lock(file->flush_mu, std::try_to_lock);
     if (!m.flush_lock.owns_lock()) {
       left.push_back(file);
       continue;

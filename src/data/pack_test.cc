@@ -7,6 +7,7 @@
 #include <thread>
 
 #include "data/data_cache.h"
+#include "test/support/eventually.h"
 #include "test/support/fake_chunk_index.h"
 #include "test/support/fault_object_store.h"
 
@@ -104,6 +105,7 @@ TEST_F(PackTest, InlineAndLargeFilesGoTheirOwnWays) {
 }
 
 TEST_F(PackTest, AFailedPutLeavesAllOfThemToBeStoredLater) {
+  options_.staged_max = 0;
   Start();
   for (uint64_t file = 1; file <= 10; ++file) Write(file, 20'000);
   objects_.SetFaults({.put_fails = 1});
@@ -185,6 +187,36 @@ TEST_F(PackTest, ManySyncedFilesMoveOutAtOnce) {
 }
 
 // After an outage of the store nothing stays behind in the metadata.
+TEST_F(PackTest, WhatIsStagedIsBoundedWhileTheStoreIsAway) {
+  options_.staged_total = 1 << 20;
+  Start();
+  objects_.SetFaults({.put_fails = 1});
+  uint64_t staged = 0;
+  for (uint64_t file = 1; file <= 100; ++file) {
+    Write(file, 100'000);
+    if (cache_->Flush(InodeId(file), true).ok()) staged += 100'000;
+  }
+  EXPECT_GT(staged, options_.staged_total);
+  EXPECT_LE(staged, 2 * options_.staged_total);
+  objects_.SetFaults({});
+  EXPECT_TRUE(test::Eventually([&] { return cache_->stats().compactions > 0; }));
+  ASSERT_TRUE(cache_->FlushAll().ok());
+  ExpectAllRight();
+}
+
+// Each attempt takes as long as the store is tried.
+TEST_F(PackTest, AStoreThatIsAwayIsNotTriedForEachFile) {
+  options_.flush_threads = 1;
+  Start();
+  for (uint64_t file = 1; file <= 300; ++file) Write(file, 8000);
+  Write(301, 500'000);
+  objects_.SetFaults({.put_fails = 1});
+  EXPECT_EQ(cache_->FlushAll().code(), Code::kIo);
+  EXPECT_LT(objects_.puts(), 100u);
+  for (uint64_t file = 1; file <= 301; ++file) EXPECT_EQ(cache_->IsDirty(InodeId(file)), file == 301) << file;
+  ExpectAllRight();
+}
+
 TEST_F(PackTest, WhatCannotMoveOutIsTriedAgain) {
   options_.idle = std::chrono::milliseconds(20);
   Start();

@@ -25,6 +25,7 @@ std::vector<PlannedObject> PlanObjects(const Layout& layout, const std::vector<R
   };
   for (const Range& part : CutAt(runs, layout.block_size, layout.block_size)) {
     if (part.size() >= PackBelow(layout)) {
+      close();
       objects.push_back({{part}, part.size()});
       continue;
     }

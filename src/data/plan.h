@@ -21,7 +21,7 @@ inline uint64_t PackBelow(const Layout& layout) {
   return layout.block_size / 4;
 }
 
-// `runs` are in order and do not overlap.
+// `runs` are in order and do not overlap. So are the objects: the first few of them leave no gap.
 std::vector<PlannedObject> PlanObjects(const Layout& layout, const std::vector<Range>& runs);
 
 // The runs cut at multiples of `unit` and into parts of at most `most` bytes.

@@ -58,6 +58,7 @@ bool IsSequential(ReadStream& stream, Range range) {
     stream.strides = stream.stride.exchange(stride) == stride ? stream.strides + 1 : 0;
     stream.run = 1;
     stream.prefetched_to = 0;
+    stream.lately_bytes = 0;
     stream.next_offset = range.end;
     return false;
   }
@@ -231,12 +232,27 @@ Result<BufferList> DataCache::Core::AwaitObjects(InodeId inode, Range range, boo
   }
 }
 
+// What is read ahead must stay until it is wanted: half of the cache is shared out by how fast readers are.
+uint64_t DataCache::Core::ShareOfCache(ReadStream& stream, uint64_t read_bytes) {
+  const uint64_t before = streamed_bytes.fetch_add(read_bytes);
+  const uint64_t own = stream.lately_bytes += read_bytes;
+  if (own == read_bytes) stream.all_before = before;
+  const uint64_t all = std::max(own, before + read_bytes - std::min(before, stream.all_before.load()));
+  if (own > options.readahead_bytes) {  // what is past fades
+    stream.lately_bytes = own / 2;
+    stream.all_before = before + read_bytes - all / 2;
+  }
+  return static_cast<uint64_t>(static_cast<double>(options.read_cache_bytes / 2) * static_cast<double>(own) /
+                               static_cast<double>(all));
+}
+
 // Asks for the objects after `range` in the background: first one block, twice as much with each read that
 // follows.
 void DataCache::Core::ReadAhead(InodeId inode, Range range, uint64_t length, ReadStream& stream) {
   const uint32_t run = stream.run.load(std::memory_order_relaxed);
   const uint64_t window =
-      std::min(options.readahead_bytes, layout.block_size << std::min<uint32_t>(run - kSequentialFrom, 8));
+      std::min({options.readahead_bytes, layout.block_size << std::min<uint32_t>(run - kSequentialFrom, 8),
+                std::max(ShareOfCache(stream, range.size()), layout.block_size * 3 / 2)});
   // Whole blocks, each as soon as the window reaches its end.
   const uint64_t to = std::min(length, (range.end + window) / layout.block_size * layout.block_size);
   const uint64_t from = std::max(range.end, stream.prefetched_to.load(std::memory_order_relaxed));

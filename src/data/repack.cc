@@ -120,7 +120,7 @@ Status DataCache::Core::PutInPlace(std::vector<ChunkIndex::Replacement> moved,
 
   if (!statuses && MayHaveHappened(statuses.error().code())) return statuses.error();  // it may be in use
   if (!statuses || std::ranges::none_of(*statuses, &Status::ok)) {
-    (void)objects.Delete(NameOf(stored));  // best effort: fsck finds what stays
+    DeleteObjects({stored});
   } else {
     counters.compactions.fetch_add(1, std::memory_order_relaxed);
   }

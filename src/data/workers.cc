@@ -46,15 +46,18 @@ void Workers::Main() {
   }
 }
 
-void Workers::Run(size_t n, const std::function<void(size_t)>& part) {
+void Workers::Run(size_t n, const std::function<void(size_t)>& part, const std::function<void()>& between) {
   if (n == 0) return;
   auto job = std::make_shared<Job>(Job{.part = &part, .n = n, .unfinished = n});
-  MutexLock lock(mu_);
+  RelockableMutexLock lock(mu_);
   if (n > 1 && !threads_.empty()) {
     jobs_.push_back(job);
     work_.NotifyAll();
   }
   while (TakePart(*job)) {
+    lock.Unlock();
+    between();
+    lock.Lock();
   }
   std::erase(jobs_, job);
   while (job->unfinished > 0) finished_.Wait(mu_);

@@ -22,8 +22,9 @@ class Workers {
   ~Workers();  // no job is under way
 
   // Calls part(0) … part(n - 1), each once, in any order and several at once, and returns when all have
-  // returned. The caller takes part, so a job goes on though all threads are busy with others.
-  void Run(size_t n, const std::function<void(size_t)>& part);
+  // returned. The caller takes part, so a job goes on though all threads are busy with others. After each of
+  // its own parts it calls `between`.
+  void Run(size_t n, const std::function<void(size_t)>& part, const std::function<void()>& between = [] {});
 
  private:
   struct Job {

@@ -220,6 +220,8 @@ HttpReply S3Server::Handle(const HttpRequest& request) {
         return HttpReply::Text(200, "<html>Under maintenance</html>");
       case Kind::kSlowDown:
         return Error(503, "SlowDown", "Please reduce your request rate.");
+      case Kind::kFull:
+        return Error(403, "QuotaExceeded", "");
       case Kind::kExpired:
         return Error(400, "ExpiredToken", "The provided token has expired.");
       case Kind::kInternal:

@@ -42,6 +42,7 @@ struct S3Fault {
     kPartAs200,    // the range, with the status of the whole
     kShortSuffix,  // 416 for the last bytes of an object that has fewer
     kExpired,      // 400 with the code ExpiredToken
+    kFull,         // 403 with the code QuotaExceeded
     kTrickle,      // slow, but it moves
     kOtherPage,    // 200 with a page of somebody else; the request is not carried out
   };

@@ -73,8 +73,8 @@ uint64_t FindDamage(const ChecksumTable& table, uint64_t unit, const Spans& piec
 
 class S3Store final : public ObjectStore {
  public:
-  S3Store(std::shared_ptr<Client> client, Location location)
-      : client_(std::move(client)), location_(std::move(location)) {}
+  S3Store(std::shared_ptr<Client> client, Location location, std::function<Status()> before_put)
+      : client_(std::move(client)), location_(std::move(location)), before_put_(std::move(before_put)) {}
 
   Result<uint32_t> Put(const ObjectName& name, const BufferList& data) override;
   Status Sync(std::span<const ObjectName> names) override;
@@ -109,6 +109,7 @@ class S3Store final : public ObjectStore {
 
   const std::shared_ptr<Client> client_;
   const Location location_;
+  const std::function<Status()> before_put_;
   TableCache tables_{kTableCacheBytes};
 };
 
@@ -142,6 +143,7 @@ Result<uint32_t> S3Store::Put(const ObjectName& name, const BufferList& data) {
   const size_t size = curvefs::TotalSize(data);
   if (size > kMaxObjectData)
     return Fail(Code::kTooBig, "object " + name.ToString() + " is larger than a block");
+  if (before_put_) CURVEFS_CHECK_OK(ForApplication(before_put_()));
   const Trailer trailer = MakeTrailer(data);
   BufferList body = data;
   body.push_back(BufferSlice::CopyOf(trailer.bytes));
@@ -375,8 +377,9 @@ std::string ObjectKey(const Location& location, const ObjectName& name) {
   return location.Key(std::string(kObjects) + DirOf(name.chunk) + "/" + name.ToString());
 }
 
-std::unique_ptr<ObjectStore> MakeS3Store(std::shared_ptr<Client> client, Location location) {
-  return std::make_unique<S3Store>(std::move(client), std::move(location));
+std::unique_ptr<ObjectStore> MakeS3Store(std::shared_ptr<Client> client, Location location,
+                                         std::function<Status()> before_put) {
+  return std::make_unique<S3Store>(std::move(client), std::move(location), std::move(before_put));
 }
 
 }  // namespace curvefs::object::s3

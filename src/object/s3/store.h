@@ -22,7 +22,9 @@ inline constexpr uint64_t kNominalSpace = uint64_t{1} << 50;
 inline constexpr size_t kTableCacheBytes = 16 << 20;  // of checksum tables, in memory
 
 // The store in `location`. Makes no request.
-std::unique_ptr<ObjectStore> MakeS3Store(std::shared_ptr<Client> client, Location location);
+// A Put fails as `before_put` does.
+std::unique_ptr<ObjectStore> MakeS3Store(std::shared_ptr<Client> client, Location location,
+                                         std::function<Status()> before_put = nullptr);
 
 std::string ObjectKey(const Location& location, const ObjectName& name);
 
