@@ -99,10 +99,12 @@ Result<bool> Subtree::HasLinkInside(InodeId file) const {
   }
 }
 
-Status Subtree::CheckInode(InodeId id, Timestamp trashed_since) const {
+Status Subtree::CheckInode(InodeId id, std::optional<Timestamp> trashed_since) const {
   CURVEFS_TRY(const Inode inode, Get(id));
   CURVEFS_TRY(const bool deleted, IsDeleted(inode));
-  if (deleted) return Verdict(!inode.parent || inode.ctime >= trashed_since ? WasInside(inode) : false);
+  if (deleted)
+    return Verdict(!inode.parent || (trashed_since && inode.ctime >= *trashed_since) ? WasInside(inode)
+                                                                                     : false);
   CURVEFS_TRY(const bool at_home, IsInside(id == top_ ? id : inode.parent));
   return Verdict(at_home || (inode.flags & kHasLinks) == 0 ? at_home : HasLinkInside(id));
 }

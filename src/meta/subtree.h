@@ -8,6 +8,7 @@
 #pragma once
 
 #include <map>
+#include <optional>
 #include <string_view>
 #include <vector>
 
@@ -23,8 +24,8 @@ class Subtree {
   InodeId top() const { return top_; }  // 0: there is none
 
   // It has a name inside, or was deleted there: it may be open yet. What lies in the trash counts if it was
-  // changed at `trashed_since` or later.
-  Status CheckInode(InodeId id, Timestamp trashed_since) const;
+  // changed at `trashed_since` or later; without that, never.
+  Status CheckInode(InodeId id, std::optional<Timestamp> trashed_since) const;
   // Names may be changed in it: it is inside now.
   Status CheckDirectory(InodeId id) const;
 

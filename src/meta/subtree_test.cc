@@ -73,7 +73,7 @@ TEST_F(SubtreeTest, TheTrashIsNoWayOut) {
               Unlink(txn, bob, "his", hour));
   EXPECT_EQ(Where(hers), kInside);
   EXPECT_EQ(Where(his), kOutside);
-  EXPECT_EQ(Tree().CheckInode(hers, {kNow.ns + 1}).code(), kOutside);
+  EXPECT_EQ(Tree().CheckInode(hers, Timestamp{kNow.ns + 1}).code(), kOutside);
   EXPECT_EQ(Tree().CheckDirectory(dir).code(), Code::kNotFound);
   EXPECT_EQ(Tree().CheckLookup(hour, TrashName(bob, his, "his"), kNow).code(), kOutside);
   EXPECT_EQ(Tree().CheckCreate(trash, HourName(kNow), S_IFDIR | 0700, 7, kNow).code(), kInside);

@@ -15,7 +15,7 @@ using namespace proto;  // NOLINT: the table names most of its messages
 
 // A mount says a moment later what it has opened, and may have deleted it by then.
 constexpr Duration kSaidWithin = std::chrono::seconds(10);
-constexpr Timestamp kAlways{INT64_MIN}, kNever{INT64_MAX};
+constexpr Timestamp kAlways{INT64_MIN};
 
 struct Scope {
   const meta::Subtree& tree;
@@ -84,7 +84,7 @@ void AllowNames(Rules& rules) {
   Allow<UnlinkRequest, RemoveDirectoryRequest, DeleteDentryRequest, CreateInodeRequest>(
       rules, [](const Scope& s, auto& in) { return s.HasDirectory(in.parent_inode_id()); });
   const auto link = [](const Scope& s, const auto& in) -> Status {
-    CURVEFS_CHECK_OK(s.tree.CheckInode(InodeId(in.inode_id()), kNever));
+    CURVEFS_CHECK_OK(s.tree.CheckInode(InodeId(in.inode_id()), std::nullopt));
     return s.HasDirectory(in.parent_inode_id());
   };
   Allow<LinkRequest>(rules, link);

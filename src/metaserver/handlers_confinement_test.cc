@@ -86,5 +86,23 @@ TEST_F(ConfinementTest, ARememberedAnswerOpensNothing) {
   EXPECT_FALSE(copyset->IsOpen({fs.fs, kRootInode}));
 }
 
+TEST_F(ConfinementTest, NothingComesBackFromTheTrashWhateverItsTimes) {
+  const uint64_t trash = Make(1, ".trash", S_IFDIR | 0700).inode().inode_id();
+  proto::UnlinkRequest unlink;
+  unlink.set_parent_inode_id(ann);
+  unlink.set_name("hers");
+  unlink.set_trash_inode_id(Make(trash, "2030-01-01-00", S_IFDIR | 0700).inode().inode_id());
+  ASSERT_EQ(CodeOf(AsAnn<proto::UnlinkResponse>("Unlink", unlink)), Code::kOk);
+  proto::UpdateInodeRequest update;
+  update.set_inode_id(hers);
+  update.set_ctime_ns(INT64_MAX);
+  ASSERT_EQ(CodeOf(AsAnn<proto::UpdateInodeResponse>("UpdateInode", update)), Code::kOk);
+  proto::LinkRequest link;
+  link.set_inode_id(hers);
+  link.set_parent_inode_id(ann);
+  link.set_name("back");
+  EXPECT_EQ(CodeOf(AsAnn<proto::LinkResponse>("Link", link)), Code::kAccessDenied);
+}
+
 }  // namespace
 }  // namespace curvefs::metaserver
