@@ -427,6 +427,26 @@ TEST_F(OpenFilesTest, StayWithoutANameUntilTheyAreClosed) {
 }
 
 // Not once its content is going.
+TEST_F(OpenFilesTest, ReclaimingKeepsUpWithDeleting) {
+  Open({raft::ReplicaId(1)});
+  uint64_t last = 0;
+  for (int i = 0; i < 1000; ++i) {
+    last = Make(1, "f").inode().inode_id();
+    Unlink("f");
+  }
+  Housekeep(2);
+  for (int i = 0; i < 100; ++i) Turn();
+  EXPECT_FALSE(Exists(last));
+}
+
+TEST_F(OpenFilesTest, AnOrphanThatGetsANameIsForgotten) {
+  Open({raft::ReplicaId(1)});
+  const OpenFile named{target.fs, InodeId(Make(1, "f").inode().inode_id())};
+  copyset->AwaitName(named);
+  Housekeep(62);
+  EXPECT_FALSE(copyset->IsWhole(named));
+}
+
 TEST_F(OpenFilesTest, WhatIsBeingReclaimedCannotBeOpened) {
   Open({raft::ReplicaId(1)});
   const uint64_t one = OpenSession(), f = Make(1, "f").inode().inode_id();

@@ -271,7 +271,7 @@ class ReplicatedCopyset final : public raft::StateMachine {
   bool IsWhole(OpenFile orphan) const { return whole_orphans_.contains(orphan); }
   void Reclaims(OpenFile orphan) { whole_orphans_.erase(orphan); }
   // It was made without a name, and nobody has it open: whoever made it has a minute to give it one.
-  void AwaitName(OpenFile orphan) { whole_orphans_[orphan] = kLooksForName; }
+  void AwaitName(OpenFile orphan) { whole_orphans_[orphan] = looks_ + kLooksForName; }
   bool settling() const {
     return found_sessions_ && clock_.Steady() - led_since_ <= options_.session_timeout;
   }
@@ -429,6 +429,9 @@ class ReplicatedCopyset final : public raft::StateMachine {
   void CountAfterWriteLease(FsId fs);
   void CountUsage(size_t inodes);
   void ReclaimOrphans();
+  bool KeepsOthersOut(FsId fs) const;
+  bool MayReclaim(OpenFile orphan) const;
+  void ReclaimNext();
   void DeleteFreed();
   void ForgetFreed(const std::vector<object::ObjectName>& names);
   Status ApplyAll(std::span<const raft::Entry> entries);
@@ -555,8 +558,10 @@ class ReplicatedCopyset final : public raft::StateMachine {
   std::map<std::pair<FsId, Chore>, std::pair<uint64_t, SteadyTime>> turns_;  // which session, until when
   bool deleting_fails_ = false;                                              // and the log says so
   std::set<OpenFile> reclaiming_;
-  static constexpr int kLooksForName = 60;  // there is one in a second
-  std::map<OpenFile, int> whole_orphans_;   // how often they are passed over yet
+  static constexpr int kLooksForName = 60;      // there is one in a second
+  uint64_t looks_ = 0;                          // for orphans
+  std::map<OpenFile, uint64_t> whole_orphans_;  // the last look that passes them over
+  std::deque<OpenFile> to_reclaim_;             // found by the last look
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
   const std::shared_ptr<TimeHistogram> apply_times_ = std::make_shared<TimeHistogram>();
 

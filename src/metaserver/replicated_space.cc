@@ -12,7 +12,8 @@
 namespace curvefs::metaserver {
 namespace {
 
-constexpr size_t kOrphansAtOnce = 100;  // reclaimed of each partition, in one go
+constexpr size_t kOrphansAtOnce = 100;      // are being reclaimed; others have their turn in between
+constexpr size_t kOrphansPerLook = 20'000;  // of each partition
 constexpr Duration kFreedTurn = std::chrono::seconds(30);
 constexpr InodeId kCounted{~uint64_t{0}};                    // UsageTree::Complete
 constexpr Duration kRecountKept = std::chrono::seconds(10);  // for who asked for it, and asks again
@@ -158,7 +159,7 @@ Status ReplicatedCopyset::Commit(meta::Txn& txn, const meta::LockGuard* guard, u
     if (leases_.Keeps(self)) TellOwn(self, committing->touched, *overlay_, true);
   }
   leases_.Begin(committing->touched.parts, committing->early);
-  for (const InodeId orphan : txn.new_orphans()) whole_orphans_[{id, orphan}] = 1;
+  for (const InodeId orphan : txn.new_orphans()) whole_orphans_[{id, orphan}] = looks_ + 1;
   // With what is proposed, as the next change sees it.
   if (usage) usage->Apply(changes);
   if (recount) recount->Apply(changes);
@@ -194,6 +195,7 @@ void ReplicatedCopyset::StopSpace() {
   freed_.clear();
   turns_.clear();
   reclaiming_.clear();
+  to_reclaim_.clear();
   whole_orphans_.clear();
 }
 
@@ -291,35 +293,61 @@ Result<std::vector<InodeId>> ReplicatedCopyset::CheckUsage(FsId id, bool repair)
 
 // ---- What becomes free
 
+// Whoever evaluates reclaims, too. And who waits for a lease may have yet to say what he has open.
+bool ReplicatedCopyset::KeepsOthersOut(FsId fs) const {
+  const auto held = write_leases_.find(fs);
+  return held != write_leases_.end() && (!held->second.content || held->second.wanted);
+}
+
+bool ReplicatedCopyset::MayReclaim(OpenFile orphan) const {
+  if (KeepsOthersOut(orphan.fs)) return false;
+  // Whoever relied on it may have opened it, and not said so yet.
+  if (auto whole = whole_orphans_.find(orphan); whole != whole_orphans_.end() && whole->second >= looks_)
+    return false;
+  return !sessions_.IsOpen(orphan) && !reclaiming_.contains(orphan);
+}
+
 void ReplicatedCopyset::ReclaimOrphans() {
   if (settling()) return;
-  std::vector<OpenFile> orphans;
+  ++looks_;
+  for (auto whole = whole_orphans_.begin(); whole != whole_orphans_.end();) {
+    auto& [orphan, until] = *whole;
+    // Its time runs while nobody has it open, and nobody is kept from saying so.
+    if (until >= looks_ && (sessions_.IsOpen(orphan) || KeepsOthersOut(orphan.fs))) ++until;
+    const bool named = until + 1 == looks_ &&
+                       !meta::Reader(*overlay_, ContextOf(orphan.fs)).IsOrphan(orphan.inode).value_or(true);
+    whole = named ? whole_orphans_.erase(whole) : std::next(whole);
+  }
+  to_reclaim_.clear();
   Status s = ForEachPartition(*store_, [&](FsId fs, PartitionId partition) {
-    // Whoever evaluates reclaims, too. And who waits for a lease may have yet to say what he has open.
-    if (auto held = write_leases_.find(fs); held != write_leases_.end())
-      if (!held->second.content || held->second.wanted) return true;
-    size_t found = 0;
-    return FindOrphans(*store_, fs, partition,
-                       [&](InodeId inode) {
-                         // Any number may be open, and must not hide those behind.
-                         if (sessions_.IsOpen({fs, inode})) return true;
-                         // Whoever relied on it may have opened it, and not said so yet.
-                         if (auto whole = whole_orphans_.find({fs, inode});
-                             whole != whole_orphans_.end() && whole->second-- > 0)
-                           return true;
-                         if (!reclaiming_.insert({fs, inode}).second) return true;
-                         orphans.push_back({fs, inode});
-                         return ++found < kOrphansAtOnce;
-                       })
-        .ok();
+    const size_t most = to_reclaim_.size() + kOrphansPerLook;
+    return KeepsOthersOut(fs) || FindOrphans(*store_, fs, partition, [&](InodeId inode) {
+                                   if (MayReclaim({fs, inode})) to_reclaim_.push_back({fs, inode});
+                                   return to_reclaim_.size() < most;
+                                 }).ok();
   });
   if (!s.ok()) Log(LogLevel::kWarning, "orphans cannot be listed: " + s.ToString());
+  ReclaimNext();
+}
+
+// A few of those that were found; when they are done, the next.
+void ReplicatedCopyset::ReclaimNext() {
+  std::vector<OpenFile> orphans;
+  for (; !to_reclaim_.empty() && orphans.size() < kOrphansAtOnce; to_reclaim_.pop_front()) {
+    if (!MayReclaim(to_reclaim_.front())) continue;
+    orphans.push_back(to_reclaim_.front());
+    reclaiming_.insert(orphans.back());
+    whole_orphans_.erase(orphans.back());
+  }
   for (OpenFile orphan : orphans) {
-    whole_orphans_.erase(orphan);
     Change(
         orphan.fs, [orphan](meta::Txn& txn) { return meta::Reclaim(txn, orphan.inode, kReclaimSlice); },
         // What is left of a large one goes next time.
-        [this, orphan](const Result<bool>&) { reclaiming_.erase(orphan); }, Locks::kInner);
+        [this, orphan](const Result<bool>& done) {
+          reclaiming_.erase(orphan);
+          if (done && reclaiming_.empty()) pins_.WhenResumed([this] { ReclaimNext(); });
+        },
+        Locks::kInner);
   }
 }
 
