@@ -193,7 +193,8 @@ uint64_t MarkOf(const std::vector<ChunkRecord>& records) {
   uint64_t mark = 0;
   for (const ChunkRecord& r : records) {
     std::string bytes;
-    for (const uint64_t value : {mark, r.sequence, r.offset, r.len}) PutBe(&bytes, value, 8);
+    for (const uint64_t value : {mark, r.sequence, r.offset, r.len, uint64_t{r.inline_crc}})
+      PutBe(&bytes, value, 8);
     mark = Xxh3(bytes);
   }
   return mark;

@@ -169,5 +169,13 @@ TEST(Keys, SortAsTheyAreListedAndParseBack) {
   }
 }
 
+// Sequences begin anew in a file that was emptied.
+TEST(Records, OtherBytesAtTheSamePlaceHaveAnotherMark) {
+  ChunkRecord before, after;
+  before.inline_crc = 1;
+  after.inline_crc = 2;
+  EXPECT_NE(MarkOf({before}), MarkOf({after}));
+}
+
 }  // namespace
 }  // namespace curvefs::meta
