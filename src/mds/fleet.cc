@@ -259,8 +259,7 @@ void Fleet::Answer(const State& state, const ClusterView& view, const Schedule& 
                                                         : proto::REMOVE);
       peer_of(next.replica, change->mutable_peer());
       // A command of the MDS before may be carried out first.
-      change->set_voters(
-          static_cast<uint32_t>(std::ranges::count(copyset->second.members, false, &Member::learner)));
+      change->set_voters(static_cast<uint32_t>(copyset->second.voters()));
     }
   }
 }

@@ -36,8 +36,7 @@ bool IsNeeded(uint64_t replica, const Operator& op, const ClusterView& view) {
 // Another voter has gone since it began: by a command of the MDS before, which was not committed yet.
 bool LeavesTooFew(const Operator& op, const CopysetView& copyset) {
   const Member& member = *Find(copyset, op.remove);
-  const auto voters = static_cast<size_t>(std::ranges::count(copyset.members, false, &Member::learner));
-  return !member.learner && !member.failed && voters <= op.keeps;
+  return !member.learner && !member.failed && copyset.voters() <= op.keeps;
 }
 
 // The metaserver that it needs will not come back soon.

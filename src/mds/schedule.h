@@ -18,6 +18,7 @@
 // (tolerance), so nothing goes back and forth.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <functional>
 #include <map>
@@ -59,6 +60,8 @@ struct CopysetView {
   std::vector<Member> members;    // by the word of its leader; none: not heard of, it is left alone
   uint32_t leader = 0;            // its metaserver; 0: none is heard of
   std::vector<uint64_t> present;  // replicas that are on their metaservers, members or not
+
+  size_t voters() const { return static_cast<size_t>(std::ranges::count(members, false, &Member::learner)); }
 };
 
 struct ClusterView {

@@ -172,8 +172,7 @@ void Round::Recover() {
     if (!MayBegin(Scheduler::kRecover)) return;
     const auto& [copyset, member] = what;
     // With more than enough the replica scheduler takes it away.
-    const auto voters = std::ranges::count(copyset->members, false, &Member::learner);
-    if (static_cast<size_t>(voters) > options_.replicas || !MaySend(copyset->leader)) continue;
+    if (copyset->voters() > options_.replicas || !MaySend(copyset->leader)) continue;
     const uint32_t old = MetaserverOfReplica(member->replica);
     auto there = view_.metaservers.find(old);
     const char* why = there == view_.metaservers.end()           ? " is not known"
@@ -247,7 +246,7 @@ void Round::Replicas() {
   for (const auto& [id, copyset] : view_.copysets) {
     if (!MayBegin(Scheduler::kReplica)) return;
     if (!MayTouch(copyset)) continue;
-    const auto voters = static_cast<size_t>(std::ranges::count(copyset.members, false, &Member::learner));
+    const size_t voters = copyset.voters();
     auto health = [&](const Member& member) {
       auto there = view_.metaservers.find(MetaserverOfReplica(member.replica));
       return there == view_.metaservers.end() ? Health::kOffline : there->second.health;

@@ -37,6 +37,7 @@ Result<std::unique_ptr<HttpService>> HttpService::Start(const std::string& host,
   rep->server->new_task_queue = [] { return new httplib::ThreadPool(3); };
   rep->server->set_keep_alive_max_count(1);
   rep->server->set_read_timeout(5);
+  rep->server->set_payload_max_length(0);
   // Not SO_REUSEPORT, which the library would set: another process on the same port is an error.
   rep->server->set_socket_options([](socket_t socket) {
     const int yes = 1;
