@@ -7,6 +7,7 @@
 #include <functional>
 
 #include "base/clock.h"
+#include "base/mutex.h"
 
 namespace curvefs {
 
@@ -17,6 +18,22 @@ void AboutToBlock();
 // it takes another to wake up, before it calls AboutToBlock.
 bool MayWaitAMoment();
 inline constexpr Duration kMoment = std::chrono::microseconds(150);
+
+// A MutexLock for a mutex that is held over long waits.
+class CURVEFS_SCOPED_CAPABILITY [[nodiscard]] BlockingLock {
+ public:
+  explicit BlockingLock(Mutex& mu) CURVEFS_ACQUIRE(mu) : mu_(mu) {
+    if (mu_.TryLock()) return;
+    AboutToBlock();
+    mu_.Lock();
+  }
+  ~BlockingLock() CURVEFS_RELEASE() { mu_.Unlock(); }
+  BlockingLock(const BlockingLock&) = delete;
+  BlockingLock& operator=(const BlockingLock&) = delete;
+
+ private:
+  Mutex& mu_;
+};
 
 // This thread's hook while it lives.
 class BlockingHook {

@@ -8,6 +8,8 @@
 #include <thread>
 #include <vector>
 
+#include "base/blocking.h"
+
 namespace curvefs {
 namespace {
 
@@ -173,6 +175,23 @@ TEST(CondVarTest, WaitsForTheTimeThatWasGiven) {
     EXPECT_TRUE(shared.changed.WaitUntil(shared.mu, shared.due));
   }
   other.join();
+}
+
+TEST(BlockingLock, CallsTheHookOnlyIfItHasToWait) {
+  Mutex mu;
+  std::atomic<int> calls = 0;
+  const auto take = [&] {
+    BlockingHook hook([&] { ++calls, calls.notify_one(); });
+    BlockingLock lock(mu);
+  };
+  take();
+  EXPECT_EQ(calls, 0);
+  RelockableMutexLock held(mu);
+  std::thread other(take);
+  calls.wait(0);
+  held.Unlock();
+  other.join();
+  EXPECT_EQ(calls, 1);
 }
 
 }  // namespace

@@ -1,23 +1,32 @@
 #include "client/served_caller.h"
 
 #include <signal.h>
+#include <sys/wait.h>
 
 #include <charconv>
 #include <cstdio>
 #include <fstream>
+#include <optional>
 #include <string>
 #include <string_view>
+
+#include "base/clock.h"
 
 namespace curvefs::client {
 namespace {
 
 thread_local uint32_t served = 0;
 thread_local const std::atomic<bool>* served_by_gone = nullptr;
+thread_local std::optional<SteadyTime> ending_since;
+
+// No signal reaches a process that is ending, so it must not wait for ever; but elections are shorter.
+constexpr Duration kEndingWaits = std::chrono::seconds(15);
 
 }  // namespace
 
 ServedCaller::ServedCaller(uint32_t tid, const std::atomic<bool>* gone) {
   served = tid;
+  ending_since.reset();
   served_by_gone = gone;
 }
 ServedCaller::~ServedCaller() {
@@ -43,9 +52,15 @@ bool CallerWasKilled() {
   std::getline(stat, text);
   const size_t name_end = text.rfind(')');
   unsigned flags = 0;
-  return name_end != text.npos &&
-         std::sscanf(text.c_str() + name_end + 1, " %*c %*d %*d %*d %*d %*d %u", &flags) == 1 &&
-         (flags & 4) != 0;
+  if (name_end == text.npos ||
+      std::sscanf(text.c_str() + name_end + 1, " %*c %*d %*d %*d %*d %*d %u", &flags) != 1 ||
+      (flags & 4) == 0)
+    return false;
+  int exit_code = 0;  // the last field, as of waitpid(2)
+  std::from_chars(text.data() + text.rfind(' ') + 1, text.data() + text.size(), exit_code);
+  const SteadyTime now = Clock::System().Steady();
+  if (!ending_since) ending_since = now;
+  return WIFSIGNALED(exit_code) || now - *ending_since > kEndingWaits;
 }
 
 }  // namespace curvefs::client

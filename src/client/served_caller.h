@@ -19,8 +19,8 @@ class ServedCaller {
 };
 
 // Whether whom this thread works for is ending: SIGKILL is pending for it, sent by somebody or made by the
-// kernel of any signal that ends a process; or it is closing its files; or the mount is gone. Reads /proc:
-// for waits, not for every call.
+// kernel of any signal that ends a process; or it is closing its files after such a signal, or after exit(2)
+// and for long already; or the mount is gone. Reads /proc: for waits, not for every call.
 bool CallerWasKilled();
 
 }  // namespace curvefs::client

@@ -11,8 +11,8 @@
 #include "fuse/lock_queue.h"
 #include "fuse/log.h"
 #include "fuse/lost_writes.h"
+#include "fuse/page_dropper.h"
 #include "fuse/reply.h"
-#include "fuse/seeker.h"
 
 namespace curvefs::fuse {
 
@@ -44,8 +44,7 @@ class Handlers {
       : vfs_(vfs),
         options_(options),
         log_(log),
-        seeker_(vfs),
-        locks_(vfs, gone_),
+        locks_(vfs, pages_, gone_),
         attributes_([this, fd](InodeId inode) { return InvalidateAttributes(fd, KernelsName(inode)); }) {}
 
   // The kernel's root is 1, whatever inode is mounted there.
@@ -64,7 +63,7 @@ class Handlers {
   void MountIsGone() { gone_ = true; }
   // After this nothing is answered any more. Idempotent.
   void Stop() {
-    seeker_.Stop();
+    pages_.Stop();
     locks_.Stop();
     aliases_.Stop();
   }
@@ -126,12 +125,13 @@ class Handlers {
   void Value(const Exchange& x, const Result<std::string>& value, uint32_t size);
   void Give(const Exchange& x, const Result<client::Entry>& entry, std::string_view name);
   CacheTimes TimesOf(const Exchange& x, const meta::Inode& inode, std::string_view name = {});
+  Result<client::Vfs::Created> CreateOrOpen(const Request& request, const Create& op);
   void NotePlace(const Exchange& x, const meta::Inode& inode, std::string_view name);
 
   client::Vfs& vfs_;
   const HandlerOptions options_;
   Log& log_;
-  Seeker seeker_;
+  PageDropper pages_;
   std::atomic<bool> gone_{false};
   LockQueue locks_;
   DirectoryAliases aliases_;  // empty unless shared

@@ -177,6 +177,8 @@ void Handlers::On(Exchange& x, const SetLock& op) {
   // What is given back is so whatever `s` is.
   if (op.lock.type == meta::LockType::kUnlock || (s.ok() && op.lock.type == meta::LockType::kRead))
     locks_.Wake();
+  if (s.ok() && op.lock.type != meta::LockType::kUnlock)
+    return locks_.Grant(x.request.inode, op.handle, x.reply);
   x.reply.Error(LockErrno(s));
 }
 
@@ -220,8 +222,17 @@ void Handlers::On(Exchange& x, const Fallocate& op) {
 }
 
 void Handlers::On(Exchange& x, const Seek& op) {
-  if (vfs_.HasWriters(x.request.inode)) return seeker_.Post(x.request.inode, op, x.reply);
-  AnswerSeek(vfs_, x.request.inode, op, x.reply);
+  const auto answer = [this, inode = x.request.inode, op, reply = x.reply] {
+    const Result<uint64_t> offset = vfs_.Seek(inode, op.offset, op.data);
+    if (offset) {
+      reply.Structs(fuse_lseek_out{.offset = *offset});
+    } else {
+      reply.Error(ToErrno(offset.error().code()));
+    }
+  };
+  // The kernel asks without first writing back what it holds dirty, so the answer would miss it.
+  if (vfs_.HasWriters(x.request.inode)) return pages_.Post(x.reply.fd(), x.request.inode, answer);
+  answer();
 }
 
 void Handlers::On(Exchange& x, const CopyFileRange& op) {

@@ -100,16 +100,37 @@ void Handlers::On(Exchange& x, const ReadLink&) {
   x.reply.Bytes(*target);
 }
 
+// Another mount has made the name since the kernel looked. The kernel takes ESTALE as: look again, and open
+// what is there by the rules for opening; but only once, and the name may come and go. An answer with the
+// file passes by its permissions, so it is for its owner alone.
+Result<client::Vfs::Created> Handlers::CreateOrOpen(const Request& request, const Create& op) {
+  constexpr int kAttempts = 100;
+  for (int i = 0; i < kAttempts; ++i) {
+    auto created = vfs_.Create(request.caller, request.inode, op.name, op.mode, op.flags);
+    if (created || created.error().code() != Code::kExists || op.exclusive) return created;
+    auto entry = vfs_.Lookup(request.caller, request.inode, op.name);
+    if (!entry && entry.error().code() == Code::kNotFound) continue;
+    if (!entry) break;
+    const meta::Inode there = entry->inode;
+    // Nor does the kernel ask whether it is a program that runs.
+    const bool plain = there.is_file() && there.uid == request.caller.uid && (there.mode & 06600) == 0600 &&
+                       (there.length == 0 || (there.mode & 0111) == 0);
+    const auto opened = plain ? vfs_.Open(request.caller, there.id, op.flags) : curvefs::Fail(Code::kStale);
+    if (opened) {
+      entry->inode = vfs_.GetAttr(there.id).value_or(there);
+      return client::Vfs::Created{*std::move(entry), *opened};
+    }
+    vfs_.Forget(there.id, 1);
+    if (opened.error().code() != Code::kNotFound) return curvefs::Fail(opened.error());
+  }
+  return curvefs::Fail(Code::kStale);
+}
+
 void Handlers::On(Exchange& x, const Create& op) {
   const client::Caller& caller = x.request.caller;
-  auto created = op.unnamed ? vfs_.TmpFile(caller, x.request.inode, op.mode, op.flags)
-                            : vfs_.Create(caller, x.request.inode, op.name, op.mode, op.flags);
-  if (!created) {
-    // Another mount has created it since the kernel looked. The kernel takes ESTALE as: look again, and open
-    // what is there by the rules for opening. An answer with that file would pass by its permissions.
-    const bool lost = created.error().code() == Code::kExists && !op.exclusive;
-    return Fail(x, lost ? Status(Code::kStale) : created.error());
-  }
+  auto created =
+      op.unnamed ? vfs_.TmpFile(caller, x.request.inode, op.mode, op.flags) : CreateOrOpen(x.request, op);
+  if (!created) return Fail(x, created.error());
   if (x.reply.Structs(EncodeEntry(created->entry, TimesOf(x, created->entry.inode)),
                       EncodeOpen(created->opened)))
     return;

@@ -31,6 +31,15 @@ void LockQueue::Post(uint64_t unique, InodeId inode, const SetLock& op, Responde
   wake_.NotifyOne();
 }
 
+void LockQueue::Grant(InodeId inode, client::HandleId handle, Responder reply) {
+  const auto version = vfs_.NewerContent(inode, handle);
+  if (!version) return (void)reply.Ok();
+  pages_.Post(reply.fd(), inode, [&vfs = vfs_, handle, version, reply] {
+    vfs.PagesDropped(handle, *version);
+    reply.Ok();
+  });
+}
+
 // The request may still be on its way through a worker; of those that are no locks nothing comes.
 void LockQueue::Interrupt(uint64_t unique) {
   MutexLock lock(mu_);
@@ -99,7 +108,9 @@ void LockQueue::Main() {
     lock.Unlock();
     const Status s = [&] {
       const client::ServedCaller caller(first->op.lock.pid, &gone_);  // who is killed waits no more
-      return vfs_.SetLock(first->inode, first->op.handle, first->op.lock);
+      const Status set = vfs_.SetLock(first->inode, first->op.handle, first->op.lock);
+      if (set.ok()) Grant(first->inode, first->op.handle, first->reply);
+      return set;
     }();
     uint64_t blocked_by = kUnknown;
     if (s.code() == Code::kWouldBlock && ask) {
@@ -112,7 +123,7 @@ void LockQueue::Main() {
     if (blocked_by != kUnknown && first->next != SteadyTime()) first->blocked_by = blocked_by;
     const bool blocked = s.code() == Code::kWouldBlock, deadlocked = blocked && IsDeadlocked(*first);
     if (blocked && !deadlocked && !first->called_off) continue;
-    first->reply.Error(deadlocked ? EDEADLK : blocked ? EINTR : LockErrno(s));  // 0: it has the lock
+    if (!s.ok()) first->reply.Error(deadlocked ? EDEADLK : blocked ? EINTR : LockErrno(s));
     jobs_.erase(first);
   }
 }

@@ -15,6 +15,7 @@
 #include "base/mutex.h"
 #include "client/vfs/vfs.h"
 #include "fuse/decode.h"
+#include "fuse/page_dropper.h"
 #include "fuse/reply.h"
 
 namespace curvefs::fuse {
@@ -22,12 +23,15 @@ namespace curvefs::fuse {
 class LockQueue {
  public:
   // `gone`: the mount is, so nobody waits for servers any more.
-  LockQueue(client::Vfs& vfs, const std::atomic<bool>& gone) : vfs_(vfs), gone_(gone) {}
+  LockQueue(client::Vfs& vfs, PageDropper& pages, const std::atomic<bool>& gone)
+      : vfs_(vfs), pages_(pages), gone_(gone) {}
   ~LockQueue() { Stop(); }
 
   // Answers the request `unique` later: when the lock is got, or cannot be, or when it is called off. The
   // number waiting is bounded by the kernel: each has a process that waits.
   void Post(uint64_t unique, InodeId inode, const SetLock& op, Responder reply);
+  // Answers one that has got its lock, when the kernel has no pages from before the last holder any more.
+  void Grant(InodeId inode, client::HandleId handle, Responder reply);
   // The process has a signal: EINTR, if the request waits here, or comes soon.
   void Interrupt(uint64_t unique);
   // Locks were given back.
@@ -53,6 +57,7 @@ class LockQueue {
   bool IsDeadlocked(const Job& job) const CURVEFS_REQUIRES(mu_);
 
   client::Vfs& vfs_;
+  PageDropper& pages_;
   const std::atomic<bool>& gone_;
   Mutex mu_;
   CondVar wake_;

@@ -172,8 +172,7 @@ void TakeWriteLease(const MetaTarget& at, std::string_view bytes, Answer answer)
     if (!in.content() && !in.knows_layout() && txn.fs().chunk_size != kChunkSize)
       return {Code::kNotSupported,
               "the file system has chunks of a size that this client is too old to know"};
-    const auto open = in.content() ? std::vector<InodeId>()
-                                   : target.copyset->OpenElsewhere(session, target.fs, kMaxOpen + 1);
+    const auto open = target.copyset->OpenElsewhere(session, target.fs, kMaxOpen + 1);
     if (open.size() > kMaxOpen) return {Code::kBusy, "others have too many files open"};
     for (const InodeId inode : open) out->add_open_inode_id(inode.value);
     const auto time =

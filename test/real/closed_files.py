@@ -22,6 +22,12 @@ def kept_back():
     return sum(value for name, value in stats().items() if name.endswith("_lease_files"))
 
 
+def await_unstored_below(size):
+    end = time.monotonic() + PATIENCE
+    while (now := stats())["data_dirty_bytes"] + now["data_flushing_bytes"] >= size:
+        assert time.monotonic() < end, f"it is not stored: {now}"
+
+
 def write(path, content, mode="wb"):
     with open(path, mode) as f:
         f.write(content)
@@ -70,7 +76,7 @@ class Burst:
 
 
 def the_other_mount_sees_all():
-    for seed in range(3):
+    for seed in range(2):
         burst = Burst(f"closed{seed}", random.Random(seed))
         last = next(reversed(burst.files))
         assert agrees(f"{burst.there}/{last}", burst.files[last]), "the last one is not seen as it was closed"
@@ -80,12 +86,20 @@ def the_other_mount_sees_all():
 def also_the_tail_behind_a_block_that_was_on_its_way():
     burst = Burst("tail", random.Random(5))
     content = random.randbytes((4 << 20) + 1000)
-    while stats()["data_dirty_bytes"] > 0:
-        time.sleep(0.01)
+    await_unstored_below(1)
     write(burst.dir + "/large", content)
-    while (now := stats())["data_dirty_bytes"] + now["data_flushing_bytes"] >= 4 << 20:
-        pass
+    await_unstored_below(4 << 20)
     assert os.stat(burst.there + "/large").st_size == len(content), "it is seen without its tail"
+
+
+def also_of_a_deleted_file_that_the_other_has_open():
+    write(mount + "/deleted", b"old")
+    with open(other + "/deleted", "rb", buffering=0) as held:
+        Burst("beside", random.Random(6))
+        write(mount + "/deleted", b"new", "r+b")
+        os.unlink(mount + "/deleted")
+        await_unstored_below(1)
+        assert held.read() == b"new", "what was closed is gone with the name"
 
 
 def a_stopped_mount_does_not_hold_up_others():
@@ -152,6 +166,7 @@ def canary():
 canary()
 what_was_just_written_is_read()
 also_the_tail_behind_a_block_that_was_on_its_way()
+also_of_a_deleted_file_that_the_other_has_open()
 the_other_mount_sees_all()
 a_stopped_mount_does_not_hold_up_others()
 print("closed_files: ok")

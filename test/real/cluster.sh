@@ -1,6 +1,6 @@
 #!/bin/sh
 # cluster.sh [--curvefs BIN] [--work DIR] [--keep] [PART...]: a file system whose metadata are on three metaservers, mounted
-# twice. Parts: shared power locks failover away silent posix; without one all but posix. Leaves nothing mounted or running.
+# twice. Parts: shared power locks unstored failover away silent posix; without one all but posix. Leaves nothing mounted or running.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../.." && pwd)
@@ -16,7 +16,7 @@ while [ $# -gt 0 ]; do
   esac
   shift
 done
-[ -n "$parts" ] || parts="shared power locks failover away silent"
+[ -n "$parts" ] || parts="shared power locks unstored failover away silent"
 bin=$(dirname "$curvefs")
 server=$bin/curvefs-metaserver
 for p in "$curvefs" "$server"; do [ -x "$p" ] || { echo "cluster: no $p; build it" >&2; exit 2; }; done
@@ -179,6 +179,36 @@ part_locks() {
   end_process "$mount2" KILL; kill $holder 2>/dev/null || true; umount -l "$other" 2>/dev/null || true
   flock -w 40 "$mnt/survives" true || fail "the lock of a mount that is gone is still held"
   mount2=; attach 2
+}
+
+# What cannot be stored just when its writer is done.
+part_unstored() {
+  # A process that ends without closing its files waits for a new leader like any other.
+  dead=$(leader 1)
+  eval "victim=\$pid$dead"
+  python3 -c 'import os, sys
+os.write(os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT), b"last words"); os.kill(int(sys.argv[2]), 9); os._exit(0)' "$mnt/ended" "$victim"
+  kill -STOP "$mount1"
+  [ "$(cat "$other/ended")" = "last words" ] || fail "what a process wrote is not there when it has ended"
+  kill -CONT "$mount1"
+  end_process "$victim" KILL; serve "$dead"
+  python3 - "$mnt/handed" "$other/handed" "$objects" <<'P' || fail "what was written under a lock came over the next holder's"
+import fcntl, os, sys
+a, b = (os.open(path, os.O_RDWR | os.O_CREAT) for path in sys.argv[1:3])
+store = sys.argv[3]
+def fails(f, *args):
+    try: f(*args)
+    except OSError: return True
+os.rename(store, store + ".away"); open(store, "w").close()
+try:
+    fcntl.lockf(a, fcntl.LOCK_EX); os.write(a, b"a" * 300_000)
+    assert fails(fcntl.lockf, a, fcntl.LOCK_UN)
+    fcntl.lockf(b, fcntl.LOCK_EX); os.write(b, b"b"); os.fsync(b)
+finally:
+    os.unlink(store); os.rename(store + ".away", store)
+told = fails(os.fsync, a)
+assert open(sys.argv[2], "rb").read(2) == b"b" and told
+P
 }
 
 # The leader is killed under load; nobody is told an error, and nothing is lost.

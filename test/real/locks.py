@@ -139,6 +139,43 @@ def counters_under_a_lock():
         assert counted == "160", counted
 
 
+def a_lock_brings_what_the_last_holder_wrote():
+    """Though the time of the file says nothing of it: this mount has written later."""
+    with open(f"{A}/records", "wb") as f: f.write(b"..")
+    a, b = os.open(f"{A}/records", os.O_RDWR), os.open(f"{B}/records", os.O_RDWR)
+    fcntl.lockf(b, fcntl.LOCK_EX, 1, 0); os.pwrite(b, b"b", 0)
+    time.sleep(0.02)  # a tick of the clock
+    fcntl.lockf(a, fcntl.LOCK_EX, 1, 1); os.pwrite(a, b"a", 1); os.pread(a, 2, 0)
+    fcntl.lockf(b, fcntl.LOCK_UN, 1, 0)
+    fcntl.lockf(a, fcntl.LOCK_EX, 1, 0)
+    assert os.pread(a, 2, 0) == b"ba"
+    os.close(a); os.close(b)
+
+
+def who_has_it_open_reads_all_that_is_synced():
+    """Also if he has looked between the commits of one write."""
+    size = (4 << 20) + 4096
+    with open(f"{A}/halves", "wb") as f: f.write(bytes(size))
+    a, b = os.open(f"{A}/halves", os.O_RDWR), os.open(f"{B}/halves", os.O_RDONLY)
+    os.pwrite(a, b"x" * 4096, size - 4096); os.pwrite(a, b"x" * (size - 4096), 0)
+    until(lambda: os.pread(b, 1, 0) == b"x")
+    os.pread(b, 1, size - 1)
+    os.fsync(a)
+    assert os.pread(b, 1, size - 1) == b"x"
+    os.close(a); os.close(b)
+
+
+def a_name_that_comes_and_goes_can_be_opened():
+    code = """
+for _ in range(300):
+    os.close(os.open(sys.argv[1], os.O_RDWR | os.O_CREAT))
+    try: os.unlink(sys.argv[1])
+    except FileNotFoundError: pass
+"""
+    workers = [run(code, f"{m}/fleeting") for m in (A, B, C, D)]
+    assert all([w.wait(180) == 0 for w in workers])
+
+
 def lock_files_made_with_o_excl():
     code = """
 for _ in range(int(sys.argv[2])):

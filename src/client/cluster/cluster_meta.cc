@@ -115,7 +115,7 @@ Result<uint64_t> ClusterMeta::CopysetOf(PartitionId partition) {
 // Whether something was learned.
 bool ClusterMeta::Refresh() {
   if (!options_.find) return false;
-  MutexLock one_at_a_time(finding_);
+  BlockingLock one_at_a_time(finding_);
   {
     MutexLock lock(mu_);
     if (found_ != SteadyTime() && Clock::System().Steady() - found_ < kFindAgain) return false;
@@ -136,20 +136,22 @@ std::vector<Routes::Partition> ClusterMeta::Partitions() {
 
 Result<ClusterMeta::MemberPtr> ClusterMeta::Of(PartitionId partition) {
   CURVEFS_TRY(const uint64_t copyset, CopysetOf(partition));
-  {
-    MutexLock lock(mu_);
-    if (auto found = members_.find(copyset); found != members_.end()) return found->second;
-  }
+  if (MemberPtr member = FindMember(copyset)) return member;
   return OpenMember(copyset);
 }
 
+ClusterMeta::MemberPtr ClusterMeta::FindMember(uint64_t copyset) {
+  MutexLock lock(mu_);
+  const auto found = members_.find(copyset);
+  return found == members_.end() ? nullptr : found->second;
+}
+
 Result<ClusterMeta::MemberPtr> ClusterMeta::OpenMember(uint64_t copyset) {
-  MutexLock one_at_a_time(opening_[copyset % opening_.size()]);
+  AboutToBlock();
   CopysetClientOptions to = options_.client;
   bool first = false;
   {
     MutexLock lock(mu_);
-    if (auto found = members_.find(copyset); found != members_.end()) return found->second;
     to.servers = routes_.copysets[copyset];
     first = members_.empty();
   }
@@ -166,7 +168,9 @@ Result<ClusterMeta::MemberPtr> ClusterMeta::OpenMember(uint64_t copyset) {
   }
   to.when_locked = [this](const meta::LockedBy& by, int round) { return calls_.WhenLocked(by, round); };
   const SteadyTime begin = Clock::System().Steady();
-  for (;;) {
+  for (;; PauseFor(kPause)) {
+    MutexLock one_at_a_time(opening_[copyset % opening_.size()]);
+    if (MemberPtr member = FindMember(copyset)) return member;
     if (stopped_) return Fail(Code::kUnavailable, "the mount ends");
     auto opened = CopysetClient::Open(to);
     if (opened) {
@@ -187,7 +191,6 @@ Result<ClusterMeta::MemberPtr> ClusterMeta::OpenMember(uint64_t copyset) {
     const bool waits = !first && opened.error().code() == Code::kUnavailable &&
                        (to.timeout == Duration() || now - begin < to.timeout) && !CallerWasKilled();
     if (!soon && !waits) return Fail(opened.error());
-    PauseFor(kPause);
   }
 }
 

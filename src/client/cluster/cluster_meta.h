@@ -145,6 +145,7 @@ class ClusterMeta final : public MetaClient {
   std::map<uint64_t, MemberPtr> Members();
   Result<MemberPtr> Of(PartitionId partition);
   Result<MemberPtr> Of(InodeId inode) { return Of(PartitionOf(inode)); }
+  MemberPtr FindMember(uint64_t copyset);  // null: not opened yet
   Result<MemberPtr> OpenMember(uint64_t copyset);
   Result<uint64_t> CopysetOf(PartitionId partition);
   bool Refresh();
@@ -181,7 +182,7 @@ class ClusterMeta final : public MetaClient {
   SteadyTime used_at_ CURVEFS_GUARDED_BY(used_mu_){};
   bool asking_ CURVEFS_GUARDED_BY(used_mu_) = false;  // for usage; others go by what was known before
   Mutex finding_;                                     // held while the MDS is asked; before mu_
-  // Held while a session with the copyset is opened, which may take as long as it has no leader; before mu_.
+  // Held over one attempt to open a session with the copyset; before mu_.
   std::array<Mutex, 64> opening_;
   Mutex mu_;  // before those of LeaseCache
   AttributeWatcher watcher_ CURVEFS_GUARDED_BY(mu_);

@@ -83,7 +83,7 @@ bool ContentLease::Keep(InodeId inode, uint64_t version) {
   const SteadyTime now = Clock::System().Steady();
   in_a_row_ = now - std::exchange(used_, now) < kInARow ? in_a_row_ + 1 : 1;
   if (phase_ == Phase::kHeld) {
-    if (wanted_ || finish_ || !Holds(now)) return false;
+    if (wanted_ || finish_ || !Holds(now) || elsewhere_.contains(inode.value)) return false;
     AddFile(inode, version);
     return true;
   }
@@ -151,6 +151,7 @@ void ContentLease::Take() {
   const SteadyTime now = Clock::System().Steady();
   if (taken) {
     ++counters_.taken;
+    elsewhere_ = {taken->open_inode_id().begin(), taken->open_inode_id().end()};
     time_ = std::chrono::milliseconds(taken->lease_ms());
     until_ = sent + time_;
     used_ = taken_ = now;

@@ -7,6 +7,7 @@
 // Thread-safe.
 #pragma once
 
+#include <set>
 #include <string>
 #include <thread>
 
@@ -61,6 +62,8 @@ class ContentLease final : public KeptFiles {
   Phase phase_ CURVEFS_GUARDED_BY(mu_) = Phase::kNone;
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false, finish_ CURVEFS_GUARDED_BY(mu_) = false;
   bool wanted_ CURVEFS_GUARDED_BY(mu_) = false;
+  // Inodes that others have open. What is kept back goes with a file's last name, and they would miss it.
+  std::set<uint64_t> elsewhere_ CURVEFS_GUARDED_BY(mu_);
   uint64_t stores_ CURVEFS_GUARDED_BY(mu_) = 0;
   Duration time_ CURVEFS_GUARDED_BY(mu_){};  // for so long after a request that was answered it holds
   SteadyTime until_ CURVEFS_GUARDED_BY(mu_){}, used_ CURVEFS_GUARDED_BY(mu_){},

@@ -117,12 +117,7 @@ Status HeldLocks::SetOnce(InodeId inode, const FileLock& lock, bool* again) {
 }
 
 Status HeldLocks::Set(InodeId inode, const FileLock& lock) {
-  if (saying_.TryLock()) {
-    saying_.Unlock();
-  } else {
-    AboutToBlock();  // for another's call
-  }
-  MutexLock one_at_a_time(saying_);
+  BlockingLock one_at_a_time(saying_);
   for (bool again = true;;) {
     Status s = SetOnce(inode, lock, &again);
     if (again) continue;

@@ -255,7 +255,7 @@ bool WriteLease::Keep(InodeId inode, uint64_t version) {
   const SteadyTime now = Clock::System().Steady();
   // What a lease before has kept may be being stored yet.
   if (phase_ != Phase::kHeld || wanted_ || now >= until_ || now < keeps_from_ ||
-      content_ == Content::kStoring || PartitionOf(inode) != PartitionId(0))
+      content_ == Content::kStoring || PartitionOf(inode) != PartitionId(0) || elsewhere_.contains(inode))
     return false;
   content_ = Content::kKept;
   AddFile(inode, version);

@@ -185,7 +185,7 @@ Result<size_t> Vfs::Write(InodeId id, HandleId handle, uint64_t offset, BufferSl
     return s;
   };
   if (flags.append) {
-    MutexLock appending(c.append_mu[id.value % c.append_mu.size()]);
+    BlockingLock appending(c.append_mu[id.value % c.append_mu.size()]);
     if (c.meta.shared()) {
       c.pages.Forget(id);
       CURVEFS_CHECK_OK(c.AppendShared(id, [&](uint64_t end) { return take(end, data); }));
@@ -278,7 +278,7 @@ bool Vfs::Release(InodeId inode, HandleId handle) {
   if (!file) return false;
   if (VirtualFiles::IsVirtual(inode)) c.control.Close(handle);
   if (c.meta.shared() && !VirtualFiles::IsVirtual(inode))
-    c.meta.ReleaseLocks(inode, [handle](const meta::FileLock& held) { return held.handle == handle; });
+    c.ReleaseLocks(inode, [handle](const meta::FileLock& held) { return held.handle == handle; });
   const bool reclaim = c.refs.DropOpen(inode, Writes(file->flags));
   if (VirtualFiles::IsVirtual(inode)) return false;
   c.meta.NoteClosed(inode);

@@ -20,14 +20,17 @@ Status Vfs::SetLock(InodeId inode, HandleId handle, meta::FileLock lock) {
   if (VirtualFiles::IsVirtual(inode)) return Code::kNotSupported;
   // Who gets the lock next, anywhere, or a shared one beside it, reads what was written under it. It is given
   // back even so: nobody looks at the error of an unlock to try again.
-  const bool lets_others_in =
-      lock.type == meta::LockType::kUnlock ||
-      (lock.type == meta::LockType::kRead && c.meta.HoldsLock(inode, [&](const meta::FileLock& held) {
+  const bool wrote =
+      lock.type != meta::LockType::kWrite && c.meta.HoldsLock(inode, [&](const meta::FileLock& held) {
         return held.type == meta::LockType::kWrite && held.kind == lock.kind && held.owner == lock.owner &&
                held.Overlaps(lock);
-      }));
-  const Status stored = lets_others_in ? c.Store(inode) : Status();
-  if (!stored.ok() && lock.type == meta::LockType::kRead) return stored;
+      });
+  Status stored;
+  if (lock.type == meta::LockType::kUnlock) {
+    stored = wrote ? c.StoreForNextHolder(inode) : c.Store(inode);
+  } else if (wrote) {
+    CURVEFS_CHECK_OK(c.Store(inode));
+  }
   lock.handle = handle;
   Status set = c.meta.SetLock(inode, lock);
   return set.ok() ? stored : set;
@@ -46,6 +49,37 @@ Status Vfs::Core::Store(InodeId id) {
   SetWaiting(id);
   if (meta.shared() && IsNoRoom(s.code())) LetGo(id, s.code());
   return s;
+}
+
+Status Vfs::Core::StoreForNextHolder(InodeId id) {
+  const Status s = Store(id);
+  if (s.ok() || !meta.shared() || data.DirtyEnd(id) == 0) return s;
+  Log(LogLevel::kError, "what was written last to inode " + std::to_string(id.value) +
+                            " is dropped: its lock is given back, and it cannot be stored: " + s.ToString());
+  LetGo(id, Code::kIo);
+  return s;
+}
+
+bool Vfs::Core::ReleaseLocks(InodeId id, const std::function<bool(const meta::FileLock&)>& which) {
+  const auto writes = [&](const meta::FileLock& held) {
+    return held.type == meta::LockType::kWrite && which(held);
+  };
+  if (data.DirtyEnd(id) > 0 && meta.HoldsLock(id, writes)) {
+    AboutToBlock();
+    (void)StoreForNextHolder(id);
+  }
+  return meta.ReleaseLocks(id, which);
+}
+
+std::optional<uint64_t> Vfs::NewerContent(InodeId id, HandleId handle) {
+  const auto file = core_->files.Find(handle);
+  const auto inode = core_->meta.GetInode(id);
+  if (!file || !inode) return 0;  // in doubt it is
+  return file->pages_version == inode->version ? std::nullopt : std::optional(inode->version);
+}
+
+void Vfs::PagesDropped(HandleId handle, uint64_t version) {
+  if (const auto file = core_->files.Find(handle)) file->pages_version = version;
 }
 
 void Vfs::Core::LetGo(InodeId id, Code why) {
@@ -72,7 +106,7 @@ Result<std::optional<meta::FileLock>> Vfs::LockConflict(InodeId inode, const met
 
 bool Vfs::ReleaseLocks(InodeId inode, uint64_t owner) {
   if (VirtualFiles::IsVirtual(inode)) return false;
-  return core_->meta.ReleaseLocks(inode, [owner](const meta::FileLock& held) {
+  return core_->ReleaseLocks(inode, [owner](const meta::FileLock& held) {
     return held.kind == meta::LockKind::kRange && held.owner == owner;
   });
 }

@@ -201,6 +201,10 @@ class Vfs {
   // through it.
   Status SetLock(InodeId inode, HandleId handle, meta::FileLock lock);
   Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& wanted);
+  // For who has got a lock: the version of the content, if the kernel may have pages of an older one. They
+  // are to be dropped then, and that is to be said.
+  std::optional<uint64_t> NewerContent(InodeId inode, HandleId handle);
+  void PagesDropped(HandleId handle, uint64_t version);
   // A process has closed a descriptor of the file: all that fcntl(2) got for it goes. Whether there was any.
   bool ReleaseLocks(InodeId inode, uint64_t owner);
   // A part of a request to the file .control, as it was written.

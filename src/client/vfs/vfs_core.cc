@@ -6,6 +6,7 @@
 #include <fstream>
 #include <sstream>
 
+#include "base/blocking.h"
 #include "base/log.h"
 
 namespace curvefs::client {
@@ -71,6 +72,7 @@ Result<std::optional<uint64_t>> MetaChunkIndex::MayAppend(InodeId id) {
 }
 
 void MetaChunkIndex::Clean(InodeId id) {
+  written_.AllStored(id);
   if (kept_back_ != nullptr) kept_back_->Stored(id);
 }
 
@@ -87,9 +89,10 @@ Result<std::vector<MetaChunkIndex::Appended>> MetaChunkIndex::Append(std::vector
   std::vector<meta::AppendRequest> requests;
   requests.reserve(files.size());
   for (auto& file : files) {
+    const auto written = written_.ToStore(file.inode, file.records.empty() ? 0 : file.records.back().end());
     requests.push_back({.inode = file.inode,
                         .records = std::move(file.records),
-                        .written = written_.Get(file.inode),
+                        .written = written,
                         .made_of = file.made_of,
                         .length = Followed(file.inode),
                         .version = file.version,
@@ -115,7 +118,9 @@ Result<std::vector<MetaChunkIndex::Appended>> MetaChunkIndex::Append(std::vector
       appended.push_back(Fail(why));
       continue;
     }
-    if (requests[i].written) written_.Stored(requests[i].inode, *requests[i].written);
+    if (requests[i].written) written_.Stored(requests[i].inode, *requests[i].written, reply->inode.length);
+    if (requests[i].attributes && requests[i].attributes->mtime)
+      written_.AllStored(requests[i].inode);  // that stays
     if (kept_back_ != nullptr)
       kept_back_->Changed(requests[i].inode, reply->inode.length, 1, reply->inode.version);
     // An older metaserver has taken the content alone.
@@ -157,7 +162,7 @@ Result<std::vector<Status>> MetaChunkIndex::Replace(std::vector<Replacement> chu
 }
 
 Result<ChunkId> MetaChunkIndex::NewChunks(uint32_t n) {
-  MutexLock lock(mu_);
+  BlockingLock lock(mu_);
   if (n > end_ - next_) {
     CURVEFS_TRY(ChunkId first, meta_.NewChunks(std::max(n, kRun)));
     next_ = first.value;
@@ -233,6 +238,8 @@ Result<bool> Vfs::Core::SetWithContent(meta::SetAttrRequest* request) {
     noted = late.Put(id, set, times_only, inode);  // else other content is on its way, and goes first
     if (noted && times_only && written.Get(id)) return true;
     (void)data.Flush(id, true);
+  } else if (request->mtime && data.DirtyEnd(id) > 0) {
+    (void)data.Flush(id, true);  // the rest of what was written would change the time again
   }
   const auto left = late.Take(id);
   if (noted && !left) return true;
@@ -425,7 +432,9 @@ Result<Opened> Vfs::Core::MakeOpened(InodeId inode, int flags) {
 
 Result<Opened> Vfs::Core::MakeOpenedFile(const meta::Inode& inode, int flags) {
   CURVEFS_TRY(Opened opened, MakeOpened(inode.id, flags));
-  if (meta.shared()) opened.keep_cache = pages.Open(inode.id, inode.version, opened.handle);
+  if (!meta.shared()) return opened;
+  opened.keep_cache = pages.Open(inode.id, inode.version, opened.handle);
+  files.Find(opened.handle)->pages_version = inode.version;
   return opened;
 }
 

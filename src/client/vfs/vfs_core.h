@@ -108,9 +108,10 @@ struct OpenFile {
   InodeId inode;
   int flags = 0;
   data::ReadStream stream;
-  std::atomic<uint64_t> lost_told = 0;    // of MetaClient::Lost
-  std::atomic<Code> refused = Code::kOk;  // why data of the file were let go of, until fsync has said so
-  std::atomic<SteadyTime> plain_until{};  // it had no capabilities lately
+  std::atomic<uint64_t> lost_told = 0;      // of MetaClient::Lost
+  std::atomic<Code> refused = Code::kOk;    // why data of the file were let go of, until fsync has said so
+  std::atomic<SteadyTime> plain_until{};    // it had no capabilities lately
+  std::atomic<uint64_t> pages_version = 0;  // of the content: the kernel has no older pages
   std::atomic<bool> cut = false;  // the file was emptied when it was opened: its new content follows soon
 };
 
@@ -371,6 +372,9 @@ struct Vfs::Core {
   // As DataCache::Flush; once more if the condition of KeptBack::MayStore has failed.
   Status Flush(InodeId id, bool durable_soon);
   Status Store(InodeId id);
+  // Before a write lock is given back. What fails is dropped: later it would come over the next holder's.
+  Status StoreForNextHolder(InodeId id);
+  bool ReleaseLocks(InodeId id, const std::function<bool(const meta::FileLock&)>& which);
   // Drops what is not stored, and each open file will say why.
   void LetGo(InodeId id, Code why);
   void LostLock(InodeId id);  // as of MetaClient::WatchLocks

@@ -1,0 +1,37 @@
+#include "fuse/page_dropper.h"
+
+#include "fuse/reply.h"
+
+namespace curvefs::fuse {
+
+void PageDropper::Post(int fd, InodeId inode, std::function<void()> answer) {
+  MutexLock lock(mu_);
+  if (stop_) return;
+  if (!thread_.joinable()) thread_ = std::thread([this] { Main(); });
+  jobs_.push_back({fd, inode, std::move(answer)});
+  wake_.NotifyOne();
+}
+
+void PageDropper::Stop() {
+  {
+    MutexLock lock(mu_);
+    stop_ = true;
+    wake_.NotifyOne();
+  }
+  if (thread_.joinable()) thread_.join();
+}
+
+void PageDropper::Main() {
+  for (;;) {
+    RelockableMutexLock lock(mu_);
+    while (!stop_ && jobs_.empty()) wake_.Wait(mu_);
+    if (stop_) return;
+    Job job = jobs_.front();
+    jobs_.pop_front();
+    lock.Unlock();
+    WriteBackPages(job.fd, job.inode);
+    job.answer();
+  }
+}
+
+}  // namespace curvefs::fuse
