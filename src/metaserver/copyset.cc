@@ -215,25 +215,27 @@ void Copyset::CommitTick() {
   } else if (commit_failing_.exchange(false)) {
     Log(LogLevel::kInfo, dir_ + ": changes are durable again");
   }
-  kv::JournalStats j = journal_->stats();
-  const bool stopped = !store_->Writable().ok();
-  if (stopped ||
-      (j.disk_bytes >= options_.snapshot_journal_bytes && j.disk_bytes >= store_->stats().key_value_bytes)) {
-    housekeeping_loop_->Post([this] {
-      const bool done = journal_->stats().disk_bytes < options_.snapshot_journal_bytes;
-      if (done && store_->Writable().ok()) return;  // meanwhile
-      Status s = SnapshotNow();
-      if (!s.ok() && !std::exchange(snapshot_failing_, true)) {
-        Log(LogLevel::kError, dir_ + ": no snapshot, it is tried again: " + s.ToString());
-      } else if (s.ok() && std::exchange(snapshot_failing_, false)) {
-        Log(LogLevel::kInfo, dir_ + ": snapshots work again");
-      }
-    });
-  }
   commit_loop_->After(options_.commit_interval, [this] { CommitTick(); });
 }
 
+void Copyset::SnapshotIfDue() {
+  const uint64_t journal_bytes = journal_->stats().disk_bytes;
+  const bool due = !store_->Writable().ok() || (journal_bytes >= options_.snapshot_journal_bytes &&
+                                                journal_bytes >= store_->stats().key_value_bytes);
+  const SteadyTime began = Clock::System().Steady();
+  if (!due || began < next_snapshot_) return;
+  const Status s = SnapshotNow();
+  // An attempt on a disk that is nearly full fills it for as long as it takes.
+  if (!s.ok()) next_snapshot_ = began + 5 * (Clock::System().Steady() - began);
+  if (!s.ok() && !std::exchange(snapshot_failing_, true)) {
+    Log(LogLevel::kError, dir_ + ": no snapshot, it is tried again: " + s.ToString());
+  } else if (s.ok() && std::exchange(snapshot_failing_, false)) {
+    Log(LogLevel::kInfo, dir_ + ": snapshots work again");
+  }
+}
+
 void Copyset::Housekeep() {
+  SnapshotIfDue();
   // Failures are not lost: what could not be deleted or reclaimed stays queued, here and on disk.
   Status reclaimed = ReclaimReleased(), deleted = DeleteFreed(), swept = SweepDeferred();
   const Status& failed = !reclaimed.ok() ? reclaimed : !deleted.ok() ? deleted : swept;

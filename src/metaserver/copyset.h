@@ -151,6 +151,7 @@ class Copyset {
   void FindSparse();
   Status SyncObjects(Seq upto);
   void CommitTick();
+  void SnapshotIfDue();
   void Housekeep();
   Status DeleteFreed();
   Status ReclaimReleased();
@@ -205,6 +206,7 @@ class Copyset {
   SteadyTime sweep_after_{};              // fixed once open
   std::atomic<bool> deleting_fails_{false};
   bool housekeeping_failing_ = false;  // and the log says so; of the housekeeping loop
+  SteadyTime next_snapshot_;           // not before; of the housekeeping loop
   bool snapshot_failing_ = false;      // of the housekeeping loop
 
   std::unique_ptr<ThreadLoop> commit_loop_, housekeeping_loop_;

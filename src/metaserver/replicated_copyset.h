@@ -371,6 +371,8 @@ class ReplicatedCopyset final : public raft::StateMachine {
   size_t freed_objects_waiting() const { return freed_.size(); }
 
   const kv::KVStore& store() const { return *store_; }
+  // Just before its end, which the store must outlive: freeing a large one takes seconds.
+  std::unique_ptr<kv::KVStore> ReleaseStore() { return std::move(store_); }
   const raft::Members& members() const { return position_.members; }
   raft::Term term() const { return position_.term; }  // of the last entry
   // Offline, without a group: `alone` becomes the only member, as if by an entry of `term` behind the last.
@@ -389,6 +391,7 @@ class ReplicatedCopyset final : public raft::StateMachine {
   void MembersChanged(const raft::Members& members, const raft::MemberChange& change) override;
   void LeadershipChanged(bool leads, raft::Term term) override;
   void TakeSnapshot(SnapshotDone done) override;
+  uint64_t snapshot_cost_bytes() const override;
   Result<std::unique_ptr<raft::SnapshotReader>> OpenSnapshot() override;
   Result<std::unique_ptr<raft::SnapshotSink>> ReceiveSnapshot(const raft::SnapshotMeta& meta) override;
   void Restore(std::unique_ptr<raft::SnapshotSink> sink, const raft::SnapshotMeta& meta, Done done) override;

@@ -302,7 +302,8 @@ void Group::OnOutput(Output& out, Handle watermark) {
     return Stop({Code::kCorrupt, "engine and driver disagree about the members"});
   }
   if (out.progress) OnProgress(*out.progress);
-  snapshot_wanted_ |= out.wants_snapshot;
+  snapshot_awaited_ |= out.wants_snapshot;
+  snapshot_wanted_ |= out.wants_snapshot && !snapshotting_;  // that one may do; else it asks again
   if (!out.ready) {
     // The engine had no use for the snapshot that came.
     if (stepped_snapshot_ && phase_ == Phase::kIdle) DropReceived();
@@ -617,12 +618,16 @@ void Group::StartSending(const EngineMessage& m) {
   auto reader = machine_.OpenSnapshot();
   if (!reader || (*reader)->meta().index < m.snapshot.index || !(*reader)->meta().members.Contains(m.to)) {
     // Busy: it is being made, and asked for again.
-    if (!reader && reader.error().code() != Code::kBusy)
+    const bool busy = !reader && reader.error().code() == Code::kBusy;
+    if (!reader && !busy)
       Log(LogLevel::kWarning, "a snapshot cannot be opened: " + reader.error().ToString());
-    snapshot_wanted_ = true;
+    snapshot_wanted_ |= !busy;
+    snapshot_awaited_ = true;
     host_.engine_.ReportSnapshot(id_, m.to, false);
     return;
   }
+  snapshot_awaited_ = false;
+  snapshot_stays_until_ = 0;
   auto [it, made] = senders_.try_emplace(m.to, m, id_, *std::move(reader), host_.options_.transfer);
   if (it->second.Send(host_.transport_) != SnapshotSender::State::kGoesOn) {
     senders_.erase(it);
@@ -701,16 +706,22 @@ void Group::ApplyMembers(const Entry& entry) {
 
 // ---- Snapshots of our own
 
+bool Group::SnapshotIsDue() const {
+  const GroupOptions& o = host_.options_;
+  if (applied_ - snapshot_.index < o.snapshot_entries && applied_bytes_ < o.snapshot_bytes) return false;
+  if (ticks_ < snapshot_stays_until_) return false;
+  // A large state is written at most four times as much as the log.
+  const uint64_t worth = machine_.snapshot_cost_bytes() / 4;
+  return worth <= o.snapshot_bytes || applied_bytes_ >= worth;
+}
+
 void Group::MaybeSnapshot() {
   if (dead() || snapshotting_ || phase_ != Phase::kIdle || receiver_.complete()) return;
   if (applied_ <= snapshot_.index) {
     snapshot_wanted_ = false;
     return;
   }
-  if (!snapshot_wanted_ && applied_ - snapshot_.index < host_.options_.snapshot_entries &&
-      applied_bytes_ < host_.options_.snapshot_bytes) {
-    return;
-  }
+  if (!snapshot_wanted_ && !SnapshotIsDue()) return;
   snapshotting_ = true;
   snapshot_wanted_ = false;
   applied_bytes_ = 0;
@@ -726,6 +737,9 @@ void Group::SnapshotTaken(Result<SnapshotMeta> taken) {
     Log(LogLevel::kWarning, "a snapshot of the state could not be made: " + taken.error().ToString());
   } else {
     const SnapshotMeta& meta = *taken;
+    // Under load the next would begin before this one is asked for again, and so on for ever.
+    if (std::exchange(snapshot_awaited_, false))
+      snapshot_stays_until_ = ticks_ + 20 * host_.options_.election_ticks;
     snapshot_ = meta;
     host_.engine_.SnapshotMade(id_, meta);
     const Index keep = host_.options_.keep_entries;

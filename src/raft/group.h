@@ -205,6 +205,7 @@ class Group {
   void StepReceivedSnapshot();
   void DropReceived();
   void SnapshotTaken(Result<SnapshotMeta> meta);
+  bool SnapshotIsDue() const;
   void MaybeSnapshot();
   void HandOver();
   void Remove();
@@ -283,9 +284,11 @@ class Group {
 
   bool snapshotting_ = false;
   bool snapshot_wanted_ = false;
-  uint64_t applied_bytes_ = 0;  // since the last snapshot
-  std::vector<ReplicaId> prompt_;  // of a leader: whose answers committed what came last, see MayWait
-  uint32_t overtaken_ = 0;         // times by others, in a row
+  bool snapshot_awaited_ = false;      // by a peer
+  uint64_t snapshot_stays_until_ = 0;  // tick; or until that peer is sent it
+  uint64_t applied_bytes_ = 0;         // since the last snapshot
+  std::vector<ReplicaId> prompt_;      // of a leader: whose answers committed what came last, see MayWait
+  uint32_t overtaken_ = 0;             // times by others, in a row
   std::map<ReplicaId, SnapshotSender> senders_;
   // Who has got a snapshot and does not go on from there yet: it is being installed. The log stays meanwhile.
   struct Install {

@@ -54,6 +54,7 @@ class StateMachine {
   // state stands. The state in memory goes on changing. At most one of TakeSnapshot and Restore is under way.
   using SnapshotDone = std::function<void(Result<SnapshotMeta>)>;
   virtual void TakeSnapshot(SnapshotDone done) = 0;
+  virtual uint64_t snapshot_cost_bytes() const { return 0; }  // what that writes, however little has changed
   virtual Result<std::unique_ptr<SnapshotReader>> OpenSnapshot() = 0;  // the newest
   virtual Result<std::unique_ptr<SnapshotSink>> ReceiveSnapshot(const SnapshotMeta& meta) = 0;
   using Done = std::function<void(Status)>;
@@ -67,7 +68,7 @@ class StateMachine {
 class Transport {
  public:
   virtual ~Transport() = default;
-  virtual void Send(Message message) = 0;  // one that is patient within a few milliseconds
+  virtual void Send(Message message) = 0;      // one that is patient within a few milliseconds
   virtual void Send(SnapshotChunk chunk) = 0;  // beside the messages, which it must not delay
   virtual void Send(SnapshotReply reply) = 0;
   // Something came lately (within half an election timeout) from the process that this replica is on. Groups

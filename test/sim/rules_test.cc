@@ -1,6 +1,7 @@
 // Stories of whole groups, each told on purpose: elections, changes of members, snapshots, transfers.
 #include <gtest/gtest.h>
 
+#include "test/sim/copyset_machine.h"
 #include "test/sim/world.h"
 
 namespace curvefs::sim {
@@ -134,6 +135,24 @@ TEST_F(Story, WhoLagsFarBehindGetsASnapshot) {
 
 // The log stays from the snapshot on until its receiver goes on from there; or the next one would be needed,
 // for ever.
+TEST_F(Story, SnapshotsThatTakeLongAreSentUnderSteadyLoad) {
+  Begin({.tick = 200 * kMillisecond,
+         .max_sync = kMillisecond,
+         .min_background = 300 * kMillisecond,
+         .make = MakePlainCopysetMachine});
+  const size_t away = (Leader() + 1) % 3;
+  world->Crash(away);
+  std::function<void()> write = [&] {
+    if (world->leader(group) >= 0) world->Write(group, Leader(), 1, [](const Status&) {});
+    world->At(2 * kMillisecond, write);
+  };
+  write();
+  world->Run(2 * kSecond);
+  world->Start(away);
+  world->Run(4 * kSecond);
+  EXPECT_GE(world->snapshots_installed(), 1u);
+}
+
 TEST_F(Story, OneSnapshotIsEnoughUnderSteadyLoad) {
   Begin({.raft = {.snapshot_entries = 10, .keep_entries = 25, .transfer = {.chunk_bytes = 64}}});
   const size_t away = (Leader() + 1) % 3;

@@ -512,7 +512,8 @@ Watcher World::WatcherFor(size_t machine, GroupId group) {
           },
       .later =
           [this, machine, group, id](std::function<void()> call) {
-            WithMachine(machine, random_.Between(kMillisecond, 20 * kMillisecond),
+            WithMachine(machine,
+                        random_.Between(options_.min_background, options_.min_background + 19 * kMillisecond),
                         [this, machine, group, id, call = std::move(call)] {
                           if (replica_on(group, machine) == id) call();
                         });

@@ -61,7 +61,8 @@ struct WorldOptions {
   Time min_delay = 200, max_delay = 2 * kMillisecond;
   // The disks.
   Time max_sync = 3 * kMillisecond;
-  double slow_sync_percent = 0;  // up to 400 ms
+  Time min_background = kMillisecond;  // a step of making or installing a snapshot; up to 19 ms more
+  double slow_sync_percent = 0;        // up to 400 ms
   double failed_sync_percent = 0;
   bool syncs_are_lies = false;
   bool trace = false;  // to stdout

@@ -291,7 +291,7 @@ constexpr auto kMethods = std::to_array<AdminMethod>({
     {1028, "TransferLeader", true, kOnCopyset<proto::TransferLeaderRequest, &Transfer>},
     {1029, "SnapshotCopyset", true, kOnCopyset<proto::SnapshotCopysetRequest, &Snapshot>},
     {1030, "DestroyCopyset", true, &Run<proto::DestroyCopysetRequest, &Destroy>},
-    {1031, "GetStateDigest", false, kOnCopyset<proto::GetStateDigestRequest, &Digest, false>},
+    {1031, "GetStateDigest", true, kOnCopyset<proto::GetStateDigestRequest, &Digest, false>},
     {1032, "FormatCopyset", true, kOnCopyset<proto::FormatCopysetRequest, &Format>},
     {1040, "SetLimits", true, kOnCopyset<proto::SetLimitsRequest, &SetLimits>},
 });

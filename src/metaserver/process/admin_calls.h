@@ -12,9 +12,9 @@ namespace curvefs::metaserver {
 class MetaServer;
 
 struct AdminMethod {
-  uint16_t number;                                                           // on the hot wire; never reused
-  std::string_view name;                                                     // in CopysetService
-  bool changes;                                                              // for administrators
+  uint16_t number;        // on the hot wire; never reused
+  std::string_view name;  // in CopysetService
+  bool changes;           // or takes long: for administrators
   void (*run)(MetaServer& server, std::string_view request, Answer answer);  // on any thread
 };
 std::span<const AdminMethod> AdminMethods();

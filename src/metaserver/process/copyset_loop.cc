@@ -268,7 +268,15 @@ Status CopysetLoop::Destroy(raft::GroupId id) {
   CURVEFS_CHECK_OK(host_->Destroy(id));
   // Its background work may still be under way; the thread does one piece after another. What a piece asks
   // for when it ends comes behind ours: so it is let go of one round later.
-  std::shared_ptr<HeldCopyset> held = std::move(it->second);
+  struct Remains {
+    std::unique_ptr<kv::KVStore> store;
+    std::unique_ptr<HeldCopyset> held;
+  };
+  const auto let_go = [this, remains = std::make_shared<Remains>(nullptr, std::move(it->second))] {
+    remains->store = remains->held->copyset->ReleaseStore();
+    remains->held.reset();
+    background_->Run([remains] { remains->store.reset(); }, [] {});
+  };
   copysets_.erase(it);
   parts_.forget_routes(id);
   background_->Run(
@@ -276,7 +284,7 @@ Status CopysetLoop::Destroy(raft::GroupId id) {
         if (Status s = EraseWithdrawn(id); !s.ok())
           Log(LogLevel::kWarning, "deleting copyset " + std::to_string(id.value) + ": " + s.ToString());
       },
-      [this, held] { background_->Run([] {}, [held] {}); });
+      [this, let_go] { background_->Run([] {}, let_go); });
   return {};
 }
 

@@ -111,6 +111,7 @@ Status MetaServer::Open() {
     }
   }
   office_term_ = dir_->office_term();
+  CURVEFS_CHECK_OK(dir_->CheckLogIsThere());
   kv::JournalRecovery recovery;
   CURVEFS_TRY(log_, raft::LogStore::Open(disk, dir_->log_dir(), options_.log, &recovery));
   CURVEFS_TRY(const auto withdrawn, dir_->Withdrawn());

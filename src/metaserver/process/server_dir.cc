@@ -135,6 +135,17 @@ Status ServerDir::TakeLock(bool read_only) {
   return read_only ? Status() : Announce("");
 }
 
+// A log that nothing was synced to yet has no segment: a file tells it from one that is gone.
+Status ServerDir::CheckLogIsThere() {
+  CURVEFS_TRY(const auto names, disk_.List(log_dir()));
+  if (std::ranges::any_of(names, [](const std::string& name) { return name != "lost+found"; })) return {};
+  CURVEFS_TRY(const auto copysets, Copysets());
+  if (copysets.empty()) return disk_.WriteFileAtomically(log_dir() + "/BEGUN", "");
+  return {Code::kNotFound, log_dir() +
+                               " is empty: its log is gone, and with it what the replicas here have "
+                               "promised; bring it back, or remove this metaserver and add a new one"};
+}
+
 Status ServerDir::Announce(const std::string& text) {
   const std::string content = "process " + std::to_string(::getpid()) + "\n" + text;
   Status written = lock_->Write(0, content);

@@ -62,6 +62,8 @@ class ServerDir {
   MetaEngine engine() const { return engine_; }
   std::string log_dir() const { return dir_ + "/log"; }
   std::string CopysetDir(raft::GroupId id) const;
+  // Before the log is opened. kNotFound: there are copysets, and log_dir() is not the one that they had.
+  Status CheckLogIsThere();
 
   // Says in LOCK where the process can be reached; for tools on the same machine, and tests.
   Status Announce(const std::string& text);

@@ -360,6 +360,15 @@ TEST_F(ServerTest, DirectoriesThatItDoesNotTake) {
 }
 
 // A creation that was not finished, and a deletion.
+TEST_F(ServerTest, WithoutItsLogItDoesNotStart) {
+  Start();
+  ASSERT_EQ(Create(1), Code::kOk);
+  Stop();
+  std::filesystem::remove_all(root + "/1/log");
+  std::filesystem::create_directory(root + "/1/log");
+  for (int i = 0; i < 2; ++i) EXPECT_FALSE(MetaServer::Start(Options()));
+}
+
 TEST_F(ServerTest, WhatACrashLeavesBehind) {
   Start();
   ASSERT_EQ(Create(1), Code::kOk);
