@@ -299,6 +299,12 @@ Status Info(const FsArgs& args) {
   return {};
 }
 
+// Reading takes it out of the environment.
+Result<std::string> GivenToken() {
+  static const Result<std::string> token = ReadToken("");
+  return token;
+}
+
 Status EndLostMount(client::MdsClient& mds, const std::string& fs, const std::string& place) {
   const size_t colon = place.find(":/");
   if (colon == 0 || colon == place.npos)
@@ -307,6 +313,7 @@ Status EndLostMount(client::MdsClient& mds, const std::string& fs, const std::st
   request.set_fs_name(fs);
   request.set_host(place.substr(0, colon));
   request.set_mount_dir(place.substr(colon + 1));
+  CURVEFS_TRY(*request.mutable_token(), GivenToken());
   const auto ended = mds.Call<proto::UmountFsResponse>("MdsService/UmountFs", request);
   return ended ? Status() : ended.error();
 }
@@ -320,7 +327,7 @@ Status CheckNoQuotas(const FsArgs& args, const proto::FsInfo& fs, client::Routes
   to.client.owner = "curvefs fs update";
   CURVEFS_TRY(to.client.timeout, ParseDuration(args.mds.timeout));
   CURVEFS_TRY(to.client.connection.tls, net::LoadTls(args.mds.tls));
-  CURVEFS_TRY(to.client.token, ReadToken(""));
+  CURVEFS_TRY(to.client.token, GivenToken());
   CURVEFS_TRY(const auto meta, client::ClusterMeta::Open(std::move(to)));
   CURVEFS_TRY(const auto quotas, meta->ListQuotas());
   if (std::ranges::all_of(quotas, [](const auto& q) { return q.dir == kRootInode; })) return {};

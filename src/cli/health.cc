@@ -32,6 +32,8 @@ const proto::CopysetStatus* ReplicaOf(const ClusterView& view, uint32_t copyset,
   return nullptr;
 }
 
+constexpr int kVoters = 3;
+
 void JudgeCopyset(const ClusterView& view, const proto::Copyset& copyset, Health* health, Findings* found) {
   const std::string name = "copyset " + std::to_string(copyset.copyset_id());
   if (copyset.state() == proto::COPYSET_PLANNED)
@@ -52,13 +54,18 @@ void JudgeCopyset(const ClusterView& view, const proto::Copyset& copyset, Health
     }
   }
   health->copysets_led += led;
-  health->copysets_whole += led && missing.empty();
+  const auto voters = std::ranges::count_if(copyset.peer(), [](const auto& peer) { return !peer.learner(); });
+  health->copysets_whole += led && missing.empty() && voters >= kVoters;
   if (!led) {
     found->Add(Health::kBroken, name + " has no leader: " + std::to_string(well) + " of its " +
                                     std::to_string(copyset.peer_size()) +
                                     " replicas answer, and a majority is needed");
   } else if (!missing.empty()) {
     found->Add(Health::kDegraded, name + " lacks its replica " + missing);
+  } else if (voters < kVoters) {
+    found->Add(Health::kDegraded,
+               name + " has only " + std::to_string(voters) +
+                   " replicas that vote; 'curvefs status --operators' says what is done about it");
   }
 }
 

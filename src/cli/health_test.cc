@@ -54,6 +54,9 @@ TEST(HealthTest, WhatIsMissingDegrades) {
   view.metaservers.at(3)->mutable_status(0)->set_failure(proto::IO);
   EXPECT_EQ(Judge(view).level, Health::kDegraded);
   view = Well();
+  view.copysets.mutable_copyset(0)->mutable_peer(2)->set_learner(true);
+  EXPECT_EQ(Judge(view).level, Health::kDegraded) << "two voters";
+  view = Well();
   view.copysets.mutable_copyset(0)->set_state(proto::COPYSET_PLANNED);
   EXPECT_EQ(Judge(view).level, Health::kDegraded);
 }

@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "base/log.h"
+
 namespace curvefs::mds {
 namespace {
 
@@ -122,6 +124,9 @@ void Ledger::Ended(const Result<Outcome>& outcome) {
   if (outcome.error().code() != Code::kTimedOut && outcome.error().code() != Code::kUnavailable)
     return Fail(outcome.error());
   ++unknown_;
+  if (!unsure_)
+    Log(LogLevel::kWarning,
+        "a change is not committed, and all waits while it is tried again: " + outcome.error().ToString());
   unsure_ = true;
   LookAtSerial(false);
 }

@@ -152,8 +152,10 @@ void Mds::Read(const std::function<Status(const State&)>& operation, Done done) 
 void Mds::RefreshSession(uint32_t fs, uint64_t session, Done done) {
   Read(
       [=, this](const State& state) -> Status {
-        if (state.Find<proto::Mountpoint>(MountKey(fs, session)) == nullptr)
-          return {Code::kFenced, "the session has ended"};
+        const auto* mount = state.Find<proto::Mountpoint>(MountKey(fs, session));
+        if (mount == nullptr) return {Code::kFenced, "the session has ended"};
+        if (mount->token_id() != 0 && state.Find<proto::FsToken>(TokenKey(fs, mount->token_id())) == nullptr)
+          return {Code::kFenced, "the token of the session has been revoked"};
         seen_[{fs, session}] = loop_.clock().Steady();
         return {};
       },

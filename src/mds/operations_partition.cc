@@ -70,6 +70,10 @@ Status EnsurePartitions(Draft& draft, Volatile& v, uint32_t fs, uint32_t wanted,
     have += p.state() == proto::PARTITION_READ_WRITE;
   });
   if (have < wanted) CURVEFS_CHECK_OK(CheckNoConfinedTokens(draft.state(), fs));
+  const auto* doubtful = draft.state().Find<proto::Counter>(CounterKey(kDoubtfulPartitions));
+  if (doubtful != nullptr && have < wanted &&
+      draft.state().Find<proto::Partition>(PartitionKey(fs, 0)) != nullptr)
+    PassOver(draft, PartitionIds(fs).c_str(), doubtful->value());
   for (; have < wanted; ++have) {
     const auto id = static_cast<uint32_t>(draft.NextIds(PartitionIds(fs)) - 1);  // from 0 on: it has the root
     if (id >= kEndOfPartitionIds)

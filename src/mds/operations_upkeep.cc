@@ -8,7 +8,8 @@
 namespace curvefs::mds {
 namespace {
 
-constexpr size_t kRowsAtOnce = 60;  // of a file system that ends, in one draft
+constexpr uint64_t kPartitionLeap = 4096;  // more than a file system gets between two backups
+constexpr size_t kRowsAtOnce = 60;         // of a file system that ends, in one draft
 
 uint64_t Value(const State& state, const char* counter) {
   const auto* row = state.Find<proto::Counter>(CounterKey(counter));
@@ -61,6 +62,11 @@ Status CatchUp(Draft& draft, const proto::HeartbeatRequest& heartbeat, uint64_t 
   if (heartbeat.office_term() > term && heartbeat.office_term() < proto::kMostPlausibleOffice)
     draft.NextIds(kOfficeTerms, heartbeat.office_term() - term + 1);
   for (const auto& [counter, id] : HighestIds(heartbeat)) PassOver(draft, counter, id);
+  // Heartbeats say nothing of partitions, whose ids are in those of inodes.
+  uint64_t most = 0;
+  for (const auto& [key, fs] : draft.state().All<proto::FsInfo>())
+    most = std::max(most, Value(draft.state(), PartitionIds(fs.fs_id()).c_str()));
+  PassOver(draft, kDoubtfulPartitions, most + kPartitionLeap);
   return {};
 }
 

@@ -193,7 +193,7 @@ TEST_F(UpkeepTest, AnotherCopysetWithTheSameIdIsAStranger) {
 
 // Etcd counts anew, metaservers remember.
 TEST_F(UpkeepTest, WhatWasGivenOutAfterTheBackupIsPassedOver) {
-  MakeFs("a", 1);
+  const uint32_t a = MakeFs("a", 1);
   proto::HeartbeatRequest heartbeat;
   heartbeat.set_office_term(500);
   EXPECT_FALSE(IsBehind(state_, heartbeat, CommandTerm(state_, 500)));
@@ -207,6 +207,12 @@ TEST_F(UpkeepTest, WhatWasGivenOutAfterTheBackupIsPassedOver) {
   EXPECT_FALSE(IsBehind(state_, heartbeat, CommandTerm(state_, 7)));
   EXPECT_EQ(MakeFs("b", 1), 13u);
   EXPECT_EQ(state_.Find<proto::Partition>(PartitionKey(13, 0))->copyset_id(), 41u);
+  uint32_t next = 0;
+  ASSERT_TRUE(Do([&](Draft& d) {
+                return EnsurePartitions(d, known_, a, 2,
+                                        [&](const proto::Partition& p) { next = p.partition_id(); });
+              }).ok());
+  EXPECT_GT(next, 1000u) << "entries may name inodes of partitions that the backup does not know";
   heartbeat.set_office_term(~uint64_t{0});
   EXPECT_FALSE(IsBehind(state_, heartbeat, CommandTerm(state_, 7))) << "nobody has that";
 }

@@ -90,7 +90,7 @@ ProcessPlan Etcd(const ClusterPlan& p, uint32_t n, const std::string& dir) {
                                   "--election-timeout",
                                   "1000",
                                   "--auto-compaction-retention",
-                                  "1",
+                                  "5m",
                                   "--logger",
                                   "zap",
                                   "--log-outputs",
