@@ -255,6 +255,35 @@ TEST_F(TrashTest, HowLongIsKeptChangesWhileItIsMounted) {
   EXPECT_EQ(vfs().ExpireTrash(10), 1u);
 }
 
+TEST_F(TrashTest, ReplacingSomethingIsNoWayPastAQuota) {
+  const InodeId dir = MkDir(kRootInode, "dir");
+  Write(dir, "small", "");
+  Write(kRootInode, "large", std::string(10'000, 'x'));
+  ASSERT_TRUE(vfs().SyncFs().ok());
+  ASSERT_TRUE(fs_->copyset().SetQuota(dir, {.bytes = 1000, .inodes = 0}).ok());
+  EXPECT_EQ(vfs().Rename(kRoot, kRootInode, "large", dir, "small", client::RenameMode::kReplace).code(),
+            Code::kQuotaExceeded);
+}
+
+TEST_F(TrashTest, AnHourThatIsBroughtBackIsEmptiedNoFurther) {
+  for (int i = 0; i < 600; ++i) {
+    Write(kRootInode, "f", "");
+    ASSERT_TRUE(vfs().Unlink(kRoot, kRootInode, "f").ok());
+  }
+  const InodeId top = Top(), hour = Hour();
+  const std::string name = meta::HourName(clock_.Wall());
+  clock_.now += 26 * int64_t{3'600'000'000'000};
+  size_t rescued = 0;
+  vfs().Watch([&](InodeId) {
+    if (fs_->meta().Rename({.parent = top, .name = name, .new_parent = kRootInode, .new_name = "back"}))
+      rescued = Names(hour).size();
+  });
+  ASSERT_TRUE(vfs().ExpireTrash(1000));
+  vfs().Watch(nullptr);
+  EXPECT_GT(rescued, 0u);
+  EXPECT_EQ(Names(hour).size(), rescued);
+}
+
 TEST_F(TrashTest, WhereNothingMoreFitsDeletingDeletes) {
   Write(kRootInode, "f", "");
   ASSERT_TRUE(fs_->copyset().SetQuota(kRootInode, {.bytes = 0, .inodes = 1}).ok());

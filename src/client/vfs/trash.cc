@@ -62,18 +62,29 @@ bool Trash::ChangesByItself(InodeId dir) {
   return known_.contains(dir);
 }
 
-// Removes names below `dir`, what is in directories first. Each is a change of its own, so that others get
+// Removes names below `hour`, what is in directories first. Each is a change of its own, so that others get
 // their turn in between.
-Result<size_t> Trash::Empty(InodeId dir, size_t max, const Gone& gone) {
+Result<size_t> Trash::Empty(InodeId top, const MetaClient::Listed& hour, size_t max, const Gone& gone) {
   size_t removed = 0;
-  std::vector<std::pair<InodeId, std::string>>
-      way;  // directories on the way down, by the name in the one above
-  InodeId at = dir;
+  // The directories on the way down, by the name in the one above. Any may be brought back meanwhile.
+  std::vector<std::pair<InodeId, std::string>> way = {{top, hour.name}};
+  InodeId at = hour.dentry.inode;
+  const auto is_there_yet = [&] {
+    for (size_t i = 0; i < way.size(); ++i) {
+      const auto found = meta_.Lookup(way[i].first, way[i].second);
+      if (!found || found->id != (i + 1 < way.size() ? way[i + 1].first : at)) return false;
+    }
+    return true;
+  };
   while (removed < max) {
     CURVEFS_TRY(auto page, meta_.List(at, 0, kPage, false));
     bool descended = false;
     for (const auto& entry : page) {
       if (removed >= max) break;
+      if (!is_there_yet()) {
+        changed_(at);
+        return removed;
+      }
       const bool is_dir = entry.dentry.type == S_IFDIR >> 12;
       auto inode =
           is_dir ? meta_.RemoveDirectory(at, entry.name, InodeId()) : meta_.Unlink(at, entry.name, InodeId());
@@ -90,7 +101,7 @@ Result<size_t> Trash::Empty(InodeId dir, size_t max, const Gone& gone) {
     }
     changed_(at);
     if (descended || !page.empty()) continue;
-    if (way.empty()) break;
+    if (way.size() == 1) break;
     at = way.back().first;  // it is removed when its entries are listed again
     way.pop_back();
   }
@@ -117,7 +128,7 @@ Result<size_t> Trash::RemoveHours(InodeId top, size_t max, const Gone& gone) {
   CURVEFS_TRY(const auto due, Due(top, max));
   size_t removed = 0;
   for (const auto& hour : due) {
-    CURVEFS_TRY(const size_t n, Empty(hour.dentry.inode, max - removed, gone));
+    CURVEFS_TRY(const size_t n, Empty(top, hour, max - removed, gone));
     removed += n;
     if (removed >= max) break;
     auto dir = meta_.RemoveDirectory(top, hour.name, InodeId());

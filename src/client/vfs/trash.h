@@ -74,7 +74,7 @@ class Trash {
   Result<InodeId> Make(InodeId parent, std::string_view name, PartitionId partition);
   Result<std::vector<MetaClient::Listed>> Due(InodeId top, size_t max);
   Result<size_t> RemoveHours(InodeId top, size_t max, const Gone& gone);
-  Result<size_t> Empty(InodeId dir, size_t max, const Gone& gone);
+  Result<size_t> Empty(InodeId top, const MetaClient::Listed& hour, size_t max, const Gone& gone);
 
   MetaClient& meta_;
   const Clock& clock_;

@@ -86,10 +86,10 @@ Result<Inode> Unlink(Txn& txn, InodeId parent_id, std::string_view name, InodeId
   CURVEFS_TRY(Dentry dentry, txn.GetDentry(parent_id, name));
   CURVEFS_TRY(Inode inode, txn.GetInode(dentry.inode));
   if (inode.is_dir()) return Fail(Code::kIsDirectory);
+  txn.PassQuotas();
   CURVEFS_TRY(bool kept, MoveToTrash(txn, &parent, name, &inode, trash));
   if (kept) return inode;
   CURVEFS_CHECK_OK(txn.RemoveDentry(&parent, name, &inode));
-  txn.PassQuotas();
   if (inode.nlink > 0) --inode.nlink;
   inode.ctime = txn.now();
   if (inode.nlink == 0) txn.PutOrphan(inode.id);
@@ -105,11 +105,11 @@ Result<Inode> RemoveDirectory(Txn& txn, InodeId parent_id, std::string_view name
   if (!inode.is_dir()) return Fail(Code::kNotDirectory);
   CURVEFS_TRY(bool has_entries, txn.HasEntries(inode.id));
   if (has_entries) return Fail(Code::kNotEmpty);
+  txn.PassQuotas();
   CURVEFS_TRY(bool kept, MoveToTrash(txn, &parent, name, &inode, trash));
   if (kept) return inode;
   CURVEFS_CHECK_OK(txn.RemoveDentry(&parent, name, &inode));
   txn.DropQuota(&inode);
-  txn.PassQuotas();
   inode.nlink = 0;
   inode.ctime = txn.now();
   txn.PutOrphan(inode.id);

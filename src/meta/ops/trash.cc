@@ -77,10 +77,9 @@ Result<bool> MoveToTrash(Txn& txn, Inode* parent, std::string_view name, Inode* 
   auto there_already = IsBelow(txn, parent->id, hour->parent);
   if (!there_already && there_already.error().code() == Code::kElsewhere) there_already = false;
   if (!there_already) return there_already;
-  if (*there_already || hour->nlink >= kMaxLinks) return false;
+  if (*there_already || (child->is_dir() && hour->nlink >= kMaxLinks)) return false;
   const std::string kept = TrashName(parent->id, child->id, name);
   CURVEFS_CHECK_OK(CheckFree(txn, trash, kept));
-  txn.PassQuotas();
   CURVEFS_CHECK_OK(txn.RemoveDentry(parent, name, child));
   txn.AddDentry(&*hour, kept, child);
   child->former_home = parent->id;
