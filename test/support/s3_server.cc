@@ -322,6 +322,8 @@ HttpReply S3Server::Authorize(const HttpRequest& request) {
     return Error(403, "SignatureDoesNotMatch", "The signature we calculated does not match.");
   if (hash == "UNSIGNED-PAYLOAD") {
     if (options_.certificate == nullptr) return Error(400, "InvalidRequest", "unsigned payload without TLS");
+    if (request.method == "PUT" && request.Header("x-amz-checksum-crc32c").empty())
+      return Error(400, "InvalidRequest", "neither a hash nor a checksum");
   } else if (hash != HexOf(DigestOf(EVP_sha256(), request.body))) {
     return Error(400, "XAmzContentSHA256Mismatch", "The provided hash does not match what was computed.");
   }

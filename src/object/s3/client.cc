@@ -251,6 +251,7 @@ Status Client::Put(const std::string& key, const BufferList& body, bool if_absen
   if (TotalSize(body) > options_.part_bytes) return PutParts(key, body, if_absent);
   Request r(Kind::kPut, Lane::kUpload, "PUT", key);
   r.exchange.body = &body;
+  if (!options_.sign_payload) r.headers.emplace_back("x-amz-checksum-crc32c", Crc32cBase64(body));
   if (if_absent) r.headers.emplace_back("If-None-Match", "*");
   Execute(&r);
   return r.status;
@@ -376,10 +377,12 @@ Status Client::Delete(const std::string& key) {
 
 Status Client::DeleteMany(std::span<const std::string> keys) {
   Status first;
-  auto keep = [&first](Status s) {
+  bool away = false;  // then each further request would take as long as it is tried
+  auto keep = [&](Status s) {
+    away = s.code() == Code::kUnavailable;
     if (first.ok()) first = std::move(s);
   };
-  while (!keys.empty()) {
+  while (!keys.empty() && !away) {
     const auto batch = keys.first(std::min(keys.size(), kMaxDeleteBatch));
     keys = keys.subspan(batch.size());
     if (batch.size() > 1 && !no_delete_many_) {
@@ -390,7 +393,7 @@ Status Client::DeleteMany(std::span<const std::string> keys) {
       }
       no_delete_many_ = true;
     }
-    for (const auto& key : batch) keep(Delete(key));
+    for (auto key = batch.begin(); key != batch.end() && !away; ++key) keep(Delete(*key));
   }
   return first;
 }

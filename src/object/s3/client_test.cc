@@ -179,6 +179,13 @@ TEST_F(ClientTest, StoresWithoutDeleteMany) {
   EXPECT_TRUE(client_->DeleteMany(std::vector<std::string>{"c", "d"}).ok());
   EXPECT_TRUE(server_.Objects().empty());
   EXPECT_EQ(server_.requests("POST"), 1u) << "asked once only";
+  server_.Inject({.kind = test::S3Fault::Kind::kSlowDown, .part_of_path = "away", .count = 1'000'000});
+  server_.SetObject("next", "x");
+  ClientOptions options = QuickOptions(server_);
+  options.retry_total = std::chrono::milliseconds(50);
+  EXPECT_EQ(MakeClient(options)->DeleteMany(std::vector<std::string>{"away", "next"}).code(),
+            Code::kUnavailable);
+  EXPECT_EQ(server_.Objects().size(), 1u) << "a store that is away is not waited for with each key";
 }
 
 TEST_F(ClientTest, LargeObjectsGoInParts) {

@@ -8,6 +8,8 @@
 #include <ctime>
 #include <memory>
 
+#include "base/bytes.h"
+#include "base/crc32c.h"
 #include "base/status.h"
 
 namespace curvefs::object::s3 {
@@ -47,6 +49,18 @@ class Digest {
  private:
   std::unique_ptr<EVP_MD_CTX, decltype(&EVP_MD_CTX_free)> context_;
 };
+
+template <typename Visit>
+void ForEachPiece(const BufferList& bytes, Visit visit) {
+  for (const auto& slice : bytes) {
+    if (!slice.is_zero()) {
+      visit(slice.data(), slice.size);
+      continue;
+    }
+    for (size_t at = 0; at < slice.size; at += kZeroBytes)
+      visit(kZeros, std::min(slice.size - at, kZeroBytes));
+  }
+}
 
 }  // namespace
 
@@ -110,18 +124,16 @@ std::string Sha256Hex(std::string_view bytes) {
 
 std::string Sha256Hex(const BufferList& bytes) {
   Digest digest(EVP_sha256());
-  for (const auto& slice : bytes) {
-    if (!slice.is_zero()) {
-      digest.Update(slice.data(), slice.size);
-      continue;
-    }
-    for (size_t left = slice.size; left > 0;) {
-      const size_t n = std::min(left, kZeroBytes);
-      digest.Update(kZeros, n);
-      left -= n;
-    }
-  }
+  ForEachPiece(bytes, [&](const char* data, size_t n) { digest.Update(data, n); });
   return Hex(digest.Finish());
+}
+
+std::string Crc32cBase64(const BufferList& bytes) {
+  uint32_t crc = 0;
+  ForEachPiece(bytes, [&](const char* data, size_t n) { crc = Crc32c(crc, data, n); });
+  std::string big_endian;
+  PutBe(&big_endian, crc, 4);
+  return Base64(big_endian);
 }
 
 std::string Md5Base64(std::string_view bytes) {

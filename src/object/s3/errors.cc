@@ -169,8 +169,9 @@ bool MayRetry(const Failure& f) {
   if (f.outcome != Exchange::Outcome::kAnswered)
     return f.outcome != Exchange::Outcome::kUntrusted && f.outcome != Exchange::Outcome::kTooLong;
   if (std::ranges::find(kPassing, f.code) != kPassing.end()) return true;
-  return f.status == 408 || f.status == 429 || f.status == 500 || f.status == 502 || f.status == 503 ||
-         f.status == 504;
+  const bool lasts =
+      f.status == 501 || f.status == 505 || f.status == 507;  // request or version unknown; full
+  return f.status == 408 || f.status == 429 || (f.status / 100 == 5 && !lasts);
 }
 
 ErrorClass ClassOf(const Failure& f) {

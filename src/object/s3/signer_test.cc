@@ -191,5 +191,9 @@ TEST(Encoding, UrisAndDigests) {
   EXPECT_EQ(AmzTime(Timestamp::From(1440938160, 5)), "20150830T123600Z");
 }
 
+TEST(Checksum, IsTheCheckValueOfCrc32cInNetworkOrder) {
+  EXPECT_EQ(Crc32cBase64({BufferSlice::CopyOf("1234"), BufferSlice::CopyOf("56789")}), "4waSgw==");
+}
+
 }  // namespace
 }  // namespace curvefs::object::s3
