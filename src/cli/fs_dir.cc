@@ -317,7 +317,8 @@ Status FsDir::MarkReady() {
 
 Status FsDir::Clean() {
   if (lock_ == nullptr) return {};
-  if (!read_only_ || crashed_user_.pid == 0) return lock_->Truncate(0);
+  const bool settled = !read_only_ && (recovered_ || description_.place.data.empty());
+  if (settled || crashed_user_.pid == 0) return lock_->Truncate(0);
   const std::string text = FormatUser(crashed_user_);
   CURVEFS_CHECK_OK(lock_->Write(0, text));
   return lock_->Truncate(text.size());

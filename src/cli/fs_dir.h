@@ -48,6 +48,9 @@ struct FsDescription {
   // kMaking: the first metadata are not written yet; the next mount begins again. kLoading: `curvefs load`
   // has not ended.
   enum class State { kMaking, kLoading, kReady } state = State::kMaking;
+  bool Knows(const std::string& last_turn) const {
+    return last_turn.empty() || last_turn == turn || last_turn == turn_before;
+  }
   bool ready() const { return state == State::kReady; }
 };
 std::string FormatDescription(const FsDescription& description);
@@ -89,6 +92,8 @@ class FsDir {
   Status MarkReady();
   // Everything is durable and nothing more will be written. One who only read leaves LOCK as it was.
   Status Clean();
+  // Until then Clean leaves word of a crash where data are in S3: what was sent there may yet arrive.
+  void MarkRecovered() { recovered_ = true; }
 
   // The process that the lock names, whether or not it still runs. kNotFound: nobody, the last one ended
   // cleanly.
@@ -104,6 +109,7 @@ class FsDir {
   const std::string dir_;
   FsDescription description_;
   DirUser crashed_user_;
+  bool recovered_ = false;
   bool read_only_ = false;
   std::unique_ptr<File> lock_;        // null: read-only, and the directory cannot be written …
   std::unique_ptr<File> reads_lock_;  // … then this one, if there is a LOCK

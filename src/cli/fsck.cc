@@ -75,13 +75,17 @@ Status Repair(const kv::View& view, const Commit& commit, object::ObjectStore& o
           "repairing did not come to an end; this is a defect of curvefs: keep the directory and report it"};
 }
 
-// The next mount takes what nothing refers to, at the end of the ids, for what a crash has left.
-Status PutOutOfItsReach(OfflineStore& store, object::ObjectStore& objects) {
+Result<uint64_t> HighestChunk(object::ObjectStore& objects) {
   uint64_t highest = 0;
   CURVEFS_CHECK_OK(objects.List(ChunkId(0), [&](const object::ObjectName& name) {
     highest = std::max(highest, name.chunk.value);
     return true;
   }));
+  return highest;
+}
+
+// The next mount takes what nothing refers to, at the end of the ids, for what a crash has left.
+Status PutOutOfItsReach(OfflineStore& store, uint64_t highest) {
   const meta::FsContext fs{};
   CURVEFS_TRY(meta::PartitionRecord counters, meta::Reader(store.view(), fs).GetPartition(PartitionId(0)));
   counters.next_chunk = std::max(counters.next_chunk, highest + 1 + metaserver::kChunkWindow);
@@ -148,9 +152,11 @@ Result<FsckReport> Fsck(Disk& disk, const std::string& path, const FsckOptions& 
   DirUser user{.command = "fsck"};
   CURVEFS_TRY(auto dir, FsDir::Open(disk, path, FsDir::Create::kNo, {}, user, !options.repair));
   std::unique_ptr<object::ObjectStore> own;
+  bool is_copy = false;
   if (objects == nullptr) {
     CURVEFS_TRY(OpenedObjects opened, OpenObjects(disk, *dir, dir->description().place, {},
                                                   options.repair ? ObjectsUse::kUse : ObjectsUse::kRead));
+    is_copy = WarnIfCopy(*dir, opened);
     CURVEFS_TRY(DataStack stack,
                 MakeDataStack(disk, *dir, std::move(opened.store), {.secret = options.secret},
                               options.repair ? StackUse::kRepair : StackUse::kCheck));
@@ -158,12 +164,16 @@ Result<FsckReport> Fsck(Disk& disk, const std::string& path, const FsckOptions& 
     objects = own.get();
   }
   FsckReport report;
+  uint64_t highest = 0;
   if (options.repair) {
     // First a look that changes nothing: metadata that are gone, rather than damaged, cannot be mended, and
     // what is left must stay as it is for whoever puts them back.
     CURVEFS_TRY(auto look, OfflineStore::Open(disk, *dir, {.write = false, .truncate_at_corruption = true}));
     Checker checker(look->view(), *objects, Checker::Depth::kNames);
     CURVEFS_CHECK_OK(checker.Run());
+    if (!look->recovery().corruption.empty()) {
+      CURVEFS_TRY(highest, HighestChunk(*objects));
+    }
     if (!checker.has_super()) {
       KeepFindings(checker, &report);
       report.errors_left = report.errors;
@@ -178,12 +188,14 @@ Result<FsckReport> Fsck(Disk& disk, const std::string& path, const FsckOptions& 
   report.journal_batches = store->recovery().batches;
   const std::string& cut = store->recovery().corruption;
   if (options.repair) {
-    // What was cut off the journal may have referred to those that nothing refers to now.
+    // What was cut off the journal may have referred to those that nothing refers to now. At once, since this
+    // may not come to its end; and again then, since the counters may need repair first.
+    if (!cut.empty() && PutOutOfItsReach(*store, highest).ok()) CURVEFS_CHECK_OK(store->Finish());
     auto commit = [&](const kv::WriteBatch& batch) { return store->Commit(batch); };
     CURVEFS_CHECK_OK(
-        Repair(store->view(), commit, *objects, options, /*keep_objects=*/!cut.empty(), &report));
+        Repair(store->view(), commit, *objects, options, /*keep_objects=*/!cut.empty() || is_copy, &report));
     if (!cut.empty()) {
-      CURVEFS_CHECK_OK(PutOutOfItsReach(*store, *objects));
+      CURVEFS_CHECK_OK(PutOutOfItsReach(*store, highest));
       report.findings.insert(report.findings.begin(),
                              {Finding::Level::kRepairable, "journal", "cut at the corruption: " + cut});
       ++report.counts["journal"];

@@ -12,6 +12,7 @@
 #include "cli/standalone.h"
 #include "meta/acl.h"
 #include "meta/ops/names.h"
+#include "test/support/fault_object_store.h"
 #include "test/support/sim_disk.h"
 
 namespace curvefs::cli {
@@ -510,7 +511,10 @@ TEST_F(FsckTest, WhatACutJournalHadNamedOutlivesTheNextMounts) {
   const auto before = objects();
   ASSERT_EQ(before, 4);
   DamageJournal();
-  EXPECT_GT(Check({.repair = true}).leaked, 0u);
+  const auto store = object::MakeDirectoryStore(disk_, "/fs/objects");
+  test::FaultObjectStore unreadable(*store, 1, {.read_fails = 1});
+  EXPECT_FALSE(Fsck(disk_, "/fs", {.repair = true, .deep = true}, &unreadable)) << "it ends half way";
+  EXPECT_GT(Check({}).leaked, 0u);
   for (int i = 0; i < 2; ++i) {
     auto fs = Open();
     Write(fs->vfs(), kRootInode, std::to_string(i), std::string(200'000, 'z'));

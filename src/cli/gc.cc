@@ -87,6 +87,7 @@ Result<GcReport> Gc(Disk& disk, const Clock& clock, const std::string& path, con
   if (objects == nullptr) {
     CURVEFS_TRY(OpenedObjects opened, OpenObjects(disk, *dir, dir->description().place, {},
                                                   options.remove ? ObjectsUse::kUse : ObjectsUse::kRead));
+    WarnIfCopy(*dir, opened);
     CURVEFS_TRY(DataStack stack, MakeDataStack(disk, *dir, std::move(opened.store), {},
                                                options.remove ? StackUse::kRepair : StackUse::kCheck));
     own = std::move(stack.objects);

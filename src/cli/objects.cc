@@ -74,21 +74,24 @@ class OwedTurn {
   std::optional<s3::Owner> owner_ CURVEFS_GUARDED_BY(mu_);
 };
 
-Status Look(s3::Client& client, const s3::Location& location, const FsDescription& description,
-            ObjectsUse use, const MountedObjects& mount, OwedTurn& owed) {
+// Gives the last turn.
+Result<std::string> Look(s3::Client& client, const s3::Location& location, const FsDescription& description,
+                         ObjectsUse use, const MountedObjects& mount, OwedTurn& owed) {
   if (Status s = s3::Probe(client, location, use == ObjectsUse::kRead); !s.ok()) {
-    if (!IsNoRoom(s.code()) || use == ObjectsUse::kMake) return s;
+    if (!IsNoRoom(s.code()) || use == ObjectsUse::kMake) return Fail(s);
     Log(LogLevel::kWarning, s.message() + "; files can be read and deleted meanwhile");
   }
   s3::Owner owner;
   CURVEFS_CHECK_OK(use == ObjectsUse::kMake
                        ? s3::Claim(client, location, description.uuid, description.name, &owner)
                        : s3::CheckClaim(client, location, description.uuid, &owner));
-  if (!mount.begin_turn) return {};
+  const std::string last = owner.turn;
+  if (!mount.begin_turn) return last;
   CURVEFS_TRY(owner.turn, mount.begin_turn(owner.turn));
   owed.Set(std::move(owner));
   const Status taken = owed.Take(client, location);
-  return IsNoRoom(taken.code()) ? Status() : taken;
+  if (!IsNoRoom(taken.code())) CURVEFS_CHECK_OK(taken);
+  return last;
 }
 
 }  // namespace
@@ -141,6 +144,14 @@ Result<OpenedObjects> OpenObjects(Disk& disk, const FsDir& dir, const DataPlace&
   return opened;
 }
 
+bool WarnIfCopy(const FsDir& dir, const OpenedObjects& opened) {
+  if (dir.description().Knows(opened.last_turn)) return false;
+  Log(LogLevel::kWarning, "another copy of " + dir.path() +
+                              " has been mounted since, and may need the objects that nothing names here; "
+                              "only 'curvefs gc --delete' deletes them");
+  return true;
+}
+
 void TuneForS3(const ObjectsOptions& objects, data::DataOptions* options) {
   options->flush_threads = kRemoteFlushThreads;
   // One large file leaves a place for another's upload, and reading ahead half of them to those who wait.
@@ -176,7 +187,9 @@ Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description
   auto look = [prober, owed, location, description, use, mount] {
     return Look(*prober, location, description, use, mount, *owed);
   };
-  Status looked = look();
+  const auto last_turn = look();
+  opened.last_turn = last_turn.value_or("");
+  Status looked = last_turn ? Status() : last_turn.error();
   if (!looked.ok() && !(mount.may_be_away && looked.code() == Code::kUnavailable))
     return Fail(std::move(looked));
 
@@ -190,9 +203,15 @@ Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description
   Log(LogLevel::kWarning, looked.message() +
                               "; the file system is mounted all the same: what the cache directories hold "
                               "is served, reads of other data fail until the store is back");
-  auto late = std::make_unique<object::LateStore>(
-      std::move(opened.store),
-      object::LateStoreOptions{.look = std::move(look), .patience = options.s3_timeout}, std::move(looked));
+  auto late = std::make_unique<object::LateStore>(std::move(opened.store),
+                                                  object::LateStoreOptions{.look =
+                                                                               [look] {
+                                                                                 const auto seen = look();
+                                                                                 return seen ? Status()
+                                                                                             : seen.error();
+                                                                               },
+                                                                           .patience = options.s3_timeout},
+                                                  std::move(looked));
   opened.reached = [store = late.get()] { return store->reached(); };
   opened.give_up = [client, prober, store = late.get()] {
     prober->GiveUp();

@@ -41,6 +41,7 @@ Result<DataPlace> ChoosePlace(const DataPlace& remembered, bool fresh, const Obj
 // The store of a file system's objects, opened.
 struct OpenedObjects {
   std::unique_ptr<object::ObjectStore> store;
+  std::string last_turn;  // as found there (s3::TakeTurn); empty: none
   // False: a store in S3 could not be reached. It is looked for in the background, and used when it is there.
   std::function<bool()> reached = [] { return true; };
   std::function<std::string()> stats_text = [] { return std::string(); };  // lines for .stats
@@ -67,6 +68,8 @@ Result<OpenedObjects> OpenObjects(Disk& disk, const FsDir& dir, const DataPlace&
 Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description, const DataPlace& place,
                                     const ObjectsOptions& options, ObjectsUse use,
                                     const MountedObjects& mount = {});
+// Whether another copy of `dir` has written there since; the log says so.
+bool WarnIfCopy(const FsDir& dir, const OpenedObjects& opened);
 // What suits a store that takes its time for each request, and many at once.
 void TuneForS3(const ObjectsOptions& objects, data::DataOptions* options);
 // Objects are encrypted and metadata are not: no content goes there. kInvalid: --inline-max asks for that.

@@ -117,6 +117,13 @@ TEST_F(ObjectsTest, AFullBucketIsMountedAndTheTurnTakenWhenThereIsRoom) {
   EXPECT_NE(server_.Objects().at("fs/curvefs.json"), marker);
 }
 
+TEST_F(ObjectsTest, ARepairDoesNotHideACrashFromTheNextMount) {
+  Make();
+  ASSERT_TRUE(Open({}));
+  ASSERT_TRUE(Fsck(disk_, "/fs", {.repair = true}));
+  EXPECT_EQ((*Open({}))->dir().crashed_user().pid, 42) << "what it had sent may yet arrive";
+}
+
 TEST_F(ObjectsTest, ContradictionsAreRefused) {
   Make();
   std::string said = OpenFails({.data = "s3://bucket/other"});
@@ -154,6 +161,8 @@ TEST_F(ObjectsTest, ACopyOfTheDirectoryKeepsWhatItDoesNotKnow) {
   const std::string key = key_of(900);
   server_.SetObject(key, "x");
   disk_.SetContent("/fs/curvefs.toml", copy);  // what a copy of the directory of that time has
+  ASSERT_TRUE(Fsck(disk_, "/fs", {.repair = true}));
+  EXPECT_TRUE(server_.Objects().contains(key));
   ExpectWorks({});
   EXPECT_TRUE(server_.Objects().contains(key));
   ExpectWorks({});

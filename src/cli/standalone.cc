@@ -192,7 +192,7 @@ Result<std::string> Standalone::BeginTurn(const std::string& last) {
   const FsDescription& d = dir_->description();
   uint64_t random = RandomSeed();
   std::string turn = NewUuid(&random);
-  if (last.empty() || last == d.turn || last == d.turn_before) {
+  if (d.Knows(last)) {
     // The directory first: one that does not know its own turn is taken for a copy.
     CURVEFS_CHECK_OK(dir_->BeginTurn(turn, last));
     return turn;
@@ -226,6 +226,7 @@ Status Standalone::Shutdown() {
     if (all) CURVEFS_CHECK_OK(RemoveWritebackMark(*disk_, *dir_));
   }
   opened_.give_up();  // whoever still asks the store does so for nothing
+  dir_->MarkRecovered();
   return dir_->Clean();
 }
 
