@@ -1,7 +1,7 @@
 #!/bin/sh
 # s3.sh [--server SERVER] [--full] [--curvefs BIN] [--work DIR] [--keep] [PART...]: a file system whose data are in S3, on the
 # tests' own server (test, the default), on Ceph's radosgw, which is installed if it is missing (rgw), or on minio, seaweedfs,
-# garage or rclone (test/support/s3_peer.sh). Parts: programs unstaged kill compact away minute eio absent gc delete faults refusals; without
+# garage or rclone (test/support/s3_peer.sh). Parts: programs unstaged kill compact away minute eio absent gc midway crowded delete faults refusals; without
 # one all, minute only with --full. Returns 77 where there can be no such server. Leaves nothing mounted or running.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
@@ -26,7 +26,7 @@ for p in "$curvefs" "$writer" "$test_server"; do [ -x "$p" ] || { echo "s3: no $
 [ -e /dev/fuse ] || { echo "s3: no /dev/fuse here" >&2; exit 2; }
 rounds=2; [ -z "$full" ] || rounds=10
 if [ -z "$parts" ]; then
-  parts="programs unstaged kill compact away eio absent gc delete refusals faults"
+  parts="programs unstaged kill compact away eio absent gc midway crowded delete refusals faults"
   [ -z "$full" ] || parts="$parts minute"
 fi
 base=$(mktemp -d "${base:-${TMPDIR:-/tmp}}/curvefs-s3.XXXXXX")
@@ -50,6 +50,7 @@ cleanup() {
   trap - EXIT INT TERM
   cd /
   kill_daemon; stop_helper; stop_server
+  ! mountpoint -q "$base/small" || umount -l "$base/small"
   if [ -n "$keep" ] && [ $status != 0 ]; then echo "kept: $base"; else rm -rf "$base"; fi
   exit "$status"
 }
@@ -243,9 +244,9 @@ part_absent() {
   stop
 }
 
-strays() { # objects that nothing names: a copy of the file system has written them, and is gone
-  rm -rf "$dir.copy"; cp -a "$dir" "$dir.copy"
-  start "$dir.copy" --inline-max 0 "$@" || return 1
+strays() { # strays DIR: objects that nothing names: a copy of that has written them, and is gone
+  rm -rf "$dir.copy"; cp -a "$1" "$dir.copy"
+  start "$dir.copy" --inline-max 0 || return 1
   i=0; while [ $i -lt 30 ]; do head -c 200000 /dev/urandom >"$mnt/stray$i"; i=$((i + 1)); done
   stop; rm -rf "$dir.copy"
 }
@@ -257,7 +258,7 @@ part_gc() {
   echo passphrase >"$base/pass"; make gc --inline-max 0 --encrypt-passphrase-file "$base/pass" || return 0
   "$writer" run "$mnt" "$manifest" --threads 4 --seed 3 --seconds 2 || fail "the writer was told an error: $?"
   # What waits is on the disk alone.
-  stop; start "$dir" --inline-max 0 --cache-dir "$cache" --writeback --s3-timeout 2s || return 0
+  stop; cp -a "$dir" "$dir.before"; start "$dir" --inline-max 0 --cache-dir "$cache" --writeback --s3-timeout 2s || return 0
   kill -STOP "$server_pid"
   head -c 3000000 /dev/urandom >"$base/content"
   dd if="$base/content" of="$mnt/waits" bs=1M conv=fsync 2>"$base/dd" || fail "fsync: $(tail -n 1 "$base/dd")"
@@ -265,12 +266,9 @@ part_gc() {
   kill -CONT "$server_pid"
   [ -e "$dir/writeback" ] || fail "nothing waits on the cache disk"
   began_gc=$(date +%s%N); dry_gc; took=$((($(date +%s%N) - began_gc) / 1000000))
-  cp -a "$dir" "$dir.waiting"; cp -a "$cache" "$cache.waiting"
   killed=0 r=1
   while [ $r -le $((rounds * 3)) ] && [ $bad = 0 ]; do
-    rm -rf "$cache.copy"; cp -a "$cache.waiting" "$cache.copy"; mv "$cache" "$cache.aside"; mv "$cache.copy" "$cache"
-    strays --cache-dir "$cache" || return 0
-    rm -rf "$cache"; mv "$cache.aside" "$cache"
+    strays "$dir.before" || return 0
     "$curvefs" gc "$dir" --older-than 0s --delete >"$base/gc.out" 2>&1 & helper=$!
     moment $((took * 2)) 0
     ! running "$helper" || killed=$((killed + 1))
@@ -286,6 +284,47 @@ part_gc() {
   cmp "$base/content" "$mnt/waits" || fail "what waited is not what was written"
   stop; fsck "$dir"; no_garbage
   unset CURVEFS_PASSPHRASE
+}
+
+# The same two, surely in the middle: the store has done a request of theirs, and its answer is held.
+part_midway() {
+  hold() { # hold PATTERN: mounts through a proxy that does so
+    stop_helper; rm -f "$base/proxy"
+    python3 "$root/test/support/fault_proxy.py" "$endpoint" 0 "$1" >"$base/proxy" 2>"$base/proxy.log" & helper=$!
+    wait_for 10 test -s "$base/proxy" || fail "the proxy does not start"
+    start "$dir" --s3-endpoint "$(head -n 1 "$base/proxy")"
+  }
+  held() { wait_for 30 grep -q held "$base/proxy" || fail "$1 has not come so far"; }
+  make midway || return 0
+  head -c 9000000 /dev/urandom >"$base/content"
+  dd if="$base/content" of="$mnt/f" bs=1M oflag=sync status=none; stop
+  hold '^PUT .*/objects/' || return 0
+  "$curvefs" compact "$mnt" >/dev/null 2>&1 & tool=$!
+  held compaction; kill_daemon; end_process "$tool" KILL
+  fsck "$dir"; dry_gc; grep -q '"found": 1' "$base/gc.out" || fail "the object of the compaction is not found"
+  start "$dir" && stop; no_garbage
+  hold '^(POST .*delete|DELETE .*/objects/)' && stop && strays "$dir" || return 0
+  "$curvefs" gc "$dir" --older-than 0s --delete >/dev/null 2>&1 & tool=$!
+  held gc; end_process "$tool" KILL
+  fsck "$dir"; no_garbage
+  start "$dir" || return 0
+  cmp "$base/content" "$mnt/f" || fail "what was fsynced is not there"
+  stop
+}
+
+# The cache disk is full, and then the process is killed.
+part_crowded() {
+  mkdir "$base/small"; mount -t tmpfs -o size=12m none "$base/small" || { fail "no small disk"; return; }
+  set -- --cache-dir "$base/small" --writeback --free-space-ratio 0 --s3-upload-limit 30MiB
+  make crowded "$@" || return 0
+  head -c 50000001 /dev/urandom >"$base/content"
+  dd if="$base/content" of="$mnt/f" bs=1M conv=fsync status=none || fail "it is not written"
+  grep -q '^cache_put_through [1-9]' "$mnt/.stats" || fail "the disk was never full"
+  kill_daemon; start "$dir" "$@" && stop
+  fsck "$dir"; no_leaks; no_garbage
+  start "$dir" || return 0
+  cmp "$base/content" "$mnt/f" || fail "what was fsynced is not in the store"
+  stop
 }
 
 # Deleting many files does not hold up others: their latency with rm -rf beside them, and without, in the same run.

@@ -1,10 +1,12 @@
 #!/usr/bin/env python3
 """fault_proxy.py http://HOST:PORT EVERY: stands before that S3 server, and has every EVERYth request go wrong, in one way after the other.
+fault_proxy.py http://HOST:PORT 0 PATTERN: the first request whose line matches is carried out, and never answered ("held").
 
 Prints its own endpoint, and then the name of each fault. Requests are passed on as they are, so their signatures hold."""
 import http.client
 import http.server
 import itertools
+import re
 import socket
 import struct
 import sys
@@ -16,6 +18,7 @@ REPEATED = ["delay", "reset", "lost-answer", "truncate", *REFUSALS]
 # One hole only: the client takes many seconds to give it up.
 faults = itertools.chain(REPEATED, ["black-hole"], itertools.cycle(REPEATED))
 requests = itertools.count(1)
+holds = sys.argv[3:]
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -39,13 +42,17 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def serve(self):
         length = int(self.headers.get("Content-Length", 0))
         body = self.rfile.read(length)
-        fault = next(faults) if next(requests) % EVERY == 0 else None
+        fault = next(faults) if EVERY and next(requests) % EVERY == 0 else None
+        if holds and re.search(holds[0], self.requestline):
+            holds.clear()
+            self.ask(body)
+            fault = "held"
         if fault:
             sys.stdout.write(fault + "\n")
             sys.stdout.flush()
-        if fault == "black-hole":
+        if fault in ("black-hole", "held"):
             self.rfile.read()  # until the client hangs up
-        if fault in ("reset", "black-hole") or len(body) < length:
+        if fault in ("reset", "black-hole", "held") or len(body) < length:
             return self.reset()
         if fault == "delay":
             threading.Event().wait(0.3)
