@@ -18,6 +18,7 @@ namespace {
 thread_local uint32_t served = 0;
 thread_local const std::atomic<bool>* served_by_gone = nullptr;
 thread_local std::optional<SteadyTime> ending_since;
+thread_local SteadyTime waits_until;
 
 // No signal reaches a process that is ending, so it must not wait for ever; but elections are shorter.
 constexpr Duration kEndingWaits = std::chrono::seconds(15);
@@ -27,6 +28,7 @@ constexpr Duration kEndingWaits = std::chrono::seconds(15);
 ServedCaller::ServedCaller(uint32_t tid, const std::atomic<bool>* gone) {
   served = tid;
   ending_since.reset();
+  waits_until = {};
   served_by_gone = gone;
 }
 ServedCaller::~ServedCaller() {
@@ -34,9 +36,13 @@ ServedCaller::~ServedCaller() {
   served_by_gone = nullptr;
 }
 
+void LetKilledCallerWait() {
+  waits_until = Clock::System().Steady() + kEndingWaits;
+}
+
 bool CallerWasKilled() {
   if (served_by_gone != nullptr && served_by_gone->load(std::memory_order_relaxed)) return true;
-  if (served == 0) return false;
+  if (served == 0 || Clock::System().Steady() < waits_until) return false;
   const std::string of = "/proc/" + std::to_string(served);
   std::ifstream status(of + "/status"), stat(of + "/stat");
   constexpr std::string_view kPending = "SigPnd:\t";  // of the thread, as a hexadecimal mask (proc(5))

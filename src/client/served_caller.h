@@ -22,5 +22,7 @@ class ServedCaller {
 // kernel of any signal that ends a process; or it is closing its files after such a signal, or after exit(2)
 // and for long already; or the mount is gone. Reads /proc: for waits, not for every call.
 bool CallerWasKilled();
+// For the rest of this call it says so only after more time than an election takes: data are at stake.
+void LetKilledCallerWait();
 
 }  // namespace curvefs::client

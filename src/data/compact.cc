@@ -119,7 +119,9 @@ void DataCache::Core::CompactAt(const ChunkOfFile& chunk, SteadyTime due, uint64
 
 // What could not be moved, perhaps because the store is away, would stay in the metadata for good otherwise.
 void DataCache::Core::CompactAgain(const ChunkOfFile& chunk, uint64_t staged) {
-  if (!compactions_.contains(chunk)) CompactAt(chunk, clock.Steady() + kAgain * options.idle, staged);
+  const auto planned = compactions_.find(chunk);
+  if (planned == compactions_.end()) return CompactAt(chunk, clock.Steady() + kAgain * options.idle, staged);
+  if (staged > planned->second.staged) staged_ += staged - std::exchange(planned->second.staged, staged);
 }
 
 bool DataCache::Core::MayStage(uint64_t bytes) const {
@@ -147,6 +149,7 @@ std::map<DataCache::Core::ChunkOfFile, uint64_t> DataCache::Core::TakeDueChunks(
 void DataCache::Core::CompactorMain() {
   RelockableMutexLock lock(mu_);
   SteadyTime next_repack = clock.Steady() + options.idle, hurry_from;
+  Duration pause = kNow;
   while (!stop_) {
     if (clock.Steady() >= next_repack) {
       lock.Unlock();
@@ -174,7 +177,8 @@ void DataCache::Core::CompactorMain() {
     lock.Lock();
     moving_ = 0;
     for (const ChunkOfFile& chunk : left) CompactAgain(chunk, due.at(chunk));
-    if (left.size() == due.size()) hurry_from = clock.Steady() + kPause;
+    pause = left.size() < due.size() ? kNow : std::clamp(2 * pause, kPause, 16 * kPause);
+    hurry_from = clock.Steady() + pause;
   }
 }
 
@@ -192,7 +196,7 @@ std::vector<DataCache::Core::ChunkOfFile> DataCache::Core::CompactTogether(
         Collect(inode, *std::move(records), &meta::ChunkRecord::is_inline, &moves).ok()) {
       (void)Add(std::move(moves), &together, &left);
     } else if (Status s = Compact(inode, chunk_index, /*asked_for=*/false); !s.ok()) {
-      if (s.code() != Code::kCorrupt && s.code() != Code::kTooBig) left.push_back(chunk);
+      if (s.code() != Code::kCorrupt && (s.code() != Code::kTooBig || staged > 0)) left.push_back(chunk);
     }
   }
   (void)Move(std::move(together), &left);

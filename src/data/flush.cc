@@ -241,7 +241,7 @@ Result<size_t> DataCache::Core::PutAndCommit(File& file, std::span<const Planned
     if (late || !failure.ok()) stop = true;
   };
   putters.Run(plan.size(), put, [&] { commit(kObjectsPerAppend); });
-  commit(1);
+  if (!stop || plan.size() > kObjectsPerAppend) commit(1);  // few go all or none: they may be one append
   std::vector<meta::ChunkRecord> unnamed;
   for (const Upload& u : std::span(uploads).subspan(next)) {
     if (u.stored) unnamed.push_back(u.records->front());

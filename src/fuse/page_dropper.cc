@@ -7,7 +7,8 @@ namespace curvefs::fuse {
 void PageDropper::Post(int fd, InodeId inode, std::function<void()> answer) {
   MutexLock lock(mu_);
   if (stop_) return;
-  if (!thread_.joinable()) thread_ = std::thread([this] { Main(); });
+  if (threads_.size() <= busy_ + jobs_.size() && threads_.size() < kMostThreads)
+    threads_.emplace_back([this] { Main(); });
   jobs_.push_back({fd, inode, std::move(answer)});
   wake_.NotifyOne();
 }
@@ -16,9 +17,11 @@ void PageDropper::Stop() {
   {
     MutexLock lock(mu_);
     stop_ = true;
-    wake_.NotifyOne();
+    wake_.NotifyAll();
   }
-  if (thread_.joinable()) thread_.join();
+  for (std::thread& thread : threads_) {
+    if (thread.joinable()) thread.join();
+  }
 }
 
 void PageDropper::Main() {
@@ -28,9 +31,12 @@ void PageDropper::Main() {
     if (stop_) return;
     Job job = jobs_.front();
     jobs_.pop_front();
+    ++busy_;
     lock.Unlock();
     WriteBackPages(job.fd, job.inode);
     job.answer();
+    lock.Lock();
+    --busy_;
   }
 }
 

@@ -1,12 +1,13 @@
 // PageDropper: has the kernel write back and drop the pages of a file before a request is answered.
 //
 // That returns only when other threads have served the READs and WRITEs of those pages, so workers must not
-// do it (all of them might, at once); this one thread does.
+// do it (all of them might, at once); threads of its own do, since one file may take as long as its store.
 #pragma once
 
 #include <deque>
 #include <functional>
 #include <thread>
+#include <vector>
 
 #include "base/ids.h"
 #include "base/mutex.h"
@@ -29,13 +30,15 @@ class PageDropper {
     InodeId inode;
     std::function<void()> answer;
   };
+  static constexpr size_t kMostThreads = 64;
   void Main();
 
   Mutex mu_;
   CondVar wake_;
   std::deque<Job> jobs_ CURVEFS_GUARDED_BY(mu_);
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
-  std::thread thread_;  // started by the first Post, under mu_: few mounts need it
+  size_t busy_ CURVEFS_GUARDED_BY(mu_) = 0;
+  std::vector<std::thread> threads_;  // started by Post as they are needed, under mu_
 };
 
 }  // namespace curvefs::fuse

@@ -203,6 +203,7 @@ os.rename(store, store + ".away"); open(store, "w").close()
 try:
     fcntl.lockf(a, fcntl.LOCK_EX); os.write(a, b"a" * 300_000)
     assert fails(fcntl.lockf, a, fcntl.LOCK_UN)
+    fcntl.lockf(a, fcntl.LOCK_SH); assert os.pread(a, 1, 0) == b""; fcntl.lockf(a, fcntl.LOCK_UN)
     fcntl.lockf(b, fcntl.LOCK_EX); os.write(b, b"b"); os.fsync(b)
 finally:
     os.unlink(store); os.rename(store + ".away", store)

@@ -212,6 +212,10 @@ Status Vfs::Flush(InodeId inode, HandleId handle) {
   if (c.options.read_only || VirtualFiles::IsVirtual(inode)) return Status();
   auto may_wait = [&] {
     if (c.options.kept_back == nullptr) return false;
+    // It is stored before its lock goes, and who closes it must hear of a failure.
+    if (c.meta.HoldsLock(inode,
+                         [](const meta::FileLock& held) { return held.type == meta::LockType::kWrite; }))
+      return false;
     // Its old content is gone: the new one must not be lost for long.
     if (const auto file = c.files.Find(handle); file && file->cut.exchange(false)) return false;
     const auto known = c.meta.GetInode(inode);

@@ -28,6 +28,8 @@ Status Vfs::SetLock(InodeId inode, HandleId handle, meta::FileLock lock) {
   Status stored;
   if (lock.type == meta::LockType::kUnlock) {
     stored = wrote ? c.StoreForNextHolder(inode) : c.Store(inode);
+    // It may have been dropped with another process's.
+    if (const auto file = c.files.Find(handle); wrote && file && stored.ok()) stored = file->refused.load();
   } else if (wrote) {
     CURVEFS_CHECK_OK(c.Store(inode));
   }
@@ -52,6 +54,7 @@ Status Vfs::Core::Store(InodeId id) {
 }
 
 Status Vfs::Core::StoreForNextHolder(InodeId id) {
+  LetKilledCallerWait();
   const Status s = Store(id);
   if (s.ok() || !meta.shared() || data.DirtyEnd(id) == 0) return s;
   Log(LogLevel::kError, "what was written last to inode " + std::to_string(id.value) +

@@ -149,7 +149,9 @@ class OpenFiles {
     for (Shard& s : shards_) {
       MutexLock lock(s.mu);
       for (auto& [id, file] : s.files) {
-        if (file->inode == inode && (file->flags & O_ACCMODE) != O_RDONLY) file->refused = code;
+        if (file->inode != inode) continue;
+        file->pages_version = ~uint64_t{0};  // they have what was dropped
+        if ((file->flags & O_ACCMODE) != O_RDONLY) file->refused = code;
       }
     }
   }
