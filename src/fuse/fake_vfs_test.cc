@@ -204,10 +204,10 @@ Result<std::optional<meta::FileLock>> Vfs::LockConflict(InodeId inode, const met
   if (Fake().crossed_locks) return std::optional(meta::FileLock{.owner = l.owner ^ 3, .pid = 4});
   return Outcome(Fake().lock);
 }
-std::optional<uint64_t> Vfs::NewerContent(InodeId, HandleId) {
+std::optional<Vfs::Content> Vfs::NewerContent(InodeId, HandleId) {
   return std::nullopt;
 }
-void Vfs::PagesDropped(HandleId, uint64_t) {}
+void Vfs::KernelHas(HandleId, const Content&) {}
 bool Vfs::ReleaseLocks(InodeId inode, uint64_t owner) {
   Note("release_locks", inode, owner);
   return false;

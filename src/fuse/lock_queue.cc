@@ -32,10 +32,18 @@ void LockQueue::Post(uint64_t unique, InodeId inode, const SetLock& op, Responde
 }
 
 void LockQueue::Grant(InodeId inode, client::HandleId handle, Responder reply) {
-  const auto version = vfs_.NewerContent(inode, handle);
-  if (!version) return (void)reply.Ok();
-  pages_.Post(reply.fd(), inode, [&vfs = vfs_, handle, version, reply] {
-    vfs.PagesDropped(handle, *version);
+  const auto newer = vfs_.NewerContent(inode, handle);
+  if (!newer) return (void)reply.Ok();
+  pages_.Post(reply.fd(), inode, [=, this] {
+    const client::ServedCaller nobody(0, &gone_);
+    const auto end = newer->grown_to == 0
+                         ? BufferList()
+                         : vfs_.Read(inode, 0, newer->grown_to - 1, 1).value_or(BufferList());
+    if (char last; TotalSize(end) == 1) {
+      CopyOut(end, &last);
+      RaiseLength(reply.fd(), inode, newer->grown_to, last);
+    }
+    vfs_.KernelHas(handle, *newer);
     reply.Ok();
   });
 }

@@ -197,6 +197,14 @@ void InvalidateName(int fd, InodeId parent, std::string_view name) {
   WriteMessage(fd, iov);
 }
 
+void RaiseLength(int fd, InodeId inode, uint64_t length, char last) {
+  fuse_notify_store_out body{.nodeid = inode.value, .offset = length - 1, .size = 1};
+  fuse_out_header header{.len = sizeof header + sizeof body + 1, .error = FUSE_NOTIFY_STORE, .unique = 0};
+  iovec iov[] = {{&header, sizeof header}, {&body, sizeof body}, {&last, 1}};
+  WriteMessage(fd, iov);
+  NotifyInvalInode(fd, inode, static_cast<int64_t>(length - 1), 1);  // it may have been overwritten meanwhile
+}
+
 void WriteBackPages(int fd, InodeId inode) {
   NotifyInvalInode(fd, inode, 0, 0);
 }

@@ -139,6 +139,44 @@ def counters_under_a_lock():
         assert counted == "160", counted
 
 
+def counters_in_one_page_each_under_its_own_lock():
+    code = """
+import random
+fd = os.open(sys.argv[1], os.O_RDWR)
+for _ in range(int(sys.argv[2])):
+    at = 8 * random.randrange(4)
+    fcntl.lockf(fd, fcntl.LOCK_EX, 8, at)
+    os.pwrite(fd, struct.pack("q", struct.unpack("q", os.pread(fd, 8, at))[0] + 1), at)
+    fcntl.lockf(fd, fcntl.LOCK_UN, 8, at)
+"""
+    with open(f"{A}/counters", "wb") as f: f.write(bytes(32))
+    workers = [run(code, f"{m}/counters", 500) for m in (A, B, C, D) * 2]
+    assert all([w.wait(180) == 0 for w in workers])
+    counted = sum(struct.unpack("4q", open(f"{A}/counters", "rb").read()))
+    assert counted == 4000, counted
+
+
+def a_file_that_grows_under_a_lock_is_read_to_its_end():
+    code = """
+fd, writes = os.open(sys.argv[1], os.O_RDWR), sys.argv[2] == "True"
+for _ in range(200):
+    fcntl.lockf(fd, fcntl.LOCK_EX if writes else fcntl.LOCK_SH, 8, 0)
+    content = os.pread(fd, 1 << 16, 0)
+    length, = struct.unpack_from("q", content)
+    assert len(content) == length, (len(content), length)
+    if writes: os.pwrite(fd, struct.pack("q", length + 1), 0); os.pwrite(fd, b"x", length)
+    fcntl.lockf(fd, fcntl.LOCK_UN, 8, 0)
+"""
+    with open(f"{A}/grows", "wb") as f: f.write(struct.pack("2q", 16, 0))
+    workers = [run(code, f"{m}/grows", writes) for m in (A, B, C, D) for writes in (True, False)]
+    # What else goes on makes the kernel ignore attributes that are on their way.
+    noise = [run("fd = os.open(sys.argv[1], os.O_RDWR)\nwhile True: os.pwrite(fd, b'y', 8)", f"{m}/grows") for m in (A, B)]
+    try:
+        assert all([w.wait(180) == 0 for w in workers])
+    finally:
+        for process in noise: process.kill(); process.wait()
+
+
 def a_lock_brings_what_the_last_holder_wrote():
     """Though the time of the file says nothing of it: this mount has written later."""
     with open(f"{A}/records", "wb") as f: f.write(b"..")

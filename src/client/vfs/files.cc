@@ -48,7 +48,7 @@ Result<Vfs::Created> Vfs::TmpFile(const Caller& caller, InodeId parent, uint32_t
                                                     .uid = caller.uid,
                                                     .gid = caller.gid,
                                                     .umask = caller.umask}));
-  CURVEFS_TRY(Opened opened, c.MakeOpened(inode.id, flags));
+  CURVEFS_TRY(Opened opened, c.MakeOpenedFile(inode, flags));
   Entry entry = c.MakeEntry(std::move(inode), false);
   CURVEFS_CHECK(!c.refs.MarkOrphan(entry.inode.id));  // it has just been opened
   return Created{std::move(entry), opened};
@@ -287,6 +287,7 @@ bool Vfs::Release(InodeId inode, HandleId handle) {
   if (VirtualFiles::IsVirtual(inode)) return false;
   c.meta.NoteClosed(inode);
   if (reclaim) c.Reclaim(inode);
+  if (c.meta.shared() && c.shown.Close(inode)) return !reclaim;
   if (reclaim || !c.options.kernel_times || !Writes(file->flags)) return false;
   const auto left = c.Attributes(inode);
   return left && left->bytes == 0;
@@ -310,6 +311,7 @@ Status Vfs::Fallocate(const Caller& caller, InodeId id, uint32_t mode, uint64_t 
     CURVEFS_TRY(StatFs space, c.FreeSpace());
     if (grown > space.free_bytes) return Code::kNoSpace;
     auto r = c.meta.Allocate(id, offset + len, !keep_size, kill);
+    if (r) c.shown.OwnChange(*r);
     if (r && kill) r = c.DropForeignSetgid(caller, *std::move(r));
     return r ? Status() : r.error();
   }
@@ -318,12 +320,14 @@ Status Vfs::Fallocate(const Caller& caller, InodeId id, uint32_t mode, uint64_t 
       uint64_t to = std::min(offset + len, (at / kChangeStep + 1) * kChangeStep);
       auto inode = c.meta.ZeroRange(id, at, to - at, kill);
       if (!inode) return inode.error();
+      c.shown.OwnChange(*inode);
       at = to;
       if (at >= inode->length) break;  // nothing beyond
     }
     return Status();
   }));
   auto r = keep_size ? c.meta.GetInode(id) : c.meta.Allocate(id, offset + len, true, kill);
+  if (r && !keep_size) c.shown.OwnChange(*r);
   if (r && kill) r = c.DropForeignSetgid(caller, *std::move(r));
   return r ? Status() : r.error();
 }
@@ -356,6 +360,7 @@ Result<size_t> Vfs::CopyFileRange(const Caller& caller, InodeId from, uint64_t f
                                  .kill_suid_gid = caller.uid != 0};
       auto reply = c.meta.CloneRange(request);
       if (!reply) return reply.error();
+      c.shown.OwnChange(reply->to);
       copied += reply->bytes;
     }
     return Status();

@@ -74,15 +74,21 @@ bool Vfs::Core::ReleaseLocks(InodeId id, const std::function<bool(const meta::Fi
   return meta.ReleaseLocks(id, which);
 }
 
-std::optional<uint64_t> Vfs::NewerContent(InodeId id, HandleId handle) {
+std::optional<Vfs::Content> Vfs::NewerContent(InodeId id, HandleId handle) {
   const auto file = core_->files.Find(handle);
   const auto inode = core_->meta.GetInode(id);
-  if (!file || !inode) return 0;  // in doubt it is
-  return file->pages_version == inode->version ? std::nullopt : std::optional(inode->version);
+  if (!file || !inode) return Content();  // in doubt it is
+  const bool newer = !core_->shown.OnlyOwnChanges(id, file->pages_version, inode->version);
+  if (newer && inode->length > file->kernel_length) return Content{inode->version, inode->length};
+  file->kernel_length = inode->length;
+  return newer ? std::optional(Content{inode->version}) : std::nullopt;
 }
 
-void Vfs::PagesDropped(HandleId handle, uint64_t version) {
-  if (const auto file = core_->files.Find(handle)) file->pages_version = version;
+void Vfs::KernelHas(HandleId handle, const Content& content) {
+  const auto file = core_->files.Find(handle);
+  if (!file) return;
+  file->pages_version = content.version;
+  if (content.grown_to > 0) file->kernel_length = content.grown_to;
 }
 
 void Vfs::Core::LetGo(InodeId id, Code why) {
@@ -93,6 +99,7 @@ void Vfs::Core::LetGo(InodeId id, Code why) {
   });
   Dropped(id);
   pages.Forget(id);
+  shown.Dropped(id);
 }
 
 void Vfs::Core::LostLock(InodeId id) {

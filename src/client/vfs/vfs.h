@@ -201,10 +201,14 @@ class Vfs {
   // through it.
   Status SetLock(InodeId inode, HandleId handle, meta::FileLock lock);
   Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& wanted);
-  // For who has got a lock: the version of the content, if the kernel may have pages of an older one. They
+  // For who has got a lock: what is stored of the file, if the kernel may have pages of something older. They
   // are to be dropped then, and that is to be said.
-  std::optional<uint64_t> NewerContent(InodeId inode, HandleId handle);
-  void PagesDropped(HandleId handle, uint64_t version);
+  struct Content {
+    uint64_t version = 0;
+    uint64_t grown_to = 0;  // its length, if the kernel may take it for shorter
+  };
+  std::optional<Content> NewerContent(InodeId inode, HandleId handle);
+  void KernelHas(HandleId handle, const Content& content);
   // A process has closed a descriptor of the file: all that fcntl(2) got for it goes. Whether there was any.
   bool ReleaseLocks(InodeId inode, uint64_t owner);
   // A part of a request to the file .control, as it was written.

@@ -72,7 +72,6 @@ Result<std::optional<uint64_t>> MetaChunkIndex::MayAppend(InodeId id) {
 }
 
 void MetaChunkIndex::Clean(InodeId id) {
-  written_.AllStored(id);
   if (kept_back_ != nullptr) kept_back_->Stored(id);
 }
 
@@ -89,10 +88,9 @@ Result<std::vector<MetaChunkIndex::Appended>> MetaChunkIndex::Append(std::vector
   std::vector<meta::AppendRequest> requests;
   requests.reserve(files.size());
   for (auto& file : files) {
-    const auto written = written_.ToStore(file.inode, file.records.empty() ? 0 : file.records.back().end());
     requests.push_back({.inode = file.inode,
                         .records = std::move(file.records),
-                        .written = written,
+                        .written = written_.Get(file.inode),
                         .made_of = file.made_of,
                         .length = Followed(file.inode),
                         .version = file.version,
@@ -118,9 +116,8 @@ Result<std::vector<MetaChunkIndex::Appended>> MetaChunkIndex::Append(std::vector
       appended.push_back(Fail(why));
       continue;
     }
-    if (requests[i].written) written_.Stored(requests[i].inode, *requests[i].written, reply->inode.length);
-    if (requests[i].attributes && requests[i].attributes->mtime)
-      written_.AllStored(requests[i].inode);  // that stays
+    shown_.OwnChange(reply->inode);
+    if (requests[i].written) written_.Stored(requests[i].inode, *requests[i].written);
     if (kept_back_ != nullptr)
       kept_back_->Changed(requests[i].inode, reply->inode.length, 1, reply->inode.version);
     // An older metaserver has taken the content alone.
@@ -178,7 +175,7 @@ Result<meta::Inode> Vfs::Core::Attributes(InodeId id) {
   const Dirty dirty = DirtyOf(id);
   CURVEFS_TRY(meta::Inode inode, meta.GetInode(id));
   ApplyDirty(&inode, dirty);
-  ShowBlocks(&inode);
+  Show(&inode);
   return inode;
 }
 
@@ -238,8 +235,6 @@ Result<bool> Vfs::Core::SetWithContent(meta::SetAttrRequest* request) {
     noted = late.Put(id, set, times_only, inode);  // else other content is on its way, and goes first
     if (noted && times_only && written.Get(id)) return true;
     (void)data.Flush(id, true);
-  } else if (request->mtime && data.DirtyEnd(id) > 0) {
-    (void)data.Flush(id, true);  // the rest of what was written would change the time again
   }
   const auto left = late.Take(id);
   if (noted && !left) return true;
@@ -274,7 +269,7 @@ Entry Vfs::Core::MakeEntry(meta::Inode inode, bool maybe_dirty) {
     if (auto again = meta.GetInode(inode.id)) inode = *std::move(again);
     ApplyDirty(&inode, dirty);
   }
-  ShowBlocks(&inode);
+  Show(&inode);
   return {std::move(inode), true};
 }
 
@@ -345,6 +340,7 @@ Result<meta::Inode> Vfs::Core::Truncate(meta::SetAttrRequest request) {
     do {  // a file of very many records takes several steps
       reply = meta.SetAttributes(request);
       if (!reply) return reply.error();
+      shown.OwnChange(*reply);
       ++steps;
     } while (reply->length > size);
     if (waiting) late.Settled(request.inode, *waiting);
@@ -434,7 +430,12 @@ Result<Opened> Vfs::Core::MakeOpenedFile(const meta::Inode& inode, int flags) {
   CURVEFS_TRY(Opened opened, MakeOpened(inode.id, flags));
   if (!meta.shared()) return opened;
   opened.keep_cache = pages.Open(inode.id, inode.version, opened.handle);
-  files.Find(opened.handle)->pages_version = inode.version;
+  const auto file = files.Find(opened.handle);
+  file->pages_version = inode.version;
+  file->kernel_length = inode.length;
+  meta::Inode seen = inode;
+  ApplyDirty(&seen, DirtyOf(inode.id));
+  shown.Open(seen);
   return opened;
 }
 

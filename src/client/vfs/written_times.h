@@ -66,31 +66,14 @@ class WrittenTimes {
     if (it == times_.end() || it->second.shown == kNone) return std::nullopt;
     return it->second.shown;
   }
-  // What goes with content that ends at `end`. The rest of a write whose time has gone with an earlier part
-  // takes it along once more, unless the length changes: kernels of others must see that something has.
-  std::optional<Timestamp> ToStore(InodeId inode, uint64_t end) const {
+  // The metadata have it.
+  void Stored(InodeId inode, Timestamp time) {
     MutexLock lock(mu_);
-    if (auto it = times_.find(inode); it != times_.end()) return it->second.last;
-    const auto part = parts_.find(inode);
-    return part == parts_.end() || end > part->second.length ? std::nullopt
-                                                             : std::optional(part->second.time);
-  }
-  // The metadata have it, and that length.
-  void Stored(InodeId inode, Timestamp time, uint64_t length) {
-    MutexLock lock(mu_);
-    auto it = times_.find(inode);
-    if (it == times_.end() || it->second.last != time) return;
-    Erase(inode);
-    parts_[inode] = {time, length};
-  }
-  void AllStored(InodeId inode) {
-    MutexLock lock(mu_);
-    parts_.erase(inode);
+    if (auto it = times_.find(inode); it != times_.end() && it->second.last == time) Erase(inode);
   }
   // Somebody sets the times, or there is nothing any more to be stored. Returns what was noted.
   std::optional<Timestamp> Forget(InodeId inode) {
     MutexLock lock(mu_);
-    parts_.erase(inode);
     auto it = times_.find(inode);
     if (it == times_.end()) return std::nullopt;
     const Timestamp was = it->second.last;
@@ -104,10 +87,6 @@ class WrittenTimes {
   struct Times {
     Timestamp last{}, shown = kNone;
   };
-  struct Part {
-    Timestamp time;
-    uint64_t length;
-  };
   void Erase(InodeId inode) CURVEFS_REQUIRES(mu_) {
     times_.erase(inode);
     any_ = !times_.empty();
@@ -116,7 +95,6 @@ class WrittenTimes {
   std::atomic<bool> any_{false};
   mutable Mutex mu_;  // a leaf
   std::unordered_map<InodeId, Times> times_ CURVEFS_GUARDED_BY(mu_);
-  std::unordered_map<InodeId, Part> parts_ CURVEFS_GUARDED_BY(mu_);
 };
 
 }  // namespace curvefs::client

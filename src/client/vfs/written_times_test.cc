@@ -13,7 +13,7 @@ TEST(WrittenTimes, AreShownUntilTheyAreStored) {
   EXPECT_EQ(times.Get(kFile), std::nullopt);
   EXPECT_EQ(times.Note(kFile, kOne), std::nullopt);
   EXPECT_EQ(times.Get(kFile), kOne);
-  times.Stored(kFile, kOne, 0);
+  times.Stored(kFile, kOne);
   EXPECT_EQ(times.Get(kFile), std::nullopt);
 }
 
@@ -21,7 +21,7 @@ TEST(WrittenTimes, WhatIsWrittenMeanwhileStays) {
   WrittenTimes times;
   times.Note(kFile, kOne);
   EXPECT_EQ(times.Note(kFile, kTwo), kOne);
-  times.Stored(kFile, kOne, 0);
+  times.Stored(kFile, kOne);
   EXPECT_EQ(times.Get(kFile), kTwo);
 }
 
@@ -45,7 +45,7 @@ TEST(WrittenTimes, ReadersSeeTheTimeOfWhatTheyCanRead) {
   EXPECT_EQ(times.Shown(kFile), kOne);
   EXPECT_TRUE(times.Taken(kFile, kTwo));
   EXPECT_EQ(times.Shown(kFile), kTwo);
-  times.Stored(kFile, kTwo, 0);
+  times.Stored(kFile, kTwo);
   EXPECT_FALSE(times.Taken(kFile, kTwo)) << "who stored it did not have what is written now";
 }
 
@@ -55,16 +55,6 @@ TEST(WrittenTimes, EachWriteOfAFileHasOneOfItsOwn) {
   times.Note(kFile, kOne);
   EXPECT_GT(times.Next(kFile, kOne), kOne);
   EXPECT_EQ(times.Next(kFile, kTwo), kTwo);
-}
-
-TEST(WrittenTimes, TheRestOfAWriteHasItsTimeAgainUnlessTheLengthTells) {
-  WrittenTimes times;
-  times.Note(kFile, kOne);
-  times.Stored(kFile, kOne, 100);
-  EXPECT_EQ(times.ToStore(kFile, 100), kOne);
-  EXPECT_EQ(times.ToStore(kFile, 101), std::nullopt);
-  times.AllStored(kFile);
-  EXPECT_EQ(times.ToStore(kFile, 100), std::nullopt);
 }
 
 }  // namespace
