@@ -60,6 +60,15 @@ Result<uint32_t> NewCopyset(Draft& draft, Volatile& v, uint32_t fs) {
 
 }  // namespace
 
+proto::Partition PartitionRow(uint32_t fs, uint32_t id) {
+  proto::Partition partition;
+  partition.set_fs_id(fs);
+  partition.set_partition_id(id);
+  partition.set_start(id == 0 ? kRootInode.value : MakeInodeId(PartitionId(id), 0).value);
+  partition.set_end(MakeInodeId(PartitionId(id), kInodeCounterMask).value);
+  return partition;
+}
+
 Status EnsurePartitions(Draft& draft, Volatile& v, uint32_t fs, uint32_t wanted,
                         const std::function<void(const proto::Partition&)>& made) {
   if (wanted > kMostPartitionsAtOnce)
@@ -70,17 +79,11 @@ Status EnsurePartitions(Draft& draft, Volatile& v, uint32_t fs, uint32_t wanted,
     have += p.state() == proto::PARTITION_READ_WRITE;
   });
   if (have < wanted) CURVEFS_CHECK_OK(CheckNoConfinedTokens(draft.state(), fs));
-  const auto* doubtful = draft.state().Find<proto::Counter>(CounterKey(kDoubtfulPartitions));
-  if (doubtful != nullptr && have < wanted &&
-      draft.state().Find<proto::Partition>(PartitionKey(fs, 0)) != nullptr)
-    PassOver(draft, PartitionIds(fs).c_str(), doubtful->value());
   for (; have < wanted; ++have) {
     const auto id = static_cast<uint32_t>(draft.NextIds(PartitionIds(fs)) - 1);  // from 0 on: it has the root
     if (id >= kEndOfPartitionIds)
       return {Code::kNoSpace, "the file system has had all partitions that there can be"};
-    proto::Partition partition;
-    partition.set_fs_id(fs);
-    partition.set_partition_id(id);
+    proto::Partition partition = PartitionRow(fs, id);
     // Few copysets at first: as many as partitions to begin with, then more only when those are full.
     if (const auto open = OpenCopysets(draft.state(), fs); open.size() >= kFirstPartitions) {
       partition.set_copyset_id(
@@ -89,8 +92,6 @@ Status EnsurePartitions(Draft& draft, Volatile& v, uint32_t fs, uint32_t wanted,
       CURVEFS_TRY(const uint32_t copyset, NewCopyset(draft, v, fs));
       partition.set_copyset_id(copyset);
     }
-    partition.set_start(id == 0 ? kRootInode.value : MakeInodeId(PartitionId(id), 0).value);
-    partition.set_end(MakeInodeId(PartitionId(id), kInodeCounterMask).value);
     made(partition);
     draft.Put(std::move(partition));
   }

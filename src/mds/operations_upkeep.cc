@@ -8,8 +8,7 @@
 namespace curvefs::mds {
 namespace {
 
-constexpr uint64_t kPartitionLeap = 4096;  // more than a file system gets between two backups
-constexpr size_t kRowsAtOnce = 60;         // of a file system that ends, in one draft
+constexpr size_t kRowsAtOnce = 60;  // of a file system that ends, in one draft
 
 uint64_t Value(const State& state, const char* counter) {
   const auto* row = state.Find<proto::Counter>(CounterKey(counter));
@@ -28,6 +27,30 @@ std::map<const char*, uint64_t> HighestIds(const proto::HeartbeatRequest& heartb
     }
   }
   return highest;
+}
+
+// Some that the metaserver has and the state has not: with their copyset, or with none if that is not known
+// either and their id is yet to be passed over.
+std::vector<proto::Partition> ForgottenPartitions(const State& state,
+                                                  const proto::HeartbeatRequest& heartbeat) {
+  std::vector<proto::Partition> found;
+  for (const auto& replica : heartbeat.copyset()) {
+    const uint32_t fs = replica.fs_id();
+    const auto* info = state.Find<proto::FsInfo>(FsKey(fs));
+    if (info == nullptr || info->state() != proto::FS_INITED) continue;
+    const auto* copyset = state.Find<proto::Copyset>(CopysetKey(static_cast<uint32_t>(replica.copyset_id())));
+    const bool known =
+        copyset != nullptr && copyset->fs_id() == fs && copyset->hash_seed() == replica.hash_seed();
+    for (const uint32_t id : replica.partition_id()) {
+      if (found.size() == kRowsAtOnce / 4) return found;
+      if (id >= kEndOfPartitionIds || state.Find<proto::Partition>(PartitionKey(fs, id)) != nullptr) continue;
+      if (!known && id < Value(state, PartitionIds(fs).c_str())) continue;
+      proto::Partition& partition = found.emplace_back(PartitionRow(fs, id));
+      partition.set_copyset_id(known ? copyset->copyset_id() : 0);
+      partition.set_formatted(true);
+    }
+  }
+  return found;
 }
 
 }  // namespace
@@ -53,6 +76,7 @@ uint64_t CommandTerm(const State& state, uint64_t elected) {
 bool IsBehind(const State& state, const proto::HeartbeatRequest& heartbeat, uint64_t command_term) {
   if (heartbeat.office_term() > command_term && heartbeat.office_term() < proto::kMostPlausibleOffice)
     return true;
+  if (!ForgottenPartitions(state, heartbeat).empty()) return true;
   return std::ranges::any_of(HighestIds(heartbeat),
                              [&](const auto& id) { return id.second > Value(state, id.first); });
 }
@@ -62,11 +86,10 @@ Status CatchUp(Draft& draft, const proto::HeartbeatRequest& heartbeat, uint64_t 
   if (heartbeat.office_term() > term && heartbeat.office_term() < proto::kMostPlausibleOffice)
     draft.NextIds(kOfficeTerms, heartbeat.office_term() - term + 1);
   for (const auto& [counter, id] : HighestIds(heartbeat)) PassOver(draft, counter, id);
-  // Heartbeats say nothing of partitions, whose ids are in those of inodes.
-  uint64_t most = 0;
-  for (const auto& [key, fs] : draft.state().All<proto::FsInfo>())
-    most = std::max(most, Value(draft.state(), PartitionIds(fs.fs_id()).c_str()));
-  PassOver(draft, kDoubtfulPartitions, most + kPartitionLeap);
+  for (const proto::Partition& partition : ForgottenPartitions(draft.state(), heartbeat)) {
+    PassOver(draft, PartitionIds(partition.fs_id()).c_str(), partition.partition_id() + 1);
+    if (partition.copyset_id() != 0) draft.Put(partition);
+  }
   return {};
 }
 

@@ -122,10 +122,9 @@ inline constexpr const char* kServerIds = "server";
 inline constexpr const char* kMetaserverIds = "metaserver";
 inline constexpr const char* kCopysetIds = "copyset";
 inline constexpr const char* kChunkIds = "chunk";
-inline constexpr const char* kReplicaGenerations = "replica";   // the upper halves of replicas' ids
-inline constexpr const char* kDoubtfulPartitions = "doubtful";  // ids below it, after a restore; see CatchUp
-inline constexpr const char* kOfficeTerms = "office";           // see CommandTerm
-std::string PartitionIds(uint32_t fs);                          // "partition/FS"
+inline constexpr const char* kReplicaGenerations = "replica";  // the upper halves of replicas' ids
+inline constexpr const char* kOfficeTerms = "office";          // see CommandTerm
+std::string PartitionIds(uint32_t fs);                         // "partition/FS"
 // No counter: a mark, 1, that the copyset was there and has been deleted.
 std::string GoneCopyset(uint32_t copyset);  // "gone/COPYSET"
 

@@ -192,8 +192,27 @@ TEST_F(UpkeepTest, AnotherCopysetWithTheSameIdIsAStranger) {
 }
 
 // Etcd counts anew, metaservers remember.
+TEST_F(UpkeepTest, PartitionsMadeAfterTheBackupComeBackOrArePassedOver) {
+  const uint32_t fs = MakeFs("a", 1);
+  proto::HeartbeatRequest heartbeat;
+  for (const uint32_t copyset : {1, 9}) {
+    auto* replica = heartbeat.add_copyset();
+    replica->set_fs_id(fs);
+    replica->set_copyset_id(copyset);
+    replica->set_hash_seed(state_.Find<proto::Copyset>(CopysetKey(1))->hash_seed());
+    replica->add_partition_id(copyset + 1);
+    EXPECT_TRUE(IsBehind(state_, heartbeat, 7));
+  }
+  ASSERT_TRUE(Do([&](Draft& d) { return CatchUp(d, heartbeat, 7); }).ok());
+  EXPECT_FALSE(IsBehind(state_, heartbeat, 7));
+  ASSERT_TRUE(Do([&](Draft& d) { return EnsurePartitions(d, known_, fs, 3, [](const auto&) {}); }).ok());
+  std::map<uint32_t, uint32_t> copyset_of;
+  for (const auto& [key, p] : state_.All<proto::Partition>()) copyset_of[p.partition_id()] = p.copyset_id();
+  EXPECT_EQ(copyset_of, (std::map<uint32_t, uint32_t>{{0, 1}, {2, 1}, {11, 10}}));
+}
+
 TEST_F(UpkeepTest, WhatWasGivenOutAfterTheBackupIsPassedOver) {
-  const uint32_t a = MakeFs("a", 1);
+  MakeFs("a", 1);
   proto::HeartbeatRequest heartbeat;
   heartbeat.set_office_term(500);
   EXPECT_FALSE(IsBehind(state_, heartbeat, CommandTerm(state_, 500)));
@@ -207,12 +226,6 @@ TEST_F(UpkeepTest, WhatWasGivenOutAfterTheBackupIsPassedOver) {
   EXPECT_FALSE(IsBehind(state_, heartbeat, CommandTerm(state_, 7)));
   EXPECT_EQ(MakeFs("b", 1), 13u);
   EXPECT_EQ(state_.Find<proto::Partition>(PartitionKey(13, 0))->copyset_id(), 41u);
-  uint32_t next = 0;
-  ASSERT_TRUE(Do([&](Draft& d) {
-                return EnsurePartitions(d, known_, a, 2,
-                                        [&](const proto::Partition& p) { next = p.partition_id(); });
-              }).ok());
-  EXPECT_GT(next, 1000u) << "entries may name inodes of partitions that the backup does not know";
   heartbeat.set_office_term(~uint64_t{0});
   EXPECT_FALSE(IsBehind(state_, heartbeat, CommandTerm(state_, 7))) << "nobody has that";
 }

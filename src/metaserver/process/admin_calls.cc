@@ -11,6 +11,7 @@
 #include "base/hash.h"
 #include "meta/ops/create.h"
 #include "metaserver/process/server.h"
+#include "metaserver/space.h"
 #include "proto/copyset.pb.h"
 #include "proto/meta_wire.h"
 
@@ -120,6 +121,12 @@ void Fill(MetaServer& server, const CopysetLoop& loop, const HeldCopyset& held, 
   out->set_failure_message(status.failure.message());
   out->set_fs_id(held.description.fs.value);
   out->set_hash_seed(held.description.hash_seed);
+  const kv::View& state = held.copyset->store();
+  (void)ForEachPartition(state, [&](FsId fs, PartitionId partition) {  // as many as can be read
+    if (fs == held.description.fs && meta::CheckHere(state, fs, partition).ok())
+      out->add_partition_id(partition.value);
+    return true;
+  });
   out->set_pairs(held.copyset->store().stats().pairs);
   out->set_log_bytes(server.LogBytes(held.description.id));
   out->set_loop(static_cast<uint32_t>(loop.number()));
