@@ -315,6 +315,15 @@ Status FsDir::MarkReady() {
   return Save();
 }
 
+Status FsDir::MarkCopy(bool is_copy) {
+  if (is_copy) return disk_.WriteFileAtomically(dir_ + "/copy", "");
+  return IsMarkedCopy() ? disk_.Remove(dir_ + "/copy") : Status();
+}
+
+bool FsDir::IsMarkedCopy() const {
+  return disk_.Exists(dir_ + "/copy").value_or(true);
+}
+
 Status FsDir::Clean() {
   if (lock_ == nullptr) return {};
   const bool settled = !read_only_ && (recovered_ || description_.place.data.empty());

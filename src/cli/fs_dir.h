@@ -94,6 +94,10 @@ class FsDir {
   Status Clean();
   // Until then Clean leaves word of a crash where data are in S3: what was sent there may yet arrive.
   void MarkRecovered() { recovered_ = true; }
+  // Whether the store has objects that only another copy of this directory knows: from a mount that finds
+  // that out until gc has deleted them. Durable.
+  Status MarkCopy(bool is_copy);
+  bool IsMarkedCopy() const;
 
   // The process that the lock names, whether or not it still runs. kNotFound: nobody, the last one ended
   // cleanly.

@@ -106,6 +106,7 @@ Result<GcReport> Gc(Disk& disk, const Clock& clock, const std::string& path, con
   GcReport report;
   CURVEFS_TRY(const auto old, OldEnough(checker, clock, *objects, options, &report));
   CURVEFS_CHECK_OK(Finish(checker, old, *objects, options, &report));
+  if (options.remove && report.kept_young == 0) CURVEFS_CHECK_OK(dir->MarkCopy(false));
   CURVEFS_CHECK_OK(dir->Clean());
   return report;
 }

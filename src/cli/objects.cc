@@ -145,9 +145,9 @@ Result<OpenedObjects> OpenObjects(Disk& disk, const FsDir& dir, const DataPlace&
 }
 
 bool WarnIfCopy(const FsDir& dir, const OpenedObjects& opened) {
-  if (dir.description().Knows(opened.last_turn)) return false;
+  if (dir.description().Knows(opened.last_turn) && !dir.IsMarkedCopy()) return false;
   Log(LogLevel::kWarning, "another copy of " + dir.path() +
-                              " has been mounted since, and may need the objects that nothing names here; "
+                              " has been mounted, and may need the objects that nothing names here; "
                               "only 'curvefs gc --delete' deletes them");
   return true;
 }

@@ -166,6 +166,7 @@ TEST_F(ObjectsTest, ACopyOfTheDirectoryKeepsWhatItDoesNotKnow) {
   ExpectWorks({});
   EXPECT_TRUE(server_.Objects().contains(key));
   ExpectWorks({});
+  ASSERT_TRUE(Fsck(disk_, "/fs", {.repair = true}));
   EXPECT_TRUE(server_.Objects().contains(key)) << "nor later";
   // The end comes after the directory has said which turn it is, and before the store has: no copy.
   const std::string before = server_.Objects().at("fs/curvefs.json");
@@ -405,6 +406,7 @@ TEST_F(AwayTest, ACopyOfTheDirectoryMountedMeanwhileKeepsWhatItDoesNotKnow) {
   EXPECT_TRUE(server_.Objects().contains(key));
   Close();
   ExpectWorks({});
+  ASSERT_TRUE(Fsck(disk_, "/fs", {.repair = true}));
   EXPECT_TRUE(server_.Objects().contains(key)) << "nor later";
   server_.SetObject(object::s3::ObjectKey({"bucket", "fs"}, {ChunkId(1 << 30), 0, 0, FsId(1), InodeId(77)}),
                     "crashed");

@@ -203,6 +203,7 @@ Result<std::string> Standalone::BeginTurn(const std::string& last) {
             " were written since by a mount of another copy of it (copied, restored, or loaded from a dump). "
             "What only that one knows is kept until 'curvefs gc'; but what one of them deletes the other has "
             "no more: use one of them from now on");
+  CURVEFS_CHECK_OK(dir_->MarkCopy(true));
   return unnoted_turn_ = turn;
 }
 

@@ -190,13 +190,19 @@ std::vector<DataCache::Core::ChunkOfFile> DataCache::Core::CompactTogether(
   for (const auto& [chunk, staged] : chunks) {
     if (stopping()) return {};
     const auto [inode, chunk_index] = chunk;
-    Moves moves;
     auto records = index.Records(inode, chunk_index * layout.chunk_size, layout.chunk_size);
-    if (records && IsSmallSynced(LoadOf(chunk_index, *records), *records, options) &&
-        Collect(inode, *std::move(records), &meta::ChunkRecord::is_inline, &moves).ok()) {
+    const auto move_staged = [&, inode = inode] {
+      Moves moves;
+      if (!records || !Collect(inode, *records, &meta::ChunkRecord::is_inline, &moves).ok()) return false;
       (void)Add(std::move(moves), &together, &left);
-    } else if (Status s = Compact(inode, chunk_index, /*asked_for=*/false); !s.ok()) {
-      if (s.code() != Code::kCorrupt && (s.code() != Code::kTooBig || staged > 0)) left.push_back(chunk);
+      return true;
+    };
+    if (records && IsSmallSynced(LoadOf(chunk_index, *records), *records, options) && move_staged()) continue;
+    const Code code = Compact(inode, chunk_index, /*asked_for=*/false).code();
+    if (code == Code::kTooBig) {  // and will be again: at least that
+      move_staged();
+    } else if (code != Code::kOk && code != Code::kCorrupt) {
+      left.push_back(chunk);
     }
   }
   (void)Move(std::move(together), &left);

@@ -197,10 +197,6 @@ Result<raft::SnapshotMeta> ReplicatedCopyset::Seize(raft::ReplicaId alone, raft:
 
 // ---- Snapshots
 
-uint64_t ReplicatedCopyset::snapshot_cost_bytes() const {
-  return files_->saves_whole() ? store_->stats().key_value_bytes : 0;
-}
-
 void ReplicatedCopyset::TakeSnapshot(SnapshotDone done) {
   ++busy_;
   positions_.assign(1, position_);

@@ -96,7 +96,6 @@ Result<raft::SnapshotMeta> PositionOfFile(Disk& disk, const std::string& path) {
 
 class MemoryFiles final : public StateFiles {
  public:
-  bool saves_whole() const override { return true; }
   MemoryFiles(Disk& disk, const std::string& dir)
       : disk_(disk), dir_(dir), store_dir_(dir + "/store"), arriving_(dir + "/incoming/snapshot") {}
 

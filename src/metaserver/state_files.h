@@ -31,7 +31,6 @@ class StateFiles {
   // The state that is durable; an empty one if there is none. Once, before all else. Blocks. kInvalid:
   // another engine's is there.
   virtual Result<std::unique_ptr<kv::KVStore>> Load() = 0;
-  virtual bool saves_whole() const { return false; }  // not only what has changed
 
   // The newest state that can be given away, at least that of `saved`. kBusy: none is ready, Prepare first.
   virtual Result<std::unique_ptr<raft::SnapshotReader>> Give(const raft::SnapshotMeta& saved) = 0;

@@ -709,10 +709,7 @@ void Group::ApplyMembers(const Entry& entry) {
 bool Group::SnapshotIsDue() const {
   const GroupOptions& o = host_.options_;
   if (applied_ - snapshot_.index < o.snapshot_entries && applied_bytes_ < o.snapshot_bytes) return false;
-  if (ticks_ < snapshot_stays_until_) return false;
-  // A large state is written at most four times as much as the log.
-  const uint64_t worth = machine_.snapshot_cost_bytes() / 4;
-  return worth <= o.snapshot_bytes || applied_bytes_ >= worth;
+  return ticks_ >= snapshot_stays_until_;
 }
 
 void Group::MaybeSnapshot() {

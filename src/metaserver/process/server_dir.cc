@@ -138,11 +138,12 @@ Status ServerDir::TakeLock(bool read_only) {
 // A log that nothing was synced to yet has no segment: a file tells it from one that is gone.
 Status ServerDir::CheckLogIsThere() {
   CURVEFS_TRY(const auto names, disk_.List(log_dir()));
-  if (std::ranges::any_of(names, [](const std::string& name) { return name != "lost+found"; })) return {};
+  if (std::ranges::any_of(names, [](const std::string& name) { return name.starts_with("journal-"); }))
+    return {};
   CURVEFS_TRY(const auto copysets, Copysets());
-  if (copysets.empty()) return disk_.WriteFileAtomically(log_dir() + "/BEGUN", "");
+  if (copysets.empty()) return disk_.WriteFileAtomically(log_dir() + "/journal-begun.log", "");
   return {Code::kNotFound, log_dir() +
-                               " is empty: its log is gone, and with it what the replicas here have "
+                               ": the log is gone, and with it what the replicas here have "
                                "promised; bring it back, or remove this metaserver and add a new one"};
 }
 

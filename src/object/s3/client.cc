@@ -49,6 +49,7 @@ struct Client::Request {
   std::string key;
   std::vector<std::pair<std::string, std::string>> query;
   std::vector<std::pair<std::string, std::string>> headers;  // beside those that every request has
+  bool has_checksum = false;                                 // among the headers: the body need not be hashed
   bool answer_may_be_error = false;                          // look into an answer of 200
   Exchange exchange;  // lane, method, body and into are set by the maker
 
@@ -110,7 +111,7 @@ void Client::Prepare(Request* request, const Credentials& credentials) {
     if (e.body == nullptr || TotalSize(*e.body) == 0) {
       request->payload_hash = Sha256Hex(std::string_view());
     } else {
-      request->payload_hash = options_.sign_payload ? Sha256Hex(*e.body) : std::string(kUnsignedPayload);
+      request->payload_hash = request->has_checksum ? std::string(kUnsignedPayload) : Sha256Hex(*e.body);
     }
   }
   const Timestamp now = clock_.Wall();
@@ -251,7 +252,8 @@ Status Client::Put(const std::string& key, const BufferList& body, bool if_absen
   if (TotalSize(body) > options_.part_bytes) return PutParts(key, body, if_absent);
   Request r(Kind::kPut, Lane::kUpload, "PUT", key);
   r.exchange.body = &body;
-  if (!options_.sign_payload) r.headers.emplace_back("x-amz-checksum-crc32c", Crc32cBase64(body));
+  r.has_checksum = !options_.sign_payload;
+  if (r.has_checksum) r.headers.emplace_back("x-amz-checksum-crc32c", Crc32cBase64(body));
   if (if_absent) r.headers.emplace_back("If-None-Match", "*");
   Execute(&r);
   return r.status;
