@@ -307,12 +307,18 @@ void Big(bool all) {
         return WriteAll(fd, buffer.data(), kMiB);
       },
       finish);
-  for (const char* kind : {"big.seq_read_cold", "big.seq_read_warm"}) {
-    if (kind[strlen(kind) - 1] == 'd') DropCaches(true);
+  const auto read_all = [&](const char* kind) {
     Measure(kind, "MB/s", 1, mib, kMb, [&](int, long i) {
       return pread(fd, buffer.data(), kMiB, i * static_cast<off_t>(kMiB)) == static_cast<ssize_t>(kMiB) &&
              Stamped(buffer.data(), kMiB, static_cast<uint64_t>(i) * 256);
     });
+  };
+  DropCaches(true);
+  read_all("big.seq_read_cold");
+  read_all("big.seq_read_warm");
+  if (!all && fcntl(fd, F_SETFL, O_DIRECT) == 0) {  // tells what the kernel's page cache costs
+    DropCaches(true);
+    read_all("big.seq_read_direct");
   }
   close(fd);
   if (!all) {

@@ -121,6 +121,8 @@ table() {
   echo "|---|---|---:|---:|---:|---:|---:|"
   echo "| sequential write, fsync | MB/s | $write | PUT $put | $(ratio "$write" "$put") | $fwrite | $(ratio "$write" "$fwrite") |"
   echo "| sequential cold read | MB/s | $read | GET $get | $(ratio "$read" "$get") | $fread | $(ratio "$read" "$fread") |"
+  read=$(value s3.seq big.seq_read_direct)
+  echo "| the same with O_DIRECT | MB/s | $read | GET $get | $(ratio "$read" "$get") | | |"
   put=$(rate apart put) get=$(rate apart get)
   write=$(value apart.seq big.seq_write_fsync) read=$(value apart.seq big.seq_read_cold)
   echo "| write; the server has processors of its own | MB/s | $write | PUT $put | $(ratio "$write" "$put") | | |"

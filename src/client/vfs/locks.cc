@@ -79,7 +79,13 @@ std::optional<Vfs::Content> Vfs::NewerContent(InodeId id, HandleId handle) {
   const auto inode = core_->meta.GetInode(id);
   if (!file || !inode) return Content();  // in doubt it is
   const bool newer = !core_->shown.OnlyOwnChanges(id, file->pages_version, inode->version);
-  if (newer && inode->length > file->kernel_length) return Content{inode->version, inode->length};
+  // The length is told by the last byte, which must not come over what its holder here is writing.
+  const auto guards_end = [&](const meta::FileLock& held) {
+    return held.handle != handle && held.type == meta::LockType::kWrite && held.begin < inode->length &&
+           held.last >= inode->length - 1;
+  };
+  if (newer && inode->length > file->kernel_length)
+    return Content{inode->version, core_->meta.HoldsLock(id, guards_end) ? 0 : inode->length};
   file->kernel_length = inode->length;
   return newer ? std::optional(Content{inode->version}) : std::nullopt;
 }
