@@ -45,6 +45,7 @@ class Writing:
             become_alone()
             name += ".alone"
         self.path, self.there = f"{mount}/late/{name}", f"{other}/late/{name}"
+        self.calls_before = counter("meta_calls")  # not those of becoming alone again: the other mount says late what it has closed
         self.fd = os.open(self.path, os.O_CREAT | os.O_EXCL | os.O_RDWR, mode)
         os.write(self.fd, b"content")
 
@@ -82,12 +83,13 @@ def an_archive_is_unpacked():
     f.close()
     f.agrees(mode=0o640, uid=1000, gid=1000, mtime=TIME)
     there_too(lambda: seen_as(f.there, "content"))
-    before = counter("meta_calls")
+    asked = 0
     for i in range(100):
         g = Writing(f"many{i}")
         g.unpack(owner=0)
         g.close()
-    asked, enough = counter("meta_calls") - before, 100 if alone else 200
+        asked += counter("meta_calls") - g.calls_before
+    enough = 100 if alone else 200
     if WRITE_LEASE and not alone:
         enough += 100  # who has tried for the lease has forgotten which names there are
     assert asked < enough * 3 / 2, f"{asked} requests for 100 files, about {enough} are enough"
