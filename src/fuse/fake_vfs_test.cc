@@ -204,10 +204,10 @@ Result<std::optional<meta::FileLock>> Vfs::LockConflict(InodeId inode, const met
   if (Fake().crossed_locks) return std::optional(meta::FileLock{.owner = l.owner ^ 3, .pid = 4});
   return Outcome(Fake().lock);
 }
-std::optional<Vfs::Content> Vfs::NewerContent(InodeId, HandleId) {
+std::optional<Vfs::Content> Vfs::NewerContent(const meta::Inode&) {
   return std::nullopt;
 }
-void Vfs::KernelHas(HandleId, const Content&) {}
+void Vfs::KernelHas(const Content&) {}
 bool Vfs::ReleaseLocks(InodeId inode, uint64_t owner) {
   Note("release_locks", inode, owner);
   return false;

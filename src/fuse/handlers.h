@@ -44,6 +44,7 @@ class Handlers {
       : vfs_(vfs),
         options_(options),
         log_(log),
+        pages_(vfs),
         locks_(vfs, pages_, gone_),
         attributes_([this, fd](InodeId inode) { return InvalidateAttributes(fd, KernelsName(inode)); }) {}
 

@@ -55,7 +55,14 @@ void Handlers::On(Exchange& x, const GetAttr& op) {
   }
   Result<meta::Inode> inode = vfs_.GetAttr(x.request.inode);
   if (!inode) return Fail(x, inode.error());
-  x.reply.Structs(EncodeAttrOut(*inode, TimesOf(x, *inode)));
+  const auto newer = options_.shared && op.by_handle ? vfs_.NewerContent(*inode) : std::nullopt;
+  const auto answer = [reply = x.reply, out = EncodeAttrOut(*inode, TimesOf(x, *inode))] {
+    reply.Structs(out);
+  };
+  // Once it has dropped pages for us the kernel ignores this reply, and nothing else can lower its length.
+  // For that it drops them by itself.
+  if (newer && !newer->cut) return pages_.Renew(x.reply.fd(), *newer, answer);
+  answer();
 }
 
 void Handlers::On(Exchange& x, const SetAttributes& op) {
@@ -177,8 +184,7 @@ void Handlers::On(Exchange& x, const SetLock& op) {
   // What is given back is so whatever `s` is.
   if (op.lock.type == meta::LockType::kUnlock || (s.ok() && op.lock.type == meta::LockType::kRead))
     locks_.Wake();
-  if (s.ok() && op.lock.type != meta::LockType::kUnlock)
-    return locks_.Grant(x.request.inode, op.handle, x.reply);
+  if (s.ok() && op.lock.type != meta::LockType::kUnlock) return locks_.Grant(x.request.inode, x.reply);
   x.reply.Error(LockErrno(s));
 }
 

@@ -31,21 +31,12 @@ void LockQueue::Post(uint64_t unique, InodeId inode, const SetLock& op, Responde
   wake_.NotifyOne();
 }
 
-void LockQueue::Grant(InodeId inode, client::HandleId handle, Responder reply) {
-  const auto newer = vfs_.NewerContent(inode, handle);
-  if (!newer) return (void)reply.Ok();
-  pages_.Post(reply.fd(), inode, [=, this] {
-    const client::ServedCaller nobody(0, &gone_);
-    const auto end = newer->grown_to == 0
-                         ? BufferList()
-                         : vfs_.Read(inode, 0, newer->grown_to - 1, 1).value_or(BufferList());
-    if (char last; TotalSize(end) == 1) {
-      CopyOut(end, &last);
-      RaiseLength(reply.fd(), inode, newer->grown_to, last);
-    }
-    vfs_.KernelHas(handle, *newer);
-    reply.Ok();
-  });
+void LockQueue::Grant(InodeId inode, Responder reply) {
+  const auto answer = [reply] { reply.Ok(); };
+  const auto now = vfs_.GetAttr(inode);
+  if (!now) return pages_.Post(reply.fd(), inode, answer);  // in doubt they are old
+  if (const auto newer = vfs_.NewerContent(*now)) return pages_.Renew(reply.fd(), *newer, answer);
+  answer();
 }
 
 // The request may still be on its way through a worker; of those that are no locks nothing comes.
@@ -117,7 +108,7 @@ void LockQueue::Main() {
     const Status s = [&] {
       const client::ServedCaller caller(first->op.lock.pid, &gone_);  // who is killed waits no more
       const Status set = vfs_.SetLock(first->inode, first->op.handle, first->op.lock);
-      if (set.ok()) Grant(first->inode, first->op.handle, first->reply);
+      if (set.ok()) Grant(first->inode, first->reply);
       return set;
     }();
     uint64_t blocked_by = kUnknown;

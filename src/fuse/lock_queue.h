@@ -31,7 +31,7 @@ class LockQueue {
   // number waiting is bounded by the kernel: each has a process that waits.
   void Post(uint64_t unique, InodeId inode, const SetLock& op, Responder reply);
   // Answers one that has got its lock, when the kernel has no pages from before the last holder any more.
-  void Grant(InodeId inode, client::HandleId handle, Responder reply);
+  void Grant(InodeId inode, Responder reply);
   // The process has a signal: EINTR, if the request waits here, or comes soon.
   void Interrupt(uint64_t unique);
   // Locks were given back.

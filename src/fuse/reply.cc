@@ -197,12 +197,14 @@ void InvalidateName(int fd, InodeId parent, std::string_view name) {
   WriteMessage(fd, iov);
 }
 
-void RaiseLength(int fd, InodeId inode, uint64_t length, char last) {
+// No message says just that. FUSE_NOTIFY_STORE raises the length before it copies its bytes (fs/fuse/dev.c),
+// so it is given a last byte that cannot be read: a real one might come over what a process has just written.
+void RaiseLength(int fd, InodeId inode, uint64_t length) {
+  if (length == 0) return;
   fuse_notify_store_out body{.nodeid = inode.value, .offset = length - 1, .size = 1};
   fuse_out_header header{.len = sizeof header + sizeof body + 1, .error = FUSE_NOTIFY_STORE, .unique = 0};
-  iovec iov[] = {{&header, sizeof header}, {&body, sizeof body}, {&last, 1}};
+  iovec iov[] = {{&header, sizeof header}, {&body, sizeof body}, {nullptr, 1}};
   WriteMessage(fd, iov);
-  NotifyInvalInode(fd, inode, static_cast<int64_t>(length - 1), 1);  // it may have been overwritten meanwhile
 }
 
 void WriteBackPages(int fd, InodeId inode) {

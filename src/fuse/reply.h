@@ -105,9 +105,8 @@ void InvalidateName(int fd, InodeId parent, std::string_view name);
 // other threads must be there to serve the WRITEs.
 void WriteBackPages(int fd, InodeId inode);
 
-// Tells the kernel that the file is at least so long, by the byte that it has there. It ignores the length in
-// a reply if anything else has happened to the file since the request; this it takes. Waits as
-// WriteBackPages.
-void RaiseLength(int fd, InodeId inode, uint64_t length, char last);
+// Tells the kernel that the file is at least so long. It ignores the length in a reply if anything else has
+// happened to the file since the request; this it takes. Waits as WriteBackPages.
+void RaiseLength(int fd, InodeId inode, uint64_t length);
 
 }  // namespace curvefs::fuse

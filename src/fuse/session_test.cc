@@ -582,7 +582,8 @@ TEST_F(SessionTest, LocksOfASharedFileSystemAreAskedFor) {
   Start({.shared = true});
   EXPECT_EQ(Call(FUSE_SETLK, 42, Bytes(LockOf(F_WRLCK, 3, 9))).error, 0);
   EXPECT_EQ(Call(FUSE_SETLK, 42, Bytes(LockOf(F_UNLCK, 0, ~0ull >> 1, FUSE_LK_FLOCK))).error, 0);
-  EXPECT_EQ(fake().TakeCall(), "set_lock 42 77 1 2 5 3 9; set_lock 42 77 2 0 5 0 9223372036854775807");
+  EXPECT_EQ(fake().TakeCall(),
+            "set_lock 42 77 1 2 5 3 9; getattr 42; set_lock 42 77 2 0 5 0 9223372036854775807");
   EXPECT_EQ(Call(FUSE_GETLK, 42, Bytes(LockOf(F_RDLCK, 0, 0))).As<fuse_lk_out>().lk.type, uint32_t{F_UNLCK});
   fake().lock = meta::FileLock{.type = meta::LockType::kWrite, .begin = 1, .last = 2, .pid = 4};
   const auto held = Call(FUSE_GETLK, 42, Bytes(LockOf(F_RDLCK, 0, 9))).As<fuse_lk_out>().lk;

@@ -2,7 +2,7 @@
 """locks.py A B [C D] [TEST...]: advisory locks, appends and databases of a file system that is mounted at each of those.
 
 Each test is a function; what is wrong is an AssertionError. Ends with "ok" and a line of what was counted."""
-import errno, fcntl, os, signal, sqlite3, struct, subprocess, sys, threading, time
+import errno, fcntl, mmap, os, signal, sqlite3, struct, subprocess, sys, tempfile, threading, time
 
 MOUNTS = [argument for argument in sys.argv[1:] if os.path.isdir(argument)]
 A, B, C, D = (MOUNTS * 2)[:4]
@@ -201,6 +201,49 @@ def who_has_it_open_reads_all_that_is_synced():
     os.fsync(a)
     assert os.pread(b, 1, size - 1) == b"x"
     os.close(a); os.close(b)
+
+
+def several_who_have_it_open_read_all_that_is_synced():
+    """One reader's request for the attributes must not let another go on before the old pages are gone."""
+    code = """
+import mmap
+fd, stride, synced = os.open(sys.argv[1], os.O_RDONLY), int(sys.argv[2]), mmap.mmap(os.open(sys.argv[3], os.O_RDWR), 8)
+print(flush=True)
+while (n := memoryview(synced).cast("q")[0]) >= 0:
+    got = os.pread(fd, 8, n * stride)
+    assert len(got) == 8 and struct.unpack("q", got)[0] >= n, (stride, n, got)
+"""
+    for stride in (0, 8):
+        with tempfile.NamedTemporaryFile() as told, open(f"{A}/watched{stride}", "wb", buffering=0) as f:
+            told.truncate(8); f.truncate(8)
+            synced = memoryview(mmap.mmap(told.fileno(), 8)).cast("q")
+            readers = [run(code, f"{B}/watched{stride}", stride, told.name) for _ in range(4)]
+            try:
+                for reader in readers: reader.stdout.readline()
+                for n in range(1, 400):
+                    os.pwrite(f.fileno(), struct.pack("q", n), n * stride); os.fsync(f)
+                    synced[0] = n
+            finally:
+                synced[0] = -1
+            assert all([reader.wait(60) == 0 for reader in readers])
+
+
+def who_sets_attributes_reads_all_that_is_synced():
+    with open(f"{A}/touched", "wb", buffering=0) as a, open(f"{B}/touched", "rb", buffering=0) as b:
+        for content in (b"old", b"new", b"longer", b"cut"):
+            os.pwrite(a.fileno(), content, 0); a.truncate(len(content)); os.utime(a.fileno(), (1, 1)); os.fsync(a)
+            os.fchmod(b.fileno(), 0o644)
+            assert os.pread(b.fileno(), 9, 0) == content
+            assert os.fstat(b.fileno()).st_mtime_ns == 10 ** 9
+
+
+def the_end_is_where_the_other_has_put_it():
+    with open(f"{A}/end", "wb", buffering=0) as a, open(f"{B}/end", "r+b", buffering=0) as b:
+        for length in (10, 9000, 5000, 0, 70):
+            for grow in (lambda: None, lambda: os.posix_fallocate(b.fileno(), 0, 20000), lambda: os.pwrite(b.fileno(), b"x", 20000)):
+                grow(); os.fsync(b)
+                a.truncate(length)
+                assert b.seek(0, os.SEEK_END) == length
 
 
 def a_name_that_comes_and_goes_can_be_opened():

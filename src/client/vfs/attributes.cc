@@ -130,7 +130,7 @@ Result<meta::Inode> Vfs::SetAttributes(const Caller& caller, InodeId id, const S
     if (!inode && had && inode.error().code() != Code::kNotFound) c.late.PutBack(id, *had);
   }
   if (inode) c.ApplyDirty(&*inode, dirty);
-  if (inode && (!resized || c.meta.shared())) c.Show(&*inode);
+  if (inode && !resized) c.ShowBlocks(&*inode);
   return inode;
 }
 

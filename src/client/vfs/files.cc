@@ -187,8 +187,9 @@ Result<size_t> Vfs::Write(InodeId id, HandleId handle, uint64_t offset, BufferSl
   if (flags.append) {
     BlockingLock appending(c.append_mu[id.value % c.append_mu.size()]);
     if (c.meta.shared()) {
-      c.pages.Forget(id);
-      CURVEFS_CHECK_OK(c.AppendShared(id, [&](uint64_t end) { return take(end, data); }));
+      const Status appended = c.AppendShared(id, [&](uint64_t end) { return take(end, data); });
+      c.pages.Spoil(id);
+      CURVEFS_CHECK_OK(appended);
     } else {
       CURVEFS_TRY(meta::Inode inode, c.Attributes(id));
       CURVEFS_CHECK_OK(take(inode.length, std::move(data)));
@@ -196,6 +197,7 @@ Result<size_t> Vfs::Write(InodeId id, HandleId handle, uint64_t offset, BufferSl
   } else {
     CURVEFS_CHECK_OK(take(offset, std::move(data)));
   }
+  if (c.meta.shared()) c.pages.Grown(id, offset + n);
   if (touch && (!later || privileged)) CURVEFS_CHECK_OK(c.TouchWritten(id, flags.kill_suid_gid));
   if (privileged) {
     CURVEFS_TRY(meta::Inode inode, c.meta.GetInode(id));
@@ -287,7 +289,7 @@ bool Vfs::Release(InodeId inode, HandleId handle) {
   if (VirtualFiles::IsVirtual(inode)) return false;
   c.meta.NoteClosed(inode);
   if (reclaim) c.Reclaim(inode);
-  if (c.meta.shared() && c.shown.Close(inode)) return !reclaim;
+  if (c.meta.shared()) c.pages.Close(inode);
   if (reclaim || !c.options.kernel_times || !Writes(file->flags)) return false;
   const auto left = c.Attributes(inode);
   return left && left->bytes == 0;
@@ -311,7 +313,7 @@ Status Vfs::Fallocate(const Caller& caller, InodeId id, uint32_t mode, uint64_t 
     CURVEFS_TRY(StatFs space, c.FreeSpace());
     if (grown > space.free_bytes) return Code::kNoSpace;
     auto r = c.meta.Allocate(id, offset + len, !keep_size, kill);
-    if (r) c.shown.OwnChange(*r);
+    if (r && !keep_size) c.pages.Grown(id, offset + len);
     if (r && kill) r = c.DropForeignSetgid(caller, *std::move(r));
     return r ? Status() : r.error();
   }
@@ -320,14 +322,13 @@ Status Vfs::Fallocate(const Caller& caller, InodeId id, uint32_t mode, uint64_t 
       uint64_t to = std::min(offset + len, (at / kChangeStep + 1) * kChangeStep);
       auto inode = c.meta.ZeroRange(id, at, to - at, kill);
       if (!inode) return inode.error();
-      c.shown.OwnChange(*inode);
       at = to;
       if (at >= inode->length) break;  // nothing beyond
     }
     return Status();
   }));
   auto r = keep_size ? c.meta.GetInode(id) : c.meta.Allocate(id, offset + len, true, kill);
-  if (r && !keep_size) c.shown.OwnChange(*r);
+  if (r && !keep_size) c.pages.Grown(id, offset + len);
   if (r && kill) r = c.DropForeignSetgid(caller, *std::move(r));
   return r ? Status() : r.error();
 }
@@ -360,8 +361,8 @@ Result<size_t> Vfs::CopyFileRange(const Caller& caller, InodeId from, uint64_t f
                                  .kill_suid_gid = caller.uid != 0};
       auto reply = c.meta.CloneRange(request);
       if (!reply) return reply.error();
-      c.shown.OwnChange(reply->to);
       copied += reply->bytes;
+      c.pages.Grown(to, to_offset + copied);
     }
     return Status();
   });

@@ -1,28 +1,86 @@
 #include "client/vfs/kept_pages.h"
 
+#include <algorithm>
+
 namespace curvefs::client {
 
-bool KeptPages::Open(InodeId inode, uint64_t version, HandleId handle) {
+KeptPages::File* KeptPages::Find(InodeId inode) {
+  const auto it = files_.find(inode);
+  return it == files_.end() ? nullptr : &it->second;
+}
+
+bool KeptPages::Open(const meta::Inode& inode, HandleId handle) {
   const MutexLock lock(mu_);
-  if (auto it = kept_.find(inode); it != kept_.end()) {
-    // Before the pages of an earlier version are dropped, nobody may count on them.
-    if (it->second.version == version && it->second.dropped) return true;
-  } else if (kept_.size() >= most_) {
-    kept_.erase(kept_.begin());
+  File& file = files_[inode.id];
+  const bool keep = file.version == inode.version && file.dropper == 0;
+  if (!keep) file.dropper = handle;
+  // Who has it open already would not wait for this open to drop the pages.
+  if (++file.opens == 1) {
+    file.version = inode.version;
+    file.SetLength(inode.length, inode.version);
   }
-  kept_.insert_or_assign(inode, Kept{.version = version, .opener = handle});
-  return false;
+  return keep;
 }
 
 void KeptPages::Seen(InodeId inode, HandleId handle) {
   const MutexLock lock(mu_);
-  if (auto it = kept_.find(inode); it != kept_.end() && it->second.opener == handle)
-    it->second.dropped = true;
+  if (File* file = Find(inode); file != nullptr && file->dropper == handle) file->dropper = 0;
+}
+
+void KeptPages::Close(InodeId inode) {
+  const MutexLock lock(mu_);
+  if (File* file = Find(inode); file != nullptr && file->opens > 0) --file->opens;
 }
 
 void KeptPages::Forget(InodeId inode) {
   const MutexLock lock(mu_);
-  kept_.erase(inode);
+  if (const File* file = Find(inode); file != nullptr && file->opens == 0) files_.erase(inode);
+}
+
+std::optional<Vfs::Content> KeptPages::Newer(const meta::Inode& inode) {
+  const MutexLock lock(mu_);
+  const File* file = Find(inode.id);
+  if (file == nullptr || file->opens == 0 || file->version == inode.version) return std::nullopt;
+  return Vfs::Content{.inode = inode.id,
+                      .version = inode.version,
+                      .length = inode.length,
+                      .cut = inode.version > file->length_version && inode.length < file->length,
+                      .spoiled = file->spoiled};
+}
+
+void KeptPages::Reached(const Vfs::Content& content) {
+  const MutexLock lock(mu_);
+  File* file = Find(content.inode);
+  if (file == nullptr || file->spoiled != content.spoiled) return;
+  file->version = content.version;
+  if (content.length >= file->length) file->SetLength(content.length, content.version);
+}
+
+void KeptPages::Told(const meta::Inode& inode) {
+  const MutexLock lock(mu_);
+  if (File* file = Find(inode.id)) file->SetLength(inode.length, inode.version);
+}
+
+void KeptPages::Grown(InodeId inode, uint64_t end) {
+  const MutexLock lock(mu_);
+  if (File* file = Find(inode)) file->length = std::max(file->length, end);
+}
+
+void KeptPages::Stored(const meta::Inode& inode) {
+  const MutexLock lock(mu_);
+  if (File* file = Find(inode.id); file != nullptr && file->version + 1 == inode.version) ++file->version;
+}
+
+void KeptPages::Spoil(InodeId inode) {
+  const MutexLock lock(mu_);
+  if (File* file = Find(inode)) file->Spoil();
+}
+
+void KeptPages::NoteLost(uint64_t lost) {
+  const MutexLock lock(mu_);
+  if (lost <= lost_) return;
+  lost_ = lost;
+  for (auto& [id, file] : files_) file.Spoil();
 }
 
 }  // namespace curvefs::client

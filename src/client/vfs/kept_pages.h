@@ -1,14 +1,17 @@
-// KeptPages: whose pages in the kernel are still right, where other mounts change files too. Pages that the
-// kernel has of a file live on when it is opened again, if nobody else has changed its content since.
+// KeptPages: of which version of a file's content the kernel has pages, where other mounts change files too
+// (docs/adr/0027-open-files-follow-versions.md).
 //
-// The kernel drops a file's pages as it opens it, unless it is told to keep them. So from an open that was
-// told nothing on, all pages it has were read at the version of that open or at a later one; if the file has
-// that version still, they are of that version, and have what this mount has written and not yet stored.
-// Thread-safe.
+// The kernel drops a file's pages as it opens it, unless it is told to keep them, and whenever we say so.
+// From then on all that it has were read at the version of that moment or at a later one; if the file has
+// that version still, they are right, and have what this mount has written and not yet stored.
+//
+// A file is known from its first open until the kernel forgets it. Thread-safe.
 #pragma once
 
+#include <absl/container/flat_hash_map.h>
+
 #include <cstdint>
-#include <unordered_map>
+#include <optional>
 
 #include "base/ids.h"
 #include "base/mutex.h"
@@ -18,24 +21,52 @@ namespace curvefs::client {
 
 class KeptPages {
  public:
-  explicit KeptPages(size_t most = 100'000) : most_(most) {}  // files; of more, some are forgotten
-
-  // It is being opened, and has this version (meta::Inode) now. Whether the kernel may keep what it has.
-  bool Open(InodeId inode, uint64_t version, HandleId handle);
+  // Whether the kernel may keep what it has.
+  bool Open(const meta::Inode& inode, HandleId handle);
   // The kernel has asked for something with the handle: so it has seen the answer to that open.
   void Seen(InodeId inode, HandleId handle);
-  // Something is written past the kernel's pages.
+  void Close(InodeId inode);
   void Forget(InodeId inode);
 
+  // Of an open file: what the kernel must be brought to, if it may have pages of something else.
+  std::optional<Vfs::Content> Newer(const meta::Inode& inode);
+  void Reached(const Vfs::Content& content);
+  // The kernel learns that length by a reply.
+  void Told(const meta::Inode& inode);
+  // The kernel has written up to there.
+  void Grown(InodeId inode, uint64_t end);
+  // One commit of what went through the kernel's pages has left the file so.
+  void Stored(const meta::Inode& inode);
+
+  // The pages are wrong whatever the version: something was written past them, or has been let go of.
+  void Spoil(InodeId inode);
+  // As of MetaClient::Lost. When it grows all are spoiled: versions may come a second time.
+  void NoteLost(uint64_t lost);
+
  private:
-  struct Kept {
-    uint64_t version = 0;
-    HandleId opener = 0;   // whose open dropped the pages
-    bool dropped = false;  // that is over
+  static constexpr uint64_t kUnknown = ~uint64_t{0} - 1;
+  struct File {
+    uint64_t version = kUnknown;
+    HandleId dropper = 0;                     // whose open may not have dropped older pages yet
+    uint64_t length = 0, length_version = 0;  // the newest that the kernel was told
+    uint32_t opens = 0, spoiled = 0;          // how often
+
+    void Spoil() {
+      version = kUnknown;
+      length_version = 0;
+      ++spoiled;
+    }
+    void SetLength(uint64_t bytes, uint64_t at_version) {
+      if (at_version < length_version) return;  // overtaken
+      length = bytes;
+      length_version = at_version;
+    }
   };
-  const size_t most_;
+  File* Find(InodeId inode) CURVEFS_REQUIRES(mu_);
+
   Mutex mu_;  // a leaf
-  std::unordered_map<InodeId, Kept> kept_ CURVEFS_GUARDED_BY(mu_);
+  absl::flat_hash_map<InodeId, File> files_ CURVEFS_GUARDED_BY(mu_);
+  uint64_t lost_ CURVEFS_GUARDED_BY(mu_) = 0;
 };
 
 }  // namespace curvefs::client

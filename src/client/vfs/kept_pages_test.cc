@@ -8,50 +8,74 @@ namespace {
 constexpr InodeId kFile{5};
 constexpr HandleId kFirst{1}, kSecond{2}, kThird{3};
 
-TEST(KeptPages, AreKeptWhileTheFileIsTheSame) {
-  KeptPages pages;
-  EXPECT_FALSE(pages.Open(kFile, 7, kFirst)) << "whatever the kernel has, it is of an unknown version";
-  pages.Seen(kFile, kFirst);
-  EXPECT_TRUE(pages.Open(kFile, 7, kSecond));
-  EXPECT_TRUE(pages.Open(kFile, 7, kThird));
+meta::Inode At(uint64_t version, uint64_t length = 100) {
+  meta::Inode inode;
+  inode.id = kFile;
+  inode.version = version;
+  inode.length = length;
+  return inode;
 }
 
-TEST(KeptPages, AreDroppedOnceAnotherMountHasChangedTheFile) {
-  KeptPages pages;
-  pages.Open(kFile, 7, kFirst);
-  pages.Seen(kFile, kFirst);
-  EXPECT_FALSE(pages.Open(kFile, 8, kSecond));
-  pages.Seen(kFile, kSecond);
-  EXPECT_TRUE(pages.Open(kFile, 8, kThird));
-}
-
-TEST(KeptPages, AreNotCountedOnBeforeTheKernelHasDroppedTheOldOnes) {
-  KeptPages pages;
-  pages.Open(kFile, 7, kFirst);
-  EXPECT_FALSE(pages.Open(kFile, 7, kSecond)) << "the answer to the first open may be on its way";
-  pages.Seen(kFile, kFirst);
-  EXPECT_FALSE(pages.Open(kFile, 7, kThird)) << "now it is the second's";
-  pages.Seen(kFile, kThird);
-  EXPECT_TRUE(pages.Open(kFile, 7, kFirst));
-}
-
-TEST(KeptPages, AreNotCountedOnAfterAWritePastThem) {
-  KeptPages pages;
-  pages.Open(kFile, 7, kFirst);
-  pages.Seen(kFile, kFirst);
-  pages.Forget(kFile);
-  EXPECT_FALSE(pages.Open(kFile, 7, kSecond)) << "what was written may not be stored yet";
-}
-
-TEST(KeptPages, OfManyFilesSomeAreForgotten) {
-  KeptPages pages(10);
-  for (uint64_t i = 1; i <= 1'000; ++i) {
-    pages.Open(InodeId(i), 1, HandleId(i));
-    pages.Seen(InodeId(i), HandleId(i));
+class KeptPagesTest : public testing::Test {
+ protected:
+  KeptPagesTest() {
+    EXPECT_FALSE(pages_.Open(At(7), kFirst)) << "whatever the kernel has, it is of an unknown version";
+    pages_.Seen(kFile, kFirst);
   }
-  int kept = 0;
-  for (uint64_t i = 1; i <= 1'000; ++i) kept += pages.Open(InodeId(i), 1, HandleId(i)) ? 1 : 0;
-  EXPECT_LE(kept, 10);
+  KeptPages pages_;
+};
+
+TEST_F(KeptPagesTest, AreKeptWhileTheFileIsTheSameAndTheKernelKnowsIt) {
+  pages_.Close(kFile);
+  EXPECT_TRUE(pages_.Open(At(7), kSecond));
+  pages_.Close(kFile);
+  pages_.Forget(kFile);
+  EXPECT_FALSE(pages_.Open(At(7), kThird));
+}
+
+TEST_F(KeptPagesTest, AreNotCountedOnBeforeTheKernelHasDroppedTheOldOnes) {
+  pages_.Close(kFile);
+  EXPECT_FALSE(pages_.Open(At(8), kFirst));
+  EXPECT_FALSE(pages_.Open(At(8), kSecond)) << "the answer to the first open may be on its way";
+  pages_.Seen(kFile, kSecond);
+  EXPECT_TRUE(pages_.Open(At(8), kThird));
+}
+
+TEST_F(KeptPagesTest, OfAnOpenFileAreOldUntilTheyAreSaidToBeDropped) {
+  EXPECT_FALSE(pages_.Newer(At(7)));
+  EXPECT_FALSE(pages_.Open(At(8), kSecond));
+  pages_.Told(At(8));
+  pages_.Reached(pages_.Newer(At(8)).value());
+  EXPECT_FALSE(pages_.Newer(At(8)));
+}
+
+TEST_F(KeptPagesTest, OwnCommitsHideNoOthers) {
+  pages_.Stored(At(8));
+  EXPECT_FALSE(pages_.Newer(At(8)));
+  pages_.Stored(At(10));
+  EXPECT_TRUE(pages_.Newer(At(10)));
+}
+
+TEST_F(KeptPagesTest, WhatIsSpoiledWhileTheyAreDroppedStaysSo) {
+  const auto content = pages_.Newer(At(8)).value();
+  pages_.Spoil(kFile);
+  pages_.Reached(content);
+  EXPECT_TRUE(pages_.Newer(At(8)));
+  EXPECT_FALSE(pages_.Open(At(8), kSecond));
+}
+
+TEST_F(KeptPagesTest, VersionsMeanNothingAfterChangesWereLost) {
+  pages_.NoteLost(1);
+  pages_.Reached(pages_.Newer(At(7)).value());
+  pages_.NoteLost(1);
+  EXPECT_FALSE(pages_.Newer(At(7)));
+}
+
+TEST_F(KeptPagesTest, AFileIsCutIfItIsShorterAndNewerThanTheKernelWasTold) {
+  EXPECT_TRUE(pages_.Newer(At(8, 50)).value().cut);
+  pages_.Told(At(9, 60));
+  EXPECT_FALSE(pages_.Newer(At(8, 50)).value().cut);
+  EXPECT_FALSE(pages_.Newer(At(10, 70)).value().cut);
 }
 
 }  // namespace

@@ -74,27 +74,13 @@ bool Vfs::Core::ReleaseLocks(InodeId id, const std::function<bool(const meta::Fi
   return meta.ReleaseLocks(id, which);
 }
 
-std::optional<Vfs::Content> Vfs::NewerContent(InodeId id, HandleId handle) {
-  const auto file = core_->files.Find(handle);
-  const auto inode = core_->meta.GetInode(id);
-  if (!file || !inode) return Content();  // in doubt it is
-  const bool newer = !core_->shown.OnlyOwnChanges(id, file->pages_version, inode->version);
-  // The length is told by the last byte, which must not come over what its holder here is writing.
-  const auto guards_end = [&](const meta::FileLock& held) {
-    return held.handle != handle && held.type == meta::LockType::kWrite && held.begin < inode->length &&
-           held.last >= inode->length - 1;
-  };
-  if (newer && inode->length > file->kernel_length)
-    return Content{inode->version, core_->meta.HoldsLock(id, guards_end) ? 0 : inode->length};
-  file->kernel_length = inode->length;
-  return newer ? std::optional(Content{inode->version}) : std::nullopt;
+std::optional<Vfs::Content> Vfs::NewerContent(const meta::Inode& now) {
+  core_->pages.NoteLost(core_->meta.Lost());
+  return core_->pages.Newer(now);
 }
 
-void Vfs::KernelHas(HandleId handle, const Content& content) {
-  const auto file = core_->files.Find(handle);
-  if (!file) return;
-  file->pages_version = content.version;
-  if (content.grown_to > 0) file->kernel_length = content.grown_to;
+void Vfs::KernelHas(const Content& content) {
+  core_->pages.Reached(content);
 }
 
 void Vfs::Core::LetGo(InodeId id, Code why) {
@@ -104,12 +90,11 @@ void Vfs::Core::LetGo(InodeId id, Code why) {
     return Status();
   });
   Dropped(id);
-  pages.Forget(id);
-  shown.Dropped(id);
+  pages.Spoil(id);
 }
 
 void Vfs::Core::LostLock(InodeId id) {
-  if (data.DirtyEnd(id) == 0) return pages.Forget(id);
+  if (data.DirtyEnd(id) == 0) return pages.Spoil(id);
   Log(LogLevel::kError, "what was written last to inode " + std::to_string(id.value) +
                             " is dropped: the lock on it was lost, since this mount was silent for too long");
   LetGo(id, Code::kIo);

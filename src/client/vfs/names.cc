@@ -71,6 +71,7 @@ bool Vfs::NamesComeByThemselves(InodeId parent, std::string_view name) {
 
 void Vfs::Forget(InodeId inode, uint64_t count) {
   Core& c = *core_;
+  if (c.meta.shared()) c.pages.Forget(inode);
   bool reclaim = c.refs.DropLookups(inode, count);
   if (VirtualFiles::IsVirtual(inode)) {
     c.virtuals.Forget(inode);

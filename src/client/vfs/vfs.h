@@ -201,14 +201,16 @@ class Vfs {
   // through it.
   Status SetLock(InodeId inode, HandleId handle, meta::FileLock lock);
   Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& wanted);
-  // For who has got a lock: what is stored of the file, if the kernel may have pages of something older. They
-  // are to be dropped then, and that is to be said.
+  // Before an open file is read or locked. `now`: as of GetAttr. If the kernel may have pages of something
+  // else they are to be dropped, and that is to be said.
   struct Content {
-    uint64_t version = 0;
-    uint64_t grown_to = 0;  // its length, if the kernel may take it for shorter
+    InodeId inode;
+    uint64_t version = 0, length = 0;
+    bool cut = false;      // the kernel takes it for longer
+    uint32_t spoiled = 0;  // of KeptPages
   };
-  std::optional<Content> NewerContent(InodeId inode, HandleId handle);
-  void KernelHas(HandleId handle, const Content& content);
+  std::optional<Content> NewerContent(const meta::Inode& now);
+  void KernelHas(const Content& content);
   // A process has closed a descriptor of the file: all that fcntl(2) got for it goes. Whether there was any.
   bool ReleaseLocks(InodeId inode, uint64_t owner);
   // A part of a request to the file .control, as it was written.
@@ -242,8 +244,9 @@ class Vfs {
   // `watcher` is called with each directory that changes without the kernel having asked for it. Null: nobody
   // is told any more; returns when no call is under way.
   void Watch(std::function<void(InodeId)> watcher);
-  // As of MetaClient.
+  // For how long the kernel may rely on attributes that it is about to be told.
   Duration AttributesHold(const meta::Inode& inode);
+  // As of MetaClient.
   bool PlaceHolds(InodeId parent, std::string_view name, InodeId dir);
   void WatchAttributes(AttributeWatcher watcher);
   // How much lies below a directory, with what is not stored yet. The first time it reads all inodes.

@@ -116,7 +116,7 @@ Result<std::vector<MetaChunkIndex::Appended>> MetaChunkIndex::Append(std::vector
       appended.push_back(Fail(why));
       continue;
     }
-    shown_.OwnChange(reply->inode);
+    pages_.Stored(reply->inode);
     if (requests[i].written) written_.Stored(requests[i].inode, *requests[i].written);
     if (kept_back_ != nullptr)
       kept_back_->Changed(requests[i].inode, reply->inode.length, 1, reply->inode.version);
@@ -175,7 +175,7 @@ Result<meta::Inode> Vfs::Core::Attributes(InodeId id) {
   const Dirty dirty = DirtyOf(id);
   CURVEFS_TRY(meta::Inode inode, meta.GetInode(id));
   ApplyDirty(&inode, dirty);
-  Show(&inode);
+  ShowBlocks(&inode);
   return inode;
 }
 
@@ -269,7 +269,7 @@ Entry Vfs::Core::MakeEntry(meta::Inode inode, bool maybe_dirty) {
     if (auto again = meta.GetInode(inode.id)) inode = *std::move(again);
     ApplyDirty(&inode, dirty);
   }
-  Show(&inode);
+  ShowBlocks(&inode);
   return {std::move(inode), true};
 }
 
@@ -340,7 +340,7 @@ Result<meta::Inode> Vfs::Core::Truncate(meta::SetAttrRequest request) {
     do {  // a file of very many records takes several steps
       reply = meta.SetAttributes(request);
       if (!reply) return reply.error();
-      shown.OwnChange(*reply);
+      pages.Told(*reply);
       ++steps;
     } while (reply->length > size);
     if (waiting) late.Settled(request.inode, *waiting);
@@ -429,13 +429,8 @@ Result<Opened> Vfs::Core::MakeOpened(InodeId inode, int flags) {
 Result<Opened> Vfs::Core::MakeOpenedFile(const meta::Inode& inode, int flags) {
   CURVEFS_TRY(Opened opened, MakeOpened(inode.id, flags));
   if (!meta.shared()) return opened;
-  opened.keep_cache = pages.Open(inode.id, inode.version, opened.handle);
-  const auto file = files.Find(opened.handle);
-  file->pages_version = inode.version;
-  file->kernel_length = inode.length;
-  meta::Inode seen = inode;
-  ApplyDirty(&seen, DirtyOf(inode.id));
-  shown.Open(seen);
+  pages.NoteLost(meta.Lost());
+  opened.keep_cache = pages.Open(inode, opened.handle);
   return opened;
 }
 

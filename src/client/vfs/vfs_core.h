@@ -14,7 +14,6 @@
 #include "base/mutex.h"
 #include "client/vfs/kept_pages.h"
 #include "client/vfs/late_attributes.h"
-#include "client/vfs/shown_times.h"
 #include "client/vfs/trash.h"
 #include "client/vfs/vfs.h"
 #include "client/vfs/virtual_names.h"
@@ -109,11 +108,9 @@ struct OpenFile {
   InodeId inode;
   int flags = 0;
   data::ReadStream stream;
-  std::atomic<uint64_t> lost_told = 0;      // of MetaClient::Lost
-  std::atomic<Code> refused = Code::kOk;    // why data of the file were let go of, until fsync has said so
-  std::atomic<SteadyTime> plain_until{};    // it had no capabilities lately
-  std::atomic<uint64_t> pages_version = 0;  // of the content: the kernel has no older pages
-  std::atomic<uint64_t> kernel_length = 0;  // it has known the file to be so long
+  std::atomic<uint64_t> lost_told = 0;    // of MetaClient::Lost
+  std::atomic<Code> refused = Code::kOk;  // why data of the file were let go of, until fsync has said so
+  std::atomic<SteadyTime> plain_until{};  // it had no capabilities lately
   std::atomic<bool> cut = false;  // the file was emptied when it was opened: its new content follows soon
 };
 
@@ -151,9 +148,7 @@ class OpenFiles {
     for (Shard& s : shards_) {
       MutexLock lock(s.mu);
       for (auto& [id, file] : s.files) {
-        if (file->inode != inode) continue;
-        file->pages_version = ~uint64_t{0};  // they have what was dropped
-        if ((file->flags & O_ACCMODE) != O_RDONLY) file->refused = code;
+        if (file->inode == inode && (file->flags & O_ACCMODE) != O_RDONLY) file->refused = code;
       }
     }
   }
@@ -196,11 +191,11 @@ class MetaChunkIndex final : public data::ChunkIndex {
  public:
   // `kept_back`: may be null. `lost`: what was written to that file is worth nothing any more, since others
   // have changed it.
-  MetaChunkIndex(MetaClient& meta, WrittenTimes& written, ShownTimes& shown, LateAttributes& late,
+  MetaChunkIndex(MetaClient& meta, WrittenTimes& written, KeptPages& pages, LateAttributes& late,
                  KeptBack* kept_back, std::function<void(InodeId)> lost)
       : meta_(meta),
         written_(written),
-        shown_(shown),
+        pages_(pages),
         late_(late),
         kept_back_(kept_back),
         lost_(std::move(lost)) {}
@@ -224,7 +219,7 @@ class MetaChunkIndex final : public data::ChunkIndex {
   std::optional<uint64_t> Followed(InodeId inode);
   MetaClient& meta_;
   WrittenTimes& written_;
-  ShownTimes& shown_;
+  KeptPages& pages_;
   LateAttributes& late_;
   KeptBack* const kept_back_;
   const std::function<void(InodeId)> lost_;
@@ -287,11 +282,10 @@ struct Vfs::Core {
         options(std::move(v)),
         layout(d.layout),
         clock(c),
-        index(m, written, shown, late, options.kept_back,
+        index(m, written, pages, late, options.kept_back,
               [this](InodeId id) {
                 files.Refuse(id, Code::kIo);
-                pages.Forget(id);
-                shown.Dropped(id);
+                pages.Spoil(id);
               }),
         data(index, o, d),
         trash(m, c, options.read_only ? Duration() : options.trash, options.control_uid,
@@ -307,7 +301,6 @@ struct Vfs::Core {
   const Layout layout;
   const Clock& clock;
   WrittenTimes written;
-  ShownTimes shown;
   LateAttributes late;
   OpenFiles files;
   KeptPages pages;  // where others change files too
@@ -342,11 +335,6 @@ struct Vfs::Core {
     constexpr uint64_t kOneBlock = 512;
     if (options.kernel_times && inode->is_file() && inode->bytes == 0 && refs.HasWriters(inode->id))
       inode->bytes = kOneBlock;
-  }
-  // The last step of attributes on their way to the kernel.
-  void Show(meta::Inode* inode) {
-    ShowBlocks(inode);
-    if (meta.shared() && inode->is_file()) inode->mtime = shown.Show(*inode);
   }
   // The inode's length, space, times, owner and mode as a reader sees them now.
   void ApplyDirty(meta::Inode* inode, const Dirty& dirty) const {
