@@ -207,6 +207,9 @@ Result<std::optional<meta::FileLock>> Vfs::LockConflict(InodeId inode, const met
 std::optional<Vfs::Content> Vfs::NewerContent(const meta::Inode&) {
   return std::nullopt;
 }
+bool Vfs::CutSince(const Content&) {
+  return false;
+}
 void Vfs::KernelHas(const Content&) {}
 bool Vfs::ReleaseLocks(InodeId inode, uint64_t owner) {
   Note("release_locks", inode, owner);

@@ -13,6 +13,7 @@ CacheTimes Handlers::TimesOf(const Exchange& x, const meta::Inode& inode, std::s
   CacheTimes times = options_.times;
   if (!options_.shared) return times;
   const Duration hold = vfs_.AttributesHold(inode);
+  if (times.attr > Duration() && inode.is_file() && vfs_.NewerContent(inode)) times.attr = {};
   const bool place = hold > Duration() && !name.empty() && inode.is_dir() &&
                      vfs_.PlaceHolds(x.request.inode, name, inode.id);
   const Duration time = attributes_.Give(x.begun, inode.id, hold, place);

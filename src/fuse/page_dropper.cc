@@ -15,6 +15,7 @@ void PageDropper::Post(int fd, InodeId inode, std::function<void()> answer) {
 
 void PageDropper::Renew(int fd, const client::Vfs::Content& content, std::function<void()> answer) {
   Post(fd, content.inode, [this, fd, content, answer = std::move(answer)] {
+    if (vfs_.CutSince(content)) return answer();
     RaiseLength(fd, content.inode, content.length);  // not before: the old last page ends in zeros
     vfs_.KernelHas(content);
     answer();

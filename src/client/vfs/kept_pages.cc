@@ -11,14 +11,11 @@ KeptPages::File* KeptPages::Find(InodeId inode) {
 
 bool KeptPages::Open(const meta::Inode& inode, HandleId handle) {
   const MutexLock lock(mu_);
-  File& file = files_[inode.id];
+  File& file = files_.try_emplace(inode.id, File{.length = inode.length}).first->second;
   const bool keep = file.version == inode.version && file.dropper == 0;
   if (!keep) file.dropper = handle;
   // Who has it open already would not wait for this open to drop the pages.
-  if (++file.opens == 1) {
-    file.version = inode.version;
-    file.SetLength(inode.length, inode.version);
-  }
+  if (++file.opens == 1) file.version = inode.version;
   return keep;
 }
 
@@ -48,17 +45,28 @@ std::optional<Vfs::Content> KeptPages::Newer(const meta::Inode& inode) {
                       .spoiled = file->spoiled};
 }
 
+bool KeptPages::CutSince(const Vfs::Content& content) {
+  const MutexLock lock(mu_);
+  const File* file = Find(content.inode);
+  return file != nullptr && file->length_version > content.version && file->length < content.length;
+}
+
 void KeptPages::Reached(const Vfs::Content& content) {
   const MutexLock lock(mu_);
   File* file = Find(content.inode);
-  if (file == nullptr || file->spoiled != content.spoiled) return;
-  file->version = content.version;
-  if (content.length >= file->length) file->SetLength(content.length, content.version);
+  if (file == nullptr) return;
+  if (file->spoiled == content.spoiled) file->version = content.version;
+  if (content.length <= file->length) return;
+  file->length = content.length;
+  file->length_version = content.version;
 }
 
 void KeptPages::Told(const meta::Inode& inode) {
   const MutexLock lock(mu_);
-  if (File* file = Find(inode.id)) file->SetLength(inode.length, inode.version);
+  File* file = Find(inode.id);
+  if (file == nullptr || inode.version < file->length_version) return;
+  file->length = inode.length;
+  file->length_version = inode.version;
 }
 
 void KeptPages::Grown(InodeId inode, uint64_t end) {

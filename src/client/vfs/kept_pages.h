@@ -30,6 +30,7 @@ class KeptPages {
 
   // Of an open file: what the kernel must be brought to, if it may have pages of something else.
   std::optional<Vfs::Content> Newer(const meta::Inode& inode);
+  bool CutSince(const Vfs::Content& content);
   void Reached(const Vfs::Content& content);
   // The kernel learns that length by a reply.
   void Told(const meta::Inode& inode);
@@ -47,19 +48,15 @@ class KeptPages {
   static constexpr uint64_t kUnknown = ~uint64_t{0} - 1;
   struct File {
     uint64_t version = kUnknown;
-    HandleId dropper = 0;                     // whose open may not have dropped older pages yet
-    uint64_t length = 0, length_version = 0;  // the newest that the kernel was told
-    uint32_t opens = 0, spoiled = 0;          // how often
+    HandleId dropper = 0;                    // whose open may not have dropped older pages yet
+    uint64_t length = 0;                     // the newest that the kernel was told
+    std::optional<uint64_t> length_version;  // none: any is newer
+    uint32_t opens = 0, spoiled = 0;         // how often
 
     void Spoil() {
       version = kUnknown;
-      length_version = 0;
+      length_version.reset();
       ++spoiled;
-    }
-    void SetLength(uint64_t bytes, uint64_t at_version) {
-      if (at_version < length_version) return;  // overtaken
-      length = bytes;
-      length_version = at_version;
     }
   };
   File* Find(InodeId inode) CURVEFS_REQUIRES(mu_);

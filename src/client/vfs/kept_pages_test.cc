@@ -78,5 +78,24 @@ TEST_F(KeptPagesTest, AFileIsCutIfItIsShorterAndNewerThanTheKernelWasTold) {
   EXPECT_FALSE(pages_.Newer(At(10, 70)).value().cut);
 }
 
+TEST_F(KeptPagesTest, ALengthThatWasRaisedTooLateCountsAsTheKernels) {
+  const auto content = pages_.Newer(At(8)).value();
+  pages_.Told(At(9, 0));
+  EXPECT_TRUE(pages_.CutSince(content));
+  pages_.Reached(content);
+  EXPECT_TRUE(pages_.Newer(At(9, 0)).value().cut);
+}
+
+TEST(KeptPages, ANewFileIsCutWhenItsWritesAreLetGoOf) {
+  KeptPages pages;
+  pages.Open(At(0, 0), kFirst);
+  pages.Told(At(0, 0));
+  pages.Grown(kFile, 1000);
+  pages.Close(kFile);
+  pages.Open(At(0, 0), kSecond);
+  pages.Spoil(kFile);
+  EXPECT_TRUE(pages.Newer(At(0, 0)).value().cut);
+}
+
 }  // namespace
 }  // namespace curvefs::client

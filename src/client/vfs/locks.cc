@@ -79,6 +79,10 @@ std::optional<Vfs::Content> Vfs::NewerContent(const meta::Inode& now) {
   return core_->pages.Newer(now);
 }
 
+bool Vfs::CutSince(const Content& content) {
+  return core_->pages.CutSince(content);
+}
+
 void Vfs::KernelHas(const Content& content) {
   core_->pages.Reached(content);
 }

@@ -210,6 +210,7 @@ class Vfs {
     uint32_t spoiled = 0;  // of KeptPages
   };
   std::optional<Content> NewerContent(const meta::Inode& now);
+  bool CutSince(const Content& content);  // the kernel has been told a newer, lower length
   void KernelHas(const Content& content);
   // A process has closed a descriptor of the file: all that fcntl(2) got for it goes. Whether there was any.
   bool ReleaseLocks(InodeId inode, uint64_t owner);
