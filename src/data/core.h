@@ -167,9 +167,7 @@ struct DataCache::Core {
   std::vector<Segment> NotYetStored(InodeId inode, Range range) const;
   bool Anticipate(InodeId inode, Range range, uint64_t length, ReadStream* stream);
   void ReadFilesAhead(InodeId inode, const meta::ChunkRecord& first);
-  void ReadStridesAhead(InodeId inode, uint64_t begin, uint64_t n, uint64_t length, const ReadStream& stream);
-  uint64_t ShareOfCache(ReadStream& stream, uint64_t read_bytes);
-  void ReadAhead(InodeId inode, Range range, uint64_t length, ReadStream& stream);
+  void ReadAhead(InodeId inode, Range range, ReadStream& stream);
   Result<uint64_t> Seek(InodeId inode, uint64_t offset, uint64_t length, bool data);
 
   // compact.cc
@@ -207,7 +205,7 @@ struct DataCache::Core {
   struct {
     std::atomic<uint64_t> object{0}, first{0}, last{0};
   } file_stream;
-  std::atomic<uint64_t> streamed_bytes{0};  // by all sequential readers
+  std::atomic<uint64_t> streamed_bytes{0};  // through any ReadStream
   ReadCache read_cache;
   Outage outage;
   Workers putters;

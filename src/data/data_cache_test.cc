@@ -410,28 +410,11 @@ TEST_F(DataCacheTest, SequentialReadsFetchEachObjectOnce) {
   ASSERT_TRUE(cache_->Flush(kFile, false).ok());
   ReadStream stream;
   std::string got;
+  while (got.size() < kBlockSize) got += Read(got.size(), 128 << 10, &stream);
+  EXPECT_TRUE(test::Eventually([&] { return objects_.read_bytes() >= bytes.size(); })) << "read ahead";
   while (got.size() < bytes.size()) got += Read(got.size(), 128 << 10, &stream);
   EXPECT_TRUE(got == bytes);
   EXPECT_LE(objects_.reads(), 6u) << "the first read, then each object whole";
-  EXPECT_GE(stream.prefetched_to, bytes.size());
-}
-
-TEST_F(DataCacheTest, ReadersShareTheCacheThatIsReadAheadInto) {
-  constexpr uint64_t kReaders = 4, kEach = 8 * kBlockSize, kStep = kBlockSize / 4;
-  options_.readahead_bytes = options_.read_cache_bytes = 16 * kBlockSize;
-  Start();
-  const std::string block = Pattern(kBlockSize);
-  for (uint64_t at = 0; at < kReaders * kEach; at += kBlockSize) ASSERT_TRUE(Write(at, block).ok());
-  ASSERT_TRUE(cache_->Flush(kFile, false).ok());
-  ReadStream streams[kReaders];
-  for (uint64_t at = 0; at < kEach / 2; at += kStep) {
-    for (uint64_t i = 0; i < kReaders; ++i) Read(i * kEach + at, kStep, &streams[i]);
-  }
-  for (uint64_t i = 0; i < kReaders; ++i) {
-    const uint64_t ahead = streams[i].prefetched_to - (i * kEach + kEach / 2);
-    EXPECT_GE(ahead, kBlockSize);
-    EXPECT_LT(ahead, options_.read_cache_bytes / kReaders);
-  }
 }
 
 TEST_F(DataCacheTest, StridedReadersAreReadAheadOf) {
@@ -464,7 +447,6 @@ TEST_F(DataCacheTest, WhatASequentialReaderHasPassedMakesRoomFirst) {
   ASSERT_TRUE(cache_->Flush(kFile, false).ok());
   ReadStream stream;
   for (uint64_t at = 0; at < kBlocks * kBlockSize; at += kBlockSize / 2) Read(at, kBlockSize / 2, &stream);
-  EXPECT_EQ(stream.prefetched_to, kBlocks * kBlockSize);
   EXPECT_LE(cache_->stats().read_cache_bytes, 10 * kBlockSize) << "of a limit of 64 blocks";
   EXPECT_LE(objects_.reads(), kBlocks + 1);
 }

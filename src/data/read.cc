@@ -11,15 +11,9 @@ namespace curvefs::data {
 namespace {
 
 constexpr uint64_t kReadWhole = 128 << 10;  // objects up to this size are read whole, and cached
-// Requests of one sequential reader may overtake one another by so many of their size, and a little.
-constexpr uint64_t kOvertaking = 4;
-constexpr uint64_t kOutOfOrder = 64 << 10;
-constexpr uint32_t kStridesFrom = 2;  // equal distances in a row that make a reader strided
-constexpr int64_t kStridesAhead = 4;
-constexpr uint32_t kSequentialFrom = 2;    // reads in a row that make a reader sequential
-constexpr uint64_t kNextFileWithin = 4;    // inode ids: directories, and files without objects, lie between
-constexpr uint64_t kFilesInOrderFrom = 4;  // of one object
-constexpr uint64_t kSharedAhead = 4;       // objects
+constexpr uint64_t kNextFileWithin = 4;     // inode ids: directories, and files without objects, lie between
+constexpr uint64_t kFilesInOrderFrom = 4;   // of one object
+constexpr uint64_t kSharedAhead = 4;        // objects
 constexpr int kMaxAttempts = 5;
 constexpr Duration kFirstLook =
     std::chrono::milliseconds(10);  // for an object that is to come; doubled up to
@@ -47,23 +41,6 @@ void AddUnder(const DirtyMap& map, Range range, std::vector<Segment>* segments) 
   if (more.empty()) return;
   std::ranges::move(more, std::back_inserter(*segments));
   std::ranges::sort(*segments, {}, &Segment::offset);
-}
-
-// Notes a read; whether the reader goes through the file in order.
-bool IsSequential(ReadStream& stream, Range range) {
-  const uint64_t next = stream.next_offset.load(std::memory_order_relaxed);
-  const uint64_t tolerance = kOutOfOrder + kOvertaking * range.size();
-  if (range.begin > next + tolerance || range.begin + tolerance < next) {
-    const auto stride = static_cast<int64_t>(range.begin - stream.run_begin.exchange(range.begin));
-    stream.strides = stream.stride.exchange(stride) == stride ? stream.strides + 1 : 0;
-    stream.run = 1;
-    stream.prefetched_to = 0;
-    stream.lately_bytes = 0;
-    stream.next_offset = range.end;
-    return false;
-  }
-  if (range.end > next) stream.next_offset = range.end;
-  return stream.run.fetch_add(1) + 1 >= kSequentialFrom;
 }
 
 // A missing object must not be taken for a missing inode. kStale: look the records up again.
@@ -179,16 +156,13 @@ Result<BufferList> DataCache::Core::ReadOnce(InodeId inode, Range range, bool se
 // pattern, so that objects are worth reading whole.
 bool DataCache::Core::Anticipate(InodeId inode, Range range, uint64_t length, ReadStream* stream) {
   if (stream == nullptr) return false;
-  const uint64_t run_begin = stream->run_begin.load(std::memory_order_relaxed);
-  const uint64_t run_end = stream->next_offset.load(std::memory_order_relaxed);
-  if (IsSequential(*stream, range)) {
-    ReadAhead(inode, range, length, *stream);
-    return true;
+  const auto advice =
+      stream->Note(range, streamed_bytes.fetch_add(range.size()),
+                   {layout.block_size, options.readahead_bytes, options.read_cache_bytes / 2});
+  for (const Range& ahead : advice.fetch) {
+    if (ahead.begin < length) ReadAhead(inode, {ahead.begin, std::min(ahead.end, length)}, *stream);
   }
-  // For less than that of each object it is not worth reading them whole.
-  if (stream->strides < kStridesFrom || run_end - run_begin < kReadWhole) return false;
-  ReadStridesAhead(inode, range.begin, run_end - run_begin, length, *stream);
-  return true;
+  return advice.whole_objects;
 }
 
 Result<BufferList> DataCache::Core::Read(InodeId inode, uint64_t offset, size_t n, uint64_t length,
@@ -232,40 +206,15 @@ Result<BufferList> DataCache::Core::AwaitObjects(InodeId inode, Range range, boo
   }
 }
 
-// What is read ahead must stay until it is wanted: half of the cache is shared out by how fast readers are.
-uint64_t DataCache::Core::ShareOfCache(ReadStream& stream, uint64_t read_bytes) {
-  const uint64_t before = streamed_bytes.fetch_add(read_bytes);
-  const uint64_t own = stream.lately_bytes += read_bytes;
-  if (own == read_bytes) stream.all_before = before;
-  const uint64_t all = std::max(own, before + read_bytes - std::min(before, stream.all_before.load()));
-  if (own > options.readahead_bytes) {  // what is past fades
-    stream.lately_bytes = own / 2;
-    stream.all_before = before + read_bytes - all / 2;
-  }
-  return static_cast<uint64_t>(static_cast<double>(options.read_cache_bytes / 2) * static_cast<double>(own) /
-                               static_cast<double>(all));
-}
-
-// Asks for the objects after `range` in the background: first one block, twice as much with each read that
-// follows.
-void DataCache::Core::ReadAhead(InodeId inode, Range range, uint64_t length, ReadStream& stream) {
-  const uint32_t run = stream.run.load(std::memory_order_relaxed);
-  const uint64_t window =
-      std::min({options.readahead_bytes, layout.block_size << std::min<uint32_t>(run - kSequentialFrom, 8),
-                std::max(ShareOfCache(stream, range.size()), layout.block_size * 3 / 2)});
-  // Whole blocks, each as soon as the window reaches its end.
-  const uint64_t to = std::min(length, (range.end + window) / layout.block_size * layout.block_size);
-  const uint64_t from = std::max(range.end, stream.prefetched_to.load(std::memory_order_relaxed));
-  if (from >= to) return;
-  auto records = index.Records(inode, from, to - from);
+// Asks for the objects under `range` in the background.
+void DataCache::Core::ReadAhead(InodeId inode, Range range, ReadStream& stream) {
+  auto records = index.Records(inode, range.begin, range.size());
   if (!records) return;  // the read itself will say so
-  for (const Piece& p : Resolve(*records, from, to - from)) {
+  for (const Piece& p : Resolve(*records, range.begin, range.size())) {
     if (p.record < 0) continue;
     const auto& r = (*records)[static_cast<size_t>(p.record)];
-    if (r.in_object() && !read_cache.Prefetch(RefOf(NameOf(r), r))) return;
-    stream.prefetched_to = p.end();
+    if (r.in_object() && !read_cache.Prefetch(RefOf(NameOf(r), r))) return stream.NotFetched(p.offset);
   }
-  stream.prefetched_to = to;
 }
 
 // Whoever reads small files in the order in which they were made will want the objects that were made next.
@@ -285,24 +234,6 @@ void DataCache::Core::ReadFilesAhead(InodeId inode, const meta::ChunkRecord& fir
     const auto records = index.Records(later, 0, 1);
     if (records && !records->empty() && IsShared(layout, records->front()))
       (void)read_cache.Prefetch(RefOf(NameOf(records->front()), records->front()));
-  }
-}
-
-// Asks for the objects under the next runs, each of `n` bytes.
-void DataCache::Core::ReadStridesAhead(InodeId inode, uint64_t begin, uint64_t n, uint64_t length,
-                                       const ReadStream& stream) {
-  const int64_t stride = stream.stride.load(std::memory_order_relaxed);
-  for (int64_t i = 1; i <= kStridesAhead; ++i) {
-    const int64_t at = static_cast<int64_t>(begin) + i * stride;
-    if (at < 0 || static_cast<uint64_t>(at) >= length) return;
-    const auto from = static_cast<uint64_t>(at);
-    auto records = index.Records(inode, from, n);
-    if (!records) return;  // the read itself will say so
-    for (const Piece& p : Resolve(*records, from, n)) {
-      if (p.record < 0) continue;
-      const auto& r = (*records)[static_cast<size_t>(p.record)];
-      if (r.in_object() && !read_cache.Prefetch(RefOf(NameOf(r), r))) return;
-    }
   }
 }
 

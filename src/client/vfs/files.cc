@@ -124,7 +124,7 @@ Result<BufferList> Vfs::Read(InodeId id, HandleId handle, uint64_t offset, size_
   c.ApplyDirty(&inode, dirty);
   auto file = c.files.Find(handle);
   if (file && (file->flags & (O_ACCMODE | O_NOATIME)) == O_RDWR) c.Accessed(inode);  // see Open
-  CURVEFS_TRY(BufferList data, c.data.Read(id, offset, n, inode.length, file ? &file->stream : nullptr));
+  CURVEFS_TRY(BufferList data, c.data.Read(id, offset, n, inode.length, c.refs.StreamOf(id).get()));
   c.bytes_read.fetch_add(TotalSize(data), std::memory_order_relaxed);
   return data;
 }

@@ -68,6 +68,16 @@ class InodeRefs {
     auto it = s.refs.find(inode);
     return it != s.refs.end() && it->second.writers > 0;
   }
+  // One for all handles: they share the kernel's pages, so each sees only some of a reader's requests. Null
+  // if none is open.
+  std::shared_ptr<data::ReadStream> StreamOf(InodeId inode) {
+    Shard& s = shard(inode);
+    MutexLock lock(s.mu);
+    if (auto it = s.refs.find(inode); it == s.refs.end() || it->second.opens == 0) return nullptr;
+    auto& stream = s.streams[inode];
+    if (!stream) stream = std::make_shared<data::ReadStream>();
+    return stream;
+  }
   size_t size() {
     size_t n = 0;
     for (auto& s : shards_) {
@@ -87,6 +97,7 @@ class InodeRefs {
   struct alignas(64) Shard {
     Mutex mu;
     absl::flat_hash_map<InodeId, Ref> refs CURVEFS_GUARDED_BY(mu);
+    absl::flat_hash_map<InodeId, std::shared_ptr<data::ReadStream>> streams CURVEFS_GUARDED_BY(mu);
   };
   template <typename F>
   bool Drop(InodeId inode, F&& f) {
@@ -95,6 +106,7 @@ class InodeRefs {
     auto it = s.refs.find(inode);
     if (it == s.refs.end()) return false;
     f(it->second);
+    if (it->second.opens == 0) s.streams.erase(inode);
     if (it->second.lookups > 0 || it->second.opens > 0) return false;
     bool orphan = it->second.orphan;
     s.refs.erase(it);
@@ -107,7 +119,6 @@ class InodeRefs {
 struct OpenFile {
   InodeId inode;
   int flags = 0;
-  data::ReadStream stream;
   std::atomic<uint64_t> lost_told = 0;    // of MetaClient::Lost
   std::atomic<Code> refused = Code::kOk;  // why data of the file were let go of, until fsync has said so
   std::atomic<SteadyTime> plain_until{};  // it had no capabilities lately

@@ -1,0 +1,85 @@
+#include "data/read_stream.h"
+
+#include <gtest/gtest.h>
+
+#include <random>
+
+namespace curvefs::data {
+namespace {
+
+constexpr uint64_t kMiB = 1 << 20, kGiB = 1 << 30;
+constexpr ReadStream::Limits kLimits{
+    .block_bytes = 4 * kMiB, .ahead_bytes = 32 * kMiB, .shared_bytes = 64 * kMiB};
+
+class ReadStreamTest : public testing::Test {
+ protected:
+  // In requests of a MiB at most. Returns up to where it was last advised to fetch, or 0.
+  uint64_t Read(uint64_t begin, uint64_t n) {
+    uint64_t to = 0;
+    for (uint64_t at = begin; at < begin + n; at += kMiB) {
+      const Range read{at, std::min(begin + n, at + kMiB)};
+      const auto advice = stream_.Note(read, read_, kLimits);
+      read_ += read.size();
+      whole_ = advice.whole_objects;
+      for (const Range& range : advice.fetch) {
+        fetched_ += range.size();
+        to = range.end;
+      }
+    }
+    return to;
+  }
+  ReadStream stream_;
+  uint64_t read_ = 0, fetched_ = 0;
+  bool whole_ = false;
+};
+
+TEST_F(ReadStreamTest, WhoBeginsAtTheStartIsSoonReadAheadOfInFull) {
+  EXPECT_EQ(Read(0, 4 * kMiB), 4 * kMiB + kLimits.ahead_bytes);
+}
+
+TEST_F(ReadStreamTest, MegabytesHereAndThereFetchLittleElse) {
+  std::mt19937 random(1);
+  for (const uint64_t n : {2 * kMiB, 8 * kMiB, 16 * kMiB}) {
+    for (int i = 0; i < 100; ++i) Read(random() % 100'000 * kMiB, n);
+    EXPECT_LT(fetched_, read_ / 20) << n;
+  }
+}
+
+TEST_F(ReadStreamTest, WhoGoesOnAfterASeekIsReadAheadOfAgain) {
+  Read(0, kGiB);
+  EXPECT_EQ(Read(5 * kGiB, 48 * kMiB), 5 * kGiB + 48 * kMiB + kLimits.ahead_bytes);
+}
+
+TEST_F(ReadStreamTest, RunsSideBySideShareWhatIsReadAhead) {
+  for (uint64_t at = 0; at < 100 * kMiB; at += 4 * kMiB) {
+    for (const uint64_t begin : {kGiB, 3 * kGiB, 4 * kGiB, 9 * kGiB}) {
+      const uint64_t ahead = Read(begin + at, 4 * kMiB) - (begin + at + 4 * kMiB);
+      if (at < 80 * kMiB) continue;
+      EXPECT_GE(ahead, 2 * kLimits.block_bytes);
+      EXPECT_LE(ahead, kLimits.shared_bytes / 4);
+    }
+  }
+}
+
+// So the kernel splits direct reads into a buffer that is not aligned.
+TEST_F(ReadStreamTest, ATinyRequestThatOvertakesALargeOneStaysInItsRun) {
+  Read(0, 2 * kMiB);
+  Read(3 * kMiB - 16, 16);
+  EXPECT_TRUE(whole_);
+}
+
+TEST_F(ReadStreamTest, AdviceThatWasNotFollowedIsGivenAgain) {
+  const uint64_t to = Read(0, 8 * kMiB);
+  EXPECT_EQ(Read(8 * kMiB, kMiB), 0u);
+  stream_.NotFetched(20 * kMiB);
+  EXPECT_EQ(Read(9 * kMiB, kMiB), to);
+}
+
+TEST_F(ReadStreamTest, RandomReadsDoNotDisturbARun) {
+  const uint64_t to = Read(0, 8 * kMiB);
+  for (uint64_t i = 1; i < 200; ++i) Read(i * i * kGiB, 4096);
+  EXPECT_GT(Read(8 * kMiB, 4 * kMiB), to);
+}
+
+}  // namespace
+}  // namespace curvefs::data
