@@ -205,6 +205,7 @@ struct DataCache::Core {
   struct {
     std::atomic<uint64_t> object{0}, first{0}, last{0};
   } file_stream;
+  ReadHabit read_habit;
   std::atomic<uint64_t> streamed_bytes{0};  // through any ReadStream
   ReadCache read_cache;
   Outage outage;

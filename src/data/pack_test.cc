@@ -271,6 +271,24 @@ TEST_F(PackTest, TheSecondFileOfAnObjectBringsTheOthers) {
   EXPECT_EQ(objects_.reads() - before, 2u);
 }
 
+TEST_F(PackTest, FilesThatAreReadShuffledAndInPiecesAreFetchedAloneAndOnce) {
+  options_.far_objects = true;
+  Start();
+  for (uint64_t file = 1; file <= 40; ++file) {
+    Write(file, 100'000);
+    ASSERT_TRUE(file % 10 != 0 || cache_->FlushAll().ok());
+  }
+  for (const uint64_t file : {3, 25, 12, 38, 7, 21}) {
+    ReadStream stream;
+    std::string got(100'000, '\0');
+    for (size_t at = 0; at < got.size(); at += 20'000)
+      CopyOut(cache_->Read(InodeId(file), at, 20'000, got.size(), &stream).value(), got.data() + at);
+    EXPECT_TRUE(got == expected_[file]);
+  }
+  EXPECT_EQ(objects_.reads(), 6u);
+  EXPECT_EQ(objects_.read_bytes(), 600'000u);
+}
+
 TEST_F(PackTest, FilesThatAreReadInTheirOrderBringTheNextObjects) {
   options_.far_objects = true;
   Start();

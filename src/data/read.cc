@@ -58,6 +58,11 @@ bool IsShared(const Layout& layout, const meta::ChunkRecord& r) {
   return r.in_object() && r.len > 0 && r.len < r.object_size && r.len <= PackBelow(layout);
 }
 
+// The rest of its object is other files', most likely.
+bool IsPackedFile(const Layout& layout, const meta::ChunkRecord& r) {
+  return r.offset == 0 && IsShared(layout, r);
+}
+
 ObjectRef RefOf(const object::ObjectName& name, const meta::ChunkRecord& r) {
   return {name, r.digest, r.object_size};
 }
@@ -96,9 +101,10 @@ Result<BufferSlice> DataCache::Core::ReadPiece(InodeId inode, const meta::ChunkR
     return BufferSlice{std::move(bytes), at, n};
   }
   counters.read_misses.fetch_add(1, std::memory_order_relaxed);
-  // Files that were stored together are often read together: the second one brings all.
+  // Files that were stored together are often read together.
   const bool together = options.far_objects && IsShared(layout, r) && read_cache.IsReadWith(name, inode);
-  const bool whole_object = whole_objects || r.object_size <= kReadWhole || together;
+  const bool whole_object =
+      (whole_objects && !IsPackedFile(layout, r)) || r.object_size <= kReadWhole || together;
   if (options.far_objects || whole_objects || n > kReadWhole) AboutToBlock();
   if (whole_object) {
     auto whole = read_cache.Get(RefOf(name, r));
@@ -109,6 +115,11 @@ Result<BufferSlice> DataCache::Core::ReadPiece(InodeId inode, const meta::ChunkR
       if (whole_objects && at + n == r.object_size) read_cache.PassedBy(name);
       if (at + n <= bytes->size()) return BufferSlice{std::move(bytes), at, n};
     }
+  } else if (options.far_objects && IsPackedFile(layout, r) && n < r.len &&
+             (whole_objects || r.len <= kReadWhole)) {
+    auto part = read_cache.Get({name, r.digest, r.len, r.object_offset});
+    if (part) return BufferSlice{*std::move(part), range.begin, n};
+    if (part.error().code() != Code::kCorrupt) return Fail(MissingObject(part.error()));
   }
   BufferSlice slice{Buffer::Make(n), 0, n};
   if (Status s = objects.Read(name, r.digest, at, slice.buffer->data(), n); !s.ok()) {
@@ -155,9 +166,10 @@ Result<BufferList> DataCache::Core::ReadOnce(InodeId inode, Range range, bool se
 // Finds out how the reader goes through the file, and asks for what it will want next. Whether there is a
 // pattern, so that objects are worth reading whole.
 bool DataCache::Core::Anticipate(InodeId inode, Range range, uint64_t length, ReadStream* stream) {
-  if (stream == nullptr) return false;
+  if (stream == nullptr || range.size() == length) return false;
   const auto advice =
       stream->Note(range, streamed_bytes.fetch_add(range.size()),
+                   read_habit.Note(range, std::min(length, layout.block_size)),
                    {layout.block_size, options.readahead_bytes, options.read_cache_bytes / 2});
   for (const Range& ahead : advice.fetch) {
     if (ahead.begin < length) ReadAhead(inode, {ahead.begin, std::min(ahead.end, length)}, *stream);
@@ -213,7 +225,8 @@ void DataCache::Core::ReadAhead(InodeId inode, Range range, ReadStream& stream) 
   for (const Piece& p : Resolve(*records, range.begin, range.size())) {
     if (p.record < 0) continue;
     const auto& r = (*records)[static_cast<size_t>(p.record)];
-    if (r.in_object() && !read_cache.Prefetch(RefOf(NameOf(r), r))) return stream.NotFetched(p.offset);
+    if (r.in_object() && !IsPackedFile(layout, r) && !read_cache.Prefetch(RefOf(NameOf(r), r)))
+      return stream.NotFetched(p.offset);
   }
 }
 

@@ -40,11 +40,13 @@ void ReadCache::Use(Entry& entry) {
 
 bool ReadCache::IsReadWith(const object::ObjectName& name, InodeId inode) {
   MutexLock lock(mu_);
-  const auto known = std::ranges::find(lately_, name, &std::pair<object::ObjectName, InodeId>::first);
-  if (known != lately_.end()) return std::exchange(known->second, inode) != inode;
+  if (entries_.contains({name.inode, name})) return true;  // it is on its way
+  if (std::ranges::count(lately_, std::pair(name, inode)) > 0) return false;
+  const bool just = !lately_.empty() && lately_.back().first == name;
+  const auto others = std::ranges::count(lately_, name, &std::pair<object::ObjectName, InodeId>::first);
   lately_.emplace_back(name, inode);
   if (lately_.size() > kMaxLately) lately_.pop_front();
-  return false;
+  return just || others >= kSeveral;
 }
 
 void ReadCache::PassedBy(const object::ObjectName& name) {
@@ -75,10 +77,11 @@ Result<std::shared_ptr<Buffer>> ReadCache::ReadNow(const std::shared_ptr<Entry>&
   const ObjectRef object = entry->object;
   mu_.Unlock();
   auto bytes = Buffer::Make(object.size);
-  Status s = objects_.Read(object.name, object.digest, 0, bytes->data(), object.size);
+  Status s =
+      objects_.Read(object.name, object.digest, object.part_at.value_or(0), bytes->data(), object.size);
   std::vector<std::shared_ptr<Buffer>> evicted;  // freed after the lock
   mu_.Lock();
-  const Key key{object.name.inode, object.name};
+  const Key key{object.name.inode, object.name, object.part_at};
   auto it = entries_.find(key);
   const bool wanted = it != entries_.end() && it->second == entry;  // not forgotten meanwhile
   if (s.ok()) {
@@ -105,7 +108,7 @@ Result<std::shared_ptr<Buffer>> ReadCache::ReadNow(const std::shared_ptr<Entry>&
 }
 
 Result<std::shared_ptr<Buffer>> ReadCache::Get(const ObjectRef& object) {
-  const Key key{object.name.inode, object.name};
+  const Key key{object.name.inode, object.name, object.part_at};
   RelockableMutexLock lock(mu_);
   auto [it, fresh] = entries_.try_emplace(key);
   if (fresh) {
@@ -118,7 +121,8 @@ Result<std::shared_ptr<Buffer>> ReadCache::Get(const ObjectRef& object) {
   if (entry->object.digest != object.digest || entry->object.size != object.size) {
     lock.Unlock();
     auto bytes = Buffer::Make(object.size);
-    CURVEFS_CHECK_OK(objects_.Read(object.name, object.digest, 0, bytes->data(), object.size));
+    CURVEFS_CHECK_OK(
+        objects_.Read(object.name, object.digest, object.part_at.value_or(0), bytes->data(), object.size));
     return bytes;
   }
   if (entry->state == State::kQueued) return ReadNow(entry);
@@ -128,7 +132,8 @@ Result<std::shared_ptr<Buffer>> ReadCache::Get(const ObjectRef& object) {
     if (entry->bytes == nullptr) {  // read and evicted again before we woke
       lock.Unlock();
       auto bytes = Buffer::Make(object.size);
-      CURVEFS_CHECK_OK(objects_.Read(object.name, object.digest, 0, bytes->data(), object.size));
+      CURVEFS_CHECK_OK(
+          objects_.Read(object.name, object.digest, object.part_at.value_or(0), bytes->data(), object.size));
       return bytes;
     }
     return entry->bytes;
@@ -138,7 +143,7 @@ Result<std::shared_ptr<Buffer>> ReadCache::Get(const ObjectRef& object) {
 }
 
 bool ReadCache::Prefetch(const ObjectRef& object) {
-  const Key key{object.name.inode, object.name};
+  const Key key{object.name.inode, object.name, object.part_at};
   MutexLock lock(mu_);
   if (entries_.contains(key)) return true;
   if (queue_.size() >= kMaxQueue || stop_) return false;

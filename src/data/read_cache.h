@@ -10,6 +10,7 @@
 #include <list>
 #include <map>
 #include <memory>
+#include <optional>
 #include <thread>
 #include <utility>
 #include <vector>
@@ -20,11 +21,12 @@
 
 namespace curvefs::data {
 
-// What is needed to read an object whole.
+// What is needed to read an object whole, or one file's part of it.
 struct ObjectRef {
   object::ObjectName name;
   uint32_t digest = 0;
   uint64_t size = 0;
+  std::optional<uint64_t> part_at;  // only for Get
 };
 
 class ReadCache {
@@ -44,7 +46,8 @@ class ReadCache {
   // may go soon. Its memory serves the next ones, and what is read again and again stays.
   void PassedBy(const object::ObjectName& name);
 
-  // Notes that the object is read for `inode`, and says whether it was lately for another file.
+  // Notes that the object is read for `inode`, and says whether its other files are likely to follow: it was
+  // just read for another, or lately for several. Who reads a large set of files shuffled does neither.
   bool IsReadWith(const object::ObjectName& name, InodeId inode);
 
   // Drops all objects that were first written for `inode`; all.
@@ -58,6 +61,7 @@ class ReadCache {
   struct Key {
     InodeId inode;
     object::ObjectName name;
+    std::optional<uint64_t> part_at;
     friend auto operator<=>(const Key&, const Key&) = default;
   };
   enum class State { kQueued, kReading, kReady };
@@ -73,6 +77,7 @@ class ReadCache {
 
   static constexpr size_t kMaxQueue = 64;
   static constexpr size_t kMaxLately = 64;
+  static constexpr int kSeveral = 3;
   static constexpr size_t kMaxPassed = 2;  // objects: their memory, still warm, serves those to come
 
   void ReadAheadMain();

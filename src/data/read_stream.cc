@@ -7,7 +7,7 @@ namespace curvefs::data {
 namespace {
 
 constexpr size_t kMostRuns = 48;
-constexpr ptrdiff_t kRecentRuns = 8;
+constexpr uint64_t kRecentReads = 256;
 // Requests of one run may overtake one another by so many of their size, and a little.
 constexpr uint64_t kOvertaking = 4, kOutOfOrder = 64 << 10;
 constexpr uint64_t kMostExpected = 16 << 20;
@@ -18,19 +18,30 @@ constexpr int64_t kStridesAhead = 4;
 
 }  // namespace
 
-ReadStream::Advice ReadStream::Note(Range read, uint64_t all_bytes, const Limits& limits) {
+ReadHabit::Kind ReadHabit::Note(Range read, uint64_t through) {
+  constexpr int kMost = 8;
+  const int score = score_.load(std::memory_order_relaxed);
+  const bool begins = read.begin == 0, ends = read.begin < through && read.end >= through;
+  if (begins != ends)
+    score_.store(std::clamp(score + (ends ? 2 : -1), -kMost, kMost), std::memory_order_relaxed);
+  return score > 1 ? Kind::kThrough : score < -2 ? Kind::kHeads : Kind::kUnknown;
+}
+
+ReadStream::Advice ReadStream::Note(Range read, uint64_t all_bytes, Habit habit, const Limits& limits) {
   const MutexLock lock(mu_);
+  ++reads_;
   const auto found = std::find_if(runs_.rbegin(), runs_.rend(), [&](const Run& run) {
     // Among many runs a random read is near one too often.
-    const bool likely = &runs_.back() - &run < (run.fetched_to > 0 ? kRecentRuns : 1);
+    const bool likely = reads_ - run.last_read <= (run.fetched_to > 0 ? kRecentReads : 1);
     const uint64_t slack =
         likely ? kOutOfOrder + kOvertaking * std::max(run.largest, read.size()) : run.largest;
     return read.begin <= run.read.end + slack && read.begin + slack >= run.read.end;
   });
-  if (found == runs_.rend()) return Begin(read, all_bytes, limits);
+  if (found == runs_.rend()) return Begin(read, all_bytes, habit, limits);
   std::rotate(runs_.rbegin(), found, std::next(found));
   Run& run = runs_.back();
   run.read.end = std::max(run.read.end, read.end);
+  run.last_read = reads_;
   run.bytes += read.size();
   run.lately += read.size();
   run.largest = std::max(run.largest, read.size());
@@ -43,22 +54,32 @@ ReadStream::Advice ReadStream::Note(Range read, uint64_t all_bytes, const Limits
   const uint64_t window = std::min({eager ? 2 * limits.block_bytes + kEagerness * beyond : beyond,
                                     limits.ahead_bytes, ShareOf(run, all_bytes + read.size(), limits)});
   // Whole blocks, each as soon as the window reaches its end.
-  const Range ahead{std::max(run.read.end, run.fetched_to),
-                    (run.read.end + window) / limits.block_bytes * limits.block_bytes};
+  Range ahead{std::max(run.read.end, run.fetched_to),
+              (run.read.end + window) / limits.block_bytes * limits.block_bytes};
+  // Those who have split a file among them stop where the next has begun.
+  for (const Run& other : runs_) {
+    if (other.read.begin >= run.read.end && other.bytes > limits.block_bytes &&
+        reads_ - other.last_read <= kRecentReads)
+      ahead.end = std::min(ahead.end, other.read.begin);
+  }
   if (ahead.begin >= ahead.end) return {true};
   run.fetched_to = ahead.end;
   return {true, {ahead}};
 }
 
-ReadStream::Advice ReadStream::Begin(Range read, uint64_t all_bytes, const Limits& limits) {
+ReadStream::Advice ReadStream::Begin(Range read, uint64_t all_bytes, Habit habit, const Limits& limits) {
   Run run{.read = read,
           .bytes = read.size(),
           .largest = read.size(),
           .lately = read.size(),
           .all_before = all_bytes};
+  run.last_read = reads_;
   Advice advice;
-  if (runs_.empty() || read.begin == 0) {
-    run.expected = read.begin == 0 ? 0 : kLeastRun;
+  if (read.begin == 0) {
+    run.expected = habit == Habit::kHeads ? limits.block_bytes : 0;
+    advice.whole_objects = habit == Habit::kThrough;
+  } else if (runs_.empty()) {
+    run.expected = kLeastRun;
   } else {
     const Run& last = runs_.back();
     run.expected = std::min(last.bytes, kMostExpected);

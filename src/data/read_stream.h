@@ -6,6 +6,7 @@
 // I/O. Thread-safe.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <vector>
 
@@ -14,8 +15,20 @@
 
 namespace curvefs::data {
 
+// Whether the files that were begun lately were read through, or only their heads. Races lose a vote.
+class ReadHabit {
+ public:
+  enum class Kind { kUnknown, kHeads, kThrough };
+  // Who comes up to the offset `through` reads through. Returns the habit before this read.
+  Kind Note(Range read, uint64_t through);
+
+ private:
+  std::atomic<int> score_{0};
+};
+
 class ReadStream {
  public:
+  using Habit = ReadHabit::Kind;
   struct Limits {
     uint64_t block_bytes = 0;
     uint64_t ahead_bytes = 0;   // of one run
@@ -27,7 +40,7 @@ class ReadStream {
   };
 
   // `all_bytes`: what has been read of all files before.
-  Advice Note(Range read, uint64_t all_bytes, const Limits& limits);
+  Advice Note(Range read, uint64_t all_bytes, Habit habit, const Limits& limits);
   // From there on the advice could not be followed: it is given again.
   void NotFetched(uint64_t offset);
 
@@ -37,16 +50,18 @@ class ReadStream {
     uint64_t bytes = 0, largest = 0;  // of its reads
     uint64_t expected = 0;            // bytes
     uint64_t fetched_to = 0;
+    uint64_t last_read = 0;               // of reads_
     uint64_t lately = 0, all_before = 0;  // bytes that it has read lately, and all had read before that
     bool whole_objects = false;
   };
-  Advice Begin(Range read, uint64_t all_bytes, const Limits& limits) CURVEFS_REQUIRES(mu_);
+  Advice Begin(Range read, uint64_t all_bytes, Habit habit, const Limits& limits) CURVEFS_REQUIRES(mu_);
   static uint64_t ShareOf(Run& run, uint64_t all_bytes, const Limits& limits);
 
   Mutex mu_;                                       // a leaf
   std::vector<Run> runs_ CURVEFS_GUARDED_BY(mu_);  // the last used last
-  int64_t stride_ CURVEFS_GUARDED_BY(mu_) = 0;     // between the beginnings of the last two
-  uint32_t strides_ CURVEFS_GUARDED_BY(mu_) = 0;   // how often in a row it was the same
+  uint64_t reads_ CURVEFS_GUARDED_BY(mu_) = 0;
+  int64_t stride_ CURVEFS_GUARDED_BY(mu_) = 0;    // between the beginnings of the last two
+  uint32_t strides_ CURVEFS_GUARDED_BY(mu_) = 0;  // how often in a row it was the same
 };
 
 }  // namespace curvefs::data

@@ -18,7 +18,7 @@ class ReadStreamTest : public testing::Test {
     uint64_t to = 0;
     for (uint64_t at = begin; at < begin + n; at += kMiB) {
       const Range read{at, std::min(begin + n, at + kMiB)};
-      const auto advice = stream_.Note(read, read_, kLimits);
+      const auto advice = stream_.Note(read, read_, ReadHabit::Kind::kUnknown, kLimits);
       read_ += read.size();
       whole_ = advice.whole_objects;
       for (const Range& range : advice.fetch) {
@@ -61,6 +61,12 @@ TEST_F(ReadStreamTest, RunsSideBySideShareWhatIsReadAhead) {
   }
 }
 
+TEST_F(ReadStreamTest, ARunIsNotReadAheadIntoTheNext) {
+  Read(20 * kMiB, 8 * kMiB);
+  EXPECT_EQ(Read(0, 20 * kMiB), 20 * kMiB);
+  EXPECT_GT(Read(20 * kMiB, kMiB), 20 * kMiB) << "unless it goes on";
+}
+
 // So the kernel splits direct reads into a buffer that is not aligned.
 TEST_F(ReadStreamTest, ATinyRequestThatOvertakesALargeOneStaysInItsRun) {
   Read(0, 2 * kMiB);
@@ -79,6 +85,23 @@ TEST_F(ReadStreamTest, RandomReadsDoNotDisturbARun) {
   const uint64_t to = Read(0, 8 * kMiB);
   for (uint64_t i = 1; i < 200; ++i) Read(i * i * kGiB, 4096);
   EXPECT_GT(Read(8 * kMiB, 4 * kMiB), to);
+}
+
+TEST(ReadHabit, DecidesWhatTheFirstReadsOfAFileFetch) {
+  ReadHabit habit;
+  const auto last_of_ten_files = [&](uint64_t n) {
+    std::vector<ReadStream::Advice> advice;
+    for (int i = 0; i < 10; ++i) {
+      ReadStream stream;
+      advice.clear();
+      for (const Range read : {Range{0, n / 2}, Range{n / 2, n}})
+        advice.push_back(stream.Note(read, 0, habit.Note(read, kLimits.block_bytes), kLimits));
+    }
+    return advice;
+  };
+  const auto head = last_of_ten_files(kMiB).back();
+  EXPECT_TRUE(!head.whole_objects && head.fetch.empty());
+  EXPECT_TRUE(last_of_ten_files(kLimits.block_bytes).front().whole_objects);
 }
 
 }  // namespace

@@ -1,0 +1,62 @@
+#!/usr/bin/env python3
+"""read_patterns.py MOUNT [PATTERN...]: ways to read, on a mount with its data in S3: MB/s, GET requests, and bytes fetched for each byte wanted.
+Makes its 2.5 GB of files in MOUNT/patterns unless they are there, and leaves them. Needs root, to drop the kernel's caches."""
+import os
+import random
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+MIB, LARGE = 1 << 20, 1 << 30
+SETS = {"large": (1, LARGE), "medium": (64, 8 * MIB), "small": (8000, 110_000)}  # how many files, of what size
+mount = os.path.abspath(sys.argv[1])
+
+
+def fetched():
+    with open(mount + "/.stats") as stats:
+        counters = dict(line.split()[:2] for line in stats)
+    return int(counters["s3_requests_get"]), int(counters["s3_received_bytes"])
+
+
+def read(name, offsets, n):
+    with open(name, "rb", buffering=0) as f:
+        return sum(len(os.pread(f.fileno(), n, at)) for at in offsets)
+
+
+def split(readers):
+    each = LARGE // readers
+    with ThreadPoolExecutor(readers) as pool:
+        return sum(pool.map(lambda at: read("large0", range(at, at + each, MIB), MIB), range(0, LARGE, each)))
+
+
+def shuffled(items):
+    return random.Random(1).sample(items, len(items) // 2)
+
+
+PATTERNS = {
+    "forwards": lambda: split(1),
+    "backwards": lambda: read("large0", reversed(range(0, LARGE, MIB)), MIB),
+    "32_readers": lambda: split(32),
+    "random_2m": lambda: read("large0", shuffled(range(0, LARGE, 2 * MIB)), 2 * MIB),
+    "random_8m": lambda: read("large0", shuffled(range(0, LARGE, 8 * MIB)), 8 * MIB),
+    "heads_of_files": lambda: sum(read(f"medium{i}", range(0, 65536, 8192), 8192) for i in range(64)),
+    "small_in_order": lambda: sum(read(f"small{i}", [0], MIB) for i in range(8000)),
+    "small_shuffled": lambda: sum(read(f"small{i}", range(0, 110_000, 8192), 8192) for i in shuffled(range(8000))),
+}
+
+os.makedirs(mount + "/patterns", exist_ok=True)
+os.chdir(mount + "/patterns")
+if not os.listdir():
+    noise = os.urandom(MIB)
+    for kind, (files, size) in SETS.items():
+        for i in range(files):
+            with open(f"{kind}{i}", "wb") as f:
+                f.writelines(noise[:size - at] for at in range(0, size, MIB))
+    os.fsync(os.open(mount, os.O_RDONLY))  # everything (docs/SEMANTICS.md)
+for name in sys.argv[2:] or PATTERNS:
+    with open("/proc/sys/vm/drop_caches", "w") as caches:
+        caches.write("3")
+    before, began = fetched(), time.monotonic()
+    wanted = PATTERNS[name]()
+    took, after = time.monotonic() - began, fetched()
+    print(f"{name:15} {wanted / took / 1e6:6.1f} MB/s {after[0] - before[0]:5} GETs {(after[1] - before[1]) / wanted:6.2f} x", flush=True)
