@@ -210,6 +210,9 @@ std::optional<Vfs::Content> Vfs::NewerContent(const meta::Inode&) {
 bool Vfs::CutSince(const Content&) {
   return false;
 }
+std::optional<Timestamp> Vfs::TimeForReader(const meta::Inode&) {
+  return std::nullopt;
+}
 void Vfs::KernelHas(const Content&) {}
 bool Vfs::ReleaseLocks(InodeId inode, uint64_t owner) {
   Note("release_locks", inode, owner);

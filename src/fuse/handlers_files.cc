@@ -55,14 +55,17 @@ void Handlers::On(Exchange& x, const GetAttr& op) {
   }
   Result<meta::Inode> inode = vfs_.GetAttr(x.request.inode);
   if (!inode) return Fail(x, inode.error());
-  const auto newer = options_.shared && op.by_handle ? vfs_.NewerContent(*inode) : std::nullopt;
-  const auto answer = [reply = x.reply, out = EncodeAttrOut(*inode, TimesOf(x, *inode))] {
-    reply.Structs(out);
-  };
+  const bool reader = options_.shared && op.by_handle;  // stat(2) and fstat(2) name no handle
+  const auto newer = reader ? vfs_.NewerContent(*inode) : std::nullopt;
+  constexpr CacheTimes kNever{.entry = {}, .attr = {}};
   // Once it has dropped pages for us the kernel ignores this reply, and nothing else can lower its length.
   // For that it drops them by itself.
-  if (newer && !newer->cut) return pages_.Renew(x.reply.fd(), *newer, answer);
-  answer();
+  if (newer && newer->cut_from == 0)
+    return pages_.Renew(x.reply.fd(), *newer,
+                        [reply = x.reply, out = EncodeAttrOut(*inode, kNever)] { reply.Structs(out); });
+  const auto mtime = reader && !newer ? vfs_.TimeForReader(*inode) : std::nullopt;
+  if (mtime) inode->mtime = *mtime;
+  x.reply.Structs(EncodeAttrOut(*inode, mtime ? kNever : TimesOf(x, *inode)));
 }
 
 void Handlers::On(Exchange& x, const SetAttributes& op) {

@@ -29,12 +29,9 @@ class PageDropper {
   void Stop();
 
  private:
-  struct Job {
-    int fd;
-    InodeId inode;
-    std::function<void()> answer;
-  };
+  using Job = std::function<void()>;
   static constexpr size_t kMostThreads = 64;
+  void Run(Job job);
   void Main();
 
   client::Vfs& vfs_;
@@ -43,7 +40,7 @@ class PageDropper {
   std::deque<Job> jobs_ CURVEFS_GUARDED_BY(mu_);
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
   size_t busy_ CURVEFS_GUARDED_BY(mu_) = 0;
-  std::vector<std::thread> threads_;  // started by Post as they are needed, under mu_
+  std::vector<std::thread> threads_;  // started as they are needed, under mu_
 };
 
 }  // namespace curvefs::fuse

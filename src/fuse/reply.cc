@@ -207,8 +207,8 @@ void RaiseLength(int fd, InodeId inode, uint64_t length) {
   WriteMessage(fd, iov);
 }
 
-void WriteBackPages(int fd, InodeId inode) {
-  NotifyInvalInode(fd, inode, 0, 0);
+void WriteBackPages(int fd, InodeId inode, uint64_t offset, uint64_t bytes) {
+  NotifyInvalInode(fd, inode, static_cast<int64_t>(offset), static_cast<int64_t>(bytes));
 }
 
 }  // namespace curvefs::fuse

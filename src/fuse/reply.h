@@ -103,7 +103,7 @@ void InvalidateName(int fd, InodeId parent, std::string_view name);
 
 // Tells the kernel to write back the dirty pages of an inode, and to drop them. Returns when that is done, so
 // other threads must be there to serve the WRITEs.
-void WriteBackPages(int fd, InodeId inode);
+void WriteBackPages(int fd, InodeId inode, uint64_t offset = 0, uint64_t bytes = 0);  // 0: to the end
 
 // Tells the kernel that the file is at least so long. It ignores the length in a reply if anything else has
 // happened to the file since the request; this it takes. Waits as WriteBackPages.

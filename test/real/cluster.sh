@@ -158,6 +158,7 @@ part_power() {
 # Locks of one mount hold at the other; appends, counters and databases of both.
 part_locks() {
   python3 "$here/locks.py" "$mnt" "$other" || { fail "see above"; return; }
+  python3 "$here/one_page.py" "$mnt" "$other" || { fail "see above"; return; }
   python3 "$here/one_file.py" "$mnt" "$other" || { fail "see above"; return; }
   python3 "$here/late_attributes.py" "$mnt" "$other" || { fail "see above"; return; }
   python3 "$here/closed_files.py" "$mnt" "$other" || { fail "see above"; return; }

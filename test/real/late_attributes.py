@@ -223,6 +223,18 @@ def has_acl(path, acl):
     assert os.getxattr(path, "system.posix_acl_access") == acl
 
 
+def an_acl_that_is_a_mode_goes_along():
+    asked = 0
+    for i in range(30):
+        f = Writing(f"copied{i}")
+        os.utime(f.fd, (TIME, TIME))
+        os.setxattr(f.fd, "system.posix_acl_access", struct.pack("<I" + "HHi" * 3, 2, 1, 7, -1, 4, 5, -1, 32, 1, -1))
+        f.close()
+        asked += counter("meta_calls") - f.calls_before
+    f.agrees(mode=0o751, mtime=TIME)
+    assert not alone or asked < 75, f"{asked} requests for 30 files"
+
+
 def acls_come_after():
     f = Writing("acl")
     os.fchmod(f.fd, 0o600)
@@ -288,7 +300,7 @@ def changes_mode(fd):
 
 os.mkdir(mount + "/late")
 anywhere = (an_archive_is_unpacked, fsync_takes_them_along, a_later_write_counts, set_id_bits_go_with_a_write, acls_come_after,
-            nothing_waits_for_content_that_is_gone, cut_renamed_linked_or_deleted, whoever_may_not_have_it_is_kept_out)
+            nothing_waits_for_content_that_is_gone, an_acl_that_is_a_mode_goes_along, cut_renamed_linked_or_deleted, whoever_may_not_have_it_is_kept_out)
 alone = True
 for test in anywhere:
     test()

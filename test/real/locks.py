@@ -237,6 +237,20 @@ def who_sets_attributes_reads_all_that_is_synced():
             assert os.fstat(b.fileno()).st_mtime_ns == 10 ** 9
 
 
+def own_writes_leave_the_other_pages():
+    def fetched():
+        with open(A + "/.stats") as stats: return next(int(line.split()[1]) for line in stats if line.startswith("vfs_bytes_read "))
+    size = 1 << 20
+    with open(f"{A}/table", "w+b", buffering=0) as f:
+        f.write(bytes(size)); os.fsync(f)
+        before, mtime = fetched(), os.fstat(f.fileno()).st_mtime_ns
+        for i in range(1, 100):
+            os.pwrite(f.fileno(), bytes([i]), i); os.fsync(f)
+            assert os.pread(f.fileno(), size, 0)[i] == i
+        assert fetched() - before < 10 * size
+        assert mtime < os.fstat(f.fileno()).st_mtime_ns == os.stat(f"{B}/table").st_mtime_ns
+
+
 def the_end_is_where_the_other_has_put_it():
     with open(f"{A}/end", "wb", buffering=0) as a, open(f"{B}/end", "r+b", buffering=0) as b:
         for length in (10, 9000, 5000, 0, 70):

@@ -1,7 +1,7 @@
 #!/bin/sh
 # s3.sh [--server SERVER] [--full] [--curvefs BIN] [--work DIR] [--keep] [PART...]: a file system whose data are in S3, on the
 # tests' own server (test, the default), on Ceph's radosgw, which is installed if it is missing (rgw), or on minio, seaweedfs,
-# garage or rclone (test/support/s3_peer.sh). Parts: programs unstaged kill compact away minute eio absent gc midway crowded delete faults refusals; without
+# garage or rclone (test/support/s3_peer.sh). Parts: programs unstaged kill compact away minute eio absent gc midway crowded renamed delete faults refusals; without
 # one all, minute only with --full. Returns 77 where there can be no such server. Leaves nothing mounted or running.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
@@ -26,7 +26,7 @@ for p in "$curvefs" "$writer" "$test_server"; do [ -x "$p" ] || { echo "s3: no $
 [ -e /dev/fuse ] || { echo "s3: no /dev/fuse here" >&2; exit 2; }
 rounds=2; [ -z "$full" ] || rounds=10
 if [ -z "$parts" ]; then
-  parts="programs unstaged kill compact away eio absent gc midway crowded delete refusals faults"
+  parts="programs unstaged kill compact away eio absent gc midway crowded renamed delete refusals faults"
   [ -z "$full" ] || parts="$parts minute"
 fi
 base=$(mktemp -d "${base:-${TMPDIR:-/tmp}}/curvefs-s3.XXXXXX")
@@ -324,6 +324,18 @@ part_crowded() {
   fsck "$dir"; no_leaks; no_garbage
   start "$dir" || return 0
   cmp "$base/content" "$mnt/f" || fail "what was fsynced is not in the store"
+  stop
+}
+
+# Small files that are renamed into place, or copied when they are new, need no request each.
+part_renamed() {
+  make renamed || return 0
+  head -c 20000 /dev/urandom >"$base/content"
+  for i in $(seq 100); do cp "$base/content" "$mnt/new"; cp "$mnt/new" "$mnt/copy$i"; mv "$mnt/new" "$mnt/f$i"; done
+  puts=$(awk '$1 == "data_objects_put" {print $2}' "$mnt/.stats")
+  [ "$puts" -lt 50 ] || fail "$puts objects for 200 small files"
+  stop; fsck "$dir"; start "$dir" || return 0
+  for f in "$mnt"/*; do cmp "$base/content" "$f" || fail "$f differs"; done
   stop
 }
 

@@ -134,13 +134,19 @@ Result<meta::Inode> Vfs::SetAttributes(const Caller& caller, InodeId id, const S
   return inode;
 }
 
-Status Vfs::SetXattr(const Caller&, InodeId inode, std::string_view name, std::string_view value, bool create,
-                     bool replace, bool kill_sgid) {
+Status Vfs::SetXattr(const Caller& caller, InodeId inode, std::string_view name, std::string_view value,
+                     bool create, bool replace, bool kill_sgid) {
   Core& c = *core_;
   c.Count(Call::kSetXattr);
   CURVEFS_CHECK_OK(c.CheckWritable(inode));
   if (name.starts_with("curvefs.")) return Code::kNotPermitted;
   CURVEFS_CHECK_OK(CheckXattrName(name));
+  // So cp -p sets the mode, which can go with the content.
+  if (const auto mode =
+          name == meta::kAclAccess && !replace ? c.ModeInsteadOfAcl(inode, value) : std::nullopt) {
+    const auto set = SetAttributes(caller, inode, {.what = SetAttr::kMode, .mode = *mode});
+    return set ? Status() : set.error();
+  }
   // An access list changes the mode, and a change of owner takes capabilities: what was set before goes
   // first.
   if (!name.starts_with("user.") && c.late.Get(inode)) c.Settle(inode);

@@ -118,6 +118,7 @@ Result<BufferList> Vfs::Read(InodeId id, HandleId handle, uint64_t offset, size_
     CURVEFS_TRY(std::string part, c.control.Read(handle, n));
     return part.empty() ? BufferList() : BufferList{BufferSlice::CopyOf(part)};
   }
+  if (c.meta.shared()) c.pages.Fetched(id, n);
   const Core::Dirty dirty = c.DirtyOf(id);
   CURVEFS_TRY(meta::Inode inode, c.meta.GetInode(id));
   if (inode.is_dir()) return Fail(Code::kIsDirectory);
@@ -197,7 +198,7 @@ Result<size_t> Vfs::Write(InodeId id, HandleId handle, uint64_t offset, BufferSl
   } else {
     CURVEFS_CHECK_OK(take(offset, std::move(data)));
   }
-  if (c.meta.shared()) c.pages.Grown(id, offset + n);
+  if (c.meta.shared() && !flags.from_page_cache) c.pages.Wrote(id, {offset, offset + n});
   if (touch && (!later || privileged)) CURVEFS_CHECK_OK(c.TouchWritten(id, flags.kill_suid_gid));
   if (privileged) {
     CURVEFS_TRY(meta::Inode inode, c.meta.GetInode(id));
@@ -306,7 +307,7 @@ Status Vfs::Fallocate(const Caller& caller, InodeId id, uint32_t mode, uint64_t 
   if ((mode & kFallocPunchHole) != 0 && !keep_size) return Code::kNotSupported;
   const bool kill = caller.uid != 0;
   // The length in the metadata must be the true one before dirty bytes are dropped, and before it is raised.
-  CURVEFS_CHECK_OK(c.Flush(id, false));
+  CURVEFS_CHECK_OK(c.FlushFirst(id));
   if (!zero) {
     CURVEFS_TRY(meta::Inode inode, c.Attributes(id));
     uint64_t grown = offset + len > inode.length ? offset + len - std::max(offset, inode.length) : 0;
@@ -333,6 +334,12 @@ Status Vfs::Fallocate(const Caller& caller, InodeId id, uint32_t mode, uint64_t 
   return r ? Status() : r.error();
 }
 
+// Records cost a source that is not stored an object of its own, and a cluster a commit that nothing joins.
+bool Vfs::Core::CopiesByWriting(const meta::Inode& source) const {
+  if (!source.is_file() || source.length > kStagedInlineMax) return false;
+  return data.IsDirty(source.id) || (meta.shared() && (!far_objects || source.length <= kDefaultInlineMax));
+}
+
 Result<size_t> Vfs::CopyFileRange(const Caller& caller, InodeId from, uint64_t from_offset, InodeId to,
                                   uint64_t to_offset, uint64_t len) {
   Core& c = *core_;
@@ -342,8 +349,16 @@ Result<size_t> Vfs::CopyFileRange(const Caller& caller, InodeId from, uint64_t f
   len = std::min(len, kMaxCopy);
   if (to_offset > c.layout.max_file_size() || len > c.layout.max_file_size() - to_offset)
     return Fail(Code::kFileTooBig);
+  CURVEFS_TRY(const meta::Inode seen, c.Attributes(from));
+  if (from != to && c.CopiesByWriting(seen)) {
+    CURVEFS_TRY(const BufferList read, c.data.Read(from, from_offset, len, seen.length, nullptr));
+    const size_t n = TotalSize(read);
+    BufferSlice bytes{Buffer::Make(n), 0, n};
+    CopyOut(read, bytes.buffer->data());
+    return Write(to, 0, to_offset, std::move(bytes), {.kill_suid_gid = caller.uid != 0, .caller = caller});
+  }
   CURVEFS_CHECK_OK(c.Flush(from, false));
-  CURVEFS_CHECK_OK(c.Flush(to, false));
+  CURVEFS_CHECK_OK(c.FlushFirst(to));
   CURVEFS_TRY(meta::Inode source, c.meta.GetInode(from));
   if (source.is_dir()) return Fail(Code::kIsDirectory);
   if (from_offset >= source.length) return size_t{0};

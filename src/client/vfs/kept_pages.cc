@@ -1,6 +1,7 @@
 #include "client/vfs/kept_pages.h"
 
 #include <algorithm>
+#include <utility>
 
 namespace curvefs::client {
 
@@ -26,7 +27,11 @@ void KeptPages::Seen(InodeId inode, HandleId handle) {
 
 void KeptPages::Close(InodeId inode) {
   const MutexLock lock(mu_);
-  if (File* file = Find(inode); file != nullptr && file->opens > 0) --file->opens;
+  File* file = Find(inode);
+  if (file == nullptr || file->opens == 0 || --file->opens > 0) return;
+  if (!file->written.empty()) file->Spoil();
+  file->written.shrink_to_fit();
+  file->ever_fetched = false;
 }
 
 void KeptPages::Forget(InodeId inode) {
@@ -37,12 +42,18 @@ void KeptPages::Forget(InodeId inode) {
 std::optional<Vfs::Content> KeptPages::Newer(const meta::Inode& inode) {
   const MutexLock lock(mu_);
   const File* file = Find(inode.id);
-  if (file == nullptr || file->opens == 0 || file->version == inode.version) return std::nullopt;
-  return Vfs::Content{.inode = inode.id,
-                      .version = inode.version,
-                      .length = inode.length,
-                      .cut = inode.version > file->length_version && inode.length < file->length,
-                      .spoiled = file->spoiled};
+  if (file == nullptr || file->opens == 0) return std::nullopt;
+  Vfs::Content content{.inode = inode.id,
+                       .version = inode.version,
+                       .length = inode.length,
+                       .spoiled = file->spoiled,
+                       .writes = file->writes};
+  if (file->version == inode.version) {
+    if (file->written.empty()) return std::nullopt;
+    content.only = file->written;
+  }
+  if (inode.version > file->length_version && inode.length < file->length) content.cut_from = file->length;
+  return content;
 }
 
 bool KeptPages::CutSince(const Vfs::Content& content) {
@@ -55,7 +66,11 @@ void KeptPages::Reached(const Vfs::Content& content) {
   const MutexLock lock(mu_);
   File* file = Find(content.inode);
   if (file == nullptr) return;
-  if (file->spoiled == content.spoiled) file->version = content.version;
+  if (content.only.empty() && file->spoiled == content.spoiled) file->version = content.version;
+  if (content.only.empty()) file->fetched = 0;
+  const auto since =
+      static_cast<ptrdiff_t>(std::min<uint64_t>(file->writes - content.writes, file->written.size()));
+  file->written.erase(file->written.begin(), file->written.end() - since);
   if (content.length <= file->length) return;
   file->length = content.length;
   file->length_version = content.version;
@@ -67,6 +82,38 @@ void KeptPages::Told(const meta::Inode& inode) {
   if (file == nullptr || inode.version < file->length_version) return;
   file->length = inode.length;
   file->length_version = inode.version;
+  if (std::exchange(file->mtime, inode.mtime) != inode.mtime) file->fetched = 0;
+}
+
+// Each read costs a request meanwhile: until that has cost about as much as fetching all again would.
+std::optional<Timestamp> KeptPages::TimeForReader(const meta::Inode& inode) {
+  const MutexLock lock(mu_);
+  File* file = Find(inode.id);
+  if (file == nullptr || file->mtime == inode.mtime || file->asked >= file->fetched) return std::nullopt;
+  ++file->asked;
+  return file->mtime;
+}
+
+void KeptPages::Fetched(InodeId inode, uint64_t bytes) {
+  constexpr uint64_t kPage = 4096, kMost = 10'000;
+  const MutexLock lock(mu_);
+  File* file = Find(inode);
+  if (file == nullptr) return;
+  file->ever_fetched = true;
+  file->fetched = static_cast<uint32_t>(std::min(kMost, file->fetched + bytes / kPage));
+}
+
+void KeptPages::Wrote(InodeId inode, data::Range range) {
+  constexpr size_t kMost = 256;
+  const MutexLock lock(mu_);
+  File* file = Find(inode);
+  if (file == nullptr) return;
+  file->length = std::max(file->length, range.end);
+  file->asked = 0;
+  if (!file->ever_fetched) return;
+  ++file->writes;
+  file->written.push_back(range);
+  if (file->written.size() > kMost) file->Spoil();
 }
 
 void KeptPages::Grown(InodeId inode, uint64_t end) {

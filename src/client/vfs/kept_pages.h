@@ -12,6 +12,7 @@
 
 #include <cstdint>
 #include <optional>
+#include <vector>
 
 #include "base/ids.h"
 #include "base/mutex.h"
@@ -32,9 +33,17 @@ class KeptPages {
   std::optional<Vfs::Content> Newer(const meta::Inode& inode);
   bool CutSince(const Vfs::Content& content);
   void Reached(const Vfs::Content& content);
-  // The kernel learns that length by a reply.
+  // The kernel learns that length and mtime by a reply.
   void Told(const meta::Inode& inode);
-  // The kernel has written up to there.
+  // The kernel drops all pages when it is told another mtime, also if that comes from its own writes. So
+  // while it has many that are right, and the file is being written, a reader's request is better answered
+  // with the one that it has, and not to be relied on. None: with the true one.
+  std::optional<Timestamp> TimeForReader(const meta::Inode& inode);
+  void Fetched(InodeId inode, uint64_t bytes);  // before they are read
+  // After a write(2) is taken. The kernel unlocks its pages before it sends that, so they may have been
+  // dropped and fetched again without it: they are to go before the next read.
+  void Wrote(InodeId inode, data::Range range);
+  // The kernel has made it so long, at least.
   void Grown(InodeId inode, uint64_t end);
   // One commit of what went through the kernel's pages has left the file so.
   void Stored(const meta::Inode& inode);
@@ -52,8 +61,15 @@ class KeptPages {
     uint64_t length = 0;                     // the newest that the kernel was told
     std::optional<uint64_t> length_version;  // none: any is newer
     uint32_t opens = 0, spoiled = 0;         // how often
+    Timestamp mtime;                         // as it was told
+    uint32_t fetched = 0;                    // pages since then
+    uint32_t asked = 0;                      // by readers, since the last write
+    bool ever_fetched = false;               // while it has been open
+    uint64_t writes = 0;
+    std::vector<data::Range> written;  // the last of them, whose pages are yet to go
 
     void Spoil() {
+      written.clear();
       version = kUnknown;
       length_version.reset();
       ++spoiled;

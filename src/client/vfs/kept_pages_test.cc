@@ -72,10 +72,10 @@ TEST_F(KeptPagesTest, VersionsMeanNothingAfterChangesWereLost) {
 }
 
 TEST_F(KeptPagesTest, AFileIsCutIfItIsShorterAndNewerThanTheKernelWasTold) {
-  EXPECT_TRUE(pages_.Newer(At(8, 50)).value().cut);
+  EXPECT_TRUE(pages_.Newer(At(8, 50)).value().cut_from > 0);
   pages_.Told(At(9, 60));
-  EXPECT_FALSE(pages_.Newer(At(8, 50)).value().cut);
-  EXPECT_FALSE(pages_.Newer(At(10, 70)).value().cut);
+  EXPECT_FALSE(pages_.Newer(At(8, 50)).value().cut_from > 0);
+  EXPECT_FALSE(pages_.Newer(At(10, 70)).value().cut_from > 0);
 }
 
 TEST_F(KeptPagesTest, ALengthThatWasRaisedTooLateCountsAsTheKernels) {
@@ -83,7 +83,7 @@ TEST_F(KeptPagesTest, ALengthThatWasRaisedTooLateCountsAsTheKernels) {
   pages_.Told(At(9, 0));
   EXPECT_TRUE(pages_.CutSince(content));
   pages_.Reached(content);
-  EXPECT_TRUE(pages_.Newer(At(9, 0)).value().cut);
+  EXPECT_TRUE(pages_.Newer(At(9, 0)).value().cut_from > 0);
 }
 
 TEST(KeptPages, ANewFileIsCutWhenItsWritesAreLetGoOf) {
@@ -94,7 +94,20 @@ TEST(KeptPages, ANewFileIsCutWhenItsWritesAreLetGoOf) {
   pages.Close(kFile);
   pages.Open(At(0, 0), kSecond);
   pages.Spoil(kFile);
-  EXPECT_TRUE(pages.Newer(At(0, 0)).value().cut);
+  EXPECT_TRUE(pages.Newer(At(0, 0)).value().cut_from > 0);
+}
+
+TEST_F(KeptPagesTest, ThoseThatWereWrittenGoIfAnyWereFetched) {
+  pages_.Wrote(kFile, {0, 1});
+  EXPECT_FALSE(pages_.Newer(At(7)));
+  pages_.Fetched(kFile, 100);
+  pages_.Wrote(kFile, {1, 2});
+  const auto content = pages_.Newer(At(7)).value();
+  pages_.Wrote(kFile, {2, 3});
+  pages_.Reached(content);
+  EXPECT_EQ(pages_.Newer(At(7)).value().only, (std::vector<data::Range>{{2, 3}}));
+  pages_.Close(kFile);
+  EXPECT_FALSE(pages_.Open(At(7), kSecond));
 }
 
 }  // namespace

@@ -76,11 +76,19 @@ bool Vfs::Core::ReleaseLocks(InodeId id, const std::function<bool(const meta::Fi
 
 std::optional<Vfs::Content> Vfs::NewerContent(const meta::Inode& now) {
   core_->pages.NoteLost(core_->meta.Lost());
-  return core_->pages.Newer(now);
+  auto newer = core_->pages.Newer(now);
+  // It may have grown since `now`, not been cut.
+  if (newer && newer->cut_from > 0 && core_->Attributes(now.id).value_or(now).length >= newer->cut_from)
+    newer->cut_from = 0;
+  return newer;
 }
 
 bool Vfs::CutSince(const Content& content) {
   return core_->pages.CutSince(content);
+}
+
+std::optional<Timestamp> Vfs::TimeForReader(const meta::Inode& now) {
+  return core_->pages.TimeForReader(now);
 }
 
 void Vfs::KernelHas(const Content& content) {

@@ -206,12 +206,16 @@ class Vfs {
   struct Content {
     InodeId inode;
     uint64_t version = 0, length = 0;
-    bool cut = false;      // the kernel takes it for longer
-    uint32_t spoiled = 0;  // of KeptPages
+    uint64_t cut_from = 0;          // the length that the kernel has, if that is more
+    std::vector<data::Range> only;  // if not all pages may be wrong
+    uint32_t spoiled = 0;           // of KeptPages, as the next
+    uint64_t writes = 0;
   };
   std::optional<Content> NewerContent(const meta::Inode& now);
   bool CutSince(const Content& content);  // the kernel has been told a newer, lower length
   void KernelHas(const Content& content);
+  // Where nothing is newer: an mtime to answer a read's request with, so that the kernel keeps its pages.
+  std::optional<Timestamp> TimeForReader(const meta::Inode& now);
   // A process has closed a descriptor of the file: all that fcntl(2) got for it goes. Whether there was any.
   bool ReleaseLocks(InodeId inode, uint64_t owner);
   // A part of a request to the file .control, as it was written.

@@ -8,6 +8,7 @@
 
 #include "base/blocking.h"
 #include "base/log.h"
+#include "meta/acl.h"
 
 namespace curvefs::client {
 
@@ -192,6 +193,14 @@ bool SetsOwner(const meta::SetAttrRequest& change) {
 
 }  // namespace
 
+std::optional<uint32_t> Vfs::Core::ModeInsteadOfAcl(InodeId id, std::string_view value) {
+  if (!meta.shared() || data.DirtyEnd(id) == 0) return std::nullopt;
+  const auto acl = meta::ParseAcl(value);
+  const auto inode = Attributes(id);
+  if (!acl || !meta::IsMinimal(*acl) || !inode || !IsPlain(*inode)) return std::nullopt;
+  return (inode->mode & S_ISVTX) | meta::ModeOf(*acl);
+}
+
 bool Vfs::Core::OwnerMayWait(const meta::SetAttrRequest& request) {
   const InodeId id = request.inode;
   if (options.kept_back == nullptr || !written.Get(id) || data.DirtyEnd(id) == 0) return false;
@@ -328,7 +337,7 @@ Result<meta::Inode> Vfs::Core::Truncate(meta::SetAttrRequest request) {
   Result<meta::Inode> reply = Fail(Code::kInvalid);
   const uint64_t size = *request.size;
   // What stays of what was written goes first: the new length would show zeros if that were lost.
-  if (size > 0 && data.DirtyEnd(request.inode) > 0) (void)data.Flush(request.inode, false);
+  if (size > 0 && data.DirtyEnd(request.inode) > 0) (void)FlushFirst(request.inode);
   const Status cut = data.Change(request.inode, size, ~uint64_t{0}, [&]() -> Status {
     const auto waiting = late.GetWaiting(request.inode);
     if (waiting) {

@@ -292,6 +292,7 @@ struct Vfs::Core {
         objects(o),
         options(std::move(v)),
         layout(d.layout),
+        far_objects(d.far_objects),
         clock(c),
         index(m, written, pages, late, options.kept_back,
               [this](InodeId id) {
@@ -310,6 +311,7 @@ struct Vfs::Core {
   object::ObjectStore& objects;
   const VfsOptions options;
   const Layout layout;
+  const bool far_objects;
   const Clock& clock;
   WrittenTimes written;
   LateAttributes late;
@@ -387,6 +389,13 @@ struct Vfs::Core {
   Result<Opened> MakeOpenedFile(const meta::Inode& inode, int flags);  // whose attributes are of now
   // As DataCache::Flush; once more if the condition of KeptBack::MayStore has failed.
   Status Flush(InodeId id, bool durable_soon);
+  // Before a change of the metadata that must not come without the content. Where an object of its own would
+  // take long, small content goes by the log.
+  Status FlushFirst(InodeId id) { return Flush(id, far_objects || meta.shared()); }
+  // Whether a copy of the file is better written like any other than made of its records.
+  bool CopiesByWriting(const meta::Inode& source) const;
+  // The mode that an access list comes to, if that is all that it changes of a file that is being written.
+  std::optional<uint32_t> ModeInsteadOfAcl(InodeId id, std::string_view value);
   Status Store(InodeId id);
   // Before a write lock is given back. What fails is dropped: later it would come over the next holder's.
   Status StoreForNextHolder(InodeId id);
