@@ -59,8 +59,9 @@ void Handlers::On(Exchange& x, const GetAttr& op) {
   const auto newer = reader ? vfs_.NewerContent(*inode) : std::nullopt;
   constexpr CacheTimes kNever{.entry = {}, .attr = {}};
   // Once it has dropped pages for us the kernel ignores this reply, and nothing else can lower its length.
-  // For that it drops them by itself.
-  if (newer && newer->cut_from == 0)
+  // For that it drops them by itself. So it does for own appends, and knows better when: the last page,
+  // fetched again during the next one, would show zeros.
+  if (newer && newer->cut_from == 0 && !newer->only_appended)
     return pages_.Renew(x.reply.fd(), *newer,
                         [reply = x.reply, out = EncodeAttrOut(*inode, kNever)] { reply.Structs(out); });
   const auto mtime = reader && !newer ? vfs_.TimeForReader(*inode) : std::nullopt;
@@ -124,7 +125,8 @@ void Handlers::On(Exchange& x, const Write& op) {
   client::Vfs::WriteFlags flags = op.flags;
   flags.caller = x.request.caller;
   flags.append = options_.shared && op.to_end;
-  bool changes_attributes = false;
+  bool changes_attributes = false, past_pages = false;
+  flags.past_pages = &past_pages;
   flags.changes_attributes = &changes_attributes;
   Result<size_t> written =
       vfs_.Write(x.request.inode, op.handle, op.offset, x.workspace.inbox.Take(op.data), flags);
@@ -136,7 +138,11 @@ void Handlers::On(Exchange& x, const Write& op) {
     return Fail(x, written.error());
   }
   if (changes_attributes) InvalidateAttributes(x.reply.fd(), x.request.inode);
-  x.reply.Structs(fuse_write_out{.size = static_cast<uint32_t>(std::min(*written, size))});
+  const auto answer = [reply = x.reply, n = static_cast<uint32_t>(std::min(*written, size))] {
+    reply.Structs(fuse_write_out{.size = n});
+  };
+  if (past_pages) return pages_.Post(x.reply.fd(), x.request.inode, answer);
+  answer();
 }
 
 void Handlers::On(Exchange& x, const Release& op) {

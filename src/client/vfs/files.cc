@@ -185,12 +185,20 @@ Result<size_t> Vfs::Write(InodeId id, HandleId handle, uint64_t offset, BufferSl
       (void)c.meta.AnnounceLength(id, c.data.DirtyEnd(id), /*exactly=*/true);
     return s;
   };
+  const bool at_end = c.meta.shared() && offset >= c.pages.Length(id);
   if (flags.append) {
     BlockingLock appending(c.append_mu[id.value % c.append_mu.size()]);
     if (c.meta.shared()) {
-      const Status appended = c.AppendShared(id, [&](uint64_t end) { return take(end, data); });
-      c.pages.Spoil(id);
+      const Status appended = c.AppendShared(id, [&](uint64_t end) {
+        const Status taken = take(end, data);
+        c.pages.Spoil(id);
+        return taken;
+      });
+      if (!appended.ok()) c.pages.Spoil(id);
       CURVEFS_CHECK_OK(appended);
+      // With O_APPEND from fcntl(2) the kernel writes by its pages, and may hold their locks.
+      if (const auto file = c.files.Find(handle); file && flags.past_pages != nullptr)
+        *flags.past_pages = (file->flags & O_APPEND) != 0 && c.pages.IsRead(id);
     } else {
       CURVEFS_TRY(meta::Inode inode, c.Attributes(id));
       CURVEFS_CHECK_OK(take(inode.length, std::move(data)));
@@ -198,7 +206,7 @@ Result<size_t> Vfs::Write(InodeId id, HandleId handle, uint64_t offset, BufferSl
   } else {
     CURVEFS_CHECK_OK(take(offset, std::move(data)));
   }
-  if (c.meta.shared() && !flags.from_page_cache) c.pages.Wrote(id, {offset, offset + n});
+  if (c.meta.shared() && !flags.from_page_cache) c.pages.Wrote(id, {offset, offset + n}, at_end);
   if (touch && (!later || privileged)) CURVEFS_CHECK_OK(c.TouchWritten(id, flags.kill_suid_gid));
   if (privileged) {
     CURVEFS_TRY(meta::Inode inode, c.meta.GetInode(id));

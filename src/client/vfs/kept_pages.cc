@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/clock.h"
+
 namespace curvefs::client {
 
 KeptPages::File* KeptPages::Find(InodeId inode) {
@@ -51,6 +53,7 @@ std::optional<Vfs::Content> KeptPages::Newer(const meta::Inode& inode) {
   if (file->version == inode.version) {
     if (file->written.empty()) return std::nullopt;
     content.only = file->written;
+    content.only_appended = file->last_overwrite <= file->dropped;
   }
   if (inode.version > file->length_version && inode.length < file->length) content.cut_from = file->length;
   return content;
@@ -68,6 +71,7 @@ void KeptPages::Reached(const Vfs::Content& content) {
   if (file == nullptr) return;
   if (content.only.empty() && file->spoiled == content.spoiled) file->version = content.version;
   if (content.only.empty()) file->fetched = 0;
+  file->dropped = std::max(file->dropped, content.writes);
   const auto since =
       static_cast<ptrdiff_t>(std::min<uint64_t>(file->writes - content.writes, file->written.size()));
   file->written.erase(file->written.begin(), file->written.end() - since);
@@ -103,7 +107,7 @@ void KeptPages::Fetched(InodeId inode, uint64_t bytes) {
   file->fetched = static_cast<uint32_t>(std::min(kMost, file->fetched + bytes / kPage));
 }
 
-void KeptPages::Wrote(InodeId inode, data::Range range) {
+void KeptPages::Wrote(InodeId inode, data::Range range, bool appended) {
   constexpr size_t kMost = 256;
   const MutexLock lock(mu_);
   File* file = Find(inode);
@@ -112,7 +116,9 @@ void KeptPages::Wrote(InodeId inode, data::Range range) {
   file->asked = 0;
   if (!file->ever_fetched) return;
   ++file->writes;
-  file->written.push_back(range);
+  if (!appended) file->last_overwrite = file->writes;
+  if (file->written.empty() || file->written.back().end != range.begin) file->written.push_back(range);
+  file->written.back().end = range.end;
   if (file->written.size() > kMost) file->Spoil();
 }
 
@@ -121,9 +127,38 @@ void KeptPages::Grown(InodeId inode, uint64_t end) {
   if (File* file = Find(inode)) file->length = std::max(file->length, end);
 }
 
-void KeptPages::Stored(const meta::Inode& inode) {
+uint64_t KeptPages::Length(InodeId inode) {
   const MutexLock lock(mu_);
-  if (File* file = Find(inode.id); file != nullptr && file->version + 1 == inode.version) ++file->version;
+  const File* file = Find(inode);
+  return file == nullptr ? 0 : file->length;
+}
+
+bool KeptPages::IsRead(InodeId inode) {
+  const MutexLock lock(mu_);
+  const File* file = Find(inode);
+  return file != nullptr && file->ever_fetched;
+}
+
+void KeptPages::Storing(InodeId inode) {
+  const MutexLock lock(mu_);
+  if (File* file = Find(inode)) file->storing = true;
+}
+
+void KeptPages::Stored(InodeId inode, std::optional<uint64_t> version) {
+  const MutexLock lock(mu_);
+  File* file = Find(inode);
+  if (file == nullptr) return;
+  if (file->version + 1 == version) ++file->version;
+  file->storing = false;
+  stored_.NotifyAll();
+}
+
+void KeptPages::AwaitStored(InodeId inode) {
+  const SteadyTime until = Clock::System().Steady() + std::chrono::milliseconds(20);
+  const MutexLock lock(mu_);
+  for (const File* file;
+       (file = Find(inode)) != nullptr && file->storing && Clock::System().Steady() < until;)
+    stored_.WaitUntil(mu_, until);
 }
 
 void KeptPages::Spoil(InodeId inode) {

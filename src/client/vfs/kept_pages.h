@@ -42,11 +42,16 @@ class KeptPages {
   void Fetched(InodeId inode, uint64_t bytes);  // before they are read
   // After a write(2) is taken. The kernel unlocks its pages before it sends that, so they may have been
   // dropped and fetched again without it: they are to go before the next read.
-  void Wrote(InodeId inode, data::Range range);
+  void Wrote(InodeId inode, data::Range range, bool appended);
+  uint64_t Length(InodeId inode);
+  bool IsRead(InodeId inode);
   // The kernel has made it so long, at least.
   void Grown(InodeId inode, uint64_t end);
-  // One commit of what went through the kernel's pages has left the file so.
-  void Stored(const meta::Inode& inode);
+  // Before and after one commit of what went through the kernel's pages. `version`: that it gave, if any.
+  void Storing(InodeId inode);
+  void Stored(InodeId inode, std::optional<uint64_t> version);
+  // Waits a moment for one that is under way: its version may be seen before it is known for our own.
+  void AwaitStored(InodeId inode);
 
   // The pages are wrong whatever the version: something was written past them, or has been let go of.
   void Spoil(InodeId inode);
@@ -65,8 +70,9 @@ class KeptPages {
     uint32_t fetched = 0;                    // pages since then
     uint32_t asked = 0;                      // by readers, since the last write
     bool ever_fetched = false;               // while it has been open
-    uint64_t writes = 0;
-    std::vector<data::Range> written;  // the last of them, whose pages are yet to go
+    bool storing = false;
+    uint64_t writes = 0, last_overwrite = 0, dropped = 0;  // the others count in the first
+    std::vector<data::Range> written;                      // the last of them, whose pages are yet to go
 
     void Spoil() {
       written.clear();
@@ -79,6 +85,7 @@ class KeptPages {
 
   Mutex mu_;  // a leaf
   absl::flat_hash_map<InodeId, File> files_ CURVEFS_GUARDED_BY(mu_);
+  CondVar stored_;
   uint64_t lost_ CURVEFS_GUARDED_BY(mu_) = 0;
 };
 

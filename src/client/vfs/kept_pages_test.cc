@@ -50,9 +50,9 @@ TEST_F(KeptPagesTest, OfAnOpenFileAreOldUntilTheyAreSaidToBeDropped) {
 }
 
 TEST_F(KeptPagesTest, OwnCommitsHideNoOthers) {
-  pages_.Stored(At(8));
+  pages_.Stored(kFile, 8);
   EXPECT_FALSE(pages_.Newer(At(8)));
-  pages_.Stored(At(10));
+  pages_.Stored(kFile, 10);
   EXPECT_TRUE(pages_.Newer(At(10)));
 }
 
@@ -98,14 +98,16 @@ TEST(KeptPages, ANewFileIsCutWhenItsWritesAreLetGoOf) {
 }
 
 TEST_F(KeptPagesTest, ThoseThatWereWrittenGoIfAnyWereFetched) {
-  pages_.Wrote(kFile, {0, 1});
+  pages_.Wrote(kFile, {0, 1}, false);
   EXPECT_FALSE(pages_.Newer(At(7)));
   pages_.Fetched(kFile, 100);
-  pages_.Wrote(kFile, {1, 2});
+  pages_.Wrote(kFile, {1, 2}, false);
   const auto content = pages_.Newer(At(7)).value();
-  pages_.Wrote(kFile, {2, 3});
+  pages_.Wrote(kFile, {5, 6}, true);
   pages_.Reached(content);
-  EXPECT_EQ(pages_.Newer(At(7)).value().only, (std::vector<data::Range>{{2, 3}}));
+  EXPECT_EQ(pages_.Newer(At(7)).value().only, (std::vector<data::Range>{{5, 6}}));
+  EXPECT_FALSE(content.only_appended);
+  EXPECT_TRUE(pages_.Newer(At(7)).value().only_appended);
   pages_.Close(kFile);
   EXPECT_FALSE(pages_.Open(At(7), kSecond));
 }

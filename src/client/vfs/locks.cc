@@ -75,11 +75,14 @@ bool Vfs::Core::ReleaseLocks(InodeId id, const std::function<bool(const meta::Fi
 }
 
 std::optional<Vfs::Content> Vfs::NewerContent(const meta::Inode& now) {
-  core_->pages.NoteLost(core_->meta.Lost());
-  auto newer = core_->pages.Newer(now);
-  // It may have grown since `now`, not been cut.
-  if (newer && newer->cut_from > 0 && core_->Attributes(now.id).value_or(now).length >= newer->cut_from)
-    newer->cut_from = 0;
+  Core& c = *core_;
+  c.pages.NoteLost(c.meta.Lost());
+  const auto first = c.pages.Newer(now);
+  if (!first || (!first->only.empty() && first->cut_from == 0)) return first;
+  // It may just look so, by what this mount has written or stored meanwhile.
+  c.pages.AwaitStored(now.id);
+  auto newer = c.pages.Newer(c.Attributes(now.id).value_or(now));
+  if (newer && newer->length >= first->cut_from) newer->cut_from = 0;
   return newer;
 }
 

@@ -61,7 +61,8 @@ void Vfs::Watch(std::function<void(InodeId)> watcher) {
 Duration Vfs::AttributesHold(const meta::Inode& inode) {
   if (inode.is_file()) {
     core_->pages.Told(inode);
-    if (core_->pages.Newer(inode)) return {};  // who reads it must ask first
+    const auto newer = core_->pages.Newer(inode);
+    if (newer && !newer->only_appended) return {};  // who reads it must ask first
   }
   // The kernel waits for inodes that go while it is told that attributes have changed: it relies on nothing
   // of those that may.

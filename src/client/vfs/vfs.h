@@ -191,6 +191,9 @@ class Vfs {
     // Gets whether what the kernel knows of the file is wrong by now: its mode, or that it has no blocks
     // (then tar and cp take what is in it for a hole).
     bool* changes_attributes = nullptr;
+    // Gets whether it went past pages that are being read: they are to go before the kernel has the new
+    // length.
+    bool* past_pages = nullptr;
   };
   Result<size_t> Write(InodeId inode, HandleId handle, uint64_t offset, BufferSlice data, WriteFlags flags);
   Status Flush(InodeId inode, HandleId handle);  // close(2) of one descriptor
@@ -208,6 +211,7 @@ class Vfs {
     uint64_t version = 0, length = 0;
     uint64_t cut_from = 0;          // the length that the kernel has, if that is more
     std::vector<data::Range> only;  // if not all pages may be wrong
+    bool only_appended = false;     // `only` is what this mount has added at the end
     uint32_t spoiled = 0;           // of KeptPages, as the next
     uint64_t writes = 0;
   };

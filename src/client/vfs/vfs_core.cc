@@ -100,7 +100,12 @@ Result<std::vector<MetaChunkIndex::Appended>> MetaChunkIndex::Append(std::vector
   auto sent = [&](size_t i, bool stored) {
     if (meta_.shared()) late_.Sent(requests[i].inode, stored);
   };
+  for (const auto& request : requests) pages_.Storing(request.inode);
   const auto answer = meta_.AppendChunks(requests);
+  for (size_t i = 0; i < requests.size(); ++i) {
+    const bool stored = answer && i < answer->size() && (*answer)[i];
+    pages_.Stored(requests[i].inode, stored ? std::optional((*answer)[i]->inode.version) : std::nullopt);
+  }
   if (!answer) {
     for (size_t i = 0; i < requests.size(); ++i) sent(i, false);
     return Fail(answer.error());
@@ -117,7 +122,6 @@ Result<std::vector<MetaChunkIndex::Appended>> MetaChunkIndex::Append(std::vector
       appended.push_back(Fail(why));
       continue;
     }
-    pages_.Stored(reply->inode);
     if (requests[i].written) written_.Stored(requests[i].inode, *requests[i].written);
     if (kept_back_ != nullptr)
       kept_back_->Changed(requests[i].inode, reply->inode.length, 1, reply->inode.version);
