@@ -173,6 +173,7 @@ bool DataCache::Core::Anticipate(InodeId inode, Range range, uint64_t length, Re
                    {layout.block_size, options.readahead_bytes, options.read_cache_bytes / 2});
   for (const Range& ahead : advice.fetch) {
     if (ahead.begin < length) ReadAhead(inode, {ahead.begin, std::min(ahead.end, length)}, *stream);
+    if (ahead.end > length) stream->NotFetched(length);  // it may grow
   }
   return advice.whole_objects;
 }

@@ -6,12 +6,13 @@
 namespace curvefs::data {
 namespace {
 
-constexpr size_t kMostRuns = 48;
+constexpr size_t kMostRuns = 128;
 constexpr uint64_t kRecentReads = 256;
 // Requests of one run may overtake one another by so many of their size, and a little.
 constexpr uint64_t kOvertaking = 4, kOutOfOrder = 64 << 10;
 constexpr uint64_t kMostExpected = 16 << 20;
 constexpr uint64_t kLeastRun = 128 << 10;  // for less no object is read whole
+constexpr uint32_t kMostInParts = 8;       // requests of a run; then objects are read whole
 constexpr uint64_t kEagerness = 8;         // times as far ahead where nothing is expected
 constexpr uint32_t kStridesFrom = 2;       // equal distances in a row
 constexpr int64_t kStridesAhead = 4;
@@ -32,7 +33,8 @@ ReadStream::Advice ReadStream::Note(Range read, uint64_t all_bytes, Habit habit,
   ++reads_;
   const auto found = std::find_if(runs_.rbegin(), runs_.rend(), [&](const Run& run) {
     // Among many runs a random read is near one too often.
-    const bool likely = reads_ - run.last_read <= (run.fetched_to > 0 ? kRecentReads : 1);
+    const bool within = read.begin >= run.read.begin && read.end <= run.read.end;
+    const bool likely = reads_ - run.last_read <= (run.fetched_to > 0 || within ? kRecentReads : 1);
     const uint64_t slack =
         likely ? kOutOfOrder + kOvertaking * std::max(run.largest, read.size()) : run.largest;
     return read.begin <= run.read.end + slack && read.begin + slack >= run.read.end;
@@ -40,6 +42,7 @@ ReadStream::Advice ReadStream::Note(Range read, uint64_t all_bytes, Habit habit,
   if (found == runs_.rend()) return Begin(read, all_bytes, habit, limits);
   std::rotate(runs_.rbegin(), found, std::next(found));
   Run& run = runs_.back();
+  run.requests += read.end > run.read.end;
   run.read.end = std::max(run.read.end, read.end);
   run.last_read = reads_;
   run.bytes += read.size();
@@ -49,7 +52,7 @@ ReadStream::Advice ReadStream::Note(Range read, uint64_t all_bytes, Habit habit,
   const uint64_t gone = std::min(run.bytes, run.read.size());
   const uint64_t beyond = gone - std::min(gone, run.expected);
   const bool eager = run.expected == 0;
-  run.whole_objects |= eager || gone > limits.block_bytes;
+  run.whole_objects |= eager || run.requests > kMostInParts || gone > limits.block_bytes;
   if (!run.whole_objects || beyond == 0) return {run.whole_objects};
   const uint64_t window = std::min({eager ? 2 * limits.block_bytes + kEagerness * beyond : beyond,
                                     limits.ahead_bytes, ShareOf(run, all_bytes + read.size(), limits)});

@@ -49,6 +49,7 @@ class ReadStream {
     Range read;
     uint64_t bytes = 0, largest = 0;  // of its reads
     uint64_t expected = 0;            // bytes
+    uint64_t requests = 1;            // that took it further
     uint64_t fetched_to = 0;
     uint64_t last_read = 0;               // of reads_
     uint64_t lately = 0, all_before = 0;  // bytes that it has read lately, and all had read before that

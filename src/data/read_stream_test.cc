@@ -104,5 +104,10 @@ TEST(ReadHabit, DecidesWhatTheFirstReadsOfAFileFetch) {
   EXPECT_TRUE(last_of_ten_files(kLimits.block_bytes).front().whole_objects);
 }
 
+TEST_F(ReadStreamTest, SmallReadsAfterASeekSoonFetchTheirObject) {
+  for (uint64_t i = 0; i < 10; ++i) Read(kGiB + i * 4096, 4096);
+  EXPECT_TRUE(whole_);
+}
+
 }  // namespace
 }  // namespace curvefs::data

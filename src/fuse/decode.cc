@@ -320,7 +320,8 @@ Operation DecodeOperation(Body& body, uint32_t opcode, Dialect dialect, client::
     case kCopyFileRange64: {
       auto in = body.Struct<fuse_copy_file_range_in>();
       if (in.flags != 0) return Refused{EINVAL};
-      return CopyFileRange{in.off_in, InodeId(in.nodeid_out), in.off_out, in.len, opcode == kCopyFileRange64};
+      return CopyFileRange{in.off_in, InodeId(in.nodeid_out),     in.off_out,
+                           in.len,    opcode == kCopyFileRange64, in.fh_out};
     }
     case FUSE_SYNCFS:
       return SyncFs{};

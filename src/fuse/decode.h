@@ -147,6 +147,7 @@ struct CopyFileRange {
   InodeId to;
   uint64_t to_offset = 0, len = 0;
   bool wide = false;
+  client::HandleId to_handle = 0;
 };
 struct TellControl {
   client::HandleId handle = 0;

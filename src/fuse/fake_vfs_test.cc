@@ -213,6 +213,9 @@ bool Vfs::CutSince(const Content&) {
 std::optional<Timestamp> Vfs::TimeForReader(const meta::Inode&) {
   return std::nullopt;
 }
+bool Vfs::SyncsWrites(HandleId) {
+  return false;
+}
 void Vfs::KernelHas(const Content&) {}
 bool Vfs::ReleaseLocks(InodeId inode, uint64_t owner) {
   Note("release_locks", inode, owner);

@@ -257,6 +257,9 @@ void Handlers::On(Exchange& x, const CopyFileRange& op) {
       vfs_.CopyFileRange(x.request.caller, x.request.inode, op.offset, op.to, op.to_offset, len);
   if (!copied) return Fail(x, copied.error());
   if (x.request.caller.uid != 0) InvalidateAttributes(x.reply.fd(), op.to);  // set-id bits
+  if (vfs_.SyncsWrites(op.to_handle)) {  // the kernel sees to that only for write(2)
+    if (const Status s = vfs_.Fsync(op.to, op.to_handle, true); !s.ok()) return Fail(x, s);
+  }
   if (op.wide)
     x.reply.Structs(CopyFileRangeOut{.bytes_copied = *copied});
   else

@@ -251,6 +251,13 @@ def own_writes_leave_the_other_pages():
         assert mtime < os.fstat(f.fileno()).st_mtime_ns == os.stat(f"{B}/table").st_mtime_ns
 
 
+def a_copy_to_a_file_with_o_sync_is_synced():
+    with open(f"{A}/source", "w+b", buffering=0) as source, open(os.open(f"{A}/copy", os.O_WRONLY | os.O_CREAT | os.O_SYNC), "wb") as copy:
+        source.write(b"content")
+        assert os.copy_file_range(source.fileno(), copy.fileno(), 100, 2, 1) == 5
+        with open(f"{B}/copy", "rb") as there: assert there.read() == b"\0ntent"
+
+
 def the_end_is_where_the_other_has_put_it():
     with open(f"{A}/end", "wb", buffering=0) as a, open(f"{B}/end", "r+b", buffering=0) as b:
         for length in (10, 9000, 5000, 0, 70):

@@ -345,7 +345,7 @@ Status Vfs::Fallocate(const Caller& caller, InodeId id, uint32_t mode, uint64_t 
 // Records cost a source that is not stored an object of its own, and a cluster a commit that nothing joins.
 bool Vfs::Core::CopiesByWriting(const meta::Inode& source) const {
   if (!source.is_file() || source.length > kStagedInlineMax) return false;
-  return data.IsDirty(source.id) || (meta.shared() && (!far_objects || source.length <= kDefaultInlineMax));
+  return data.IsDirty(source.id) || (meta.shared() && (!far_objects || source.length <= inline_max));
 }
 
 Result<size_t> Vfs::CopyFileRange(const Caller& caller, InodeId from, uint64_t from_offset, InodeId to,
@@ -406,6 +406,11 @@ Result<uint64_t> Vfs::Seek(InodeId id, uint64_t offset, bool data) {
   if (offset >= inode.length) return Fail(Code::kNoSuchExtent);
   if (VirtualFiles::IsVirtual(id)) return data ? offset : inode.length;
   return data ? c.data.SeekData(id, offset, inode.length) : c.data.SeekHole(id, offset, inode.length);
+}
+
+bool Vfs::SyncsWrites(HandleId handle) {
+  const auto file = core_->files.Find(handle);
+  return file && (file->flags & O_DSYNC) != 0;
 }
 
 bool Vfs::HasWriters(InodeId inode) {

@@ -14,7 +14,7 @@ KeptPages::File* KeptPages::Find(InodeId inode) {
 
 bool KeptPages::Open(const meta::Inode& inode, HandleId handle) {
   const MutexLock lock(mu_);
-  File& file = files_.try_emplace(inode.id, File{.length = inode.length}).first->second;
+  File& file = files_.try_emplace(inode.id, File{.length = inode.length, .mtime = inode.mtime}).first->second;
   const bool keep = file.version == inode.version && file.dropper == 0;
   if (!keep) file.dropper = handle;
   // Who has it open already would not wait for this open to drop the pages.

@@ -68,7 +68,7 @@ class KeptPages {
     uint32_t opens = 0, spoiled = 0;         // how often
     Timestamp mtime;                         // as it was told
     uint32_t fetched = 0;                    // pages since then
-    uint32_t asked = 0;                      // by readers, since the last write
+    uint32_t asked = ~0u;                    // by readers, since the last write
     bool ever_fetched = false;               // while it has been open
     bool storing = false;
     uint64_t writes = 0, last_overwrite = 0, dropped = 0;  // the others count in the first

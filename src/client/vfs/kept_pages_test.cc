@@ -112,5 +112,18 @@ TEST_F(KeptPagesTest, ThoseThatWereWrittenGoIfAnyWereFetched) {
   EXPECT_FALSE(pages_.Open(At(7), kSecond));
 }
 
+TEST(KeptPages, ReadersGetTheOldTimeOnlyAfterAWriteAndWhileThatPays) {
+  KeptPages pages;
+  meta::Inode inode = At(7);
+  inode.mtime = {5};
+  pages.Open(inode, kFirst);
+  pages.Fetched(kFile, 4096);
+  inode.mtime = {6};
+  EXPECT_FALSE(pages.TimeForReader(inode));
+  pages.Wrote(kFile, {0, 1}, false);
+  EXPECT_EQ(pages.TimeForReader(inode), Timestamp{5});
+  EXPECT_FALSE(pages.TimeForReader(inode));
+}
+
 }  // namespace
 }  // namespace curvefs::client

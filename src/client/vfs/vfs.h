@@ -235,6 +235,7 @@ class Vfs {
   Result<uint64_t> Seek(InodeId inode, uint64_t offset, bool data);  // SEEK_DATA or SEEK_HOLE
   // Whether a handle that can write is open: then the kernel may hold dirty pages that Seek does not know of.
   bool HasWriters(InodeId inode);
+  bool SyncsWrites(HandleId handle);  // it was opened with O_SYNC or O_DSYNC
 
   // Directories.
   Result<Opened> OpenDir(InodeId inode);

@@ -293,6 +293,7 @@ struct Vfs::Core {
         options(std::move(v)),
         layout(d.layout),
         far_objects(d.far_objects),
+        inline_max(d.inline_max),
         clock(c),
         index(m, written, pages, late, options.kept_back,
               [this](InodeId id) {
@@ -312,6 +313,7 @@ struct Vfs::Core {
   const VfsOptions options;
   const Layout layout;
   const bool far_objects;
+  const uint64_t inline_max;
   const Clock& clock;
   WrittenTimes written;
   LateAttributes late;
