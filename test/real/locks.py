@@ -238,8 +238,11 @@ def who_sets_attributes_reads_all_that_is_synced():
 
 
 def own_writes_leave_the_other_pages():
+    root = A
+    while not os.path.ismount(root): root = os.path.dirname(root)
+
     def fetched():
-        with open(A + "/.stats") as stats: return next(int(line.split()[1]) for line in stats if line.startswith("vfs_bytes_read "))
+        with open(root + "/.stats") as stats: return next(int(line.split()[1]) for line in stats if line.startswith("vfs_bytes_read "))
     size = 1 << 20
     with open(f"{A}/table", "w+b", buffering=0) as f:
         f.write(bytes(size)); os.fsync(f)
