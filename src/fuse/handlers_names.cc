@@ -15,6 +15,7 @@ CacheTimes Handlers::TimesOf(const Exchange& x, const meta::Inode& inode, std::s
   const Duration hold = vfs_.AttributesHold(inode);
   if (times.attr > Duration() && inode.is_file() && vfs_.NewerContent(inode)) times.attr = {};
   const bool place = hold > Duration() && !name.empty() && inode.is_dir() &&
+                     attributes_.IsWalkedThrough(inode.id) &&
                      vfs_.PlaceHolds(x.request.inode, name, inode.id);
   const Duration time = attributes_.Give(x.begun, inode.id, hold, place);
   times.attr = std::max<Duration>(times.attr, time);
@@ -35,6 +36,7 @@ void Handlers::NotePlace(const Exchange& x, const meta::Inode& inode, std::strin
 }
 
 void Handlers::On(Exchange& x, const Lookup& op) {
+  attributes_.WalkThrough(x.request.inode);
   aliases_.AwaitOverdue();
   Result<client::Entry> entry = vfs_.Lookup(x.request.caller, x.request.inode, op.name);
   // A missing name is worth remembering, but "." (of an inode that a file handle from outside names) is not a

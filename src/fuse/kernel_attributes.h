@@ -39,6 +39,12 @@ class KernelAttributes {
   // `place`: it is a directory, and also stays where the reply says, for so long but kPlace at most.
   Duration Give(uint64_t begun, InodeId inode, Duration hold, bool place = false);
 
+  // A name is looked up in it. Only then is its place worth that others wait: not that of one that is a lock.
+  void WalkThrough(InodeId dir) { walked_[SlotOf(dir)].store(dir.value, std::memory_order_relaxed); }
+  bool IsWalkedThrough(InodeId dir) const {
+    return walked_[SlotOf(dir)].load(std::memory_order_relaxed) == dir.value;
+  }
+
   // These are changing; none: all.
   void Changed(std::span<const InodeId> inodes);
   // For how long the kernel may yet find one of those directories where it was; it cannot be told. None: any.
@@ -50,7 +56,8 @@ class KernelAttributes {
 
   const Forget forget_;
   const Clock& clock_;
-  std::atomic<uint64_t> sequence_{1};  // of changes; written under mu_
+  std::atomic<uint64_t> sequence_{1};                 // of changes; written under mu_
+  std::array<std::atomic<uint64_t>, 2048> walked_{};  // the last of each slot
   Mutex mu_;
   uint64_t all_ CURVEFS_GUARDED_BY(mu_) = 0;                    // when all changed last
   std::array<uint64_t, 2048> slots_ CURVEFS_GUARDED_BY(mu_){};  // when one of these did

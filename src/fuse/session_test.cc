@@ -558,7 +558,10 @@ TEST_F(SessionTest, AndOnWhereDirectoriesAre) {
   fake().attributes_hold = std::chrono::milliseconds(300);
   fake().entry.inode.mode = S_IFDIR | 0755;
   const InodeId dir = fake().entry.inode.id, other[] = {InodeId(dir.value + 1)};
+  EXPECT_EQ(Call(FUSE_LOOKUP, 1, std::string("name", 5)).As<fuse_entry_out>().entry_valid_nsec, 0u)
+      << "no path has led through it";
   EXPECT_EQ(fake().watcher.places({}), Duration());
+  (void)Call(FUSE_LOOKUP, dir.value, std::string(".", 2));
   const auto entry = Call(FUSE_LOOKUP, 1, std::string("name", 5)).As<fuse_entry_out>();
   EXPECT_EQ(entry.entry_valid_nsec, 100'000'000u);
   EXPECT_GT(fake().watcher.places(std::span(&dir, 1)), std::chrono::milliseconds(100));
