@@ -14,6 +14,12 @@ def run(code, *args):
                             stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 
 
+def counter(name):
+    root = os.path.abspath(A)
+    while not os.path.ismount(root): root = os.path.dirname(root)
+    with open(root + "/.stats") as stats: return next(int(line.split()[1]) for line in stats if line.startswith(name + " "))
+
+
 def refused(f):
     try:
         f()
@@ -238,19 +244,14 @@ def who_sets_attributes_reads_all_that_is_synced():
 
 
 def own_writes_leave_the_other_pages():
-    root = A
-    while not os.path.ismount(root): root = os.path.dirname(root)
-
-    def fetched():
-        with open(root + "/.stats") as stats: return next(int(line.split()[1]) for line in stats if line.startswith("vfs_bytes_read "))
     size = 1 << 20
     with open(f"{A}/table", "w+b", buffering=0) as f:
         f.write(bytes(size)); os.fsync(f)
-        before, mtime = fetched(), os.fstat(f.fileno()).st_mtime_ns
+        before, mtime = counter("vfs_bytes_read"), os.fstat(f.fileno()).st_mtime_ns
         for i in range(1, 100):
             os.pwrite(f.fileno(), bytes([i]), i); os.fsync(f)
             assert os.pread(f.fileno(), size, 0)[i] == i
-        assert fetched() - before < 10 * size
+        assert counter("vfs_bytes_read") - before < 10 * size
         assert mtime < os.fstat(f.fileno()).st_mtime_ns == os.stat(f"{B}/table").st_mtime_ns
 
 
@@ -259,6 +260,25 @@ def a_copy_to_a_file_with_o_sync_is_synced():
         source.write(b"content")
         assert os.copy_file_range(source.fileno(), copy.fileno(), 100, 2, 1) == 5
         with open(f"{B}/copy", "rb") as there: assert there.read() == b"\0ntent"
+
+
+def many_ranges_go_at_once():
+    with open(f"{A}/many", "wb") as f:
+        for i in range(1000): fcntl.lockf(f, fcntl.LOCK_EX, 1, 2 * i)
+        before = counter("meta_calls")
+    assert counter("meta_calls") - before < 500
+    with open(f"{B}/many", "wb") as f: fcntl.lockf(f, fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+
+def a_hole_is_punched_only_where_there_is_none():
+    places = (0, 5, 33 << 30, (64 << 30) - 1, 64 << 30)
+    with open(f"{A}/image", "wb") as f:
+        for at in places: os.pwrite(f.fileno(), b"x", at)
+    before = counter("meta_calls")
+    subprocess.run(["fallocate", "-p", "-o", "1", "-l", str(places[-2]), f"{A}/image"], check=True)
+    assert counter("meta_calls") - before < 500
+    with open(f"{B}/image", "rb") as f: assert b"".join(os.pread(f.fileno(), 1, at) for at in places) == b"x\0\0\0x"
+    os.unlink(f"{A}/image")
 
 
 def the_end_is_where_the_other_has_put_it():
@@ -352,7 +372,7 @@ for i in range(int(sys.argv[3])):
 
 
 tests = [f for n, f in list(globals().items()) if callable(f) and getattr(f, "__module__", "") == "__main__"
-         and n not in ("run", "refused", "until")]
+         and n not in ("run", "counter", "refused", "until")]
 wanted = sys.argv[1 + len(MOUNTS):]
 for test in tests:
     if wanted and test.__name__ not in wanted: continue

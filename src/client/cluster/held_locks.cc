@@ -165,15 +165,26 @@ bool HeldLocks::Holds(InodeId inode, const std::function<bool(const FileLock&)>&
 }
 
 bool HeldLocks::Release(InodeId inode, const std::function<bool(const FileLock&)>& which) {
-  std::vector<FileLock> going;
+  std::vector<FileLock> going, staying;
   {
     MutexLock guard(mu_);
     for (const auto* locks : {&held_, &lost_}) {
       if (const auto it = locks->find(inode); it != locks->end())
-        std::ranges::copy_if(it->second.all(), std::back_inserter(going), which);
+        std::ranges::partition_copy(it->second.all(), std::back_inserter(going), std::back_inserter(staying),
+                                    which);
     }
   }
-  for (FileLock& lock : going) {
+  for (size_t i = 0; i < going.size();) {
+    FileLock lock = going[i++];
+    // One request for all of an owner who keeps none.
+    const auto same = [&](const FileLock& other) {
+      return other.kind == lock.kind && other.owner == lock.owner;
+    };
+    for (const bool all = std::ranges::none_of(staying, same); all && i < going.size() && same(going[i]);
+         ++i) {
+      lock.begin = std::min(lock.begin, going[i].begin);
+      lock.last = std::max(lock.last, going[i].last);
+    }
     lock.type = meta::LockType::kUnlock;
     if (Status s = Set(inode, lock); !s.ok())
       Log(LogLevel::kWarning,

@@ -331,8 +331,10 @@ Status Vfs::Fallocate(const Caller& caller, InodeId id, uint32_t mode, uint64_t 
       uint64_t to = std::min(offset + len, (at / kChangeStep + 1) * kChangeStep);
       auto inode = c.meta.ZeroRange(id, at, to - at, kill);
       if (!inode) return inode.error();
-      at = to;
-      if (at >= inode->length) break;  // nothing beyond
+      // Holes are passed over: a disk image that is discarded has thousands of steps.
+      const auto next = c.data.SeekData(id, to, std::min(offset + len, inode->length));
+      if (!next) return next.error().code() == Code::kNoSuchExtent ? Status() : next.error();
+      at = std::max(to, *next / kChangeStep * kChangeStep);
     }
     return Status();
   }));
