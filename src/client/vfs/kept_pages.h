@@ -43,8 +43,8 @@ class KeptPages {
   // After a write(2) is taken. The kernel unlocks its pages before it sends that, so they may have been
   // dropped and fetched again without it: they are to go before the next read.
   void Wrote(InodeId inode, data::Range range, bool appended);
-  uint64_t Length(InodeId inode);
-  bool IsRead(InodeId inode);
+  uint64_t Length(InodeId inode);  // as the kernel has it
+  bool IsRead(InodeId inode);      // some was fetched while it has been open
   // The kernel has made it so long, at least.
   void Grown(InodeId inode, uint64_t end);
   // Before and after one commit of what went through the kernel's pages. `version`: that it gave, if any.
