@@ -30,11 +30,11 @@ ReadHabit::Kind ReadHabit::Note(Range read, uint64_t through) {
 
 ReadStream::Advice ReadStream::Note(Range read, uint64_t all_bytes, Habit habit, const Limits& limits) {
   const MutexLock lock(mu_);
-  ++reads_;
+  const uint64_t now = ++reads_;
   const auto found = std::find_if(runs_.rbegin(), runs_.rend(), [&](const Run& run) {
     // Among many runs a random read is near one too often.
     const bool within = read.begin >= run.read.begin && read.end <= run.read.end;
-    const bool likely = reads_ - run.last_read <= (run.fetched_to > 0 || within ? kRecentReads : 1);
+    const bool likely = now - run.last_read <= (run.fetched_to > 0 || within ? kRecentReads : 1);
     const uint64_t slack =
         likely ? kOutOfOrder + kOvertaking * std::max(run.largest, read.size()) : run.largest;
     return read.begin <= run.read.end + slack && read.begin + slack >= run.read.end;
