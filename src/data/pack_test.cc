@@ -28,6 +28,12 @@ class PackTest : public testing::Test {
     ASSERT_TRUE(cache_->Write(InodeId(file), 0, BufferSlice::CopyOf(bytes)).ok());
     expected_[file] = std::move(bytes);
   }
+  void StoreInTens(uint64_t files, size_t n) {
+    for (uint64_t file = 1; file <= files; ++file) {
+      Write(file, n);
+      ASSERT_TRUE(file % 10 != 0 || cache_->FlushAll().ok());
+    }
+  }
   void ExpectAllRight() {
     cache_->DropClean();
     for (const auto& [file, bytes] : expected_) {
@@ -274,10 +280,7 @@ TEST_F(PackTest, TheSecondFileOfAnObjectBringsTheOthers) {
 TEST_F(PackTest, FilesThatAreReadShuffledAndInPiecesAreFetchedAloneAndOnce) {
   options_.far_objects = true;
   Start();
-  for (uint64_t file = 1; file <= 40; ++file) {
-    Write(file, 100'000);
-    ASSERT_TRUE(file % 10 != 0 || cache_->FlushAll().ok());
-  }
+  ASSERT_NO_FATAL_FAILURE(StoreInTens(40, 100'000));
   for (const uint64_t file : {3, 25, 12, 38, 7, 21}) {
     ReadStream stream;
     std::string got(100'000, '\0');
@@ -292,10 +295,7 @@ TEST_F(PackTest, FilesThatAreReadShuffledAndInPiecesAreFetchedAloneAndOnce) {
 TEST_F(PackTest, FilesThatAreReadInTheirOrderBringTheNextObjects) {
   options_.far_objects = true;
   Start();
-  for (uint64_t file = 1; file <= 100; ++file) {
-    Write(file, 20'000);
-    ASSERT_TRUE(file % 10 != 0 || cache_->FlushAll().ok());
-  }
+  ASSERT_NO_FATAL_FAILURE(StoreInTens(100, 20'000));
   ASSERT_EQ(StoredObjects(), 10u);
   auto read = [&](uint64_t file) { ASSERT_TRUE(cache_->Read(InodeId(file), 0, 20'000, 20'000, nullptr)); };
   auto cached = [&] { return cache_->stats().read_cache_bytes / 200'000; };

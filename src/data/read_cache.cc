@@ -6,6 +6,16 @@
 #include <utility>
 
 namespace curvefs::data {
+namespace {
+
+Result<std::shared_ptr<Buffer>> Fetch(object::ObjectStore& objects, const ObjectRef& object) {
+  auto bytes = Buffer::Make(object.size);
+  CURVEFS_CHECK_OK(
+      objects.Read(object.name, object.digest, object.part_at.value_or(0), bytes->data(), object.size));
+  return bytes;
+}
+
+}  // namespace
 
 ReadCache::ReadCache(object::ObjectStore& objects, uint64_t limit_bytes, uint32_t threads)
     : objects_(objects), limit_(limit_bytes) {
@@ -76,16 +86,14 @@ Result<std::shared_ptr<Buffer>> ReadCache::ReadNow(const std::shared_ptr<Entry>&
   entry->state = State::kReading;
   const ObjectRef object = entry->object;
   mu_.Unlock();
-  auto bytes = Buffer::Make(object.size);
-  Status s =
-      objects_.Read(object.name, object.digest, object.part_at.value_or(0), bytes->data(), object.size);
+  auto bytes = Fetch(objects_, object);
   std::vector<std::shared_ptr<Buffer>> evicted;  // freed after the lock
   mu_.Lock();
   const Key key{object.name.inode, object.name, object.part_at};
   auto it = entries_.find(key);
   const bool wanted = it != entries_.end() && it->second == entry;  // not forgotten meanwhile
-  if (s.ok()) {
-    entry->bytes = bytes;
+  if (bytes) {
+    entry->bytes = *bytes;
     if (wanted && object.size > limit_) {
       entries_.erase(it);
     } else if (wanted) {
@@ -95,7 +103,7 @@ Result<std::shared_ptr<Buffer>> ReadCache::ReadNow(const std::shared_ptr<Entry>&
       bytes_ += object.size;
     }
   } else {
-    entry->error = s;
+    entry->error = bytes.error();
     if (wanted) entries_.erase(it);
   }
   entry->state = State::kReady;
@@ -103,7 +111,6 @@ Result<std::shared_ptr<Buffer>> ReadCache::ReadNow(const std::shared_ptr<Entry>&
   mu_.Unlock();
   evicted.clear();
   mu_.Lock();
-  if (!s.ok()) return Fail(std::move(s));
   return bytes;
 }
 
@@ -120,10 +127,7 @@ Result<std::shared_ptr<Buffer>> ReadCache::Get(const ObjectRef& object) {
   // be found by reading.
   if (entry->object.digest != object.digest || entry->object.size != object.size) {
     lock.Unlock();
-    auto bytes = Buffer::Make(object.size);
-    CURVEFS_CHECK_OK(
-        objects_.Read(object.name, object.digest, object.part_at.value_or(0), bytes->data(), object.size));
-    return bytes;
+    return Fetch(objects_, object);
   }
   if (entry->state == State::kQueued) return ReadNow(entry);
   if (entry->state == State::kReading) {
@@ -131,10 +135,7 @@ Result<std::shared_ptr<Buffer>> ReadCache::Get(const ObjectRef& object) {
     if (!entry->error.ok()) return Fail(entry->error);
     if (entry->bytes == nullptr) {  // read and evicted again before we woke
       lock.Unlock();
-      auto bytes = Buffer::Make(object.size);
-      CURVEFS_CHECK_OK(
-          objects_.Read(object.name, object.digest, object.part_at.value_or(0), bytes->data(), object.size));
-      return bytes;
+      return Fetch(objects_, object);
     }
     return entry->bytes;
   }
