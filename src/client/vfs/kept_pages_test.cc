@@ -37,8 +37,10 @@ TEST_F(KeptPagesTest, AreNotCountedOnBeforeTheKernelHasDroppedTheOldOnes) {
   pages_.Close(kFile);
   EXPECT_FALSE(pages_.Open(At(8), kFirst));
   EXPECT_FALSE(pages_.Open(At(8), kSecond)) << "the answer to the first open may be on its way";
-  pages_.Seen(kFile, kSecond);
-  EXPECT_TRUE(pages_.Open(At(8), kThird));
+  pages_.Seen(kFile, kFirst);
+  EXPECT_FALSE(pages_.Open(At(8), kThird)) << "now it is the second's";
+  pages_.Seen(kFile, kThird);
+  EXPECT_TRUE(pages_.Open(At(8), kFirst));
 }
 
 TEST_F(KeptPagesTest, OfAnOpenFileAreOldUntilTheyAreSaidToBeDropped) {
