@@ -7,15 +7,16 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-MIB, LARGE = 1 << 20, 1 << 30
+from probes import MIB, counters, drop_caches
+
+LARGE = 1 << 30
 SETS = {"large": (1, LARGE), "medium": (64, 8 * MIB), "small": (8000, 110_000)}  # how many files, of what size
 mount = os.path.abspath(sys.argv[1])
 
 
 def fetched():
-    with open(mount + "/.stats") as stats:
-        counters = dict(line.split()[:2] for line in stats)
-    return int(counters["s3_requests_get"]), int(counters["s3_received_bytes"])
+    now = counters(mount)
+    return now["s3_requests_get"], now["s3_received_bytes"]
 
 
 def read(name, offsets, n):
@@ -37,6 +38,8 @@ PATTERNS = {
     "forwards": lambda: split(1),
     "backwards": lambda: read("large0", reversed(range(0, LARGE, MIB)), MIB),
     "32_readers": lambda: split(32),
+    "random_4k": lambda: read("large0", shuffled(range(0, LARGE, 4096))[:10_000], 4096),
+    "random_4k_hot": lambda: read("large0", shuffled(range(0, 80 * MIB, 4096)), 4096),
     "random_2m": lambda: read("large0", shuffled(range(0, LARGE, 2 * MIB)), 2 * MIB),
     "random_8m": lambda: read("large0", shuffled(range(0, LARGE, 8 * MIB)), 8 * MIB),
     "heads_of_files": lambda: sum(read(f"medium{i}", range(0, 65536, 8192), 8192) for i in range(64)),
@@ -54,8 +57,7 @@ if not os.listdir():
                 f.writelines(noise[:size - at] for at in range(0, size, MIB))
     os.fsync(os.open(mount, os.O_RDONLY))  # everything (docs/SEMANTICS.md)
 for name in sys.argv[2:] or PATTERNS:
-    with open("/proc/sys/vm/drop_caches", "w") as caches:
-        caches.write("3")
+    drop_caches()
     before, began = fetched(), time.monotonic()
     wanted = PATTERNS[name]()
     took, after = time.monotonic() - began, fetched()

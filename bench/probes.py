@@ -1,0 +1,13 @@
+"""What read_patterns.py and write_patterns.py share."""
+
+MIB = 1 << 20
+
+
+def counters(mount):
+    with open(mount + "/.stats") as stats:
+        return {name: int(value) for name, value in map(str.split, stats)}
+
+
+def drop_caches():
+    with open("/proc/sys/vm/drop_caches", "w") as caches:
+        caches.write("3")
