@@ -54,11 +54,10 @@ class ChunkIndex {
     InodeId inode;
     std::vector<meta::ChunkRecord> before, after;
   };
-  // Compaction: replaces exactly the records `before` of one chunk, as read earlier, by `after`, which hold
-  // the same content; for each of several different chunks, whose new records may share objects. In the
-  // place of one that failed, and of which nothing was changed: kNotFound, or kBusy if one of `before` is no
-  // longer there as it was, or an older one has appeared. Newer records stay newer. Other errors, of all:
-  // nothing was changed, or MayHaveHappened.
+  // Compaction: replaces the records `before` of one chunk, as read earlier, by `after`, which hold the same
+  // content (meta/replacement.h); for each of several different chunks, whose new records may share objects.
+  // In the place of one that failed, and of which nothing was changed: kNotFound, kBusy. Other errors, of
+  // all: nothing was changed, or MayHaveHappened.
   virtual Result<std::vector<Status>> Replace(std::vector<Replacement> chunks) = 0;
 
   // Objects that files share and of which less than half is still in use; each is named once, until it has

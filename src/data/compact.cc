@@ -1,9 +1,5 @@
 // Compaction: rewriting chunks so that fewer records, and larger objects, hold them (SPEC §7).
-//
-// Two forms. A chunk with too many records is rewritten whole: what is visible goes into new objects, one
-// record for each run. A chunk that only holds much inline data, or the last of objects that are mostly cut
-// off, has those records moved to an object one by one, each in its place: the large objects beside them are
-// not touched.
+// This is when and how; compaction_plan.h decides what.
 #include <algorithm>
 #include <map>
 #include <utility>
@@ -16,8 +12,8 @@ namespace {
 
 constexpr size_t kMaxQueued = 100'000;                // beyond it a chunk waits for its next flush
 constexpr size_t kMaxTogether = 1000;                 // chunks whose turn has come
+constexpr int kAttempts = 3;                          // in a row
 constexpr int kAgain = 6;                             // idle times until the next attempt
-constexpr uint64_t kWorthFreeing = 64 << 10;          // unused bytes of an object
 constexpr Duration kPause = std::chrono::seconds(1);  // when nothing could be moved, however much is staged
 constexpr Duration kNow = Duration::zero();
 
@@ -25,15 +21,6 @@ uint32_t NextCompaction(const std::vector<meta::ChunkRecord>& records) {
   uint32_t highest = 0;
   for (const auto& r : records) highest = std::max(highest, r.compaction);
   return highest + 1;
-}
-
-ChunkLoad LoadOf(uint32_t chunk_index, const std::vector<meta::ChunkRecord>& records) {
-  ChunkLoad load{.chunk_index = chunk_index, .records = static_cast<uint32_t>(records.size())};
-  for (const auto& r : records) {
-    load.live_bytes += r.len;
-    load.inline_bytes += r.inline_data.size();
-  }
-  return load;
 }
 
 // Whether this is a small file that lives in the metadata for good.
@@ -49,40 +36,17 @@ bool IsSmallSynced(const ChunkLoad& load, const std::vector<meta::ChunkRecord>& 
          !TooManyRecords(load) && std::ranges::none_of(records, &meta::ChunkRecord::in_object);
 }
 
-bool IsMostlyUnused(uint64_t bytes, uint64_t used) {
-  return used + std::max(used, kWorthFreeing) <= bytes;
-}
-
-// Whether more of what records have in objects is hidden by others than is to be seen of the whole chunk.
-bool IsMostlyHidden(const std::vector<meta::ChunkRecord>& records, const std::vector<Range>& visible) {
-  uint64_t stored = 0, seen = 0;
-  for (const auto& r : records) stored += r.in_object() ? r.len : 0;
-  for (const Range& run : visible) seen += run.size();
-  return IsMostlyUnused(stored, seen);
-}
-
-// Those that are better off in a new object. Objects that are named after other files are for Repack.
-std::vector<meta::ChunkRecord> WorthMoving(InodeId inode, std::vector<meta::ChunkRecord> records,
-                                           bool inline_ones) {
-  std::map<ChunkId, uint64_t> used;
-  for (const auto& r : records) used[r.chunk_id] += r.len;
-  std::erase_if(records, [&](const auto& r) {
-    if (r.is_inline()) return !inline_ones;
-    return !r.in_object() || r.object_inode != inode || !IsMostlyUnused(r.object_size, used[r.chunk_id]);
-  });
-  return records;
-}
-
 }  // namespace
 
 // ---- the background thread ----
 
 void DataCache::Core::ConsiderCompaction(InodeId inode, const std::vector<ChunkLoad>& loads) {
   for (const ChunkLoad& load : loads) {
-    const bool now = WorthCompacting(load, options.inline_max);
-    if (!now && !WorthTidying(load, options.inline_max)) continue;
-    const SteadyTime due = clock.Steady() + (now ? kNow : options.idle);
+    if (!WorthTidying(load, options.inline_max)) continue;
     MutexLock lock(mu_);
+    const auto known = scattered_.find({inode, load.chunk_index});
+    const bool now = WorthCompacting(load, options.inline_max, known == scattered_.end() ? 0 : known->second);
+    const SteadyTime due = clock.Steady() + (now ? kNow : options.idle);
     CompactAt({inode, load.chunk_index}, due, load.inline_bytes);
   }
 }
@@ -211,14 +175,16 @@ std::vector<DataCache::Core::ChunkOfFile> DataCache::Core::CompactTogether(
 
 // ---- one chunk ----
 
-// First without keeping others from storing. If they change what is being rewritten, once more with flush_mu
-// held: on a file that is written all the time the first form might never succeed.
+// First without keeping others from storing. If they cut what is being rewritten, or overwrite whole objects,
+// in the end with flush_mu held: else it might never succeed.
 Status DataCache::Core::Compact(InodeId inode, uint32_t chunk_index, bool asked_for) {
   FilePtr file = FindOrMake(inode);
-  Status s = CompactOnce(*file, chunk_index, asked_for, /*exclusive=*/false);
-  if (s.code() == Code::kBusy || s.code() == Code::kStale) {
-    TurnLock flush_lock(file->flush_mu);
-    s = CompactOnce(*file, chunk_index, asked_for, /*exclusive=*/true);
+  Status s = Code::kBusy;
+  for (int attempt = 1; attempt <= kAttempts && (s.code() == Code::kBusy || s.code() == Code::kStale);
+       ++attempt) {
+    std::unique_lock<Turn> flush_lock(file->flush_mu, std::defer_lock);
+    if (attempt == kAttempts) flush_lock.lock();
+    s = CompactOnce(*file, chunk_index, asked_for, /*exclusive=*/flush_lock.owns_lock());
   }
   Release(std::move(file));
   if (s.code() == Code::kNotFound) return {};  // deleted meanwhile
@@ -226,51 +192,38 @@ Status DataCache::Core::Compact(InodeId inode, uint32_t chunk_index, bool asked_
 }
 
 Status DataCache::Core::CompactOnce(File& file, uint32_t chunk_index, bool asked_for, bool exclusive) {
-  const SteadyTime began = clock.Steady();
-  CURVEFS_TRY(auto before, index.Records(file.inode, chunk_index * layout.chunk_size, layout.chunk_size));
-  if (before.empty() || IsSmallFile(before, options.inline_max)) return {};
-  const ChunkLoad load = LoadOf(chunk_index, before);
-
-  std::vector<Range> runs;
-  const auto pieces = Resolve(before, chunk_index * layout.chunk_size, layout.chunk_size);
-  for (const Piece& p : pieces) {
-    if (p.record < 0) continue;
-    const auto& r = before[static_cast<size_t>(p.record)];
-    if (!r.in_object() && !r.is_inline()) continue;
-    if (!runs.empty() && runs.back().end == p.offset) {
-      runs.back().end = p.end();
-    } else {
-      runs.push_back({p.offset, p.end()});
+  CURVEFS_TRY(auto records, index.Records(file.inode, chunk_index * layout.chunk_size, layout.chunk_size));
+  if (IsSmallFile(records, options.inline_max)) return {};
+  size_t left = records.size();
+  const auto step = [&](const std::vector<meta::ChunkRecord>& before, const auto& store) {
+    const SteadyTime began = clock.Steady();
+    std::vector<meta::ChunkRecord> after;
+    Status s = store(&after);
+    if (s.ok()) {
+      // Between a Change and its commit nothing is replaced.
+      std::unique_lock<Turn> flush_lock(file.flush_mu, std::defer_lock);
+      if (!exclusive) flush_lock.lock();
+      s = clock.Steady() - began < options.named_within
+              ? ReplaceOne({file.inode, before, after})
+              : Status(Code::kTooBig, "the store is too slow to compact a block");
+      if (s.ok()) counters.compactions.fetch_add(1, std::memory_order_relaxed);
+      left += after.size() - before.size();
+      if (s.ok() || MayHaveHappened(s.code())) return s;
     }
-  }
-  const auto plan = PlanObjects(layout, runs);
-  size_t records_after = 0;
-  for (const auto& object : plan) records_after += object.parts.size();
-  // Rewriting a chunk of scattered runs may gain little; in the background half of the records have to go.
-  const bool rewrite =
-      asked_for ? records_after < before.size() : TooManyRecords(load) && records_after * 2 <= before.size();
-
-  std::vector<meta::ChunkRecord> after;
-  Status s;
-  if (rewrite || IsMostlyHidden(before, runs)) {
-    s = RewriteVisible(file.inode, before, pieces, plan, &after);
-  } else {
-    before = WorthMoving(file.inode, std::move(before), load.inline_bytes > options.inline_max);
-    if (before.empty()) return {};
-    s = MoveOut(file.inode, before, &after);
-  }
-  if (s.ok()) {
-    // Between a Change and its commit nothing is replaced.
-    std::unique_lock<Turn> flush_lock(file.flush_mu, std::defer_lock);
-    if (!exclusive) flush_lock.lock();
-    s = clock.Steady() - began < options.named_within
-            ? ReplaceOne({file.inode, std::move(before), after})
-            : Status(Code::kTooBig, "the store is too slow to compact a chunk");
-    if (s.ok()) counters.compactions.fetch_add(1, std::memory_order_relaxed);
-    if (s.ok() || MayHaveHappened(s.code())) return s;
-  }
-  DeleteObjects(after);
-  return s;
+    DeleteObjects(after);
+    return s;
+  };
+  const auto plan = PlanCompaction(layout, file.inode, std::move(records), options.inline_max, asked_for);
+  for (const Merge& merge : plan.merges)
+    CURVEFS_CHECK_OK(
+        step(merge.records, [&](auto* after) { return RewriteVisible(file.inode, merge, after); }));
+  if (!plan.moves.empty())
+    CURVEFS_CHECK_OK(step(plan.moves, [&](auto* after) { return MoveOut(file.inode, plan.moves, after); }));
+  MutexLock lock(mu_);
+  if (scattered_.size() >= kMaxQueued) scattered_.clear();
+  scattered_.erase({file.inode, chunk_index});
+  if (left > kRecordLimitPerChunk / 2) scattered_[{file.inode, chunk_index}] = static_cast<uint32_t>(left);
+  return {};
 }
 
 Status DataCache::Core::ReplaceOne(ChunkIndex::Replacement replacement) {
@@ -330,10 +283,9 @@ Result<BufferSlice> DataCache::Core::Gather(InodeId inode, const std::vector<met
 }
 
 // Stores what the records show in new objects, block by block.
-Status DataCache::Core::RewriteVisible(InodeId inode, const std::vector<meta::ChunkRecord>& before,
-                                       const std::vector<Piece>& pieces,
-                                       const std::vector<PlannedObject>& plan,
+Status DataCache::Core::RewriteVisible(InodeId inode, const Merge& merge,
                                        std::vector<meta::ChunkRecord>* after) {
+  const auto& [before, pieces, plan] = merge;
   if (plan.empty()) return {};
   const uint32_t compaction = NextCompaction(before);
   CURVEFS_TRY(const ChunkId chunk, index.NewChunks(static_cast<uint32_t>(plan.size())));

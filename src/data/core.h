@@ -18,6 +18,7 @@
 #include "base/clock.h"
 #include "base/mutex.h"
 #include "data/budget.h"
+#include "data/compaction_plan.h"
 #include "data/data_cache.h"
 #include "data/dirty_map.h"
 #include "data/extents.h"
@@ -173,9 +174,7 @@ struct DataCache::Core {
   // compact.cc
   Status Compact(InodeId inode, uint32_t chunk_index, bool asked_for);
   Status CompactOnce(File& file, uint32_t chunk_index, bool asked_for, bool exclusive);
-  Status RewriteVisible(InodeId inode, const std::vector<meta::ChunkRecord>& before,
-                        const std::vector<Piece>& pieces, const std::vector<PlannedObject>& plan,
-                        std::vector<meta::ChunkRecord>* after);
+  Status RewriteVisible(InodeId inode, const Merge& merge, std::vector<meta::ChunkRecord>* after);
   Result<BufferSlice> Gather(InodeId inode, const std::vector<meta::ChunkRecord>& records,
                              const std::vector<Piece>& pieces, const PlannedObject& plan);
   Status MoveOut(InodeId inode, const std::vector<meta::ChunkRecord>& before,
@@ -237,6 +236,7 @@ struct DataCache::Core {
   uint64_t staged_ CURVEFS_GUARDED_BY(mu_) = 0;  // of all of them
   uint64_t moving_ CURVEFS_GUARDED_BY(mu_) = 0;  // staged bytes that the compactor is at
   std::multimap<SteadyTime, ChunkOfFile> compactions_by_time_ CURVEFS_GUARDED_BY(mu_);
+  std::map<ChunkOfFile, uint32_t> scattered_ CURVEFS_GUARDED_BY(mu_);  // where compaction left many records
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
   std::vector<std::thread> threads_;
 

@@ -598,6 +598,22 @@ TEST_F(DataCacheTest, CompactionLeavesFewRecordsAndTheSameBytes) {
   EXPECT_EQ(cache_->stats().compactions, 1u);
 }
 
+TEST_F(DataCacheTest, CompactionLeavesAloneTheBlocksThatAreWhole) {
+  Start();
+  std::string expected = Pattern(4 * kBlockSize);
+  ASSERT_TRUE(Write(0, expected).ok());
+  ASSERT_TRUE(cache_->Flush(kFile, false).ok());
+  for (const uint64_t at : {kBlockSize + 100, 2 * kBlockSize - 1}) {  // the second lies in two blocks
+    ASSERT_TRUE(Write(at, "new").ok());
+    expected.replace(at, 3, "new");
+    ASSERT_TRUE(cache_->Flush(kFile, true).ok());
+    ASSERT_TRUE(cache_->Compact(kFile, 0).ok());
+    EXPECT_EQ(index_.All(kFile).size(), 4u);
+  }
+  EXPECT_EQ(objects_.puts(), 4u + 1 + 2);
+  EXPECT_TRUE(Read(0, Length()) == expected);
+}
+
 // What may be named now is not deleted: the records that named the old objects are gone.
 TEST_F(DataCacheTest, NothingIsDeletedWhileItIsUnknownWhoNamesIt) {
   for (const Code code : {Code::kTimedOut, Code::kIo}) {

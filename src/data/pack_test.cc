@@ -371,7 +371,7 @@ TEST_F(PackTest, WhatChangesDuringRepackingIsKept) {
   objects_.HoldPuts(false);
   repacker.join();
   ExpectAllRight();
-  EXPECT_EQ(StoredObjects(), 2u) << "the old one, for the files that were changed, and the new one";
+  EXPECT_EQ(StoredObjects(), 1u) << "what is left of the files that were changed has moved, too";
 }
 
 }  // namespace

@@ -4,6 +4,8 @@
 #include <numeric>
 #include <queue>
 
+#include "base/crc32c.h"
+
 namespace curvefs::meta {
 namespace {
 
@@ -48,6 +50,45 @@ std::vector<Piece> Resolve(const std::vector<ChunkRecord>& records, uint64_t off
     at = until;
   }
   return pieces;
+}
+
+Ranges Union(const std::vector<const ChunkRecord*>& records) {
+  Ranges r;
+  for (const auto* c : records) r.emplace_back(c->offset, c->end());
+  std::sort(r.begin(), r.end());
+  Ranges merged;
+  for (const auto& [from, to] : r) {
+    if (!merged.empty() && from <= merged.back().second) {
+      merged.back().second = std::max(merged.back().second, to);
+    } else {
+      merged.emplace_back(from, to);
+    }
+  }
+  return merged;
+}
+
+std::pair<uint64_t, uint64_t> Uncovered(uint64_t from, uint64_t to, const Ranges& covered) {
+  auto it = std::upper_bound(covered.begin(), covered.end(), from,
+                             [](uint64_t v, const auto& r) { return v < r.second; });
+  if (it != covered.end() && it->first <= from) from = std::min(to, it->second);
+  it = std::lower_bound(covered.begin(), covered.end(), to,
+                        [](const auto& r, uint64_t v) { return r.second < v; });
+  if (it != covered.end() && it->first < to) to = std::max(from, it->first);
+  return {from, to};
+}
+
+ChunkRecord PartOf(ChunkRecord record, uint64_t from, uint64_t to) {
+  const uint64_t skip = from - record.offset;
+  record.offset = from;
+  record.len = to - from;
+  if (record.in_object()) {
+    record.object_offset += skip;
+  } else if (record.is_inline()) {
+    const uint32_t damage = record.inline_crc ^ Crc32c(record.inline_data);
+    record.inline_data = record.inline_data.substr(skip, record.len);
+    record.inline_crc = Crc32c(record.inline_data) ^ damage;
+  }
+  return record;
 }
 
 }  // namespace curvefs::meta

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <utility>
 #include <vector>
 
 #include "meta/records.h"
@@ -21,5 +22,16 @@ struct Piece {
 // the one with the highest sequence. Records of several chunks may be given, those of one chunk in the order
 // of their sequences. Zero records come out as holes. Neighbouring holes are one piece.
 std::vector<Piece> Resolve(const std::vector<ChunkRecord>& records, uint64_t offset, uint64_t len);
+
+// Half-open, sorted, disjoint, not touching.
+using Ranges = std::vector<std::pair<uint64_t, uint64_t>>;
+Ranges Union(const std::vector<const ChunkRecord*>& records);
+
+// What remains to be seen of [from, to) once `covered` lies over it, if that is one piece; otherwise all of
+// it. Empty: nothing.
+std::pair<uint64_t, uint64_t> Uncovered(uint64_t from, uint64_t to, const Ranges& covered);
+
+// The record cut down to the bytes [from, to) of the file, which lie within it. A wrong checksum stays wrong.
+ChunkRecord PartOf(ChunkRecord record, uint64_t from, uint64_t to);
 
 }  // namespace curvefs::meta

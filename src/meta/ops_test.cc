@@ -472,6 +472,37 @@ class Content : public Ops {
     }
     freed.clear();
   }
+  // Of all records of a chunk, or some: merged, if they are all that there are in their ranges, or moved.
+  ReplaceRequest BeginCompaction(std::mt19937_64& rng, InodeId id) {
+    ReplaceRequest request{.inode = id,
+                           .before = *reader().ChunkRecords(id, static_cast<uint32_t>(rng() % 3))};
+    const bool merged = rng() % 3 > 0, all = rng() % 2 == 0;
+    std::erase_if(request.before,
+                  [&](const auto& r) { return (!all && rng() % 2 == 0) || (!merged && r.is_zeros()); });
+    const auto store = [&](const ChunkRecord& r) {
+      request.after.push_back({.offset = r.offset,
+                               .len = r.len,
+                               .chunk_id = ChunkId(++next_chunk),
+                               .object_inode = id,
+                               .object_size = r.len});
+      unnamed[ChunkId(next_chunk)] =
+          r.in_object() ? objects[r.chunk_id].substr(r.object_offset, r.len) : r.inline_data;
+    };
+    if (!merged) std::ranges::for_each(request.before, store);
+    for (const Piece& p : Resolve(request.before, 0, merged ? kMaxFileSize : 0)) {
+      if (p.record >= 0) store(PartOf(request.before[static_cast<size_t>(p.record)], p.offset, p.end()));
+    }
+    return request;
+  }
+  bool EndCompaction(const ReplaceRequest& request) {
+    if (request.before.empty()) return false;
+    const Status s = Replace(request.inode, request.before, request.after);
+    EXPECT_TRUE(s.ok() || s.code() == Code::kBusy) << s.ToString();
+    for (const auto& r : request.after) {
+      if (auto object = unnamed.extract(r.chunk_id); s.ok()) objects.insert(std::move(object));
+    }
+    return s.ok();
+  }
   // Byte counts, reference counts, and that exactly the objects without users are to be freed.
   void CheckBooks() {
     std::map<ChunkId, uint64_t> uses, counted;
@@ -508,11 +539,13 @@ class Content : public Ops {
 
   InodeId a, b;
   uint64_t next_chunk = 0;
-  std::map<ChunkId, std::string> objects;
+  std::map<ChunkId, std::string> objects, unnamed;
 };
 
 TEST_F(Content, RandomChangesReadAsTheBytesDo) {
-  for (uint64_t seed = 0; seed < 60; ++seed) {
+  std::array<ReplaceRequest, 3> under_way;
+  int compacted = 0;
+  for (uint64_t seed = 0; seed < 600; ++seed) {
     std::mt19937_64 rng(seed);
     DeleteFreed();
     std::map<InodeId, std::string> model{{a, ReadFile(a)}, {b, ReadFile(b)}};
@@ -520,7 +553,7 @@ TEST_F(Content, RandomChangesReadAsTheBytesDo) {
       InodeId id = rng() % 2 ? a : b;
       std::string& m = model[id];
       uint64_t offset = rng() % 3000, len = 1 + rng() % 700;
-      switch (rng() % 7) {
+      switch (rng() % 9) {
         case 0:
         case 1:
         case 2: {  // a few records at once
@@ -569,25 +602,10 @@ TEST_F(Content, RandomChangesReadAsTheBytesDo) {
           m.replace(offset, len, bytes);
           break;
         }
-        case 6: {  // compaction of one chunk
-          auto chunk = static_cast<uint32_t>(rng() % 3);
-          auto before = *reader().ChunkRecords(id, chunk);
-          if (before.empty()) break;
-          uint64_t begin = chunk * fs.chunk_size, end = std::min<uint64_t>(begin + fs.chunk_size, m.size());
-          std::vector<ChunkRecord> after;
-          for (const Piece& p : Resolve(before, begin, end - begin)) {
-            if (p.record < 0) continue;
-            ChunkRecord r{.offset = p.offset,
-                          .len = p.len,
-                          .chunk_id = ChunkId(++next_chunk),
-                          .compaction = 1,
-                          .object_inode = id,
-                          .object_size = p.len};
-            objects[r.chunk_id] = m.substr(p.offset, p.len);
-            after.push_back(r);
-          }
-          ASSERT_TRUE(Replace(id, before, after).ok());
-          break;
+        default: {  // one compaction ends, whatever has happened since it began, and another begins
+          ReplaceRequest& request = under_way[rng() % under_way.size()];
+          compacted += EndCompaction(request);
+          request = BeginCompaction(rng, id);
         }
       }
       ASSERT_EQ(ReadFile(a), model[a]) << "seed " << seed << " step " << step;
@@ -596,6 +614,14 @@ TEST_F(Content, RandomChangesReadAsTheBytesDo) {
       ASSERT_FALSE(HasFailure()) << "seed " << seed << " step " << step;
     }
   }
+  EXPECT_GT(compacted, 3000);
+}
+
+TEST_F(Content, DamagedInlineDataStayDamagedWhenTheyAreCut) {
+  const ChunkRecord damaged{.len = 4, .inline_data = "bxte", .inline_crc = Crc32c("byte")};
+  ASSERT_TRUE(Change([&](Txn& t) { return AppendChunks(t, {.inode = a, .records = {damaged}}); }));
+  ASSERT_TRUE(Change([&](Txn& t) { return SetAttributes(t, {.inode = a, .size = 3}); }));
+  EXPECT_NE(reader().ChunkRecords(a, 0)->front().inline_crc, Crc32c("bxt"));
 }
 
 // The books above would notice: an object freed while in use.
@@ -617,7 +643,7 @@ TEST_F(Content, CanaryAFreedObjectInUseIsNoticed) {
   EXPECT_EQ(free, used);
 }
 
-TEST_F(Content, CompactionKeepsNewerWritesAndLosesToChangesOfWhatItRead) {
+TEST_F(Content, CompactionKeepsNewerWritesAndLosesToCuts) {
   std::mt19937_64 rng(1);
   auto append = [&](uint64_t offset, uint64_t len) {
     std::string bytes;
@@ -636,7 +662,14 @@ TEST_F(Content, CompactionKeepsNewerWritesAndLosesToChangesOfWhatItRead) {
   ASSERT_TRUE(Replace(a, before, {whole}).ok());
   EXPECT_EQ(ReadFile(a), newer);
   before = *reader().ChunkRecords(a, 0);
-  append(290, 20);  // cuts what compaction read
+  objects[whole.chunk_id = ChunkId(100)] = newer;
+  append(245, 70);  // takes one record that compaction read, and the end of the other
+  newer = ReadFile(a);
+  ASSERT_TRUE(Replace(a, before, {whole}).ok());
+  EXPECT_EQ(ReadFile(a), newer);
+  CheckBooks();
+  before = *reader().ChunkRecords(a, 0);
+  ASSERT_TRUE(Change([&](Txn& t) { return ZeroRange(t, a, 0, 10, false); }));
   newer = ReadFile(a);
   EXPECT_EQ(Replace(a, before, {whole}).code(), Code::kBusy);
   EXPECT_EQ(ReadFile(a), newer);

@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "base/bytes.h"
-#include "base/crc32c.h"
+#include "meta/extents.h"
 
 namespace curvefs::meta {
 
@@ -262,16 +262,7 @@ Status Txn::RemoveChunk(Inode* inode, const ChunkRecord& record) {
 }
 
 Status Txn::ShrinkChunk(Inode* inode, const ChunkRecord& old, uint64_t offset, uint64_t len) {
-  ChunkRecord r = old;
-  uint64_t skip = offset - old.offset;
-  r.offset = offset;
-  r.len = len;
-  if (r.in_object()) {
-    r.object_offset += skip;
-  } else if (r.is_inline()) {
-    r.inline_data = old.inline_data.substr(skip, len);
-    r.inline_crc = Crc32c(r.inline_data);
-  }
+  const ChunkRecord r = PartOf(old, offset, offset + len);
   auto chunk_index = static_cast<uint32_t>(offset / fs().chunk_size);
   Set(ChunkKey(fs().fs, inode->id, chunk_index, r.sequence), EncodeChunk(inode->id, r));
   if (!r.is_zeros()) CountBytes(inode, static_cast<int64_t>(len) - static_cast<int64_t>(old.len));

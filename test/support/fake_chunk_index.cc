@@ -1,36 +1,13 @@
 #include "test/support/fake_chunk_index.h"
 
 #include <algorithm>
-#include <tuple>
 
 #include "base/crc32c.h"
 #include "base/limits.h"
+#include "meta/extents.h"
+#include "meta/replacement.h"
 
 namespace curvefs::test {
-namespace {
-
-bool Same(const meta::ChunkRecord& a, const meta::ChunkRecord& b) {
-  auto fields = [](const meta::ChunkRecord& r) {
-    return std::tie(r.sequence, r.offset, r.len, r.chunk_id, r.block, r.compaction, r.object_inode,
-                    r.object_offset, r.digest, r.inline_data);
-  };
-  return fields(a) == fields(b);
-}
-
-// The part [begin, end) of a record.
-meta::ChunkRecord PartOf(const meta::ChunkRecord& r, uint64_t begin, uint64_t end) {
-  meta::ChunkRecord part = r;
-  part.offset = begin;
-  part.len = end - begin;
-  if (r.in_object()) part.object_offset = r.object_offset + (begin - r.offset);
-  if (r.is_inline()) {
-    part.inline_data = r.inline_data.substr(begin - r.offset, end - begin);
-    part.inline_crc = Crc32c(part.inline_data);
-  }
-  return part;
-}
-
-}  // namespace
 
 object::ObjectName FakeChunkIndex::NameOf(const meta::ChunkRecord& r) const {
   return {r.chunk_id, r.block, r.compaction, fs(), r.object_inode};
@@ -111,7 +88,7 @@ std::vector<data::ChunkLoad> FakeChunkIndex::AppendTo(File* to, std::vector<meta
     CURVEFS_CHECK(r.len > 0 && layout_.ChunkOf(r.offset) == layout_.ChunkOf(r.end() - 1));
     CURVEFS_CHECK(!r.is_inline() || (r.inline_data.size() == r.len && Crc32c(r.inline_data) == r.inline_crc));
     CURVEFS_CHECK(r.inline_data.size() <= kMaxInlineRecord);
-    r.sequence = next_sequence_++;
+    r.sequence = next_sequence_++ << 16;
     auto& chunk = file.chunks[layout_.ChunkOf(r.offset)];
     std::erase_if(chunk, [&](const auto& old) {
       const bool covered = old.offset >= r.offset && old.end() <= r.end();
@@ -180,33 +157,19 @@ Status FakeChunkIndex::ReplaceIn(File* file, const std::vector<meta::ChunkRecord
                                  std::vector<meta::ChunkRecord> after) {
   if (before.empty()) return Code::kInvalid;
   auto& chunk = file->chunks[layout_.ChunkOf(before.front().offset)];
-  for (const auto& b : before) {
-    if (std::ranges::none_of(chunk, [&](const auto& r) { return Same(r, b); })) return Code::kBusy;
+  CURVEFS_TRY(const auto plan, meta::PlanReplacement(chunk, before, after));
+  for (const auto& old : plan.removed) {
+    chunk.erase(std::ranges::find(chunk, old.sequence, &meta::ChunkRecord::sequence));
+    Unuse(old);
   }
-  bool in_place = before.size() == after.size();
-  for (size_t i = 0; in_place && i < before.size(); ++i) {
-    in_place = before[i].offset == after[i].offset && before[i].len == after[i].len;
-  }
-  const uint64_t newest = std::ranges::max(before, {}, &meta::ChunkRecord::sequence).sequence;
-  const auto older = std::ranges::count_if(chunk, [&](const auto& r) { return r.sequence <= newest; });
-  if (!in_place && static_cast<size_t>(older) != before.size()) return Code::kBusy;
-
-  if (in_place) {
-    for (size_t i = 0; i < before.size(); ++i) {
-      auto old = std::ranges::find_if(chunk, [&](const auto& r) { return Same(r, before[i]); });
-      Unuse(*old);
-      after[i].sequence = old->sequence;
-      *old = after[i];
+  for (const auto& [record, from, to] : plan.added) {
+    if (from == to) {
+      Unuse(record);
+    } else {
+      chunk.push_back(PartOf(record, from, to));
     }
-    return {};
   }
-  std::erase_if(chunk, [&](const auto& r) {
-    if (r.sequence > newest) return false;
-    Unuse(r);
-    return true;
-  });
-  for (auto& a : after) a.sequence = newest;
-  chunk.insert(chunk.begin(), after.begin(), after.end());
+  std::ranges::sort(chunk, {}, &meta::ChunkRecord::sequence);
   return {};
 }
 
@@ -235,21 +198,18 @@ void FakeChunkIndex::Remove(InodeId inode) {
 void FakeChunkIndex::Cut(File* file, uint64_t begin, uint64_t end) {
   for (auto& [index, records] : file->chunks) {
     std::vector<meta::ChunkRecord> kept;
+    bool split = false;
     for (const auto& r : records) {
-      if (r.end() <= begin || r.offset >= end) {
-        kept.push_back(r);
-        continue;
+      const bool head = r.offset<begin, tail = r.end()> end;
+      split |= head && tail;
+      if (head || tail) {
+        kept.push_back(
+            PartOf(r, head ? r.offset : std::max(r.offset, end), tail ? r.end() : std::min(r.end(), begin)));
+      } else {
+        Unuse(r);
       }
-      if (r.offset < begin) {
-        kept.push_back(PartOf(r, r.offset, begin));
-        Use(kept.back());
-      }
-      if (r.end() > end) {
-        kept.push_back(PartOf(r, end, r.end()));
-        Use(kept.back());
-      }
-      Unuse(r);
     }
+    if (split) kept.push_back({.sequence = next_sequence_++ << 16, .offset = begin, .len = end - begin});
     records = std::move(kept);
   }
 }

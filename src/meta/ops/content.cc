@@ -5,10 +5,10 @@
 #include <utility>
 
 #include "base/bytes.h"
-#include "base/crc32c.h"
 #include "meta/extents.h"
 #include "meta/ops/content_cut.h"
 #include "meta/ops/privileges.h"
+#include "meta/replacement.h"
 
 namespace curvefs::meta {
 namespace {
@@ -16,42 +16,12 @@ namespace {
 // A sequence is the order of the change that made the record (high bits) and the record's place within it.
 constexpr int kPlaceBits = 16;
 constexpr int64_t kTick = 10'000'000;  // ns: of the clocks that file times come from, at most
-constexpr uint64_t kMaxPlace = (1 << kPlaceBits) - 1;
 
 uint64_t SequenceAfter(uint64_t newest) {
   return ((newest >> kPlaceBits) + 1) << kPlaceBits;
 }
 uint64_t NextSequence(const std::vector<ChunkRecord>& existing) {
   return SequenceAfter(existing.empty() ? 0 : existing.back().sequence);
-}
-
-// Sorted, disjoint, not touching.
-using Ranges = std::vector<std::pair<uint64_t, uint64_t>>;
-Ranges Union(const std::vector<const ChunkRecord*>& records) {
-  Ranges r;
-  for (const auto* c : records) r.emplace_back(c->offset, c->end());
-  std::sort(r.begin(), r.end());
-  Ranges merged;
-  for (const auto& [from, to] : r) {
-    if (!merged.empty() && from <= merged.back().second) {
-      merged.back().second = std::max(merged.back().second, to);
-    } else {
-      merged.emplace_back(from, to);
-    }
-  }
-  return merged;
-}
-
-// What remains to be seen of [from, to) once `covered` lies over it, if that is one piece; otherwise all of
-// it. Empty: nothing.
-std::pair<uint64_t, uint64_t> Uncovered(uint64_t from, uint64_t to, const Ranges& covered) {
-  auto it = std::upper_bound(covered.begin(), covered.end(), from,
-                             [](uint64_t v, const auto& r) { return v < r.second; });
-  if (it != covered.end() && it->first <= from) from = std::min(to, it->second);
-  it = std::lower_bound(covered.begin(), covered.end(), to,
-                        [](const auto& r, uint64_t v) { return r.second < v; });
-  if (it != covered.end() && it->first < to) to = std::max(from, it->first);
-  return {from, to};
 }
 
 Status CheckRecord(const Txn& txn, const ChunkRecord& r) {
@@ -266,53 +236,32 @@ Result<AppendReply> AppendChunks(Txn& txn, const AppendRequest& request) {
 
 namespace {
 
-// How the records `after` take the place of `before`.
-struct Place {
-  // One for one in the same ranges: each takes its predecessor's place. Otherwise they take the place of
-  // everything up to the newest replaced.
-  bool in_place = false;
-  uint64_t newest = 0;
-};
-
-Result<Place> FindPlace(const Txn& txn, const ReplaceRequest& request) {
+Result<Replacement> FindPlace(const Txn& txn, const ReplaceRequest& request) {
   const auto& [id, before, after] = request;
   if (before.empty()) return Fail(Code::kInvalid);
   if (auto file = GetFile(txn, id); !file) return Fail(file.error());
   const uint32_t index = ChunkOf(txn, before.front().offset);
-  CURVEFS_TRY(auto existing, txn.ChunkRecords(id, index));
-  std::map<uint64_t, const ChunkRecord*> now;
-  for (const auto& e : existing) now[e.sequence] = &e;
-  Place place;
-  for (const auto& b : before) {
-    auto it = now.find(b.sequence);
-    if (it == now.end() || EncodeChunk(id, *it->second) != EncodeChunk(id, b)) return Fail(Code::kBusy);
-    place.newest = std::max(place.newest, b.sequence);
+  for (const auto* records : {&before, &after}) {
+    for (const auto& r : *records) {
+      CURVEFS_CHECK_OK(CheckRecord(txn, r));
+      if (ChunkOf(txn, r.offset) != index) return Fail(Code::kInvalid);
+    }
   }
-  place.in_place = before.size() == after.size();
-  for (size_t i = 0; place.in_place && i < before.size(); ++i) {
-    place.in_place = before[i].offset == after[i].offset && before[i].len == after[i].len;
-  }
-  if (!place.in_place) {
-    size_t older = 0;
-    for (const auto& e : existing) older += e.sequence <= place.newest;
-    if (older != before.size()) return Fail(Code::kBusy);
-    if ((place.newest & kMaxPlace) + after.size() > kMaxPlace) return Fail(Code::kBusy);
-    auto next = now.upper_bound(place.newest);
-    if (next != now.end() && next->first <= place.newest + after.size()) return Fail(Code::kBusy);
-  }
-  for (const auto& a : after) {
-    CURVEFS_CHECK_OK(CheckRecord(txn, a));
-    if (ChunkOf(txn, a.offset) != index) return Fail(Code::kInvalid);
-  }
-  return place;
+  CURVEFS_TRY(const auto existing, txn.ChunkRecords(id, index));
+  return PlanReplacement(existing, before, after);
 }
 
-Status Replace(Txn& txn, const ReplaceRequest& request, const Place& place) {
-  const auto& [id, before, after] = request;
-  CURVEFS_TRY(Inode inode, GetFile(txn, id));
-  for (const auto& b : before) CURVEFS_CHECK_OK(txn.RemoveChunk(&inode, b));
-  for (size_t i = 0; i < after.size(); ++i) {
-    txn.AddChunk(&inode, after[i], place.in_place ? before[i].sequence : place.newest + 1 + i);
+// Each new record is added whole and then cut, so that an object of which nothing is left is freed.
+Status Replace(Txn& txn, const ReplaceRequest& request, const Replacement& replacement) {
+  CURVEFS_TRY(Inode inode, GetFile(txn, request.inode));
+  for (const auto& old : replacement.removed) CURVEFS_CHECK_OK(txn.RemoveChunk(&inode, old));
+  for (const auto& [record, from, to] : replacement.added) {
+    txn.AddChunk(&inode, record, record.sequence);
+    if (from == to) {
+      CURVEFS_CHECK_OK(txn.RemoveChunk(&inode, record));
+    } else if (to - from < record.len) {
+      CURVEFS_CHECK_OK(txn.ShrinkChunk(&inode, record, from, to - from));
+    }
   }
   txn.PutInode(inode);
   return {};
@@ -322,13 +271,13 @@ Status Replace(Txn& txn, const ReplaceRequest& request, const Place& place) {
 
 Result<std::vector<Status>> ReplaceChunks(Txn& txn, const std::vector<ReplaceRequest>& requests) {
   std::vector<Status> statuses;
-  std::vector<Place> places(requests.size());
+  std::vector<Replacement> places(requests.size());
   NewObjects objects;
   for (size_t i = 0; i < requests.size(); ++i) {
     auto place = FindPlace(txn, requests[i]);
     statuses.push_back(place ? Status() : place.error());
     if (place) {
-      places[i] = *place;
+      places[i] = *std::move(place);
       objects.Add(txn, requests[i].inode, requests[i].after);
     } else if (place.error().code() != Code::kBusy && place.error().code() != Code::kNotFound) {
       return Fail(place.error());
@@ -416,16 +365,8 @@ Result<CloneReply> CloneRange(Txn& txn, const CloneRequest& request) {
       uint64_t n = piece.end() - at;
       if (piece.record >= 0) {
         n = std::min(n, txn.fs().chunk_size - to_offset % txn.fs().chunk_size);
-        const ChunkRecord& source = records[static_cast<size_t>(piece.record)];
-        ChunkRecord copy = source;
+        ChunkRecord copy = PartOf(records[static_cast<size_t>(piece.record)], at, at + n);
         copy.offset = to_offset;
-        copy.len = n;
-        if (copy.in_object()) {
-          copy.object_offset += at - source.offset;
-        } else {
-          copy.inline_data = source.inline_data.substr(at - source.offset, n);
-          copy.inline_crc = Crc32c(copy.inline_data);
-        }
         copies.push_back(std::move(copy));
       }
       at += n;

@@ -1,0 +1,55 @@
+#include "data/compaction_plan.h"
+
+#include <gtest/gtest.h>
+
+namespace curvefs::data {
+namespace {
+
+constexpr InodeId kFile{7};
+
+class CompactionPlanTest : public testing::Test {
+ protected:
+  // `n` records of an object each, `step` bytes apart.
+  void Add(uint64_t offset, uint64_t len, uint64_t n, uint64_t step) {
+    for (uint64_t i = 0; i < n; ++i) {
+      const uint64_t id = records_.size() + 1;
+      records_.push_back({.sequence = id,
+                          .offset = offset + i * step,
+                          .len = len,
+                          .chunk_id = ChunkId(id),
+                          .object_inode = kFile,
+                          .object_size = len});
+    }
+  }
+  std::vector<Merge> Merges(bool asked_for) {
+    return PlanCompaction({}, kFile, records_, 0, asked_for).merges;
+  }
+
+  std::vector<meta::ChunkRecord> records_;
+};
+
+TEST_F(CompactionPlanTest, TheBackgroundRewritesOnlyCrowdedBlocks) {
+  Add(0, kBlockSize, 16, kBlockSize);
+  Add(100, 100, 16, kBlockSize);
+  EXPECT_TRUE(Merges(false).empty());
+  Add(3 * kBlockSize, 100, 2000, 1000);
+  ASSERT_EQ(Merges(false).size(), 1u);
+  EXPECT_EQ(Merges(false)[0].records.size(), 2002u);
+  EXPECT_EQ(Merges(true).size(), 16u);
+}
+
+TEST_F(CompactionPlanTest, BlocksWithLittleInThemShareAnObject) {
+  for (uint64_t block = 0; block < 16; ++block) Add(block * kBlockSize, 100, 10, 100);
+  ASSERT_EQ(Merges(false).size(), 1u);
+  EXPECT_EQ(Merges(false)[0].objects.size(), 1u);
+}
+
+TEST_F(CompactionPlanTest, ScatteredRecordsStayAndAreNotLookedAtAfterEachWrite) {
+  Add(0, 100, 5000, 1000);
+  EXPECT_TRUE(Merges(true).empty());
+  EXPECT_FALSE(WorthCompacting({.records = 5001}, 0, /*left=*/5000));
+  EXPECT_TRUE(WorthCompacting({.records = 7000}, 0, /*left=*/5000));
+}
+
+}  // namespace
+}  // namespace curvefs::data

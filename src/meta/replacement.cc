@@ -1,0 +1,98 @@
+#include "meta/replacement.h"
+
+#include <algorithm>
+#include <tuple>
+
+#include "meta/extents.h"
+
+namespace curvefs::meta {
+namespace {
+
+using Records = std::vector<ChunkRecord>;
+
+const ChunkRecord* Find(const Records& records, uint64_t sequence) {
+  const auto it = std::ranges::lower_bound(records, sequence, {}, &ChunkRecord::sequence);
+  return it != records.end() && it->sequence == sequence ? &*it : nullptr;
+}
+
+// The sequence alone does not tell: that of a record which is gone may be used again.
+bool IsPartOf(const ChunkRecord& part, const ChunkRecord& whole) {
+  if (part.offset < whole.offset || part.end() > whole.end()) return false;
+  return EncodeChunk(InodeId(), part) == EncodeChunk(InodeId(), PartOf(whole, part.offset, part.end()));
+}
+
+bool IsCovered(uint64_t from, uint64_t to, const Ranges& by) {
+  const auto left = Uncovered(from, to, by);
+  return left.first >= left.second;
+}
+
+bool Overlaps(const ChunkRecord& record, const Ranges& ranges) {
+  const auto it = std::ranges::upper_bound(ranges, record.offset, {}, &Ranges::value_type::second);
+  return it != ranges.end() && it->first < record.end();
+}
+
+Replacement::Added Placed(ChunkRecord record, uint64_t sequence, std::pair<uint64_t, uint64_t> needed) {
+  record.sequence = sequence;
+  return {std::move(record), needed.first, needed.second};
+}
+
+// What is left of a record; an empty range at its beginning if nothing.
+std::pair<uint64_t, uint64_t> LeftOf(const ChunkRecord& record, const Records& now) {
+  const ChunkRecord* left = Find(now, record.sequence);
+  return left != nullptr ? std::pair(left->offset, left->end()) : std::pair(record.offset, record.offset);
+}
+
+// The new records go below all that are newer than `before`.
+Status PlaceMerged(const Records& now, const Records& before, const Records& after, Replacement* plan) {
+  const uint64_t newest = before.back().sequence;
+  const uint64_t last = newest + after.size() - std::min(after.size(), before.size());
+  if (newest > now.back().sequence) return Code::kBusy;
+  std::vector<const ChunkRecord*> concerned, newer;
+  for (const Records* records : {&before, &after}) {
+    for (const auto& r : *records) concerned.push_back(&r);
+  }
+  const Ranges ranges = Union(concerned);
+  for (const auto& r : now) {
+    if (r.sequence > last) {
+      newer.push_back(&r);
+    } else if (r.sequence > newest || (Overlaps(r, ranges) && Find(before, r.sequence) == nullptr)) {
+      return Code::kBusy;
+    }
+  }
+  const Ranges overwritten = Union(newer);
+  for (const auto& r : before) {
+    const auto [from, to] = LeftOf(r, now);
+    if (!IsCovered(r.offset, from, overwritten) || !IsCovered(to, r.end(), overwritten)) return Code::kBusy;
+  }
+  for (size_t i = 0; i < after.size(); ++i) {
+    const uint64_t sequence = i < before.size() ? before[i].sequence : newest + 1 + (i - before.size());
+    plan->added.push_back(
+        Placed(after[i], sequence, Uncovered(after[i].offset, after[i].end(), overwritten)));
+  }
+  return {};
+}
+
+}  // namespace
+
+Result<Replacement> PlanReplacement(const Records& now, const Records& before, const Records& after) {
+  if (std::ranges::adjacent_find(before, std::greater_equal(), &ChunkRecord::sequence) != before.end())
+    return Fail(Code::kInvalid, "the records to be replaced are not in the order of their sequences");
+  Replacement plan;
+  for (const auto& r : before) {
+    const ChunkRecord* left = Find(now, r.sequence);
+    if (left == nullptr) continue;
+    if (!IsPartOf(*left, r)) return Fail(Code::kBusy);
+    plan.removed.push_back(*left);
+  }
+  if (plan.removed.empty()) return Fail(Code::kBusy);
+  const auto range = [](const ChunkRecord& r) { return std::tie(r.offset, r.len); };
+  if (std::ranges::equal(before, after, {}, range, range)) {
+    for (size_t i = 0; i < after.size(); ++i)
+      plan.added.push_back(Placed(after[i], before[i].sequence, LeftOf(before[i], now)));
+  } else {
+    CURVEFS_CHECK_OK(PlaceMerged(now, before, after, &plan));
+  }
+  return plan;
+}
+
+}  // namespace curvefs::meta
