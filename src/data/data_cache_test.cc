@@ -403,6 +403,31 @@ TEST_F(DataCacheTest, RandomReadsReadOnlyWhatTheyNeed) {
   EXPECT_EQ(objects_.read_bytes(), 3u * 4096);
 }
 
+TEST_F(DataCacheTest, ManyRandomReadsFetchWholeObjectsOnlyIfAllWouldFit) {
+  options_.far_objects = true;
+  options_.read_cache_bytes = 2 * kBlockSize;
+  Start();
+  ASSERT_TRUE(Write(0, Pattern(4 * kBlockSize)).ok());
+  ASSERT_TRUE(cache_->Flush(kFile, false).ok());
+  for (uint64_t i = 0; i < 100; ++i) Read(i % 4 * kBlockSize + i * 10'000, 100);
+  EXPECT_EQ(objects_.read_bytes(), 100u * 100);
+  for (uint64_t i = 0; i < 16; ++i) Read(i % 2 * kBlockSize + i * 10'000, 100);
+  EXPECT_TRUE(test::Eventually([&] { return cache_->stats().read_cache_bytes == 2 * kBlockSize; }));
+}
+
+TEST_F(DataCacheTest, ABlockThatIsCompactedAgainAndAgainIsFetchedOnce) {
+  options_.far_objects = true;
+  Start();
+  ASSERT_TRUE(Write(0, Pattern(kBlockSize)).ok());
+  ASSERT_TRUE(cache_->Flush(kFile, false).ok());
+  for (const char* bytes : {"one", "two", "six"}) {
+    ASSERT_TRUE(Write(10'000, bytes).ok() && Write(90'000, bytes).ok());
+    ASSERT_TRUE(cache_->Flush(kFile, false).ok() && cache_->Compact(kFile, 0).ok());
+    EXPECT_EQ(Read(90'000, 3), bytes);
+  }
+  EXPECT_EQ(objects_.reads(), 1u);
+}
+
 TEST_F(DataCacheTest, SequentialReadsFetchEachObjectOnce) {
   Start();
   const std::string bytes = Pattern(5 * kBlockSize);

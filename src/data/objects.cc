@@ -50,6 +50,9 @@ Result<std::vector<meta::ChunkRecord>> DataCache::Core::PutObject(InodeId inode,
   meta::ChunkRecord r = NewObject(inode, plan.parts.front().begin, plan.bytes, chunk);
   r.compaction = compaction;
   CURVEFS_CHECK_OK(Put(&r, bytes));
+  // Scattered writes will be compacted, and a block that was is likely to be again.
+  if (options.far_objects && (plan.parts.size() > 1 || compaction > 0))
+    read_cache.Keep({NameOf(r), r.digest, r.object_size}, bytes);
   std::vector<meta::ChunkRecord> records;
   records.reserve(plan.parts.size());
   for (const Range& part : plan.parts) records.push_back(TakePart(&r, part));

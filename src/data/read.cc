@@ -14,6 +14,8 @@ constexpr uint64_t kReadWhole = 128 << 10;  // objects up to this size are read 
 constexpr uint64_t kNextFileWithin = 4;     // inode ids: directories, and files without objects, lie between
 constexpr uint64_t kFilesInOrderFrom = 4;   // of one object
 constexpr uint64_t kSharedAhead = 4;        // objects
+// What a request costs, in bytes that could be read in its time.
+constexpr uint64_t kFarRequest = 512 << 10, kNearRequest = 128 << 10;
 constexpr int kMaxAttempts = 5;
 constexpr Duration kFirstLook =
     std::chrono::milliseconds(10);  // for an object that is to come; doubled up to
@@ -121,6 +123,8 @@ Result<BufferSlice> DataCache::Core::ReadPiece(InodeId inode, const meta::ChunkR
     if (part) return BufferSlice{*std::move(part), range.begin, n};
     if (part.error().code() != Code::kCorrupt) return Fail(MissingObject(part.error()));
   }
+  if (!whole_object && n <= kReadWhole)
+    read_cache.NotePart(RefOf(name, r), options.far_objects ? kFarRequest : kNearRequest);
   BufferSlice slice{Buffer::Make(n), 0, n};
   if (Status s = objects.Read(name, r.digest, at, slice.buffer->data(), n); !s.ok()) {
     if (s.code() == Code::kCorrupt)

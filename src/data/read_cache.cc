@@ -81,6 +81,43 @@ void ReadCache::EvictTo(uint64_t limit, std::vector<std::shared_ptr<Buffer>>* ev
   while (bytes_ > limit && !by_use_.empty()) Drop(entries_.find(by_use_.back()), evicted);
 }
 
+// The entry has got its bytes.
+void ReadCache::Admit(Map::iterator it, std::vector<std::shared_ptr<Buffer>>* evicted) {
+  const uint64_t size = it->second->object.size;
+  if (size > limit_) return (void)entries_.erase(it);
+  EvictTo(limit_ - size, evicted);
+  by_use_.push_front(it->first);
+  it->second->by_use = by_use_.begin();
+  bytes_ += size;
+}
+
+void ReadCache::Keep(const ObjectRef& object, const BufferList& bytes) {
+  const auto entry = std::make_shared<Entry>(
+      Entry{.state = State::kReady, .object = object, .bytes = Buffer::Make(object.size)});
+  CopyOut(bytes, entry->bytes->data());
+  std::vector<std::shared_ptr<Buffer>> evicted;  // freed after the lock
+  MutexLock lock(mu_);
+  if (const auto [it, fresh] = entries_.try_emplace({object.name.inode, object.name}, entry); fresh)
+    Admit(it, &evicted);
+}
+
+void ReadCache::NotePart(const ObjectRef& object, uint64_t cost_bytes) {
+  RelockableMutexLock lock(mu_);
+  const auto [it, fresh] = spent_.try_emplace(object.name);
+  it->second += cost_bytes;
+  if (fresh) {
+    watched_.push_back(object);
+    for (watched_bytes_ += object.size; watched_bytes_ > limit_; watched_.pop_front()) {
+      watched_bytes_ -= watched_.front().size;
+      spent_.erase(watched_.front().name);
+    }
+  } else if (it->second >= object.size) {
+    it->second = 0;
+    lock.Unlock();
+    (void)Prefetch(object);
+  }
+}
+
 // The lock is let go of while it reads.
 Result<std::shared_ptr<Buffer>> ReadCache::ReadNow(const std::shared_ptr<Entry>& entry) {
   entry->state = State::kReading;
@@ -94,14 +131,7 @@ Result<std::shared_ptr<Buffer>> ReadCache::ReadNow(const std::shared_ptr<Entry>&
   const bool wanted = it != entries_.end() && it->second == entry;  // not forgotten meanwhile
   if (bytes) {
     entry->bytes = *bytes;
-    if (wanted && object.size > limit_) {
-      entries_.erase(it);
-    } else if (wanted) {
-      EvictTo(limit_ - object.size, &evicted);
-      by_use_.push_front(key);
-      entry->by_use = by_use_.begin();
-      bytes_ += object.size;
-    }
+    if (wanted) Admit(it, &evicted);
   } else {
     entry->error = bytes.error();
     if (wanted) entries_.erase(it);

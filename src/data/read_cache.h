@@ -42,6 +42,13 @@ class ReadCache {
   // Asks for the object to be read in the background. False if too much is waiting already.
   bool Prefetch(const ObjectRef& object);
 
+  // An object that has just been stored, and is likely to be read soon.
+  void Keep(const ObjectRef& object, const BufferList& bytes);
+  // A small part of the object is read past this cache, which costs as much as `cost_bytes` of a large read.
+  // When such reads have cost as much as the whole would, it is prefetched ("ski rental"). Only as many
+  // objects are watched as would fit here, so readers of a much larger set fetch none.
+  void NotePart(const ObjectRef& object, uint64_t cost_bytes);
+
   // A sequential reader has passed the object's end: whoever sits above keeps what it has read, so the object
   // may go soon. Its memory serves the next ones, and what is read again and again stays.
   void PassedBy(const object::ObjectName& name);
@@ -82,6 +89,7 @@ class ReadCache {
 
   void ReadAheadMain();
   Result<std::shared_ptr<Buffer>> ReadNow(const std::shared_ptr<Entry>& entry) CURVEFS_REQUIRES(mu_);
+  void Admit(Map::iterator it, std::vector<std::shared_ptr<Buffer>>* evicted) CURVEFS_REQUIRES(mu_);
   void EvictTo(uint64_t limit, std::vector<std::shared_ptr<Buffer>>* evicted) CURVEFS_REQUIRES(mu_);
   void Use(Entry& entry) CURVEFS_REQUIRES(mu_);
   void Drop(Map::iterator it, std::vector<std::shared_ptr<Buffer>>* evicted) CURVEFS_REQUIRES(mu_);
@@ -97,7 +105,10 @@ class ReadCache {
   std::list<Key> passed_ CURVEFS_GUARDED_BY(mu_);  // the same, of those passed by
   std::deque<std::pair<object::ObjectName, InodeId>> lately_ CURVEFS_GUARDED_BY(mu_);  // read for whom
   std::deque<std::shared_ptr<Entry>> queue_ CURVEFS_GUARDED_BY(mu_);
-  uint64_t bytes_ CURVEFS_GUARDED_BY(mu_) = 0;  // of the ready ones
+  uint64_t bytes_ CURVEFS_GUARDED_BY(mu_) = 0;                            // of the ready ones
+  std::deque<ObjectRef> watched_ CURVEFS_GUARDED_BY(mu_);                 // by NotePart, the oldest first
+  std::map<object::ObjectName, uint64_t> spent_ CURVEFS_GUARDED_BY(mu_);  // on each of them
+  uint64_t watched_bytes_ CURVEFS_GUARDED_BY(mu_) = 0;
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
   std::vector<std::thread> threads_;
 };
