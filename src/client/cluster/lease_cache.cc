@@ -176,8 +176,19 @@ void LeaseCache::Drop(InodeId inode) {
 void LeaseCache::DropContent(InodeId inode) {
   auto it = contents_.find(inode);
   if (it == contents_.end()) return;
-  for (const auto& content : it->second) records_ -= SizeOf(*content);
+  constexpr size_t kFew = 32, kMostChurn = 256;
+  for (const auto& content : it->second) {
+    const size_t size = SizeOf(*content);
+    records_ -= size;
+    if (size > kFew) SlotOf(churn_, inode) = std::max(SlotOf(churn_, inode), std::min(size / 8, kMostChurn));
+  }
   contents_.erase(it);
+}
+
+bool LeaseCache::ContentChurns(InodeId inode) {
+  MutexLock lock(mu_);
+  uint64_t& left = SlotOf(churn_, inode);
+  return left > 0 && left-- > 0;
 }
 
 void LeaseCache::DropNames(InodeId dir) {

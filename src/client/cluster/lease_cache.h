@@ -92,6 +92,10 @@ class LeaseCache {
   // One that has the records of all of [begin, end); null: ask.
   std::shared_ptr<const Content> ContentOf(InodeId inode, uint64_t begin, uint64_t end);
 
+  // Before asking for records: whether many of the file's were dropped lately, so that it is better to ask
+  // for few. It says so the more often, the more they were.
+  bool ContentChurns(InodeId inode);
+
   // For how long from now these attributes can be relied on; the watcher is told when they cannot any more
   // before that. 0: others are kept, or none.
   Duration Holds(const meta::Inode& inode) const;
@@ -177,6 +181,7 @@ class LeaseCache {
   uint64_t sequence_ CURVEFS_GUARDED_BY(mu_) = 1;
   uint64_t floor_ CURVEFS_GUARDED_BY(mu_) = 0;  // requests begun before that are not kept
   Slots inode_slots_ CURVEFS_GUARDED_BY(mu_){}, name_slots_ CURVEFS_GUARDED_BY(mu_){};
+  Slots churn_ CURVEFS_GUARDED_BY(mu_){};      // how often ContentChurns will say yes
   size_t server_ CURVEFS_GUARDED_BY(mu_) = 0;  // whose lease it is
   uint64_t epoch_ CURVEFS_GUARDED_BY(mu_) = 0;
   SteadyTime until_ CURVEFS_GUARDED_BY(mu_){}, renewed_ CURVEFS_GUARDED_BY(mu_){};

@@ -18,6 +18,7 @@ constexpr uint32_t kFirstPage = 1'000;     // of whoever only looks whether ther
 constexpr uint32_t kNextPage = 4'000;
 constexpr size_t kInodesAtOnce = 1'000;
 constexpr uint64_t kRecordsOf = 16 << 20;  // bytes of a file whose records are asked for at once
+constexpr uint64_t kRecordsOfChurning = 16 << 10;
 
 // The inode of a response that has one.
 template <typename Response>
@@ -364,8 +365,9 @@ Result<std::vector<meta::ChunkRecord>> RemoteMeta::Records(InodeId inode, uint64
   // Whoever reads here reads near here.
   auto content = std::make_shared<LeaseCache::Content>(LeaseCache::Content{.begin = offset, .end = end});
   if (leases().active()) {
-    content->begin = offset / kRecordsOf * kRecordsOf;
-    content->end = (end + kRecordsOf - 1) / kRecordsOf * kRecordsOf;
+    const uint64_t unit = leases().ContentChurns(inode) ? kRecordsOfChurning : kRecordsOf;
+    content->begin = offset / unit * unit;
+    content->end = (end + unit - 1) / unit * unit;
   }
   auto request = OfInode<proto::ListChunksRequest>(inode);
   request.set_offset(content->begin);
