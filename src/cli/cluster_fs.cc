@@ -155,6 +155,7 @@ Result<std::unique_ptr<ClusterFs>> ClusterFs::Open(Disk& disk, ClusterFsOptions 
   CURVEFS_TRY(Found found, by_name ? fs->FindByName(disk, options) : fs->FindByCopyset(disk, options));
   options.vfs.read_only |= fs->session_ && fs->session_->read_only();
   fs->read_only_ = options.vfs.read_only;
+  options.vfs.gather_appends = options.keep_back && !options.write_lease;
   client::ClusterMetaOptions to;
   to.client.cluster = options.cluster;
   CURVEFS_TRY(to.client.connection.tls, net::LoadTls(options.tls));

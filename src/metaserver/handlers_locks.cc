@@ -37,7 +37,7 @@ Status Setting(const MetaTarget& target, const meta::Reader& reader, const proto
     CURVEFS_CHECK_OK(Known(target));
     if (auto found = reader.GetInode(InodeId(in.inode_id())); !found) return found.error();
   }
-  return target.copyset->locks().Set(in.order(), {target.fs, InodeId(in.inode_id())}, lock);
+  return target.copyset->SetLock(in.order(), {target.fs, InodeId(in.inode_id())}, lock);
 }
 
 Status Getting(const MetaTarget& target, const meta::Reader&, const proto::GetLockRequest& in,

@@ -9,6 +9,7 @@ namespace curvefs::metaserver {
 void LockTable::Clear() {
   holders_.clear();
   files_.clear();
+  next_appender_.clear();
   expected_ = 0;
 }
 
@@ -58,7 +59,20 @@ void LockTable::Change(Holder* holder, OpenFile file, const meta::FileLock& lock
   if (locks.empty()) files_.erase(file);
 }
 
-Status LockTable::Set(uint64_t order, OpenFile file, const meta::FileLock& lock) {
+// A busy appender asks again as soon as it has given the lock back; one who polls would hardly ever get it.
+bool LockTable::MayAppend(OpenFile file, const meta::FileLock& lock, SteadyTime now) {
+  constexpr Duration kNextAfter = std::chrono::milliseconds(10), kGoneAfter = std::chrono::milliseconds(50);
+  if (next_appender_.size() >= kMaxLocks) next_appender_.clear();
+  Waiter& next = next_appender_[file];
+  if (next.session == 0 || now - next.last > kGoneAfter) next = {lock.session, now, now};
+  const bool free = Conflict(file, lock) == nullptr;
+  if (next.session != lock.session) return free && now - next.first < kNextAfter;
+  next.last = now;
+  if (free) next_appender_.erase(file);
+  return free;
+}
+
+Status LockTable::Set(uint64_t order, OpenFile file, const meta::FileLock& lock, SteadyTime now) {
   Holder& holder = holders_[lock.session];
   if (holder.expected) return {Code::kUnavailable, "the session has not yet said what it holds"};
   CURVEFS_CHECK_OK(Number(&holder, order));
@@ -72,6 +86,14 @@ Status LockTable::Set(uint64_t order, OpenFile file, const meta::FileLock& lock)
       return Code::kWouldBlock;
     }
   }
+  // Who has it already asks again if the answer was lost, and must not be told to wait for its own waiter.
+  const auto has = [&](const meta::FileLock& held) {
+    return held.kind == lock.kind && held.session == lock.session;
+  };
+  if (lock.kind == meta::LockKind::kAppend && lock.type != meta::LockType::kUnlock &&
+      !(holder.files.contains(file) && std::ranges::any_of(files_[file].all(), has)) &&
+      !MayAppend(file, lock, now))
+    return Code::kWouldBlock;
   if (Conflict(file, lock) != nullptr) return Code::kWouldBlock;
   auto it = files_.find(file);
   auto splits = [&](const meta::FileLock& held) {

@@ -27,7 +27,8 @@ class LockTable {
 
   // kWouldBlock: somebody else has it. kNoMemory: there are too many, also if giving back a part would make
   // two of one. kUnavailable: say again first.
-  Status Set(uint64_t order, OpenFile file, const meta::FileLock& lock);
+  // The lock to append is also refused while another session that has asked for it for a while is next.
+  Status Set(uint64_t order, OpenFile file, const meta::FileLock& lock, SteadyTime now = {});
   // All that the session holds: in the place of what was known of it. Returns which of them somebody else has
   // got meanwhile, by index.
   Result<std::vector<size_t>> SayAgain(uint64_t session, uint64_t order,
@@ -45,12 +46,18 @@ class LockTable {
     std::set<OpenFile> files;
     size_t locks = 0;
   };
+  struct Waiter {
+    uint64_t session = 0;
+    SteadyTime first, last;  // when it asked
+  };
+  bool MayAppend(OpenFile file, const meta::FileLock& lock, SteadyTime now);
   Status Number(Holder* holder, uint64_t order) const;
   void Change(Holder* holder, OpenFile file, const meta::FileLock& lock);
   void DropAll(uint64_t session, Holder* holder);
 
   std::map<uint64_t, Holder> holders_;
   std::map<OpenFile, meta::FileLocks> files_;
+  std::map<OpenFile, Waiter> next_appender_;
   size_t expected_ = 0;
 };
 

@@ -111,5 +111,25 @@ TEST(LockTableTest, ASessionHoldsNoMoreThanItCanSay) {
   EXPECT_TRUE(table.Set(++order, kOther, more).ok());
 }
 
+TEST(LockTableTest, ABusyAppenderStarvesNobody) {
+  LockTable table;
+  const auto set = [&](uint64_t ms, uint64_t session, LockType type) {
+    return table
+        .Set(ms, kFile, Of(session, type, LockKind::kAppend), SteadyTime(std::chrono::milliseconds(ms)))
+        .ok();
+  };
+  const auto again = [&](uint64_t ms, uint64_t session) {
+    return set(ms, session, LockType::kUnlock) && set(ms, session, LockType::kWrite);
+  };
+  ASSERT_TRUE(set(0, 1, LockType::kWrite));
+  EXPECT_FALSE(set(1, 2, LockType::kWrite));
+  EXPECT_TRUE(again(5, 1));
+  EXPECT_TRUE(set(15, 1, LockType::kWrite)) << "it has it";
+  EXPECT_FALSE(again(20, 1));
+  EXPECT_TRUE(set(21, 2, LockType::kWrite));
+  EXPECT_FALSE(set(22, 1, LockType::kWrite));
+  EXPECT_TRUE(again(100, 2)) << "the other asks no more";
+}
+
 }  // namespace
 }  // namespace curvefs::metaserver

@@ -277,6 +277,9 @@ class ReplicatedCopyset final : public raft::StateMachine {
   }
   // Advisory locks of sessions: while the first is false, not all that is held may be known.
   bool locks_known() const { return !locks_.expecting() || !settling(); }
+  Status SetLock(uint64_t order, OpenFile file, const meta::FileLock& lock) {
+    return locks_.Set(order, file, lock, clock_.Steady());
+  }
   LockTable& locks() { return locks_; }
   const LockTable& locks() const { return locks_; }
   size_t open_files() const { return sessions_.open_files(); }

@@ -73,6 +73,7 @@ Result<meta::Inode> Vfs::SetAttributes(const Caller& caller, InodeId id, const S
   Core& c = *core_;
   c.Count(Call::kSetAttributes);
   CURVEFS_CHECK_OK(c.CheckWritable(id));
+  CURVEFS_CHECK_OK(c.appender.Store(id));
   if (change.what & SetAttr::kCtime) c.clock.Seen(change.ctime);  // nobody else can set it
   Timestamp now = c.clock.Wall();
   meta::SetAttrRequest request{.inode = id};
@@ -165,7 +166,7 @@ Result<DirUsage> Vfs::Core::UsageOf(InodeId dir) {
   // What was written before lengths were announced counts once it is stored. Where they never are, what
   // cannot be stored does not count.
   if (first && !options.read_only) {
-    Status flushed = data.FlushAll();
+    Status flushed = FlushAll();
     if (!flushed.ok() && !meta.shared()) return Fail(std::move(flushed));
   }
   return meta.UsageBelow(dir);
@@ -253,7 +254,7 @@ Result<StatFs> Vfs::GetStatFs(InodeId inode) {
 Status Vfs::SyncFs() {
   Core& c = *core_;
   if (c.options.read_only) return Status();
-  Status flushed = c.data.FlushAll();
+  Status flushed = c.FlushAll();
   for (const InodeId inode : c.late.Waiting()) c.SetWaiting(inode);  // with no content to go with
   Status synced = c.meta.Sync();
   return flushed.ok() ? synced : flushed;

@@ -119,6 +119,7 @@ Result<BufferList> Vfs::Read(InodeId id, HandleId handle, uint64_t offset, size_
     return part.empty() ? BufferList() : BufferList{BufferSlice::CopyOf(part)};
   }
   if (c.meta.shared()) c.pages.Fetched(id, n);
+  CURVEFS_CHECK_OK(c.appender.Store(id));
   const Core::Dirty dirty = c.DirtyOf(id);
   CURVEFS_TRY(meta::Inode inode, c.meta.GetInode(id));
   if (inode.is_dir()) return Fail(Code::kIsDirectory);
@@ -134,6 +135,25 @@ Status Vfs::Control(InodeId id, HandleId handle, std::string_view part) {
   return core_->virtuals.IsControl(id) ? core_->control.Write(handle, part) : Status(Code::kNotSupported);
 }
 
+Status Vfs::Core::Take(InodeId id, uint64_t at, BufferSlice bytes, bool timed) {
+  const size_t n = bytes.size;
+  if (at > layout.max_file_size() || n > layout.max_file_size() - at) return Code::kFileTooBig;
+  if (const bool tracks = meta.tracks_usage(); tracks && at + n > data.DirtyEnd(id)) {
+    CURVEFS_CHECK_OK(meta.AnnounceLength(id, at + n, /*exactly=*/false));
+  }
+  if (timed) late.Wrote(id);
+  // Each write has a time of its own: the kernel reads again what it has only where the time is another.
+  const Timestamp now = timed ? written.Next(id, clock.Wall()) : Timestamp();
+  const auto before = timed ? written.Note(id, now) : std::nullopt;
+  Status s = data.Write(id, at, std::move(bytes));
+  // If this is stored as well by now, the time has nothing to go with.
+  if (s.ok() && timed && !written.Taken(id, now) && data.DirtyEnd(id) == 0 && written.Forget(id))
+    CURVEFS_CHECK_OK(TouchWritten(id, false));
+  if (!s.ok() && timed) written.Restore(id, before);
+  if (!s.ok() && meta.tracks_usage()) (void)meta.AnnounceLength(id, data.DirtyEnd(id), /*exactly=*/true);
+  return s;
+}
+
 Result<size_t> Vfs::Write(InodeId id, HandleId handle, uint64_t offset, BufferSlice data, WriteFlags flags) {
   Core& c = *core_;
   c.Count(Call::kWrite);
@@ -142,8 +162,8 @@ Result<size_t> Vfs::Write(InodeId id, HandleId handle, uint64_t offset, BufferSl
     return data.size;
   }
   CURVEFS_CHECK_OK(c.CheckWritable(id));
-  if (auto file = c.files.Find(handle); file && !Writes(file->flags) && !flags.from_page_cache)
-    return Fail(Code::kBadHandle);
+  const auto file = c.files.Find(handle);
+  if (file && !Writes(file->flags) && !flags.from_page_cache) return Fail(Code::kBadHandle);
   CURVEFS_CHECK_OK(c.meta.CheckLocks(id));
   const size_t n = data.size;
   if (n == 0) return size_t{0};
@@ -167,44 +187,19 @@ Result<size_t> Vfs::Write(InodeId id, HandleId handle, uint64_t offset, BufferSl
     }
   }
   if (flags.changes_attributes != nullptr) *flags.changes_attributes = privileged || first;
-  auto take = [&](uint64_t at, BufferSlice bytes) -> Status {
-    if (at > c.layout.max_file_size() || n > c.layout.max_file_size() - at) return Code::kFileTooBig;
-    if (const bool tracks = c.meta.tracks_usage(); tracks && at + n > c.data.DirtyEnd(id)) {
-      CURVEFS_CHECK_OK(c.meta.AnnounceLength(id, at + n, /*exactly=*/false));
-    }
-    if (later) c.late.Wrote(id);
-    // Each write has a time of its own: the kernel reads again what it has only where the time is another.
-    const Timestamp now = later ? c.written.Next(id, c.clock.Wall()) : Timestamp();
-    const auto before = later ? c.written.Note(id, now) : std::nullopt;
-    Status s = c.data.Write(id, at, std::move(bytes));
-    // If this is stored as well by now, the time has nothing to go with.
-    if (s.ok() && later && !c.written.Taken(id, now) && c.data.DirtyEnd(id) == 0 && c.written.Forget(id))
-      CURVEFS_CHECK_OK(c.TouchWritten(id, false));
-    if (!s.ok() && later) c.written.Restore(id, before);
-    if (!s.ok() && c.meta.tracks_usage())
-      (void)c.meta.AnnounceLength(id, c.data.DirtyEnd(id), /*exactly=*/true);
-    return s;
-  };
   const bool at_end = c.meta.shared() && offset >= c.pages.Length(id);
-  if (flags.append) {
+  if (flags.append && c.meta.shared()) {
+    CURVEFS_CHECK_OK(c.AppendShared(id, file.get(), data));
+    // With O_APPEND from fcntl(2) the kernel writes by its pages, and may hold their locks.
+    if (file && flags.past_pages != nullptr)
+      *flags.past_pages = (file->flags & O_APPEND) != 0 && c.pages.IsRead(id);
+  } else if (flags.append) {
     BlockingLock appending(c.append_mu[id.value % c.append_mu.size()]);
-    if (c.meta.shared()) {
-      const Status appended = c.AppendShared(id, [&](uint64_t end) {
-        const Status taken = take(end, data);
-        c.pages.Spoil(id);
-        return taken;
-      });
-      if (!appended.ok()) c.pages.Spoil(id);
-      CURVEFS_CHECK_OK(appended);
-      // With O_APPEND from fcntl(2) the kernel writes by its pages, and may hold their locks.
-      if (const auto file = c.files.Find(handle); file && flags.past_pages != nullptr)
-        *flags.past_pages = (file->flags & O_APPEND) != 0 && c.pages.IsRead(id);
-    } else {
-      CURVEFS_TRY(meta::Inode inode, c.Attributes(id));
-      CURVEFS_CHECK_OK(take(inode.length, std::move(data)));
-    }
+    CURVEFS_TRY(meta::Inode inode, c.Attributes(id));
+    CURVEFS_CHECK_OK(c.Take(id, inode.length, std::move(data), later));
   } else {
-    CURVEFS_CHECK_OK(take(offset, std::move(data)));
+    CURVEFS_CHECK_OK(c.appender.Store(id));
+    CURVEFS_CHECK_OK(c.Take(id, offset, std::move(data), later));
   }
   if (c.meta.shared() && !flags.from_page_cache) c.pages.Wrote(id, {offset, offset + n}, at_end);
   if (touch && (!later || privileged)) CURVEFS_CHECK_OK(c.TouchWritten(id, flags.kill_suid_gid));
@@ -221,6 +216,7 @@ Status Vfs::Flush(InodeId inode, HandleId handle) {
   Core& c = *core_;
   if (c.meta.shared()) c.pages.Seen(inode, handle);
   if (c.options.read_only || VirtualFiles::IsVirtual(inode)) return Status();
+  CURVEFS_CHECK_OK(c.appender.Store(inode));
   auto may_wait = [&] {
     if (c.options.kept_back == nullptr) return false;
     // It is stored before its lock goes, and who closes it must hear of a failure.

@@ -1,6 +1,5 @@
 // What holds between mounts that share a file system: advisory locks, and appending.
 #include <algorithm>
-#include <thread>
 
 #include "base/blocking.h"
 #include "base/log.h"
@@ -8,12 +7,6 @@
 #include "client/vfs/vfs_core.h"
 
 namespace curvefs::client {
-namespace {
-
-constexpr Duration kFirstPause = std::chrono::microseconds(200);
-constexpr Duration kLongestPause = std::chrono::milliseconds(20);
-
-}  // namespace
 
 Status Vfs::SetLock(InodeId inode, HandleId handle, meta::FileLock lock) {
   Core& c = *core_;
@@ -47,10 +40,11 @@ Status Vfs::Core::Flush(InodeId id, bool durable_soon) {
 // later it might come over theirs, and until then it would take everybody's memory. Each open file will say
 // so.
 Status Vfs::Core::Store(InodeId id) {
+  const Status appended = appender.Store(id);
   Status s = Flush(id, true);
   SetWaiting(id);
   if (meta.shared() && IsNoRoom(s.code())) LetGo(id, s.code());
-  return s;
+  return s.ok() ? appended : s;
 }
 
 Status Vfs::Core::StoreForNextHolder(InodeId id) {
@@ -127,40 +121,55 @@ bool Vfs::ReleaseLocks(InodeId inode, uint64_t owner) {
   });
 }
 
-// Other mounts append too: the end of the file is looked up, and what is written there stored, under a lock
-// of all mounts. If that was lost on the way (this mount was cut off for longer than its session lasts) and
-// another has appended, it begins anew.
-Status Vfs::Core::AppendShared(InodeId id, const std::function<Status(uint64_t end)>& append) {
-  meta::FileLock lock{.kind = meta::LockKind::kAppend, .type = meta::LockType::kWrite};
-  auto locked = [&]() -> Status {
-    CURVEFS_TRY(const meta::Inode stored_yet, meta.GetInode(id));
-    CURVEFS_TRY(const meta::Inode inode, Attributes(id));
-    index.Follow(id, stored_yet.length);
-    CURVEFS_CHECK_OK(append(inode.length));
-    Status stored = data.Flush(id, true);
-    // The next one appends at the same place: this must not come there later.
-    if (!stored.ok()) {
-      (void)data.Change(id, inode.length, ~uint64_t{0}, [] { return Status(); });
-      Dropped(id);
-    }
-    return stored;
-  };
-  for (Duration pause = kFirstPause;; pause = std::min(pause * 2, kLongestPause)) {
-    lock.type = meta::LockType::kWrite;
-    Status s = meta.SetLock(id, lock);
-    if (s.ok()) {
-      s = locked();
-      index.Follow(id, std::nullopt);
-      lock.type = meta::LockType::kUnlock;
-      const Status unlocked = meta.SetLock(id, lock);
-      if (s.code() != Code::kBusy) return s.ok() ? unlocked : s;
-    } else if (s.code() != Code::kWouldBlock) {
-      return s;
-    }
-    if (pause == kLongestPause && CallerWasKilled()) return Code::kInterrupted;
-    AboutToBlock();
-    std::this_thread::sleep_for(pause);
+// Appends are gathered only in a burst, and never under a lock: they must not outlive it.
+Status Vfs::Core::AppendShared(InodeId id, OpenFile* file, const BufferSlice& bytes) {
+  constexpr Duration kInARow = std::chrono::milliseconds(2);  // from the end of one to the next
+  constexpr uint64_t kGatheredFrom = 16;
+  if (file == nullptr || !options.gather_appends) return appender.Append(id, bytes, /*gather=*/false);
+  if (clock.Steady() - file->appended.load() > kInARow) file->appends = 0;
+  const bool gather =
+      ++file->appends > kGatheredFrom && file->refused == Code::kOk &&
+      !meta.HoldsLock(id, [](const meta::FileLock& held) { return held.kind != meta::LockKind::kAppend; });
+  const Status s = appender.Append(id, bytes, gather);
+  file->appended = s.ok() ? clock.Steady() : SteadyTime();
+  return s;
+}
+
+Status Vfs::Core::LockEnd(InodeId id, bool locked) {
+  return meta.SetLock(id, {.kind = meta::LockKind::kAppend,
+                           .type = locked ? meta::LockType::kWrite : meta::LockType::kUnlock});
+}
+
+Status Vfs::Core::StoreAtEnd(InodeId id, const BufferSlice& bytes, std::optional<uint64_t>* offset) {
+  const uint64_t dirty_end = data.DirtyEnd(id);
+  CURVEFS_TRY(const meta::Inode stored, meta.GetInode(id));
+  const uint64_t end = offset->emplace(std::max(stored.length, dirty_end));
+  index.Follow(id, stored.length);
+  Status s = Take(id, end, bytes, /*timed=*/true);
+  pages.Spoil(id);
+  if (s.ok()) s = data.Flush(id, true);
+  // The next one appends at the same place: this must not come there later.
+  if (!s.ok()) {
+    (void)data.Change(id, end, ~uint64_t{0}, [] { return Status(); });
+    Dropped(id);
+    pages.Spoil(id);
   }
+  index.Follow(id, std::nullopt);
+  return s;
+}
+
+Result<bool> Vfs::Core::HasAt(InodeId id, uint64_t offset, std::string_view bytes) {
+  CURVEFS_TRY(const meta::Inode stored, meta.GetInode(id));
+  CURVEFS_TRY(const BufferList read, data.Read(id, offset, bytes.size(), stored.length, nullptr));
+  std::string there(TotalSize(read), '\0');
+  CopyOut(read, there.data());
+  return there == bytes;
+}
+
+void Vfs::Core::Refused(InodeId id, Code why) {
+  Log(LogLevel::kError, "what was appended last to inode " + std::to_string(id.value) +
+                            " is dropped: " + Status(why).ToString());
+  files.Refuse(id, IsNoRoom(why) ? why : Code::kIo);
 }
 
 }  // namespace curvefs::client

@@ -157,7 +157,7 @@ Status Vfs::Rename(const Caller& caller, InodeId parent, std::string_view name, 
   // into the log before the new name, so that a crash shows the old file or the new one, not an empty one.
   if (c.AnyDirty()) {
     auto source = c.meta.Lookup(parent, name);
-    if (source && source->is_file() && c.data.IsDirty(source->id)) CURVEFS_CHECK_OK(c.FlushFirst(source->id));
+    if (source && source->is_file()) CURVEFS_CHECK_OK(c.FlushFirst(source->id));
   }
   meta::RenameRequest request{.parent = parent,
                               .name = name,

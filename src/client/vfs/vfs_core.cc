@@ -340,6 +340,7 @@ Status Vfs::Core::CheckNotVirtualName(InodeId parent, std::string_view name) con
 Result<meta::Inode> Vfs::Core::Truncate(meta::SetAttrRequest request) {
   Result<meta::Inode> reply = Fail(Code::kInvalid);
   const uint64_t size = *request.size;
+  CURVEFS_CHECK_OK(appender.Store(request.inode));
   // What stays of what was written goes first: the new length would show zeros if that were lost.
   if (size > 0 && data.DirtyEnd(request.inode) > 0) (void)FlushFirst(request.inode);
   const Status cut = data.Change(request.inode, size, ~uint64_t{0}, [&]() -> Status {

@@ -12,6 +12,7 @@
 #include <string_view>
 
 #include "base/mutex.h"
+#include "client/vfs/appender.h"
 #include "client/vfs/kept_pages.h"
 #include "client/vfs/late_attributes.h"
 #include "client/vfs/trash.h"
@@ -123,6 +124,8 @@ struct OpenFile {
   std::atomic<Code> refused = Code::kOk;  // why data of the file were let go of, until fsync has said so
   std::atomic<SteadyTime> plain_until{};  // it had no capabilities lately
   std::atomic<bool> cut = false;  // the file was emptied when it was opened: its new content follows soon
+  std::atomic<SteadyTime> appended{};  // last
+  std::atomic<uint64_t> appends = 0;   // in a row
 };
 
 // The open handles. Numbers are never used twice.
@@ -286,7 +289,9 @@ inline constexpr std::array<std::string_view, static_cast<size_t>(Call::kCount_)
     "get_stat_fs", "create",         "tmp_file",        "open",      "read",       "write",
     "fsync",       "fallocate",      "copy_file_range", "seek"};
 
-struct Vfs::Core {
+struct Vfs::Core final : Appender::Target {
+  static constexpr Duration kGatherWindow = std::chrono::milliseconds(5);
+
   Core(MetaClient& m, object::ObjectStore& o, data::DataOptions d, VfsOptions v, const Clock& c)
       : meta(m),
         objects(o),
@@ -306,7 +311,7 @@ struct Vfs::Core {
         control(options.control) {
     meta.WatchLocks([this](InodeId id) { LostLock(id); });
   }
-  ~Core() { meta.WatchLocks(nullptr); }
+  ~Core() override { meta.WatchLocks(nullptr); }
 
   MetaClient& meta;
   object::ObjectStore& objects;
@@ -329,6 +334,7 @@ struct Vfs::Core {
   // By inode: finding the end and writing there is one step. Taken before any other lock, held over the
   // write.
   std::array<Mutex, 64> append_mu;
+  Appender appender{*this, kGatherWindow};  // in their place, where others append too
   std::array<std::atomic<uint64_t>, static_cast<size_t>(Call::kCount_)> calls{};
   std::atomic<uint64_t> bytes_read{0}, bytes_written{0};
   ControlFiles control;  // last: its commands use the others until they end
@@ -341,7 +347,8 @@ struct Vfs::Core {
     std::optional<Timestamp> written;
     std::optional<meta::SetAttrRequest> late;
   };
-  Dirty DirtyOf(InodeId inode) const {
+  Dirty DirtyOf(InodeId inode) {
+    appender.Show(inode);
     return {.end = data.DirtyEnd(inode), .written = written.Shown(inode), .late = late.Get(inode)};
   }
   // What the kernel has of a file that is being written it may keep for long. Without a block the file would
@@ -393,7 +400,14 @@ struct Vfs::Core {
   Status Flush(InodeId id, bool durable_soon);
   // Before a change of the metadata that must not come without the content. Where an object of its own would
   // take long, small content goes by the log.
-  Status FlushFirst(InodeId id) { return Flush(id, far_objects || meta.shared()); }
+  Status FlushFirst(InodeId id) {
+    CURVEFS_CHECK_OK(appender.Store(id));
+    return Flush(id, far_objects || meta.shared());
+  }
+  Status FlushAll() {
+    const Status appended = appender.StoreAll(), flushed = data.FlushAll();
+    return flushed.ok() ? appended : flushed;
+  }
   // Whether a copy of the file is better written like any other than made of its records.
   bool CopiesByWriting(const meta::Inode& source) const;
   // The mode that an access list comes to, if that is all that it changes of a file that is being written.
@@ -409,8 +423,13 @@ struct Vfs::Core {
   bool KeepBack(const meta::Inode& inode);
   // Of an executable, which a write takes away.
   bool HasCapabilities(const meta::Inode& inode, HandleId handle);
-  // Calls `append` with where the file ends, and stores what it wrote, while no other mount appends.
-  Status AppendShared(InodeId inode, const std::function<Status(uint64_t end)>& append);
+  // Into the write cache. `timed`: with a time of its own, which is stored with it.
+  Status Take(InodeId id, uint64_t at, BufferSlice bytes, bool timed);
+  Status AppendShared(InodeId id, OpenFile* file, const BufferSlice& bytes);  // `file` may be null
+  Status LockEnd(InodeId id, bool locked) override;
+  Status StoreAtEnd(InodeId id, const BufferSlice& bytes, std::optional<uint64_t>* offset) override;
+  Result<bool> HasAt(InodeId id, uint64_t offset, std::string_view bytes) override;
+  void Refused(InodeId id, Code why) override;
   // Tells the watcher.
   void Changed(InodeId dir) {
     MutexLock lock(watcher_mu);
@@ -420,7 +439,7 @@ struct Vfs::Core {
   // MakeEntry.
   bool AnyDirty() const {
     data::DataStats s = data.stats();
-    return s.dirty_bytes + s.flushing_bytes > 0;
+    return s.dirty_bytes + s.flushing_bytes > 0 || appender.any();
   }
   // An entry for the kernel, with a reference. `maybe_dirty`: a flush may have committed a new length since
   // the inode was read.
