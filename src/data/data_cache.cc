@@ -98,6 +98,9 @@ Status DataCache::Flush(InodeId inode, bool durable_soon) {
   return s;
 }
 
+bool DataCache::MayStage(uint64_t bytes) const {
+  return core_->MayStage(bytes);
+}
 Status DataCache::FlushAll() {
   return core_->FlushAll();
 }

@@ -93,6 +93,8 @@ class DataCache {
   // Stores all that is dirty now and commits its records. `durable_soon` says that the caller will sync the
   // journal next, so small data goes through it. Ok if the inode has been deleted meanwhile.
   Status Flush(InodeId inode, bool durable_soon);
+  // Whether so many bytes would go that way now, and so not need the object store.
+  bool MayStage(uint64_t bytes) const;
   // Every file; the first error. Once the store is found to be away it is asked no more: what is small goes
   // into the metadata then, the rest fails.
   Status FlushAll();

@@ -351,6 +351,25 @@ for i in range(int(sys.argv[3])):
             last[who] = int(i)
 
 
+def bursts_of_appends_lose_nothing_and_take_turns():
+    code = """
+fd = os.open(sys.argv[1], os.O_WRONLY | os.O_APPEND | os.O_CREAT)
+for i in range(3000): os.write(fd, f"{sys.argv[2]} {i}\\n".encode())
+os.close(fd)
+"""
+    workers = [run(code, f"{m}/burst", k) for k, m in enumerate((A, B, C, D))]
+    assert all(w.wait(180) == 0 for w in workers)
+    lines = [line.split() for line in open(f"{B}/burst")]
+    for k in range(4): assert [int(i) for who, i in lines if who == str(k)] == list(range(3000))
+    # Who appends after another's write has returned comes behind it, and the writer sees his own.
+    with open(f"{A}/turns", "ab", buffering=0) as a, open(f"{B}/turns", "ab", buffering=0) as b:
+        for turn in range(1, 6):
+            for f, byte in (a, b"a"), (b, b"b"):
+                for _ in range(100): f.write(byte)
+            assert os.fstat(b.fileno()).st_size == 200 * turn
+    assert open(f"{A}/turns").read() == ("a" * 100 + "b" * 100) * 5
+
+
 def sqlite_from_both_sides():
     with sqlite3.connect(f"{A}/db") as db:
         db.execute("pragma journal_mode = delete")

@@ -4,20 +4,22 @@
 #include <thread>
 
 #include "base/blocking.h"
-#include "base/limits.h"
 #include "client/served_caller.h"
 
 namespace curvefs::client {
 namespace {
 
-constexpr size_t kMostGathered = kStagedInlineMax;  // of a file: so it need not wait for the object store
-constexpr size_t kMostFiles = 256;                  // beyond so many nothing is gathered
+constexpr size_t kMostFiles = 256;  // beyond so many nothing is gathered
+constexpr uint32_t kMostTimers = 16;
 constexpr Duration kFirstPause = std::chrono::microseconds(200);
 constexpr Duration kLongestPause = std::chrono::milliseconds(4);
-constexpr Duration kAfterFailure = std::chrono::seconds(1);
 
 SteadyTime Now() {
   return Clock::System().Steady();
+}
+
+uint32_t TimerOf(InodeId inode) {
+  return PartitionOf(inode).value % kMostTimers;
 }
 
 }  // namespace
@@ -34,7 +36,7 @@ class Appender::Use {
   }
   ~Use() {
     MutexLock lock(owner_.mu_);
-    if (--file_->users == 0 && file_->state == File::kEmpty) owner_.files_.erase(inode_);
+    if (--file_->users == 0 && !file_->gathering) owner_.files_.erase(inode_);
     owner_.any_ = !owner_.files_.empty();
   }
   File& file() const { return *file_; }
@@ -47,23 +49,25 @@ class Appender::Use {
   bool crowded_;
 };
 
-Appender::Appender(Target& target, Duration window)
-    : target_(target), window_(window), later_(window, [this] { StoreDue(); }) {}
+// Before any goes: one that is at work looks itself up.
+Appender::~Appender() {
+  for (auto& [number, timer] : timers_) timer.Stop();
+}
 
-Status Appender::Append(InodeId inode, const BufferSlice& bytes, bool gather) {
+Status Appender::Append(InodeId inode, const BufferSlice& bytes, bool gather, std::atomic<Code>* gap) {
   const Use use(*this, inode);
   File& file = use.file();
   const BlockingLock turn(file.mu);
   gather = gather && bytes.size <= kMostGathered / 2 && !use.crowded();
   if (!gather || !file.locked || file.gathered.size() + bytes.size > kMostGathered || Now() >= file.due)
     CURVEFS_CHECK_OK(StoreGathered(inode, file, /*wait=*/true));
-  if (file.state == File::kEmpty) {
-    file.perhaps_at.reset();
+  if (const Code why = gap != nullptr ? gap->exchange(Code::kOk) : Code::kOk; why != Code::kOk) return why;
+  if (!file.gathering) {
     if (!gather) return StoreBytes(inode, file, bytes, /*wait=*/true);
     CURVEFS_CHECK_OK(Lock(inode, file, /*wait=*/true));
-    file.state = File::kGathering;
+    file.gathering = true;
     file.due = Now() + window_;
-    later_.Ask();
+    StoreLater(inode);
   }
   const size_t before = file.gathered.size();
   file.gathered.resize(before + bytes.size);
@@ -75,13 +79,9 @@ Status Appender::Store(InodeId inode) {
   if (!any_) return {};
   const Use use(*this, inode);
   File& file = use.file();
-  if (file.state == File::kEmpty) return {};
+  if (!file.gathering) return {};
   const BlockingLock turn(file.mu);
   return StoreGathered(inode, file, /*wait=*/true);
-}
-
-void Appender::Show(InodeId inode) {
-  if (any_ && Use(*this, inode).file().state == File::kGathering) (void)Store(inode);
 }
 
 Status Appender::StoreAll() {
@@ -96,30 +96,37 @@ std::vector<InodeId> Appender::Inodes() {
   MutexLock lock(mu_);
   std::vector<InodeId> inodes;
   for (const auto& [inode, file] : files_) {
-    if (file.state != File::kEmpty) inodes.push_back(inode);
+    if (file.gathering) inodes.push_back(inode);
   }
   return inodes;
 }
 
+void Appender::StoreLater(InodeId inode) {
+  const uint32_t timer = TimerOf(inode);
+  MutexLock lock(mu_);
+  timers_.try_emplace(timer, window_, [this, timer] { StoreDue(timer); }).first->second.Ask();
+}
+
 // It waits for no other mount, which might be waiting for the lock of the next file.
-void Appender::StoreDue() {
+void Appender::StoreDue(uint32_t timer) {
   for (const InodeId inode : Inodes()) {
+    if (TimerOf(inode) != timer) continue;
     const Use use(*this, inode);
     File& file = use.file();
     if (file.mu.TryLock()) {
       if (Now() >= file.due) (void)StoreGathered(inode, file, /*wait=*/false);
       file.mu.Unlock();
     }
-    if (file.state != File::kEmpty) later_.Ask();
+    if (file.gathering) StoreLater(inode);
   }
 }
 
+// kWouldBlock: it would have had to wait, and was not to, or its caller has been killed.
 Status Appender::Lock(InodeId inode, File& file, bool wait) {
   for (Duration pause = kFirstPause; !file.locked; pause = std::min(pause * 2, kLongestPause)) {
     const Status s = target_.LockEnd(inode, true);
     file.locked = s.ok();
-    if (s.code() != Code::kWouldBlock || !wait) return s;
-    if (pause == kLongestPause && CallerWasKilled()) return Code::kInterrupted;
+    if (s.code() != Code::kWouldBlock || !wait || (pause == kLongestPause && CallerWasKilled())) return s;
     AboutToBlock();
     std::this_thread::sleep_for(pause);
   }
@@ -131,32 +138,23 @@ Status Appender::Lock(InodeId inode, File& file, bool wait) {
 Status Appender::StoreBytes(InodeId inode, File& file, const BufferSlice& bytes, bool wait) {
   for (;;) {
     CURVEFS_CHECK_OK(Lock(inode, file, wait));
-    std::optional<uint64_t> offset;
-    const auto there = file.perhaps_at ? target_.HasAt(inode, *file.perhaps_at, bytes.view()) : false;
-    const Status s = !there ? there.error() : *there ? Status() : target_.StoreAtEnd(inode, bytes, &offset);
-    if (offset && (s.ok() || MayHaveHappened(s.code()))) file.perhaps_at = offset;
+    const Status s = target_.StoreAtEnd(inode, bytes);
     file.locked = false;
-    const Status unlocked = target_.LockEnd(inode, false);
-    if (s.code() != Code::kBusy) return s.ok() ? unlocked : s;
-    if (!wait || CallerWasKilled()) return wait ? Code::kInterrupted : Code::kWouldBlock;
+    (void)target_.LockEnd(inode, false);  // a leader that has not heard of it will
+    if (s.code() != Code::kBusy) return s;
+    if (!wait || CallerWasKilled()) return Code::kWouldBlock;
   }
 }
 
 Status Appender::StoreGathered(InodeId inode, File& file, bool wait) {
-  if (file.state == File::kEmpty) return {};
+  if (!file.gathering) return {};
+  LetKilledCallerWait();
   const Status s = StoreBytes(inode, file, BufferSlice::CopyOf(file.gathered), wait);
-  const Code code = s.code();
-  if (code == Code::kWouldBlock) return s;
-  if (IsNoRoom(code) || code == Code::kNotFound || code == Code::kAccessDenied || code == Code::kFileTooBig) {
-    target_.Refused(inode, code);
-  } else if (!s.ok()) {
-    file.state = File::kFailed;
-    file.due = Now() + kAfterFailure;
-    return s;
-  }
+  if (s.code() == Code::kWouldBlock) return s;
+  if (!s.ok()) target_.DroppedAppends(inode, s);
   file.gathered.clear();
-  file.state = File::kEmpty;
-  return s;
+  file.gathering = false;
+  return {};
 }
 
 }  // namespace curvefs::client

@@ -3,48 +3,48 @@
 // The end of a file is found, and written to, under a lock of all mounts. A writer in a hurry may have its
 // appends gathered: the lock is then kept for a moment, and all that came meanwhile is stored as one. They
 // get their place only then, so whatever became of the lock they overwrite nothing, and are not overwritten.
+// What cannot be stored is dropped, as under any other lock.
 //
 // Thread-safe. Calls block, and must not be made under a lock that Target takes.
 #pragma once
 
 #include <atomic>
 #include <map>
-#include <optional>
 #include <string>
 #include <vector>
 
 #include "base/buffer.h"
 #include "base/ids.h"
 #include "base/later.h"
+#include "base/limits.h"
 #include "base/status.h"
 
 namespace curvefs::client {
 
 class Appender {
  public:
+  static constexpr size_t kMostGathered = kStagedInlineMax;  // of a file: it need not wait for an object
+
   // Called for each file by one thread at a time.
   class Target {
    public:
     virtual ~Target() = default;
     virtual Status LockEnd(InodeId inode, bool locked) = 0;  // kWouldBlock: another mount has it
-    // Stores the bytes at the end, and says where that was, also if it fails. kBusy: the end has moved.
-    virtual Status StoreAtEnd(InodeId inode, const BufferSlice& bytes, std::optional<uint64_t>* offset) = 0;
-    virtual Result<bool> HasAt(InodeId inode, uint64_t offset, std::string_view bytes) = 0;
-    virtual void Refused(InodeId inode, Code why) = 0;  // what was gathered is dropped
+    virtual Status StoreAtEnd(InodeId inode, const BufferSlice& bytes) = 0;  // kBusy: the end has moved
+    virtual void DroppedAppends(InodeId inode, const Status& why) = 0;       // that were acknowledged
   };
 
   // `target` outlives it. `window`: for so long appends are gathered. StoreAll before its end.
-  Appender(Target& target, Duration window);
+  Appender(Target& target, Duration window) : target_(target), window_(window) {}
+  ~Appender();
 
-  // Not `gather`: stored when it returns. After an error the bytes are not kept; it may be that of earlier
-  // ones.
-  Status Append(InodeId inode, const BufferSlice& bytes, bool gather);
+  // Not `gather`: stored when it returns. After an error the bytes are not kept. `*gap`, if not null, is set
+  // by DroppedAppends: it is returned and cleared instead, so that nobody appends behind a gap unawares.
+  Status Append(InodeId inode, const BufferSlice& bytes, bool gather, std::atomic<Code>* gap);
 
-  // Stores what is gathered. What fails is tried again later, unless it was Refused.
+  // Ok: nothing is gathered any more; it is stored, or dropped.
   Status Store(InodeId inode);
   Status StoreAll();
-  // The same for one who only looks, and does not wait for what has failed already.
-  void Show(InodeId inode);
   bool any() const { return any_; }  // may be gathered
 
  private:
@@ -53,24 +53,24 @@ class Appender {
     std::string gathered CURVEFS_GUARDED_BY(mu);
     bool locked CURVEFS_GUARDED_BY(mu) = false;
     SteadyTime due CURVEFS_GUARDED_BY(mu);
-    std::optional<uint64_t> perhaps_at CURVEFS_GUARDED_BY(mu);  // by an attempt whose outcome is unknown
-    enum State { kEmpty, kGathering, kFailed };
-    std::atomic<State> state = kEmpty;
-    int users = 0;  // guarded by mu_
+    std::atomic<bool> gathering = false;  // `gathered` is not empty, for who does not hold mu
+    int users = 0;                        // guarded by mu_
   };
   class Use;
   std::vector<InodeId> Inodes();
   Status Lock(InodeId inode, File& file, bool wait) CURVEFS_REQUIRES(file.mu);
   Status StoreBytes(InodeId inode, File& file, const BufferSlice& bytes, bool wait) CURVEFS_REQUIRES(file.mu);
   Status StoreGathered(InodeId inode, File& file, bool wait) CURVEFS_REQUIRES(file.mu);
-  void StoreDue();
+  void StoreLater(InodeId inode);
+  void StoreDue(uint32_t timer);
 
   Target& target_;
   const Duration window_;
-  Mutex mu_;                                               // a leaf
-  std::map<InodeId, File> files_ CURVEFS_GUARDED_BY(mu_);  // in use, or not empty
+  Mutex mu_;                                               // before the timers' own only
+  std::map<InodeId, File> files_ CURVEFS_GUARDED_BY(mu_);  // in use, or gathering
   std::atomic<bool> any_ = false;
-  Later later_;
+  // By partition: a copyset without a leader must not keep the locks of files in others.
+  std::map<uint32_t, Later> timers_ CURVEFS_GUARDED_BY(mu_);
 };
 
 }  // namespace curvefs::client

@@ -119,7 +119,6 @@ Result<BufferList> Vfs::Read(InodeId id, HandleId handle, uint64_t offset, size_
     return part.empty() ? BufferList() : BufferList{BufferSlice::CopyOf(part)};
   }
   if (c.meta.shared()) c.pages.Fetched(id, n);
-  CURVEFS_CHECK_OK(c.appender.Store(id));
   const Core::Dirty dirty = c.DirtyOf(id);
   CURVEFS_TRY(meta::Inode inode, c.meta.GetInode(id));
   if (inode.is_dir()) return Fail(Code::kIsDirectory);
@@ -189,7 +188,7 @@ Result<size_t> Vfs::Write(InodeId id, HandleId handle, uint64_t offset, BufferSl
   if (flags.changes_attributes != nullptr) *flags.changes_attributes = privileged || first;
   const bool at_end = c.meta.shared() && offset >= c.pages.Length(id);
   if (flags.append && c.meta.shared()) {
-    CURVEFS_CHECK_OK(c.AppendShared(id, file.get(), data));
+    CURVEFS_CHECK_OK(c.AppendShared(id, file.get(), data, flags.sync));
     // With O_APPEND from fcntl(2) the kernel writes by its pages, and may hold their locks.
     if (file && flags.past_pages != nullptr)
       *flags.past_pages = (file->flags & O_APPEND) != 0 && c.pages.IsRead(id);
@@ -273,6 +272,7 @@ Status Vfs::Fsync(InodeId inode, HandleId handle, bool) {
   Status stored = c.Store(inode);
   const auto file = c.files.Find(handle);
   const Code refused = file ? file->refused.exchange(Code::kOk) : Code::kOk;
+  if (refused != Code::kOk) file->gap = Code::kOk;
   if (stored.ok() && refused != Code::kOk) stored = {refused, "what was written before has been refused"};
   CURVEFS_CHECK_OK(stored);
   CURVEFS_CHECK_OK(c.SyncMeta(handle));

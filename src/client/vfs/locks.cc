@@ -121,16 +121,19 @@ bool Vfs::ReleaseLocks(InodeId inode, uint64_t owner) {
   });
 }
 
-// Appends are gathered only in a burst, and never under a lock: they must not outlive it.
-Status Vfs::Core::AppendShared(InodeId id, OpenFile* file, const BufferSlice& bytes) {
+// Appends are gathered only in a burst, never under a lock (they must not outlive it), and only where the
+// object store cannot make them fail.
+Status Vfs::Core::AppendShared(InodeId id, OpenFile* file, const BufferSlice& bytes, bool synced) {
   constexpr Duration kInARow = std::chrono::milliseconds(2);  // from the end of one to the next
   constexpr uint64_t kGatheredFrom = 16;
-  if (file == nullptr || !options.gather_appends) return appender.Append(id, bytes, /*gather=*/false);
-  if (clock.Steady() - file->appended.load() > kInARow) file->appends = 0;
+  if (file == nullptr || !options.gather_appends)
+    return appender.Append(id, bytes, /*gather=*/false, nullptr);
+  if (synced || clock.Steady() - file->appended.load() > kInARow) file->appends = 0;
   const bool gather =
       ++file->appends > kGatheredFrom && file->refused == Code::kOk &&
+      data.MayStage(Appender::kMostGathered) &&
       !meta.HoldsLock(id, [](const meta::FileLock& held) { return held.kind != meta::LockKind::kAppend; });
-  const Status s = appender.Append(id, bytes, gather);
+  const Status s = appender.Append(id, bytes, gather, &file->gap);
   file->appended = s.ok() ? clock.Steady() : SteadyTime();
   return s;
 }
@@ -140,10 +143,10 @@ Status Vfs::Core::LockEnd(InodeId id, bool locked) {
                            .type = locked ? meta::LockType::kWrite : meta::LockType::kUnlock});
 }
 
-Status Vfs::Core::StoreAtEnd(InodeId id, const BufferSlice& bytes, std::optional<uint64_t>* offset) {
+Status Vfs::Core::StoreAtEnd(InodeId id, const BufferSlice& bytes) {
   const uint64_t dirty_end = data.DirtyEnd(id);
   CURVEFS_TRY(const meta::Inode stored, meta.GetInode(id));
-  const uint64_t end = offset->emplace(std::max(stored.length, dirty_end));
+  const uint64_t end = std::max(stored.length, dirty_end);
   index.Follow(id, stored.length);
   Status s = Take(id, end, bytes, /*timed=*/true);
   pages.Spoil(id);
@@ -158,18 +161,10 @@ Status Vfs::Core::StoreAtEnd(InodeId id, const BufferSlice& bytes, std::optional
   return s;
 }
 
-Result<bool> Vfs::Core::HasAt(InodeId id, uint64_t offset, std::string_view bytes) {
-  CURVEFS_TRY(const meta::Inode stored, meta.GetInode(id));
-  CURVEFS_TRY(const BufferList read, data.Read(id, offset, bytes.size(), stored.length, nullptr));
-  std::string there(TotalSize(read), '\0');
-  CopyOut(read, there.data());
-  return there == bytes;
-}
-
-void Vfs::Core::Refused(InodeId id, Code why) {
-  Log(LogLevel::kError, "what was appended last to inode " + std::to_string(id.value) +
-                            " is dropped: " + Status(why).ToString());
-  files.Refuse(id, IsNoRoom(why) ? why : Code::kIo);
+void Vfs::Core::DroppedAppends(InodeId id, const Status& why) {
+  Log(LogLevel::kError,
+      "what was appended last to inode " + std::to_string(id.value) + " is dropped: " + why.ToString());
+  files.Refuse(id, IsNoRoom(why.code()) ? why.code() : Code::kIo, /*gap=*/true);
 }
 
 }  // namespace curvefs::client

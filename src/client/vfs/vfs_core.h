@@ -122,6 +122,7 @@ struct OpenFile {
   int flags = 0;
   std::atomic<uint64_t> lost_told = 0;    // of MetaClient::Lost
   std::atomic<Code> refused = Code::kOk;  // why data of the file were let go of, until fsync has said so
+  std::atomic<Code> gap = Code::kOk;      // the same of appends, until that or the next one has
   std::atomic<SteadyTime> plain_until{};  // it had no capabilities lately
   std::atomic<bool> cut = false;  // the file was emptied when it was opened: its new content follows soon
   std::atomic<SteadyTime> appended{};  // last
@@ -157,12 +158,14 @@ class OpenFiles {
     s.files.erase(it);
     return file;
   }
-  // Each that the file has been opened by to write: see OpenFile::refused.
-  void Refuse(InodeId inode, Code code) {
+  // Each that the file has been opened by to write: see OpenFile::refused, and gap.
+  void Refuse(InodeId inode, Code code, bool gap = false) {
     for (Shard& s : shards_) {
       MutexLock lock(s.mu);
       for (auto& [id, file] : s.files) {
-        if (file->inode == inode && (file->flags & O_ACCMODE) != O_RDONLY) file->refused = code;
+        if (file->inode != inode || (file->flags & O_ACCMODE) == O_RDONLY) continue;
+        file->refused = code;
+        if (gap) file->gap = code;
       }
     }
   }
@@ -348,7 +351,7 @@ struct Vfs::Core final : Appender::Target {
     std::optional<meta::SetAttrRequest> late;
   };
   Dirty DirtyOf(InodeId inode) {
-    appender.Show(inode);
+    (void)appender.Store(inode);
     return {.end = data.DirtyEnd(inode), .written = written.Shown(inode), .late = late.Get(inode)};
   }
   // What the kernel has of a file that is being written it may keep for long. Without a block the file would
@@ -425,11 +428,11 @@ struct Vfs::Core final : Appender::Target {
   bool HasCapabilities(const meta::Inode& inode, HandleId handle);
   // Into the write cache. `timed`: with a time of its own, which is stored with it.
   Status Take(InodeId id, uint64_t at, BufferSlice bytes, bool timed);
-  Status AppendShared(InodeId id, OpenFile* file, const BufferSlice& bytes);  // `file` may be null
+  Status AppendShared(InodeId id, OpenFile* file, const BufferSlice& bytes,
+                      bool synced);  // `file` may be null
   Status LockEnd(InodeId id, bool locked) override;
-  Status StoreAtEnd(InodeId id, const BufferSlice& bytes, std::optional<uint64_t>* offset) override;
-  Result<bool> HasAt(InodeId id, uint64_t offset, std::string_view bytes) override;
-  void Refused(InodeId id, Code why) override;
+  Status StoreAtEnd(InodeId id, const BufferSlice& bytes) override;
+  void DroppedAppends(InodeId id, const Status& why) override;
   // Tells the watcher.
   void Changed(InodeId dir) {
     MutexLock lock(watcher_mu);
