@@ -214,11 +214,15 @@ Status DataCache::Core::CompactOnce(File& file, uint32_t chunk_index, bool asked
     return s;
   };
   const auto plan = PlanCompaction(layout, file.inode, std::move(records), options.inline_max, asked_for);
-  for (const Merge& merge : plan.merges)
-    CURVEFS_CHECK_OK(
-        step(merge.records, [&](auto* after) { return RewriteVisible(file.inode, merge, after); }));
+  Status overtaken;  // one block that keeps changing does not hold up the others
+  for (const Merge& merge : plan.merges) {
+    Status s = step(merge.records, [&](auto* after) { return RewriteVisible(file.inode, merge, after); });
+    if (!s.ok() && s.code() != Code::kBusy) return s;
+    if (!s.ok()) overtaken = std::move(s);
+  }
   if (!plan.moves.empty())
     CURVEFS_CHECK_OK(step(plan.moves, [&](auto* after) { return MoveOut(file.inode, plan.moves, after); }));
+  CURVEFS_CHECK_OK(overtaken);
   MutexLock lock(mu_);
   if (scattered_.size() >= kMaxQueued) scattered_.clear();
   scattered_.erase({file.inode, chunk_index});

@@ -617,6 +617,24 @@ TEST_F(Content, RandomChangesReadAsTheBytesDo) {
   EXPECT_GT(compacted, 3000);
 }
 
+TEST_F(Content, AMergeMayMakeMoreRecordsThoughTheNextSequenceIsTaken) {
+  std::mt19937_64 rng(1);
+  std::string bytes;
+  const AppendRequest append{.inode = a,
+                             .records = {Record(rng, 0, 300, &bytes), Record(rng, 400, 100, &bytes)}};
+  ASSERT_TRUE(Change([&](Txn& t) { return AppendChunks(t, append); }));
+  const std::string content = ReadFile(a);
+  std::vector<ChunkRecord> halves;
+  for (const uint64_t offset : {0, 150}) {
+    const ChunkId id(++next_chunk);
+    halves.push_back({.offset = offset, .len = 150, .chunk_id = id, .object_inode = a, .object_size = 150});
+    objects[id] = content.substr(offset, 150);
+  }
+  ASSERT_TRUE(Replace(a, {reader().ChunkRecords(a, 0)->front()}, halves).ok());
+  EXPECT_EQ(ReadFile(a), content);
+  CheckBooks();
+}
+
 TEST_F(Content, DamagedInlineDataStayDamagedWhenTheyAreCut) {
   const ChunkRecord damaged{.len = 4, .inline_data = "bxte", .inline_crc = Crc32c("byte")};
   ASSERT_TRUE(Change([&](Txn& t) { return AppendChunks(t, {.inode = a, .records = {damaged}}); }));

@@ -42,10 +42,9 @@ std::pair<uint64_t, uint64_t> LeftOf(const ChunkRecord& record, const Records& n
   return left != nullptr ? std::pair(left->offset, left->end()) : std::pair(record.offset, record.offset);
 }
 
-// The new records go below all that are newer than `before`.
+// The new records go below all that have been written over `before`.
 Status PlaceMerged(const Records& now, const Records& before, const Records& after, Replacement* plan) {
   const uint64_t newest = before.back().sequence;
-  const uint64_t last = newest + after.size() - std::min(after.size(), before.size());
   if (newest > now.back().sequence) return Code::kBusy;
   std::vector<const ChunkRecord*> concerned, newer;
   for (const Records* records : {&before, &after}) {
@@ -53,21 +52,22 @@ Status PlaceMerged(const Records& now, const Records& before, const Records& aft
   }
   const Ranges ranges = Union(concerned);
   for (const auto& r : now) {
-    if (r.sequence > last) {
-      newer.push_back(&r);
-    } else if (r.sequence > newest || (Overlaps(r, ranges) && Find(before, r.sequence) == nullptr)) {
-      return Code::kBusy;
-    }
+    if (Overlaps(r, ranges) && Find(before, r.sequence) == nullptr) newer.push_back(&r);
   }
+  std::vector<uint64_t> sequences;
+  for (const auto& r : before) sequences.push_back(r.sequence);
+  for (uint64_t next = newest + 1; sequences.size() < after.size(); ++next) {
+    if (Find(now, next) == nullptr) sequences.push_back(next);
+  }
+  if (!newer.empty() && newer.front()->sequence < sequences.back()) return Code::kBusy;
   const Ranges overwritten = Union(newer);
   for (const auto& r : before) {
     const auto [from, to] = LeftOf(r, now);
     if (!IsCovered(r.offset, from, overwritten) || !IsCovered(to, r.end(), overwritten)) return Code::kBusy;
   }
   for (size_t i = 0; i < after.size(); ++i) {
-    const uint64_t sequence = i < before.size() ? before[i].sequence : newest + 1 + (i - before.size());
     plan->added.push_back(
-        Placed(after[i], sequence, Uncovered(after[i].offset, after[i].end(), overwritten)));
+        Placed(after[i], sequences[i], Uncovered(after[i].offset, after[i].end(), overwritten)));
   }
   return {};
 }
