@@ -19,6 +19,7 @@ namespace {
 constexpr size_t kChunk = 256 << 10;  // bytes of frames in one piece of memory; a larger frame has its own
 constexpr uint64_t kPrepareStep = 2 << 20;  // bytes of a spare segment
 constexpr size_t kFreeChunks = 16;          // kept to be used again
+constexpr char kPageOfZeros[4096] = {};
 
 // Frames in order, in pieces, so that growing moves nothing.
 using Frames = std::vector<std::string>;
@@ -222,6 +223,10 @@ Status FileJournal::WriteFrames(FramePosition* done) {
       if (end.offset < chunk.size()) break;
       end = {end.chunk + 1, 0};
     }
+    // To the end of the page: else the system reads that from the disk first, unless it has it yet.
+    const uint64_t stop = active_.offset + size;
+    if (const uint64_t rest = std::min(-stop % sizeof kPageOfZeros, active_.size - stop); rest > 0)
+      pieces.push_back({const_cast<char*>(kPageOfZeros), rest});
     Status written = active_.file->Write(active_.offset, pieces);
     if (written.ok()) written = active_.file->Sync();
     if (!written.ok()) {

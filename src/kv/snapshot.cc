@@ -11,6 +11,7 @@ namespace curvefs::kv {
 namespace {
 
 constexpr size_t kWindow = 1 << 20;  // bytes read or written at a time
+constexpr uint64_t kWindowsPerSync = 4;
 constexpr char kEndMark = '\xff';
 
 std::string DirOf(const std::string& path) {
@@ -44,7 +45,10 @@ class FileSnapshotWriter final : public SnapshotWriter {
     buffer_.append(key);
     PutLe<uint32_t>(&buffer_, static_cast<uint32_t>(value.size()));
     buffer_.append(value);
-    return buffer_.size() >= kWindow ? WriteOut() : Status();
+    if (buffer_.size() < kWindow) return {};
+    CURVEFS_CHECK_OK(WriteOut());
+    // In steps: a commit waits for whatever the disk was given before it.
+    return ++windows_ % kWindowsPerSync == 0 ? file_->Sync() : Status();
   }
 
   Status Finish() override {
@@ -75,7 +79,7 @@ class FileSnapshotWriter final : public SnapshotWriter {
   std::unique_ptr<File> file_;
   uint64_t left_;
   std::string buffer_;
-  uint64_t offset_ = 0;
+  uint64_t offset_ = 0, windows_ = 0;
   Xxh3Stream hash_;
   bool finished_ = false;
 };
