@@ -15,6 +15,8 @@ constexpr size_t kMaxTogether = 1000;                 // chunks whose turn has c
 constexpr int kAttempts = 3;                          // in a row
 constexpr int kAgain = 6;                             // idle times until the next attempt
 constexpr Duration kPause = std::chrono::seconds(1);  // when nothing could be moved, however much is staged
+constexpr int kRest = 4;  // times as long as a merge took, where others sync meanwhile
+constexpr size_t kRecordsWithoutRest = 4 * kRecordLimitPerChunk;  // of a chunk: beyond, they cost more
 constexpr Duration kNow = Duration::zero();
 
 uint32_t NextCompaction(const std::vector<meta::ChunkRecord>& records) {
@@ -216,9 +218,13 @@ Status DataCache::Core::CompactOnce(File& file, uint32_t chunk_index, bool asked
   const auto plan = PlanCompaction(layout, file.inode, std::move(records), options.inline_max, asked_for);
   Status overtaken;  // one block that keeps changing does not hold up the others
   for (const Merge& merge : plan.merges) {
+    const SteadyTime began = clock.Steady();
+    const uint64_t syncs = counters.syncs;
     Status s = step(merge.records, [&](auto* after) { return RewriteVisible(file.inode, merge, after); });
     if (!s.ok() && s.code() != Code::kBusy) return s;
     if (!s.ok()) overtaken = std::move(s);
+    if (!asked_for && !exclusive && counters.syncs != syncs && left <= kRecordsWithoutRest)
+      Rest(kRest * (clock.Steady() - began));
   }
   if (!plan.moves.empty())
     CURVEFS_CHECK_OK(step(plan.moves, [&](auto* after) { return MoveOut(file.inode, plan.moves, after); }));
@@ -235,6 +241,14 @@ Status DataCache::Core::ReplaceOne(ChunkIndex::Replacement replacement) {
   one.push_back(std::move(replacement));
   CURVEFS_TRY(const auto statuses, index.Replace(std::move(one)));
   return statuses.front();
+}
+
+// Each fsync waits for what the disk, and the metaserver, were given before it.
+void DataCache::Core::Rest(Duration time) {
+  const SteadyTime until = clock.Steady() + std::min(time, kPause);
+  MutexLock lock(mu_);
+  while (!stop_ && !TooMuchStaged() && compactor_work_.WaitUntil(mu_, until)) {
+  }
 }
 
 bool DataCache::Core::stopping() const {

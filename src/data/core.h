@@ -190,6 +190,7 @@ struct DataCache::Core {
   bool MayStage(uint64_t bytes) const;
   std::map<ChunkOfFile, uint64_t> TakeDueChunks(bool hurry) CURVEFS_REQUIRES(mu_);
   void CompactAgain(const ChunkOfFile& chunk, uint64_t staged) CURVEFS_REQUIRES(mu_);
+  void Rest(Duration time);
   bool stopping() const;
 
   DataStats Stats() const;
@@ -246,7 +247,7 @@ struct DataCache::Core {
 
   struct {
     std::atomic<uint64_t> flushing_bytes{0}, read_bytes{0}, read_hits{0}, read_misses{0}, written_bytes{0},
-        flushes{0}, flush_failures{0}, objects_put{0}, inline_records{0}, compactions{0}, waits{0};
+        flushes{0}, flush_failures{0}, objects_put{0}, inline_records{0}, compactions{0}, waits{0}, syncs{0};
   } counters;
 };
 

@@ -61,6 +61,7 @@ Status DataCache::Core::FlushAll() {
 // ---- one file ----
 
 Status DataCache::Core::FlushFile(const FilePtr& file, FlushMode mode) {
+  if (mode == FlushMode::kDurableSoon) counters.syncs.fetch_add(1, std::memory_order_relaxed);
   TurnLock flush_lock(file->flush_mu);
   if (!BeginFlush(*file, mode)) return {};
   return EndFlush(file, StoreFlushing(*file, mode));
