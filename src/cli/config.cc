@@ -249,7 +249,8 @@ constexpr auto kServerKnobs = std::to_array<Knob>({
     {"snapshot-entries", KnobKind::kCount, &ServerConfig::snapshot_entries, 100, uint64_t{1} << 40, "",
      "A copyset's state is written to a snapshot when its log has grown by so many entries …"},
     {"snapshot-log", KnobKind::kSize, &ServerConfig::snapshot_log, 64 << 10, kTiB, "",
-     "… or by so many bytes."},
+     "… or by so many bytes. A state in memory that is larger than that waits for a log of a quarter of its "
+     "size."},
     {"snapshot-rate", KnobKind::kSize, &ServerConfig::snapshot_rate, 0, kTiB, "",
      "Bytes per second to one replica that gets a snapshot. 0: no limit."},
     {"log-segment", KnobKind::kSize, &ServerConfig::log_segment, kMiB, uint64_t{1} << 30, "",

@@ -394,6 +394,9 @@ class ReplicatedCopyset final : public raft::StateMachine {
   void MembersChanged(const raft::Members& members, const raft::MemberChange& change) override;
   void LeadershipChanged(bool leads, raft::Term term) override;
   void TakeSnapshot(SnapshotDone done) override;
+  uint64_t snapshot_cost_bytes() const override {
+    return options_.engine == MetaEngine::kMemory ? store_->stats().key_value_bytes : 0;
+  }
   Result<std::unique_ptr<raft::SnapshotReader>> OpenSnapshot() override;
   Result<std::unique_ptr<raft::SnapshotSink>> ReceiveSnapshot(const raft::SnapshotMeta& meta) override;
   void Restore(std::unique_ptr<raft::SnapshotSink> sink, const raft::SnapshotMeta& meta, Done done) override;

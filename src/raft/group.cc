@@ -270,6 +270,7 @@ void Group::Tick() {
   if (asking_ && ++asking_->ticks >= host_.options_.election_ticks) AskReadIndex();
   if (transfer_) GoOnWithTransfer();
   if (handing_over_ > 0) HandOver();
+  if (!dead() && LogIsLong() && host_.log_.Info(id_)->in_the_way) MaybeSnapshot();
   // Rule 2: a replica that installs a snapshot is busy, not deserted: it must not stand for election
   // before the log begins behind it.
   if (dead() || installing() || SleepsOn()) return;
@@ -706,10 +707,17 @@ void Group::ApplyMembers(const Entry& entry) {
 
 // ---- Snapshots of our own
 
-bool Group::SnapshotIsDue() const {
+bool Group::LogIsLong() const {
   const GroupOptions& o = host_.options_;
-  if (applied_ - snapshot_.index < o.snapshot_entries && applied_bytes_ < o.snapshot_bytes) return false;
-  return ticks_ >= snapshot_stays_until_;
+  return applied_ - snapshot_.index >= o.snapshot_entries || applied_bytes_ >= o.snapshot_bytes;
+}
+
+// A large state is not written again for a log that is small beside it, as long as that troubles nobody.
+bool Group::SnapshotIsDue() const {
+  if (!LogIsLong() || ticks_ < snapshot_stays_until_) return false;
+  const uint64_t cost = machine_.snapshot_cost_bytes();
+  const LogInfo log = *host_.log_.Info(id_);
+  return cost <= host_.options_.snapshot_bytes || log.bytes >= cost / 4 || log.in_the_way;
 }
 
 void Group::MaybeSnapshot() {

@@ -205,6 +205,7 @@ class Group {
   void StepReceivedSnapshot();
   void DropReceived();
   void SnapshotTaken(Result<SnapshotMeta> meta);
+  bool LogIsLong() const;
   bool SnapshotIsDue() const;
   void MaybeSnapshot();
   void HandOver();

@@ -174,7 +174,11 @@ std::optional<LogInfo> LogStore::Info(GroupId group) const {
   auto it = groups_.find(group);
   if (it == groups_.end()) return std::nullopt;
   const GroupLog& log = it->second;
-  return LogInfo{.hard = log.hard, .base = log.base, .last = log.last(), .bytes = log.bytes};
+  return LogInfo{.hard = log.hard,
+                 .base = log.base,
+                 .last = log.last(),
+                 .bytes = log.bytes,
+                 .in_the_way = log.trims_waited > 0};
 }
 
 std::optional<Term> LogStore::TermOf(GroupId group, Index index) const {
@@ -310,6 +314,7 @@ Status LogStore::Compact(GroupId group, const SnapshotMeta& base) {
   CURVEFS_CHECK_OK(AppendRecord(RecordKind::kCompact, group, nullptr, &base, {}, &seq));
   CompactMemory(&log, base);
   log.base_seq = seq;
+  log.trims_waited = 0;
   return {};
 }
 
@@ -399,10 +404,14 @@ Status LogStore::CopyOld(Seq keep_from) {
     auto it = groups_.find(group);
     if (it == groups_.end()) continue;
     GroupLog& log = it->second;
-    if (log.half_copied || (keep_from > 0 && log.OldestFrame() < keep_from)) {
-      CURVEFS_CHECK_OK(Copy(group, &log));
-      Evict();
-    }
+    const bool old = keep_from > 0 && log.OldestFrame() < keep_from;
+    if (old && !log.half_copied && log.bytes > options_.copied_at_once_bytes &&
+        ++log.trims_waited <= options_.patient_trims)
+      continue;
+    log.trims_waited = 0;
+    if (!old && !log.half_copied) continue;
+    CURVEFS_CHECK_OK(Copy(group, &log));
+    Evict();
   }
   return {};
 }

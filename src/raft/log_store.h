@@ -45,13 +45,18 @@ struct LogOptions {
   // More of them, and half of them dead: Trim copies live records. (Groups take snapshots, which makes old
   // ones dead: copying what is alive anyhow would never end.)
   size_t max_segments = 4;
+  // All groups wait while a log is copied. One of more bytes is first said to be in the way, for so many
+  // Trims: its group may take a snapshot instead.
+  uint64_t copied_at_once_bytes = 64 << 20;
+  uint32_t patient_trims = 12;
 };
 
 struct LogInfo {
   HardState hard;
   SnapshotMeta base;
-  Index last = 0;      // base.index if there are no entries
-  uint64_t bytes = 0;  // of the entries' payloads
+  Index last = 0;           // base.index if there are no entries
+  uint64_t bytes = 0;       // of the entries' payloads
+  bool in_the_way = false;  // of Trim, which will copy it unless it is compacted
 };
 
 class LogStore {
@@ -114,6 +119,7 @@ class LogStore {
     // A copy of it has begun and not ended. With the oldest frames gone it would take the place of what it
     // does not hold, so the whole log is copied before any segment goes.
     bool half_copied = false;
+    uint32_t trims_waited = 0;  // in a row, for it to be compacted
     // While the log is read:
     bool whole = false;   // known from its beginning
     SnapshotMeta stated;  // the last base that a record named

@@ -231,6 +231,19 @@ std::unique_ptr<LogStore> QuietAndBusy(Disk& disk, const LogOptions& options) {
   return store;
 }
 
+TEST(LogStore, ALongLogIsCopiedOnlyIfItIsNotCompactedInTime) {
+  auto disk = NewDisk();
+  LogOptions options = Small(1 << 20);
+  options.copied_at_once_bytes = 1 << 20;
+  auto store = QuietAndBusy(*disk, options);
+  for (uint32_t i = 0; i < options.patient_trims; ++i) ASSERT_TRUE(store->Trim().ok());
+  EXPECT_TRUE(store->Info(kA)->in_the_way);
+  EXPECT_EQ(store->rewritten_bytes(), 0u);
+  ASSERT_TRUE(store->Trim().ok());
+  EXPECT_FALSE(store->Info(kA)->in_the_way);
+  EXPECT_GT(store->rewritten_bytes(), 2'000'000u);
+}
+
 // Of which a part is durable. What comes next must not take it for the whole.
 TEST(LogStoreCrash, ACopyThatIsCutOffLosesNothing) {
   LogOptions options = Small(1 << 20);

@@ -54,6 +54,8 @@ class StateMachine {
   // state stands. The state in memory goes on changing. At most one of TakeSnapshot and Restore is under way.
   using SnapshotDone = std::function<void(Result<SnapshotMeta>)>;
   virtual void TakeSnapshot(SnapshotDone done) = 0;
+  // About how many bytes TakeSnapshot would write however little has changed.
+  virtual uint64_t snapshot_cost_bytes() const { return 0; }
   virtual Result<std::unique_ptr<SnapshotReader>> OpenSnapshot() = 0;  // the newest
   virtual Result<std::unique_ptr<SnapshotSink>> ReceiveSnapshot(const SnapshotMeta& meta) = 0;
   using Done = std::function<void(Status)>;

@@ -89,7 +89,7 @@ Result<metaserver::ServerOptions> MakeOptions(const ServerConfig& config, const 
   options.lease_drift.reset();
   if (config.read_lease) options.lease_drift = static_cast<double>(config.clock_drift) / 1000;
   options.group.snapshot_entries = config.snapshot_entries;
-  options.group.snapshot_bytes = config.snapshot_log;
+  options.group.snapshot_bytes = options.log.copied_at_once_bytes = config.snapshot_log;
   options.snapshot_bytes_per_second = config.snapshot_rate;
   options.log.journal.segment_bytes = config.log_segment;
   options.log.cache_bytes = config.log_cache;

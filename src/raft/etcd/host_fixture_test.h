@@ -73,6 +73,7 @@ struct FakeMachine final : StateMachine {
       done(meta);
     };
   }
+  uint64_t snapshot_cost_bytes() const override { return cost_bytes; }
   struct Reader final : SnapshotReader {
     SnapshotMeta meta_;
     std::string bytes;
@@ -115,6 +116,7 @@ struct FakeMachine final : StateMachine {
   Members members_;
   std::string text;
   bool leads_ = false;
+  uint64_t cost_bytes = 0;
   Status fail;
   std::function<void()> pending;
 };
@@ -128,8 +130,10 @@ class HostTest : public testing::Test {
     OpenLog();
   }
   void OpenLog() {
-    auto opened = LogStore::Open(disk, "/log",
-                                 {.journal = {.segment_bytes = 64 << 10, .prepare_ahead = false}}, nullptr);
+    auto opened = LogStore::Open(
+        disk, "/log",
+        {.journal = {.segment_bytes = 64 << 10, .prepare_ahead = false}, .copied_at_once_bytes = 1000},
+        nullptr);
     ASSERT_TRUE(opened.has_value()) << opened.error().ToString();
     log = *std::move(opened);
     log_pointer = log.get();

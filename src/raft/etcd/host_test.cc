@@ -736,6 +736,38 @@ TEST_F(HostTest, SnapshotsFollowTheirLimitsAndTrimTheLog) {
   EXPECT_EQ((*reopened)->status().applied, 33u);
 }
 
+TEST_F(HostTest, ALargeStateWaitsForALongLogUnlessThatIsInTheWay) {
+  options.snapshot_bytes = 1000;
+  options.keep_entries = 0;
+  OpenLog();
+  FakeMachine large(First({k1})), busy(First({k1}));
+  large.cost_bytes = 40'000;
+  Group *group = Create(kGroup, large), *other = Create(kOther, busy);
+  for (Group* g : {group, other}) g->Campaign();
+  const auto write = [&](Group* g, int entries) {
+    for (Settle(); entries > 0; --entries, Settle())
+      EXPECT_TRUE(g->Propose(MakePayload(std::string(500, 'x')), [](Result<Index>) {}).ok());
+  };
+  write(group, 19);
+  EXPECT_FALSE(large.FinishPending());
+  write(group, 1);
+  EXPECT_TRUE(large.FinishPending());
+
+  write(group, 10);
+  for (int i = 0; i < 100; ++i) {
+    write(other, 10);
+    busy.FinishPending();
+  }
+  host->Tick();
+  EXPECT_FALSE(large.FinishPending());
+  ASSERT_TRUE(log->Trim().ok());
+  host->Tick();
+  EXPECT_TRUE(large.FinishPending());
+  ASSERT_TRUE(log->Trim().ok());
+  EXPECT_EQ(log->rewritten_bytes(), 0u);
+  EXPECT_LE(disk.Files().size(), 2u);
+}
+
 TEST_F(HostTest, CreateAndOpenKnowWhatIsThere) {
   FakeMachine machine(First({k1}));
   EXPECT_EQ(host->Open(kGroup, k1, machine).error().code(), Code::kNotFound);
