@@ -7,6 +7,8 @@ import sys
 import tempfile
 import time
 
+from stats import counter_at
+
 mount, other = sys.argv[1:3]
 TIME = 1_000_000_000
 PATIENCE = 90  # seconds until a mount is alone again, after others have often wanted to look
@@ -15,14 +17,9 @@ alone = False  # the other mount looks only at the end
 later = []     # what it is to see then
 
 
-def counter(name):
-    with open(mount + "/.stats") as stats:
-        return next(int(line.split()[1]) for line in stats if line.startswith(name + " "))
-
-
 def become_alone():
     end = time.monotonic() + PATIENCE
-    while counter("write_lease_held" if WRITE_LEASE else "content_lease_held") == 0:
+    while counter_at(mount, "write_lease_held" if WRITE_LEASE else "content_lease_held") == 0:
         assert time.monotonic() < end, "nothing is kept back though nobody else is there"
         for _ in range(10):
             with tempfile.NamedTemporaryFile(dir=mount + "/late") as f:
@@ -45,7 +42,7 @@ class Writing:
             become_alone()
             name += ".alone"
         self.path, self.there = f"{mount}/late/{name}", f"{other}/late/{name}"
-        self.calls_before = counter("meta_calls")  # not those of becoming alone again: the other mount says late what it has closed
+        self.calls_before = counter_at(mount, "meta_calls")  # not those of becoming alone again: the other mount says late what it has closed
         self.fd = os.open(self.path, os.O_CREAT | os.O_EXCL | os.O_RDWR, mode)
         os.write(self.fd, b"content")
 
@@ -88,7 +85,7 @@ def an_archive_is_unpacked():
         g = Writing(f"many{i}")
         g.unpack(owner=0)
         g.close()
-        asked += counter("meta_calls") - g.calls_before
+        asked += counter_at(mount, "meta_calls") - g.calls_before
     enough = 100 if alone else 200
     if WRITE_LEASE and not alone:
         enough += 100  # who has tried for the lease has forgotten which names there are
@@ -230,7 +227,7 @@ def an_acl_that_is_a_mode_goes_along():
         os.utime(f.fd, (TIME, TIME))
         os.setxattr(f.fd, "system.posix_acl_access", struct.pack("<I" + "HHi" * 3, 2, 1, 7, -1, 4, 5, -1, 32, 1, -1))
         f.close()
-        asked += counter("meta_calls") - f.calls_before
+        asked += counter_at(mount, "meta_calls") - f.calls_before
     f.agrees(mode=0o751, mtime=TIME)
     assert not alone or asked < 75, f"{asked} requests for 30 files"
 

@@ -4,6 +4,8 @@
 Each test is a function; what is wrong is an AssertionError. Ends with "ok" and a line of what was counted."""
 import errno, fcntl, mmap, os, signal, sqlite3, struct, subprocess, sys, tempfile, threading, time
 
+from stats import counter_at
+
 MOUNTS = [argument for argument in sys.argv[1:] if os.path.isdir(argument)]
 A, B, C, D = (MOUNTS * 2)[:4]
 done = []
@@ -12,12 +14,6 @@ done = []
 def run(code, *args):
     return subprocess.Popen([sys.executable, "-c", "import fcntl, os, struct, sys, time\n" + code, *map(str, args)],
                             stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-
-
-def counter(name):
-    root = os.path.abspath(A)
-    while not os.path.ismount(root): root = os.path.dirname(root)
-    with open(root + "/.stats") as stats: return next(int(line.split()[1]) for line in stats if line.startswith(name + " "))
 
 
 def refused(f):
@@ -247,12 +243,24 @@ def own_writes_leave_the_other_pages():
     size = 1 << 20
     with open(f"{A}/table", "w+b", buffering=0) as f:
         f.write(bytes(size)); os.fsync(f)
-        before, mtime = counter("vfs_bytes_read"), os.fstat(f.fileno()).st_mtime_ns
+        before, mtime = counter_at(A, "vfs_bytes_read"), os.fstat(f.fileno()).st_mtime_ns
         for i in range(1, 100):
             os.pwrite(f.fileno(), bytes([i]), i); os.fsync(f)
             assert os.pread(f.fileno(), size, 0)[i] == i
-        assert counter("vfs_bytes_read") - before < 10 * size
+        assert counter_at(A, "vfs_bytes_read") - before < 10 * size
         assert mtime < os.fstat(f.fileno()).st_mtime_ns == os.stat(f"{B}/table").st_mtime_ns
+
+
+def the_first_reader_of_a_new_file_does_not_ask_for_each_read():
+    with open(f"{A}/new", "wb") as f:
+        f.write(bytes(1 << 20))
+        os.fsync(f)
+    with open(f"{A}/new", "rb", buffering=0) as f:
+        before = counter_at(A, "vfs_calls_get_attr")
+        while f.read(256): pass
+        assert counter_at(A, "vfs_calls_get_attr") - before < 2048
+        seen = os.fstat(f.fileno())
+        assert seen.st_atime_ns >= seen.st_mtime_ns, seen
 
 
 def a_copy_to_a_file_with_o_sync_is_synced():
@@ -265,8 +273,8 @@ def a_copy_to_a_file_with_o_sync_is_synced():
 def many_ranges_go_at_once():
     with open(f"{A}/many", "wb") as f:
         for i in range(1000): fcntl.lockf(f, fcntl.LOCK_EX, 1, 2 * i)
-        before = counter("meta_calls")
-    assert counter("meta_calls") - before < 500
+        before = counter_at(A, "meta_calls")
+    assert counter_at(A, "meta_calls") - before < 500
     with open(f"{B}/many", "wb") as f: fcntl.lockf(f, fcntl.LOCK_EX | fcntl.LOCK_NB)
 
 
@@ -274,9 +282,9 @@ def a_hole_is_punched_only_where_there_is_none():
     places = (0, 5, 33 << 30, (64 << 30) - 1, 64 << 30)
     with open(f"{A}/image", "wb") as f:
         for at in places: os.pwrite(f.fileno(), b"x", at)
-    before = counter("meta_calls")
+    before = counter_at(A, "meta_calls")
     subprocess.run(["fallocate", "-p", "-o", "1", "-l", str(places[-2]), f"{A}/image"], check=True)
-    assert counter("meta_calls") - before < 500
+    assert counter_at(A, "meta_calls") - before < 500
     with open(f"{B}/image", "rb") as f: assert b"".join(os.pread(f.fileno(), 1, at) for at in places) == b"x\0\0\0x"
     os.unlink(f"{A}/image")
 
@@ -391,7 +399,7 @@ for i in range(int(sys.argv[3])):
 
 
 tests = [f for n, f in list(globals().items()) if callable(f) and getattr(f, "__module__", "") == "__main__"
-         and n not in ("run", "counter", "refused", "until")]
+         and n not in ("run", "refused", "until")]
 wanted = sys.argv[1 + len(MOUNTS):]
 for test in tests:
     if wanted and test.__name__ not in wanted: continue

@@ -8,14 +8,11 @@ import shutil
 import sys
 import time
 
+from stats import counter_at
+
 mount, other = sys.argv[1:3]
 ROUNDS = 20
 HELD_UP = 1.5  # seconds, on a busy machine; half a second by itself
-
-
-def counter(name):
-    with open(mount + "/.stats") as stats:
-        return next(int(line.split()[1]) for line in stats if line.startswith(name + " "))
 
 
 def is_gone(path):
@@ -32,10 +29,10 @@ def names_are_not_asked_for_again():
     os.makedirs(deep)
     for i in range(20):
         open(f"{deep}/{i}", "w").close()
-    before = counter("vfs_calls_lookup")
+    before = counter_at(mount, "vfs_calls_lookup")
     for i in range(20):
         os.stat(f"{deep}/{i}")
-    asked = counter("vfs_calls_lookup") - before
+    asked = counter_at(mount, "vfs_calls_lookup") - before
     assert asked < 100, f"{asked} look-ups for 20 files in a directory 11 levels down"
 
 
@@ -88,7 +85,7 @@ def moves(top, there):
 def also_by_who_has_the_write_lease():
     os.makedirs(mount + "/moved.leased/a")
     end = time.monotonic() + 90
-    while counter("write_lease_held") == 0:
+    while counter_at(mount, "write_lease_held") == 0:
         assert time.monotonic() < end, "the lease is not taken though nobody else is there"
         os.utime(mount + "/moved.leased")
     os.mkdir(mount + "/moved.leased/a/b")

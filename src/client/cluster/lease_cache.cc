@@ -20,12 +20,12 @@ size_t SizeOf(const LeaseCache::Content& content) {
   return size;
 }
 
-// To who calls stat(2).
-bool ShowsTheSame(const meta::Inode& a, const meta::Inode& b) {
+// To who calls stat(2). The access time may be a later one: this mount's own, which it has yet to say.
+bool ShowsTheSame(const meta::Inode& kept, const meta::Inode& now) {
   const auto shown = [](const meta::Inode& i) {
-    return std::tie(i.length, i.mtime, i.ctime, i.atime, i.mode, i.uid, i.gid, i.nlink, i.bytes, i.rdev);
+    return std::tie(i.length, i.mtime, i.ctime, i.mode, i.uid, i.gid, i.nlink, i.bytes, i.rdev);
   };
-  return shown(a) == shown(b);
+  return shown(kept) == shown(now) && kept.atime <= now.atime;
 }
 
 }  // namespace
