@@ -6,7 +6,6 @@
 #include <set>
 #include <vector>
 
-
 namespace curvefs {
 namespace {
 
@@ -17,7 +16,7 @@ TEST(BufferTest, EverySizeHoldsItsBytes) {
       auto b = Buffer::Make(size);
       ASSERT_EQ(b->size(), size);
       std::memset(b->data(), 0x5a, size);
-      if (size >= 4096) EXPECT_EQ(reinterpret_cast<uintptr_t>(b->data()) % 4096, 0u) << size;
+      EXPECT_TRUE(size < 4096 || reinterpret_cast<uintptr_t>(b->data()) % 4096 == 0) << size;
     }
   }
 }

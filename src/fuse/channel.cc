@@ -130,7 +130,8 @@ Result<int> MountAsUser(const std::string& mountpoint, const MountOptions& optio
 
 Result<int> MountAsRoot(const std::string& mountpoint, uint32_t rootmode, const MountOptions& options) {
   int fd = ::open(kDevice, O_RDWR | O_CLOEXEC);
-  if (fd < 0) return Fail(FromErrno(errno, std::string(kDevice) + " (is the kernel module fuse there?)"));
+  if (fd < 0)
+    return Fail(FromErrno(errno, std::string(kDevice).append(" (is the kernel module fuse there?)")));
   char data[160];
   std::snprintf(data, sizeof data, "fd=%d,rootmode=%o,user_id=%u,group_id=%u,default_permissions,allow_other",
                 fd, rootmode & S_IFMT, ::getuid(), ::getgid());

@@ -22,9 +22,9 @@ const Row* FindIf(const State& state, F is) {
 }
 
 template <typename Row>
-Status Delete(Draft& draft, const std::string& key, const char* what) {
+Status Delete(Draft& draft, const std::string& key, const std::string& what) {
   const Row* found = draft.state().Find<Row>(key);
-  if (found == nullptr) return {Code::kNotFound, std::string("there is no such ") + what};
+  if (found == nullptr) return {Code::kNotFound, "there is no such " + what};
   const Row row = *found;
   draft.Remove(row);
   return {};

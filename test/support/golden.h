@@ -21,14 +21,14 @@
 namespace curvefs::test {
 
 inline std::string ReadGolden(const std::string& name) {
-  auto bytes = Disk::Posix().ReadWholeFile(std::string(CURVEFS_GOLDEN_DIR) + "/" + name);
+  auto bytes = Disk::Posix().ReadWholeFile(CURVEFS_GOLDEN_DIR "/" + name);
   EXPECT_TRUE(bytes.has_value()) << bytes.error().ToString();
   return bytes.value_or(std::string());
 }
 
 inline testing::AssertionResult MatchesGolden(const std::string& name, std::string_view bytes) {
   if (std::getenv("CURVEFS_UPDATE_GOLDEN") != nullptr) {
-    Status written = Disk::Posix().WriteFileAtomically(std::string(CURVEFS_GOLDEN_DIR) + "/" + name, bytes);
+    Status written = Disk::Posix().WriteFileAtomically(CURVEFS_GOLDEN_DIR "/" + name, bytes);
     if (!written.ok()) return testing::AssertionFailure() << written.ToString();
   }
   std::string golden = ReadGolden(name);

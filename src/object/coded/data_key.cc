@@ -181,7 +181,7 @@ Result<std::string> WrapWithRsa(const DataKey& key, std::string_view uuid, std::
   }
   const std::string sealed = Oaep(rsa.get(), /*encrypt=*/true, uuid, key.view());
   if (sealed.empty()) return Fail(Code::kInvalid, "the RSA key cannot be used to encrypt");
-  return std::string(kRsa) + ":" + Base64(sealed);
+  return Base64(sealed).insert(0, std::string(kRsa) + ':');
 }
 
 Result<std::string> WrappedWith(std::string_view wrapped) {
