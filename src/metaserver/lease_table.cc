@@ -22,6 +22,7 @@ void LeaseTable::Start(uint64_t epoch) {
 void LeaseTable::Clear() {
   sessions_.clear();
   holders_.clear();
+  holdings_ = dropping_all_ = 0;
   changing_.clear();
   for (auto& [number, waiting] : std::exchange(recalls_, {})) waiting.then();
 }
@@ -48,6 +49,28 @@ void LeaseTable::AwaitPlaces(uint64_t session, SteadyTime until) {
   }
 }
 
+void LeaseTable::RecallAll(Entry* entry, uint64_t session) {
+  entry->dropping_all = ++next_recall_;
+  ++dropping_all_;
+  tell_(session, entry->dropping_all, {}, true);
+}
+
+// For an eighth of what is held; it is there when they have answered, or ended.
+void LeaseTable::MakeRoom() {
+  if (dropping_all_ > 0) return;
+  std::vector<std::pair<SteadyTime, uint64_t>> by_age;
+  for (const auto& [session, entry] : sessions_) {
+    if (!entry.items.empty()) by_age.emplace_back(entry.until, session);
+  }
+  std::ranges::sort(by_age);
+  for (size_t going = 0; const auto& [until, session] : by_age) {
+    Entry& entry = sessions_[session];
+    RecallAll(&entry, session);
+    going += entry.items.size();
+    if (going > holdings_ / 8) return;
+  }
+}
+
 // The client has nothing any more of what it held.
 void LeaseTable::ReleaseAll(Entry* entry, uint64_t session) {
   for (const Item& item : entry->items) {
@@ -56,8 +79,8 @@ void LeaseTable::ReleaseAll(Entry* entry, uint64_t session) {
     std::erase_if(it->second, [&](const Holder& h) { return h.session == session; });
     if (it->second.empty()) holders_.erase(it);
   }
-  entry->items.clear();
-  entry->dropping_all = 0;
+  holdings_ -= std::exchange(entry->items, {}).size();
+  dropping_all_ -= std::exchange(entry->dropping_all, 0) != 0;
   entry->until = {};
   for (auto& [number, waiting] : recalls_) {
     auto it = waiting.sessions.find(session);
@@ -86,12 +109,10 @@ bool LeaseTable::Hold(uint64_t session, const Item& item, uint8_t parts, bool kn
       return true;
     }
   }
-  if (Changing(item, session, knows_own) || holders_.size() >= bounds_.of_all) return false;
-  if (entry.items.size() >= bounds_.of_session) {
-    entry.dropping_all = ++next_recall_;
-    tell_(session, entry.dropping_all, {}, true);
-    return false;
-  }
+  if (Changing(item, session, knows_own)) return false;
+  if (entry.items.size() >= bounds_.of_session) return RecallAll(&entry, session), false;
+  if (holders_.size() >= bounds_.of_all || holdings_ >= bounds_.holdings) return MakeRoom(), false;
+  ++holdings_;
   holders_[item].push_back({session, parts});
   entry.items.insert(item);
   return true;
@@ -102,7 +123,7 @@ void LeaseTable::Release(uint64_t session, const Item& item) {
   if (it == holders_.end()) return;
   std::erase_if(it->second, [&](const Holder& h) { return h.session == session; });
   if (it->second.empty()) holders_.erase(it);
-  if (auto entry = sessions_.find(session); entry != sessions_.end()) entry->second.items.erase(item);
+  if (auto entry = sessions_.find(session); entry != sessions_.end()) holdings_ -= entry->second.items.erase(item);
 }
 
 void LeaseTable::Extend(uint64_t session, SteadyTime until) {
@@ -133,7 +154,7 @@ uint64_t LeaseTable::Recall(uint64_t self, const Parts& parts, SteadyTime now) {
       if (holder.session == self || held == 0) continue;
       told[holder.session][item] = held;
       holder.parts &= static_cast<uint8_t>(~held);
-      if (holder.parts == 0) sessions_[holder.session].items.erase(item);
+      if (holder.parts == 0) holdings_ -= sessions_[holder.session].items.erase(item);
     }
     std::erase_if(it->second, [](const Holder& h) { return h.parts == 0; });
     if (it->second.empty()) holders_.erase(it);

@@ -40,8 +40,10 @@ class LeaseTable {
   };
   using Parts = std::map<Item, uint8_t>;
 
+  // A session that is at its own bound is told to drop all; at the others, those that asked longest ago are.
   struct Bounds {
     size_t of_session = 200'000, of_all = 1'000'000;  // items
+    size_t holdings = 4'000'000;                      // of an item by a session
   };
   // `number` is not 0: Dropped is to be called when the client has dropped them; `all`: everything.
   using Tell = std::function<void(uint64_t session, uint64_t number, const Parts& gone, bool all)>;
@@ -120,6 +122,8 @@ class LeaseTable {
   };
 
   void AwaitPlaces(uint64_t session, SteadyTime until);
+  void RecallAll(Entry* entry, uint64_t session);
+  void MakeRoom();
   void ReleaseAll(Entry* entry, uint64_t session);
   void RunReady();
 
@@ -127,6 +131,8 @@ class LeaseTable {
   const Bounds bounds_;
   uint64_t next_epoch_ = 0, next_recall_ = 0;
   std::map<uint64_t, Entry> sessions_;
+  size_t holdings_ = 0;      // items of all of them
+  size_t dropping_all_ = 0;  // sessions that are to
   std::unordered_map<Item, std::vector<Holder>, ItemHash> holders_;
   struct Changes {
     uint32_t all = 0, early = 0;

@@ -36,7 +36,7 @@ class Leases : public testing::Test {
   LeaseTable table_{[this](uint64_t session, uint64_t number, const LeaseTable::Parts& gone, bool all) {
                       told_.push_back({session, number, gone, all});
                     },
-                    LeaseTable::Bounds{.of_session = 3, .of_all = 5}};
+                    LeaseTable::Bounds{.of_session = 3, .of_all = 5, .holdings = 7}};
 };
 
 // A kernel that was told where a directory is goes on to look there until its time is over.
@@ -163,6 +163,22 @@ TEST_F(Leases, WhoKeepsTooMuchDropsAllOfIt) {
   table_.Dropped(1, told_.back().number);
   EXPECT_EQ(table_.Held(1, {FsId(1), InodeId(1)}), 0);
   EXPECT_TRUE(table_.Hold(1, {FsId(1), InodeId(4)}, kA));
+}
+
+TEST_F(Leases, WhenAllIsFullWhoAskedLongestAgoMakesRoom) {
+  for (uint64_t i = 1; i <= 5; ++i) Keep(i <= 3 ? 2 : 1, {FsId(1), InodeId(i)}, kA, i <= 3 ? 50 : 100);
+  const LeaseTable::Item more{FsId(1), InodeId(6)};
+  EXPECT_FALSE(table_.Hold(1, more, kA) || table_.Hold(1, more, kA));
+  ASSERT_EQ(told_.size(), 1u);
+  EXPECT_TRUE(told_[0].all && told_[0].session == 2);
+  table_.Dropped(2, told_[0].number);
+  EXPECT_TRUE(table_.Hold(1, more, kA));
+  // The same where many hold one thing.
+  for (uint64_t session = 3; session <= 6; ++session) Keep(session, more, kA, 200);
+  EXPECT_FALSE(table_.Hold(2, more, kA));
+  EXPECT_TRUE(told_.back().all && told_.back().session == 1);
+  table_.Ended(1);
+  EXPECT_TRUE(table_.Hold(2, more, kA));
 }
 
 TEST_F(Leases, WhatIsGoneTakesNoRoom) {
