@@ -314,7 +314,10 @@ Status LogStore::Compact(GroupId group, const SnapshotMeta& base) {
   CURVEFS_CHECK_OK(AppendRecord(RecordKind::kCompact, group, nullptr, &base, {}, &seq));
   CompactMemory(&log, base);
   log.base_seq = seq;
-  log.trims_waited = 0;
+  // Snapshots are written one after another: the others' turn is coming.
+  if (std::exchange(log.trims_waited, 0) > 0) {
+    for (auto& [id, other] : groups_) other.trims_waited = std::min(other.trims_waited, 1u);
+  }
   return {};
 }
 

@@ -238,7 +238,7 @@ TEST(LogStore, ALongLogIsCopiedOnlyIfItIsNotCompactedInTime) {
   auto store = QuietAndBusy(*disk, options);
   for (uint32_t i = 0; i < options.patient_trims; ++i) ASSERT_TRUE(store->Trim().ok());
   EXPECT_TRUE(store->Info(kA)->in_the_way);
-  EXPECT_EQ(store->rewritten_bytes(), 0u);
+  EXPECT_LT(store->rewritten_bytes(), 200'000u) << "the one entry that the other group has left";
   ASSERT_TRUE(store->Trim().ok());
   EXPECT_FALSE(store->Info(kA)->in_the_way);
   EXPECT_GT(store->rewritten_bytes(), 2'000'000u);
