@@ -8,6 +8,7 @@
 #include <rocksdb/listener.h>
 #include <rocksdb/table.h>
 #include <rocksdb/utilities/checkpoint.h>
+#include <rocksdb/utilities/table_properties_collectors.h>
 #include <rocksdb/write_batch.h>
 #include <rocksdb/write_buffer_manager.h>
 
@@ -92,6 +93,10 @@ rocksdb::Options MakeOptions(const RocksOptions& wanted) {
   table.checksum = rocksdb::kXXH3;
   table.format_version = 5;
   options.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
+
+  // Scans pass what was deleted until it is compacted: orphans and freed objects, a directory that was emptied.
+  options.table_properties_collector_factories.push_back(
+      rocksdb::NewCompactOnDeletionCollectorFactory(/*sliding_window_size=*/8192, /*deletion_trigger=*/4096));
 
   auto compressions = rocksdb::GetSupportedCompressions();
   bool lz4 =
