@@ -188,7 +188,9 @@ std::string Checker::Named(const std::vector<InodeId>& ids) const {
 }
 
 Status Checker::CheckObjects() {
+  uint64_t listed = 0;
   CURVEFS_CHECK_OK(objects_.ListDetails(ChunkId(0), [&](const object::ObjectDetails& object) {
+    if (progress_) progress_(++listed, 0);
     auto found = chunks_.find(object.name.chunk.value);
     if (found != chunks_.end() && (found->second.uses > 0 || found->second.freed) &&
         found->second.name == object.name) {

@@ -94,7 +94,7 @@ Result<GcReport> Gc(Disk& disk, const Clock& clock, const std::string& path, con
     objects = own.get();
   }
   CURVEFS_TRY(auto store, OfflineStore::Open(disk, *dir, {.write = false}));
-  Checker checker(store->view(), *objects, Checker::Depth::kNames);
+  Checker checker(store->view(), *objects, Checker::Depth::kNames, options.progress);
   CURVEFS_CHECK_OK(checker.Run());
   if (!checker.has_super() || checker.metadata_errors() > 0) {
     CURVEFS_CHECK_OK(dir->Clean());
@@ -114,7 +114,7 @@ Result<GcReport> Gc(Disk& disk, const Clock& clock, const std::string& path, con
 Result<GcReport> GcCluster(ClusterState& state, const Clock& clock, object::ObjectStore& objects,
                            const GcOptions& options) {
   CURVEFS_TRY(const ClusterState::Taken taken, state.Take());
-  Checker checker(*taken.store, objects, Checker::Depth::kNames);
+  Checker checker(*taken.store, objects, Checker::Depth::kNames, options.progress);
   CURVEFS_CHECK_OK(checker.Run());
   if (!checker.has_super() || checker.metadata_errors() > 0) {
     return Fail(Code::kCorrupt,

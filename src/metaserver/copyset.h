@@ -202,6 +202,7 @@ class Copyset {
   Mutex sparse_search_mu_ CURVEFS_ACQUIRED_BEFORE(strand_);
   // Where the search for those of before the start goes on; empty: done.
   std::string sparse_next_ CURVEFS_GUARDED_BY(sparse_search_mu_);
+  uint32_t sparse_rests_ CURVEFS_GUARDED_BY(sparse_search_mu_) = 0;
   std::atomic<uint64_t> sweep_below_{0};  // of a sweep that had to be put off: chunk ids of before the start
   SteadyTime sweep_after_{};              // fixed once open
   std::atomic<bool> deleting_fails_{false};

@@ -141,10 +141,12 @@ Result<std::set<ChunkId>> Copyset::ReferencedFrom(const meta::Reader& reader, Ch
   return used;
 }
 
-// What TakeSparse knew when the last process ended: the next slice of the records that say it.
+// What TakeSparse knew when the last process ended, had no room for, or has told in vain: the next slice of
+// the records that say it.
 void Copyset::FindSparse() {
   MutexLock one_at_a_time(sparse_search_mu_);
-  if (sparse_next_.empty()) return;
+  constexpr uint32_t kAnew = 200;  // calls, of which there is one in some seconds
+  if (sparse_next_.empty() && ++sparse_rests_ % kAnew != 0) return;
   std::vector<meta::SharedObject> found;
   std::string next = sparse_next_;
   const Status s = Read([&](const meta::Reader& reader) {
