@@ -356,7 +356,7 @@ TEST_F(AwayTest, WhatTheCacheHoldsIsServedAndWhatIsWrittenWaits) {
   ASSERT_TRUE(report) << report.error().ToString();
   EXPECT_EQ(report->errors, 0u);
   EXPECT_EQ(report->leaked, 0u);
-  EXPECT_EQ(report->verified, 3u);
+  EXPECT_EQ(report->verified, 4u);  // the small one has got its object at the first end
 }
 
 TEST_F(AwayTest, WhatIsNotCachedIsAnErrorUntilTheStoreIsBack) {

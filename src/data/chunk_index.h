@@ -22,14 +22,15 @@ struct ChunkLoad {
   uint32_t records = 0;
   uint64_t live_bytes = 0;    // sum of the records' lengths
   uint64_t inline_bytes = 0;  // thereof inline
+  bool overwritten = false;   // by that change, bytes in objects: some of those may be mostly unused now
 };
 
 class ChunkIndex {
  public:
   virtual ~ChunkIndex() = default;
 
-  // The records that overlap [offset, offset + len), ordered by chunk and then sequence. kNotFound if the
-  // inode is gone.
+  // The records that overlap [offset, offset + len), those of each chunk ordered by sequence. kNotFound if
+  // the inode is gone.
   virtual Result<std::vector<meta::ChunkRecord>> Records(InodeId inode, uint64_t offset, uint64_t len) = 0;
 
   struct FileRecords {
@@ -60,8 +61,8 @@ class ChunkIndex {
   // all: nothing was changed, or MayHaveHappened.
   virtual Result<std::vector<Status>> Replace(std::vector<Replacement> chunks) = 0;
 
-  // Objects that files share and of which less than half is still in use; each is named once, until it has
-  // lost more. May miss some.
+  // Objects that files share and of which less than half is still in use; each is named when it has lost
+  // more, and now and then.
   virtual std::vector<meta::SharedObject> TakeSparse(uint32_t max) = 0;
 
   // `n` consecutive new chunk ids, the first one returned. Never the same twice, also after a crash.

@@ -10,10 +10,11 @@
 namespace curvefs::data {
 namespace {
 
-constexpr size_t kMaxQueued = 100'000;                // beyond it a chunk waits for its next flush
-constexpr size_t kMaxTogether = 1000;                 // chunks whose turn has come
-constexpr int kAttempts = 3;                          // in a row
-constexpr int kAgain = 6;                             // idle times until the next attempt
+constexpr size_t kMaxQueued = 100'000;  // beyond it a chunk waits for its next flush
+constexpr size_t kMaxTogether = 1000;   // chunks whose turn has come
+constexpr int kAttempts = 3;            // in a row
+constexpr int kAgain = 6;               // idle times until the next attempt
+constexpr int kPutOff = 12;             // idle times, at most, for a chunk that is written again and again
 constexpr Duration kPause = std::chrono::seconds(1);  // when nothing could be moved, however much is staged
 constexpr int kRest = 4;  // times as long as a merge took, where others sync meanwhile
 constexpr size_t kRecordsWithoutRest = 4 * kRecordLimitPerChunk;  // of a chunk: beyond, they cost more
@@ -73,10 +74,10 @@ void DataCache::Core::CompactAt(const ChunkOfFile& chunk, SteadyTime due, uint64
     if (was_due) return;
     auto [from, to] = compactions_by_time_.equal_range(it->second.due);
     compactions_by_time_.erase(std::find_if(from, to, [&](const auto& e) { return e.second == chunk; }));
-    it->second.due = due;
+    it->second.due = due = std::min(due, it->second.latest);
   } else {
     if (compactions_.size() >= kMaxQueued) return;
-    compactions_[chunk] = {due, staged};
+    compactions_[chunk] = {due, clock.Steady() + kPutOff * options.idle, staged};
     staged_ += staged;
   }
   const auto added = compactions_by_time_.emplace(due, chunk);
@@ -112,6 +113,19 @@ std::map<DataCache::Core::ChunkOfFile, uint64_t> DataCache::Core::TakeDueChunks(
   return due;
 }
 
+// What fails is planned for later, and so not waited for.
+void DataCache::Core::FinishTidying(Duration patience) {
+  if (outage.last_failed()) return;
+  MutexLock lock(mu_);
+  const SteadyTime now = clock.Steady();
+  compactions_by_time_.clear();
+  for (auto& [chunk, planned] : compactions_) compactions_by_time_.emplace(planned.due = now, chunk);
+  compactor_work_.NotifyOne();
+  while (compacting_ || (!compactions_by_time_.empty() && compactions_by_time_.begin()->first <= now)) {
+    if (!compactor_done_.WaitUntil(mu_, now + patience)) return;
+  }
+}
+
 void DataCache::Core::CompactorMain() {
   RelockableMutexLock lock(mu_);
   SteadyTime next_repack = clock.Steady() + options.idle, hurry_from;
@@ -138,10 +152,13 @@ void DataCache::Core::CompactorMain() {
       continue;
     }
     const auto due = TakeDueChunks(hurry);
+    compacting_ = true;
     lock.Unlock();
     const auto left = CompactTogether(due);
     lock.Lock();
     moving_ = 0;
+    compacting_ = false;
+    compactor_done_.NotifyAll();
     for (const ChunkOfFile& chunk : left) CompactAgain(chunk, due.at(chunk));
     pause = left.size() < due.size() ? kNow : std::clamp(2 * pause, kPause, 16 * kPause);
     hurry_from = clock.Steady() + pause;
@@ -226,8 +243,8 @@ Status DataCache::Core::CompactOnce(File& file, uint32_t chunk_index, bool asked
     if (!asked_for && !exclusive && counters.syncs != syncs && left <= kRecordsWithoutRest)
       Rest(kRest * (clock.Steady() - began));
   }
-  if (!plan.moves.empty())
-    CURVEFS_CHECK_OK(step(plan.moves, [&](auto* after) { return MoveOut(file.inode, plan.moves, after); }));
+  for (const auto& moved : plan.moves)
+    CURVEFS_CHECK_OK(step(moved, [&](auto* after) { return MoveOut(file.inode, moved, after); }));
   CURVEFS_CHECK_OK(overtaken);
   MutexLock lock(mu_);
   if (scattered_.size() >= kMaxQueued) scattered_.clear();
@@ -316,26 +333,19 @@ Status DataCache::Core::RewriteVisible(InodeId inode, const Merge& merge,
   return {};
 }
 
-// Stores the bytes of records in new objects, with one record in place of each.
+// Stores the bytes of records in a new object, with one record in place of each.
 Status DataCache::Core::MoveOut(InodeId inode, const std::vector<meta::ChunkRecord>& before,
                                 std::vector<meta::ChunkRecord>* after) {
-  for (size_t first = 0; first < before.size();) {
-    PlannedObject plan;
-    BufferList bytes;
-    size_t last = first;
-    for (; last < before.size() && (last == first || plan.bytes + before[last].len <= layout.block_size);
-         ++last) {
-      const auto& r = before[last];
-      CURVEFS_TRY(auto slice, ReadPiece(inode, r, {r.offset, r.end()}, false));  // verifies it
-      bytes.push_back(std::move(slice));
-      plan.parts.push_back({r.offset, r.end()});
-      plan.bytes += r.len;
-    }
-    CURVEFS_TRY(const ChunkId chunk, index.NewChunks(1));
-    CURVEFS_TRY(auto records, PutObject(inode, plan, bytes, chunk, 1));
-    std::ranges::move(records, std::back_inserter(*after));
-    first = last;
+  PlannedObject plan;
+  BufferList bytes;
+  for (const auto& r : before) {
+    CURVEFS_TRY(auto slice, ReadPiece(inode, r, {r.offset, r.end()}, false));  // verifies it
+    bytes.push_back(std::move(slice));
+    plan.parts.push_back({r.offset, r.end()});
+    plan.bytes += r.len;
   }
+  CURVEFS_TRY(const ChunkId chunk, index.NewChunks(1));
+  CURVEFS_TRY(*after, PutObject(inode, plan, bytes, chunk, 1));
   return {};
 }
 

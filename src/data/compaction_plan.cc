@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <map>
+#include <set>
 #include <utility>
 
 namespace curvefs::data {
@@ -52,23 +53,40 @@ uint64_t VisibleBytes(const Merge& merge) {
 bool IsWorthIt(const Merge& merge, bool crowded, bool asked_for) {
   const uint64_t visible = VisibleBytes(merge), before = merge.records.size();
   uint64_t stored = 0, after = 0;
-  for (const auto& r : merge.records) stored += r.in_object() ? r.len : 0;
+  std::set<ChunkId> objects;
+  for (const auto& r : merge.records) {
+    if (!r.in_object()) continue;
+    stored += r.len;
+    objects.insert(r.chunk_id);
+  }
   for (const auto& object : merge.objects) after += object.parts.size();
   if (IsMostlyUnused(stored, visible)) return true;
-  return asked_for ? after < before
+  return asked_for ? after < before || merge.objects.size() < objects.size()
                    : crowded && after * 2 <= before && (before - after) * kWorthARecord >= visible;
 }
 
-// Objects that are named after other files are for Repack.
-Records WorthMoving(InodeId inode, Records records, bool inline_ones) {
+// `small`: the file is one that may share an object with others, which is for Repack; but only the one that
+// it is named after lies at its beginning. Other objects of other files have come by a copy.
+Records WorthMoving(InodeId inode, Records records, bool inline_ones, bool small) {
   std::map<ChunkId, uint64_t> used;
   for (const auto& r : records) used[r.chunk_id] += r.len;
   std::erase_if(records, [&](const auto& r) {
     if (r.is_inline()) return !inline_ones;
-    return !r.in_object() || r.object_inode != inode || !IsMostlyUnused(r.object_size, used[r.chunk_id]);
+    const bool packed = small && r.object_inode != inode && r.object_offset > 0;
+    return !r.in_object() || packed || !IsMostlyUnused(r.object_size, used[r.chunk_id]);
   });
   std::ranges::sort(records, {}, &meta::ChunkRecord::sequence);
   return records;
+}
+
+// The list that `more` bytes go into: the last one, which has *bytes, while that stays within a block.
+Records& AddTo(std::vector<Records>* lists, uint64_t* bytes, uint64_t more, const Layout& layout) {
+  if (lists->empty() || *bytes + more > layout.block_size) {
+    lists->emplace_back();
+    *bytes = 0;
+  }
+  *bytes += more;
+  return lists->back();
 }
 
 }  // namespace
@@ -76,24 +94,27 @@ Records WorthMoving(InodeId inode, Records records, bool inline_ones) {
 CompactionPlan PlanCompaction(const Layout& layout, InodeId inode, Records records, uint64_t inline_max,
                               bool asked_for) {
   const ChunkLoad load = LoadOf(0, records);
+  const bool small = load.live_bytes <= PackBelow(layout);
   std::vector<Records> merged;
   Records others;
-  uint64_t bytes = 0;  // of the last of `merged`
+  uint64_t bytes = 0;
   for (Records& group : ByBlocks(layout, std::move(records))) {
     Merge merge = MergeOf(layout, std::move(group));
-    if (!IsWorthIt(merge, TooManyRecords(load), asked_for)) {
+    // Inline bytes travel in the request that replaces them: so many are moved instead, a block at a time.
+    const uint64_t inline_bytes = LoadOf(0, merge.records).inline_bytes;
+    if (inline_bytes > 2 * kBlockSize || !IsWorthIt(merge, TooManyRecords(load), asked_for)) {
       std::ranges::move(merge.records, std::back_inserter(others));
       continue;
     }
     // Blocks with little in them share an object.
-    if (merged.empty() || bytes + VisibleBytes(merge) > layout.block_size) {
-      merged.emplace_back();
-      bytes = 0;
-    }
-    bytes += VisibleBytes(merge);
-    std::ranges::move(merge.records, std::back_inserter(merged.back()));
+    std::ranges::move(
+        merge.records,
+        std::back_inserter(AddTo(&merged, &bytes, std::max(VisibleBytes(merge), inline_bytes), layout)));
   }
-  CompactionPlan plan{.moves = WorthMoving(inode, std::move(others), load.inline_bytes > inline_max)};
+  CompactionPlan plan;
+  for (auto& r : WorthMoving(inode, std::move(others), load.inline_bytes > inline_max, small)) {
+    AddTo(&plan.moves, &bytes, r.len, layout).push_back(std::move(r));
+  }
   for (Records& group : merged) plan.merges.push_back(MergeOf(layout, std::move(group)));
   return plan;
 }

@@ -21,7 +21,8 @@ struct CompactionPlan {
   // Independent of one another. Each is at most a block of data, unless records join several blocks.
   std::vector<Merge> merges;
   // Of the others, those that go to a new object as they are: inline ones, and the last users of an object.
-  std::vector<meta::ChunkRecord> moves;
+  // By sequence; each list is for one object.
+  std::vector<std::vector<meta::ChunkRecord>> moves;
 };
 
 // `records`: all of one chunk, by sequence; not none. `asked_for`: any record that can be saved is worth it.

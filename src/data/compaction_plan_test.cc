@@ -46,9 +46,27 @@ TEST_F(CompactionPlanTest, BlocksWithLittleInThemShareAnObject) {
 
 TEST_F(CompactionPlanTest, ScatteredRecordsStayAndAreNotLookedAtAfterEachWrite) {
   Add(0, 100, 5000, 1000);
+  EXPECT_TRUE(Merges(false).empty());
+  for (auto& r : records_) r.chunk_id = ChunkId(1);  // as a compaction leaves them
   EXPECT_TRUE(Merges(true).empty());
   EXPECT_FALSE(WorthCompacting({.records = 5001}, 0, /*left=*/5000));
   EXPECT_TRUE(WorthCompacting({.records = 7000}, 0, /*left=*/5000));
+}
+
+TEST_F(CompactionPlanTest, AskedForItAlsoSavesObjectsAlone) {
+  Add(0, 8192, 10, 16384);
+  EXPECT_TRUE(Merges(/*asked_for=*/false).empty());
+  ASSERT_EQ(Merges(/*asked_for=*/true).size(), 1u);
+  EXPECT_EQ(Merges(/*asked_for=*/true).front().objects.size(), 1u);
+}
+
+TEST_F(CompactionPlanTest, WhatIsLeftOfACopyIsMovedButNoPackedFile) {
+  Add(0, 10'000, 1, 0);
+  records_[0].object_inode = InodeId(6);
+  records_[0].object_size = kBlockSize;
+  EXPECT_EQ(PlanCompaction({}, kFile, records_, 0, false).moves.size(), 1u);
+  records_[0].object_offset = 50'000;
+  EXPECT_TRUE(PlanCompaction({}, kFile, records_, 0, true).moves.empty());
 }
 
 }  // namespace

@@ -183,6 +183,7 @@ struct DataCache::Core {
   void ConsiderCompaction(InodeId inode, const std::vector<ChunkLoad>& loads);
   void ConsiderTidying(InodeId inode, const std::vector<meta::ChunkRecord>& read);
   void TidyLater(InodeId inode, uint64_t offset);
+  void FinishTidying(Duration patience);
   void CompactorMain();
   std::vector<ChunkOfFile> CompactTogether(const std::map<ChunkOfFile, uint64_t>& chunks);
   void CompactAt(const ChunkOfFile& chunk, SteadyTime due, uint64_t staged) CURVEFS_REQUIRES(mu_);
@@ -227,11 +228,12 @@ struct DataCache::Core {
   std::multimap<SteadyTime, FilePtr> due_ CURVEFS_GUARDED_BY(mu_);
   std::deque<FilePtr> urgent_ CURVEFS_GUARDED_BY(mu_);
   bool urgent_first_ CURVEFS_GUARDED_BY(mu_) = false;  // the two take turns
-  CondVar compactor_work_;
+  CondVar compactor_work_, compactor_done_;
+  bool compacting_ CURVEFS_GUARDED_BY(mu_) = false;  // chunks that it has taken
   std::vector<object::ObjectName> delete_later_ CURVEFS_GUARDED_BY(mu_);
   struct Planned {
-    SteadyTime due;
-    uint64_t staged = 0;  // bytes in the metadata that wait for an object
+    SteadyTime due, latest;  // however often it is written meanwhile
+    uint64_t staged = 0;     // bytes in the metadata that wait for an object
   };
   std::map<ChunkOfFile, Planned> compactions_ CURVEFS_GUARDED_BY(mu_);
   uint64_t staged_ CURVEFS_GUARDED_BY(mu_) = 0;  // of all of them

@@ -135,6 +135,9 @@ Status DataCache::Compact(InodeId inode, uint32_t chunk_index) {
   return core_->Compact(inode, chunk_index, /*asked_for=*/true);
 }
 
+void DataCache::FinishTidying(Duration patience) {
+  core_->FinishTidying(patience);
+}
 Status DataCache::Repack() {
   return core_->Repack();
 }

@@ -121,6 +121,10 @@ class DataCache {
   // when a chunk is worth it; ok if there was nothing to do.
   Status Compact(InodeId inode, uint32_t chunk_index);
 
+  // Before the end: does now what the background has planned, of which nobody else will hear: synced bytes
+  // get their objects, and what was cut off or overwritten is freed. Best effort, for so long at most.
+  void FinishTidying(Duration patience);
+
   // Moves what is still used of objects that files share, and that are mostly unused by now, to new ones.
   // Done in the background every few seconds.
   Status Repack();

@@ -695,6 +695,42 @@ TEST_F(DataCacheTest, WhatIsCutOffLeavesTheStore) {
   EXPECT_TRUE(Read(0, Length()) == bytes.substr(0, kBlockSize + 100));
 }
 
+TEST_F(DataCacheTest, WhatIsOverwrittenLeavesTheStore) {
+  Start();
+  std::string bytes(kBlockSize, '\0');
+  for (int i = 0; i < 8; ++i) {  // of each a little stays
+    const std::string next = Pattern(kBlockSize - static_cast<size_t>(i) * 8192, i);
+    ASSERT_TRUE(Write(0, next).ok() && cache_->Flush(kFile, false).ok());
+    bytes.replace(0, next.size(), next);
+  }
+  cache_->FinishTidying(kNever);
+  EXPECT_EQ(index_.Objects().size(), 1u);
+  EXPECT_TRUE(Read(0, kBlockSize) == bytes);
+}
+
+TEST_F(DataCacheTest, AChunkThatIsNeverIdleIsTidiedAllTheSame) {
+  options_.idle = std::chrono::milliseconds(50);
+  Start();
+  ASSERT_TRUE(Write(0, Pattern(kBlockSize)).ok() && cache_->Flush(kFile, false).ok());
+  ASSERT_TRUE(Write(0, Pattern(kBlockSize - 8192)).ok() && cache_->Flush(kFile, false).ok());
+  EXPECT_TRUE(test::Eventually([&] {
+    EXPECT_TRUE(Write(kBlockSize, Pattern(8192)).ok() && cache_->Flush(kFile, true).ok());
+    return cache_->stats().compactions > 0;
+  }));
+}
+
+TEST_F(DataCacheTest, AtTheEndSyncedBytesGetTheirObjectsUnlessTheStoreIsAway) {
+  options_.idle = kNever;
+  Start();
+  ASSERT_TRUE(Write(0, Pattern(100'000)).ok() && cache_->Flush(kFile, true).ok());
+  cache_->FinishTidying(kNever);
+  EXPECT_TRUE(index_.All(kFile).front().in_object());
+  objects_.SetFaults({.put_fails = 1});
+  ASSERT_TRUE(Write(0, Pattern(100'000)).ok() && cache_->Flush(kFile, true).ok());
+  cache_->FinishTidying(kNever);
+  EXPECT_TRUE(index_.All(kFile).front().is_inline());
+}
+
 TEST_F(DataCacheTest, WhatAnEarlierProcessLeftInTheMetadataMovesOutOnceItIsRead) {
   options_.idle = kNever;
   Start();

@@ -26,7 +26,7 @@ bool WorthCompacting(const ChunkLoad& load, uint64_t inline_max, uint32_t left) 
 }
 
 bool WorthTidying(const ChunkLoad& load, uint64_t inline_max) {
-  return TooManyRecords(load) || load.inline_bytes > inline_max;
+  return TooManyRecords(load) || load.inline_bytes > inline_max || (load.overwritten && load.records > 1);
 }
 
 }  // namespace curvefs::data

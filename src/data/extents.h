@@ -23,9 +23,9 @@ bool TooManyRecords(const ChunkLoad& load);
 // Whether rewriting the chunk pays at once: at one of the limits. `left`: records that its last
 // compaction could not do without.
 bool WorthCompacting(const ChunkLoad& load, uint64_t inline_max, uint32_t left = 0);
-// Whether it pays when nobody has written to the chunk for a while: then also for many records, and for
-// inline data of a file that is not small. A file that is written at random all the time would otherwise be
-// rewritten all the time.
+// Whether it pays when nobody has written to the chunk for a while: then also for many records, for what is
+// left of overwritten objects, and for inline data of a file that is not small. A file that is written at
+// random all the time would otherwise be rewritten all the time.
 bool WorthTidying(const ChunkLoad& load, uint64_t inline_max);
 
 }  // namespace curvefs::data

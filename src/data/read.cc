@@ -259,7 +259,7 @@ Result<uint64_t> DataCache::Core::Seek(InodeId inode, uint64_t offset, uint64_t 
   if (offset >= length) return Fail(Code::kNoSuchExtent);
   // Windows that double, so that neither a small file nor a hole of a terabyte takes long.
   uint64_t window = layout.chunk_size;
-  for (uint64_t at = offset; at < length; window *= 2) {
+  for (uint64_t at = offset; at < length;) {
     const Range range{at, at + std::min(window, length - at)};
     const auto dirty = NotYetStored(inode, range);
     CURVEFS_TRY(const auto records, index.Records(inode, range.begin, range.size()));
@@ -279,6 +279,7 @@ Result<uint64_t> DataCache::Core::Seek(InodeId inode, uint64_t offset, uint64_t 
       if (holds == data) return run.begin;
     }
     at = range.end;
+    if (records.size() < kRecordLimitPerChunk) window *= 2;
   }
   if (data) return Fail(Code::kNoSuchExtent);
   return length;

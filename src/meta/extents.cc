@@ -1,6 +1,7 @@
 #include "meta/extents.h"
 
 #include <algorithm>
+#include <map>
 #include <numeric>
 #include <queue>
 
@@ -67,6 +68,11 @@ Ranges Union(const std::vector<const ChunkRecord*>& records) {
   return merged;
 }
 
+bool Overlaps(uint64_t from, uint64_t to, const Ranges& ranges) {
+  const auto it = std::ranges::upper_bound(ranges, from, {}, &Ranges::value_type::second);
+  return it != ranges.end() && it->first < to;
+}
+
 std::pair<uint64_t, uint64_t> Uncovered(uint64_t from, uint64_t to, const Ranges& covered) {
   auto it = std::upper_bound(covered.begin(), covered.end(), from,
                              [](uint64_t v, const auto& r) { return v < r.second; });
@@ -75,6 +81,23 @@ std::pair<uint64_t, uint64_t> Uncovered(uint64_t from, uint64_t to, const Ranges
                         [](const auto& r, uint64_t v) { return r.second < v; });
   if (it != covered.end() && it->first < to) to = std::max(from, it->first);
   return {from, to};
+}
+
+std::optional<std::vector<ChunkRecord>> Join(std::vector<ChunkRecord> left, std::vector<ChunkRecord> right,
+                                             uint64_t at) {
+  const auto in_both = [at](const ChunkRecord& r) { return r.offset < at && r.end() > at; };
+  const auto encoded = [&](const std::vector<ChunkRecord>& records) {
+    std::map<uint64_t, std::string> found;
+    for (const auto& r : records) {
+      if (in_both(r)) found[r.sequence] = EncodeChunk(InodeId(), r);
+    }
+    return found;
+  };
+  if (encoded(left) != encoded(right)) return std::nullopt;
+  std::erase_if(right, in_both);
+  std::ranges::move(right, std::back_inserter(left));
+  std::ranges::stable_sort(left, {}, &ChunkRecord::sequence);
+  return left;
 }
 
 ChunkRecord PartOf(ChunkRecord record, uint64_t from, uint64_t to) {

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <utility>
 #include <vector>
 
@@ -27,9 +28,16 @@ std::vector<Piece> Resolve(const std::vector<ChunkRecord>& records, uint64_t off
 using Ranges = std::vector<std::pair<uint64_t, uint64_t>>;
 Ranges Union(const std::vector<const ChunkRecord*>& records);
 
+bool Overlaps(uint64_t from, uint64_t to, const Ranges& ranges);
+
 // What remains to be seen of [from, to) once `covered` lies over it, if that is one piece; otherwise all of
 // it. Empty: nothing.
 std::pair<uint64_t, uint64_t> Uncovered(uint64_t from, uint64_t to, const Ranges& covered);
+
+// The records of two ranges that meet at `at`, listed one after the other, as if of both at once: each
+// chunk's by sequence. None: those that lie in both have changed in between.
+std::optional<std::vector<ChunkRecord>> Join(std::vector<ChunkRecord> left, std::vector<ChunkRecord> right,
+                                             uint64_t at);
 
 // The record cut down to the bytes [from, to) of the file, which lie within it. A wrong checksum stays wrong.
 ChunkRecord PartOf(ChunkRecord record, uint64_t from, uint64_t to);

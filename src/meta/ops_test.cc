@@ -9,6 +9,7 @@
 #include "meta/extents.h"
 #include "meta/ops/attributes.h"
 #include "meta/ops/content.h"
+#include "meta/ops/content_cut.h"
 #include "meta/ops/create.h"
 #include "meta/ops/names.h"
 #include "meta/ops/rename.h"
@@ -793,6 +794,44 @@ TEST_F(Content, ReclaimingTakesManySmallSteps) {
   EXPECT_EQ(steps, 8);
   EXPECT_EQ(reader().GetPartition(PartitionId(0))->bytes, 0u);
   EXPECT_EQ(freed.size(), objects.size());
+}
+
+// Counts what is looked at.
+struct CountingView final : kv::View {
+  explicit CountingView(const kv::View& of) : base(of) {}
+  Status Get(std::string_view key, std::string* value) const override { return base.Get(key, value); }
+  Status Scan(std::string_view begin, std::string_view end, const Visitor& visit) const override {
+    return base.Scan(begin, end, [&](auto key, auto value) { return ++scanned, visit(key, value); });
+  }
+  const kv::View& base;
+  mutable uint64_t scanned = 0;
+};
+
+TEST_F(Content, AStepOfCuttingLooksOnlyAtTheEnd) {
+  constexpr uint64_t kRecords = 20'000;
+  AppendRequest request{.inode = a};
+  for (uint64_t i = 0; i < kRecords; ++i)
+    request.records.push_back({.offset = i * fs.chunk_size / 2, .len = 1});
+  ASSERT_TRUE(Change([&](Txn& t) { return AppendChunks(t, request); }));
+  for (const uint64_t length : {Get(a).length, fs.max_file_size()}) {  // also behind a hole
+    const CountingView counting(view);
+    Txn txn(counting, fs, {});
+    Inode inode = Get(a);
+    inode.length = length;
+    EXPECT_FALSE(CutTail(txn, &inode, 0, 100).value());
+    EXPECT_EQ(inode.length, request.records[kRecords - 101].end());
+    EXPECT_LT(counting.scanned, kRecords / 5);
+  }
+}
+
+TEST(JoinTest, WhatLiesInBothHalvesMustBeTheSame) {
+  const ChunkRecord left{.sequence = 3, .len = 5}, both{.sequence = 2, .offset = 4, .len = 10},
+      right{.sequence = 1, .offset = 10, .len = 9};
+  const auto joined = Join({both, left}, {right, both}, 10);
+  ASSERT_TRUE(joined.has_value());
+  EXPECT_TRUE(std::ranges::equal(*joined, std::array{1u, 2u, 3u}, {}, &ChunkRecord::sequence));
+  EXPECT_FALSE(Join({both, left}, {right}, 10));
+  EXPECT_FALSE(Join({both}, {PartOf(both, 4, 12)}, 10));
 }
 
 // An object that files share lives until the last of them lets go; who used it and how much is known.

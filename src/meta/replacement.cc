@@ -26,11 +26,6 @@ bool IsCovered(uint64_t from, uint64_t to, const Ranges& by) {
   return left.first >= left.second;
 }
 
-bool Overlaps(const ChunkRecord& record, const Ranges& ranges) {
-  const auto it = std::ranges::upper_bound(ranges, record.offset, {}, &Ranges::value_type::second);
-  return it != ranges.end() && it->first < record.end();
-}
-
 Replacement::Added Placed(ChunkRecord record, uint64_t sequence, std::pair<uint64_t, uint64_t> needed) {
   record.sequence = sequence;
   return {std::move(record), needed.first, needed.second};
@@ -52,7 +47,7 @@ Status PlaceMerged(const Records& now, const Records& before, const Records& aft
   }
   const Ranges ranges = Union(concerned);
   for (const auto& r : now) {
-    if (Overlaps(r, ranges) && Find(before, r.sequence) == nullptr) newer.push_back(&r);
+    if (Overlaps(r.offset, r.end(), ranges) && Find(before, r.sequence) == nullptr) newer.push_back(&r);
   }
   std::vector<uint64_t> sequences;
   for (const auto& r : before) sequences.push_back(r.sequence);

@@ -12,7 +12,8 @@ Status Listing(const MetaTarget& target, const meta::Reader&, const proto::ListF
   const uint64_t session = in.header().session_id();
   if (!target.copyset->KeepAlive(session, in.header().acknowledged()))
     return {Code::kFenced, "there is no such session, or it has ended"};
-  for (const object::ObjectName& name : target.copyset->FreedFor(session, target.fs, kFreedListed)) {
+  CURVEFS_TRY(const auto names, target.copyset->FreedFor(session, target.fs, kFreedListed));
+  for (const object::ObjectName& name : names) {
     proto::FreedObject* object = out->add_object();
     object->set_chunk_id(name.chunk.value);
     object->set_block(name.block);

@@ -138,8 +138,9 @@ Status ListXattr(const Reader& reader, const proto::ListXattrRequest& in, proto:
 }
 
 Status ListChunks(const Reader& reader, const proto::ListChunksRequest& in, proto::ListChunksResponse* out) {
+  constexpr uint64_t kMostBytes = 6 << 20;  // well within a frame, and a turn of the loop
   const InodeId file(in.inode_id());
-  CURVEFS_TRY(const auto records, meta::RecordsInRange(reader, file, in.offset(), in.len()));
+  CURVEFS_TRY(const auto records, meta::RecordsInRange(reader, file, in.offset(), in.len(), kMostBytes));
   for (const meta::ChunkRecord& record : records) ToWire(file, record, out->add_chunk());
   return {};
 }
@@ -182,6 +183,7 @@ Status AppendChunks(Txn& txn, const proto::AppendChunksRequest& in, proto::Appen
       chunk->set_records(state.records);
       chunk->set_live_bytes(state.live_bytes);
       chunk->set_inline_bytes(state.inline_bytes);
+      chunk->set_overwritten(state.overwritten);
     }
   }
   return {};

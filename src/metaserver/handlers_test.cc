@@ -6,7 +6,9 @@
 #include <deque>
 #include <set>
 
+#include "meta/ops/content.h"
 #include "metaserver/handlers_fixture_test.h"
+#include "metaserver/space.h"
 
 namespace curvefs::metaserver {
 namespace {
@@ -439,6 +441,23 @@ TEST_F(OpenFilesTest, ReclaimingKeepsUpWithDeleting) {
   EXPECT_FALSE(Exists(last));
 }
 
+TEST_F(OpenFilesTest, LargeFilesAreReclaimedInSmallTurnsWithoutPause) {
+  Open({raft::ReplicaId(1)});
+  std::vector<uint64_t> files;
+  for (int i = 0; i < 10; ++i) {
+    meta::AppendRequest request{.inode = InodeId(files.emplace_back(Make(1, "f").inode().inode_id()))};
+    for (uint64_t at = 0; at < kReclaimSlice; ++at)
+      request.records.push_back({.offset = at * kBlockSize, .len = 1});
+    copyset->Change([&](meta::Txn& txn) { return meta::AppendChunks(txn, request); }, [](const auto&) {});
+    Unlink("f");
+  }
+  Housekeep(1);
+  const uint64_t syncs = host->syncs();
+  Housekeep(1);
+  EXPECT_GE(host->syncs() - syncs, files.size());
+  for (const uint64_t file : files) EXPECT_FALSE(Exists(file));
+}
+
 TEST_F(OpenFilesTest, AnOrphanThatGetsANameIsForgotten) {
   Open({raft::ReplicaId(1)});
   const OpenFile named{target.fs, InodeId(Make(1, "f").inode().inode_id())};
@@ -614,7 +633,7 @@ TEST_F(OpenFilesTest, FreedObjectsAreDeletedByOneClientAtATime) {
   *drop.add_object() = list(two).object(0);
   EXPECT_EQ(CodeOf(Call<proto::DropFreedResponse>("DropFreed", drop)), Code::kOk);
   EXPECT_EQ(list(two).object_size(), 0);
-  EXPECT_EQ(copyset->freed_objects_waiting(), 0u);
+  EXPECT_TRUE(copyset->FreedFor(two, FsId(now), 1)->empty());
 }
 
 // Two files share an object; when the larger one is gone, what is left is named, to one client at a time.

@@ -35,9 +35,7 @@ ReplicatedCopyset::ReplicatedCopyset(Disk& disk, std::string dir, const meta::Fs
         TellKeeper(session, number, gone, all);
       }) {}
 
-ReplicatedCopyset::~ReplicatedCopyset() {
-  *alive_ = false;
-}
+ReplicatedCopyset::~ReplicatedCopyset() = default;
 
 Result<std::unique_ptr<ReplicatedCopyset>> ReplicatedCopyset::Open(Disk& disk, std::string dir,
                                                                    const raft::Members& first,

@@ -287,7 +287,7 @@ class ReplicatedCopyset final : public raft::StateMachine {
   // The loop stood still for so long: its clients are not to blame for their silence.
   void Excuse(Duration time) { sessions_.Excuse(time, clock_.Steady()); }
   // Call it about once a second: ends sessions that are silent for too long, forgets what is acknowledged,
-  // reclaims orphans that nobody has open, deletes freed objects, counts usage. Only a leader does anything.
+  // reclaims orphans that nobody has open, counts usage. Only a leader does anything.
   // Sessions have their whole time again when the leader changes.
   void Housekeep();
 
@@ -352,11 +352,6 @@ class ReplicatedCopyset final : public raft::StateMachine {
               uint32_t gid, std::function<void(Status)> done);
   // Whether it is here, as the leader knows: with a change that is applied.
   bool Holds(FsId fs) const { return file_systems_.contains(fs); }
-  // Freed objects are deleted there, by `deleting`, which may take its time. Without: they wait in the state.
-  void UseObjects(object::ObjectStore& objects, Background& deleting) {
-    objects_ = &objects;
-    deleting_ = &deleting;
-  }
   // Limits hold once a new leader has counted (2 s for a million inodes, in slices); until then changes pass.
   void SetQuota(FsId fs, InodeId dir, const meta::Quota& quota, std::function<void(Status)> done);
   // The figures, with what is proposed: ask within Change, whose result comes when that is committed. Counted
@@ -366,12 +361,11 @@ class ReplicatedCopyset final : public raft::StateMachine {
   // wrong, kWrongFiguresTold at most. With `repair` the new ones count from now on.
   Result<std::vector<InodeId>> CheckUsage(FsId fs, bool repair);
   // The first `max` of a file system that wait, for a client that deletes them: for one session at a time,
-  // until it has not asked for kFreedTurn. None if they are deleted here.
-  std::vector<object::ObjectName> FreedFor(uint64_t session, FsId fs, size_t max);
+  // until it has not asked for kFreedTurn.
+  Result<std::vector<object::ObjectName>> FreedFor(uint64_t session, FsId fs, size_t max);
   // Whether it is the turn of that session to look after objects; until it has not asked for kFreedTurn.
   enum class Chore { kDelete, kRepack };
   bool HasTurn(uint64_t session, FsId fs, Chore chore);
-  size_t freed_objects_waiting() const { return freed_.size(); }
 
   const kv::KVStore& store() const { return *store_; }
   // Just before its end, which the store must outlive: freeing a large one takes seconds.
@@ -440,8 +434,6 @@ class ReplicatedCopyset final : public raft::StateMachine {
   bool KeepsOthersOut(FsId fs) const;
   bool MayReclaim(OpenFile orphan) const;
   void ReclaimNext();
-  void DeleteFreed();
-  void ForgetFreed(const std::vector<object::ObjectName>& names);
   Status ApplyAll(std::span<const raft::Entry> entries);
   // Proposes what the transaction did, unless it would pass a lock that `guard` knows (null: it looks after
   // locks itself). Refused: `done` never runs.
@@ -557,20 +549,13 @@ class ReplicatedCopyset final : public raft::StateMachine {
   PinnedStates pins_;  // of state_view_
   std::map<FsId, FileSystem> file_systems_;
   SteadyTime led_since_{};
-  uint64_t times_led_ = 0;
   bool found_sessions_ = false;  // of leaders before
-  object::ObjectStore* objects_ = nullptr;
-  Background* deleting_ = nullptr;
-  std::deque<object::ObjectName> freed_;  // by committed batches, while this leads
-  bool deletes_ = false;                  // some are being deleted
   std::map<std::pair<FsId, Chore>, std::pair<uint64_t, SteadyTime>> turns_;  // which session, until when
-  bool deleting_fails_ = false;                                              // and the log says so
   std::set<OpenFile> reclaiming_;
   static constexpr int kLooksForName = 60;      // there is one in a second
   uint64_t looks_ = 0;                          // for orphans
   std::map<OpenFile, uint64_t> whole_orphans_;  // the last look that passes them over
   std::deque<OpenFile> to_reclaim_;             // found by the last look
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
   const std::shared_ptr<TimeHistogram> apply_times_ = std::make_shared<TimeHistogram>();
 
   LockTable locks_;                                        // as sessions_

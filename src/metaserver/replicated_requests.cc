@@ -237,7 +237,6 @@ void ReplicatedCopyset::Housekeep() {
   }
   CountUsage(kUsageAtOnce);
   ReclaimOrphans();
-  DeleteFreed();
 }
 
 // ---- Early answers

@@ -127,8 +127,6 @@ Status ReplicatedCopyset::Commit(meta::Txn& txn, const meta::LockGuard* guard, u
     changes = txn.usage_changes();
     if (usage->counted_to() == kCounted && !txn.passes_quotas()) CURVEFS_CHECK_OK(usage->Check(changes));
   }
-  std::vector<object::ObjectName> freed;
-  for (const meta::ObjectRef& o : txn.freed_objects()) freed.push_back(NameOf(id, o));
   struct Committing {
     Touched touched;
     uint64_t early = 0;  // session
@@ -140,12 +138,11 @@ Status ReplicatedCopyset::Commit(meta::Txn& txn, const meta::LockGuard* guard, u
   const bool patient = early != nullptr && early_.MayAnswer(self, oldest);
   CURVEFS_CHECK_OK(Propose(
       batch,
-      [this, id, changed = !changes.empty(), freed = std::move(freed), self, committing,
+      [this, id, changed = !changes.empty(), self, committing,
        done = std::move(done)](const Status& s) {
         leases_.End(committing->touched.parts, committing->early);
         if (s.ok() && committing->early == 0 && leases_.Keeps(self))
           TellOwn(self, committing->touched, *store_, false);
-        if (s.ok()) freed_.insert(freed_.end(), freed.begin(), freed.end());
         // The figures have it already. Seldom enough to count anew.
         auto fs = file_systems_.find(id);
         if (!s.ok() && changed && fs != file_systems_.end() && fs->second.usage && group_->leads())
@@ -169,21 +166,13 @@ Status ReplicatedCopyset::Commit(meta::Txn& txn, const meta::LockGuard* guard, u
 Status ReplicatedCopyset::StartSpace() {
   led_since_ = clock_.Steady();
   found_sessions_ = sessions_.size() > 0;
-  ++times_led_;
   CURVEFS_CHECK_OK(LoadFileSystems());
   for (auto& [id, fs] : file_systems_) {
     CURVEFS_TRY(bool limited, HasQuotas(*store_, fs.super));
     if (limited && !write_leases_.contains(id)) CURVEFS_CHECK_OK(TrackUsage(&fs));
   }
   CountUsage(kUsageSlice);
-  std::vector<object::ObjectName> freed;
-  Status failure;
-  CURVEFS_CHECK_OK(ForEachPartition(*store_, [&](FsId fs, PartitionId partition) {
-    failure = FindFreed(*store_, fs, partition, &freed);
-    return failure.ok();
-  }));
-  freed_.assign(freed.begin(), freed.end());
-  return failure;
+  return {};
 }
 
 void ReplicatedCopyset::StopSpace() {
@@ -192,7 +181,6 @@ void ReplicatedCopyset::StopSpace() {
     fs.recount.reset();
     fs.context.track_usage = false;
   }
-  freed_.clear();
   turns_.clear();
   reclaiming_.clear();
   to_reclaim_.clear();
@@ -340,44 +328,16 @@ void ReplicatedCopyset::ReclaimNext() {
     whole_orphans_.erase(orphans.back());
   }
   for (OpenFile orphan : orphans) {
+    const auto most = static_cast<uint32_t>(kReclaimSlice / orphans.size());  // all are one turn of the loop
     Change(
-        orphan.fs, [orphan](meta::Txn& txn) { return meta::Reclaim(txn, orphan.inode, kReclaimSlice); },
-        // What is left of a large one goes next time.
+        orphan.fs, [orphan, most](meta::Txn& txn) { return meta::Reclaim(txn, orphan.inode, most); },
         [this, orphan](const Result<bool>& done) {
           reclaiming_.erase(orphan);
+          if (done && !*done) to_reclaim_.push_back(orphan);
           if (done && reclaiming_.empty()) pins_.WhenResumed([this] { ReclaimNext(); });
         },
         Locks::kInner);
   }
-}
-
-// An object whose record of being free is committed is dead for good: no id is used twice. So it does no harm
-// if two leaders delete it, and none is forgotten: the record goes after the object.
-void ReplicatedCopyset::DeleteFreed() {
-  if (!objects_ || deletes_ || freed_.empty()) return;
-  const size_t n = std::min(freed_.size(), kDeleteSlice);
-  struct Work {
-    std::vector<object::ObjectName> names;
-    Status status;
-  };
-  auto work = std::make_shared<Work>();
-  work->names.assign(freed_.begin(), freed_.begin() + static_cast<ptrdiff_t>(n));
-  deletes_ = true;
-  deleting_->Run([work, objects = objects_] { work->status = objects->DeleteMany(work->names); },
-                 [this, work, alive = alive_, led = times_led_] {
-                   if (!*alive) return;
-                   deletes_ = false;
-                   // Whoever leads next, this one again perhaps, has listed their records anew.
-                   if (!group_->leads() || led != times_led_) return;
-                   const bool failed_before = std::exchange(deleting_fails_, !work->status.ok());
-                   if (work->status.ok()) {
-                     if (failed_before) Log(LogLevel::kInfo, "objects can be deleted again");
-                     return ForgetFreed(work->names);
-                   }
-                   if (!failed_before)
-                     Log(LogLevel::kWarning,
-                         "objects cannot be deleted, which is tried again: " + work->status.ToString());
-                 });
 }
 
 bool ReplicatedCopyset::HasTurn(uint64_t session, FsId fs, Chore chore) {
@@ -389,41 +349,18 @@ bool ReplicatedCopyset::HasTurn(uint64_t session, FsId fs, Chore chore) {
   return true;
 }
 
-std::vector<object::ObjectName> ReplicatedCopyset::FreedFor(uint64_t session, FsId fs, size_t max) {
+// An object whose record of being free is committed is dead for good: no id is used twice. So it does no harm
+// if two delete it, and none is forgotten: the record goes after the object.
+Result<std::vector<object::ObjectName>> ReplicatedCopyset::FreedFor(uint64_t session, FsId fs, size_t max) {
   std::vector<object::ObjectName> names;
-  if (objects_ != nullptr || freed_.empty() || !HasTurn(session, fs, Chore::kDelete)) return names;
-  // Those whose record has gone are deleted.
-  std::erase_if(freed_, [&](const object::ObjectName& name) {
-    if (name.fs != fs || names.size() >= max) return false;
-    std::string record;
-    const Status s = store_->Get(meta::FreeKey(fs, PartitionOf(name.inode), name.chunk), &record);
-    if (s.ok()) names.push_back(name);
-    return s.code() == Code::kNotFound;
-  });
+  Status failure;
+  CURVEFS_CHECK_OK(ForEachPartition(*store_, [&](FsId of, PartitionId partition) {
+    if (of == fs) failure = FindFreed(*store_, fs, partition, &names, max);
+    return failure.ok() && names.size() < max;
+  }));
+  CURVEFS_CHECK_OK(failure);
+  if (!names.empty() && !HasTurn(session, fs, Chore::kDelete)) names.clear();
   return names;
-}
-
-// The first of freed_ are gone, and their records go too.
-void ReplicatedCopyset::ForgetFreed(const std::vector<object::ObjectName>& names) {
-  std::map<FsId, std::vector<object::ObjectName>> gone;
-  for (const auto& name : names) {
-    CURVEFS_CHECK(freed_.front() == name);
-    freed_.pop_front();
-    gone[name.fs].push_back(name);
-  }
-  for (const auto& [fs, of_fs] : gone) {
-    Change(
-        fs,
-        [&](meta::Txn& txn) -> Status {
-          for (const auto& name : of_fs) txn.Del(meta::FreeKey(fs, PartitionOf(name.inode), name.chunk));
-          return {};
-        },
-        [this, of_fs](const Status& s) {
-          if (!s.ok() && group_->leads()) freed_.insert(freed_.end(), of_fs.begin(), of_fs.end());
-        },
-        Locks::kInner);
-  }
-  DeleteFreed();
 }
 
 }  // namespace curvefs::metaserver

@@ -30,14 +30,14 @@ Status ForEachPartition(const kv::View& state, const std::function<bool(FsId, Pa
 }
 
 Status FindFreed(const kv::View& state, FsId fs, PartitionId partition,
-                 std::vector<object::ObjectName>* found) {
+                 std::vector<object::ObjectName>* found, size_t max) {
   const std::string begin = meta::KindPrefix(fs, partition, meta::KeyKind::kFree);
   return state.Scan(begin, kv::PrefixEnd(begin), [&](std::string_view key, std::string_view value) {
     meta::ParsedKey parsed;
     if (!meta::ParseKey(key, &parsed)) return true;
     if (auto f = meta::DecodeFreeObject(parsed.chunk, value))
       found->push_back(NameOf(fs, {f->chunk, f->block, f->compaction, f->inode}));
-    return true;
+    return found->size() < max;
   });
 }
 

@@ -35,8 +35,9 @@ inline object::ObjectName NameOf(FsId fs, const meta::ObjectRef& o) {
 // Every partition that has a record, in order, until `visit` returns false. Skips from one to the next.
 Status ForEachPartition(const kv::View& state, const std::function<bool(FsId, PartitionId)>& visit);
 
+// Adds to *found until it has `max`.
 Status FindFreed(const kv::View& state, FsId fs, PartitionId partition,
-                 std::vector<object::ObjectName>* found);
+                 std::vector<object::ObjectName>* found, size_t max = SIZE_MAX);
 // Objects that files share and of which less than half is still used, among the next `max` that count their
 // uses, from *from on; empty: from the first. *from becomes where to go on; empty: there are no more.
 Status FindSparse(const kv::View& state, FsId fs, PartitionId partition, size_t max, std::string* from,

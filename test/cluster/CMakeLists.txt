@@ -10,7 +10,7 @@ target_link_libraries(cluster_bench PRIVATE curvefs_test_cluster)
 add_dependencies(cluster_bench curvefs-metaserver)
 
 # Mounts' metadata clients against three metaservers in this process.
-add_executable(write_lease_test write_lease_test.cc)
+add_executable(write_lease_test large_files_test.cc write_lease_test.cc)
 target_include_directories(write_lease_test PRIVATE ${CMAKE_SOURCE_DIR})
 target_link_libraries(write_lease_test PRIVATE curvefs_client curvefs_metaserver_process curvefs_raft_etcd curvefs_test_support
                       GTest::gtest_main)

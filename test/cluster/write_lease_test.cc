@@ -11,8 +11,8 @@
 #include "client/cluster/leased_meta.h"
 #include "client/vfs/vfs.h"
 #include "meta/keys.h"
-#include "metaserver/process/servers_fixture_test.h"
 #include "object/object_store.h"
+#include "test/cluster/meta_of_three.h"
 
 namespace curvefs::client {
 namespace {
@@ -21,15 +21,7 @@ constexpr Duration kSoon = std::chrono::milliseconds(5);
 
 class Mount {
  public:
-  explicit Mount(const std::array<net::Address, 3>& servers) {
-    ClusterMetaOptions options;
-    options.client.fs = FsId(1);
-    options.client.owner = "test";
-    options.routes.partitions.push_back({.id = PartitionId(0), .copyset = 1, .grows = true});
-    options.routes.copysets[1] = {servers.begin(), servers.end()};
-    auto opened = ClusterMeta::Open(std::move(options));
-    CURVEFS_CHECK(opened.has_value());
-    below_ = *std::move(opened);
+  explicit Mount(const std::array<net::Address, 3>& servers) : below_(OpenMeta(servers)) {
     meta_ = std::make_unique<LeasedMeta>(*below_, WriteLease::Options{.pause = kSoon, .retry = kSoon});
   }
   ~Mount() {
@@ -74,13 +66,7 @@ class Mount {
   std::unique_ptr<LeasedMeta> meta_;
 };
 
-class WriteLeaseOfMounts : public metaserver::ThreeServers {
- protected:
-  void SetUp() override {
-    ASSERT_NO_FATAL_FAILURE(StartAll());
-    ASSERT_NO_FATAL_FAILURE(MakeCopyset(1));
-  }
-};
+using WriteLeaseOfMounts = OneCopyset;
 
 TEST_F(WriteLeaseOfMounts, ManyChangesAreFewRequests) {
   Mount one(addresses);

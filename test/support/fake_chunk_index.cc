@@ -83,7 +83,7 @@ Result<std::vector<data::ChunkIndex::Appended>> FakeChunkIndex::Append(std::vect
 
 std::vector<data::ChunkLoad> FakeChunkIndex::AppendTo(File* to, std::vector<meta::ChunkRecord> records) {
   File& file = *to;
-  std::set<uint32_t> touched;
+  std::set<uint32_t> touched, overwritten;
   for (auto& r : records) {
     CURVEFS_CHECK(r.len > 0 && layout_.ChunkOf(r.offset) == layout_.ChunkOf(r.end() - 1));
     CURVEFS_CHECK(!r.is_inline() || (r.inline_data.size() == r.len && Crc32c(r.inline_data) == r.inline_crc));
@@ -91,6 +91,8 @@ std::vector<data::ChunkLoad> FakeChunkIndex::AppendTo(File* to, std::vector<meta
     r.sequence = next_sequence_++ << 16;
     auto& chunk = file.chunks[layout_.ChunkOf(r.offset)];
     std::erase_if(chunk, [&](const auto& old) {
+      if (old.in_object() && old.offset < r.end() && old.end() > r.offset)
+        overwritten.insert(layout_.ChunkOf(r.offset));
       const bool covered = old.offset >= r.offset && old.end() <= r.end();
       if (covered) Unuse(old);
       return covered;
@@ -101,7 +103,7 @@ std::vector<data::ChunkLoad> FakeChunkIndex::AppendTo(File* to, std::vector<meta
   }
   std::vector<data::ChunkLoad> loads;
   for (uint32_t index : touched) {
-    data::ChunkLoad load{.chunk_index = index};
+    data::ChunkLoad load{.chunk_index = index, .overwritten = overwritten.contains(index)};
     for (const auto& r : file.chunks[index]) {
       ++load.records;
       load.live_bytes += r.len;

@@ -206,6 +206,7 @@ CopysetClient::Asked CopysetClient::Ask(proto::MetaCall call, const std::string&
     asked.kept = noted == Noted::kKept;
     if (!asked.answer) {
       last = asked.answer.error();
+      if (last.code() == Code::kTooBig) return asked;  // for any server
       // Whether it was sent is known; whether it was carried out is not.
       if (last.code() == Code::kTimedOut) {
         asked.unknown = true;

@@ -5,6 +5,8 @@
 
 #include "base/limits.h"
 #include "base/log.h"
+#include "client/served_caller.h"
+#include "meta/extents.h"
 
 namespace curvefs::client {
 
@@ -14,8 +16,6 @@ namespace {
 
 constexpr size_t kFullAnswer = 512 << 10;  // bytes
 constexpr uint32_t kMostListed = 10'000;   // in one answer
-constexpr uint32_t kFirstPage = 1'000;     // of whoever only looks whether there is anything
-constexpr uint32_t kNextPage = 4'000;
 constexpr size_t kInodesAtOnce = 1'000;
 constexpr uint64_t kRecordsOf = 16 << 20;  // bytes of a file whose records are asked for at once
 constexpr uint64_t kRecordsOfChurning = 16 << 10;
@@ -224,9 +224,9 @@ Result<std::vector<MetaClient::Listed>> RemoteMeta::List(InodeId dir, uint64_t c
       old = true;
     } else {
       const auto left = max - static_cast<uint32_t>(listed.size());
-      const uint32_t ahead = cookie <= meta::kMaxReservedCookie ? kFirstPage : kNextPage;
-      const uint32_t count = leases().active() ? std::max(left, ahead) : left;
+      const uint32_t count = leases().active() ? std::max(left, list_ahead_.Count(dir, cookie)) : left;
       CURVEFS_TRY(page, FetchPage(dir, cookie, count, with_inodes || keeps));
+      if (!page->entries.empty()) list_ahead_.Fetched(dir, cookie, page->entries.back().cookie, count);
     }
     auto from = std::ranges::upper_bound(page->entries, cookie, {}, &Listed::cookie);
     const auto n =
@@ -353,22 +353,39 @@ Result<std::vector<meta::ChunkRecord>> RemoteMeta::Records(InodeId inode, uint64
   if (const auto kept = leases().Inode(inode); kept && kept->version == 0)
     return std::vector<meta::ChunkRecord>();
   const uint64_t end = len > kMaxFileSize ? kMaxFileSize : offset + len;
-  std::vector<meta::ChunkRecord> records;
-  auto take = [&](const std::vector<meta::ChunkRecord>& from) {
-    std::ranges::copy_if(from, std::back_inserter(records),
+  const auto within = [&](const std::vector<meta::ChunkRecord>& all) {
+    std::vector<meta::ChunkRecord> records;
+    std::ranges::copy_if(all, std::back_inserter(records),
                          [&](const auto& r) { return r.offset < end && r.end() > offset; });
-  };
-  if (const auto kept = leases().ContentOf(inode, offset, end)) {
-    take(kept->records);
     return records;
-  }
+  };
+  if (const auto kept = leases().ContentOf(inode, offset, end)) return within(kept->records);
   // Whoever reads here reads near here.
-  auto content = std::make_shared<LeaseCache::Content>(LeaseCache::Content{.begin = offset, .end = end});
-  if (leases().active()) {
-    const uint64_t unit = leases().ContentChurns(inode) ? kRecordsOfChurning : kRecordsOf;
-    content->begin = offset / unit * unit;
-    content->end = (end + unit - 1) / unit * unit;
+  const uint64_t unit = !leases().active()              ? 1
+                        : leases().ContentChurns(inode) ? kRecordsOfChurning
+                                                        : kRecordsOf;
+  const uint64_t from = offset / unit * unit, to = (end + unit - 1) / unit * unit;
+  if (from == offset && to == end) return FetchInParts(inode, offset, end);
+  const auto near = FetchRecords(inode, from, to);
+  if (near) return within(*near);
+  return near.error().code() == Code::kTooBig ? FetchInParts(inode, offset, end) : near;
+}
+
+Result<std::vector<meta::ChunkRecord>> RemoteMeta::FetchInParts(InodeId inode, uint64_t begin, uint64_t end) {
+  for (;;) {
+    auto all = FetchRecords(inode, begin, end);
+    if (all || all.error().code() != Code::kTooBig || end - begin < 2) return all;
+    const uint64_t middle = begin + (end - begin) / 2;
+    CURVEFS_TRY(auto left, FetchInParts(inode, begin, middle));
+    CURVEFS_TRY(auto right, FetchInParts(inode, middle, end));
+    if (auto joined = meta::Join(std::move(left), std::move(right), middle)) return *std::move(joined);
+    if (CallerWasKilled()) return Fail(Code::kInterrupted);
   }
+}
+
+// By one request; they are kept if they may be.
+Result<std::vector<meta::ChunkRecord>> RemoteMeta::FetchRecords(InodeId inode, uint64_t begin, uint64_t end) {
+  auto content = std::make_shared<LeaseCache::Content>(LeaseCache::Content{.begin = begin, .end = end});
   auto request = OfInode<proto::ListChunksRequest>(inode);
   request.set_offset(content->begin);
   request.set_len(content->end - content->begin);
@@ -383,9 +400,7 @@ Result<std::vector<meta::ChunkRecord>> RemoteMeta::Records(InodeId inode, uint64
   CURVEFS_TRY(const auto response,
               copyset_.ReadKept<proto::ListChunksResponse>(MetaCall::kListChunks, request, says));
   if (response.header().lease_epoch() == 0) there = FromWire(inode, response.chunk());
-  if (!there) return there;
-  take(*there);
-  return records;
+  return there;
 }
 
 Result<std::vector<Result<meta::AppendReply>>> RemoteMeta::AppendChunks(
@@ -423,7 +438,8 @@ Result<std::vector<Result<meta::AppendReply>>> RemoteMeta::AppendChunks(
       reply.chunks.push_back({.chunk_index = chunk.chunk_index(),
                               .records = chunk.records(),
                               .live_bytes = chunk.live_bytes(),
-                              .inline_bytes = chunk.inline_bytes()});
+                              .inline_bytes = chunk.inline_bytes(),
+                              .overwritten = chunk.overwritten()});
     }
     replies.emplace_back(std::move(reply));
   }

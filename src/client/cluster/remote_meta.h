@@ -12,6 +12,7 @@
 #include "client/cluster/access_times.h"
 #include "client/cluster/copyset_client.h"
 #include "client/cluster/held_locks.h"
+#include "client/cluster/list_ahead.h"
 #include "client/cluster/open_inodes.h"
 #include "client/meta_client.h"
 
@@ -104,6 +105,8 @@ class RemoteMeta final {
   bool HasNoXattrs(InodeId inode);
   Result<std::shared_ptr<const LeaseCache::Page>> FetchPage(InodeId dir, uint64_t cookie, uint32_t max,
                                                             bool with_inodes);
+  Result<std::vector<meta::ChunkRecord>> FetchInParts(InodeId inode, uint64_t begin, uint64_t end);
+  Result<std::vector<meta::ChunkRecord>> FetchRecords(InodeId inode, uint64_t begin, uint64_t end);
   Status RefreshInodes(std::vector<Listed>* page);
   Result<meta::Inode> WithAccess(Result<meta::Inode> inode);
 
@@ -111,6 +114,7 @@ class RemoteMeta final {
   AccessTimes access_;
   OpenInodes open_;
   HeldLocks locks_;
+  ListAhead list_ahead_;
 };
 
 }  // namespace curvefs::client

@@ -32,14 +32,18 @@ std::string WithoutTrusted(std::string_view names) {
   return out;
 }
 
+// With the first records, as many as a value has room for. `more`: there are others than these.
 std::string DescribeInode(FsId fs, const Layout& layout, const meta::Inode& inode,
-                          const std::vector<meta::ChunkRecord>& records) {
+                          const std::vector<meta::ChunkRecord>& records, bool more) {
+  constexpr size_t kRoom = kMaxXattrValue - 512;  // the rest is for the last one
   std::string out = "{\"inode\":" + std::to_string(inode.id.value) +
                     ",\"partition\":" + std::to_string(PartitionOf(inode.id).value) +
                     ",\"length\":" + std::to_string(inode.length) +
                     ",\"bytes\":" + std::to_string(inode.bytes) + ",\"records\":[";
   bool first = true;
   for (const auto& r : records) {
+    more |= out.size() > kRoom;
+    if (out.size() > kRoom) break;
     if (!first) out += ',';
     first = false;
     out += "{\"offset\":" + std::to_string(r.offset) + ",\"len\":" + std::to_string(r.len) +
@@ -53,7 +57,7 @@ std::string DescribeInode(FsId fs, const Layout& layout, const meta::Inode& inod
     }
     out += '}';
   }
-  return out + "]}";
+  return out + (more ? "],\"truncated\":true}" : "]}");
 }
 
 }  // namespace
@@ -191,10 +195,12 @@ Result<std::string> Vfs::GetXattr(InodeId id, std::string_view name) {
   if (name == kInodeXattr) {
     CURVEFS_TRY(meta::Inode inode, c.Attributes(id));
     std::vector<meta::ChunkRecord> records;
+    constexpr uint64_t kLookedAt = uint64_t{16} << 30;  // of a file that holds more
+    const uint64_t length = inode.bytes > kLookedAt ? kLookedAt : inode.length;
     if (inode.is_file()) {
-      CURVEFS_TRY(records, c.meta.Records(id, 0, inode.length));
+      CURVEFS_TRY(records, c.meta.Records(id, 0, length));
     }
-    return DescribeInode(c.meta.fs(), c.layout, inode, records);
+    return DescribeInode(c.meta.fs(), c.layout, inode, records, length < inode.length);
   }
   if (name.starts_with(kUsagePrefix)) return c.UsageText(id, name.substr(kUsagePrefix.size()));
   CURVEFS_CHECK_OK(CheckXattrName(name));
@@ -261,8 +267,11 @@ Status Vfs::SyncFs() {
 }
 
 Status Vfs::Shutdown() {
+  constexpr Duration kTidying = std::chrono::seconds(5);
   core_->control.Stop();
-  return SyncFs();
+  CURVEFS_CHECK_OK(SyncFs());
+  core_->data.FinishTidying(kTidying);
+  return {};
 }
 
 std::string Vfs::StatsText() {

@@ -34,7 +34,7 @@ Result<ReadCost> Vfs::CostOfReading(InodeId id) {
       }
       const uint64_t from = r->object_offset + (piece.offset - r->offset);
       cost.requests += last == nullptr || last->chunk_id != r->chunk_id || last_end != from;
-      objects.insert(r->chunk_id);
+      if (objects.insert(r->chunk_id).second) cost.object_bytes += r->object_size;
       last = r;
       last_end = from + piece.len;
     }

@@ -93,10 +93,12 @@ struct DirEntry {
 struct ReadCost {
   uint64_t records = 0;
   uint64_t objects = 0;
-  uint64_t requests = 0;  // reads of a run of bytes of one object
+  uint64_t object_bytes = 0;  // all that those hold, also of other files
+  uint64_t requests = 0;      // reads of a run of bytes of one object
   ReadCost& operator+=(const ReadCost& o) {
     records += o.records;
     objects += o.objects;
+    object_bytes += o.object_bytes;
     requests += o.requests;
     return *this;
   }

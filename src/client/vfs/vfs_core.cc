@@ -135,7 +135,7 @@ Result<std::vector<MetaChunkIndex::Appended>> MetaChunkIndex::Append(std::vector
     }
     std::vector<data::ChunkLoad> loads;
     for (const auto& c : reply->chunks)
-      loads.push_back({c.chunk_index, c.records, c.live_bytes, c.inline_bytes});
+      loads.push_back({c.chunk_index, c.records, c.live_bytes, c.inline_bytes, c.overwritten});
     appended.push_back(std::move(loads));
   }
   return appended;

@@ -59,6 +59,7 @@ Result<ChunkState> AppendToChunk(Txn& txn, Inode* inode, uint32_t index,
           return false;
         }
         auto [from, to] = Uncovered(extent->offset, extent->end(), covered);
+        state.overwritten |= extent->in_object && Overlaps(extent->offset, extent->end(), covered);
         if (from < to) count(to - from, extent->in_object, extent->is_inline);
         if (from == extent->offset && to == extent->end()) return true;
         auto record = DecodeChunk(inode->id, newest, value);
@@ -396,13 +397,42 @@ Result<CloneReply> CloneRange(Txn& txn, const CloneRequest& request) {
   return reply;
 }
 
+namespace {
+
+// The records that reach past `length`, by their ends: all, or those of the last chunks if they are more than
+// `enough`. It goes backwards in windows that grow past holes, and shrink again at a place that is too full.
+Result<std::vector<ChunkRecord>> LastRecords(const Txn& txn, const Inode& inode, uint64_t length,
+                                             uint32_t enough) {
+  const uint64_t chunk = txn.fs().chunk_size;
+  std::vector<ChunkRecord> found;
+  bool grows = true;
+  uint64_t end = (std::min(inode.length, txn.fs().max_file_size()) + chunk - 1) / chunk * chunk;
+  for (uint64_t window = chunk; end > length && found.size() <= enough;) {
+    const uint64_t begin = end - std::min(window, end - length);
+    auto more = RecordsInRange(txn, inode.id, begin, end - begin,
+                               window > chunk ? (uint64_t{enough} + 1) * kRecordBytes : UINT64_MAX);
+    if (more) {
+      std::ranges::move(*more, std::back_inserter(found));
+      end = begin;
+      if (grows) window *= 2;
+    } else if (more.error().code() == Code::kTooBig) {
+      grows = false;
+      window /= 2;
+    } else {
+      return more;
+    }
+  }
+  std::ranges::sort(found, {}, &ChunkRecord::end);
+  return found;
+}
+
+}  // namespace
+
 Result<bool> CutTail(Txn& txn, Inode* inode, uint64_t length, uint32_t max_records) {
-  std::vector<ChunkRecord> cut;  // everything past `length`
-  CURVEFS_TRY(cut, RecordsInRange(txn, inode->id, length, kMaxFileSize));
+  CURVEFS_TRY(auto cut, LastRecords(txn, *inode, length, max_records));
   bool all = cut.size() <= max_records;
   if (!all) {
-    // From the end: sorted by where they end, the last ones go, and the file is as long as what stays.
-    std::sort(cut.begin(), cut.end(), [](const auto& a, const auto& b) { return a.end() < b.end(); });
+    // The last ones go, and the file is as long as what stays.
     length = cut[cut.size() - max_records - 1].end();
     cut.erase(cut.begin(), cut.end() - max_records);
   }
@@ -427,22 +457,17 @@ Result<bool> Reclaim(Txn& txn, InodeId id, uint32_t max_records) {
     return true;
   }
   Inode inode = *std::move(found);
-  std::vector<ChunkRecord> records;
-  std::string begin = InodePrefix(txn.fs().fs, KeyKind::kChunk, id);
-  CURVEFS_CHECK_OK(
-      txn.ScanChunks(id, begin, kv::PrefixEnd(begin), 0, kMaxFileSize, [&](ChunkRecord&& record) {
-        records.push_back(std::move(record));
-        return records.size() <= max_records;
-      }));
-  bool all = records.size() <= max_records;
-  if (!all) records.pop_back();
-  for (const auto& r : records) CURVEFS_CHECK_OK(txn.RemoveChunk(&inode, r));
-  if (!all) {
+  // From the end, so that the next step need not pass what this one has deleted: that costs with RocksDB.
+  CURVEFS_TRY(auto records, LastRecords(txn, inode, 0, max_records));
+  for (uint32_t i = 0; i < max_records && !records.empty(); ++i, records.pop_back())
+    CURVEFS_CHECK_OK(txn.RemoveChunk(&inode, records.back()));
+  if (!records.empty()) {
+    inode.length = records.back().end();
     txn.PutInode(inode);
     return false;
   }
   std::vector<std::string> xattrs;
-  begin = InodePrefix(txn.fs().fs, KeyKind::kXattr, id);
+  const std::string begin = InodePrefix(txn.fs().fs, KeyKind::kXattr, id);
   if ((inode.flags & kHasXattrs) != 0) {
     CURVEFS_CHECK_OK(
         txn.view().Scan(begin, kv::PrefixEnd(begin), [&](std::string_view key, std::string_view) {
@@ -457,7 +482,7 @@ Result<bool> Reclaim(Txn& txn, InodeId id, uint32_t max_records) {
 }
 
 Result<std::vector<ChunkRecord>> RecordsInRange(const Reader& reader, InodeId inode, uint64_t offset,
-                                                uint64_t len) {
+                                                uint64_t len, uint64_t most_bytes) {
   std::vector<ChunkRecord> records;
   if (len == 0) return records;
   const uint64_t chunk = reader.fs().chunk_size;
@@ -468,11 +493,14 @@ Result<std::vector<ChunkRecord>> RecordsInRange(const Reader& reader, InodeId in
   uint64_t last = (end - 1) / chunk;
   std::string to = last >= ~uint32_t{0} ? kv::PrefixEnd(InodePrefix(reader.fs().fs, KeyKind::kChunk, inode))
                                         : ChunkPrefix(reader.fs().fs, inode, static_cast<uint32_t>(last + 1));
+  uint64_t bytes = 0;
   CURVEFS_CHECK_OK(reader.ScanChunks(inode, ChunkPrefix(reader.fs().fs, inode, first), to, offset, end,
                                      [&](ChunkRecord&& record) {
+                                       bytes += kRecordBytes + record.inline_data.size();
                                        records.push_back(std::move(record));
-                                       return true;
+                                       return bytes <= most_bytes;
                                      }));
+  if (bytes > most_bytes) return Fail(Code::kTooBig, "too many records at once; ask for a part of the range");
   return records;
 }
 

@@ -16,6 +16,7 @@ struct ChunkState {
   uint32_t records = 0;
   uint64_t live_bytes = 0;
   uint64_t inline_bytes = 0;
+  bool overwritten = false;  // bytes in objects were
 };
 
 struct AppendRequest {
@@ -77,8 +78,10 @@ Result<CloneReply> CloneRange(Txn& txn, const CloneRequest& request);
 // was never an orphan: then nothing is done).
 Result<bool> Reclaim(Txn& txn, InodeId inode, uint32_t max_records);
 
-// The records that overlap [offset, offset + len).
+// The records that overlap [offset, offset + len). kTooBig: they are more than `most_bytes`, by kRecordBytes
+// for each and what they hold inline; that costs no more than so many would.
+inline constexpr uint64_t kRecordBytes = 128;
 Result<std::vector<ChunkRecord>> RecordsInRange(const Reader& reader, InodeId inode, uint64_t offset,
-                                                uint64_t len);
+                                                uint64_t len, uint64_t most_bytes = UINT64_MAX);
 
 }  // namespace curvefs::meta
