@@ -14,6 +14,8 @@ void KeepFreedMemory() {
   ::mallopt(M_TRIM_THRESHOLD, 32 << 20);
   ::mallopt(M_MMAP_THRESHOLD, 1 << 20);  // larger ones, whole blocks, go back at once
   ::mallopt(M_TOP_PAD, 1 << 20);
+  ::mallopt(M_MXFAST,
+            0);  // else many small blocks that were freed are merged all at once, for tenths of a second
 #endif
 }
 

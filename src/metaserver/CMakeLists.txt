@@ -1,5 +1,7 @@
 # curvefs_metaserver: copysets, and the calls on them. It knows no transport, and the Raft engine as an interface only.
-curvefs_folder(metaserver USES curvefs_raft curvefs_meta curvefs_proto curvefs_object TEST_USES curvefs_test_support
+find_package(absl REQUIRED)
+curvefs_folder(metaserver USES curvefs_raft curvefs_meta curvefs_proto curvefs_object absl::flat_hash_map
+               absl::flat_hash_set absl::inlined_vector TEST_USES curvefs_test_support
                WITHOUT "(/process/|handlers[a-z_]*_test\\.cc$)")
 
 if(NOT CURVEFS_RAFT)

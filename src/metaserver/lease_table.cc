@@ -49,6 +49,14 @@ void LeaseTable::AwaitPlaces(uint64_t session, SteadyTime until) {
   }
 }
 
+template <typename F>
+void LeaseTable::DropHolders(const Item& item, F which) {
+  const auto it = holders_.find(item);
+  if (it == holders_.end()) return;
+  it->second.erase(std::remove_if(it->second.begin(), it->second.end(), which), it->second.end());
+  if (it->second.empty()) holders_.erase(it);
+}
+
 void LeaseTable::RecallAll(Entry* entry, uint64_t session) {
   entry->dropping_all = ++next_recall_;
   ++dropping_all_;
@@ -73,12 +81,8 @@ void LeaseTable::MakeRoom() {
 
 // The client has nothing any more of what it held.
 void LeaseTable::ReleaseAll(Entry* entry, uint64_t session) {
-  for (const Item& item : entry->items) {
-    auto it = holders_.find(item);
-    if (it == holders_.end()) continue;
-    std::erase_if(it->second, [&](const Holder& h) { return h.session == session; });
-    if (it->second.empty()) holders_.erase(it);
-  }
+  for (const Item& item : entry->items)
+    DropHolders(item, [&](const Holder& h) { return h.session == session; });
   holdings_ -= std::exchange(entry->items, {}).size();
   dropping_all_ -= std::exchange(entry->dropping_all, 0) != 0;
   entry->until = {};
@@ -119,11 +123,9 @@ bool LeaseTable::Hold(uint64_t session, const Item& item, uint8_t parts, bool kn
 }
 
 void LeaseTable::Release(uint64_t session, const Item& item) {
-  auto it = holders_.find(item);
-  if (it == holders_.end()) return;
-  std::erase_if(it->second, [&](const Holder& h) { return h.session == session; });
-  if (it->second.empty()) holders_.erase(it);
-  if (auto entry = sessions_.find(session); entry != sessions_.end()) holdings_ -= entry->second.items.erase(item);
+  DropHolders(item, [&](const Holder& h) { return h.session == session; });
+  if (auto entry = sessions_.find(session); entry != sessions_.end())
+    holdings_ -= entry->second.items.erase(item);
 }
 
 void LeaseTable::Extend(uint64_t session, SteadyTime until) {
@@ -156,8 +158,7 @@ uint64_t LeaseTable::Recall(uint64_t self, const Parts& parts, SteadyTime now) {
       holder.parts &= static_cast<uint8_t>(~held);
       if (holder.parts == 0) holdings_ -= sessions_[holder.session].items.erase(item);
     }
-    std::erase_if(it->second, [](const Holder& h) { return h.parts == 0; });
-    if (it->second.empty()) holders_.erase(it);
+    DropHolders(item, [](const Holder& h) { return h.parts == 0; });
   }
   Waiting waiting;
   // Whoever was told of a part before, and relies on it still, is waited for, too. It is not told again: two

@@ -3,8 +3,8 @@
 //
 // A session holds parts of inodes: its attributes, the names in it, and the place of a directory. Before a
 // change of a part is proposed, everybody else who holds it is told to drop it, and has done so, or can no
-// longer rely on it since its time is up; and nobody gets the part before the change is applied. Who makes the
-// change keeps what it holds, and is told how it is now.
+// longer rely on it since its time is up; and nobody gets the part before the change is applied. Who makes
+// the change keeps what it holds, and is told how it is now.
 //
 // What a client may rely on ends with its time: of all its parts at once, extended by each of its requests. A
 // client that is told by the same connection by which it is answered hears of a part before it hears of more
@@ -14,13 +14,16 @@
 // Pure. Not thread-safe: the copyset's loop owns it.
 #pragma once
 
+#include <absl/container/flat_hash_map.h>
+#include <absl/container/flat_hash_set.h>
+#include <absl/container/inlined_vector.h>
+
 #include <compare>
 #include <cstdint>
 #include <functional>
 #include <map>
 #include <set>
 #include <unordered_map>
-#include <unordered_set>
 #include <vector>
 
 #include "base/clock.h"
@@ -108,7 +111,7 @@ class LeaseTable {
     uint64_t epoch = 0, connection = 0;
     SteadyTime until{};
     SteadyTime places_until{};  // its kernel finds directories where they were, whatever was dropped
-    std::unordered_set<Item, ItemHash> items;
+    absl::flat_hash_set<Item, ItemHash> items;
     uint64_t dropping_all = 0;  // the recall of everything it holds
   };
   struct Relying {
@@ -122,6 +125,8 @@ class LeaseTable {
   };
 
   void AwaitPlaces(uint64_t session, SteadyTime until);
+  template <typename F>
+  void DropHolders(const Item& item, F which);
   void RecallAll(Entry* entry, uint64_t session);
   void MakeRoom();
   void ReleaseAll(Entry* entry, uint64_t session);
@@ -133,7 +138,8 @@ class LeaseTable {
   std::map<uint64_t, Entry> sessions_;
   size_t holdings_ = 0;      // items of all of them
   size_t dropping_all_ = 0;  // sessions that are to
-  std::unordered_map<Item, std::vector<Holder>, ItemHash> holders_;
+  // Flat: freeing a node for each item of a session held up the loop for nearly an election timeout.
+  absl::flat_hash_map<Item, absl::InlinedVector<Holder, 1>, ItemHash> holders_;
   struct Changes {
     uint32_t all = 0, early = 0;
     uint64_t early_of = 0;  // session

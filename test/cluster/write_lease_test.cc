@@ -81,6 +81,20 @@ TEST_F(WriteLeaseOfMounts, ManyChangesAreFewRequests) {
   EXPECT_TRUE(Eventually([&] { return one.Counter("held") == 0; }));
 }
 
+TEST_F(WriteLeaseOfMounts, ADirectoryTooLargeToBeKeptIsListedWhole) {
+  constexpr size_t kNames = ListAhead::kMostKept + 10'000;
+  {
+    Mount one(addresses);
+    for (size_t i = 0; i < kNames; ++i) ASSERT_TRUE(one.Make(kRootInode, std::to_string(i)).has_value());
+  }
+  const auto other = OpenMeta(addresses);
+  size_t listed = 0;
+  for (auto page = other->List(kRootInode, 0, 500, false); !page.value().empty();
+       page = other->List(kRootInode, page->back().cookie, 500, false))
+    listed += page->size();
+  EXPECT_EQ(listed, kNames);
+}
+
 TEST_F(WriteLeaseOfMounts, EachSyncIsOneRequest) {
   Mount one(addresses);
   for (int i = 0; i < 200; ++i) ASSERT_TRUE(one.Make(kRootInode, std::to_string(i)) && one->Sync().ok());

@@ -68,7 +68,7 @@ class World {
     uint64_t inode = 0, name = 0;
     friend auto operator<=>(const Thing&, const Thing&) = default;
     uint8_t part() const { return name != 0 ? LeaseTable::kNames : LeaseTable::kAttributes; }
-    uint8_t held() const { return name != 0 ? LeaseTable::kNames : kItself; }
+    uint8_t held() const { return name != 0 ? uint8_t{LeaseTable::kNames} : kItself; }
     static constexpr uint8_t kItself = LeaseTable::kAttributes | LeaseTable::kPlace;
   };
 

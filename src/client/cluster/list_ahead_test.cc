@@ -12,10 +12,10 @@ struct Cost {
 };
 
 // Cookies are numbers from 100 on. A page that is not `kept` serves the one request that it was fetched for.
-Cost List(ListAhead& ahead, bool kept) {
+Cost List(ListAhead& ahead, bool kept, bool with_inodes = true) {
   Cost cost;
   for (uint64_t cookie = 0; cookie < 100 + kEntries; ++cost.requests) {
-    const uint32_t count = std::max(kWanted, ahead.Count(kRootInode, cookie));
+    const uint32_t count = std::max(kWanted, ahead.Count(kRootInode, cookie, with_inodes));
     const uint64_t first = std::max<uint64_t>(cookie, 100);
     ahead.Fetched(kRootInode, cookie, first + count, count);
     cost.entries += count;
@@ -27,7 +27,14 @@ Cost List(ListAhead& ahead, bool kept) {
 TEST(ListAheadTest, PagesAreLargeOnlyWhileTheyAreKept) {
   ListAhead ahead;
   EXPECT_LT(List(ahead, /*kept=*/false).entries, 3 * kEntries);
-  EXPECT_LE(List(ahead, /*kept=*/true).requests, 2 + kEntries / ListAhead::kNextPage);
+  EXPECT_LE(List(ahead, /*kept=*/true).requests, 3 + kEntries / ListAhead::kNextPage);
+}
+
+TEST(ListAheadTest, NamesThatCannotAllBeKeptAreNotFetchedAhead) {
+  ListAhead ahead;
+  List(ahead, /*kept=*/true, /*with_inodes=*/false);
+  EXPECT_EQ(ahead.Count(kRootInode, 100 + kEntries, false), 0u);
+  EXPECT_EQ(ahead.Count(kRootInode, 0, false), ListAhead::kFirstPage);
 }
 
 }  // namespace

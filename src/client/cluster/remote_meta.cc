@@ -187,7 +187,7 @@ Result<std::shared_ptr<const LeaseCache::Page>> RemoteMeta::FetchPage(InodeId di
               copyset_.ReadKept<proto::ReadDirResponse>(MetaCall::kReadDir, request, says));
   if (with_inodes && response.inode_size() != response.dentry_size())
     return Fail(Code::kIo, "a listing without the attributes that were asked for");
-  if (response.header().lease_epoch() == 0) take(response);
+  if (!with_inodes || response.header().lease_epoch() == 0) take(response);
   return std::shared_ptr<const LeaseCache::Page>(std::move(page));
 }
 
@@ -224,8 +224,9 @@ Result<std::vector<MetaClient::Listed>> RemoteMeta::List(InodeId dir, uint64_t c
       old = true;
     } else {
       const auto left = max - static_cast<uint32_t>(listed.size());
-      const uint32_t count = leases().active() ? std::max(left, list_ahead_.Count(dir, cookie)) : left;
-      CURVEFS_TRY(page, FetchPage(dir, cookie, count, with_inodes || keeps));
+      const uint32_t ahead = list_ahead_.Count(dir, cookie, with_inodes);
+      const uint32_t count = leases().active() ? std::max(left, ahead) : left;
+      CURVEFS_TRY(page, FetchPage(dir, cookie, count, with_inodes || (keeps && ahead > 0)));
       if (!page->entries.empty()) list_ahead_.Fetched(dir, cookie, page->entries.back().cookie, count);
     }
     auto from = std::ranges::upper_bound(page->entries, cookie, {}, &Listed::cookie);
