@@ -9,7 +9,7 @@ namespace curvefs::metaserver {
 void LockTable::Clear() {
   holders_.clear();
   files_.clear();
-  next_appender_.clear();
+  append_waiters_.clear();
   expected_ = 0;
 }
 
@@ -61,15 +61,21 @@ void LockTable::Change(Holder* holder, OpenFile file, const meta::FileLock& lock
 
 // A busy appender asks again as soon as it has given the lock back; one who polls would hardly ever get it.
 bool LockTable::MayAppend(OpenFile file, const meta::FileLock& lock, SteadyTime now) {
-  constexpr Duration kNextAfter = std::chrono::milliseconds(10), kGoneAfter = std::chrono::milliseconds(50);
-  if (next_appender_.size() >= kMaxLocks) next_appender_.clear();
-  Waiter& next = next_appender_[file];
-  if (next.session == 0 || now - next.last > kGoneAfter) next = {lock.session, now, now};
-  const bool free = Conflict(file, lock) == nullptr;
-  if (next.session != lock.session) return free && now - next.first < kNextAfter;
-  next.last = now;
-  if (free) next_appender_.erase(file);
-  return free;
+  constexpr Duration kOthersAfter = std::chrono::milliseconds(10);
+  constexpr Duration kGoneAfter = std::chrono::milliseconds(150);  // longer than a waiter pauses
+  auto it = append_waiters_.find(file);
+  if (it != append_waiters_.end() && now - it->second.last > kGoneAfter) {
+    append_waiters_.erase(std::exchange(it, append_waiters_.end()));
+  }
+  if (const meta::FileLock* held = Conflict(file, lock)) {
+    if (append_waiters_.size() >= kMaxLocks) append_waiters_.clear();
+    append_waiters_.try_emplace(file, Waiters{held->session, now}).first->second.last = now;
+    return false;
+  }
+  if (it == append_waiters_.end()) return true;
+  if (it->second.behind == lock.session) return now - it->second.first < kOthersAfter;
+  append_waiters_.erase(it);
+  return true;
 }
 
 Status LockTable::Set(uint64_t order, OpenFile file, const meta::FileLock& lock, SteadyTime now) {

@@ -27,7 +27,7 @@ class LockTable {
 
   // kWouldBlock: somebody else has it. kNoMemory: there are too many, also if giving back a part would make
   // two of one. kUnavailable: say again first.
-  // The lock to append is also refused while another session that has asked for it for a while is next.
+  // The lock to append is also refused to who had it last, while others have asked for it for a while.
   Status Set(uint64_t order, OpenFile file, const meta::FileLock& lock, SteadyTime now = {});
   // All that the session holds: in the place of what was known of it. Returns which of them somebody else has
   // got meanwhile, by index.
@@ -46,9 +46,9 @@ class LockTable {
     std::set<OpenFile> files;
     size_t locks = 0;
   };
-  struct Waiter {
-    uint64_t session = 0;
-    SteadyTime first, last;  // when it asked
+  struct Waiters {
+    uint64_t behind = 0;     // the session that had the lock
+    SteadyTime first, last;  // when they asked
   };
   bool MayAppend(OpenFile file, const meta::FileLock& lock, SteadyTime now);
   Status Number(Holder* holder, uint64_t order) const;
@@ -57,7 +57,7 @@ class LockTable {
 
   std::map<uint64_t, Holder> holders_;
   std::map<OpenFile, meta::FileLocks> files_;
-  std::map<OpenFile, Waiter> next_appender_;
+  std::map<OpenFile, Waiters> append_waiters_;
   size_t expected_ = 0;
 };
 

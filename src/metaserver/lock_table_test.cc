@@ -128,7 +128,10 @@ TEST(LockTableTest, ABusyAppenderStarvesNobody) {
   EXPECT_FALSE(again(20, 1));
   EXPECT_TRUE(set(21, 2, LockType::kWrite));
   EXPECT_FALSE(set(22, 1, LockType::kWrite));
-  EXPECT_TRUE(again(100, 2)) << "the other asks no more";
+  EXPECT_TRUE(again(200, 2)) << "the other asks no more";
+  EXPECT_FALSE(set(201, 1, LockType::kWrite));
+  EXPECT_FALSE(again(220, 2));
+  EXPECT_TRUE(set(221, 3, LockType::kWrite)) << "it is not kept free for one who may be sleeping";
 }
 
 }  // namespace

@@ -12,7 +12,8 @@ namespace {
 constexpr size_t kMostFiles = 256;  // beyond so many nothing is gathered
 constexpr uint32_t kMostTimers = 16;
 constexpr Duration kFirstPause = std::chrono::microseconds(200);
-constexpr Duration kLongestPause = std::chrono::milliseconds(4);
+constexpr Duration kWorthALook = std::chrono::milliseconds(4);  // whether the caller lives
+constexpr Duration kLongestPause = std::chrono::milliseconds(100);
 
 SteadyTime Now() {
   return Clock::System().Steady();
@@ -123,10 +124,12 @@ void Appender::StoreDue(uint32_t timer) {
 
 // kWouldBlock: it would have had to wait, and was not to, or its caller has been killed.
 Status Appender::Lock(InodeId inode, File& file, bool wait) {
-  for (Duration pause = kFirstPause; !file.locked; pause = std::min(pause * 2, kLongestPause)) {
+  for (const SteadyTime began = Now(); !file.locked;) {
     const Status s = target_.LockEnd(inode, true);
     file.locked = s.ok();
-    if (s.code() != Code::kWouldBlock || !wait || (pause == kLongestPause && CallerWasKilled())) return s;
+    // The more mounts wait, the longer each does, and the more seldom it asks: else they do nothing but ask.
+    const Duration pause = std::clamp((Now() - began) / 2, kFirstPause, kLongestPause);
+    if (s.code() != Code::kWouldBlock || !wait || (pause >= kWorthALook && CallerWasKilled())) return s;
     AboutToBlock();
     std::this_thread::sleep_for(pause);
   }
