@@ -20,6 +20,10 @@ constexpr int kRest = 4;  // times as long as a merge took, where others sync me
 constexpr size_t kRecordsWithoutRest = 4 * kRecordLimitPerChunk;  // of a chunk: beyond, they cost more
 constexpr Duration kNow = Duration::zero();
 
+Status Ended() {
+  return {Code::kInterrupted, "compaction was interrupted by the end of the mount"};
+}
+
 uint32_t NextCompaction(const std::vector<meta::ChunkRecord>& records) {
   uint32_t highest = 0;
   for (const auto& r : records) highest = std::max(highest, r.compaction);
@@ -96,17 +100,16 @@ bool DataCache::Core::MayStage(uint64_t bytes) const {
   return bytes <= options.staged_max && staged_ + moving_ + bytes <= 2 * options.staged_total;
 }
 
-// With what is staged of each. Those that are nearly due go along: they may share objects.
-std::map<DataCache::Core::ChunkOfFile, uint64_t> DataCache::Core::TakeDueChunks(bool hurry) {
-  std::map<ChunkOfFile, uint64_t> due;
+// Those that are nearly due go along: they may share objects.
+std::map<DataCache::Core::ChunkOfFile, DataCache::Core::Planned> DataCache::Core::TakeDueChunks(bool hurry) {
+  std::map<ChunkOfFile, Planned> due;
   const SteadyTime until = clock.Steady() + options.idle / 2;
   for (auto next = compactions_by_time_.begin();
        next != compactions_by_time_.end() && due.size() < kMaxTogether &&
        moving_ <= options.staged_total / 2 &&
        (next->first <= until || (hurry && staged_ > options.staged_total / 2));
        next = compactions_by_time_.erase(next)) {
-    const uint64_t staged = compactions_.extract(next->second).mapped().staged;
-    due[next->second] = staged;
+    const uint64_t staged = due.insert(compactions_.extract(next->second)).position->second.staged;
     staged_ -= staged;
     moving_ += staged;
   }
@@ -115,14 +118,22 @@ std::map<DataCache::Core::ChunkOfFile, uint64_t> DataCache::Core::TakeDueChunks(
 
 // What fails is planned for later, and so not waited for.
 void DataCache::Core::FinishTidying(Duration patience) {
-  if (outage.last_failed()) return;
+  const bool away = outage.last_failed();
   MutexLock lock(mu_);
   const SteadyTime now = clock.Steady();
   compactions_by_time_.clear();
-  for (auto& [chunk, planned] : compactions_) compactions_by_time_.emplace(planned.due = now, chunk);
+  for (auto& [chunk, planned] : compactions_)
+    compactions_by_time_.emplace(planned.latest = planned.due = now, chunk);
   compactor_work_.NotifyOne();
-  while (compacting_ || (!compactions_by_time_.empty() && compactions_by_time_.begin()->first <= now)) {
-    if (!compactor_done_.WaitUntil(mu_, now + patience)) return;
+  while (!away &&
+         (compacting_ || (!compactions_by_time_.empty() && compactions_by_time_.begin()->first <= now)) &&
+         compactor_done_.WaitUntil(mu_, now + patience)) {
+  }
+  finished_ = true;
+  compactor_work_.NotifyOne();
+  // An object that is on its way gets its record while there is somebody to take it.
+  for (const SteadyTime until = clock.Steady() + kPause;
+       !away && compacting_ && compactor_done_.WaitUntil(mu_, until);) {
   }
 }
 
@@ -130,7 +141,7 @@ void DataCache::Core::CompactorMain() {
   RelockableMutexLock lock(mu_);
   SteadyTime next_repack = clock.Steady() + options.idle, hurry_from;
   Duration pause = kNow;
-  while (!stop_) {
+  while (!stop_ && !finished_) {
     if (clock.Steady() >= next_repack) {
       lock.Unlock();
       DeleteThoseOfLater();
@@ -159,7 +170,7 @@ void DataCache::Core::CompactorMain() {
     moving_ = 0;
     compacting_ = false;
     compactor_done_.NotifyAll();
-    for (const ChunkOfFile& chunk : left) CompactAgain(chunk, due.at(chunk));
+    for (const ChunkOfFile& chunk : left) CompactAgain(chunk, due.at(chunk).staged);
     pause = left.size() < due.size() ? kNow : std::clamp(2 * pause, kPause, 16 * kPause);
     hurry_from = clock.Steady() + pause;
   }
@@ -167,10 +178,10 @@ void DataCache::Core::CompactorMain() {
 
 // Best effort: the data is right as it is. Returns those that are worth another attempt.
 std::vector<DataCache::Core::ChunkOfFile> DataCache::Core::CompactTogether(
-    const std::map<ChunkOfFile, uint64_t>& chunks) {
+    const std::map<ChunkOfFile, Planned>& chunks) {
   Moves together;
   std::vector<ChunkOfFile> left;
-  for (const auto& [chunk, staged] : chunks) {
+  for (const auto& [chunk, planned] : chunks) {
     if (stopping()) return {};
     const auto [inode, chunk_index] = chunk;
     auto records = index.Records(inode, chunk_index * layout.chunk_size, layout.chunk_size);
@@ -181,7 +192,7 @@ std::vector<DataCache::Core::ChunkOfFile> DataCache::Core::CompactTogether(
       return true;
     };
     if (records && IsSmallSynced(LoadOf(chunk_index, *records), *records, options) && move_staged()) continue;
-    const Code code = Compact(inode, chunk_index, /*asked_for=*/false).code();
+    const Code code = Compact(inode, chunk_index, planned.aim()).code();
     if (code == Code::kTooBig) {  // and will be again: at least that
       move_staged();
     } else if (code != Code::kOk && code != Code::kCorrupt) {
@@ -196,21 +207,21 @@ std::vector<DataCache::Core::ChunkOfFile> DataCache::Core::CompactTogether(
 
 // First without keeping others from storing. If they cut what is being rewritten, or overwrite whole objects,
 // in the end with flush_mu held: else it might never succeed.
-Status DataCache::Core::Compact(InodeId inode, uint32_t chunk_index, bool asked_for) {
+Status DataCache::Core::Compact(InodeId inode, uint32_t chunk_index, Aim aim) {
   FilePtr file = FindOrMake(inode);
   Status s = Code::kBusy;
   for (int attempt = 1; attempt <= kAttempts && (s.code() == Code::kBusy || s.code() == Code::kStale);
        ++attempt) {
     std::unique_lock<Turn> flush_lock(file->flush_mu, std::defer_lock);
     if (attempt == kAttempts) flush_lock.lock();
-    s = CompactOnce(*file, chunk_index, asked_for, /*exclusive=*/flush_lock.owns_lock());
+    s = CompactOnce(*file, chunk_index, aim, /*exclusive=*/flush_lock.owns_lock());
   }
   Release(std::move(file));
   if (s.code() == Code::kNotFound) return {};  // deleted meanwhile
   return s;
 }
 
-Status DataCache::Core::CompactOnce(File& file, uint32_t chunk_index, bool asked_for, bool exclusive) {
+Status DataCache::Core::CompactOnce(File& file, uint32_t chunk_index, Aim aim, bool exclusive) {
   CURVEFS_TRY(auto records, index.Records(file.inode, chunk_index * layout.chunk_size, layout.chunk_size));
   if (IsSmallFile(records, options.inline_max)) return {};
   size_t left = records.size();
@@ -232,7 +243,7 @@ Status DataCache::Core::CompactOnce(File& file, uint32_t chunk_index, bool asked
     DeleteObjects(after);
     return s;
   };
-  const auto plan = PlanCompaction(layout, file.inode, std::move(records), options.inline_max, asked_for);
+  const auto plan = PlanCompaction(layout, file.inode, std::move(records), options.inline_max, aim);
   Status overtaken;  // one block that keeps changing does not hold up the others
   for (const Merge& merge : plan.merges) {
     const SteadyTime began = clock.Steady();
@@ -240,12 +251,12 @@ Status DataCache::Core::CompactOnce(File& file, uint32_t chunk_index, bool asked
     Status s = step(merge.records, [&](auto* after) { return RewriteVisible(file.inode, merge, after); });
     if (!s.ok() && s.code() != Code::kBusy) return s;
     if (!s.ok()) overtaken = std::move(s);
-    if (!asked_for && !exclusive && counters.syncs != syncs && left <= kRecordsWithoutRest)
+    if (aim != Aim::kAskedFor && !exclusive && counters.syncs != syncs && left <= kRecordsWithoutRest)
       Rest(kRest * (clock.Steady() - began));
   }
   for (const auto& moved : plan.moves)
     CURVEFS_CHECK_OK(step(moved, [&](auto* after) { return MoveOut(file.inode, moved, after); }));
-  CURVEFS_CHECK_OK(overtaken);
+  if (!overtaken.ok() || aim == Aim::kSpace) return overtaken;
   MutexLock lock(mu_);
   if (scattered_.size() >= kMaxQueued) scattered_.clear();
   scattered_.erase({file.inode, chunk_index});
@@ -264,13 +275,13 @@ Status DataCache::Core::ReplaceOne(ChunkIndex::Replacement replacement) {
 void DataCache::Core::Rest(Duration time) {
   const SteadyTime until = clock.Steady() + std::min(time, kPause);
   MutexLock lock(mu_);
-  while (!stop_ && !TooMuchStaged() && compactor_work_.WaitUntil(mu_, until)) {
+  while (!stop_ && !finished_ && !TooMuchStaged() && compactor_work_.WaitUntil(mu_, until)) {
   }
 }
 
 bool DataCache::Core::stopping() const {
   MutexLock lock(mu_);
-  return stop_;
+  return stop_ || finished_;
 }
 
 // The bytes of an object that is to be made. Thousands of pieces may come from one old object: each is read
@@ -325,7 +336,7 @@ Status DataCache::Core::RewriteVisible(InodeId inode, const Merge& merge,
   const uint32_t compaction = NextCompaction(before);
   CURVEFS_TRY(const ChunkId chunk, index.NewChunks(static_cast<uint32_t>(plan.size())));
   for (size_t i = 0; i < plan.size(); ++i) {
-    if (stopping()) return {Code::kInterrupted, "compaction was interrupted by the end of the mount"};
+    if (stopping()) return Ended();
     CURVEFS_TRY(const BufferSlice bytes, Gather(inode, before, pieces, plan[i]));
     CURVEFS_TRY(auto records, PutObject(inode, plan[i], {bytes}, ChunkId(chunk.value + i), compaction));
     std::ranges::move(records, std::back_inserter(*after));
@@ -336,6 +347,7 @@ Status DataCache::Core::RewriteVisible(InodeId inode, const Merge& merge,
 // Stores the bytes of records in a new object, with one record in place of each.
 Status DataCache::Core::MoveOut(InodeId inode, const std::vector<meta::ChunkRecord>& before,
                                 std::vector<meta::ChunkRecord>* after) {
+  if (stopping()) return Ended();
   PlannedObject plan;
   BufferList bytes;
   for (const auto& r : before) {

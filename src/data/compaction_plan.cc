@@ -65,14 +65,14 @@ bool IsWorthIt(const Merge& merge, bool crowded, bool asked_for) {
                    : crowded && after * 2 <= before && (before - after) * kWorthARecord >= visible;
 }
 
-// `small`: the file is one that may share an object with others, which is for Repack; but only the one that
-// it is named after lies at its beginning. Other objects of other files have come by a copy.
-Records WorthMoving(InodeId inode, Records records, bool inline_ones, bool small) {
+// Of an object that is named after another file, what lies at its beginning has come by a copy. With `packs`
+// the rest is taken for a part of one that files share, which is for Repack.
+Records WorthMoving(InodeId inode, Records records, bool inline_ones, bool packs) {
   std::map<ChunkId, uint64_t> used;
   for (const auto& r : records) used[r.chunk_id] += r.len;
   std::erase_if(records, [&](const auto& r) {
     if (r.is_inline()) return !inline_ones;
-    const bool packed = small && r.object_inode != inode && r.object_offset > 0;
+    const bool packed = packs && r.object_inode != inode && r.object_offset > 0;
     return !r.in_object() || packed || !IsMostlyUnused(r.object_size, used[r.chunk_id]);
   });
   std::ranges::sort(records, {}, &meta::ChunkRecord::sequence);
@@ -92,9 +92,10 @@ Records& AddTo(std::vector<Records>* lists, uint64_t* bytes, uint64_t more, cons
 }  // namespace
 
 CompactionPlan PlanCompaction(const Layout& layout, InodeId inode, Records records, uint64_t inline_max,
-                              bool asked_for) {
+                              Aim aim) {
   const ChunkLoad load = LoadOf(0, records);
-  const bool small = load.live_bytes <= PackBelow(layout);
+  const bool crowded = aim != Aim::kSpace && TooManyRecords(load), asked_for = aim == Aim::kAskedFor;
+  const bool packs = !asked_for || load.live_bytes <= PackBelow(layout);
   std::vector<Records> merged;
   Records others;
   uint64_t bytes = 0;
@@ -102,7 +103,7 @@ CompactionPlan PlanCompaction(const Layout& layout, InodeId inode, Records recor
     Merge merge = MergeOf(layout, std::move(group));
     // Inline bytes travel in the request that replaces them: so many are moved instead, a block at a time.
     const uint64_t inline_bytes = LoadOf(0, merge.records).inline_bytes;
-    if (inline_bytes > 2 * kBlockSize || !IsWorthIt(merge, TooManyRecords(load), asked_for)) {
+    if (inline_bytes > 2 * kBlockSize || !IsWorthIt(merge, crowded, asked_for)) {
       std::ranges::move(merge.records, std::back_inserter(others));
       continue;
     }
@@ -112,7 +113,7 @@ CompactionPlan PlanCompaction(const Layout& layout, InodeId inode, Records recor
         std::back_inserter(AddTo(&merged, &bytes, std::max(VisibleBytes(merge), inline_bytes), layout)));
   }
   CompactionPlan plan;
-  for (auto& r : WorthMoving(inode, std::move(others), load.inline_bytes > inline_max, small)) {
+  for (auto& r : WorthMoving(inode, std::move(others), load.inline_bytes > inline_max, packs)) {
     AddTo(&plan.moves, &bytes, r.len, layout).push_back(std::move(r));
   }
   for (Records& group : merged) plan.merges.push_back(MergeOf(layout, std::move(group)));

@@ -25,8 +25,15 @@ struct CompactionPlan {
   std::vector<std::vector<meta::ChunkRecord>> moves;
 };
 
-// `records`: all of one chunk, by sequence; not none. `asked_for`: any record that can be saved is worth it.
+// What is worth rewriting; each also what those before it are.
+enum class Aim {
+  kSpace,       // objects that are mostly unused, and inline bytes: for a chunk that is still being written
+  kFewRecords,  // blocks in many pieces
+  kAskedFor,    // any record or object that can be saved
+};
+
+// `records`: all of one chunk, by sequence; not none.
 CompactionPlan PlanCompaction(const Layout& layout, InodeId inode, std::vector<meta::ChunkRecord> records,
-                              uint64_t inline_max, bool asked_for);
+                              uint64_t inline_max, Aim aim);
 
 }  // namespace curvefs::data

@@ -22,7 +22,7 @@ class CompactionPlanTest : public testing::Test {
     }
   }
   std::vector<Merge> Merges(bool asked_for) {
-    return PlanCompaction({}, kFile, records_, 0, asked_for).merges;
+    return PlanCompaction({}, kFile, records_, 0, asked_for ? Aim::kAskedFor : Aim::kFewRecords).merges;
   }
 
   std::vector<meta::ChunkRecord> records_;
@@ -64,9 +64,19 @@ TEST_F(CompactionPlanTest, WhatIsLeftOfACopyIsMovedButNoPackedFile) {
   Add(0, 10'000, 1, 0);
   records_[0].object_inode = InodeId(6);
   records_[0].object_size = kBlockSize;
-  EXPECT_EQ(PlanCompaction({}, kFile, records_, 0, false).moves.size(), 1u);
+  EXPECT_EQ(PlanCompaction({}, kFile, records_, 0, Aim::kSpace).moves.size(), 1u);
   records_[0].object_offset = 50'000;
-  EXPECT_TRUE(PlanCompaction({}, kFile, records_, 0, true).moves.empty());
+  EXPECT_TRUE(PlanCompaction({}, kFile, records_, 0, Aim::kAskedFor).moves.empty());
+  Add(kBlockSize, kBlockSize, 1, 0);  // a large file's few pages share objects, too
+  EXPECT_TRUE(PlanCompaction({}, kFile, records_, 0, Aim::kFewRecords).moves.empty());
+  EXPECT_EQ(PlanCompaction({}, kFile, records_, 0, Aim::kAskedFor).moves.size(), 1u);
+}
+
+TEST_F(CompactionPlanTest, AChunkThatIsStillWrittenIsNotRewrittenForItsRecords) {
+  Add(0, kBlockSize, 1, 0);
+  Add(4096, 4096, 200, 8192);
+  EXPECT_EQ(Merges(/*asked_for=*/false).size(), 1u);
+  EXPECT_TRUE(PlanCompaction({}, kFile, records_, 0, Aim::kSpace).merges.empty());
 }
 
 }  // namespace

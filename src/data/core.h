@@ -172,8 +172,13 @@ struct DataCache::Core {
   Result<uint64_t> Seek(InodeId inode, uint64_t offset, uint64_t length, bool data);
 
   // compact.cc
-  Status Compact(InodeId inode, uint32_t chunk_index, bool asked_for);
-  Status CompactOnce(File& file, uint32_t chunk_index, bool asked_for, bool exclusive);
+  struct Planned {
+    SteadyTime due, latest;  // however often it is written meanwhile
+    uint64_t staged = 0;     // bytes in the metadata that wait for an object
+    Aim aim() const { return due < latest ? Aim::kFewRecords : Aim::kSpace; }
+  };
+  Status Compact(InodeId inode, uint32_t chunk_index, Aim aim);
+  Status CompactOnce(File& file, uint32_t chunk_index, Aim aim, bool exclusive);
   Status RewriteVisible(InodeId inode, const Merge& merge, std::vector<meta::ChunkRecord>* after);
   Result<BufferSlice> Gather(InodeId inode, const std::vector<meta::ChunkRecord>& records,
                              const std::vector<Piece>& pieces, const PlannedObject& plan);
@@ -185,11 +190,11 @@ struct DataCache::Core {
   void TidyLater(InodeId inode, uint64_t offset);
   void FinishTidying(Duration patience);
   void CompactorMain();
-  std::vector<ChunkOfFile> CompactTogether(const std::map<ChunkOfFile, uint64_t>& chunks);
+  std::vector<ChunkOfFile> CompactTogether(const std::map<ChunkOfFile, Planned>& chunks);
   void CompactAt(const ChunkOfFile& chunk, SteadyTime due, uint64_t staged) CURVEFS_REQUIRES(mu_);
   bool TooMuchStaged() const CURVEFS_REQUIRES(mu_) { return staged_ > options.staged_total; }
   bool MayStage(uint64_t bytes) const;
-  std::map<ChunkOfFile, uint64_t> TakeDueChunks(bool hurry) CURVEFS_REQUIRES(mu_);
+  std::map<ChunkOfFile, Planned> TakeDueChunks(bool hurry) CURVEFS_REQUIRES(mu_);
   void CompactAgain(const ChunkOfFile& chunk, uint64_t staged) CURVEFS_REQUIRES(mu_);
   void Rest(Duration time);
   bool stopping() const;
@@ -229,12 +234,9 @@ struct DataCache::Core {
   std::deque<FilePtr> urgent_ CURVEFS_GUARDED_BY(mu_);
   bool urgent_first_ CURVEFS_GUARDED_BY(mu_) = false;  // the two take turns
   CondVar compactor_work_, compactor_done_;
+  bool finished_ CURVEFS_GUARDED_BY(mu_) = false;    // it begins nothing any more
   bool compacting_ CURVEFS_GUARDED_BY(mu_) = false;  // chunks that it has taken
   std::vector<object::ObjectName> delete_later_ CURVEFS_GUARDED_BY(mu_);
-  struct Planned {
-    SteadyTime due, latest;  // however often it is written meanwhile
-    uint64_t staged = 0;     // bytes in the metadata that wait for an object
-  };
   std::map<ChunkOfFile, Planned> compactions_ CURVEFS_GUARDED_BY(mu_);
   uint64_t staged_ CURVEFS_GUARDED_BY(mu_) = 0;  // of all of them
   uint64_t moving_ CURVEFS_GUARDED_BY(mu_) = 0;  // staged bytes that the compactor is at

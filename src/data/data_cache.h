@@ -122,7 +122,8 @@ class DataCache {
   Status Compact(InodeId inode, uint32_t chunk_index);
 
   // Before the end: does now what the background has planned, of which nobody else will hear: synced bytes
-  // get their objects, and what was cut off or overwritten is freed. Best effort, for so long at most.
+  // get their objects, and what was cut off or overwritten is freed. Best effort, for about so long at most.
+  // Nothing is compacted afterwards.
   void FinishTidying(Duration patience);
 
   // Moves what is still used of objects that files share, and that are mostly unused by now, to new ones.

@@ -725,6 +725,7 @@ TEST_F(DataCacheTest, AtTheEndSyncedBytesGetTheirObjectsUnlessTheStoreIsAway) {
   ASSERT_TRUE(Write(0, Pattern(100'000)).ok() && cache_->Flush(kFile, true).ok());
   cache_->FinishTidying(kNever);
   EXPECT_TRUE(index_.All(kFile).front().in_object());
+  Start();
   objects_.SetFaults({.put_fails = 1});
   ASSERT_TRUE(Write(0, Pattern(100'000)).ok() && cache_->Flush(kFile, true).ok());
   cache_->FinishTidying(kNever);

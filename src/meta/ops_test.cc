@@ -801,6 +801,7 @@ struct CountingView final : kv::View {
   explicit CountingView(const kv::View& of) : base(of) {}
   Status Get(std::string_view key, std::string* value) const override { return base.Get(key, value); }
   Status Scan(std::string_view begin, std::string_view end, const Visitor& visit) const override {
+    ++scanned;
     return base.Scan(begin, end, [&](auto key, auto value) { return ++scanned, visit(key, value); });
   }
   const kv::View& base;
@@ -822,6 +823,18 @@ TEST_F(Content, AStepOfCuttingLooksOnlyAtTheEnd) {
     EXPECT_EQ(inode.length, request.records[kRecords - 101].end());
     EXPECT_LT(counting.scanned, kRecords / 5);
   }
+}
+
+TEST_F(Content, InlineDataBetweenHolesDoNotSlowCuttingDown) {
+  const std::string bytes(900, 'x');
+  const ChunkRecord record{.offset = fs.max_file_size() / 2, .len = bytes.size(), .inline_data = bytes};
+  ASSERT_TRUE(Change([&](Txn& t) { return AppendChunks(t, {.inode = a, .records = {record}}); }));
+  const CountingView counting(view);
+  Txn txn(counting, fs, {});
+  Inode inode = Get(a);
+  inode.length = fs.max_file_size();
+  EXPECT_TRUE(CutTail(txn, &inode, 0, 5).value());
+  EXPECT_LT(counting.scanned, 200u);
 }
 
 TEST(JoinTest, WhatLiesInBothHalvesMustBeTheSame) {

@@ -138,8 +138,7 @@ Status ReplicatedCopyset::Commit(meta::Txn& txn, const meta::LockGuard* guard, u
   const bool patient = early != nullptr && early_.MayAnswer(self, oldest);
   CURVEFS_CHECK_OK(Propose(
       batch,
-      [this, id, changed = !changes.empty(), self, committing,
-       done = std::move(done)](const Status& s) {
+      [this, id, changed = !changes.empty(), self, committing, done = std::move(done)](const Status& s) {
         leases_.End(committing->touched.parts, committing->early);
         if (s.ok() && committing->early == 0 && leases_.Keeps(self))
           TellOwn(self, committing->touched, *store_, false);
@@ -320,17 +319,22 @@ void ReplicatedCopyset::ReclaimOrphans() {
 
 // A few of those that were found; when they are done, the next.
 void ReplicatedCopyset::ReclaimNext() {
-  std::vector<OpenFile> orphans;
-  for (; !to_reclaim_.empty() && orphans.size() < kOrphansAtOnce; to_reclaim_.pop_front()) {
-    if (!MayReclaim(to_reclaim_.front())) continue;
-    orphans.push_back(to_reclaim_.front());
-    reclaiming_.insert(orphans.back());
-    whole_orphans_.erase(orphans.back());
+  std::vector<std::pair<OpenFile, uint32_t>> orphans;  // with their shares of one turn of the loop
+  for (uint32_t records = 0; !to_reclaim_.empty() && records < kReclaimSlice; to_reclaim_.pop_front()) {
+    const OpenFile orphan = to_reclaim_.front();
+    if (!MayReclaim(orphan)) continue;
+    // A step looks at a whole chunk however little it removes: a file that may have many records gets much.
+    const uint64_t pages = Proposed(orphan.fs).GetInode(orphan.inode).value_or(meta::Inode()).length / 4096;
+    const auto most =
+        static_cast<uint32_t>(std::clamp<uint64_t>(pages, kReclaimSlice / kOrphansAtOnce, kReclaimSlice));
+    records += orphans.emplace_back(orphan, most).second;
+    reclaiming_.insert(orphan);
+    whole_orphans_.erase(orphan);
   }
-  for (OpenFile orphan : orphans) {
-    const auto most = static_cast<uint32_t>(kReclaimSlice / orphans.size());  // all are one turn of the loop
+  for (const auto& share : orphans) {
+    const OpenFile orphan = share.first;
     Change(
-        orphan.fs, [orphan, most](meta::Txn& txn) { return meta::Reclaim(txn, orphan.inode, most); },
+        orphan.fs, [share](meta::Txn& txn) { return meta::Reclaim(txn, share.first.inode, share.second); },
         [this, orphan](const Result<bool>& done) {
           reclaiming_.erase(orphan);
           if (done && !*done) to_reclaim_.push_back(orphan);

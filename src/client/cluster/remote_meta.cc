@@ -178,7 +178,7 @@ Result<std::shared_ptr<const LeaseCache::Page>> RemoteMeta::FetchPage(InodeId di
     page->last = listed < std::min(max, kMostListed) && r.ByteSizeLong() < kFullAnswer;
   };
   auto says = [&](const proto::ReadDirResponse& r, LeaseCache::Answer* answer) {
-    if (r.inode_size() != r.dentry_size()) return;
+    if (!with_inodes || r.inode_size() != r.dentry_size()) return;  // there is no lease on names alone
     take(r);
     answer->page = page;
     answer->page_of = dir;

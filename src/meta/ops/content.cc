@@ -400,7 +400,8 @@ Result<CloneReply> CloneRange(Txn& txn, const CloneRequest& request) {
 namespace {
 
 // The records that reach past `length`, by their ends: all, or those of the last chunks if they are more than
-// `enough`. It goes backwards in windows that grow past holes, and shrink again at a place that is too full.
+// `enough`. It goes backwards in windows that grow past holes, and shrink until they meet a place that was
+// too full.
 Result<std::vector<ChunkRecord>> LastRecords(const Txn& txn, const Inode& inode, uint64_t length,
                                              uint32_t enough) {
   const uint64_t chunk = txn.fs().chunk_size;
@@ -414,6 +415,7 @@ Result<std::vector<ChunkRecord>> LastRecords(const Txn& txn, const Inode& inode,
     if (more) {
       std::ranges::move(*more, std::back_inserter(found));
       end = begin;
+      grows |= !more->empty();
       if (grows) window *= 2;
     } else if (more.error().code() == Code::kTooBig) {
       grows = false;
