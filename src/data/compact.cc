@@ -171,6 +171,9 @@ void DataCache::Core::CompactorMain() {
     compacting_ = false;
     compactor_done_.NotifyAll();
     for (const ChunkOfFile& chunk : left) CompactAgain(chunk, due.at(chunk).staged);
+    for (const auto& [chunk, planned] : due) {
+      if (planned.aim() == Aim::kSpace) CompactAgain(chunk, 0);  // no more writes may come to ask for that
+    }
     pause = left.size() < due.size() ? kNow : std::clamp(2 * pause, kPause, 16 * kPause);
     hurry_from = clock.Steady() + pause;
   }

@@ -719,6 +719,25 @@ TEST_F(DataCacheTest, AChunkThatIsNeverIdleIsTidiedAllTheSame) {
   }));
 }
 
+// The look for space only, after twelve idle times, is not the last one.
+TEST_F(DataCacheTest, AChunkWhoseWritesEndJustBeforeItsLatestLookIsMerged) {
+  options_.idle = std::chrono::milliseconds(100);
+  Start();
+  for (uint64_t i = 0; i < 200; ++i) ASSERT_TRUE(Write(i * 16384, Pattern(16384)).ok());
+  ASSERT_TRUE(cache_->Flush(kFile, false).ok());
+  for (uint64_t i = 0; i < 100; ++i) ASSERT_TRUE(Write(i * 32768, Pattern(8192)).ok());
+  ASSERT_TRUE(cache_->Flush(kFile, false).ok());
+  const auto until = std::chrono::steady_clock::now() + options_.idle * 23 / 2;
+  auto next = std::chrono::steady_clock::now();
+  ASSERT_TRUE(test::Eventually([&] {
+    if (std::chrono::steady_clock::now() < next) return false;
+    next += options_.idle / 10;
+    EXPECT_TRUE(Write(0, Pattern(8192)).ok() && cache_->Flush(kFile, false).ok());
+    return next >= until;
+  }));
+  EXPECT_TRUE(test::Eventually([&] { return index_.All(kFile).size() < 50; }));
+}
+
 TEST_F(DataCacheTest, AtTheEndSyncedBytesGetTheirObjectsUnlessTheStoreIsAway) {
   options_.idle = kNever;
   Start();

@@ -458,6 +458,25 @@ TEST_F(OpenFilesTest, LargeFilesAreReclaimedInSmallTurnsWithoutPause) {
   for (const uint64_t file : files) EXPECT_FALSE(Exists(file));
 }
 
+TEST_F(OpenFilesTest, ADamagedOrphanDoesNotKeepOthersFromBeingReclaimed) {
+  Open({raft::ReplicaId(1)});
+  const InodeId damaged(Make(1, "damaged").inode().inode_id());
+  const uint64_t behind = Make(1, "behind").inode().inode_id();
+  const meta::AppendRequest large{.inode = damaged, .records = {{.offset = 10 * kBlockSize, .len = 1}}};
+  copyset->Change([&](meta::Txn& txn) { return meta::AppendChunks(txn, large); }, [](const auto&) {});
+  copyset->Change(
+      [&](meta::Txn& txn) {
+        txn.Set(meta::ChunkKey(target.fs, damaged, 0, 99), "garbage");
+        return Status();
+      },
+      [](const auto&) {});
+  Unlink("damaged");
+  Unlink("behind");
+  for (int look = 0; look < 3; ++look) Housekeep(1);
+  EXPECT_TRUE(Exists(damaged.value));
+  EXPECT_FALSE(Exists(behind));
+}
+
 TEST_F(OpenFilesTest, AnOrphanThatGetsANameIsForgotten) {
   Open({raft::ReplicaId(1)});
   const OpenFile named{target.fs, InodeId(Make(1, "f").inode().inode_id())};

@@ -549,9 +549,10 @@ class ReplicatedCopyset final : public raft::StateMachine {
   PinnedStates pins_;  // of state_view_
   std::map<FsId, FileSystem> file_systems_;
   SteadyTime led_since_{};
-  bool found_sessions_ = false;  // of leaders before
+  bool found_sessions_ = false;                                              // of leaders before
   std::map<std::pair<FsId, Chore>, std::pair<uint64_t, SteadyTime>> turns_;  // which session, until when
   std::set<OpenFile> reclaiming_;
+  std::set<OpenFile> damaged_orphans_;          // passed over in this term: else none behind them had a turn
   static constexpr int kLooksForName = 60;      // there is one in a second
   uint64_t looks_ = 0;                          // for orphans
   std::map<OpenFile, uint64_t> whole_orphans_;  // the last look that passes them over

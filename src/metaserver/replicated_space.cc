@@ -184,6 +184,7 @@ void ReplicatedCopyset::StopSpace() {
   reclaiming_.clear();
   to_reclaim_.clear();
   whole_orphans_.clear();
+  damaged_orphans_.clear();
 }
 
 // ---- Usage and limits
@@ -291,7 +292,7 @@ bool ReplicatedCopyset::MayReclaim(OpenFile orphan) const {
   // Whoever relied on it may have opened it, and not said so yet.
   if (auto whole = whole_orphans_.find(orphan); whole != whole_orphans_.end() && whole->second >= looks_)
     return false;
-  return !sessions_.IsOpen(orphan) && !reclaiming_.contains(orphan);
+  return !sessions_.IsOpen(orphan) && !reclaiming_.contains(orphan) && !damaged_orphans_.contains(orphan);
 }
 
 void ReplicatedCopyset::ReclaimOrphans() {
@@ -337,6 +338,13 @@ void ReplicatedCopyset::ReclaimNext() {
         orphan.fs, [share](meta::Txn& txn) { return meta::Reclaim(txn, share.first.inode, share.second); },
         [this, orphan](const Result<bool>& done) {
           reclaiming_.erase(orphan);
+          if (!done && done.error().code() == Code::kCorrupt) {
+            damaged_orphans_.insert(orphan);
+            Log(LogLevel::kWarning,
+                "the deleted inode " + std::to_string(orphan.inode.value) + " of file system " +
+                    std::to_string(orphan.fs.value) +
+                    " is damaged and keeps its space (run `curvefs fsck`): " + done.error().ToString());
+          }
           if (done && !*done) to_reclaim_.push_back(orphan);
           if (done && reclaiming_.empty()) pins_.WhenResumed([this] { ReclaimNext(); });
         },
