@@ -45,7 +45,7 @@ fuzz() {
 case ${1:-fast} in
   fast) run release -LE full ;;
   libraries)
-    libraries=(base kv net proto meta object data fuse client)
+    libraries=(base kv net http proto meta object data fuse client)
     targets=("${libraries[@]/%/_test}")
     run asan -R "^($(IFS='|' && echo "${libraries[*]}"))\$"
     ;;

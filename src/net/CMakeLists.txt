@@ -14,6 +14,15 @@ add_library(curvefs_grpc_tls STATIC grpc/credentials.cc)
 target_link_libraries(curvefs_grpc_tls PUBLIC curvefs_net PkgConfig::CURVEFS_GRPC)
 
 # What servers show by HTTP. A library of its own, so that the client does not link an HTTP server.
-pkg_check_modules(CURVEFS_HTTPLIB REQUIRED IMPORTED_TARGET cpp-httplib)
 add_library(curvefs_http STATIC http/http_service.cc)
-target_link_libraries(curvefs_http PUBLIC curvefs_net PRIVATE OpenSSL::SSL PkgConfig::CURVEFS_HTTPLIB)
+target_link_libraries(curvefs_http PUBLIC curvefs_net)
+pkg_check_modules(CURVEFS_HTTPLIB REQUIRED IMPORTED_TARGET cpp-httplib)  # its test is a client
+add_executable(http_test http/http_service_test.cc)
+target_include_directories(http_test PRIVATE ${CMAKE_SOURCE_DIR})
+target_link_libraries(http_test PRIVATE curvefs_http curvefs_test_support OpenSSL::SSL PkgConfig::CURVEFS_HTTPLIB GTest::gtest_main)
+add_test(NAME http COMMAND http_test)
+set_tests_properties(http PROPERTIES TIMEOUT 600)
+foreach(target curvefs_http http_test)
+  target_include_directories(${target} SYSTEM PRIVATE ${CURVEFS_ASIO_INCLUDE})
+  target_compile_definitions(${target} PRIVATE ASIO_STANDALONE ASIO_NO_DEPRECATED)
+endforeach()

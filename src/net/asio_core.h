@@ -57,6 +57,9 @@ struct AsioLoop::Core {
   bool Sleep(SteadyTime until);
 };
 
+// Opens `acceptor` on `host` (empty: all) and `port` (0: any); which port it is. kUnavailable: not to be had.
+Result<uint16_t> Listen(asio::ip::tcp::acceptor& acceptor, const std::string& host, uint16_t port);
+
 // What became of the network, as a Status: kUnavailable, with a text for people.
 Status FromAsio(const asio::error_code& error, const std::string& what);
 

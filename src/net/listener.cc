@@ -14,7 +14,7 @@ using asio::ip::tcp;
 
 constexpr Duration kPauseAfterFailure = std::chrono::milliseconds(100);  // no file handles left, for example
 
-Result<tcp::endpoint> EndpointOf(asio::io_context& io, const Address& address) {
+Result<tcp::endpoint> EndpointOf(const tcp::acceptor::executor_type& io, const Address& address) {
   asio::error_code error;
   if (address.host.empty()) return tcp::endpoint(tcp::v6(), address.port);
   auto ip = asio::ip::make_address(address.host, error);
@@ -26,6 +26,24 @@ Result<tcp::endpoint> EndpointOf(asio::io_context& io, const Address& address) {
 }
 
 }  // namespace
+
+Result<uint16_t> Listen(tcp::acceptor& acceptor, const std::string& host, uint16_t port) {
+  const Address address{host, port};
+  asio::error_code error;
+  CURVEFS_TRY(tcp::endpoint endpoint, EndpointOf(acceptor.get_executor(), address));
+  acceptor.open(endpoint.protocol(), error);
+  if (error && host.empty()) {  // a machine without IPv6
+    endpoint = tcp::endpoint(tcp::v4(), port);
+    acceptor.open(endpoint.protocol(), error);
+  }
+  if (!error) acceptor.set_option(tcp::acceptor::reuse_address(true), error);
+  if (!error && endpoint.protocol() == tcp::v6() && host.empty())
+    acceptor.set_option(asio::ip::v6_only(false), error);
+  if (!error) acceptor.bind(endpoint, error);
+  if (!error) acceptor.listen(asio::socket_base::max_listen_connections, error);
+  if (error) return Fail(FromAsio(error, "cannot listen on " + address.ToString()));
+  return acceptor.local_endpoint(error).port();
+}
 
 struct Listener::Rep : std::enable_shared_from_this<Listener::Rep> {
   Rep(AsioLoop& l, ListenerOptions o, Events e, std::vector<AsioLoop*> ls)
@@ -56,21 +74,8 @@ struct Listener::Rep : std::enable_shared_from_this<Listener::Rep> {
 };
 
 Status Listener::Rep::Open() {
-  asio::error_code error;
-  CURVEFS_TRY(tcp::endpoint endpoint, EndpointOf(core->io, options.address));
-  const std::string where = "cannot listen on " + options.address.ToString();
-  acceptor.open(endpoint.protocol(), error);
-  if (error && options.address.host.empty()) {  // a machine without IPv6
-    endpoint = tcp::endpoint(tcp::v4(), options.address.port);
-    acceptor.open(endpoint.protocol(), error);
-  }
-  if (!error) acceptor.set_option(tcp::acceptor::reuse_address(true), error);
-  if (!error && endpoint.protocol() == tcp::v6() && options.address.host.empty())
-    acceptor.set_option(asio::ip::v6_only(false), error);
-  if (!error) acceptor.bind(endpoint, error);
-  if (!error) acceptor.listen(asio::socket_base::max_listen_connections, error);
-  if (error) return FromAsio(error, where);
-  address = {options.address.host, acceptor.local_endpoint(error).port()};
+  address.host = options.address.host;
+  CURVEFS_TRY(address.port, Listen(acceptor, address.host, options.address.port));
   options.hello.lanes = static_cast<uint32_t>(std::max<size_t>(1, lanes.size()));
   core->sockets[this] = [weak = weak_from_this()] {
     if (auto rep = weak.lock()) rep->Close();

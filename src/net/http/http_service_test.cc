@@ -1,0 +1,115 @@
+#include "net/http/http_service.h"
+
+#include <gtest/gtest.h>
+#include <httplib.h>
+
+#include <asio.hpp>
+#include <atomic>
+#include <csignal>
+#include <filesystem>
+#include <latch>
+
+#include "test/support/certificates.h"
+
+namespace curvefs::net {
+namespace {
+
+using asio::ip::tcp;
+
+class HttpServiceTest : public testing::Test {
+ protected:
+  void Start(const TlsFiles& tls = {}) {
+    http_ = HttpService::Start(
+                "127.0.0.1", 0, [this] { return metrics_(); }, [] { return "serving\n"; }, tls)
+                .value();
+  }
+  tcp::socket Connect(const std::string& bytes) {
+    tcp::socket socket(io_);
+    socket.connect({asio::ip::address_v4::loopback(), static_cast<uint16_t>(http_->port())});
+    asio::write(socket, asio::buffer(bytes));
+    return socket;
+  }
+  static std::string Rest(tcp::socket socket) {
+    std::string all;
+    asio::error_code end;
+    asio::read(socket, asio::dynamic_buffer(all), end);
+    return all;
+  }
+  std::string Get(const std::string& path) {
+    const auto got = httplib::Client("127.0.0.1", http_->port()).Get(path);
+    return got ? std::to_string(got->status) + " " + got->body : "no answer";
+  }
+
+  asio::io_context io_;
+  HttpService::Page metrics_ = [] { return "n 1\n"; };
+  std::unique_ptr<HttpService> http_;
+};
+
+TEST_F(HttpServiceTest, HasTwoPages) {
+  Start();
+  EXPECT_EQ(Get("/health"), "200 serving\n");
+  EXPECT_EQ(Get("/metrics?x=y"), "200 n 1\n");
+  EXPECT_TRUE(Get("/metricsx").starts_with("404"));
+  EXPECT_TRUE(Rest(Connect("HEAD /health HTTP/1.0\n\n")).ends_with("close\r\n\r\n"));
+  for (const char* bad : {"POST /health HTTP/1.1\r\n\r\n", "\n\n", "GET \n\n"})
+    EXPECT_TRUE(Rest(Connect(bad)).starts_with("HTTP/1.1 40")) << bad;
+}
+
+TEST_F(HttpServiceTest, ARequestWithoutEndIsNotKept) {
+  Start();
+  tcp::socket socket = Connect("GET /");
+  const std::string more(1 << 20, 'a');
+  asio::error_code refused;
+  for (int i = 0; i < 64 && !refused; ++i) asio::write(socket, asio::buffer(more), refused);
+  EXPECT_TRUE(refused);
+}
+
+TEST_F(HttpServiceTest, SlowPeersKeepNobodyWaitingNorItFromEnding) {
+  Start();
+  std::vector<tcp::socket> slow;
+  for (int i = 0; i < 200; ++i) slow.push_back(Connect("GET /health HT"));
+  EXPECT_EQ(Get("/health"), "200 serving\n");
+  EXPECT_EQ(Rest(std::move(slow.front())), "") << "it has made way";
+  http_.reset();
+}
+
+TEST_F(HttpServiceTest, SlowMetricsAreCollectedOnceAndHealthDoesNotWait) {
+  std::latch go(1);
+  std::atomic<int> collected = 0;
+  metrics_ = [&] {
+    go.wait();
+    return std::to_string(++collected);
+  };
+  Start();
+  std::vector<tcp::socket> scrapers;
+  for (int i = 0; i < 10; ++i) scrapers.push_back(Connect("GET /metrics HTTP/1.1\r\n\r\n"));
+  EXPECT_EQ(Get("/health"), "200 serving\n");
+  go.count_down();
+  for (tcp::socket& scraper : scrapers) EXPECT_TRUE(Rest(std::move(scraper)).ends_with("\r\n\r\n1"));
+  http_.reset();
+}
+
+TEST_F(HttpServiceTest, WithTlsOnlyForCertificatesOfItsAuthority) {
+  std::string dir = testing::TempDir() + "http-XXXXXX";
+  ASSERT_NE(mkdtemp(dir.data()), nullptr);
+  test::Authority ours(dir, "ours"), theirs(dir, "theirs");
+  const TlsFiles server = ours.Issue("127.0.0.1");
+  const std::string large(3 << 20, 'm');
+  metrics_ = [&] { return large; };
+  Start(server);
+  const auto served = [&](const TlsFiles& shown) {
+    httplib::SSLClient client("127.0.0.1", http_->port(), shown.cert, shown.key);
+    client.set_ca_cert_path(server.ca);
+    const auto got = client.Get("/metrics");
+    return got && got->body == large;
+  };
+  std::signal(SIGPIPE, SIG_IGN);  // of the client
+  EXPECT_TRUE(served(ours.Issue("scraper")));
+  EXPECT_FALSE(served(theirs.Issue("scraper")));
+  EXPECT_FALSE(served({}));
+  EXPECT_EQ(Get("/health"), "no answer");
+  std::filesystem::remove_all(dir);
+}
+
+}  // namespace
+}  // namespace curvefs::net
