@@ -22,6 +22,15 @@ std::string DirectoryOf(std::string_view data) {
   return std::string(data.substr(kDirectoryData.size()));
 }
 
+// Directories that are not empty stay: RemoveDir refuses them.
+Status UnclaimDirectory(Disk& disk, const std::string& directory) {
+  const std::string root = directory + kObjects;
+  CURVEFS_TRY(const auto parts, disk.List(root));
+  for (const std::string& part : parts) (void)disk.RemoveDir(root + "/" + part);
+  CURVEFS_CHECK_OK(disk.RemoveDir(root));
+  return disk.Remove(directory + kMarker);
+}
+
 // The place in S3, with what this mount says of the way there.
 Result<DataPlace> S3Place(const proto::FsInfo& fs, ObjectsOptions options) {
   DataPlace place;
@@ -146,6 +155,7 @@ Result<OpenedObjects> OpenData(Disk& disk, const proto::FsInfo& fs, const Object
     if (!read_only) CURVEFS_CHECK_OK(disk.MakeDir(directory + kObjects));
     OpenedObjects opened;
     opened.store = object::MakeDirectoryStore(disk, directory + kObjects);
+    opened.unclaim = [&disk, directory] { return UnclaimDirectory(disk, directory); };
     return opened;
   }
   if (!fs.has_s3())
@@ -197,7 +207,7 @@ Status CheckUncoded(Disk& disk, const std::string& directory) {
               "mds://HOST:PORT/NAME"};
 }
 
-Result<uint64_t> DeleteData(Disk& disk, const proto::FsInfo& fs, object::ObjectStore& objects,
+Result<uint64_t> DeleteData(const proto::FsInfo& fs, object::ObjectStore& objects,
                             const std::function<void(uint64_t)>& progress, uint64_t* foreign) {
   constexpr size_t kAtOnce = 1'000;
   uint64_t deleted = 0;
@@ -223,12 +233,6 @@ Result<uint64_t> DeleteData(Disk& disk, const proto::FsInfo& fs, object::ObjectS
     if (batch.size() < kAtOnce) break;
     from = batch.back().chunk;
   }
-  if (fs.storage_case() != proto::FsInfo::kDirectory || *foreign > 0) return deleted;
-  // Directories that are not empty stay: RemoveDir refuses them.
-  const std::string root = fs.directory() + kObjects;
-  CURVEFS_TRY(const auto parts, disk.List(root));
-  for (const std::string& part : parts) (void)disk.RemoveDir(root + "/" + part);
-  if (disk.RemoveDir(root).ok()) (void)disk.Remove(fs.directory() + kMarker);
   return deleted;
 }
 

@@ -36,10 +36,9 @@ Result<FsDescription> DescriptionOf(const proto::FsInfo& fs);
 // if they have any.
 Status CheckUncoded(Disk& disk, const std::string& directory);
 
-// Deletes all objects of a file system that nobody has any more, in batches, and then what says whose the
-// place is: in a directory, so that it is empty; in S3 PREFIX/curvefs.json stays. Foreign files are left
-// alone and counted in *foreign. May be called again after a failure. How many objects there were.
-Result<uint64_t> DeleteData(Disk& disk, const proto::FsInfo& fs, object::ObjectStore& objects,
+// Deletes all objects of a file system that nobody has any more, in batches. Foreign files are left alone and
+// counted in *foreign. May be called again after a failure. How many objects there were.
+Result<uint64_t> DeleteData(const proto::FsInfo& fs, object::ObjectStore& objects,
                             const std::function<void(uint64_t deleted)>& progress, uint64_t* foreign);
 
 // "dir:PATH" or "s3://BUCKET/PREFIX".

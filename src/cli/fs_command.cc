@@ -35,8 +35,9 @@ struct FsArgs {
   bool no_wait = false, yes = false, require_token = false, delete_data = false;
 };
 
-std::string StateName(proto::FsState state) {
-  return state == proto::FS_NEW ? "being made" : state == proto::FS_INITED ? "ready" : "being deleted";
+std::string StateName(const proto::FsInfo& fs) {
+  if (fs.state() == proto::FS_DELETING) return fs.data_left() ? "data left" : "being deleted";
+  return fs.state() == proto::FS_NEW ? "being made" : "ready";
 }
 
 std::string CompressionOf(const proto::FsInfo& fs) {
@@ -47,7 +48,7 @@ Json ToJson(const proto::FsInfo& fs) {
   Json j{{"id", fs.fs_id()},
          {"name", fs.fs_name()},
          {"uuid", fs.uuid()},
-         {"state", StateName(fs.state())},
+         {"state", StateName(fs)},
          {"data", DataText(fs)},
          {"capacity", fs.capacity()},
          {"inodes", fs.inodes()},
@@ -85,7 +86,7 @@ std::string TrashText(const proto::FsInfo& fs) {
 void Print(const FsArgs& args, const proto::FsInfo& fs) {
   if (args.mds.json) return PrintJson(ToJson(fs));
   std::printf("name        %s\nid          %u\nuuid        %s\nstate       %s\ndata        %s\n",
-              fs.fs_name().c_str(), fs.fs_id(), fs.uuid().c_str(), StateName(fs.state()).c_str(),
+              fs.fs_name().c_str(), fs.fs_id(), fs.uuid().c_str(), StateName(fs).c_str(),
               DataText(fs).c_str());
   if (fs.has_s3()) std::printf("endpoint    %s (%s)\n", fs.s3().endpoint().c_str(), fs.s3().region().c_str());
   std::printf(
@@ -227,6 +228,20 @@ Result<proto::FsInfo> AwaitReady(const FsArgs& args, client::MdsClient& mds, pro
   return fs;
 }
 
+Status RecordDeleted(client::MdsClient& mds, const proto::FsInfo& fs, bool data_left) {
+  proto::DeleteFsInfoRequest request;
+  request.set_fs_name(fs.fs_name());
+  request.set_uuid(fs.uuid());
+  request.set_data_left(data_left);
+  auto deleted = mds.Call<proto::DeleteFsInfoResponse>("MdsService/DeleteFsInfo", request);
+  // Not found any more: an answer was lost on the way.
+  if (deleted || deleted.error().code() == Code::kNotFound) return {};
+  if (deleted.error().code() != Code::kBusy) return deleted.error();
+  const std::string where = MountsOf(fs);
+  return {Code::kBusy, deleted.error().message() + (where.empty() ? "" : " (" + where + ")") +
+                           "; unmount it there first. " + kDeadMounts};
+}
+
 Status Create(const FsArgs& args) {
   auto given = [](const std::string& text) { return text.empty() ? std::nullopt : std::optional(text); };
   std::string data = args.data;
@@ -250,11 +265,7 @@ Status Create(const FsArgs& args) {
     claimed = ClaimData(Disk::Posix(), fs, objects);
   }
   if (!claimed.ok()) {
-    proto::DeleteFsInfoRequest undo;
-    undo.set_fs_name(fs.fs_name());
-    undo.set_uuid(fs.uuid());
-    auto undone = mds->Call<proto::DeleteFsInfoResponse>("MdsService/DeleteFsInfo", undo);
-    if (!undone)
+    if (!RecordDeleted(*mds, fs, /*data_left=*/false).ok())
       return {claimed.code(), claimed.message() + "; '" + fs.fs_name() +
                                   "' is recorded all the same, since the MDS could not be told: delete it"};
     return claimed;
@@ -268,7 +279,7 @@ Status Create(const FsArgs& args) {
     return {};
   }
   std::printf("the file system '%s' is %s; its data are in %s\nmount it:  curvefs mount mds://%s/%s MNT\n",
-              fs.fs_name().c_str(), StateName(fs.state()).c_str(), DataText(fs).c_str(), args.mds.mds.c_str(),
+              fs.fs_name().c_str(), StateName(fs).c_str(), DataText(fs).c_str(), args.mds.mds.c_str(),
               fs.fs_name().c_str());
   return {};
 }
@@ -285,9 +296,8 @@ Status List(const FsArgs& args) {
   }
   std::printf("%6s  %-24s %-14s %7s %12s  %s\n", "id", "name", "state", "mounts", "capacity", "data");
   for (const auto& fs : all.fs()) {
-    std::printf("%6u  %-24s %-14s %7u %12s  %s\n", fs.fs_id(), fs.fs_name().c_str(),
-                StateName(fs.state()).c_str(), fs.mount_num(), LimitText(fs.capacity(), true).c_str(),
-                DataText(fs).c_str());
+    std::printf("%6u  %-24s %-14s %7u %12s  %s\n", fs.fs_id(), fs.fs_name().c_str(), StateName(fs).c_str(),
+                fs.mount_num(), LimitText(fs.capacity(), true).c_str(), DataText(fs).c_str());
   }
   return {};
 }
@@ -395,9 +405,21 @@ Status Update(const FsArgs& args) {
   return {};
 }
 
+// Or one of which an earlier command has left objects.
+Result<proto::FsInfo> FindToDelete(client::MdsClient& mds, const std::string& name) {
+  auto found = FindFs(mds, name);
+  if (found || found.error().code() != Code::kNotFound) return found;
+  CURVEFS_TRY(const auto all,
+              mds.Call<proto::ListFsInfoResponse>("MdsService/ListFsInfo", proto::ListFsInfoRequest()));
+  for (const auto& fs : all.fs()) {
+    if (fs.fs_name() == name && fs.data_left()) return fs;
+  }
+  return found;
+}
+
 Status Delete(const FsArgs& args) {
   CURVEFS_TRY(auto mds, ConnectMds(args.mds));
-  CURVEFS_TRY(const proto::FsInfo fs, FindFs(*mds, args.name));
+  CURVEFS_TRY(const proto::FsInfo fs, FindToDelete(*mds, args.name));
   if (!args.yes) {
     return {Code::kInvalid, "this takes the file system '" + args.name +
                                 "' and all that is in it away for good (uuid " + fs.uuid() + ", data in " +
@@ -410,28 +432,22 @@ Status Delete(const FsArgs& args) {
     if (!args.s3_ca.empty()) way.s3_ca = args.s3_ca;
     CURVEFS_TRY(opened, OpenData(Disk::Posix(), fs, way, /*read_only=*/false));
   }
-  proto::DeleteFsInfoRequest request;
-  request.set_fs_name(args.name);
-  request.set_uuid(fs.uuid());
-  auto deleted = mds->Call<proto::DeleteFsInfoResponse>("MdsService/DeleteFsInfo", request);
-  if (!deleted && deleted.error().code() == Code::kBusy) {
-    const std::string where = MountsOf(fs);
-    return {Code::kBusy, deleted.error().message() + (where.empty() ? "" : " (" + where + ")") +
-                             "; unmount it there first. " + kDeadMounts};
-  }
-  // Not found any more: an answer was lost on the way.
-  if (!deleted && deleted.error().code() != Code::kNotFound) return deleted.error();
+  CURVEFS_CHECK_OK(RecordDeleted(*mds, fs, /*data_left=*/args.delete_data));
   uint64_t objects = 0, foreign = 0;
   if (args.delete_data) {
     ProgressLine line("objects deleted");
-    auto gone = DeleteData(Disk::Posix(), fs, *opened.store, [&](uint64_t n) { line.Show(n, 0); }, &foreign);
+    const auto gone = DeleteData(fs, *opened.store, [&](uint64_t n) { line.Show(n, 0); }, &foreign);
     line.End();
-    opened.give_up();
-    if (!gone)
-      return {gone.error().code(), "'" + fs.fs_name() +
-                                       "' is deleted, but not all of its data: " + gone.error().ToString() +
-                                       "; remove what is left in " + DataText(fs) + " by hand"};
+    if (const Status s = gone ? RecordDeleted(*mds, fs, /*data_left=*/false) : gone.error(); !s.ok())
+      return {s.code(), "'" + fs.fs_name() + "' is deleted, but perhaps not all of its data in " +
+                            DataText(fs) + ": " + s.ToString() +
+                            "; the same command goes on with them, without --data it leaves them there"};
     objects = *gone;
+    // Last: while the record is there the place must be known as its own.
+    if (const Status s = foreign == 0 ? opened.unclaim() : Status(); !s.ok())
+      return {s.code(), "'" + fs.fs_name() + "' and its objects are deleted, but not curvefs.json in " +
+                            DataText(fs) + ": " + s.ToString() + "; remove it by hand"};
+    opened.give_up();
   }
   if (args.mds.json) {
     Json j{{"deleted", fs.fs_name()}, {"uuid", fs.uuid()}, {"data", DataText(fs)}};

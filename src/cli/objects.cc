@@ -196,6 +196,9 @@ Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description
   CURVEFS_TRY(std::shared_ptr<s3::Client> client,
               s3::Client::Make(client_options, Keys(disk, options), Clock::System()));
   opened.stats_text = [client] { return s3::StatsText(client->stats()); };
+  opened.unclaim = [client, location, uuid = description.uuid] {
+    return s3::Unclaim(*client, location, uuid);
+  };
   opened.give_up = [client] { client->GiveUp(); };
   opened.store = s3::MakeS3Store(client, location, [=] { return owed->Take(*client, location); });
   if (looked.ok()) return opened;

@@ -45,6 +45,8 @@ struct OpenedObjects {
   // False: a store in S3 could not be reached. It is looked for in the background, and used when it is there.
   std::function<bool()> reached = [] { return true; };
   std::function<std::string()> stats_text = [] { return std::string(); };  // lines for .stats
+  // Takes away what says whose the place is, when all objects are deleted.
+  std::function<Status()> unclaim = [] { return Status(); };
   // Nothing more is waited for, and what the store is asked fails: for the end of a process.
   std::function<void()> give_up = [] {};
 };

@@ -93,6 +93,14 @@ const proto::FsInfo* FindFs(const State& state, const std::string& name) {
   return nullptr;
 }
 
+// One that is deleted, but for its objects.
+static const proto::FsInfo* WithDataLeft(const State& state, const std::string& name) {
+  for (const auto& [key, fs] : state.All<proto::FsInfo>()) {
+    if (fs.fs_name() == name && fs.data_left()) return &fs;
+  }
+  return nullptr;
+}
+
 Result<const proto::FsInfo*> Named(const State& state, const std::string& name) {
   const proto::FsInfo* fs = FindFs(state, name);
   if (fs == nullptr) return Fail(Code::kNotFound, "there is no file system '" + name + "'");
@@ -116,6 +124,10 @@ Status CreateFs(Draft& draft, Volatile& v, const proto::CreateFsRequest& request
     Fill(draft.state(), *fs, response->mutable_fs());
     return {};
   }
+  if (WithDataLeft(draft.state(), request.fs_name()) != nullptr)
+    return {Code::kExists, "the data of a file system '" + request.fs_name() +
+                               "' are being deleted; if that was interrupted, 'curvefs fs delete " +
+                               request.fs_name() + " --yes --data' goes on"};
   for (const auto& [key, other] : draft.state().All<proto::FsInfo>()) {
     if (!request.uuid().empty() && other.uuid() == request.uuid())
       return {Code::kExists, "the uuid " + request.uuid() + " is that of '" + other.fs_name() +
@@ -299,7 +311,10 @@ Status UpdateFsInfo(Draft& draft, const proto::UpdateFsInfoRequest& request,
 }
 
 Status DeleteFsInfo(Draft& draft, const proto::DeleteFsInfoRequest& request) {
-  CURVEFS_TRY(const proto::FsInfo* found, Named(draft.state(), request.fs_name()));
+  const proto::FsInfo* found = WithDataLeft(draft.state(), request.fs_name());
+  if (found == nullptr) {
+    CURVEFS_TRY(found, Named(draft.state(), request.fs_name()));
+  }
   if (!request.uuid().empty() && found->uuid() != request.uuid())
     return {Code::kNotFound, "the file system of that name is another one"};
   size_t mounts = 0;
@@ -308,6 +323,7 @@ Status DeleteFsInfo(Draft& draft, const proto::DeleteFsInfoRequest& request) {
     return {Code::kBusy, "'" + request.fs_name() + "' is mounted " + std::to_string(mounts) + " times"};
   proto::FsInfo fs = *found;
   fs.set_state(proto::FS_DELETING);
+  fs.set_data_left(request.data_left());
   draft.Put(std::move(fs));
   return {};
 }

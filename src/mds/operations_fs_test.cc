@@ -75,6 +75,10 @@ TEST(Mds, AFileSystemsLife) {
     EXPECT_TRUE(c.Change([&](Draft& d, Volatile&) { return UmountFs(d, umount); }).ok());
     EXPECT_EQ(c.Change([&](Draft& d, Volatile&) { return UmountFs(d, umount); }).code(), Code::kNotFound);
   }
+  del.set_data_left(true);
+  for (int again = 0; again < 2; ++again) EXPECT_TRUE(delete_fs().ok());
+  EXPECT_EQ(c.MakeFs("data").error().code(), Code::kExists) << "who goes on must not delete another";
+  del.set_data_left(false);
   EXPECT_TRUE(delete_fs().ok());
   EXPECT_EQ(delete_fs().code(), Code::kNotFound);
   EXPECT_GT(c.MakeFs("data")->fs_id(), fs->fs_id()) << "the name is free, the id is not";

@@ -101,7 +101,7 @@ void PassOver(Draft& draft, const char* counter, uint64_t id) {
 std::vector<uint32_t> FsToEnd(const State& state) {
   std::vector<uint32_t> ids;
   for (const auto& [key, fs] : state.All<proto::FsInfo>()) {
-    if (fs.state() == proto::FS_DELETING) ids.push_back(fs.fs_id());
+    if (fs.state() == proto::FS_DELETING && !fs.data_left()) ids.push_back(fs.fs_id());
   }
   return ids;
 }

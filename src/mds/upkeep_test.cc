@@ -106,6 +106,10 @@ TEST_F(UpkeepTest, NothingIsLeftOfADeletedFileSystem) {
   EXPECT_TRUE(FsToEnd(state_).empty());
   proto::DeleteFsInfoRequest request;
   request.set_fs_name("big");
+  request.set_data_left(true);
+  ASSERT_TRUE(Do([&](Draft& d) { return DeleteFsInfo(d, request); }).ok());
+  EXPECT_TRUE(FsToEnd(state_).empty()) << "its record says where its objects are";
+  request.set_data_left(false);
   ASSERT_TRUE(Do([&](Draft& d) { return DeleteFsInfo(d, request); }).ok());
   ASSERT_EQ(FsToEnd(state_), std::vector<uint32_t>{fs});
   for (int i = 0; i < 100 && !FsToEnd(state_).empty(); ++i) {

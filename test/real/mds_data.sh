@@ -83,6 +83,13 @@ cp "$base/large" "$mnt/large"
 past=meta://$("$curvefs" topology list metaserver --json | json "','.join(m['address'] for m in d)")/$("$curvefs" partition list sealed --json | json "d[0]['copyset']")
 name=$(json "d['name']" <"$dir/cluster.json")
 expect 32 "only the MDS knows how" "$curvefs" mount "$past" "$mnt" --data "dir:$dir/objects/sealed/objects" --cluster "$name"
+stuck=$(find "$dir/objects/sealed/objects" -type f | head -n 1)
+if chattr +i "$stuck" 2>/dev/null; then
+  expect 8 "the same command goes on" "$curvefs" fs delete sealed --yes --data
+  chattr -i "$stuck"
+  expect 0 "sealed  *data left" "$curvefs" fs list
+  expect 8 "are being deleted" "$curvefs" fs create sealed --data "dir:$dir/objects/another"
+fi
 expect 0 "its [1-9][0-9]* objects" "$curvefs" fs delete sealed --yes --data
 expect 0 "is ready" "$curvefs" fs create plain --data "dir:$dir/objects/plain"
 place=mds://$CURVEFS_MDS/plain

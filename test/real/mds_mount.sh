@@ -270,6 +270,8 @@ if [ -x "$test_server" ]; then
   cmp "$base/large" "$base/far/large" || fail "a large file in S3 differs after a new mount"
   ! touch "$base/far/x" 2>/dev/null || fail "read-only is written to"
   "$curvefs" umount "$base/far" || fail "umount"
+  expect 0 "its [1-9][0-9]* objects" "$curvefs" fs delete far --yes --data
+  expect 0 "is ready" "$curvefs" fs create far2 --data s3://bucket/far --s3-endpoint "$(cat "$base/endpoint")" --s3-region test-region-1
   stop_helper
 fi
 

@@ -148,6 +148,11 @@ Status Claim(Client& client, const Location& location, const std::string& uuid, 
   return CheckClaim(client, location, uuid, found);
 }
 
+Status Unclaim(Client& client, const Location& location, const std::string& uuid) {
+  CURVEFS_CHECK_OK(CheckClaim(client, location, uuid));
+  return client.Delete(location.Key(kMarker));
+}
+
 Status TakeTurn(Client& client, const Location& location, const Owner& owner) {
   return client.Put(location.Key(kMarker), MarkerText(owner));
 }

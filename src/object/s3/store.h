@@ -46,6 +46,8 @@ Status Claim(Client& client, const Location& location, const std::string& uuid, 
              Owner* found = nullptr);
 // Whether it is this file system's. kNotFound: nobody's; kExists: another one's. `found` as above.
 Status CheckClaim(Client& client, const Location& location, const std::string& uuid, Owner* found = nullptr);
+// Makes it nobody's, if it is this file system's; else as CheckClaim.
+Status Unclaim(Client& client, const Location& location, const std::string& uuid);
 // Says that the turn `owner.turn` of the one who was found there begins.
 Status TakeTurn(Client& client, const Location& location, const Owner& owner);
 

@@ -233,6 +233,9 @@ TEST_F(S3StoreTest, APlaceBelongsToOne) {
   EXPECT_TRUE(Says(s, "'first'") && Says(s, "choose another")) << s.ToString();
   EXPECT_EQ(CheckClaim(*client_, kPlace, "u2").code(), Code::kExists);
   EXPECT_TRUE(Claim(*client_, {"bucket", "other"}, "u2", "second").ok());
+  EXPECT_EQ(Unclaim(*client_, {"bucket", "other"}, "u1").code(), Code::kExists);
+  EXPECT_TRUE(Unclaim(*client_, {"bucket", "other"}, "u2").ok());
+  EXPECT_TRUE(Claim(*client_, {"bucket", "other"}, "u6", "the next").ok());
   server_.Inject({.kind = Kind::kLostReply, .method = "PUT"});
   EXPECT_TRUE(Claim(*client_, {"bucket", "third"}, "u3", "third").ok())
       << "the answer was lost, the marker is ours";
