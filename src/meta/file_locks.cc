@@ -1,6 +1,8 @@
 #include "meta/file_locks.h"
 
 #include <algorithm>
+#include <map>
+#include <utility>
 
 namespace curvefs::meta {
 namespace {
@@ -50,6 +52,33 @@ void FileLocks::Apply(const FileLock& lock) {
     return true;
   });
   locks_.push_back(joined);
+}
+
+std::vector<size_t> FileLocks::AddAll(const std::vector<FileLock>& locks) {
+  // Of each sort: for each beginning the last byte of all that begin there or before.
+  std::map<std::pair<LockKind, LockType>, std::map<uint64_t, uint64_t>> reach;
+  for (const FileLock& held : locks_) {
+    uint64_t& last = reach[{held.kind, held.type}][held.begin];
+    last = std::max(last, held.last);
+  }
+  for (auto& [sort, ends] : reach) {
+    for (uint64_t furthest = 0; auto& [begin, last] : ends) last = furthest = std::max(furthest, last);
+  }
+  const auto meets = [&](const FileLock& lock, LockType type) {
+    const auto& ends = reach[{lock.kind, type}];
+    const auto behind = ends.upper_bound(lock.last);
+    return behind != ends.begin() && std::prev(behind)->second >= lock.begin;
+  };
+  std::vector<size_t> conflicts;
+  for (size_t i = 0; i < locks.size(); ++i) {
+    const FileLock& lock = locks[i];
+    if (lock.type == LockType::kUnlock) continue;
+    if (meets(lock, LockType::kWrite) || (lock.type == LockType::kWrite && meets(lock, LockType::kRead)))
+      conflicts.push_back(i);
+    else
+      locks_.push_back(lock);
+  }
+  return conflicts;
 }
 
 bool FileLocks::Drop(const std::function<bool(const FileLock&)>& which) {

@@ -39,6 +39,9 @@ class FileLocks {
   const FileLock* Conflict(const FileLock& wanted) const;
   // Sets, changes or (kUnlock) takes away what `lock` says of its owner's, whatever others have.
   void Apply(const FileLock& lock);
+  // All that one session holds, of which nothing is here: they are taken to fit together. Returns, by index,
+  // those that conflict with what is here, and are left out. O(n log n).
+  std::vector<size_t> AddAll(const std::vector<FileLock>& locks);
   // Returns whether there was any.
   bool Drop(const std::function<bool(const FileLock&)>& which);
 

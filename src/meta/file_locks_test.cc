@@ -13,6 +13,32 @@ FileLock Range(uint64_t owner, LockType type, uint64_t begin, uint64_t last) {
   return {.type = type, .owner = owner, .begin = begin, .last = last};
 }
 
+TEST(FileLocksTest, AllAtOnceConflictAsEachAlone) {
+  std::mt19937 random(1);
+  const auto any = [&](uint64_t session) {
+    const uint64_t begin = random() % 300;
+    FileLock lock = Range(random() % 3, static_cast<LockType>(random() % 3), begin, begin + random() % 40);
+    lock.kind = static_cast<LockKind>(1 + random() % 2);
+    lock.session = session;
+    return lock;
+  };
+  for (int round = 0; round < 300; ++round) {
+    FileLocks locks;
+    for (int i = 0; i < 20; ++i) locks.Apply(any(1 + random() % 2));
+    std::vector<FileLock> said, after = locks.all();
+    std::vector<size_t> conflicts;
+    for (size_t i = 0; i < 20; ++i) {
+      const FileLock& lock = said.emplace_back(any(3));
+      if (locks.Conflict(lock) != nullptr)
+        conflicts.push_back(i);
+      else if (lock.type != LockType::kUnlock)
+        after.push_back(lock);
+    }
+    ASSERT_EQ(locks.AddAll(said), conflicts);
+    ASSERT_EQ(locks.all(), after);
+  }
+}
+
 TEST(FileLocksTest, WritersExcludeAndReadersShare) {
   FileLocks locks;
   locks.Apply(Range(1, LockType::kRead, 0, 9));

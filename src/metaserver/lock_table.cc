@@ -125,13 +125,24 @@ Result<std::vector<size_t>> LockTable::SayAgain(
   Holder& holder = holders_[session];
   CURVEFS_CHECK_OK(Number(&holder, order));
   DropAll(session, &holder);
+  struct OfFile {
+    std::vector<meta::FileLock> locks;
+    std::vector<size_t> places;  // in `held`
+  };
+  std::map<OpenFile, OfFile> said;
+  for (size_t i = 0; const auto& [file, lock] : held) {
+    OfFile& of = said[file];
+    of.locks.push_back(lock);
+    of.places.push_back(i++);
+  }
   std::vector<size_t> lost;
-  for (size_t i = 0; i < held.size(); ++i) {
-    const auto& [file, lock] = held[i];
-    if (Conflict(file, lock) != nullptr)
-      lost.push_back(i);
-    else
-      Change(&holder, file, lock);
+  for (const auto& [file, of] : said) {
+    meta::FileLocks& locks = files_[file];
+    const size_t before = locks.size();
+    for (const size_t i : locks.AddAll(of.locks)) lost.push_back(of.places[i]);
+    holder.locks += locks.size() - before;
+    if (locks.size() > before) holder.files.insert(file);
+    if (locks.empty()) files_.erase(file);
   }
   if (holder.expected) --expected_;
   holder.expected = false;

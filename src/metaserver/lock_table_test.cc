@@ -18,6 +18,20 @@ FileLock Of(uint64_t session, LockType type, LockKind kind = LockKind::kRange) {
   return {.kind = kind, .type = type, .session = session, .owner = 5};
 }
 
+// One by one this took minutes, in which the leader did nothing else.
+TEST(LockTableTest, AllLocksThatSessionsMayHaveAreSaidAgainOnOneFile) {
+  LockTable table;
+  for (uint64_t session = 1; session <= 3; ++session) {
+    std::vector<std::pair<OpenFile, FileLock>> held(kMaxSessionLocks, {kFile, Of(session, LockType::kWrite)});
+    for (uint64_t i = 0; i < held.size(); ++i)
+      held[i].second.begin = held[i].second.last = 2 * i + session % 2;
+    EXPECT_EQ(table.SayAgain(session, 1, held)->size(), session == 3 ? kMaxSessionLocks : 0);
+  }
+  table.Ended(1);
+  EXPECT_EQ(table.size(), kMaxSessionLocks);
+  EXPECT_EQ(table.Set(2, kOther, Of(2, LockType::kRead)).code(), Code::kNoMemory);
+}
+
 TEST(LockTableTest, LocksGoWithTheirSession) {
   LockTable table;
   EXPECT_TRUE(table.Set(1, kFile, Of(1, LockType::kWrite)).ok());
