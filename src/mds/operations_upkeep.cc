@@ -101,7 +101,9 @@ void PassOver(Draft& draft, const char* counter, uint64_t id) {
 std::vector<uint32_t> FsToEnd(const State& state) {
   std::vector<uint32_t> ids;
   for (const auto& [key, fs] : state.All<proto::FsInfo>()) {
-    if (fs.state() == proto::FS_DELETING && !fs.data_left()) ids.push_back(fs.fs_id());
+    if (fs.state() != proto::FS_DELETING) continue;
+    // The counter is the last to go before the record itself.
+    if (!fs.data_left() || Value(state, PartitionIds(fs.fs_id()).c_str()) != 0) ids.push_back(fs.fs_id());
   }
   return ids;
 }
@@ -138,7 +140,7 @@ Status EndFs(Draft& draft, uint32_t id) {
     const proto::Counter row = *counter;
     draft.Remove(row);
   }
-  draft.Remove(fs);
+  if (!fs.data_left()) draft.Remove(fs);
   return {};
 }
 

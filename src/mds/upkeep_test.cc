@@ -108,7 +108,11 @@ TEST_F(UpkeepTest, NothingIsLeftOfADeletedFileSystem) {
   request.set_fs_name("big");
   request.set_data_left(true);
   ASSERT_TRUE(Do([&](Draft& d) { return DeleteFsInfo(d, request); }).ok());
-  EXPECT_TRUE(FsToEnd(state_).empty()) << "its record says where its objects are";
+  for (int i = 0; i < 100 && !FsToEnd(state_).empty(); ++i)
+    ASSERT_TRUE(Do([&](Draft& d) { return EndFs(d, fs); }).ok());
+  EXPECT_TRUE(FsToEnd(state_).empty());
+  EXPECT_EQ(state_.Find<proto::Partition>(PartitionKey(fs, 0)), nullptr);
+  EXPECT_NE(state_.Find<proto::FsInfo>(FsKey(fs)), nullptr) << "it says where its objects are";
   request.set_data_left(false);
   ASSERT_TRUE(Do([&](Draft& d) { return DeleteFsInfo(d, request); }).ok());
   ASSERT_EQ(FsToEnd(state_), std::vector<uint32_t>{fs});

@@ -448,6 +448,8 @@ Status Client::List(const std::string& prefix, const std::string& after,
       if (!visit(object)) return {};
     }
     if (!page->truncated) return {};
+    if (page->next == token)
+      return {Code::kIo, Context("LIST", prefix).what + ": the store sends the same page again"};
     token = page->next;
   }
 }
