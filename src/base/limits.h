@@ -34,7 +34,8 @@ inline constexpr uint64_t kMaxTrashSeconds = uint64_t{3650} * 86'400;  // that d
 
 // What a copyset remembers of requests, until the client has acknowledged the replies
 // (metaserver/session_table.h).
-inline constexpr size_t kMaxSessions = 10'000;   // of one copyset
+inline constexpr size_t kMaxSessions = 10'000;                   // of one copyset
+inline constexpr size_t kMaxMachineSessions = kMaxSessions / 4;  // that one leader opens for one machine
 inline constexpr size_t kMaxSessionOwner = 255;  // bytes of the text that says whose a session is
 inline constexpr uint64_t kMaxOutcomes =
     1'024;  // requests of one session: so far past the first unacknowledged

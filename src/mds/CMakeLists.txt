@@ -8,7 +8,7 @@ target_link_libraries(curvefs_mds PRIVATE curvefs_grpc_tls PkgConfig::CURVEFS_GR
 # The process: what curvefs-mds is made of but for its command line.
 file(GLOB process CONFIGURE_DEPENDS process/*.cc)
 add_library(curvefs_mds_process STATIC ${process})
-target_link_libraries(curvefs_mds_process PUBLIC curvefs_mds curvefs_http PRIVATE curvefs_grpc_tls grpc++_reflection PkgConfig::CURVEFS_GRPC)
+target_link_libraries(curvefs_mds_process PUBLIC curvefs_mds curvefs_http PRIVATE curvefs_grpc_port)
 # Elections on a real etcd have real time limits: alone, and not under the sanitizers.
 if(TARGET mds_test)
   set_tests_properties(mds PROPERTIES ENVIRONMENT "GTEST_FILTER=-Etcd*:*/etcd")

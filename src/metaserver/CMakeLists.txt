@@ -26,7 +26,7 @@ list(FILTER process EXCLUDE REGEX "_test\\.cc$")
 list(FILTER process_tests INCLUDE REGEX "_test\\.cc$")
 add_library(curvefs_metaserver_process STATIC ${process})
 target_link_libraries(curvefs_metaserver_process PUBLIC curvefs_metaserver curvefs_net curvefs_http
-                      PRIVATE curvefs_grpc_tls grpc++_reflection PkgConfig::CURVEFS_GRPC)
+                      PRIVATE curvefs_grpc_port)
 add_executable(metaserver_process_test ${process_tests})
 target_include_directories(metaserver_process_test PRIVATE ${CMAKE_SOURCE_DIR})
 target_link_libraries(metaserver_process_test PRIVATE curvefs_metaserver_process curvefs_raft_etcd curvefs_test_support

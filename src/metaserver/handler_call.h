@@ -20,6 +20,7 @@
 #include "metaserver/handlers.h"
 #include "metaserver/handlers_leases.h"
 #include "proto/meta_wire.h"
+#include "proto/request_size.h"
 
 namespace curvefs::metaserver {
 
@@ -29,6 +30,10 @@ Status CheckHeader(const MetaTarget& target, const proto::RequestHeader& header)
 // From here on `target` is the file system that the request is for.
 template <typename Request>
 std::shared_ptr<Request> Decode(MetaTarget& target, std::string_view bytes, const Answer& answer) {
+  if (const Status s = proto::CheckFieldCount(*Request::descriptor(), bytes); !s.ok()) {
+    answer(FailureOf(target, s));
+    return nullptr;
+  }
   auto request = std::make_shared<Request>();
   if (!request->ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
     answer(FailureOf(target, {Code::kInvalid, "a request that is no message of its kind"}));

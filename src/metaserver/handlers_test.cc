@@ -458,6 +458,16 @@ TEST_F(OpenFilesTest, LargeFilesAreReclaimedInSmallTurnsWithoutPause) {
   for (const uint64_t file : files) EXPECT_FALSE(Exists(file));
 }
 
+TEST_F(OpenFilesTest, OneMachineDoesNotGetAllSessions) {
+  Open({raft::ReplicaId(1)});
+  for (size_t i = 0; i < kMaxMachineSessions; ++i) ASSERT_NE(OpenSession(), 0u);
+  EXPECT_EQ(OpenSession(), 0u);
+  std::optional<Result<uint64_t>> other;
+  copyset->OpenSession("", "another", [&](Result<uint64_t> session) { other = std::move(session); });
+  Make(1, "commits");
+  EXPECT_TRUE(other && other->has_value());
+}
+
 TEST_F(OpenFilesTest, ADamagedOrphanDoesNotKeepOthersFromBeingReclaimed) {
   Open({raft::ReplicaId(1)});
   const InodeId damaged(Make(1, "damaged").inode().inode_id());

@@ -83,7 +83,8 @@ struct ReplicatedOptions {
 class ClientLink {
  public:
   virtual ~ClientLink() = default;
-  virtual uint64_t number() const = 0;  // of the connection; a later one has a higher number
+  virtual uint64_t number() const = 0;                // of the connection; a later one has a higher number
+  virtual std::string machine() const { return {}; }  // the address at its other end, if it is known
   // If it cannot be sent the connection is closed.
   virtual void Send(uint16_t type, std::string bytes) = 0;
 };
@@ -222,7 +223,9 @@ class ReplicatedCopyset final : public raft::StateMachine {
 
   // `owner` says whose it is, for people; at most kMaxSessionOwner bytes. kUnavailable: there are
   // kMaxSessions.
-  void OpenSession(const std::string& owner, std::function<void(Result<uint64_t>)> done);
+  // `machine`: where the request comes from; all for which that is not known count as one.
+  void OpenSession(const std::string& owner, const std::string& machine,
+                   std::function<void(Result<uint64_t>)> done);
   // Nothing more happens under the session, also not what is on its way. Ok if there is no such session.
   void EndSession(uint64_t session, std::function<void(Status)> done);
   // The client lives, and has all answers below `acknowledged`. False: this leader knows no such session.

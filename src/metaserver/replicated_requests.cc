@@ -169,17 +169,21 @@ void ReplicatedCopyset::EvaluateOnce(FsId fs, const RequestId& id, const Evaluat
 
 // ---- Sessions
 
-void ReplicatedCopyset::OpenSession(const std::string& owner, std::function<void(Result<uint64_t>)> done) {
+void ReplicatedCopyset::OpenSession(const std::string& owner, const std::string& machine,
+                                    std::function<void(Result<uint64_t>)> done) {
   if (!group_->leads()) return done(Fail(Code::kNotLeader));
   if (sessions_.size() + opening_ >= kMaxSessions) {
     return done(Fail(Code::kUnavailable, "there are " + std::to_string(kMaxSessions) + " sessions"));
   }
+  if (sessions_.OpenedFor(machine) + opening_ >= kMaxMachineSessions)
+    return done(
+        Fail(Code::kUnavailable, "that machine has " + std::to_string(kMaxMachineSessions) + " sessions"));
   ++opening_;
   Change(
       fs_.fs, [&](meta::Txn& txn) { return meta::OpenSession(txn, owner, options_.session_salt()); },
-      [this, owner, done = std::move(done)](Result<uint64_t> session) {
+      [this, owner, machine, done = std::move(done)](Result<uint64_t> session) {
         --opening_;
-        if (session) sessions_.Opened(*session, owner, clock_.Steady());
+        if (session) sessions_.Opened(*session, owner, clock_.Steady(), machine);
         done(std::move(session));
       },
       Locks::kNone);

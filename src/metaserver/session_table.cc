@@ -129,10 +129,16 @@ std::vector<SessionTable::Done> SessionTable::Failed(const RequestId& id) {
 
 // ---- Sessions
 
-void SessionTable::Opened(uint64_t session, std::string owner, SteadyTime now) {
+void SessionTable::Opened(uint64_t session, std::string owner, SteadyTime now, std::string machine) {
   Entry& entry = sessions_[session];
+  entry.machine = std::move(machine);
   entry.owner = std::move(owner);
   entry.heard = now;
+}
+
+size_t SessionTable::OpenedFor(const std::string& machine) const {
+  return static_cast<size_t>(
+      std::ranges::count_if(sessions_, [&](const auto& s) { return s.second.machine == machine; }));
 }
 
 void SessionTable::SetEnding(uint64_t session, bool ending) {

@@ -70,7 +70,8 @@ class SessionTable {
   std::vector<Done> Committed(const RequestId& id, uint64_t acknowledged);
   std::vector<Done> Failed(const RequestId& id);
 
-  void Opened(uint64_t session, std::string owner, SteadyTime now);
+  void Opened(uint64_t session, std::string owner, SteadyTime now, std::string machine = {});
+  size_t OpenedFor(const std::string& machine) const;  // and not ended
   // From now on no request of the session is admitted; again if `ending` is false.
   void SetEnding(uint64_t session, bool ending);
   void Ended(uint64_t session);
@@ -118,8 +119,9 @@ class SessionTable {
   };
   struct Entry {
     std::string owner;
-    uint64_t acknowledged = 0;  // the client said so
-    uint64_t dropping = 0;      // outcomes below it go with what is proposed
+    std::optional<std::string> machine;  // not known of those of Load
+    uint64_t acknowledged = 0;           // the client said so
+    uint64_t dropping = 0;               // outcomes below it go with what is proposed
     SteadyTime heard;
     std::map<uint64_t, size_t> outcomes;  // committed, with their bytes
     std::map<uint64_t, Running> running;

@@ -7,11 +7,18 @@ target_compile_definitions(curvefs_net PRIVATE ASIO_STANDALONE ASIO_NO_DEPRECATE
 target_link_libraries(curvefs_net PRIVATE OpenSSL::SSL OpenSSL::Crypto)
 target_compile_definitions(net_test PRIVATE CURVEFS_GOLDEN_DIR="${CMAKE_SOURCE_DIR}/test/golden")
 
-# TLS for gRPC, by the same files and rules. A library of its own: the hot wire links no gRPC.
+# TLS for gRPC, by the same files and rules, and its port. A library of its own: the hot wire links no gRPC.
 find_package(PkgConfig REQUIRED)
 pkg_check_modules(CURVEFS_GRPC REQUIRED IMPORTED_TARGET grpc++)
 add_library(curvefs_grpc_tls STATIC grpc/credentials.cc)
 target_link_libraries(curvefs_grpc_tls PUBLIC curvefs_net PkgConfig::CURVEFS_GRPC)
+add_library(curvefs_grpc_port STATIC grpc/port.cc)
+target_link_libraries(curvefs_grpc_port PUBLIC curvefs_grpc_tls PRIVATE grpc++_reflection)
+add_executable(grpc_port_test grpc/port_test.cc)
+target_include_directories(grpc_port_test PRIVATE ${CMAKE_SOURCE_DIR})
+target_link_libraries(grpc_port_test PRIVATE curvefs_grpc_port GTest::gtest_main)
+add_test(NAME grpc_port COMMAND grpc_port_test)
+set_tests_properties(grpc_port PROPERTIES TIMEOUT 600)
 
 # What servers show by HTTP. A library of its own, so that the client does not link an HTTP server.
 add_library(curvefs_http STATIC http/http_service.cc)
@@ -22,7 +29,7 @@ target_include_directories(http_test PRIVATE ${CMAKE_SOURCE_DIR})
 target_link_libraries(http_test PRIVATE curvefs_http curvefs_test_support OpenSSL::SSL PkgConfig::CURVEFS_HTTPLIB GTest::gtest_main)
 add_test(NAME http COMMAND http_test)
 set_tests_properties(http PROPERTIES TIMEOUT 600)
-foreach(target curvefs_http http_test)
+foreach(target curvefs_grpc_port grpc_port_test curvefs_http http_test)
   target_include_directories(${target} SYSTEM PRIVATE ${CURVEFS_ASIO_INCLUDE})
   target_compile_definitions(${target} PRIVATE ASIO_STANDALONE ASIO_NO_DEPRECATED)
 endforeach()

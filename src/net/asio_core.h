@@ -57,6 +57,8 @@ struct AsioLoop::Core {
   bool Sleep(SteadyTime until);
 };
 
+std::string RemoteOf(const asio::ip::tcp::socket& socket);  // "host:port"; empty: it has gone
+
 // Opens `acceptor` on `host` (empty: all) and `port` (0: any); which port it is. kUnavailable: not to be had.
 Result<uint16_t> Listen(asio::ip::tcp::acceptor& acceptor, const std::string& host, uint16_t port);
 

@@ -14,6 +14,7 @@ constexpr size_t kSmall = 8 << 10;       // payloads up to here are copied behin
 constexpr size_t kPiece = 64 << 10;      // … in pieces of this size; larger ones are sent from where they are
 constexpr size_t kEncryptAhead = 256 << 10;  // what TLS may hold beyond the queue's limit
 constexpr size_t kMaxGather = 64;            // pieces of one write; the most that asio passes on
+constexpr Duration kAskForRoomAfter = std::chrono::milliseconds(200);
 
 // A sequence of buffers as asio wants it.
 struct Gather {
@@ -43,8 +44,7 @@ ConnectionPtr Make(AsioLoop& loop, Rep::Socket socket, const ConnectionOptions& 
   asio::error_code error;
   rep->socket.non_blocking(true, error);
   rep->socket.set_option(asio::ip::tcp::no_delay(true), error);
-  auto remote = rep->socket.remote_endpoint(error);
-  if (!error) rep->remote = Address{remote.address().to_string(), remote.port()}.ToString();
+  rep->remote = RemoteOf(rep->socket);
   rep->mine = std::move(mine);
   rep->mine.max_payload = static_cast<uint32_t>(options.max_payload);
   return std::make_shared<Connection>(std::move(rep));
@@ -163,22 +163,22 @@ void Connection::Start(Events events) {
 // ---- In
 
 void Rep::Read(const ConnectionPtr& self) {
-  // Between the handshake and Start nobody takes frames.
-  if (reading || state == State::kClosed || pauses > 0 || (state == State::kOpen && !started)) return;
-  reading = true;
-  if (in_begin == in_end) {
-    in_begin = in_end = 0;
-    if (in.size() > 4 * kReadBytes) {
-      in.resize(kReadBytes);
-      in.shrink_to_fit();
-    }
-  } else if (in_begin > 0 && in.size() - in_end < kReadBytes / 2) {
-    in.erase(0, in_begin);
-    in_end -= in_begin;
-    in_begin = 0;
-  }
-  // A large frame gets room as it comes, so a head that promises much costs nothing.
+  if (reading || state == State::kClosed) return;
   const size_t have = in_end - in_begin;
+  if (in.size() > 4 * kReadBytes + 2 * std::max(in_wanted, have)) {  // a large one was here
+    in.erase(0, std::exchange(in_begin, 0));
+    in.resize(in_end = have);
+    in.shrink_to_fit();
+  } else if (have == 0) {
+    in_begin = in_end = 0;
+  } else if (in_begin > 0 && in.size() - in_end < kReadBytes / 2) {
+    in.erase(0, std::exchange(in_begin, 0));
+    in_end = have;
+  }
+  // Between the handshake and Start nobody takes frames.
+  if (pauses > 0 || (state == State::kOpen && !started) || !HasRoomToRead(self)) return;
+  reading = true;
+  // A large frame gets room as it comes, so a head that promises much costs nothing.
   const size_t room = std::max(kReadBytes, std::min(in_wanted > have ? in_wanted - have : 0, have));
   if (in.size() < in_end + room) in.resize(in_end + room);
   auto done = [self](const asio::error_code& error, size_t n) { self->rep().OnRead(self, error, n); };
@@ -188,6 +188,15 @@ void Rep::Read(const ConnectionPtr& self) {
   } else {
     socket.async_read_some(asio::buffer(in.data() + in_end, in.size() - in_end), std::move(done));
   }
+}
+
+// For the whole frame at once: then none waits for another that waits too.
+bool Rep::HasRoomToRead(const ConnectionPtr& self) {
+  if (!options.incoming || state != State::kOpen || in_wanted <= kReadBytes || in_share) return true;
+  if ((in_share = options.incoming->Take(Account(), in_wanted))) return true;
+  self->PauseReading();
+  loop->After(kAskForRoomAfter, [self] { self->ResumeReading(); });
+  return false;
 }
 
 void Rep::OnRead(const ConnectionPtr& self, const asio::error_code& error, size_t n) {
@@ -269,6 +278,7 @@ void Rep::Parse(const ConnectionPtr& self) {
     in_wanted = kFrameHead;
     ++counters.frames_in;
     OnFrame(self, frame);
+    in_share.reset();
   }
   parsing = false;
 }
@@ -365,6 +375,11 @@ Status Rep::Queue(const ConnectionPtr& self, const Frame& frame, std::string* pa
     return {Code::kTooBig, "a frame of " + std::to_string(frame.payload.size()) +
                                " bytes, the other end takes " + std::to_string(theirs.max_payload)};
   }
+  if (!HasRoomToQueue(out_bytes + kFrameHead + frame.payload.size())) {
+    Status why(Code::kUnavailable, "the machine of " + remote + " does not take what is sent to it");
+    End(self, why, false);
+    return why;
+  }
   if (out.empty() || !out.back().joins || out.back().bytes.size() >= kPiece) out.push_back({.joins = true});
   char head[kFrameHead];
   EncodeFrameHead(frame, head);
@@ -379,6 +394,13 @@ Status Rep::Queue(const ConnectionPtr& self, const Frame& frame, std::string* pa
   ++counters.frames_out;
   QueueFlush(self);
   return {};
+}
+
+bool Rep::HasRoomToQueue(size_t bytes) {
+  if (!options.outgoing || bytes <= kPiece + out_shared) return true;
+  out_share.reset();
+  out_share = options.outgoing->Take(Account(), out_shared = bytes);
+  return out_share != nullptr;
 }
 
 void Rep::QueueFlush(const ConnectionPtr& self) {
@@ -397,6 +419,8 @@ void Rep::Flush(const ConnectionPtr& self) {
     if (tls && !Encrypt(self)) return;
     if (!WriteSome(self, &more)) return;
   }
+  out_share.reset();
+  out_shared = 0;
   if (was_full && out_bytes <= options.max_queue / 2) {
     was_full = false;
     loop->Post([self] {
@@ -530,6 +554,8 @@ void Rep::End(const ConnectionPtr& self, const Status& why, bool tell) {
   core->sockets.erase(self.get());
   out.clear();
   out_bytes = 0;
+  in_share.reset();
+  out_share.reset();
   admit = nullptr;
   // The callbacks go into the task, so that they do not keep their owner, and that us, if it never runs.
   auto call = std::exchange(ready, nullptr);
@@ -540,6 +566,9 @@ void Rep::End(const ConnectionPtr& self, const Status& why, bool tell) {
   });
 }
 
+HostLimit::Share Connection::frame_share() const {
+  return rep_->in_share;
+}
 bool Connection::open() const {
   return rep_->state == Rep::State::kOpen;
 }

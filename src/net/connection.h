@@ -11,11 +11,13 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 
 #include "net/asio_loop.h"
 #include "net/frame.h"
 #include "net/hello.h"
+#include "net/host_limit.h"
 #include "net/tls.h"
 
 namespace curvefs::net {
@@ -29,6 +31,9 @@ struct ConnectionOptions {
   size_t max_payload = kMaxPayload;                 // of a frame that is taken; told to the other end
   size_t max_queue = 8 << 20;                       // bytes; Send refuses to go beyond …
   size_t hard_max_queue = 40 << 20;                 // … and SendAnyway ends the connection there
+  // Bytes of all connections of a machine, beyond 64 KiB each; a Listener has them, 256 MiB by default. A
+  // frame without room is not read until there is; a connection whose queue has none ends.
+  std::optional<HostLimit> incoming, outgoing;
 };
 static_assert(kMaxPayload < (40 << 20));
 
@@ -69,6 +74,9 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   void Close(Status why);
   // Close, and no event any more: for an owner that goes.
   void Abandon();
+
+  // During Events::frame: as long as this is kept, the frame counts for `incoming`.
+  HostLimit::Share frame_share() const;
 
   bool open() const;
   bool full() const;  // Send would refuse

@@ -49,7 +49,7 @@ struct Connection::Rep {
   Admit admit;
   Ready ready;
   Connection::Events events;
-  std::shared_ptr<void> counted;  // one of the listener's
+  HostLimit::Share counted;  // one of the listener's
   bool started = false;
   ConnectionCounters counters;
 
@@ -58,6 +58,7 @@ struct Connection::Rep {
   std::string raw;  // of the wire, under TLS
   std::string in;   // [in_begin, in_end) is not parsed yet
   size_t in_begin = 0, in_end = 0, in_wanted = kFrameHead;
+  HostLimit::Share in_share;  // of the frame that is coming
   bool reading = false;
   bool preface_seen = false;
   int pauses = 0;
@@ -68,16 +69,22 @@ struct Connection::Rep {
   // Out.
   std::deque<Piece> out;
   size_t out_bytes = 0;
-  std::string cipher;  // under TLS: what comes out before `out`
+  HostLimit::Share out_share;
+  size_t out_shared = 0;  // bytes of that
+  std::string cipher;     // under TLS: what comes out before `out`
   size_t cipher_sent = 0;
   bool flush_queued = false, blocked = false, was_full = false;
   uint64_t written_at_look = 0;
+
+  // Servers count apart from the mounts on their machine, whose requests wait for what those have to say.
+  std::string Account() const { return theirs.role == Role::kSession ? remote : "server " + remote; }
 
   // Steps; `self` keeps the connection alive.
   void Begin(const ConnectionPtr& self);
   void Watch(const ConnectionPtr& self);
   void Look(const ConnectionPtr& self, Duration interval);
   void Read(const ConnectionPtr& self);
+  bool HasRoomToRead(const ConnectionPtr& self);
   void OnRead(const ConnectionPtr& self, const asio::error_code& error, size_t n);
   bool Decrypt(const ConnectionPtr& self);
   void Parse(const ConnectionPtr& self);
@@ -85,6 +92,7 @@ struct Connection::Rep {
   void OnHello(const ConnectionPtr& self, const Frame& frame);
   void SayHello(const ConnectionPtr& self);
   Status Queue(const ConnectionPtr& self, const Frame& frame, std::string* payload);
+  bool HasRoomToQueue(size_t bytes);
   void QueueFlush(const ConnectionPtr& self);
   void Flush(const ConnectionPtr& self);
   bool Encrypt(const ConnectionPtr& self);

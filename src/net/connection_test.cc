@@ -379,7 +379,7 @@ TEST(Connection, ADialThatHasComeAboutIsOver) {
 
 TEST(Connection, BeyondTheLimitNobodyIsLetIn) {
   AsioLoop loop;
-  Server server(loop, Options(), 2);
+  Server server(loop, Options(), 4);  // two of them for this machine
   Client a(loop, server.listener->address()), b(loop, server.listener->address());
   ASSERT_TRUE(loop.RunUntil([&] { return server.ends.size() == 2; }, kLong));
   {
@@ -391,6 +391,50 @@ TEST(Connection, BeyondTheLimitNobodyIsLetIn) {
     server.ends.clear();
     EXPECT_TRUE(loop.RunUntil([&] { return c.end.connection != nullptr; }, kLong));
   }
+}
+
+TEST(Connection, AFrameWaitsWhileUnfinishedOnesOfItsMachineHaveAllItsRoom) {
+  AsioLoop loop;
+  ConnectionOptions options;
+  options.incoming.emplace(300'000);
+  Server server(loop, options);
+  const std::string large(200'000, 'x');
+  std::string frame;
+  AppendFrame({.type = kData, .payload = large}, &frame);
+  std::optional<Raw> slow(std::in_place, server.listener->address());
+  slow->Hands();
+  slow->Write(frame.substr(0, 1000));
+  ASSERT_TRUE(loop.RunUntil([&] { return !options.incoming->Take("127.0.0.1:1", 200'000); }, kLong));
+  Client waits(loop, server.listener->address()), small(loop, server.listener->address());
+  ASSERT_TRUE(loop.RunUntil([&] { return waits.end.connection && small.end.connection; }, kLong));
+  ASSERT_TRUE(waits.end.connection->Send(kData, 0, 0, large).ok());
+  ASSERT_TRUE(small.end.connection->Send(kData, 0, 0, "small").ok());
+  const auto came = [&](const std::string& payload) {
+    return std::ranges::any_of(server.ends, [&](auto& end) { return end->frames == std::vector{payload}; });
+  };
+  EXPECT_TRUE(loop.RunUntil([&] { return came("small"); }, kLong));
+  Client peer(loop, server.listener->address(), Options(), {.role = Role::kPeer});
+  ASSERT_TRUE(loop.RunUntil([&] { return peer.end.connection != nullptr; }, kLong));
+  ASSERT_TRUE(peer.end.connection->Send(kData, 0, 0, large + "of a server").ok());
+  EXPECT_TRUE(loop.RunUntil([&] { return came(large + "of a server"); }, kLong));
+  EXPECT_FALSE(came(large));
+  slow.reset();
+  EXPECT_TRUE(loop.RunUntil([&] { return came(large); }, kLong));
+}
+
+TEST(Connection, WhatAMachineLeavesUnreadIsBoundedOverAllItsConnections) {
+  AsioLoop loop;
+  ConnectionOptions options;
+  options.outgoing.emplace(1'000'000);
+  Server server(loop, options);
+  Client a(loop, server.listener->address()), b(loop, server.listener->address());
+  ASSERT_TRUE(loop.RunUntil([&] { return server.ends.size() == 2; }, kLong));
+  const std::string large(600'000, 'x');
+  EXPECT_TRUE(server.ends[0]->connection->Send(kData, 0, 0, large).ok());
+  EXPECT_EQ(server.ends[1]->connection->Send(kData, 0, 0, large).code(), Code::kUnavailable);
+  EXPECT_TRUE(
+      loop.RunUntil([&] { return options.outgoing->Take("127.0.0.1:1", 1'000'000) != nullptr; }, kLong))
+      << "what has left counts no more";
 }
 
 TEST(Connection, ALoopThatGoesClosesWhatIsLeft) {

@@ -1,32 +1,33 @@
-// CallLimit: how much one machine may have under way at a server, over however many connections, so that
-// there is room for the others. Thread-safe.
+// HostLimit: how much of something one machine may have at a server, over however many connections, so that
+// there is room for the others (docs/adr/0031-shares-of-machines.md). Thread-safe; copies are the same limit.
 #pragma once
 
 #include <cstddef>
-#include <map>
-#include <string>
+#include <cstdint>
+#include <memory>
 #include <string_view>
-
-#include "base/mutex.h"
-#include "base/status.h"
 
 namespace curvefs::net {
 
-class CallLimit {
+class HostLimit {
  public:
-  static constexpr size_t kMostCalls = 1'024;
-  static constexpr size_t kMostBytes = 128 << 20;  // of their requests
+  using Share = std::shared_ptr<void>;  // is given back when its last copy goes, on any thread
 
-  // `peer`: anything, a colon and a port. kUnavailable: not now. Otherwise End is to follow, with the same.
-  Status Begin(std::string_view peer, size_t bytes);
-  void End(std::string_view peer, size_t bytes);
+  explicit HostLimit(size_t each, size_t all = SIZE_MAX);
+
+  // `peer`: anything, a colon and a port. Null: that machine, or all together, would have too much. A
+  // machine's only share may be larger than `each`.
+  Share Take(std::string_view peer, size_t amount) const;
 
  private:
-  struct Load {
-    size_t calls = 0, bytes = 0;
-  };
-  Mutex mu_;  // a leaf
-  std::map<std::string, Load, std::less<>> hosts_ CURVEFS_GUARDED_BY(mu_);
+  struct Rep;
+  std::shared_ptr<Rep> rep_;
 };
+
+std::string_view HostOf(std::string_view peer);  // without its port
+
+// For one port of a server: 10,000, or a third of the files that the process may have open, so that some are
+// left for its log.
+size_t MostConnections();
 
 }  // namespace curvefs::net

@@ -1,21 +1,27 @@
-#include "net/call_limit.h"
+#include "net/host_limit.h"
 
 #include <gtest/gtest.h>
 
 namespace curvefs::net {
 namespace {
 
-TEST(CallLimit, IsOfEachMachineWhateverItsPorts) {
-  CallLimit limit;
-  for (size_t i = 0; i < CallLimit::kMostCalls; ++i)
-    ASSERT_TRUE(limit.Begin("ipv6:[::1]:" + std::to_string(i), 1).ok());
-  EXPECT_EQ(limit.Begin("ipv6:[::1]:9999", 1).code(), Code::kUnavailable);
-  EXPECT_TRUE(limit.Begin("ipv6:[::2]:1", CallLimit::kMostBytes).ok());
-  EXPECT_EQ(limit.Begin("ipv6:[::2]:2", 1).code(), Code::kUnavailable);
-  limit.End("ipv6:[::1]:0", 1);
-  limit.End("ipv6:[::2]:1", CallLimit::kMostBytes);
-  EXPECT_TRUE(limit.Begin("ipv6:[::1]:9999", 1).ok());
-  EXPECT_TRUE(limit.Begin("ipv6:[::2]:2", 1).ok());
+TEST(HostLimit, IsOfEachMachineWhateverItsPorts) {
+  const HostLimit limit(10);
+  auto first = limit.Take("ipv6:[::1]:1", 6), second = limit.Take("ipv6:[::1]:2", 4);
+  EXPECT_TRUE(first && second);
+  EXPECT_FALSE(limit.Take("ipv6:[::1]:3", 0));
+  EXPECT_TRUE(limit.Take("ipv6:[::2]:1", 11)) << "its only share";
+  first.reset();
+  EXPECT_FALSE(limit.Take("ipv6:[::1]:3", 7));
+  EXPECT_TRUE(limit.Take("ipv6:[::1]:3", 6));
+}
+
+TEST(HostLimit, AllTogetherHaveOneToo) {
+  HostLimit::Share outlives;
+  const HostLimit limit(10, 15);
+  outlives = limit.Take("a:1", 10);
+  EXPECT_FALSE(limit.Take("b:1", 6));
+  EXPECT_TRUE(limit.Take("b:1", 5));
 }
 
 }  // namespace

@@ -1,7 +1,6 @@
 #include "net/listener.h"
 
 #include <algorithm>
-#include <atomic>
 #include <utility>
 
 #include "base/log.h"
@@ -12,6 +11,7 @@ namespace {
 
 using asio::ip::tcp;
 
+constexpr size_t kBytesOfMachine = 256 << 20;
 constexpr Duration kPauseAfterFailure = std::chrono::milliseconds(100);  // no file handles left, for example
 
 Result<tcp::endpoint> EndpointOf(const tcp::acceptor::executor_type& io, const Address& address) {
@@ -26,6 +26,12 @@ Result<tcp::endpoint> EndpointOf(const tcp::acceptor::executor_type& io, const A
 }
 
 }  // namespace
+
+std::string RemoteOf(const tcp::socket& socket) {
+  asio::error_code error;
+  const tcp::endpoint remote = socket.remote_endpoint(error);
+  return error ? "" : Address{remote.address().to_string(), remote.port()}.ToString();
+}
 
 Result<uint16_t> Listen(tcp::acceptor& acceptor, const std::string& host, uint16_t port) {
   const Address address{host, port};
@@ -64,7 +70,7 @@ struct Listener::Rep : std::enable_shared_from_this<Listener::Rep> {
   bool closed = false;
   std::unordered_map<const Connection*, ConnectionPtr> shaking;  // hands
   // Connections that live; they outlive the listener.
-  std::shared_ptr<std::atomic<size_t>> live = std::make_shared<std::atomic<size_t>>(0);
+  const HostLimit live{options.max_connections / 2, options.max_connections};
 
   Status Open();
   void Accept();
@@ -76,6 +82,8 @@ struct Listener::Rep : std::enable_shared_from_this<Listener::Rep> {
 Status Listener::Rep::Open() {
   address.host = options.address.host;
   CURVEFS_TRY(address.port, Listen(acceptor, address.host, options.address.port));
+  if (!options.connection.incoming) options.connection.incoming.emplace(kBytesOfMachine);
+  if (!options.connection.outgoing) options.connection.outgoing.emplace(kBytesOfMachine);
   options.hello.lanes = static_cast<uint32_t>(std::max<size_t>(1, lanes.size()));
   core->sockets[this] = [weak = weak_from_this()] {
     if (auto rep = weak.lock()) rep->Close();
@@ -100,8 +108,8 @@ void Listener::Rep::Accept() {
 
 void Listener::Rep::Take(tcp::socket socket) {
   // Beyond the limit the socket is closed at once: whoever floods us does not deserve a word.
-  if (*live >= options.max_connections) return;
-  ++*live;
+  HostLimit::Share counted = live.Take(RemoteOf(socket), 1);
+  if (!counted) return;
   auto slot = std::make_shared<const Connection*>(nullptr);
   auto admit = [weak = weak_from_this()](const Hello& theirs, Hello* reply) -> Status {
     auto rep = weak.lock();
@@ -125,7 +133,7 @@ void Listener::Rep::Take(tcp::socket socket) {
                                               std::move(admit), std::move(ready));
   *slot = c.get();
   shaking[c.get()] = c;
-  c->rep().counted = std::shared_ptr<void>(nullptr, [live = live](void*) { --*live; });
+  c->rep().counted = std::move(counted);
 }
 
 void Listener::Rep::PassOn(ConnectionPtr connection) {

@@ -13,8 +13,9 @@ namespace curvefs::net {
 struct ListenerOptions {
   Address address;  // port 0: any; an empty host: all
   ConnectionOptions connection;
-  Hello hello;                      // what is said to those who come; `lanes` is filled in
-  size_t max_connections = 10'000;  // those that have been passed on and live included; more are refused
+  Hello hello;  // what is said to those who come; `lanes` is filled in
+  // Those that have been passed on and live included; more are refused. One machine may have half of them.
+  size_t max_connections = MostConnections();
 };
 
 class Listener {

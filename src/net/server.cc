@@ -93,6 +93,7 @@ void Session::OnFrame(const Frame& frame) {
   reply.type_ = frame.type;
   reply.id_ = frame.id;
   reply.session_ = weak_from_this();
+  reply.request_ = connection_->frame_share();
   ++outstanding_;
   // Whoever asks faster than is answered, or does not take the answers, waits.
   if (!paused_ && (outstanding_ >= server_->options.max_outstanding || connection_->full())) {

@@ -37,6 +37,7 @@ class Reply {
  private:
   friend class Session;
   std::weak_ptr<Session> session_;
+  HostLimit::Share request_;  // which is in memory, as a rule, while it waits
   FrameType type_ = 0;
   uint64_t id_ = 0;
 };

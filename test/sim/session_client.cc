@@ -189,7 +189,7 @@ void SessionClient::Open() {
   size_t machine;
   const uint64_t attempt = ++attempts_;
   if (auto* copyset = Replica(&machine)) {
-    copyset->OpenSession("client " + std::to_string(number_), [this, attempt](Result<uint64_t> session) {
+    copyset->OpenSession("client " + std::to_string(number_), "", [this, attempt](Result<uint64_t> session) {
       if (!session || attempt != attempts_ || session_ != 0) return;
       session_ = *session;
       request_ = {};

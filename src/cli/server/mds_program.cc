@@ -11,6 +11,7 @@
 #include "base/log.h"
 #include "cli/commands.h"
 #include "cli/config.h"
+#include "cli/daemon.h"
 #include "cli/log.h"
 #include "cli/server/end_signals.h"
 #include "mds/process/server.h"
@@ -119,6 +120,7 @@ int Serve(const Flags& flags) {
 }  // namespace
 
 int MdsMain(int argc, char** argv) {
+  AllowManyOpenFiles();
   Flags flags;
   CLI::App app("An MDS of CurveFS: file systems, topology and placement of a cluster", "curvefs mds");
   app.get_formatter()->column_width(34);

@@ -13,6 +13,7 @@
 #include "base/memory.h"
 #include "cli/commands.h"
 #include "cli/config.h"
+#include "cli/daemon.h"
 #include "cli/log.h"
 #include "cli/server/end_signals.h"
 #include "cli/server/recover.h"
@@ -208,6 +209,7 @@ int Serve(const Args& args, const EngineParts& engine) {
 
 int MetaserverMain(int argc, char** argv, const EngineParts& engine) {
   KeepFreedMemory();
+  AllowManyOpenFiles();
   Args args;
   CLI::App app("A metaserver of CurveFS: holds replicas of the metadata", "curvefs metaserver");
   app.get_formatter()->column_width(34);

@@ -1,8 +1,6 @@
 #include "mds/process/grpc_service.h"
 
-#include <grpcpp/ext/proto_server_reflection_plugin.h>
 #include <grpcpp/grpcpp.h>
-#include <grpcpp/health_check_service_interface.h>
 #include <grpcpp/impl/codegen/proto_utils.h>
 #include <grpcpp/impl/codegen/server_callback_handlers.h>
 #include <grpcpp/impl/service_type.h>
@@ -12,8 +10,8 @@
 #include <set>
 #include <utility>
 
-#include "net/call_limit.h"
 #include "net/grpc/credentials.h"
+#include "net/grpc/port.h"
 #include "proto/heartbeat.pb.h"
 #include "proto/mds.pb.h"
 #include "proto/meta_wire.h"
@@ -37,6 +35,13 @@ bool IsForAll(const std::string& method) {
   return methods.contains(method);
 }
 
+template <typename Response>
+void Finish(net::LimitedCall* call, const Status& status, Response* response) {
+  response->mutable_header()->set_status(ToWire(status.code()));
+  response->mutable_header()->set_message(status.message());
+  call->Finish(grpc::Status::OK);
+}
+
 class Running final : public GrpcService {
  public:
   explicit Running(Loop& loop)
@@ -50,42 +55,23 @@ class Running final : public GrpcService {
     heartbeat_service_.Fill();
     schedule_service_.Fill();
   }
-  ~Running() override {
-    if (server_)
-      server_->Shutdown(
-          gpr_time_add(gpr_now(GPR_CLOCK_REALTIME), gpr_time_from_nanos(kEndLimit.count(), GPR_TIMESPAN)));
-  }
 
   Status Listen(const std::string& address, const net::TlsFiles& tls) {
-    CURVEFS_TRY(auto credentials, net::ServerCredentialsOf(tls));
-    grpc::EnableDefaultHealthCheckService(true);
-    grpc::reflection::InitProtoReflectionServerBuilderPlugin();
-    grpc::ServerBuilder builder;
-    // Another process on the same port is an error, not company.
-    builder.AddChannelArgument(GRPC_ARG_ALLOW_REUSEPORT, 0);
-    builder.SetMaxReceiveMessageSize(kMaxMessage);
-    builder.SetMaxSendMessageSize(kMaxAnswer);
-    builder.AddListeningPort(address, std::move(credentials), &port_);
-    builder.RegisterService(&mds_service_);
-    builder.RegisterService(&topology_service_);
-    builder.RegisterService(&heartbeat_service_);
-    builder.RegisterService(&schedule_service_);
-    server_ = builder.BuildAndStart();
-    if (!server_ || port_ == 0)
-      return {Code::kUnavailable,
-              "cannot serve gRPC on " + address + ": the address is in use, or not of this machine"};
+    CURVEFS_TRY(port_, net::GrpcPort::Open(
+                           {address, tls, kMaxMessage, kMaxAnswer, kEndLimit},
+                           {&mds_service_, &topology_service_, &heartbeat_service_, &schedule_service_}));
     SetLeads(false);
     return {};
   }
-  int port() const override { return port_; }
+  int port() const override { return port_->port(); }
   void Attach(Mds* mds) override { mds_ = mds; }
   void SetLeads(bool leads) override {
-    server_->GetHealthCheckService()->SetServingStatus("curvefs.proto.MdsService", leads);
-    server_->GetHealthCheckService()->SetServingStatus("curvefs.proto.TopologyService", leads);
-    server_->GetHealthCheckService()->SetServingStatus("curvefs.proto.HeartbeatService", leads);
-    server_->GetHealthCheckService()->SetServingStatus("curvefs.proto.ScheduleService", leads);
+    port_->health().SetServingStatus("curvefs.proto.MdsService", leads);
+    port_->health().SetServingStatus("curvefs.proto.TopologyService", leads);
+    port_->health().SetServingStatus("curvefs.proto.HeartbeatService", leads);
+    port_->health().SetServingStatus("curvefs.proto.ScheduleService", leads);
   }
-  void SetEnding() override { server_->GetHealthCheckService()->SetServingStatus(false); }
+  void SetEnding() override { port_->health().SetServingStatus(false); }
   uint64_t requests() const override { return requests_; }
 
  private:
@@ -108,23 +94,18 @@ class Running final : public GrpcService {
           new grpc::internal::CallbackUnaryHandler<Request, Response>(
               [running = &running_, work = std::move(work), for_all = IsForAll(method)](
                   grpc::CallbackServerContext* context, const Request* request, Response* response) {
-                auto* reactor = context->DefaultReactor();
-                const std::string peer = context->peer();
-                const size_t size = request->ByteSizeLong();
+                auto* call = new net::LimitedCall(running->limits_, *context);
                 const Status let_in = for_all || net::PeerMayServe(*context)
-                                          ? running->limit_.Begin(peer, size)
+                                          ? call->Begin(request->SpaceUsedLong())
                                           : Status(Code::kNotPermitted, net::kForMountsAlone);
-                if (!let_in.ok()) {
-                  response->mutable_header()->set_status(ToWire(let_in.code()));
-                  response->mutable_header()->set_message(let_in.message());
-                  reactor->Finish(grpc::Status::OK);
-                  return reactor;
+                if (let_in.ok()) {
+                  running->template Handle<Request, Response>(*request, response, work, call);
+                } else {
+                  Request().Swap(
+                      const_cast<Request*>(request));  // else it stays, uncounted, until the answer is taken
+                  Finish(call, let_in, response);
                 }
-                running->template Handle<Request, Response>(*request, response, work, [=] {
-                  running->limit_.End(peer, size);
-                  reactor->Finish(grpc::Status::OK);
-                });
-                return reactor;
+                return call;
               }));
     }
     template <typename Request, typename Response>
@@ -182,26 +163,22 @@ class Running final : public GrpcService {
   };
 
   template <typename Request, typename Response, typename Work>
-  void Handle(const Request& request, Response* response, const Work& work, std::function<void()> finish) {
+  void Handle(const Request& request, Response* response, const Work& work, net::LimitedCall* call) {
     ++requests_;
     if (++open_ > kMaxOpen) {
       --open_;
-      response->mutable_header()->set_status(proto::UNAVAILABLE);
-      response->mutable_header()->set_message("too many requests wait already");
-      return finish();
+      return Finish(call, {Code::kUnavailable, "too many requests wait already"}, response);
     }
     // The request and the response are gRPC's until the call is finished.
-    loop_.Post([this, &request, response, work, finish = std::move(finish)] {
+    loop_.Post([this, &request, response, work, call] {
       auto made = std::make_shared<Response>();
-      Done done = [this, made, response, finish](const Status& status) {
+      Done done = [this, made, response, call](Status status) {
+        if (status.ok()) status = call->MayAnswer(made->ByteSizeLong());
         if (status.ok()) *response = std::move(*made);
-        proto::ResponseHeader& header = *response->mutable_header();
-        header.set_status(ToWire(status.code()));
-        header.set_message(status.message());
         if (status.code() == Code::kNotLeader && mds_ != nullptr)
-          header.mutable_leader()->set_address(mds_->leader());
+          response->mutable_header()->mutable_leader()->set_address(mds_->leader());
         --open_;
-        finish();
+        Finish(call, status, response);
       };
       if (mds_ == nullptr) return done({Code::kUnavailable, "this MDS is beginning or ending"});
       work(*mds_, request, made, std::move(done));
@@ -211,14 +188,13 @@ class Running final : public GrpcService {
   Loop& loop_;
   Mds* mds_ = nullptr;  // of the loop
   std::atomic<int> open_{0};
-  net::CallLimit limit_;
+  const net::CallLimits limits_;
   std::atomic<uint64_t> requests_{0};
   MdsService mds_service_;
   TopologyService topology_service_;
   HeartbeatService heartbeat_service_;
   ScheduleService schedule_service_;
-  std::unique_ptr<grpc::Server> server_;
-  int port_ = 0;
+  std::unique_ptr<net::GrpcPort> port_;
 };
 
 // In the order of mds.proto.

@@ -1,19 +1,16 @@
 #include "metaserver/process/grpc_service.h"
 
-#include <grpcpp/ext/proto_server_reflection_plugin.h>
 #include <grpcpp/grpcpp.h>
-#include <grpcpp/health_check_service_interface.h>
 #include <grpcpp/impl/codegen/server_callback_handlers.h>
 #include <grpcpp/impl/service_type.h>
 #include <grpcpp/support/byte_buffer.h>
 
 #include <vector>
 
-#include "base/clock.h"
 #include "metaserver/process/admin_calls.h"
 #include "metaserver/process/server.h"
-#include "net/call_limit.h"
 #include "net/grpc/credentials.h"
+#include "net/grpc/port.h"
 #include "proto/copyset.pb.h"
 #include "proto/meta_wire.h"
 #include "proto/metaserver.pb.h"
@@ -50,33 +47,29 @@ class BytesService final : public grpc::Service {
           i, new grpc::internal::CallbackUnaryHandler<grpc::ByteBuffer, grpc::ByteBuffer>(
                  [this, &server, number](grpc::CallbackServerContext* context,
                                          const grpc::ByteBuffer* request, grpc::ByteBuffer* response) {
-                   auto* reactor = context->DefaultReactor();
-                   auto answer = [reactor, response](const std::string& bytes) {
+                   auto* call = new net::LimitedCall(limits_, *context);
+                   auto answer = [call, response](std::string bytes) {
+                     if (const Status room = call->MayAnswer(bytes.size()); !room.ok())
+                       bytes = EncodeFailure(room, 0, "");
                      const grpc::Slice slice(bytes);
                      *response = grpc::ByteBuffer(&slice, 1);
-                     reactor->Finish(grpc::Status::OK);
+                     call->Finish(grpc::Status::OK);
                    };
-                   const std::string peer = context->peer();
-                   const size_t size = request->Length();
                    if (IsForAdministrators(number) && !net::PeerMayServe(*context)) {
                      answer(EncodeFailure({Code::kNotPermitted, net::kForMountsAlone}, 0, ""));
-                   } else if (const Status room = limit_.Begin(peer, size); !room.ok()) {
+                   } else if (const Status room = call->Begin(request->Length()); !room.ok()) {
                      answer(EncodeFailure(room, 0, ""));
                    } else {
-                     server.Handle(number, Flat(*request),
-                                   [this, peer, size, answer](const std::string& bytes) {
-                                     limit_.End(peer, size);
-                                     answer(bytes);
-                                   });
+                     server.Handle(number, Flat(*request), answer);
                    }
-                   return reactor;
+                   return call;
                  }));
     }
   }
 
  private:
   std::vector<std::string> names_;
-  net::CallLimit limit_;
+  const net::CallLimits limits_;
 };
 
 class Running final : public GrpcService {
@@ -94,34 +87,16 @@ class Running final : public GrpcService {
                       if (method.name == name) return method.number;
                     return uint16_t{0};
                   }) {}
-  ~Running() override {
-    if (server_) server_->Shutdown(std::chrono::system_clock::now());
-  }
   Status Listen(const std::string& address, const net::TlsFiles& tls) {
-    CURVEFS_TRY(auto credentials, net::ServerCredentialsOf(tls));
-    grpc::EnableDefaultHealthCheckService(true);
-    grpc::reflection::InitProtoReflectionServerBuilderPlugin();
-    grpc::ServerBuilder builder;
-    // Another process on the same port is an error, not company.
-    builder.AddChannelArgument(GRPC_ARG_ALLOW_REUSEPORT, 0);
-    builder.SetMaxReceiveMessageSize(kMaxMessage);
-    builder.SetMaxSendMessageSize(kMaxMessage);
-    builder.AddListeningPort(address, std::move(credentials), &port_);
-    builder.RegisterService(&meta_);
-    builder.RegisterService(&copysets_);
-    server_ = builder.BuildAndStart();
-    if (!server_ || port_ == 0)
-      return {Code::kUnavailable,
-              "cannot serve gRPC on " + address + ": the address is in use, or not of this machine"};
+    CURVEFS_TRY(port_, net::GrpcPort::Open({address, tls, kMaxMessage, kMaxMessage}, {&meta_, &copysets_}));
     return {};
   }
-  int port() const override { return port_; }
-  void SetServing(bool serving) override { server_->GetHealthCheckService()->SetServingStatus(serving); }
+  int port() const override { return port_->port(); }
+  void SetServing(bool serving) override { port_->health().SetServingStatus(serving); }
 
  private:
   BytesService meta_, copysets_;
-  std::unique_ptr<grpc::Server> server_;
-  int port_ = 0;
+  std::unique_ptr<net::GrpcPort> port_;
 };
 
 }  // namespace

@@ -57,7 +57,10 @@ bool ChangesFiles(const MetaMethod& method) {
 class SessionLink final : public ClientLink {
  public:
   explicit SessionLink(net::Session& session)
-      : session_(session.weak_from_this()), number_(session.number()) {}
+      : session_(session.weak_from_this()),
+        number_(session.number()),
+        machine_(net::HostOf(session.connection().remote())) {}
+  std::string machine() const override { return machine_; }
   uint64_t number() const override { return number_; }
   void Send(uint16_t type, std::string bytes) override {
     auto session = session_.lock();
@@ -73,6 +76,7 @@ class SessionLink final : public ClientLink {
  private:
   const std::weak_ptr<net::Session> session_;
   const uint64_t number_;
+  const std::string machine_;
 };
 
 }  // namespace

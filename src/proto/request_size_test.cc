@@ -1,0 +1,37 @@
+#include "proto/request_size.h"
+
+#include <gtest/gtest.h>
+
+#include "base/limits.h"
+#include "proto/metaserver.pb.h"
+
+namespace curvefs::proto {
+namespace {
+
+TEST(RequestSize, AllLocksOfASessionFit) {
+  SayLocksRequest request;
+  for (size_t i = 1; i <= kMaxSessionLocks + 2; ++i) {
+    auto* held = request.add_held();
+    held->set_inode_id(i);
+    FileLock* lock = held->mutable_lock();
+    lock->set_kind(static_cast<LockKind>(1));
+    lock->set_type(static_cast<LockType>(1));
+    lock->set_owner(i);
+    lock->set_begin(i);
+    lock->set_last(i);
+    lock->set_pid(1);
+  }
+  EXPECT_TRUE(CheckFieldCount(*request.descriptor(), request.SerializeAsString()).ok());
+}
+
+TEST(RequestSize, EmptyPartsCountAlsoWithinOthers) {
+  std::string parts;
+  for (int i = 0; i < 1'000'000; ++i) parts.append("\x12\x00", 2);
+  const auto& type = *AppendChunksRequest::descriptor();
+  EXPECT_EQ(CheckFieldCount(type, parts).code(), Code::kTooBig);
+  EXPECT_EQ(CheckFieldCount(type, "\x12\x80\x89\x7a" + parts).code(), Code::kTooBig);
+  EXPECT_EQ(CheckFieldCount(type, parts.substr(0, 100'001)).code(), Code::kInvalid);
+}
+
+}  // namespace
+}  // namespace curvefs::proto
