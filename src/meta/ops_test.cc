@@ -910,6 +910,28 @@ TEST_F(Ops, ALoopOfDirectoriesIsReportedNotFollowed) {
   EXPECT_TRUE(reader().GetInode(c));
 }
 
+TEST_F(Ops, ACloneOverMoreRecordsThanABatchHoldsIsMadeInParts) {
+  const InodeId from = File(kRootInode, "from"), to = File(kRootInode, "to");
+  constexpr uint64_t kChunks = 120, kEach = 1'000, kLength = kChunks * kChunkSize;
+  static_assert(kChunks * kEach > kMaxBatchRecords);
+  for (uint64_t chunk = 0; chunk < kChunks; ++chunk) {
+    AppendRequest request{.inode = to};
+    for (uint64_t i = 0; i < kEach; ++i)
+      request.records.push_back({.offset = chunk * kChunkSize + 8192 * i, .len = 1, .inline_data = "x"});
+    ASSERT_TRUE(Change([&](Txn& t) { return AppendChunks(t, request); }));
+  }
+  ASSERT_TRUE(Change([&](Txn& t) { return Allocate(t, from, kLength, true, false); }));
+  for (uint64_t at = 0; at < kLength;) {
+    const auto part = Change([&](Txn& t) {
+      return CloneRange(t, {.from = from, .from_offset = at, .to = to, .to_offset = at, .len = kLength - at});
+    });
+    ASSERT_TRUE(part && part->bytes > 0);
+    ASSERT_LT(part->bytes, kLength / 2);
+    at += part->bytes;
+  }
+  EXPECT_EQ(reader().GetInode(to)->bytes, 0u);
+}
+
 TEST_F(Ops, HolesOfAnySizeAreClonedAndZeroedAtOnce) {
   const InodeId from = File(kRootInode, "from"), to = File(kRootInode, "to");
   const ChunkRecord last{.offset = kMaxFileSize - 1, .len = 1, .inline_data = "x"};

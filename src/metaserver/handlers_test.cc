@@ -458,6 +458,20 @@ TEST_F(OpenFilesTest, LargeFilesAreReclaimedInSmallTurnsWithoutPause) {
   for (const uint64_t file : files) EXPECT_FALSE(Exists(file));
 }
 
+TEST_F(OpenFilesTest, AChangeThatNoReplicaCouldApplyIsRefused) {
+  Open({raft::ReplicaId(1)});
+  Status outcome;
+  copyset->Change(
+      [&](meta::Txn& txn) {
+        for (uint64_t i = 0; i <= kMaxBatchRecords; ++i)
+          txn.Set(meta::ChunkKey(target.fs, InodeId(99), 0, i), "x");
+        return Status();
+      },
+      [&](const Status& s) { outcome = s; });
+  EXPECT_EQ(CodeOf(Make(1, "it goes on")), Code::kOk);
+  EXPECT_EQ(outcome.code(), Code::kTooBig);
+}
+
 TEST_F(OpenFilesTest, OneMachineDoesNotGetAllSessions) {
   Open({raft::ReplicaId(1)});
   for (size_t i = 0; i < kMaxMachineSessions; ++i) ASSERT_NE(OpenSession(), 0u);

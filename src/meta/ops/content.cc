@@ -354,12 +354,19 @@ Result<CloneReply> CloneRange(Txn& txn, const CloneRequest& request) {
   if (const uint64_t most = txn.fs().max_file_size();
       request.len > most || request.to_offset > most - request.len)
     return Fail(Code::kFileTooBig);
-  CURVEFS_TRY(auto records, RecordsInRange(txn, request.from, request.from_offset, request.len));
+  // What is overwritten changes too, and has to fit into the same batch.
+  constexpr uint64_t kMostOverwritten = kMaxBatchRecords / 5 * kRecordBytes;
+  uint64_t len = request.len;
+  for (; len > txn.fs().chunk_size; len /= 2) {
+    const auto there = RecordsInRange(txn, request.to, request.to_offset, len, kMostOverwritten);
+    if (there || there.error().code() != Code::kTooBig) break;
+  }
+  CURVEFS_TRY(auto records, RecordsInRange(txn, request.from, request.from_offset, len));
 
   // The source's pieces, cut where the target's chunks end, as records of the target.
   std::vector<ChunkRecord> copies;
   uint64_t end = request.to_offset;
-  for (const Piece& piece : Resolve(records, request.from_offset, request.len)) {
+  for (const Piece& piece : Resolve(records, request.from_offset, len)) {
     for (uint64_t at = piece.offset; at < piece.end();) {
       if (copies.size() >= request.max_records) break;
       uint64_t to_offset = request.to_offset + (at - request.from_offset);

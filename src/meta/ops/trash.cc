@@ -54,7 +54,7 @@ Result<bool> IsBelow(Txn& txn, InodeId dir, InodeId ancestor) {
       mark = at;
       next_mark *= 2;
     }
-    CURVEFS_TRY(Inode inode, txn.GetInode(at));
+    CURVEFS_TRY(Inode inode, txn.Reader::GetInode(at));  // not noted for usage: that is a search each
     at = inode.parent;
   }
 }
