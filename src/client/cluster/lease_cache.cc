@@ -11,7 +11,8 @@ namespace {
 
 // A leader gives half a second, or half of that when its own lease is about to be asked for again.
 constexpr Duration kRenew = std::chrono::milliseconds(240);
-constexpr Duration kRenewAgain = std::chrono::milliseconds(50);
+// One that has not been asked for a while has little left to give, and more after one round of messages.
+constexpr Duration kFirstPause = std::chrono::milliseconds(1), kLongestPause = std::chrono::milliseconds(50);
 
 // What it takes in memory, in about as much as a name does.
 size_t SizeOf(const LeaseCache::Content& content) {
@@ -122,8 +123,10 @@ bool LeaseCache::Usable(InodeId inode) const {
 
 bool LeaseCache::ShouldRenew() {
   const SteadyTime now = clock_.Steady();
-  if (until_ - now > kRenew || now - renewed_ < kRenewAgain) return false;
-  renewed_ = now;
+  if (until_ - now > kRenew || now < renew_at_) return false;
+  const bool in_vain = now - renew_at_ < kLongestPause;  // the last time
+  renew_pause_ = std::clamp(in_vain ? 2 * renew_pause_ : Duration(), kFirstPause, kLongestPause);
+  renew_at_ = now + renew_pause_;
   return true;
 }
 

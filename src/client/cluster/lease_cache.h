@@ -184,7 +184,8 @@ class LeaseCache {
   Slots churn_ CURVEFS_GUARDED_BY(mu_){};      // how often ContentChurns will say yes
   size_t server_ CURVEFS_GUARDED_BY(mu_) = 0;  // whose lease it is
   uint64_t epoch_ CURVEFS_GUARDED_BY(mu_) = 0;
-  SteadyTime until_ CURVEFS_GUARDED_BY(mu_){}, renewed_ CURVEFS_GUARDED_BY(mu_){};
+  SteadyTime until_ CURVEFS_GUARDED_BY(mu_){}, renew_at_ CURVEFS_GUARDED_BY(mu_){};  // at the earliest
+  Duration renew_pause_ CURVEFS_GUARDED_BY(mu_){};
   std::map<size_t, uint64_t> lost_ CURVEFS_GUARDED_BY(mu_);  // by server, how often
   int paused_ CURVEFS_GUARDED_BY(mu_) = 0;
   std::unordered_map<InodeId, int> changing_ CURVEFS_GUARDED_BY(mu_);
