@@ -378,6 +378,26 @@ os.close(fd)
     assert open(f"{A}/turns").read() == ("a" * 100 + "b" * 100) * 5
 
 
+def appenders_who_wait_for_each_other_are_in_a_hurry_too():
+    if "CURVEFS_WRITE_LEASE" in os.environ: return
+    code = """
+fd = os.open(sys.argv[1], os.O_WRONLY | os.O_APPEND | os.O_CREAT)
+print(flush=True)
+sys.stdin.read()
+for i in range(500): os.write(fd, b"line\\n")
+os.close(fd)
+"""
+    mounts = [A] * 8 + [B] * 8
+    workers = [run(code, f"{m}/crowd") for m in mounts]
+    for w in workers: w.stdout.readline()
+    before = counter_at(A, "meta_calls")
+    for w in workers: w.stdin.close()
+    assert all(w.wait(180) == 0 for w in workers)
+    calls = counter_at(A, "meta_calls") - before
+    assert os.stat(f"{B}/crowd").st_size == 16 * 500 * 5
+    assert calls < 2 * 8 * 500, f"{calls} requests for {8 * 500} appends"  # three each if none is gathered
+
+
 def sqlite_from_both_sides():
     with sqlite3.connect(f"{A}/db") as db:
         db.execute("pragma journal_mode = delete")
