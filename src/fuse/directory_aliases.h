@@ -6,6 +6,9 @@
 // away before the look-up is answered. That needs the old parent's lock, which the same rename may hold:
 // therefore a thread does it, and the answer waits a little while only. In that case the rename is told
 // ESTALE, lets its locks go, and the kernel tries once more by itself.
+//
+// Not mended: while a call in the kernel uses the old name it cannot be taken away, and if a rename between
+// directories is under way as well, who looks the new one up is told ESTALE. Nothing has happened then.
 #pragma once
 
 #include <atomic>

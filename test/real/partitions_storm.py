@@ -14,7 +14,7 @@ class Storm:
         self.files = {}  # id -> its paths
         self.dirs = {}   # id -> path, of directories that are ours alone
         self.doubt = set()  # the outcome of an operation on them is not known
-        self.n = self.done = self.moved = 0
+        self.n = self.done = self.moved = self.stale = 0
 
     def top(self):
         return f"{self.root}/d{self.random.randrange(TOPS)}"
@@ -83,7 +83,10 @@ class Storm:
                     self.moved += 1
                     break
                 except OSError as e:
-                    if e.errno not in RACES:
+                    # The kernel says ESTALE if it cannot follow another mount's move, because a call of this one is
+                    # using the old place just then (src/fuse/directory_aliases.h). That is seldom.
+                    self.stale += e.errno == errno.ESTALE
+                    if e.errno not in RACES and (e.errno != errno.ESTALE or self.stale > 3 + self.moved // 50):
                         raise
             return
         self.doubt.discard(who) if what != "above" else None
