@@ -207,7 +207,7 @@ Status SettleTransactions(FsId fs, Timestamp now, kv::KVStore* store, std::vecto
     meta::Txn txn(*store, context, now);
     CURVEFS_CHECK_OK(meta::Finish(txn, left.partition, left.id,
                                   committed.contains({left.intent.coordinator.value, left.id})));
-    const kv::WriteBatch batch = txn.ToBatch();
+    CURVEFS_TRY(const kv::WriteBatch batch, txn.ToBatch());
     CURVEFS_CHECK_OK(store->Apply(batch.encoded(), ++seq));
     old += now.ns - left.intent.since.ns > kLeftBehind.count();
   }

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/limits.h"
+
 namespace curvefs::kv {
 
 Status Overlay::Get(std::string_view key, std::string* value) const {
@@ -80,11 +82,18 @@ void Overlay::Forget(std::string_view encoded, uint64_t number) {
   });
 }
 
-WriteBatch Overlay::ToBatch() const {
-  WriteBatch batch;
+Result<WriteBatch> Overlay::ToBatch() const {
   size_t bytes = 0;
-  for (const auto& [key, change] : changes_)
-    bytes += WriteBatch::SizeOf(key, change.value ? std::string_view(*change.value) : std::string_view());
+  bool fits = changes_.size() <= kMaxBatchRecords;
+  for (const auto& [key, change] : changes_) {
+    const std::string_view value = change.value ? std::string_view(*change.value) : std::string_view();
+    fits = fits && key.size() <= kMaxKey && value.size() <= kMaxValue;
+    bytes += WriteBatch::SizeOf(key, value);
+  }
+  if (!fits || bytes > kMaxBatchBytes)
+    return Fail(Code::kTooBig, "a change of " + std::to_string(changes_.size()) + " records and " +
+                                   std::to_string(bytes) + " bytes is too large; make it in parts");
+  WriteBatch batch;
   batch.Reserve(bytes);
   for (const auto& [key, change] : changes_) {
     if (change.value) {

@@ -37,8 +37,8 @@ class Overlay final : public View {
   void Forget(std::string_view encoded, uint64_t number);
 
   bool empty() const { return changes_.empty(); }
-  // The changes, in key order, one record for each key.
-  WriteBatch ToBatch() const;
+  // The changes, in key order, one record for each key. kTooBig: no store would take it (base/limits.h).
+  Result<WriteBatch> ToBatch() const;
 
  private:
   struct Version {

@@ -5,6 +5,8 @@
 #include <random>
 #include <vector>
 
+#include "base/limits.h"
+
 namespace curvefs::kv {
 namespace {
 
@@ -86,7 +88,28 @@ TEST(OverlayTest, TheBatchHasOneRecordForEachKeyInOrder) {
   expected.Del("a");
   expected.Set("b", "2");
   expected.Set("c", "3");
-  EXPECT_EQ(overlay.ToBatch().encoded(), expected.encoded());
+  EXPECT_EQ(overlay.ToBatch().value().encoded(), expected.encoded());
+}
+
+TEST(OverlayTest, WhatNoStoreWouldTakeIsNoBatch) {
+  const auto code = [](size_t records, size_t key, size_t value) {
+    const MapView base;
+    Overlay overlay(base);
+    for (size_t i = 0; i < records; ++i) {
+      std::string name = std::to_string(i);
+      name.resize(key, '.');
+      overlay.Set(name, std::string(value, 'x'));
+    }
+    const auto batch = overlay.ToBatch();
+    EXPECT_TRUE(!batch || WriteBatch::Verify(batch->encoded()));
+    return batch ? Code::kOk : batch.error().code();
+  };
+  EXPECT_EQ(code(kMaxBatchRecords, 8, 1), Code::kOk);
+  EXPECT_EQ(code(kMaxBatchRecords + 1, 8, 1), Code::kTooBig);
+  EXPECT_EQ(code(1, kMaxKey, kMaxValue), Code::kOk);
+  EXPECT_EQ(code(1, kMaxKey + 1, 1), Code::kTooBig);
+  EXPECT_EQ(code(1, 8, kMaxValue + 1), Code::kTooBig);
+  EXPECT_EQ(code(kMaxBatchBytes / kMaxValue, 8, kMaxValue), Code::kTooBig);
 }
 
 // Against a plain map, with overlays stacked.

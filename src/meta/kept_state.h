@@ -10,7 +10,7 @@
 //     if (!state.missing()) break;
 //     for (const auto& range : state.TakeMissing()) state.Learn(range, Fetch(range));
 //   }
-//   if (result) state.Change(txn.ToBatch());
+//   if (result) state.Change(txn.ToBatch().value());
 //
 // What was changed here is newer than anything that is learned, however late that comes, until Clear.
 // Pure. Not thread-safe.

@@ -34,7 +34,7 @@ class Client {
       Txn txn(state, kFs, Timestamp{now});
       auto result = f(txn);
       if (!state.missing()) {
-        if (result) state.Change(txn.ToBatch());
+        if (result) state.Change(txn.ToBatch().value());
         return result;
       }
       for (const auto& range : state.TakeMissing()) Fetch(range);
@@ -67,7 +67,7 @@ StoreInMemory WithRoot() {
   StoreInMemory store;
   Txn txn(store, kFs, Timestamp{1});
   MakeRoot(txn, 0755, 0, 0);
-  store.Apply(txn.ToBatch());
+  store.Apply(txn.ToBatch().value());
   return store;
 }
 
@@ -155,7 +155,7 @@ void Live(uint32_t seed, size_t at_once) {
     const Program::Operation operation = program.Next();
     Txn txn(truth, kFs, Timestamp{now});
     const Told expected = operation(txn);
-    if (expected.ok) truth.Apply(txn.ToBatch());
+    if (expected.ok) truth.Apply(txn.ToBatch().value());
     program.Note(expected.inode);
     std::string told;
     (void)client.Change(now, [&](Txn& t) {

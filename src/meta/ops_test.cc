@@ -60,7 +60,7 @@ class Ops : public testing::Test {
     auto r = f(txn);
     if (r) {
       freed.insert(freed.end(), txn.freed_objects().begin(), txn.freed_objects().end());
-      view.Apply(txn.ToBatch());
+      view.Apply(txn.ToBatch().value());
     }
     return r;
   }
@@ -930,6 +930,19 @@ TEST_F(Ops, ACloneOverMoreRecordsThanABatchHoldsIsMadeInParts) {
     at += part->bytes;
   }
   EXPECT_EQ(reader().GetInode(to)->bytes, 0u);
+}
+
+TEST_F(Ops, OneRequestChangesAChunkOnce) {
+  const InodeId file = File(kRootInode, "f");
+  const AppendRequest append{.inode = file, .records = {{.offset = 0, .len = 1, .inline_data = "x"}}};
+  const auto twice = Change([&](Txn& t) { return AppendChunks(t, std::vector{append, append}); });
+  ASSERT_FALSE(twice);
+  EXPECT_EQ(twice.error().code(), Code::kInvalid);
+  ASSERT_TRUE(Change([&](Txn& t) { return AppendChunks(t, append); }));
+  const ReplaceRequest empty{file, *reader().ChunkRecords(file, 0), {}};
+  const auto statuses = Change([&](Txn& t) { return ReplaceChunks(t, {empty, empty}); });
+  ASSERT_TRUE(statuses);
+  EXPECT_EQ(*statuses, (std::vector<Status>{Code::kOk, Code::kBusy}));
 }
 
 TEST_F(Ops, HolesOfAnySizeAreClonedAndZeroedAtOnce) {

@@ -17,7 +17,7 @@ class SessionRecords : public testing::Test {
     Txn txn(*store_, fs_, Timestamp{now_});
     auto r = f(txn);
     if (bool(r)) {
-      EXPECT_TRUE(store_->Apply(txn.ToBatch().encoded(), ++seq_).ok());
+      EXPECT_TRUE(store_->Apply(txn.ToBatch().value().encoded(), ++seq_).ok());
     }
     return r;
   }

@@ -161,7 +161,7 @@ class Runner {
         view.Clear();
         continue;
       }
-      const kv::WriteBatch batch = txn.ToBatch();
+      CURVEFS_TRY(const kv::WriteBatch batch, txn.ToBatch());
       if (batch.empty()) return Confirm(view, Status());
       const Parts parts = Split(view, batch);
       if (lock_first && !locked) {

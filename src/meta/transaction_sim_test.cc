@@ -276,7 +276,7 @@ Result<InodeId> Client::Local(PartitionId at, const Operation& operation, Locked
   const auto inode = operation(txn);
   Status s = inode ? Status() : inode.error();
   if (s.ok() && txn.moves_directory() && !pass) s = guard.CheckDirectoryRename();
-  const kv::WriteBatch batch = txn.ToBatch();
+  const kv::WriteBatch batch = txn.ToBatch().value();
   if (s.ok() && !pass) s = guard.CheckWrites(batch);
   kv::WriteBatch::ForEachTrusted(batch.encoded(), [&](kv::RecordType, std::string_view key, auto) {
     if (s.ok() && &sim_.partitions.OfKey(key) != &store) s = Code::kElsewhere;

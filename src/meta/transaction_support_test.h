@@ -59,7 +59,7 @@ class Partitions {
   auto Change(PartitionId partition, F&& f) -> decltype(f(std::declval<Txn&>())) {
     Txn txn(Of(partition), fs, Timestamp{now});
     auto r = f(txn);
-    if (r) Of(partition).Apply(txn.ToBatch());
+    if (r) Of(partition).Apply(txn.ToBatch().value());
     return r;
   }
 
@@ -71,7 +71,7 @@ class Partitions {
     Txn txn(guard, fs, Timestamp{now});
     auto r = f(txn, guard);
     if (r) {
-      kv::WriteBatch batch = txn.ToBatch();
+      kv::WriteBatch batch = txn.ToBatch().value();
       if (Status s = guard.CheckWrites(batch); s.ok()) {
         Of(partition).Apply(batch);
       } else {

@@ -87,10 +87,14 @@ UsageShare ShareOf(const Inode& inode) {
 }
 
 UsageChange& Txn::Noted(InodeId id, const UsageShare& before) const {
-  for (auto c = shares_.rbegin(); c != shares_.rend(); ++c) {
-    if (c->inode == id) return *c;
+  constexpr size_t kFew = 16;  // are searched
+  if (shares_.size() < kFew) {
+    if (auto c = std::ranges::find(shares_, id, &UsageChange::inode); c != shares_.end()) return *c;
+    shares_.reserve(4);
+  } else {
+    for (size_t i = share_of_.size(); i < shares_.size(); ++i) share_of_[shares_[i].inode] = i;
+    if (auto it = share_of_.find(id); it != share_of_.end()) return shares_[it->second];
   }
-  if (shares_.empty()) shares_.reserve(4);
   shares_.push_back({id, before, before});
   return shares_.back();
 }
@@ -328,7 +332,7 @@ void Txn::AddNewObject(const ChunkRecord& record, uint64_t uses, uint64_t bytes,
   new_objects_.push_back({record.chunk_id, record.block, record.compaction, record.object_inode});
 }
 
-kv::WriteBatch Txn::ToBatch() {
+Result<kv::WriteBatch> Txn::ToBatch() {
   for (const Counted& c : counters_) Set(PartitionKey(fs().fs, c.partition), EncodePartition(c.record));
   counters_.clear();
   return overlay_.ToBatch();

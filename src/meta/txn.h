@@ -7,6 +7,7 @@
 #pragma once
 
 #include <functional>
+#include <map>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -142,7 +143,7 @@ class Txn : public Reader {
 
   // What the operation did.
   bool empty() const { return overlay_.empty() && counters_.empty(); }
-  kv::WriteBatch ToBatch();
+  Result<kv::WriteBatch> ToBatch();  // kTooBig
   // How it changed what inodes count for; empty unless FsContext::track_usage.
   std::vector<UsageChange> usage_changes() const;
   const std::vector<ObjectRef>& new_objects() const {
@@ -174,7 +175,8 @@ class Txn : public Reader {
   std::vector<Counted> counters_;
   std::vector<InodeId> new_orphans_;
   std::vector<ObjectRef> new_objects_, freed_objects_;
-  mutable std::vector<UsageChange> shares_;  // of each inode looked at, in the order of looking
+  mutable std::vector<UsageChange> shares_;     // of each inode looked at, in the order of looking
+  mutable std::map<InodeId, size_t> share_of_;  // where they are, if they are many
   bool pass_quotas_ = false;
   bool moves_directory_ = false;
   std::vector<ChunkId> sparse_objects_;

@@ -142,9 +142,7 @@ Status Copyset::Commit(meta::Txn& txn) {
     usage_changes = txn.usage_changes();
     if (usage_ && !txn.passes_quotas()) CURVEFS_CHECK_OK(usage_->Check(usage_changes));
   }
-  kv::WriteBatch batch = txn.ToBatch();
-  if (batch.count() > kMaxBatchRecords)  // the journal could not be read again
-    return {Code::kTooBig, "the change has too many records; make it in parts"};
+  CURVEFS_TRY(const kv::WriteBatch batch, txn.ToBatch());
   const bool has_objects = !txn.new_objects().empty() || !txn.freed_objects().empty();
   // Known to the barrier before the batch is in the journal, where a concurrent Sync may already take it
   // along.

@@ -30,16 +30,9 @@ Status CheckHeader(const MetaTarget& target, const proto::RequestHeader& header)
 // From here on `target` is the file system that the request is for.
 template <typename Request>
 std::shared_ptr<Request> Decode(MetaTarget& target, std::string_view bytes, const Answer& answer) {
-  if (const Status s = proto::CheckFieldCount(*Request::descriptor(), bytes); !s.ok()) {
-    answer(FailureOf(target, s));
-    return nullptr;
-  }
   auto request = std::make_shared<Request>();
-  if (!request->ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
-    answer(FailureOf(target, {Code::kInvalid, "a request that is no message of its kind"}));
-    return nullptr;
-  }
-  Status s = CheckHeader(target, request->header());
+  Status s = proto::ParseRequest(bytes, request.get());
+  if (s.ok()) s = CheckHeader(target, request->header());
   if (s.ok() && target.subdir) s = CheckConfinedCall(*request);
   if (!s.ok()) {
     answer(FailureOf(target, s));

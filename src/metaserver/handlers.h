@@ -32,6 +32,7 @@ struct MetaTarget {
   std::optional<FsId> let_in;
   // The directory that this token is for, "/a/b" (confinement.h). Null: all.
   std::shared_ptr<const std::string> subdir;
+  bool read_only = false;            // the token is
   std::shared_ptr<ClientLink> link;  // of the client that asks; null: it cannot be told anything later
 };
 

@@ -69,6 +69,9 @@ void DropLeases(const MetaTarget& at, std::string_view bytes, Answer answer) {
   auto request = Decode<proto::DropLeasesRequest>(target, bytes, answer);
   if (!request) return;
   if (!target.group->leads()) return answer(FailureOf(target, Code::kNotLeader));
+  // No more than it may keep can it have opened without asking.
+  constexpr int kMost = LeaseTable::Bounds().of_session;
+  if (request->open_inode_id_size() > kMost) request->mutable_open_inode_id()->Truncate(kMost);
   if (!CheckReach(target, target.copyset->Proposed(target.fs), request.get()).ok())
     request->clear_open_inode_id();
   const uint64_t session = request->header().session_id();

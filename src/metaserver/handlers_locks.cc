@@ -29,10 +29,18 @@ Result<meta::FileLock> FromWire(uint64_t session, const proto::FileLock& in) {
                         .pid = in.pid()};
 }
 
+// As with a descriptor that is open for reading: fcntl(2) gives it no write lock, flock(2) does.
+bool MayTake(const MetaTarget& target, const meta::FileLock& lock) {
+  if (!target.read_only || lock.type == meta::LockType::kUnlock) return true;
+  return lock.kind != meta::LockKind::kAppend &&
+         (lock.kind != meta::LockKind::kRange || lock.type == meta::LockType::kRead);
+}
+
 Status Setting(const MetaTarget& target, const meta::Reader& reader, const proto::SetLockRequest& in,
                proto::SetLockResponse*) {
   CURVEFS_CHECK_OK(Heard(target, in.header()));
   CURVEFS_TRY(const meta::FileLock lock, FromWire(in.header().session_id(), in.lock()));
+  if (!MayTake(target, lock)) return {Code::kNotPermitted, "the token allows to read only"};
   if (lock.type != meta::LockType::kUnlock) {
     CURVEFS_CHECK_OK(Known(target));
     if (auto found = reader.GetInode(InodeId(in.inode_id())); !found) return found.error();
@@ -68,7 +76,7 @@ Status Saying(const MetaTarget& target, const meta::Reader&, const proto::SayLoc
   std::vector<uint32_t> places;  // of those, in the request
   for (uint32_t place = 0; const auto& said : in.held()) {
     CURVEFS_TRY(const meta::FileLock lock, FromWire(in.header().session_id(), said.lock()));
-    if (said.inode_id() == 0) {  // out of its token's reach by now
+    if (said.inode_id() == 0 || !MayTake(target, lock)) {  // 0: out of its token's reach by now
       out->add_lost(place++);
       continue;
     }

@@ -643,6 +643,33 @@ TEST_F(OpenFilesTest, LocksAreOfTheSessionAndGoWithIt) {
   EXPECT_EQ(copyset->locks().size(), 0u);
 }
 
+TEST_F(OpenFilesTest, WhoMayOnlyReadGetsNoLockOfAWriter) {
+  Open({raft::ReplicaId(1)});
+  const uint64_t session = OpenSession(), f = Make(1, "f").inode().inode_id();
+  target.read_only = true;
+  proto::SetLockRequest set;
+  set.mutable_header()->set_session_id(session);
+  set.set_inode_id(f);
+  auto take = [&](proto::LockKind kind, proto::LockType type) {
+    set.set_order(set.order() + 1);
+    set.mutable_lock()->set_kind(kind);
+    set.mutable_lock()->set_type(type);
+    return CodeOf(Call<proto::SetLockResponse>("SetLock", set));
+  };
+  EXPECT_EQ(take(proto::LOCK_RANGE, proto::READ_LOCK), Code::kOk);
+  EXPECT_EQ(take(proto::LOCK_WHOLE, proto::WRITE_LOCK), Code::kOk);
+  EXPECT_EQ(take(proto::LOCK_RANGE, proto::WRITE_LOCK), Code::kNotPermitted);
+  EXPECT_EQ(take(proto::LOCK_APPEND, proto::READ_LOCK), Code::kNotPermitted);
+  EXPECT_EQ(take(proto::LOCK_APPEND, proto::WRITE_LOCK), Code::kNotPermitted);
+  proto::SayLocksRequest say;
+  say.mutable_header()->set_session_id(session);
+  say.set_order(set.order() + 1);
+  say.add_held()->set_inode_id(f);
+  *say.mutable_held(0)->mutable_lock() = set.lock();
+  EXPECT_EQ(Call<proto::SayLocksResponse>("SayLocks", say).lost_size(), 1);
+  EXPECT_EQ(copyset->locks().size(), 0u);
+}
+
 TEST_F(OpenFilesTest, FreedObjectsAreDeletedByOneClientAtATime) {
   Open({raft::ReplicaId(1)});
   const uint64_t one = OpenSession(), two = OpenSession(), f = Make(1, "f").inode().inode_id();

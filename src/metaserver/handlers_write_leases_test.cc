@@ -58,7 +58,7 @@ class WriteLeasesTest : public HandlersTest {
   kv::WriteBatch Made(const std::string& name, const meta::FsContext& context) {
     meta::Txn txn(copyset->store(), context, Timestamp{5});
     EXPECT_TRUE(meta::Create(txn, {.parent = kRootInode, .name = name, .mode = S_IFREG | 0644}).has_value());
-    return txn.ToBatch();
+    return txn.ToBatch().value();
   }
 
   const std::shared_ptr<Heard> link = std::make_shared<Heard>();

@@ -68,10 +68,6 @@ Result<std::unique_ptr<ReplicatedCopyset>> ReplicatedCopyset::Open(Disk& disk, s
 
 Status ReplicatedCopyset::Propose(const kv::WriteBatch& batch, std::function<void(const Status&)> done,
                                   bool patient) {
-  // No replica could apply it, now or after a restart.
-  if (batch.count() > kMaxBatchRecords)
-    return {Code::kTooBig,
-            "a change of " + std::to_string(batch.count()) + " records is too large; make it in parts"};
   const uint64_t number = last_proposal_ + 1;
   auto payload = raft::MakePayload(batch.encoded());
   auto settled = [this, number, payload, done = std::move(done)](Result<raft::Index> index) {

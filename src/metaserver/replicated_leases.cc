@@ -66,7 +66,8 @@ ReplicatedCopyset::Touched ReplicatedCopyset::TouchedBy(const kv::WriteBatch& ba
 
 uint64_t ReplicatedCopyset::RecallFor(uint64_t self, meta::Txn& txn) {
   if (!noted_since_) return 0;
-  return leases_.Recall(self, TouchedBy(txn.ToBatch()).parts, clock_.Steady());
+  const auto batch = txn.ToBatch();  // if there is none, nothing will change
+  return batch ? leases_.Recall(self, TouchedBy(*batch).parts, clock_.Steady()) : 0;
 }
 
 ReplicatedCopyset::LeaseGrant ReplicatedCopyset::KeepLeases(

@@ -109,7 +109,7 @@ void ReplicatedCopyset::Format(meta::SuperBlock super, const std::vector<Partiti
 
 Status ReplicatedCopyset::Commit(meta::Txn& txn, const meta::LockGuard* guard, uint64_t self,
                                  std::function<void(const Status&)> done, bool* early) {
-  const kv::WriteBatch batch = txn.ToBatch();
+  CURVEFS_TRY(const kv::WriteBatch batch, txn.ToBatch());
   if (guard != nullptr) {
     Status s = txn.moves_directory() ? guard->CheckDirectoryRename() : Status();
     if (s.ok()) s = guard->CheckWrites(batch);

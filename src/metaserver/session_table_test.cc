@@ -149,7 +149,7 @@ TEST_F(Sessions, IsMadeFromTheRecords) {
   ASSERT_EQ(*meta::OpenSession(txn, "me"), 1u);
   txn.Set(meta::OutcomeKey(1, 5), meta::EncodeOutcome({.reply = "five", .acknowledged = 4}));
   txn.Set(meta::OutcomeKey(1, 6), meta::EncodeOutcome({.reply = "six", .acknowledged = 3}));
-  ASSERT_TRUE(store->Apply(txn.ToBatch().encoded(), 1).ok());
+  ASSERT_TRUE(store->Apply(txn.ToBatch().value().encoded(), 1).ok());
   ASSERT_TRUE(table_.Load(*store, Now()).ok());
   EXPECT_EQ(table_.size(), 1u);
   EXPECT_EQ(Admit({1, 3, 3}), Verdict::kRefused);

@@ -33,9 +33,12 @@ Status Weigh(const google::protobuf::Descriptor& type, std::string_view bytes, i
 
 }  // namespace
 
-Status CheckFieldCount(const google::protobuf::Descriptor& type, std::string_view bytes) {
+Status ParseRequest(std::string_view bytes, google::protobuf::Message* request) {
   size_t weight = 0;
-  return bytes.size() <= kShort ? Status() : Weigh(type, bytes, 0, &weight);
+  const Status s = bytes.size() <= kShort ? Status() : Weigh(*request->GetDescriptor(), bytes, 0, &weight);
+  if (s.code() == Code::kTooBig) return s;
+  if (s.ok() && request->ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) return {};
+  return {Code::kInvalid, "a request that is no message of its kind"};
 }
 
 }  // namespace curvefs::proto

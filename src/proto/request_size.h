@@ -1,7 +1,7 @@
 // What a message would be once it is parsed: two bytes of the wire can be a part of some hundred in memory.
 #pragma once
 
-#include <google/protobuf/descriptor.h>
+#include <google/protobuf/message.h>
 
 #include <string_view>
 
@@ -9,8 +9,8 @@
 
 namespace curvefs::proto {
 
-// kTooBig: it has more fields than the largest request of a client has. kInvalid: it is no message. Short
-// ones are not looked at.
-Status CheckFieldCount(const google::protobuf::Descriptor& type, std::string_view bytes);
+// kTooBig: it has more fields than the largest request of a client has, and is not parsed. kInvalid: it is no
+// message of that kind.
+Status ParseRequest(std::string_view bytes, google::protobuf::Message* request);
 
 }  // namespace curvefs::proto

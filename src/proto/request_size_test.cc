@@ -21,16 +21,16 @@ TEST(RequestSize, AllLocksOfASessionFit) {
     lock->set_last(i);
     lock->set_pid(1);
   }
-  EXPECT_TRUE(CheckFieldCount(*request.descriptor(), request.SerializeAsString()).ok());
+  EXPECT_TRUE(ParseRequest(request.SerializeAsString(), &request).ok());
 }
 
 TEST(RequestSize, EmptyPartsCountAlsoWithinOthers) {
   std::string parts;
   for (int i = 0; i < 1'000'000; ++i) parts.append("\x12\x00", 2);
-  const auto& type = *AppendChunksRequest::descriptor();
-  EXPECT_EQ(CheckFieldCount(type, parts).code(), Code::kTooBig);
-  EXPECT_EQ(CheckFieldCount(type, "\x12\x80\x89\x7a" + parts).code(), Code::kTooBig);
-  EXPECT_EQ(CheckFieldCount(type, parts.substr(0, 100'001)).code(), Code::kInvalid);
+  AppendChunksRequest request;
+  EXPECT_EQ(ParseRequest(parts, &request).code(), Code::kTooBig);
+  EXPECT_EQ(ParseRequest("\x12\x80\x89\x7a" + parts, &request).code(), Code::kTooBig);
+  EXPECT_EQ(ParseRequest(parts.substr(0, 100'001), &request).code(), Code::kInvalid);
 }
 
 }  // namespace

@@ -32,9 +32,10 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     CURVEFS_CHECK(meta::Prepare(txn, partition, id, PartitionId(0), *part, &by).ok());
     CURVEFS_CHECK(meta::Finish(txn, partition, id, false).ok());
     size_t left = 0;
-    kv::WriteBatch::ForEachTrusted(
-        txn.ToBatch().encoded(),
-        [&](kv::RecordType type, std::string_view, std::string_view) { left += type == kv::RecordType::kSet; });
+    kv::WriteBatch::ForEachTrusted(txn.ToBatch().value().encoded(),
+                                   [&](kv::RecordType type, std::string_view, std::string_view) {
+                                     left += type == kv::RecordType::kSet;
+                                   });
     CURVEFS_CHECK(left == 0);
   }
   return 0;

@@ -77,7 +77,10 @@ class WriteLease final : public KeptFiles {
       Status s = lease_.Evaluate(true, [&](const kv::View& view) CURVEFS_REQUIRES(lease_.mu_) {
         meta::Txn txn(view, lease_.options_.context, lease_.Now());
         result = f(txn);
-        return *result && !txn.empty() ? txn.ToBatch() : kv::WriteBatch();
+        if (!*result || txn.empty()) return kv::WriteBatch();
+        auto batch = txn.ToBatch();
+        if (!batch) result = Fail(batch.error());
+        return std::move(batch).value_or(kv::WriteBatch());
       });
       if (s.code() == Code::kFenced) return std::nullopt;
       if (!s.ok()) result = Fail(std::move(s));

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <map>
+#include <set>
 #include <utility>
 
 #include "base/bytes.h"
@@ -205,8 +206,11 @@ Result<std::vector<Result<AppendReply>>> AppendChunks(Txn& txn, const std::vecto
   std::vector<Result<AppendReply>> replies;
   replies.reserve(requests.size());
   NewObjects objects;
+  std::set<InodeId> files;
   for (const auto& request : requests) {
     auto inode = GetFile(txn, request.inode);
+    if (inode && requests.size() > 1 && !files.insert(request.inode).second)
+      return Fail(Code::kInvalid, "a file is named twice in one append");
     if (const Status s = inode ? CheckStillSo(txn, *inode, request) : Status(); s.code() == Code::kBusy) {
       replies.push_back(Fail(s));
     } else if (!s.ok()) {
@@ -274,12 +278,15 @@ Result<std::vector<Status>> ReplaceChunks(Txn& txn, const std::vector<ReplaceReq
   std::vector<Status> statuses;
   std::vector<Replacement> places(requests.size());
   NewObjects objects;
+  std::set<std::pair<InodeId, uint32_t>> chunks;
   for (size_t i = 0; i < requests.size(); ++i) {
-    auto place = FindPlace(txn, requests[i]);
+    const auto& [inode, before, after] = requests[i];
+    const bool again = !before.empty() && !chunks.emplace(inode, ChunkOf(txn, before.front().offset)).second;
+    auto place = again ? Fail(inode ? Code::kBusy : Code::kNotFound) : FindPlace(txn, requests[i]);
     statuses.push_back(place ? Status() : place.error());
     if (place) {
       places[i] = *std::move(place);
-      objects.Add(txn, requests[i].inode, requests[i].after);
+      objects.Add(txn, inode, after);
     } else if (place.error().code() != Code::kBusy && place.error().code() != Code::kNotFound) {
       return Fail(place.error());
     }

@@ -40,10 +40,11 @@ struct AppendReply {
 // or the largest file size).
 Result<AppendReply> AppendChunks(Txn& txn, const AppendRequest& request);
 // The same for several different files at once, whose records may share objects. In the place of a file that
-// is gone stands kNotFound, or kBusy, and nothing of it is added; any other error fails all.
+// is gone stands kNotFound, or kBusy, and nothing of it is added; any other error fails all, as does a file
+// that is named twice.
 Result<std::vector<Result<AppendReply>>> AppendChunks(Txn& txn, const std::vector<AppendRequest>& requests);
 
-// Compaction, see data::ChunkIndex::Replace.
+// Compaction, see data::ChunkIndex::Replace. kBusy also in the place of a chunk that was named before.
 struct ReplaceRequest {
   InodeId inode;
   std::vector<ChunkRecord> before, after;  // all of one chunk

@@ -53,15 +53,15 @@ Status Access::Learn(const proto::AccessRules& rules) {
   return {};
 }
 
-Result<Access::Subdir> Access::Check(const Request& request, Timestamp now) const {
-  if (!any_) return nullptr;
+Result<Access::Right> Access::Check(const Request& request, Timestamp now) const {
+  if (!any_) return Right();
   std::shared_ptr<const Table> table;
   {
     const MutexLock lock(mu_);
     table = table_;
   }
   const auto fs = table->find(request.fs);
-  if (fs == table->end()) return nullptr;
+  if (fs == table->end()) return Right();
   const std::string name = "file system " + std::to_string(request.fs);
   if (request.token.empty())
     return Fail(Code::kNotPermitted, name +
@@ -74,7 +74,7 @@ Result<Access::Subdir> Access::Check(const Request& request, Timestamp now) cons
     return Fail(Code::kNotPermitted, "the token of " + name + " has expired");
   if (request.changes && right->second.read_only)
     return Fail(Code::kNotPermitted, "the token of " + name + " allows to read only");
-  return right->second.subdir;
+  return right->second;
 }
 
 }  // namespace curvefs::metaserver

@@ -31,17 +31,15 @@ class Access {
     std::string_view token;  // as it was shown
     bool changes = false;    // more than the session's own records
   };
-  using Subdir = std::shared_ptr<const std::string>;  // "/a/b"; null: all
-  // The directory that the request has to stay in. kNotPermitted: what the request needs its token does not
-  // give.
-  Result<Subdir> Check(const Request& request, Timestamp now) const;
-
- private:
   struct Right {
     bool read_only = false;
-    int64_t until = 0;  // seconds since 1970; 0: for ever
-    Subdir subdir;
+    int64_t until = 0;                          // seconds since 1970; 0: for ever
+    std::shared_ptr<const std::string> subdir;  // that requests have to stay in, "/a/b"; null: all
   };
+  // kNotPermitted: what the request needs its token does not give.
+  Result<Right> Check(const Request& request, Timestamp now) const;
+
+ private:
   using Rights = std::map<std::string, Right, std::less<>>;  // by the token's hash
   using Table = std::map<uint32_t, Rights>;                  // by file system, those that need a token
 

@@ -41,10 +41,7 @@ std::string Outcome(MetaServer& server, const HeldCopyset* held, const Status& s
 template <typename Request, void (*F)(Site, const Request&, Answer), bool is_command = true>
 void Run(MetaServer& server, std::string_view bytes, Answer answer) {
   auto request = std::make_shared<Request>();
-  if (Status s = proto::CheckFieldCount(*Request::descriptor(), bytes); !s.ok())
-    return answer(EncodeFailure(s, 0, ""));
-  if (!request->ParseFromArray(bytes.data(), static_cast<int>(bytes.size())))
-    return answer(EncodeFailure({Code::kInvalid, "a request that is no message of its kind"}, 0, ""));
+  if (Status s = proto::ParseRequest(bytes, request.get()); !s.ok()) return answer(EncodeFailure(s, 0, ""));
   if constexpr (is_command) {
     if (Status s = server.CheckOffice(request->header().office_term()); !s.ok())
       return answer(EncodeFailure(s, 0, ""));

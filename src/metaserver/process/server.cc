@@ -309,26 +309,26 @@ void MetaServer::Handle(uint16_t number, std::string_view request, Answer answer
   PeekedHeader header;
   if (!Peek(request, &header))
     return answer(EncodeFailure({Code::kInvalid, "a request that is no message of its kind"}, 0, ""));
-  const auto subdir = access_->Check(
+  const auto right = access_->Check(
       {.fs = header.fs, .token = header.token, .changes = ChangesFiles(*method)}, Clock::System().Wall());
-  if (!subdir) return answer(EncodeFailure(subdir.error(), 0, ""));
+  if (!right) return answer(EncodeFailure(right.error(), 0, ""));
   CopysetLoop& loop = LoopFor(header.copyset);
   const SteadyTime arrived = Clock::System().Steady();
   if (loop.loop().InLoop())
-    return HandleMeta(*method, loop, header.copyset, FsId(header.fs), *subdir, request, std::move(answer),
+    return HandleMeta(*method, loop, header.copyset, FsId(header.fs), *right, request, std::move(answer),
                       std::move(link), arrived);
-  loop.loop().Post([this, method, &loop, header, subdir = *subdir, bytes = std::string(request),
+  loop.loop().Post([this, method, &loop, header, right = *right, bytes = std::string(request),
                     answer = std::move(answer), link = std::move(link), arrived]() mutable {
     if (header.timeout > Duration::zero() && Clock::System().Steady() - arrived > header.timeout)
       return answer(
           EncodeFailure({Code::kUnavailable, "the request waited for longer than its time-out"}, 0, ""));
-    HandleMeta(*method, loop, header.copyset, FsId(header.fs), subdir, bytes, std::move(answer),
+    HandleMeta(*method, loop, header.copyset, FsId(header.fs), right, bytes, std::move(answer),
                std::move(link), arrived);
   });
 }
 
 void MetaServer::HandleMeta(const MetaMethod& method, CopysetLoop& loop, raft::GroupId id, FsId fs,
-                            Access::Subdir subdir, std::string_view request, Answer answer,
+                            Access::Right right, std::string_view request, Answer answer,
                             std::shared_ptr<ClientLink> link, SteadyTime arrived) {
   HeldCopyset* held = loop.Find(id);
   if (held == nullptr) {
@@ -341,7 +341,8 @@ void MetaServer::HandleMeta(const MetaMethod& method, CopysetLoop& loop, raft::G
   // The histograms: answers come while the copyset is closed at the latest.
   MetaTarget target = held->target;
   target.let_in = fs;
-  target.subdir = std::move(subdir);
+  target.subdir = std::move(right.subdir);
+  target.read_only = right.read_only;
   target.link = std::move(link);
   method.run(target, request,
              [&of_copyset, &of_method, arrived, answer = std::move(answer)](std::string bytes) {

@@ -104,9 +104,9 @@ class MetaServer final : public raft::NetTransport::Receiver {
   Status StartLoops();
   Status Listen();
   void EndLoops();
-  void HandleMeta(const MetaMethod& method, CopysetLoop& loop, raft::GroupId id, FsId fs,
-                  Access::Subdir subdir, std::string_view request, Answer answer,
-                  std::shared_ptr<ClientLink> link, SteadyTime arrived);
+  void HandleMeta(const MetaMethod& method, CopysetLoop& loop, raft::GroupId id, FsId fs, Access::Right right,
+                  std::string_view request, Answer answer, std::shared_ptr<ClientLink> link,
+                  SteadyTime arrived);
 
   ServerOptions options_;
   std::unique_ptr<ServerDir> dir_;
