@@ -49,6 +49,10 @@ Result<std::string> FromBase64(std::string_view text) {
   return out;
 }
 
+std::string AsText(std::string_view bytes) {
+  return IsPlainUtf8(bytes) ? std::string(bytes) : "(base64 " + ToBase64(bytes) + ")";
+}
+
 bool IsPlainUtf8(std::string_view s) {
   for (size_t i = 0; i < s.size();) {
     auto c = static_cast<unsigned char>(s[i]);

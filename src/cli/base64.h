@@ -13,5 +13,7 @@ Result<std::string> FromBase64(std::string_view text);  // kInvalid
 
 // Well-formed UTF-8 (no surrogates, no overlong forms) without control characters.
 bool IsPlainUtf8(std::string_view bytes);
+// Such text as it is, anything else as "(base64 …)".
+std::string AsText(std::string_view bytes);
 
 }  // namespace curvefs::cli

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "base/limits.h"
+#include "cli/base64.h"
 #include "cli/cluster_data.h"
 #include "cli/control_commands.h"
 #include "cli/find_copyset.h"
@@ -52,7 +53,7 @@ Result<ClusterFs::Found> ClusterFs::FindByName(Disk& disk, const ClusterFsOption
                                                    .fs = options.place.fs,
                                                    .token = options.token,
                                                    .host = host,
-                                                   .mount_dir = options.mount_point,
+                                                   .mount_dir = AsText(options.mount_point),
                                                    .client = MountIdentity(),
                                                    .is_gone = IsGone,
                                                    .news = [this](const proto::FsInfo& fs) { Learn(fs); }}));

@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "cli/admin_client.h"
+#include "cli/base64.h"
 #include "cli/cluster_data.h"
 #include "cli/commands.h"
 #include "cli/mds_args.h"
@@ -100,10 +101,11 @@ void Print(const FsArgs& args, const proto::FsInfo& fs) {
   if (fs.has_s3_read_keys()) std::printf("S3 keys     handed to mounts with a read-only token\n");
   if (fs.require_token()) std::printf("token       needed to mount it\n");
   for (const auto& m : fs.mountpoints())
-    std::printf("  %s:%s (session %llu)\n", m.host().c_str(), m.mount_dir().c_str(),
+    std::printf("  %s:%s (session %llu)\n", AsText(m.host()).c_str(), AsText(m.mount_dir()).c_str(),
                 static_cast<unsigned long long>(m.session_id()));
   for (const auto& c : fs.waiting_cache())
-    std::printf("uploads wait in %s of %s (cache %s)\n", c.dir().c_str(), c.host().c_str(), c.id().c_str());
+    std::printf("uploads wait in %s of %s (cache %s)\n", AsText(c.dir()).c_str(), AsText(c.host()).c_str(),
+                AsText(c.id()).c_str());
 }
 
 std::string NewUuid() {

@@ -376,7 +376,7 @@ std::string Checker::PathOf(InodeId id) const {
       auto dentry = meta::DecodeDentry(value);
       meta::ParsedKey key;
       if (!dentry || dentry->inode != id || !meta::ParseKey(raw_key, &key)) return true;
-      name = IsPlainUtf8(key.name) ? std::string(key.name) : "(base64 " + ToBase64(key.name) + ")";
+      name = AsText(key.name);
       return false;
     });
     path.insert(0, "/" + name);

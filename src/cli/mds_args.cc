@@ -1,10 +1,9 @@
 #include "cli/mds_args.h"
 
-#include <CLI/CLI.hpp>
-#include <cstdio>
 #include <cstdlib>
 #include <tuple>
 
+#include "cli/base64.h"
 #include "cli/commands.h"
 #include "cli/values.h"
 #include "proto/mds.pb.h"
@@ -82,7 +81,7 @@ Result<proto::FsInfo> FindFs(client::MdsClient& mds, const std::string& name) {
 std::string MountsOf(const proto::FsInfo& fs) {
   std::string where;
   for (const auto& m : fs.mountpoints()) {
-    const std::string place = m.host() + ":" + m.mount_dir();
+    const std::string place = AsText(m.host()) + ":" + AsText(m.mount_dir());
     where += (where.empty() ? "" : ", ") + place;
     if (m.client_uuid().empty())
       where += " by another program: if that has gone, 'curvefs fs update " + fs.fs_name() +

@@ -7,6 +7,8 @@
 namespace curvefs::mds {
 namespace {
 
+constexpr int kMostPeers = 64;
+
 bool SamePeers(const google::protobuf::RepeatedPtrField<proto::CopysetPeer>& a,
                const google::protobuf::RepeatedPtrField<proto::CopysetPeer>& b) {
   auto ids = [](const auto& peers) {
@@ -38,6 +40,8 @@ Status Fleet::Heard(const State& state, const proto::HeartbeatRequest& heartbeat
   if (row->token().empty() || row->token() != heartbeat.token())
     return {Code::kNotPermitted,
             "that is not the token of metaserver " + std::to_string(row->metaserver_id())};
+  if (std::ranges::any_of(heartbeat.copyset(), [](const auto& r) { return r.peer_size() > kMostPeers; }))
+    return {Code::kInvalid, "no copyset has so many members"};
   Heartbeats& heard = heard_[row->metaserver_id()];
   // In the first moments of an office all are back at once, from where nobody knows: they have been there.
   const SteadyTime before = heard.last == SteadyTime{} ? begun_ : heard.last;

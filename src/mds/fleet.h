@@ -32,7 +32,7 @@ class Fleet {
  public:
   Fleet(FleetOptions options, SteadyTime begun) : options_(options), begun_(begun) {}
 
-  // kNotFound, kNotPermitted: nothing of it was taken in.
+  // kNotFound, kNotPermitted, kInvalid: nothing of it was taken in.
   Status Heard(const State& state, const proto::HeartbeatRequest& heartbeat, SteadyTime now);
   // Whether all have had the time to be heard.
   bool Judges(SteadyTime now) const { return now - begun_ >= 2 * options_.interval; }

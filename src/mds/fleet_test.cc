@@ -145,6 +145,9 @@ TEST_F(FleetTest, OnlyWhoIsKnownIsHeard) {
   beat.set_cluster_uuid("another");
   EXPECT_EQ(fleet.Heard(state_, beat, now_).code(), Code::kNotPermitted);
   EXPECT_EQ(fleet.Heard(state_, Beat(9), now_).code(), Code::kNotFound);
+  beat = Beat(1);
+  Replica(&beat, 1, 1, std::vector<uint64_t>(1000, 1));
+  EXPECT_EQ(fleet.Heard(state_, beat, now_).code(), Code::kInvalid);
 }
 
 TEST_F(FleetTest, SilenceIsUnstableThenOffline) {

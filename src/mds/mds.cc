@@ -16,6 +16,11 @@ MdsOptions WithPrefixes(MdsOptions options) {
   return options;
 }
 
+bool IsRevoked(const State& state, const proto::Mountpoint& mount) {
+  return mount.token_id() != 0 &&
+         state.Find<proto::FsToken>(TokenKey(mount.fs_id(), mount.token_id())) == nullptr;
+}
+
 }  // namespace
 
 Mds::Mds(Loop& loop, Coordinator& coordinator, Metaservers* metaservers, MdsOptions options)
@@ -154,8 +159,7 @@ void Mds::RefreshSession(uint32_t fs, uint64_t session, Done done) {
       [=, this](const State& state) -> Status {
         const auto* mount = state.Find<proto::Mountpoint>(MountKey(fs, session));
         if (mount == nullptr) return {Code::kFenced, "the session has ended"};
-        if (mount->token_id() != 0 && state.Find<proto::FsToken>(TokenKey(fs, mount->token_id())) == nullptr)
-          return {Code::kFenced, "the token of the session has been revoked"};
+        if (IsRevoked(state, *mount)) return {Code::kFenced, "the token of the session has been revoked"};
         seen_[{fs, session}] = loop_.clock().Steady();
         return {};
       },
@@ -178,7 +182,8 @@ void Mds::ExpireSessions() {
   const SteadyTime now = loop_.clock().Steady();
   std::vector<std::pair<uint32_t, uint64_t>> ended;
   for (const auto& [key, mount] : state_->All<proto::Mountpoint>()) {
-    if (mount.client_uuid().empty()) continue;  // it says nothing, and may be at work all the same
+    // It says nothing, and may be at work all the same.
+    if (mount.client_uuid().empty() && !IsRevoked(*state_, mount)) continue;
     const std::pair<uint32_t, uint64_t> id{mount.fs_id(), mount.session_id()};
     // A new one counts from when it is first seen here.
     if (now - seen_.try_emplace(id, now).first->second >= options_.session_time) ended.push_back(id);

@@ -159,7 +159,7 @@ class Cluster {
     };
     for (const std::string& id : waiting) fill(id, q.add_cache());
     for (const std::string& id : done) fill(id, q.add_done());
-    return Change([&](Draft& d, Volatile&) { return SetWaitingCaches(d, q); });
+    return Change([&](Draft& d, Volatile& v) { return SetWaitingCaches(d, v, q); });
   }
   Result<uint64_t> Chunks(uint32_t fs, uint32_t count) {
     auto made = Do<proto::AllocateS3ChunkResponse>([&](Draft& d, Volatile& v, auto* r) {

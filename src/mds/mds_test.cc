@@ -193,6 +193,27 @@ TEST(Mds, SessionsExpire) {
   EXPECT_EQ(Info(c, "data").mount_num(), 0u);
 }
 
+TEST(Mds, AMountThatNeverSpeaksEndsWithItsToken) {
+  Cluster c;
+  c.Begin(1);
+  c.BuildTopology(3, 1);
+  const uint32_t fs = c.MakeFs("data")->fs_id();
+  const auto two = [&](Draft& d, Volatile&) {
+    for (const uint32_t token : {0u, 9u}) {
+      proto::Mountpoint mount;
+      mount.set_fs_id(fs);
+      mount.set_session_id(d.NextIds(kSessionIds));
+      mount.set_token_id(token);
+      d.Put(mount);
+    }
+    return Status();
+  };
+  ASSERT_TRUE(c.Change(two).ok());
+  c.loop_.Advance(100s);
+  ASSERT_EQ(Info(c, "data").mount_num(), 1u);
+  EXPECT_EQ(Info(c, "data").mountpoints(0).token_id(), 0u);
+}
+
 TEST(Mds, ChunkIdsAreGivenOutOnceAcrossOffices) {
   Cluster c;
   c.Begin(1);

@@ -45,6 +45,11 @@ struct Volatile {
   // Generations of replicas (kReplicaGenerations) that are ours to give out: the first, and the one after the
   // last.
   uint64_t next_generation = 0, end_generation = 0;
+  // What mounts have had written to the store lately, by file system and token: a leaky bucket each.
+  struct Written {
+    int64_t bytes = 0, at_s = 0;
+  };
+  std::map<std::pair<uint32_t, uint32_t>, Written> written;
 };
 
 // ---- File systems
@@ -90,7 +95,8 @@ Status DeleteFsInfo(Draft& draft, const proto::DeleteFsInfoRequest& request);
 // kNotFound: it has ended before.
 Status EndMount(Draft& draft, uint32_t fs, uint64_t session);
 // kFenced: the session has ended. kBusy: somebody has it mounted who does not know of such caches.
-Status SetWaitingCaches(Draft& draft, const proto::SetWaitingCachesRequest& request);
+// kUnavailable, as of MountFs: the mounts with that token change too much at a time.
+Status SetWaitingCaches(Draft& draft, Volatile& v, const proto::SetWaitingCachesRequest& request);
 Status AllocateS3Chunk(Draft& draft, Volatile& v, const proto::AllocateS3ChunkRequest& request,
                        proto::AllocateS3ChunkResponse* response);
 

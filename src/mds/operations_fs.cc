@@ -13,6 +13,19 @@ namespace {
 constexpr uint32_t kKnowsCodes = 1, kKnowsWaitingCaches = 2;  // MountFsRequest.data_level
 constexpr int kMostWaitingCaches = 1000;
 
+// etcd keeps every version of a row for minutes, and stops for all when it has 2 GiB. What is `urgent` is
+// refused later than what can wait.
+Status CheckRate(Volatile& v, const proto::Mountpoint& mount, size_t bytes, bool urgent) {
+  constexpr int64_t kPerSecond = 1 << 20, kBurst = 16 << 20, kOfAnyRow = 512;
+  Volatile::Written& written = v.written[{mount.fs_id(), mount.token_id()}];
+  const int64_t now = v.now_s(), passed = std::max<int64_t>(now - std::exchange(written.at_s, now), 0);
+  written.bytes = std::max<int64_t>(written.bytes - passed * kPerSecond, 0);
+  if (written.bytes > (urgent ? 2 * kBurst : kBurst))
+    return {Code::kUnavailable, "the mounts of this file system change its records too fast; try again"};
+  written.bytes += static_cast<int64_t>(bytes) + kOfAnyRow;
+  return {};
+}
+
 Status CheckName(const std::string& name) {
   if (name.empty() || name.size() > kMaxFsName)
     return {Code::kInvalid, "the name of a file system has 1 to 255 bytes"};
@@ -51,6 +64,8 @@ Status CheckCodes(const proto::ObjectCodes& codes) {
 
 // Whether it can be anybody's place for data.
 Status CheckPlace(const proto::CreateFsRequest& request) {
+  if (request.directory().size() + request.s3().ByteSizeLong() + request.uuid().size() > kMaxText)
+    return {Code::kInvalid, "where its data lie is said in 4096 bytes at most"};
   if (request.storage_case() == proto::CreateFsRequest::kDirectory && !request.directory().starts_with('/'))
     return {Code::kInvalid, "the directory for its data, '" + request.directory() + "', is no absolute path"};
   if (request.has_s3() && request.s3().bucket().empty()) return {Code::kInvalid, "data in S3 need a bucket"};
@@ -63,14 +78,22 @@ void FillForMount(const State& state, const proto::FsInfo& fs, proto::FsInfo* ou
   if (fs.has_codes()) *out->mutable_codes() = fs.codes();
 }
 
-// Whether the cache is not recorded any more: it was not, or in that round at most.
-bool DropWaitingCache(proto::FsInfo* fs, const std::string& id, uint64_t round) {
+// Unless it is recorded in a later round.
+void DropWaitingCache(proto::FsInfo* fs, const std::string& id, uint64_t round) {
   auto& caches = *fs->mutable_waiting_cache();
   const auto found = std::ranges::find(caches, id, &proto::WaitingCache::id);
-  if (found == caches.end()) return true;
-  if (found->round() > round) return false;
-  caches.erase(found);
-  return true;
+  if (found != caches.end() && found->round() <= round) caches.erase(found);
+}
+
+// Unless it is recorded in a later round.
+void RecordWaitingCache(proto::FsInfo* fs, const proto::WaitingCache& cache) {
+  auto& caches = *fs->mutable_waiting_cache();
+  const auto found = std::ranges::find(caches, cache.id(), &proto::WaitingCache::id);
+  if (found == caches.end()) {
+    *caches.Add() = cache;
+  } else if (found->round() <= cache.round()) {
+    *found = cache;
+  }
 }
 
 }  // namespace
@@ -237,6 +260,7 @@ Status MountFs(Draft& draft, Volatile& v, const proto::MountFsRequest& request,
   mount.set_client_uuid(request.client_uuid());
   mount.set_token_id(token_id);
   mount.set_data_level(request.data_level());
+  CURVEFS_CHECK_OK(CheckRate(v, mount, mount.ByteSizeLong(), /*urgent=*/true));
   response->set_session_id(mount.session_id());
   draft.Put(std::move(mount));
   FillForMount(draft.state(), *fs, response->mutable_fs());
@@ -328,12 +352,16 @@ Status DeleteFsInfo(Draft& draft, const proto::DeleteFsInfoRequest& request) {
   return {};
 }
 
-Status SetWaitingCaches(Draft& draft, const proto::SetWaitingCachesRequest& request) {
+Status SetWaitingCaches(Draft& draft, Volatile& v, const proto::SetWaitingCachesRequest& request) {
+  const Status too_many{Code::kTooBig, "too many cache disks with objects that wait"};
+  if (request.cache_size() + request.done_size() > kMostWaitingCaches) return too_many;
   const proto::FsInfo* found = draft.state().Find<proto::FsInfo>(FsKey(request.fs_id()));
   if (found == nullptr) return {Code::kNotFound, "there is no such file system"};
   const auto* mount = draft.state().Find<proto::Mountpoint>(MountKey(request.fs_id(), request.session_id()));
   if (mount == nullptr) return {Code::kFenced, "there is no such mount, or no more"};
   CURVEFS_CHECK_OK(CheckMountToken(draft.state(), *found, *mount, request.token()));
+  const auto* token = draft.state().Find<proto::FsToken>(TokenKey(request.fs_id(), mount->token_id()));
+  if (token != nullptr && token->read_only()) return {Code::kNotPermitted, "the token allows to read only"};
   std::string older;
   draft.state().ForEach<proto::Mountpoint>(MountPrefix(request.fs_id()), [&](const proto::Mountpoint& m) {
     if (m.data_level() < kKnowsWaitingCaches) older = m.host() + ":" + m.mount_dir();
@@ -346,12 +374,12 @@ Status SetWaitingCaches(Draft& draft, const proto::SetWaitingCachesRequest& requ
   for (const proto::WaitingCache& cache : request.cache()) {
     if (cache.id().empty() || cache.id().size() + cache.host().size() + cache.dir().size() > kMaxText)
       return {Code::kInvalid, "a cache directory has an id, a host and a path"};
-    if (DropWaitingCache(&fs, cache.id(), cache.round())) *fs.add_waiting_cache() = cache;
+    RecordWaitingCache(&fs, cache);
   }
-  if (fs.waiting_cache_size() > kMostWaitingCaches)
-    return {Code::kTooBig, "too many cache disks with objects that wait"};
+  if (fs.waiting_cache_size() > kMostWaitingCaches) return too_many;
+  const bool comes_or_goes = fs.waiting_cache_size() != found->waiting_cache_size();
   draft.Put(std::move(fs));
-  return {};
+  return draft.size() == 0 ? Status() : CheckRate(v, *mount, draft.bytes(), /*urgent=*/comes_or_goes);
 }
 
 Status AllocateS3Chunk(Draft& draft, Volatile& v, const proto::AllocateS3ChunkRequest& request,

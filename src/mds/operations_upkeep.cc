@@ -15,6 +15,11 @@ uint64_t Value(const State& state, const char* counter) {
   return row == nullptr ? 0 : row->value();
 }
 
+// And one after which there is room for ours.
+bool KnowsLaterOffice(const proto::HeartbeatRequest& heartbeat, uint64_t term) {
+  return heartbeat.office_term() > term && heartbeat.office_term() < proto::kMostPlausibleOffice / 2;
+}
+
 // The highest ids that the metaserver has, by the counter that gives them out.
 std::map<const char*, uint64_t> HighestIds(const proto::HeartbeatRequest& heartbeat) {
   std::map<const char*, uint64_t> highest;
@@ -74,8 +79,7 @@ uint64_t CommandTerm(const State& state, uint64_t elected) {
 }
 
 bool IsBehind(const State& state, const proto::HeartbeatRequest& heartbeat, uint64_t command_term) {
-  if (heartbeat.office_term() > command_term && heartbeat.office_term() < proto::kMostPlausibleOffice)
-    return true;
+  if (KnowsLaterOffice(heartbeat, command_term)) return true;
   if (!ForgottenPartitions(state, heartbeat).empty()) return true;
   return std::ranges::any_of(HighestIds(heartbeat),
                              [&](const auto& id) { return id.second > Value(state, id.first); });
@@ -83,8 +87,7 @@ bool IsBehind(const State& state, const proto::HeartbeatRequest& heartbeat, uint
 
 Status CatchUp(Draft& draft, const proto::HeartbeatRequest& heartbeat, uint64_t elected) {
   const uint64_t term = CommandTerm(draft.state(), elected);
-  if (heartbeat.office_term() > term && heartbeat.office_term() < proto::kMostPlausibleOffice)
-    draft.NextIds(kOfficeTerms, heartbeat.office_term() - term + 1);
+  if (KnowsLaterOffice(heartbeat, term)) draft.NextIds(kOfficeTerms, heartbeat.office_term() - term + 1);
   for (const auto& [counter, id] : HighestIds(heartbeat)) PassOver(draft, counter, id);
   for (const proto::Partition& partition : ForgottenPartitions(draft.state(), heartbeat)) {
     PassOver(draft, PartitionIds(partition.fs_id()).c_str(), partition.partition_id() + 1);

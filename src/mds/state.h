@@ -137,9 +137,11 @@ class Draft {
 
   const State& state() const { return state_; }
   template <typename Row>
-  void Put(Row row) {
+  void Put(Row row) {  // one that is there as it is makes no change
     const std::string key = KeyOf(row);
-    changes_[key] = row.SerializeAsString();
+    std::string value = row.SerializeAsString();
+    if (const Row* old = state_.Find<Row>(key); old != nullptr && old->SerializeAsString() == value) return;
+    changes_[key] = std::move(value);
     auto& table = std::get<State::Table<Row>>(state_.tables_);
     Remember(key, &table);
     table[key] = std::move(row);

@@ -44,6 +44,7 @@ class TokenTest : public testing::Test {
     request.set_host("host");
     request.set_mount_dir(dir);
     request.set_client_uuid("client");
+    request.set_data_level(2);
     request.set_token(token);
     proto::MountFsResponse response;
     CURVEFS_CHECK_OK(Change([&](Draft& d) { return MountFs(d, volatile_, request, &response); }));
@@ -95,15 +96,46 @@ TEST_F(TokenTest, AMountSpeaksForItselfAlone) {
     request.set_fs_id(7);
     request.set_session_id(session);
     request.set_token(token);
-    return Change([&](Draft& d) { return SetWaitingCaches(d, request); }).code();
+    return Change([&](Draft& d) { return SetWaitingCaches(d, volatile_, request); }).code();
   };
   for (const char* token : {"", "reader", "none"}) {
     EXPECT_EQ(umount(writer->session_id(), token), Code::kNotPermitted) << token;
     EXPECT_EQ(caches(writer->session_id(), token), Code::kNotPermitted) << token;
   }
   EXPECT_EQ(caches(writer->session_id(), "all"), Code::kOk);
+  EXPECT_EQ(caches(reader->session_id(), "reader"), Code::kNotPermitted) << "nothing of it waits anywhere";
   EXPECT_EQ(umount(reader->session_id(), "reader"), Code::kOk);
   EXPECT_EQ(umount(writer->session_id(), "other"), Code::kOk) << "of a mount that died at the same place";
+}
+
+TEST_F(TokenTest, WhatItsMountsHaveWrittenIsLimited) {
+  for (const char* token : {"busy", "other"}) ASSERT_TRUE(Make(token).has_value());
+  proto::SetWaitingCachesRequest request;
+  request.set_fs_id(7);
+  request.set_session_id(Mount("/w", "busy")->session_id());
+  request.set_token("busy");
+  const auto add = [&] {
+    proto::WaitingCache* cache = request.add_cache();
+    cache->set_id(std::to_string(request.cache_size()));
+    cache->set_dir(std::string(4000, 'd'));
+  };
+  const auto say = [&](uint64_t round) {
+    request.mutable_cache(0)->set_round(round);
+    return Change([&](Draft& d) { return SetWaitingCaches(d, volatile_, request); }).code();
+  };
+  for (int i = 0; i < 100; ++i) add();
+  for (int i = 0; i < 100; ++i) ASSERT_EQ(say(1), Code::kOk) << "the same again writes nothing";
+  uint64_t round = 2;
+  while (round < 100 && say(round) == Code::kOk) ++round;
+  EXPECT_EQ(say(round), Code::kUnavailable);
+  EXPECT_TRUE(Mount("/o", "other").has_value());
+  add();
+  EXPECT_EQ(say(round), Code::kOk) << "a new cache cannot wait";
+  EXPECT_EQ(say(++round), Code::kUnavailable);
+  ++now_;
+  EXPECT_EQ(say(round), Code::kOk);
+  for (int i = 0; i < 1000; ++i) request.add_done();
+  EXPECT_EQ(say(round), Code::kTooBig);
 }
 
 TEST_F(TokenTest, TheFirstTokenClosesTheFileSystem) {

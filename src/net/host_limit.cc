@@ -19,12 +19,12 @@ struct HostLimit::Rep {
 
 HostLimit::HostLimit(size_t each, size_t all) : rep_(std::make_shared<Rep>(each, all)) {}
 
-HostLimit::Share HostLimit::Take(std::string_view peer, size_t amount) const {
+HostLimit::Share HostLimit::Take(std::string_view peer, size_t amount, bool overdraw) const {
   amount = std::max<size_t>(amount, 1);
   const MutexLock lock(rep_->mu);
   if (amount > rep_->all - rep_->taken) return nullptr;
   const auto [host, first] = rep_->hosts.try_emplace(std::string(HostOf(peer)));
-  if (!first && host->second + amount > rep_->each) return nullptr;
+  if (!first && !overdraw && host->second + amount > rep_->each) return nullptr;
   host->second += amount;
   rep_->taken += amount;
   return {rep_.get(), [rep = rep_, host = host, amount](void*) {

@@ -17,9 +17,13 @@ class HostLimit {
 
   // `peer`: anything, a colon and a port. Null: that machine, or all together, would have too much. A
   // machine's only share may be larger than `each`.
-  Share Take(std::string_view peer, size_t amount) const;
+  Share Take(std::string_view peer, size_t amount) const { return Take(peer, amount, false); }
+  // Also beyond `each`: for what is there already.
+  Share Overdraw(std::string_view peer, size_t amount) const { return Take(peer, amount, true); }
 
  private:
+  Share Take(std::string_view peer, size_t amount, bool overdraw) const;
+
   struct Rep;
   std::shared_ptr<Rep> rep_;
 };

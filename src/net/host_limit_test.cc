@@ -14,6 +14,9 @@ TEST(HostLimit, IsOfEachMachineWhateverItsPorts) {
   first.reset();
   EXPECT_FALSE(limit.Take("ipv6:[::1]:3", 7));
   EXPECT_TRUE(limit.Take("ipv6:[::1]:3", 6));
+  first = limit.Overdraw("ipv6:[::1]:3", 100);
+  EXPECT_TRUE(first);
+  EXPECT_FALSE(limit.Take("ipv6:[::1]:3", 1));
 }
 
 TEST(HostLimit, AllTogetherHaveOneToo) {

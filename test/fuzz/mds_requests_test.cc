@@ -143,8 +143,8 @@ class Life {
   void Add(Status (*f)(Draft&, const Q&)) {
     AddChange<Q>([f](Draft& d, Volatile&, const Q& q, auto*) { return f(d, q); });
   }
-  template <typename Q>
-  void Add(Status (*f)(Draft&, const Volatile&, const Q&)) {
+  template <typename V, typename Q>
+  void Add(Status (*f)(Draft&, V&, const Q&)) {
     AddChange<Q>([f](Draft& d, Volatile& v, const Q& q, auto*) { return f(d, v, q); });
   }
   void AddAll(auto... operations) { (Add(operations), ...); }

@@ -345,7 +345,7 @@ Status CheckMounts(const ClusterPlan& plan, const std::string& dir) {
     leaving = false;
     for (const auto& fs : all->fs()) {
       for (const auto& m : fs.mountpoints()) {
-        if (m.host() == host && !FindMount(m.mount_dir())) {
+        if (m.host() == host && m.mount_dir().starts_with('/') && !FindMount(m.mount_dir())) {
           leaving = true;
         } else {
           where += (where.empty() ? "" : ", ") + fs.fs_name() + " at " + m.host() + ":" + m.mount_dir();

@@ -55,7 +55,9 @@ class MdsClient {
   // nobody leads, as the message says; whether something was done is not known then. kInterrupted: Stop.
   template <typename Response, typename Request>
   Result<Response> Call(std::string_view method, const Request& request) {
-    CURVEFS_TRY(const std::string bytes, Ask(method, request.SerializeAsString()));
+    const std::string asked = request.SerializeAsString();
+    if (!Request().ParseFromString(asked)) return Fail(Code::kInvalid, "an MDS takes text in UTF-8 only");
+    CURVEFS_TRY(const std::string bytes, Ask(method, asked));
     Response response;
     if (!response.ParseFromString(bytes)) return Fail(Code::kIo, "the answer of an MDS cannot be understood");
     if (Status s = StatusOf(response.header()); !s.ok()) return Fail(std::move(s));

@@ -99,7 +99,9 @@ class Running final : public GrpcService {
                                           ? call->Begin(request->SpaceUsedLong())
                                           : Status(Code::kNotPermitted, net::kForMountsAlone);
                 if (let_in.ok()) {
-                  running->template Handle<Request, Response>(*request, response, work, call);
+                  // What we do not know must not get into a row, and from there into everybody's answers.
+                  if (for_all) const_cast<Request*>(request)->DiscardUnknownFields();
+                  running->template Handle<Request, Response>(*request, response, work, call, for_all);
                 } else {
                   Request().Swap(
                       const_cast<Request*>(request));  // else it stays, uncounted, until the answer is taken
@@ -163,16 +165,19 @@ class Running final : public GrpcService {
   };
 
   template <typename Request, typename Response, typename Work>
-  void Handle(const Request& request, Response* response, const Work& work, net::LimitedCall* call) {
+  void Handle(const Request& request, Response* response, const Work& work, net::LimitedCall* call,
+              bool for_all) {
     ++requests_;
     if (++open_ > kMaxOpen) {
       --open_;
       return Finish(call, {Code::kUnavailable, "too many requests wait already"}, response);
     }
     // The request and the response are gRPC's until the call is finished.
-    loop_.Post([this, &request, response, work, call] {
+    loop_.Post([this, &request, response, work, call, for_all, peer = call->peer()] {
       auto made = std::make_shared<Response>();
-      Done done = [this, made, response, call](Status status) {
+      auto share = std::make_shared<net::HostLimit::Share>();
+      Done done = [this, made, share, response, call](Status status) {
+        share->reset();
         if (status.ok()) status = call->MayAnswer(made->ByteSizeLong());
         if (status.ok()) *response = std::move(*made);
         if (status.code() == Code::kNotLeader && mds_ != nullptr)
@@ -181,7 +186,10 @@ class Running final : public GrpcService {
         Finish(call, status, response);
       };
       if (mds_ == nullptr) return done({Code::kUnavailable, "this MDS is beginning or ending"});
+      if (for_all && !built_.Take(peer, 1))
+        return done({Code::kUnavailable, "too many answers to that machine wait already; try again"});
       work(*mds_, request, made, std::move(done));
+      if (for_all) *share = built_.Overdraw(peer, made->ByteSizeLong());
     });
   }
 
@@ -189,6 +197,7 @@ class Running final : public GrpcService {
   Mds* mds_ = nullptr;  // of the loop
   std::atomic<int> open_{0};
   const net::CallLimits limits_;
+  const net::HostLimit built_{32 << 20};  // bytes of answers that wait for the ledger
   std::atomic<uint64_t> requests_{0};
   MdsService mds_service_;
   TopologyService topology_service_;
@@ -221,8 +230,8 @@ void Running::MdsService::Fill() {
       "DeleteFsInfo", [](Draft& d, Volatile&, const proto::DeleteFsInfoRequest& q,
                          proto::DeleteFsInfoResponse*) { return DeleteFsInfo(d, q); });
   Change<proto::SetWaitingCachesRequest, proto::SetWaitingCachesResponse>(
-      "SetWaitingCaches", [](Draft& d, Volatile&, const proto::SetWaitingCachesRequest& q,
-                             proto::SetWaitingCachesResponse*) { return SetWaitingCaches(d, q); });
+      "SetWaitingCaches", [](Draft& d, Volatile& v, const proto::SetWaitingCachesRequest& q,
+                             proto::SetWaitingCachesResponse*) { return SetWaitingCaches(d, v, q); });
   Change<proto::AllocateS3ChunkRequest, proto::AllocateS3ChunkResponse>("AllocateS3Chunk", &AllocateS3Chunk);
   Change<proto::CreateFsTokenRequest, proto::CreateFsTokenResponse>(
       "CreateFsToken", [](Draft& d, Volatile&, const proto::CreateFsTokenRequest& q,

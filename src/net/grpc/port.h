@@ -55,6 +55,7 @@ class LimitedCall final : public grpc::ServerUnaryReactor {
   // kUnavailable: not now; say so in its place, and Finish.
   Status Begin(size_t request_bytes);
   Status MayAnswer(size_t bytes);
+  const std::string& peer() const { return peer_; }
 
  private:
   void OnDone() override { delete this; }
