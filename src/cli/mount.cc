@@ -18,6 +18,7 @@
 #include <vector>
 
 #include "base/log.h"
+#include "cli/base64.h"
 #include "cli/cluster_data.h"
 #include "cli/cluster_fs.h"
 #include "cli/cluster_place.h"
@@ -379,7 +380,9 @@ Status ServeCluster(const MountRequest& r, EarlyMessages& early, const Listeners
   // The others are watched for until the end (SignalWatch).
   options.draining = Draining(listeners.umount, NoWaitSignal());
   options.tls = {.ca = r.config.tls_ca, .cert = r.config.tls_cert, .key = r.config.tls_key};
-  options.owner = std::string(host) + " " + std::to_string(::getpid()) + " " + r.mount_point;
+  options.owner = std::string(host) + " " + std::to_string(::getpid()) + " " + AsText(r.mount_point);
+  options.owner.resize(std::min(options.owner.size(), kMaxSessionOwner));
+  while (!IsPlainUtf8(options.owner)) options.owner.pop_back();  // half a character
   CURVEFS_TRY(options.token, ReadToken(r.config.token_file));
   if (LogTarget(r) != "-") CURVEFS_CHECK_OK(StartLog(LogTarget(r), r.config.log_level));
   early.Replay();

@@ -85,6 +85,10 @@ expect 32 "fs update" "$curvefs" mount "$place" "$mnt" --capacity 1G
 mv "$dir/objects/home" "$dir/objects/away"
 expect 32 "curvefs.json is missing" "$curvefs" mount "$place" "$mnt"
 mv "$dir/objects/away" "$dir/objects/home"
+for name in "$(printf 'caf\351')" "$(printf '\342\202\254%.0s' $(seq 85))"; do  # no UTF-8; long
+  mkdir "$base/$name"; attach "$base/$name"
+  "$curvefs" umount "$base/$name" || fail "umount of an odd mount point"
+done
 attach "$mnt"
 attach "$other"
 expect 32 "mounted" "$curvefs" mount "$place" "$mnt"
