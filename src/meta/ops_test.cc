@@ -932,6 +932,25 @@ TEST_F(Ops, ACloneOverMoreRecordsThanABatchHoldsIsMadeInParts) {
   EXPECT_EQ(reader().GetInode(to)->bytes, 0u);
 }
 
+TEST_F(Ops, ACloneOfMoreInlineBytesThanABatchHoldsIsMadeInParts) {
+  const InodeId from = File(kRootInode, "from"), to = File(kRootInode, "to");
+  constexpr uint64_t kLength = kMaxBatchBytes + kMaxInlineRecord;
+  const std::string bytes(kMaxInlineRecord, 'x');
+  for (uint64_t at = 0; at < kLength; at += bytes.size()) {
+    const AppendRequest append{.inode = from,
+                               .records = {{.offset = at, .len = bytes.size(), .inline_data = bytes}}};
+    ASSERT_TRUE(Change([&](Txn& t) { return AppendChunks(t, append); }));
+  }
+  for (uint64_t at = 0; at < kLength;) {
+    const auto part = Change([&](Txn& t) {
+      return CloneRange(t, {.from = from, .from_offset = at, .to = to, .to_offset = at, .len = kLength - at});
+    });
+    ASSERT_TRUE(part && part->bytes > 0);
+    at += part->bytes;
+  }
+  EXPECT_EQ(reader().GetInode(to)->bytes, kLength);
+}
+
 TEST_F(Ops, OneRequestChangesAChunkOnce) {
   const InodeId file = File(kRootInode, "f");
   const AppendRequest append{.inode = file, .records = {{.offset = 0, .len = 1, .inline_data = "x"}}};

@@ -372,22 +372,26 @@ Result<CloneReply> CloneRange(Txn& txn, const CloneRequest& request) {
 
   // The source's pieces, cut where the target's chunks end, as records of the target.
   std::vector<ChunkRecord> copies;
-  uint64_t end = request.to_offset;
+  uint64_t end = request.to_offset, inline_bytes = 0;
+  const auto full = [&] {
+    return copies.size() >= request.max_records || inline_bytes >= kMaxBatchBytes / 4;
+  };
   for (const Piece& piece : Resolve(records, request.from_offset, len)) {
     for (uint64_t at = piece.offset; at < piece.end();) {
-      if (copies.size() >= request.max_records) break;
+      if (full()) break;
       uint64_t to_offset = request.to_offset + (at - request.from_offset);
       uint64_t n = piece.end() - at;
       if (piece.record >= 0) {
         n = std::min(n, txn.fs().chunk_size - to_offset % txn.fs().chunk_size);
         ChunkRecord copy = PartOf(records[static_cast<size_t>(piece.record)], at, at + n);
         copy.offset = to_offset;
+        inline_bytes += copy.inline_data.size();
         copies.push_back(std::move(copy));
       }
       at += n;
       end = to_offset + n;
     }
-    if (copies.size() >= request.max_records) break;
+    if (full()) break;
   }
 
   // The source is read: now it may change, if the target is the same file. Its objects gain users before the
