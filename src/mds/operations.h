@@ -22,9 +22,10 @@
 namespace curvefs::mds {
 
 inline constexpr size_t kMaxFsName = 255;
-inline constexpr size_t kMaxText = 4096;               // bytes of a host, a directory, an address
-inline constexpr uint32_t kFirstPartitions = 3;        // of a new file system (SPEC M5)
-inline constexpr uint32_t kMostPartitionsAtOnce = 16;  // in one draft
+inline constexpr size_t kMaxText = 4096;  // bytes of a host, a directory, an address
+inline constexpr uint32_t kKnowsCodes = 1, kKnowsWaitingCaches = 2;  // MountFsRequest.data_level
+inline constexpr uint32_t kFirstPartitions = 3;                      // of a new file system (SPEC M5)
+inline constexpr uint32_t kMostPartitionsAtOnce = 16;                // in one draft
 inline constexpr uint32_t kMostChunkIdsAtOnce = 65'536;
 inline constexpr size_t kMostPartitionsOfCopyset = 64;  // then another copyset is made
 inline constexpr size_t kReplicas = 3;                  // in as many zones
@@ -95,8 +96,17 @@ Status DeleteFsInfo(Draft& draft, const proto::DeleteFsInfoRequest& request);
 // kNotFound: it has ended before.
 Status EndMount(Draft& draft, uint32_t fs, uint64_t session);
 // kFenced: the session has ended. kBusy: somebody has it mounted who does not know of such caches.
-// kUnavailable, as of MountFs: the mounts with that token change too much at a time.
+// And as CheckRate, but not for those that are done.
 Status SetWaitingCaches(Draft& draft, Volatile& v, const proto::SetWaitingCachesRequest& request);
+// A cache has a row of its own, or is in `fs` as an older MDS has left it. Null: nothing waits there.
+const proto::WaitingCache* FindWaitingCache(const State& state, const proto::FsInfo& fs,
+                                            const std::string& id);
+size_t CountWaitingCaches(const State& state, const proto::FsInfo& fs);
+void DropWaitingCache(Draft& draft, proto::FsInfo* fs,
+                      const std::string& id);  // `fs` is to be put afterwards
+// Counts what a mount has written: etcd keeps every version of a row for minutes, and stops for all when it
+// has 2 GiB. kUnavailable: the mounts with that token have had too much lately.
+Status CheckRate(Volatile& v, const proto::Mountpoint& mount, size_t bytes);
 Status AllocateS3Chunk(Draft& draft, Volatile& v, const proto::AllocateS3ChunkRequest& request,
                        proto::AllocateS3ChunkResponse* response);
 

@@ -10,22 +10,6 @@
 namespace curvefs::mds {
 namespace {
 
-constexpr uint32_t kKnowsCodes = 1, kKnowsWaitingCaches = 2;  // MountFsRequest.data_level
-constexpr int kMostWaitingCaches = 1000;
-
-// etcd keeps every version of a row for minutes, and stops for all when it has 2 GiB. What is `urgent` is
-// refused later than what can wait.
-Status CheckRate(Volatile& v, const proto::Mountpoint& mount, size_t bytes, bool urgent) {
-  constexpr int64_t kPerSecond = 1 << 20, kBurst = 16 << 20, kOfAnyRow = 512;
-  Volatile::Written& written = v.written[{mount.fs_id(), mount.token_id()}];
-  const int64_t now = v.now_s(), passed = std::max<int64_t>(now - std::exchange(written.at_s, now), 0);
-  written.bytes = std::max<int64_t>(written.bytes - passed * kPerSecond, 0);
-  if (written.bytes > (urgent ? 2 * kBurst : kBurst))
-    return {Code::kUnavailable, "the mounts of this file system change its records too fast; try again"};
-  written.bytes += static_cast<int64_t>(bytes) + kOfAnyRow;
-  return {};
-}
-
 Status CheckName(const std::string& name) {
   if (name.empty() || name.size() > kMaxFsName)
     return {Code::kInvalid, "the name of a file system has 1 to 255 bytes"};
@@ -51,6 +35,8 @@ void Fill(const State& state, const proto::FsInfo& fs, proto::FsInfo* out) {
   if (out->has_s3_read_keys()) out->mutable_s3_read_keys()->clear_sealed();
   state.ForEach<proto::Mountpoint>(MountPrefix(fs.fs_id()),
                                    [&](const auto& mount) { *out->add_mountpoints() = mount; });
+  state.ForEach<proto::WaitingCache>(CacheKey(fs.fs_id(), ""),
+                                     [&](const auto& cache) { *out->add_waiting_cache() = cache; });
   out->set_mount_num(static_cast<uint32_t>(out->mountpoints_size()));
 }
 
@@ -76,24 +62,6 @@ Status CheckPlace(const proto::CreateFsRequest& request) {
 void FillForMount(const State& state, const proto::FsInfo& fs, proto::FsInfo* out) {
   Fill(state, fs, out);
   if (fs.has_codes()) *out->mutable_codes() = fs.codes();
-}
-
-// Unless it is recorded in a later round.
-void DropWaitingCache(proto::FsInfo* fs, const std::string& id, uint64_t round) {
-  auto& caches = *fs->mutable_waiting_cache();
-  const auto found = std::ranges::find(caches, id, &proto::WaitingCache::id);
-  if (found != caches.end() && found->round() <= round) caches.erase(found);
-}
-
-// Unless it is recorded in a later round.
-void RecordWaitingCache(proto::FsInfo* fs, const proto::WaitingCache& cache) {
-  auto& caches = *fs->mutable_waiting_cache();
-  const auto found = std::ranges::find(caches, cache.id(), &proto::WaitingCache::id);
-  if (found == caches.end()) {
-    *caches.Add() = cache;
-  } else if (found->round() <= cache.round()) {
-    *found = cache;
-  }
 }
 
 }  // namespace
@@ -221,7 +189,7 @@ Status MountFs(Draft& draft, Volatile& v, const proto::MountFsRequest& request,
     return {Code::kNotSupported, "the objects of '" + request.fs_name() +
                                      "' are compressed or encrypted, which this client is too old to know; "
                                      "mount it with a newer curvefs"};
-  if (fs->waiting_cache_size() > 0 && request.data_level() < kKnowsWaitingCaches)
+  if (request.data_level() < kKnowsWaitingCaches && CountWaitingCaches(draft.state(), *fs) > 0)
     return {Code::kNotSupported,
             "objects of '" + request.fs_name() +
                 "' wait for their upload on cache disks, which this client is too old to "
@@ -260,7 +228,7 @@ Status MountFs(Draft& draft, Volatile& v, const proto::MountFsRequest& request,
   mount.set_client_uuid(request.client_uuid());
   mount.set_token_id(token_id);
   mount.set_data_level(request.data_level());
-  CURVEFS_CHECK_OK(CheckRate(v, mount, mount.ByteSizeLong(), /*urgent=*/true));
+  CURVEFS_CHECK_OK(CheckRate(v, mount, mount.ByteSizeLong()));
   response->set_session_id(mount.session_id());
   draft.Put(std::move(mount));
   FillForMount(draft.state(), *fs, response->mutable_fs());
@@ -324,9 +292,9 @@ Status UpdateFsInfo(Draft& draft, const proto::UpdateFsInfoRequest& request,
     fs.set_trash_s(request.trash_s());
   }
   for (const std::string& id : request.lost_cache()) {
-    if (std::ranges::none_of(fs.waiting_cache(), [&](const auto& c) { return c.id() == id; }))
+    if (FindWaitingCache(draft.state(), fs, id) == nullptr)
       return {Code::kNotFound, "nothing of '" + request.fs_name() + "' waits in a cache '" + id + "'"};
-    DropWaitingCache(&fs, id, UINT64_MAX);
+    DropWaitingCache(draft, &fs, id);
   }
   if (request.claimed()) fs.set_unclaimed(false);
   Fill(draft.state(), fs, response->mutable_fs());
@@ -352,34 +320,15 @@ Status DeleteFsInfo(Draft& draft, const proto::DeleteFsInfoRequest& request) {
   return {};
 }
 
-Status SetWaitingCaches(Draft& draft, Volatile& v, const proto::SetWaitingCachesRequest& request) {
-  const Status too_many{Code::kTooBig, "too many cache disks with objects that wait"};
-  if (request.cache_size() + request.done_size() > kMostWaitingCaches) return too_many;
-  const proto::FsInfo* found = draft.state().Find<proto::FsInfo>(FsKey(request.fs_id()));
-  if (found == nullptr) return {Code::kNotFound, "there is no such file system"};
-  const auto* mount = draft.state().Find<proto::Mountpoint>(MountKey(request.fs_id(), request.session_id()));
-  if (mount == nullptr) return {Code::kFenced, "there is no such mount, or no more"};
-  CURVEFS_CHECK_OK(CheckMountToken(draft.state(), *found, *mount, request.token()));
-  const auto* token = draft.state().Find<proto::FsToken>(TokenKey(request.fs_id(), mount->token_id()));
-  if (token != nullptr && token->read_only()) return {Code::kNotPermitted, "the token allows to read only"};
-  std::string older;
-  draft.state().ForEach<proto::Mountpoint>(MountPrefix(request.fs_id()), [&](const proto::Mountpoint& m) {
-    if (m.data_level() < kKnowsWaitingCaches) older = m.host() + ":" + m.mount_dir();
-  });
-  if (request.cache_size() > 0 && !older.empty())
-    return {Code::kBusy, "the mount at " + older +
-                             " is of an older curvefs, and would take what waits on a cache disk for lost"};
-  proto::FsInfo fs = *found;
-  for (const proto::WaitingCache& cache : request.done()) DropWaitingCache(&fs, cache.id(), cache.round());
-  for (const proto::WaitingCache& cache : request.cache()) {
-    if (cache.id().empty() || cache.id().size() + cache.host().size() + cache.dir().size() > kMaxText)
-      return {Code::kInvalid, "a cache directory has an id, a host and a path"};
-    RecordWaitingCache(&fs, cache);
-  }
-  if (fs.waiting_cache_size() > kMostWaitingCaches) return too_many;
-  const bool comes_or_goes = fs.waiting_cache_size() != found->waiting_cache_size();
-  draft.Put(std::move(fs));
-  return draft.size() == 0 ? Status() : CheckRate(v, *mount, draft.bytes(), /*urgent=*/comes_or_goes);
+Status CheckRate(Volatile& v, const proto::Mountpoint& mount, size_t bytes) {
+  constexpr int64_t kPerSecond = 1 << 20, kBurst = 16 << 20, kOfAnyRow = 256;
+  Volatile::Written& written = v.written[{mount.fs_id(), mount.token_id()}];
+  const int64_t now = v.now_s(), passed = std::max<int64_t>(now - std::exchange(written.at_s, now), 0);
+  written.bytes = std::max<int64_t>(written.bytes - passed * kPerSecond, 0);
+  if (written.bytes > kBurst)
+    return {Code::kUnavailable, "the mounts of this file system change its records too fast; try again"};
+  written.bytes += static_cast<int64_t>(bytes) + kOfAnyRow;
+  return {};
 }
 
 Status AllocateS3Chunk(Draft& draft, Volatile& v, const proto::AllocateS3ChunkRequest& request,

@@ -207,6 +207,19 @@ TEST(Mds, CachesInWhichObjectsWaitAreKnownUntilNoneDoes) {
   EXPECT_EQ(updated.fs().waiting_cache_size(), 1);
   EXPECT_EQ(c.Change([&](Draft& d, Volatile&) { return UpdateFsInfo(d, update, &updated); }).code(),
             Code::kNotFound);
+
+  c.Begin(2);
+  c.Kill(1);
+  ASSERT_NE(c.Leader(), nullptr);
+  EXPECT_EQ(Info(c, "data").waiting_cache_size(), 1) << "and the MDS";
+  proto::DeleteFsInfoRequest end;
+  end.set_fs_name("data");
+  EXPECT_TRUE(c.Change([&](Draft& d, Volatile&) -> Status {
+                 CURVEFS_CHECK_OK(DeleteFsInfo(d, end));
+                 CURVEFS_CHECK_OK(EndFs(d, fs));
+                 EXPECT_TRUE(d.state().All<proto::WaitingCache>().empty());
+                 return Status();
+               }).ok());
 }
 
 }  // namespace

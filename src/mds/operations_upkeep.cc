@@ -58,6 +58,16 @@ std::vector<proto::Partition> ForgottenPartitions(const State& state,
   return found;
 }
 
+// As many as the draft has room for.
+template <typename Row>
+void RemoveSome(Draft& draft, const std::string& prefix) {
+  std::vector<Row> rows;
+  draft.state().ForEach<Row>(prefix, [&](const Row& row) {
+    if (draft.size() + rows.size() + 2 < kRowsAtOnce) rows.push_back(row);
+  });
+  for (const Row& row : rows) draft.Remove(row);
+}
+
 }  // namespace
 
 std::vector<std::pair<uint32_t, uint32_t>> PartitionsNeeded(const State& state) {
@@ -133,11 +143,8 @@ Status EndFs(Draft& draft, uint32_t id) {
     copysets.push_back(copyset);
   }
   for (const auto& copyset : copysets) DeleteCopyset(draft, copyset);
-  std::vector<proto::FsToken> tokens;
-  draft.state().ForEach<proto::FsToken>(TokenPrefix(id), [&](const proto::FsToken& token) {
-    if (draft.size() + tokens.size() + 2 < kRowsAtOnce) tokens.push_back(token);
-  });
-  for (const auto& token : tokens) draft.Remove(token);
+  RemoveSome<proto::FsToken>(draft, TokenPrefix(id));
+  RemoveSome<proto::WaitingCache>(draft, CacheKey(id, ""));
   if (draft.size() + 2 >= kRowsAtOnce) return {};
   if (const auto* counter = draft.state().Find<proto::Counter>(CounterKey(PartitionIds(id)))) {
     const proto::Counter row = *counter;

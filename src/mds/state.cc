@@ -54,6 +54,9 @@ std::string TokenPrefix(uint32_t fs) {
 std::string TokenKey(uint32_t fs, uint32_t token) {
   return TokenPrefix(fs) + Hex(token);
 }
+std::string CacheKey(uint32_t fs, const std::string& id) {
+  return "cache/" + Hex(fs) + "/" + id;
+}
 std::string CounterKey(const std::string& name) {
   return "counter/" + name;
 }
@@ -85,6 +88,7 @@ Status State::Load(const std::string& key, const std::string& value) {
   if (table == "partition") return LoadRow<proto::Partition>(key, value);
   if (table == "cluster") return LoadRow<proto::ClusterInfo>(key, value);
   if (table == "token") return LoadRow<proto::FsToken>(key, value);
+  if (table == "cache") return LoadRow<proto::WaitingCache>(key, value);
   if (table == "counter") return LoadRow<proto::Counter>(key, value);
   return {Code::kUnsupportedVersion, "the store's '" + key + "' is of a newer program"};
 }

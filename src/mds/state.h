@@ -37,6 +37,7 @@ std::string PartitionKey(uint32_t fs, uint32_t partition);
 std::string PartitionPrefix(uint32_t fs);
 std::string TokenKey(uint32_t fs, uint32_t token);
 std::string TokenPrefix(uint32_t fs);
+std::string CacheKey(uint32_t fs, const std::string& id);  // without an id: what all begin with
 std::string CounterKey(const std::string& name);
 inline constexpr const char* kClusterKey = "cluster/info";
 
@@ -66,6 +67,9 @@ inline std::string KeyOf(const proto::Partition& m) {
 }
 inline std::string KeyOf(const proto::FsToken& m) {
   return TokenKey(m.fs_id(), m.token_id());
+}
+inline std::string KeyOf(const proto::WaitingCache& m) {
+  return CacheKey(m.fs_id(), m.id());
 }
 inline std::string KeyOf(const proto::Counter& m) {
   return CounterKey(m.name());
@@ -108,7 +112,8 @@ class State {
 
   std::tuple<Table<proto::FsInfo>, Table<proto::Mountpoint>, Table<proto::Pool>, Table<proto::Zone>,
              Table<proto::Server>, Table<proto::Metaserver>, Table<proto::Copyset>, Table<proto::Partition>,
-             Table<proto::Counter>, Table<proto::ClusterInfo>, Table<proto::FsToken>>
+             Table<proto::Counter>, Table<proto::ClusterInfo>, Table<proto::FsToken>,
+             Table<proto::WaitingCache>>
       tables_;
 };
 

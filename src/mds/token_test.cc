@@ -108,34 +108,64 @@ TEST_F(TokenTest, AMountSpeaksForItselfAlone) {
   EXPECT_EQ(umount(writer->session_id(), "other"), Code::kOk) << "of a mount that died at the same place";
 }
 
-TEST_F(TokenTest, WhatItsMountsHaveWrittenIsLimited) {
-  for (const char* token : {"busy", "other"}) ASSERT_TRUE(Make(token).has_value());
-  proto::SetWaitingCachesRequest request;
-  request.set_fs_id(7);
-  request.set_session_id(Mount("/w", "busy")->session_id());
-  request.set_token("busy");
-  const auto add = [&] {
-    proto::WaitingCache* cache = request.add_cache();
-    cache->set_id(std::to_string(request.cache_size()));
-    cache->set_dir(std::string(4000, 'd'));
-  };
-  const auto say = [&](uint64_t round) {
-    request.mutable_cache(0)->set_round(round);
+class WrittenByMounts : public TokenTest {
+ protected:
+  WrittenByMounts() {
+    for (const char* token : {"busy", "other"}) EXPECT_TRUE(Make(token).has_value());
+    session_ = Mount("/w", "busy")->session_id();
+  }
+  // Of caches `first` and those after it.
+  Code Say(bool done, int first, int caches, uint64_t round, size_t path = 60) {
+    proto::SetWaitingCachesRequest request;
+    request.set_fs_id(7);
+    request.set_session_id(session_);
+    request.set_token("busy");
+    for (int i = first; i < first + caches; ++i) {
+      proto::WaitingCache* cache = done ? request.add_done() : request.add_cache();
+      cache->set_id(std::to_string(i));
+      cache->set_dir(std::string(path, 'd'));
+      cache->set_round(round);
+    }
     return Change([&](Draft& d) { return SetWaitingCaches(d, volatile_, request); }).code();
-  };
-  for (int i = 0; i < 100; ++i) add();
-  for (int i = 0; i < 100; ++i) ASSERT_EQ(say(1), Code::kOk) << "the same again writes nothing";
+  }
+
+  uint64_t session_ = 0;
+};
+
+TEST_F(WrittenByMounts, IsLimitedForEachToken) {
+  for (int i = 0; i < 100; ++i)
+    ASSERT_EQ(Say(false, 0, 60, 1, 4000), Code::kOk) << "the same again is nothing";
   uint64_t round = 2;
-  while (round < 100 && say(round) == Code::kOk) ++round;
-  EXPECT_EQ(say(round), Code::kUnavailable);
+  while (round < 100 && Say(false, 0, 60, round, 4000) == Code::kOk) ++round;
+  EXPECT_EQ(Say(false, 0, 60, round, 4000), Code::kUnavailable);
+  EXPECT_EQ(Mount("/x", "busy").error().code(), Code::kUnavailable);
   EXPECT_TRUE(Mount("/o", "other").has_value());
-  add();
-  EXPECT_EQ(say(round), Code::kOk) << "a new cache cannot wait";
-  EXPECT_EQ(say(++round), Code::kUnavailable);
+  EXPECT_EQ(Say(true, 0, 60, round), Code::kOk) << "to be done is never refused";
   ++now_;
-  EXPECT_EQ(say(round), Code::kOk);
-  for (int i = 0; i < 1000; ++i) request.add_done();
-  EXPECT_EQ(say(round), Code::kTooBig);
+  EXPECT_EQ(Say(false, 0, 60, round, 4000), Code::kOk);
+  EXPECT_EQ(Say(true, 0, 1000, round), Code::kTooBig);
+}
+
+TEST_F(WrittenByMounts, AsManyCachesAsThereMayBeStayBelowTheLimit) {
+  for (uint64_t round = 1; round <= 3; ++round, ++now_) {
+    for (int cache = 0; cache < 1000; ++cache) ASSERT_EQ(Say(false, cache, 1, round), Code::kOk);
+    EXPECT_LT(volatile_.written.begin()->second.bytes, 1 << 19) << "of 1 MiB a second";
+  }
+  EXPECT_EQ(Say(false, 1000, 1, 1), Code::kTooBig);
+}
+
+TEST_F(WrittenByMounts, CachesThatAnOlderMdsHasRecordedCount) {
+  const auto fs = [&] { return *state_.Find<proto::FsInfo>(FsKey(7)); };
+  proto::FsInfo old = fs();
+  for (const char* id : {"0", "1"}) old.add_waiting_cache()->set_id(id);
+  old.mutable_waiting_cache(1)->set_round(5);
+  ASSERT_TRUE(Change([&](Draft& d) { return d.Put(old), Status(); }).ok());
+  EXPECT_EQ(Say(false, 0, 2, 4), Code::kOk);
+  EXPECT_EQ(CountWaitingCaches(state_, fs()), 2u);
+  EXPECT_EQ(FindWaitingCache(state_, fs(), "0")->round(), 4u);
+  EXPECT_EQ(FindWaitingCache(state_, fs(), "1")->round(), 5u);
+  EXPECT_EQ(Say(true, 0, 2, 5), Code::kOk);
+  EXPECT_EQ(CountWaitingCaches(state_, fs()), 0u);
 }
 
 TEST_F(TokenTest, TheFirstTokenClosesTheFileSystem) {

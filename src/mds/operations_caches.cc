@@ -1,0 +1,82 @@
+// Cache directories in which objects wait for their upload (docs/adr/0018-write-back-in-a-cluster.md).
+#include <algorithm>
+#include <utility>
+
+#include "mds/operations.h"
+
+namespace curvefs::mds {
+namespace {
+
+constexpr size_t kMostCaches = 1000;  // of a file system
+constexpr int kMostAtOnce = 64;       // of a mount
+constexpr size_t kMaxId = 64;
+
+Status CheckAllKnowCaches(const State& state, uint32_t fs) {
+  std::string older;
+  state.ForEach<proto::Mountpoint>(MountPrefix(fs), [&](const proto::Mountpoint& m) {
+    if (m.data_level() < kKnowsWaitingCaches) older = m.host() + ":" + m.mount_dir();
+  });
+  if (older.empty()) return {};
+  return {Code::kBusy, "the mount at " + older +
+                           " is of an older curvefs, and would take what waits on a cache disk for lost"};
+}
+
+}  // namespace
+
+const proto::WaitingCache* FindWaitingCache(const State& state, const proto::FsInfo& fs,
+                                            const std::string& id) {
+  const auto old = std::ranges::find(fs.waiting_cache(), id, &proto::WaitingCache::id);
+  return old != fs.waiting_cache().end() ? &*old : state.Find<proto::WaitingCache>(CacheKey(fs.fs_id(), id));
+}
+
+size_t CountWaitingCaches(const State& state, const proto::FsInfo& fs) {
+  auto count = static_cast<size_t>(fs.waiting_cache_size());
+  state.ForEach<proto::WaitingCache>(CacheKey(fs.fs_id(), ""), [&](const auto&) { ++count; });
+  return count;
+}
+
+void DropWaitingCache(Draft& draft, proto::FsInfo* fs, const std::string& id) {
+  auto& old = *fs->mutable_waiting_cache();
+  if (const auto it = std::ranges::find(old, id, &proto::WaitingCache::id); it != old.end()) {
+    old.erase(it);
+  } else if (const auto* row = draft.state().Find<proto::WaitingCache>(CacheKey(fs->fs_id(), id))) {
+    draft.Remove(proto::WaitingCache(*row));
+  }
+}
+
+Status SetWaitingCaches(Draft& draft, Volatile& v, const proto::SetWaitingCachesRequest& request) {
+  if (request.cache_size() + request.done_size() > kMostAtOnce)
+    return {Code::kTooBig, "a mount has 64 cache directories at most"};
+  const State& state = draft.state();
+  const proto::FsInfo* found = state.Find<proto::FsInfo>(FsKey(request.fs_id()));
+  if (found == nullptr) return {Code::kNotFound, "there is no such file system"};
+  const auto* mount = state.Find<proto::Mountpoint>(MountKey(request.fs_id(), request.session_id()));
+  if (mount == nullptr) return {Code::kFenced, "there is no such mount, or no more"};
+  CURVEFS_CHECK_OK(CheckMountToken(state, *found, *mount, request.token()));
+  const auto* token = state.Find<proto::FsToken>(TokenKey(request.fs_id(), mount->token_id()));
+  if (token != nullptr && token->read_only()) return {Code::kNotPermitted, "the token allows to read only"};
+  if (request.cache_size() > 0) CURVEFS_CHECK_OK(CheckAllKnowCaches(state, request.fs_id()));
+
+  proto::FsInfo fs = *found;
+  for (const proto::WaitingCache& cache : request.done()) {
+    const auto* known = FindWaitingCache(state, fs, cache.id());
+    if (known != nullptr && known->round() <= cache.round()) DropWaitingCache(draft, &fs, cache.id());
+  }
+  for (proto::WaitingCache cache : request.cache()) {
+    if (cache.id().empty() || cache.id().size() > kMaxId ||
+        cache.host().size() + cache.dir().size() > kMaxText)
+      return {Code::kInvalid, "a cache directory has an id, a host and a path"};
+    const auto* known = FindWaitingCache(state, fs, cache.id());
+    if (known != nullptr && known->round() > cache.round()) continue;                       // a late request
+    if (known != nullptr && known->fs_id() == 0) DropWaitingCache(draft, &fs, cache.id());  // from `fs`
+    cache.set_fs_id(fs.fs_id());
+    draft.Put(std::move(cache));
+  }
+  if (CountWaitingCaches(state, fs) > kMostCaches)
+    return {Code::kTooBig, "too many cache disks with objects that wait"};
+  draft.Put(std::move(fs));
+  // A record that stayed would keep all freed objects; and no more can go than have come.
+  return draft.size() == 0 || request.cache_size() == 0 ? Status() : CheckRate(v, *mount, draft.bytes());
+}
+
+}  // namespace curvefs::mds
