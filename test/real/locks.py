@@ -390,12 +390,12 @@ os.close(fd)
     mounts = [A] * 8 + [B] * 8
     workers = [run(code, f"{m}/crowd") for m in mounts]
     for w in workers: w.stdout.readline()
-    before = counter_at(A, "meta_calls")
+    before = counter_at(A, "data_flushes")
     for w in workers: w.stdin.close()
     assert all(w.wait(180) == 0 for w in workers)
-    calls = counter_at(A, "meta_calls") - before
+    stores = counter_at(A, "data_flushes") - before
     assert os.stat(f"{B}/crowd").st_size == 16 * 500 * 5
-    assert calls < 2 * 8 * 500, f"{calls} requests for {8 * 500} appends"  # three each if none is gathered
+    assert stores < 3000, f"{stores} stores for {8 * 500} appends"  # some 200; more on a busy machine
 
 
 def sqlite_from_both_sides():

@@ -122,23 +122,21 @@ bool Vfs::ReleaseLocks(InodeId inode, uint64_t owner) {
 }
 
 // Appends are gathered only in a burst, never under a lock (they must not outlive it), and only where the
-// object store cannot make them fail. A writer whom the kernel keeps waiting for another's append to the same
-// file has not paused: or two that hold each other up would never be found to be in a hurry.
+// object store cannot make them fail. The burst is the file's: writers who wait for each other in the kernel
+// would each seem to pause.
 Status Vfs::Core::AppendShared(InodeId id, OpenFile* file, const BufferSlice& bytes, bool synced) {
   constexpr Duration kInARow = std::chrono::milliseconds(2);  // from the end of one to the next
   constexpr uint64_t kGatheredFrom = 16;
   if (file == nullptr || !options.gather_appends)
     return appender.Append(id, bytes, /*gather=*/false, nullptr);
-  const SteadyTime begun = clock.Steady();
-  if (synced || begun - refs.AppendTime(id) - file->appended.load() > kInARow) file->appends = 0;
+  const auto burst = refs.BurstOf(id);
+  const uint64_t in_a_row = clock.Steady() - burst.ended > kInARow ? 1 : burst.appends + 1;
   const bool gather =
-      ++file->appends > kGatheredFrom && file->refused == Code::kOk &&
+      ++file->appends > kGatheredFrom && in_a_row > kGatheredFrom && !synced && file->refused == Code::kOk &&
       data.MayStage(Appender::kMostGathered) &&
       !meta.HoldsLock(id, [](const meta::FileLock& held) { return held.kind != meta::LockKind::kAppend; });
   const Status s = appender.Append(id, bytes, gather, &file->gap);
-  const SteadyTime ended = clock.Steady();
-  const Duration appending = refs.AppendTime(id, ended - begun);
-  file->appended = s.ok() ? ended - appending : SteadyTime();
+  refs.SetBurst(id, {.appends = s.ok() ? in_a_row : 0, .ended = clock.Steady()});
   return s;
 }
 

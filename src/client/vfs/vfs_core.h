@@ -79,12 +79,21 @@ class InodeRefs {
     if (!stream) stream = std::make_shared<data::ReadStream>();
     return stream;
   }
-  // How long appends to it have taken since it is open, with one that took `more`.
-  Duration AppendTime(InodeId inode, Duration more = {}) {
+  // Appends to a file in a row, by whichever handles. Forgotten with the last of them.
+  struct Burst {
+    uint64_t appends = 0;
+    SteadyTime ended{};  // the last
+  };
+  Burst BurstOf(InodeId inode) {
     Shard& s = shard(inode);
     MutexLock lock(s.mu);
-    if (auto it = s.refs.find(inode); it == s.refs.end() || it->second.opens == 0) return {};
-    return s.append_times[inode] += more;
+    const auto it = s.bursts.find(inode);
+    return it == s.bursts.end() ? Burst() : it->second;
+  }
+  void SetBurst(InodeId inode, const Burst& burst) {
+    Shard& s = shard(inode);
+    MutexLock lock(s.mu);
+    if (auto it = s.refs.find(inode); it != s.refs.end() && it->second.opens > 0) s.bursts[inode] = burst;
   }
   size_t size() {
     size_t n = 0;
@@ -106,7 +115,7 @@ class InodeRefs {
     Mutex mu;
     absl::flat_hash_map<InodeId, Ref> refs CURVEFS_GUARDED_BY(mu);
     absl::flat_hash_map<InodeId, std::shared_ptr<data::ReadStream>> streams CURVEFS_GUARDED_BY(mu);
-    absl::flat_hash_map<InodeId, Duration> append_times CURVEFS_GUARDED_BY(mu);
+    absl::flat_hash_map<InodeId, Burst> bursts CURVEFS_GUARDED_BY(mu);
   };
   template <typename F>
   bool Drop(InodeId inode, F&& f) {
@@ -117,7 +126,7 @@ class InodeRefs {
     f(it->second);
     if (it->second.opens == 0) {
       s.streams.erase(inode);
-      s.append_times.erase(inode);
+      s.bursts.erase(inode);
     }
     if (it->second.lookups > 0 || it->second.opens > 0) return false;
     bool orphan = it->second.orphan;
@@ -136,8 +145,7 @@ struct OpenFile {
   std::atomic<Code> gap = Code::kOk;      // the same of appends, until that or the next one has
   std::atomic<SteadyTime> plain_until{};  // it had no capabilities lately
   std::atomic<bool> cut = false;  // the file was emptied when it was opened: its new content follows soon
-  std::atomic<SteadyTime> appended{};  // last, less the file's AppendTime
-  std::atomic<uint64_t> appends = 0;   // in a row
+  std::atomic<uint64_t> appends = 0;
 };
 
 // The open handles. Numbers are never used twice.
