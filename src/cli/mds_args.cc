@@ -1,5 +1,7 @@
 #include "cli/mds_args.h"
 
+#include <CLI/CLI.hpp>
+#include <cstdio>
 #include <cstdlib>
 #include <tuple>
 
