@@ -114,6 +114,10 @@ constexpr auto kKnobs = std::to_array<Knob>({
      "Else, "
      "while this mount is the only one that uses the file system, a moment later, many files together, "
      "and before others look (docs/SEMANTICS.md)."},
+    {"direct-io", KnobKind::kSwitch, &MountConfig::direct_io, 0, 0, "",
+     "Of a cluster's file system: reads and writes pass by the kernel's page cache, as with O_DIRECT but of "
+     "any size. For programs that read, without a lock, files whose length others change. Small reads are "
+     "much slower; shared mappings need Linux 6.6 (docs/SEMANTICS.md)."},
     {"upload-wait", KnobKind::kDuration, &MountConfig::upload_wait, 0, 86'400'000, "",
      "Of a cluster's file system: how long a read waits for data that another mount, with --writeback, has "
      "not "

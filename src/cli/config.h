@@ -50,6 +50,7 @@ struct MountConfig {
   bool early_answers = false;
   bool write_lease = false;
   bool store_at_close = false;
+  bool direct_io = false;
   Duration upload_wait = std::chrono::seconds(60);
   Duration attr_cache = Duration(), entry_cache = Duration();
   std::string tls_ca, tls_cert, tls_key, token_file;

@@ -30,6 +30,7 @@
 #include "cli/values.h"
 #include "fuse/init.h"
 #include "fuse/session.h"
+#include "proto/shared_numbers.h"
 
 namespace curvefs::cli {
 namespace {
@@ -56,6 +57,11 @@ Status CheckCacheDirs(const MountRequest& r) {
   const std::vector<std::string> dirs = CacheDirs(r.config);
   if (dirs.empty() && r.config.writeback)
     return {Code::kInvalid, "--writeback needs a disk to write to: give --cache-dir as well"};
+  if (!r.cluster.empty() && r.config.writeback && dirs.size() > proto::kMostCacheDirs) {
+    return {Code::kInvalid, "--cache-dir names " + std::to_string(dirs.size()) +
+                                " directories; with --writeback a cluster takes " +
+                                std::to_string(proto::kMostCacheDirs) + " at most"};
+  }
   for (size_t i = 0; i < dirs.size(); ++i) {
     if (std::find(dirs.begin(), dirs.begin() + static_cast<ptrdiff_t>(i), dirs[i]) !=
         dirs.begin() + static_cast<ptrdiff_t>(i))
@@ -127,8 +133,9 @@ Status CheckClusterKnobs(const MountRequest& r) {
 
 // And those that say how to reach a cluster.
 Status CheckStandaloneKnobs(const MountRequest& r) {
-  for (const char* knob : {"cluster", "timeout", "tls-ca", "tls-cert", "tls-key", "token-file", "attr-cache",
-                           "entry-cache", "early-answers", "write-lease", "store-at-close", "upload-wait"}) {
+  for (const char* knob :
+       {"cluster", "timeout", "tls-ca", "tls-cert", "tls-key", "token-file", "attr-cache", "entry-cache",
+        "early-answers", "write-lease", "store-at-close", "direct-io", "upload-wait"}) {
     if (r.config.is_given(knob))
       return {Code::kInvalid,
               std::string("--") + knob +
@@ -376,6 +383,7 @@ Status ServeCluster(const MountRequest& r, EarlyMessages& early, const Listeners
   options.write_lease = r.config.write_lease;
   options.keep_back = !r.config.store_at_close && !r.config.early_answers &&
                       (r.config.kernel_flags & (MS_SYNCHRONOUS | MS_DIRSYNC)) == 0;
+  options.vfs.direct_io = r.config.direct_io;
   options.cache.elsewhere_patience = r.config.upload_wait;
   // The others are watched for until the end (SignalWatch).
   options.draining = Draining(listeners.umount, NoWaitSignal());

@@ -4,6 +4,7 @@
 #include <gtest/gtest.h>
 
 #include <algorithm>
+#include <atomic>
 #include <chrono>
 #include <functional>
 #include <string>
@@ -53,6 +54,27 @@ std::string Read(Standalone& fs, const std::string& name) {
   std::string out(TotalSize(*bytes), '\0');
   CopyOut(*bytes, out.data());
   return out;
+}
+
+// As with O_DIRECT, where the kernel keeps nothing apart.
+TEST(Standalone, WhoReadsWhileAFileIsCutGetsNoZeros) {
+  SimDisk disk;
+  const auto fs = Open(disk).value();
+  client::Vfs& vfs = fs->vfs();
+  const auto file = vfs.Create(kRoot, kRootInode, "f", 0644, O_RDWR).value();
+  const InodeId id = file.entry.inode.id;
+  std::atomic<bool> done = false;
+  std::jthread writer([&] {
+    for (int i = 0; i < 20'000; ++i) {
+      EXPECT_TRUE(vfs.Write(id, file.opened.handle, 0, BufferSlice::CopyOf("content"), {.sync = i % 2 == 0}));
+      EXPECT_TRUE(vfs.SetAttributes(kRoot, id, {.what = client::SetAttr::kSize}));
+    }
+    done = true;
+  });
+  int zeros = 0;
+  while (!done)
+    zeros += std::ranges::any_of(vfs.Read(id, file.opened.handle, 0, 100).value(), &BufferSlice::is_zero);
+  EXPECT_EQ(zeros, 0);
 }
 
 TEST(Standalone, MakesAFileSystemAndFindsItAgain) {

@@ -106,7 +106,7 @@ void DropWaitingCache(Draft& draft, proto::FsInfo* fs,
                       const std::string& id);  // `fs` is to be put afterwards
 // Counts what a mount has written: etcd keeps every version of a row for minutes, and stops for all when it
 // has 2 GiB. kUnavailable: the mounts with that token have had too much lately.
-Status CheckRate(Volatile& v, const proto::Mountpoint& mount, size_t bytes);
+Status CheckRate(Volatile& v, const proto::Mountpoint& mount, size_t rows, size_t bytes);
 Status AllocateS3Chunk(Draft& draft, Volatile& v, const proto::AllocateS3ChunkRequest& request,
                        proto::AllocateS3ChunkResponse* response);
 

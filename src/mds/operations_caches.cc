@@ -3,13 +3,12 @@
 #include <utility>
 
 #include "mds/operations.h"
+#include "proto/shared_numbers.h"
 
 namespace curvefs::mds {
 namespace {
 
 constexpr size_t kMostCaches = 1000;  // of a file system
-constexpr int kMostAtOnce = 64;       // of a mount
-constexpr size_t kMaxId = 64;
 
 Status CheckAllKnowCaches(const State& state, uint32_t fs) {
   std::string older;
@@ -45,7 +44,7 @@ void DropWaitingCache(Draft& draft, proto::FsInfo* fs, const std::string& id) {
 }
 
 Status SetWaitingCaches(Draft& draft, Volatile& v, const proto::SetWaitingCachesRequest& request) {
-  if (request.cache_size() + request.done_size() > kMostAtOnce)
+  if (std::cmp_greater(request.cache_size() + request.done_size(), proto::kMostCacheDirs))
     return {Code::kTooBig, "a mount has 64 cache directories at most"};
   const State& state = draft.state();
   const proto::FsInfo* found = state.Find<proto::FsInfo>(FsKey(request.fs_id()));
@@ -63,7 +62,7 @@ Status SetWaitingCaches(Draft& draft, Volatile& v, const proto::SetWaitingCaches
     if (known != nullptr && known->round() <= cache.round()) DropWaitingCache(draft, &fs, cache.id());
   }
   for (proto::WaitingCache cache : request.cache()) {
-    if (cache.id().empty() || cache.id().size() > kMaxId ||
+    if (cache.id().empty() || cache.id().size() > proto::kMaxCacheIdBytes ||
         cache.host().size() + cache.dir().size() > kMaxText)
       return {Code::kInvalid, "a cache directory has an id, a host and a path"};
     const auto* known = FindWaitingCache(state, fs, cache.id());
@@ -76,7 +75,7 @@ Status SetWaitingCaches(Draft& draft, Volatile& v, const proto::SetWaitingCaches
     return {Code::kTooBig, "too many cache disks with objects that wait"};
   draft.Put(std::move(fs));
   // A record that stayed would keep all freed objects; and no more can go than have come.
-  return draft.size() == 0 || request.cache_size() == 0 ? Status() : CheckRate(v, *mount, draft.bytes());
+  return request.cache_size() == 0 ? Status() : CheckRate(v, *mount, draft.size(), draft.bytes());
 }
 
 }  // namespace curvefs::mds

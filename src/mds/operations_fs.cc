@@ -228,7 +228,7 @@ Status MountFs(Draft& draft, Volatile& v, const proto::MountFsRequest& request,
   mount.set_client_uuid(request.client_uuid());
   mount.set_token_id(token_id);
   mount.set_data_level(request.data_level());
-  CURVEFS_CHECK_OK(CheckRate(v, mount, mount.ByteSizeLong()));
+  CURVEFS_CHECK_OK(CheckRate(v, mount, 1, mount.ByteSizeLong()));
   response->set_session_id(mount.session_id());
   draft.Put(std::move(mount));
   FillForMount(draft.state(), *fs, response->mutable_fs());
@@ -320,14 +320,15 @@ Status DeleteFsInfo(Draft& draft, const proto::DeleteFsInfoRequest& request) {
   return {};
 }
 
-Status CheckRate(Volatile& v, const proto::Mountpoint& mount, size_t bytes) {
+Status CheckRate(Volatile& v, const proto::Mountpoint& mount, size_t rows, size_t bytes) {
+  if (rows == 0) return {};
   constexpr int64_t kPerSecond = 1 << 20, kBurst = 16 << 20, kOfAnyRow = 256;
   Volatile::Written& written = v.written[{mount.fs_id(), mount.token_id()}];
   const int64_t now = v.now_s(), passed = std::max<int64_t>(now - std::exchange(written.at_s, now), 0);
   written.bytes = std::max<int64_t>(written.bytes - passed * kPerSecond, 0);
   if (written.bytes > kBurst)
     return {Code::kUnavailable, "the mounts of this file system change its records too fast; try again"};
-  written.bytes += static_cast<int64_t>(bytes) + kOfAnyRow;
+  written.bytes += static_cast<int64_t>(bytes) + static_cast<int64_t>(rows) * kOfAnyRow;
   return {};
 }
 

@@ -146,6 +146,12 @@ TEST_F(WrittenByMounts, IsLimitedForEachToken) {
   EXPECT_EQ(Say(true, 0, 1000, round), Code::kTooBig);
 }
 
+TEST_F(WrittenByMounts, EachRowCountsHoweverSmall) {
+  uint64_t round = 1;
+  while (round < 2000 && Say(false, 0, 64, round, 0) == Code::kOk) ++round;
+  EXPECT_LT(round * 64, 70'000u) << "16 MiB, at what etcd keeps of a row";
+}
+
 TEST_F(WrittenByMounts, AsManyCachesAsThereMayBeStayBelowTheLimit) {
   for (uint64_t round = 1; round <= 3; ++round, ++now_) {
     for (int cache = 0; cache < 1000; ++cache) ASSERT_EQ(Say(false, cache, 1, round), Code::kOk);

@@ -1,6 +1,7 @@
 // Numbers on which processes of different kinds agree.
 #pragma once
 
+#include <cstddef>
 #include <cstdint>
 
 namespace curvefs::proto {
@@ -12,5 +13,9 @@ inline constexpr uint64_t kFirstChunkOfMds = uint64_t{1} << 62;
 // Terms of office of an MDS are counted from 1. Whoever says one from here on is mistaken, and must not make
 // others refuse every MDS that comes.
 inline constexpr uint64_t kMostPlausibleOffice = uint64_t{1} << 62;
+
+// Cache directories of a mount: it tells the MDS of all in one request (SetWaitingCaches).
+inline constexpr size_t kMostCacheDirs = 64;
+inline constexpr size_t kMaxCacheIdBytes = 64;
 
 }  // namespace curvefs::proto

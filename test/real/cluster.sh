@@ -1,6 +1,6 @@
 #!/bin/sh
 # cluster.sh [--curvefs BIN] [--work DIR] [--keep] [PART...]: a file system whose metadata are on three metaservers, mounted
-# twice. Parts: shared power locks unstored failover away silent posix; without one all but posix. Leaves nothing mounted or running.
+# twice. Parts: shared power locks direct unstored failover away silent posix; without one all but posix. Leaves nothing mounted or running.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../.." && pwd)
@@ -16,7 +16,7 @@ while [ $# -gt 0 ]; do
   esac
   shift
 done
-[ -n "$parts" ] || parts="shared power locks unstored failover away silent"
+[ -n "$parts" ] || parts="shared power locks direct unstored failover away silent"
 bin=$(dirname "$curvefs")
 server=$bin/curvefs-metaserver
 for p in "$curvefs" "$server"; do [ -x "$p" ] || { echo "cluster: no $p; build it" >&2; exit 2; }; done
@@ -309,6 +309,14 @@ os.pwrite(ours, b"anew", 0)
 fcntl.flock(ours, fcntl.LOCK_UN)
 assert open(f"{sys.argv[2]}/guarded").read() == "anew"
 P
+}
+
+part_direct() { # with --direct-io
+  again() { for n in 1 2; do detach $n; attach $n; done; }
+  export CURVEFS_DIRECT_IO=true; again
+  for check in changing_length one_page one_file; do python3 "$here/$check.py" "$mnt" "$other" || fail "see above"; done
+  rm "$mnt/one_page"
+  unset CURVEFS_DIRECT_IO; again
 }
 
 part_posix() { # the conformance suite, on one of the two

@@ -5,13 +5,13 @@
 #include <utility>
 
 #include "base/log.h"
+#include "proto/shared_numbers.h"
 
 namespace curvefs::client {
 namespace {
 
 constexpr Duration kPatience = std::chrono::seconds(4);  // somebody waits for what is asked
 constexpr Duration kRefusal = std::chrono::seconds(20);
-constexpr size_t kMaxId = 64;
 
 std::string NewId() {
   std::random_device device;
@@ -37,7 +37,7 @@ Result<std::unique_ptr<WaitingCaches>> WaitingCaches::Open(Disk& disk, const pro
                                            .silence = kPatience}));
   const MutexLock lock(caches->mu_);
   for (const std::string& dir : caches->options_.dirs) {
-    auto id = disk.ReadWholeFile(caches->IdPath(dir), kMaxId);
+    auto id = disk.ReadWholeFile(caches->IdPath(dir), proto::kMaxCacheIdBytes);
     if (!id && id.error().code() == Code::kNotFound) continue;
     if (!id) return Fail(id.error());
     Known& known = caches->known_[dir] = {*id, FirstRound()};

@@ -14,6 +14,8 @@ namespace {
 
 // A long range is changed in steps, so that no single change of the metadata grows with it.
 constexpr uint64_t kChangeStep = kChunkSize;
+// Of a range with a hole, in a file that changes all the time; a hole alone costs no request to the store.
+constexpr int kMostReads = 8, kMostReadsOfHole = 100;
 constexpr uint64_t kMaxCopy = uint64_t{1} << 30;                    // bytes in one CopyFileRange
 constexpr Duration kStoredWithin = std::chrono::milliseconds(100);  // of closing, if nobody looks before
 constexpr uint64_t kMostKeptBack = 64 << 20;  // bytes of closed files that others do not look at yet
@@ -119,15 +121,24 @@ Result<BufferList> Vfs::Read(InodeId id, HandleId handle, uint64_t offset, size_
     return part.empty() ? BufferList() : BufferList{BufferSlice::CopyOf(part)};
   }
   if (c.meta.shared()) c.pages.Fetched(id, n);
-  const Core::Dirty dirty = c.DirtyOf(id);
-  CURVEFS_TRY(meta::Inode inode, c.meta.GetInode(id));
-  if (inode.is_dir()) return Fail(Code::kIsDirectory);
-  c.ApplyDirty(&inode, dirty);
-  auto file = c.files.Find(handle);
-  if (file && (file->flags & (O_ACCMODE | O_NOATIME)) == O_RDWR) c.Accessed(inode);  // see Open
-  CURVEFS_TRY(BufferList data, c.data.Read(id, offset, n, inode.length, c.refs.StreamOf(id).get()));
-  c.bytes_read.fetch_add(TotalSize(data), std::memory_order_relaxed);
-  return data;
+  const auto file = c.files.Find(handle);
+  for (int attempt = 1;; ++attempt) {
+    const uint64_t cuts = c.CutsOf(id);
+    const Core::Dirty dirty = c.DirtyOf(id);
+    CURVEFS_TRY(meta::Inode inode, c.meta.GetInode(id));
+    if (inode.is_dir()) return Fail(Code::kIsDirectory);
+    c.ApplyDirty(&inode, dirty);
+    if (file && (file->flags & (O_ACCMODE | O_NOATIME)) == O_RDWR) c.Accessed(inode);  // see Open
+    CURVEFS_TRY(BufferList data, c.data.Read(id, offset, n, inode.length, c.refs.StreamOf(id).get()));
+    // Length and content are looked up one after the other: what was cut off in between looks like a hole.
+    const auto holes = std::ranges::count_if(data, &BufferSlice::is_zero);
+    if (holes > 0 && attempt < (holes == std::ssize(data) ? kMostReadsOfHole : kMostReads)) {
+      CURVEFS_TRY(const meta::Inode now, c.meta.GetInode(id));
+      if (c.CutsOf(id) != cuts || (now.version != inode.version && data.back().is_zero())) continue;
+    }
+    c.bytes_read.fetch_add(TotalSize(data), std::memory_order_relaxed);
+    return data;
+  }
 }
 
 Status Vfs::Control(InodeId id, HandleId handle, std::string_view part) {

@@ -133,6 +133,7 @@ struct VfsOptions {
   bool store_close = false;  // what was written is stored, so that other mounts see it, when close returns
   KeptBack* kept_back = nullptr;  // with store_close: which files may wait. Null: none
   bool gather_appends = false;    // where others append too: those of a burst are stored together
+  bool direct_io = false;         // where others write too: read(2) and write(2) pass by the kernel's pages
   // The kernel keeps written pages, and tells the times of writing when it stores them. Otherwise a write
   // sets them.
   bool kernel_times = true;

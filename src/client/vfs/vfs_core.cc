@@ -344,6 +344,7 @@ Result<meta::Inode> Vfs::Core::Truncate(meta::SetAttrRequest request) {
   // What stays of what was written goes first: the new length would show zeros if that were lost.
   if (size > 0 && data.DirtyEnd(request.inode) > 0) (void)FlushFirst(request.inode);
   const Status cut = data.Change(request.inode, size, ~uint64_t{0}, [&]() -> Status {
+    ++CutsOf(request.inode);
     const auto waiting = late.GetWaiting(request.inode);
     if (waiting) {
       const auto mtime = request.mtime;  // the length changes the time anew
@@ -436,7 +437,7 @@ Result<Opened> Vfs::Core::MakeOpened(InodeId inode, int flags) {
   Opened opened;
   opened.handle = files.Add(inode, flags, meta.Lost());
   // Where another mount appends too, only we know where the bytes go, not the kernel's pages.
-  opened.direct = meta.shared() && (flags & O_APPEND) != 0;
+  opened.direct = meta.shared() && (options.direct_io || (flags & O_APPEND) != 0);
   return opened;
 }
 
