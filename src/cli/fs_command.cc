@@ -101,8 +101,7 @@ void Print(const FsArgs& args, const proto::FsInfo& fs) {
   if (fs.has_s3_read_keys()) std::printf("S3 keys     handed to mounts with a read-only token\n");
   if (fs.require_token()) std::printf("token       needed to mount it\n");
   for (const auto& m : fs.mountpoints())
-    std::printf("  %s:%s (session %llu)\n", AsText(m.host()).c_str(), AsText(m.mount_dir()).c_str(),
-                static_cast<unsigned long long>(m.session_id()));
+    std::printf("  %s (session %llu)\n", PlaceOf(m).c_str(), static_cast<unsigned long long>(m.session_id()));
   for (const auto& c : fs.waiting_cache())
     std::printf("uploads wait in %s of %s (cache %s)\n", AsText(c.dir()).c_str(), AsText(c.host()).c_str(),
                 AsText(c.id()).c_str());
@@ -317,14 +316,15 @@ Result<std::string> GivenToken() {
   return token;
 }
 
-Status EndLostMount(client::MdsClient& mds, const std::string& fs, const std::string& place) {
-  const size_t colon = place.find(":/");
-  if (colon == 0 || colon == place.npos)
-    return {Code::kInvalid, "--lost-mount HOST:DIR: '" + place + "'; 'curvefs fs info' shows them"};
+Status EndLostMount(client::MdsClient& mds, const proto::FsInfo& fs, const std::string& place) {
+  const auto lost = std::ranges::find(fs.mountpoints(), place, &PlaceOf);
+  if (lost == fs.mountpoints().end())
+    return {Code::kNotFound, "--lost-mount HOST:DIR: there is no mount '" + place + "'; 'curvefs fs info " +
+                                 fs.fs_name() + "' shows them"};
   proto::UmountFsRequest request;
-  request.set_fs_name(fs);
-  request.set_host(place.substr(0, colon));
-  request.set_mount_dir(place.substr(colon + 1));
+  request.set_fs_name(fs.fs_name());
+  request.set_host(lost->host());
+  request.set_mount_dir(lost->mount_dir());
   CURVEFS_TRY(*request.mutable_token(), GivenToken());
   const auto ended = mds.Call<proto::UmountFsResponse>("MdsService/UmountFs", request);
   return ended ? Status() : ended.error();
@@ -397,7 +397,7 @@ Status Update(const FsArgs& args) {
   for (const std::string& id : args.lost_cache) request.add_lost_cache(id);
   CURVEFS_TRY(auto mds, ConnectMds(args.mds));
   CURVEFS_TRY(proto::FsInfo fs, FindFs(*mds, args.name));
-  for (const std::string& place : args.lost_mount) CURVEFS_CHECK_OK(EndLostMount(*mds, args.name, place));
+  for (const std::string& place : args.lost_mount) CURVEFS_CHECK_OK(EndLostMount(*mds, fs, place));
   CURVEFS_TRY(const auto updated, mds->Call<proto::UpdateFsInfoResponse>("MdsService/UpdateFsInfo", request));
   CURVEFS_TRY(fs, AwaitReady(args, *mds, updated.fs()));
   if (limits) CURVEFS_CHECK_OK(ApplyLimits(args, *mds, fs));

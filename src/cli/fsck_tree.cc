@@ -13,7 +13,7 @@ namespace {
 constexpr std::string_view kLostAndFoundName = "lost+found";
 
 std::string Printable(std::string_view name) {
-  return IsPlainUtf8(name) ? "'" + std::string(name) + "'" : "base64 " + ToBase64(name);
+  return "'" + AsText(name) + "'";
 }
 
 }  // namespace

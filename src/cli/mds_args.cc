@@ -80,14 +80,18 @@ Result<proto::FsInfo> FindFs(client::MdsClient& mds, const std::string& name) {
               "there is no file system '" + name + "'; 'curvefs fs list' shows those that there are");
 }
 
+std::string PlaceOf(const proto::Mountpoint& mount) {
+  return AsText(mount.host()) + ":" + AsText(mount.mount_dir());
+}
+
 std::string MountsOf(const proto::FsInfo& fs) {
   std::string where;
   for (const auto& m : fs.mountpoints()) {
-    const std::string place = AsText(m.host()) + ":" + AsText(m.mount_dir());
+    const std::string place = PlaceOf(m);
     where += (where.empty() ? "" : ", ") + place;
     if (m.client_uuid().empty())
       where += " by another program: if that has gone, 'curvefs fs update " + fs.fs_name() +
-               " --lost-mount " + place + "'";
+               " --lost-mount HOST:DIR'";
   }
   return where;
 }

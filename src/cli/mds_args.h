@@ -51,6 +51,8 @@ Status ListCopysetsOfMds(const MdsArgs& args);
 
 // The file system of this name, not one that is being deleted. kNotFound, with what to do.
 Result<proto::FsInfo> FindFs(client::MdsClient& mds, const std::string& name);
+// "HOST:DIR", as it is shown, and as --lost-mount takes it.
+std::string PlaceOf(const proto::Mountpoint& mount);
 // Where it is mounted, as the MDS knows: "HOST:DIR, …".
 std::string MountsOf(const proto::FsInfo& fs);
 inline constexpr char kDeadMounts[] = "The record of a mount that died goes by itself after its session time";
