@@ -1,8 +1,9 @@
 #!/bin/sh
-# partitions.sh [--curvefs BIN] [--work DIR] [--keep] [storm|trash|grow|four|lost|posix]...: a file system with three partitions on three copysets (`curvefs cluster up`), mounted
-# twice; storm: renames, links and removes between its partitions from both, while one mount and a leader are killed; trash: what is deleted, by partition;
+# partitions.sh [--curvefs BIN] [--work DIR] [--keep] [topology|storm|trash|grow|four|lost|retire|posix]...: a file system with three partitions on three copysets (`curvefs cluster up`), mounted
+# twice; topology: its parts are made and deleted; storm: renames, links and removes between its partitions from both, while one mount and a leader are killed; trash: what is deleted, by partition;
 # grow: one partition becomes several, and more as they fill up; four: real programs on four mounts at once;
-# lost: three of six metaservers are lost for good, one after the other, under load; posix: the conformance suite, with its directories spread over the partitions. All but those two by default. Leaves nothing mounted or running.
+# lost: three of six metaservers are lost for good, one after the other, under load; retire: three of six are emptied at once, under load, and deleted;
+# posix: the conformance suite, with its directories spread over the partitions. All but the last three by default; lost and retire each alone. Leaves nothing mounted or running.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../.." && pwd)
@@ -13,8 +14,8 @@ while [ $# -gt 0 ]; do
   --curvefs) curvefs=$2; shift ;;
   --work) base=$2; shift ;;
   --keep) keep=1 ;;
-  storm | trash | grow | four | lost | posix) parts="$parts $1" ;;
-  *) sed -n '2,5s/^# //p' "$0" >&2; exit 2 ;;
+  topology | storm | trash | grow | four | lost | retire | posix) parts="$parts $1" ;;
+  *) sed -n '2,6s/^# //p' "$0" >&2; exit 2 ;;
   esac
   shift
 done
@@ -59,7 +60,7 @@ leader_of() {
 storm="python3 $here/partitions_storm.py"
 
 part=up
-case $parts in *lost*) metaservers=6 ;; *) metaservers=3 ;; esac
+case $parts in *lost* | *retire*) metaservers=6 ;; *) metaservers=3 ;; esac
 "$curvefs" cluster up --etcd 1 --mds 1 --metaservers $metaservers "$dir" >"$base/up" || { cat "$base/up"; exit 1; }
 mds=$("$curvefs" cluster status --json "$dir" | json "d['mds']")
 CURVEFS_MDS=$mds; export CURVEFS_MDS
@@ -232,6 +233,58 @@ part_lost() {
   sound "$place"
 }
 
+# As when machines are replaced: all that the root is on.
+part_retire() {
+  other_mds --unstable-after 6s
+  make_fs retire --partitions 3
+  attach "$mnt"
+  for i in 0 1 2 3 4 5; do mkdir -p "$mnt/d$i/s$i"; done
+  $storm run "$mnt" inf a "$base/retire.json" & load=$! pids="$pids $!"
+  first=$("$curvefs" partition list retire --json | json "d[0]['copyset']")
+  old=$("$curvefs" copyset list --json | json "*[p['address'] for c in d if c['copyset'] == $first for p in c['peers']]")
+  for address in $old; do
+    refused "replica" topology delete metaserver "$address"
+    "$curvefs" topology retire "$address" >/dev/null || fail "retire $address"
+  done
+  emptied() { [ "$("$curvefs" topology list metaserver --json | json "[m['replicas'] for m in d if m['address'] == '$1'][0]")" = 0 ]; }
+  deleted() { "$curvefs" topology delete metaserver "$1" >"$base/out" 2>&1; }
+  for address in $old; do
+    wait_for 180 emptied "$address" || { fail "$address is not emptied: $("$curvefs" status --operators)"; return; }
+    name=$("$curvefs" cluster status --json "$dir" | json "[p['name'] for p in d['processes'] if p['address'] == '$address'][0]")
+    "$curvefs" cluster kill "$dir" "$name" >/dev/null; rm -r "${dir:?}/${name:?}"
+  done
+  for address in $old; do wait_for 60 deleted "$address" || fail "$address is not deleted: $(cat "$base/out")"; done
+  healthy() { "$curvefs" status >"$base/out" 2>&1; }
+  wait_for 30 healthy || fail "$(cat "$base/out")"
+  kill "$load"; wait "$load"
+  [ "$(json "d['error']" <"$base/retire.json")" = None ] || fail "the load was told an error"
+  attach "$fresh"
+  $storm check "$fresh" "$base/retire.json" || fail "the tree is not what was acknowledged"
+  for m in "$fresh" "$mnt"; do "$curvefs" umount "$m" || fail "umount"; done
+  sound "$place"
+}
+
+# What is made by hand can be taken away again, from the leaves.
+part_topology() {
+  before=$("$curvefs" topology list)
+  topology() { "$curvefs" topology "$@" >"$base/out" 2>&1 || fail "topology $*: $(cat "$base/out")"; }
+  for again in no yes; do
+    topology create pool spare
+    topology create zone rack --in spare
+    topology create server host --in rack
+    topology create metaserver 127.0.0.1:1 --in host --grpc-address 127.0.0.1:2 --uuid by-hand
+  done
+  [ "$("$curvefs" topology list | grep -c -e 'pool spare' -e 'zone rack' -e 'server host ' -e 'at 127.0.0.1:1$')" = 4 ] || fail "not there once each: $("$curvefs" topology list)"
+  refused "zone" topology delete pool spare
+  refused "server" topology delete zone rack
+  refused "metaserver" topology delete server host
+  topology delete metaserver 127.0.0.1:1
+  topology delete server host
+  topology delete zone rack
+  topology delete pool spare
+  [ "$("$curvefs" topology list)" = "$before" ] || fail "something is left: $("$curvefs" topology list)"
+}
+
 part_posix() {
   "$curvefs" fs update home --trash 0 >"$base/out" || fail "fs update: $(cat "$base/out")"  # there, unlinked files keep a link
   attach "$fresh"
@@ -241,7 +294,7 @@ part_posix() {
   "$curvefs" umount "$fresh" || fail "umount"
 }
 
-for part in ${parts:-trash storm four grow}; do place=mds://$mds/home; part_"$part"; done
+for part in ${parts:-topology trash storm four grow}; do place=mds://$mds/home; part_"$part"; done
 "$curvefs" cluster down "$dir" >/dev/null || fail "down"
 [ $bad = 0 ] && echo "1 passed, 0 failed"
 [ $bad = 0 ]
