@@ -43,11 +43,15 @@ curvefs_fuzz(s3_xml USES curvefs_object)
 curvefs_fuzz(s3_credentials USES curvefs_object)
 curvefs_fuzz(s3_location USES curvefs_object)
 curvefs_fuzz(s3_header USES curvefs_object)
+curvefs_fuzz(http_request USES curvefs_http)
 
 # The services have a state, and their requests a structure: those are made up by a seed (random_messages.h).
 if(CURVEFS_RAFT)
-  add_executable(requests_test random_messages.cc mds_requests_test.cc metaserver_requests_test.cc)
-  target_link_libraries(requests_test PRIVATE curvefs_mds curvefs_metaserver curvefs_raft_etcd curvefs_test_support GTest::gtest_main)
+  curvefs_fuzz(server_files USES curvefs_metaserver_process curvefs_test_support)
+  add_executable(requests_test random_messages.cc mds_requests_test.cc metaserver_requests_test.cc admin_requests_test.cc
+                 metaserver_answers_test.cc)
+  target_link_libraries(requests_test PRIVATE curvefs_client curvefs_mds curvefs_metaserver_process curvefs_raft_etcd curvefs_test_support
+                        GTest::gtest_main)
   add_dependencies(fuzzers requests_test)
   add_test(NAME fuzz_requests COMMAND requests_test)
   set_tests_properties(fuzz_requests PROPERTIES TIMEOUT 600)

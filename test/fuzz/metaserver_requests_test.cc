@@ -10,6 +10,8 @@ namespace curvefs::metaserver {
 namespace {
 
 using google::protobuf::Message;
+using test::HeaderOf;
+using test::NewMessage;
 using Pairs = std::vector<std::pair<std::string, std::string>>;
 
 constexpr int kRequests = 2'000;              // of one life
@@ -19,19 +21,6 @@ struct DeafLink final : ClientLink {
   uint64_t number() const override { return 1; }
   void Send(uint16_t, std::string) override {}
 };
-
-std::unique_ptr<Message> NewMessage(std::string_view method, const char* ending) {
-  const auto* type = google::protobuf::DescriptorPool::generated_pool()->FindMessageTypeByName(
-      "curvefs.proto." + std::string(method) + ending);
-  return std::unique_ptr<Message>(
-      google::protobuf::MessageFactory::generated_factory()->GetPrototype(type)->New());
-}
-
-template <typename Header>
-Header* HeaderOf(Message* m) {
-  return static_cast<Header*>(
-      m->GetReflection()->MutableMessage(m, m->GetDescriptor()->FindFieldByName("header")));
-}
 
 class Life final : public HandlersTest {
  public:

@@ -88,6 +88,21 @@ void RandomMessages::FillOne(Message* m, const Field* f) {
   }
 }
 
+void RandomMessages::Spoil(Message* m) {
+  const auto* type = m->GetDescriptor();
+  if (type->field_count() == 0) return;
+  const Field* f = type->field(static_cast<int>(Below(static_cast<uint64_t>(type->field_count()))));
+  const auto* r = m->GetReflection();
+  const int size = f->is_repeated() ? r->FieldSize(*m, f) : 0;
+  const auto any = [&] { return static_cast<int>(Below(static_cast<uint64_t>(size))); };
+  odd_ = 2;
+  if (f->message_type() != nullptr && (size > 0 || !f->is_repeated()) && !OneIn(3))
+    return Spoil(size > 0 ? r->MutableRepeatedMessage(m, f, any()) : r->MutableMessage(m, f));
+  if (size > 1 && OneIn(3)) return r->SwapElements(m, f, any(), any());
+  if (size > 0 && OneIn(2)) return r->RemoveLast(m, f);
+  OneIn(4) ? r->ClearField(m, f) : FillOne(m, f);
+}
+
 // The first half stays: what the test has given, and what was made first.
 template <typename T>
 void RandomMessages::Keep(std::vector<T>* known, T value) {
@@ -114,6 +129,13 @@ void RandomMessages::Learn(const Message& m) {
       Keep(&numbers_[f->name()], uint64_t{r->GetUInt32(m, f)});
     }
   }
+}
+
+std::unique_ptr<Message> NewMessage(std::string_view method, const char* ending) {
+  const auto* type = google::protobuf::DescriptorPool::generated_pool()->FindMessageTypeByName(
+      "curvefs.proto." + std::string(method) + ending);
+  return std::unique_ptr<Message>(
+      google::protobuf::MessageFactory::generated_factory()->GetPrototype(type)->New());
 }
 
 void ForEachSeed(uint64_t seeds, const std::function<void(uint64_t)>& life) {

@@ -10,8 +10,10 @@
 #include <cstdint>
 #include <functional>
 #include <map>
+#include <memory>
 #include <random>
 #include <string>
+#include <string_view>
 #include <vector>
 
 namespace curvefs::test {
@@ -22,6 +24,8 @@ class RandomMessages {
 
   // Sets fields of an empty message.
   void Fill(google::protobuf::Message* message);
+  // Changes one field of it, at any depth: another value, none, or one more or less of those that repeat.
+  void Spoil(google::protobuf::Message* message);
   // Remembers the values in it, at any depth.
   void Learn(const google::protobuf::Message& message);
   // Values for fields of that name; also for those whose name ends so after a '_', if they have none.
@@ -52,6 +56,15 @@ class RandomMessages {
   std::map<std::string, std::vector<uint64_t>> numbers_;
   std::map<std::string, std::vector<std::string>> texts_;
 };
+
+// An empty one of that call; `ending`: "Request" or "Response".
+std::unique_ptr<google::protobuf::Message> NewMessage(std::string_view method, const char* ending);
+
+template <typename Header>
+Header* HeaderOf(google::protobuf::Message* m) {
+  return static_cast<Header*>(
+      m->GetReflection()->MutableMessage(m, m->GetDescriptor()->FindFieldByName("header")));
+}
 
 // Calls `life` with each of `seeds` seeds until the test has failed; the environment's CURVEFS_FUZZ_SEEDS is
 // another number of them, CURVEFS_FUZZ_SEED the first.

@@ -77,8 +77,8 @@ void Create(Site site, const proto::CreateCopysetRequest& in, Answer answer) {
   }
   if (static_cast<size_t>(in.peer_size()) > raft::kMaxMembers) return refuse("too many replicas");
   for (const proto::CopysetPeer& peer : in.peer()) {
-    if (peer.replica_id() == 0 || peer.learner())
-      return refuse("a copyset begins with voters, whose ids are not 0");
+    if (MetaserverOf(raft::ReplicaId(peer.replica_id())) == 0 || peer.learner())
+      return refuse("a copyset begins with voters, whose metaservers' ids are not 0");
     d.first.voters.emplace_back(peer.replica_id());
   }
   std::ranges::sort(d.first.voters);

@@ -371,7 +371,7 @@ Status MetaServer::CheckOffice(uint64_t term) {
 
 void MetaServer::LearnAddress(raft::ReplicaId replica, const std::string& text) {
   const MetaserverId id = MetaserverOf(replica);
-  if (text.empty() || id == dir_->id()) return;
+  if (text.empty() || id == 0 || id == dir_->id()) return;
   auto address = net::ParseAddress(text);
   if (!address) return;
   {

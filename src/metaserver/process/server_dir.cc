@@ -227,7 +227,9 @@ Result<std::vector<CopysetDescription>> ServerDir::Copysets() const {
 }
 
 Status ServerDir::Describe(const CopysetDescription& d) {
-  if (d.id.value > kMaxNumber || d.self.value > kMaxNumber) return {Code::kInvalid, "an id over 2^63 - 1"};
+  const auto too_large = [](auto id) { return id.value > kMaxNumber; };
+  if (too_large(d.id) || too_large(d.self) || std::ranges::any_of(d.first.voters, too_large))
+    return {Code::kInvalid, "an id over 2^63 - 1"};
   const std::string dir = CopysetDir(d.id);
   CURVEFS_CHECK_OK(disk_.MakeDir(dir));
   CURVEFS_CHECK_OK(disk_.SyncDir(dir_ + std::string(kCopysets)));
@@ -277,6 +279,7 @@ std::map<MetaserverId, std::string> ServerDir::Peers() const {
   std::istringstream lines(*text);
   MetaserverId id = 0;
   for (std::string address; lines >> id >> address;) peers[id] = address;
+  peers.erase(0);  // nobody
   return peers;
 }
 

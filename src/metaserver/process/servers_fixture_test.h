@@ -133,7 +133,7 @@ class ThreeServers : public testing::Test {
     return response;
   }
 
-  void MakeCopyset(uint64_t id) {
+  void MakeCopyset(uint64_t id, uint32_t partition = 0) {
     proto::CreateCopysetRequest create;
     create.mutable_header()->set_copyset_id(id);
     create.set_fs_id(1);
@@ -149,6 +149,7 @@ class ThreeServers : public testing::Test {
     }
     proto::FormatCopysetRequest format;
     format.set_fs_id(1);
+    format.add_partition_id(partition);
     const Code made = CodeOf(CallLeader<proto::FormatCopysetResponse>(id, Admin("FormatCopyset"), format));
     ASSERT_TRUE(made == Code::kOk || made == Code::kExists);
   }

@@ -1,0 +1,105 @@
+// Administrators that send a metaserver anything (CopysetService): each request is answered, and it starts
+// again from what they have left in its directory, with the same replicas.
+#include <map>
+#include <set>
+
+#include "metaserver/process/servers_fixture_test.h"
+#include "test/fuzz/random_messages.h"
+
+namespace curvefs::metaserver {
+namespace {
+
+constexpr int kRequests = 300;  // of one life
+
+class AdminRequests : public ThreeServers {
+ protected:
+  // It would call on whatever is named there.
+  static void KeepAddressesHere(google::protobuf::Message* request) {
+    if (auto* change = dynamic_cast<proto::ChangePeersRequest*>(request))
+      change->mutable_peer()->set_address("127.0.0.1:1");
+    if (auto* create = dynamic_cast<proto::CreateCopysetRequest*>(request))
+      for (auto& peer : *create->mutable_peer()) peer.set_address("127.0.0.1:1");
+  }
+  static proto::CreateCopysetRequest Alone(uint64_t copyset) {
+    proto::CreateCopysetRequest create;
+    create.mutable_header()->set_copyset_id(copyset);
+    create.set_fs_id(1);
+    create.set_replica_id(1);
+    create.add_peer()->set_replica_id(1);
+    return create;
+  }
+  // Copyset 1, which so can commit.
+  void LeadAlone() {
+    EXPECT_EQ(CodeOf(Call<proto::CreateCopysetResponse>(0, Admin("CreateCopyset"), Alone(1))), Code::kOk);
+    EXPECT_EQ(Leader(1), 0u);
+  }
+  void Send(test::RandomMessages& random) {
+    const AdminMethod& method = random.OneOf(AdminMethods());
+    const auto request = test::NewMessage(method.name, "Request");
+    random.Fill(request.get());
+    KeepAddressesHere(request.get());
+    ++*open_;
+    servers[0]->Handle(method.number, request->SerializeAsString(),
+                       [open = open_, served = &served_[method.name]](const std::string& bytes) {
+                         proto::CreateCopysetResponse response;  // all have the header first
+                         *served += response.ParseFromString(bytes) && CodeOf(response) == Code::kOk;
+                         --*open;
+                       });
+    (void)Eventually([&] { return *open_ == 0; }, std::chrono::milliseconds(5));
+  }
+  std::set<std::pair<uint64_t, uint64_t>> Replicas() {
+    const auto list =
+        Call<proto::ListCopysetsResponse>(0, Admin("ListCopysets"), proto::ListCopysetsRequest());
+    std::set<std::pair<uint64_t, uint64_t>> replicas;
+    for (const auto& replica : list.status()) replicas.emplace(replica.copyset_id(), replica.replica_id());
+    return replicas;
+  }
+  void Adjust(size_t, ServerOptions* options) override { options->tick = std::chrono::milliseconds(2); }
+
+  std::map<std::string_view, std::atomic<int>> served_;
+  const std::shared_ptr<std::atomic<int>> open_ = std::make_shared<std::atomic<int>>();
+};
+
+TEST_F(AdminRequests, AreAnsweredAndLeaveADirectoryThatStarts) {
+  test::ForEachSeed(20, [&](uint64_t seed) {
+    std::filesystem::remove_all(DirOf(0));
+    ASSERT_NO_FATAL_FAILURE(Start(0));
+    test::RandomMessages random(seed);
+    random.Numbers("copyset_id", {1, 2, 3});
+    random.Numbers("replica_id", {1, 1, 2});
+    random.Numbers("fs_id", {1});
+    for (const char* field : {"size", "office_term", "voters"}) random.Numbers(field, {0});
+    LeadAlone();
+    for (int i = 0; i < kRequests; ++i) Send(random);
+    ASSERT_TRUE(Eventually([&] { return *open_ == 0; })) << "a request is not answered";
+    const auto before = Replicas();
+    Kill(0);
+    ASSERT_NO_FATAL_FAILURE(Start(0));
+    EXPECT_EQ(Replicas(), before);
+    Kill(0);
+  });
+  Kill(0);
+  for (const auto& [name, count] : served_) EXPECT_GT(count, 0) << "no " << name << " was good enough";
+}
+
+TEST_F(AdminRequests, ReplicasThatCannotBeAreRefused) {
+  ASSERT_NO_FATAL_FAILURE(Start(0));
+  LeadAlone();
+  constexpr uint64_t kOfNoMetaserver = uint64_t{1} << 32, kTooLarge = (uint64_t{1} << 63) + 2;
+  proto::ChangePeersRequest add;
+  add.mutable_header()->set_copyset_id(1);
+  add.mutable_peer()->set_replica_id(kOfNoMetaserver);
+  KeepAddressesHere(&add);
+  EXPECT_EQ(CodeOf(Call<proto::ChangePeersResponse>(0, Admin("ChangePeers"), add)), Code::kInvalid);
+  for (const uint64_t replica : {kOfNoMetaserver, kTooLarge}) {
+    proto::CreateCopysetRequest create = Alone(2);
+    create.add_peer()->set_replica_id(replica);
+    KeepAddressesHere(&create);
+    EXPECT_EQ(CodeOf(Call<proto::CreateCopysetResponse>(0, Admin("CreateCopyset"), create)), Code::kInvalid);
+  }
+  Kill(0);
+  Start(0);
+}
+
+}  // namespace
+}  // namespace curvefs::metaserver
