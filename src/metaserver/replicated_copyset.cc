@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/log.h"
+#include "metaserver/space.h"
 #include "raft/message.h"
 
 namespace curvefs::metaserver {
@@ -186,6 +187,7 @@ Result<raft::SnapshotMeta> ReplicatedCopyset::Seize(raft::ReplicaId alone, raft:
   raft::EncodeMeta(next, &meta);
   kv::WriteBatch batch;
   batch.Set(kMembersKey, meta);
+  CURVEFS_CHECK_OK(LeapIds(*store_, &batch));
   CURVEFS_CHECK_OK(store_->Apply(batch.encoded(), next.index));
   CURVEFS_TRY(const Seq saved, store_->Save());
   CURVEFS_CHECK(saved == next.index);

@@ -376,7 +376,7 @@ class ReplicatedCopyset final : public raft::StateMachine {
   const raft::Members& members() const { return position_.members; }
   raft::Term term() const { return position_.term; }  // of the last entry
   // Offline, without a group: `alone` becomes the only member, as if by an entry of `term` behind the last.
-  // Durable when it returns.
+  // Ids leap (LeapIds). Durable when it returns.
   Result<raft::SnapshotMeta> Seize(raft::ReplicaId alone, raft::Term term);
   size_t proposed_changes() const { return proposals_.size(); }
   size_t session_count() const { return sessions_.size(); }  // while this leads

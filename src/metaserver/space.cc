@@ -29,6 +29,26 @@ Status ForEachPartition(const kv::View& state, const std::function<bool(FsId, Pa
   return {};
 }
 
+Status LeapIds(const kv::View& state, kv::WriteBatch* batch) {
+  constexpr uint64_t kInodes = uint64_t{1} << 32, kChunks = uint64_t{1} << 40;  // of 2^40, and of 2^62
+  std::vector<std::string> keys;
+  CURVEFS_CHECK_OK(ForEachPartition(state, [&](FsId fs, PartitionId partition) {
+    keys.push_back(meta::PartitionKey(fs, partition));
+    return true;
+  }));
+  for (const std::string& key : keys) {
+    std::string value;
+    const Status read = state.Get(key, &value);
+    if (read.code() == Code::kNotFound) continue;  // another copyset's
+    CURVEFS_CHECK_OK(read);
+    CURVEFS_TRY(meta::PartitionRecord counters, meta::DecodePartition(value));
+    counters.next_inode = std::min(counters.next_inode + kInodes, kInodeCounterMask + 1);
+    counters.next_chunk += kChunks;
+    batch->Set(key, meta::EncodePartition(counters));
+  }
+  return {};
+}
+
 Status FindFreed(const kv::View& state, FsId fs, PartitionId partition,
                  std::vector<object::ObjectName>* found, size_t max) {
   const std::string begin = meta::KindPrefix(fs, partition, meta::KeyKind::kFree);

@@ -35,6 +35,10 @@ inline object::ObjectName NameOf(FsId fs, const meta::ObjectRef& o) {
 // Every partition that has a record, in order, until `visit` returns false. Skips from one to the next.
 Status ForEachPartition(const kv::View& state, const std::function<bool(FsId, PartitionId)>& visit);
 
+// Adds what has every partition pass over more ids of inodes and chunks than changes that were lost can have
+// handed out: mounts may have those inodes open, and objects have those names.
+Status LeapIds(const kv::View& state, kv::WriteBatch* batch);
+
 // Adds to *found until it has `max`.
 Status FindFreed(const kv::View& state, FsId fs, PartitionId partition,
                  std::vector<object::ObjectName>* found, size_t max = SIZE_MAX);

@@ -24,9 +24,10 @@ class RecoverTest : public testing::TestWithParam<const char*> {
   template <typename Response, typename Request>
   Code Call(const char* name, const Request& request, bool change) {
     auto code = std::make_shared<std::optional<Code>>();
-    auto done = [code](Result<std::string> bytes) {
+    auto done = [this, code](Result<std::string> bytes) {
       Response response;
       ASSERT_TRUE(bytes && response.ParseFromString(*bytes));
+      if constexpr (requires { response.inode(); }) inode = response.inode().inode_id();
       *code = StatusOf(response.header()).code();
     };
     if (change) {
@@ -59,6 +60,7 @@ class RecoverTest : public testing::TestWithParam<const char*> {
     return Curvefs(std::move(more), code);
   }
 
+  uint64_t inode = 0;  // of the last answer
   static constexpr const char* kYes = "--yes-i-know-data-may-be-lost";
   const std::string root =
       std::filesystem::temp_directory_path() / ("curvefs-recover-" + std::to_string(::getpid()));
@@ -76,11 +78,13 @@ TEST_P(RecoverTest, OneOfThreeGoesOnAlone) {
   int code = 0;
   EXPECT_NE(Recover({kYes}, &code).find("in use"), std::string::npos);
   EXPECT_EQ(code, 8) << "it runs";
+  EXPECT_EQ(servers.Stop(1), 0);
+  ASSERT_EQ(Make("lost"), Code::kOk);
+  const uint64_t lost_inode = inode;
   for (size_t lost : {0u, 2u}) {
     servers.Kill(lost, SIGKILL);
     std::filesystem::remove_all(servers.dir(lost));
   }
-  EXPECT_EQ(servers.Stop(1), 0);
   std::string said = Recover({}, &code);
   EXPECT_EQ(code, 16) << said;
   EXPECT_NE(said.find("WARNING"), said.npos);
@@ -100,6 +104,8 @@ TEST_P(RecoverTest, OneOfThreeGoesOnAlone) {
   for (int i = 0; i < 50; ++i) EXPECT_EQ(Lookup("f" + std::to_string(i)), Code::kOk);
   EXPECT_EQ(Make("after"), Code::kOk);
   EXPECT_EQ(Lookup("after"), Code::kOk);
+  EXPECT_GT(inode, lost_inode) << "a mount may have that one open";
+  EXPECT_EQ(Lookup("lost"), Code::kNotFound);
 
   // And grows again: a new replica on a new disk of metaserver 1.
   ASSERT_TRUE(servers.Start(0).ok());

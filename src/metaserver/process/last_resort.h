@@ -1,9 +1,9 @@
 // The last resort: of a copyset whose majority is lost for good, one replica goes on alone.
 //
 // Offline, on the survivor's disk. What its log has is taken as committed, all of it; what only the lost
-// replicas had is gone, though it may have been acknowledged. The members become this one replica, and new
-// ones join it as usual, as learners first. The lost replicas must never be started again: together they are
-// a majority of the old members, and would go on with a history of their own.
+// replicas had is gone, though it may have been acknowledged; its ids are not used again. The members become
+// this one replica, and new ones join it as usual, as learners first. The lost replicas must never be started
+// again: together they are a majority of the old members, and would go on with a history of their own.
 #pragma once
 
 #include <string>
@@ -19,7 +19,7 @@ namespace curvefs::metaserver {
 
 inline constexpr std::string_view kLastResortWarning =
     "WARNING: acknowledged changes that only the lost replicas had are lost with them. Never start the lost "
-    "replicas again: wipe their disks. Clients open new sessions, fsck should look at the file systems.";
+    "replicas again: wipe their disks. Mount the file systems anew, and have fsck look at them.";
 
 // What it did, for people.
 struct LastResort {
