@@ -180,6 +180,7 @@ class Checker {
   }
   uint64_t highest_chunk_ = 0;  // of those that partition 0 hands out
   std::map<uint32_t, PartitionFacts> partitions_;
+  Status incomplete_;  // a whole partition is missing: to mend that would be to lose it
   std::map<InodeId, meta::Inode> mended_;
   std::vector<std::pair<std::string, meta::Dentry>>
       deferred_;  // entries of directories that believe to be elsewhere

@@ -96,7 +96,7 @@ Status Checker::ScanEntries() {
     if (meta::ParseKey(raw_key, &key)) TakeEntry(key, raw_key, dentry, true);
   }
   deferred_.clear();
-  return {};
+  return incomplete_;
 }
 
 // Content is worth more than the record that says whose it is: a file of it is made, which keeps the names
@@ -126,6 +126,14 @@ void Checker::TakeEntry(const meta::ParsedKey& key, std::string_view raw_key, co
   InodeFacts* child = Find(dentry.inode);
   if (parent == nullptr || !parent->is_dir())
     return drop("entry-parent", "an entry of something that is not a directory");
+  if (const uint32_t partition = PartitionOf(dentry.inode).value;
+      partition != 0 && !partitions_.contains(partition)) {
+    incomplete_ = {Code::kUnavailable,
+                   where + " is in partition " + std::to_string(partition) +
+                       ", which was not among those read, so nothing is judged; name the file system by "
+                       "mds://, and after etcd was restored have all metaservers run"};
+    return;
+  }
   if (child == nullptr)
     return drop("entry-inode", "names inode " + std::to_string(dentry.inode.value) + ", which is not there");
   if (!meta::CheckName(key.name).ok()) return drop("entry-name", "not a valid name");

@@ -171,6 +171,13 @@ TEST_F(FsckTest, RepairsWhatIsInSeveralPartitions) {
     EXPECT_EQ(report->errors_left, 0u);
     EXPECT_EQ(report->directories, 3u);
   }
+  // Without the other partition its directory would seem to be gone.
+  for (const auto& [command, option] : {std::pair{"fsck", "--repair"}, {"gc", "--delete"}}) {
+    int code = 0;
+    const std::string said = Curvefs(command, &code, {option});
+    EXPECT_NE(code, 0);
+    EXPECT_NE(said.find("partition 1, which was not among those read"), said.npos) << said;
+  }
   proto::LookupRequest look;
   look.set_parent_inode_id(kRootInode.value);
   look.set_name("lost+found");
