@@ -95,9 +95,16 @@ Health Judge(const ClusterView& view) {
       ++health.metaservers_up;
       continue;
     }
+    const std::string id = std::to_string(metaserver.metaserver_id());
+    if (metaserver.address().empty()) {
+      found.Add(Health::kDegraded, "metaserver " + id +
+                                       " has no address: it is just starting, or another has taken its "
+                                       "place; then 'curvefs topology delete metaserver " +
+                                       id + "'");
+      continue;
+    }
     found.Add(Health::kDegraded,
-              "metaserver " + std::to_string(metaserver.metaserver_id()) + " at " + metaserver.address() +
-                  " does not answer" +
+              "metaserver " + id + " at " + metaserver.address() + " does not answer" +
                   (said == view.metaservers.end() ? "" : ": " + said->second.error().message()));
   }
   for (const auto& copyset : view.copysets.copyset()) JudgeCopyset(view, copyset, &health, &found);

@@ -2,7 +2,9 @@
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <cstdio>
+#include <map>
 #include <memory>
+#include <set>
 
 #include "cli/commands.h"
 #include "cli/mds_args.h"
@@ -208,6 +210,21 @@ Status Delete(const TopologyArgs& args) {
   return {};
 }
 
+// Of the pool of that metaserver: zones in which others are that are not retired.
+size_t ZonesBesides(const Topology& t, uint32_t id) {
+  std::map<uint32_t, uint32_t> zone_of_server, pool_of_zone;
+  for (const auto& server : t.server()) zone_of_server[server.server_id()] = server.zone_id();
+  for (const auto& zone : t.zone()) pool_of_zone[zone.zone_id()] = zone.pool_id();
+  std::map<uint32_t, std::set<uint32_t>> zones;  // by pool
+  uint32_t pool = 0;
+  for (const auto& m : t.metaserver()) {
+    const uint32_t zone = zone_of_server[m.server_id()];
+    if (m.metaserver_id() == id) pool = pool_of_zone[zone];
+    if (m.metaserver_id() != id && !m.retired()) zones[pool_of_zone[zone]].insert(zone);
+  }
+  return zones[pool].size();
+}
+
 Status Retire(const TopologyArgs& args) {
   CURVEFS_TRY(auto mds, ConnectMds(args.mds));
   CURVEFS_TRY(const Topology t, ListAll(*mds));
@@ -218,6 +235,13 @@ Status Retire(const TopologyArgs& args) {
   CURVEFS_TRY(const auto done,
               mds->Call<proto::RetireMetaserverResponse>("TopologyService/RetireMetaserver", request));
   static_cast<void>(done);
+  if (const size_t zones = ZonesBesides(t, id); !args.undo && zones < 3) {
+    std::fprintf(
+        stderr,
+        "warning: only %zu zones of its pool have other metaservers, and a copyset needs 3: until one is "
+        "added its replicas stay, and no file system can be made there ('--undo' ends that)\n",
+        zones);
+  }
   if (args.mds.json) {
     PrintJson({{"id", id}, {"retired", !args.undo}});
   } else {

@@ -117,8 +117,10 @@ void Dispatcher::Upkeep() {
 void Dispatcher::Round() {
   const SteadyTime now = loop_.clock().Steady();
   RecordMembers();
+  fleet_.Meet(state_, now);
   view_ = fleet_.View(state_, now);
   auto events = fleet_.HealthChanges(view_, now);
+  for (Notice& stuck : fleet_.StuckReplicas(view_, now)) events.push_back(std::move(stuck));
   known_.unreachable = Fleet::Unreachable(view_);
   known_.silent = Fleet::Silent(view_);
   if (fleet_.Judges(now)) {

@@ -23,6 +23,11 @@ bool Has(const google::protobuf::RepeatedPtrField<proto::CopysetPeer>& peers, ui
   return std::ranges::any_of(peers, [&](const auto& peer) { return peer.replica_id() == replica; });
 }
 
+bool IsVoter(const google::protobuf::RepeatedPtrField<proto::CopysetPeer>& peers, uint64_t replica) {
+  return std::ranges::any_of(
+      peers, [&](const auto& peer) { return peer.replica_id() == replica && !peer.learner(); });
+}
+
 std::string Seconds(Duration time) {
   return std::to_string(std::chrono::duration_cast<std::chrono::seconds>(time).count()) + " s";
 }
@@ -60,7 +65,9 @@ Status Fleet::Heard(const State& state, const proto::HeartbeatRequest& heartbeat
     Leader& leader = leaders_[id];
     // An older one that does not know yet, or an answer that was overtaken.
     if (std::pair{replica.term(), replica.applied()} < std::pair{leader.term, leader.applied}) continue;
-    leader = {row->metaserver_id(), replica.term(), replica.applied(), now, replica.peer(), replica.pairs()};
+    const SteadyTime since = SamePeers(leader.members, replica.peer()) ? leader.members_since : now;
+    leader = {row->metaserver_id(), replica.term(), replica.applied(), now,
+              replica.peer(),       since,          replica.pairs()};
   }
   return {};
 }
@@ -84,8 +91,9 @@ proto::HeartbeatRequest Fleet::WithoutStrangers(const State& state, proto::Heart
 }
 
 Duration Fleet::Silence(uint32_t metaserver, SteadyTime now) const {
-  auto heard = heard_.find(metaserver);
-  return now - (heard == heard_.end() ? begun_ : heard->second.last);
+  if (const auto heard = heard_.find(metaserver); heard != heard_.end()) return now - heard->second.last;
+  const auto met = met_.find(metaserver);
+  return now - (met == met_.end() ? begun_ : met->second);
 }
 
 Health Fleet::HealthOf(const proto::Metaserver& metaserver, SteadyTime now) const {
@@ -113,8 +121,7 @@ ClusterView Fleet::View(const State& state, SteadyTime now) const {
   ClusterView view;
   for (const auto& [key, row] : state.All<proto::Metaserver>()) {
     MetaserverView one{.id = row.metaserver_id(), .health = HealthOf(row, now), .retired = row.retired()};
-    const auto* server = state.Find<proto::Server>(ServerKey(row.server_id()));
-    const auto* zone = server == nullptr ? nullptr : state.Find<proto::Zone>(ZoneKey(server->zone_id()));
+    const auto* zone = ZoneOf(state, row);
     if (zone != nullptr) {
       one.zone = zone->zone_id();
       one.pool = zone->pool_id();
@@ -152,7 +159,48 @@ ClusterView Fleet::View(const State& state, SteadyTime now) const {
       for (Member& member : copyset->second.members) member.failed |= member.replica == replica.replica_id();
     }
   }
+  // Or its metaserver has it no more, and will not by itself: it has an older copy of its directory, say.
+  for (auto& [id, copyset] : view.copysets) {
+    for (Member& member : copyset.members) {
+      const auto heard = heard_.find(MetaserverOfReplica(member.replica));
+      member.failed |= !member.learner && heard != heard_.end() &&
+                       heard->second.last >= leaders_.at(id).members_since + options_.unstable_after &&
+                       std::ranges::find(copyset.present, member.replica) == copyset.present.end();
+    }
+  }
   return view;
+}
+
+void Fleet::Meet(const State& state, SteadyTime now) {
+  for (const auto& [key, row] : state.All<proto::Metaserver>()) met_.try_emplace(row.metaserver_id(), now);
+}
+
+std::vector<Notice> Fleet::StuckReplicas(const ClusterView& view, SteadyTime now) {
+  std::vector<Notice> events;
+  std::map<std::pair<uint32_t, uint64_t>, Behind> behind;
+  for (const auto& [metaserver, heard] : heard_) {
+    for (const auto& replica : heard.said.copyset()) {
+      const auto id = static_cast<uint32_t>(replica.copyset_id());
+      const auto leader = leaders_.find(id);
+      if (!view.copysets.contains(id) || leader == leaders_.end() || replica.failure() != proto::OK ||
+          replica.applied() >= leader->second.applied ||
+          !IsVoter(leader->second.members, replica.replica_id()))
+        continue;
+      const std::pair key{id, replica.replica_id()};
+      const auto before = behind_.find(key);
+      const bool same = before != behind_.end() && before->second.applied == replica.applied();
+      Behind& it = behind[key] = same ? before->second : Behind{.applied = replica.applied(), .since = now};
+      if (heard.last - it.since < options_.settle_after || std::exchange(it.told, true)) continue;
+      events.push_back({"copyset " + std::to_string(id) + ": replica " +
+                            std::to_string(replica.replica_id()) + " has stood at entry " +
+                            std::to_string(it.applied) + " for " + Seconds(now - it.since) +
+                            ", its leader is at " + std::to_string(leader->second.applied) +
+                            ": it gets a snapshot, is cut off from it, or has another history",
+                        true});
+    }
+  }
+  behind_ = std::move(behind);
+  return events;
 }
 
 std::vector<Notice> Fleet::HealthChanges(const ClusterView& view, SteadyTime now) {
@@ -279,8 +327,7 @@ void Fleet::List(const State& state, SteadyTime now, proto::ListMetaserversRespo
     *out->mutable_metaserver() = row;
     out->mutable_metaserver()->clear_token();
     const uint32_t id = row.metaserver_id();
-    const auto* server = state.Find<proto::Server>(ServerKey(row.server_id()));
-    const auto* zone = server == nullptr ? nullptr : state.Find<proto::Zone>(ZoneKey(server->zone_id()));
+    const auto* zone = ZoneOf(state, row);
     if (zone != nullptr) out->set_zone(zone->name());
     out->set_health(static_cast<proto::MetaserverHealth>(HealthOf(row, now)));
     out->set_replicas(replicas[id]);

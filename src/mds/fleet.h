@@ -34,6 +34,8 @@ class Fleet {
 
   // kNotFound, kNotPermitted, kInvalid: nothing of it was taken in.
   Status Heard(const State& state, const proto::HeartbeatRequest& heartbeat, SteadyTime now);
+  // The silence of metaservers that are new in the state counts from now.
+  void Meet(const State& state, SteadyTime now);
   // Whether all have had the time to be heard.
   bool Judges(SteadyTime now) const { return now - begun_ >= 2 * options_.interval; }
   // Copysets whose leader says of its members what the state does not; with those.
@@ -47,6 +49,9 @@ class Fleet {
   static proto::HeartbeatRequest WithoutStrangers(const State& state, proto::HeartbeatRequest heartbeat);
   // Metaservers whose health has changed since the last call, in words.
   std::vector<Notice> HealthChanges(const ClusterView& view, SteadyTime now);
+  // Voters that are behind their leader, and have not moved for `settle_after`; each once. They are not
+  // replaced: one may have what the others have lost.
+  std::vector<Notice> StuckReplicas(const ClusterView& view, SteadyTime now);
   // Those that should get no new replica; of `view`.
   static std::set<uint32_t> Unreachable(const ClusterView& view);
   static std::set<uint32_t> Silent(const ClusterView& view);  // unstable, or offline
@@ -69,7 +74,13 @@ class Fleet {
     uint64_t term = 0, applied = 0;
     SteadyTime at{};
     google::protobuf::RepeatedPtrField<proto::CopysetPeer> members;
+    SteadyTime members_since{};
     uint64_t records = 0;
+  };
+  struct Behind {
+    uint64_t applied = 0;
+    SteadyTime since{};
+    bool told = false;
   };
   Health HealthOf(const proto::Metaserver& metaserver, SteadyTime now) const;
   Duration Silence(uint32_t metaserver, SteadyTime now) const;
@@ -81,7 +92,9 @@ class Fleet {
   std::map<uint32_t, Heartbeats> heard_;
   std::map<uint32_t, Leader> leaders_;  // by copyset: the one of the highest term
   std::map<uint32_t, uint64_t> terms_;  // by copyset: the highest that any replica has spoken of
-  std::map<uint32_t, Health> told_;     // by metaserver
+  std::map<uint32_t, SteadyTime> met_;  // by metaserver
+  std::map<std::pair<uint32_t, uint64_t>, Behind> behind_;  // by copyset and replica
+  std::map<uint32_t, Health> told_;                         // by metaserver
 };
 
 }  // namespace curvefs::mds

@@ -238,6 +238,50 @@ TEST_F(FleetTest, AReplicaThatNobodyWantsIsDestroyedWhenThatIsSure) {
   EXPECT_EQ(Answer(fleet, none, 3).command_size(), 1);
 }
 
+TEST_F(FleetTest, AVoterThatItsMetaserverHasNoMoreHasFailed) {
+  Fleet fleet({}, now_);
+  auto leader = Beat(1), follower = Beat(3);
+  Replica(&leader, 1, 6, {1, 2, 3});
+  Replica(&follower, 3, 6);
+  const auto failed = [&] {
+    for (const auto& beat : {leader, Beat(2), follower}) EXPECT_TRUE(fleet.Heard(state_, beat, now_).ok());
+    const ClusterView view = fleet.View(state_, now_);
+    std::vector<uint64_t> ids;
+    for (const Member& member : view.copysets.at(1).members)
+      if (member.failed) ids.push_back(member.replica);
+    return ids;
+  };
+  EXPECT_TRUE(failed().empty()) << "the heartbeat may be older than the replica";
+  now_ += fleet.options().unstable_after;
+  EXPECT_EQ(failed(), std::vector<uint64_t>{2});
+}
+
+TEST_F(FleetTest, AVoterThatStaysBehindIsToldOfOnce) {
+  Fleet fleet({}, now_);
+  auto leader = Beat(1), stuck = Beat(2), slow = Beat(3);
+  Replica(&leader, 1, 6, {1, 2, 3})->set_applied(1000);
+  Replica(&stuck, 2, 6);
+  auto* moves = Replica(&slow, 3, 6);
+  std::vector<std::string> told;
+  for (int i = 0; i < 50; ++i, now_ += 5s) {
+    moves->set_applied(moves->applied() + 1);
+    for (const auto& beat : {leader, stuck, slow}) ASSERT_TRUE(fleet.Heard(state_, beat, now_).ok());
+    for (const Notice& notice : fleet.StuckReplicas(fleet.View(state_, now_), now_))
+      told.push_back(notice.text);
+  }
+  ASSERT_EQ(told.size(), 1u);
+  EXPECT_TRUE(told[0].starts_with("copyset 1: replica 2 has stood at entry 10 for 60 s")) << told[0];
+}
+
+TEST_F(FleetTest, WhoHasJustRegisteredIsNotOffline) {
+  Fleet fleet({}, now_);
+  fleet.Meet(state_, now_);
+  now_ += 1h;
+  ASSERT_TRUE(Join(5, &joined_[5]).ok());
+  fleet.Meet(state_, now_);
+  EXPECT_EQ(Fleet::Silent(fleet.View(state_, now_)), (std::set<uint32_t>{1, 2, 3, 4}));
+}
+
 // Step by step, as heartbeats show that the one before is done.
 TEST_F(FleetTest, AnOperatorsStepsAreToldToWhoIsToDoThem) {
   const FleetOptions options{.unstable_after = 1h, .offline_after = 2h};

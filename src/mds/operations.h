@@ -165,7 +165,7 @@ Status PlaceAnew(Draft& draft, Volatile& v, uint32_t copyset);
 // when etcd is restored from a backup, and what was passed over then.
 uint64_t CommandTerm(const State& state, uint64_t elected);
 // Whether a metaserver knows of a later office, or of ids that were not given out yet; then they are passed
-// over. Partitions that known copysets have are entered again.
+// over. Copysets and partitions of known file systems are entered again.
 bool IsBehind(const State& state, const proto::HeartbeatRequest& heartbeat, uint64_t command_term);
 Status CatchUp(Draft& draft, const proto::HeartbeatRequest& heartbeat, uint64_t elected);
 
@@ -175,7 +175,8 @@ void PassOver(Draft& draft, const char* counter,
               uint64_t id);  // nobody gets `id`, or one below it, from now on
 void DeleteCopyset(Draft& draft, const proto::Copyset& copyset);           // with a mark that it was there
 const proto::FsInfo* FindFs(const State& state, const std::string& name);  // that is not DELETING
-proto::Partition PartitionRow(uint32_t fs, uint32_t id);                   // in no copyset yet
+const proto::Zone* ZoneOf(const State& state, const proto::Metaserver& metaserver);  // null: none
+proto::Partition PartitionRow(uint32_t fs, uint32_t id);                             // in no copyset yet
 // Partitions of `fs` until `wanted` can make inodes. kUnavailable: no three zones of a pool have metaservers.
 Status EnsurePartitions(Draft& draft, Volatile& v, uint32_t fs, uint32_t wanted,
                         const std::function<void(const proto::Partition&)>& made);

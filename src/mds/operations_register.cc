@@ -78,8 +78,7 @@ Status JoinCluster(Draft& draft, Volatile& v, const proto::RegisterMetaserverReq
   // Where one stands is fixed by its first registration, whatever its machine is called by now.
   for (const auto& [key, row] : draft.state().All<proto::Metaserver>()) {
     if (row.uuid() != request.uuid() || row.token() != request.token()) continue;
-    const auto* at = draft.state().Find<proto::Server>(ServerKey(row.server_id()));
-    const auto* zone = at == nullptr ? nullptr : draft.state().Find<proto::Zone>(ZoneKey(at->zone_id()));
+    const auto* zone = ZoneOf(draft.state(), row);
     if (zone != nullptr && zone->name() != request.zone())
       return {Code::kExists, "this metaserver is in zone '" + zone->name() +
                                  "', and stays there: give it that one, or begin with an empty directory"};
@@ -115,6 +114,11 @@ Status MembersChanged(Draft& draft, uint32_t id,
   copyset.set_epoch(copyset.epoch() + 1);
   draft.Put(std::move(copyset));
   return {};
+}
+
+const proto::Zone* ZoneOf(const State& state, const proto::Metaserver& metaserver) {
+  const auto* server = state.Find<proto::Server>(ServerKey(metaserver.server_id()));
+  return server == nullptr ? nullptr : state.Find<proto::Zone>(ZoneKey(server->zone_id()));
 }
 
 void FillAddresses(const State& state, proto::Copyset* copyset) {

@@ -1,5 +1,6 @@
 // What the MDS does to its state without being asked: partitions in advance of need, and the end of deleted
 // file systems.
+#include <optional>
 #include <utility>
 
 #include "mds/operations.h"
@@ -20,18 +21,57 @@ bool KnowsLaterOffice(const proto::HeartbeatRequest& heartbeat, uint64_t term) {
   return heartbeat.office_term() > term && heartbeat.office_term() < proto::kMostPlausibleOffice / 2;
 }
 
+std::optional<uint32_t> PoolOf(const State& state, uint32_t metaserver) {
+  const auto* row = state.Find<proto::Metaserver>(MetaserverKey(metaserver));
+  const proto::Zone* zone = row == nullptr ? nullptr : ZoneOf(state, *row);
+  return zone == nullptr ? std::nullopt : std::optional(zone->pool_id());
+}
+
 // The highest ids that the metaserver has, by the counter that gives them out.
 std::map<const char*, uint64_t> HighestIds(const proto::HeartbeatRequest& heartbeat) {
   std::map<const char*, uint64_t> highest;
+  const auto note = [&](const char* counter, uint64_t id) {
+    if (id <= kMostPlausibleId) highest[counter] = std::max(highest[counter], id);
+  };
+  const auto note_replica = [&](uint64_t replica) {
+    note(kMetaserverIds, replica & 0xffffffff);
+    note(kReplicaGenerations, replica >> 32);
+  };
   for (const auto& replica : heartbeat.copyset()) {
-    for (const auto& [counter, id] : {std::pair{kCopysetIds, replica.copyset_id()},
-                                      {kFsIds, uint64_t{replica.fs_id()}},
-                                      {kMetaserverIds, replica.replica_id() & 0xffffffff},
-                                      {kReplicaGenerations, replica.replica_id() >> 32}}) {
-      if (id <= kMostPlausibleId) highest[counter] = std::max(highest[counter], id);
-    }
+    note(kCopysetIds, replica.copyset_id());
+    note(kFsIds, replica.fs_id());
+    note_replica(replica.replica_id());
+    for (const auto& peer : replica.peer()) note_replica(peer.replica_id());
   }
   return highest;
+}
+
+// Some that the metaserver leads, of file systems that are known, and of which the state knows nothing. All
+// copysets of a file system have one seed, which tells it from another that has had its id.
+std::vector<proto::Copyset> ForgottenCopysets(const State& state, const proto::HeartbeatRequest& heartbeat) {
+  std::vector<proto::Copyset> found;
+  for (const auto& replica : heartbeat.copyset()) {
+    if (found.size() == kRowsAtOnce / 4) break;
+    const auto id = static_cast<uint32_t>(replica.copyset_id());
+    if (!replica.leads() || replica.copyset_id() > kMostPlausibleId ||
+        state.Find<proto::Copyset>(CopysetKey(id)) != nullptr || Value(state, GoneCopyset(id).c_str()) != 0)
+      continue;
+    const auto* info = state.Find<proto::FsInfo>(FsKey(replica.fs_id()));
+    const auto* root = state.Find<proto::Partition>(PartitionKey(replica.fs_id(), 0));
+    const auto* first =
+        root == nullptr ? nullptr : state.Find<proto::Copyset>(CopysetKey(root->copyset_id()));
+    if (info == nullptr || info->state() != proto::FS_INITED || first == nullptr ||
+        first->hash_seed() != replica.hash_seed())
+      continue;
+    proto::Copyset& copyset = found.emplace_back();
+    copyset.set_copyset_id(id);
+    copyset.set_pool_id(PoolOf(state, heartbeat.metaserver_id()).value_or(first->pool_id()));
+    copyset.set_state(proto::COPYSET_READY);
+    copyset.set_fs_id(replica.fs_id());
+    copyset.set_hash_seed(replica.hash_seed());
+    *copyset.mutable_peer() = replica.peer();
+  }
+  return found;
 }
 
 // Some that the metaserver has and the state has not: with their copyset, or with none if that is not known
@@ -90,7 +130,8 @@ uint64_t CommandTerm(const State& state, uint64_t elected) {
 
 bool IsBehind(const State& state, const proto::HeartbeatRequest& heartbeat, uint64_t command_term) {
   if (KnowsLaterOffice(heartbeat, command_term)) return true;
-  if (!ForgottenPartitions(state, heartbeat).empty()) return true;
+  if (!ForgottenCopysets(state, heartbeat).empty() || !ForgottenPartitions(state, heartbeat).empty())
+    return true;
   return std::ranges::any_of(HighestIds(heartbeat),
                              [&](const auto& id) { return id.second > Value(state, id.first); });
 }
@@ -99,6 +140,7 @@ Status CatchUp(Draft& draft, const proto::HeartbeatRequest& heartbeat, uint64_t 
   const uint64_t term = CommandTerm(draft.state(), elected);
   if (KnowsLaterOffice(heartbeat, term)) draft.NextIds(kOfficeTerms, heartbeat.office_term() - term + 1);
   for (const auto& [counter, id] : HighestIds(heartbeat)) PassOver(draft, counter, id);
+  for (const proto::Copyset& copyset : ForgottenCopysets(draft.state(), heartbeat)) draft.Put(copyset);
   for (const proto::Partition& partition : ForgottenPartitions(draft.state(), heartbeat)) {
     PassOver(draft, PartitionIds(partition.fs_id()).c_str(), partition.partition_id() + 1);
     if (partition.copyset_id() != 0) draft.Put(partition);

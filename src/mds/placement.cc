@@ -63,8 +63,9 @@ Result<Place> Choose(const State& state, size_t replicas, const std::set<uint32_
     place.pool = pool;
   }
   if (zones_of_best == nullptr) {
-    return Fail(Code::kUnavailable, "no pool has metaservers in " + std::to_string(replicas) +
-                                        " zones that can be reached; a copyset's replicas lie in as many");
+    return Fail(Code::kUnavailable,
+                "no pool has metaservers in " + std::to_string(replicas) +
+                    " zones that can be reached and are not retired; a copyset's replicas lie in as many");
   }
   std::vector<ZoneLoad> zones;
   for (const auto& [id, zone] : *zones_of_best) zones.push_back(zone);
@@ -73,9 +74,8 @@ Result<Place> Choose(const State& state, size_t replicas, const std::set<uint32_
   });
   zones.resize(replicas);
   for (const ZoneLoad& zone : zones) {
-    place.metaservers.push_back(*std::ranges::min_element(zone.metaservers, {}, [&](uint32_t id) {
-      return std::tuple{load[id], Mix(random, id)};
-    }));
+    place.metaservers.push_back(*std::ranges::min_element(
+        zone.metaservers, {}, [&](uint32_t id) { return std::tuple{load[id], Mix(random, id)}; }));
   }
   return place;
 }

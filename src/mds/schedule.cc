@@ -117,6 +117,8 @@ void Schedule::EndThose(const ClusterView& view, SteadyTime now, std::vector<Not
       why = "done";
     } else if (IsMoot(op, copyset->second, view)) {
       why = "not needed any more: the metaserver is back";
+    } else if (op.lead != 0 && !IsOnline(view, op.lead)) {
+      why = "given up: that metaserver is silent";
     } else if (failed = IsHopeless(op, copyset->second, view); failed) {
       why = "given up: the metaserver that was to get it is offline, or it has failed there";
     } else if (failed = now >= op.deadline; failed) {

@@ -45,7 +45,7 @@ struct MetaserverView {
 struct Member {
   uint64_t replica = 0;
   bool learner = false;
-  bool failed = false;  // it has stopped, and its metaserver lives
+  bool failed = false;  // it has stopped, or is not there, and its metaserver lives
   bool operator==(const Member&) const = default;
 };
 constexpr uint32_t MetaserverOfReplica(uint64_t replica) {

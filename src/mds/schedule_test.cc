@@ -405,6 +405,21 @@ TEST(Schedule, WhatWasLeftHalfDoneIsCleanedUp) {
 }
 
 // An operator that gets nowhere is given up, and its copyset left alone for a while.
+TEST(Schedule, NobodyWaitsForASilentOneToLead) {
+  Schedule schedule({});
+  ClusterView view;
+  for (uint32_t id = 1; id <= 3; ++id)
+    view.metaservers[id] = {id, id, 1, Health::kOnline, true, false, false};
+  for (uint32_t id = 1; id <= 3; ++id)
+    view.copysets[id] = {id, 1, {{1, false}, {2, false}, {3, false}}, 1, {1, 2, 3}};
+  schedule.Tick(view, {}, [] { return 1; });
+  ASSERT_EQ(schedule.operators().size(), 1u);
+  const uint32_t silent = schedule.operators().begin()->second.lead;
+  view.metaservers.at(silent).health = Health::kUnstable;
+  schedule.Tick(view, {}, [] { return 1; });
+  for (const auto& [id, op] : schedule.operators()) EXPECT_NE(op.lead, silent);
+}
+
 TEST(Schedule, WhatTakesTooLongIsGivenUp) {
   ScheduleOptions options;
   Schedule schedule(options);

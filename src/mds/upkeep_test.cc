@@ -219,6 +219,33 @@ TEST_F(UpkeepTest, PartitionsMadeAfterTheBackupComeBackOrArePassedOver) {
   EXPECT_EQ(copyset_of, (std::map<uint32_t, uint32_t>{{0, 1}, {2, 1}, {11, 10}}));
 }
 
+TEST_F(UpkeepTest, CopysetsMadeAfterTheBackupComeBackByTheirLeadersWord) {
+  const uint32_t fs = MakeFs("a", 1);
+  const proto::Copyset first = *state_.Find<proto::Copyset>(CopysetKey(1));
+  proto::Copyset deleted;
+  deleted.set_copyset_id(7);
+  ASSERT_TRUE(Do([&](Draft& d) { return d.Put(deleted), DeleteCopyset(d, deleted), Status(); }).ok());
+  proto::HeartbeatRequest heartbeat;
+  for (const uint32_t copyset : {7, 8, 9}) {
+    auto* replica = heartbeat.add_copyset();
+    replica->set_fs_id(fs);
+    replica->set_copyset_id(copyset);
+    replica->set_hash_seed(first.hash_seed() + (copyset == 8));  // that one of another file system
+    replica->add_partition_id(copyset);
+    for (const uint64_t peer : {1, 2, 40}) replica->add_peer()->set_replica_id(peer);
+  }
+  ASSERT_TRUE(Do([&](Draft& d) { return CatchUp(d, heartbeat, 7); }).ok());
+  EXPECT_EQ(state_.All<proto::Copyset>().size(), 1u);
+  EXPECT_EQ(state_.Find<proto::Counter>(CounterKey(kMetaserverIds))->value(), 40u) << "it may be down";
+  for (auto& replica : *heartbeat.mutable_copyset()) replica.set_leads(true);
+  ASSERT_TRUE(IsBehind(state_, heartbeat, 7));
+  ASSERT_TRUE(Do([&](Draft& d) { return CatchUp(d, heartbeat, 7); }).ok());
+  EXPECT_FALSE(IsBehind(state_, heartbeat, 7));
+  ASSERT_EQ(state_.All<proto::Copyset>().size(), 2u);
+  EXPECT_EQ(state_.Find<proto::Copyset>(CopysetKey(9))->peer_size(), 3);
+  EXPECT_EQ(state_.Find<proto::Partition>(PartitionKey(fs, 9))->copyset_id(), 9u);
+}
+
 TEST_F(UpkeepTest, WhatWasGivenOutAfterTheBackupIsPassedOver) {
   MakeFs("a", 1);
   proto::HeartbeatRequest heartbeat;

@@ -267,6 +267,8 @@ part_retire() {
 # What is made by hand can be taken away again, from the leaves.
 part_topology() {
   before=$("$curvefs" topology list)
+  "$curvefs" topology retire 1 2>&1 | grep -q "its replicas stay" || fail "nobody is told that there is no other place"
+  "$curvefs" topology retire 1 --undo >/dev/null
   topology() { "$curvefs" topology "$@" >"$base/out" 2>&1 || fail "topology $*: $(cat "$base/out")"; }
   for again in no yes; do
     topology create pool spare
