@@ -50,11 +50,12 @@ void KeepFindings(const Checker& checker, FsckReport* report) {
 // Passes until one finds nothing more to repair. `view` shows what `commit` has changed. With `keep_objects`
 // those that nothing refers to now stay.
 Status Repair(const kv::View& view, const Commit& commit, object::ObjectStore& objects,
-              const FsckOptions& options, bool keep_objects, FsckReport* report) {
+              const FsckOptions& options, bool keep_objects, bool of_cluster, FsckReport* report) {
   uint64_t damaged = 0;  // found by reading the objects, which only the first pass does
   for (int pass = 1; pass < kMaxPasses; ++pass) {
     Checker checker(view, objects, DepthOf(options.deep && pass == 1), options.progress);
     CURVEFS_CHECK_OK(checker.Run());
+    if (of_cluster) CURVEFS_CHECK_OK(checker.CheckComplete());
     if (pass == 1) {
       KeepFindings(checker, report);
       damaged = checker.errors_of_deep_reads();
@@ -192,8 +193,8 @@ Result<FsckReport> Fsck(Disk& disk, const std::string& path, const FsckOptions& 
     // may not come to its end; and again then, since the counters may need repair first.
     if (!cut.empty() && PutOutOfItsReach(*store, highest).ok()) CURVEFS_CHECK_OK(store->Finish());
     auto commit = [&](const kv::WriteBatch& batch) { return store->Commit(batch); };
-    CURVEFS_CHECK_OK(
-        Repair(store->view(), commit, *objects, options, /*keep_objects=*/!cut.empty() || is_copy, &report));
+    CURVEFS_CHECK_OK(Repair(store->view(), commit, *objects, options,
+                            /*keep_objects=*/!cut.empty() || is_copy, /*of_cluster=*/false, &report));
     if (!cut.empty()) {
       CURVEFS_CHECK_OK(PutOutOfItsReach(*store, highest));
       report.findings.insert(report.findings.begin(),
@@ -221,6 +222,7 @@ Result<FsckReport> FsckCluster(ClusterState& state, object::ObjectStore& objects
   Checker checker(*taken.store, objects, DepthOf(options.deep), options.progress,
                   [&] { return state.NamedObjects(); });
   CURVEFS_CHECK_OK(checker.Run());
+  CURVEFS_CHECK_OK(checker.CheckComplete());
   FsckReport report;
   KeepFindings(checker, &report);
   checker.Describe(&report);
@@ -238,7 +240,8 @@ Result<FsckReport> RepairCluster(OwnedState& state, object::ObjectStore& objects
                                  const FsckOptions& options) {
   FsckReport report;
   auto commit = [&](const kv::WriteBatch& batch) { return state.Commit(batch); };
-  CURVEFS_CHECK_OK(Repair(state.view(), commit, objects, options, /*keep_objects=*/true, &report));
+  CURVEFS_CHECK_OK(
+      Repair(state.view(), commit, objects, options, /*keep_objects=*/true, /*of_cluster=*/true, &report));
   report.leaked = report.leaked_bytes = 0;
   return report;
 }

@@ -88,6 +88,8 @@ class Checker {
 
   // An error is one of reading, not one of the file system.
   Status Run();
+  // After that, of a cluster. kUnavailable: a whole partition is missing; to mend that would be to lose it.
+  Status CheckComplete() const;
 
   const std::vector<Finding>& findings() const { return findings_; }  // at most FsckReport::kMaxFindings
   const std::map<std::string, uint64_t>& counts() const { return counts_; }  // all, by kind
@@ -180,7 +182,7 @@ class Checker {
   }
   uint64_t highest_chunk_ = 0;  // of those that partition 0 hands out
   std::map<uint32_t, PartitionFacts> partitions_;
-  Status incomplete_;  // a whole partition is missing: to mend that would be to lose it
+  std::string incomplete_;  // an entry that leads into a partition of which there is nothing
   std::map<InodeId, meta::Inode> mended_;
   std::vector<std::pair<std::string, meta::Dentry>>
       deferred_;  // entries of directories that believe to be elsewhere

@@ -211,6 +211,12 @@ TEST_F(FsckTest, EntryWithoutInode) {
   Damage([&](const kv::View&, kv::WriteBatch* b) { b->Del(meta::InodeKey(kFs, link_)); });
   ExpectMended("entry-inode");
 }
+TEST_F(FsckTest, EntryOfAPartitionThatAStandaloneOneCannotHave) {
+  Damage([&](const kv::View&, kv::WriteBatch* b) {
+    b->Set(EntryKey(dir_, "x"), meta::EncodeDentry({MakeInodeId(PartitionId(5), 7), 8}));
+  });
+  ExpectMended("entry-inode");
+}
 TEST_F(FsckTest, EntryInSomethingThatIsNoDirectory) {
   Damage([&](const kv::View&, kv::WriteBatch* b) {
     b->Set(EntryKey(small_, "x"), meta::EncodeDentry({large_, 8}));

@@ -96,7 +96,14 @@ Status Checker::ScanEntries() {
     if (meta::ParseKey(raw_key, &key)) TakeEntry(key, raw_key, dentry, true);
   }
   deferred_.clear();
-  return incomplete_;
+  return {};
+}
+
+Status Checker::CheckComplete() const {
+  if (incomplete_.empty()) return {};
+  return {Code::kUnavailable, incomplete_ +
+                                  ", which was not among those read, so nothing is judged; name the file "
+                                  "system by mds://, and after etcd was restored have all metaservers run"};
 }
 
 // Content is worth more than the record that says whose it is: a file of it is made, which keeps the names
@@ -126,14 +133,8 @@ void Checker::TakeEntry(const meta::ParsedKey& key, std::string_view raw_key, co
   InodeFacts* child = Find(dentry.inode);
   if (parent == nullptr || !parent->is_dir())
     return drop("entry-parent", "an entry of something that is not a directory");
-  if (const uint32_t partition = PartitionOf(dentry.inode).value;
-      partition != 0 && !partitions_.contains(partition)) {
-    incomplete_ = {Code::kUnavailable,
-                   where + " is in partition " + std::to_string(partition) +
-                       ", which was not among those read, so nothing is judged; name the file system by "
-                       "mds://, and after etcd was restored have all metaservers run"};
-    return;
-  }
+  if (const uint32_t partition = PartitionOf(dentry.inode).value; !partitions_.contains(partition))
+    incomplete_ = where + " is in partition " + std::to_string(partition);
   if (child == nullptr)
     return drop("entry-inode", "names inode " + std::to_string(dentry.inode.value) + ", which is not there");
   if (!meta::CheckName(key.name).ok()) return drop("entry-name", "not a valid name");

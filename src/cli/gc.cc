@@ -116,6 +116,7 @@ Result<GcReport> GcCluster(ClusterState& state, const Clock& clock, object::Obje
   CURVEFS_TRY(const ClusterState::Taken taken, state.Take());
   Checker checker(*taken.store, objects, Checker::Depth::kNames, options.progress);
   CURVEFS_CHECK_OK(checker.Run());
+  CURVEFS_CHECK_OK(checker.CheckComplete());
   if (!checker.has_super() || checker.metadata_errors() > 0) {
     return Fail(Code::kCorrupt,
                 "the metadata have errors, so they cannot say which objects are used; 'curvefs fsck' names "

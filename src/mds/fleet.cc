@@ -65,7 +65,9 @@ Status Fleet::Heard(const State& state, const proto::HeartbeatRequest& heartbeat
     Leader& leader = leaders_[id];
     // An older one that does not know yet, or an answer that was overtaken.
     if (std::pair{replica.term(), replica.applied()} < std::pair{leader.term, leader.applied}) continue;
-    const SteadyTime since = SamePeers(leader.members, replica.peer()) ? leader.members_since : now;
+    const auto* copyset = state.Find<proto::Copyset>(CopysetKey(id));
+    const bool made = copyset != nullptr && copyset->state() == proto::COPYSET_READY;
+    const SteadyTime since = made && SamePeers(leader.members, replica.peer()) ? leader.members_since : now;
     leader = {row->metaserver_id(), replica.term(), replica.applied(), now,
               replica.peer(),       since,          replica.pairs()};
   }

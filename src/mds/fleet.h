@@ -74,7 +74,7 @@ class Fleet {
     uint64_t term = 0, applied = 0;
     SteadyTime at{};
     google::protobuf::RepeatedPtrField<proto::CopysetPeer> members;
-    SteadyTime members_since{};
+    SteadyTime members_since{};  // and all of them should be there
     uint64_t records = 0;
   };
   struct Behind {

@@ -251,6 +251,16 @@ TEST_F(FleetTest, AVoterThatItsMetaserverHasNoMoreHasFailed) {
       if (member.failed) ids.push_back(member.replica);
     return ids;
   };
+  const auto set_state = [&](proto::CopysetState state) {
+    proto::Copyset copyset = *state_.Find<proto::Copyset>(CopysetKey(1));
+    copyset.set_state(state);
+    Draft draft(state_);
+    draft.Put(copyset);
+    draft.Take();
+  };
+  set_state(proto::COPYSET_PLANNED);  // two of three can elect
+  for (int i = 0; i < 10; ++i, now_ += 5s) ASSERT_TRUE(fleet.Heard(state_, leader, now_).ok());
+  set_state(proto::COPYSET_READY);
   EXPECT_TRUE(failed().empty()) << "the heartbeat may be older than the replica";
   now_ += fleet.options().unstable_after;
   EXPECT_EQ(failed(), std::vector<uint64_t>{2});

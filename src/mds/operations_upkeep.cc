@@ -41,7 +41,9 @@ std::map<const char*, uint64_t> HighestIds(const proto::HeartbeatRequest& heartb
     note(kCopysetIds, replica.copyset_id());
     note(kFsIds, replica.fs_id());
     note_replica(replica.replica_id());
-    for (const auto& peer : replica.peer()) note_replica(peer.replica_id());
+    for (const auto& peer : replica.peer()) {
+      if (!peer.learner()) note_replica(peer.replica_id());  // a learner may be somebody's typing error
+    }
   }
   return highest;
 }

@@ -27,7 +27,7 @@ class Liar {
                        leader.Handle(
                            r.type, r.bytes,
                            [lies = lies_, name, reply](const std::string& bytes) {
-                             reply(lies->Of(name, bytes));
+                             lies->Answer(name, bytes, reply);
                            },
                            std::static_pointer_cast<Link>(s.context));
                      }}) {
@@ -49,13 +49,14 @@ class Liar {
  private:
   struct Lies {
     explicit Lies(uint64_t seed) : random(seed) {}
-    std::string Of(std::string_view method, const std::string& bytes) {
+    void Answer(std::string_view method, const std::string& bytes, const net::Reply& reply) {
       const auto response = test::NewMessage(method, "Response");
       CURVEFS_CHECK(response->ParseFromString(bytes));
       const MutexLock lock(mu);
+      if (ended) return;
       Spoil(response.get());
       test::HeaderOf<proto::ResponseHeader>(response.get())->clear_leader();  // it would call on that
-      return response->SerializeAsString();
+      reply(response->SerializeAsString());
     }
     void Spoil(google::protobuf::Message* message) CURVEFS_REQUIRES(mu) {
       random.Learn(*message);

@@ -131,10 +131,12 @@ Result<BufferList> Vfs::Read(InodeId id, HandleId handle, uint64_t offset, size_
     if (file && (file->flags & (O_ACCMODE | O_NOATIME)) == O_RDWR) c.Accessed(inode);  // see Open
     CURVEFS_TRY(BufferList data, c.data.Read(id, offset, n, inode.length, c.refs.StreamOf(id).get()));
     // Length and content are looked up one after the other: what was cut off in between looks like a hole.
-    const auto holes = std::ranges::count_if(data, &BufferSlice::is_zero);
-    if (holes > 0 && attempt < (holes == std::ssize(data) ? kMostReadsOfHole : kMostReads)) {
+    if (std::ranges::any_of(data, &BufferSlice::is_zero)) {
       CURVEFS_TRY(const meta::Inode now, c.meta.GetInode(id));
-      if (c.CutsOf(id) != cuts || (now.version != inode.version && data.back().is_zero())) continue;
+      const bool cut_here = c.CutsOf(id) != cuts;
+      const bool perhaps_elsewhere = now.version != inode.version && data.back().is_zero();
+      const bool cheap = cut_here && std::ranges::all_of(data, &BufferSlice::is_zero);
+      if ((cut_here || perhaps_elsewhere) && attempt < (cheap ? kMostReadsOfHole : kMostReads)) continue;
     }
     c.bytes_read.fetch_add(TotalSize(data), std::memory_order_relaxed);
     return data;
