@@ -56,9 +56,10 @@ Status CheckMarker(Disk& disk, const std::string& directory, const proto::FsInfo
                                 " does not say whose data lie there; restore it, or, if nothing is in " +
                                 directory + kObjects + ", delete it"};
   if (j["uuid"] == fs.uuid()) return {};
-  return {Code::kExists, directory + " holds the data of another file system (" +
-                             j.value("name", std::string("?")) + ", " + j["uuid"].get<std::string>() +
-                             "); give each a directory of its own"};
+  return {Code::kExists,
+          directory + " holds the data of another file system (" + j.value("name", std::string("?")) + ", " +
+              j["uuid"].get<std::string>() +
+              "); give each a directory of its own, or, if that one is deleted, empty this one"};
 }
 
 Status ClaimDirectory(Disk& disk, const std::string& directory, const proto::FsInfo& fs) {
@@ -87,6 +88,11 @@ Status ClaimDirectory(Disk& disk, const std::string& directory, const proto::FsI
 }
 
 }  // namespace
+
+Result<std::string> ObjectsDirectory(Disk& disk, const std::string& path) {
+  CURVEFS_TRY(const bool claimed, disk.Exists(path + kMarker));
+  return claimed ? path + kObjects : path;
+}
 
 std::string DataText(const proto::FsInfo& fs) {
   if (fs.storage_case() == proto::FsInfo::kDirectory) return std::string(kDirectoryData) + fs.directory();

@@ -44,4 +44,7 @@ Result<uint64_t> DeleteData(const proto::FsInfo& fs, object::ObjectStore& object
 // "dir:PATH" or "s3://BUCKET/PREFIX".
 std::string DataText(const proto::FsInfo& fs);
 
+// Where the objects of `dir:PATH` are: below it if ClaimData has made it, else in it.
+Result<std::string> ObjectsDirectory(Disk& disk, const std::string& path);
+
 }  // namespace curvefs::cli

@@ -123,6 +123,29 @@ TEST_F(DataStackTest, WriteBackSurvivesACrashWithTheStoreAway) {
   EXPECT_EQ(Read("file"), large_);
 }
 
+TEST_F(DataStackTest, ALateUploadOverwritesNothingOfARestoredDirectory) {
+  Open();
+  Close();
+  const auto backup = disk_.Files();
+  options_.stack.cache_dirs = {"/cache"};
+  options_.stack.writeback = away_ = true;
+  Open();
+  Write("file", std::string(large_.size(), 'o'));
+  fs_.reset();
+  for (const auto& [path, content] : disk_.Files()) {
+    if (path.starts_with("/fs/")) disk_.RemoveDurably(path);
+  }
+  for (const auto& [path, content] : backup) disk_.SetContent(path, content);
+  options_.stack.writeback = away_ = false;
+  for (const bool cached : {false, true, false}) {
+    options_.stack.cache_dirs = cached ? std::vector<std::string>{"/cache"} : std::vector<std::string>();
+    Open();
+    if (Inside() == 0) Write("file", large_);
+    EXPECT_TRUE(Read("file") == large_);
+    Close();
+  }
+}
+
 TEST_F(DataStackTest, AnEmptiedCacheDirectoryIsNoticed) {
   options_.stack.cache_dirs = {"/cache"};
   options_.stack.writeback = true;
@@ -135,8 +158,9 @@ TEST_F(DataStackTest, AnEmptiedCacheDirectoryIsNoticed) {
   }
   auto uuid = disk_.List("/cache");
   ASSERT_TRUE(uuid && uuid->size() == 1);
-  for (const char* sub : {"/write/0", "/write", "/read/0", "/read"})
-    ASSERT_TRUE(disk_.RemoveDir("/cache/" + uuid->front() + sub).ok()) << sub;
+  const std::string write = "/cache/" + uuid->front() + "/write";
+  ASSERT_TRUE(disk_.RemoveDir(write + "/" + disk_.List(write).value().at(0)).ok());
+  ASSERT_TRUE(disk_.RemoveDir(write).ok());
   Status s = TryOpen();
   EXPECT_EQ(s.code(), Code::kNotFound);
   EXPECT_NE(s.message().find("mount the cache disk"), std::string::npos) << s.message();

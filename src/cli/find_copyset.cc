@@ -41,6 +41,7 @@ Result<FoundCopyset> FindCopyset(Disk& disk, const ClusterPlace& place, const st
   CURVEFS_TRY(const bool there, disk.Exists(path));
   if (!there)
     return Fail(Code::kNotFound, "--data: " + path + " does not exist; make it first: mkdir " + path);
+  CURVEFS_TRY(std::string directory, ObjectsDirectory(disk, path));
   CURVEFS_TRY(const proto::CopysetStatus status, Look(place, cluster, tls));
   if (status.fs_id() == 0) {
     return Fail(Code::kInvalid, "copyset " + std::to_string(place.copyset) +
@@ -49,7 +50,8 @@ Result<FoundCopyset> FindCopyset(Disk& disk, const ClusterPlace& place, const st
   client::Routes routes;
   routes.partitions.push_back({.id = PartitionId(0), .copyset = place.copyset, .grows = true});
   routes.copysets[place.copyset] = place.servers;
-  return FoundCopyset{.fs = FsId(status.fs_id()), .routes = std::move(routes), .directory = path};
+  return FoundCopyset{
+      .fs = FsId(status.fs_id()), .routes = std::move(routes), .directory = std::move(directory)};
 }
 
 }  // namespace curvefs::cli

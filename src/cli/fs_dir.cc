@@ -4,9 +4,11 @@
 
 #include <algorithm>
 #include <array>
+#include <filesystem>
 #include <string>
 #include <vector>
 
+#include "base/hash.h"
 #include "base/toml.h"
 #include "object/coded/data_key.h"
 #include "object/s3/location.h"
@@ -302,6 +304,21 @@ Status FsDir::SetPlace(const DataPlace& place) {
   description_.place = place;
   description_.format = std::max(description_.format, FormatOf(description_));
   return Save();
+}
+
+std::string FsDir::NameTurn(const std::string& random) const {
+  char host[256] = "";
+  (void)::gethostname(host, sizeof host - 1);
+  std::error_code ignored;
+  const auto path =
+      std::filesystem::weakly_canonical(std::filesystem::absolute(dir_ + "/LOCK", ignored), ignored);
+  return random + "@" + std::to_string(Xxh3(host + path.string()));
+}
+
+bool FsDir::KnowsTurn(const std::string& last_turn) const {
+  if (last_turn.empty()) return true;
+  if (last_turn != description_.turn && last_turn != description_.turn_before) return false;
+  return crashed_user_.pid == 0 || !last_turn.contains('@') || last_turn.ends_with(NameTurn(""));
 }
 
 Status FsDir::BeginTurn(const std::string& turn, const std::string& before) {

@@ -48,9 +48,6 @@ struct FsDescription {
   // kMaking: the first metadata are not written yet; the next mount begins again. kLoading: `curvefs load`
   // has not ended.
   enum class State { kMaking, kLoading, kReady } state = State::kMaking;
-  bool Knows(const std::string& last_turn) const {
-    return last_turn.empty() || last_turn == turn || last_turn == turn_before;
-  }
   bool ready() const { return state == State::kReady; }
 };
 std::string FormatDescription(const FsDescription& description);
@@ -86,6 +83,11 @@ class FsDir {
 
   // Remembers where the objects are from now on, or another way there.
   Status SetPlace(const DataPlace& place);
+  // A name for the next turn: `random`, and where this directory is.
+  std::string NameTurn(const std::string& random) const;
+  // False: the store may have objects of another copy, which has taken that turn, or goes on with it: a
+  // snapshot of a directory in use looks like one after a crash, but is elsewhere.
+  bool KnowsTurn(const std::string& last_turn) const;
   // A mount that may write begins.
   Status BeginTurn(const std::string& turn, const std::string& before);
   // The first metadata are durable: from now on DIR is a file system.

@@ -111,6 +111,10 @@ class Checker {
   uint64_t objects_in_use() const {
     return std::ranges::count_if(chunks_, [](const auto& c) { return c.second.uses > 0; });
   }
+  bool found_any_in_use() const {
+    return std::ranges::any_of(chunks_, [](const auto& c) { return c.second.uses > 0 && c.second.there; });
+  }
+  FsId fs() const { return fs_; }
   uint64_t objects_waiting() const {
     return std::ranges::count_if(chunks_, [](const auto& c) { return c.second.freed && c.second.uses == 0; });
   }

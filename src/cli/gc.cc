@@ -124,6 +124,13 @@ Result<GcReport> GcCluster(ClusterState& state, const Clock& clock, object::Obje
   }
   GcReport report;
   CURVEFS_TRY(std::vector<GcObject> old, OldEnough(checker, clock, objects, options, &report));
+  // Without an MDS nothing says whose a directory is.
+  std::erase_if(old, [&](const GcObject& object) { return object.name.fs != checker.fs(); });
+  if (!old.empty() && checker.objects_in_use() > 0 && !checker.found_any_in_use()) {
+    return Fail(Code::kInvalid,
+                "none of the objects that the metadata name is there, but others are: is this the place of "
+                "another file system?");
+  }
   // A mount may have stored them, and waited for the metaservers ever since: it names them as soon as it
   // finds a leader.
   if (!old.empty()) {

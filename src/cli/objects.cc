@@ -145,7 +145,7 @@ Result<OpenedObjects> OpenObjects(Disk& disk, const FsDir& dir, const DataPlace&
 }
 
 bool WarnIfCopy(const FsDir& dir, const OpenedObjects& opened) {
-  if (dir.description().Knows(opened.last_turn) && !dir.IsMarkedCopy()) return false;
+  if (dir.KnowsTurn(opened.last_turn) && !dir.IsMarkedCopy()) return false;
   Log(LogLevel::kWarning, "another copy of " + dir.path() +
                               " has been mounted, and may need the objects that nothing names here; "
                               "only 'curvefs gc --delete' deletes them");

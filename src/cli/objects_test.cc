@@ -168,6 +168,10 @@ TEST_F(ObjectsTest, ACopyOfTheDirectoryKeepsWhatItDoesNotKnow) {
   ExpectWorks({});
   ASSERT_TRUE(Fsck(disk_, "/fs", {.repair = true}));
   EXPECT_TRUE(server_.Objects().contains(key)) << "nor later";
+  server_.SetObject(key_of(800'000), "x");
+  ExpectWorks({});
+  EXPECT_TRUE(server_.Objects().contains(key_of(800'000))) << "the other may be mounted all the while";
+  ASSERT_TRUE(Gc(disk_, Clock::System(), "/fs", {.remove = true, .older_than = Duration()}));
   // The end comes after the directory has said which turn it is, and before the store has: no copy.
   const std::string before = server_.Objects().at("fs/curvefs.json");
   ExpectWorks({});
@@ -176,6 +180,26 @@ TEST_F(ObjectsTest, ACopyOfTheDirectoryKeepsWhatItDoesNotKnow) {
   server_.SetObject(crashed, "x");
   ExpectWorks({});
   EXPECT_FALSE(server_.Objects().contains(crashed));
+}
+
+TEST_F(ObjectsTest, ASnapshotOfADirectoryInUseIsACopyAndACrashIsNot) {
+  Make();
+  ASSERT_TRUE(Open({}));  // and killed
+  const std::string key = object::s3::ObjectKey({"bucket", "fs"}, {ChunkId(900), 0, 0, FsId(1), InodeId(77)});
+  server_.SetObject(key, "x");
+  const std::string turn = server_.Objects().at("fs/curvefs.json");
+  for (const auto& [path, content] : disk_.Files()) {
+    if (!path.starts_with("/fs/")) continue;
+    const std::string copy = "/snapshot" + path.substr(3);
+    for (size_t end = copy.find('/', 1); end != copy.npos; end = copy.find('/', end + 1))
+      ASSERT_TRUE(disk_.MakeDir(copy.substr(0, end)).ok());
+    disk_.SetContent(copy, content);
+  }
+  EXPECT_EQ(OpenFails({}, "/snapshot"), "it opened");
+  EXPECT_TRUE(server_.Objects().contains(key));
+  server_.SetObject("fs/curvefs.json", turn);
+  ASSERT_TRUE(Open({}));
+  EXPECT_FALSE(server_.Objects().contains(key));
 }
 
 TEST_F(ObjectsTest, WrongKeysThenRightOnes) {
@@ -408,6 +432,7 @@ TEST_F(AwayTest, ACopyOfTheDirectoryMountedMeanwhileKeepsWhatItDoesNotKnow) {
   ExpectWorks({});
   ASSERT_TRUE(Fsck(disk_, "/fs", {.repair = true}));
   EXPECT_TRUE(server_.Objects().contains(key)) << "nor later";
+  ASSERT_TRUE(Gc(disk_, Clock::System(), "/fs", {.remove = true, .older_than = Duration()}));
   server_.SetObject(object::s3::ObjectKey({"bucket", "fs"}, {ChunkId(1 << 30), 0, 0, FsId(1), InodeId(77)}),
                     "crashed");
   const size_t all = server_.Objects().size();

@@ -120,7 +120,7 @@ Result<std::unique_ptr<Standalone>> Standalone::Open(Disk& disk, const Clock& cl
   options.copyset.root_gid = ::getegid();
   options.copyset.read_only = read_only;
   options.copyset.objects_reached = fs->opened_.reached;
-  options.copyset.keep_unknown = [p = fs.get()] { return !p->unnoted_turn_.empty(); };
+  options.copyset.keep_unknown = [p = fs.get()] { return p->dir_->IsMarkedCopy(); };
   options.copyset.late_puts = !description.place.data.empty() && fs->dir_->crashed_user().pid != 0;
   CURVEFS_TRY(fs->copyset_,
               metaserver::Copyset::Open(disk, fs->dir_->meta_dir(), *fs->objects_,
@@ -138,6 +138,14 @@ Result<std::unique_ptr<Standalone>> Standalone::Open(Disk& disk, const Clock& cl
             std::to_string(super.capacity_inodes) +
             " inodes (0: no limit); leave --capacity and --inodes out, mount it, and change them with "
             "'curvefs quota set MNT'");
+  }
+  // What waits on a cache disk is not seen in the store, so a copy of the directory that is restored would
+  // use its names again, and the late upload would overwrite that one's objects.
+  if (options.stack.writeback && !read_only) {
+    const auto leap = static_cast<uint32_t>((1 << 20) + SplitMix(&random) % (1 << 24));
+    const auto passed =
+        fs->copyset_->Change([leap](meta::Txn& txn) { return txn.NewChunks(PartitionId(0), leap); });
+    if (!passed && passed.error().code() != Code::kNoSpace) return Fail(passed.error());
   }
   if (!description.ready()) {
     CURVEFS_CHECK_OK(fs->copyset_->Sync());
@@ -189,10 +197,9 @@ Result<OpenedObjects> Standalone::OpenObjectStore(Disk& disk, const StandaloneOp
 
 // If the store was away, by another thread: then nothing else changes the description, nor reads the turns.
 Result<std::string> Standalone::BeginTurn(const std::string& last) {
-  const FsDescription& d = dir_->description();
   uint64_t random = RandomSeed();
-  std::string turn = NewUuid(&random);
-  if (d.Knows(last)) {
+  std::string turn = dir_->NameTurn(NewUuid(&random));
+  if (dir_->KnowsTurn(last)) {
     // The directory first: one that does not know its own turn is taken for a copy.
     CURVEFS_CHECK_OK(dir_->BeginTurn(turn, last));
     return turn;
@@ -200,7 +207,8 @@ Result<std::string> Standalone::BeginTurn(const std::string& last) {
   if (unnoted_turn_.empty())
     Log(LogLevel::kWarning,
         "the data of " + dir_->path() +
-            " were written since by a mount of another copy of it (copied, restored, or loaded from a dump). "
+            " may have been written since by a mount of another copy of it (copied, restored, or loaded from "
+            "a dump). "
             "What only that one knows is kept until 'curvefs gc'; but what one of them deletes the other has "
             "no more: use one of them from now on");
   CURVEFS_CHECK_OK(dir_->MarkCopy(true));

@@ -15,6 +15,7 @@ namespace {
 // Ids that batches lost in a crash had handed out lie above the recovered counter, where a list of the
 // objects would show the highest. Without one the counter goes past any that they can have reached.
 constexpr uint32_t kChunkLeap = 1 << 24;
+constexpr uint64_t kMostChunks = uint64_t{1} << 56;  // no counter has come so far
 // So long after a process was killed an object of it may still appear.
 constexpr Duration kLatePuts = std::chrono::minutes(10);
 constexpr uint64_t kEverything = std::numeric_limits<uint64_t>::max();
@@ -70,7 +71,7 @@ Status Copyset::Sweep(uint64_t from, uint64_t below, uint64_t unused_from) {
   CURVEFS_CHECK_OK(objects_.List(ChunkId(from), [&](const object::ObjectName& name) {
     if (name.chunk.value >= below) return false;
     if (name.fs != fs_.fs) return true;
-    highest = std::max(highest, name.chunk.value);
+    if (name.chunk.value < kMostChunks) highest = std::max(highest, name.chunk.value);
     (name.chunk.value >= unused_from ? lost : perhaps).push_back(name);
     return true;
   }));
@@ -88,9 +89,12 @@ Status Copyset::Sweep(uint64_t from, uint64_t below, uint64_t unused_from) {
   const uint64_t next = highest + 1 + (keep ? kChunkWindow : 0);
   return Change([&](meta::Txn& txn) -> Status {
     CURVEFS_TRY(const meta::PartitionRecord counters, txn.GetPartition(PartitionId(0)));
-    if (counters.next_chunk >= next) return {};
-    auto first = txn.NewChunks(PartitionId(0), static_cast<uint32_t>(next - counters.next_chunk));
-    return first ? Status() : first.error();
+    for (uint64_t at = std::max<uint64_t>(counters.next_chunk, 1); at < next;) {
+      const auto n = static_cast<uint32_t>(std::min<uint64_t>(next - at, UINT32_MAX));
+      CURVEFS_TRY(const ChunkId first, txn.NewChunks(PartitionId(0), n));
+      at = first.value + n;
+    }
+    return {};
   });
 }
 

@@ -7,6 +7,7 @@
 
 #include <array>
 #include <filesystem>
+#include <fstream>
 #include <memory>
 #include <optional>
 
@@ -117,6 +118,16 @@ TEST_F(FsckTest, SeesALinkCountThatIsWrong) {
   now.set_inode_id(file);
   EXPECT_EQ(Call<proto::GetInodeResponse>("GetInode", now, false).inode().nlink(), 1u);
   Make("another");  // the lease has been given back
+}
+
+TEST_F(FsckTest, GcLeavesTheObjectsOfAnotherFileSystem) {
+  std::filesystem::create_directories(objects + "/0");
+  const std::string own = objects + "/0/5_0_0_1_9", theirs = objects + "/0/5_0_0_2_9";
+  for (const std::string& path : {own, theirs}) std::ofstream(path) << "x";
+  int code = -1;
+  const std::string said = Curvefs("gc", &code, {"--delete", "--older-than", "0s", "--idle"});
+  EXPECT_FALSE(std::filesystem::exists(own)) << said;
+  EXPECT_TRUE(std::filesystem::exists(theirs)) << said;
 }
 
 // A directory of one partition that has lost its name, which is in another: it goes to /lost+found, which is

@@ -211,13 +211,25 @@ part_grow() {
   sound "$place"
 }
 
+begin_load() { # begin_load NAME: on a new file system
+  make_fs "$1" --partitions 3
+  attach "$mnt"
+  for i in 0 1 2 3 4 5; do mkdir -p "$mnt/d$i/s$i"; done
+  $storm run "$mnt" inf a "$base/load.json" & load=$! pids="$pids $!"
+}
+end_load() {
+  kill "$load"; wait "$load"
+  [ "$(json "d['error']" <"$base/load.json")" = None ] || fail "the load was told an error"
+  attach "$fresh"
+  $storm check "$fresh" "$base/load.json" || fail "the tree is not what was acknowledged"
+  for m in "$fresh" "$mnt"; do "$curvefs" umount "$m" || fail "umount"; done
+  sound "$place"
+}
+
 # In the end no replica of the root is where the mount has first found one.
 part_lost() {
   other_mds --unstable-after 6s --offline-after 8s
-  make_fs lost --partitions 3
-  attach "$mnt"
-  for i in 0 1 2 3 4 5; do mkdir -p "$mnt/d$i/s$i"; done
-  $storm run "$mnt" inf a "$base/lost.json" & load=$! pids="$pids $!"
+  begin_load lost
   first=$("$curvefs" partition list lost --json | json "d[0]['copyset']")
   replaced() { "$curvefs" copyset list --json | json "all(len(c['peers']) == 3 and '$1' not in [p['address'] for p in c['peers']] for c in d)" | grep -q True; }
   for address in $("$curvefs" copyset list --json | json "*[p['address'] for c in d if c['copyset'] == $first for p in c['peers']]"); do
@@ -225,21 +237,13 @@ part_lost() {
     "$curvefs" cluster kill "$dir" "$name" >/dev/null; rm -r "${dir:?}/${name:?}"
     wait_for 120 replaced "$address" || { fail "$name is not replaced: $("$curvefs" status --operators)"; return; }
   done
-  kill "$load"; wait "$load"
-  [ "$(json "d['error']" <"$base/lost.json")" = None ] || fail "the load was told an error"
-  attach "$fresh"
-  $storm check "$fresh" "$base/lost.json" || fail "the tree is not what was acknowledged"
-  for m in "$fresh" "$mnt"; do "$curvefs" umount "$m" || fail "umount"; done
-  sound "$place"
+  end_load
 }
 
 # As when machines are replaced: all that the root is on.
 part_retire() {
   other_mds --unstable-after 6s
-  make_fs retire --partitions 3
-  attach "$mnt"
-  for i in 0 1 2 3 4 5; do mkdir -p "$mnt/d$i/s$i"; done
-  $storm run "$mnt" inf a "$base/retire.json" & load=$! pids="$pids $!"
+  begin_load retire
   first=$("$curvefs" partition list retire --json | json "d[0]['copyset']")
   old=$("$curvefs" copyset list --json | json "*[p['address'] for c in d if c['copyset'] == $first for p in c['peers']]")
   for address in $old; do
@@ -256,12 +260,7 @@ part_retire() {
   for address in $old; do wait_for 60 deleted "$address" || fail "$address is not deleted: $(cat "$base/out")"; done
   healthy() { "$curvefs" status >"$base/out" 2>&1; }
   wait_for 30 healthy || fail "$(cat "$base/out")"
-  kill "$load"; wait "$load"
-  [ "$(json "d['error']" <"$base/retire.json")" = None ] || fail "the load was told an error"
-  attach "$fresh"
-  $storm check "$fresh" "$base/retire.json" || fail "the tree is not what was acknowledged"
-  for m in "$fresh" "$mnt"; do "$curvefs" umount "$m" || fail "umount"; done
-  sound "$place"
+  end_load
 }
 
 # What is made by hand can be taken away again, from the leaves.
