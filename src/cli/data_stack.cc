@@ -96,6 +96,14 @@ Result<std::optional<DataKey>> OpenKey(const StackOwner& owner, const Secret& se
 
 }  // namespace
 
+void WarnIfUploadsWait(Disk& disk, const FsDir& dir) {
+  const auto dirs = ReadMark(disk, dir);
+  if (!dirs || dirs->empty()) return;
+  Log(LogLevel::kWarning,
+      "objects of " + dir.path() + " wait for their upload in " + Joined(*dirs) +
+          ": what is loaded from this lacks them until it is mounted with that --cache-dir");
+}
+
 std::string FormatWritebackMark(const std::vector<std::string>& cache_dirs) {
   std::string text = "# Objects wait for their upload in these cache directories.\n";
   for (const std::string& dir : cache_dirs) text += std::string(kMarkLine) + dir + "\n";

@@ -88,6 +88,8 @@ Result<bool> FinishUploads(object::DiskCacheStore& cache, const std::string& nam
                            const std::function<bool(uint64_t objects, uint64_t bytes)>& go_on);
 // Nothing waits any more: takes DIR/writeback away.
 Status RemoveWritebackMark(Disk& disk, const FsDir& dir);
+// For who copies the metadata: logs where objects wait for their upload, if any do.
+void WarnIfUploadsWait(Disk& disk, const FsDir& dir);
 
 // Lines "cache_… N" for .stats.
 std::string CacheStatsText(const object::DiskCacheStats& stats);

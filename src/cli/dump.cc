@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "cli/base64.h"
+#include "cli/data_stack.h"
 #include "cli/offline.h"
 #include "meta/keys.h"
 #include "meta/records.h"
@@ -428,6 +429,7 @@ Result<uint64_t> Dump(Disk& disk, const std::string& path,
   DirUser user{.command = "dump"};
   CURVEFS_TRY(auto dir, FsDir::Open(disk, path, FsDir::Create::kNo, {}, user, /*read_only=*/true));
   CURVEFS_TRY(auto store, OfflineStore::Open(disk, *dir, {}));
+  WarnIfUploadsWait(disk, *dir);
   const FsDescription& d = dir->description();
   Json header;
   header["curvefs_dump"] = kDumpVersion;

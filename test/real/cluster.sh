@@ -315,7 +315,19 @@ part_direct() { # with --direct-io
   again() { for n in 1 2; do detach $n; attach $n; done; }
   export CURVEFS_DIRECT_IO=true; again
   for check in changing_length one_page one_file; do python3 "$here/$check.py" "$mnt" "$other" || fail "see above"; done
-  rm "$mnt/one_page"
+  python3 - "$mnt/lines" "$other/lines" <<'P' || fail "appends of descriptors that got O_APPEND from fcntl are torn"
+import fcntl, os, sys, threading
+lines = [c * 9000 + b"\n" for c in (b"a", b"b")]
+def append(path, line):
+    with open(os.open(path, os.O_WRONLY | os.O_CREAT), "wb", buffering=0) as f:
+        fcntl.fcntl(f, fcntl.F_SETFL, os.O_APPEND)
+        for _ in range(100): f.write(line)
+writers = [threading.Thread(target=append, args=pair) for pair in zip(sys.argv[1:], lines)]
+for w in writers: w.start()
+for w in writers: w.join()
+assert sorted(open(sys.argv[1], "rb")) == sorted(100 * lines)
+P
+  rm "$mnt/one_page" "$mnt/lines"
   unset CURVEFS_DIRECT_IO; again
 }
 
