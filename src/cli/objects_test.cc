@@ -195,6 +195,11 @@ TEST_F(ObjectsTest, ASnapshotOfADirectoryInUseIsACopyAndACrashIsNot) {
       ASSERT_TRUE(disk_.MakeDir(copy.substr(0, end)).ok());
     disk_.SetContent(copy, content);
   }
+  server_.Inject({.kind = test::S3Fault::Kind::kReset, .count = ~uint64_t{0}});  // it learns nothing yet
+  StandaloneOptions away{.objects = {.s3_timeout = std::chrono::milliseconds(50)}};
+  away.stack.cache_dirs = {"/cache"};
+  EXPECT_TRUE(Standalone::Open(disk_, Clock::System(), "/snapshot", away).value()->Shutdown().ok());
+  server_.ClearFaults();
   EXPECT_EQ(OpenFails({}, "/snapshot"), "it opened");
   EXPECT_TRUE(server_.Objects().contains(key));
   server_.SetObject("fs/curvefs.json", turn);

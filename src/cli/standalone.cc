@@ -145,7 +145,8 @@ Result<std::unique_ptr<Standalone>> Standalone::Open(Disk& disk, const Clock& cl
     const auto leap = static_cast<uint32_t>((1 << 20) + SplitMix(&random) % (1 << 24));
     const auto passed =
         fs->copyset_->Change([leap](meta::Txn& txn) { return txn.NewChunks(PartitionId(0), leap); });
-    if (!passed && passed.error().code() != Code::kNoSpace) return Fail(passed.error());
+    if (Status s = passed ? fs->copyset_->Sync() : passed.error(); !s.ok() && !IsNoRoom(s.code()))
+      return Fail(s);
   }
   if (!description.ready()) {
     CURVEFS_CHECK_OK(fs->copyset_->Sync());
@@ -234,8 +235,8 @@ Status Standalone::Shutdown() {
                 }));
     if (all) CURVEFS_CHECK_OK(RemoveWritebackMark(*disk_, *dir_));
   }
-  opened_.give_up();  // whoever still asks the store does so for nothing
-  dir_->MarkRecovered();
+  opened_.give_up();                             // whoever still asks the store does so for nothing
+  if (opened_.reached()) dir_->MarkRecovered();  // else it is yet to be seen whether this is a snapshot
   return dir_->Clean();
 }
 
