@@ -9,6 +9,7 @@
 #include "cli/cluster_data.h"
 #include "cli/find_copyset.h"
 #include "cli/mds_args.h"
+#include "cli/mounts.h"
 #include "cli/token_file.h"
 #include "object/coded/coded_store.h"
 
@@ -22,13 +23,11 @@ std::optional<std::string> Given(const std::string& text) {
 }
 
 Result<ClusterState::Options> HowToAsk(const ClusterArgs& args) {
-  char host[256] = "";
-  (void)::gethostname(host, sizeof host - 1);
   ClusterState::Options options;
   options.client.cluster = args.cluster;
   CURVEFS_TRY(options.client.connection.tls, net::LoadTls(args.tls));
   CURVEFS_TRY(options.client.token, ReadToken(args.token_file));
-  options.client.owner = std::string(host) + " " + std::to_string(::getpid()) + " check";
+  options.client.owner = HostName() + " " + std::to_string(::getpid()) + " check";
   options.client.timeout = kTimeout;
   return options;
 }

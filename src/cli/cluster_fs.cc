@@ -11,6 +11,7 @@
 #include "cli/control_commands.h"
 #include "cli/find_copyset.h"
 #include "cli/mount_identity.h"
+#include "cli/mounts.h"
 
 namespace curvefs::cli {
 namespace {
@@ -46,13 +47,11 @@ Result<ClusterFs::Found> ClusterFs::FindByCopyset(Disk& disk, const ClusterFsOpt
 
 Result<ClusterFs::Found> ClusterFs::FindByName(Disk& disk, const ClusterFsOptions& options) {
   CURVEFS_TRY(mds_, client::MdsClient::To({.servers = options.place.servers, .tls = options.tls}));
-  char host[256] = "";
-  (void)::gethostname(host, sizeof host - 1);
   CURVEFS_TRY(session_, client::MdsSession::Begin({.mds = options.place.servers,
                                                    .tls = options.tls,
                                                    .fs = options.place.fs,
                                                    .token = options.token,
-                                                   .host = host,
+                                                   .host = HostName(),
                                                    .mount_dir = AsText(options.mount_point),
                                                    .client = MountIdentity(),
                                                    .is_gone = IsGone,
@@ -82,7 +81,7 @@ Result<ClusterFs::Found> ClusterFs::FindByName(Disk& disk, const ClusterFsOption
                                                     {.mds = options.place.servers,
                                                      .tls = options.tls,
                                                      .token = options.token,
-                                                     .host = host,
+                                                     .host = HostName(),
                                                      .dirs = options.stack.cache_dirs,
                                                      .session = [this] { return session_->id(); }}));
   if (cache_ != nullptr && !read_only) waiting_->Follow(*cache_);

@@ -4,12 +4,12 @@
 
 #include <algorithm>
 #include <array>
-#include <filesystem>
 #include <string>
 #include <vector>
 
 #include "base/hash.h"
 #include "base/toml.h"
+#include "cli/mounts.h"
 #include "object/coded/data_key.h"
 #include "object/s3/location.h"
 
@@ -307,12 +307,7 @@ Status FsDir::SetPlace(const DataPlace& place) {
 }
 
 std::string FsDir::NameTurn(const std::string& random) const {
-  char host[256] = "";
-  (void)::gethostname(host, sizeof host - 1);
-  std::error_code ignored;
-  const auto path =
-      std::filesystem::weakly_canonical(std::filesystem::absolute(dir_ + "/LOCK", ignored), ignored);
-  return random + "@" + std::to_string(Xxh3(host + path.string()));
+  return random + "@" + std::to_string(Xxh3(HostName() + AbsolutePath(dir_ + "/LOCK")));
 }
 
 bool FsDir::KnowsTurn(const std::string& last_turn) const {

@@ -133,10 +133,11 @@ void Checker::TakeEntry(const meta::ParsedKey& key, std::string_view raw_key, co
   InodeFacts* child = Find(dentry.inode);
   if (parent == nullptr || !parent->is_dir())
     return drop("entry-parent", "an entry of something that is not a directory");
-  if (const uint32_t partition = PartitionOf(dentry.inode).value; !partitions_.contains(partition))
-    incomplete_ = where + " is in partition " + std::to_string(partition);
-  if (child == nullptr)
+  if (child == nullptr) {
+    if (const uint32_t partition = PartitionOf(dentry.inode).value; !partitions_.contains(partition))
+      incomplete_ = where + " is in partition " + std::to_string(partition);
     return drop("entry-inode", "names inode " + std::to_string(dentry.inode.value) + ", which is not there");
+  }
   if (!meta::CheckName(key.name).ok()) return drop("entry-name", "not a valid name");
   if (dentry.inode == kRootInode) return drop("entry-inode", "names the root");
   if (child->is_dir() && child->parent != key.inode && !deferred) {

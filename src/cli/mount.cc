@@ -375,8 +375,6 @@ Status ServeCluster(const MountRequest& r, EarlyMessages& early, const Listeners
                            .vfs = common.vfs};
   CURVEFS_TRY(options.place, ParseClusterPlace(r.cluster));
   CURVEFS_TRY(options.stack.secret, SecretOf(r.config));
-  char host[256] = "";
-  (void)::gethostname(host, sizeof host - 1);
   options.cluster = r.config.cluster;
   options.timeout = r.config.timeout;
   options.early_answers = r.config.early_answers;
@@ -388,7 +386,7 @@ Status ServeCluster(const MountRequest& r, EarlyMessages& early, const Listeners
   // The others are watched for until the end (SignalWatch).
   options.draining = Draining(listeners.umount, NoWaitSignal());
   options.tls = {.ca = r.config.tls_ca, .cert = r.config.tls_cert, .key = r.config.tls_key};
-  options.owner = std::string(host) + " " + std::to_string(::getpid()) + " " + AsText(r.mount_point);
+  options.owner = HostName() + " " + std::to_string(::getpid()) + " " + AsText(r.mount_point);
   options.owner.resize(std::min(options.owner.size(), kMaxSessionOwner));
   while (!IsPlainUtf8(options.owner)) options.owner.pop_back();  // half a character
   CURVEFS_TRY(options.token, ReadToken(r.config.token_file));

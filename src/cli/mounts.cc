@@ -85,6 +85,12 @@ std::string AbsolutePath(const std::string& path) {
   return whole.string();
 }
 
+std::string HostName() {
+  char host[256] = "";
+  (void)::gethostname(host, sizeof host - 1);
+  return host;
+}
+
 std::vector<MountEntry> CurrentMounts() {
   std::ifstream file("/proc/self/mountinfo");
   std::string text{std::istreambuf_iterator<char>(file), {}};

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "mds/operations.h"
+#include "mds/placement.h"
 
 namespace curvefs::mds {
 namespace {

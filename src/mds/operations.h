@@ -175,8 +175,7 @@ void PassOver(Draft& draft, const char* counter,
               uint64_t id);  // nobody gets `id`, or one below it, from now on
 void DeleteCopyset(Draft& draft, const proto::Copyset& copyset);           // with a mark that it was there
 const proto::FsInfo* FindFs(const State& state, const std::string& name);  // that is not DELETING
-const proto::Zone* ZoneOf(const State& state, const proto::Metaserver& metaserver);  // null: none
-proto::Partition PartitionRow(uint32_t fs, uint32_t id);                             // in no copyset yet
+proto::Partition PartitionRow(uint32_t fs, uint32_t id);                   // in no copyset yet
 // Partitions of `fs` until `wanted` can make inodes. kUnavailable: no three zones of a pool have metaservers.
 Status EnsurePartitions(Draft& draft, Volatile& v, uint32_t fs, uint32_t wanted,
                         const std::function<void(const proto::Partition&)>& made);

@@ -2,6 +2,7 @@
 #include <utility>
 
 #include "mds/operations.h"
+#include "mds/placement.h"
 
 namespace curvefs::mds {
 namespace {
@@ -114,11 +115,6 @@ Status MembersChanged(Draft& draft, uint32_t id,
   copyset.set_epoch(copyset.epoch() + 1);
   draft.Put(std::move(copyset));
   return {};
-}
-
-const proto::Zone* ZoneOf(const State& state, const proto::Metaserver& metaserver) {
-  const auto* server = state.Find<proto::Server>(ServerKey(metaserver.server_id()));
-  return server == nullptr ? nullptr : state.Find<proto::Zone>(ZoneKey(server->zone_id()));
 }
 
 void FillAddresses(const State& state, proto::Copyset* copyset) {

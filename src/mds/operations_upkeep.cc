@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "mds/operations.h"
+#include "mds/placement.h"
 #include "proto/shared_numbers.h"
 
 namespace curvefs::mds {

@@ -35,8 +35,7 @@ Result<Place> Choose(const State& state, size_t replicas, const std::set<uint32_
     if (metaserver.retired() || unreachable.contains(id) ||
         (sends_heartbeats ? metaserver.address().empty() : !silent_ones))
       continue;
-    const auto* server = state.Find<proto::Server>(ServerKey(metaserver.server_id()));
-    const auto* zone = server == nullptr ? nullptr : state.Find<proto::Zone>(ZoneKey(server->zone_id()));
+    const auto* zone = ZoneOf(state, metaserver);
     if (zone == nullptr) continue;
     ZoneLoad& z = pools[zone->pool_id()][zone->zone_id()];
     z.id = zone->zone_id();
@@ -81,6 +80,11 @@ Result<Place> Choose(const State& state, size_t replicas, const std::set<uint32_
 }
 
 }  // namespace
+
+const proto::Zone* ZoneOf(const State& state, const proto::Metaserver& metaserver) {
+  const auto* server = state.Find<proto::Server>(ServerKey(metaserver.server_id()));
+  return server == nullptr ? nullptr : state.Find<proto::Zone>(ZoneKey(server->zone_id()));
+}
 
 Result<Place> ChoosePlace(const State& state, size_t replicas, const std::set<uint32_t>& unreachable,
                           uint64_t random) {

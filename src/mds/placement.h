@@ -21,4 +21,6 @@ struct Place {
 Result<Place> ChoosePlace(const State& state, size_t replicas, const std::set<uint32_t>& unreachable,
                           uint64_t random);
 
+const proto::Zone* ZoneOf(const State& state, const proto::Metaserver& metaserver);  // null: none
+
 }  // namespace curvefs::mds

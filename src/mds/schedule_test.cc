@@ -404,7 +404,6 @@ TEST(Schedule, WhatWasLeftHalfDoneIsCleanedUp) {
   EXPECT_EQ(std::ranges::count(c.members, needed, &Member::replica), 1);
 }
 
-// An operator that gets nowhere is given up, and its copyset left alone for a while.
 TEST(Schedule, NobodyWaitsForASilentOneToLead) {
   Schedule schedule({});
   ClusterView view;
@@ -420,6 +419,7 @@ TEST(Schedule, NobodyWaitsForASilentOneToLead) {
   for (const auto& [id, op] : schedule.operators()) EXPECT_NE(op.lead, silent);
 }
 
+// An operator that gets nowhere is given up, and its copyset left alone for a while.
 TEST(Schedule, WhatTakesTooLongIsGivenUp) {
   ScheduleOptions options;
   Schedule schedule(options);

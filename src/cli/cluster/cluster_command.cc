@@ -330,8 +330,7 @@ Status CheckMounts(const ClusterPlan& plan, const std::string& dir) {
                                                .attempt_limit = kShort,
                                                .timeout = kShort,
                                                .silence = kShort}));
-  char host[256] = "";
-  (void)::gethostname(host, sizeof host - 1);
+  const std::string host = HostName();
   // A mount of this machine that is out of sight has been unmounted, and its process is about to say so; or
   // could not, and its record goes with its session.
   constexpr Duration kGoodbye = std::chrono::seconds(5), kLookAgain = std::chrono::milliseconds(100);
