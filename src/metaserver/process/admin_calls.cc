@@ -287,6 +287,11 @@ void SetLimits(Site site, HeldCopyset& held, const proto::SetLimitsRequest& in, 
                          });
 }
 
+void RequestHeartbeat(MetaServer& server, std::string_view, Answer answer) {
+  server.RequestHeartbeat();
+  answer(Good());
+}
+
 template <typename Request, void (*F)(Site, HeldCopyset&, const Request&, Answer), bool is_command = true>
 constexpr auto kOnCopyset = &Run<Request, &OnCopyset<Request, F>, is_command>;
 
@@ -301,6 +306,7 @@ constexpr auto kMethods = std::to_array<AdminMethod>({
     {1031, "GetStateDigest", true, kOnCopyset<proto::GetStateDigestRequest, &Digest, false>},
     {1032, "FormatCopyset", true, kOnCopyset<proto::FormatCopysetRequest, &Format>},
     {1040, "SetLimits", true, kOnCopyset<proto::SetLimitsRequest, &SetLimits>},
+    {1050, "RequestHeartbeat", true, &RequestHeartbeat},
 });
 
 }  // namespace

@@ -69,6 +69,11 @@ Result<std::unique_ptr<Heartbeats>> Heartbeats::Begin(MdsOptions options, MetaSe
   if (!registered.ok())
     Log(LogLevel::kWarning,
         "not registered with the MDS yet: " + registered.ToString() + "; it is tried again");
+  server.SetHeartbeatTrigger([self = made.get()] {
+    const MutexLock lock(self->mu_);
+    self->requested_ = true;
+    self->changed_.NotifyAll();
+  });
   made->thread_ = std::thread([&made = *made, registered = registered.ok()] {
     if (!registered) {
       while (made.Register(kLimit).code() == Code::kUnavailable) {
@@ -80,6 +85,7 @@ Result<std::unique_ptr<Heartbeats>> Heartbeats::Begin(MdsOptions options, MetaSe
 }
 
 Heartbeats::~Heartbeats() {
+  server_.SetHeartbeatTrigger(nullptr);
   {
     const MutexLock lock(mu_);
     ending_ = true;
@@ -123,7 +129,8 @@ void Heartbeats::Run() {
     }
     const MutexLock lock(mu_);
     const SteadyTime next = Clock::System().Steady() + (s.ok() ? interval : std::max(interval, kRetry));
-    while (!ending_ && Clock::System().Steady() < next) (void)changed_.WaitUntil(mu_, next);
+    while (!ending_ && !requested_ && Clock::System().Steady() < next) (void)changed_.WaitUntil(mu_, next);
+    requested_ = false;
     if (ending_) return;
   }
 }

@@ -55,6 +55,7 @@ class Heartbeats {
   Mutex mu_;
   CondVar changed_;
   bool ending_ CURVEFS_GUARDED_BY(mu_) = false;
+  bool requested_ CURVEFS_GUARDED_BY(mu_) = false;  // the next heartbeat is due now
   std::thread thread_;
 };
 

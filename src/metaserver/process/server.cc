@@ -395,6 +395,16 @@ std::string MetaServer::AddressOf(raft::ReplicaId replica) const {
   return it == addresses_.end() ? std::string() : it->second.ToString();
 }
 
+void MetaServer::RequestHeartbeat() {
+  const MutexLock lock(mu_);
+  if (heartbeat_trigger_) heartbeat_trigger_();
+}
+
+void MetaServer::SetHeartbeatTrigger(std::function<void()> trigger) {
+  const MutexLock lock(mu_);
+  heartbeat_trigger_ = std::move(trigger);
+}
+
 uint64_t MetaServer::LogBytes(raft::GroupId id) const {
   const auto info = log_->Info(id);
   return info ? info->bytes : 0;

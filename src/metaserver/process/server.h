@@ -90,6 +90,10 @@ class MetaServer final : public raft::NetTransport::Receiver {
   void LearnAddress(raft::ReplicaId replica, const std::string& address);
   std::string AddressOf(raft::ReplicaId replica) const;
   std::string MetricsText();
+  // Runs the heartbeat trigger, if one is set. The trigger must not block or call into the server; it is
+  // not running and will not run again once it has been replaced.
+  void RequestHeartbeat();
+  void SetHeartbeatTrigger(std::function<void()> trigger);
 
   // ---- raft::NetTransport::Receiver
   Loop* LoopOf(raft::GroupId group) override;
@@ -131,6 +135,7 @@ class MetaServer final : public raft::NetTransport::Receiver {
   mutable Mutex mu_;  // under it the directory writes a small file, when there is a new term of office
   std::map<MetaserverId, net::Address> addresses_ CURVEFS_GUARDED_BY(mu_);
   std::atomic<uint64_t> office_term_{0};
+  std::function<void()> heartbeat_trigger_ CURVEFS_GUARDED_BY(mu_);
 
   std::vector<TimeHistogram> method_times_;  // of MetaMethods, in their order
 };
