@@ -69,7 +69,9 @@ struct MountConfig {
   std::string log_level = "info";
 
   // Not knobs: what else -o said.
-  uint64_t kernel_flags = 0;    // MS_NODEV and so on, for mount(2)
+  uint64_t kernel_flags = 0;  // MS_NODEV and so on, for mount(2)
+  // Flags that an option such as "suid" cleared explicitly. A default does not set them again.
+  uint64_t cleared_kernel_flags = 0;
   std::set<std::string> given;  // names of knobs that were set, by whatever means
   bool is_given(const std::string& name) const { return given.contains(name); }
 };

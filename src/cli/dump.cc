@@ -212,6 +212,7 @@ Status ValueToJson(const meta::ParsedKey& key, std::string_view value, Json* j) 
   switch (key.kind) {
     case KeyKind::kSession:  // of a copyset, which a standalone file system has none of: raw
     case KeyKind::kOutcome:
+    case KeyKind::kGrant:
     case KeyKind::kLock:
     case KeyKind::kIntent:
     case KeyKind::kDecision:
@@ -313,6 +314,7 @@ Json KeyToJson(const meta::ParsedKey& key) {
     case KeyKind::kSuperBlock:
     case KeyKind::kSession:
     case KeyKind::kOutcome:
+    case KeyKind::kGrant:
     case KeyKind::kLock:
     case KeyKind::kIntent:
     case KeyKind::kDecision:
@@ -369,6 +371,7 @@ Result<Pair> FieldsToPair(KeyKind kind, Fields& f) {
     }
     case KeyKind::kSession:
     case KeyKind::kOutcome:
+    case KeyKind::kGrant:
     case KeyKind::kLock:
     case KeyKind::kIntent:
     case KeyKind::kDecision:

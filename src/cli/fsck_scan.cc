@@ -73,6 +73,7 @@ void Checker::TakePair(std::string_view raw_key, std::string_view value) {
       return;
     case KeyKind::kSession:  // of clients of a cluster
     case KeyKind::kOutcome:
+    case KeyKind::kGrant:
     case KeyKind::kLock:  // of transactions between partitions
     case KeyKind::kIntent:
     case KeyKind::kDecision:

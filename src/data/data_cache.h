@@ -47,6 +47,8 @@ struct DataOptions {
   // Whether the background also rewrites what was not just written through this cache: objects that are
   // mostly unused, and what a read finds in pieces, or left in the metadata.
   bool tidies = true;
+  // The file system is encrypted. Inline records are not authenticated, so reading one fails with kCorrupt.
+  bool encrypted = false;
   // Objects that took longer are not named any more: after ten minutes 'curvefs gc' may take them.
   Duration named_within = std::chrono::minutes(5);
   uint32_t flush_threads = 2;         // each at one file, or one pack of them

@@ -100,6 +100,17 @@ std::string OutcomeKey(uint64_t session, uint64_t sequence) {
   return k;
 }
 
+std::string GrantPrefix(FsId fs) {
+  std::string k = KindPrefix(FsId(0), PartitionId(0), KeyKind::kGrant);
+  PutBe(&k, fs.value, 4);
+  return k;
+}
+std::string GrantKey(FsId fs, ChunkId last) {
+  std::string k = GrantPrefix(fs);
+  PutBe(&k, last.value, 8);
+  return k;
+}
+
 std::string LockKey(std::string_view key) {
   std::string k(key.substr(0, kKeyHeader - 1));
   k.push_back(static_cast<char>(KeyKind::kLock));
@@ -154,6 +165,10 @@ bool ParseKey(std::string_view key, ParsedKey* out) {
     case KeyKind::kOutcome:
       out->session = r.Be(8);
       if (out->kind == KeyKind::kOutcome) out->sequence = r.Be(8);
+      break;
+    case KeyKind::kGrant:
+      r.Be(4);  // the file system that the ids belong to
+      out->chunk = ChunkId(r.Be(8));
       break;
     case KeyKind::kPartition:
     case KeyKind::kSuperBlock:

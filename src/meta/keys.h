@@ -29,6 +29,7 @@
 //
 //   kind 'E' session    + session (8)                session 0: the last id handed out
 //   kind 'Y' outcome    + session (8) + sequence (8) of a request that is not acknowledged
+//   kind 'G' grant      + fs (4) + last chunk id (8) unused object ids of a subtree token
 //
 // The inode counter is the low 40 bits of an inode id; its high bits are the partition. An inode's chunk,
 // xattr and orphan records lie in the inode's partition; a dentry in its parent's (SPEC M2).
@@ -57,6 +58,7 @@ enum class KeyKind : char {
   kSuperBlock = 'S',
   kSession = 'E',
   kOutcome = 'Y',
+  kGrant = 'G',
   kLock = 'K',
   kIntent = 'T',
   kDecision = 'V',
@@ -101,6 +103,8 @@ std::string SuperBlockKey(FsId fs);
 std::string SessionKey(uint64_t session);
 std::string OutcomePrefix(uint64_t session);
 std::string OutcomeKey(uint64_t session, uint64_t sequence);
+std::string GrantPrefix(FsId fs);
+std::string GrantKey(FsId fs, ChunkId last);
 
 // The lock of a key, or of all keys that begin with a prefix; both are longer than fs and partition.
 std::string LockKey(std::string_view key);
@@ -124,7 +128,7 @@ struct ParsedKey {
   InodeId parent;             // L
   uint32_t chunk_index = 0;   // C
   uint64_t sequence = 0;      // C Y
-  ChunkId chunk;              // F R U
+  ChunkId chunk;              // F R U G
   uint64_t session = 0;       // E Y
   TransactionId transaction;  // T V
 };

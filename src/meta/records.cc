@@ -252,6 +252,7 @@ std::string EncodeSuperBlock(const SuperBlock& s) {
   w.Varint(9, s.capacity_bytes);
   w.Varint(10, s.capacity_inodes);
   w.Varint(11, s.homes);
+  w.Varint(12, s.encrypted);
   return out;
 }
 
@@ -292,6 +293,9 @@ Result<SuperBlock> DecodeSuperBlock(std::string_view value) {
         break;
       case 11:
         s.homes = r.number() != 0;
+        break;
+      case 12:
+        s.encrypted = r.number() != 0;
         break;
       default:
         break;

@@ -120,6 +120,7 @@ struct SuperBlock {
   uint64_t capacity_bytes = 0;   // 0: no limit
   uint64_t capacity_inodes = 0;  // 0: no limit
   bool homes = false;            // every file with a name has a home, every further name a link record
+  bool encrypted = false;        // see FsContext::encrypted; set in a cluster only
 };
 std::string EncodeSuperBlock(const SuperBlock& super);
 Result<SuperBlock> DecodeSuperBlock(std::string_view value);

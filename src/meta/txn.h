@@ -32,6 +32,7 @@ struct FsContext {
   uint64_t hash_seed = 0;
   uint64_t chunk_size = kChunkSize;
   bool track_usage = false;  // transactions note how usage changes
+  bool encrypted = false;    // file data is stored in encrypted objects only, so inline records are rejected
   uint64_t max_file_size() const { return MaxFileSize(chunk_size); }
 };
 
