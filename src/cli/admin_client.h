@@ -25,6 +25,7 @@ enum class AdminCall : uint16_t {
   kDigest = 1031,
   kFormat = 1032,
   kSetLimits = 1040,
+  kTakeOverStore = 1060,
 };
 
 class AdminClient {

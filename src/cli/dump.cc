@@ -189,6 +189,7 @@ Status SuperToJson(std::string_view value, Json* j) {
   Put(j, "capacity_bytes", s.capacity_bytes);
   Put(j, "capacity_inodes", s.capacity_inodes);
   Put(j, "homes", s.homes);
+  Put(j, "store_generation", s.store_generation);
   return {};
 }
 
@@ -205,6 +206,7 @@ Result<std::string> SuperFromJson(Fields& f) {
   s.capacity_bytes = f.Number("capacity_bytes");
   s.capacity_inodes = f.Number("capacity_inodes");
   s.homes = f.Flag("homes");
+  s.store_generation = f.Number("store_generation");
   return meta::EncodeSuperBlock(s);
 }
 

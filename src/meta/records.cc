@@ -77,7 +77,7 @@ Result<Inode> DecodeInode(InodeId id, std::string_view value) {
       case 11:
         i.symlink = r.bytes();
         break;
-      case 12:
+      case 13:
         i.version = r.number();
         break;
       case 13:
@@ -253,6 +253,7 @@ std::string EncodeSuperBlock(const SuperBlock& s) {
   w.Varint(10, s.capacity_inodes);
   w.Varint(11, s.homes);
   w.Varint(12, s.encrypted);
+  w.Varint(13, s.store_generation);
   return out;
 }
 
@@ -296,6 +297,9 @@ Result<SuperBlock> DecodeSuperBlock(std::string_view value) {
         break;
       case 12:
         s.encrypted = r.number() != 0;
+        break;
+      case 13:
+        s.store_generation = r.number();
         break;
       default:
         break;

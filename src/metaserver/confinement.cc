@@ -130,8 +130,8 @@ const Rules& AllRules() {
     AllowInodes(rules);
     // These show and change no file; ListQuotas leaves out what is outside.
     Allow<OpenSessionRequest, RenewSessionRequest, CloseSessionRequest, CloseInodeRequest, NewChunksRequest,
-          GetUsageRequest, ListFreedRequest, DropFreedRequest, ListQuotasRequest>(
-        rules, [](const Scope&, auto&) { return Status(); });
+          GetUsageRequest, ListFreedRequest, DropFreedRequest, ListQuotasRequest,
+          AdvanceStoreGenerationRequest>(rules, [](const Scope&, auto&) { return Status(); });
     return rules;
   }();
   return all;

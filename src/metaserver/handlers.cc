@@ -84,6 +84,8 @@ constexpr auto kMethods = std::to_array<MetaMethod>({
     {to_underlying(MetaCall::kReadState), "ReadState", false, &calls::ReadState},
     {to_underlying(MetaCall::kUnpinState), "UnpinState", false, &calls::UnpinState},
     {to_underlying(MetaCall::kListSparse), "ListSparse", false, &calls::ListSparse},
+    {to_underlying(MetaCall::kAdvanceStoreGeneration), "AdvanceStoreGeneration", true,
+     &calls::AdvanceStoreGeneration},
 });
 
 }  // namespace

@@ -1,6 +1,7 @@
 #include "metaserver/handlers_freed.h"
 
 #include "meta/keys.h"
+#include "meta/store_generation.h"
 #include "metaserver/handler_call.h"
 #include "metaserver/space.h"
 
@@ -68,6 +69,19 @@ void DropFreed(const MetaTarget& target, std::string_view bytes, Answer answer) 
   };
   RunChange<proto::DropFreedRequest, proto::DropFreedResponse>(drop, target, bytes, std::move(answer),
                                                                Locks::kNone);
+}
+
+// Locks::kNone: the generation is not covered by write leases, so none is recalled.
+void AdvanceStoreGeneration(const MetaTarget& target, std::string_view bytes, Answer answer) {
+  auto advance = [](meta::Txn& txn, const proto::AdvanceStoreGenerationRequest& in,
+                    proto::AdvanceStoreGenerationResponse* out) -> Status {
+    CURVEFS_TRY(const uint64_t generation,
+                meta::AdvanceStoreGeneration(txn, in.store_generation(), in.step()));
+    out->set_generation(generation);
+    return {};
+  };
+  RunChange<proto::AdvanceStoreGenerationRequest, proto::AdvanceStoreGenerationResponse>(
+      advance, target, bytes, std::move(answer), Locks::kNone);
 }
 
 }  // namespace curvefs::metaserver::calls

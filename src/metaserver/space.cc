@@ -142,6 +142,10 @@ Status ChangeQuota(meta::Txn& txn, InodeId dir, const meta::Quota& quota, meta::
   if (inode.nlink == 0) return Code::kNotFound;
   txn.PassQuotas();
   if (dir == kRootInode) {
+    // The caller's copy may predate the last change of store_generation.
+    std::string value;
+    CURVEFS_CHECK_OK(txn.view().Get(meta::SuperBlockKey(fs), &value));
+    CURVEFS_TRY(*super, meta::DecodeSuperBlock(value));
     super->capacity_bytes = quota.bytes;
     super->capacity_inodes = quota.inodes;
     txn.Set(meta::SuperBlockKey(fs), meta::EncodeSuperBlock(*super));

@@ -67,6 +67,7 @@ enum class MetaCall : uint16_t {
   kReadState,
   kUnpinState,
   kListSparse,
+  kAdvanceStoreGeneration,
 };
 
 // LeaseNews: of the server, by itself.

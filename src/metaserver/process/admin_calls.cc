@@ -10,6 +10,7 @@
 #include "base/bytes.h"
 #include "base/hash.h"
 #include "meta/ops/create.h"
+#include "meta/store_generation.h"
 #include "metaserver/process/server.h"
 #include "metaserver/space.h"
 #include "proto/copyset.pb.h"
@@ -292,6 +293,24 @@ void RequestHeartbeat(MetaServer& server, std::string_view, Answer answer) {
   answer(Good());
 }
 
+void TakeOverStore(Site site, HeldCopyset& held, const proto::TakeOverStoreRequest& in, Answer answer) {
+  const FsId fs(in.fs_id());
+  if (held.group->leads() && !held.copyset->Holds(fs)) {
+    const Status missing(Code::kNotFound,
+                         "the copyset does not hold file system " + std::to_string(fs.value));
+    return answer(EncodeFailure(missing, 0, ""));
+  }
+  auto done = [site, id = held.description.id, answer = std::move(answer)](Result<uint64_t> generation) {
+    if (!generation) return answer(Outcome(site.server, site.loop.Find(id), generation.error()));
+    proto::TakeOverStoreResponse response;
+    response.set_generation(*generation);
+    answer(response.SerializeAsString());
+  };
+  held.copyset->Change(
+      fs, [observed = in.store_generation()](meta::Txn& txn) { return meta::TakeOverStore(txn, observed); },
+      std::move(done));
+}
+
 template <typename Request, void (*F)(Site, HeldCopyset&, const Request&, Answer), bool is_command = true>
 constexpr auto kOnCopyset = &Run<Request, &OnCopyset<Request, F>, is_command>;
 
@@ -307,6 +326,7 @@ constexpr auto kMethods = std::to_array<AdminMethod>({
     {1032, "FormatCopyset", true, kOnCopyset<proto::FormatCopysetRequest, &Format>},
     {1040, "SetLimits", true, kOnCopyset<proto::SetLimitsRequest, &SetLimits>},
     {1050, "RequestHeartbeat", true, &RequestHeartbeat},
+    {1060, "TakeOverStore", true, kOnCopyset<proto::TakeOverStoreRequest, &TakeOverStore>},
 });
 
 }  // namespace

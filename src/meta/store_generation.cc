@@ -1,0 +1,57 @@
+#include "meta/store_generation.h"
+
+#include <algorithm>
+#include <string>
+
+#include "meta/keys.h"
+#include "meta/lock_guard.h"
+#include "meta/records.h"
+
+namespace curvefs::meta {
+namespace {
+
+constexpr int kEpochShift = 40;          // in a generation
+constexpr int kObjectIdEpochShift = 44;  // in an object id
+constexpr uint64_t kEpochs = 4096;       // keeps object ids below 2^56
+
+Result<SuperBlock> ReadSuperBlock(const Txn& txn) {
+  std::string value;
+  CURVEFS_CHECK_OK(txn.view().Get(SuperBlockKey(txn.fs().fs), &value));
+  return DecodeSuperBlock(value);
+}
+
+}  // namespace
+
+Result<uint64_t> NextStoreEpoch(uint64_t metadata_generation, uint64_t store_generation) {
+  const uint64_t epoch = (std::max(metadata_generation, store_generation) >> kEpochShift) + 1;
+  if (epoch >= kEpochs) {
+    return Fail(Code::kInvalid, "the data store has reached the limit of " + std::to_string(kEpochs - 1) +
+                                    " takeovers; copy the files into a new file system");
+  }
+  return epoch << kEpochShift;
+}
+
+uint64_t FirstObjectIdOfEpoch(uint64_t generation) {
+  return (generation >> kEpochShift) << kObjectIdEpochShift;
+}
+
+Result<uint64_t> AdvanceStoreGeneration(Txn& txn, uint64_t store_generation, uint32_t step) {
+  CURVEFS_TRY(SuperBlock super, ReadSuperBlock(txn));
+  if (step == 0 || super.store_generation < store_generation) return super.store_generation;
+  super.store_generation += std::min(step, kMaxGenerationStep);
+  txn.Set(SuperBlockKey(super.fs), EncodeSuperBlock(super));
+  return super.store_generation;
+}
+
+Result<uint64_t> TakeOverStore(Txn& txn, uint64_t store_generation) {
+  CURVEFS_TRY(SuperBlock super, ReadSuperBlock(txn));
+  CURVEFS_CHECK_OK(CheckHere(txn.view(), super.fs, PartitionId(0)));
+  CURVEFS_TRY(super.store_generation, NextStoreEpoch(super.store_generation, store_generation));
+  CURVEFS_TRY(PartitionRecord counters, txn.GetPartition(PartitionId(0)));
+  counters.next_chunk = std::max(counters.next_chunk, FirstObjectIdOfEpoch(super.store_generation));
+  txn.Set(PartitionKey(super.fs, PartitionId(0)), EncodePartition(counters));
+  txn.Set(SuperBlockKey(super.fs), EncodeSuperBlock(super));
+  return super.store_generation;
+}
+
+}  // namespace curvefs::meta
