@@ -27,6 +27,9 @@ struct ObjectsOptions {
   Duration s3_timeout = std::chrono::seconds(60);       // of tries, until an operation fails
   // Where keys come from if this machine has none; asked again when S3 refuses them. May be null.
   std::function<Result<object::s3::Credentials>()> other_keys;
+  // Set by a mount. Opening the store fails with kInvalid if one of its local paths leads into this
+  // directory.
+  std::string mount_point;
 };
 
 // Those of this process's environment, as s3::FindCredentials.

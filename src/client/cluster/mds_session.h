@@ -26,6 +26,8 @@ struct MdsSessionOptions {
   // Whether that one, whose mount is recorded at this host and place, is known to be gone: then its record is
   // taken away. Null: nobody is.
   std::function<bool(const std::string& client)> is_gone;
+  // The caller has verified that `mount_dir` is free in its mount namespace (see MountFsRequest).
+  bool mount_point_verified = false;
   // On the session's thread: what the MDS says of the file system now, at each sign of life.
   std::function<void(const proto::FsInfo&)> news;
 };

@@ -251,6 +251,11 @@ class Vfs {
   void ReleaseDir(InodeId inode, HandleId handle);
   Status FsyncDir(InodeId inode, HandleId handle);  // of the root: as SyncFs
 
+  // Records that the kernel mount was remounted read-only, or writable again. The kernel rejects writes
+  // itself; while this is set, the Vfs also stops updating access times and expiring the trash.
+  void SetRemountedReadOnly(bool read_only);
+  bool remounted_read_only() const;
+
   // How long deleted names are kept from now on (VfsOptions::trash).
   void KeepTrash(Duration keep);
   // Removes at most `max` names that have been in the trash for long enough; returns how many it was.

@@ -359,6 +359,7 @@ struct Vfs::Core final : Appender::Target {
   Appender appender{*this, kGatherWindow};  // in their place, where others append too
   std::array<std::atomic<uint64_t>, static_cast<size_t>(Call::kCount_)> calls{};
   std::atomic<uint64_t> bytes_read{0}, bytes_written{0};
+  std::atomic<bool> remounted_read_only{false};
   // Truncations by this mount, of that file and some others: they drop bytes that no version has counted.
   std::atomic<uint64_t>& CutsOf(InodeId inode) { return cuts[inode.value % cuts.size()]; }
   std::array<std::atomic<uint64_t>, 256> cuts{};
