@@ -36,12 +36,14 @@ struct DataOptions {
   Layout layout;                           // of the file system
   uint64_t write_cache_bytes = 256 << 20;  // hard limit of dirty and flushing bytes
   uint64_t read_cache_bytes = 256 << 20;
-  uint64_t inline_max = kDefaultInlineMax;       // files up to this long live in the metadata; 0: never
-  uint64_t staged_max = kStagedInlineMax;        // durable flushes of up to this many bytes go inline first;
-                                                 // compaction moves them out later,
-  uint64_t staged_total = 128 << 20;             // or at once what is more than that, of all files together.
-                                                 // At twice as much nothing more is staged
-  uint64_t readahead_bytes = 16 << 20;           // ahead of a sequential reader
+  uint64_t overdraft_bytes = 128 << 20;     // by which WriteFromPageCache may exceed write_cache_bytes
+  Duration final_flush_timeout{0};          // for how long FlushForShutdown retries while the store fails
+  uint64_t inline_max = kDefaultInlineMax;  // files up to this long live in the metadata; 0: never
+  uint64_t staged_max = kStagedInlineMax;   // durable flushes of up to this many bytes go inline first;
+                                            // compaction moves them out later,
+  uint64_t staged_total = 128 << 20;        // or at once what is more than that, of all files together.
+                                            // At twice as much nothing more is staged
+  uint64_t readahead_bytes = 16 << 20;      // ahead of a sequential reader
   Duration flush_age = std::chrono::seconds(1);  // dirty data older than this is flushed in the background
   Duration idle = std::chrono::seconds(5);       // nobody wrote for so long: objects are tidied up
   // Whether the background also rewrites what was not just written through this cache: objects that are
@@ -80,6 +82,14 @@ class DataCache {
   // large, and must not be changed any more. Waits while the write cache is full. kNoSpace; the error of the
   // flush if the cache is full and cannot be flushed.
   Status Write(InodeId inode, uint64_t offset, BufferSlice data);
+  // Like Write, for data that the kernel has already accepted from an application. The kernel cannot
+  // interrupt its writeback and drops the pages if it fails. Therefore this call waits for memory for about a
+  // second only, and then exceeds the limit of the write cache by up to `overdraft_bytes`.
+  Status WriteFromPageCache(InodeId inode, uint64_t offset, BufferSlice data);
+  // Returns true while the write cache exceeds its limit. Never blocks.
+  bool IsOverdrawn() const;
+  // Waits until the write cache is within its limit. Fails like Write.
+  Status WaitUntilWithinLimit();
 
   // The bytes [offset, min(offset + n, length)) of a file that is `length` bytes long; may be empty. `stream`
   // may be null.
@@ -100,6 +110,9 @@ class DataCache {
   // Every file; the first error. Once the store is found to be away it is asked no more: what is small goes
   // into the metadata then, the rest fails.
   Status FlushAll();
+  // Like FlushAll, but retries for `final_flush_timeout` while the store fails, because the data that remains
+  // dirty is lost.
+  Status FlushForShutdown();
   // The background stores what is dirty now within that time, if `flush_age` is longer.
   void FlushWithin(InodeId inode, Duration time);
 

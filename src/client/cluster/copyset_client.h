@@ -289,6 +289,7 @@ class CopysetClient {
   std::atomic<uint64_t> calls_{0}, attempts_{0}, not_leader_{0}, unavailable_{0}, unknown_{0}, sessions_{0};
 
   std::atomic<bool> looking_{false};
+  std::atomic<SteadyTime> timed_out_at_{};  // when a call last failed after the whole of `options_.timeout`
 
   Mutex mu_;
   CondVar changed_;

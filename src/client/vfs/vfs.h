@@ -142,8 +142,11 @@ struct VfsOptions {
   Duration trash = Duration();              // how long deleted names are kept; 0: not at all
   std::string config_text;                  // what the virtual file kConfig shows
   std::function<std::string()> stats_text;  // further lines of .stats; null: none
-  ControlService control;                   // behind the file kControl; null: there is no such file
-  uint32_t control_uid = 0;                 // its owner, who may open it, as root may
+  // Returns how many objects a write-back cache has lost before their upload. When the number rises, the next
+  // fsync of each open file fails. May be null.
+  std::function<uint64_t()> lost_objects;
+  ControlService control;    // behind the file kControl; null: there is no such file
+  uint32_t control_uid = 0;  // its owner, who may open it, as root may
 };
 
 class Vfs {
@@ -200,6 +203,11 @@ class Vfs {
     bool* past_pages = nullptr;
   };
   Result<size_t> Write(InodeId inode, HandleId handle, uint64_t offset, BufferSlice data, WriteFlags flags);
+  // Returns true while writeback from the kernel has filled the write cache beyond its limit. The caller
+  // should then hold back write(2) calls with ThrottleWriter. Never blocks.
+  bool WritersMustWait();
+  // Waits until the write cache is within its limit. Returns the flush error if the cache cannot be flushed.
+  Status ThrottleWriter();
   Status Flush(InodeId inode, HandleId handle);  // close(2) of one descriptor
   // What was written to those files, which may be closed. Fails if something could not be stored, and stays.
   Status Store(std::vector<InodeId> inodes);

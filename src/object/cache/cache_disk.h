@@ -60,6 +60,18 @@ class CacheDisk {
   // Puts a damaged file of write/ aside, for people, as damaged/<name>; durable as RemoveWritten is.
   Status SetAside(const ObjectName& name);
 
+  // Checks that the directory is still the one that Open prepared. If another process has emptied, deleted or
+  // replaced it, prepares and locks it again; if that fails, the disk is out of use until a later call
+  // succeeds. Returns true if the state has changed, so that the caller must verify the objects.
+  bool Recover();
+  // Returns false if the object's file is known to be missing from write/ (`written`) or from read/.
+  bool HasFile(const ObjectName& name, bool written);
+  // Durably recreates a deleted file of write/ from a descriptor that is still open, or from its link in
+  // read/. Returns kNotFound if neither exists. After other errors the data is still readable.
+  Status Restore(const ObjectName& name, uint32_t digest);
+  // Makes files of write/ durable.
+  Status SyncWritten(std::span<const ObjectName> names);
+
   Status SaveOrder(std::span<const CachedObject> objects);
   Result<DiskSpace> Space() { return disk_.Space(path_); }
 
@@ -76,6 +88,8 @@ class CacheDisk {
   CacheDisk(Disk& disk, std::string path) : disk_(disk), path_(std::move(path)) {}
   std::string DamagedDir() const { return path_ + "/damaged"; }
   Status MakeDirs(const std::string& dir);
+  Status Acquire() CURVEFS_REQUIRES(recover_mu_);
+  bool IsIntact() CURVEFS_REQUIRES(recover_mu_);
   Status ScanWrite(bool read_only, Found* found);
   Result<std::optional<Waiting>> MendFooter(const ObjectName& name);
   Status ScanRead(bool read_only, Found* found);
@@ -88,6 +102,10 @@ class CacheDisk {
   std::unique_ptr<ObjectStore> read_, write_;
   std::atomic<uint64_t> errors_{0};
   std::atomic<bool> out_{false};
+  std::atomic<bool> detached_{false};  // the directory was removed and could not be prepared again
+  Mutex recover_mu_;                   // held over the I/O of Recover and Restore; guards lock_ after Open
+  std::string lock_token_ CURVEFS_GUARDED_BY(recover_mu_);          // the content of our LOCK file
+  std::shared_ptr<File> new_root_ CURVEFS_GUARDED_BY(recover_mu_);  // write/, if Recover has prepared it
 
   // Held over the sync of directories, so that whoever asks after a name finds it either here or durable.
   Mutex removals_mu_;

@@ -52,6 +52,7 @@ struct DiskCacheOptions {
   uint32_t upload_threads = 8;  // 0: nothing is uploaded, what waits goes on waiting
   Duration min_backoff = std::chrono::milliseconds(100);
   Duration max_backoff = std::chrono::seconds(30);
+  Duration check_interval = std::chrono::seconds(1);  // between background calls of CheckDisks; 0: none
   // Called before the first object waits, and again before the next if it failed: notes durably that the
   // store alone is not all. Until it is ok, Put goes to the store.
   std::function<Status()> before_writeback;
@@ -63,6 +64,8 @@ struct DiskCacheStats {
   uint64_t fills = 0, fills_skipped = 0;  // skipped: no room on the disk, or the queue was full
   uint64_t evicted = 0, damaged = 0, foreign = 0;
   uint64_t disk_errors = 0, disks_out = 0;
+  uint64_t vanished = 0;      // objects whose files another process has deleted
+  uint64_t lost_objects = 0;  // objects that were lost before their upload and have not been deleted since
   uint64_t waiting_objects = 0, waiting_bytes = 0;  // not yet uploaded
   uint64_t uploads = 0, upload_failures = 0,
            put_through = 0;  // put_through: Puts that the cache had no room for
@@ -111,6 +114,9 @@ class DiskCacheStore final : public ObjectStore {
   bool Cached(const ObjectName& name);
   Status Warm(const ObjectName& name, uint32_t digest);
   bool Evict(const ObjectName& name);
+  // Recreates cache directories that another process has emptied, deleted or replaced, and verifies that a
+  // sample of the objects still exists. If one is missing, verifies all objects of that disk.
+  void CheckDisks();
   // Waits until what was put or read so far has been cached or skipped.
   void AwaitFills();
 
@@ -208,6 +214,14 @@ class DiskCacheStore final : public ObjectStore {
   void TryLater(const ObjectName& name, Entry* entry) CURVEFS_REQUIRES(mu_);
   bool AllStored() CURVEFS_REQUIRES(mu_);
 
+  // disk_cache_check.cc
+  void CheckMain();
+  bool RecoverDisk(uint16_t disk);
+  void VerifyAll(uint16_t disk);
+  enum class Presence : uint8_t { kPresent, kDropped, kRestored, kNotRestored, kLost };
+  Presence Verify(const ObjectName& name);
+  std::vector<std::pair<ObjectName, uint16_t>> NextSample();
+
   const std::unique_ptr<ObjectStore> inner_;
   const DiskCacheOptions options_;
   std::vector<Shelf> shelves_;
@@ -220,6 +234,8 @@ class DiskCacheStore final : public ObjectStore {
   CondVar changed_;      // an entry's state, a flight, the fills, what waits
   CondVar upload_work_;  // something to upload, or the end
   CondVar fill_work_;
+  CondVar stopping_;
+  size_t sample_bucket_ CURVEFS_GUARDED_BY(mu_) = 0;  // of entries_: where NextSample continues
   Entries entries_ CURVEFS_GUARDED_BY(mu_);
   std::deque<ObjectName> uploads_ CURVEFS_GUARDED_BY(mu_);  // some may have been deleted since
   // Those with which the disk has trouble: each waits for itself, the others go on.
