@@ -120,7 +120,7 @@ struct SuperBlock {
   uint64_t capacity_bytes = 0;    // 0: no limit
   uint64_t capacity_inodes = 0;   // 0: no limit
   bool homes = false;             // every file with a name has a home, every further name a link record
-  bool encrypted = false;         // see FsContext::encrypted; set in a cluster only
+  bool encrypted = false;         // see FsContext::encrypted
   uint64_t store_generation = 0;  // in a cluster: proves ownership of the data store
 };
 std::string EncodeSuperBlock(const SuperBlock& super);
