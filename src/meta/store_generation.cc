@@ -23,7 +23,7 @@ Result<SuperBlock> ReadSuperBlock(const Txn& txn) {
 }  // namespace
 
 Result<uint64_t> NextStoreEpoch(uint64_t metadata_generation, uint64_t store_generation) {
-  const uint64_t epoch = (std::max(metadata_generation, store_generation) >> kEpochShift) + 1;
+  const uint64_t epoch = StoreEpoch(std::max(metadata_generation, store_generation)) + 1;
   if (epoch >= kEpochs) {
     return Fail(Code::kInvalid, "the data store has reached the limit of " + std::to_string(kEpochs - 1) +
                                     " takeovers; copy the files into a new file system");
@@ -31,8 +31,17 @@ Result<uint64_t> NextStoreEpoch(uint64_t metadata_generation, uint64_t store_gen
   return epoch << kEpochShift;
 }
 
-uint64_t FirstObjectIdOfEpoch(uint64_t generation) {
-  return (generation >> kEpochShift) << kObjectIdEpochShift;
+uint64_t StoreEpoch(uint64_t generation) {
+  return generation >> kEpochShift;
+}
+
+Status SkipObjectIdsToEpoch(Txn& txn, uint64_t generation) {
+  const uint64_t first = StoreEpoch(generation) << kObjectIdEpochShift;
+  CURVEFS_TRY(PartitionRecord counters, txn.GetPartition(PartitionId(0)));
+  if (counters.next_chunk >= first) return {};
+  counters.next_chunk = first;
+  txn.Set(PartitionKey(txn.fs().fs, PartitionId(0)), EncodePartition(counters));
+  return {};
 }
 
 Result<uint64_t> AdvanceStoreGeneration(Txn& txn, uint64_t store_generation, uint32_t step) {
@@ -47,9 +56,7 @@ Result<uint64_t> TakeOverStore(Txn& txn, uint64_t store_generation) {
   CURVEFS_TRY(SuperBlock super, ReadSuperBlock(txn));
   CURVEFS_CHECK_OK(CheckHere(txn.view(), super.fs, PartitionId(0)));
   CURVEFS_TRY(super.store_generation, NextStoreEpoch(super.store_generation, store_generation));
-  CURVEFS_TRY(PartitionRecord counters, txn.GetPartition(PartitionId(0)));
-  counters.next_chunk = std::max(counters.next_chunk, FirstObjectIdOfEpoch(super.store_generation));
-  txn.Set(PartitionKey(super.fs, PartitionId(0)), EncodePartition(counters));
+  CURVEFS_CHECK_OK(SkipObjectIdsToEpoch(txn, super.store_generation));
   txn.Set(SuperBlockKey(super.fs), EncodeSuperBlock(super));
   return super.store_generation;
 }

@@ -20,8 +20,11 @@ inline constexpr uint32_t kMaxGenerationStep = 4096;
 // Returns the first generation of the epoch after that of both arguments. kInvalid: no epoch is left.
 Result<uint64_t> NextStoreEpoch(uint64_t metadata_generation, uint64_t store_generation);
 
-// Returns the lowest object id that may be issued in the epoch of `generation`.
-uint64_t FirstObjectIdOfEpoch(uint64_t generation);
+// Returns the number of takeovers that `generation` reflects.
+uint64_t StoreEpoch(uint64_t generation);
+
+// Raises the object id counter of partition 0 into the range of the epoch of `generation`, if it is lower.
+Status SkipObjectIdsToEpoch(Txn& txn, uint64_t generation);
 
 // Adds `step` (at most kMaxGenerationStep) to SuperBlock::store_generation, unless that is lower than
 // `store_generation`. Returns the resulting generation. kNotFound: there is no super block.

@@ -54,9 +54,10 @@ class ObjectStore {
  public:
   virtual ~ObjectStore() = default;
 
-  // Stores a new object of at most kMaxObjectData bytes; returns its digest. The name is new; putting the
-  // same name again (a retry after an unknown outcome) replaces it. On failure no object of that name can be
-  // read as if whole. The digest of a store that keeps the bytes as they are is that of object_format.h.
+  // Stores a new object of at most kMaxObjectData bytes; returns its digest. An object is never
+  // overwritten with different bytes: kExists if the name holds others. Storing the same bytes again (a retry
+  // after an unknown outcome) succeeds. A failure never leaves a partial object that can be read. The digest
+  // of a store that does not encode the bytes is that of object_format.h.
   virtual Result<uint32_t> Put(const ObjectName& name, const BufferList& data) = 0;
 
   // Makes earlier Puts durable. A store whose Put is durable by itself returns ok at once.
@@ -107,6 +108,10 @@ class ObjectStore {
 // Objects as files below `dir` (which exists): dir/<chunk / 4096, hex>/<name>. It keeps up to `open_files` of
 // them open; 0: as many as suit the process's limit.
 std::unique_ptr<ObjectStore> MakeDirectoryStore(Disk& disk, std::string dir, size_t open_files = 0);
+// The same for a cache directory, in which Put replaces an existing object.
+std::unique_ptr<ObjectStore> MakeCacheDirectoryStore(Disk& disk, std::string dir, size_t open_files);
+// The kExists error of Put.
+Status NameConflict(const ObjectName& name);
 // Where an object lies below that directory.
 std::string DirectoryStorePath(const ObjectName& name);
 // For tests: in memory; durable at once.
