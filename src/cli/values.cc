@@ -71,26 +71,32 @@ std::string RoundedSize(uint64_t bytes) {
 }
 
 Result<Duration> ParseDuration(std::string_view text) {
-  static constexpr std::array<Unit, 9> kUnits = {{{"", 1e9},
-                                                  {"s", 1e9},
-                                                  {"sec", 1e9},
-                                                  {"ms", 1e6},
-                                                  {"us", 1e3},
-                                                  {"ns", 1},
-                                                  {"m", 60e9},
-                                                  {"h", 3600e9},
-                                                  {"d", 86400e9}}};
+  static constexpr std::array<Unit, 10> kUnits = {{{"ns", 1},
+                                                   {"us", 1e3},
+                                                   {"ms", 1e6},
+                                                   {"s", 1e9},
+                                                   {"sec", 1e9},
+                                                   {"m", 60e9},
+                                                   {"min", 60e9},
+                                                   {"h", 3600e9},
+                                                   {"d", 86400e9},
+                                                   {"w", 7 * 86400e9}}};
+  const auto invalid = [text](const std::string& problem) {
+    return Fail(Code::kInvalid, "'" + std::string(text) + "' " + problem +
+                                    "; use a number followed by ms, s, m (minutes), h, d or w, such as 30d");
+  };
   double number = 0;
   std::string unit;
-  if (Split(text, &number, &unit)) {
-    for (const Unit& u : kUnits) {
-      if (unit == u.name && number * u.factor < 9e18) {
-        return Duration(std::llround(number * u.factor));
-      }
-    }
+  if (!Split(text, &number, &unit)) return invalid("is not a duration");
+  if (unit.empty()) return number == 0 ? Result<Duration>(Duration()) : invalid("has no unit");
+  // Other programs read "M" as months. Reading it as minutes would cut a retention period short.
+  if (unit == "m" && text.contains('M')) return invalid("is ambiguous");
+  for (const Unit& u : kUnits) {
+    if (unit != u.name) continue;
+    if (number * u.factor >= 9e18) return invalid("is too long");
+    return Duration(std::llround(number * u.factor));
   }
-  return Fail(Code::kInvalid,
-              "'" + std::string(text) + "' is not a duration; write for example 1s, 200ms or 2m");
+  return invalid("is not a duration");
 }
 
 std::string FormatDuration(Duration duration) {

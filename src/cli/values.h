@@ -17,7 +17,8 @@ std::string FormatSize(uint64_t bytes);
 // For people, rounded: "1.5 GiB".
 std::string RoundedSize(uint64_t bytes);
 
-// "1s", "200ms", "1.5s", "2m", "1h", "7d"; a bare number is seconds. kInvalid.
+// Parses "200ms", "1.5s", "2m", "1h", "7d" or "4w". Every duration except "0" needs a unit. Returns kInvalid
+// for anything else, including "1M", which could mean minutes or months.
 Result<Duration> ParseDuration(std::string_view text);
 std::string FormatDuration(Duration duration);
 

@@ -38,13 +38,24 @@ TEST(Values, SizesAreWrittenExactly) {
 TEST(Values, DurationsAreReadAndWritten) {
   EXPECT_EQ(*ParseDuration("1s"), 1s);
   EXPECT_EQ(*ParseDuration("200ms"), 200ms);
-  EXPECT_EQ(*ParseDuration("1.5"), 1500ms);
+  EXPECT_EQ(*ParseDuration("1.5s"), 1500ms);
   EXPECT_EQ(*ParseDuration("2m"), 120s);
   EXPECT_EQ(*ParseDuration("0s"), 0s);
-  for (const char* text : {"", "s", "1w", "-1s", "1s2"}) EXPECT_FALSE(ParseDuration(text)) << text;
+  for (const char* text : {"", "s", "1y", "-1s", "1s2"}) EXPECT_FALSE(ParseDuration(text)) << text;
   for (Duration d : {Duration(0s), Duration(200ms), Duration(90s), Duration(1h), Duration(7ns)}) {
     EXPECT_EQ(*ParseDuration(FormatDuration(d)), d);
   }
+}
+
+TEST(Values, DurationsNeedAnUnambiguousUnit) {
+  for (const char* text : {"30", "1.5", "30 ", "1M", "1 M", "1mo"}) {
+    const auto parsed = ParseDuration(text);
+    ASSERT_FALSE(parsed) << text;
+    EXPECT_TRUE(parsed.error().message().contains("such as 30d")) << parsed.error().message();
+  }
+  EXPECT_EQ(*ParseDuration("0"), 0s);
+  EXPECT_EQ(*ParseDuration("2w"), 14 * 24h);
+  EXPECT_EQ(*ParseDuration("5min"), 300s);
 }
 
 TEST(Values, Booleans) {
