@@ -38,6 +38,8 @@ Result<DataPlace> S3Place(const proto::FsInfo& fs, ObjectsOptions options) {
   place.s3_endpoint = fs.s3().endpoint();
   place.s3_region = fs.s3().region();
   place.s3_style = fs.s3().style();
+  place.s3_sse = fs.s3().sse();
+  place.s3_storage_class = fs.s3().storage_class();
   options.data.reset();
   return ChoosePlace(place, /*fresh=*/false, options, "the file system '" + fs.fs_name() + "'");
 }
@@ -111,7 +113,7 @@ Status DescribeData(const ObjectsOptions& options, proto::CreateFsRequest* reque
     const std::string directory = DirectoryOf(*options.data);
     if (!directory.starts_with('/'))
       return {Code::kInvalid, "--data dir:PATH: '" + directory + "' is no absolute path"};
-    if (options.s3_endpoint || options.s3_region || options.s3_style || options.s3_ca)
+    if (options.has_s3_settings())
       return {Code::kInvalid, "--s3-… say how to reach a bucket, but the data are to lie in " + directory};
     request->set_directory(directory);
     return {};
@@ -124,6 +126,8 @@ Status DescribeData(const ObjectsOptions& options, proto::CreateFsRequest* reque
   s3.set_endpoint(place.s3_endpoint);
   s3.set_region(place.s3_region);
   s3.set_style(place.s3_style);
+  s3.set_sse(place.s3_sse);
+  s3.set_storage_class(place.s3_storage_class);
   s3.set_bucket(location.bucket);
   s3.set_prefix(location.prefix);
   return {};

@@ -153,6 +153,12 @@ constexpr auto kKnobs = std::to_array<Knob>({
     {"s3-ca", KnobKind::kText, &MountConfig::s3_ca, 0, 0, "",
      "A file with the certificates of the authorities that may vouch for the S3 server. Remembered, as the "
      "endpoint. Default: the system's."},
+    {"s3-sse", KnobKind::kText, &MountConfig::s3_sse, 0, 0, "",
+     "Server-side encryption of new objects: s3 (SSE-S3), kms or kms:KEY_ID (SSE-KMS), or default for the "
+     "bucket's own setting. A standalone file system remembers it. For a cluster, use 'curvefs fs update'."},
+    {"s3-storage-class", KnobKind::kText, &MountConfig::s3_storage_class, 0, 0, "",
+     "The storage class of new objects, such as STANDARD_IA, or default for the bucket's own setting. A "
+     "standalone file system remembers it. For a cluster, use 'curvefs fs update'."},
     {"s3-payload", KnobKind::kChoice, &MountConfig::s3_payload, 0, 0, "signed|unsigned",
      "Whether the signature of an upload covers its data. unsigned costs less, and is allowed with https "
      "only."},

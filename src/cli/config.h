@@ -59,6 +59,7 @@ struct MountConfig {
   std::string s3_region;
   std::string s3_style = "path";
   std::string s3_ca;
+  std::string s3_sse, s3_storage_class;
   std::string s3_payload = "signed";
   uint64_t s3_uploads = 16;
   uint64_t s3_downloads = 32;

@@ -447,6 +447,8 @@ Result<uint64_t> Dump(Disk& disk, const std::string& path,
     header["s3_region"] = d.place.s3_region;
     header["s3_style"] = d.place.s3_style;
     PutBytes(&header, "s3_ca", d.place.s3_ca);
+    header["s3_sse"] = d.place.s3_sse;
+    header["s3_storage_class"] = d.place.s3_storage_class;
   }
   if (d.compress != object::Compression::kNone) header["compress"] = object::CompressionName(d.compress);
   if (!d.wrapped_key.empty()) header["wrapped_key"] = d.wrapped_key;
@@ -491,8 +493,8 @@ Result<uint64_t> Load(Disk& disk, const std::string& path, const std::function<b
   fresh.uuid = f.Bytes("uuid");
   fresh.name = f.Bytes("name");
   CURVEFS_TRY(fresh.engine, ParseEngine(engine.empty() ? f.Bytes("engine") : std::string(engine)));
-  fresh.place = {f.Bytes("data"), f.Bytes("s3_endpoint"), f.Bytes("s3_region"), f.Bytes("s3_style"),
-                 f.Bytes("s3_ca")};
+  fresh.place = {f.Bytes("data"),  f.Bytes("s3_endpoint"), f.Bytes("s3_region"),       f.Bytes("s3_style"),
+                 f.Bytes("s3_ca"), f.Bytes("s3_sse"),      f.Bytes("s3_storage_class")};
   if (header->contains("compress")) {
     CURVEFS_TRY(fresh.compress, object::ParseCompression(f.Bytes("compress")));
   }

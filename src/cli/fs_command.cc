@@ -30,6 +30,7 @@ struct FsArgs {
   MdsArgs mds;
   std::string name, data, s3_endpoint, s3_region, s3_style, s3_ca, capacity, inodes, trash, block_size,
       chunk_size;
+  std::string s3_sse, s3_storage_class;
   std::vector<std::string> lost_cache, lost_mount;
   std::string compress = "none", passphrase_file, rsa_file;
   uint32_t partitions = 0;
@@ -64,6 +65,8 @@ Json ToJson(const proto::FsInfo& fs) {
     j["s3"] = {{"endpoint", fs.s3().endpoint()},
                {"region", fs.s3().region()},
                {"style", fs.s3().style()},
+               {"sse", fs.s3().sse()},
+               {"storage_class", fs.s3().storage_class()},
                {"keys", fs.has_s3_keys()},
                {"read_keys", fs.has_s3_read_keys()}};
   j["waiting_caches"] = Json::array();
@@ -90,6 +93,8 @@ void Print(const FsArgs& args, const proto::FsInfo& fs) {
               fs.fs_name().c_str(), fs.fs_id(), fs.uuid().c_str(), StateName(fs).c_str(),
               DataText(fs).c_str());
   if (fs.has_s3()) std::printf("endpoint    %s (%s)\n", fs.s3().endpoint().c_str(), fs.s3().region().c_str());
+  if (!fs.s3().sse().empty()) std::printf("S3 SSE      %s\n", fs.s3().sse().c_str());
+  if (!fs.s3().storage_class().empty()) std::printf("S3 class    %s\n", fs.s3().storage_class().c_str());
   std::printf(
       "capacity    %s\ninodes      %s\ntrash       %s\nblock size  %s\nchunk size  %s\nmounts      %d\n",
       LimitText(fs.capacity(), true).c_str(), LimitText(fs.inodes(), false).c_str(), TrashText(fs).c_str(),
@@ -252,7 +257,9 @@ Status Create(const FsArgs& args) {
                                .s3_endpoint = given(args.s3_endpoint),
                                .s3_region = given(args.s3_region),
                                .s3_style = given(args.s3_style),
-                               .s3_ca = given(args.s3_ca)};
+                               .s3_ca = given(args.s3_ca),
+                               .s3_sse = given(args.s3_sse),
+                               .s3_storage_class = given(args.s3_storage_class)};
   CURVEFS_TRY(const proto::CreateFsRequest request, CreateRequest(args, objects));
   CURVEFS_TRY(auto mds, ConnectMds(args.mds));
   auto made = mds->Call<proto::CreateFsResponse>("MdsService/CreateFs", request);
@@ -470,6 +477,19 @@ Status Delete(const FsArgs& args) {
   return {};
 }
 
+void AddS3ObjectOptions(CLI::App& command, FsArgs* args) {
+  command
+      .add_option("--s3-sse", args->s3_sse,
+                  "Server-side encryption of new objects: s3 (SSE-S3), kms or kms:KEY_ID (SSE-KMS), or "
+                  "default for the bucket's own setting")
+      ->type_name("MODE");
+  command
+      .add_option("--s3-storage-class", args->s3_storage_class,
+                  "The storage class of new objects, such as STANDARD_IA, or default for the bucket's own "
+                  "setting")
+      ->type_name("CLASS");
+}
+
 void AddLimits(CLI::App& command, FsArgs* args) {
   command
       .add_option("--capacity", args->capacity,
@@ -519,6 +539,7 @@ void AddFs(CLI::App& app, int* exit_code) {
                    "A file with the certificates of the authorities that may vouch for the S3 server; each "
                    "mount names its own")
       ->type_name("FILE");
+  AddS3ObjectOptions(*create, args.get());
   create->add_option("--compress", args->compress, "How its objects are compressed, for good")
       ->check(CLI::IsMember({"none", "lz4", "zstd"}));
   create

@@ -137,7 +137,9 @@ std::string FormatDescription(const FsDescription& d) {
                                      {"s3_endpoint", p.s3_endpoint},
                                      {"s3_region", p.s3_region},
                                      {"s3_style", p.s3_style},
-                                     {"s3_ca", p.s3_ca}})
+                                     {"s3_ca", p.s3_ca},
+                                     {"s3_sse", p.s3_sse},
+                                     {"s3_storage_class", p.s3_storage_class}})
       text += std::string(key) + " = " + Quoted(value) + "\n";
   }
   if (d.compress != object::Compression::kNone) {
@@ -167,7 +169,7 @@ Result<FsDescription> ParseDescription(std::string_view text, const std::string&
                                                "; use the version of curvefs that made it, or a newer one");
   }
   for (const char* key : {"uuid", "name", "engine", "data", "s3_endpoint", "s3_region", "s3_style", "s3_ca",
-                          "compress", "wrapped_key", "state"}) {
+                          "s3_sse", "s3_storage_class", "compress", "wrapped_key", "state"}) {
     // Else it would count as absent: objects would be looked for where they are not.
     if (table.contains(key) && !table[key].is_string()) return damaged(std::string(key) + " is no text");
   }
@@ -182,6 +184,8 @@ Result<FsDescription> ParseDescription(std::string_view text, const std::string&
   d.place.s3_region = table["s3_region"].value_or(std::string());
   d.place.s3_style = table["s3_style"].value_or(std::string());
   d.place.s3_ca = table["s3_ca"].value_or(std::string());
+  d.place.s3_sse = table["s3_sse"].value_or(std::string());
+  d.place.s3_storage_class = table["s3_storage_class"].value_or(std::string());
   auto compress = object::ParseCompression(table["compress"].value_or(std::string("none")));
   if (!compress) return damaged(compress.error().message());
   d.compress = *compress;

@@ -29,6 +29,7 @@ using metaserver::ParseEngine;
 struct DataPlace {
   std::string data;                                     // "s3://BUCKET/PREFIX"
   std::string s3_endpoint, s3_region, s3_style, s3_ca;  // the way there
+  std::string s3_sse, s3_storage_class;  // as --s3-sse and --s3-storage-class; empty: the bucket's default
   friend bool operator==(const DataPlace&, const DataPlace&) = default;
 };
 

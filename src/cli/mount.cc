@@ -439,6 +439,7 @@ std::string Absolute(const std::string& path) {
 
 void MakePathsAbsolute(MountRequest* request) {
   MountConfig& c = request->config;
+  (void)S3CredentialsFile();  // resolves a relative path now
   for (std::string* file : {&c.encrypt_passphrase_file, &c.encrypt_rsa_key, &c.s3_ca, &c.tls_ca, &c.tls_cert,
                             &c.token_file, &c.tls_key, &c.log_file}) {
     const bool special = file == &c.log_file && (c.log_file == "-" || c.log_file == "syslog");
@@ -469,6 +470,8 @@ StandaloneOptions ToStandaloneOptions(const MountRequest& r) {
                .s3_region = given("s3-region", c.s3_region),
                .s3_style = given("s3-style", c.s3_style),
                .s3_ca = given("s3-ca", c.s3_ca),
+               .s3_sse = given("s3-sse", c.s3_sse),
+               .s3_storage_class = given("s3-storage-class", c.s3_storage_class),
                .s3_sign_payload = c.s3_payload == "signed",
                .s3_uploads = c.s3_uploads,
                .s3_downloads = c.s3_downloads,

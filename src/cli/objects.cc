@@ -1,7 +1,11 @@
 #include "cli/objects.h"
 
+#include <pwd.h>
+#include <unistd.h>
+
 #include <algorithm>
 #include <cstdlib>
+#include <filesystem>
 #include <utility>
 
 #include "base/log.h"
@@ -39,6 +43,7 @@ Result<s3::ClientOptions> ToClientOptions(const DataPlace& place, const s3::Loca
   o.region = place.s3_region;
   o.style = place.s3_style == "virtual" ? s3::Style::kVirtual : s3::Style::kPath;
   o.sign_payload = options.s3_sign_payload;
+  CURVEFS_TRY(o.object_settings, s3::ObjectSettings::Parse(place.s3_sse, place.s3_storage_class));
   o.retry_total = options.s3_timeout;
   o.request_timeout = std::max<Duration>(o.request_timeout, options.s3_timeout);
   // One that stands still is given up early enough for the whole to end in time.
@@ -96,8 +101,28 @@ Result<std::string> Look(s3::Client& client, const s3::Location& location, const
 
 }  // namespace
 
+const std::string& S3CredentialsFile() {
+  static const std::string file = [] {
+    const std::string named = s3::CredentialsFile([](const char* name) -> const char* {
+      const char* value = std::getenv(name);
+      if (value != nullptr || std::string_view(name) != "HOME") return value;
+      const passwd* user = ::getpwuid(::geteuid());  // systemd does not set HOME for a mount unit
+      return user != nullptr ? user->pw_dir : nullptr;
+    });
+    std::error_code error;
+    const std::string absolute = std::filesystem::absolute(named, error).string();
+    return error ? named : absolute;
+  }();
+  return file;
+}
+
 Result<s3::Credentials> OwnS3Keys(Disk& disk) {
-  return s3::FindCredentials([](const char* name) { return std::getenv(name); }, disk);
+  return s3::FindCredentials(
+      [](const char* name) -> const char* {
+        if (std::string_view(name) == "AWS_SHARED_CREDENTIALS_FILE") return S3CredentialsFile().c_str();
+        return std::getenv(name);
+      },
+      disk);
 }
 
 Result<DataPlace> ChoosePlace(const DataPlace& remembered, bool fresh, const ObjectsOptions& options,
@@ -115,9 +140,8 @@ Result<DataPlace> ChoosePlace(const DataPlace& remembered, bool fresh, const Obj
               "; leave --data out. To move the data make a new file system there, and copy the files");
     }
   }
-  const bool any = options.s3_endpoint || options.s3_region || options.s3_style || options.s3_ca;
   if (place.data.empty()) {
-    if (!any) return place;
+    if (!options.has_s3_settings()) return place;
     return Fail(Code::kInvalid,
                 "--s3-… say how to reach a bucket, but the data of " + dir + " are in " + dir +
                     "/objects; a new file system keeps them in S3 with --data s3://BUCKET/PREFIX");
@@ -127,6 +151,10 @@ Result<DataPlace> ChoosePlace(const DataPlace& remembered, bool fresh, const Obj
   if (options.s3_style) place.s3_style = *options.s3_style;
   if (place.s3_style.empty()) place.s3_style = "path";
   if (options.s3_ca) place.s3_ca = *options.s3_ca;
+  if (options.s3_sse) place.s3_sse = *options.s3_sse;
+  if (options.s3_storage_class) place.s3_storage_class = *options.s3_storage_class;
+  if (auto valid = s3::ObjectSettings::Parse(place.s3_sse, place.s3_storage_class); !valid)
+    return Fail(valid.error());
   if (options.s3_endpoint) {
     CURVEFS_TRY(const s3::Endpoint endpoint, s3::Endpoint::Parse(*options.s3_endpoint));
     place.s3_endpoint = endpoint.ToString();

@@ -20,7 +20,7 @@ namespace curvefs::cli {
 // What the knobs of one mount say. What is not given is as remembered, or else by default.
 struct ObjectsOptions {
   std::optional<std::string> data;  // "s3://BUCKET/PREFIX"
-  std::optional<std::string> s3_endpoint, s3_region, s3_style, s3_ca;
+  std::optional<std::string> s3_endpoint, s3_region, s3_style, s3_ca, s3_sse, s3_storage_class;
   bool s3_sign_payload = true;
   uint64_t s3_uploads = 16, s3_downloads = 32;          // at once
   uint64_t s3_upload_limit = 0, s3_download_limit = 0;  // bytes per second; 0: none
@@ -30,8 +30,16 @@ struct ObjectsOptions {
   // Set by a mount. Opening the store fails with kInvalid if one of its local paths leads into this
   // directory.
   std::string mount_point;
+
+  // Whether one of the options that only apply to a store in S3 is set.
+  bool has_s3_settings() const {
+    return s3_endpoint || s3_region || s3_style || s3_ca || s3_sse || s3_storage_class;
+  }
 };
 
+// Returns the absolute path of the S3 credentials file, which need not exist; empty if there is no home
+// directory. The first call resolves a relative path, so a daemon calls it before it changes its directory.
+const std::string& S3CredentialsFile();
 // Those of this process's environment, as s3::FindCredentials.
 Result<object::s3::Credentials> OwnS3Keys(Disk& disk);
 

@@ -51,7 +51,9 @@ std::string Facts(const FsDir& dir) {
   text += "fs.data = \"" + (d.place.data.empty() ? dir.objects_dir() : d.place.data) + "\"\n";
   if (!d.place.data.empty()) {
     text += "fs.s3_endpoint = \"" + d.place.s3_endpoint + "\"\nfs.s3_region = \"" + d.place.s3_region +
-            "\"\nfs.s3_style = \"" + d.place.s3_style + "\"\nfs.s3_ca = \"" + d.place.s3_ca + "\"\n";
+            "\"\nfs.s3_style = \"" + d.place.s3_style + "\"\nfs.s3_ca = \"" + d.place.s3_ca +
+            "\"\nfs.s3_sse = \"" + d.place.s3_sse + "\"\nfs.s3_storage_class = \"" +
+            d.place.s3_storage_class + "\"\n";
   }
   return text + CodesText(d);
 }

@@ -12,7 +12,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   using namespace curvefs::object::s3;
   const std::string_view text(reinterpret_cast<const char*>(data), size);
   if (auto page = ParseListPage(text)) {
-    CURVEFS_CHECK(!page->truncated || !page->next.empty());
+    CURVEFS_CHECK(!page->truncated || !page->next.empty() || !page->objects.empty());
   } else {
     CURVEFS_CHECK(page.error().code() == Code::kCorrupt);
   }

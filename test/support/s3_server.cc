@@ -154,6 +154,13 @@ void S3Server::Deny(std::set<std::string> methods) {
   std::lock_guard lock(mu_);
   denied_ = std::move(methods);
 }
+void S3Server::SetRule(Rule rule) {
+  std::lock_guard lock(mu_);
+  rule_ = std::move(rule);
+}
+HttpReply S3Server::ErrorReply(int status, const std::string& code, const std::string& message) {
+  return Error(status, code, message);
+}
 std::map<std::string, std::string> S3Server::Objects(const std::string& bucket) const {
   std::lock_guard lock(mu_);
   std::map<std::string, std::string> out;
@@ -259,6 +266,10 @@ HttpReply S3Server::Handle(const HttpRequest& request) {
   std::lock_guard lock(mu_);
   if (!buckets_.contains(bucket)) return Error(404, "NoSuchBucket", "The specified bucket does not exist");
   if (denied_.contains(request.method)) return Error(403, "AccessDenied", "Access Denied");
+  if (std::optional<HttpReply> ruled = rule_ ? rule_(request) : std::nullopt) {
+    if (request.method == "HEAD") ruled->bytes = 0;
+    return *ruled;
+  }
   HttpReply reply = key.empty() ? OnBucket(request, bucket, query) : OnObject(request, bucket, key, query);
   if (!fault.empty() && static_cast<Kind>(Number(fault)) == Kind::kFlipBit && reply.bytes > 0) {
     std::string content = reply.body->substr(reply.offset, reply.bytes);
@@ -320,9 +331,12 @@ HttpReply S3Server::Authorize(const HttpRequest& request) {
                          HexOf(DigestOf(EVP_sha256(), canonical))));
   if (Field(authorization, "Signature") != expected)
     return Error(403, "SignatureDoesNotMatch", "The signature we calculated does not match.");
+  const std::string md5 = request.Header("content-md5");
+  if (!md5.empty() && md5 != Base64Of(DigestOf(EVP_md5(), request.body)))
+    return Error(400, "BadDigest", "The Content-MD5 you specified did not match.");
   if (hash == "UNSIGNED-PAYLOAD") {
     if (options_.certificate == nullptr) return Error(400, "InvalidRequest", "unsigned payload without TLS");
-    if (request.method == "PUT" && request.Header("x-amz-checksum-crc32c").empty())
+    if (request.method == "PUT" && request.Header("x-amz-checksum-crc32c").empty() && md5.empty())
       return Error(400, "InvalidRequest", "neither a hash nor a checksum");
   } else if (hash != HexOf(DigestOf(EVP_sha256(), request.body))) {
     return Error(400, "XAmzContentSHA256Mismatch", "The provided hash does not match what was computed.");
@@ -331,7 +345,7 @@ HttpReply S3Server::Authorize(const HttpRequest& request) {
 }
 
 HttpReply S3Server::OnBucket(const HttpRequest& request, const std::string& bucket, const Query& query) {
-  if (request.method == "GET" && query.contains("list-type")) return List(buckets_[bucket], query);
+  if (request.method == "GET" && query.contains("prefix")) return List(buckets_[bucket], query);
   if (request.method == "POST" && query.contains("delete")) return DeleteMany(request, buckets_[bucket]);
   return Error(501, "NotImplemented", "this is a test server");
 }
@@ -404,8 +418,9 @@ HttpReply S3Server::List(Bucket& bucket, const Query& query) {
     return found == query.end() ? std::string() : found->second;
   };
   const std::string prefix = value("prefix");
-  std::string after = value("start-after");
-  if (query.contains("continuation-token")) after = value("continuation-token").substr(5);
+  const bool version_2 = list_v2_ && query.contains("list-type");
+  std::string after = value(version_2 ? "start-after" : "marker");
+  if (version_2 && query.contains("continuation-token")) after = value("continuation-token").substr(5);
   size_t page = options_.page;
   if (query.contains("max-keys")) page = std::min<size_t>(page, Number(value("max-keys")));
   const bool encode = value("encoding-type") == "url";
@@ -425,7 +440,7 @@ HttpReply S3Server::List(Bucket& bucket, const Query& query) {
   }
   const bool more = it != bucket.end() && it->first.starts_with(prefix);
   Add(root, "IsTruncated", more ? "true" : "false");
-  if (more) Add(root, "NextContinuationToken", "next+" + last);
+  if (more && version_2) Add(root, "NextContinuationToken", "next+" + last);
   return HttpReply::Text(200, Xml(document));
 }
 

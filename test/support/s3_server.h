@@ -4,9 +4,11 @@
 
 #include <atomic>
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <random>
 #include <set>
 #include <string>
@@ -66,7 +68,13 @@ class S3Server {
   void Inject(S3Fault fault);
   void ClearFaults();
   void SetKeys(std::string access_key, std::string secret_key);
-  void Deny(std::set<std::string> methods);             // AccessDenied for these from now on
+  void Deny(std::set<std::string> methods);  // AccessDenied for these from now on
+  // Imitates a bucket rule. The server passes every authenticated request to `rule`, on any of its threads
+  // but one at a time, and sends the reply that it returns instead of executing the request. Null removes it.
+  using Rule = std::function<std::optional<HttpReply>(const HttpRequest&)>;
+  void SetRule(Rule rule);
+  static HttpReply ErrorReply(int status, const std::string& code, const std::string& message = "");
+  void set_list_v2(bool on) { list_v2_ = on; }  // off: list-type is ignored, and replies are of version 1
   void set_conditions(bool on) { conditions_ = on; }    // off: If-None-Match is ignored
   void set_delete_many(bool on) { delete_many_ = on; }  // off: 501
 
@@ -107,10 +115,11 @@ class S3Server {
   std::vector<S3Fault> faults_;
   std::map<std::string, uint64_t> requests_;
   std::set<std::string> denied_;
+  Rule rule_;
   std::mt19937_64 random_;
   uint64_t next_upload_ = 1;
   std::atomic<uint64_t> injected_ = 0;
-  std::atomic<bool> conditions_ = true, delete_many_ = true;
+  std::atomic<bool> conditions_ = true, delete_many_ = true, list_v2_ = true;
   std::unique_ptr<HttpServer> http_;
 };
 

@@ -12,8 +12,9 @@
 namespace curvefs::object::s3 {
 namespace {
 
-constexpr size_t kPartsAtOnce = 4;  // of one upload
-constexpr size_t kSlowTries = 4;    // of a request that breaks after it has moved for long
+constexpr size_t kPartsAtOnce = 4;   // of one upload
+constexpr size_t kSlowTries = 4;     // of a request that breaks after it has moved for long
+constexpr size_t kMaxRedirects = 5;  // in a row
 
 // [begin, begin + n) of a list, sharing its buffers.
 BufferList Cut(const BufferList& list, uint64_t begin, uint64_t n) {
@@ -60,7 +61,10 @@ struct Client::Request {
   bool passing = false;  // the failure
   bool reread = false;   // the keys, already
   bool finished = false;
-  std::optional<SteadyTime> began;  // of the first try
+  std::optional<SteadyTime> began;   // of the first try
+  std::optional<Redirect> redirect;  // where the next try goes instead of the configured endpoint
+  std::string redirect_region;       // the region to sign for there; empty: the configured one
+  size_t redirects = 0;              // since the last try at the configured endpoint
 
   const Kind kind;
 
@@ -106,7 +110,11 @@ ClientStats Client::stats() const {
 
 void Client::Prepare(Request* request, const Credentials& credentials) {
   Exchange& e = request->exchange;
-  const Address address = AddressOf(options_.endpoint, options_.style, options_.bucket, request->key);
+  const std::optional<Redirect>& redirect = request->redirect;
+  const Endpoint& endpoint = redirect ? redirect->endpoint : options_.endpoint;
+  const Address address = redirect ? Address{endpoint.authority, redirect->path}
+                                   : AddressOf(endpoint, options_.style, options_.bucket, request->key);
+  const std::string& region = request->redirect_region.empty() ? options_.region : request->redirect_region;
   if (request->payload_hash.empty()) {
     if (e.body == nullptr || TotalSize(*e.body) == 0) {
       request->payload_hash = Sha256Hex(std::string_view());
@@ -121,12 +129,12 @@ void Client::Prepare(Request* request, const Credentials& credentials) {
   sign.headers.emplace_back("x-amz-date", AmzTime(now));
   if (!credentials.session_token.empty())
     sign.headers.emplace_back("x-amz-security-token", credentials.session_token);
-  const std::string authorization = Authorization(sign, credentials, now, options_.region);
+  const std::string authorization = Authorization(sign, credentials, now, region);
 
   e.headers.clear();
   for (const auto& [name, value] : sign.headers) e.headers.push_back(name + ": " + value);
   e.headers.push_back("Authorization: " + authorization);
-  e.url = (options_.endpoint.tls ? "https://" : "http://") + address.host + address.path;
+  e.url = (endpoint.tls ? "https://" : "http://") + address.host + address.path;
   if (!request->query.empty()) e.url += "?" + CanonicalQuery(request->query);
   e.timeout = options_.request_timeout;
   e.outcome = Exchange::Outcome::kBroken;
@@ -193,8 +201,27 @@ void Client::GiveUp() {
   transport_.GiveUp();
 }
 
+// A redirect applies to one try only. S3 sends them while the DNS name of a new bucket propagates, so a retry
+// after a failure starts at the configured endpoint again.
+bool Client::FollowRedirect(Request* r) {
+  const Exchange& e = r->exchange;
+  const bool temporary =
+      e.outcome == Exchange::Outcome::kAnswered && (e.status == 302 || e.status == 307 || e.status == 308);
+  if (temporary && r->redirects < kMaxRedirects) {
+    r->redirect =
+        ParseRedirect(e.Header("location"), r->redirect ? r->redirect->endpoint : options_.endpoint);
+  } else {
+    r->redirect.reset();
+  }
+  r->redirects = r->redirect ? r->redirects + 1 : 0;
+  r->redirect_region = r->redirect ? e.Header("x-amz-bucket-region") : "";
+  return r->redirect.has_value();
+}
+
 bool Client::Judge(Request* r, const Credentials& used) {
   ++requests_[static_cast<size_t>(r->kind)];
+  r->passing = false;
+  if (FollowRedirect(r)) return true;
   const bool hidden_error = r->answer_may_be_error && ParseError(r->exchange.text).code != "";
   if (Succeeded(r->exchange) && !hidden_error) {
     worked_ = true;
@@ -205,7 +232,7 @@ bool Client::Judge(Request* r, const Credentials& used) {
   r->failure = hidden_error ? FailureIn(r->exchange) : FailureOf(r->exchange);
   ++errors_[static_cast<size_t>(ClassOf(r->failure))];
   const bool blamed = BlamesCredentials(r->failure);
-  if (blamed && Reread(used) && !std::exchange(r->reread, true)) return true;
+  if (MayBeCredentials(r->failure) && Reread(used) && !std::exchange(r->reread, true)) return true;
   r->status = ToStatus(r->failure, Context(r->exchange.method, r->key));
   // Keys that have worked are replaced by somebody, soon.
   r->passing = MayRetry(r->failure) || (blamed && worked_);
@@ -249,30 +276,74 @@ void Client::Report(const Request& r, bool gave_up) {
 }
 
 Status Client::Put(const std::string& key, const BufferList& body, bool if_absent) {
-  if (TotalSize(body) > options_.part_bytes) return PutParts(key, body, if_absent);
+  UploadRequirements known;
+  {
+    MutexLock lock(mu_);
+    known = upload_requirements_;
+  }
+  const bool in_parts = TotalSize(body) > options_.part_bytes;
+  UploadNegotiation negotiation(options_.object_settings, known, !options_.sign_payload);
+  Status rejected;  // the reply to the first attempt; the later ones only reject our guesses
+  for (;;) {
+    const UploadRequirements& requirements = negotiation.current();
+    Failure failure;
+    Status s = in_parts ? PutParts(key, body, if_absent, requirements, &failure)
+                        : PutWhole(key, body, if_absent, requirements, &failure);
+    if (s.ok()) break;
+    if (!IsRequestRejected(failure)) return s;
+    if (rejected.ok()) rejected = std::move(s);
+    if (!negotiation.Advance(failure)) return rejected;
+  }
+  if (negotiation.current() == known) return {};
+  {
+    MutexLock lock(mu_);
+    if (std::exchange(upload_requirements_, negotiation.current()) == negotiation.current()) return {};
+  }
+  Log(LogLevel::kInfo, "adapted the upload headers to the bucket's rules bucket=" + options_.bucket + " " +
+                           negotiation.current().ToString());
+  return {};
+}
+
+// MD5 takes longer than the rest of an upload's CPU work, so it is sent only to buckets that require it.
+void Client::AddDigest(Request* r, const UploadRequirements& requirements) {
+  if (requirements.content_md5) {
+    r->headers.emplace_back("Content-MD5", Md5Base64(*r->exchange.body));
+  } else if (r->has_checksum) {
+    r->headers.emplace_back("x-amz-checksum-crc32c", Crc32cBase64(*r->exchange.body));
+  }
+}
+
+Status Client::PutWhole(const std::string& key, const BufferList& body, bool if_absent,
+                        const UploadRequirements& requirements, Failure* failure) {
   Request r(Kind::kPut, Lane::kUpload, "PUT", key);
   r.exchange.body = &body;
+  r.headers = ObjectHeaders(options_.object_settings, requirements);
   r.has_checksum = !options_.sign_payload;
-  if (r.has_checksum) r.headers.emplace_back("x-amz-checksum-crc32c", Crc32cBase64(body));
+  AddDigest(&r, requirements);
   if (if_absent) r.headers.emplace_back("If-None-Match", "*");
   Execute(&r);
+  *failure = r.failure;
   return r.status;
 }
 
-Status Client::PutParts(const std::string& key, const BufferList& body, bool if_absent) {
+Status Client::PutParts(const std::string& key, const BufferList& body, bool if_absent,
+                        const UploadRequirements& requirements, Failure* failure) {
   const uint64_t total = TotalSize(body);
   const uint64_t part = std::max(options_.part_bytes, (total + kMaxParts - 1) / kMaxParts);
   Request begin(Kind::kMultipart, Lane::kControl, "POST", key);
   begin.query = {{"uploads", ""}};
+  begin.headers = ObjectHeaders(options_.object_settings, requirements);
   Execute(&begin);
+  if (!begin.status.ok()) *failure = begin.failure;
   CURVEFS_CHECK_OK(begin.status);
   auto id = ParseUploadId(begin.exchange.text);
   if (!id) return {Code::kIo, Context("POST", key).what + ": " + id.error().message()};
-  auto abort = [&](const Status& why) {
+  auto abort = [&](const Request& failed) {
+    *failure = failed.failure;
     Request r(Kind::kMultipart, Lane::kControl, "DELETE", key);  // else its parts would stay, unseen
     r.query = {{"uploadId", *id}};
     Execute(&r);
-    return why;
+    return failed.status;
   };
 
   std::vector<std::string> etags;
@@ -286,11 +357,12 @@ Status Client::PutParts(const std::string& key, const BufferList& body, bool if_
       auto& r = parts.emplace_back(std::make_unique<Request>(Kind::kMultipart, Lane::kUpload, "PUT", key));
       r->query = {{"partNumber", std::to_string(etags.size() + i + 1)}, {"uploadId", *id}};
       r->exchange.body = &bodies[i];
+      AddDigest(r.get(), requirements);
       pointers.push_back(r.get());
     }
     Execute(pointers);
     for (const auto& r : parts) {
-      if (!r->status.ok()) return abort(r->status);
+      if (!r->status.ok()) return abort(*r);
       etags.push_back(r->exchange.Header("etag"));
     }
   }
@@ -301,7 +373,7 @@ Status Client::PutParts(const std::string& key, const BufferList& body, bool if_
   end.answer_may_be_error = true;
   if (if_absent) end.headers.emplace_back("If-None-Match", "*");
   Execute(&end);
-  return end.status.ok() ? Status() : abort(end.status);
+  return end.status.ok() ? Status() : abort(end);
 }
 
 Result<std::string> Client::Get(const std::string& key) {
@@ -363,6 +435,14 @@ Status Client::Read(std::span<RangeRead> reads) {
 Result<uint64_t> Client::Head(const std::string& key) {
   Request r(Kind::kHead, Lane::kControl, "HEAD", key);
   Execute(&r);
+  if (r.status.code() == Code::kNotSupported) {  // a ranged GET reports the size too
+    char first_byte = 0;
+    RangeRead read{.key = key, .bytes = 1, .into = {{&first_byte, 1}}};
+    const Status s = Read(std::span(&read, 1));
+    if (s.code() == Code::kInvalid) return uint64_t{0};  // only an empty object has no first byte
+    CURVEFS_CHECK_OK(s);
+    return read.total;
+  }
   CURVEFS_CHECK_OK(r.status);
   const std::string text = r.exchange.Header("content-length");
   uint64_t bytes = 0;
@@ -393,9 +473,13 @@ Status Client::DeleteMany(std::span<const std::string> keys) {
         keep(std::move(s));
         continue;
       }
-      no_delete_many_ = true;
     }
-    for (auto key = batch.begin(); key != batch.end() && !away; ++key) keep(Delete(*key));
+    for (auto key = batch.begin(); key != batch.end() && !away; ++key) {
+      Status s = Delete(*key);
+      // If single deletes fail too, the cause is not the batch request, which is worth trying again later.
+      if (s.ok() && batch.size() > 1) no_delete_many_ = true;
+      keep(std::move(s));
+    }
   }
   return first;
 }
@@ -410,14 +494,24 @@ Status Client::DeleteBatch(std::span<const std::string> keys) {
     r.query = {{"delete", ""}};
     r.headers = {{"Content-MD5", Md5Base64(text)}, {"Content-Type", "application/xml"}};
     r.exchange.body = &body;
+    Credentials used;
+    {
+      MutexLock lock(mu_);
+      used = credentials_;
+    }
     Execute(&r);
+    if (!r.status.ok() && (IsRequestRejected(r.failure) || r.status.code() == Code::kNotFound))
+      return {Code::kNotSupported, r.status.message()};
     CURVEFS_CHECK_OK(r.status);
     auto failures = ParseDeleteResult(r.exchange.text);
     if (!failures) return {Code::kIo, Context("POST", "?delete").what + ": " + failures.error().message()};
     std::erase_if(*failures, [](const DeleteFailure& f) { return f.code == "NoSuchKey"; });
     if (failures->empty()) return {};
-    const bool retry = std::ranges::all_of(
-        *failures, [](const auto& f) { return MayRetry({.status = 200, .code = f.code}); });
+    // S3 reports revoked credentials for each key of the batch.
+    const bool renewed = MayBeCredentials({.status = 200, .code = failures->front().code}) && Reread(used);
+    const bool retry = renewed || std::ranges::all_of(*failures, [](const auto& f) {
+                         return MayRetry({.status = 200, .code = f.code});
+                       });
     if (!retry || Clock::System().Steady() - began >= options_.retry_total) {
       const DeleteFailure& f = failures->front();
       return ToStatus({.status = 200, .code = f.code, .message = f.message}, Context("DELETE", f.key));
@@ -431,24 +525,39 @@ Status Client::DeleteBatch(std::span<const std::string> keys) {
 
 Status Client::List(const std::string& prefix, const std::string& after,
                     const std::function<bool(const ListedObject&)>& visit) {
-  std::string token;
+  std::string token;         // of version 2
+  std::string last = after;  // the last key that was visited; version 1 continues behind it
+  bool version_2 = !no_list_v2_;
   for (;;) {
     Request r(Kind::kList, Lane::kControl, "GET", "");
-    r.query = {{"list-type", "2"}, {"prefix", prefix}, {"encoding-type", "url"}};
-    if (!token.empty()) {
+    r.query = {{"prefix", prefix}};
+    if (version_2) r.query.insert(r.query.end(), {{"list-type", "2"}, {"encoding-type", "url"}});
+    if (version_2 && !token.empty()) {
       r.query.emplace_back("continuation-token", token);
-    } else if (!after.empty()) {
-      r.query.emplace_back("start-after", after);
+    } else if (!last.empty()) {
+      r.query.emplace_back(version_2 ? "start-after" : "marker", last);
     }
     Execute(&r);
+    if (version_2 && !r.status.ok() && IsRequestRejected(r.failure) && r.failure.status != 403) {
+      version_2 = false;
+      continue;
+    }
     CURVEFS_CHECK_OK(r.status);
+    if (!version_2) no_list_v2_ = true;
     auto page = ParseListPage(r.exchange.text);
     if (!page) return {Code::kIo, Context("LIST", prefix).what + ": " + page.error().message()};
+    const std::string previous_last = last;
     for (const auto& object : page->objects) {
+      if (object.key <= after) continue;  // a store without version 2 ignores start-after
       if (!visit(object)) return {};
+      last = object.key;
     }
     if (!page->truncated) return {};
-    if (page->next == token)
+    if (version_2 && page->next.empty()) {  // the store ignored list-type and replied with version 1
+      version_2 = false;
+      continue;
+    }
+    if (version_2 ? page->next == token : last == previous_last)
       return {Code::kIo, Context("LIST", prefix).what + ": the store sends the same page again"};
     token = page->next;
   }

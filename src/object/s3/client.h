@@ -5,7 +5,9 @@
 //
 // Every call blocks until it has succeeded, failed for good, or has been tried for `retry_total`. What may
 // pass by itself (5xx, 429, SlowDown, resets, time-outs) is tried again after a growing, random pause. When
-// the store blames the keys they are read anew, once per call. Errors: object/s3/errors.h.
+// the credentials may be the cause of a failure, the client reloads them once per request. It follows
+// temporary redirects, adds the upload headers that the bucket requires (upload_headers.h), and falls back to
+// simpler requests where the store rejects an optional one. Errors: object/s3/errors.h.
 #pragma once
 
 #include <array>
@@ -29,6 +31,7 @@
 #include "object/s3/errors.h"
 #include "object/s3/location.h"
 #include "object/s3/transport.h"
+#include "object/s3/upload_headers.h"
 #include "object/s3/xml.h"
 
 namespace curvefs::object::s3 {
@@ -39,6 +42,7 @@ struct ClientOptions {
   Style style = Style::kPath;
   std::string region = "us-east-1";
   bool sign_payload = true;  // else bodies are not covered by the signature; only over TLS
+  ObjectSettings object_settings;
   TransportOptions transport;
   Duration request_timeout = std::chrono::seconds(60);  // of one try
   Duration retry_total =
@@ -111,7 +115,14 @@ class Client {
   Duration Pause(size_t tries);
   bool Wait(Duration pause);  // false: GiveUp has been called
   void Report(const Request& request, bool gave_up);
-  Status PutParts(const std::string& key, const BufferList& body, bool if_absent);
+  bool FollowRedirect(Request* request);  // whether the request is to be sent to another address
+  void AddDigest(Request* request, const UploadRequirements& requirements);
+  // One attempt of Put. If the store rejects it, `*failure` describes the reply.
+  Status PutWhole(const std::string& key, const BufferList& body, bool if_absent,
+                  const UploadRequirements& requirements, Failure* failure);
+  Status PutParts(const std::string& key, const BufferList& body, bool if_absent,
+                  const UploadRequirements& requirements, Failure* failure);
+  // Returns kNotSupported if the store rejects the request as a whole.
   Status DeleteBatch(std::span<const std::string> keys);
 
   const ClientOptions options_;
@@ -120,7 +131,7 @@ class Client {
   Transport transport_;
   std::atomic<bool> worked_ = false;               // any request
   std::array<std::atomic<bool>, 3> failing_ = {};  // by Lane: what was last said in the log
-  std::atomic<bool> no_delete_many_ = false;
+  std::atomic<bool> no_delete_many_ = false, no_list_v2_ = false;
   std::atomic<uint64_t> retries_ = 0, failures_ = 0;
   std::array<std::atomic<uint64_t>, kKindNames.size()> requests_ = {};
   std::array<std::atomic<uint64_t>, kErrorClassNames.size()> errors_ = {};
@@ -129,6 +140,7 @@ class Client {
   CondVar gave_up_;
   bool given_up_ CURVEFS_GUARDED_BY(mu_) = false;
   Credentials credentials_ CURVEFS_GUARDED_BY(mu_);
+  UploadRequirements upload_requirements_ CURVEFS_GUARDED_BY(mu_);  // of the last successful upload
   std::mt19937_64 random_ CURVEFS_GUARDED_BY(mu_);
 };
 

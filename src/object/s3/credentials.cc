@@ -65,6 +65,14 @@ Result<Credentials> ParseCredentials(std::string_view text, std::string_view pro
   return found;
 }
 
+std::string CredentialsFile(const Environment& getenv) {
+  std::string file = Value(getenv, "AWS_SHARED_CREDENTIALS_FILE");
+  if (file.empty()) file = "~/.aws/credentials";
+  if (!file.starts_with("~/")) return file;
+  const std::string home = Value(getenv, "HOME");
+  return home.empty() ? "" : home + file.substr(1);
+}
+
 Result<Credentials> FindCredentials(const Environment& getenv, Disk& disk) {
   Credentials found{Value(getenv, "AWS_ACCESS_KEY_ID"), Value(getenv, "AWS_SECRET_ACCESS_KEY"),
                     Value(getenv, "AWS_SESSION_TOKEN")};
@@ -77,13 +85,9 @@ Result<Credentials> FindCredentials(const Environment& getenv, Disk& disk) {
     return Fail(Code::kInvalid, std::string("the environment has only one of AWS_ACCESS_KEY_ID and "
                                             "AWS_SECRET_ACCESS_KEY; set both"));
   }
-  std::string file = Value(getenv, "AWS_SHARED_CREDENTIALS_FILE");
+  const std::string file = CredentialsFile(getenv);
+  if (file.empty()) return Fail(Code::kNotFound, "no S3 keys: " + std::string(kHowTo));
   std::string profile = Value(getenv, "AWS_PROFILE");
-  if (file.empty()) {
-    const std::string home = Value(getenv, "HOME");
-    if (home.empty()) return Fail(Code::kNotFound, "no S3 keys: " + std::string(kHowTo));
-    file = home + "/.aws/credentials";
-  }
   if (profile.empty()) profile = "default";
   auto text = disk.ReadWholeFile(file, kMaxFile);
   if (!text) {

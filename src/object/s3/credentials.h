@@ -20,6 +20,10 @@ struct Credentials {
 // The value of an environment variable, or null.
 using Environment = std::function<const char*(const char*)>;
 
+// Returns the path of the credentials file: AWS_SHARED_CREDENTIALS_FILE, or ~/.aws/credentials. A leading
+// "~/" stands for HOME. The result may be relative. It is empty if HOME is needed and is not set.
+std::string CredentialsFile(const Environment& getenv);
+
 // AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN; else the profile AWS_PROFILE (default:
 // "default") of the file AWS_SHARED_CREDENTIALS_FILE (default: ~/.aws/credentials). kNotFound, kInvalid: says
 // where it looked and what to do.

@@ -142,6 +142,12 @@ std::string Md5Base64(std::string_view bytes) {
   return Base64(digest.Finish());
 }
 
+std::string Md5Base64(const BufferList& bytes) {
+  Digest digest(EVP_md5());
+  ForEachPiece(bytes, [&](const char* data, size_t n) { digest.Update(data, n); });
+  return Base64(digest.Finish());
+}
+
 std::string HmacSha256(std::string_view key, std::string_view text) {
   std::string out(EVP_MAX_MD_SIZE, '\0');
   unsigned int n = 0;

@@ -21,6 +21,7 @@ std::string Sha256Hex(std::string_view bytes);
 std::string Sha256Hex(const BufferList& bytes);
 std::string Crc32cBase64(const BufferList& bytes);
 std::string Md5Base64(std::string_view bytes);
+std::string Md5Base64(const BufferList& bytes);
 std::string HmacSha256(std::string_view key, std::string_view text);  // 32 bytes
 
 // "20130524T000000Z"; its first eight characters are the date.

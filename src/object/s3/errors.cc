@@ -19,7 +19,7 @@ struct Known {
   std::string_view remedy;
 };
 // Codes of the S3 API's list of error responses, where more can be said than the code.
-constexpr std::array<Known, 20> kKnown = {{
+constexpr auto kKnown = std::to_array<Known>({
     {"NoSuchBucket", Code::kIo, "make the bucket first, or correct its name in --data"},
     {"InvalidBucketName", Code::kInvalid, "correct the bucket's name in --data"},
     {"InvalidAccessKeyId", Code::kAccessDenied,
@@ -35,8 +35,12 @@ constexpr std::array<Known, 20> kKnown = {{
     {"TokenRefreshRequired", Code::kAccessDenied, "get a new session token"},
     {"InvalidToken", Code::kAccessDenied, "AWS_SESSION_TOKEN does not belong to these keys"},
     {"AccessDenied", Code::kAccessDenied,
-     "give these keys the permissions s3:GetObject, s3:PutObject, s3:DeleteObject and s3:ListBucket on the "
-     "bucket"},
+     "check that the credentials are still valid and have the permissions s3:GetObject, s3:PutObject, "
+     "s3:DeleteObject and s3:ListBucket. If the bucket policy requires KMS encryption or a storage class, "
+     "set --s3-sse or --s3-storage-class. Requester Pays buckets are not supported"},
+    {"InvalidStorageClass", Code::kIo, "the store does not offer this class; change --s3-storage-class"},
+    {"InvalidObjectState", Code::kIo,
+     "the object has been archived; restore it, and exclude this prefix from the bucket's lifecycle rules"},
     {"AllAccessDisabled", Code::kAccessDenied, "the bucket's owner has disabled access to it"},
     {"AccountProblem", Code::kAccessDenied, "ask the operator of the store about the account"},
     {"QuotaExceeded", Code::kQuotaExceeded, "delete files, or have the quota of the bucket or user raised"},
@@ -48,7 +52,7 @@ constexpr std::array<Known, 20> kKnown = {{
     {"PreconditionFailed", Code::kExists, ""},
     {"NoSuchKey", Code::kNotFound, ""},
     {"NoSuchUpload", Code::kIo, "another process aborted the multipart upload"},
-}};
+});
 
 constexpr std::array<std::string_view, 13> kPassing = {
     "SlowDown",
@@ -81,8 +85,7 @@ std::string ExpectedRegion(std::string_view message) {
 
 bool WrongRegion(const Failure& f, const ErrorContext& c) {
   if (f.code == "AuthorizationHeaderMalformed" || f.code == "IllegalLocationConstraintException") return true;
-  return (f.status == 301 || f.status == 307) ||
-         (!f.region.empty() && f.region != c.region && f.status == 400);
+  return f.status == 301 || (!f.region.empty() && f.region != c.region && f.status == 400);
 }
 
 Failure WithDocument(const Exchange& e, Failure f) {
@@ -210,6 +213,19 @@ bool BlamesCredentials(const Failure& f) {
   return std::ranges::find(kBlaming, f.code) != kBlaming.end();
 }
 
+bool MayBeCredentials(const Failure& f) {
+  if (BlamesCredentials(f)) return true;
+  if (f.code.empty()) return f.status == 400 || f.status == 401 || f.status == 403;
+  return f.status == 401 || f.code == "AccessDenied";
+}
+
+bool IsRequestRejected(const Failure& f) {
+  if (MayRetry(f) || BlamesCredentials(f) || f.code == "AuthorizationHeaderMalformed") return false;
+  const Known* known = Find(f.code);
+  if (known != nullptr && known->means != Code::kNotSupported && f.code != "AccessDenied") return false;
+  return f.status == 400 || f.status == 403 || f.status == 405 || f.status == 501;
+}
+
 Status ToStatus(const Failure& f, const ErrorContext& c) {
   if (f.outcome != Exchange::Outcome::kAnswered) return OfNetwork(f, c);
   std::string text = c.what + ": ";
@@ -222,6 +238,17 @@ Status ToStatus(const Failure& f, const ErrorContext& c) {
                   ? ": give the right one with --s3-region"
                   : " but in '" + f.region + "': give --s3-region " + f.region;
     return {Code::kAccessDenied, text + remedy + ", and the endpoint of that region"};
+  }
+  if (f.status / 100 == 3) {
+    return {Code::kIo, text +
+                           "; the redirect was not followed because it loops, leaves HTTPS or has no valid "
+                           "Location header. Set --s3-endpoint to the bucket's own endpoint"};
+  }
+  if (f.code.starts_with("KMS.") || f.message.contains("KMS")) {
+    const Code code = MayRetry(f) ? Code::kUnavailable : Code::kAccessDenied;
+    return {code, text +
+                      "; server-side encryption failed. Check --s3-sse, and that the credentials may use the "
+                      "key (kms:GenerateDataKey and kms:Decrypt)"};
   }
   if (const Known* known = Find(f.code)) {
     return {known->means, known->remedy.empty() ? text : text + "; " + std::string(known->remedy)};

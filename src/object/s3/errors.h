@@ -36,6 +36,12 @@ inline constexpr std::array<std::string_view, 7> kErrorClassNames = {
 ErrorClass ClassOf(const Failure& failure);
 // Whether other keys might help: they may have been changed since they were read.
 bool BlamesCredentials(const Failure& failure);
+// Whether the credentials may be the cause although the reply does not say so. A revoked session gets the
+// same AccessDenied as a missing permission, and the reply to HEAD has no error code at all.
+bool MayBeCredentials(const Failure& failure);
+// Whether the store permanently rejects this form of the request, so that an equivalent request may succeed.
+// False for transient errors, and for replies about the object, the bucket, the credentials or the region.
+bool IsRequestRejected(const Failure& failure);
 
 struct ErrorContext {
   std::string what;  // "PUT s3://bucket/key"

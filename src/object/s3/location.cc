@@ -96,6 +96,22 @@ std::string Endpoint::ToString() const {
   return (tls ? "https://" : "http://") + authority;
 }
 
+std::optional<Redirect> ParseRedirect(std::string_view location, const Endpoint& from) {
+  location = location.substr(0, location.find_first_of("?#"));
+  Redirect redirect{.endpoint = from};
+  if (!location.starts_with('/')) {
+    const size_t scheme_end = location.find("://");
+    if (scheme_end == location.npos) return std::nullopt;
+    const size_t path_begin = std::min(location.find('/', scheme_end + 3), location.size());
+    const auto endpoint = Endpoint::Parse(location.substr(0, path_begin));
+    if (!endpoint || (from.tls && !endpoint->tls)) return std::nullopt;
+    redirect.endpoint = *endpoint;
+    location.remove_prefix(path_begin);
+  }
+  redirect.path = location.empty() ? "/" : UriEncode(UriDecode(location), true);
+  return redirect;
+}
+
 Address AddressOf(const Endpoint& endpoint, Style style, std::string_view bucket, std::string_view key) {
   const std::string encoded = UriEncode(key, true);
   if (style == Style::kVirtual) return {std::string(bucket) + "." + endpoint.authority, "/" + encoded};

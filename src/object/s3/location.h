@@ -1,6 +1,7 @@
 // Where a bucket is and how its addresses are written. Pure.
 #pragma once
 
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -36,5 +37,14 @@ struct Address {
   std::string path;  // percent-encoded, begins with '/'
 };
 Address AddressOf(const Endpoint& endpoint, Style style, std::string_view bucket, std::string_view key);
+
+// The target of an HTTP redirect.
+struct Redirect {
+  Endpoint endpoint;  // its authority is the Host header
+  std::string path;   // percent-encoded as in Address, without the query
+};
+// Parses the Location header of a reply that came from `from`. It holds an absolute URL or an absolute path.
+// Returns nullopt if it is malformed, or if it leads from HTTPS to HTTP, which would expose the request.
+std::optional<Redirect> ParseRedirect(std::string_view location, const Endpoint& from);
 
 }  // namespace curvefs::object::s3

@@ -55,7 +55,7 @@ Result<ListPage> ParseListPage(std::string_view text) {
   }
   page.truncated = std::string_view(root.child_value("IsTruncated")) == "true";
   page.next = root.child_value("NextContinuationToken");
-  if (page.truncated && page.next.empty())
+  if (page.truncated && page.next.empty() && page.objects.empty())
     return Fail(Code::kCorrupt, "a list that goes on, but does not say where");
   return page;
 }

@@ -20,7 +20,7 @@ struct ListedObject {
 struct ListPage {
   std::vector<ListedObject> objects;
   bool truncated = false;
-  std::string next;  // the continuation token of the next page
+  std::string next;  // the continuation token; empty in a reply to version 1 of ListObjects
 };
 Result<ListPage> ParseListPage(std::string_view text);  // kCorrupt
 
