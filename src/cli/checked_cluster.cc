@@ -11,7 +11,6 @@
 #include "cli/mds_args.h"
 #include "cli/mounts.h"
 #include "cli/token_file.h"
-#include "object/coded/coded_store.h"
 
 namespace curvefs::cli {
 namespace {
@@ -88,11 +87,9 @@ Result<CheckedCluster> OpenCluster(Disk& disk, const std::string& place_text, co
   checked.encrypted = !fs.codes().encrypted_with().empty();
   for (const auto& cache : fs.waiting_cache())
     checked.waits += (checked.waits.empty() ? "" : ", ") + cache.host() + ":" + cache.dir();
-  if (checked.encrypted || description.compress != object::Compression::kNone) {
-    checked.opened.store = object::MakeCodedStore(
-        std::move(checked.opened.store),
-        {.compression = description.compress, .encrypted = checked.encrypted, .key = std::nullopt});
-  }
+  CURVEFS_TRY(DataStack stack, MakeDataStack(disk, {description, place_text}, std::move(checked.opened.store),
+                                             {.secret = args.secret}, StackUse::kCheck));
+  checked.opened.store = std::move(stack.objects);
   options.client.fs = FsId(fs.fs_id());
   CURVEFS_TRY(options.routes, client::FindRoutes(*checked.mds, fs.fs_id()));
   options.find = [mds = checked.mds.get(), id = fs.fs_id()] { return client::FindRoutes(*mds, id); };

@@ -9,6 +9,7 @@
 #include "base/disk.h"
 #include "base/status.h"
 #include "cli/cluster_state.h"
+#include "cli/data_stack.h"
 #include "cli/objects.h"
 #include "client/cluster/mds_client.h"
 #include "net/tls.h"
@@ -26,6 +27,7 @@ struct ClusterArgs {
   std::string cluster;  // the name that the metaservers were given
   std::string token_file;
   std::string data, s3_ca;
+  Secret secret;  // of an encrypted file system; needed only to read the contents of its objects
   std::vector<CLI::Option*> options;  // of these; they say nothing about a directory
 };
 void AddClusterOptions(CLI::App& command, ClusterArgs* args);
@@ -36,7 +38,7 @@ struct CheckedCluster {
   std::unique_ptr<client::MdsClient> mds;
   std::unique_ptr<ClusterState> state;
   OpenedObjects opened;    // its store
-  bool encrypted = false;  // then sizes can be told, and contents not
+  bool encrypted = false;  // if so, reading the contents of objects needs ClusterArgs::secret
   bool mounted = true;     // or it is not known
   std::string mounts;      // MountsOf
   std::string waits;       // where objects wait for their upload, for people; empty: nowhere

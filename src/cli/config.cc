@@ -584,6 +584,7 @@ static Status SetAny(Config* config, const Knob& knob, std::string_view text) {
             std::string(knob.name) + ": " + status.message() + " (may be: " + knob.Values() + ")"};
   }
   config->given.insert(std::string(knob.name));
+  config->from_environment.erase(std::string(knob.name));
   return {};
 }
 
@@ -596,9 +597,10 @@ static Status FromEnvironment(Config* config, std::span<const Knob> knobs,
                               const std::function<const char*(const char*)>& getenv) {
   for (const Knob& knob : knobs) {
     const std::string variable = knob.Environment();
-    if (const char* text = getenv(variable.c_str())) {
+    if (const char* text = getenv(variable.c_str()); text != nullptr && *text != '\0') {
       if (Status s = SetAny(config, knob, text); !s.ok())
         return {s.code(), "environment " + variable + ": " + s.message()};
+      config->from_environment.insert(std::string(knob.name));
     }
   }
   return {};
@@ -705,7 +707,10 @@ std::string ConfigMarkdown() {
       "commit-interval=200ms`, also in\n"
       "`/etc/fstab`) or in the environment (`CURVEFS_COMMIT_INTERVAL=200ms`). A flag wins over `-o`, and "
       "`-o` over the\n"
-      "environment. A value that does not suit is an error, never ignored. Sizes are written as 65536, 64KiB "
+      "environment. A value that does not suit is an error, never ignored. An environment variable that is "
+      "empty, or that does not apply to the\n"
+      "file system (such as `CURVEFS_TLS_CA` for a standalone one), is ignored. Sizes are written as 65536, "
+      "64KiB "
       "or 1G (powers of\n"
       "1024), durations as 200ms, 1s, 2m, 1h, 7d or 4w (the unit is required). What a running mount uses can "
       "be read in the file "

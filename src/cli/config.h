@@ -73,7 +73,8 @@ struct MountConfig {
   uint64_t kernel_flags = 0;  // MS_NODEV and so on, for mount(2)
   // Flags that an option such as "suid" cleared explicitly. A default does not set them again.
   uint64_t cleared_kernel_flags = 0;
-  std::set<std::string> given;  // names of knobs that were set, by whatever means
+  std::set<std::string> given;             // names of knobs that were set, by whatever means
+  std::set<std::string> from_environment;  // those of `given` whose value came from the environment
   bool is_given(const std::string& name) const { return given.contains(name); }
 };
 
@@ -106,6 +107,7 @@ struct ServerConfig {
   std::string log_level = "info";
 
   std::set<std::string> given;
+  std::set<std::string> from_environment;  // those of `given` whose value came from the environment
 };
 
 struct MdsConfig {
@@ -131,6 +133,7 @@ struct MdsConfig {
   std::string log_level = "info";
 
   std::set<std::string> given;
+  std::set<std::string> from_environment;  // those of `given` whose value came from the environment
 };
 
 enum class KnobKind { kSwitch, kSize, kCount, kRatio, kDuration, kChoice, kText };

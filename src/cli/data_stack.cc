@@ -70,6 +70,12 @@ Result<std::optional<DataKey>> OpenKey(const StackOwner& owner, const Secret& se
   const FsDescription& d = owner.fs;
   if (d.wrapped_key.empty()) {
     if (!secret.given()) return std::nullopt;
+    if (secret.from_environment) {
+      Log(LogLevel::kWarning,
+          "ignoring the encryption key in the environment because the file system is not encrypted fs=" +
+              owner.name);
+      return std::nullopt;
+    }
     return Fail(Code::kInvalid,
                 owner.name +
                     " was made without encryption; leave the passphrase or key out. To encrypt "
@@ -81,7 +87,7 @@ Result<std::optional<DataKey>> OpenKey(const StackOwner& owner, const Secret& se
   const bool by_passphrase = *with == "passphrase";
   const std::string& given = by_passphrase ? secret.passphrase : secret.rsa_pem;
   if (given.empty()) {
-    if (!needed && !secret.given()) return std::nullopt;
+    if (!needed && (!secret.given() || secret.from_environment)) return std::nullopt;
     return Fail(
         Code::kAccessDenied,
         owner.name + " is encrypted; give " +
@@ -139,6 +145,7 @@ Result<Secret> ReadSecret(Disk& disk, const std::string& passphrase_file, const 
   }
   if (passphrase_file.empty()) {
     if (environment != nullptr) secret.passphrase = environment;
+    secret.from_environment = secret.given();
     return secret;
   }
   CURVEFS_TRY(secret.passphrase, disk.ReadWholeFile(passphrase_file, kMaxSecretFile));

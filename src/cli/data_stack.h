@@ -26,6 +26,7 @@ namespace curvefs::cli {
 struct Secret {
   std::string passphrase;
   std::string rsa_pem;
+  bool from_environment = false;  // if so, a file system without encryption ignores it with a warning
   bool given() const { return !passphrase.empty() || !rsa_pem.empty(); }
 };
 // Reads the files, those that are named; `environment` (may be null) is the passphrase if no file is named.

@@ -102,11 +102,11 @@ void Print(const FsckReport& r, const FsckArgs& args) {
 
 Result<FsckReport> CheckCluster(const FsckArgs& args) {
   CURVEFS_TRY(CheckedCluster fs, OpenCluster(Disk::Posix(), args.place, args.cluster, /*read_only=*/true));
-  if (fs.encrypted && args.options.deep)
-    return Fail(Code::kNotSupported,
+  if (fs.encrypted && args.options.deep && !args.cluster.secret.given())
+    return Fail(Code::kAccessDenied,
                 args.place +
-                    " is encrypted, and the key to it is for mounts: without --deep names, attributes "
-                    "and sizes are checked; contents are whenever they are read");
+                    " is encrypted, so --deep needs its key; give --encrypt-passphrase-file or "
+                    "--encrypt-rsa-key, or set CURVEFS_PASSPHRASE");
   if (!fs.waits.empty())
     return Fail(Code::kBusy, "objects of " + args.place + " wait for their upload at " + fs.waits +
                                  ", and would be taken for lost; check it when they are uploaded");
@@ -132,7 +132,7 @@ int RunFsck(FsckArgs args) {
   auto secret =
       ReadSecret(Disk::Posix(), args.passphrase_file, args.rsa_file, std::getenv(kPassphraseVariable));
   if (!secret) return Complain("fsck", secret.error(), kExitUsage);
-  args.options.secret = *std::move(secret);
+  args.options.secret = args.cluster.secret = *std::move(secret);
   ProgressLine progress("objects looked at");
   args.options.progress = [&](uint64_t done, uint64_t total) { progress.Show(done, total); };
   auto report = IsClusterPlace(args.place) ? CheckCluster(args) : CheckDirectory(args);

@@ -24,6 +24,7 @@
 #include "cli/cluster_place.h"
 #include "cli/daemon.h"
 #include "cli/log.h"
+#include "cli/mount_environment.h"
 #include "cli/mount_report.h"
 #include "cli/mounts.h"
 #include "cli/token_file.h"
@@ -108,14 +109,14 @@ Status CheckDir(const MountRequest& r) {
 // Knobs of what lies in DIR, or is chosen when a file system is made; and what a mount that shares its file
 // system with others cannot have.
 Status CheckClusterKnobs(const MountRequest& r) {
-  for (const char* knob : {"meta-engine", "meta-memory", "snapshot-journal"}) {
-    if (r.config.is_given(knob))
+  for (const std::string_view knob : kLocalMetadataOptions) {
+    if (r.config.is_given(std::string(knob)))
       return {Code::kInvalid,
-              std::string("--") + knob + " is for --standalone; " + r.cluster + " is a cluster's"};
+              "--" + std::string(knob) + " is for --standalone; " + r.cluster + " is a cluster's"};
   }
-  for (const char* knob : {"capacity", "inodes", "trash"}) {
-    if (r.config.is_given(knob))
-      return {Code::kInvalid, std::string("--") + knob +
+  for (const std::string_view knob : kMdsManagedOptions) {
+    if (r.config.is_given(std::string(knob)))
+      return {Code::kInvalid, "--" + std::string(knob) +
                                   " is for --standalone; of a cluster's file system it is set by 'curvefs fs "
                                   "create' and 'curvefs fs update'"};
   }
@@ -133,12 +134,10 @@ Status CheckClusterKnobs(const MountRequest& r) {
 
 // And those that say how to reach a cluster.
 Status CheckStandaloneKnobs(const MountRequest& r) {
-  for (const char* knob :
-       {"cluster", "timeout", "tls-ca", "tls-cert", "tls-key", "token-file", "attr-cache", "entry-cache",
-        "early-answers", "write-lease", "store-at-close", "direct-io", "upload-wait"}) {
-    if (r.config.is_given(knob))
+  for (const std::string_view knob : kClusterOnlyOptions) {
+    if (r.config.is_given(std::string(knob)))
       return {Code::kInvalid,
-              std::string("--") + knob +
+              "--" + std::string(knob) +
                   " is for a cluster's file system, mds://...; a standalone one has no server"};
   }
   return {};
@@ -337,8 +336,11 @@ Status ServeSession(const MountRequest& r, client::Vfs& vfs, const std::string& 
 }
 
 Result<Secret> SecretOf(const MountConfig& c) {
-  return ReadSecret(Disk::Posix(), c.encrypt_passphrase_file, c.encrypt_rsa_key,
-                    std::getenv(kPassphraseVariable));
+  CURVEFS_TRY(Secret secret, ReadSecret(Disk::Posix(), c.encrypt_passphrase_file, c.encrypt_rsa_key,
+                                        std::getenv(kPassphraseVariable)));
+  secret.from_environment |= c.from_environment.contains("encrypt-passphrase-file") ||
+                             c.from_environment.contains("encrypt-rsa-key");
+  return secret;
 }
 
 Status ServeStandalone(const MountRequest& r, EarlyMessages& early, const Listeners& listeners) {

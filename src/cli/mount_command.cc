@@ -9,6 +9,7 @@
 #include "cli/commands.h"
 #include "cli/config.h"
 #include "cli/mount.h"
+#include "cli/mount_environment.h"
 
 namespace curvefs::cli {
 namespace {
@@ -23,7 +24,9 @@ struct MountArgs {
 };
 
 int RunMount(const MountArgs& args, int usage_code) {
-  auto config = MakeMountConfig([](const char* name) { return std::getenv(name); }, args.options, args.flags);
+  auto config = ResolveMountConfig(
+      Disk::Posix(), args.cluster.empty() ? args.standalone : "",
+      [](const char* name) { return std::getenv(name); }, args.options, args.flags);
   if (!config) return Complain("mount", config.error(), usage_code);
   MountRequest request{
       .dir = args.cluster.empty() ? args.standalone : "",

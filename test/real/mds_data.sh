@@ -79,6 +79,10 @@ no_objects() { [ -z "$(find "$dir/objects/$1/objects" -type f)" ]; }
 wait_for 30 no_objects sealed || fail "objects of deleted files stay: $(find "$dir/objects/sealed" -type f | head -n 3)"
 cp "$base/large" "$mnt/large"
 "$curvefs" umount "$mnt" && "$curvefs" umount "$other" || fail "umount"
+expect 8 "deep needs its key" "$curvefs" fsck --deep "$place"
+expect 8 "passphrase" "$curvefs" fsck --deep "$place" --encrypt-passphrase-file "$base/wrong"
+expect 0 "([1-9][0-9]* read and verified)" "$curvefs" fsck --deep "$place" --encrypt-passphrase-file "$base/pass"
+expect 0 "([1-9][0-9]* read and verified)" env CURVEFS_PASSPHRASE="correct horse" "$curvefs" fsck --deep "$place"
 # Past the MDS nobody knows how they are coded.
 past=meta://$("$curvefs" topology list metaserver --json | json "','.join(m['address'] for m in d)")/$("$curvefs" partition list sealed --json | json "d[0]['copyset']")
 name=$(json "d['name']" <"$dir/cluster.json")
@@ -94,6 +98,11 @@ expect 0 "its [1-9][0-9]* objects" "$curvefs" fs delete sealed --yes --data
 expect 0 "is ready" "$curvefs" fs create plain --data "dir:$dir/objects/plain"
 place=mds://$CURVEFS_MDS/plain
 expect 32 "without encryption" "$curvefs" mount "$place" "$mnt" --encrypt-passphrase-file "$base/pass"
+expect 0 "" env CURVEFS_PASSPHRASE=unused CURVEFS_TRASH=1d CURVEFS_META_ENGINE=rocksdb "$curvefs" mount "$place" "$mnt" --log-file "$base/mount.log"
+"$curvefs" umount "$mnt" || fail "umount"
+expect 16 "has no unit" "$curvefs" fs update plain --trash 30
+expect 0 "14d" "$curvefs" fs update plain --trash 2w
+expect 0 "" "$curvefs" fs update plain --trash 0
 echo "  codes: $([ $bad = 0 ] && echo ok || echo FAILED)"
 
 part=layout

@@ -84,7 +84,8 @@ Result<metaserver::ServerOptions> MakeOptions(const ServerConfig& config, const 
   options.tick = config.heartbeat;
   options.copyset.session_timeout = config.session_timeout;
   CURVEFS_TRY(options.copyset.engine, metaserver::ParseEngine(config.meta_engine));
-  if (config.given.contains("meta-memory") && options.copyset.engine != metaserver::MetaEngine::kRocksdb)
+  if (config.given.contains("meta-memory") && !config.from_environment.contains("meta-memory") &&
+      options.copyset.engine != metaserver::MetaEngine::kRocksdb)
     return Fail(Code::kInvalid, "--meta-memory is for --meta-engine rocksdb");
   options.meta_memory = config.meta_memory;
   options.lease_drift.reset();

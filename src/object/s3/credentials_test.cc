@@ -51,6 +51,13 @@ TEST_F(CredentialsTest, ThenTheFile) {
   EXPECT_EQ(*Find(), (Credentials{"1", "2", ""}));
 }
 
+TEST_F(CredentialsTest, TildeInFileNameIsTheHomeDirectory) {
+  ASSERT_TRUE(disk_.MakeDir("/home").ok());
+  disk_.SetContent("/home/keys", kFile);
+  environment_ = {{"HOME", "/home"}, {"AWS_SHARED_CREDENTIALS_FILE", "~/keys"}};
+  EXPECT_EQ(Find().value_or(Credentials()).access_key, "AKDEFAULT");
+}
+
 TEST_F(CredentialsTest, SaysWhereItLooked) {
   environment_ = {{"HOME", "/home"}};
   auto none = Find();

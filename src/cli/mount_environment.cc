@@ -1,0 +1,72 @@
+#include "cli/mount_environment.h"
+
+#include <optional>
+#include <set>
+#include <span>
+
+#include "cli/fs_dir.h"
+
+namespace curvefs::cli {
+namespace {
+
+constexpr size_t kMaxDescriptionBytes = 1 << 20;
+// Options whose value is fixed when the file system is created.
+constexpr auto kCreationOptions =
+    std::to_array<std::string_view>({"meta-engine", "capacity", "inodes", "compress", "data"});
+constexpr auto kKeyOptions = std::to_array<std::string_view>({"encrypt-passphrase-file", "encrypt-rsa-key"});
+
+// Returns nullopt unless `dir` holds a complete file system. Opening it reports any error later.
+std::optional<FsDescription> ReadDescription(Disk& disk, const std::string& dir) {
+  const std::string path = dir + "/curvefs.toml";
+  const auto text = disk.ReadWholeFile(path, kMaxDescriptionBytes);
+  if (!text) return std::nullopt;
+  const auto description = ParseDescription(*text, path);
+  return description && description->ready() ? std::optional(*description) : std::nullopt;
+}
+
+}  // namespace
+
+Result<MountConfig> ResolveMountConfig(Disk& disk, const std::string& dir,
+                                       const std::function<const char*(const char*)>& getenv,
+                                       const std::vector<std::string>& option_lists,
+                                       const std::vector<std::pair<std::string, std::string>>& flags) {
+  std::set<std::string> ignored;  // names of variables
+  const auto ignore = [&](std::string_view option) { ignored.insert(FindKnob(option)->Environment()); };
+  const auto ignore_all = [&](std::span<const std::string_view> options) {
+    for (const std::string_view option : options) ignore(option);
+  };
+  const auto make_config = [&] {
+    return MakeMountConfig([&](const char* name) { return ignored.contains(name) ? nullptr : getenv(name); },
+                           option_lists, flags);
+  };
+
+  // A mount takes one key, and one from the command line has priority.
+  CURVEFS_TRY(const MountConfig command_line,
+              MakeMountConfig([](const char*) -> const char* { return nullptr; }, option_lists, flags));
+  if (!command_line.encrypt_passphrase_file.empty() || !command_line.encrypt_rsa_key.empty())
+    ignore_all(kKeyOptions);
+  // For a cluster, --data names the local path of a dir: store. For a standalone mount it names a bucket.
+  const char* data = getenv("CURVEFS_DATA");
+  if (data != nullptr && std::string_view(data).starts_with(dir.empty() ? "s3://" : "dir:")) ignore("data");
+
+  if (dir.empty()) {
+    ignore_all(kLocalMetadataOptions);
+    ignore_all(kMdsManagedOptions);
+    ignore("compress");
+    return make_config();
+  }
+  ignore_all(kClusterOnlyOptions);
+  const std::optional<FsDescription> existing = ReadDescription(disk, dir);
+  if (existing) ignore_all(kCreationOptions);
+  // What else applies depends on the store and the engine, which a new file system takes from the options.
+  CURVEFS_TRY(const MountConfig config, make_config());
+  if ((existing ? existing->place.data : config.data).empty()) {
+    for (const Knob& knob : MountKnobs()) {
+      if (knob.name.starts_with("s3-")) ignore(knob.name);
+    }
+  }
+  if ((existing ? EngineName(existing->engine) : config.meta_engine) == "memory") ignore("meta-memory");
+  return make_config();
+}
+
+}  // namespace curvefs::cli
