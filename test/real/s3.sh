@@ -1,7 +1,7 @@
 #!/bin/sh
 # s3.sh [--server SERVER] [--full] [--curvefs BIN] [--work DIR] [--keep] [PART...]: a file system whose data are in S3, on the
 # tests' own server (test, the default), on Ceph's radosgw, which is installed if it is missing (rgw), or on minio, seaweedfs,
-# garage or rclone (test/support/s3_peer.sh). Parts: programs unstaged kill compact away minute eio absent gc midway crowded renamed delete faults refusals; without
+# garage or rclone (test/support/s3_peer.sh). Parts: programs unstaged kill compact away minute eio absent gc midway crowded renamed delete faults refusals settings; without
 # one all, minute only with --full. Returns 77 where there can be no such server. Leaves nothing mounted or running.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
@@ -26,7 +26,7 @@ for p in "$curvefs" "$writer" "$test_server"; do [ -x "$p" ] || { echo "s3: no $
 [ -e /dev/fuse ] || { echo "s3: no /dev/fuse here" >&2; exit 2; }
 rounds=2; [ -z "$full" ] || rounds=10
 if [ -z "$parts" ]; then
-  parts="programs unstaged kill compact away eio absent gc midway crowded renamed delete refusals faults"
+  parts="programs unstaged kill compact away eio absent gc midway crowded renamed delete refusals settings faults"
   [ -z "$full" ] || parts="$parts minute"
 fi
 base=$(mktemp -d "${base:-${TMPDIR:-/tmp}}/curvefs-s3.XXXXXX")
@@ -385,6 +385,20 @@ part_refusals() {
   [ "$(cat "$mnt/f")" = x ] || fail "the file reads as '$(cat "$mnt/f")'"
   ! touch "$mnt/new" 2>/dev/null || fail "wrote to a read-only mount"
   stop
+}
+
+# A credentials file with a relative path is found after the daemon has left its working directory, and settings persist.
+part_settings() {
+  printf '[default]\naws_access_key_id = %s\naws_secret_access_key = %s\n' "$AWS_ACCESS_KEY_ID" "$AWS_SECRET_ACCESS_KEY" >"$base/keys"
+  make settings --s3-storage-class STANDARD || return 0
+  stop
+  refused "archive class" "$curvefs" mount --standalone "$dir" "$mnt" --s3-storage-class GLACIER
+  program=$(readlink -f "$curvefs")
+  (cd "$base" && env -u AWS_ACCESS_KEY_ID -u AWS_SECRET_ACCESS_KEY AWS_SHARED_CREDENTIALS_FILE=keys CURVEFS_TLS_CA=/unused \
+    "$program" mount --standalone "$dir" "$mnt") || { fail "cannot mount with a relative credentials file"; return 0; }
+  grep -qx 'fs.s3_storage_class = "STANDARD"' "$mnt/.curvefs.config" || fail "the storage class was not stored"
+  dd if=/dev/urandom of="$mnt/f" bs=1M count=1 conv=fsync status=none || fail "cannot write"
+  "$curvefs" umount "$mnt" || fail "umount"
 }
 
 # shellcheck disable=SC2086
