@@ -29,7 +29,7 @@ demo:
 	@cmake --preset $(PRESET) > /dev/null
 	@cmake --build --preset $(PRESET) -j $(JOBS) --target curvefs-programs
 	@scripts/demo.sh $(BUILD)/curvefs
-	@scripts/demo_cluster.sh $(BUILD)/curvefs
+	@scripts/demo_cluster.sh $(BUILD)/curvefs || [ $$? -eq 77 ]
 
 test:
 	@scripts/deps.sh build test

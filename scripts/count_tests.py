@@ -12,26 +12,26 @@ import xml.etree.ElementTree as xml
 
 
 def gtest_cases(path):
-    """(program, passed, names failed, skipped) of one GoogleTest result; None if the program died while writing it."""
+    """(passed, names failed, names skipped) of one GoogleTest result; None if the program died while writing it."""
     try:
         root = xml.parse(path).getroot()
     except xml.ParseError:
         return None
-    passed, failed, skipped = 0, [], 0
+    passed, failed, skipped = 0, [], []
     for case in root.iter("testcase"):
         if case.get("status") == "notrun":
             continue
         if case.find("failure") is not None or case.find("error") is not None:
             failed.append(f"{case.get('classname')}.{case.get('name')}")
         elif case.get("result") == "skipped":
-            skipped += 1
+            skipped.append(f"{case.get('classname')}.{case.get('name')}")
         else:
             passed += 1
     return passed, failed, skipped
 
 
 def count(directory):
-    """(passed, names failed, skipped) of one ctest run."""
+    """(passed, names failed, names skipped) of one ctest run."""
     commands = {}
     with open(os.path.join(directory, "tests.json"), encoding="utf-8") as f:
         for test in json.load(f)["tests"]:
@@ -45,7 +45,7 @@ def count(directory):
             program = program.rstrip("0123456789").rstrip("_")
         if cases:
             by_program.setdefault(program, []).append(cases)
-    passed, failed, skipped = 0, [], 0
+    passed, failed, skipped = 0, [], []
     for runs in by_program.values():
         for p, f, s in runs:
             passed, failed, skipped = passed + p, failed + f, skipped + s
@@ -56,7 +56,7 @@ def count(directory):
             if commands.get(name) == "not built":
                 failed.append(f"{name} (not built)")
             else:
-                skipped += 1
+                skipped.append(name)
         elif status == "fail":
             if not any(f for _, f, _ in runs):
                 failed.append(f"{name} (the program ended badly)")
@@ -67,7 +67,7 @@ def count(directory):
 
 def main():
     broken = int(sys.argv[1])
-    passed, failed, skipped = 0, ["build"] * broken, 0
+    passed, failed, skipped = 0, ["build"] * broken, []
     for directory in sys.argv[2:]:
         if not os.path.exists(os.path.join(directory, "ctest.xml")):
             if not broken:
@@ -77,8 +77,10 @@ def main():
         passed, failed, skipped = passed + p, failed + f, skipped + s
     for name in failed:
         print(f"FAILED: {name}")
+    for name in skipped:
+        print(f"SKIPPED: {name}")
     if skipped:
-        print(f"{skipped} skipped (see above for what they need)")
+        print(f"{len(skipped)} skipped; run a test with 'ctest -V' to see what it needs")
     print(f"{passed} passed, {len(failed)} failed")
     return 1 if failed or passed == 0 else 0
 

@@ -11,8 +11,8 @@ fail() {
   exit 1
 }
 skip() {
-  echo "the second act, a cluster, is left out: $1"
-  exit 0
+  echo "skipping the cluster demo: $1"
+  exit 77
 }
 [ -x "$curvefs" ] || fail "$curvefs is not there; run 'make' first"
 [ -x /usr/bin/etcd ] || skip "etcd is not installed (apt-get install etcd-server)"

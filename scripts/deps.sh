@@ -12,8 +12,8 @@ build=(g++ cmake ninja-build ccache pkg-config libabsl-dev librocksdb-dev libxxh
 run=(fuse3)
 demo=(etcd-server)
 test=(python3 attr acl rsync sqlite3 git util-linux curl etcd-server iproute2)
-full=(clang-19 clang-tidy-19 libclang-rt-19-dev fio dbench stress-ng gcc make
-      ceph-mon ceph-osd ceph-common radosgw)
+test+=(fio dbench stress-ng gcc make binutils e2fsprogs procps openssl postgresql clang-19)
+full=(clang-tidy-19 libclang-rt-19-dev ceph-mon ceph-osd ceph-common radosgw)
 
 wanted=("${run[@]}")
 for group in "$@"; do

@@ -10,3 +10,9 @@ add_subdirectory(cli)
 add_subdirectory(real)
 add_subdirectory(cluster)
 add_subdirectory(mds)
+
+# Without the Raft engine the cluster tests are not even built. The summary must show that.
+if(NOT CURVEFS_RAFT)
+  add_test(NAME cluster_tests COMMAND sh -c "echo 'SKIP: the Raft engine is not built'; exit 77")
+  set_tests_properties(cluster_tests PROPERTIES SKIP_RETURN_CODE 77)
+endif()

@@ -142,7 +142,7 @@ part_shared() {
 # The machine that has the objects loses power: whatever is closed, and so known to the metaservers, is there afterwards,
 # and what is not in a file that was closed may be gone. What the disk has now is what a copy of it has.
 part_power() {
-  [ "${disk-}" != none ] || { echo "power: skipped, a disk in a file cannot be mounted here"; return; }
+  [ "${disk-}" != none ] || { echo "SKIP power: a loop device cannot be mounted here"; skip=1; return; }
   mkdir "$mnt/power"
   for size in 3000000 300000 100000 20000; do head -c $size /dev/urandom >"$mnt/power/$size"; done
   cp -r /usr/include/linux/netfilter "$other/power/tree"
@@ -338,13 +338,15 @@ part_posix() { # the conformance suite, on one of the two
 }
 
 finish() { detach 1; detach 2; }
-passed=0 failed=0
+passed=0 failed=0 skipped=0
 for part in $parts; do
-  bad=0 began=$(date +%s)
+  bad=0 skip=0 began=$(date +%s)
   part_"$part"
+  if [ $skip = 1 ]; then skipped=$((skipped + 1)); continue; fi
   if [ $bad = 0 ]; then passed=$((passed + 1)); else failed=$((failed + 1)); fi
   echo "$part: $([ $bad = 0 ] && echo ok || echo FAILED), $(($(date +%s) - began)) s"
 done
 bad=0 part=end; finish; sound "meta://$servers/1" --data "dir:$objects"; [ $bad = 0 ] || failed=$((failed + 1))
-echo "$passed passed, $failed failed"
-[ $failed = 0 ]
+echo "$passed passed, $failed failed, $skipped skipped"
+[ $failed = 0 ] || exit 1
+[ $skipped = 0 ] || exit 77

@@ -1,7 +1,7 @@
 #!/bin/sh
 # A C project, made up here, built in parallel; changed; built again.
 . "$(dirname "$0")/common.sh"
-need gcc make ar
+need gcc make ar objdump
 n=${full:+120}; n=${n:-30}
 mkdir src obj
 i=0
@@ -33,6 +33,6 @@ check "the program is right" test "$(./prog)" = "$want"
 check "nothing to do" sh -c 'make -q'
 touch -d '+2 seconds' src/f3.c
 check "one file changed" sh -c '! make -q && make -s && test "$(./prog)" = '"$want"
-check "debug information is readable" sh -c 'command -v objdump >/dev/null || exit 0; objdump -h prog'
+check "debug information is readable" objdump -h prog
 check "run in parallel" sh -c 'for i in 1 2 3 4 5 6 7 8; do ./prog & done >out; wait; test $(grep -c "^'"$want"'$" out) = 8'
 verdict

@@ -1,7 +1,7 @@
 #!/bin/sh
 # run.sh [--full] [--curvefs BIN] [--work DIR] [--keep] [NAME...]: mounts a fresh standalone file system, runs the scripts
 # of this directory on it (all, or those named), unmounts, and looks for damage with `curvefs fsck --deep`. Options after
-# "--" go to `curvefs mount`. Returns 0 if all is well. Leaves nothing mounted or running.
+# "--" go to `curvefs mount`. Exits with 0 if every script passed, 77 if none failed but one was skipped, and otherwise 1.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../.." && pwd)
@@ -20,7 +20,7 @@ while [ $# -gt 0 ]; do
   shift
 done
 [ -x "$curvefs" ] || { echo "run.sh: no $curvefs; build it, or name it with --curvefs" >&2; exit 2; }
-[ -e /dev/fuse ] || { echo "run.sh: no /dev/fuse here" >&2; exit 2; }
+[ -e /dev/fuse ] || { echo "SKIP run.sh: /dev/fuse is missing" >&2; exit 77; }
 : "${POSIX_CONFORMANCE:=$(dirname "$curvefs")/test/posix/posix_conformance}"; export POSIX_CONFORMANCE
 base=$(mktemp -d "${base:-${TMPDIR:-/tmp}}/curvefs-real.XXXXXX")
 dir=$base/fs mnt=$base/mnt
@@ -62,4 +62,5 @@ left=$(find "$mnt" -mindepth 1 | head -n 5)
 grep -qx clean "$base/fsck" || { echo "FAIL fsck does not say clean"; failed=$((failed + 1)); }
 cat "$base/fsck"
 echo "$passed passed, $failed failed, $skipped skipped"
-[ "$failed" = 0 ]
+[ "$failed" = 0 ] || exit 1
+[ "$skipped" = 0 ] || exit 77
