@@ -77,7 +77,7 @@ Result<Inode> DecodeInode(InodeId id, std::string_view value) {
       case 11:
         i.symlink = r.bytes();
         break;
-      case 13:
+      case 12:
         i.version = r.number();
         break;
       case 13:
