@@ -169,7 +169,7 @@ struct DataCache::Core {
   bool Anticipate(InodeId inode, Range range, uint64_t length, ReadStream* stream);
   void ReadFilesAhead(InodeId inode, const meta::ChunkRecord& first);
   void ReadAhead(InodeId inode, Range range, ReadStream& stream);
-  Result<uint64_t> Seek(InodeId inode, uint64_t offset, uint64_t length, bool data);
+  Result<uint64_t> Seek(InodeId inode, uint64_t offset, uint64_t length, uint64_t unit_bytes, bool data);
 
   // compact.cc
   struct Planned {

@@ -123,12 +123,12 @@ void DataCache::DropClean() {
   core_->read_cache.Clear();
 }
 
-Result<uint64_t> DataCache::SeekData(InodeId inode, uint64_t offset, uint64_t length) {
-  return core_->Seek(inode, offset, length, true);
+Result<uint64_t> DataCache::SeekData(InodeId inode, uint64_t offset, uint64_t length, uint64_t unit_bytes) {
+  return core_->Seek(inode, offset, length, unit_bytes, true);
 }
 
-Result<uint64_t> DataCache::SeekHole(InodeId inode, uint64_t offset, uint64_t length) {
-  return core_->Seek(inode, offset, length, false);
+Result<uint64_t> DataCache::SeekHole(InodeId inode, uint64_t offset, uint64_t length, uint64_t unit_bytes) {
+  return core_->Seek(inode, offset, length, unit_bytes, false);
 }
 
 Status DataCache::Compact(InodeId inode, uint32_t chunk_index) {

@@ -126,10 +126,11 @@ class DataCache {
   // Drops clean cached data (tests, cold reads).
   void DropClean();
 
-  // Ranges of [offset, length) that hold data, as SEEK_DATA / SEEK_HOLE see them: the first offset >=
-  // `offset` that is data (or hole). kNoSuchExtent.
-  Result<uint64_t> SeekData(InodeId inode, uint64_t offset, uint64_t length);
-  Result<uint64_t> SeekHole(InodeId inode, uint64_t offset, uint64_t length);
+  // Returns the first offset >= `offset` that is in data (or in a hole) of a file of `length` bytes. The file
+  // is divided into aligned units of `unit_bytes`; a unit is data if any of its bytes is. The end of the file
+  // is a hole. kNoSuchExtent: `offset` >= `length`, or no data follows.
+  Result<uint64_t> SeekData(InodeId inode, uint64_t offset, uint64_t length, uint64_t unit_bytes = 1);
+  Result<uint64_t> SeekHole(InodeId inode, uint64_t offset, uint64_t length, uint64_t unit_bytes = 1);
 
   // Rewrites one chunk of a file so that fewer, larger, objects hold it, and none
   // that is mostly cut off (SPEC §7). Called in the background

@@ -382,6 +382,26 @@ TEST_F(DataCacheTest, SeekFindsDataAndHoles) {
   EXPECT_EQ(cache_->SeekData(kFile, 10, 10).error().code(), Code::kNoSuchExtent);
 }
 
+TEST_F(DataCacheTest, SeekReportsWholeUnits) {
+  Start();
+  constexpr uint64_t kUnit = 4096, kLength = 10 * kUnit + 100;
+  // Units 1, 2 and 3 are data although the gaps between their bytes are longer than a unit.
+  for (const uint64_t at : {kUnit + 1, 2 * kUnit + 9, 4 * kUnit - 1, 9 * kUnit + 5})
+    ASSERT_TRUE(Write(at, "x").ok());
+  for (const bool flushed : {false, true}) {
+    SCOPED_TRACE(flushed ? "flushed" : "dirty");
+    EXPECT_EQ(cache_->SeekHole(kFile, 7, kLength, kUnit), 7u);
+    EXPECT_EQ(cache_->SeekData(kFile, 7, kLength, kUnit), kUnit);
+    EXPECT_EQ(cache_->SeekData(kFile, kUnit + 50, kLength, kUnit), kUnit + 50);
+    EXPECT_EQ(cache_->SeekHole(kFile, kUnit + 50, kLength, kUnit), 4 * kUnit);
+    EXPECT_EQ(cache_->SeekData(kFile, 4 * kUnit, kLength, kUnit), 9 * kUnit);
+    EXPECT_EQ(cache_->SeekHole(kFile, 9 * kUnit, kLength, kUnit), 10 * kUnit);
+    EXPECT_EQ(cache_->SeekHole(kFile, 9 * kUnit, 9 * kUnit + 100, kUnit), 9 * kUnit + 100);
+    EXPECT_EQ(cache_->SeekData(kFile, 10 * kUnit, kLength, kUnit).error().code(), Code::kNoSuchExtent);
+    ASSERT_TRUE(cache_->Flush(kFile, false).ok());
+  }
+}
+
 TEST_F(DataCacheTest, ReadsStopAtTheLength) {
   Start();
   ASSERT_TRUE(Write(0, "0123456789").ok());

@@ -255,11 +255,14 @@ void DataCache::Core::ReadFilesAhead(InodeId inode, const meta::ChunkRecord& fir
   }
 }
 
-Result<uint64_t> DataCache::Core::Seek(InodeId inode, uint64_t offset, uint64_t length, bool data) {
+Result<uint64_t> DataCache::Core::Seek(InodeId inode, uint64_t offset, uint64_t length, uint64_t unit_bytes,
+                                       bool data) {
   if (offset >= length) return Fail(Code::kNoSuchExtent);
   // Windows that double, so that neither a small file nor a hole of a terabyte takes long.
   uint64_t window = layout.chunk_size;
-  for (uint64_t at = offset; at < length;) {
+  const auto round_down = [unit_bytes](uint64_t at) { return at - at % unit_bytes; };
+  uint64_t hole = round_down(offset);  // start of the first unit in which no data has been found yet
+  for (uint64_t at = hole; at < length;) {
     const Range range{at, at + std::min(window, length - at)};
     const auto dirty = NotYetStored(inode, range);
     CURVEFS_TRY(const auto records, index.Records(inode, range.begin, range.size()));
@@ -276,7 +279,10 @@ Result<uint64_t> DataCache::Core::Seek(InodeId inode, uint64_t offset, uint64_t 
     }
     std::ranges::sort(runs, {}, [](const auto& run) { return run.first.begin; });
     for (const auto& [run, holds] : runs) {
-      if (holds == data) return run.begin;
+      if (holds && data) return std::max(offset, round_down(run.begin));
+      if (holds) hole = round_down(run.end + unit_bytes - 1);
+      if (!holds && !data && std::min(hole + unit_bytes, length) <= run.end)
+        return std::clamp(hole, offset, length);
     }
     at = range.end;
     if (records.size() < kRecordLimitPerChunk) window *= 2;

@@ -195,8 +195,7 @@ class Vfs {
   struct WriteFlags {
     bool append = false, from_page_cache = false, sync = false, kill_suid_gid = false;
     Caller caller;  // looked at with kill_suid_gid only
-    // Gets whether what the kernel knows of the file is wrong by now: its mode, or that it has no blocks
-    // (then tar and cp take what is in it for a hole).
+    // Receives whether the mode or the block count that the kernel has cached is now stale.
     bool* changes_attributes = nullptr;
     // Gets whether it went past pages that are being read: they are to go before the kernel has the new
     // length.
@@ -244,7 +243,8 @@ class Vfs {
   Status Fallocate(const Caller&, InodeId inode, uint32_t mode, uint64_t offset, uint64_t len);
   Result<size_t> CopyFileRange(const Caller&, InodeId from, uint64_t from_offset, InodeId to,
                                uint64_t to_offset, uint64_t len);
-  Result<uint64_t> Seek(InodeId inode, uint64_t offset, bool data);  // SEEK_DATA or SEEK_HOLE
+  // SEEK_DATA or SEEK_HOLE, in aligned blocks of 4 KiB.
+  Result<uint64_t> Seek(InodeId inode, uint64_t offset, bool data);
   // Whether a handle that can write is open: then the kernel may hold dirty pages that Seek does not know of.
   bool HasWriters(InodeId inode);
   bool SyncsWrites(HandleId handle);  // it was opened with O_SYNC or O_DSYNC
