@@ -62,7 +62,8 @@ constexpr auto kKnobs = std::to_array<Knob>({
     {"encrypt-passphrase-file", KnobKind::kText, &MountConfig::encrypt_passphrase_file, 0, 0, "",
      "A file with the passphrase that encrypts the objects of a new file system, or opens an encrypted one. "
      "It "
-     "may also be in the environment, as CURVEFS_PASSPHRASE. Names and other metadata in DIR are not "
+     "may also be in the environment, as CURVEFS_PASSPHRASE. Names, symlink targets and other metadata are "
+     "not "
      "encrypted."},
     {"encrypt-rsa-key", KnobKind::kText, &MountConfig::encrypt_rsa_key, 0, 0, "",
      "A file with an RSA key in PEM, in place of a passphrase: to make a file system the public key is "
@@ -498,6 +499,7 @@ Status ApplyMountOption(MountConfig* config, std::string_view option) {
   for (const KernelOption& o : kKernelOptions) {
     if (option != o.name) continue;
     config->kernel_flags = (config->kernel_flags | o.set) & ~o.clear;
+    config->cleared_kernel_flags = (config->cleared_kernel_flags | o.clear) & ~o.set;
     known = true;
   }
   for (const KnobOption& o : kKnobOptions) {
@@ -731,6 +733,7 @@ std::string ConfigMarkdown() {
   };
   text += "\n## Mount options of mount(8) and fstab(5)\n\n- for the kernel: ";
   list(kKernelOptions, [](const auto& o) { return o.name; });
+  text += ". Cluster mounts default to `nosuid` and `nodev`";
   text += "\n- for the knobs above: ";
   for (const KnobOption& o : kKnobOptions) {
     text += "`" + std::string(o.name) + "` is `" + std::string(o.knob) + "=" + std::string(o.value) + "`, ";

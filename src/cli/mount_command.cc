@@ -1,3 +1,5 @@
+#include <sys/mount.h>
+
 #include <CLI/CLI.hpp>
 #include <cstdio>
 #include <cstdlib>
@@ -8,6 +10,7 @@
 #include "cli/cluster_place.h"
 #include "cli/commands.h"
 #include "cli/config.h"
+#include "cli/helper_options.h"
 #include "cli/mount.h"
 #include "cli/mount_environment.h"
 
@@ -28,6 +31,8 @@ int RunMount(const MountArgs& args, int usage_code) {
       Disk::Posix(), args.cluster.empty() ? args.standalone : "",
       [](const char* name) { return std::getenv(name); }, args.options, args.flags);
   if (!config) return Complain("mount", config.error(), usage_code);
+  // Any client that may write can create setuid programs and device nodes for every other mount.
+  if (!args.cluster.empty()) config->kernel_flags |= (MS_NOSUID | MS_NODEV) & ~config->cleared_kernel_flags;
   MountRequest request{
       .dir = args.cluster.empty() ? args.standalone : "",
       .cluster = args.cluster,
@@ -138,6 +143,9 @@ int MountHelperMain(int argc, char** argv) {
   if (words.size() != 2) return usage("a directory and a mount point are needed");
   (IsClusterPlace(words[0]) ? args.cluster : args.standalone) = words[0];
   args.mount_point = words[1];
+  // These go first, so that a "nosuid" or "nodev" that mount(8) did pass overrides them.
+  const auto removed = OptionsRemovedByMount(ParentMountCommand(), words[0], words[1]);
+  args.options.insert(args.options.begin(), removed.begin(), removed.end());
   return fake ? int{kExitOk} : RunMount(args, kExitMountUsage);
 }
 

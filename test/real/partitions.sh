@@ -42,7 +42,7 @@ trap 'exit 130' INT TERM
 
 json() { python3 -c "import json, sys; d = json.load(sys.stdin); print($1)"; }
 stat_of() { awk -v n="$2" '$1 == n { print $2 }' "$1/.stats"; }
-attach() { "$curvefs" mount "$place" "$1" --log-file "$base/mount.log" || { fail "$1 is not mounted"; exit 1; }; }
+attach() { "$curvefs" mount "$place" "$1" -o suid,dev --log-file "$base/mount.log" || { fail "$1 is not mounted"; exit 1; }; }
 # A mount that can be killed.
 attach_in_front() {
   "$curvefs" mount -f "$place" "$1" --log-file "$base/killed.log" & victim=$!
