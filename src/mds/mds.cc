@@ -154,12 +154,15 @@ void Mds::Read(const std::function<Status(const State&)>& operation, Done done) 
   });
 }
 
-void Mds::RefreshSession(uint32_t fs, uint64_t session, Done done) {
+void Mds::RefreshSession(uint32_t fs, uint64_t session, const std::string& token, Done done) {
   Read(
-      [=, this](const State& state) -> Status {
+      [&](const State& state) -> Status {
         const auto* mount = state.Find<proto::Mountpoint>(MountKey(fs, session));
         if (mount == nullptr) return {Code::kFenced, "the session has ended"};
         if (IsRevoked(state, *mount)) return {Code::kFenced, "the token of the session has been revoked"};
+        const auto* info = state.Find<proto::FsInfo>(FsKey(fs));
+        if (info == nullptr) return {Code::kFenced, "the file system of the session no longer exists"};
+        CURVEFS_CHECK_OK(CheckMountToken(state, *info, *mount, token, volatile_.now_s()));
         seen_[{fs, session}] = loop_.clock().Steady();
         return {};
       },

@@ -61,8 +61,8 @@ class Mds {
   using Done = std::function<void(Status)>;
   void Change(const std::function<Status(Draft&, Volatile&)>& operation, Done done);
   void Read(const std::function<Status(const State&)>& operation, Done done);
-  // kFenced: the session has ended.
-  void RefreshSession(uint32_t fs, uint64_t session, Done done);
+  // kFenced: the session has ended. kNotPermitted: `token` may not act for the mount.
+  void RefreshSession(uint32_t fs, uint64_t session, const std::string& token, Done done);
   // `operation` on what watches over metaservers. It sees what is not durable yet, and changes no state.
   void Dispatch(const std::function<Status(Dispatcher&)>& operation, Done done);
 

@@ -170,7 +170,7 @@ TEST(Mds, SessionsExpire) {
   auto quiet = c.Mount("data", "/quiet", "a"), alive = c.Mount("data", "/alive", "b");
   auto refresh = [&](uint64_t session) {
     auto result = std::make_shared<std::optional<Status>>();
-    c.Leader()->RefreshSession(fs->fs_id(), session, [result](Status s) { *result = s; });
+    c.Leader()->RefreshSession(fs->fs_id(), session, "", [result](Status s) { *result = s; });
     return c.Wait(result);
   };
   for (int i = 0; i < 10; ++i) {
@@ -444,7 +444,7 @@ class Life {
     umount.set_fs_name("two");
     umount.set_session_id(*std::next(sessions.begin()));
     Again([&] {
-      Status s = c.Change([&](Draft& d, Volatile&) { return UmountFs(d, umount); });
+      Status s = c.Change([&](Draft& d, Volatile& v) { return UmountFs(d, v, umount); });
       return s.code() == Code::kNotFound ? Status() : s;
     });
   }

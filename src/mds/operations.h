@@ -78,14 +78,14 @@ Status RevokeFsToken(Draft& draft, const proto::RevokeFsTokenRequest& request);
 // Which token of `fs` this text is; none: it needs none. kNotPermitted.
 Result<const proto::FsToken*> CheckToken(const State& state, const proto::FsInfo& fs,
                                          const std::string& token, int64_t now_s);
-// Whether who shows this token may say something of the mount: kNotPermitted.
+// Returns kNotPermitted unless `token` may act for the mount. `now_s` is in seconds since 1970.
 Status CheckMountToken(const State& state, const proto::FsInfo& fs, const proto::Mountpoint& mount,
-                       const std::string& token);
+                       const std::string& token, int64_t now_s);
 // kNotSupported: it has a token with which it must keep to one partition.
 Status CheckNoConfinedTokens(const State& state, uint32_t fs);
 void FillAccess(const State& state, proto::AccessRules* rules);
 
-Status UmountFs(Draft& draft, const proto::UmountFsRequest& request);
+Status UmountFs(Draft& draft, Volatile& v, const proto::UmountFsRequest& request);
 Status GetFsInfo(const State& state, const proto::GetFsInfoRequest& request,
                  proto::GetFsInfoResponse* response);
 Status ListFsInfo(const State& state, proto::ListFsInfoResponse* response);

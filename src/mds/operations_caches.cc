@@ -20,6 +20,15 @@ Status CheckAllKnowCaches(const State& state, uint32_t fs) {
                            " is of an older curvefs, and would take what waits on a cache disk for lost"};
 }
 
+// A cache record belongs to a directory instead of a token, so that a mount can restart with a new token.
+// `subdir` is the directory of the caller's token; empty for the whole file system.
+Status CheckCacheOwner(const proto::WaitingCache* record, const std::string& subdir) {
+  if (record == nullptr || (record->subdir() + "/").starts_with(subdir + "/")) return {};
+  return {Code::kNotPermitted, "cache " + record->id() +
+                                   " was recorded with a token for another directory; mount it with a token "
+                                   "for that directory until its uploads are complete"};
+}
+
 }  // namespace
 
 const proto::WaitingCache* FindWaitingCache(const State& state, const proto::FsInfo& fs,
@@ -51,14 +60,16 @@ Status SetWaitingCaches(Draft& draft, Volatile& v, const proto::SetWaitingCaches
   if (found == nullptr) return {Code::kNotFound, "there is no such file system"};
   const auto* mount = state.Find<proto::Mountpoint>(MountKey(request.fs_id(), request.session_id()));
   if (mount == nullptr) return {Code::kFenced, "there is no such mount, or no more"};
-  CURVEFS_CHECK_OK(CheckMountToken(state, *found, *mount, request.token()));
+  CURVEFS_CHECK_OK(CheckMountToken(state, *found, *mount, request.token(), v.now_s()));
   const auto* token = state.Find<proto::FsToken>(TokenKey(request.fs_id(), mount->token_id()));
   if (token != nullptr && token->read_only()) return {Code::kNotPermitted, "the token allows to read only"};
   if (request.cache_size() > 0) CURVEFS_CHECK_OK(CheckAllKnowCaches(state, request.fs_id()));
 
+  const std::string subdir = token != nullptr ? token->subdir() : std::string();
   proto::FsInfo fs = *found;
   for (const proto::WaitingCache& cache : request.done()) {
     const auto* known = FindWaitingCache(state, fs, cache.id());
+    CURVEFS_CHECK_OK(CheckCacheOwner(known, subdir));
     if (known != nullptr && known->round() <= cache.round()) DropWaitingCache(draft, &fs, cache.id());
   }
   for (proto::WaitingCache cache : request.cache()) {
@@ -66,9 +77,12 @@ Status SetWaitingCaches(Draft& draft, Volatile& v, const proto::SetWaitingCaches
         cache.host().size() + cache.dir().size() > kMaxText)
       return {Code::kInvalid, "a cache directory has an id, a host and a path"};
     const auto* known = FindWaitingCache(state, fs, cache.id());
-    if (known != nullptr && known->round() > cache.round()) continue;                       // a late request
+    CURVEFS_CHECK_OK(CheckCacheOwner(known, subdir));
+    // A late request is ignored. A token for a subdirectory cannot retain a record by claiming a high round.
+    if (known != nullptr && known->subdir() == subdir && known->round() > cache.round()) continue;
     if (known != nullptr && known->fs_id() == 0) DropWaitingCache(draft, &fs, cache.id());  // from `fs`
     cache.set_fs_id(fs.fs_id());
+    cache.set_subdir(subdir);
     draft.Put(std::move(cache));
   }
   if (CountWaitingCaches(state, fs) > kMostCaches)

@@ -35,8 +35,11 @@ void Fill(const State& state, const proto::FsInfo& fs, proto::FsInfo* out) {
   if (out->has_s3_read_keys()) out->mutable_s3_read_keys()->clear_sealed();
   state.ForEach<proto::Mountpoint>(MountPrefix(fs.fs_id()),
                                    [&](const auto& mount) { *out->add_mountpoints() = mount; });
-  state.ForEach<proto::WaitingCache>(CacheKey(fs.fs_id(), ""),
-                                     [&](const auto& cache) { *out->add_waiting_cache() = cache; });
+  state.ForEach<proto::WaitingCache>(CacheKey(fs.fs_id(), ""), [&](const auto& cache) {
+    proto::WaitingCache* shown = out->add_waiting_cache();
+    *shown = cache;
+    shown->clear_subdir();
+  });
   out->set_mount_num(static_cast<uint32_t>(out->mountpoints_size()));
 }
 
@@ -235,7 +238,7 @@ Status MountFs(Draft& draft, Volatile& v, const proto::MountFsRequest& request,
   return {};
 }
 
-Status UmountFs(Draft& draft, const proto::UmountFsRequest& request) {
+Status UmountFs(Draft& draft, Volatile& v, const proto::UmountFsRequest& request) {
   CURVEFS_TRY(const proto::FsInfo* fs, Named(draft.state(), request.fs_name()));
   const bool by_place = !request.host().empty() && !request.mount_dir().empty();
   const bool by_client = !request.client_uuid().empty();
@@ -254,7 +257,7 @@ Status UmountFs(Draft& draft, const proto::UmountFsRequest& request) {
       (by_place && (mount->host() != request.host() || mount->mount_dir() != request.mount_dir())))
     return {Code::kNotPermitted, "the mount at " + mount->host() + ":" + mount->mount_dir() +
                                      " is another client's; it ends by itself if that one has died"};
-  CURVEFS_CHECK_OK(CheckMountToken(draft.state(), *fs, *mount, request.token()));
+  CURVEFS_CHECK_OK(CheckMountToken(draft.state(), *fs, *mount, request.token(), v.now_s()));
   return EndMount(draft, fs->fs_id(), mount->session_id());
 }
 
@@ -337,8 +340,11 @@ Status AllocateS3Chunk(Draft& draft, Volatile& v, const proto::AllocateS3ChunkRe
   const uint32_t count = request.count();
   if (count == 0 || count > kMostChunkIdsAtOnce)
     return {Code::kInvalid, "1 to 65536 chunk ids are given out at once"};
-  if (draft.state().Find<proto::FsInfo>(FsKey(request.fs_id())) == nullptr)
-    return {Code::kNotFound, "there is no such file system"};
+  const auto* fs = draft.state().Find<proto::FsInfo>(FsKey(request.fs_id()));
+  if (fs == nullptr) return {Code::kNotFound, "there is no such file system"};
+  CURVEFS_TRY(const proto::FsToken* token, CheckToken(draft.state(), *fs, request.token(), v.now_s()));
+  if (token != nullptr && token->read_only())
+    return {Code::kNotPermitted, "cannot allocate object ids with a read-only token; use a read-write token"};
   const auto* counter = draft.state().Find<proto::Counter>(CounterKey(kChunkIds));
   const uint64_t ours_end = counter == nullptr ? 0 : counter->value();  // the last one
   if (v.next_chunk == 0) v.next_chunk = ours_end + 1;                   // those before were another's

@@ -72,8 +72,9 @@ TEST(Mds, AFileSystemsLife) {
   for (uint64_t session : {mount->session_id(), uint64_t{0}}) {
     umount.set_session_id(session);
     umount.set_client_uuid(session != 0 ? "x" : "y");
-    EXPECT_TRUE(c.Change([&](Draft& d, Volatile&) { return UmountFs(d, umount); }).ok());
-    EXPECT_EQ(c.Change([&](Draft& d, Volatile&) { return UmountFs(d, umount); }).code(), Code::kNotFound);
+    EXPECT_TRUE(c.Change([&](Draft& d, Volatile& v) { return UmountFs(d, v, umount); }).ok());
+    EXPECT_EQ(c.Change([&](Draft& d, Volatile& v) { return UmountFs(d, v, umount); }).code(),
+              Code::kNotFound);
   }
   del.set_data_left(true);
   for (int again = 0; again < 2; ++again) EXPECT_TRUE(delete_fs().ok());
@@ -146,7 +147,7 @@ TEST(Mds, AMountMayBeKnownByItsPlace) {
   ASSERT_TRUE(c.Mount("data", "/other", "x"));
   proto::UmountFsRequest umount;
   umount.set_fs_name("data");
-  auto end = [&] { return c.Change([&](Draft& d, Volatile&) { return UmountFs(d, umount); }).code(); };
+  auto end = [&] { return c.Change([&](Draft& d, Volatile& v) { return UmountFs(d, v, umount); }).code(); };
   EXPECT_EQ(end(), Code::kInvalid);
   umount.set_host("host");
   umount.set_mount_dir("/nowhere");
@@ -186,7 +187,7 @@ TEST(Mds, CachesInWhichObjectsWaitAreKnownUntilNoneDoes) {
   proto::UmountFsRequest umount;
   umount.set_fs_name("data");
   umount.set_session_id(old);
-  ASSERT_TRUE(c.Change([&](Draft& d, Volatile&) { return UmountFs(d, umount); }).ok());
+  ASSERT_TRUE(c.Change([&](Draft& d, Volatile& v) { return UmountFs(d, v, umount); }).ok());
   EXPECT_TRUE(c.SetCaches(fs, session, {"a", "b", "c"}, {}).ok());
   EXPECT_TRUE(c.SetCaches(fs, session, {"b"}, {"a"}).ok());
   EXPECT_EQ(Info(c, "data").waiting_cache_size(), 2);
@@ -196,7 +197,7 @@ TEST(Mds, CachesInWhichObjectsWaitAreKnownUntilNoneDoes) {
   EXPECT_EQ(c.Mount("data", "/old", "x", 1).error().code(), Code::kNotSupported);
 
   umount.set_session_id(session);
-  ASSERT_TRUE(c.Change([&](Draft& d, Volatile&) { return UmountFs(d, umount); }).ok());
+  ASSERT_TRUE(c.Change([&](Draft& d, Volatile& v) { return UmountFs(d, v, umount); }).ok());
   EXPECT_EQ(c.SetCaches(fs, session, {}, {"b"}).code(), Code::kFenced);
   EXPECT_EQ(Info(c, "data").waiting_cache_size(), 2) << "they outlive the mount";
   proto::UpdateFsInfoRequest update;

@@ -136,16 +136,16 @@ Result<const proto::FsToken*> CheckToken(const State& state, const proto::FsInfo
   return token;
 }
 
-// One that allows all may speak for any mount, as for one that died at the same place; another for its own.
-// An expired one does yet: it is to be able to say good-bye.
+// A token may act for its own mounts, also after it has expired, so that they can unmount. A valid read-write
+// token for the whole file system may act for any mount, such as one that died at the same mount point.
 Status CheckMountToken(const State& state, const proto::FsInfo& fs, const proto::Mountpoint& mount,
-                       const std::string& text) {
+                       const std::string& text, int64_t now_s) {
   if (!fs.require_token()) return {};
   const std::string hash = net::TokenHash(text);
   const proto::FsToken* token = FindToken(state, fs.fs_id(), [&](const auto& t) { return t.hash() == hash; });
-  if (token != nullptr &&
-      (token->token_id() == mount.token_id() || (!token->read_only() && token->subdir().empty())))
-    return {};
+  if (token != nullptr && token->token_id() == mount.token_id()) return {};
+  const auto valid = CheckToken(state, fs, text, now_s);
+  if (valid && !(*valid)->read_only() && (*valid)->subdir().empty()) return {};
   return {Code::kNotPermitted, "the mount of '" + fs.fs_name() + "' was made with another token"};
 }
 

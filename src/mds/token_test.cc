@@ -89,7 +89,7 @@ TEST_F(TokenTest, AMountSpeaksForItselfAlone) {
     request.set_fs_name("home");
     request.set_session_id(session);
     request.set_token(token);
-    return Change([&](Draft& d) { return UmountFs(d, request); }).code();
+    return Change([&](Draft& d) { return UmountFs(d, volatile_, request); }).code();
   };
   const auto caches = [&](uint64_t session, const std::string& token) {
     proto::SetWaitingCachesRequest request;

@@ -151,6 +151,7 @@ Status MdsSession::Refresh() {
   proto::RefreshSessionRequest request;
   request.set_fs_id(fs_.fs_id());
   request.set_session_id(id());
+  request.set_token(options_.token);
   if (request.session_id() != 0) {
     auto refreshed = mds_->Call<proto::RefreshSessionResponse>("MdsService/RefreshSession", request);
     if (!refreshed && refreshed.error().code() != Code::kFenced) return refreshed.error();

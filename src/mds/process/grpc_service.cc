@@ -211,12 +211,12 @@ void Running::MdsService::Fill() {
   Change<proto::CreateFsRequest, proto::CreateFsResponse>("CreateFs", &CreateFs);
   Change<proto::MountFsRequest, proto::MountFsResponse>("MountFs", &MountFs);
   Change<proto::UmountFsRequest, proto::UmountFsResponse>(
-      "UmountFs", [](Draft& d, Volatile&, const proto::UmountFsRequest& q, proto::UmountFsResponse*) {
-        return UmountFs(d, q);
+      "UmountFs", [](Draft& d, Volatile& v, const proto::UmountFsRequest& q, proto::UmountFsResponse*) {
+        return UmountFs(d, v, q);
       });
   Add<proto::RefreshSessionRequest, proto::RefreshSessionResponse>(
       "RefreshSession", [](Mds& mds, const proto::RefreshSessionRequest& q, const auto&, Done done) {
-        mds.RefreshSession(q.fs_id(), q.session_id(), std::move(done));
+        mds.RefreshSession(q.fs_id(), q.session_id(), q.token(), std::move(done));
       });
   Read<proto::GetFsInfoRequest, proto::GetFsInfoResponse>("GetFsInfo", &GetFsInfo);
   Read<proto::ListFsInfoRequest, proto::ListFsInfoResponse>(

@@ -1,0 +1,126 @@
+// Mount records and cache records are listed publicly, so only the token may decide who can change them.
+#include "mds/mds_fixture_test.h"
+#include "net/token.h"
+
+namespace curvefs::mds {
+namespace {
+
+class MountOwnerTest : public testing::Test {
+ protected:
+  void SetUp() override {
+    cluster_.Begin(1);
+    cluster_.BuildTopology(3, 1);
+    fs_ = cluster_.MakeFs("data")->fs_id();
+    ASSERT_TRUE(cluster_.Ready(fs_).ok());
+    AddToken("admin", "");
+    AddToken("reader", "", /*read_only=*/true);
+    AddToken("expired", "", /*read_only=*/false, /*expires_s=*/cluster_.loop_.clock().Wall().sec() + 2);
+    for (const char* token : {"ann", "ann renewed"}) AddToken(token, "/ann");
+    AddToken("anna", "/anna");
+    for (const char* token : {"admin", "expired", "ann", "ann renewed", "anna"}) Mount(token);
+    cluster_.loop_.Advance(std::chrono::seconds(3));
+  }
+  void AddToken(const std::string& token, const std::string& subdir, bool read_only = false,
+                int64_t expires_s = 0) {
+    proto::CreateFsTokenRequest request;
+    request.set_fs_name("data");
+    request.set_hash(net::TokenHash(token));
+    request.set_subdir(subdir);
+    request.set_trust_client(true);
+    request.set_read_only(read_only);
+    request.set_expires_s(expires_s);
+    proto::CreateFsTokenResponse response;
+    ASSERT_TRUE(
+        cluster_.Change([&](Draft& d, Volatile&) { return CreateFsToken(d, request, &response); }).ok());
+  }
+  void Mount(const std::string& token) {
+    proto::MountFsRequest request;
+    request.set_fs_name("data");
+    request.set_host("host");
+    request.set_mount_dir("/" + token);
+    request.set_client_uuid(token);
+    request.set_data_level(kKnowsWaitingCaches);
+    request.set_token(token);
+    proto::MountFsResponse response;
+    ASSERT_TRUE(
+        cluster_.Change([&](Draft& d, Volatile& v) { return MountFs(d, v, request, &response); }).ok());
+    sessions_[token] = response.session_id();
+  }
+  Code Refresh(const std::string& mount, const std::string& token) {
+    auto result = std::make_shared<std::optional<Status>>();
+    cluster_.Leader()->RefreshSession(fs_, sessions_.at(mount), token, [result](Status s) { *result = s; });
+    return cluster_.Wait(result).code();
+  }
+  Code Umount(const std::string& mount, const std::string& token) {
+    proto::UmountFsRequest request;
+    request.set_fs_name("data");
+    request.set_session_id(sessions_.at(mount));
+    request.set_token(token);
+    return cluster_.Change([&](Draft& d, Volatile& v) { return UmountFs(d, v, request); }).code();
+  }
+  // Records the cache "disk" in `round`, or reports that its uploads are complete.
+  Code SetCache(const std::string& token, uint64_t round, bool done = false) {
+    proto::SetWaitingCachesRequest request;
+    request.set_fs_id(fs_);
+    request.set_session_id(sessions_.at(token));
+    request.set_token(token);
+    proto::WaitingCache* cache = done ? request.add_done() : request.add_cache();
+    cache->set_id("disk");
+    cache->set_round(round);
+    return cluster_.Change([&](Draft& d, Volatile& v) { return SetWaitingCaches(d, v, request); }).code();
+  }
+
+  Cluster cluster_;
+  uint32_t fs_ = 0;
+  std::map<std::string, uint64_t> sessions_;  // by token
+};
+
+TEST_F(MountOwnerTest, OtherTokensCannotRefreshOrEndMount) {
+  for (const char* token : {"", "reader", "anna", "expired"}) {
+    EXPECT_EQ(Refresh("ann", token), Code::kNotPermitted) << token;
+    EXPECT_EQ(Umount("ann", token), Code::kNotPermitted) << token;
+  }
+  EXPECT_EQ(Refresh("ann", "ann"), Code::kOk);
+  EXPECT_EQ(Umount("ann", "ann"), Code::kOk);
+  EXPECT_EQ(Umount("expired", "expired"), Code::kOk);
+}
+
+TEST_F(MountOwnerTest, CacheRecordBelongsToTokenDirectory) {
+  ASSERT_EQ(SetCache("anna", 5), Code::kOk);
+  EXPECT_EQ(SetCache("ann", 9), Code::kNotPermitted);
+  EXPECT_EQ(SetCache("ann", 9, /*done=*/true), Code::kNotPermitted);
+  const proto::FsInfo info = Info(cluster_, "data");
+  ASSERT_EQ(info.waiting_cache_size(), 1);
+  EXPECT_EQ(info.waiting_cache(0).round(), 5u);
+  EXPECT_EQ(info.waiting_cache(0).subdir(), "");
+}
+
+TEST_F(MountOwnerTest, CacheRecordSurvivesTokenRotation) {
+  ASSERT_EQ(SetCache("ann", 5), Code::kOk);
+  EXPECT_EQ(SetCache("ann renewed", 6, /*done=*/true), Code::kOk);
+  EXPECT_EQ(Info(cluster_, "data").waiting_cache_size(), 0);
+}
+
+TEST_F(MountOwnerTest, SubtreeTokenCannotCaptureCacheIdWithHighRound) {
+  ASSERT_EQ(SetCache("ann", 1000), Code::kOk);
+  ASSERT_EQ(SetCache("admin", 5), Code::kOk);
+  EXPECT_EQ(SetCache("ann", 1000, /*done=*/true), Code::kNotPermitted);
+}
+
+TEST_F(MountOwnerTest, IdAllocationNeedsWriteAccess) {
+  const auto allocate = [&](const std::string& token) {
+    proto::AllocateS3ChunkRequest request;
+    request.set_fs_id(fs_);
+    request.set_count(1);
+    request.set_token(token);
+    proto::AllocateS3ChunkResponse response;
+    return cluster_.Change([&](Draft& d, Volatile& v) { return AllocateS3Chunk(d, v, request, &response); })
+        .code();
+  };
+  for (const char* token : {"", "reader", "expired"})
+    EXPECT_EQ(allocate(token), Code::kNotPermitted) << token;
+  EXPECT_EQ(allocate("admin"), Code::kOk);
+}
+
+}  // namespace
+}  // namespace curvefs::mds
