@@ -189,6 +189,7 @@ Status SuperToJson(std::string_view value, Json* j) {
   Put(j, "capacity_bytes", s.capacity_bytes);
   Put(j, "capacity_inodes", s.capacity_inodes);
   Put(j, "homes", s.homes);
+  Put(j, "encrypted", s.encrypted);
   Put(j, "store_generation", s.store_generation);
   return {};
 }
@@ -206,6 +207,7 @@ Result<std::string> SuperFromJson(Fields& f) {
   s.capacity_bytes = f.Number("capacity_bytes");
   s.capacity_inodes = f.Number("capacity_inodes");
   s.homes = f.Flag("homes");
+  s.encrypted = f.Flag("encrypted");
   s.store_generation = f.Number("store_generation");
   return meta::EncodeSuperBlock(s);
 }

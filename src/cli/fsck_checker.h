@@ -174,6 +174,7 @@ class Checker {
   FsId fs_{1};
   uint64_t hash_seed_ = 0;
   uint64_t chunk_size_ = 0;  // 0: not known
+  bool encrypted_ = false;   // according to the super block
   std::optional<meta::SuperBlock> super_;
   std::unordered_map<uint64_t, InodeFacts> inodes_;
   std::unordered_map<uint64_t, ObjectFacts> chunks_;  // by chunk id

@@ -24,7 +24,10 @@ Status Checker::ScanAll() {
   std::string encoded;
   if (Status s = view_.Get(meta::SuperBlockKey(fs_), &encoded); !s.ok() && s.code() != Code::kNotFound)
     return s;
-  if (const auto super = meta::DecodeSuperBlock(encoded)) chunk_size_ = super->chunk_size;
+  if (const auto super = meta::DecodeSuperBlock(encoded)) {
+    chunk_size_ = super->chunk_size;
+    encrypted_ = super->encrypted;
+  }
   return view_.Scan("", "", [&](std::string_view key, std::string_view value) {
     TakePair(key, value);
     return true;
@@ -171,6 +174,7 @@ void Checker::CheckRecord(const meta::ParsedKey& key, const meta::ChunkRecord& r
   if (record.in_object() && record.object_size > kBlockSize)
     bad(Level::kLost, "an object larger than a block");
   if (record.is_inline()) {
+    if (encrypted_) bad(Level::kLost, "unencrypted inline data in an encrypted file system");
     if (record.len > kMaxInlineRecord) bad(Level::kLost, "an inline record over its limit");
     if (Crc32c(record.inline_data) != record.inline_crc)
       bad(Level::kLost, "inline data that fail their checksum");

@@ -424,6 +424,16 @@ TEST_F(FsckTest, InlineDataDamaged) {
   });
   ExpectLost("chunk-record");
 }
+TEST_F(FsckTest, ReportsInlineDataWhenEncrypted) {
+  Damage([&](const kv::View& view, kv::WriteBatch* b) {
+    std::string value;
+    ASSERT_TRUE(view.Get(meta::SuperBlockKey(kFs), &value).ok());
+    meta::SuperBlock super = *meta::DecodeSuperBlock(value);
+    super.encrypted = true;
+    b->Set(meta::SuperBlockKey(kFs), meta::EncodeSuperBlock(super));
+  });
+  ExpectLost("chunk-record");
+}
 TEST_F(FsckTest, ReferenceCount) {
   const meta::ChunkRecord record = LargeRecord();
   Damage([&](const kv::View&, kv::WriteBatch* b) {

@@ -197,6 +197,7 @@ Status TuneForEncryption(data::DataOptions* options) {
             "the file system is encrypted, and keeps no content in the metadata, which are not; leave "
             "--stage-max and --inline-max out"};
   options->inline_max = options->staged_max = 0;
+  options->encrypted = true;
   return {};
 }
 

@@ -98,6 +98,7 @@ Result<std::unique_ptr<Standalone>> Standalone::Open(Disk& disk, const Clock& cl
   format.fs = FsId(1);
   format.name = description.name;
   CURVEFS_TRY(format.uuid, UuidBytes(description.uuid));
+  format.encrypted = !description.wrapped_key.empty();
   format.chunk_size = description.chunk_size;
   format.block_size = description.block_size;
   format.created = clock.Wall();

@@ -92,6 +92,24 @@ TEST_F(DataCacheTest, SmallFilesLiveInTheMetadata) {
   EXPECT_TRUE(Read(0, 10'000) == std::string("hello\0\0\0\0\0world", 15) + Pattern(5000));
 }
 
+TEST_F(DataCacheTest, InlineDataIsRejectedWhenEncrypted) {
+  Start();  // a client without the key
+  ASSERT_TRUE(Write(0, "forged").ok());
+  ASSERT_TRUE(cache_->Flush(kFile, true).ok());
+  cache_.reset();
+  options_.encrypted = true;
+  options_.inline_max = options_.staged_max = 0;
+  Start();
+  const auto read = cache_->Read(kFile, 0, 6, Length(), nullptr);
+  ASSERT_FALSE(read.has_value());
+  EXPECT_EQ(read.error().code(), Code::kCorrupt);
+  EXPECT_EQ(cache_->Compact(kFile, 0).code(), Code::kCorrupt);
+  EXPECT_EQ(objects_.puts(), 0u) << "compaction must not turn it into an authenticated object";
+  ASSERT_TRUE(Write(0, "honest").ok());
+  ASSERT_TRUE(cache_->Flush(kFile, true).ok());
+  EXPECT_EQ(Read(0, 6), "honest");
+}
+
 // Two mounts write different bytes of a small file: what one has read is not what it replaces.
 TEST_F(DataCacheTest, ASmallFileThatOthersWriteTooKeepsWhatTheyWrote) {
   Start();

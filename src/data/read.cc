@@ -86,6 +86,12 @@ Result<BufferSlice> DataCache::Core::ReadPiece(InodeId inode, const meta::ChunkR
                                                bool whole_objects) {
   const size_t n = range.size();
   if (r.is_inline()) {
+    if (options.encrypted) {
+      return Fail(Code::kCorrupt,
+                  "inode " + std::to_string(inode.value) + " has unencrypted data at offset " +
+                      std::to_string(r.offset) +
+                      " in an encrypted file system, so it may be forged; restore the file from a backup");
+    }
     if (r.inline_data.size() != r.len || Crc32c(r.inline_data) != r.inline_crc) {
       return Fail(Code::kCorrupt,
                   "inode " + std::to_string(inode.value) + ": the bytes kept in the metadata for offset " +

@@ -37,4 +37,11 @@ bool IsWellFormed(const ParsedKey& key, std::string_view value) {
   }
 }
 
+Status CheckNoPlaintext(const FsContext& fs, const ChunkRecord& record) {
+  if (!fs.encrypted || !record.is_inline()) return {};
+  return {Code::kInvalid,
+          "file system " + std::to_string(fs.fs.value) +
+              " is encrypted and does not accept inline data; store it in an encrypted object"};
+}
+
 }  // namespace curvefs::meta

@@ -59,6 +59,10 @@ Status WriteOne(meta::Txn& txn, kv::RecordType type, std::string_view key, std::
     txn.Del(key);
   } else if (!meta::IsWellFormed(parsed, value)) {
     return {Code::kInvalid, "a malformed record"};
+  } else if (parsed.kind == meta::KeyKind::kChunk) {
+    CURVEFS_TRY(const meta::ChunkRecord record, meta::DecodeChunk(parsed.inode, parsed.sequence, value));
+    CURVEFS_CHECK_OK(meta::CheckNoPlaintext(txn.fs(), record));
+    txn.Set(key, std::string(value));
   } else if (parsed.kind == meta::KeyKind::kOrphan) {
     txn.PutOrphan(parsed.inode);
   } else if (parsed.kind == meta::KeyKind::kFree) {

@@ -19,7 +19,10 @@ constexpr InodeId kCounted{~uint64_t{0}};                    // UsageTree::Compl
 constexpr Duration kRecountKept = std::chrono::seconds(10);  // for who asked for it, and asks again
 
 meta::FsContext ContextFor(const meta::SuperBlock& super) {
-  return {.fs = super.fs, .hash_seed = super.hash_seed, .chunk_size = super.chunk_size};
+  return {.fs = super.fs,
+          .hash_seed = super.hash_seed,
+          .chunk_size = super.chunk_size,
+          .encrypted = super.encrypted};
 }
 
 }  // namespace

@@ -10,6 +10,7 @@
 #include "meta/ops/content_cut.h"
 #include "meta/ops/privileges.h"
 #include "meta/replacement.h"
+#include "meta/well_formed.h"
 
 namespace curvefs::meta {
 namespace {
@@ -33,7 +34,7 @@ Status CheckRecord(const Txn& txn, const ChunkRecord& r) {
   if (r.is_inline() && (r.inline_data.size() != r.len || r.len > kMaxInlineRecord)) {
     return {Code::kInvalid, "an inline chunk record has the wrong size"};
   }
-  return Status();
+  return CheckNoPlaintext(txn.fs(), r);
 }
 
 // Adds `added` as the newest records of one chunk. Looks at every record there, but decodes only those that

@@ -262,7 +262,8 @@ void Format(Site site, HeldCopyset& held, const proto::FormatCopysetRequest& in,
                          .block_size = layout->block_size,
                          .created = Clock::System().Wall(),
                          .hash_seed = d.hash_seed,
-                         .homes = true};
+                         .homes = true,
+                         .encrypted = in.encrypted()};
   const uint32_t mode = in.root_mode() != 0 ? in.root_mode() : 0755;
   std::vector<PartitionId> partitions;
   for (const uint32_t id : in.partition_id()) partitions.emplace_back(id);
