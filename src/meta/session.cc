@@ -17,6 +17,7 @@ std::string EncodeSession(const Session& s) {
   w.Varint(4, s.last);
   w.Varint(5, s.ahead ? 1 : 0);
   w.Varint(6, s.write_lease.value);
+  w.Fixed64(7, s.principal);
   return out;
 }
 
@@ -30,6 +31,7 @@ Result<Session> DecodeSession(std::string_view value) {
     if (r.field() == 4) s.last = r.number();
     if (r.field() == 5) s.ahead = r.number() != 0;
     if (r.field() == 6) s.write_lease = FsId(static_cast<uint32_t>(r.number()));
+    if (r.field() == 7) s.principal = r.number();
   }
   if (!r.ok()) return Fail(Code::kCorrupt, "malformed session record");
   return s;
@@ -61,7 +63,7 @@ Result<Outcome> DecodeOutcome(std::string_view value) {
   return o;
 }
 
-Result<uint64_t> OpenSession(Txn& txn, std::string_view owner, uint32_t salt) {
+Result<uint64_t> OpenSession(Txn& txn, std::string_view owner, uint64_t salt, uint64_t principal) {
   if (owner.size() > kMaxSessionOwner) return Fail(Code::kInvalid, "the owner's name is too long");
   Session counter;
   std::string value;
@@ -73,8 +75,12 @@ Result<uint64_t> OpenSession(Txn& txn, std::string_view owner, uint32_t salt) {
   }
   ++counter.last;
   txn.Set(SessionKey(0), EncodeSession(counter));
-  const uint64_t id = (uint64_t{salt} << 32) + counter.last;
-  txn.Set(SessionKey(id), EncodeSession({.owner = std::string(owner), .opened = txn.now()}));
+  const uint64_t id = salt + counter.last;
+  s = txn.view().Get(SessionKey(id), &value);  // also finds the counter, which is session 0
+  if (s.ok()) return Fail(Code::kUnavailable, "the new session id is already in use; retry");
+  if (s.code() != Code::kNotFound) return Fail(s);
+  txn.Set(SessionKey(id),
+          EncodeSession({.owner = std::string(owner), .opened = txn.now(), .principal = principal}));
   return id;
 }
 

@@ -25,6 +25,7 @@ struct Session {
   uint64_t last = 0;          // of session 0 only: the last id handed out
   bool ahead = false;         // it may have answers to changes that are not committed
   FsId write_lease;           // of that file system; 0: it has none
+  uint64_t principal = 0;     // identifies the token that opened the session; 0: no token
 };
 std::string EncodeSession(const Session& session);
 Result<Session> DecodeSession(std::string_view value);
@@ -37,9 +38,9 @@ struct Outcome {
 std::string EncodeOutcome(const Outcome& outcome);
 Result<Outcome> DecodeOutcome(std::string_view value);
 
-// A new session, with an id that this copyset has never given out.
-// The id is a counter below `salt`, which makes it hard to guess: whoever knows it speaks for the session.
-Result<uint64_t> OpenSession(Txn& txn, std::string_view owner, uint32_t salt = 0);
+// Creates a session that belongs to `principal` and returns its id, which is a counter plus `salt`. A random
+// salt prevents other holders of the same token from guessing the id.
+Result<uint64_t> OpenSession(Txn& txn, std::string_view owner, uint64_t salt = 0, uint64_t principal = 0);
 // Takes the session and all that is remembered of it away. kFenced: it is not there.
 Status EndSession(Txn& txn, uint64_t session);
 // Raises what the session record knows to be acknowledged. kFenced: the session is not there.

@@ -94,7 +94,10 @@ TEST_F(SessionRecords, OpenAcknowledgeEnd) {
       << "the counter is no session";
   EXPECT_EQ(Do([](Txn& txn) { return Acknowledge(txn, 1, 9); }).code(), Code::kFenced);
   EXPECT_EQ(*Do([](Txn& txn) { return OpenSession(txn, "c"); }), 3u) << "an id is never given twice";
-  EXPECT_EQ(*Do([](Txn& txn) { return OpenSession(txn, "d", 5); }), (uint64_t{5} << 32) + 4);
+  EXPECT_EQ(*Do([](Txn& txn) { return OpenSession(txn, "d", uint64_t{5} << 32); }), (uint64_t{5} << 32) + 4);
+  EXPECT_EQ(Do([](Txn& txn) { return OpenSession(txn, "e", uint64_t{0} - 2); }).error().code(),
+            Code::kUnavailable)
+      << "the id would be 3, which is in use";
   EXPECT_EQ(
       Do([](Txn& txn) { return OpenSession(txn, std::string(kMaxSessionOwner + 1, 'x')); }).error().code(),
       Code::kInvalid);

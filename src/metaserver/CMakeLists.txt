@@ -1,6 +1,6 @@
 # curvefs_metaserver: copysets, and the calls on them. It knows no transport, and the Raft engine as an interface only.
 find_package(absl REQUIRED)
-curvefs_folder(metaserver USES curvefs_raft curvefs_meta curvefs_proto curvefs_object absl::flat_hash_map
+curvefs_folder(metaserver USES curvefs_raft curvefs_net curvefs_meta curvefs_proto curvefs_object absl::flat_hash_map
                absl::flat_hash_set absl::inlined_vector TEST_USES curvefs_test_support
                WITHOUT "(/process/|handlers[a-z_]*_test\\.cc$)")
 
@@ -9,7 +9,7 @@ if(NOT CURVEFS_RAFT)
 endif()
 # Over a real group, so with the engine.
 add_executable(metaserver_calls_test handlers_test.cc handlers_early_test.cc handlers_state_test.cc handlers_transactions_test.cc
-               handlers_confinement_test.cc handlers_usage_test.cc handlers_write_leases_test.cc)
+               handlers_access_test.cc handlers_confinement_test.cc handlers_usage_test.cc handlers_write_leases_test.cc)
 target_include_directories(metaserver_calls_test PRIVATE ${CMAKE_SOURCE_DIR})
 target_link_libraries(metaserver_calls_test PRIVATE curvefs_metaserver curvefs_raft_etcd curvefs_test_support GTest::gtest_main)
 add_test(NAME metaserver_calls COMMAND metaserver_calls_test)

@@ -15,6 +15,7 @@
 #include <type_traits>
 #include <utility>
 
+#include "meta/object_grants.h"
 #include "meta/subtree.h"
 #include "metaserver/confinement.h"
 #include "metaserver/handlers.h"
@@ -27,12 +28,21 @@ namespace curvefs::metaserver {
 // Whether this copyset is meant, and can answer.
 Status CheckHeader(const MetaTarget& target, const proto::RequestHeader& header);
 
+// Returns the first 64 bits of the SHA-256 of the request's token, or 0 if it has no token.
+uint64_t PrincipalOf(const proto::RequestHeader& header);
+
+// Returns kNotPermitted if the request names a session that was opened with another token. Only the leader
+// knows the sessions, so a request that waits for leadership must be checked again when it runs.
+Status CheckSessionOwner(const MetaTarget& target, const proto::RequestHeader& header);
+
 // From here on `target` is the file system that the request is for.
 template <typename Request>
 std::shared_ptr<Request> Decode(MetaTarget& target, std::string_view bytes, const Answer& answer) {
   auto request = std::make_shared<Request>();
   Status s = proto::ParseRequest(bytes, request.get());
   if (s.ok()) s = CheckHeader(target, request->header());
+  target.principal = PrincipalOf(request->header());
+  if (s.ok()) s = CheckSessionOwner(target, request->header());
   if (s.ok() && target.subdir) s = CheckConfinedCall(*request);
   if (!s.ok()) {
     answer(FailureOf(target, s));
@@ -104,6 +114,7 @@ void RunCall(Status (*f)(const meta::Reader&, const Request&, Response*), MetaTa
   if (!request) return;
   target.copyset->Read(target.fs,
                        [f, target, request](const meta::Reader& reader) -> Result<std::string> {
+                         CURVEFS_CHECK_OK(CheckSessionOwner(target, request->header()));
                          CURVEFS_CHECK_OK(CheckReach(target, reader, request.get()));
                          google::protobuf::Arena arena(SmallParts());
                          auto* response = google::protobuf::Arena::CreateMessage<Response>(&arena);
@@ -131,6 +142,7 @@ void AtLeader(Status (*f)(const MetaTarget&, const meta::Reader&, const Request&
   if (!request) return;
   target.copyset->Read(target.fs,
                        [f, target, request](const meta::Reader& reader) -> Result<std::string> {
+                         CURVEFS_CHECK_OK(CheckSessionOwner(target, request->header()));
                          CURVEFS_CHECK_OK(CheckReach(target, reader, request.get()));
                          Response response;
                          const Status s = f(target, reader, *request, &response);
@@ -181,6 +193,7 @@ void RunChange(std::function<Status(meta::Txn&, const Request&, Response*)> f, M
     Response response;
     CURVEFS_CHECK_OK(f(txn, *request, &response));
     if (top) CURVEFS_CHECK_OK(meta::KeepOrphansInside(txn, top));
+    if (top) CURVEFS_CHECK_OK(meta::ConsumeObjectGrants(txn, target.principal));
     return response.SerializeAsString();
   };
   const proto::RequestHeader& header = request->header();
@@ -200,15 +213,18 @@ void RunChange(std::function<Status(meta::Txn&, const Request&, Response*)> f, M
     const Status s = encoded ? NoteMade<Request, Response>(target, *request, *encoded) : encoded.error();
     answer(WithEarly(target, request->header(), s.ok() ? *std::move(encoded) : FailureOf(target, s)));
   };
-  target.copyset->ChangeOnce(target.fs,
-                             {.session = header.session_id(),
-                              .sequence = header.sequence(),
-                              .acknowledged = header.acknowledged(),
-                              .early = header.early() && kMayBeEarly<Request> && locks == Locks::kKept,
-                              .replay = header.replay(),
-                              .at = {header.evaluated_ns()},
-                              .withdraw = header.withdraw()},
-                             std::move(evaluate), std::move(deliver), locks);
+  // A client goes on using its object ids after a failover, so their grant must be committed first.
+  const bool grants = std::is_same_v<Request, proto::NewChunksRequest> && target.subdir != nullptr;
+  target.copyset->ChangeOnce(
+      target.fs,
+      {.session = header.session_id(),
+       .sequence = header.sequence(),
+       .acknowledged = header.acknowledged(),
+       .early = header.early() && kMayBeEarly<Request> && locks == Locks::kKept && !grants,
+       .replay = header.replay(),
+       .at = {header.evaluated_ns()},
+       .withdraw = header.withdraw()},
+      std::move(evaluate), std::move(deliver), locks);
 }
 
 template <typename Request, typename Response>

@@ -4,6 +4,7 @@
 #include <array>
 #include <utility>
 
+#include "base/bytes.h"
 #include "metaserver/handler_call.h"
 #include "metaserver/handlers_freed.h"
 #include "metaserver/handlers_inodes.h"
@@ -15,6 +16,7 @@
 #include "metaserver/handlers_transactions.h"
 #include "metaserver/handlers_usage.h"
 #include "metaserver/handlers_write_leases.h"
+#include "net/token.h"
 #include "proto/meta_methods.h"
 
 namespace curvefs::metaserver {
@@ -50,7 +52,7 @@ constexpr auto kMethods = std::to_array<MetaMethod>({
     {to_underlying(MetaCall::kZeroRange), "ZeroRange", true, &Run<&calls::ZeroRange>},
     {to_underlying(MetaCall::kAllocate), "Allocate", true, &Run<&calls::Allocate>},
     {to_underlying(MetaCall::kCloneRange), "CloneRange", true, &Run<&calls::CloneRange>},
-    {to_underlying(MetaCall::kNewChunks), "NewChunks", true, &Run<&calls::NewChunks>},
+    {to_underlying(MetaCall::kNewChunks), "NewChunks", true, &calls::NewChunks},
     {to_underlying(MetaCall::kGetUsage), "GetUsage", false, &Run<&calls::GetUsage>},
     {to_underlying(MetaCall::kOpenSession), "OpenSession", true, &calls::OpenSession},
     {to_underlying(MetaCall::kRenewSession), "RenewSession", true, &calls::RenewSession},
@@ -112,6 +114,16 @@ std::string FailureOf(const MetaTarget& target, const Status& status) {
   target.group->Stir();
   const raft::ReplicaId leader = target.group->status().leader;
   return EncodeFailure(status, leader.value, leader ? target.address_of(leader) : std::string());
+}
+
+uint64_t PrincipalOf(const proto::RequestHeader& header) {
+  return header.token().empty() ? 0 : GetBe(net::TokenHash(header.token()).data(), 8);
+}
+
+Status CheckSessionOwner(const MetaTarget& target, const proto::RequestHeader& header) {
+  if (!target.copyset->SessionBelongsToOther(header.session_id(), target.principal)) return {};
+  return {Code::kNotPermitted, "session " + std::to_string(header.session_id()) +
+                                   " was opened with another token; open a session with this token"};
 }
 
 Status CheckHeader(const MetaTarget& target, const proto::RequestHeader& header) {

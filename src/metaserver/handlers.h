@@ -34,6 +34,9 @@ struct MetaTarget {
   std::shared_ptr<const std::string> subdir;
   bool read_only = false;            // the token is
   std::shared_ptr<ClientLink> link;  // of the client that asks; null: it cannot be told anything later
+  // Identifies the token of the request; 0: it has none. Sessions, pins and object grants belong to a
+  // principal. Set when the request is decoded.
+  uint64_t principal = 0;
 };
 
 // Called exactly once, perhaps before the call returns, with an encoded response.

@@ -59,9 +59,16 @@ void ListFreed(const MetaTarget& target, std::string_view bytes, Answer answer) 
 }
 
 void DropFreed(const MetaTarget& target, std::string_view bytes, Answer answer) {
-  auto drop = [](meta::Txn& txn, const proto::DropFreedRequest& in, proto::DropFreedResponse*) -> Status {
+  auto drop = [target](meta::Txn& txn, const proto::DropFreedRequest& in,
+                       proto::DropFreedResponse*) -> Status {
     if (in.object_size() > static_cast<int>(kFreedListed))
       return {Code::kTooBig, "too many objects in one request"};
+    // The list covers the whole file system. A subtree token must not remove entries that another session
+    // is still deleting.
+    const uint64_t session = in.header().session_id();
+    if (target.subdir &&
+        (session == 0 || !target.copyset->HasTurn(session, txn.fs().fs, ReplicatedCopyset::Chore::kDelete)))
+      return {Code::kBusy, "the freed objects are not assigned to this session; call ListFreed again"};
     for (const proto::FreedObject& object : in.object())
       txn.Del(
           meta::FreeKey(txn.fs().fs, PartitionOf(InodeId(object.inode_id())), ChunkId(object.chunk_id())));

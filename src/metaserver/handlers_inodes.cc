@@ -28,6 +28,13 @@ Result<std::vector<meta::ChunkRecord>> Chunks(
   if (in.size() > kMaxChunks) return Fail(Code::kTooBig, "too many chunk records in one request");
   CURVEFS_TRY(auto records, FromWire(file, in));
   for (meta::ChunkRecord& record : records) {
+    // The reference count is stored in the partition that the object's name refers to. Confinement replaces
+    // the id of an unreachable file with 0.
+    if (file && record.in_object() && PartitionOf(record.object_inode) != PartitionOf(file)) {
+      return Fail(Code::kInvalid, "object id " + std::to_string(record.chunk_id.value) +
+                                      " is named after an inode outside the partition of inode " +
+                                      std::to_string(file.value));
+    }
     if (!record.is_inline()) continue;
     const uint32_t crc = Crc32c(record.inline_data);
     if (record.inline_crc != 0 && record.inline_crc != crc)
@@ -231,12 +238,17 @@ Status CloneRange(Txn& txn, const proto::CloneRangeRequest& in, proto::CloneRang
   return {};
 }
 
-Status NewChunks(Txn& txn, const proto::NewChunksRequest& in, proto::NewChunksResponse* out) {
-  if (in.count() == 0 || in.count() > kMaxNewChunks)
-    return {Code::kInvalid, "NewChunks hands out 1 to " + std::to_string(kMaxNewChunks) + " ids"};
-  CURVEFS_TRY(const ChunkId first, txn.NewChunks(PartitionId(in.header().partition_id()), in.count()));
-  out->set_chunk_id(first.value);
-  return {};
+void NewChunks(const MetaTarget& target, std::string_view bytes, Answer answer) {
+  auto allocate = [target](Txn& txn, const proto::NewChunksRequest& in,
+                           proto::NewChunksResponse* out) -> Status {
+    if (in.count() == 0 || in.count() > kMaxNewChunks)
+      return {Code::kInvalid, "NewChunks hands out 1 to " + std::to_string(kMaxNewChunks) + " ids"};
+    CURVEFS_TRY(const ChunkId first, txn.NewChunks(PartitionId(in.header().partition_id()), in.count()));
+    out->set_chunk_id(first.value);
+    if (!target.subdir) return {};  // the caller can reach every object of the file system
+    return meta::GrantObjectIds(txn, PrincipalOf(in.header()), first, in.count(), target.copyset->now());
+  };
+  RunChange<proto::NewChunksRequest, proto::NewChunksResponse>(allocate, target, bytes, std::move(answer));
 }
 
 Status GetUsage(const Reader& reader, const proto::GetUsageRequest& in, proto::GetUsageResponse* out) {

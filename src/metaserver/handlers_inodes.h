@@ -26,7 +26,7 @@ Status ReplaceChunks(Txn&, const proto::ReplaceChunksRequest&, proto::ReplaceChu
 Status ZeroRange(Txn&, const proto::ZeroRangeRequest&, proto::ZeroRangeResponse*);
 Status Allocate(Txn&, const proto::AllocateRequest&, proto::AllocateResponse*);
 Status CloneRange(Txn&, const proto::CloneRangeRequest&, proto::CloneRangeResponse*);
-Status NewChunks(Txn&, const proto::NewChunksRequest&, proto::NewChunksResponse*);
+void NewChunks(const MetaTarget& target, std::string_view request, Answer answer);
 Status GetUsage(const Reader&, const proto::GetUsageRequest&, proto::GetUsageResponse*);
 
 }  // namespace curvefs::metaserver::calls

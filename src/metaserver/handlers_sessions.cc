@@ -76,7 +76,7 @@ void OpenSession(const MetaTarget& at, std::string_view bytes, Answer answer) {
   MetaTarget target = at;
   auto request = Decode<proto::OpenSessionRequest>(target, bytes, answer);
   if (!request) return;
-  target.copyset->OpenSession(request->owner(), target.link ? target.link->machine() : "",
+  target.copyset->OpenSession(request->owner(), target.link ? target.link->machine() : "", target.principal,
                               [target, answer = std::move(answer)](Result<uint64_t> session) {
                                 if (!session) return answer(FailureOf(target, session.error()));
                                 proto::OpenSessionResponse response;

@@ -6,6 +6,10 @@
 namespace curvefs::metaserver::calls {
 namespace {
 
+PinOwner OwnerOf(const MetaTarget& target) {
+  return {.fs = target.fs, .principal = target.principal};
+}
+
 Status Gone() {
   return {
       Code::kNotFound,
@@ -16,13 +20,13 @@ Status Gone() {
 // By way of a read, so that nobody else has led since the pin was made.
 Status Resuming(const MetaTarget& target, const meta::Reader&, const proto::ResumeChangesRequest& in,
                 proto::ResumeChangesResponse*) {
-  Status s = target.copyset->pins().Resume(in.pin(), target.fs);
+  Status s = target.copyset->pins().Resume(in.pin(), OwnerOf(target));
   return s.code() == Code::kNotFound ? Gone() : s;
 }
 
 Status Reading(const MetaTarget& target, const meta::Reader&, const proto::ReadStateRequest& in,
                proto::ReadStateResponse* out) {
-  const kv::View* state = target.copyset->Pinned(in.pin(), target.fs);
+  const kv::View* state = target.copyset->Pinned(in.pin(), OwnerOf(target));
   if (state == nullptr) return Gone();
   const PartitionId partition(in.header().partition_id());
   const std::string prefix = meta::KindPrefix(target.fs, partition, {}).substr(0, meta::kKeyHeader - 1);
@@ -46,7 +50,7 @@ Status Reading(const MetaTarget& target, const meta::Reader&, const proto::ReadS
 
 Status Unpinning(const MetaTarget& target, const meta::Reader&, const proto::UnpinStateRequest& in,
                  proto::UnpinStateResponse*) {
-  target.copyset->pins().Drop(in.pin(), target.fs);
+  target.copyset->pins().Drop(in.pin(), OwnerOf(target));
   return {};
 }
 
@@ -57,7 +61,7 @@ void PinState(const MetaTarget& at, std::string_view bytes, Answer answer) {
   auto request = Decode<proto::PinStateRequest>(target, bytes, answer);
   if (!request) return;
   target.copyset->PinState(
-      target.fs, std::chrono::milliseconds(request->hold_ms()),
+      OwnerOf(target), std::chrono::milliseconds(request->hold_ms()),
       [target, answer = std::move(answer)](const Result<uint64_t>& pin) {
         if (!pin) return answer(FailureOf(target, pin.error()));
         proto::PinStateResponse response;

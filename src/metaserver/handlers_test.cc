@@ -477,7 +477,7 @@ TEST_F(OpenFilesTest, OneMachineDoesNotGetAllSessions) {
   for (size_t i = 0; i < kMaxMachineSessions; ++i) ASSERT_NE(OpenSession(), 0u);
   EXPECT_EQ(OpenSession(), 0u);
   std::optional<Result<uint64_t>> other;
-  copyset->OpenSession("", "another", [&](Result<uint64_t> session) { other = std::move(session); });
+  copyset->OpenSession("", "another", 0, [&](Result<uint64_t> session) { other = std::move(session); });
   Make(1, "commits");
   EXPECT_TRUE(other && other->has_value());
 }

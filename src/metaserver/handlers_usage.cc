@@ -62,6 +62,9 @@ Status Limits(const MetaTarget& target, const meta::Reader& reader, const proto:
 
 Status Checked(const MetaTarget& target, const meta::Reader& reader, const proto::CheckUsageRequest& in,
                proto::CheckUsageResponse* out) {
+  if (in.repair() && target.read_only)
+    return {Code::kNotPermitted,
+            "cannot repair usage counters with a read-only token; use a read-write token"};
   CURVEFS_TRY(const auto wrong, target.copyset->CheckUsage(reader.fs().fs, in.repair()));
   for (const InodeId dir : wrong) out->add_wrong_inode_id(dir.value);
   return {};

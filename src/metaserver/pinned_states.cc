@@ -24,13 +24,14 @@ void PinnedStates::Clear() {
   Release();
 }
 
-Result<uint64_t> PinnedStates::Hold(FsId fs, Duration time, SteadyTime now) {
+Result<uint64_t> PinnedStates::Hold(PinOwner owner, Duration time, SteadyTime now, uint64_t salt) {
   if (pins_.size() >= kMaxPins)
     return Fail(Code::kBusy, "the state is being read by " + std::to_string(kMaxPins) +
                                  " others; try again when some have ended");
   if (!holding_) held_since_ = now;
-  const uint64_t id = next_++;
-  pins_[id] = {.fs = fs,
+  uint64_t id = 0;
+  while (id == 0 || pins_.contains(id)) id = salt + next_++;
+  pins_[id] = {.owner = owner,
                .holds = true,
                .hold_until = std::min(now + time, held_since_ + kLongestHold),
                .idle_until = now + kIdle,
@@ -44,28 +45,28 @@ void PinnedStates::Take(uint64_t id) {
     pin->second.before = std::make_unique<kv::Overlay>(state_);
 }
 
-PinnedStates::Pin* PinnedStates::Of(uint64_t id, FsId fs) {
+PinnedStates::Pin* PinnedStates::Of(uint64_t id, PinOwner owner) {
   auto pin = pins_.find(id);
-  return pin == pins_.end() || pin->second.fs != fs ? nullptr : &pin->second;
+  return pin == pins_.end() || pin->second.owner != owner ? nullptr : &pin->second;
 }
 
-Status PinnedStates::Resume(uint64_t id, FsId fs) {
-  Pin* pin = Of(id, fs);
+Status PinnedStates::Resume(uint64_t id, PinOwner owner) {
+  Pin* pin = Of(id, owner);
   if (pin == nullptr) return Code::kNotFound;
   if (!std::exchange(pin->holds, false)) return Code::kStale;
   Release();
   return {};
 }
 
-const kv::View* PinnedStates::Find(uint64_t id, FsId fs, SteadyTime now) {
-  Pin* pin = Of(id, fs);
+const kv::View* PinnedStates::Find(uint64_t id, PinOwner owner, SteadyTime now) {
+  Pin* pin = Of(id, owner);
   if (pin == nullptr) return nullptr;
   pin->idle_until = now + kIdle;
   return pin->before.get();
 }
 
-void PinnedStates::Drop(uint64_t id, FsId fs) {
-  if (Of(id, fs) == nullptr) return;
+void PinnedStates::Drop(uint64_t id, PinOwner owner) {
+  if (Of(id, owner) == nullptr) return;
   pins_.erase(id);
   Release();
 }
@@ -98,7 +99,7 @@ void PinnedStates::Keep(Pin* pin, std::string_view key) const {
 void PinnedStates::Before(std::string_view encoded) {
   for (auto& [id, pin] : pins_) {
     kv::WriteBatch::ForEachTrusted(encoded, [&](kv::RecordType, std::string_view key, std::string_view) {
-      if (pin.before && key.size() >= meta::kKeyHeader && GetBe(key.data(), 4) == pin.fs.value)
+      if (pin.before && key.size() >= meta::kKeyHeader && GetBe(key.data(), 4) == pin.owner.fs.value)
         Keep(&pin, key);
     });
   }

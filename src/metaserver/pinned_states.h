@@ -1,7 +1,7 @@
 // PinnedStates: the state of a copyset as it was at some moments, while it goes on changing; for who reads
 // all of a file system in pieces (docs/adr/0016-checks-of-a-cluster.md).
 //
-//   pin = pins.Hold(fs, …)     changes of clients wait from here on (WhenResumed)
+//   pin = pins.Hold(owner, …)  changes of clients wait from here on (WhenResumed)
 //   pins.Take(pin)             what is in the state now is what is read later
 //   pins.Resume(pin)           they go on, if nobody else holds them
 //   pins.Find(pin, …)          to read
@@ -28,6 +28,13 @@
 
 namespace curvefs::metaserver {
 
+// Only its owner can read, resume or drop a pin. To any other caller the pin does not exist.
+struct PinOwner {
+  FsId fs;
+  uint64_t principal = 0;  // identifies the caller's token (MetaTarget::principal)
+  friend bool operator==(const PinOwner&, const PinOwner&) = default;
+};
+
 class PinnedStates {
  public:
   static constexpr Duration kLongestHold = std::chrono::seconds(5);
@@ -45,13 +52,14 @@ class PinnedStates {
   void Clear();
 
   // kBusy: there are kMaxPins. Changes wait for kLongestHold at most, whoever holds them.
-  Result<uint64_t> Hold(FsId fs, Duration time, SteadyTime now);
+  // The id of the pin is a counter plus `salt`.
+  Result<uint64_t> Hold(PinOwner owner, Duration time, SteadyTime now, uint64_t salt = 0);
   void Take(uint64_t pin);
   // kStale: changes have not waited all the time. kNotFound: there is no such pin.
-  Status Resume(uint64_t pin, FsId fs);
+  Status Resume(uint64_t pin, PinOwner owner);
   // Null: there is no such pin (any more).
-  const kv::View* Find(uint64_t pin, FsId fs, SteadyTime now);
-  void Drop(uint64_t pin, FsId fs);
+  const kv::View* Find(uint64_t pin, PinOwner owner, SteadyTime now);
+  void Drop(uint64_t pin, PinOwner owner);
 
   // Whether changes of clients wait. Each looks here before it is evaluated, also for another time.
   bool holding() const { return holding_; }
@@ -68,14 +76,14 @@ class PinnedStates {
 
  private:
   struct Pin {
-    FsId fs;
+    PinOwner owner;
     bool holds = false;
     SteadyTime hold_until{}, idle_until{};
     std::unique_ptr<kv::Overlay> before;         // null: not taken yet, or too large
     std::set<std::string, std::less<>> changed;  // the keys in it
     size_t kept = 0;                             // bytes
   };
-  Pin* Of(uint64_t pin, FsId fs);
+  Pin* Of(uint64_t pin, PinOwner owner);
   void Keep(Pin* pin, std::string_view key) const;
   void Release();
 

@@ -62,88 +62,94 @@ TEST_F(PinnedStatesTest, AreAsTheStateWas) {
     }
     Apply(batch);
     if (i % 500 != 0) continue;
-    const uint64_t pin = *pins_.Hold(kFs, kSecond, kNow);
+    const uint64_t pin = *pins_.Hold({kFs}, kSecond, kNow);
     pins_.Take(pin);
     expected[pin] = All(*store_);
   }
   ASSERT_EQ(expected.size(), 10u);
   for (const auto& [pin, pairs] : expected) {
-    ASSERT_NE(pins_.Find(pin, kFs, kNow), nullptr);
-    EXPECT_EQ(All(*pins_.Find(pin, kFs, kNow)), pairs);
-    pins_.Drop(pin, kFs);
-    EXPECT_EQ(pins_.Find(pin, kFs, kNow), nullptr);
+    ASSERT_NE(pins_.Find(pin, {kFs}, kNow), nullptr);
+    EXPECT_EQ(All(*pins_.Find(pin, {kFs}, kNow)), pairs);
+    pins_.Drop(pin, {kFs});
+    EXPECT_EQ(pins_.Find(pin, {kFs}, kNow), nullptr);
   }
 }
 
 TEST_F(PinnedStatesTest, AreOfOneFileSystem) {
   Set(1, "before");
   Set(1, "before", kOther);
-  const uint64_t pin = *pins_.Hold(kFs, kSecond, kNow);
-  EXPECT_EQ(pins_.Find(pin, kFs, kNow), nullptr) << "it is not taken yet";
+  const uint64_t pin = *pins_.Hold({kFs}, kSecond, kNow);
+  EXPECT_EQ(pins_.Find(pin, {kFs}, kNow), nullptr) << "it is not taken yet";
   pins_.Take(pin);
   Set(1, "after");
   Set(1, "after", kOther);
-  const kv::View* view = pins_.Find(pin, kFs, kNow);
+  const kv::View* view = pins_.Find(pin, {kFs}, kNow);
   ASSERT_NE(view, nullptr);
   EXPECT_EQ(All(*view).begin()->second, "before");
   EXPECT_EQ(All(*view, kOther).begin()->second, "after") << "what nobody asked for is not kept";
-  EXPECT_EQ(pins_.Find(pin, kOther, kNow), nullptr) << "nor may who has the one read the other";
-  EXPECT_EQ(pins_.Resume(pin, kOther).code(), Code::kNotFound);
-  pins_.Drop(pin, kOther);
-  EXPECT_NE(pins_.Find(pin, kFs, kNow), nullptr);
+  EXPECT_EQ(pins_.Find(pin, {kOther}, kNow), nullptr) << "nor may who has the one read the other";
+  EXPECT_EQ(pins_.Resume(pin, {kOther}).code(), Code::kNotFound);
+  pins_.Drop(pin, {kOther});
+  EXPECT_NE(pins_.Find(pin, {kFs}, kNow), nullptr);
 }
 
 TEST_F(PinnedStatesTest, ChangesWaitForAllWhoHoldThem) {
   int done = 0;
-  const uint64_t one = *pins_.Hold(kFs, kSecond, kNow), two = *pins_.Hold(kFs, 2 * kSecond, kNow);
+  const uint64_t one = *pins_.Hold({kFs}, kSecond, kNow), two = *pins_.Hold({kFs}, 2 * kSecond, kNow);
   ASSERT_TRUE(pins_.holding());
   pins_.WhenResumed([&] { ++done; });
   pins_.WhenResumed([&] { ++done; });
-  EXPECT_TRUE(pins_.Resume(one, kFs).ok());
+  EXPECT_TRUE(pins_.Resume(one, {kFs}).ok());
   EXPECT_EQ(done, 0);
-  EXPECT_EQ(pins_.Resume(one, kFs).code(), Code::kStale) << "they need not have waited since";
+  EXPECT_EQ(pins_.Resume(one, {kFs}).code(), Code::kStale) << "they need not have waited since";
   pins_.Tick(kNow + 2 * kSecond);
   EXPECT_EQ(done, 2) << "who does not come back holds up nobody";
   EXPECT_FALSE(pins_.holding());
-  EXPECT_EQ(pins_.Resume(two, kFs).code(), Code::kStale);
-  (void)pins_.Hold(kFs, std::chrono::hours(1), kNow);
+  EXPECT_EQ(pins_.Resume(two, {kFs}).code(), Code::kStale);
+  (void)pins_.Hold({kFs}, std::chrono::hours(1), kNow);
   pins_.WhenResumed([&] { ++done; });
   pins_.Tick(kNow + PinnedStates::kLongestHold);
   EXPECT_EQ(done, 3);
-  (void)pins_.Hold(kFs, kSecond, kNow);
+  (void)pins_.Hold({kFs}, kSecond, kNow);
   pins_.WhenResumed([&] { ++done; });
   pins_.Clear();
   EXPECT_EQ(done, 4);
 }
 
 TEST_F(PinnedStatesTest, GoWhenNobodyReadsOrTooMuchChanges) {
-  const uint64_t idle = *pins_.Hold(kFs, kSecond, kNow), large = *pins_.Hold(kFs, kSecond, kNow);
+  const uint64_t idle = *pins_.Hold({kFs}, kSecond, kNow), large = *pins_.Hold({kFs}, kSecond, kNow);
   pins_.Take(idle);
   pins_.Take(large);
   const SteadyTime later = kNow + PinnedStates::kIdle - kSecond;
-  ASSERT_NE(pins_.Find(large, kFs, later), nullptr);
+  ASSERT_NE(pins_.Find(large, {kFs}, later), nullptr);
   pins_.Tick(kNow + PinnedStates::kIdle);
-  EXPECT_EQ(pins_.Find(idle, kFs, later), nullptr);
-  ASSERT_NE(pins_.Find(large, kFs, later), nullptr);
+  EXPECT_EQ(pins_.Find(idle, {kFs}, later), nullptr);
+  ASSERT_NE(pins_.Find(large, {kFs}, later), nullptr);
   for (uint64_t i = 0; i < kMaxKept / kValue; ++i) Set(i, std::string(kValue, 'x'));
-  ASSERT_NE(pins_.Find(large, kFs, later), nullptr) << "hardly anything is kept of what was not there";
-  const uint64_t full = *pins_.Hold(kFs, kSecond, later);
+  ASSERT_NE(pins_.Find(large, {kFs}, later), nullptr) << "hardly anything is kept of what was not there";
+  const uint64_t full = *pins_.Hold({kFs}, kSecond, later);
   pins_.Take(full);
   for (uint64_t i = 0; i < kMaxKept / kValue; ++i) Set(i, "");
-  EXPECT_EQ(pins_.Find(full, kFs, later), nullptr);
-  EXPECT_NE(pins_.Find(large, kFs, later), nullptr);
+  EXPECT_EQ(pins_.Find(full, {kFs}, later), nullptr);
+  EXPECT_NE(pins_.Find(large, {kFs}, later), nullptr);
 }
 
 TEST_F(PinnedStatesTest, AreFewAndNobodyIsHeldUpForLong) {
   for (size_t i = 0; i < PinnedStates::kMaxPins; ++i) {
     const SteadyTime now = kNow + static_cast<int64_t>(i) * kSecond / 4;
-    const auto pin = pins_.Hold(kFs, PinnedStates::kLongestHold, now);
+    const auto pin = pins_.Hold({kFs}, PinnedStates::kLongestHold, now);
     ASSERT_TRUE(pin);
     pins_.Take(*pin);
   }
-  EXPECT_EQ(pins_.Hold(kFs, kSecond, kNow).error().code(), Code::kBusy);
+  EXPECT_EQ(pins_.Hold({kFs}, kSecond, kNow).error().code(), Code::kBusy);
   pins_.Tick(kNow + PinnedStates::kLongestHold);
   EXPECT_FALSE(pins_.holding()) << "one after the other they may not hold for longer";
+}
+
+TEST_F(PinnedStatesTest, IdsAreSaltedNonzeroAndUnique) {
+  EXPECT_EQ(*pins_.Hold({kFs}, kSecond, kNow, 1000), 1001u);
+  EXPECT_EQ(*pins_.Hold({kFs}, kSecond, kNow, 999), 1002u);
+  EXPECT_EQ(*pins_.Hold({kFs}, kSecond, kNow, uint64_t{0} - 4), 1u);
 }
 
 }  // namespace

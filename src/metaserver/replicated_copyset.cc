@@ -92,18 +92,18 @@ void ReplicatedCopyset::WhenSettled(std::function<void(const Status&)> done) {
   Await(*proposals_.rbegin(), std::move(done));
 }
 
-void ReplicatedCopyset::PinState(FsId fs, Duration hold, std::function<void(Result<uint64_t>)> done) {
+void ReplicatedCopyset::PinState(PinOwner owner, Duration hold, std::function<void(Result<uint64_t>)> done) {
   if (!group_->leads()) return done(Fail(Code::kNotLeader));
   if (!Settled()) return done(Fail(Unsettled()));
-  if (Status s = PassWriteLease(fs, 0, Locks::kKept); !s.ok()) return done(Fail(s));
-  const auto held = pins_.Hold(fs, hold, clock_.Steady());
+  if (Status s = PassWriteLease(owner.fs, 0, Locks::kKept); !s.ok()) return done(Fail(s));
+  const auto held = pins_.Hold(owner, hold, clock_.Steady(), options_.handle_salt());
   if (!held) return done(held);
-  WhenSettled([this, pin = *held, fs, done = std::move(done)](const Status& s) {
+  WhenSettled([this, pin = *held, owner, done = std::move(done)](const Status& s) {
     if (s.ok()) {
       pins_.Take(pin);
       return done(pin);
     }
-    pins_.Drop(pin, fs);
+    pins_.Drop(pin, owner);
     done(Fail(s));
   });
 }

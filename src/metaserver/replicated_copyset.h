@@ -69,9 +69,10 @@ class Background {
 
 struct ReplicatedOptions {
   MetaEngine engine = MetaEngine::kMemory;
-  kv::RocksOptions rocks;                                     // of that engine
-  Duration session_timeout = std::chrono::seconds(30);        // a client not heard of for so long is fenced
-  std::function<uint32_t()> session_salt = [] { return 0; };  // meta::OpenSession; random but in simulations
+  kv::RocksOptions rocks;                               // of that engine
+  Duration session_timeout = std::chrono::seconds(30);  // a client not heard of for so long is fenced
+  // Added to the ids of sessions and pins so that they cannot be guessed. Random except in simulations.
+  std::function<uint64_t()> handle_salt = [] { return uint64_t{0}; };
   // Rules that tests break on purpose (early_answers.h): a new leader does not wait for what clients send
   // again; reads do not wait for what was answered early.
   enum class Canary { kNone, kNoReclaim, kReadCommitted };
@@ -224,8 +225,13 @@ class ReplicatedCopyset final : public raft::StateMachine {
   // `owner` says whose it is, for people; at most kMaxSessionOwner bytes. kUnavailable: there are
   // kMaxSessions.
   // `machine`: where the request comes from; all for which that is not known count as one.
-  void OpenSession(const std::string& owner, const std::string& machine,
+  // `principal` identifies the caller's token (MetaTarget::principal).
+  void OpenSession(const std::string& owner, const std::string& machine, uint64_t principal,
                    std::function<void(Result<uint64_t>)> done);
+  // Returns true if this replica leads and the session was opened by a principal other than `principal`.
+  bool SessionBelongsToOther(uint64_t session, uint64_t principal) const {
+    return sessions_.BelongsToOther(session, principal);
+  }
   // Nothing more happens under the session, also not what is on its way. Ok if there is no such session.
   void EndSession(uint64_t session, std::function<void(Status)> done);
   // The client lives, and has all answers below `acknowledged`. False: this leader knows no such session.
@@ -342,9 +348,9 @@ class ReplicatedCopyset final : public raft::StateMachine {
 
   // Changes of clients wait from now on, for `hold` at most; `done` gets the pin once everything that was
   // done before is in the state that it is of.
-  void PinState(FsId fs, Duration hold, std::function<void(Result<uint64_t>)> done);
+  void PinState(PinOwner owner, Duration hold, std::function<void(Result<uint64_t>)> done);
   PinnedStates& pins() { return pins_; }
-  const kv::View* Pinned(uint64_t pin, FsId fs) { return pins_.Find(pin, fs, clock_.Steady()); }
+  const kv::View* Pinned(uint64_t pin, PinOwner owner) { return pins_.Find(pin, owner, clock_.Steady()); }
 
   // ---- File systems and space (replicated_space.cc)
 

@@ -169,7 +169,7 @@ void ReplicatedCopyset::EvaluateOnce(FsId fs, const RequestId& id, const Evaluat
 
 // ---- Sessions
 
-void ReplicatedCopyset::OpenSession(const std::string& owner, const std::string& machine,
+void ReplicatedCopyset::OpenSession(const std::string& owner, const std::string& machine, uint64_t principal,
                                     std::function<void(Result<uint64_t>)> done) {
   if (!group_->leads()) return done(Fail(Code::kNotLeader));
   if (sessions_.size() + opening_ >= kMaxSessions) {
@@ -180,10 +180,11 @@ void ReplicatedCopyset::OpenSession(const std::string& owner, const std::string&
         Fail(Code::kUnavailable, "that machine has " + std::to_string(kMaxMachineSessions) + " sessions"));
   ++opening_;
   Change(
-      fs_.fs, [&](meta::Txn& txn) { return meta::OpenSession(txn, owner, options_.session_salt()); },
-      [this, owner, machine, done = std::move(done)](Result<uint64_t> session) {
+      fs_.fs,
+      [&](meta::Txn& txn) { return meta::OpenSession(txn, owner, options_.handle_salt(), principal); },
+      [this, owner, machine, principal, done = std::move(done)](Result<uint64_t> session) {
         --opening_;
-        if (session) sessions_.Opened(*session, owner, clock_.Steady(), machine);
+        if (session) sessions_.Opened(*session, owner, clock_.Steady(), machine, principal);
         done(std::move(session));
       },
       Locks::kNone);

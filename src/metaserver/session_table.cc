@@ -31,6 +31,7 @@ Status SessionTable::Load(const kv::View& state, SteadyTime now) {
     CURVEFS_TRY(meta::Session session, meta::DecodeSession(value));
     Entry& entry = sessions_[key.session];
     entry.owner = session.owner;
+    entry.principal = session.principal;
     entry.acknowledged = session.acknowledged;
     entry.ahead = session.ahead;
     entry.write_lease = session.write_lease;
@@ -129,11 +130,18 @@ std::vector<SessionTable::Done> SessionTable::Failed(const RequestId& id) {
 
 // ---- Sessions
 
-void SessionTable::Opened(uint64_t session, std::string owner, SteadyTime now, std::string machine) {
+void SessionTable::Opened(uint64_t session, std::string owner, SteadyTime now, std::string machine,
+                          uint64_t principal) {
   Entry& entry = sessions_[session];
+  entry.principal = principal;
   entry.machine = std::move(machine);
   entry.owner = std::move(owner);
   entry.heard = now;
+}
+
+bool SessionTable::BelongsToOther(uint64_t session, uint64_t principal) const {
+  const auto found = sessions_.find(session);
+  return found != sessions_.end() && found->second.principal != principal;
 }
 
 size_t SessionTable::OpenedFor(const std::string& machine) const {

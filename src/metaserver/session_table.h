@@ -70,7 +70,10 @@ class SessionTable {
   std::vector<Done> Committed(const RequestId& id, uint64_t acknowledged);
   std::vector<Done> Failed(const RequestId& id);
 
-  void Opened(uint64_t session, std::string owner, SteadyTime now, std::string machine = {});
+  void Opened(uint64_t session, std::string owner, SteadyTime now, std::string machine = {},
+              uint64_t principal = 0);
+  // Returns true if the session exists and was opened by a principal other than `principal`.
+  bool BelongsToOther(uint64_t session, uint64_t principal) const;
   size_t OpenedFor(const std::string& machine) const;  // and not ended
   // From now on no request of the session is admitted; again if `ending` is false.
   void SetEnding(uint64_t session, bool ending);
@@ -119,6 +122,7 @@ class SessionTable {
   };
   struct Entry {
     std::string owner;
+    uint64_t principal = 0;              // see meta::Session
     std::optional<std::string> machine;  // not known of those of Load
     uint64_t acknowledged = 0;           // the client said so
     uint64_t dropping = 0;               // outcomes below it go with what is proposed

@@ -189,12 +189,13 @@ void SessionClient::Open() {
   size_t machine;
   const uint64_t attempt = ++attempts_;
   if (auto* copyset = Replica(&machine)) {
-    copyset->OpenSession("client " + std::to_string(number_), "", [this, attempt](Result<uint64_t> session) {
-      if (!session || attempt != attempts_ || session_ != 0) return;
-      session_ = *session;
-      request_ = {};
-      world_.At(1, [this] { Next(); });
-    });
+    copyset->OpenSession("client " + std::to_string(number_), "", 0,
+                         [this, attempt](Result<uint64_t> session) {
+                           if (!session || attempt != attempts_ || session_ != 0) return;
+                           session_ = *session;
+                           request_ = {};
+                           world_.At(1, [this] { Next(); });
+                         });
     world_.Pump(machine);
   }
   world_.At(500 * kMillisecond, [this, attempt] {

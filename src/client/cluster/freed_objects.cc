@@ -81,9 +81,9 @@ Result<size_t> FreedObjects::DeleteSome(CopysetClient& copyset) {
     proto::DropFreedRequest drop;
     drop.mutable_object()->Assign(freed.begin() + static_cast<std::ptrdiff_t>(at),
                                   freed.begin() + static_cast<std::ptrdiff_t>(end));
-    CURVEFS_TRY(const auto dropped,
-                copyset.Change<proto::DropFreedResponse>(MetaCall::kDropFreed, std::move(drop)));
-    (void)dropped;
+    const auto dropped = copyset.Change<proto::DropFreedResponse>(MetaCall::kDropFreed, std::move(drop));
+    if (!dropped && dropped.error().code() == Code::kBusy) return at;  // another mount has taken over
+    if (!dropped) return Fail(dropped.error());
   }
   return names.size();
 }

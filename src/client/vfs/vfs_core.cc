@@ -108,6 +108,7 @@ Result<std::vector<MetaChunkIndex::Appended>> MetaChunkIndex::Append(std::vector
   }
   if (!answer) {
     for (size_t i = 0; i < requests.size(); ++i) sent(i, false);
+    DiscardRunIfDenied(answer.error());
     return Fail(answer.error());
   }
   const auto& replies = *answer;
@@ -160,13 +161,23 @@ Result<std::vector<Status>> MetaChunkIndex::Replace(std::vector<Replacement> chu
   std::vector<meta::ReplaceRequest> requests;
   requests.reserve(chunks.size());
   for (auto& c : chunks) requests.push_back({c.inode, std::move(c.before), std::move(c.after)});
-  return meta_.ReplaceChunks(requests);
+  auto statuses = meta_.ReplaceChunks(requests);
+  if (!statuses) DiscardRunIfDenied(statuses.error());
+  return statuses;
+}
+
+void MetaChunkIndex::DiscardRunIfDenied(const Status& failure) {
+  if (failure.code() != Code::kAccessDenied) return;
+  BlockingLock lock(mu_);
+  next_ = end_;
 }
 
 Result<ChunkId> MetaChunkIndex::NewChunks(uint32_t n) {
   BlockingLock lock(mu_);
-  if (n > end_ - next_) {
+  const SteadyTime now = Clock::System().Steady();
+  if (n > end_ - next_ || (meta_.shared() && now >= run_expires_)) {
     CURVEFS_TRY(ChunkId first, meta_.NewChunks(std::max(n, kRun)));
+    run_expires_ = now + kRunLifetime;
     next_ = first.value;
     end_ = first.value + std::max(n, kRun);
   }

@@ -251,6 +251,10 @@ class MetaChunkIndex final : public data::ChunkIndex {
 
  private:
   static constexpr uint32_t kRun = 256;
+  // Cached ids are discarded long before the metaserver withdraws them (meta::kGrantLifetime).
+  static constexpr Duration kRunLifetime = std::chrono::hours(1);
+  // Discards the cached ids if `failure` may mean that their grant is gone. The caller's retry gets new ids.
+  void DiscardRunIfDenied(const Status& failure);
   Status OutOfReach(InodeId id);
   std::optional<uint64_t> Followed(InodeId inode);
   MetaClient& meta_;
@@ -264,6 +268,7 @@ class MetaChunkIndex final : public data::ChunkIndex {
   Mutex mu_;  // held while the next run is fetched: whoever else wants ids waits for the same
   uint64_t next_ CURVEFS_GUARDED_BY(mu_) = 0, end_
                                               CURVEFS_GUARDED_BY(mu_) = 0;  // what is left of the last run
+  SteadyTime run_expires_ CURVEFS_GUARDED_BY(mu_);
 };
 
 // Whether the caller owns the file, or has a capability (capabilities(7)) to act as if he did.

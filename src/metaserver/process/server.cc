@@ -104,7 +104,10 @@ Status MetaServer::Open() {
   Disk& disk = Disk::Posix();
   CURVEFS_TRY(dir_, ServerDir::Open(disk, options_.dir, options_.id, options_.copyset.engine));
   CURVEFS_TRY(access_, Access::Open(disk, options_.dir));
-  options_.copyset.session_salt = [] { return std::random_device()(); };
+  options_.copyset.handle_salt = [] {
+    std::random_device random;
+    return std::uniform_int_distribution<uint64_t>()(random);
+  };
   if (dir_->engine() == MetaEngine::kRocksdb)
     options_.copyset.rocks.memory = kv::MakeRocksMemory(options_.meta_memory);
   {

@@ -1,0 +1,103 @@
+#include "meta/object_grants.h"
+
+#include <string>
+#include <vector>
+
+#include "base/protowire.h"
+#include "meta/keys.h"
+
+namespace curvefs::meta {
+namespace {
+
+// Expired grants deleted per new grant. Any number above one lets the cleanup catch up.
+constexpr size_t kMaxExpiredPerGrant = 16;
+
+// ObjectGrant in records.proto. The key holds `last`, so the first key at or after an id leads to the only
+// grant that can contain it.
+struct Grant {
+  uint64_t first = 0, last = 0;
+  uint64_t principal = 0;
+  Timestamp issued{};
+};
+
+void PutGrant(Txn& txn, const Grant& grant) {
+  std::string value;
+  ProtoWriter w(&value);
+  w.Varint(1, grant.first);
+  w.Fixed64(2, grant.principal);
+  w.Fixed64(3, static_cast<uint64_t>(grant.issued.ns));
+  txn.Set(GrantKey(txn.fs().fs, ChunkId(grant.last)), std::move(value));
+}
+
+Result<Grant> DecodeGrant(std::string_view key, std::string_view value) {
+  Grant grant;
+  ProtoReader r(value);
+  while (r.Next()) {
+    if (r.field() == 1) grant.first = r.number();
+    if (r.field() == 2) grant.principal = r.number();
+    if (r.field() == 3) grant.issued.ns = static_cast<int64_t>(r.number());
+  }
+  ParsedKey parsed;
+  if (!r.ok() || !ParseKey(key, &parsed)) return Fail(Code::kCorrupt, "malformed object grant record");
+  grant.last = parsed.chunk.value;
+  return grant;
+}
+
+// Returns up to `limit` grants with last >= from, in ascending order.
+Result<std::vector<Grant>> ListGrants(const Txn& txn, ChunkId from, size_t limit) {
+  std::vector<Grant> grants;
+  Status failure;
+  const FsId fs = txn.fs().fs;
+  CURVEFS_CHECK_OK(txn.view().Scan(GrantKey(fs, from), kv::PrefixEnd(GrantPrefix(fs)),
+                                   [&](std::string_view key, std::string_view value) {
+                                     auto grant = DecodeGrant(key, value);
+                                     if (!grant) {
+                                       failure = grant.error();
+                                       return false;
+                                     }
+                                     grants.push_back(*grant);
+                                     return grants.size() < limit;
+                                   }));
+  CURVEFS_CHECK_OK(failure);
+  return grants;
+}
+
+Status ConsumeId(Txn& txn, uint64_t principal, ChunkId id) {
+  CURVEFS_TRY(const std::vector<Grant> found, ListGrants(txn, id, 1));
+  if (found.empty() || found.front().first > id.value || found.front().principal != principal) {
+    return {Code::kAccessDenied, "object id " + std::to_string(id.value) +
+                                     " was not issued to this token, has expired or is already committed; "
+                                     "store the data under a new id from NewChunks"};
+  }
+  Grant below = found.front(), above = found.front();
+  below.last = id.value - 1;
+  above.first = id.value + 1;
+  if (below.first <= below.last) PutGrant(txn, below);
+  if (above.first <= above.last) {
+    PutGrant(txn, above);
+  } else {
+    txn.Del(GrantKey(txn.fs().fs, id));
+  }
+  return {};
+}
+
+}  // namespace
+
+Status GrantObjectIds(Txn& txn, uint64_t principal, ChunkId first, uint32_t count, Timestamp now) {
+  // Ids increase over time, so the oldest grants come first.
+  CURVEFS_TRY(const std::vector<Grant> oldest, ListGrants(txn, ChunkId(0), kMaxExpiredPerGrant));
+  for (const Grant& grant : oldest) {
+    if (now.ns - grant.issued.ns >= kGrantLifetime.count())
+      txn.Del(GrantKey(txn.fs().fs, ChunkId(grant.last)));
+  }
+  PutGrant(txn,
+           {.first = first.value, .last = first.value + count - 1, .principal = principal, .issued = now});
+  return {};
+}
+
+Status ConsumeObjectGrants(Txn& txn, uint64_t principal) {
+  for (const ObjectRef& object : txn.new_objects()) CURVEFS_CHECK_OK(ConsumeId(txn, principal, object.chunk));
+  return {};
+}
+
+}  // namespace curvefs::meta
