@@ -84,21 +84,27 @@ Result<ClusterPlan> NewPlan(const LocalArgs& args) {
   return plan;
 }
 
-// An authority of this cluster's own, and a certificate of it for each process, for commands ("client"), and
-// one for mounts that can do nothing else.
+// Creates two CAs. The cluster's issues a certificate for each MDS and metaserver, for commands ("client")
+// and for mounts. etcd gives full access to every certificate of the CA that it trusts, so it has a separate
+// CA that issues certificates only to etcd members and the MDS.
 Status MakeCertificates(const ClusterPlan& plan, const std::string& dir) {
+  using Use = net::Authority::Use;
   constexpr auto kValid = std::chrono::hours(24 * 3650);
   const std::string at = dir + "/tls/";
   CURVEFS_CHECK_OK(Disk::Posix().MakeDir(dir + "/tls"));
-  CURVEFS_TRY(const auto authority, net::Authority::Make(at + "cluster", "CurveFS " + plan.name, kValid));
-  const std::string mount = "mount";
-  std::vector<std::string> names{"client", mount};
-  for (const ProcessPlan& process : ProcessesOf(plan, dir, "")) names.push_back(process.name);
-  for (const std::string& name : names) {
-    using Use = net::Authority::Use;
-    auto issued = authority->Issue(at + name, {"127.0.0.1", "localhost"}, kValid,
-                                   name == mount ? Use::kClient : Use::kAny);
-    if (!issued) return issued.error();
+  CURVEFS_TRY(const auto cluster_ca, net::Authority::Make(at + "cluster", "CurveFS " + plan.name, kValid));
+  CURVEFS_TRY(const auto etcd_ca, net::Authority::Make(at + "etcd", "CurveFS etcd " + plan.name, kValid));
+  auto issue = [&](net::Authority& ca, const std::string& name, Use use) {
+    const auto issued = ca.Issue(at + name, {"127.0.0.1", "localhost"}, kValid, use);
+    return issued ? Status() : issued.error();
+  };
+  CURVEFS_CHECK_OK(issue(*cluster_ca, "client", Use::kAny));
+  CURVEFS_CHECK_OK(issue(*cluster_ca, "mount", Use::kClient));
+  for (const ProcessPlan& process : ProcessesOf(plan, dir, "")) {
+    CURVEFS_CHECK_OK(
+        issue(process.kind == ProcessKind::kEtcd ? *etcd_ca : *cluster_ca, process.name, Use::kAny));
+    if (process.kind == ProcessKind::kMds)
+      CURVEFS_CHECK_OK(issue(*etcd_ca, process.name + kEtcdClientSuffix, Use::kClient));
   }
   return {};
 }
@@ -434,7 +440,7 @@ void AddCluster(CLI::App& app, int* exit_code) {
   up->add_option("--mds", args->mds, "1 to 5, default 3")->type_name("N");
   up->add_option("--etcd", args->etcd, "1, 3 or 5, default 3")->type_name("N");
   up->add_flag("--tls", args->tls,
-               "A new one speaks TLS on every wire: an authority and certificates are made in DIR/tls");
+               "Use TLS on every connection of a new cluster; CAs and certificates are created in DIR/tls");
   up->add_flag("-f,--foreground", args->foreground, "Stay in front; Ctrl-C takes the cluster down");
   up->footer(
       "Every process is on loopback, and is started again when it dies. etcd is Debian's package "

@@ -40,13 +40,19 @@ net::TlsFiles TlsOf(const std::string& dir, const std::string& name) {
   const std::string at = dir + "/tls/";
   return {.ca = at + "cluster-ca.pem", .cert = at + name + ".pem", .key = at + name + ".key"};
 }
+// `name` is a certificate issued by etcd's own CA.
+net::TlsFiles EtcdTlsOf(const std::string& dir, const std::string& name) {
+  net::TlsFiles files = TlsOf(dir, name);
+  files.ca = dir + "/tls/etcd-ca.pem";
+  return files;
+}
 void Append(std::vector<std::string>* command, std::initializer_list<std::string> more) {
   command->insert(command->end(), more);
 }
 
 // etcd says by plain HTTP, on loopback, how it is; all else is TLS, from members and from clients.
 void EtcdTls(const ClusterPlan& p, uint32_t n, const std::string& dir, ProcessPlan* process) {
-  const net::TlsFiles tls = TlsOf(dir, "etcd" + std::to_string(n));
+  const net::TlsFiles tls = EtcdTlsOf(dir, "etcd" + std::to_string(n));
   const auto health = static_cast<uint16_t>(p.base + kEtcdHealthFrom + n - 1);
   Append(&process->command,
          {"--cert-file", tls.cert, "--key-file", tls.key, "--trusted-ca-file", tls.ca, "--client-cert-auth",
@@ -114,9 +120,10 @@ ProcessPlan Mds(const ClusterPlan& p, uint32_t n, const std::string& dir, const 
                       .address = At(port),
                       .ports = {port, metrics}};
   if (p.tls) {
-    const net::TlsFiles tls = TlsOf(dir, "mds" + std::to_string(n));
-    OwnTls(tls, &process);
-    Append(&process.command, {"--etcd-ca", tls.ca, "--etcd-cert", tls.cert, "--etcd-key", tls.key});
+    const std::string name = "mds" + std::to_string(n);
+    OwnTls(TlsOf(dir, name), &process);
+    const net::TlsFiles etcd = EtcdTlsOf(dir, name + kEtcdClientSuffix);
+    Append(&process.command, {"--etcd-ca", etcd.ca, "--etcd-cert", etcd.cert, "--etcd-key", etcd.key});
   }
   return process;
 }

@@ -48,6 +48,9 @@ std::string MdsList(const ClusterPlan& plan);
 // What people and tools show to a cluster with TLS; none of one without. Each process has its own.
 net::TlsFiles TlsOfClients(const ClusterPlan& plan, const std::string& dir);
 
+// Appended to the name of an MDS, it names the certificate in DIR/tls that the MDS presents to etcd.
+inline constexpr const char* kEtcdClientSuffix = "-etcd";
+
 inline constexpr const char* kEtcdProgram = "/usr/bin/etcd";
 
 inline constexpr char kMasterKeyFile[] = "/master.key";  // of the MDS, in DIR

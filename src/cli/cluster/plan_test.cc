@@ -59,6 +59,9 @@ TEST(ClusterPlanTest, WithTlsNothingIsPlainButWhatSaysHowItIs) {
     const bool etcd = p.kind == ProcessKind::kEtcd;
     EXPECT_EQ(etcd, has("--client-cert-auth") && has("--peer-client-cert-auth"));
     EXPECT_EQ(p.kind == ProcessKind::kMds, has("--etcd-ca"));
+    EXPECT_EQ(!etcd, has("/dir/tls/cluster-ca.pem")) << p.name;
+    EXPECT_EQ(p.kind != ProcessKind::kMetaserver, has("/dir/tls/etcd-ca.pem")) << p.name;
+    EXPECT_EQ(p.kind == ProcessKind::kMds, has("/dir/tls/" + p.name + "-etcd.pem")) << p.name;
   }
 }
 

@@ -87,8 +87,29 @@ Result<mds::MdsServerOptions> MakeOptions(const MdsConfig& config) {
   return options;
 }
 
+// etcd holds the tokens, so access to it bypasses TLS and tokens. The MDS cannot see etcd's configuration;
+// its own options reveal the two common mistakes.
+void WarnIfEtcdIsExposed(const MdsConfig& config) {
+  if (config.tls_ca.empty()) return;
+  if (config.etcd_cert.empty()) {
+    return Log(
+        LogLevel::kWarning,
+        "etcd is used without a client certificate, so any host that can reach it controls the cluster; "
+        "set --etcd-ca, --etcd-cert and --etcd-key");
+  }
+  const auto cluster_ca = Disk::Posix().ReadWholeFile(config.tls_ca);
+  const auto etcd_ca = Disk::Posix().ReadWholeFile(config.etcd_ca);
+  if (cluster_ca && etcd_ca && etcd_ca->contains(*cluster_ca)) {
+    Log(LogLevel::kWarning,
+        "etcd uses the cluster's CA, so a mount's certificate may control the cluster; give etcd its own CA "
+        "etcd_ca=" +
+            config.etcd_ca);
+  }
+}
+
 Result<std::unique_ptr<mds::MdsServer>> Begin(const MdsConfig& config) {
   CURVEFS_TRY(auto options, MakeOptions(config));
+  WarnIfEtcdIsExposed(config);
   return mds::MdsServer::Start(std::move(options));
 }
 
