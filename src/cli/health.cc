@@ -41,7 +41,7 @@ void JudgeCopyset(const ClusterView& view, const proto::Copyset& copyset, Health
                       name + " is not made yet: not all of its metaservers have answered the MDS");
   bool led = false;
   int well = 0;
-  std::string missing;
+  std::string missing, failures;
   for (const auto& peer : copyset.peer()) {
     const proto::CopysetStatus* status = ReplicaOf(view, copyset.copyset_id(), peer.replica_id());
     const bool good = status != nullptr && status->failure() == proto::OK && !status->removed();
@@ -49,8 +49,11 @@ void JudgeCopyset(const ClusterView& view, const proto::Copyset& copyset, Health
     well += good;
     if (!good) {
       missing += (missing.empty() ? "" : ", ") + std::to_string(peer.replica_id());
-      if (status != nullptr && status->failure() != proto::OK)
+      if (status != nullptr && status->failure() != proto::OK) {
         missing += " (" + status->failure_message() + ")";
+        failures += "; replica " + std::to_string(peer.replica_id()) + " has stopped (" +
+                    status->failure_message() + ")";
+      }
     }
   }
   health->copysets_led += led;
@@ -59,7 +62,7 @@ void JudgeCopyset(const ClusterView& view, const proto::Copyset& copyset, Health
   if (!led) {
     found->Add(Health::kBroken, name + " has no leader: " + std::to_string(well) + " of its " +
                                     std::to_string(copyset.peer_size()) +
-                                    " replicas answer, and a majority is needed");
+                                    " replicas answer, and a majority is needed" + failures);
   } else if (!missing.empty()) {
     found->Add(Health::kDegraded, name + " lacks its replica " + missing);
   } else if (voters < kVoters) {

@@ -39,6 +39,17 @@ TEST(HealthTest, Well) {
   EXPECT_EQ(health.copysets_whole, 1u);
 }
 
+TEST(HealthTest, NamesReplicaFailureWhenCopysetHasNoLeader) {
+  ClusterView view = Well();
+  view.metaservers.at(1) = Fail(Code::kTimedOut, "no reply");
+  auto* stopped = view.metaservers.at(2)->mutable_status(0);
+  stopped->set_failure(proto::IO);
+  stopped->set_failure_message("rolled back");
+  const Health health = Judge(view);
+  EXPECT_EQ(health.level, Health::kBroken);
+  EXPECT_TRUE(health.problems.at(0).ends_with("; replica 2 has stopped (rolled back)")) << health.problems[0];
+}
+
 TEST(HealthTest, WhatIsMissingDegrades) {
   ClusterView view = Well();
   view.mds[1].answers = {Code::kUnavailable, "no answer"};

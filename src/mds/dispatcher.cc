@@ -18,6 +18,15 @@ uint64_t Milliseconds(Duration time) {
       std::max<int64_t>(std::chrono::duration_cast<std::chrono::milliseconds>(time).count(), 0));
 }
 
+// The event outlives the replica, so `status --operators` still shows the cause after the rebuild.
+std::string FailureEvent(const proto::CopysetStatus& replica) {
+  constexpr size_t kMaxErrorBytes = 512;
+  const std::string& error = replica.failure_message();
+  return "replica failed copyset=" + std::to_string(replica.copyset_id()) +
+         " replica=" + std::to_string(replica.replica_id()) +
+         " error=" + (error.size() <= kMaxErrorBytes ? error : "(see the log of its metaserver)");
+}
+
 }  // namespace
 
 Dispatcher::Dispatcher(Loop& loop, const State& state, Volatile& known, uint64_t term,
@@ -142,6 +151,10 @@ Status Dispatcher::Heartbeat(const proto::HeartbeatRequest& said, proto::Heartbe
     auto copyset = view_.copysets.find(static_cast<uint32_t>(replica.copyset_id()));
     if (copyset == view_.copysets.end()) continue;
     copyset->second.present.push_back(replica.replica_id());
+    if (replica.failure() != proto::OK) {
+      if (told_.size() > kMostTold) told_.clear();
+      if (const std::string text = FailureEvent(replica); told_.insert(text).second) Tell({text, true});
+    }
     if (!replica.leads()) continue;
     copyset->second.leader = request.metaserver_id();
     const std::vector<Member> before = std::exchange(copyset->second.members, {});

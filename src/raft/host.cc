@@ -55,6 +55,10 @@ Status Host::Destroy(GroupId group) {
   return log_.Remove(group);
 }
 
+void Host::Stop(GroupId id, Status why) {
+  if (Group* group = Find(id); group != nullptr && !group->dead()) group->Stop(std::move(why));
+}
+
 void Host::Tick() {
   for (auto& [id, entry] : groups_) entry.group->Tick();
 }

@@ -42,6 +42,9 @@ class Host {
   void Close(GroupId group);
   // … or goes too, at the next sync.
   Status Destroy(GroupId group);
+  // Stops the replica as if it had failed: it stays open, takes no part in its group, and reports `why` in
+  // its status. Does nothing if it is not here, has already stopped, or was removed.
+  void Stop(GroupId group, Status why);
 
   // By the clock. After a pause the ticks that were missed are not made up for: leases rest on an interval
   // being at least that long (group.h LeaseOptions).

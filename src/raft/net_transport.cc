@@ -36,6 +36,7 @@ struct Peer {
   bool removed = false;
   std::unique_ptr<net::Dialer> dialer;
   ConnectionPtr link;
+  std::string info_sent;         // on this link
   bool spoken = false;           // since the last Beat
   std::optional<Code> reported;  // why it cannot be reached: once for each cause is enough
   std::unique_ptr<net::Dialer> piece_dialer;
@@ -94,6 +95,7 @@ struct NetTransport::Rep : std::enable_shared_from_this<NetTransport::Rep> {
   void DropLinks(const PeerPtr& peer);
   void Flush(const PeerPtr& peer);
   void FlushSoon();
+  void SendInfo(Peer& peer);
   void Beat();
   void NoteHeard(Peer& peer) { peer.heard_at = loop.clock().Steady().time_since_epoch().count(); }
   void ReportLost(const PeerPtr& peer);
@@ -256,6 +258,8 @@ void Rep::UseLink(const PeerPtr& peer, ConnectionPtr connection) {
                            if (rep && peer->link.get() == &c) rep->OnLinkClosed(peer, why);
                          }});
   NoteHeard(*peer);
+  peer->info_sent.clear();
+  SendInfo(*peer);
   peer->queue.Open();
   Log(LogLevel::kInfo, Name(*peer) + " is connected");
 }
@@ -304,9 +308,18 @@ void Rep::FlushSoon() {
   });
 }
 
+void Rep::SendInfo(Peer& peer) {
+  if (!options.make_info || !peer.link || !peer.link->open() || peer.link->full()) return;
+  std::string info = options.make_info(peer.id);
+  if (info == peer.info_sent) return;
+  peer.info_sent = info;
+  (void)peer.link->SendAnyway(kInfo, 0, 0, std::move(info));
+}
+
 // Whoever gets nothing else gets a pack with nothing in it.
 void Rep::Beat() {
   for (const PeerPtr& peer : Peers()) {
+    SendInfo(*peer);
     if (!std::exchange(peer->spoken, false) && peer->link && peer->link->open() && !peer->link->full())
       (void)peer->link->SendAnyway(kPack, 0, 0, {});
   }
@@ -470,7 +483,9 @@ void Rep::OnPack(const PeerPtr& peer, net::Connection& c, const net::Frame& fram
     it->second.push_back(std::move(item));
   };
   Status s = frame.type == kPack && frame.flags == 0 ? Status() : Status(Code::kCorrupt, "not a pack");
-  if (s.ok()) {
+  if (frame.type == kInfo && frame.flags == 0 && options.on_info) {
+    s = options.on_info(peer->id, frame.payload);
+  } else if (s.ok()) {
     s = Unpack(frame.payload, [&](PackItem kind, std::string_view bytes) -> Status {
       if (kind == PackItem::kMessage) {
         CURVEFS_TRY(Message message, DecodeMessage(bytes));

@@ -23,6 +23,8 @@ namespace curvefs::raft {
 // On the connections of peers.
 inline constexpr net::FrameType kPack = net::kFirstUserType;       // role kPeer
 inline constexpr net::FrameType kPiece = net::kFirstUserType + 1;  // role kPeerSnapshots: an encoded chunk
+inline constexpr net::FrameType kInfo =
+    net::kFirstUserType + 2;  // role kPeer: NetTransportOptions::make_info
 
 enum class PackItem : uint8_t { kMessage = 1, kSnapshotReply = 2 };
 

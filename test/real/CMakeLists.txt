@@ -55,6 +55,10 @@ if(CURVEFS_RAFT)
   # A whole cluster by `curvefs cluster up`, mounted by name. Elections have real time limits.
   add_test(NAME real_cluster_mds COMMAND sh ${CMAKE_CURRENT_SOURCE_DIR}/mds_mount.sh --curvefs $<TARGET_FILE:curvefs>)
   add_test(NAME real_cluster_data COMMAND sh ${CMAKE_CURRENT_SOURCE_DIR}/mds_data.sh --curvefs $<TARGET_FILE:curvefs>)
+  foreach(name rollback etcd_ca)
+    add_test(NAME real_${name} COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/${name}.py --curvefs $<TARGET_FILE:curvefs>)
+    set_tests_properties(real_${name} PROPERTIES LABELS real SKIP_RETURN_CODE 77 TIMEOUT 600 RUN_SERIAL ON)
+  endforeach()
   add_test(NAME real_postgres_cluster COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/postgres.py --curvefs $<TARGET_FILE:curvefs> --cluster)
   set_tests_properties(real_postgres_cluster PROPERTIES LABELS "real;full" SKIP_RETURN_CODE 77 TIMEOUT 600 RUN_SERIAL ON)
   # All sorts of failures at once, on both mounts of such a cluster; an hour; not in the fast set.

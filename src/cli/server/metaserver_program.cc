@@ -20,6 +20,7 @@
 #include "cli/server/state_dump.h"
 #include "metaserver/process/grpc_service.h"
 #include "metaserver/process/heartbeats.h"
+#include "metaserver/process/mds_witness.h"
 #include "metaserver/process/server.h"
 #include "net/http/http_service.h"
 
@@ -148,6 +149,7 @@ Result<Services> StartAll(const ServerConfig& config, const EngineParts& engine)
       return Fail(Code::kInvalid, "the MDS knows this metaserver as " + std::to_string(id) + ", not " +
                                       std::to_string(options.id));
     options.id = id;
+    CURVEFS_TRY(options.rollback.mds, metaserver::MakeMdsWitness(mds));
   }
   CURVEFS_TRY(s.server, MetaServer::Start(std::move(options)));
   const net::Address& at = s.server->address();

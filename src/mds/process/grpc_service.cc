@@ -10,6 +10,7 @@
 #include <set>
 #include <utility>
 
+#include "mds/log_positions.h"
 #include "net/grpc/credentials.h"
 #include "net/grpc/port.h"
 #include "proto/heartbeat.pb.h"
@@ -291,6 +292,9 @@ void Running::HeartbeatService::Fill() {
       "Heartbeat", [](Dispatcher& d, const proto::HeartbeatRequest& q, proto::HeartbeatResponse* r) {
         return d.Heartbeat(q, r);
       });
+  Change<proto::ReportLogPositionRequest, proto::ReportLogPositionResponse>(
+      "ReportLogPosition", [](Draft& d, Volatile&, const proto::ReportLogPositionRequest& q,
+                              proto::ReportLogPositionResponse* r) { return ReportLogPosition(d, q, r); });
 }
 void Running::ScheduleService::Fill() {
   Dispatch<proto::GetOperatorsRequest, proto::GetOperatorsResponse>(

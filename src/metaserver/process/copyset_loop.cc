@@ -14,6 +14,17 @@ constexpr Duration kPatience = std::chrono::milliseconds(2);
 constexpr Duration kLookForRoom = std::chrono::seconds(5);
 constexpr uint64_t kRoom = 64 << 20;  // bytes: a database that opens writes what it has in its log
 
+bool IsOnlyMember(const HeldCopyset& held) {
+  return held.group->members() == raft::Members{.voters = {held.description.self}, .learners = {}};
+}
+
+Status RolledBackError(MetaserverId id) {
+  return {Code::kCorrupt,
+          "rolled back: metaserver " + std::to_string(id) +
+              " was started from an old copy of its directory, so this replica does not vote; "
+              "the MDS rebuilds it once the other replicas have a leader"};
+}
+
 }  // namespace
 
 CopysetLoop::CopysetLoop(size_t number, const Parts& parts, std::unique_ptr<raft::Engine> engine,
@@ -29,6 +40,7 @@ CopysetLoop::CopysetLoop(size_t number, const Parts& parts, std::unique_ptr<raft
 CopysetLoop::~CopysetLoop() = default;
 
 void CopysetLoop::SetTransport(raft::Transport& transport) {
+  transport_ = &transport;
   host_ = std::make_unique<raft::Host>(options_, *engine_, *parts_.log, transport, *syncer_);
   loop_.AddHook(this, [this] {
     host_->Pump();
@@ -60,6 +72,10 @@ Status CopysetLoop::Add(std::unique_ptr<HeldCopyset> held, bool create) {
   CURVEFS_TRY(held->group, create ? host_->Create(d.id, d.self, *held->copyset)
                                   : host_->Open(d.id, d.self, *held->copyset));
   held->copyset->Attach(held->group);
+  if (Status s = ApplyRolledBackMarker(*held); !s.ok()) {
+    host_->Close(d.id);
+    return s;
+  }
   held->target = {
       .copyset = held->copyset.get(), .group = held->group, .fs = d.fs, .address_of = parts_.address_of};
   copysets_[d.id] = std::move(held);
@@ -128,6 +144,7 @@ void CopysetLoop::Tick() {
     }
     held->routed = members;
   }
+  UpdateDegraded();
   loop_.After(tick_, [this] { Tick(); });
 }
 
@@ -227,6 +244,7 @@ void CopysetLoop::Create(const CopysetDescription& d, std::function<void(Status)
   };
   auto work = std::make_shared<Work>();
   work->held = Hold(d);
+  work->held->created = true;
   background_->Run(
       [this, work] {
         const CopysetDescription& description = work->held->description;
@@ -307,6 +325,53 @@ bool CopysetLoop::HandOver(uint64_t attempt) {
     (void)held->group->TransferLeadership(others[(id.value / 2 + attempt) % others.size()]);
   }
   return !led;
+}
+
+// ---- Rollback protection
+
+void CopysetLoop::UpdateDegraded() {
+  bool degraded = false;
+  for (const auto& [id, held] : copysets_) {
+    for (raft::ReplicaId voter : held->group->members().voters)
+      degraded = degraded || (voter != held->description.self && !transport_->Hears(id, voter));
+  }
+  if (std::exchange(degraded_, degraded) != degraded) parts_.rollback_guard->SetDegraded(degraded);
+}
+
+bool CopysetLoop::MayReceive(raft::GroupId id) {
+  HeldCopyset* held = Find(id);
+  if (held == nullptr || parts_.rollback_guard->rollback_pending()) return false;
+  if (!held->created && !held->admitted)
+    held->admitted = parts_.rollback_guard->MayParticipate(held->group->members());
+  return held->created || held->admitted;
+}
+
+std::string CopysetLoop::RolledBackMarker(raft::GroupId id) const {
+  return parts_.dir->CopysetDir(id) + "/rolled-back";
+}
+
+Status CopysetLoop::ApplyRolledBackMarker(const HeldCopyset& held) {
+  const raft::GroupId id = held.description.id;
+  CURVEFS_TRY(const bool marked, parts_.disk->Exists(RolledBackMarker(id)));
+  if (!marked) return {};
+  if (!IsOnlyMember(held)) {
+    host_->Stop(id, RolledBackError(parts_.dir->id()));
+    return {};
+  }
+  // The operator has chosen this replica with `curvefs copyset recover`.
+  CURVEFS_CHECK_OK(parts_.disk->Remove(RolledBackMarker(id)));
+  return parts_.disk->SyncDir(parts_.dir->CopysetDir(id));
+}
+
+Status CopysetLoop::Quarantine(bool all) {
+  std::vector<raft::GroupId> ids;
+  for (const auto& [id, held] : copysets_) {
+    if ((all || !held->created) && !IsOnlyMember(*held)) ids.push_back(id);
+  }
+  for (const auto& [id, broken] : broken_) ids.push_back(id);  // it may be opened again later
+  for (raft::GroupId id : ids) host_->Stop(id, RolledBackError(parts_.dir->id()));
+  for (raft::GroupId id : ids) CURVEFS_CHECK_OK(parts_.disk->WriteFileAtomically(RolledBackMarker(id), ""));
+  return {};
 }
 
 }  // namespace curvefs::metaserver

@@ -15,6 +15,7 @@
 #include "base/disk.h"
 #include "base/metrics.h"
 #include "metaserver/handlers.h"
+#include "metaserver/process/rollback_guard.h"
 #include "metaserver/process/server_dir.h"
 #include "metaserver/process/sync_thread.h"
 #include "net/asio_loop.h"
@@ -37,7 +38,9 @@ struct HeldCopyset {
   std::unique_ptr<ReplicatedCopyset> copyset;
   raft::Group* group = nullptr;
   MetaTarget target;
-  raft::Members routed;  // whose ways the transport knows
+  raft::Members routed;   // whose ways the transport knows
+  bool created = false;   // by this process, as opposed to found on the disk
+  bool admitted = false;  // RollbackGuard::MayParticipate has returned true
   std::shared_ptr<CopysetMeters> meters = std::make_shared<CopysetMeters>();  // shared with who reads them
 };
 
@@ -49,6 +52,7 @@ class CopysetLoop {
     raft::LogStore* log = nullptr;
     SyncThread* sync = nullptr;
     BackgroundThread* background = nullptr;
+    RollbackGuard* rollback_guard = nullptr;
     ReplicatedOptions copyset;
     // Tells the transport where a replica is, and where metaservers are in the net.
     std::function<void(raft::GroupId, raft::ReplicaId)> route;
@@ -90,10 +94,18 @@ class CopysetLoop {
   // Hands the leadership of all that this loop leads to others; `attempt` says to which. True: nothing is
   // led.
   bool HandOver(uint64_t attempt);
+  // Whether the replica of `id` may process Raft messages now. See RollbackGuard.
+  bool MayReceive(raft::GroupId id);
+  // This loop's part of RollbackGuard::Quarantine. Blocks for the disk. A replica that is the only member of
+  // its copyset is exempt, because there is no other replica to outvote or to rebuild it from.
+  Status Quarantine(bool all);
 
  private:
   void Tick();
   void Housekeep();
+  void UpdateDegraded();
+  std::string RolledBackMarker(raft::GroupId id) const;
+  Status ApplyRolledBackMarker(const HeldCopyset& held);
   // Replicas that stopped because the disk was full are opened again once it has room: their database takes
   // nothing more after a write that failed. They go on from their log.
   void ReopenTheFull();
@@ -112,13 +124,15 @@ class CopysetLoop {
   std::unique_ptr<raft::LogSyncer> syncer_;
   std::unique_ptr<Background> background_;
   std::unique_ptr<raft::Engine> engine_;
+  const raft::Transport* transport_ = nullptr;
   std::map<raft::GroupId, std::unique_ptr<HeldCopyset>> copysets_;
   std::unique_ptr<raft::Host> host_;  // goes first: its groups use the copysets
   std::set<raft::GroupId> creating_;  // or being opened again
   std::map<raft::GroupId, Broken> broken_;
   SteadyTime housekept_{};  // last
   SteadyTime look_for_room_;
-  bool hurries_ = false;  // the host is told to hurry soon
+  bool hurries_ = false;   // the host is told to hurry soon
+  bool degraded_ = false;  // as last passed to RollbackGuard::SetDegraded
 };
 
 }  // namespace curvefs::metaserver

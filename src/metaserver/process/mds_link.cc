@@ -36,6 +36,10 @@ class Link final : public MdsLink {
                    Duration limit) override {
     return Ask("/curvefs.proto.HeartbeatService/Heartbeat", request, response, limit);
   }
+  Status ReportLogPosition(const proto::ReportLogPositionRequest& request,
+                           proto::ReportLogPositionResponse* response, Duration limit) override {
+    return Ask("/curvefs.proto.HeartbeatService/ReportLogPosition", request, response, limit);
+  }
   void Cancel() override {
     const MutexLock lock(mu_);
     cancelled_ = true;

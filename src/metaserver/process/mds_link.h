@@ -15,7 +15,7 @@ namespace curvefs::metaserver {
 
 // Blocking; one thread at a time, but for Cancel. Every call asks one MDS after another, the one that led
 // last first, and follows who says where the leader is, until one answers or `limit` is over: kUnavailable
-// then. Both calls may be sent again.
+// then. All calls may be sent again.
 class MdsLink {
  public:
   // `addresses`: HOST:PORT of the MDS, at least one.
@@ -27,6 +27,8 @@ class MdsLink {
                           proto::RegisterMetaserverResponse* response, Duration limit) = 0;
   virtual Status Heartbeat(const proto::HeartbeatRequest& request, proto::HeartbeatResponse* response,
                            Duration limit) = 0;
+  virtual Status ReportLogPosition(const proto::ReportLogPositionRequest& request,
+                                   proto::ReportLogPositionResponse* response, Duration limit) = 0;
   // From any thread: what is under way ends, and nothing more is asked.
   virtual void Cancel() = 0;
 };

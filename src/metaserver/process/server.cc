@@ -16,6 +16,7 @@ namespace {
 
 constexpr Duration kHandOverPoll = std::chrono::milliseconds(20);
 constexpr uint64_t kPollsPerAttempt = 40;
+constexpr Duration kFinalReportLimit = std::chrono::milliseconds(500);
 
 // What routing needs of a request's header (field 1 of every request; RequestHeader).
 struct PeekedHeader {
@@ -97,6 +98,7 @@ Result<std::unique_ptr<MetaServer>> MetaServer::Start(ServerOptions options) {
   CURVEFS_CHECK_OK(server->Open());
   CURVEFS_CHECK_OK(server->Listen());
   CURVEFS_CHECK_OK(server->StartLoops());
+  server->rollback_guard_->Start([self = server.get()](bool all) { return self->Quarantine(all); });
   return server;
 }
 
@@ -130,7 +132,10 @@ Status MetaServer::Open() {
   }
   if (!withdrawn.empty()) CURVEFS_CHECK_OK(log_->Sync());
   for (raft::GroupId id : withdrawn) CURVEFS_CHECK_OK(dir_->Erase(id));
-  sync_ = std::make_unique<SyncThread>(*log_);
+  const auto durable_seq = [this]() -> uint64_t { return log_->stats().durable; };
+  CURVEFS_TRY(rollback_guard_,
+              RollbackGuard::Open(disk, options_.dir, dir_->id(), durable_seq, options_.rollback));
+  sync_ = std::make_unique<SyncThread>(*log_, [this] { rollback_guard_->AfterSync(); });
   background_ = std::make_unique<BackgroundThread>(*log_);
   return {};
 }
@@ -141,6 +146,7 @@ Status MetaServer::Listen() {
                            .log = log_.get(),
                            .sync = sync_.get(),
                            .background = background_.get(),
+                           .rollback_guard = rollback_guard_.get(),
                            .copyset = options_.copyset,
                            .route =
                                [this](raft::GroupId group, raft::ReplicaId replica) {
@@ -156,12 +162,15 @@ Status MetaServer::Listen() {
   const net::ConnectionOptions connection{.tls = options_.tls};
   transport_ = std::make_unique<raft::NetTransport>(
       first, dir_->id(),
-      raft::NetTransportOptions{.connection = connection,
-                                .cluster = options_.cluster,
-                                .process_of = MetaserverOf,
-                                .alive_every = options_.tick,
-                                .heard_for = options_.tick * options_.group.election_ticks / 2,
-                                .snapshot_bytes_per_second = options_.snapshot_bytes_per_second});
+      raft::NetTransportOptions{
+          .connection = connection,
+          .cluster = options_.cluster,
+          .process_of = MetaserverOf,
+          .alive_every = options_.tick,
+          .heard_for = options_.tick * options_.group.election_ticks / 2,
+          .snapshot_bytes_per_second = options_.snapshot_bytes_per_second,
+          .make_info = std::bind_front(&RollbackGuard::MessageFor, rollback_guard_.get()),
+          .on_info = std::bind_front(&RollbackGuard::OnMessage, rollback_guard_.get())});
   for (auto& loop : loops_) loop->SetTransport(*transport_);
   transport_->Start(*this);
   {
@@ -240,6 +249,7 @@ Status MetaServer::StartLoops() {
 void MetaServer::EndLoops() {
   if (ended_) return;
   ended_ = true;
+  if (rollback_guard_) rollback_guard_->Stop();  // a quarantine in progress needs the loops
   for (auto& loop : loops_) loop->Stop();
   {
     const MutexLock lock(threads_mu_);
@@ -275,6 +285,14 @@ void MetaServer::Shutdown() {
   // A last round of every loop writes what was said.
   OnEveryLoop([](CopysetLoop&) {});
   EndLoops();
+  rollback_guard_->FlushToMds(kFinalReportLimit);
+}
+
+Status MetaServer::Quarantine(bool all) {
+  std::vector<Status> results(loops_.size());
+  OnEveryLoop([&](CopysetLoop& loop) { results[loop.number()] = loop.Quarantine(all); });
+  for (const Status& result : results) CURVEFS_CHECK_OK(result);
+  return {};
 }
 
 void MetaServer::OnEveryLoop(const std::function<void(CopysetLoop&)>& f) {
@@ -419,10 +437,12 @@ Loop* MetaServer::LoopOf(raft::GroupId group) {
   return &LoopFor(group).loop();
 }
 void MetaServer::Receive(raft::Message message) {
-  LoopFor(message.group).host().Receive(std::move(message));
+  CopysetLoop& loop = LoopFor(message.group);
+  if (loop.MayReceive(message.group)) loop.host().Receive(std::move(message));
 }
 void MetaServer::Receive(raft::SnapshotChunk chunk) {
-  LoopFor(chunk.group).host().Receive(std::move(chunk));
+  CopysetLoop& loop = LoopFor(chunk.group);
+  if (loop.MayReceive(chunk.group)) loop.host().Receive(std::move(chunk));
 }
 void MetaServer::Receive(raft::SnapshotReply reply) {
   LoopFor(reply.group).host().Receive(std::move(reply));

@@ -21,6 +21,7 @@
 #include "metaserver/handlers.h"
 #include "metaserver/process/access.h"
 #include "metaserver/process/copyset_loop.h"
+#include "metaserver/process/rollback_guard.h"
 #include "metaserver/process/server_dir.h"
 #include "metaserver/process/sync_thread.h"
 #include "net/listener.h"
@@ -45,6 +46,7 @@ struct ServerOptions {
   uint64_t meta_memory = 256 << 20;  // bytes for the rocksdb engine, of all copysets together
   raft::GroupOptions group;          // its lease is set from the above
   raft::LogOptions log;
+  RollbackOptions rollback;
   uint64_t snapshot_bytes_per_second = 64 << 20;      // to one replica; 0: no limit
   uint64_t client_rate = 0;                           // requests of one session per second; 0: no limit
   Duration handover_limit = std::chrono::seconds(3);  // at the end, for leaders elsewhere
@@ -108,6 +110,7 @@ class MetaServer final : public raft::NetTransport::Receiver {
   Status StartLoops();
   Status Listen();
   void EndLoops();
+  Status Quarantine(bool all);
   void HandleMeta(const MetaMethod& method, CopysetLoop& loop, raft::GroupId id, FsId fs, Access::Right right,
                   std::string_view request, Answer answer, std::shared_ptr<ClientLink> link,
                   SteadyTime arrived);
@@ -116,6 +119,7 @@ class MetaServer final : public raft::NetTransport::Receiver {
   std::unique_ptr<ServerDir> dir_;
   std::unique_ptr<Access> access_;
   std::unique_ptr<raft::LogStore> log_;
+  std::unique_ptr<RollbackGuard> rollback_guard_;
   std::unique_ptr<SyncThread> sync_;
   std::unique_ptr<BackgroundThread> background_;
   std::vector<std::unique_ptr<CopysetLoop>> loops_;

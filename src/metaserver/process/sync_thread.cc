@@ -45,7 +45,8 @@ class SyncThread::Syncer final : public raft::LogSyncer {
   Loop& loop_;
 };
 
-SyncThread::SyncThread(raft::LogStore& log) : log_(log), thread_([this] { Main(); }) {
+SyncThread::SyncThread(raft::LogStore& log, std::function<void()> after_sync)
+    : log_(log), after_sync_(std::move(after_sync)), thread_([this] { Main(); }) {
   pthread_setname_np(thread_.native_handle(), "log-sync");
 }
 
@@ -76,6 +77,7 @@ void SyncThread::Main() {
     const SteadyTime end = Clock::System().Steady();
     times_.Record(end - begin);
     EndWithTheDisk(status, end, &failing_since);
+    if (status.ok()) after_sync_();
     for (Waiting& w : taken) w.loop->Post([done = std::move(w.done), status] { done(status); });
     taken.clear();
     lock.Lock();

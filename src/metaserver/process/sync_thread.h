@@ -20,7 +20,8 @@ namespace curvefs::metaserver {
 // Group commit across the loops: whatever they ask for while one sync runs gets the next, all the same one.
 class SyncThread {
  public:
-  explicit SyncThread(raft::LogStore& log);
+  // `after_sync` runs on this thread after each successful sync, before the loops are notified.
+  SyncThread(raft::LogStore& log, std::function<void()> after_sync);
   ~SyncThread();  // what waits is dropped: no loop runs any more
 
   // Asks on behalf of `loop`, and answers there. Both outlive what is under way.
@@ -36,6 +37,7 @@ class SyncThread {
   void Main();
 
   raft::LogStore& log_;
+  const std::function<void()> after_sync_;
   TimeHistogram times_;  // of syncs
   Mutex mu_;
   CondVar wake_;

@@ -1,0 +1,297 @@
+#include "metaserver/process/rollback_guard.h"
+
+#include <gtest/gtest.h>
+
+#include <atomic>
+#include <filesystem>
+
+#include "metaserver/process/last_resort.h"
+#include "metaserver/process/servers_fixture_test.h"
+#include "proto/heartbeat.pb.h"
+#include "proto/log_position.h"
+
+namespace curvefs::metaserver {
+namespace {
+
+using namespace std::chrono_literals;
+
+// The MDS's record of one metaserver.
+class FakeMds final : public MdsWitness {
+ public:
+  Result<proto::LogPosition> Report(const proto::LogPositionReport& report) override {
+    if (down) return Fail(Code::kUnavailable);
+    const std::lock_guard lock(mu_);
+    proto::UpdateLogPosition(report, &recorded_);
+    return recorded_;
+  }
+  void Cancel() override {}
+
+  proto::LogPosition recorded() {
+    const std::lock_guard lock(mu_);
+    return recorded_;
+  }
+  void Restore(const proto::LogPosition& position) {
+    const std::lock_guard lock(mu_);
+    recorded_ = position;
+  }
+
+  std::atomic<bool> down = false;
+
+ private:
+  std::mutex mu_;
+  proto::LogPosition recorded_;
+};
+
+// Server A keeps all writes, B is rolled back, and C lags.
+constexpr size_t kA = 0, kB = 1, kC = 2;
+constexpr Duration kPeerWait = 100ms;
+constexpr Duration kSeveralElections = 1500ms;  // an election timeout is 200 to 400 ms
+
+class Rollback : public ThreeServers {
+ protected:
+  void Adjust(size_t i, ServerOptions* options) override {
+    options->rollback.peer_wait = kPeerWait;
+    if (with_mds) options->rollback.mds = mds[i];
+  }
+
+  void StartCluster() {
+    StartAll();
+    MakeCopyset(1);
+    Write();
+    AwaitEqualReplicas();
+  }
+  void SetMdsDown(bool down) {
+    for (const auto& record : mds) record->down = down;
+  }
+  // Commits one change.
+  void Write() {
+    proto::SetLimitsRequest request;
+    request.set_inodes(1000 + ++writes);
+    ASSERT_EQ(CodeOf(CallLeader<proto::SetLimitsResponse>(1, Admin("SetLimits"), request)), Code::kOk);
+  }
+  uint64_t Digest(size_t i) {
+    proto::GetStateDigestRequest request;
+    request.mutable_header()->set_copyset_id(1);
+    return Call<proto::GetStateDigestResponse>(i, Admin("GetStateDigest"), request).digest();
+  }
+  void AwaitEqualReplicas() {
+    ASSERT_TRUE(Eventually([&] { return Digest(kA) == Digest(kB) && Digest(kA) == Digest(kC); }));
+  }
+
+  // Works while the server runs: the copy is repeated if a temporary file disappears.
+  void CopyDirectory(size_t i) {
+    ASSERT_TRUE(Eventually([&] {
+      std::error_code error;
+      std::filesystem::remove_all(DirOf(i) + ".copy");
+      std::filesystem::copy(DirOf(i), DirOf(i) + ".copy", std::filesystem::copy_options::recursive, error);
+      return !error;
+    }));
+  }
+  void RestoreDirectory(size_t i) {
+    std::filesystem::remove_all(DirOf(i));
+    std::filesystem::rename(DirOf(i) + ".copy", DirOf(i));
+  }
+  // Copies B's directory while B is stopped, and restarts B.
+  void TakeColdCopy() {
+    Stop(kB);
+    CopyDirectory(kB);
+    Start(kB);
+    Write();
+    AwaitEqualReplicas();
+  }
+  // Commits a change on A and B only, stops both and rolls B back. Returns the digest of the committed state.
+  uint64_t LoseWriteOnB() {
+    Stop(kC);
+    Write();
+    const uint64_t digest = Digest(Leader(1));
+    Stop(kB);
+    Stop(kA);
+    RestoreDirectory(kB);
+    return digest;
+  }
+
+  bool IsQuarantined(size_t i, uint64_t copyset = 1) {
+    return GroupOf(i, copyset).failure.message().starts_with("rolled back");
+  }
+  void ExpectNoLeaderOfBAndC() {
+    EXPECT_FALSE(Eventually([&] { return GroupOf(kB, 1).leads || GroupOf(kC, 1).leads; }, kSeveralElections));
+  }
+  void ExpectRecoveryWhenAReturns(uint64_t digest) {
+    Start(kA);
+    EXPECT_TRUE(Eventually([&] { return IsQuarantined(kB); }));
+    EXPECT_EQ(Leader(1), kA);
+    EXPECT_EQ(Digest(kA), digest);
+    EXPECT_TRUE(Eventually([&] { return Digest(kC) == digest; }));
+  }
+  void ExpectNoQuarantine() {
+    for (size_t i = 0; i < kServers; ++i) EXPECT_FALSE(servers[i] && IsQuarantined(i)) << i;
+  }
+
+  bool with_mds = true;
+  std::array<std::shared_ptr<FakeMds>, kServers> mds{std::make_shared<FakeMds>(), std::make_shared<FakeMds>(),
+                                                     std::make_shared<FakeMds>()};
+  uint64_t writes = 0;
+};
+
+TEST_F(Rollback, MdsDetectsLiveSnapshotWhenTheCurrentPeerIsDown) {
+  StartCluster();
+  Stop(kC);
+  CopyDirectory(kB);
+  const uint64_t digest = LoseWriteOnB();
+  Start(kB);
+  Start(kC);
+  EXPECT_TRUE(Eventually([&] { return IsQuarantined(kB); }));
+  ExpectNoLeaderOfBAndC();
+  ExpectRecoveryWhenAReturns(digest);
+}
+
+TEST_F(Rollback, ReplicaWaitsWhenTheMdsAndTheCurrentPeerAreDown) {
+  StartCluster();
+  Stop(kC);
+  CopyDirectory(kB);
+  const uint64_t digest = LoseWriteOnB();
+  SetMdsDown(true);
+  Start(kB);
+  Start(kC);
+  ExpectNoLeaderOfBAndC();
+  EXPECT_FALSE(IsQuarantined(kB)) << "no witness of the lost write is reachable yet";
+  ExpectRecoveryWhenAReturns(digest);
+}
+
+TEST_F(Rollback, LaggingPeerDetectsColdCopyWithoutAnMds) {
+  with_mds = false;
+  StartCluster();
+  TakeColdCopy();
+  const uint64_t digest = LoseWriteOnB();
+  Start(kB);
+  Start(kC);
+  EXPECT_TRUE(Eventually([&] { return IsQuarantined(kB); }));
+  ExpectRecoveryWhenAReturns(digest);
+}
+
+TEST_F(Rollback, QuarantineSurvivesRestartAndSparesNewReplicas) {
+  StartCluster();
+  TakeColdCopy();
+  Stop(kB);
+  RestoreDirectory(kB);
+  const uint64_t lost_run = mds[kB]->recorded().run();
+  Start(kB);
+  ASSERT_TRUE(Eventually([&] { return IsQuarantined(kB) && mds[kB]->recorded().run() != lost_run; }));
+  MakeCopyset(2);
+  Stop(kB);
+  Start(kB);
+  EXPECT_TRUE(IsQuarantined(kB, 1));
+  EXPECT_TRUE(Eventually([&] { return static_cast<bool>(GroupOf(kB, 2).leader); }));
+  EXPECT_FALSE(IsQuarantined(kB, 2));
+}
+
+TEST_F(Rollback, RecoverReleasesAQuarantinedReplica) {
+  StartCluster();
+  TakeColdCopy();
+  LoseWriteOnB();
+  Start(kB);
+  ASSERT_TRUE(Eventually([&] { return IsQuarantined(kB); }));
+  Stop(kB);
+  ASSERT_TRUE(RecoverCopyset(Disk::Posix(), DirOf(kB), raft::GroupId(1), raft::ReplicaId(kB + 1), true));
+  Start(kB);
+  Write();
+  ExpectNoQuarantine();
+}
+
+TEST_F(Rollback, SparesAReplicaThatWasRecoveredBeforeItsFirstStart) {
+  StartCluster();
+  TakeColdCopy();
+  LoseWriteOnB();
+  const uint64_t lost_run = mds[kB]->recorded().run();
+  ASSERT_TRUE(RecoverCopyset(Disk::Posix(), DirOf(kB), raft::GroupId(1), raft::ReplicaId(kB + 1), true));
+  Start(kB);
+  ASSERT_TRUE(Eventually([&] { return mds[kB]->recorded().run() != lost_run; }));
+  Write();
+  ExpectNoQuarantine();
+}
+
+TEST_F(Rollback, MajorityRestartsAfterACrashWhenTheMdsIsUp) {
+  StartCluster();
+  for (size_t absent = 0; absent < kServers; ++absent) {
+    for (size_t i = 0; i < kServers; ++i) Kill(i);
+    for (size_t i = 0; i < kServers; ++i) {
+      if (i != absent) Start(i);
+    }
+    Write();
+    ExpectNoQuarantine();
+  }
+}
+
+TEST_F(Rollback, AllRestartAfterACrashWhenTheMdsIsDown) {
+  StartCluster();
+  for (size_t i = 0; i < kServers; ++i) Kill(i);
+  SetMdsDown(true);
+  StartAll();
+  Write();
+  AwaitEqualReplicas();
+  ExpectNoQuarantine();
+}
+
+TEST_F(Rollback, AcceptsABackupOfAllServersAndTheMds) {
+  StartCluster();
+  std::array<proto::LogPosition, kServers> etcd_backup;
+  for (size_t i = 0; i < kServers; ++i) Stop(i);
+  for (size_t i = 0; i < kServers; ++i) {
+    CopyDirectory(i);
+    etcd_backup[i] = mds[i]->recorded();
+  }
+  StartAll();
+  Write();
+  for (size_t i = 0; i < kServers; ++i) Stop(i);
+  for (size_t i = 0; i < kServers; ++i) {
+    RestoreDirectory(i);
+    mds[i]->Restore(etcd_backup[i]);
+  }
+  StartAll();
+  Write();
+  AwaitEqualReplicas();
+  ExpectNoQuarantine();
+}
+
+// A guard without a server.
+class RollbackGuardTest : public Rollback {
+ protected:
+  void SetUp() override {
+    auto opened = RollbackGuard::Open(Disk::Posix(), root, 1, [this] { return seq.load(); },
+                                      {.mds = mds[0], .peer_wait = Duration::zero(), .mds_wait = kLimit});
+    ASSERT_TRUE(opened.has_value());
+    guard = *std::move(opened);
+    guard->Start([this](bool all) {
+      quarantined_all = all;
+      return Status();
+    });
+    ASSERT_TRUE(Eventually([&] { return guard->MayParticipate({}); }));
+  }
+
+  std::atomic<uint64_t> seq = 5;
+  std::atomic<bool> quarantined_all = false;
+  std::unique_ptr<RollbackGuard> guard;
+};
+
+TEST_F(RollbackGuardTest, ReportsFirstWriteBeforeItIsAcknowledgedWhenDegraded) {
+  guard->SetDegraded(true);
+  const SteadyTime idle_until = Clock::System().Steady() + 250ms;
+  ASSERT_TRUE(Eventually([&] { return Clock::System().Steady() > idle_until; }));
+  seq = 6;
+  guard->AfterSync();
+  EXPECT_EQ(mds[0]->recorded().seq(), 6u);
+  seq = 7;
+  guard->AfterSync();
+  EXPECT_TRUE(Eventually([&] { return mds[0]->recorded().seq() == 7; }, 3s)) << "before the periodic report";
+}
+
+TEST_F(RollbackGuardTest, QuarantinesAllReplicasWhenTheCurrentRunLostWrites) {
+  proto::PeerLogPositions message;
+  *message.mutable_recorded() = mds[0]->recorded();
+  message.mutable_recorded()->set_seq(seq + 1);
+  ASSERT_TRUE(guard->OnMessage(2, message.SerializeAsString()).ok());
+  EXPECT_TRUE(Eventually([&] { return quarantined_all && !guard->rollback_pending(); }));
+}
+
+}  // namespace
+}  // namespace curvefs::metaserver
