@@ -290,6 +290,8 @@ void Rep::Flush(const PeerPtr& peer) {
   while (peer->link && peer->link->open() && !peer->link->full()) {
     auto pack = peer->queue.TakePack();
     if (!pack) return;
+    SendInfo(*peer);
+    if (!peer->link) return;
     peer->spoken = true;
     ++counters.frames_out;
     counters.bytes_out += pack->size() + net::kFrameHead;

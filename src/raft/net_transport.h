@@ -45,8 +45,8 @@ struct NetTransportOptions {
   Duration min_pause = std::chrono::milliseconds(50), max_pause = std::chrono::seconds(1);  // of dialling
   Duration dial_grace = std::chrono::seconds(1);  // the process with the larger id dials if nobody has come
   // Optional opaque state that two processes exchange; set both or neither. The result of make_info is sent
-  // before any message on a new connection, and then whenever it has changed, checked every `alive_every`. An
-  // error from on_info closes the connection. Both run on the transport's loop.
+  // first on a new connection. If it has changed, it is also sent before each pack of messages and every
+  // `alive_every`. An error from on_info closes the connection. Both run on the transport's loop.
   std::function<std::string(ProcessId to)> make_info;
   std::function<Status(ProcessId from, std::string_view info)> on_info;
 };

@@ -131,7 +131,8 @@ class CopysetLoop {
   std::map<raft::GroupId, Broken> broken_;
   SteadyTime housekept_{};  // last
   SteadyTime look_for_room_;
-  bool hurries_ = false;   // the host is told to hurry soon
+  bool hurries_ = false;  // the host is told to hurry soon
+
   bool degraded_ = false;  // as last passed to RollbackGuard::SetDegraded
 };
 

@@ -15,7 +15,7 @@ namespace curvefs::metaserver {
 
 // Blocking; one thread at a time, but for Cancel. Every call asks one MDS after another, the one that led
 // last first, and follows who says where the leader is, until one answers or `limit` is over: kUnavailable
-// then. All calls may be sent again.
+// then. All calls are safe to retry.
 class MdsLink {
  public:
   // `addresses`: HOST:PORT of the MDS, at least one.

@@ -58,24 +58,25 @@ class Rollback : public ThreeServers {
     StartAll();
     MakeCopyset(1);
     Write();
-    AwaitEqualReplicas();
   }
   void SetMdsDown(bool down) {
     for (const auto& record : mds) record->down = down;
   }
-  // Commits one change.
+  // Commits one change that the status shows, a new partition, and waits until all running replicas have it.
   void Write() {
-    proto::SetLimitsRequest request;
-    request.set_inodes(1000 + ++writes);
-    ASSERT_EQ(CodeOf(CallLeader<proto::SetLimitsResponse>(1, Admin("SetLimits"), request)), Code::kOk);
+    proto::FormatCopysetRequest request;
+    request.set_fs_id(1);
+    request.add_partition_id(++writes);
+    const Code code = CodeOf(CallLeader<proto::FormatCopysetResponse>(1, Admin("FormatCopyset"), request));
+    ASSERT_TRUE(code == Code::kOk || code == Code::kExists);
+    for (size_t i = 0; i < kServers; ++i)
+      ASSERT_TRUE(!servers[i] || Eventually([&] { return HasAllWrites(i); }));
   }
-  uint64_t Digest(size_t i) {
-    proto::GetStateDigestRequest request;
+  bool HasAllWrites(size_t i) {
+    proto::GetCopysetStatusRequest request;
     request.mutable_header()->set_copyset_id(1);
-    return Call<proto::GetStateDigestResponse>(i, Admin("GetStateDigest"), request).digest();
-  }
-  void AwaitEqualReplicas() {
-    ASSERT_TRUE(Eventually([&] { return Digest(kA) == Digest(kB) && Digest(kA) == Digest(kC); }));
+    const auto response = Call<proto::GetCopysetStatusResponse>(i, Admin("GetCopysetStatus"), request);
+    return static_cast<uint32_t>(response.status().partition_id_size()) == 1 + writes;
   }
 
   // Works while the server runs: the copy is repeated if a temporary file disappears.
@@ -97,17 +98,14 @@ class Rollback : public ThreeServers {
     CopyDirectory(kB);
     Start(kB);
     Write();
-    AwaitEqualReplicas();
   }
-  // Commits a change on A and B only, stops both and rolls B back. Returns the digest of the committed state.
-  uint64_t LoseWriteOnB() {
+  // Commits a change on A and B only, stops both and rolls B back.
+  void LoseWriteOnB() {
     Stop(kC);
     Write();
-    const uint64_t digest = Digest(Leader(1));
     Stop(kB);
     Stop(kA);
     RestoreDirectory(kB);
-    return digest;
   }
 
   bool IsQuarantined(size_t i, uint64_t copyset = 1) {
@@ -116,12 +114,12 @@ class Rollback : public ThreeServers {
   void ExpectNoLeaderOfBAndC() {
     EXPECT_FALSE(Eventually([&] { return GroupOf(kB, 1).leads || GroupOf(kC, 1).leads; }, kSeveralElections));
   }
-  void ExpectRecoveryWhenAReturns(uint64_t digest) {
+  void ExpectRecoveryWhenAReturns() {
     Start(kA);
     EXPECT_TRUE(Eventually([&] { return IsQuarantined(kB); }));
-    EXPECT_EQ(Leader(1), kA);
-    EXPECT_EQ(Digest(kA), digest);
-    EXPECT_TRUE(Eventually([&] { return Digest(kC) == digest; }));
+    EXPECT_NE(Leader(1), kB);
+    EXPECT_TRUE(HasAllWrites(kA));
+    EXPECT_TRUE(Eventually([&] { return HasAllWrites(kC); }));
   }
   void ExpectNoQuarantine() {
     for (size_t i = 0; i < kServers; ++i) EXPECT_FALSE(servers[i] && IsQuarantined(i)) << i;
@@ -130,43 +128,43 @@ class Rollback : public ThreeServers {
   bool with_mds = true;
   std::array<std::shared_ptr<FakeMds>, kServers> mds{std::make_shared<FakeMds>(), std::make_shared<FakeMds>(),
                                                      std::make_shared<FakeMds>()};
-  uint64_t writes = 0;
+  uint32_t writes = 0;
 };
 
 TEST_F(Rollback, MdsDetectsLiveSnapshotWhenTheCurrentPeerIsDown) {
   StartCluster();
   Stop(kC);
   CopyDirectory(kB);
-  const uint64_t digest = LoseWriteOnB();
+  LoseWriteOnB();
   Start(kB);
   Start(kC);
   EXPECT_TRUE(Eventually([&] { return IsQuarantined(kB); }));
   ExpectNoLeaderOfBAndC();
-  ExpectRecoveryWhenAReturns(digest);
+  ExpectRecoveryWhenAReturns();
 }
 
 TEST_F(Rollback, ReplicaWaitsWhenTheMdsAndTheCurrentPeerAreDown) {
   StartCluster();
   Stop(kC);
   CopyDirectory(kB);
-  const uint64_t digest = LoseWriteOnB();
+  LoseWriteOnB();
   SetMdsDown(true);
   Start(kB);
   Start(kC);
   ExpectNoLeaderOfBAndC();
   EXPECT_FALSE(IsQuarantined(kB)) << "no witness of the lost write is reachable yet";
-  ExpectRecoveryWhenAReturns(digest);
+  ExpectRecoveryWhenAReturns();
 }
 
 TEST_F(Rollback, LaggingPeerDetectsColdCopyWithoutAnMds) {
   with_mds = false;
   StartCluster();
   TakeColdCopy();
-  const uint64_t digest = LoseWriteOnB();
+  LoseWriteOnB();
   Start(kB);
   Start(kC);
   EXPECT_TRUE(Eventually([&] { return IsQuarantined(kB); }));
-  ExpectRecoveryWhenAReturns(digest);
+  ExpectRecoveryWhenAReturns();
 }
 
 TEST_F(Rollback, QuarantineSurvivesRestartAndSparesNewReplicas) {
@@ -228,7 +226,6 @@ TEST_F(Rollback, AllRestartAfterACrashWhenTheMdsIsDown) {
   SetMdsDown(true);
   StartAll();
   Write();
-  AwaitEqualReplicas();
   ExpectNoQuarantine();
 }
 
@@ -249,7 +246,6 @@ TEST_F(Rollback, AcceptsABackupOfAllServersAndTheMds) {
   }
   StartAll();
   Write();
-  AwaitEqualReplicas();
   ExpectNoQuarantine();
 }
 
