@@ -196,6 +196,7 @@ Result<std::unique_ptr<ClusterFs>> ClusterFs::Open(Disk& disk, ClusterFsOptions 
     return p->opened_.stats_text() + (p->content_ ? p->content_->StatsText() : std::string()) +
            (p->cache_ != nullptr ? CacheStatsText(p->cache_->stats()) : std::string());
   };
+  if (fs->cache_ != nullptr) options.vfs.lost_objects = [cache = fs->cache_] { return cache->lost(); };
   options.vfs.store_close = true;  // what one mount has closed another reads
   options.vfs.config_text =
       "fs.place = \"" + options.place.ToString() + "\"\n" + found.facts + options.vfs.config_text;
@@ -207,6 +208,7 @@ Result<std::unique_ptr<ClusterFs>> ClusterFs::Open(Disk& disk, ClusterFsOptions 
   CURVEFS_TRY(options.vfs.kept_back, fs->UseLeases(options));
   fs->vfs_ =
       std::make_unique<client::Vfs>(fs->meta(), *fs->objects_, options.cache, options.vfs, Clock::System());
+  (void)fs->vfs_->GetAttr(root);  // from now on the virtual files are reachable without the metaservers
   if (fs->session_) {
     {
       const MutexLock lock(fs->news_mu_);
@@ -244,7 +246,10 @@ Status ClusterFs::FinishUploads() {
 }
 
 Status ClusterFs::Shutdown() {
-  CURVEFS_CHECK_OK(vfs_->Shutdown());
+  if (Status stored = vfs_->Shutdown(); !stored.ok()) {
+    opened_.give_up();  // background retries must not delay the exit
+    return stored;
+  }
   if (content_) content_->Finish();
   if (leased_) leased_->Finish();
   meta_->Finish();
@@ -253,7 +258,7 @@ Status ClusterFs::Shutdown() {
   freed_.reset();
   if (cache_ != nullptr) CURVEFS_CHECK_OK(FinishUploads());
   opened_.give_up();  // whoever still asks the store does so for nothing
-  return {};
+  return CheckNoUploadsLost(cache_);
 }
 
 ClusterFs::~ClusterFs() {

@@ -240,6 +240,15 @@ Result<bool> FinishUploads(object::DiskCacheStore& cache, const std::string& nam
   return false;
 }
 
+Status CheckNoUploadsLost(const object::DiskCacheStore* cache) {
+  const uint64_t lost = cache != nullptr ? cache->stats().lost_objects : 0;
+  if (lost == 0) return {};
+  return {Code::kIo,
+          std::to_string(lost) +
+              " objects were lost from the write-back cache before their upload; run 'curvefs fsck' "
+              "to list the damaged files"};
+}
+
 Status RemoveWritebackMark(Disk& disk, const FsDir& dir) {
   CURVEFS_TRY(const bool marked, disk.Exists(MarkPath(dir)));
   if (!marked) return {};
@@ -260,6 +269,8 @@ std::string CacheStatsText(const object::DiskCacheStats& s) {
            {"evicted", s.evicted},
            {"damaged", s.damaged},
            {"foreign", s.foreign},
+           {"vanished", s.vanished},
+           {"lost_objects", s.lost_objects},
            {"disk_errors", s.disk_errors},
            {"disks_out", s.disks_out},
            {"waiting_objects", s.waiting_objects},

@@ -99,4 +99,7 @@ std::string CacheStatsText(const object::DiskCacheStats& stats);
 std::string FormatWritebackMark(const std::vector<std::string>& cache_dirs);
 Result<std::vector<std::string>> ParseWritebackMark(std::string_view text);  // kCorrupt
 
+// Returns kIo if objects that are still in use were lost before their upload. `cache` may be null.
+Status CheckNoUploadsLost(const object::DiskCacheStore* cache);
+
 }  // namespace curvefs::cli

@@ -29,6 +29,7 @@
 #include "cli/mounts.h"
 #include "cli/token_file.h"
 #include "cli/values.h"
+#include "client/vfs/virtual_names.h"
 #include "fuse/init.h"
 #include "fuse/session.h"
 #include "proto/shared_numbers.h"
@@ -427,6 +428,9 @@ Status AskMount(const MountRequest& r) {
   if (::statfs(r.mount_point.c_str(), &fs) != 0 || ::stat(r.mount_point.c_str(), &st) != 0) {
     return FromErrno(errno, r.mount_point + " was mounted but does not answer; see " + LogTarget(r));
   }
+  // The first lookup of a name takes the directory's lock, which a stalled operation may hold later.
+  for (const std::string_view name : {client::kStatsName, client::kConfigName, client::kControlName})
+    (void)::stat((r.mount_point + "/" + std::string(name)).c_str(), &st);
   return {};
 }
 
@@ -488,6 +492,9 @@ StandaloneOptions ToStandaloneOptions(const MountRequest& r) {
   o.data.write_cache_bytes = memory / 2;
   o.data.read_cache_bytes = memory - memory / 2;
   o.data.staged_total = memory / 4;
+  // By default Linux lets a FUSE mount have 1% of its dirty page limit, which is about 0.2% of the memory.
+  const auto machine_memory = static_cast<uint64_t>(::sysconf(_SC_PHYS_PAGES) * ::sysconf(_SC_PAGESIZE));
+  o.data.overdraft_bytes = std::max(o.data.overdraft_bytes, machine_memory / 128);
   o.stack.cache_dirs = CacheDirs(c);
   if (c.is_given("cache-size")) o.stack.cache_bytes = c.cache_size;
   o.stack.free_space_ratio = static_cast<double>(c.free_space_ratio) / 1000;

@@ -188,6 +188,7 @@ void TuneForS3(const ObjectsOptions& objects, data::DataOptions* options) {
       static_cast<uint32_t>(std::clamp<uint64_t>(objects.s3_downloads / 2, 1, kMostThreads));
   options->readahead_bytes = std::max(options->readahead_bytes, options->ahead_threads * kBlockSize);
   options->far_objects = true;
+  options->final_flush_timeout = objects.s3_timeout;
 }
 
 Status TuneForEncryption(data::DataOptions* options) {

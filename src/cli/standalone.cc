@@ -227,6 +227,7 @@ Status Standalone::Shutdown() {
   if (!stored.ok()) {
     // What could be stored shall at least be found again.
     (void)copyset_->Sync();
+    opened_.give_up();  // background retries must not delay the exit
     return stored;
   }
   CURVEFS_CHECK_OK(copyset_->Shutdown());
@@ -240,7 +241,8 @@ Status Standalone::Shutdown() {
   }
   opened_.give_up();                             // whoever still asks the store does so for nothing
   if (opened_.reached()) dir_->MarkRecovered();  // else it is yet to be seen whether this is a snapshot
-  return dir_->Clean();
+  CURVEFS_CHECK_OK(dir_->Clean());
+  return CheckNoUploadsLost(cache_);
 }
 
 }  // namespace curvefs::cli

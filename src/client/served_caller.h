@@ -1,28 +1,70 @@
-// Whom a thread works for. A process that was killed is not gone before its call into the file system has
-// returned; so what may wait without end, for metaservers that are away, looks whether the caller still
-// lives.
+// Tracks the process on whose behalf a thread works (docs/adr/0034-bounded-waits.md).
+//
+// A killed process cannot exit before its file system request has returned, so code that waits checks whether
+// the caller still needs the result. Waits for metaservers use CallerWasKilled. Other waits use
+// base/cancellation.h, for which ServedCaller installs the check.
 #pragma once
 
 #include <atomic>
 #include <cstdint>
+#include <functional>
+#include <optional>
+
+#include "base/cancellation.h"
+#include "base/clock.h"
 
 namespace curvefs::client {
 
-// While it lives, this thread works for the thread `tid` of some process (0: for nobody, or one out of
-// sight), through a mount that is `gone` or not (null: it stays). They do not nest.
+// Marks the calling thread as serving one request for the lifetime of the object. Objects do not nest.
 class ServedCaller {
  public:
-  explicit ServedCaller(uint32_t tid, const std::atomic<bool>* gone = nullptr);
+  // `tid` is the thread that made the request, or 0 if there is none or it is in another pid namespace.
+  // `gone` becomes true when the mount is gone. `interrupted` returns whether the kernel has reported a
+  // signal for this request; it is used only if `tid` is not visible. Both may be null.
+  explicit ServedCaller(uint32_t tid, const std::atomic<bool>* gone = nullptr,
+                        std::function<bool()> interrupted = nullptr);
   ~ServedCaller();
   ServedCaller(const ServedCaller&) = delete;
   ServedCaller& operator=(const ServedCaller&) = delete;
+
+ private:
+  CancellationScope cancellation_;
 };
 
-// Whether whom this thread works for is ending: SIGKILL is pending for it, sent by somebody or made by the
-// kernel of any signal that ends a process; or it is closing its files after such a signal, or after exit(2)
-// and for long already; or the mount is gone. Reads /proc: for waits, not for every call.
+// Returns true if a wait for the metaservers should end, which is the case when:
+//  - SIGKILL is pending for the caller (the kernel turns most fatal signals into SIGKILL);
+//  - the caller is closing its files after a fatal signal, or has been doing so for 15 s after exit(2);
+//  - CallerWasInterrupted returns true, the mount is gone, or a MetadataTimeLimit has expired.
+// Reads /proc, so call it only while waiting.
 bool CallerWasKilled();
-// For the rest of this call it says so only after more time than an election takes: data are at stake.
+
+// Returns true if this request stopped waiting for unreachable metaservers because of a signal to a caller
+// that is not visible in /proc. The signal may not be fatal, so the request should fail with EINTR.
+bool CallerWasInterrupted();
+
+// Protects the rest of this request, because a failure would discard data. It is then cancelled only if the
+// metaservers stay unreachable for longer than an election takes.
 void LetKilledCallerWait();
+
+// Reports that a call, on any thread, has waited this long for a metaserver. A long wait releases exiting
+// processes that are queued behind that thread.
+void NoteMetadataWait(Duration waited);
+
+// Returns when the calling thread began to serve its request, or the current time if it serves none.
+SteadyTime RequestStart();
+
+// Limits how long the calling thread waits for metaservers while the object lives. Use it only around reads.
+// Objects do not nest.
+class MetadataTimeLimit {
+ public:
+  explicit MetadataTimeLimit(Duration limit);
+  ~MetadataTimeLimit();
+  MetadataTimeLimit(const MetadataTimeLimit&) = delete;
+  MetadataTimeLimit& operator=(const MetadataTimeLimit&) = delete;
+
+  // The time that the calling thread has left, which is not positive after expiry; nullopt without a limit.
+  static std::optional<Duration> Remaining();
+  static bool Expired();
+};
 
 }  // namespace curvefs::client

@@ -3,12 +3,24 @@
 #include <algorithm>
 
 #include "base/blocking.h"
+#include "base/cancellation.h"
 
 namespace curvefs::data {
+namespace {
 
-bool Budget::TryTake(uint64_t n) {
+// A single failure may be transient, so waiters give the retry this long.
+constexpr Duration kRetryGrace = std::chrono::seconds(2);
+
+}  // namespace
+
+bool Budget::Fits(uint64_t n, bool overdraw) const {
+  const uint64_t limit = limit_ + (overdraw ? overdraft_ : 0);
+  return used_ <= limit && n <= limit - used_;
+}
+
+bool Budget::TryTake(uint64_t n, bool overdraw) {
   MutexLock lock(mu_);
-  if (n > limit_ - used_) return false;
+  if (!Fits(n, overdraw)) return false;
   used_ += n;
   peak_ = std::max(peak_, used_);
   return true;
@@ -20,6 +32,7 @@ void Budget::GiveBack(uint64_t n) {
   CURVEFS_CHECK(n <= used_);
   used_ -= n;
   failures_ = 0;
+  exhausted_ = false;
   if (waiters_ > 0) freed_.NotifyAll();
 }
 
@@ -28,20 +41,38 @@ void Budget::BeginWait() {
   ++waiters_;
 }
 
-Status Budget::Wait(uint64_t n) {
+Status Budget::Wait(uint64_t n, bool overdraw, SteadyTime until) {
   CURVEFS_CHECK(n <= limit_);
   AboutToBlock();
   MutexLock lock(mu_);
-  while (n > limit_ - used_ && failures_ < 2) freed_.Wait(mu_);
+  Status s = WaitLocked(n, overdraw, until);
   --waiters_;
-  if (n <= limit_ - used_) return {};
-  failures_ = 1;  // the next writer waits for another attempt
-  return error_;
+  return s;
+}
+
+Status Budget::WaitLocked(uint64_t n, bool overdraw, SteadyTime until) {
+  const SteadyTime began = Clock::System().Steady();
+  while (!Fits(n, overdraw)) {
+    const SteadyTime now = Clock::System().Steady();
+    // An older failure does not count, because the store may have recovered since.
+    const bool failed = failures_ > 0 && failed_at_ >= began;
+    if (failed && (failures_ >= 2 || now >= failed_at_ + kRetryGrace)) {
+      exhausted_ |= overdraw;
+      return error_;
+    }
+    // The kernel may have thousands of writeback requests queued. They must not wait one after another.
+    if (overdraw && exhausted_) return error_;
+    if (now >= until) return Code::kTimedOut;
+    if (!WaitUnlessCancelled(freed_, mu_, failed ? std::min(until, failed_at_ + kRetryGrace) : until))
+      return CancelledError();
+  }
+  return {};
 }
 
 void Budget::FlushFailed(const Status& error) {
   MutexLock lock(mu_);
   error_ = error;
+  failed_at_ = Clock::System().Steady();
   ++failures_;
   freed_.NotifyAll();
 }

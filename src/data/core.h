@@ -73,8 +73,8 @@ struct DataCache::Core {
   ~Core();
 
   // write.cc
-  Status Write(InodeId inode, uint64_t offset, BufferSlice data);
-  Status WritePiece(InodeId inode, uint64_t offset, const BufferSlice& data);
+  Status Write(InodeId inode, uint64_t offset, BufferSlice data, bool may_overdraw);
+  Status WritePiece(InodeId inode, uint64_t offset, const BufferSlice& data, bool may_overdraw);
   Status CheckSpace(uint64_t more);
   uint64_t DirtyEnd(InodeId inode) const;
   uint64_t DirtyBytes(InodeId inode) const;
@@ -89,7 +89,7 @@ struct DataCache::Core {
   void Schedule(const FilePtr& file, SteadyTime due);
   void FlushWithin(const FilePtr& file, Duration time);
   void ScheduleFullBlocks(const FilePtr& file);
-  Status WaitForMemory(uint64_t n);
+  Status WaitForMemory(uint64_t n, bool overdraw = false, SteadyTime until = SteadyTime::max());
   void FlusherMain();
   FilePtr NextToFlush(FlushMode* mode) CURVEFS_REQUIRES(mu_);
   void FlushInBackground(const FilePtr& file, FlushMode mode);
@@ -109,6 +109,7 @@ struct DataCache::Core {
   bool BeginFlush(File& file, FlushMode mode) CURVEFS_REQUIRES(file.flush_mu);
   Status EndFlush(const FilePtr& file, Status s) CURVEFS_REQUIRES(file->flush_mu);
   Status FlushAll();
+  Status FlushForShutdown();
   Status StoreFlushing(File& file, FlushMode mode) CURVEFS_REQUIRES(file.flush_mu);
   Status StoreInline(File& file) CURVEFS_REQUIRES(file.flush_mu);
   static meta::ChunkRecord ZeroRecord(Range range);
@@ -242,6 +243,8 @@ struct DataCache::Core {
   uint64_t moving_ CURVEFS_GUARDED_BY(mu_) = 0;  // staged bytes that the compactor is at
   std::multimap<SteadyTime, ChunkOfFile> compactions_by_time_ CURVEFS_GUARDED_BY(mu_);
   std::map<ChunkOfFile, uint32_t> scattered_ CURVEFS_GUARDED_BY(mu_);  // where compaction left many records
+  // When AwaitObjects has recently timed out, by file.
+  std::map<InodeId, SteadyTime> await_timed_out_ CURVEFS_GUARDED_BY(mu_);
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
   std::vector<std::thread> threads_;
 

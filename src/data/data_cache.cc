@@ -26,7 +26,7 @@ DataCache::Core::Core(ChunkIndex& i, object::ObjectStore& o, DataOptions opts)
     : index(i),
       objects(o),
       options(Sane(opts)),
-      budget(options.write_cache_bytes),
+      budget(options.write_cache_bytes, options.overdraft_bytes),
       read_cache(objects, options.read_cache_bytes, options.ahead_threads),
       putters(options.put_threads, "cfs-put") {
   for (uint32_t n = 0; n < options.flush_threads; ++n) {
@@ -71,7 +71,19 @@ DataCache::DataCache(ChunkIndex& index, object::ObjectStore& objects, DataOption
 DataCache::~DataCache() = default;
 
 Status DataCache::Write(InodeId inode, uint64_t offset, BufferSlice data) {
-  return core_->Write(inode, offset, std::move(data));
+  return core_->Write(inode, offset, std::move(data), /*may_overdraw=*/false);
+}
+
+Status DataCache::WriteFromPageCache(InodeId inode, uint64_t offset, BufferSlice data) {
+  return core_->Write(inode, offset, std::move(data), /*may_overdraw=*/true);
+}
+
+bool DataCache::IsOverdrawn() const {
+  return core_->budget.overdrawn();
+}
+
+Status DataCache::WaitUntilWithinLimit() {
+  return IsOverdrawn() ? core_->WaitForMemory(0) : Status();
 }
 
 Result<BufferList> DataCache::Read(InodeId inode, uint64_t offset, size_t n, uint64_t length,
@@ -103,6 +115,10 @@ bool DataCache::MayStage(uint64_t bytes) const {
 }
 Status DataCache::FlushAll() {
   return core_->FlushAll();
+}
+
+Status DataCache::FlushForShutdown() {
+  return core_->FlushForShutdown();
 }
 
 void DataCache::FlushWithin(InodeId inode, Duration time) {

@@ -5,6 +5,7 @@
 #include <string>
 #include <thread>
 
+#include "base/cancellation.h"
 #include "data/extents.h"
 #include "test/support/eventually.h"
 #include "test/support/fake_chunk_index.h"
@@ -828,6 +829,97 @@ TEST_F(DataCacheTest, InlineDataMovesOutWithoutRewritingItsNeighbours) {
   while (inline_bytes() >= kInlineLimitPerChunk) std::this_thread::yield();  // over a megabyte: moved at once
   EXPECT_TRUE(index_.Objects().contains(big));
   EXPECT_TRUE(Read(0, kBlockSize) == expected);
+}
+
+// Starts with a write cache of 8 MiB that is nearly full, and a store whose uploads hang.
+class StalledStoreTest : public DataCacheTest {
+ protected:
+  static constexpr uint64_t kMiB = 1 << 20;
+
+  void SetUp() override {
+    options_.write_cache_bytes = 8 * kMiB;
+    options_.overdraft_bytes = 4 * kMiB;
+    Start();
+    objects_.HoldPuts(true);
+    for (uint64_t i = 0; i < 7; ++i) ASSERT_TRUE(Write(i * kMiB, block_).ok());
+    objects_.AwaitBlockedPuts(1);
+  }
+  void TearDown() override { objects_.HoldPuts(false); }
+
+  Status WriteBack(uint64_t mib) {
+    return cache_->WriteFromPageCache(kFile, mib * kMiB, BufferSlice::CopyOf(block_));
+  }
+  void ExpectStored(uint64_t mib) {
+    objects_.HoldPuts(false);
+    ASSERT_TRUE(cache_->Flush(kFile, false).ok());
+    EXPECT_EQ(index_.Length(kFile), mib * kMiB);
+    for (uint64_t i = 0; i < mib; ++i) EXPECT_TRUE(Read(i * kMiB, kMiB) == block_) << i;
+  }
+
+  const std::string block_ = Pattern(kMiB);
+};
+
+TEST_F(StalledStoreTest, CancelledCallsReturnAndLoseNothing) {
+  {
+    const CancellationScope scope([] { return true; });
+    EXPECT_EQ(Write(7 * kMiB, block_).code(), Code::kInterrupted);
+    EXPECT_EQ(cache_->Flush(kFile, true).code(), Code::kInterrupted);
+    EXPECT_EQ(Truncate(0).code(), Code::kInterrupted);
+  }
+  ExpectStored(7);
+}
+
+TEST_F(StalledStoreTest, WritebackOverdrawsAndWritersWait) {
+  for (uint64_t i = 7; i < 11; ++i) ASSERT_TRUE(WriteBack(i).ok());
+  EXPECT_TRUE(cache_->IsOverdrawn());
+  {
+    const CancellationScope scope([] { return true; });
+    EXPECT_EQ(cache_->WaitUntilWithinLimit().code(), Code::kInterrupted);
+    EXPECT_EQ(WriteBack(11).code(), Code::kInterrupted) << "the overdraft is bounded";
+  }
+  ExpectStored(11);
+  EXPECT_FALSE(cache_->IsOverdrawn());
+}
+
+TEST_F(StalledStoreTest, AllWaitingWritersFailWhenTheFlushFails) {
+  std::vector<std::thread> writers;
+  for (uint64_t i = 0; i < 16; ++i)
+    writers.emplace_back([&, i] { EXPECT_EQ(Write((7 + i) * kMiB, block_).code(), Code::kIo); });
+  EXPECT_TRUE(test::Eventually([&] { return cache_->stats().waits >= 16; }));
+  objects_.SetFaults({.put_fails = 1});
+  objects_.HoldPuts(false);
+  for (std::thread& writer : writers) writer.join();
+  objects_.SetFaults({});
+  ExpectStored(7);
+}
+
+TEST_F(DataCacheTest, CancelledReaderLeavesSharedReadRunning) {
+  Start();
+  const std::string bytes = Pattern(100'000);
+  ASSERT_TRUE(Write(0, bytes).ok());
+  ASSERT_TRUE(cache_->Flush(kFile, false).ok());
+  cache_->DropClean();
+  objects_.HoldReads(true);
+  std::thread first([&] { EXPECT_TRUE(Read(0, bytes.size()) == bytes); });
+  objects_.AwaitBlockedReads(1);
+  {
+    const CancellationScope scope([] { return true; });
+    EXPECT_EQ(Read(0, bytes.size()), CancelledError().ToString());
+  }
+  objects_.HoldReads(false);
+  first.join();
+}
+
+TEST_F(DataCacheTest, ShutdownFlushRetriesUntilTheStoreRecovers) {
+  options_.final_flush_timeout = kNever;
+  Start();
+  ASSERT_TRUE(Write(0, Pattern(3 << 20)).ok());
+  objects_.SetFaults({.put_fails = 1});
+  std::thread flusher([&] { EXPECT_TRUE(cache_->FlushForShutdown().ok()); });
+  EXPECT_TRUE(test::Eventually([&] { return cache_->stats().flush_failures > 5; }));
+  objects_.SetFaults({});
+  flusher.join();
+  EXPECT_EQ(index_.Length(kFile), 3u << 20);
 }
 
 }  // namespace

@@ -52,9 +52,23 @@ Status DataCache::Core::FlushAll() {
     Status s = FlushFile(file, watch.away() ? FlushMode::kNoObjects : FlushMode::kAll);
     if (!s.ok() && watch.away()) s = FlushFile(file, FlushMode::kNoObjects);
     if (first.ok()) first = std::move(s);
+    if (!first.ok() && IsCancelled()) break;
   }
   for (FilePtr& file : files) Release(std::move(file));
   if (first.ok() && !watch.away()) DeleteThoseOfLater();
+  return first;
+}
+
+Status DataCache::Core::FlushForShutdown() {
+  const SteadyTime deadline = clock.Steady() + options.final_flush_timeout;
+  const Status first = FlushAll();
+  const auto store_fails = [&] { return !first.ok() && outage.last_failed(); };
+  const CancellationScope scope([&] { return clock.Steady() >= deadline && store_fails(); });
+  if (!store_fails()) return first;
+  while (clock.Steady() < deadline) {
+    std::this_thread::sleep_for(kRetryFirst);
+    if (FlushAll().ok()) return {};
+  }
   return first;
 }
 
@@ -62,7 +76,8 @@ Status DataCache::Core::FlushAll() {
 
 Status DataCache::Core::FlushFile(const FilePtr& file, FlushMode mode) {
   if (mode == FlushMode::kDurableSoon) counters.syncs.fetch_add(1, std::memory_order_relaxed);
-  TurnLock flush_lock(file->flush_mu);
+  if (!file->flush_mu.LockUnlessCancelled()) return CancelledError();
+  TurnLock flush_lock(file->flush_mu, std::adopt_lock);
   if (!BeginFlush(*file, mode)) return {};
   return EndFlush(file, StoreFlushing(*file, mode));
 }
@@ -99,6 +114,7 @@ bool DataCache::Core::BeginFlush(File& file, FlushMode mode) {
 // How it went: what is not stored goes back.
 Status DataCache::Core::EndFlush(const FilePtr& file, Status s) {
   counters.flushes.fetch_add(1, std::memory_order_relaxed);
+  const bool cancelled = !s.ok() && !IsNoRoom(s.code()) && IsCancelled();  // the background takes over
   MutexLock lock(file->mu);
   counters.flushing_bytes -= file->flushing.bytes();  // nothing, if all went well
   if (s.code() == Code::kNotFound || file->forgotten) {
@@ -107,7 +123,7 @@ Status DataCache::Core::EndFlush(const FilePtr& file, Status s) {
     return {};
   }
   const bool overtaken = s.code() == Code::kBusy;  // others have changed the file: that is no failure
-  if (!overtaken) file->refused = IsNoRoom(s.code()) ? s.code() : Code::kOk;
+  if (!overtaken && !cancelled) file->refused = IsNoRoom(s.code()) ? s.code() : Code::kOk;
   if (s.ok()) {
     file->failures = 0;
     if (file->dirty.empty()) index.Clean(file->inode);
@@ -115,7 +131,7 @@ Status DataCache::Core::EndFlush(const FilePtr& file, Status s) {
   }
   file->dirty.InsertUnder(&file->flushing);
   file->waiting = file->dirty.bytes();
-  if (overtaken) {
+  if (overtaken || cancelled) {
     Schedule(file, clock.Steady());
     return s;
   }

@@ -37,14 +37,14 @@ void DataCache::Core::FlushWithin(const FilePtr& file, Duration time) {
 }
 
 // Waits for memory, with the flushers knowing that somebody does.
-Status DataCache::Core::WaitForMemory(uint64_t n) {
+Status DataCache::Core::WaitForMemory(uint64_t n, bool overdraw, SteadyTime until) {
   counters.waits.fetch_add(1, std::memory_order_relaxed);
   budget.BeginWait();
   {
     MutexLock lock(mu_);
   }  // a flusher that has seen no waiter is asleep by now, and hears us
   flusher_work_.NotifyAll();
-  return budget.Wait(n);
+  return budget.Wait(n, overdraw, until);
 }
 
 void DataCache::Core::ScheduleFullBlocks(const FilePtr& file) {

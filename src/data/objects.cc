@@ -31,7 +31,7 @@ Status DataCache::Core::Put(meta::ChunkRecord* record, const BufferList& bytes) 
   if (!digest && digest.error().code() == Code::kNotFound)  // only the index says that an inode is gone
     digest = Fail(Code::kIo, "the object store has no place for " + object::DirectoryStorePath(name) + ": " +
                                  digest.error().ToString());
-  outage.Note(digest ? Status() : digest.error());
+  if (digest || !IsCancelled()) outage.Note(digest ? Status() : digest.error());
   if (!digest) {
     // It may be there, half or whole, or yet arrive; and a store that is away is not waited for once more.
     DeleteLater(std::span(&name, 1));

@@ -21,6 +21,8 @@ constexpr Duration kFirstLook =
     std::chrono::milliseconds(10);  // for an object that is to come; doubled up to
 constexpr Duration kLastLook = std::chrono::milliseconds(500);
 constexpr Duration kHalfThere = std::chrono::seconds(10);  // for so long an object may be half written
+// The kernel repeats a failed read-ahead at once as a synchronous read, which must not wait again.
+constexpr Duration kKernelRetry = std::chrono::milliseconds(500);
 
 std::vector<Range> GapsOf(const std::vector<Segment>& segments, Range range) {
   std::vector<Range> gaps;
@@ -210,6 +212,12 @@ Result<BufferList> DataCache::Core::Read(InodeId inode, uint64_t offset, size_t 
 Result<BufferList> DataCache::Core::AwaitObjects(InodeId inode, Range range, bool sequential) {
   AboutToBlock();
   const SteadyTime began = clock.Steady();
+  bool repeated;
+  {
+    MutexLock lock(mu_);
+    std::erase_if(await_timed_out_, [&](const auto& entry) { return began - entry.second > kKernelRetry; });
+    repeated = await_timed_out_.contains(inode);
+  }
   for (Duration pause = kFirstLook;; pause = std::min(2 * pause, kLastLook)) {
     const std::string where = options.elsewhere();
     // Only now: it may have come while that was asked. And the records are looked up anew, as they may have
@@ -219,12 +227,17 @@ Result<BufferList> DataCache::Core::AwaitObjects(InodeId inode, Range range, boo
     const bool half = result.error().code() == Code::kCorrupt;
     const Duration patience =
         half ? std::min(kHalfThere, options.elsewhere_patience) : options.elsewhere_patience;
-    if (clock.Steady() - began >= patience) {
+    if (repeated || clock.Steady() - began >= patience) {
+      if (!repeated) {
+        MutexLock lock(mu_);
+        await_timed_out_[inode] = clock.Steady();
+      }
       if (half) return result;
       return Fail(Code::kIo, "inode " + std::to_string(inode.value) + ": " + result.error().message() +
                                  "; it may be waiting for its upload on " + where +
                                  ", and can be read when it is uploaded");
     }
+    if (IsCancelled()) return Fail(CancelledError());
     std::this_thread::sleep_for(pause);
   }
 }

@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/cancellation.h"
+
 namespace curvefs::data {
 namespace {
 
@@ -124,6 +126,7 @@ Result<std::shared_ptr<Buffer>> ReadCache::ReadNow(const std::shared_ptr<Entry>&
   const ObjectRef object = entry->object;
   mu_.Unlock();
   auto bytes = Fetch(objects_, object);
+  const bool cancelled = !bytes && IsCancelled();
   std::vector<std::shared_ptr<Buffer>> evicted;  // freed after the lock
   mu_.Lock();
   const Key key{object.name.inode, object.name, object.part_at};
@@ -133,7 +136,7 @@ Result<std::shared_ptr<Buffer>> ReadCache::ReadNow(const std::shared_ptr<Entry>&
     entry->bytes = *bytes;
     if (wanted) Admit(it, &evicted);
   } else {
-    entry->error = bytes.error();
+    if (!cancelled) entry->error = bytes.error();  // otherwise the waiters read the object themselves
     if (wanted) entries_.erase(it);
   }
   entry->state = State::kReady;
@@ -161,9 +164,11 @@ Result<std::shared_ptr<Buffer>> ReadCache::Get(const ObjectRef& object) {
   }
   if (entry->state == State::kQueued) return ReadNow(entry);
   if (entry->state == State::kReading) {
-    while (entry->state != State::kReady) read_done_.Wait(mu_);
+    while (entry->state != State::kReady) {
+      if (!WaitUnlessCancelled(read_done_, mu_)) return Fail(CancelledError());
+    }
     if (!entry->error.ok()) return Fail(entry->error);
-    if (entry->bytes == nullptr) {  // read and evicted again before we woke
+    if (entry->bytes == nullptr) {  // the read was cancelled, or the object was evicted before we woke
       lock.Unlock();
       return Fetch(objects_, object);
     }

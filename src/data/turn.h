@@ -2,39 +2,73 @@
 // thread for up to a thousand files at once, which is more than the checkers of mutexes allow for.
 #pragma once
 
-#include <atomic>
+#include <list>
+#include <mutex>
+#include <utility>
 
 #include "base/blocking.h"
+#include "base/cancellation.h"
 #include "base/mutex.h"
 #include "base/status.h"
 
 namespace curvefs::data {
 
-// Not fair. Lockable: who holds many of them does so in std::unique_locks, which clang cannot follow, and
-// says AssertHeld where it matters.
+// Waiters get the lock in order of arrival, so a flusher that retries cannot starve them. Lockable: who holds
+// many of them does so in std::unique_locks, which clang cannot follow, and says AssertHeld where it matters.
 class CURVEFS_CAPABILITY("turn") Turn {
  public:
   void lock() CURVEFS_ACQUIRE() {
-    if (try_lock()) return;
-    AboutToBlock();  // somebody stores the file, which takes as long as the store does
-    while (taken_.exchange(true, std::memory_order_acquire)) taken_.wait(true, std::memory_order_relaxed);
+    const CancellationScope uninterruptible(nullptr);
+    CURVEFS_CHECK(Acquire());
   }
-  bool try_lock() CURVEFS_TRY_ACQUIRE(true) { return !taken_.exchange(true, std::memory_order_acquire); }
+  // Returns false, without the lock, if the calling thread is cancelled while it waits.
+  [[nodiscard]] bool LockUnlessCancelled() CURVEFS_TRY_ACQUIRE(true) { return Acquire(); }
+  bool try_lock() CURVEFS_TRY_ACQUIRE(true) { return TryAcquire(); }
   void unlock() CURVEFS_RELEASE() {
-    taken_.store(false, std::memory_order_release);
-    taken_.notify_one();
+    MutexLock guard(mu_);
+    taken_ = !waiters_.empty();
+    if (!taken_) return;
+    waiters_.front()->granted = true;
+    waiters_.front()->wake.NotifyOne();
+    waiters_.pop_front();
   }
   void AssertHeld() const CURVEFS_ASSERT_CAPABILITY(this) {
-    CURVEFS_CHECK(taken_.load(std::memory_order_relaxed));
+    MutexLock guard(mu_);
+    CURVEFS_CHECK(taken_);
   }
 
  private:
-  std::atomic<bool> taken_{false};
+  struct Waiter {
+    CondVar wake;
+    bool granted = false;
+  };
+
+  bool TryAcquire() {
+    MutexLock guard(mu_);
+    return !std::exchange(taken_, true);
+  }
+  bool Acquire() {
+    if (TryAcquire()) return true;
+    AboutToBlock();  // the holder may be waiting for the object store
+    Waiter me;
+    MutexLock guard(mu_);
+    if (!std::exchange(taken_, true)) return true;
+    waiters_.push_back(&me);
+    while (!me.granted && WaitUnlessCancelled(me.wake, mu_)) {
+    }
+    if (!me.granted) waiters_.remove(&me);
+    return me.granted;
+  }
+
+  mutable Mutex mu_;  // a leaf
+  bool taken_ CURVEFS_GUARDED_BY(mu_) = false;
+  std::list<Waiter*> waiters_ CURVEFS_GUARDED_BY(mu_);  // each lives on its thread's stack
 };
 
+// Unlocks a Turn that the caller already holds when the object is destroyed.
 class CURVEFS_SCOPED_CAPABILITY [[nodiscard]] TurnLock {
  public:
-  explicit TurnLock(Turn& turn) CURVEFS_ACQUIRE(turn) : turn_(turn) { turn_.lock(); }
+  TurnLock(Turn& turn, std::adopt_lock_t) CURVEFS_REQUIRES(turn) : turn_(turn) {}
   ~TurnLock() CURVEFS_RELEASE() { turn_.unlock(); }
   TurnLock(const TurnLock&) = delete;
   TurnLock& operator=(const TurnLock&) = delete;

@@ -4,6 +4,8 @@
 
 #include <algorithm>
 
+#include "base/cancellation.h"
+
 namespace curvefs::data {
 
 Workers::Workers(uint32_t threads, const std::string& name) {
@@ -42,13 +44,16 @@ void Workers::Main() {
     // The jobs take turns.
     jobs_.pop_front();
     if (job->next + 1 < job->n) jobs_.push_back(job);
+    const CancellationScope scope([&job] { return job->cancelled.load(); });
     TakePart(*job);
   }
 }
 
 void Workers::Run(size_t n, const std::function<void(size_t)>& part, const std::function<void()>& between) {
   if (n == 0) return;
-  auto job = std::make_shared<Job>(Job{.part = &part, .n = n, .unfinished = n});
+  auto job = std::make_shared<Job>();
+  job->part = &part;
+  job->n = job->unfinished = n;
   RelockableMutexLock lock(mu_);
   if (n > 1 && !threads_.empty()) {
     jobs_.push_back(job);
@@ -60,7 +65,9 @@ void Workers::Run(size_t n, const std::function<void(size_t)>& part, const std::
     lock.Lock();
   }
   std::erase(jobs_, job);
-  while (job->unfinished > 0) finished_.Wait(mu_);
+  while (job->unfinished > 0) {
+    if (!WaitUnlessCancelled(finished_, mu_)) job->cancelled = true;
+  }
 }
 
 }  // namespace curvefs::data

@@ -2,6 +2,7 @@
 // are under way at once.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <deque>
 #include <functional>
@@ -23,7 +24,7 @@ class Workers {
 
   // Calls part(0) … part(n - 1), each once, in any order and several at once, and returns when all have
   // returned. The caller takes part, so a job goes on though all threads are busy with others. After each of
-  // its own parts it calls `between`.
+  // its own parts it calls `between`. If the caller is cancelled, so are the parts on other threads.
   void Run(size_t n, const std::function<void(size_t)>& part, const std::function<void()>& between = [] {});
 
  private:
@@ -32,6 +33,7 @@ class Workers {
     size_t n;
     size_t next = 0;    // part to be begun
     size_t unfinished;  // parts that have not returned
+    std::atomic<bool> cancelled{false};
   };
   void Main();
   bool TakePart(Job& job) CURVEFS_REQUIRES(mu_);

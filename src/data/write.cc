@@ -14,6 +14,9 @@ constexpr size_t kLargestKept = 2 << 20;
 
 constexpr Duration kSpacePollInterval = std::chrono::milliseconds(100);
 
+// A store that keeps up frees memory sooner than this, so the limit holds in normal operation.
+constexpr Duration kWaitBeforeOverdraft = std::chrono::seconds(1);
+
 }  // namespace
 
 DataCache::Core::FilePtr DataCache::Core::Find(InodeId inode) const {
@@ -71,37 +74,40 @@ Status DataCache::Core::CheckSpace(uint64_t more) {
                               " are needed: delete files, or give the store more room"};
 }
 
-Status DataCache::Core::Write(InodeId inode, uint64_t offset, BufferSlice data) {
+Status DataCache::Core::Write(InodeId inode, uint64_t offset, BufferSlice data, bool may_overdraw) {
   if (data.size == 0) return {Code::kInvalid, "an empty write"};
   if (offset > layout.max_file_size() || data.size > layout.max_file_size() - offset)
     return Code::kFileTooBig;
   CURVEFS_CHECK_OK(CheckSpace(data.is_zero() ? 0 : data.size));
   if (data.is_zero() || data.buffer->size() <= kLargestKept) {
-    CURVEFS_CHECK_OK(WritePiece(inode, offset, data));
+    CURVEFS_CHECK_OK(WritePiece(inode, offset, data, may_overdraw));
   } else {
     for (size_t at = 0; at < data.size; at += kPiece) {
       BufferSlice piece = data.Sub(at, std::min(kPiece, data.size - at));
-      CURVEFS_CHECK_OK(WritePiece(inode, offset + at, piece));
+      CURVEFS_CHECK_OK(WritePiece(inode, offset + at, piece, may_overdraw));
     }
   }
   counters.written_bytes.fetch_add(data.size, std::memory_order_relaxed);
   return {};
 }
 
-Status DataCache::Core::WritePiece(InodeId inode, uint64_t offset, const BufferSlice& data) {
+Status DataCache::Core::WritePiece(InodeId inode, uint64_t offset, const BufferSlice& data,
+                                   bool may_overdraw) {
   const FilePtr file = FindOrMake(inode);
   // While there is memory a full disk may get room again before anybody notices.
   if (const Code refused = file->refused;
       refused == Code::kQuotaExceeded || (refused != Code::kOk && budget.pressed()))
     return {refused, "what was written before has been refused"};
   const uint64_t end = offset + data.size;
+  bool overdraw = may_overdraw && budget.overdrawn();
+  std::optional<SteadyTime> overdraw_at;
   while (true) {
     uint64_t cost;
     {
       MutexLock lock(file->mu);
       if (file->forgotten) return {};  // deleted while we waited
       cost = file->dirty.Cost(offset, data);
-      if (budget.TryTake(cost)) {
+      if (budget.TryTake(cost, overdraw)) {
         const SteadyTime now = clock.Steady();
         if (file->dirty.empty()) file->oldest = now;
         file->dirty.Insert(offset, data);
@@ -114,7 +120,12 @@ Status DataCache::Core::WritePiece(InodeId inode, uint64_t offset, const BufferS
         return {};
       }
     }
-    CURVEFS_CHECK_OK(WaitForMemory(cost));
+    if (may_overdraw && !overdraw) {
+      if (!overdraw_at) overdraw_at = clock.Steady() + kWaitBeforeOverdraft;
+      overdraw = !WaitForMemory(cost, /*overdraw=*/false, *overdraw_at).ok();
+    } else {
+      CURVEFS_CHECK_OK(WaitForMemory(cost, overdraw));
+    }
   }
 }
 
@@ -136,9 +147,13 @@ Status DataCache::Core::Change(InodeId inode, uint64_t offset, uint64_t len,
                                const std::function<Status()>& commit) {
   FilePtr file = FindOrMake(inode);
   const uint64_t end = len > ~uint64_t{0} - offset ? ~uint64_t{0} : offset + len;
+  if (!file->flush_mu.LockUnlessCancelled()) {
+    Release(std::move(file));
+    return CancelledError();
+  }
   Status s;
   {
-    TurnLock flush_lock(file->flush_mu);
+    TurnLock flush_lock(file->flush_mu, std::adopt_lock);
     {
       MutexLock lock(file->mu);
       if (offset < end) file->dirty.Remove(offset, end, &file->leaving);

@@ -26,6 +26,7 @@ struct FakeVfs {
   std::vector<std::string> names;  // in every directory; with cookies 1, 2, …
   uint64_t number = 0;             // of bytes copied, of an offset found
   bool has_writers = false;
+  std::atomic<bool> writers_must_wait = false;
   Duration attributes_hold{};
   client::AttributeWatcher watcher;        // as of Vfs::WatchAttributes
   std::optional<meta::FileLock> lock;      // in the way

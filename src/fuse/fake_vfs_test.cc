@@ -250,6 +250,13 @@ Result<uint64_t> Vfs::Seek(InodeId inode, uint64_t offset, bool data) {
   Note("seek", inode, offset, data);
   return Outcome(Fake().number);
 }
+bool Vfs::WritersMustWait() {
+  return Fake().writers_must_wait;
+}
+Status Vfs::ThrottleWriter() {
+  Note("ThrottleWriter");
+  return Fake().fail.load();
+}
 bool Vfs::HasWriters(InodeId) {
   return Fake().has_writers;
 }

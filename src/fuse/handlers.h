@@ -26,6 +26,7 @@ struct HandlerOptions {
   // Other mounts change the file system too: the kernel keeps no page from one open to the next, relies on
   // names no longer than `times`, and on attributes no longer than that or the mount's lease.
   bool shared = false;
+  bool writeback_cache = false;  // the kernel buffers write(2) in its page cache
   CacheTimes times;
   InodeId root = kRootInode;  // what the kernel calls 1
 };
@@ -121,6 +122,8 @@ class Handlers {
   void On(Exchange& x, const Interrupt& op);
   void On(Exchange& x, const Destroy& op);
 
+  // Whether write(2) must be held back; invalidating the attributes makes the kernel send GETATTR first.
+  bool ThrottlesWriters() { return options_.writeback_cache && vfs_.WritersMustWait(); }
   void Fail(const Exchange& x, const Status& status);
   void Done(const Exchange& x, const Status& status);
   void Value(const Exchange& x, const Result<std::string>& value, uint32_t size);

@@ -28,11 +28,16 @@ void Handlers::NameRoot(Request* request) const {
 
 void Handlers::Handle(const Request& request, Workspace& workspace, int fd) {
   Exchange x{request, workspace, Responder(fd, request.unique), attributes_.Begin()};
-  const client::ServedCaller caller(options_.shared ? request.caller.pid : 0, &gone_);
+  const client::ServedCaller caller(
+      request.caller.pid, &gone_, [this, unique = request.unique] { return locks_.WasInterrupted(unique); });
   std::visit([&](const auto& op) { On(x, op); }, request.operation);
 }
 
 void Handlers::Fail(const Exchange& x, const Status& status) {
+  if (client::CallerWasInterrupted()) {
+    x.reply.Error(EINTR);
+    return;
+  }
   if (IsUnexpected(status.code()))
     log_.Line("operation " + std::to_string(x.request.opcode) + " on inode " +
               std::to_string(x.request.inode.value) + ": " + status.ToString());
@@ -52,6 +57,11 @@ void Handlers::On(Exchange& x, const GetAttr& op) {
       x.reply.Error(ToErrno(*failure));
       return;
     }
+  }
+  // With its writeback cache the kernel sends this request at the start of write(2) if it has no attributes.
+  // Unlike writeback, it names the process and can fail without losing data, so this is where writers wait.
+  if (op.by_handle && ThrottlesWriters() && vfs_.HasWriters(x.request.inode)) {
+    if (const Status s = vfs_.ThrottleWriter(); !s.ok()) return Fail(x, s);
   }
   Result<meta::Inode> inode = vfs_.GetAttr(x.request.inode);
   if (!inode) return Fail(x, inode.error());
@@ -110,7 +120,7 @@ void Handlers::On(Exchange& x, const Open& op) {
   Result<client::Opened> opened = vfs_.Open(x.request.caller, x.request.inode, op.flags, op.kill_suid_gid);
   if (!opened) return Fail(x, opened.error());
   // Before the reply: a stat after this open(2) must see the new times.
-  if (opened->attributes_changed) InvalidateAttributes(x.reply.fd(), x.request.inode);
+  if (opened->attributes_changed || ThrottlesWriters()) InvalidateAttributes(x.reply.fd(), x.request.inode);
   if (!x.reply.Structs(EncodeOpen(*opened))) vfs_.Release(x.request.inode, opened->handle);
 }
 
@@ -137,7 +147,7 @@ void Handlers::On(Exchange& x, const Write& op) {
     }
     return Fail(x, written.error());
   }
-  if (changes_attributes) InvalidateAttributes(x.reply.fd(), x.request.inode);
+  if (changes_attributes || ThrottlesWriters()) InvalidateAttributes(x.reply.fd(), x.request.inode);
   const auto answer = [reply = x.reply, n = static_cast<uint32_t>(std::min(*written, size))] {
     reply.Structs(fuse_write_out{.size = n});
   };
@@ -288,8 +298,8 @@ void Handlers::On(Exchange& x, const Init&) {
 
 void Handlers::On(Exchange& x, const Interrupt& op) {
   if (options_.shared) return locks_.Interrupt(op.unique);  // is not answered itself
-  // Our operations are short, so they run to their end; after this answer the kernel does not tell us of
-  // signals again.
+  // Without metaservers every wait has a timeout, and ServedCaller detects killed processes. After this reply
+  // the kernel sends no more interrupts.
   x.reply.Error(ENOSYS);
 }
 

@@ -134,9 +134,9 @@ void Handlers::On(Exchange& x, const Create& op) {
   auto created =
       op.unnamed ? vfs_.TmpFile(caller, x.request.inode, op.mode, op.flags) : CreateOrOpen(x.request, op);
   if (!created) return Fail(x, created.error());
-  if (x.reply.Structs(EncodeEntry(created->entry, TimesOf(x, created->entry.inode)),
-                      EncodeOpen(created->opened)))
-    return;
+  CacheTimes times = TimesOf(x, created->entry.inode);
+  if (ThrottlesWriters()) times.attr = {};
+  if (x.reply.Structs(EncodeEntry(created->entry, times), EncodeOpen(created->opened))) return;
   InodeId inode = created->entry.inode.id;
   vfs_.Release(inode, created->opened.handle);
   vfs_.Forget(inode, 1);

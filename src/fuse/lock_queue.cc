@@ -11,7 +11,7 @@ namespace {
 
 constexpr Duration kFirstPause = std::chrono::milliseconds(1);
 constexpr Duration kLongestPause = std::chrono::milliseconds(50);
-constexpr size_t kEarly = 256;
+constexpr size_t kEarly = 4096;
 
 SteadyTime Now() {
   return Clock::System().Steady();
@@ -52,6 +52,11 @@ void LockQueue::Interrupt(uint64_t unique) {
     it->reply.Error(EINTR);
     jobs_.erase(it);
   }
+}
+
+bool LockQueue::WasInterrupted(uint64_t unique) {
+  MutexLock lock(mu_);
+  return std::ranges::find(early_, unique) != early_.end();
 }
 
 void LockQueue::Wake() {

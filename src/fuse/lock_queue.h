@@ -34,6 +34,8 @@ class LockQueue {
   void Grant(InodeId inode, Responder reply);
   // The process has a signal: EINTR, if the request waits here, or comes soon.
   void Interrupt(uint64_t unique);
+  // Returns whether Interrupt was recently called for this request, which is not a queued lock request.
+  bool WasInterrupted(uint64_t unique);
   // Locks were given back.
   void Wake();
 

@@ -8,6 +8,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <system_error>
 #include <utility>
 
 #include "base/blocking.h"
@@ -19,6 +20,9 @@ namespace {
 // Wakes a worker that waits in read(2), when aborting. Its handler does nothing; that it is there makes read
 // return.
 const int kWakeSignal = SIGRTMIN + 7;
+
+constexpr auto kStallCheckInterval = std::chrono::milliseconds(200);
+constexpr int kMaxWorkers = 2048;
 
 // The kernel, or a whole connection, is gone: the end that we wait for.
 bool IsEnd(int error) {
@@ -50,6 +54,7 @@ Session::Session(client::Vfs& vfs, SessionOptions options, std::unique_ptr<Chann
                 {.cache_directories = options_.cache_directories,
                  .flush_on_close = options_.flush_on_close,
                  .shared = options_.shared,
+                 .writeback_cache = options_.writeback_cache,
                  .times = options_.shared ? options_.shared_times : CacheTimes(),
                  .root = options_.root},
                 log_),
@@ -122,6 +127,7 @@ Status Session::Run() {
     if (fd >= 0) clones.push_back(fd);
     return fd;
   };
+  Lane first_lane;
   {
     MutexLock lock(mu_);
     running_ = std::clamp(options_.workers, 1, 256);
@@ -138,9 +144,13 @@ Status Session::Run() {
       if (!gated) lane.impatient = -1;
       workers_.emplace_back([this, lane] { Work(lane); });
     }
+    first_lane = {.fd = lanes.front().fd, .impatient = gated ? lanes.front().impatient : -1};
   }
   MutexLock lock(mu_);
-  while (running_ > 0) ended_.Wait(mu_);
+  while (running_ > 0) {
+    if (!ended_.WaitUntil(mu_, std::chrono::steady_clock::now() + kStallCheckInterval))
+      AddWorkersIfStalled(first_lane);
+  }
   for (std::thread& worker : workers_) worker.join();
   workers_.clear();
   handlers_.Stop();
@@ -149,6 +159,29 @@ Status Session::Run() {
   vfs_.WatchAttributes({});
   if (abort_) channel_->CloseDevice();  // now the kernel fails whatever still waits
   return failure_;
+}
+
+// While every worker waits for the network, no thread would read the requests that need none, such as those
+// for the virtual files or the last ones of a killed process. Added workers share `lane` and stay until the
+// end.
+void Session::AddWorkersIfStalled(const Lane& lane) {
+  const int64_t finished = finished_.exchange(0);
+  if (abort_ || running_ == 0 || busy_ < running_ || finished >= running_) return;
+  for (int n = std::max(running_ / 2, 4); n > 0 && running_ < kMaxWorkers; --n) {
+    try {
+      workers_.emplace_back([this, lane] { Work(lane); });
+    } catch (const std::system_error&) {
+      return;  // the process has reached its limit of threads
+    }
+    ++running_;
+  }
+}
+
+void Session::Serve(const Request& request, Workspace& workspace, int fd) {
+  busy_.fetch_add(1, std::memory_order_relaxed);
+  handlers_.Handle(request, workspace, fd);
+  busy_.fetch_sub(1, std::memory_order_relaxed);
+  finished_.fetch_add(1, std::memory_order_relaxed);
 }
 
 namespace {
@@ -247,12 +280,12 @@ void Session::Work(Lane lane) {
       // With more requests behind it, or a slow disk, others would wait for it.
       if (at_once || !quick_reads_.Likely()) stop_reading();
       const auto begin = std::chrono::steady_clock::now();
-      handlers_.Handle(request, workspace, fd);
+      Serve(request, workspace, fd);
       quick_reads_.Took(std::chrono::steady_clock::now() - begin);
       continue;
     }
     if (reading && IsLong(request)) stop_reading();
-    handlers_.Handle(request, workspace, fd);
+    Serve(request, workspace, fd);
   }
   handlers_.MountIsGone();
   gate_.Stop();  // so are the requests that others wait for

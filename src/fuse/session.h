@@ -28,7 +28,7 @@ namespace curvefs::fuse {
 struct SessionOptions {
   std::string mountpoint;
   MountOptions mount;
-  int workers = 8;  // 1 to 256; requests served at a time
+  int workers = 8;  // 1 to 256; requests served at a time, unless all of them are stalled
   // How long a worker looks for the next request before it sleeps; 0: not at all. See gate.h.
   std::chrono::microseconds linger{60};
   bool writeback_cache = true;        // see InitPolicy
@@ -77,7 +77,9 @@ class Session {
     int impatient =
         -1;  // another file for the same requests, that does not block; -1: there is none, and no gate
   };
+  void AddWorkersIfStalled(const Lane& lane) CURVEFS_REQUIRES(mu_);
   void Work(Lane lane);
+  void Serve(const Request& request, Workspace& workspace, int fd);
   // Reads a request through the gate, lingering first; `*from` is the file it came from, `*at_once` says that
   // it was there already. As Inbox::Receive; also 0 when the gate has stopped.
   ssize_t ReceiveGated(Inbox& inbox, const Lane& lane, bool* reading, int* from, bool* at_once);
@@ -93,6 +95,8 @@ class Session {
   std::atomic<bool> abort_ = false;  // workers end after the request they serve
   Gate gate_;
   QuickReads quick_reads_;
+  std::atomic<int> busy_ = 0;          // workers that are serving a request
+  std::atomic<int64_t> finished_ = 0;  // requests since the last call of AddWorkersIfStalled
 
   Mutex mu_;
   CondVar ended_;

@@ -498,6 +498,20 @@ TEST_F(SessionTest, WhatTheKernelDidNotGetIsTakenBack) {
       "create 11/12/13/0 1 new 00 0; release 42 77; forget 42 1; open 11/12/13/0 42 0 0; release 42 77");
 }
 
+TEST_F(SessionTest, WritersWaitInGetAttrWhileTheWriteCacheIsOverdrawn) {
+  Start();
+  fake().has_writers = true;
+  fake().writers_must_wait = true;
+  EXPECT_EQ(CallThatTells(42, FUSE_OPEN, 42, Bytes(fuse_open_in{O_WRONLY, 0})).error, 0);
+  fake().TakeCalls();
+  EXPECT_EQ(Call(FUSE_GETATTR, 42, Bytes(fuse_getattr_in{})).error, 0);
+  EXPECT_EQ(fake().TakeCall().find("ThrottleWriter"), std::string::npos) << "stat(2) does not wait";
+  fake().fail = Code::kIo;
+  EXPECT_EQ(Call(FUSE_GETATTR, 42, Bytes(fuse_getattr_in{.getattr_flags = FUSE_GETATTR_FH, .fh = 77})).error,
+            EIO);
+  EXPECT_EQ(fake().TakeCall(), "ThrottleWriter");
+}
+
 TEST_F(SessionTest, Refusals) {
   Start();
   EXPECT_EQ(Call(FUSE_ACCESS, 1, Bytes(fuse_access_in{})).error, ENOSYS);

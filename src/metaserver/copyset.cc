@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "base/bytes.h"
+#include "base/cancellation.h"
 #include "base/log.h"
 #include "meta/ops/content.h"
 #include "meta/ops/create.h"
@@ -193,6 +194,7 @@ Status Copyset::SyncObjects(Seq upto) {
   if (taken.empty()) return Status();
   names.reserve(taken.size());
   for (const auto& p : taken) names.push_back(p.name);
+  const CancellationScope uninterruptible(nullptr);  // other threads share the result of this group commit
   Status s = objects_.Sync(names);
   if (!s.ok()) {
     MutexLock lock(mu_);

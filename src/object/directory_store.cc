@@ -18,7 +18,6 @@ namespace {
 
 constexpr uint64_t kChunksPerDir = 4096;
 constexpr size_t kMaxOpenFiles = 4096;     // or a quarter of what the process may open
-constexpr size_t kSyncOneByOne = 16;       // more objects than this are synced by one syncfs
 constexpr size_t kDirectFrom = 512 << 10;  // objects and reads from this size on go past the page cache
 constexpr size_t kBounce = 128 << 10;      // unaligned reads up to this many bytes go through one buffer
 constexpr size_t kMaxSuspects = 10'000;    // beyond it Sync refuses until the older ones are rewritten
@@ -268,7 +267,7 @@ Status DirectoryStore::Sync(std::span<const ObjectName> names) {
     if (result.ok()) result = Rewrite(name);
   }
   if (result.ok()) {
-    const auto root = names.size() > kSyncOneByOne && !failed_ ? Root() : nullptr;
+    const auto root = names.size() > kDirectorySyncOneByOne && !failed_ ? Root() : nullptr;
     result = root != nullptr ? root->SyncFileSystem() : SyncEach(names, made != made_durable);
   }
   if (result.ok()) {

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "base/blocking.h"
+#include "base/cancellation.h"
 #include "base/log.h"
 
 namespace curvefs::object {
@@ -58,11 +59,16 @@ void LateStore::LookMain() {
 Status LateStore::Reach() {
   if (reached()) return {};
   AboutToBlock();
-  const SteadyTime until = Clock::System().Steady() + options_.patience;
+  // Retries that directly follow a timeout, by the kernel or by the data cache, do not wait again.
+  constexpr Duration kImmediateRetry = std::chrono::milliseconds(500);
+  const SteadyTime began = Clock::System().Steady(), until = began + options_.patience;
   MutexLock lock(mu_);
-  while (!stop_ && !reached() && changed_.WaitUntil(mu_, until)) {
+  const bool repeated = began < timed_out_at_ + kImmediateRetry;
+  while (!repeated && !stop_ && !reached() && Clock::System().Steady() < until) {
+    if (!WaitUnlessCancelled(changed_, mu_, until)) return CancelledError();
   }
   if (reached()) return {};
+  if (!repeated) timed_out_at_ = Clock::System().Steady();
   return {Code::kIo, "the object store has not been reached since the mount: " + why_.message()};
 }
 

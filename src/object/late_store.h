@@ -52,7 +52,7 @@ class LateStore final : public ObjectStore {
  private:
   void LookMain();
   bool Sleep(Duration pause);  // false: it is the end
-  Status Reach();  // ok once the store may be used
+  Status Reach();              // ok once the store may be used
 
   const std::unique_ptr<ObjectStore> inner_;
   const LateStoreOptions options_;
@@ -60,7 +60,8 @@ class LateStore final : public ObjectStore {
 
   Mutex mu_;  // a leaf
   CondVar changed_;
-  Status why_ CURVEFS_GUARDED_BY(mu_);  // of the last look
+  Status why_ CURVEFS_GUARDED_BY(mu_);                 // of the last look
+  SteadyTime timed_out_at_ CURVEFS_GUARDED_BY(mu_){};  // when Reach last timed out
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
   std::thread looker_;
 };

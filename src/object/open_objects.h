@@ -18,6 +18,9 @@
 
 namespace curvefs::object {
 
+// A directory store syncs up to this many objects one by one, and more of them with a single syncfs(2).
+inline constexpr size_t kDirectorySyncOneByOne = 16;
+
 struct OpenObject {
   std::unique_ptr<File> file;
   ChecksumTable table;

@@ -44,6 +44,8 @@ endforeach()
 # Mounts of its own.
 add_test(NAME real_cache COMMAND bash ${CMAKE_SOURCE_DIR}/test/real/cache.sh --curvefs $<TARGET_FILE:curvefs>)
 set_tests_properties(real_cache PROPERTIES LABELS real TIMEOUT 600)
+add_test(NAME real_outages COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/outages.py --curvefs $<TARGET_FILE:curvefs>)
+set_tests_properties(real_outages PROPERTIES LABELS real SKIP_RETURN_CODE 77 TIMEOUT 600)
 add_test(NAME real_postgres COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/postgres.py --curvefs $<TARGET_FILE:curvefs>)
 set_tests_properties(real_postgres PROPERTIES LABELS real SKIP_RETURN_CODE 77 TIMEOUT 600)
 # A file system on three metaservers, mounted twice.
@@ -59,6 +61,8 @@ if(CURVEFS_RAFT)
     add_test(NAME real_${name} COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/${name}.py --curvefs $<TARGET_FILE:curvefs>)
     set_tests_properties(real_${name} PROPERTIES LABELS real SKIP_RETURN_CODE 77 TIMEOUT 600 RUN_SERIAL ON)
   endforeach()
+  add_test(NAME real_outages_cluster COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/outages.py --curvefs $<TARGET_FILE:curvefs> cluster)
+  set_tests_properties(real_outages_cluster PROPERTIES LABELS real SKIP_RETURN_CODE 77 TIMEOUT 600 RUN_SERIAL ON)
   add_test(NAME real_postgres_cluster COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/postgres.py --curvefs $<TARGET_FILE:curvefs> --cluster)
   set_tests_properties(real_postgres_cluster PROPERTIES LABELS "real;full" SKIP_RETURN_CODE 77 TIMEOUT 600 RUN_SERIAL ON)
   # All sorts of failures at once, on both mounts of such a cluster; an hour; not in the fast set.

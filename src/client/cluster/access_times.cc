@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/cancellation.h"
 #include "base/log.h"
 
 namespace curvefs::client {
@@ -40,7 +41,8 @@ void AccessTimes::Forget(InodeId inode) {
   if (!any_.load(std::memory_order_relaxed)) return;
   MutexLock lock(mu_);
   noted_.erase(inode);
-  while (saying_.contains(inode)) said_.Wait(mu_);
+  while (saying_.contains(inode) && WaitUnlessCancelled(said_, mu_)) {
+  }
 }
 
 void AccessTimes::Finish() {

@@ -115,7 +115,8 @@ Result<uint64_t> ClusterMeta::CopysetOf(PartitionId partition) {
 // Whether something was learned.
 bool ClusterMeta::Refresh() {
   if (!options_.find) return false;
-  BlockingLock one_at_a_time(finding_);
+  if (!LockUnlessCancelled(finding_)) return false;
+  const AdoptedLock one_at_a_time(finding_);
   {
     MutexLock lock(mu_);
     if (found_ != SteadyTime() && Clock::System().Steady() - found_ < kFindAgain) return false;
@@ -169,7 +170,9 @@ Result<ClusterMeta::MemberPtr> ClusterMeta::OpenMember(uint64_t copyset) {
   to.when_locked = [this](const meta::LockedBy& by, int round) { return calls_.WhenLocked(by, round); };
   const SteadyTime begin = Clock::System().Steady();
   for (;; PauseFor(kPause)) {
-    MutexLock one_at_a_time(opening_[copyset % opening_.size()]);
+    Mutex& opening = opening_[copyset % opening_.size()];
+    if (!LockUnlessCancelled(opening)) return Fail(CancelledError());
+    const AdoptedLock one_at_a_time(opening);
     if (MemberPtr member = FindMember(copyset)) return member;
     if (stopped_) return Fail(Code::kUnavailable, "the mount ends");
     auto opened = CopysetClient::Open(to);

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/cancellation.h"
 #include "client/cluster/pause.h"
 
 namespace curvefs::client {
@@ -98,7 +99,7 @@ Status ContentLease::AwaitLease(InodeId inode) {
   MutexLock lock(mu_);
   while (!stop_ && IsKept(inode) && !Holds(Clock::System().Steady())) {
     changed_.NotifyAll();
-    changed_.WaitUntil(mu_, Clock::System().Steady() + kAgain);
+    if (!WaitUnlessCancelled(changed_, mu_, Clock::System().Steady() + kAgain)) return CancelledError();
   }
   return {};
 }

@@ -12,7 +12,11 @@ namespace {
 
 constexpr Duration kShortPause = std::chrono::milliseconds(5);
 constexpr uint32_t kOwnWord = 8;  // so many attempts at one that says that it leads, and does not
-constexpr Duration kWorthALook = std::chrono::milliseconds(50);  // whether the caller still lives
+constexpr Duration kWorthALook = std::chrono::milliseconds(250);  // whether the caller still lives
+// A call that directly follows one that timed out belongs to the same system call: it is the next step of the
+// request, or the kernel's retry. It does not wait for a second timeout.
+constexpr Duration kKernelRetry = std::chrono::milliseconds(20);
+constexpr Duration kRepeatedTimeout = std::chrono::milliseconds(500);
 constexpr Duration kLongPause = std::chrono::milliseconds(500);
 constexpr Duration kGoodbye = std::chrono::milliseconds(500);
 // An idle mount hears of a new leader that soon: until all mounts have, that one grants no locks.
@@ -186,20 +190,35 @@ CopysetClient::Asked CopysetClient::Ask(proto::MetaCall call, const std::string&
   const SteadyTime begin = Clock::System().Steady();
   Asked asked{Fail(Code::kUnavailable), false, false};
   Status last, looked;
+  const bool counts_timeout =
+      timeout > Duration() && timeout == options_.timeout && call != proto::MetaCall::kRenewSession;
+  const bool repeated = counts_timeout && timed_out_at_.load() + kKernelRetry > RequestStart();
+  if (repeated) timeout = std::min(timeout, kRepeatedTimeout);
+  const auto abandoned = [&] {
+    return MetadataTimeLimit::Expired() ||
+           (Clock::System().Steady() - begin >= kWorthALook && CallerWasKilled());
+  };
   uint32_t lost = 0;  // attempts in a row that neither got an outcome nor led to somebody else
   for (uint32_t round = 0;; ++round) {
+    const std::optional<Duration> time_left = MetadataTimeLimit::Remaining();
+    if (time_left && *time_left <= Duration()) {
+      asked.answer = Fail(Code::kUnavailable, "no metaserver replied within the time limit");
+      return asked;
+    }
     attempts_.fetch_add(1, std::memory_order_relaxed);
     size_t at = leader_.load(std::memory_order_relaxed);
     auto elsewhere = [&] {
+      if (MetadataTimeLimit::Expired()) return;  // the attempt was too short to judge the server
       size_t of = 0;
       const size_t next = NextServer(at, &of);
       leader_.compare_exchange_strong(at, next);
-      if (++lost % of == 0) looked = LookForOthers();
+      if (++lost % of == 0 && !time_left && !abandoned()) looked = LookForOthers();
     };
     Duration pause = round < 4 ? kShortPause : std::min<Duration>(kShortPause * round, kLongPause);
     asked.attempt = leases_.Sending(at);
     BeginAttempt(change);
-    asked.answer = server(at).Call(static_cast<uint16_t>(call), bytes, options_.attempt_limit);
+    asked.answer = server(at).Call(static_cast<uint16_t>(call), bytes,
+                                   std::min(options_.attempt_limit, time_left.value_or(Duration::max())));
     proto::ResponseHeader header;
     if (asked.answer) header = HeaderOf(*asked.answer);
     const Noted noted = EndAttempt(at, call, bytes, change, asked.answer ? &header : nullptr);
@@ -250,8 +269,11 @@ CopysetClient::Asked CopysetClient::Ask(proto::MetaCall call, const std::string&
       return asked;
     }
     AboutToBlock();
-    const bool late = timeout > Duration() && Clock::System().Steady() - begin + pause > timeout;
-    if (late || !Pause(pause)) {
+    const SteadyTime now = Clock::System().Steady();
+    NoteMetadataWait(now - begin);
+    const bool late = timeout > Duration() && now - begin + pause > timeout;
+    if (late && counts_timeout && !repeated) timed_out_at_ = now;
+    if (late || abandoned() || !Pause(pause)) {
       asked.answer =
           Fail(asked.unknown ? Code::kIo : Code::kUnavailable,
                "no leader of copyset " + std::to_string(options_.copyset) + " answers: " + last.ToString());
@@ -284,7 +306,8 @@ bool CopysetClient::WaitForLock(Asked* asked, meta::LockedBy* by, int round) {
 
 Status CopysetClient::Renew(uint64_t ended, Duration timeout) {
   AboutToBlock();
-  MutexLock renewing(renewing_);
+  if (!LockUnlessCancelled(renewing_)) return CancelledError();
+  const AdoptedLock renewing(renewing_);
   {
     MutexLock lock(mu_);
     if (session_ != ended) return {};  // somebody else has opened one
@@ -365,7 +388,6 @@ void CopysetClient::Nudge() {
 
 // False: there is nobody to wait for any more.
 bool CopysetClient::Pause(Duration time) {
-  if (time >= kWorthALook && CallerWasKilled()) return false;
   MutexLock lock(mu_);
   const SteadyTime until = Clock::System().Steady() + time;
   while (!stopped_ && Clock::System().Steady() < until) changed_.WaitUntil(mu_, until);

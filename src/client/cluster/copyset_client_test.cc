@@ -10,6 +10,7 @@
 
 #include "base/blocking.h"
 #include "client/cluster/fake_metaserver_test.h"
+#include "client/served_caller.h"
 
 namespace curvefs::client {
 namespace {
@@ -73,6 +74,27 @@ TEST(CopysetClient, SendsTheSameNumberAgain) {
   const auto seen = server.Changes();
   ASSERT_EQ(seen.size(), 4u);
   for (const Seen& s : seen) EXPECT_EQ(s.header.sequence(), 1u);
+}
+
+TEST(CopysetClient, AbandonedCallEndsAfterOneUnansweredAttempt) {
+  FakeServer server;
+  auto client = Open({server.address()});
+  server.Script(std::deque<std::string>(100, ""));
+  const std::atomic<bool> gone = true;
+  const ServedCaller caller(0, &gone);
+  EXPECT_FALSE(Create(*client));
+  EXPECT_LE(server.Changes().size(), 1u);
+}
+
+TEST(CopysetClient, RequestDoesNotWaitForASecondTimeout) {
+  FakeServer server;
+  auto client = Open({server.address()}, 2s);
+  server.Script(std::deque<std::string>(100, ""));
+  const ServedCaller caller(0);
+  EXPECT_FALSE(Create(*client));
+  const size_t attempts = server.Changes().size();
+  EXPECT_FALSE(Create(*client));
+  EXPECT_LE(server.Changes().size(), attempts + 3);
 }
 
 TEST(CopysetClient, FollowsTheHintToAServerThatWasNotNamed) {

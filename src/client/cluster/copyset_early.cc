@@ -5,6 +5,7 @@
 #include <vector>
 
 #include "base/blocking.h"
+#include "base/cancellation.h"
 #include "base/log.h"
 #include "client/cluster/copyset_client.h"
 
@@ -241,6 +242,7 @@ Status CopysetClient::AwaitCommit(Duration timeout) {
     }
     // The leader waits for this client yet, or for others.
     AboutToBlock();
+    if (asked && IsCancelled()) return CancelledError();
     if (asked && !Pause(kSettlePause))
       return {Code::kIo, "the mount ends before all that was answered is known to be durable"};
     const uint64_t session = Enter(request.mutable_header());

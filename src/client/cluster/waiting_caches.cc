@@ -66,7 +66,12 @@ void WaitingCaches::Stop() {
 Status WaitingCaches::Record() {
   recorded_ = true;  // or perhaps, from here on
   for (const std::string& dir : options_.dirs) {
-    if (known_.contains(dir)) continue;
+    if (const auto known = known_.find(dir); known != known_.end()) {
+      // If the directory was emptied, the next mount still needs the id to clear the record at the MDS.
+      if (!disk_.Exists(IdPath(dir)).value_or(true))
+        (void)disk_.WriteFileAtomically(IdPath(dir), known->second.id);  // the next call tries again
+      continue;
+    }
     const std::string id = NewId();
     CURVEFS_CHECK_OK(disk_.WriteFileAtomically(IdPath(dir), id));
     known_[dir] = {id, FirstRound()};

@@ -58,7 +58,8 @@ Appender::~Appender() {
 Status Appender::Append(InodeId inode, const BufferSlice& bytes, bool gather, std::atomic<Code>* gap) {
   const Use use(*this, inode);
   File& file = use.file();
-  const BlockingLock turn(file.mu);
+  if (!LockUnlessCancelled(file.mu)) return CancelledError();
+  const AdoptedLock turn(file.mu);
   gather = gather && bytes.size <= kMostGathered / 2 && !use.crowded();
   if (!gather || !file.locked || file.gathered.size() + bytes.size > kMostGathered || Now() >= file.due)
     CURVEFS_CHECK_OK(StoreGathered(inode, file, /*wait=*/true));
@@ -81,7 +82,8 @@ Status Appender::Store(InodeId inode) {
   const Use use(*this, inode);
   File& file = use.file();
   if (!file.gathering) return {};
-  const BlockingLock turn(file.mu);
+  if (!LockUnlessCancelled(file.mu)) return CancelledError();
+  const AdoptedLock turn(file.mu);
   return StoreGathered(inode, file, /*wait=*/true);
 }
 

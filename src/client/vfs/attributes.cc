@@ -70,6 +70,7 @@ Vfs::~Vfs() = default;
 
 Result<meta::Inode> Vfs::GetAttr(InodeId inode) {
   core_->Count(Call::kGetAttr);
+  if (inode == core_->meta.root()) return core_->root.GetInode();
   return core_->Attributes(inode);
 }
 
@@ -204,6 +205,7 @@ Result<std::string> Vfs::GetXattr(InodeId id, std::string_view name) {
   }
   if (name.starts_with(kUsagePrefix)) return c.UsageText(id, name.substr(kUsagePrefix.size()));
   CURVEFS_CHECK_OK(CheckXattrName(name));
+  if (id == c.meta.root() && name == meta::kAclAccess) return c.root.GetAccessAcl();
   return c.meta.GetXattr(id, name);
 }
 
@@ -269,7 +271,17 @@ Status Vfs::SyncFs() {
 Status Vfs::Shutdown() {
   constexpr Duration kTidying = std::chrono::seconds(5);
   core_->control.Stop();
-  CURVEFS_CHECK_OK(SyncFs());
+  if (!core_->options.read_only) {
+    const Status appended = core_->appender.StoreAll(), flushed = core_->data.FlushForShutdown();
+    if (!flushed.ok()) {
+      // Commit what was stored, without waiting for the object store again.
+      for (const InodeId inode : core_->late.Waiting()) core_->SetWaiting(inode);
+      (void)core_->meta.Sync();
+      return flushed;
+    }
+    CURVEFS_CHECK_OK(SyncFs());
+    CURVEFS_CHECK_OK(appended);
+  }
   core_->data.FinishTidying(kTidying);
   return {};
 }

@@ -75,7 +75,12 @@ Result<Opened> Vfs::Open(const Caller& caller, InodeId id, int flags, bool kill_
   if (VirtualFiles::IsVirtual(id)) {
     if (Writes(flags) || (flags & O_TRUNC) != 0) return Fail(Code::kAccessDenied);
     if (auto inode = c.virtuals.Get(id); !inode) return Fail(inode.error());
-    return c.MakeOpened(id, flags);
+    CURVEFS_TRY(Opened opened, c.MakeOpened(id, flags));
+    const bool stats = id == VirtualFiles::IdOf(VirtualFile::kStats);
+    c.files.Find(opened.handle)->content = BufferSlice::CopyOf(stats ? StatsText() : c.options.config_text);
+    opened.keep_cache = false;
+    opened.direct = true;
+    return opened;
   }
   if (c.options.read_only && (Writes(flags) || (flags & O_TRUNC) != 0)) return Fail(Code::kReadOnly);
   // An access comes after times that were set before, and wait for content to go with.
@@ -116,7 +121,12 @@ Result<BufferList> Vfs::Read(InodeId id, HandleId handle, uint64_t offset, size_
   Core& c = *core_;
   c.Count(Call::kRead);
   if (VirtualFiles::IsVirtual(id)) {
-    if (!c.virtuals.IsControl(id)) return c.virtuals.Read(id, offset, n);
+    if (!c.virtuals.IsControl(id)) {
+      const auto file = c.files.Find(handle);
+      if (!file) return Fail(Code::kBadHandle);
+      if (offset >= file->content.size) return BufferList();
+      return BufferList{file->content.Sub(offset, std::min<size_t>(n, file->content.size - offset))};
+    }
     CURVEFS_TRY(std::string part, c.control.Read(handle, n));
     return part.empty() ? BufferList() : BufferList{BufferSlice::CopyOf(part)};
   }
@@ -147,7 +157,7 @@ Status Vfs::Control(InodeId id, HandleId handle, std::string_view part) {
   return core_->virtuals.IsControl(id) ? core_->control.Write(handle, part) : Status(Code::kNotSupported);
 }
 
-Status Vfs::Core::Take(InodeId id, uint64_t at, BufferSlice bytes, bool timed) {
+Status Vfs::Core::Take(InodeId id, uint64_t at, BufferSlice bytes, bool timed, bool from_page_cache) {
   const size_t n = bytes.size;
   if (at > layout.max_file_size() || n > layout.max_file_size() - at) return Code::kFileTooBig;
   if (const bool tracks = meta.tracks_usage(); tracks && at + n > data.DirtyEnd(id)) {
@@ -157,7 +167,8 @@ Status Vfs::Core::Take(InodeId id, uint64_t at, BufferSlice bytes, bool timed) {
   // Each write has a time of its own: the kernel reads again what it has only where the time is another.
   const Timestamp now = timed ? written.Next(id, clock.Wall()) : Timestamp();
   const auto before = timed ? written.Note(id, now) : std::nullopt;
-  Status s = data.Write(id, at, std::move(bytes));
+  Status s = from_page_cache ? data.WriteFromPageCache(id, at, std::move(bytes))
+                             : data.Write(id, at, std::move(bytes));
   // If this is stored as well by now, the time has nothing to go with.
   if (s.ok() && timed && !written.Taken(id, now) && data.DirtyEnd(id) == 0 && written.Forget(id))
     CURVEFS_CHECK_OK(TouchWritten(id, false));
@@ -185,7 +196,8 @@ Result<size_t> Vfs::Write(InodeId id, HandleId handle, uint64_t offset, BufferSl
   // The kernel says so of each write by an ordinary user; few files have anything to lose.
   bool privileged = false;
   bool first = flags.from_page_cache && c.data.DirtyEnd(id) == 0;
-  if (flags.kill_suid_gid || first || !flags.from_page_cache) {
+  // Writeback cannot be interrupted, so it must not wait for a metaserver merely to refine `first`.
+  if (flags.kill_suid_gid || (first && !c.meta.shared()) || !flags.from_page_cache) {
     CURVEFS_TRY(const meta::Inode inode, c.meta.GetInode(id));
     first = first && inode.bytes == 0;
     privileged = flags.kill_suid_gid && (inode.mode & (S_ISUID | S_ISGID)) != 0;
@@ -211,7 +223,7 @@ Result<size_t> Vfs::Write(InodeId id, HandleId handle, uint64_t offset, BufferSl
     CURVEFS_CHECK_OK(c.Take(id, inode.length, std::move(data), later));
   } else {
     CURVEFS_CHECK_OK(c.appender.Store(id));
-    CURVEFS_CHECK_OK(c.Take(id, offset, std::move(data), later));
+    CURVEFS_CHECK_OK(c.Take(id, offset, std::move(data), later, flags.from_page_cache));
   }
   if (c.meta.shared() && !flags.from_page_cache) c.pages.Wrote(id, {offset, offset + n}, at_end);
   if (touch && (!later || privileged)) CURVEFS_CHECK_OK(c.TouchWritten(id, flags.kill_suid_gid));
@@ -222,6 +234,14 @@ Result<size_t> Vfs::Write(InodeId id, HandleId handle, uint64_t offset, BufferSl
   c.bytes_written.fetch_add(n, std::memory_order_relaxed);
   if (flags.sync) CURVEFS_CHECK_OK(Fsync(id, handle, true));
   return n;
+}
+
+bool Vfs::WritersMustWait() {
+  return core_->data.IsOverdrawn();
+}
+
+Status Vfs::ThrottleWriter() {
+  return core_->data.WaitUntilWithinLimit();
 }
 
 Status Vfs::Flush(InodeId inode, HandleId handle) {

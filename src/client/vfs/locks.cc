@@ -93,6 +93,7 @@ void Vfs::KernelHas(const Content& content) {
 }
 
 void Vfs::Core::LetGo(InodeId id, Code why) {
+  const CancellationScope uninterruptible(nullptr);  // the data must not reach the store later
   files.Refuse(id, why);
   (void)data.Change(id, 0, ~uint64_t{0}, [&] {
     if (options.kept_back != nullptr) options.kept_back->Stored(id);  // nothing is kept back any more
@@ -155,6 +156,7 @@ Status Vfs::Core::StoreAtEnd(InodeId id, const BufferSlice& bytes) {
   if (s.ok()) s = data.Flush(id, true);
   // The next one appends at the same place: this must not come there later.
   if (!s.ok()) {
+    const CancellationScope uninterruptible(nullptr);
     (void)data.Change(id, end, ~uint64_t{0}, [] { return Status(); });
     Dropped(id);
     pages.Spoil(id);

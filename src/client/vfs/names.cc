@@ -39,13 +39,9 @@ meta::CreateRequest NewInode(const Caller& caller, InodeId parent, std::string_v
 Result<Entry> Vfs::Lookup(const Caller&, InodeId parent, std::string_view name) {
   Core& c = *core_;
   c.Count(Call::kLookup);
-  if (const auto file = c.VirtualFileOf(parent, name)) {
-    const Timestamp now = c.clock.Wall();
-    const bool control = file == VirtualFile::kControl;
-    if (control && !c.control.enabled()) return Fail(Code::kNotFound);
-    meta::Inode inode =
-        control ? c.virtuals.Make({}, now, 0600, c.options.control_uid)
-                : c.virtuals.Make(file == VirtualFile::kStats ? StatsText() : c.options.config_text, now);
+  if (const auto file = c.VirtualFileOf(parent, name, /*bounded=*/true)) {
+    if (file == VirtualFile::kControl && !c.control.enabled()) return Fail(Code::kNotFound);
+    CURVEFS_TRY(meta::Inode inode, c.virtuals.Get(VirtualFiles::IdOf(*file)));
     c.refs.AddLookup(inode.id);
     return Entry{std::move(inode), false};
   }
@@ -72,12 +68,7 @@ bool Vfs::NamesComeByThemselves(InodeId parent, std::string_view name) {
 void Vfs::Forget(InodeId inode, uint64_t count) {
   Core& c = *core_;
   if (c.meta.shared()) c.pages.Forget(inode);
-  bool reclaim = c.refs.DropLookups(inode, count);
-  if (VirtualFiles::IsVirtual(inode)) {
-    c.virtuals.Forget(inode);
-  } else if (reclaim) {
-    c.Reclaim(inode);
-  }
+  if (c.refs.DropLookups(inode, count)) c.Reclaim(inode);
 }
 
 Result<Entry> Vfs::MkNod(const Caller& caller, InodeId parent, std::string_view name, uint32_t mode,

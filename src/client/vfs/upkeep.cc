@@ -59,6 +59,7 @@ void Vfs::Watch(std::function<void(InodeId)> watcher) {
 }
 
 Duration Vfs::AttributesHold(const meta::Inode& inode) {
+  if (inode.id == core_->meta.root()) core_->root.Update(inode);
   if (inode.is_file()) {
     core_->pages.Told(inode);
     const auto newer = core_->pages.Newer(inode);

@@ -7,50 +7,23 @@
 #include <sstream>
 
 #include "base/blocking.h"
+#include "base/cancellation.h"
 #include "base/log.h"
 #include "meta/acl.h"
 
 namespace curvefs::client {
 
-meta::Inode VirtualFiles::Make(std::string content, Timestamp now, uint32_t mode, uint32_t uid) {
+Result<meta::Inode> VirtualFiles::Get(InodeId id) const {
+  const bool config = id == IdOf(VirtualFile::kConfig);
+  if (!config && !IsControl(id) && id != IdOf(VirtualFile::kStats)) return Fail(Code::kStale);
   meta::Inode inode;
-  inode.mode = S_IFREG | mode;
-  inode.uid = uid;
+  inode.id = id;
+  inode.mode = S_IFREG | (IsControl(id) ? 0600 : 0444);
+  inode.uid = IsControl(id) ? control_uid_ : 0;
   inode.nlink = 1;
-  inode.length = content.size();
-  inode.atime = inode.mtime = inode.ctime = now;
-  MutexLock lock(mu_);
-  inode.id = MakeInodeId(kPartition, next_++);
-  files_.emplace(inode.id, File{inode, BufferSlice::CopyOf(content)});
+  inode.length = config ? config_bytes_ : 0;
+  inode.atime = inode.mtime = inode.ctime = created_;
   return inode;
-}
-
-Result<meta::Inode> VirtualFiles::Get(InodeId inode) {
-  MutexLock lock(mu_);
-  auto it = files_.find(inode);
-  if (it == files_.end()) return Fail(Code::kStale);
-  return it->second.inode;
-}
-
-// The one that can be written.
-bool VirtualFiles::IsControl(InodeId inode) {
-  if (!IsVirtual(inode)) return false;  // without a lock: this is asked for every write
-  auto found = Get(inode);
-  return found && (found->mode & 0200) != 0;
-}
-
-Result<BufferList> VirtualFiles::Read(InodeId inode, uint64_t offset, size_t n) {
-  MutexLock lock(mu_);
-  auto it = files_.find(inode);
-  if (it == files_.end()) return Fail(Code::kStale);
-  const BufferSlice& content = it->second.content;
-  if (offset >= content.size) return BufferList();
-  return BufferList{content.Sub(offset, std::min<size_t>(n, content.size - offset))};
-}
-
-void VirtualFiles::Forget(InodeId inode) {
-  MutexLock lock(mu_);
-  files_.erase(inode);
 }
 
 Result<std::vector<meta::ChunkRecord>> MetaChunkIndex::Records(InodeId inode, uint64_t offset, uint64_t len) {
@@ -173,7 +146,8 @@ void MetaChunkIndex::DiscardRunIfDenied(const Status& failure) {
 }
 
 Result<ChunkId> MetaChunkIndex::NewChunks(uint32_t n) {
-  BlockingLock lock(mu_);
+  if (!LockUnlessCancelled(mu_)) return Fail(CancelledError());
+  const AdoptedLock lock(mu_);
   const SteadyTime now = Clock::System().Steady();
   if (n > end_ - next_ || (meta_.shared() && now >= run_expires_)) {
     CURVEFS_TRY(ChunkId first, meta_.NewChunks(std::max(n, kRun)));
@@ -328,23 +302,26 @@ Status Vfs::Core::CheckWritable(InodeId inode) const {
   return Status();
 }
 
-std::optional<VirtualFile> Vfs::Core::VirtualFileOf(InodeId parent, std::string_view name) const {
+std::optional<VirtualFile> Vfs::Core::VirtualFileOf(InodeId parent, std::string_view name, bool bounded) {
   if (parent != meta.root()) return std::nullopt;
   const auto named = ParseVirtualName(name);
   if (!named) return std::nullopt;
   if (named->is_short) {
     // Programs keep a .config of their own in home directories, and one may be mounted as the root.
-    auto dir = meta.GetInode(parent);
+    // Only .stats is rare enough as a real name to be taken for the virtual file during an outage.
+    bounded = bounded && named->file == VirtualFile::kStats;
+    auto dir = bounded ? root.GetInode() : meta.GetInode(parent);
     if (dir && dir->uid != 0) return std::nullopt;
   }
   // A real one comes first: the root of this mount may be a directory of others.
-  if (meta.Lookup(parent, name)) return std::nullopt;
+  if (bounded ? root.HasEntry(name) : meta.Lookup(parent, name).has_value()) return std::nullopt;
   return named->file;
 }
 
-Status Vfs::Core::CheckNotVirtualName(InodeId parent, std::string_view name) const {
+Status Vfs::Core::CheckNotVirtualName(InodeId parent, std::string_view name) {
   if (options.read_only) return Code::kReadOnly;
-  if (VirtualFileOf(parent, name) || trash.IsName(parent, name)) return Code::kNotPermitted;
+  if (VirtualFileOf(parent, name, /*bounded=*/false) || trash.IsName(parent, name))
+    return Code::kNotPermitted;
   return Status();
 }
 
@@ -437,7 +414,7 @@ Result<meta::Inode> Vfs::Core::DropForeignSetgid(const Caller& caller, meta::Ino
 
 Status Vfs::Core::SyncMeta(HandleId handle) {
   Status s = meta.Sync();
-  const uint64_t lost = meta.Lost();
+  const uint64_t lost = Losses();
   const auto file = lost == 0 ? nullptr : files.Find(handle);
   if (!file || file->lost_told.exchange(lost) == lost || !s.ok()) return s;
   return {Code::kIo, "changes that had been answered are lost, see the log"};
@@ -446,7 +423,7 @@ Status Vfs::Core::SyncMeta(HandleId handle) {
 Result<Opened> Vfs::Core::MakeOpened(InodeId inode, int flags) {
   refs.AddOpen(inode, (flags & O_ACCMODE) != O_RDONLY);
   Opened opened;
-  opened.handle = files.Add(inode, flags, meta.Lost());
+  opened.handle = files.Add(inode, flags, Losses());
   // Where another mount appends too, only we know where the bytes go, not the kernel's pages.
   opened.direct = meta.shared() && (options.direct_io || (flags & O_APPEND) != 0);
   return opened;

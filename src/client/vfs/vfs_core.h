@@ -15,6 +15,7 @@
 #include "client/vfs/appender.h"
 #include "client/vfs/kept_pages.h"
 #include "client/vfs/late_attributes.h"
+#include "client/vfs/root_cache.h"
 #include "client/vfs/trash.h"
 #include "client/vfs/vfs.h"
 #include "client/vfs/virtual_names.h"
@@ -146,6 +147,7 @@ struct OpenFile {
   std::atomic<SteadyTime> plain_until{};  // it had no capabilities lately
   std::atomic<bool> cut = false;  // the file was emptied when it was opened: its new content follows soon
   std::atomic<uint64_t> appends = 0;
+  BufferSlice content;  // of a virtual file; set before the handle is returned
 };
 
 // The open handles. Numbers are never used twice.
@@ -199,27 +201,25 @@ class OpenFiles {
   std::array<Shard, 16> shards_;
 };
 
-// Files of the root that exist in no directory (virtual_names.h). Each lookup makes a new inode; of all but
-// the control file with the content of that moment, so the kernel can cache its pages like any other's.
+// Files of the root that exist in no directory (virtual_names.h). Each has one fixed inode, so that the
+// kernel can revalidate its dentry without the lock of the root directory, which a stalled operation may
+// hold. They bypass the page cache. The counters are rendered at open(2); like a file in /proc, their file
+// has size 0. Immutable.
 class VirtualFiles {
  public:
-  static bool IsVirtual(InodeId inode) { return PartitionOf(inode) == kPartition; }
+  VirtualFiles(Timestamp created, uint64_t config_bytes, uint32_t control_uid)
+      : created_(created), config_bytes_(config_bytes), control_uid_(control_uid) {}
 
-  meta::Inode Make(std::string content, Timestamp now, uint32_t mode = 0444, uint32_t uid = 0);
-  bool IsControl(InodeId inode);
-  Result<meta::Inode> Get(InodeId inode);
-  Result<BufferList> Read(InodeId inode, uint64_t offset, size_t n);
-  void Forget(InodeId inode);
+  static bool IsVirtual(InodeId inode) { return PartitionOf(inode) == kPartition; }
+  static InodeId IdOf(VirtualFile file) { return MakeInodeId(kPartition, static_cast<uint64_t>(file) + 1); }
+  static bool IsControl(InodeId inode) { return inode == IdOf(VirtualFile::kControl); }
+  Result<meta::Inode> Get(InodeId inode) const;
 
  private:
   static constexpr PartitionId kPartition{0xffffff};
-  struct File {
-    meta::Inode inode;
-    BufferSlice content;
-  };
-  Mutex mu_;  // a leaf
-  uint64_t next_ CURVEFS_GUARDED_BY(mu_) = 1;
-  absl::flat_hash_map<InodeId, File> files_ CURVEFS_GUARDED_BY(mu_);
+  const Timestamp created_;
+  const uint64_t config_bytes_;
+  const uint32_t control_uid_;
 };
 
 // data::ChunkIndex over the metadata service. Chunk ids are fetched in runs.
@@ -354,7 +354,8 @@ struct Vfs::Core final : Appender::Target {
   MetaChunkIndex index;
   data::DataCache data;  // its threads use what is before it
   InodeRefs refs;
-  VirtualFiles virtuals;
+  const VirtualFiles virtuals{clock.Wall(), options.config_text.size(), options.control_uid};
+  RootCache root{meta};
   Trash trash;
   Mutex watcher_mu;  // held while the watcher is called: when Watch has returned, the old one is not
   std::function<void(InodeId)> watcher CURVEFS_GUARDED_BY(watcher_mu);
@@ -455,7 +456,7 @@ struct Vfs::Core final : Appender::Target {
   // Of an executable, which a write takes away.
   bool HasCapabilities(const meta::Inode& inode, HandleId handle);
   // Into the write cache. `timed`: with a time of its own, which is stored with it.
-  Status Take(InodeId id, uint64_t at, BufferSlice bytes, bool timed);
+  Status Take(InodeId id, uint64_t at, BufferSlice bytes, bool timed, bool from_page_cache = false);
   Status AppendShared(InodeId id, OpenFile* file, const BufferSlice& bytes,
                       bool synced);  // `file` may be null
   Status LockEnd(InodeId id, bool locked) override;
@@ -481,9 +482,12 @@ struct Vfs::Core final : Appender::Target {
   // Updates the access time if the options ask for it; returns whether it did.
   bool Accessed(const meta::Inode& inode);
   Status CheckWritable(InodeId inode) const;
-  // Which virtual file a name stands for, if any.
-  std::optional<VirtualFile> VirtualFileOf(InodeId parent, std::string_view name) const;
-  Status CheckNotVirtualName(InodeId parent, std::string_view name) const;
+  // Which virtual file a name stands for, if any. With `bounded` it does not wait for unreachable
+  // metaservers.
+  std::optional<VirtualFile> VirtualFileOf(InodeId parent, std::string_view name, bool bounded);
+  Status CheckNotVirtualName(InodeId parent, std::string_view name);
+  // Counts the acknowledged metadata changes and objects that have been lost.
+  uint64_t Losses() { return meta.Lost() + (options.lost_objects ? options.lost_objects() : 0); }
   Result<meta::Inode> Truncate(meta::SetAttrRequest request);
   // The metadata's times after data that did not come from the kernel's page cache.
   Status TouchWritten(InodeId inode, bool kill_suid_gid);

@@ -1,10 +1,14 @@
 #include "object/cache/cache_disk.h"
 
+#include <sys/stat.h>
+
 #include <algorithm>
+#include <cerrno>
 #include <map>
 
 #include "base/log.h"
 #include "object/object_format.h"
+#include "object/open_objects.h"
 
 namespace curvefs::object {
 namespace {
@@ -16,6 +20,15 @@ std::string ParentOf(const std::string& path) {
   const size_t slash = path.find_last_of('/');
   if (slash == std::string::npos) return ".";
   return slash == 0 ? "/" : path.substr(0, slash);
+}
+
+Status MakeAncestors(Disk& disk, const std::string& path) {
+  const std::string parent = ParentOf(path);
+  CURVEFS_TRY(const bool exists, disk.Exists(parent));
+  if (exists || parent == path) return {};
+  CURVEFS_CHECK_OK(MakeAncestors(disk, parent));
+  CURVEFS_CHECK_OK(disk.MakeDir(parent));
+  return disk.SyncDir(ParentOf(parent));
 }
 
 // What says nothing about the disk's health.
@@ -80,19 +93,117 @@ Result<std::unique_ptr<CacheDisk>> CacheDisk::Open(Disk& disk, const std::string
     CURVEFS_TRY(const bool there, disk.Exists(d->path_ + "/write"));
     if (!there) return d;
   } else {
-    CURVEFS_CHECK_OK(d->MakeDirs(dir));
-    auto lock = disk.Lock(d->path_ + "/LOCK");
-    if (!lock && lock.error().code() == Code::kBusy) {
-      return Fail(Code::kBusy, "the cache directory " + d->path_ +
-                                   " is in use by another process; a cache directory serves one mount of a "
-                                   "file system: give another --cache-dir, or unmount the other one");
-    }
-    if (!lock) return Fail(lock.error());
-    d->lock_ = *std::move(lock);
+    MutexLock lock(d->recover_mu_);
+    CURVEFS_CHECK_OK(d->Acquire());
   }
   CURVEFS_CHECK_OK(d->ScanWrite(read_only, found));
   CURVEFS_CHECK_OK(d->ScanRead(read_only, found));
   return d;
+}
+
+// Creates the missing directories and takes the lock, unless this object holds it already.
+Status CacheDisk::Acquire() {
+  CURVEFS_CHECK_OK(MakeDirs(ParentOf(path_)));
+  if (lock_ != nullptr && HoldsLockFile()) return {};
+  auto lock = disk_.Lock(path_ + "/LOCK");
+  if (!lock && lock.error().code() == Code::kBusy) {
+    return {Code::kBusy, "the cache directory " + path_ +
+                             " is in use by another process; a cache directory serves one mount of a "
+                             "file system: give another --cache-dir, or unmount the other one"};
+  }
+  if (!lock) return lock.error();
+  const uint64_t identity = IdentifyLockFile();
+  if (identity == 0) return {Code::kNotFound, path_ + "/LOCK was deleted right after its creation"};
+  lock_ = *std::move(lock);
+  lock_identity_ = identity;
+  return {};
+}
+
+// Returns a nonzero number that distinguishes the file named LOCK from any replacement, or 0 if there is no
+// such file. The inode number cannot be reused while lock_ is open. A simulated disk has no inode numbers.
+uint64_t CacheDisk::IdentifyLockFile() {
+  const std::string path = path_ + "/LOCK";
+  if (&disk_ != &Disk::Posix()) return disk_.Exists(path).value_or(true) ? 1 : 0;
+  struct stat st{};
+  if (::lstat(path.c_str(), &st) != 0) return errno == EIO || errno == ENOMEM ? lock_identity_.load() : 0;
+  return std::max<uint64_t>(st.st_ino ^ (uint64_t{st.st_dev} << 40), 1);
+}
+
+bool CacheDisk::HoldsLockFile() {
+  return IdentifyLockFile() == lock_identity_;
+}
+
+bool CacheDisk::IsAttached() {
+  if (lock_identity_ != 0 && !detached_ && !HoldsLockFile()) Recover();
+  return !detached_;
+}
+
+void CacheDisk::Recover() {
+  MutexLock lock(recover_mu_);
+  const auto exists = [this](const char* name) { return disk_.Exists(path_ + name).value_or(true); };
+  if (!detached_ && HoldsLockFile() && exists("/read") && exists("/write") && exists("/damaged")) return;
+  const Status s = [&]() -> Status {
+    recover_mu_.AssertHeld();
+    CURVEFS_CHECK_OK(MakeAncestors(disk_, ParentOf(path_)));
+    CURVEFS_CHECK_OK(Acquire());
+    CURVEFS_TRY(new_root_, disk_.Open(path_ + "/write", Disk::Mode::kRead));
+    return {};
+  }();
+  if (s.ok()) {
+    errors_ = 0;
+    out_ = detached_ = false;
+    Log(LogLevel::kWarning,
+        "recreated a cache directory that was emptied, deleted or replaced path=" + path_);
+  } else if (!detached_.exchange(true)) {
+    Log(LogLevel::kError,
+        "a cache directory was emptied, deleted or replaced, and is out of use until it can be recreated "
+        "path=" +
+            path_ + " error=" + s.ToString());
+  } else {
+    return;
+  }
+  changed_ = true;
+}
+
+bool CacheDisk::HasFile(const ObjectName& name, bool written) {
+  return IsAttached() &&
+         disk_.Exists(path_ + (written ? "/write/" : "/read/") + DirectoryStorePath(name)).value_or(true);
+}
+
+Result<std::shared_ptr<Buffer>> CacheDisk::ReadWritten(const ObjectName& name, uint32_t digest) {
+  auto bytes = write_->ReadWhole(name, digest);
+  if (bytes || bytes.error().code() != Code::kNotFound) return bytes;
+  return read_->ReadWhole(name, digest);
+}
+
+Result<bool> CacheDisk::Restore(const ObjectName& name, uint32_t digest) {
+  if (!detached_) Recover();
+  MutexLock lock(recover_mu_);
+  const std::string path = path_ + "/write/" + DirectoryStorePath(name);
+  if (!detached_ && disk_.Exists(path).value_or(false)) return false;
+  CURVEFS_TRY(const auto bytes, ReadWritten(name, digest));
+  if (detached_) return Fail(Code::kIo, path_ + " is out of use");
+  // Readers may open the file at any time, so it must appear atomically.
+  const BufferSlice data{bytes, 0, bytes->size()};
+  Status s = disk_.MakeDir(ParentOf(path));
+  if (s.ok()) s = disk_.WriteFileAtomically(path, std::string(data.view()) + MakeTrailer({data}).bytes);
+  if (s.ok()) s = disk_.SyncDir(path_ + "/write");
+  if (!s.ok()) return Fail(Code::kIo, "failed to restore " + path + ": " + s.ToString());
+  (void)LinkForReading(name);  // best effort: without the link the object is not cached after its upload
+  return true;
+}
+
+// To sync many objects, write_ syncs the file system that it opened first. A recreated directory may be on
+// another one.
+Status CacheDisk::SyncWritten(std::span<const ObjectName> names) {
+  CURVEFS_CHECK_OK(write_->Sync(names));
+  if (names.size() <= kDirectorySyncOneByOne) return {};
+  std::shared_ptr<File> root;
+  {
+    MutexLock lock(recover_mu_);
+    root = new_root_;
+  }
+  return root != nullptr ? root->SyncFileSystem() : Status();
 }
 
 // If only the footer is damaged, the table of checksums says that the rest is what was written.

@@ -61,14 +61,23 @@ class CacheDisk {
   Status SetAside(const ObjectName& name);
 
   // Checks that the directory is still the one that Open prepared. If another process has emptied, deleted or
-  // replaced it, prepares and locks it again; if that fails, the disk is out of use until a later call
-  // succeeds. Returns true if the state has changed, so that the caller must verify the objects.
-  bool Recover();
+  // replaced it, prepares and locks it again, with the same checks as Open. If that fails, the disk is
+  // detached: it is out of use until a later call succeeds.
+  void Recover();
+  // A cheap check before the directory is used by path. Calls Recover if the LOCK file is no longer ours.
+  bool IsAttached();
+  // TakeChanged returns true once after Recover has changed something or NoteChanged was called. The caller
+  // must then verify all objects.
+  void NoteChanged() { changed_ = true; }
+  bool TakeChanged() { return changed_.exchange(false); }
   // Returns false if the object's file is known to be missing from write/ (`written`) or from read/.
   bool HasFile(const ObjectName& name, bool written);
-  // Durably recreates a deleted file of write/ from a descriptor that is still open, or from its link in
-  // read/. Returns kNotFound if neither exists. After other errors the data is still readable.
-  Status Restore(const ObjectName& name, uint32_t digest);
+  // Reads an object of write/. If its file was deleted, uses a descriptor that is still open or the link in
+  // read/. Returns kNotFound if neither exists.
+  Result<std::shared_ptr<Buffer>> ReadWritten(const ObjectName& name, uint32_t digest);
+  // Durably recreates a deleted file of write/ from ReadWritten. Returns false if the file exists already,
+  // and kNotFound if the data is gone.
+  Result<bool> Restore(const ObjectName& name, uint32_t digest);
   // Makes files of write/ durable.
   Status SyncWritten(std::span<const ObjectName> names);
 
@@ -78,7 +87,9 @@ class CacheDisk {
   // Notes what an operation on this disk came to. A disk that fails kMaxErrors times is out of use for good;
   // the log says so once.
   void Note(const Status& status);
-  bool out() const { return out_.load(std::memory_order_relaxed); }
+  bool out() const {
+    return out_.load(std::memory_order_relaxed) || detached_.load(std::memory_order_relaxed);
+  }
   uint64_t errors() const { return errors_.load(std::memory_order_relaxed); }
 
  private:
@@ -89,7 +100,8 @@ class CacheDisk {
   std::string DamagedDir() const { return path_ + "/damaged"; }
   Status MakeDirs(const std::string& dir);
   Status Acquire() CURVEFS_REQUIRES(recover_mu_);
-  bool IsIntact() CURVEFS_REQUIRES(recover_mu_);
+  uint64_t IdentifyLockFile();
+  bool HoldsLockFile();
   Status ScanWrite(bool read_only, Found* found);
   Result<std::optional<Waiting>> MendFooter(const ObjectName& name);
   Status ScanRead(bool read_only, Found* found);
@@ -98,13 +110,14 @@ class CacheDisk {
 
   Disk& disk_;
   const std::string path_;
-  std::unique_ptr<File> lock_;
   std::unique_ptr<ObjectStore> read_, write_;
   std::atomic<uint64_t> errors_{0};
   std::atomic<bool> out_{false};
   std::atomic<bool> detached_{false};  // the directory was removed and could not be prepared again
-  Mutex recover_mu_;                   // held over the I/O of Recover and Restore; guards lock_ after Open
-  std::string lock_token_ CURVEFS_GUARDED_BY(recover_mu_);          // the content of our LOCK file
+  std::atomic<bool> changed_{false};
+  std::atomic<uint64_t> lock_identity_{0};  // of lock_, from IdentifyLockFile; 0 if opened read-only
+  Mutex recover_mu_;                        // held over the I/O of Recover and Restore
+  std::unique_ptr<File> lock_ CURVEFS_GUARDED_BY(recover_mu_);
   std::shared_ptr<File> new_root_ CURVEFS_GUARDED_BY(recover_mu_);  // write/, if Recover has prepared it
 
   // Held over the sync of directories, so that whoever asks after a name finds it either here or durable.

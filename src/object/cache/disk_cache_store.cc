@@ -7,6 +7,7 @@
 #include <map>
 #include <utility>
 
+#include "base/cancellation.h"
 #include "base/limits.h"
 #include "base/log.h"
 #include "object/object_format.h"
@@ -97,6 +98,10 @@ void DiskCacheStore::Start() {
     threads_.emplace_back([this] { FillMain(); });
     pthread_setname_np(threads_.back().native_handle(), ("cfs-fill-" + std::to_string(i)).c_str());
   }
+  if (options_.check_interval > Duration(0)) {
+    threads_.emplace_back([this] { CheckMain(); });
+    pthread_setname_np(threads_.back().native_handle(), "cfs-cache-check");
+  }
   for (size_t i = 0; i < options_.upload_threads; ++i) {
     threads_.emplace_back([this] { UploadMain(); });
     pthread_setname_np(threads_.back().native_handle(), ("cfs-upload-" + std::to_string(i)).c_str());
@@ -110,6 +115,7 @@ DiskCacheStore::~DiskCacheStore() {
   }
   upload_work_.NotifyAll();
   fill_work_.NotifyAll();
+  stopping_.NotifyAll();
   changed_.NotifyAll();
   for (auto& thread : threads_) thread.join();
 }
@@ -188,6 +194,7 @@ bool DiskCacheStore::Touch(const ObjectName& name) {
 // has to. False: what waits, or what others have on the disk, leaves no room.
 bool DiskCacheStore::MakeRoom(uint16_t disk, uint64_t bytes) {
   Shelf& shelf = shelves_[disk];
+  if (!shelf.disk->IsAttached()) return false;
   auto space = shelf.disk->Space();
   shelf.disk->Note(space ? Status() : space.error());
   uint64_t lacking = 0;  // of the free space that others shall have
@@ -264,9 +271,15 @@ DiskCacheStore::Local DiskCacheStore::ReadLocal(const ObjectName& name,
         by_use.splice(by_use.begin(), by_use, e->by_use);
       }
     }
+    if (!disk->IsAttached() && !written) return Local::kMiss;
     *result = read(written ? disk->write() : disk->read());
     if (result->ok()) return Local::kDone;
     disk->Note(*result);
+    if (result->code() == Code::kNotFound && attempt + 1 < kMaxAttempts) {
+      const Presence presence = Verify(name);
+      if (presence == Presence::kPresent) continue;
+      if (presence != Presence::kNotDurable) return Local::kMiss;  // an earlier upload may have succeeded
+    }
     RelockableMutexLock lock(mu_);
     auto it = entries_.find(name);
     if (it == entries_.end() || it->second.in_write != written) continue;  // uploaded, or deleted, meanwhile
@@ -291,11 +304,17 @@ Result<std::shared_ptr<Buffer>> DiskCacheStore::Fetch(const ObjectName& name, ui
   flight->digest = digest;
   flight->n = whole ? ~uint64_t{0} : n;
   {
-    MutexLock lock(mu_);
+    RelockableMutexLock lock(mu_);
     auto [it, first] = flights_.try_emplace(name, flight);
     if (!first && it->second->digest == digest && it->second->n >= n) {
       flight = it->second;
-      while (!flight->done) changed_.Wait(mu_);
+      while (!flight->done) {
+        if (!WaitUnlessCancelled(changed_, mu_)) return Fail(CancelledError());
+      }
+      if (flight->cancelled) {
+        lock.Unlock();
+        return Fetch(name, digest, n, whole);
+      }
       if (!flight->status.ok()) return Fail(flight->status);
       return flight->bytes;
     }
@@ -316,7 +335,9 @@ Result<std::shared_ptr<Buffer>> DiskCacheStore::Fetch(const ObjectName& name, ui
     if (whole) Enqueue(name, std::move(data), FileBytes((*result)->size()));
   }
   if (flight != nullptr) {
+    const bool cancelled = !result && IsCancelled();
     MutexLock lock(mu_);
+    flight->cancelled = cancelled;
     flight->done = true;
     if (result) {
       flight->bytes = *result;
@@ -553,13 +574,15 @@ void DiskCacheStore::SaveOrder() {
         order.push_back({*it, entries_.at(*it).bytes});
       }
     }
-    if (!options_.read_only && !shelf.disk->out()) shelf.disk->Note(shelf.disk->SaveOrder(order));
+    if (!options_.read_only && shelf.disk->IsAttached() && !shelf.disk->out())
+      shelf.disk->Note(shelf.disk->SaveOrder(order));
   }
 }
 
 // ---- warming up
 
 bool DiskCacheStore::Cached(const ObjectName& name) {
+  if (Verify(name) != Presence::kPresent) return false;
   MutexLock lock(mu_);
   const Entry* e = Find(name);
   return e != nullptr && e->state != State::kLeaving && (e->in_write || !shelves_[e->disk].disk->out());
@@ -598,6 +621,7 @@ DiskCacheStats DiskCacheStore::stats() const {
     s.disks_out += shelf.disk->out();
   }
   s.objects = entries_.size();
+  s.lost_objects = lost_.size();
   s.waiting_objects = waiting_;
   s.waiting_bytes = waiting_bytes_;
   return s;

@@ -14,7 +14,8 @@
 // read, listed and deleted as if it were in the store. When the cache is full of what waits, Put goes to the
 // store.
 //
-// A disk that fails, or is full, costs speed, never data that are in the store.
+// A disk that fails, or is full, costs speed, never data that are in the store. The same holds if another
+// process deletes or replaces a cache directory; see CheckDisks.
 //
 // Threads: as ObjectStore. None of its locks is held over I/O of the store or of a disk, and mu_ is a leaf.
 #pragma once
@@ -166,11 +167,13 @@ class DiskCacheStore final : public ObjectStore {
     std::list<ObjectName> by_use;     // the clean ones, most recent first
     uint64_t bytes = 0;               // of all, with what is reserved for writes under way
     uint64_t clean_bytes = 0;
+    uint64_t dropped = 0, restored = 0;  // by Verify, and not logged yet
   };
   struct Flight {  // a read of [0, n) that others may share
     uint32_t digest = 0;
     uint64_t n = 0;
     bool done = false;
+    bool cancelled = false;  // the waiters must read the object themselves
     Status status;
     std::shared_ptr<Buffer> bytes;
   };
@@ -216,11 +219,16 @@ class DiskCacheStore final : public ObjectStore {
 
   // disk_cache_check.cc
   void CheckMain();
-  bool RecoverDisk(uint16_t disk);
+  std::vector<ObjectName> NextSample();
   void VerifyAll(uint16_t disk);
-  enum class Presence : uint8_t { kPresent, kDropped, kRestored, kNotRestored, kLost };
+  enum class Presence : uint8_t {
+    kPresent,
+    kAbsent,      // not in the cache
+    kNotDurable,  // awaits its upload, and is readable only through an open descriptor
+    kLost,        // awaited its upload, and is gone
+  };
+  // Checks that the object's file exists. If not, forgets a clean object and restores a pending one.
   Presence Verify(const ObjectName& name);
-  std::vector<std::pair<ObjectName, uint16_t>> NextSample();
 
   const std::unique_ptr<ObjectStore> inner_;
   const DiskCacheOptions options_;

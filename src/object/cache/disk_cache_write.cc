@@ -129,6 +129,13 @@ Status DiskCacheStore::Sync(std::span<const ObjectName> names) {
   std::map<uint16_t, std::vector<ObjectName>> written;
   std::vector<ObjectName> inside;
   Status result;
+  // Syncing the open descriptor of a deleted file would succeed and make nothing durable.
+  for (const ObjectName& name : names) {
+    if (!options_.writeback || Verify(name) != Presence::kNotDurable) continue;
+    return {Code::kIo, "object " + name.ToString() +
+                           " was deleted from the write-back cache and cannot be written there again; it "
+                           "becomes durable with its upload"};
+  }
   {
     MutexLock lock(mu_);
     for (const ObjectName& name : names) {
@@ -149,7 +156,7 @@ Status DiskCacheStore::Sync(std::span<const ObjectName> names) {
   }
   for (const auto& [shelf, group] : written) {
     CacheDisk& disk = *shelves_[shelf].disk;
-    Status s = disk.write().Sync(group);
+    Status s = disk.SyncWritten(group);
     disk.Note(s);
     if (result.ok()) result = std::move(s);
   }
@@ -271,6 +278,8 @@ Status DiskCacheStore::DeleteMany(std::span<const ObjectName> names) {
 // *fault: of the file on the disk.
 Status DiskCacheStore::Upload(const ObjectName& name, CacheDisk& disk, uint32_t digest, Fault* fault) {
   auto bytes = disk.write().ReadWhole(name, digest);
+  if (!bytes && bytes.error().code() == Code::kNotFound && Verify(name) != Presence::kLost)
+    bytes = disk.ReadWritten(name, digest);
   if (!bytes) {
     disk.Note(bytes.error());
     const Code code = bytes.error().code();

@@ -4,6 +4,7 @@
 #include <charconv>
 #include <optional>
 
+#include "base/cancellation.h"
 #include "base/log.h"
 #include "object/s3/encoding.h"
 #include "object/s3/http.h"
@@ -61,6 +62,7 @@ struct Client::Request {
   bool passing = false;  // the failure
   bool reread = false;   // the keys, already
   bool finished = false;
+  bool slow = false;                 // the last try failed after it had made progress for a long time
   std::optional<SteadyTime> began;   // of the first try
   std::optional<Redirect> redirect;  // where the next try goes instead of the configured endpoint
   std::string redirect_region;       // the region to sign for there; empty: the configured one
@@ -136,7 +138,11 @@ void Client::Prepare(Request* request, const Credentials& credentials) {
   e.headers.push_back("Authorization: " + authorization);
   e.url = (endpoint.tls ? "https://" : "http://") + address.host + address.path;
   if (!request->query.empty()) e.url += "?" + CanonicalQuery(request->query);
-  e.timeout = options_.request_timeout;
+  // A retry that makes no progress ends with the time for retries.
+  e.timeout = std::min(options_.request_timeout,
+                       request->began && !request->slow
+                           ? std::max(RetryTimeLeft(*request), kFailFastTimeout)
+                           : std::max(options_.retry_total, options_.transport.stall_timeout));
   e.outcome = Exchange::Outcome::kBroken;
   e.error.clear();
   e.status = 0;
@@ -176,7 +182,9 @@ void Client::Execute(std::span<Request*> requests) {
       }
       again = true;
       ++retries_;
-      if (r->passing) pause = std::max({pause, Pause(r->tries), r->failure.retry_after});
+      if (r->passing)
+        pause =
+            std::max(pause, std::min(std::max(Pause(r->tries), r->failure.retry_after), RetryTimeLeft(*r)));
     }
     if (!again) return;
     (void)Wait(pause);  // given up: the next try fails, and is the last
@@ -186,8 +194,7 @@ void Client::Execute(std::span<Request*> requests) {
 bool Client::Wait(Duration pause) {
   const SteadyTime until = Clock::System().Steady() + pause;
   MutexLock lock(mu_);
-  while (!given_up_ && pause > Duration(0)) {
-    if (!gave_up_.WaitUntil(mu_, until)) break;
+  while (!given_up_ && Clock::System().Steady() < until && WaitUnlessCancelled(gave_up_, mu_, until)) {
   }
   return !given_up_;
 }
@@ -225,6 +232,8 @@ bool Client::Judge(Request* r, const Credentials& used) {
   const bool hidden_error = r->answer_may_be_error && ParseError(r->exchange.text).code != "";
   if (Succeeded(r->exchange) && !hidden_error) {
     worked_ = true;
+    succeeded_at_[static_cast<size_t>(r->exchange.lane)] = Clock::System().Steady();
+    transport_.FailFastUntil(r->exchange.lane, SteadyTime());
     r->status = {};
     Report(*r, false);
     return false;
@@ -237,14 +246,36 @@ bool Client::Judge(Request* r, const Credentials& used) {
   // Keys that have worked are replaced by somebody, soon.
   r->passing = MayRetry(r->failure) || (blamed && worked_);
   if (!r->passing) return false;
+  if (IsCancelled()) {
+    r->status = {Code::kUnavailable,
+                 Context(r->exchange.method, r->key).what + ": " + CancelledError().message()};
+    return false;
+  }
   const Duration tried = Clock::System().Steady() - *r->began;
   // One that took longer than standing still is allowed to was moving, over a slow line.
-  const bool moved = r->exchange.took > options_.transport.stall_timeout * 3 / 2 && r->tries < kSlowTries;
-  if ((tried < options_.retry_total || moved) && Wait(Duration(0))) return true;
+  const Duration stall = options_.transport.stall_timeout;
+  r->slow = r->exchange.took > stall * 3 / 2 && r->exchange.active > stall / 2 && r->tries < kSlowTries;
+  if ((RetryTimeLeft(*r) > Duration(0) || r->slow) && Wait(Duration(0))) return true;
+  NoteTimeout(*r);
   r->status = {r->status.code(), r->status.message() + " (tried " + std::to_string(r->tries) + " times in " +
                                      std::to_string(tried / std::chrono::seconds(1)) + " s)"};
   Report(*r, true);
   return false;
+}
+
+Duration Client::RetryTimeLeft(const Request& r) const {
+  const Duration total = transport_.FailsFast(r.exchange.lane) ? kFailFastTimeout : options_.retry_total;
+  return *r.began + total - Clock::System().Steady();
+}
+
+// Requests that fail fast do not extend the period. Otherwise a store that recovers with a latency above
+// kFailFastTimeout would never be used again.
+void Client::NoteTimeout(const Request& r) {
+  constexpr Duration kShortestPeriod = std::chrono::seconds(30);
+  const Lane lane = r.exchange.lane;
+  if (options_.retry_total < kFailFastTimeout || transport_.FailsFast(lane)) return;
+  if (succeeded_at_[static_cast<size_t>(lane)].load() > *r.began) return;  // only this object is affected
+  transport_.FailFastUntil(lane, Clock::System().Steady() + std::max(options_.retry_total, kShortestPeriod));
 }
 
 // Whether there are other keys now than those that were used.

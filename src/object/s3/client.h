@@ -8,6 +8,10 @@
 // the credentials may be the cause of a failure, the client reloads them once per request. It follows
 // temporary redirects, adds the upload headers that the bucket requires (upload_headers.h), and falls back to
 // simpler requests where the store rejects an optional one. Errors: object/s3/errors.h.
+//
+// Once no request of a lane has succeeded for `retry_total`, the lane fails fast: its requests fail after
+// about a second, until one succeeds or the same time (at least 30 s) has passed again. An operation that
+// needs several requests in a row thus waits for one timeout only. A cancelled thread gets kUnavailable.
 #pragma once
 
 #include <array>
@@ -112,6 +116,8 @@ class Client {
   void Prepare(Request* request, const Credentials& credentials);
   bool Judge(Request* request, const Credentials& used);  // whether it is to be tried again
   bool Reread(const Credentials& used);
+  Duration RetryTimeLeft(const Request& request) const;
+  void NoteTimeout(const Request& request);
   Duration Pause(size_t tries);
   bool Wait(Duration pause);  // false: GiveUp has been called
   void Report(const Request& request, bool gave_up);
@@ -132,6 +138,7 @@ class Client {
   std::atomic<bool> worked_ = false;               // any request
   std::array<std::atomic<bool>, 3> failing_ = {};  // by Lane: what was last said in the log
   std::atomic<bool> no_delete_many_ = false, no_list_v2_ = false;
+  std::array<std::atomic<SteadyTime>, 3> succeeded_at_ = {};  // by Lane
   std::atomic<uint64_t> retries_ = 0, failures_ = 0;
   std::array<std::atomic<uint64_t>, kKindNames.size()> requests_ = {};
   std::array<std::atomic<uint64_t>, kErrorClassNames.size()> errors_ = {};

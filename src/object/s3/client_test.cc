@@ -11,6 +11,7 @@
 #include <thread>
 #include <vector>
 
+#include "base/cancellation.h"
 #include "object/s3/encoding.h"
 #include "object/s3/errors.h"
 #include "object/s3/s3_fixture_test.h"
@@ -344,6 +345,40 @@ TEST_F(ClientTest, BlackHolesRunIntoTheDeadline) {
   server_.Inject({.kind = Kind::kBlackHole});
   Status s = client->Put("k", One("x"));
   EXPECT_TRUE(Says(s, "no answer from http://127.0.0.1") && Says(s, "not done in time")) << s.ToString();
+}
+
+TEST_F(ClientTest, CancellationEndsRunningQueuedAndRetriedRequests) {
+  server_.Inject({.kind = Kind::kBlackHole, .part_of_path = "hole", .count = 1'000'000});
+  server_.Inject({.kind = Kind::kSlowDown, .part_of_path = "slow", .count = 1'000'000});
+  ClientOptions options = QuickOptions(server_);
+  options.transport.at_once = {1, 1, 1};
+  auto client = MakeClient(options);
+  const CancellationScope scope([] { return true; });
+  char byte = 0;
+  std::array<RangeRead, 3> reads;
+  reads.fill({.key = "hole", .bytes = 1, .into = {{&byte, 1}}});
+  EXPECT_TRUE(Says(client->Read(reads), "cancelled"));
+  EXPECT_TRUE(Says(client->Put("slow", One("x")), "cancelled"));
+  const ClientStats stats = client->stats();
+  EXPECT_EQ(stats.transport.in_flight + stats.transport.waiting + stats.failures, 0u);
+}
+
+TEST_F(ClientTest, RequestsAfterATimeoutFailFastUntilOneSucceeds) {
+  ClientOptions options = QuickOptions(server_);
+  options.retry_total = std::chrono::seconds(4);
+  options.transport.stall_timeout = options.retry_total;
+  auto client = MakeClient(options);
+  server_.Inject({.kind = Kind::kBlackHole, .count = 2});
+  const auto time_to_fail = [&] {
+    const SteadyTime began = Clock::System().Steady();
+    EXPECT_EQ(client->Put("k", One(RandomBytes(100'000))).code(), Code::kUnavailable);
+    return Clock::System().Steady() - began;
+  };
+  const Duration first = time_to_fail();
+  EXPECT_GE(first, options.retry_total);
+  EXPECT_LT(first, 2 * options.retry_total);
+  EXPECT_LT(time_to_fail(), options.retry_total);
+  EXPECT_TRUE(client->Put("k", One("x")).ok());
 }
 
 TEST_F(ClientTest, ASlowLineIsNoFailure) {

@@ -11,6 +11,7 @@
 #include <thread>
 
 #include "base/blocking.h"
+#include "base/cancellation.h"
 #include "base/mutex.h"
 #include "base/status.h"
 #include "object/s3/http.h"
@@ -27,7 +28,9 @@ struct Batch {  // of exchanges that one thread waits for
   Mutex mu;     // a leaf
   CondVar done;
   size_t left CURVEFS_GUARDED_BY(mu) = 0;
+  std::atomic<bool> cancelled = false;
 };
+constexpr const char* kCancelled = "the request was cancelled";
 
 // A token bucket that may be overdrawn by one step. Used by the driver thread only.
 class RateLimit {
@@ -98,6 +101,10 @@ class Transport::Driver {
   void Run(std::span<Exchange* const> exchanges);
   void GiveUp();
   TransportStats stats() const;
+  void FailFastUntil(Lane lane, SteadyTime until) { fail_fast_until_[static_cast<size_t>(lane)] = until; }
+  bool FailsFast(Lane lane, SteadyTime now) const {
+    return now < fail_fast_until_[static_cast<size_t>(lane)].load();
+  }
 
  private:
   struct Waiting {
@@ -118,6 +125,7 @@ class Transport::Driver {
     RateLimit* held_by = nullptr;  // a bandwidth limit
     SteadyTime held_since;
     SteadyTime began, deadline;
+    SteadyTime progressed;    // when the deadline was last extended
     uint64_t moved_then = 0;  // when the deadline was set
     SteadyTime window_began;  // of the watch for a stall
     uint64_t moved = 0, window_moved = 0;
@@ -129,6 +137,7 @@ class Transport::Driver {
   static size_t Receive(char* data, size_t size, size_t count, void* running);
   static size_t ReceiveHeader(char* data, size_t size, size_t count, void* running);
 
+  size_t Cancel(Batch* batch);
   void Main();
   void StartWaiting();
   void Begin(const Waiting& waiting);
@@ -158,6 +167,7 @@ class Transport::Driver {
 
   std::atomic<uint64_t> exchanges_ = 0, connections_ = 0, sent_ = 0, received_ = 0, in_flight_ = 0;
   std::atomic<bool> given_up_ = false;
+  std::array<std::atomic<SteadyTime>, 3> fail_fast_until_{};  // by Lane
   std::thread thread_;
 };
 
@@ -216,8 +226,32 @@ void Transport::Driver::Run(std::span<Exchange* const> exchanges) {
     for (Exchange* e : exchanges) waiting_[static_cast<size_t>(e->lane)].push_back({e, &batch, now});
   }
   curl_multi_wakeup(multi_);
-  MutexLock lock(batch.mu);
-  while (batch.left > 0) batch.done.Wait(batch.mu);
+  RelockableMutexLock lock(batch.mu);
+  while (batch.left > 0) {
+    if (WaitUnlessCancelled(batch.done, batch.mu)) continue;
+    lock.Unlock();
+    const size_t never_started = Cancel(&batch);
+    lock.Lock();
+    batch.left -= never_started;
+  }
+}
+
+// Removes the queued exchanges of the batch and returns their number. The driver thread ends the running
+// ones.
+size_t Transport::Driver::Cancel(Batch* batch) {
+  batch->cancelled = true;
+  curl_multi_wakeup(multi_);
+  size_t removed = 0;
+  MutexLock lock(mu_);
+  for (auto& lane : waiting_) {
+    removed += std::erase_if(lane, [batch](const Waiting& waiting) {
+      if (waiting.batch != batch) return false;
+      waiting.exchange->outcome = Exchange::Outcome::kTimedOut;
+      waiting.exchange->error = kCancelled;
+      return true;
+    });
+  }
+  return removed;
 }
 
 void Transport::Driver::Main() {
@@ -250,6 +284,7 @@ Duration Transport::Driver::Nap() const {
   for (const Running& r : running_) {
     if (r.held_by != nullptr) continue;
     nap = std::min({nap, r.deadline - now_, r.window_began + options_.stall_timeout - now_});
+    if (FailsFast(r.exchange->lane, now_)) nap = std::min(nap, r.progressed + kFailFastTimeout - now_);
   }
   for (const Running* r : held_) nap = std::min(nap, r->held_by->UntilMore());
   return std::max(nap, Duration(0));
@@ -277,7 +312,7 @@ void Transport::Driver::Begin(const Waiting& waiting) {
   ++running_in_[static_cast<size_t>(e->lane)];
   ++exchanges_;
   ++in_flight_;
-  r.began = now_;
+  r.began = r.progressed = now_;
   r.deadline = now_ + e->timeout;
   r.window_began = now_;
   if (idle_.empty()) {
@@ -456,6 +491,7 @@ void Transport::Driver::LetGo() {
     left -= std::min<size_t>(left, kLimitedBuffer);
     r->held_by = nullptr;
     r->deadline += now_ - r->held_since;
+    r->progressed = now_;
     r->window_began = now_;
     r->window_moved = r->moved;
     curl_easy_pause(r->easy, CURLPAUSE_CONT);  // may call Receive, which may hold it again
@@ -466,15 +502,20 @@ void Transport::Driver::LetGo() {
 void Transport::Driver::GiveUpLate() {
   for (auto it = running_.begin(); it != running_.end();) {
     Running* r = &*it++;
-    if (r->held_by != nullptr && !given_up_) continue;
+    const bool cancelled = r->batch->cancelled;
+    if (r->held_by != nullptr && !given_up_ && !cancelled) continue;
     if (r->moved - r->moved_then >= kStallBytes) {
       r->deadline = now_ + r->exchange->timeout;
       r->moved_then = r->moved;
+      r->progressed = now_;
     }
     const char* why = nullptr;
     if (given_up_) {
       why = "it was given up for the end of the process";
-    } else if (now_ >= r->deadline) {
+    } else if (cancelled) {
+      why = kCancelled;
+    } else if (now_ >= r->deadline ||
+               (FailsFast(r->exchange->lane, now_) && now_ - r->progressed >= kFailFastTimeout)) {
       why = "it was not done in time";
     } else if (now_ - r->window_began >= options_.stall_timeout) {
       if (r->moved - r->window_moved < kStallBytes) why = "nothing moved for too long";
@@ -503,6 +544,7 @@ void Transport::Driver::End(Running* r, CURLcode code, const char* why) {
   connections_ += static_cast<uint64_t>(connects);
   e->status = static_cast<int>(status);
   e->took = Now() - r->began;
+  e->active = r->progressed - r->began;
   e->outcome = r->too_long ? Exchange::Outcome::kTooLong : OutcomeOf(code);
   if (e->outcome != Exchange::Outcome::kAnswered)
     e->error = why != nullptr ? why : r->error[0] != '\0' ? r->error : curl_easy_strerror(code);
@@ -524,6 +566,14 @@ Transport::~Transport() = default;
 
 void Transport::Run(std::span<Exchange* const> exchanges) {
   if (!exchanges.empty()) driver_->Run(exchanges);
+}
+
+void Transport::FailFastUntil(Lane lane, SteadyTime until) {
+  driver_->FailFastUntil(lane, until);
+}
+
+bool Transport::FailsFast(Lane lane) const {
+  return driver_->FailsFast(lane, Clock::System().Steady());
 }
 
 void Transport::GiveUp() {

@@ -32,6 +32,7 @@ struct TransportOptions {
   Duration stall_timeout = std::chrono::seconds(20);
 };
 inline constexpr uint64_t kStallBytes = 1024;
+inline constexpr Duration kFailFastTimeout = std::chrono::seconds(1);  // see Transport::FailFastUntil
 inline constexpr size_t kMaxAnswerText = 8 << 20;  // of an answer that is not received into buffers
 
 // A request and its answer.
@@ -65,6 +66,7 @@ struct Exchange {
   size_t received = 0;  // bytes in `into`
   Duration waited{0};   // for a place in its lane
   Duration took{0};     // from then on
+  Duration active{0};   // the part of `took` before the transfer last made progress
 
   // The value of an answer's header; empty if it has none.
   std::string Header(std::string_view name) const;
@@ -84,7 +86,11 @@ class Transport {
   Transport& operator=(const Transport&) = delete;
 
   // Runs them all; returns when the last has ended. Each is the caller's until then and may not be touched.
+  // If the calling thread is cancelled (base/cancellation.h), the remaining ones end with kTimedOut.
   void Run(std::span<Exchange* const> exchanges);
+  // Until `until`, an exchange of this lane times out after kFailFastTimeout without progress.
+  void FailFastUntil(Lane lane, SteadyTime until);
+  bool FailsFast(Lane lane) const;
   // From now on exchanges fail at once, with kTimedOut, those under way too. For the end of a process.
   void GiveUp();
   TransportStats stats() const;

@@ -1,0 +1,77 @@
+#include "base/cancellation.h"
+
+#include <algorithm>
+#include <thread>
+#include <utility>
+
+#include "base/blocking.h"
+
+namespace curvefs {
+namespace {
+
+constexpr Duration kShortestLockPause = std::chrono::microseconds(20);
+constexpr Duration kLongestLockPause = std::chrono::milliseconds(5);
+
+thread_local CancellationScope* current = nullptr;
+
+SteadyTime Now() {
+  return Clock::System().Steady();
+}
+
+}  // namespace
+
+CancellationScope::CancellationScope(std::function<bool()> cancelled)
+    : cancelled_(std::move(cancelled)), outer_(std::exchange(current, this)) {}
+
+CancellationScope::~CancellationScope() {
+  current = outer_;
+}
+
+bool IsCancelled() {
+  return current != nullptr && current->cancelled_ && current->cancelled_();
+}
+
+Status CancelledError() {
+  return {Code::kInterrupted, "the request was cancelled because its process or the mount is exiting"};
+}
+
+bool WaitUnlessCancelled(CondVar& cv, Mutex& mu, SteadyTime until) {
+  if (current == nullptr || !current->cancelled_) {
+    if (until == SteadyTime::max()) {
+      cv.Wait(mu);
+    } else {
+      cv.WaitUntil(mu, until);
+    }
+    return true;
+  }
+  SteadyTime& next_check = current->next_check_;
+  if (next_check == SteadyTime()) next_check = Now() + kCancellationInterval;
+  cv.WaitUntil(mu, std::min(until, next_check));
+  if (Now() < next_check) return true;
+  mu.Unlock();
+  const bool cancelled = IsCancelled();
+  mu.Lock();
+  next_check = Now() + kCancellationInterval;
+  return !cancelled;
+}
+
+bool LockUnlessCancelled(Mutex& mu) CURVEFS_NO_THREAD_SAFETY_ANALYSIS {
+  if (mu.TryLock()) return true;
+  AboutToBlock();
+  if (current == nullptr) {
+    mu.Lock();
+    return true;
+  }
+  const SteadyTime began = Now();
+  for (SteadyTime next_check = began + kCancellationInterval; !mu.TryLock();) {
+    const SteadyTime now = Now();
+    if (now >= next_check) {
+      if (IsCancelled()) return false;
+      next_check = now + kCancellationInterval;
+    }
+    std::this_thread::sleep_for(std::clamp((now - began) / 16, kShortestLockPause, kLongestLockPause));
+  }
+  return true;
+}
+
+}  // namespace curvefs

@@ -1,0 +1,141 @@
+// Detects and repairs changes that other processes make to the cache directories, such as a cleaner of /tmp.
+#include <utility>
+
+#include "base/log.h"
+#include "object/cache/disk_cache_store.h"
+
+namespace curvefs::object {
+namespace {
+
+constexpr size_t kSampleBuckets = 256;  // hash buckets per check; each holds at most one object on average
+
+}  // namespace
+
+void DiskCacheStore::CheckMain() {
+  RelockableMutexLock lock(mu_);
+  for (;;) {
+    const SteadyTime until = Clock::System().Steady() + options_.check_interval;
+    while (!stop_ && stopping_.WaitUntil(mu_, until)) {
+    }
+    if (stop_) return;
+    lock.Unlock();
+    CheckDisks();
+    lock.Lock();
+  }
+}
+
+void DiskCacheStore::CheckDisks() {
+  if (options_.read_only) return;
+  for (Shelf& shelf : shelves_) shelf.disk->Recover();
+  for (const ObjectName& name : NextSample()) Verify(name);
+  for (size_t disk = 0; disk < shelves_.size(); ++disk) {
+    if (shelves_[disk].disk->TakeChanged()) VerifyAll(static_cast<uint16_t>(disk));
+  }
+}
+
+std::vector<ObjectName> DiskCacheStore::NextSample() {
+  std::vector<ObjectName> sample;
+  MutexLock lock(mu_);
+  const size_t buckets = entries_.bucket_count();
+  for (size_t i = 0; i < std::min(buckets, kSampleBuckets); ++i) {
+    sample_bucket_ = (sample_bucket_ + 1) % buckets;
+    for (auto it = entries_.begin(sample_bucket_); it != entries_.end(sample_bucket_); ++it)
+      sample.push_back(it->first);
+  }
+  return sample;
+}
+
+void DiskCacheStore::VerifyAll(uint16_t disk) {
+  Shelf& shelf = shelves_[disk];
+  // Objects that await their upload go first, while their descriptors are still open.
+  std::deque<ObjectName> names;
+  {
+    MutexLock lock(mu_);
+    for (const auto& [name, entry] : entries_) {
+      if (entry.disk != disk) continue;
+      if (entry.in_write) {
+        names.push_front(name);
+      } else {
+        names.push_back(name);
+      }
+    }
+  }
+  for (const ObjectName& name : names) {
+    Verify(name);
+    MutexLock lock(mu_);
+    if (stop_) return;
+  }
+  RelockableMutexLock lock(mu_);
+  no_room_until_ = {};  // fills may have failed only because the directory was missing
+  const uint64_t dropped = std::exchange(shelf.dropped, 0), restored = std::exchange(shelf.restored, 0);
+  lock.Unlock();
+  if (dropped + restored == 0) return;
+  Log(LogLevel::kWarning, "another process deleted files of the disk cache path=" + shelf.disk->path() +
+                              " cached_objects_dropped=" + std::to_string(dropped) +
+                              " pending_uploads_restored=" + std::to_string(restored));
+}
+
+DiskCacheStore::Presence DiskCacheStore::Verify(const ObjectName& name) {
+  RelockableMutexLock lock(mu_);
+  const Entry* before = Find(name);
+  if (before == nullptr || before->state == State::kLeaving) return Presence::kAbsent;
+  if (lost_.contains(name)) return Presence::kLost;
+  const bool pending = before->state != State::kClean;
+  const uint16_t number = before->disk;
+  // The file of an object that has just been uploaded is being removed from write/ on purpose.
+  if (options_.read_only || (pending && (before->stored || !before->in_write))) return Presence::kPresent;
+  Shelf& shelf = shelves_[number];
+  CacheDisk& disk = *shelf.disk;
+  lock.Unlock();
+  if (disk.HasFile(name, pending)) return Presence::kPresent;
+
+  lock.Lock();
+  const auto it = entries_.find(name);
+  if (it == entries_.end() || it->second.state == State::kLeaving) return Presence::kAbsent;
+  Entry& entry = it->second;
+  if (entry.disk != number || pending != (entry.state != State::kClean) ||
+      (pending && (entry.stored || !entry.in_write))) {
+    lock.Unlock();
+    return Verify(name);
+  }
+  if (!pending) {
+    Take(it);
+    ++stats_.vanished;
+    ++shelf.dropped;
+    lock.Unlock();
+    disk.NoteChanged();
+    if (disk.IsAttached()) (void)disk.read().Delete(name);  // closes the descriptor, which holds the space
+    return Presence::kAbsent;
+  }
+
+  ++entry.pins;
+  const uint32_t digest = entry.digest;
+  lock.Unlock();
+  const Result<bool> restored = disk.Restore(name, digest);
+  lock.Lock();
+  --entry.pins;
+  changed_.NotifyAll();
+  if (restored) {
+    if (*restored) {
+      ++stats_.vanished;
+      ++shelf.restored;
+      disk.NoteChanged();
+    }
+    return Presence::kPresent;
+  }
+  if (restored.error().code() != Code::kNotFound) return Presence::kNotDurable;
+  // The upload thread removes the entry after it has checked whether an earlier attempt reached the store.
+  if (!lost_.emplace(name, false).second) return Presence::kLost;
+  ++lost_count_;
+  ++stats_.vanished;
+  lock.Unlock();
+  disk.NoteChanged();
+  Log(LogLevel::kError,
+      "data lost: an object was deleted from the write-back cache before its upload; run 'curvefs fsck' to "
+      "list "
+      "the damaged files path=" +
+          disk.path() + " object=" + name.ToString() + " inode=" + std::to_string(name.inode.value));
+  return Presence::kLost;
+}
+
+}  // namespace curvefs::object
