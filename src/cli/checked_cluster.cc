@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "cli/cluster_data.h"
+#include "cli/cluster_generation.h"
 #include "cli/find_copyset.h"
 #include "cli/mds_args.h"
 #include "cli/mounts.h"
@@ -64,12 +65,16 @@ Result<CheckedCluster> OpenCluster(Disk& disk, const std::string& place_text, co
                                    bool read_only) {
   CURVEFS_TRY(const ClusterPlace place, ParseClusterPlace(place_text));
   CURVEFS_TRY(ClusterState::Options options, HowToAsk(args));
+  ObjectsOptions objects;
+  objects.data = Given(args.data);
+  objects.s3_ca = Given(args.s3_ca);
   CheckedCluster checked;
   if (!place.by_name()) {
-    CURVEFS_TRY(FoundCopyset found, FindCopyset(disk, place, args.cluster, args.tls, Given(args.data)));
+    CURVEFS_TRY(FoundCopyset found,
+                FindCopyset(disk, place, args.cluster, args.tls, options.client.token, objects, read_only));
     options.client.fs = found.fs;
     options.routes = std::move(found.routes);
-    checked.opened.store = object::MakeDirectoryStore(disk, found.directory);
+    checked.opened = std::move(found.opened);
     checked.state = std::make_unique<ClusterState>(std::move(options));
     return checked;
   }
@@ -77,10 +82,13 @@ Result<CheckedCluster> OpenCluster(Disk& disk, const std::string& place_text, co
   CURVEFS_TRY(const proto::FsInfo fs, FindFs(*checked.mds, place.fs));
   if (fs.state() != proto::FS_INITED)
     return Fail(Code::kUnavailable, "'" + place.fs + "' is not ready yet; 'curvefs fs info' shows it");
-  ObjectsOptions objects;
-  objects.data = Given(args.data);
-  objects.s3_ca = Given(args.s3_ca);
-  CURVEFS_TRY(checked.opened, OpenData(disk, fs, objects, read_only));
+  CURVEFS_TRY(auto metadata, MakeClusterGeneration({.name = place_text,
+                                                    .fs = FsId(fs.fs_id()),
+                                                    .mds = place.servers,
+                                                    .cluster = args.cluster,
+                                                    .tls = args.tls,
+                                                    .token = options.client.token}));
+  CURVEFS_TRY(checked.opened, OpenData(disk, fs, objects, read_only, std::move(metadata)));
   CURVEFS_TRY(const FsDescription description, DescriptionOf(fs));
   checked.mounted = fs.mount_num() > 0;
   checked.mounts = MountsOf(fs);

@@ -43,8 +43,8 @@ struct CheckedCluster {
   std::string mounts;      // MountsOf
   std::string waits;       // where objects wait for their upload, for people; empty: nowhere
 };
-// `place`: mds://… or meta://…, as for a mount. `read_only`: no object is to be deleted. Errors as of
-// OpenData.
+// `place`: mds://… or meta://…, as for a mount. Without `read_only`, the caller checks `opened.writable`
+// before it changes anything. Errors as of OpenData.
 Result<CheckedCluster> OpenCluster(Disk& disk, const std::string& place, const ClusterArgs& args,
                                    bool read_only);
 

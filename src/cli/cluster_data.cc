@@ -31,19 +31,6 @@ Status UnclaimDirectory(Disk& disk, const std::string& directory) {
   return disk.Remove(directory + kMarker);
 }
 
-// The place in S3, with what this mount says of the way there.
-Result<DataPlace> S3Place(const proto::FsInfo& fs, ObjectsOptions options) {
-  DataPlace place;
-  place.data = DataText(fs);
-  place.s3_endpoint = fs.s3().endpoint();
-  place.s3_region = fs.s3().region();
-  place.s3_style = fs.s3().style();
-  place.s3_sse = fs.s3().sse();
-  place.s3_storage_class = fs.s3().storage_class();
-  options.data.reset();
-  return ChoosePlace(place, /*fresh=*/false, options, "the file system '" + fs.fs_name() + "'");
-}
-
 FsDescription OwnerOf(const proto::FsInfo& fs) {
   return {.uuid = fs.uuid(), .name = fs.fs_name()};
 }
@@ -91,9 +78,31 @@ Status ClaimDirectory(Disk& disk, const std::string& directory, const proto::FsI
 
 }  // namespace
 
-Result<std::string> ObjectsDirectory(Disk& disk, const std::string& path) {
-  CURVEFS_TRY(const bool claimed, disk.Exists(path + kMarker));
-  return claimed ? path + kObjects : path;
+Result<std::string> MarkedDirectory(Disk& disk, const std::string& path) {
+  CURVEFS_TRY(bool marked, disk.Exists(path + kMarker));
+  if (marked) return path;
+  const auto normal = (std::filesystem::path(path) / ".").lexically_normal().parent_path();
+  const std::string parent = normal.parent_path().string();
+  if (normal.filename() == "objects") {
+    CURVEFS_TRY(marked, disk.Exists(parent + kMarker));
+  }
+  if (marked) return parent;
+  return Fail(Code::kNotFound,
+              path + kMarker +
+                  " is missing, so this is not the data store of the file system; give the "
+                  "right directory with --data dir:PATH, and check that its disk is mounted");
+}
+
+Result<DataPlace> S3Place(const proto::FsInfo& fs, ObjectsOptions options) {
+  DataPlace place;
+  place.data = DataText(fs);
+  place.s3_endpoint = fs.s3().endpoint();
+  place.s3_region = fs.s3().region();
+  place.s3_style = fs.s3().style();
+  place.s3_sse = fs.s3().sse();
+  place.s3_storage_class = fs.s3().storage_class();
+  options.data.reset();
+  return ChoosePlace(place, /*fresh=*/false, options, "the file system '" + fs.fs_name() + "'");
 }
 
 std::string DataText(const proto::FsInfo& fs) {
@@ -145,7 +154,7 @@ Status ClaimData(Disk& disk, const proto::FsInfo& fs, const ObjectsOptions& opti
 }
 
 Result<OpenedObjects> OpenData(Disk& disk, const proto::FsInfo& fs, const ObjectsOptions& options,
-                               bool read_only) {
+                               bool read_only, std::shared_ptr<MetadataGeneration> metadata) {
   if (fs.storage_case() == proto::FsInfo::kDirectory) {
     std::string directory = fs.directory();
     if (options.data) {
@@ -166,6 +175,8 @@ Result<OpenedObjects> OpenData(Disk& disk, const proto::FsInfo& fs, const Object
     OpenedObjects opened;
     opened.store = object::MakeDirectoryStore(disk, directory + kObjects);
     opened.unclaim = [&disk, directory] { return UnclaimDirectory(disk, directory); };
+    if (metadata != nullptr && !read_only)
+      CURVEFS_CHECK_OK(GuardDirectoryStore(disk, directory, fs.uuid(), std::move(metadata), &opened));
     return opened;
   }
   if (!fs.has_s3())
@@ -175,7 +186,8 @@ Result<OpenedObjects> OpenData(Disk& disk, const proto::FsInfo& fs, const Object
     return Fail(Code::kInvalid, "the data of '" + fs.fs_name() + "' lie in " + DataText(fs) +
                                     ", as the MDS knows; leave --data out");
   CURVEFS_TRY(const DataPlace place, S3Place(fs, options));
-  return OpenS3Objects(disk, OwnerOf(fs), place, options, read_only ? ObjectsUse::kRead : ObjectsUse::kUse);
+  return OpenS3Objects(disk, OwnerOf(fs), place, options, read_only ? ObjectsUse::kRead : ObjectsUse::kUse,
+                       std::move(metadata));
 }
 
 Status DescribeCodes(const DataStackOptions& stack, proto::CreateFsRequest* request) {

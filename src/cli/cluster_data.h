@@ -24,8 +24,11 @@ Status DescribeData(const ObjectsOptions& options, proto::CreateFsRequest* reque
 Status ClaimData(Disk& disk, const proto::FsInfo& fs, const ObjectsOptions& options);
 // Opens the store. `options.data` may say dir:PATH, the way to the same directory on this machine;
 // --s3-endpoint and the like hold for this mount. kNotFound: nobody's data are there; kExists: another one's.
+// Ownership is checked against `metadata`; a caller that passes null must not write or delete objects.
 Result<OpenedObjects> OpenData(Disk& disk, const proto::FsInfo& fs, const ObjectsOptions& options,
-                               bool read_only);
+                               bool read_only, std::shared_ptr<MetadataGeneration> metadata = nullptr);
+// The store in S3 that `fs` records, overridden by the --s3-… settings in `options`. kInvalid.
+Result<DataPlace> S3Place(const proto::FsInfo& fs, ObjectsOptions options);
 
 // What `stack` wants of a new file system's codes, for the MDS: a fresh data key is wrapped for the uuid that
 // `request` has. Errors as ChooseCodes.
@@ -44,7 +47,8 @@ Result<uint64_t> DeleteData(const proto::FsInfo& fs, object::ObjectStore& object
 // "dir:PATH" or "s3://BUCKET/PREFIX".
 std::string DataText(const proto::FsInfo& fs);
 
-// Where the objects of `dir:PATH` are: below it if ClaimData has made it, else in it.
-Result<std::string> ObjectsDirectory(Disk& disk, const std::string& path);
+// Returns the directory with curvefs.json that `dir:PATH` refers to, which is PATH or, if PATH is the
+// `objects` subdirectory, its parent. kNotFound: there is none.
+Result<std::string> MarkedDirectory(Disk& disk, const std::string& path);
 
 }  // namespace curvefs::cli

@@ -6,8 +6,10 @@
 #include <utility>
 
 #include "base/limits.h"
+#include "base/log.h"
 #include "cli/base64.h"
 #include "cli/cluster_data.h"
+#include "cli/cluster_generation.h"
 #include "cli/control_commands.h"
 #include "cli/find_copyset.h"
 #include "cli/mount_identity.h"
@@ -33,11 +35,10 @@ Result<object::s3::Credentials> KeysOf(const client::MdsSession* session) {
 }  // namespace
 
 Result<ClusterFs::Found> ClusterFs::FindByCopyset(Disk& disk, const ClusterFsOptions& options) {
-  CURVEFS_TRY(FoundCopyset found,
-              FindCopyset(disk, options.place, options.cluster, options.tls, options.objects.data));
-  CURVEFS_CHECK_OK(CheckUncoded(disk, found.directory));
-  // Object names have the file system's id and chunk ids in them that are handed out once.
-  objects_ = object::MakeDirectoryStore(disk, found.directory);
+  CURVEFS_TRY(FoundCopyset found, FindCopyset(disk, options.place, options.cluster, options.tls,
+                                              options.token, options.objects, options.vfs.read_only));
+  opened_ = std::move(found.opened);
+  objects_ = std::move(opened_.store);
   return Found{.fs = found.fs,
                .routes = std::move(found.routes),
                .find = nullptr,
@@ -47,6 +48,10 @@ Result<ClusterFs::Found> ClusterFs::FindByCopyset(Disk& disk, const ClusterFsOpt
 
 Result<ClusterFs::Found> ClusterFs::FindByName(Disk& disk, const ClusterFsOptions& options) {
   CURVEFS_TRY(mds_, client::MdsClient::To({.servers = options.place.servers, .tls = options.tls}));
+  auto news = [this, overrides = options.objects](const proto::FsInfo& fs) {
+    Learn(fs);
+    FollowEndpoint(fs, overrides);
+  };
   CURVEFS_TRY(session_, client::MdsSession::Begin({.mds = options.place.servers,
                                                    .tls = options.tls,
                                                    .fs = options.place.fs,
@@ -55,9 +60,9 @@ Result<ClusterFs::Found> ClusterFs::FindByName(Disk& disk, const ClusterFsOption
                                                    .mount_dir = AsText(options.mount_point),
                                                    .client = MountIdentity(),
                                                    .is_gone = IsGone,
-                                                   .news = [this](const proto::FsInfo& fs) { Learn(fs); }}));
+                                                   .news = std::move(news)}));
   const proto::FsInfo& fs = session_->fs();
-  const bool read_only = options.vfs.read_only || session_->read_only();
+  bool read_only = options.vfs.read_only || session_->read_only();
   CURVEFS_TRY(const FsDescription description, DescriptionOf(fs));
   ObjectsOptions objects = options.objects;
   objects.other_keys = [session = std::weak_ptr(session_)] { return KeysOf(session.lock().get()); };
@@ -69,7 +74,14 @@ Result<ClusterFs::Found> ClusterFs::FindByName(Disk& disk, const ClusterFsOption
     const auto updated = mds_->Call<proto::UpdateFsInfoResponse>("MdsService/UpdateFsInfo", request);
     if (!updated) return Fail(updated.error());
   }
-  CURVEFS_TRY(opened_, OpenData(disk, fs, objects, read_only));
+  CURVEFS_TRY(auto metadata, MakeClusterGeneration({.name = options.place.ToString(),
+                                                    .fs = FsId(fs.fs_id()),
+                                                    .mds = options.place.servers,
+                                                    .cluster = options.cluster,
+                                                    .tls = options.tls,
+                                                    .token = options.token}));
+  CURVEFS_TRY(opened_, OpenData(disk, fs, objects, read_only, std::move(metadata)));
+  read_only |= !opened_.writable.ok();
   CURVEFS_TRY(
       DataStack stack,
       MakeDataStack(
@@ -107,6 +119,21 @@ void ClusterFs::Learn(const proto::FsInfo& fs) {
   if (!takes_news_) return;
   meta_->SetLimits({fs.capacity(), fs.inodes()});
   vfs_->KeepTrash(std::chrono::seconds(std::min(fs.trash_s(), kMaxTrashSeconds)));
+}
+
+// Applies 'curvefs fs update --s3-endpoint'. After a failure, the next session refresh tries again.
+void ClusterFs::FollowEndpoint(const proto::FsInfo& fs, const ObjectsOptions& overrides) {
+  {
+    const MutexLock lock(news_mu_);
+    if (!takes_news_ || !fs.has_s3()) return;
+  }
+  const auto place = S3Place(fs, overrides);
+  const Status switched = place ? opened_.switch_endpoint(*place) : place.error();
+  if (!std::exchange(endpoint_failed_, !switched.ok()) && !switched.ok()) {
+    Log(LogLevel::kWarning,
+        "failed to switch to the new S3 endpoint; the previous one stays in use endpoint=" +
+            fs.s3().endpoint() + " error=" + switched.ToString());
+  }
 }
 
 // The directory that a token is for.
@@ -153,7 +180,7 @@ Result<std::unique_ptr<ClusterFs>> ClusterFs::Open(Disk& disk, ClusterFsOptions 
   fs->draining_ = std::move(options.draining);
   fs->place_ = options.place.ToString();
   CURVEFS_TRY(Found found, by_name ? fs->FindByName(disk, options) : fs->FindByCopyset(disk, options));
-  options.vfs.read_only |= fs->session_ && fs->session_->read_only();
+  options.vfs.read_only |= (fs->session_ && fs->session_->read_only()) || !fs->opened_.writable.ok();
   fs->read_only_ = options.vfs.read_only;
   options.vfs.gather_appends = options.keep_back && !options.write_lease;
   client::ClusterMetaOptions to;
@@ -177,6 +204,7 @@ Result<std::unique_ptr<ClusterFs>> ClusterFs::Open(Disk& disk, ClusterFsOptions 
     return Fail(found.error().code(), "the root directory of " + options.place.ToString() +
                                           " cannot be read: " + found.error().ToString());
   }
+  if (!fs->read_only_) fs->opened_.ownership->Start(/*advance_now=*/true);
   CURVEFS_TRY(options.cache.layout, fs->meta_->LearnLayout());
   if (by_name &&
       options.cache.layout != Layout{fs->session_->fs().block_size(), fs->session_->fs().chunk_size()})
@@ -257,6 +285,7 @@ Status ClusterFs::Shutdown() {
   trash_.reset();
   freed_.reset();
   if (cache_ != nullptr) CURVEFS_CHECK_OK(FinishUploads());
+  if (opened_.ownership) opened_.ownership->Finish();
   opened_.give_up();  // whoever still asks the store does so for nothing
   return CheckNoUploadsLost(cache_);
 }

@@ -68,6 +68,8 @@ class ClusterFs {
   object::DiskCacheStore* cache() { return cache_; }  // null: none
   InodeId root() const { return meta_->root(); }      // the directory that is mounted
   bool read_only() const { return read_only_; }       // as it was asked for, or all that the token allows
+  // kReadOnly, with the remedy: it was opened read-only because another copy of the metadata owns the store.
+  const Status& store_writable() const { return opened_.writable; }
 
  private:
   ClusterFs() = default;
@@ -86,10 +88,12 @@ class ClusterFs {
   Status FinishUploads();
   Result<InodeId> FindRootOf(const std::string& subdir);
   void Learn(const proto::FsInfo& fs);
+  void FollowEndpoint(const proto::FsInfo& fs, const ObjectsOptions& overrides);
 
   Mutex news_mu_;  // a leaf
   bool takes_news_ CURVEFS_GUARDED_BY(news_mu_) = false;
   bool read_only_ = false;
+  bool endpoint_failed_ = false;  // FollowEndpoint has logged a failure; only the session's thread uses it
   std::atomic<bool> gave_up_{false};
   std::function<bool(uint64_t objects, uint64_t bytes)> draining_;
   std::string place_;

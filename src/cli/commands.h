@@ -36,6 +36,7 @@ void AddLoad(CLI::App& app, int* exit_code);
 void AddCompact(CLI::App& app, int* exit_code);
 void AddConfig(CLI::App& app, int* exit_code);
 void AddGc(CLI::App& app, int* exit_code);
+void AddTakeover(CLI::App& app, int* exit_code);
 void AddQuota(CLI::App& app, int* exit_code);
 void AddMetaserver(CLI::App& app, int* exit_code);
 void AddFs(CLI::App& app, int* exit_code);

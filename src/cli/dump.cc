@@ -454,7 +454,11 @@ Result<uint64_t> Dump(Disk& disk, const std::string& path,
   }
   if (d.compress != object::Compression::kNone) header["compress"] = object::CompressionName(d.compress);
   if (!d.wrapped_key.empty()) header["wrapped_key"] = d.wrapped_key;
-  if (!d.turn.empty()) header["turn"] = d.turn;
+  // A directory that is loaded from the dump is a copy, and does not own a shared data store.
+  if (d.store_generation != 0) {
+    header["store_generation"] = d.store_generation;
+    header["directory_id"] = d.directory_id;
+  }
   CURVEFS_CHECK_OK(line(header.dump()));
   uint64_t pairs = 0;
   Status failure;
@@ -501,7 +505,8 @@ Result<uint64_t> Load(Disk& disk, const std::string& path, const std::function<b
     CURVEFS_TRY(fresh.compress, object::ParseCompression(f.Bytes("compress")));
   }
   if (header->contains("wrapped_key")) fresh.wrapped_key = f.Bytes("wrapped_key");
-  if (header->contains("turn")) fresh.turn = f.Bytes("turn");
+  fresh.store_generation = f.Number("store_generation");
+  fresh.directory_id = f.Bytes("directory_id");
   fresh.state = FsDescription::State::kLoading;
   if (!f.status().ok() || !UuidBytes(fresh.uuid)) return wrong("not the header of a dump");
 

@@ -4,15 +4,17 @@
 
 #include "cli/admin_client.h"
 #include "cli/cluster_data.h"
+#include "cli/cluster_generation.h"
 
 namespace curvefs::cli {
 namespace {
 
 constexpr Duration kLook = std::chrono::seconds(2);
 
-// What the copyset says of itself, whichever replica answers first.
-Result<proto::CopysetStatus> Look(const ClusterPlace& place, const std::string& cluster,
-                                  const net::TlsFiles& tls) {
+// Returns the status of the first replica that replies and has been formatted.
+Result<proto::GetCopysetStatusResponse> Look(const ClusterPlace& place, const std::string& cluster,
+                                             const net::TlsFiles& tls) {
+  bool unformatted = false;
   Status last{Code::kUnavailable, "no metaserver is named"};
   for (const net::Address& address : place.servers) {
     auto client = AdminClient::To(address.ToString(), cluster, tls, kLook);
@@ -20,8 +22,14 @@ Result<proto::CopysetStatus> Look(const ClusterPlace& place, const std::string& 
     proto::GetCopysetStatusRequest request;
     request.mutable_header()->set_copyset_id(place.copyset);
     auto response = client->Call<proto::GetCopysetStatusResponse>(AdminCall::kStatus, request);
-    if (response) return response->status();
+    if (response && !response->super_uuid().empty()) return response;
+    unformatted |= response.has_value();
+    if (response) continue;
     last = {response.error().code(), address.ToString() + ": " + response.error().message()};
+  }
+  if (unformatted) {
+    return Fail(Code::kInvalid, "copyset " + std::to_string(place.copyset) +
+                                    " holds no file system; 'curvefs copyset create --format' makes one");
   }
   return Fail(last.code(), "copyset " + std::to_string(place.copyset) +
                                " cannot be asked: " + last.message() +
@@ -31,8 +39,9 @@ Result<proto::CopysetStatus> Look(const ClusterPlace& place, const std::string& 
 }  // namespace
 
 Result<FoundCopyset> FindCopyset(Disk& disk, const ClusterPlace& place, const std::string& cluster,
-                                 const net::TlsFiles& tls, const std::optional<std::string>& data) {
-  const std::string dir = data.value_or("");
+                                 const net::TlsFiles& tls, const std::string& token,
+                                 const ObjectsOptions& objects, bool read_only) {
+  const std::string dir = objects.data.value_or("");
   if (!dir.starts_with(kDirectoryData) || dir.size() == kDirectoryData.size()) {
     return Fail(Code::kInvalid, "--data dir:PATH is needed: a directory that every mount of " +
                                     place.ToString() + " reaches, and that holds its data");
@@ -41,17 +50,37 @@ Result<FoundCopyset> FindCopyset(Disk& disk, const ClusterPlace& place, const st
   CURVEFS_TRY(const bool there, disk.Exists(path));
   if (!there)
     return Fail(Code::kNotFound, "--data: " + path + " does not exist; make it first: mkdir " + path);
-  CURVEFS_TRY(std::string directory, ObjectsDirectory(disk, path));
-  CURVEFS_TRY(const proto::CopysetStatus status, Look(place, cluster, tls));
-  if (status.fs_id() == 0) {
-    return Fail(Code::kInvalid, "copyset " + std::to_string(place.copyset) +
-                                    " holds no file system; 'curvefs copyset create --format' makes one");
+  CURVEFS_TRY(const auto reply, Look(place, cluster, tls));
+  FoundCopyset found{.fs = FsId(reply.status().fs_id())};
+  found.routes.partitions.push_back({.id = PartitionId(0), .copyset = place.copyset, .grows = true});
+  found.routes.copysets[place.copyset] = place.servers;
+  CURVEFS_TRY(auto metadata, MakeClusterGeneration({.name = place.ToString(),
+                                                    .fs = found.fs,
+                                                    .copyset = place.copyset,
+                                                    .metaservers = place.servers,
+                                                    .cluster = cluster,
+                                                    .tls = tls,
+                                                    .token = token}));
+  const bool has_mds = !reply.status().fs_uuid().empty();
+  proto::FsInfo fs;
+  fs.set_fs_name(place.ToString());
+  fs.set_uuid(has_mds ? reply.status().fs_uuid() : UuidText(reply.super_uuid()));
+  fs.set_directory(path);
+  auto marked = MarkedDirectory(disk, path);
+  if (!marked && marked.error().code() == Code::kNotFound && !has_mds) {
+    // Asking for generation 1 makes the leader confirm that it is still 0.
+    CURVEFS_TRY(const auto state, metadata->Advance(1, /*step=*/0, /*wait=*/true));
+    if (state.generation == 0) {
+      CURVEFS_CHECK_OK(ClaimData(disk, fs, {}));
+      marked = path;
+    }
   }
-  client::Routes routes;
-  routes.partitions.push_back({.id = PartitionId(0), .copyset = place.copyset, .grows = true});
-  routes.copysets[place.copyset] = place.servers;
-  return FoundCopyset{
-      .fs = FsId(status.fs_id()), .routes = std::move(routes), .directory = std::move(directory)};
+  CURVEFS_TRY(found.directory, std::move(marked));
+  CURVEFS_CHECK_OK(CheckUncoded(disk, found.directory + "/objects"));
+  ObjectsOptions located = objects;
+  located.data = std::string(kDirectoryData) + found.directory;
+  CURVEFS_TRY(found.opened, OpenData(disk, fs, located, read_only, std::move(metadata)));
+  return found;
 }
 
 }  // namespace curvefs::cli

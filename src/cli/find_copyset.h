@@ -2,13 +2,13 @@
 // command line names.
 #pragma once
 
-#include <optional>
 #include <string>
 
 #include "base/disk.h"
 #include "base/ids.h"
 #include "base/status.h"
 #include "cli/cluster_place.h"
+#include "cli/objects.h"
 #include "client/cluster/mds_routes.h"
 #include "net/tls.h"
 
@@ -17,11 +17,17 @@ namespace curvefs::cli {
 struct FoundCopyset {
   FsId fs;
   client::Routes routes;
-  std::string directory;  // of its objects
+  std::string directory;  // with curvefs.json
+  OpenedObjects opened;
 };
-// `data`: "dir:PATH". kInvalid: it says nothing, or there is no such copyset; kNotFound: there is no PATH;
-// kUnavailable: nobody answers.
+// Locates the copyset and opens its data store, after verifying that the store belongs to the file system. A
+// copyset that was created without an MDS and has never been mounted for writing claims an empty directory.
+//
+// `objects.data` is "dir:PATH". kInvalid: it is not set, or the copyset has no file system; kNotFound: PATH
+// is no data store; kExists: it is that of another file system; kUnavailable: no metaserver replies;
+// kNotSupported: the objects are compressed or encrypted.
 Result<FoundCopyset> FindCopyset(Disk& disk, const ClusterPlace& place, const std::string& cluster,
-                                 const net::TlsFiles& tls, const std::optional<std::string>& data);
+                                 const net::TlsFiles& tls, const std::string& token,
+                                 const ObjectsOptions& objects, bool read_only);
 
 }  // namespace curvefs::cli

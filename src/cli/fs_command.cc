@@ -10,6 +10,7 @@
 #include "cli/admin_client.h"
 #include "cli/base64.h"
 #include "cli/cluster_data.h"
+#include "cli/cluster_generation.h"
 #include "cli/commands.h"
 #include "cli/mds_args.h"
 #include "cli/mounts.h"
@@ -239,6 +240,7 @@ Status RecordDeleted(client::MdsClient& mds, const proto::FsInfo& fs, bool data_
   request.set_fs_name(fs.fs_name());
   request.set_uuid(fs.uuid());
   request.set_data_left(data_left);
+  request.set_store_generation(fs.store_generation());
   auto deleted = mds.Call<proto::DeleteFsInfoResponse>("MdsService/DeleteFsInfo", request);
   // Not found any more: an answer was lost on the way.
   if (deleted || deleted.error().code() == Code::kNotFound) return {};
@@ -380,13 +382,39 @@ Status AddPartitions(const FsArgs& args, client::MdsClient& mds, const proto::Fs
   return {};
 }
 
+// Returns the S3 settings that `args` asks for, if the file system's data store is found through them.
+Result<proto::S3Info> VerifyNewEndpoint(const FsArgs& args, const proto::FsInfo& fs) {
+  if (!fs.has_s3()) {
+    return Fail(Code::kInvalid, "the data of '" + fs.fs_name() + "' are in " + DataText(fs) +
+                                    ", not in S3; leave out --s3-endpoint, --s3-region and --s3-style");
+  }
+  auto given = [](const std::string& text) { return text.empty() ? std::nullopt : std::optional(text); };
+  const ObjectsOptions settings{.s3_endpoint = given(args.s3_endpoint),
+                                .s3_region = given(args.s3_region),
+                                .s3_style = given(args.s3_style),
+                                .s3_ca = given(args.s3_ca)};
+  CURVEFS_TRY(const DataPlace place, S3Place(fs, settings));
+  const auto opened = OpenData(Disk::Posix(), fs, settings, /*read_only=*/true);
+  // The store of an unclaimed file system has no marker yet.
+  if (!opened && !(fs.unclaimed() && opened.error().code() == Code::kNotFound)) {
+    return Fail(opened.error().code(), "the endpoint of '" + fs.fs_name() + "' was not changed to " +
+                                           place.s3_endpoint + ": " + opened.error().message());
+  }
+  proto::S3Info s3 = fs.s3();
+  s3.set_endpoint(place.s3_endpoint);
+  s3.set_region(place.s3_region);
+  s3.set_style(place.s3_style);
+  return s3;
+}
+
 Status Update(const FsArgs& args) {
   const bool limits = !args.capacity.empty() || !args.inodes.empty();
-  if (!limits && args.partitions == 0 && args.trash.empty() && args.lost_cache.empty() &&
+  const bool moves = !args.s3_endpoint.empty() || !args.s3_region.empty() || !args.s3_style.empty();
+  if (!limits && !moves && args.partitions == 0 && args.trash.empty() && args.lost_cache.empty() &&
       args.lost_mount.empty())
     return {Code::kInvalid,
             "say what is to change: --capacity SIZE, --inodes N, --trash TIME (0: no limit, no trash), "
-            "--partitions N"};
+            "--partitions N, --s3-endpoint URL"};
   proto::UpdateFsInfoRequest request;
   request.set_fs_name(args.name);
   if (!args.capacity.empty()) {
@@ -404,6 +432,9 @@ Status Update(const FsArgs& args) {
   for (const std::string& id : args.lost_cache) request.add_lost_cache(id);
   CURVEFS_TRY(auto mds, ConnectMds(args.mds));
   CURVEFS_TRY(proto::FsInfo fs, FindFs(*mds, args.name));
+  if (moves) {
+    CURVEFS_TRY(*request.mutable_s3(), VerifyNewEndpoint(args, fs));
+  }
   for (const std::string& place : args.lost_mount) CURVEFS_CHECK_OK(EndLostMount(*mds, fs, place));
   CURVEFS_TRY(const auto updated, mds->Call<proto::UpdateFsInfoResponse>("MdsService/UpdateFsInfo", request));
   CURVEFS_TRY(fs, AwaitReady(args, *mds, updated.fs()));
@@ -426,9 +457,32 @@ Result<proto::FsInfo> FindToDelete(client::MdsClient& mds, const std::string& na
   return found;
 }
 
+// Fails unless the file system owns its store. Sets fs->store_generation, which the MDS is to record.
+Result<OpenedObjects> OpenDataToDelete(const FsArgs& args, proto::FsInfo* fs) {
+  const std::string name = "mds://" + args.mds.mds + "/" + fs->fs_name();
+  std::shared_ptr<MetadataGeneration> metadata = MakeFinalGeneration(name, fs->store_generation());
+  if (fs->state() == proto::FS_INITED) {
+    CURVEFS_TRY(auto servers, client::ParseMdsList(args.mds.mds));
+    CURVEFS_TRY(metadata, MakeClusterGeneration({.name = name,
+                                                 .fs = FsId(fs->fs_id()),
+                                                 .mds = std::move(servers),
+                                                 .cluster = args.mds.cluster,
+                                                 .tls = args.mds.tls}));
+  }
+  ObjectsOptions way;
+  if (!args.s3_ca.empty()) way.s3_ca = args.s3_ca;
+  CURVEFS_TRY(OpenedObjects opened, OpenData(Disk::Posix(), *fs, way, /*read_only=*/false, metadata));
+  if (!opened.writable.ok()) {
+    return Fail(Code::kReadOnly,
+                opened.writable.message() + ". To delete only the metadata, leave out --data");
+  }
+  fs->set_store_generation(opened.ownership->generation());
+  return opened;
+}
+
 Status Delete(const FsArgs& args) {
   CURVEFS_TRY(auto mds, ConnectMds(args.mds));
-  CURVEFS_TRY(const proto::FsInfo fs, FindToDelete(*mds, args.name));
+  CURVEFS_TRY(proto::FsInfo fs, FindToDelete(*mds, args.name));
   if (!args.yes) {
     return {Code::kInvalid, "this takes the file system '" + args.name +
                                 "' and all that is in it away for good (uuid " + fs.uuid() + ", data in " +
@@ -437,9 +491,7 @@ Status Delete(const FsArgs& args) {
   // That it can be reached, before there is no way back.
   OpenedObjects opened;
   if (args.delete_data) {
-    ObjectsOptions way;
-    if (!args.s3_ca.empty()) way.s3_ca = args.s3_ca;
-    CURVEFS_TRY(opened, OpenData(Disk::Posix(), fs, way, /*read_only=*/false));
+    CURVEFS_TRY(opened, OpenDataToDelete(args, &fs));
   }
   CURVEFS_CHECK_OK(RecordDeleted(*mds, fs, /*data_left=*/args.delete_data));
   uint64_t objects = 0, foreign = 0;
@@ -585,8 +637,8 @@ void AddFs(CLI::App& app, int* exit_code) {
   add("info", "Show a file system: its limits, where its data are, who has mounted it", true, &Info)
       ->footer("Example:\n  curvefs fs info home --mds 10.0.0.1:8300");
   CLI::App* update =
-      add("update", "Change the limits, the trash and the partitions of a file system, mounted or not", true,
-          &Update);
+      add("update", "Change the limits, trash, partitions or S3 endpoint of a file system, mounted or not",
+          true, &Update);
   AddMetaserverOptions(*update, &args->mds);
   AddLimits(*update, args.get());
   update
@@ -605,11 +657,24 @@ void AddFs(CLI::App& app, int* exit_code) {
                    "A mount of another program that has gone without a word; those of curvefs are "
                    "forgotten by themselves")
       ->type_name("HOST:DIR");
+  update
+      ->add_option("--s3-endpoint", args->s3_endpoint,
+                   "A new address of the S3 server. The file system's bucket and prefix must be found there")
+      ->type_name("URL");
+  update->add_option("--s3-region", args->s3_region, "A new region of the bucket")->type_name("REGION");
+  update->add_option("--s3-style", args->s3_style, "How the bucket is addressed from now on")
+      ->check(CLI::IsMember({"path", "virtual"}));
+  update
+      ->add_option("--s3-ca", args->s3_ca,
+                   "CA certificates with which this command verifies the new endpoint")
+      ->type_name("FILE");
   update->footer(
       "Mounts learn of it within ten seconds, of partitions within a minute.\n\nExamples:\n"
       "  curvefs fs update home --capacity 2T --mds 10.0.0.1:8300\n"
-      "  curvefs fs update home --trash 7d");
+      "  curvefs fs update home --trash 7d\n"
+      "  curvefs fs update home --s3-endpoint https://s3.new.example.org");
   CLI::App* remove = add("delete", "Delete a file system that nobody has mounted", true, &Delete);
+  AddMetaserverOptions(*remove, &args->mds);
   remove->add_flag("--yes", args->yes, "Do it");
   remove->add_flag(
       "--data", args->delete_data,

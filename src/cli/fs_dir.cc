@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "base/hash.h"
+#include "base/directory_id.h"
 #include "base/toml.h"
 #include "cli/mounts.h"
 #include "object/coded/data_key.h"
@@ -146,8 +146,8 @@ std::string FormatDescription(const FsDescription& d) {
     text += "compress = " + Quoted(object::CompressionName(d.compress)) + "\n";
   }
   if (!d.wrapped_key.empty()) text += "wrapped_key = " + Quoted(d.wrapped_key) + "\n";
-  if (!d.turn.empty()) text += "turn = " + Quoted(d.turn) + "\n";
-  if (!d.turn_before.empty()) text += "turn_before = " + Quoted(d.turn_before) + "\n";
+  if (d.store_generation != 0) text += "store_generation = " + std::to_string(d.store_generation) + "\n";
+  if (!d.directory_id.empty()) text += "directory_id = " + Quoted(d.directory_id) + "\n";
   text += "state = " + Quoted(kStates[static_cast<size_t>(d.state)]) + "\n";
   return text;
 }
@@ -193,8 +193,8 @@ Result<FsDescription> ParseDescription(std::string_view text, const std::string&
   d.wrapped_key = table["wrapped_key"].value_or(std::string());
   if (auto with = object::WrappedWith(d.wrapped_key); !d.wrapped_key.empty() && !with)
     return damaged(with.error().message());
-  d.turn = table["turn"].value_or(std::string());
-  d.turn_before = table["turn_before"].value_or(std::string());
+  d.store_generation = table["store_generation"].value_or(uint64_t{0});
+  d.directory_id = table["directory_id"].value_or(std::string());
   auto state = std::ranges::find(kStates, table["state"].value_or(std::string()));
   if (state == kStates.end()) return damaged("no valid state");
   d.state = static_cast<FsDescription::State>(state - kStates.begin());
@@ -289,6 +289,7 @@ Status FsDir::ReadOrMake(Create create, const FsDescription& fresh, bool read_on
     }
   } else {
     description_ = fresh;
+    if (description_.directory_id.empty()) description_.directory_id = DirectoryId(disk_, dir_);
     description_.format = FormatOf(description_);
     CURVEFS_CHECK_OK(Save());
   }
@@ -310,20 +311,20 @@ Status FsDir::SetPlace(const DataPlace& place) {
   return Save();
 }
 
-std::string FsDir::NameTurn(const std::string& random) const {
-  return random + "@" + std::to_string(Xxh3(HostName() + AbsolutePath(dir_ + "/LOCK")));
+std::string FsDir::CopyId() const {
+  std::string id = DirectoryId(disk_, dir_);
+  return description_.directory_id.empty() || description_.directory_id == id ? std::string() : id;
 }
 
-bool FsDir::KnowsTurn(const std::string& last_turn) const {
-  if (last_turn.empty()) return true;
-  if (last_turn != description_.turn && last_turn != description_.turn_before) return false;
-  return crashed_user_.pid == 0 || !last_turn.contains('@') || last_turn.ends_with(NameTurn(""));
-}
-
-Status FsDir::BeginTurn(const std::string& turn, const std::string& before) {
-  description_.turn = turn;
-  description_.turn_before = before;
-  return Save();
+Status FsDir::SetStoreGeneration(uint64_t generation, bool adopt) {
+  FsDescription changed = description_;
+  changed.store_generation = generation;
+  if (adopt) changed.directory_id = DirectoryId(disk_, dir_);
+  CURVEFS_CHECK_OK(
+      disk_.WriteFileAtomically(dir_ + std::string(kDescriptionFile), FormatDescription(changed)));
+  description_.store_generation = generation;
+  description_.directory_id = std::move(changed.directory_id);
+  return {};
 }
 
 Status FsDir::MarkReady() {

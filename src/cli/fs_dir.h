@@ -43,9 +43,9 @@ struct FsDescription {
   uint64_t block_size = kBlockSize;
   DataPlace place;
   object::Compression compress = object::Compression::kNone;
-  std::string wrapped_key;  // empty: not encrypted (object/coded/data_key.h)
-  // Of data in S3: the last mount that wrote, and the one before it (s3::TakeTurn). Empty: none.
-  std::string turn, turn_before;
+  std::string wrapped_key;        // empty: not encrypted (object/coded/data_key.h)
+  uint64_t store_generation = 0;  // see cli/store_ownership.h
+  std::string directory_id;       // the DirectoryId of the directory that this was written for
   // kMaking: the first metadata are not written yet; the next mount begins again. kLoading: `curvefs load`
   // has not ended.
   enum class State { kMaking, kLoading, kReady } state = State::kMaking;
@@ -84,21 +84,19 @@ class FsDir {
 
   // Remembers where the objects are from now on, or another way there.
   Status SetPlace(const DataPlace& place);
-  // A name for the next turn: `random`, and where this directory is.
-  std::string NameTurn(const std::string& random) const;
-  // False: the store may have objects of another copy, which has taken that turn, or goes on with it: a
-  // snapshot of a directory in use looks like one after a crash, but is elsewhere.
-  bool KnowsTurn(const std::string& last_turn) const;
-  // A mount that may write begins.
-  Status BeginTurn(const std::string& turn, const std::string& before);
+  // The DirectoryId of this directory if it is a copy, or was loaded from a dump; else empty.
+  std::string CopyId() const;
+  // Durably records the generation. With `adopt` the directory also stops being a copy. Calls must not
+  // overlap with each other, with CopyId or with other changes of the description.
+  Status SetStoreGeneration(uint64_t generation, bool adopt);
   // The first metadata are durable: from now on DIR is a file system.
   Status MarkReady();
   // Everything is durable and nothing more will be written. One who only read leaves LOCK as it was.
   Status Clean();
   // Until then Clean leaves word of a crash where data are in S3: what was sent there may yet arrive.
   void MarkRecovered() { recovered_ = true; }
-  // Whether the store has objects that only another copy of this directory knows: from a mount that finds
-  // that out until gc has deleted them. Durable.
+  // Whether the store has objects that only another copy of this directory knows: from a takeover
+  // until gc has deleted them. Durable.
   Status MarkCopy(bool is_copy);
   bool IsMarkedCopy() const;
 

@@ -157,7 +157,9 @@ Result<FsckReport> Fsck(Disk& disk, const std::string& path, const FsckOptions& 
   if (objects == nullptr) {
     CURVEFS_TRY(OpenedObjects opened, OpenObjects(disk, *dir, dir->description().place, {},
                                                   options.repair ? ObjectsUse::kUse : ObjectsUse::kRead));
-    is_copy = WarnIfCopy(*dir, opened);
+    if (!opened.writable.ok()) CURVEFS_CHECK_OK(dir->Clean());
+    CURVEFS_CHECK_OK(opened.writable);
+    is_copy = dir->IsMarkedCopy();
     CURVEFS_TRY(DataStack stack,
                 MakeDataStack(disk, *dir, std::move(opened.store), {.secret = options.secret},
                               options.repair ? StackUse::kRepair : StackUse::kCheck));

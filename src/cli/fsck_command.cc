@@ -101,7 +101,8 @@ void Print(const FsckReport& r, const FsckArgs& args) {
 }
 
 Result<FsckReport> CheckCluster(const FsckArgs& args) {
-  CURVEFS_TRY(CheckedCluster fs, OpenCluster(Disk::Posix(), args.place, args.cluster, /*read_only=*/true));
+  CURVEFS_TRY(CheckedCluster fs, OpenCluster(Disk::Posix(), args.place, args.cluster, !args.options.repair));
+  CURVEFS_CHECK_OK(fs.opened.writable);
   if (fs.encrypted && args.options.deep && !args.cluster.secret.given())
     return Fail(Code::kAccessDenied,
                 args.place +

@@ -87,7 +87,8 @@ Result<GcReport> Gc(Disk& disk, const Clock& clock, const std::string& path, con
   if (objects == nullptr) {
     CURVEFS_TRY(OpenedObjects opened, OpenObjects(disk, *dir, dir->description().place, {},
                                                   options.remove ? ObjectsUse::kUse : ObjectsUse::kRead));
-    WarnIfCopy(*dir, opened);
+    if (!opened.writable.ok()) CURVEFS_CHECK_OK(dir->Clean());
+    CURVEFS_CHECK_OK(opened.writable);
     CURVEFS_TRY(DataStack stack, MakeDataStack(disk, *dir, std::move(opened.store), {},
                                                options.remove ? StackUse::kRepair : StackUse::kCheck));
     own = std::move(stack.objects);
@@ -124,7 +125,6 @@ Result<GcReport> GcCluster(ClusterState& state, const Clock& clock, object::Obje
   }
   GcReport report;
   CURVEFS_TRY(std::vector<GcObject> old, OldEnough(checker, clock, objects, options, &report));
-  // Without an MDS nothing says whose a directory is.
   std::erase_if(old, [&](const GcObject& object) { return object.name.fs != checker.fs(); });
   if (!old.empty() && checker.objects_in_use() > 0 && !checker.found_any_in_use()) {
     return Fail(Code::kInvalid,

@@ -61,6 +61,7 @@ void Print(const GcReport& r, const GcArgs& args) {
 
 Result<GcReport> CollectCluster(const GcArgs& args, const GcOptions& options) {
   CURVEFS_TRY(CheckedCluster fs, OpenCluster(Disk::Posix(), args.place, args.cluster, !args.remove));
+  CURVEFS_CHECK_OK(fs.opened.writable);
   if (args.remove && fs.mounted && !args.idle && options.older_than < kNamedSurely) {
     return Fail(
         Code::kInvalid,

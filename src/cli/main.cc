@@ -80,6 +80,7 @@ int CurvefsMain(int argc, char** argv) {
   AddCompact(app, &exit_code);
   AddConfig(app, &exit_code);
   AddGc(app, &exit_code);
+  AddTakeover(app, &exit_code);
   AddQuota(app, &exit_code);
   AddFs(app, &exit_code);
   AddStatus(app, &exit_code);

@@ -11,6 +11,7 @@
 #include <algorithm>
 #include <atomic>
 #include <cerrno>
+#include <cstdio>
 #include <cstdlib>
 #include <filesystem>
 #include <functional>
@@ -344,6 +345,19 @@ Result<Secret> SecretOf(const MountConfig& c) {
   return secret;
 }
 
+// Returns `request` for a mount that turned out to be read-only.
+MountRequest AsReadOnly(MountRequest request) {
+  request.config.read_only = true;
+  request.config.kernel_flags |= MS_RDONLY;
+  return request;
+}
+
+// The user did not ask for a read-only mount, so the reason also goes to the terminal.
+void WarnNotOwner(const MountRequest& r, const Status& refusal) {
+  Log(LogLevel::kWarning, "mounting read-only reason=" + refusal.message());
+  if (LogTarget(r) != "-") std::fprintf(stderr, "curvefs mount: warning: %s\n", refusal.message().c_str());
+}
+
 Status ServeStandalone(const MountRequest& r, EarlyMessages& early, const Listeners& listeners) {
   StandaloneOptions options = ToStandaloneOptions(r);
   options.draining = Draining(listeners.umount, EndSignals());
@@ -365,7 +379,9 @@ Status ServeStandalone(const MountRequest& r, EarlyMessages& early, const Listen
                                 std::to_string(fs->copyset().recovery().batches) +
                                 " changes replayed from the journal");
   }
-  return ServeSession(r, fs->vfs(), r.dir + " (" + engine + " engine)", listeners,
+  const bool is_owner = fs->store_writable().ok();
+  if (!is_owner) WarnNotOwner(r, fs->store_writable());
+  return ServeSession(is_owner ? r : AsReadOnly(r), fs->vfs(), r.dir + " (" + engine + " engine)", listeners,
                       [&fs] { return fs->Shutdown(); });
 }
 
@@ -396,12 +412,12 @@ Status ServeCluster(const MountRequest& r, EarlyMessages& early, const Listeners
   if (LogTarget(r) != "-") CURVEFS_CHECK_OK(StartLog(LogTarget(r), r.config.log_level));
   early.Replay();
   CURVEFS_TRY(auto fs, ClusterFs::Open(Disk::Posix(), std::move(options)));
-  MountRequest as_allowed = r;
+  MountRequest as_allowed = fs->read_only() ? AsReadOnly(r) : r;
   as_allowed.root = fs->root();
-  if (fs->read_only() && !r.config.read_only) {
+  if (!fs->store_writable().ok()) {
+    WarnNotOwner(r, fs->store_writable());
+  } else if (fs->read_only() && !r.config.read_only) {
     Log(LogLevel::kInfo, "the token allows to read only: so is the mount");
-    as_allowed.config.read_only = true;
-    as_allowed.config.kernel_flags |= MS_RDONLY;
   }
   return ServeSession(
       as_allowed, fs->vfs(), r.cluster, listeners, [&fs] { return fs->Shutdown(); }, [&fs] { fs->GiveUp(); });

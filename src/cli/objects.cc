@@ -1,15 +1,20 @@
 #include "cli/objects.h"
 
+#include <fcntl.h>
 #include <pwd.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <cstdlib>
 #include <filesystem>
+#include <nlohmann/json.hpp>
+#include <random>
 #include <utility>
 
 #include "base/log.h"
 #include "base/mutex.h"
+#include "meta/store_generation.h"
 #include "object/late_store.h"
 #include "object/s3/client.h"
 #include "object/s3/credentials.h"
@@ -20,8 +25,11 @@ namespace curvefs::cli {
 namespace {
 
 namespace s3 = object::s3;
+using Json = nlohmann::ordered_json;
 
 constexpr Duration kProbeTries = std::chrono::seconds(5);  // somebody waits for the mount
+constexpr const char* kMarkerFile = "/curvefs.json";
+constexpr size_t kMaxMarkerBytes = 64 << 10;
 constexpr const char* kDefaultRegion = "us-east-1";
 constexpr uint32_t kRemoteFlushThreads = 8;
 constexpr uint64_t kMostThreads = 128;  // of a kind
@@ -56,48 +64,147 @@ Result<s3::ClientOptions> ToClientOptions(const DataPlace& place, const s3::Loca
   return o;
 }
 
-// The turn of a mount that found the store full. It is taken before anything else is written there.
-class OwedTurn {
- public:
-  void Set(s3::Owner owner) {
-    MutexLock lock(mu_);
-    owner_ = std::move(owner);
-  }
-  Status Take(s3::Client& client, const s3::Location& location) {
-    RelockableMutexLock lock(mu_);
-    if (!owner_) return {};
-    const s3::Owner owner = *owner_;
-    lock.Unlock();
-    CURVEFS_CHECK_OK(s3::TakeTurn(client, location, owner));
-    lock.Lock();
-    owner_.reset();
-    return {};
-  }
+// A client with short timeouts, for the checks that precede the use of a store.
+Result<std::shared_ptr<s3::Client>> MakeProber(Disk& disk, s3::ClientOptions client,
+                                               const ObjectsOptions& options) {
+  client.retry_total = std::min(client.retry_total, kProbeTries);
+  client.request_timeout = std::min(client.request_timeout, 2 * kProbeTries);
+  CURVEFS_TRY(std::shared_ptr<s3::Client> prober,
+              s3::Client::Make(std::move(client), Keys(disk, options), Clock::System()));
+  prober->set_conditional_writes(false);  // until the probe has shown otherwise
+  return prober;
+}
 
- private:
-  Mutex mu_;  // a leaf
-  std::optional<s3::Owner> owner_ CURVEFS_GUARDED_BY(mu_);
-};
-
-// Gives the last turn.
-Result<std::string> Look(s3::Client& client, const s3::Location& location, const FsDescription& description,
-                         ObjectsUse use, const MountedObjects& mount, OwedTurn& owed) {
-  if (Status s = s3::Probe(client, location, use == ObjectsUse::kRead); !s.ok()) {
-    if (!IsNoRoom(s.code()) || use == ObjectsUse::kMake) return Fail(s);
+// Checks that the store works and belongs to the file system. Sets `*writable` to the verdict of `ownership`,
+// which may be null.
+Status Look(s3::Client& prober, const s3::Location& location, const FsDescription& description,
+            ObjectsUse use, StoreOwnership* ownership, Status* writable) {
+  // Ownership comes first, so that a copy does not even write the probe. The steps below explain other
+  // errors.
+  if (ownership != nullptr && use == ObjectsUse::kUse) {
+    s3::Owner owner;
+    const Status claimed = s3::CheckClaim(prober, location, description.uuid, &owner);
+    if (claimed.code() == Code::kUnavailable)
+      return {claimed.code(),
+              "the object store " + location.ToString() + " cannot be used: " + claimed.message()};
+    if (claimed.ok()) *writable = ownership->Verify({owner.generation, owner.directories});
+    if (writable->code() != Code::kReadOnly) CURVEFS_CHECK_OK(*writable);
+  }
+  if (Status s = s3::Probe(prober, location, use == ObjectsUse::kRead || !writable->ok()); !s.ok()) {
+    if (!IsNoRoom(s.code()) || use == ObjectsUse::kMake) return s;
     Log(LogLevel::kWarning, s.message() + "; files can be read and deleted meanwhile");
   }
-  s3::Owner owner;
-  CURVEFS_CHECK_OK(use == ObjectsUse::kMake
-                       ? s3::Claim(client, location, description.uuid, description.name, &owner)
-                       : s3::CheckClaim(client, location, description.uuid, &owner));
-  const std::string last = owner.turn;
-  if (!mount.begin_turn) return last;
-  CURVEFS_TRY(owner.turn, mount.begin_turn(owner.turn));
-  owed.Set(std::move(owner));
-  const Status taken = owed.Take(client, location);
-  if (!IsNoRoom(taken.code())) CURVEFS_CHECK_OK(taken);
-  return last;
+  return use == ObjectsUse::kMake ? s3::Claim(prober, location, description.uuid, description.name)
+                                  : s3::CheckClaim(prober, location, description.uuid);
 }
+
+OwnerMarker S3Marker(std::shared_ptr<s3::Client> client, const s3::Location& location,
+                     const FsDescription& fs) {
+  return {.read = [client, location, uuid = fs.uuid]() -> Result<OwnerRecord> {
+            s3::Owner owner;
+            CURVEFS_CHECK_OK(s3::CheckClaim(*client, location, uuid, &owner));
+            return OwnerRecord{owner.generation, std::move(owner.directories)};
+          },
+          .write =
+              [client, location, uuid = fs.uuid, name = fs.name](const OwnerRecord& record) {
+                return s3::WriteMarker(*client, location,
+                                       {uuid, name, record.generation, record.directories});
+              },
+          .cancel = [client] { client->GiveUp(); }};
+}
+
+// A marker that root rewrites must stay readable for the user who created it. Best effort.
+void CopyOwnerAndMode(const std::string& from, const std::string& to) {
+  struct stat st{};
+  if (::stat(from.c_str(), &st) != 0) return;
+  const int fd = ::open(to.c_str(), O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+  if (fd < 0) return;
+  struct stat own{};
+  if (::fstat(fd, &own) == 0 && own.st_nlink == 1) {
+    std::ignore = ::fchown(fd, st.st_uid, st.st_gid);
+    std::ignore = ::fchmod(fd, st.st_mode & 0666);
+  }
+  ::close(fd);
+}
+
+Result<Json> ReadMarkerFile(Disk& disk, const std::string& directory, const std::string& uuid) {
+  const std::string path = directory + kMarkerFile;
+  auto text = disk.ReadWholeFile(path, kMaxMarkerBytes);
+  // On NFS, an open file becomes stale when another machine replaces it.
+  if (!text && text.error().code() != Code::kNotFound) text = disk.ReadWholeFile(path, kMaxMarkerBytes);
+  if (!text) return Fail(text.error());
+  Json marker = Json::parse(*text, nullptr, /*allow_exceptions=*/false);
+  if (marker.is_object() && marker.contains("uuid") && marker["uuid"] == uuid) return marker;
+  return Fail(
+      Code::kExists,
+      path + " is not the marker of this file system; check that the right directory is mounted there");
+}
+
+// Several machines may write at once, so each uses a temporary file of its own.
+Status WriteMarkerFile(Disk& disk, const std::string& directory, const Json& marker) {
+  const std::string path = directory + kMarkerFile;
+  const std::string temporary = path + "." + std::to_string(std::random_device()());
+  Status s =
+      disk.WriteFileAtomically(temporary, marker.dump(2, ' ', false, Json::error_handler_t::replace) + "\n");
+  if (s.ok() && &disk == &Disk::Posix()) CopyOwnerAndMode(path, temporary);
+  if (s.ok()) s = disk.Rename(temporary, path);
+  if (s.ok()) return disk.SyncDir(directory);
+  (void)disk.Remove(temporary);
+  (void)disk.Remove(temporary + ".tmp");
+  return s;
+}
+
+OwnerMarker DirectoryMarker(Disk& disk, const std::string& directory, const std::string& uuid) {
+  return {.read = [&disk, directory, uuid]() -> Result<OwnerRecord> {
+            CURVEFS_TRY(Json marker, ReadMarkerFile(disk, directory, uuid));
+            OwnerRecord record;
+            if (marker["generation"].is_number_unsigned())
+              record.generation = marker["generation"].get<uint64_t>();
+            for (const Json& id : marker["directories"]) {
+              if (id.is_string()) record.directories.push_back(id.get<std::string>());
+            }
+            return record;
+          },
+          .write = [&disk, directory, uuid](const OwnerRecord& record) -> Status {
+            CURVEFS_TRY(Json marker, ReadMarkerFile(disk, directory, uuid));
+            marker["generation"] = record.generation;
+            marker["directories"] = record.directories;
+            return WriteMarkerFile(disk, directory, marker);
+          }};
+}
+
+// The store generation of a standalone file system, in curvefs.toml.
+class DirGeneration final : public MetadataGeneration {
+ public:
+  explicit DirGeneration(FsDir& dir) : dir_(dir) {}
+
+  Result<State> Advance(uint64_t store_generation, uint32_t step, bool) override {
+    const MutexLock lock(mu_);
+    const uint64_t current = dir_.description().store_generation;
+    if (step != 0 && current >= store_generation)
+      CURVEFS_CHECK_OK(dir_.SetStoreGeneration(current + step, /*adopt=*/false));
+    State state{.generation = dir_.description().store_generation};
+    if (std::string id = dir_.CopyId(); !id.empty()) state.copies.push_back(std::move(id));
+    return state;
+  }
+
+  // The journal is not opened, because it may need a repair, which only the owner may make. The next mount
+  // moves the object ids into the new epoch.
+  Result<State> TakeOver(uint64_t store_generation) override {
+    const MutexLock lock(mu_);
+    CURVEFS_TRY(const uint64_t generation,
+                meta::NextStoreEpoch(dir_.description().store_generation, store_generation));
+    CURVEFS_CHECK_OK(dir_.MarkCopy(true));
+    CURVEFS_CHECK_OK(dir_.SetStoreGeneration(generation, /*adopt=*/true));
+    return State{.generation = generation};
+  }
+
+  std::string name() const override { return dir_.path(); }
+
+ private:
+  FsDir& dir_;
+  Mutex mu_;  // serializes the writes of curvefs.toml
+};
 
 }  // namespace
 
@@ -163,21 +270,58 @@ Result<DataPlace> ChoosePlace(const DataPlace& remembered, bool fresh, const Obj
   return place;
 }
 
-Result<OpenedObjects> OpenObjects(Disk& disk, const FsDir& dir, const DataPlace& place,
-                                  const ObjectsOptions& options, ObjectsUse use,
-                                  const MountedObjects& mount) {
-  if (!place.data.empty()) return OpenS3Objects(disk, dir.description(), place, options, use, mount);
+Status GuardDirectoryStore(Disk& disk, const std::string& directory, const std::string& uuid,
+                           std::shared_ptr<MetadataGeneration> metadata, OpenedObjects* opened) {
+  OwnerMarker marker = DirectoryMarker(disk, directory, uuid);
+  CURVEFS_TRY(const OwnerRecord record, marker.read());
+  opened->ownership = std::make_shared<StoreOwnership>(std::move(marker), std::move(metadata), directory,
+                                                       StoreOwnership::Options());
+  opened->store = MakeOwnedStore(std::move(opened->store), opened->ownership);
+  opened->writable = opened->ownership->Verify(record);
+  return opened->writable.code() == Code::kReadOnly ? Status() : opened->writable;
+}
+
+Result<OpenedObjects> OpenObjects(Disk& disk, FsDir& dir, const DataPlace& place,
+                                  const ObjectsOptions& options, ObjectsUse use, bool may_be_unreachable) {
+  const FsDescription& description = dir.description();
+  auto metadata = std::make_shared<DirGeneration>(dir);
+  if (!place.data.empty())
+    return OpenS3Objects(disk, description, place, options, use, std::move(metadata), may_be_unreachable);
   OpenedObjects opened;
-  opened.store = object::MakeDirectoryStore(disk, dir.objects_dir());
+  const std::string objects = dir.objects_dir();
+  opened.store = object::MakeDirectoryStore(disk, objects);
+  if (use == ObjectsUse::kRead) return opened;
+  // A copy of DIR has objects of its own, unless DIR/objects is a symbolic link.
+  std::error_code ignored;
+  if (!std::filesystem::is_symlink(objects, ignored)) {
+    if (!dir.CopyId().empty()) (void)dir.SetStoreGeneration(description.store_generation, /*adopt=*/true);
+    return opened;
+  }
+  CURVEFS_TRY(const bool marked, disk.Exists(objects + kMarkerFile));
+  if (!marked) {
+    const Json marker{{"curvefs", 1}, {"uuid", description.uuid}, {"name", description.name}};
+    CURVEFS_CHECK_OK(WriteMarkerFile(disk, objects, marker));
+  }
+  CURVEFS_CHECK_OK(GuardDirectoryStore(disk, objects, description.uuid, std::move(metadata), &opened));
   return opened;
 }
 
-bool WarnIfCopy(const FsDir& dir, const OpenedObjects& opened) {
-  if (dir.KnowsTurn(opened.last_turn) && !dir.IsMarkedCopy()) return false;
-  Log(LogLevel::kWarning, "another copy of " + dir.path() +
-                              " has been mounted, and may need the objects that nothing names here; "
-                              "only 'curvefs gc --delete' deletes them");
-  return true;
+Status TakeOverStore(Disk& disk, const std::string& path) {
+  CURVEFS_TRY(auto dir,
+              FsDir::Open(disk, path, FsDir::Create::kNo, {}, {.command = "takeover"}, /*read_only=*/false));
+  auto take_over = [&]() -> Status {
+    CURVEFS_TRY(const OpenedObjects opened,
+                OpenObjects(disk, *dir, dir->description().place, {}, ObjectsUse::kUse));
+    if (opened.ownership == nullptr) {
+      return {Code::kInvalid,
+              "the objects of " + path +
+                  " are inside the directory and are not shared with a copy; it needs no takeover"};
+    }
+    return opened.ownership->TakeOver();
+  };
+  const Status taken = take_over();
+  const Status cleaned = dir->Clean();
+  return taken.ok() ? cleaned : taken;
 }
 
 void TuneForS3(const ObjectsOptions& objects, data::DataOptions* options) {
@@ -204,47 +348,63 @@ Status TuneForEncryption(data::DataOptions* options) {
 
 Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description, const DataPlace& place,
                                     const ObjectsOptions& options, ObjectsUse use,
-                                    const MountedObjects& mount) {
+                                    std::shared_ptr<MetadataGeneration> metadata, bool may_be_unreachable) {
   OpenedObjects opened;
   CURVEFS_TRY(const s3::Location location, s3::Location::Parse(place.data));
   CURVEFS_TRY(const s3::ClientOptions client_options, ToClientOptions(place, location, options));
-  s3::ClientOptions quick = client_options;
-  quick.retry_total = std::min(quick.retry_total, kProbeTries);
-  quick.request_timeout = std::min(quick.request_timeout, 2 * kProbeTries);
-  CURVEFS_TRY(std::shared_ptr<s3::Client> prober,
-              s3::Client::Make(quick, Keys(disk, options), Clock::System()));
-  auto owed = std::make_shared<OwedTurn>();
-  auto look = [prober, owed, location, description, use, mount] {
-    return Look(*prober, location, description, use, mount, *owed);
-  };
-  const auto last_turn = look();
-  opened.last_turn = last_turn.value_or("");
-  Status looked = last_turn ? Status() : last_turn.error();
-  if (!looked.ok() && !(mount.may_be_away && looked.code() == Code::kUnavailable))
-    return Fail(std::move(looked));
-
+  CURVEFS_TRY(const std::shared_ptr<s3::Client> prober, MakeProber(disk, client_options, options));
   CURVEFS_TRY(std::shared_ptr<s3::Client> client,
               s3::Client::Make(client_options, Keys(disk, options), Clock::System()));
+  opened.store = s3::MakeS3Store(client, location);
+  if (metadata != nullptr && use != ObjectsUse::kRead) {
+    opened.ownership = std::make_shared<StoreOwnership>(
+        S3Marker(client, location, description), std::move(metadata), place.data, StoreOwnership::Options());
+    opened.store = MakeOwnedStore(std::move(opened.store), opened.ownership);
+  }
+  auto look = [prober, client, location, description, use, ownership = opened.ownership](Status* writable) {
+    const Status s = Look(*prober, location, description, use, ownership.get(), writable);
+    client->set_conditional_writes(prober->conditional_writes());
+    return s;
+  };
+  Status looked = look(&opened.writable);
+  if (!looked.ok() && !(may_be_unreachable && looked.code() == Code::kUnavailable))
+    return Fail(std::move(looked));
+
+  const ObjectsUse later_use =
+      use == ObjectsUse::kRead || !opened.writable.ok() ? ObjectsUse::kRead : ObjectsUse::kUse;
+  opened.switch_endpoint = [&disk, client, location, description, options, later_use,
+                            current = place](const DataPlace& to) mutable -> Status {
+    if (to == current) return {};
+    CURVEFS_TRY(const s3::ClientOptions moved, ToClientOptions(to, location, options));
+    CURVEFS_TRY(const std::shared_ptr<s3::Client> moved_prober, MakeProber(disk, moved, options));
+    Status unused;
+    CURVEFS_CHECK_OK(Look(*moved_prober, location, description, later_use, nullptr, &unused));
+    client->set_conditional_writes(moved_prober->conditional_writes());
+    client->SetEndpoint(moved);
+    current = to;
+    Log(LogLevel::kInfo,
+        "switched to a new S3 endpoint endpoint=" + to.s3_endpoint + " region=" + to.s3_region);
+    return {};
+  };
   opened.stats_text = [client] { return s3::StatsText(client->stats()); };
   opened.unclaim = [client, location, uuid = description.uuid] {
     return s3::Unclaim(*client, location, uuid);
   };
   opened.give_up = [client] { client->GiveUp(); };
-  opened.store = s3::MakeS3Store(client, location, [=] { return owed->Take(*client, location); });
   if (looked.ok()) return opened;
 
+  // A copied directory can be recognized without the store.
+  if (opened.ownership != nullptr) opened.writable = opened.ownership->Verify({});
   Log(LogLevel::kWarning, looked.message() +
                               "; the file system is mounted all the same: what the cache directories hold "
                               "is served, reads of other data fail until the store is back");
-  auto late = std::make_unique<object::LateStore>(std::move(opened.store),
-                                                  object::LateStoreOptions{.look =
-                                                                               [look] {
-                                                                                 const auto seen = look();
-                                                                                 return seen ? Status()
-                                                                                             : seen.error();
-                                                                               },
-                                                                           .patience = options.s3_timeout},
-                                                  std::move(looked));
+  auto look_again = [look] {
+    Status writable;  // the store itself refuses writes if it must
+    return look(&writable);
+  };
+  auto late = std::make_unique<object::LateStore>(
+      std::move(opened.store), object::LateStoreOptions{.look = look_again, .patience = options.s3_timeout},
+      std::move(looked));
   opened.reached = [store = late.get()] { return store->reached(); };
   opened.give_up = [client, prober, store = late.get()] {
     prober->GiveUp();

@@ -11,6 +11,7 @@
 #include "base/disk.h"
 #include "base/status.h"
 #include "cli/fs_dir.h"
+#include "cli/store_ownership.h"
 #include "data/data_cache.h"
 #include "object/object_store.h"
 #include "object/s3/credentials.h"
@@ -52,7 +53,12 @@ Result<DataPlace> ChoosePlace(const DataPlace& remembered, bool fresh, const Obj
 // The store of a file system's objects, opened.
 struct OpenedObjects {
   std::unique_ptr<object::ObjectStore> store;
-  std::string last_turn;  // as found there (s3::TakeTurn); empty: none
+  // Guards the writes and deletions of `store`. Null if it was opened for reading or is private to DIR.
+  std::shared_ptr<StoreOwnership> ownership;
+  Status writable;  // kReadOnly, with the remedy: another copy of the metadata owns the store
+  // Switches a store in S3 to the endpoint, region and style of `place`, if they differ and the file system
+  // is found there. Blocks for a few requests. Calls must not overlap.
+  std::function<Status(const DataPlace& place)> switch_endpoint = [](const DataPlace&) { return Status(); };
   // False: a store in S3 could not be reached. It is looked for in the background, and used when it is there.
   std::function<bool()> reached = [] { return true; };
   std::function<std::string()> stats_text = [] { return std::string(); };  // lines for .stats
@@ -62,27 +68,27 @@ struct OpenedObjects {
   std::function<void()> give_up = [] {};
 };
 
-// What a mount asks of a store in S3.
-struct MountedObjects {
-  bool may_be_away = false;  // that it cannot be reached is no error
-  // Takes a turn (s3::TakeTurn): is given the last one there, empty if there was none, and returns the next.
-  // Called before the store is used; by another thread if it was away, and again if the store did not hear of
-  // it.
-  std::function<Result<std::string>(const std::string& last)> begin_turn;
-};
-
 // kMake: the place becomes this file system's. kUse, kRead: it must be. In each case a store in S3 is probed
 // first; with kRead nothing is written to it. kUnavailable: it cannot be reached.
+// With `may_be_unreachable` that is no error, and the store is used once it can be reached.
 enum class ObjectsUse { kMake, kUse, kRead };
-Result<OpenedObjects> OpenObjects(Disk& disk, const FsDir& dir, const DataPlace& place,
+// `dir` outlives the result.
+Result<OpenedObjects> OpenObjects(Disk& disk, FsDir& dir, const DataPlace& place,
                                   const ObjectsOptions& options, ObjectsUse use,
-                                  const MountedObjects& mount = {});
-// Those in S3 (`place.data` is not empty) of the file system that is described: its uuid and name.
+                                  bool may_be_unreachable = false);
+// Those in S3 (`place.data` is not empty) of the file system that is described: its uuid and name. Ownership
+// is checked against `metadata`; a caller that passes null must not write or delete objects.
 Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description, const DataPlace& place,
                                     const ObjectsOptions& options, ObjectsUse use,
-                                    const MountedObjects& mount = {});
-// Whether another copy of `dir` has written there since; the log says so.
-bool WarnIfCopy(const FsDir& dir, const OpenedObjects& opened);
+                                    std::shared_ptr<MetadataGeneration> metadata = nullptr,
+                                    bool may_be_unreachable = false);
+// Verifies and from now on enforces the ownership of `opened->store`, a directory store. `directory` contains
+// its curvefs.json. kExists: that belongs to another file system than `uuid`.
+Status GuardDirectoryStore(Disk& disk, const std::string& directory, const std::string& uuid,
+                           std::shared_ptr<MetadataGeneration> metadata, OpenedObjects* opened);
+// Makes the unmounted standalone file system in `path` the owner of its store; see StoreOwnership::TakeOver.
+// kInvalid: its objects are inside the directory. kBusy: it is in use.
+Status TakeOverStore(Disk& disk, const std::string& path);
 // What suits a store that takes its time for each request, and many at once.
 void TuneForS3(const ObjectsOptions& objects, data::DataOptions* options);
 // Objects are encrypted and metadata are not: no content goes there. kInvalid: --inline-max asks for that.

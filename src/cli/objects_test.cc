@@ -80,6 +80,36 @@ class ObjectsTest : public testing::Test {
     EXPECT_TRUE(ReadLarge(**fs) == content_);
     EXPECT_TRUE((*fs)->Shutdown().ok());
   }
+  void CopyDir(const std::string& to) {
+    for (const auto& [path, content] : disk_.Files()) {
+      if (!path.starts_with("/fs/")) continue;
+      const std::string copy = to + path.substr(3);
+      for (size_t end = copy.find('/', 1); end != copy.npos; end = copy.find('/', end + 1))
+        ASSERT_TRUE(disk_.MakeDir(copy.substr(0, end)).ok());
+      disk_.SetContent(copy, content);
+    }
+  }
+  // A mount of `dir` can read, and neither it nor a tool changes the bucket.
+  void ExpectNotOwner(const std::string& dir) {
+    const uint64_t changes = server_.requests("PUT") + server_.requests("POST") + server_.requests("DELETE");
+    {
+      auto fs = Open({}, dir);
+      ASSERT_TRUE(fs) << fs.error().ToString();
+      EXPECT_TRUE((*fs)->store_writable().message().contains("curvefs takeover " + dir));
+      EXPECT_TRUE(ReadLarge(**fs) == content_);
+      EXPECT_EQ((*fs)->vfs().Unlink(kRoot, kRootInode, "large").code(), Code::kReadOnly);
+      EXPECT_TRUE((*fs)->Shutdown().ok());
+    }
+    EXPECT_TRUE(Fsck(disk_, dir, {}));
+    const auto repair = Fsck(disk_, dir, {.repair = true});
+    EXPECT_TRUE(!repair && repair.error().code() == Code::kReadOnly);
+    const auto gc = Gc(disk_, Clock::System(), dir, {.remove = true, .older_than = Duration()});
+    EXPECT_TRUE(!gc && gc.error().code() == Code::kReadOnly);
+    EXPECT_EQ(server_.requests("PUT") + server_.requests("POST") + server_.requests("DELETE"), changes);
+  }
+  static std::string KeyOf(uint64_t chunk) {
+    return object::s3::ObjectKey({"bucket", "fs"}, {ChunkId(chunk), 0, 0, FsId(1), InodeId(77)});
+  }
   std::string Toml() const { return disk_.Files().at("/fs/curvefs.toml"); }
 
   test::S3Server server_;
@@ -102,7 +132,7 @@ TEST_F(ObjectsTest, ThePlaceIsRememberedAndTheKeysAreNot) {
   EXPECT_NE(Toml().find("format = 2"), std::string::npos) << "older programs keep away";
 }
 
-TEST_F(ObjectsTest, AFullBucketIsMountedAndTheTurnTakenWhenThereIsRoom) {
+TEST_F(ObjectsTest, MountsAFullBucketAndAdvancesTheGenerationLater) {
   Make();
   const std::string marker = server_.Objects().at("fs/curvefs.json");
   server_.Inject({.kind = test::S3Fault::Kind::kFull, .method = "PUT", .count = 1'000'000});
@@ -150,61 +180,54 @@ TEST_F(ObjectsTest, APrefixBelongsToOneFileSystem) {
   ExpectWorks({});
 }
 
-// Of two copies of the directory neither deletes at its start what only the other one knows.
-TEST_F(ObjectsTest, ACopyOfTheDirectoryKeepsWhatItDoesNotKnow) {
+TEST_F(ObjectsTest, RestoredDirectoryOnlyReadsUntilItTakesOver) {
   Make();
-  const std::string copy = Toml();
+  const std::string backup = Toml();
   ExpectWorks({});
-  auto key_of = [](uint64_t chunk) {
-    return object::s3::ObjectKey({"bucket", "fs"}, {ChunkId(chunk), 0, 0, FsId(1), InodeId(77)});
-  };
-  const std::string key = key_of(900);
-  server_.SetObject(key, "x");
-  disk_.SetContent("/fs/curvefs.toml", copy);  // what a copy of the directory of that time has
+  server_.SetObject(KeyOf(900), "written after the backup");
+  disk_.SetContent("/fs/curvefs.toml", backup);
+  ExpectNotOwner("/fs");
+
+  ASSERT_TRUE(TakeOverStore(disk_, "/fs").ok());
+  {
+    auto fs = Open({});
+    ASSERT_TRUE(fs && (*fs)->store_writable().ok());
+    EXPECT_GE((*fs)->meta().NewChunks(1)->value, uint64_t{1} << 44) << "the ids of a new epoch";
+    EXPECT_TRUE((*fs)->Shutdown().ok());
+  }
   ASSERT_TRUE(Fsck(disk_, "/fs", {.repair = true}));
-  EXPECT_TRUE(server_.Objects().contains(key));
-  ExpectWorks({});
-  EXPECT_TRUE(server_.Objects().contains(key));
-  ExpectWorks({});
-  ASSERT_TRUE(Fsck(disk_, "/fs", {.repair = true}));
-  EXPECT_TRUE(server_.Objects().contains(key)) << "nor later";
-  server_.SetObject(key_of(800'000), "x");
-  ExpectWorks({});
-  EXPECT_TRUE(server_.Objects().contains(key_of(800'000))) << "the other may be mounted all the while";
+  EXPECT_TRUE(server_.Objects().contains(KeyOf(900))) << "only gc deletes the former owner's objects";
   ASSERT_TRUE(Gc(disk_, Clock::System(), "/fs", {.remove = true, .older_than = Duration()}));
-  // The end comes after the directory has said which turn it is, and before the store has: no copy.
-  const std::string before = server_.Objects().at("fs/curvefs.json");
+  EXPECT_FALSE(server_.Objects().contains(KeyOf(900)));
+
+  // A crash between the updates of the directory and of the marker needs no takeover.
+  const std::string marker = server_.Objects().at("fs/curvefs.json");
   ExpectWorks({});
-  server_.SetObject("fs/curvefs.json", before);
-  const std::string crashed = key_of(900'000);
+  server_.SetObject("fs/curvefs.json", marker);
+  const std::string crashed = KeyOf((uint64_t{1} << 44) + 900'000);
   server_.SetObject(crashed, "x");
   ExpectWorks({});
   EXPECT_FALSE(server_.Objects().contains(crashed));
 }
 
-TEST_F(ObjectsTest, ASnapshotOfADirectoryInUseIsACopyAndACrashIsNot) {
+TEST_F(ObjectsTest, CopyOfACrashedDirectoryIsNotOwnerButTheOriginalIs) {
   Make();
   ASSERT_TRUE(Open({}));  // and killed
-  const std::string key = object::s3::ObjectKey({"bucket", "fs"}, {ChunkId(900), 0, 0, FsId(1), InodeId(77)});
-  server_.SetObject(key, "x");
-  const std::string turn = server_.Objects().at("fs/curvefs.json");
-  for (const auto& [path, content] : disk_.Files()) {
-    if (!path.starts_with("/fs/")) continue;
-    const std::string copy = "/snapshot" + path.substr(3);
-    for (size_t end = copy.find('/', 1); end != copy.npos; end = copy.find('/', end + 1))
-      ASSERT_TRUE(disk_.MakeDir(copy.substr(0, end)).ok());
-    disk_.SetContent(copy, content);
+  server_.SetObject(KeyOf(900), "x");
+  CopyDir("/copy");
+  server_.Inject({.kind = test::S3Fault::Kind::kReset, .count = ~uint64_t{0}});
+  {
+    StandaloneOptions unreachable{.objects = {.s3_timeout = std::chrono::milliseconds(50)}};
+    unreachable.stack.cache_dirs = {"/cache"};
+    auto fs = Standalone::Open(disk_, Clock::System(), "/copy", unreachable);
+    ASSERT_TRUE(fs) << fs.error().ToString();
+    EXPECT_EQ((*fs)->store_writable().code(), Code::kReadOnly);
+    EXPECT_TRUE((*fs)->Shutdown().ok());
   }
-  server_.Inject({.kind = test::S3Fault::Kind::kReset, .count = ~uint64_t{0}});  // it learns nothing yet
-  StandaloneOptions away{.objects = {.s3_timeout = std::chrono::milliseconds(50)}};
-  away.stack.cache_dirs = {"/cache"};
-  EXPECT_TRUE(Standalone::Open(disk_, Clock::System(), "/snapshot", away).value()->Shutdown().ok());
   server_.ClearFaults();
-  EXPECT_EQ(OpenFails({}, "/snapshot"), "it opened");
-  EXPECT_TRUE(server_.Objects().contains(key));
-  server_.SetObject("fs/curvefs.json", turn);
+  ExpectNotOwner("/copy");
   ASSERT_TRUE(Open({}));
-  EXPECT_FALSE(server_.Objects().contains(key));
+  EXPECT_FALSE(server_.Objects().contains(KeyOf(900)));
 }
 
 TEST_F(ObjectsTest, WrongKeysThenRightOnes) {
@@ -283,6 +306,7 @@ TEST_F(ObjectsTest, ADumpKnowsWhereTheDataAre) {
       "");
   ASSERT_TRUE(loaded) << loaded.error().ToString();
   ExpectWorks({}, "/loaded");
+  ExpectNotOwner("/loaded");
 }
 
 TEST_F(ObjectsTest, TheStoreAwayIsAnErrorAndNothingIsLost) {
@@ -415,34 +439,23 @@ TEST_F(AwayTest, OnlyWithACacheAndOnlyIfItIsAway) {
   EXPECT_NE(OpenFails(fresh, "/new").find("broke"), std::string::npos) << "a new one needs its store";
 }
 
-// The other copy's objects are not to be deleted, though whose turn it was is learnt late.
-TEST_F(AwayTest, ACopyOfTheDirectoryMountedMeanwhileKeepsWhatItDoesNotKnow) {
+TEST_F(AwayTest, RestoredDirectoryChangesNothingWhenTheStoreComesBack) {
   Make();
-  const std::string copy = Toml();
+  const std::string backup = Toml();
   ExpectWorks({});
-  const std::string key = object::s3::ObjectKey({"bucket", "fs"}, {ChunkId(900), 0, 0, FsId(1), InodeId(77)});
-  server_.SetObject(key, "x");
-  disk_.SetContent("/fs/curvefs.toml", copy);
+  server_.SetObject(KeyOf(900), "x");
+  const auto objects = server_.Objects();
+  disk_.SetContent("/fs/curvefs.toml", backup);
   SetAway(true);
   Open();
+  Write("new", std::string(3 << 20, 'n'));
   SetAway(false);
   while (ReadLarge(*fs_) != content_) std::this_thread::yield();
-  fs_.reset();  // killed: it has taken its turn, and not swept yet
-  SetAway(true);
-  Open();
-  SetAway(false);
-  while (!fs_->copyset().swept()) ASSERT_TRUE(fs_->copyset().DrainDeletions().ok());
-  EXPECT_TRUE(server_.Objects().contains(key));
-  Close();
-  ExpectWorks({});
-  ASSERT_TRUE(Fsck(disk_, "/fs", {.repair = true}));
-  EXPECT_TRUE(server_.Objects().contains(key)) << "nor later";
-  ASSERT_TRUE(Gc(disk_, Clock::System(), "/fs", {.remove = true, .older_than = Duration()}));
-  server_.SetObject(object::s3::ObjectKey({"bucket", "fs"}, {ChunkId(1 << 30), 0, 0, FsId(1), InodeId(77)}),
-                    "crashed");
-  const size_t all = server_.Objects().size();
-  ExpectWorks({});
-  EXPECT_EQ(server_.Objects().size(), all - 1) << "it is no copy any more";
+  (void)fs_->copyset().DrainDeletions();
+  EXPECT_FALSE(fs_->copyset().swept());
+  Close();  // it does not wait for an upload that is refused
+  EXPECT_TRUE(disk_.Files().contains("/fs/writeback"));
+  EXPECT_TRUE(server_.Objects() == objects);
 }
 
 // ---- how much is asked of the store

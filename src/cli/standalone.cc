@@ -8,6 +8,7 @@
 #include "base/bytes.h"
 #include "base/log.h"
 #include "cli/control_commands.h"
+#include "meta/store_generation.h"
 
 namespace curvefs::cli {
 namespace {
@@ -83,7 +84,7 @@ Result<std::unique_ptr<Standalone>> Standalone::Open(Disk& disk, const Clock& cl
   std::unique_ptr<Standalone> fs(new Standalone);
   fs->disk_ = &disk;
   fs->draining_ = std::move(options.draining);
-  const bool read_only = options.vfs.read_only;
+  bool read_only = options.vfs.read_only;
   CURVEFS_TRY(fs->dir_,
               FsDir::Open(disk, std::move(dir), FsDir::Create::kIfEmpty, fresh, options.user, read_only));
   const FsDescription& description = fs->dir_->description();
@@ -113,6 +114,9 @@ Result<std::unique_ptr<Standalone>> Standalone::Open(Disk& disk, const Clock& cl
   } else {
     CURVEFS_TRY(fs->opened_, fs->OpenObjectStore(disk, options));
   }
+  if (!description.ready()) CURVEFS_CHECK_OK(fs->opened_.writable);
+  if (!fs->opened_.writable.ok()) read_only = options.vfs.read_only = true;
+  const uint64_t generation = description.store_generation;
   CURVEFS_TRY(DataStack stack,
               MakeDataStack(disk, *fs->dir_, std::move(fs->opened_.store), options.stack,
                             read_only ? StackUse::kMountReadOnly : StackUse::kMount, data_key));
@@ -142,6 +146,12 @@ Result<std::unique_ptr<Standalone>> Standalone::Open(Disk& disk, const Clock& cl
             " inodes (0: no limit); leave --capacity and --inodes out, mount it, and change them with "
             "'curvefs quota set MNT'");
   }
+  if (meta::StoreEpoch(generation) > 0 && !read_only) {
+    Status s =
+        fs->copyset_->Change([&](meta::Txn& txn) { return meta::SkipObjectIdsToEpoch(txn, generation); });
+    if (s.ok()) s = fs->copyset_->Sync();
+    if (!IsNoRoom(s.code())) CURVEFS_CHECK_OK(s);
+  }
   // What waits on a cache disk is not seen in the store, so a copy of the directory that is restored would
   // use its names again, and the late upload would overwrite that one's objects.
   if (options.stack.writeback && !read_only) {
@@ -155,6 +165,7 @@ Result<std::unique_ptr<Standalone>> Standalone::Open(Disk& disk, const Clock& cl
     CURVEFS_CHECK_OK(fs->copyset_->Sync());
     CURVEFS_CHECK_OK(fs->dir_->MarkReady());
   }
+  if (fs->opened_.ownership && !read_only) fs->opened_.ownership->Start(fs->opened_.reached());
   fs->meta_ = std::make_unique<LocalMeta>(
       *fs->copyset_,
       [cache = fs->cache_, of_store = fs->opened_.stats_text] {
@@ -190,33 +201,13 @@ Result<OpenedObjects> Standalone::OpenObjectStore(Disk& disk, const StandaloneOp
                                                : ObjectsUse::kMake;
   // A way to the store that has worked before may be interrupted; then a cache is worth having. A new way has
   // to be tried out.
-  MountedObjects mount{.may_be_away = use != ObjectsUse::kMake && place == description.place &&
-                                      !options.stack.cache_dirs.empty()};
-  if (!read_only) mount.begin_turn = [this](const std::string& last) { return BeginTurn(last); };
-  CURVEFS_TRY(OpenedObjects opened, OpenObjects(disk, *dir_, place, options.objects, use, mount));
+  const bool may_be_unreachable =
+      use != ObjectsUse::kMake && place == description.place && !options.stack.cache_dirs.empty();
+  CURVEFS_TRY(OpenedObjects opened,
+              OpenObjects(disk, *dir_, place, options.objects, use, may_be_unreachable));
   // Only now: it is the same store.
   if (!read_only && place != description.place) CURVEFS_CHECK_OK(dir_->SetPlace(place));
   return opened;
-}
-
-// If the store was away, by another thread: then nothing else changes the description, nor reads the turns.
-Result<std::string> Standalone::BeginTurn(const std::string& last) {
-  uint64_t random = RandomSeed();
-  std::string turn = dir_->NameTurn(NewUuid(&random));
-  if (dir_->KnowsTurn(last)) {
-    // The directory first: one that does not know its own turn is taken for a copy.
-    CURVEFS_CHECK_OK(dir_->BeginTurn(turn, last));
-    return turn;
-  }
-  if (unnoted_turn_.empty())
-    Log(LogLevel::kWarning,
-        "the data of " + dir_->path() +
-            " may have been written since by a mount of another copy of it (copied, restored, or loaded from "
-            "a dump). "
-            "What only that one knows is kept until 'curvefs gc'; but what one of them deletes the other has "
-            "no more: use one of them from now on");
-  CURVEFS_CHECK_OK(dir_->MarkCopy(true));
-  return unnoted_turn_ = turn;
 }
 
 Standalone::~Standalone() = default;
@@ -231,16 +222,16 @@ Status Standalone::Shutdown() {
     return stored;
   }
   CURVEFS_CHECK_OK(copyset_->Shutdown());
-  // Not before: what only the other copy knows is out of reach of the next start now.
-  if (copyset_->swept() && !unnoted_turn_.empty()) CURVEFS_CHECK_OK(dir_->BeginTurn(unnoted_turn_, ""));
   if (cache_ != nullptr) {
     CURVEFS_TRY(const bool all, FinishUploads(*cache_, dir_->path(), [this](uint64_t count, uint64_t bytes) {
                   return !draining_ || draining_(count, bytes);
                 }));
     if (all) CURVEFS_CHECK_OK(RemoveWritebackMark(*disk_, *dir_));
   }
-  opened_.give_up();                             // whoever still asks the store does so for nothing
-  if (opened_.reached()) dir_->MarkRecovered();  // else it is yet to be seen whether this is a snapshot
+  if (opened_.ownership) opened_.ownership->Finish();
+  opened_.give_up();  // whoever still asks the store does so for nothing
+  // Otherwise the objects that a crash left have not been swept.
+  if (opened_.reached() && opened_.writable.ok()) dir_->MarkRecovered();
   CURVEFS_CHECK_OK(dir_->Clean());
   return CheckNoUploadsLost(cache_);
 }

@@ -61,6 +61,8 @@ class Standalone {
   client::MetaClient& meta() { return *meta_; }
   metaserver::Copyset& copyset() { return *copyset_; }
   object::ObjectStore& objects() { return *objects_; }
+  // kReadOnly, with the remedy: it was opened read-only because another copy of DIR owns the data store.
+  const Status& store_writable() const { return opened_.writable; }
   const FsDir& dir() const { return *dir_; }
   object::DiskCacheStore* cache() { return cache_; }  // null: none
   const ControlServer& control() const { return control_; }
@@ -68,16 +70,12 @@ class Standalone {
  private:
   Standalone() = default;
   Result<OpenedObjects> OpenObjectStore(Disk& disk, const StandaloneOptions& options);
-  Result<std::string> BeginTurn(const std::string& last);
 
   Disk* disk_ = nullptr;
   std::function<bool(uint64_t objects, uint64_t bytes)> draining_;
   // In the order of construction; each uses those before it.
   ControlServer control_;
   std::unique_ptr<FsDir> dir_;
-  // Another copy of the directory was mounted since: our turn, of which the directory does not know yet. May
-  // be read once the store is reached.
-  std::string unnoted_turn_;
   OpenedObjects opened_;  // `store` has moved to objects_
   std::unique_ptr<object::ObjectStore> objects_;
   object::DiskCacheStore* cache_ = nullptr;  // within objects_

@@ -61,6 +61,23 @@ class DataCacheTest : public testing::Test {
   std::unique_ptr<DataCache> cache_;
 };
 
+TEST_F(DataCacheTest, FlushNeitherOverwritesNorDeletesAnObjectWithTheSameName) {
+  const auto next = index_.NewChunks(1);
+  ASSERT_TRUE(next);
+  const object::ObjectName taken{ChunkId(next->value + 1), 0, 0, index_.fs(), kFile};
+  const auto theirs = memory_->Put(taken, {BufferSlice::CopyOf("theirs")});
+  ASSERT_TRUE(theirs);
+  Start();
+  const std::string bytes = Pattern(kBlockSize);
+  ASSERT_TRUE(Write(0, bytes).ok());
+  ASSERT_TRUE(cache_->Flush(kFile, false).ok() || cache_->Flush(kFile, false).ok());
+  EXPECT_EQ(objects_.puts(), 2u);
+  cache_->DropClean();
+  EXPECT_TRUE(Read(0, bytes.size()) == bytes);
+  cache_.reset();
+  EXPECT_EQ(memory_->Stat(taken).value_or(object::ObjectStat()).digest, *theirs);
+}
+
 TEST_F(DataCacheTest, WhatIsWrittenIsReadBeforeAndAfterFlush) {
   Start();
   const std::string bytes = Pattern(300'000);

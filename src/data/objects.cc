@@ -25,6 +25,8 @@ meta::ChunkRecord DataCache::Core::NewObject(InodeId inode, uint64_t begin, uint
 Status DataCache::Core::Put(meta::ChunkRecord* record, const BufferList& bytes) {
   const object::ObjectName name = NameOf(*record);
   auto digest = objects.Put(name, bytes);
+  // The existing object is not ours, so it must not be deleted below. A retry uses a new name.
+  if (!digest && digest.error().code() == Code::kExists) return {Code::kIo, digest.error().message()};
   if (digest && index.durable_at_once()) {
     if (Status s = objects.Sync(std::span(&name, 1)); !s.ok()) digest = Fail(s);
   }

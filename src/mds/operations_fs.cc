@@ -61,6 +61,21 @@ Status CheckPlace(const proto::CreateFsRequest& request) {
   return {};
 }
 
+// The client has verified that the data are there; the MDS never contacts a store.
+Status ChangeS3Endpoint(const proto::S3Info& s3, proto::FsInfo* fs) {
+  if (!fs->has_s3() || s3.bucket() != fs->s3().bucket() || s3.prefix() != fs->s3().prefix()) {
+    return {Code::kInvalid, "the bucket and prefix of '" + fs->fs_name() +
+                                "' cannot change; create a new file system and copy the files"};
+  }
+  if (s3.endpoint().empty() || s3.ByteSizeLong() > kMaxText)
+    return {Code::kInvalid,
+            "the S3 endpoint must not be empty, and the S3 settings are limited to 4096 bytes"};
+  fs->mutable_s3()->set_endpoint(s3.endpoint());
+  fs->mutable_s3()->set_region(s3.region());
+  fs->mutable_s3()->set_style(s3.style());
+  return {};
+}
+
 // What a mount is told.
 void FillForMount(const State& state, const proto::FsInfo& fs, proto::FsInfo* out) {
   Fill(state, fs, out);
@@ -299,6 +314,7 @@ Status UpdateFsInfo(Draft& draft, const proto::UpdateFsInfoRequest& request,
       return {Code::kNotFound, "nothing of '" + request.fs_name() + "' waits in a cache '" + id + "'"};
     DropWaitingCache(draft, &fs, id);
   }
+  if (request.has_s3()) CURVEFS_CHECK_OK(ChangeS3Endpoint(request.s3(), &fs));
   if (request.claimed()) fs.set_unclaimed(false);
   Fill(draft.state(), fs, response->mutable_fs());
   draft.Put(std::move(fs));
@@ -319,6 +335,7 @@ Status DeleteFsInfo(Draft& draft, const proto::DeleteFsInfoRequest& request) {
   proto::FsInfo fs = *found;
   fs.set_state(proto::FS_DELETING);
   fs.set_data_left(request.data_left());
+  fs.set_store_generation(std::max(fs.store_generation(), request.store_generation()));
   draft.Put(std::move(fs));
   return {};
 }

@@ -36,6 +36,26 @@ TEST(MdsMounts, AreNoMoreThanACopysetHasSessions) {
   EXPECT_EQ(mount("/last"), Code::kOk) << "the same again";
 }
 
+TEST(Mds, UpdateChangesTheS3EndpointButNotTheBucket) {
+  State state;
+  Draft draft(state);
+  proto::FsInfo fs;
+  fs.set_fs_id(1);
+  fs.set_fs_name("fs");
+  fs.mutable_s3()->set_bucket("bucket");
+  fs.mutable_s3()->set_endpoint("http://old");
+  draft.Put(fs);
+  proto::UpdateFsInfoRequest request;
+  request.set_fs_name("fs");
+  request.mutable_s3()->set_bucket("other");
+  request.mutable_s3()->set_endpoint("http://new");
+  proto::UpdateFsInfoResponse response;
+  EXPECT_EQ(UpdateFsInfo(draft, request, &response).code(), Code::kInvalid);
+  request.mutable_s3()->set_bucket("bucket");
+  ASSERT_TRUE(UpdateFsInfo(draft, request, &response).ok());
+  EXPECT_EQ(FindFs(draft.state(), "fs")->s3().endpoint(), "http://new");
+}
+
 TEST(Mds, AFileSystemsLife) {
   Cluster c;
   c.Begin(1);

@@ -96,8 +96,8 @@ Status Damaged(const ObjectName& name, const std::string& what) {
 
 class DirectoryStore final : public ObjectStore {
  public:
-  DirectoryStore(Disk& disk, std::string dir, size_t open_files)
-      : disk_(disk), dir_(std::move(dir)), open_(open_files) {}
+  DirectoryStore(Disk& disk, std::string dir, size_t open_files, bool replaces)
+      : disk_(disk), dir_(std::move(dir)), replaces_(replaces), open_(open_files) {}
 
   Result<uint32_t> Put(const ObjectName& name, const BufferList& data) override;
   Status Sync(std::span<const ObjectName> names) override;
@@ -114,7 +114,8 @@ class DirectoryStore final : public ObjectStore {
   std::string Path(const ObjectName& name) const { return dir_ + "/" + DirectoryStorePath(name); }
 
   std::shared_ptr<File> Root();
-  Result<std::unique_ptr<File>> CreateEmpty(const ObjectName& name);
+  Result<std::unique_ptr<File>> CreateEmpty(const ObjectName& name, const Trailer& trailer);
+  Result<bool> IsStored(const ObjectName& name, const Trailer& trailer);
   Status MakeFanOutDir(uint64_t dir);
   Result<std::shared_ptr<const OpenObject>> Open(const ObjectName& name);
   Result<std::shared_ptr<const OpenObject>> OpenFor(const ObjectName& name, uint32_t digest);
@@ -125,6 +126,7 @@ class DirectoryStore final : public ObjectStore {
 
   Disk& disk_;
   const std::string dir_;
+  const bool replaces_;  // Put overwrites an existing object
   OpenObjects open_;
 
   // Directories made and made durable. dirs_mu_ is held over the making of one (once in 4096 objects), so
@@ -163,7 +165,18 @@ std::shared_ptr<File> DirectoryStore::Root() {
   return root_;
 }
 
-Result<std::unique_ptr<File>> DirectoryStore::CreateEmpty(const ObjectName& name) {
+// Examines an existing file. True: it is the object with this trailer, and intact. False: it is what an
+// interrupted Put leaves, and may be replaced. kExists: it is another object.
+Result<bool> DirectoryStore::IsStored(const ObjectName& name, const Trailer& trailer) {
+  CURVEFS_TRY(const std::string bytes, disk_.ReadWholeFile(Path(name), 2 * kMaxObjectFile));
+  const auto table = ParseTrailer(bytes.size(), bytes);
+  if (!table && table.error().code() == Code::kCorrupt) return false;
+  if (!table || !bytes.ends_with(trailer.bytes)) return Fail(NameConflict(name));
+  return table->FindDamage(0, bytes.data(), table->data_bytes) == ~uint64_t{0};
+}
+
+// Returns null if the object is stored already.
+Result<std::unique_ptr<File>> DirectoryStore::CreateEmpty(const ObjectName& name, const Trailer& trailer) {
   if (!has_root_) (void)Root();
   const std::string path = Path(name);
   auto file = disk_.Open(path, Disk::Mode::kCreateNew);
@@ -171,7 +184,11 @@ Result<std::unique_ptr<File>> DirectoryStore::CreateEmpty(const ObjectName& name
     CURVEFS_CHECK_OK(MakeFanOutDir(DirOf(name)));
     file = disk_.Open(path, Disk::Mode::kCreateNew);
   }
-  if (!file && file.error().code() == Code::kExists) {  // left by a Put whose outcome was unknown
+  if (!file && file.error().code() == Code::kExists) {
+    if (!replaces_) {
+      CURVEFS_TRY(const bool stored, IsStored(name, trailer));
+      if (stored) return nullptr;
+    }
     CURVEFS_TRY(file, disk_.Open(path, Disk::Mode::kCreate));
     CURVEFS_CHECK_OK((*file)->Truncate(0));
   }
@@ -185,7 +202,8 @@ Result<uint32_t> DirectoryStore::Put(const ObjectName& name, const BufferList& d
   Trailer trailer = MakeTrailer(data);
 
   open_.Erase(name);
-  CURVEFS_TRY(auto file, CreateEmpty(name));
+  CURVEFS_TRY(auto file, CreateEmpty(name, trailer));
+  if (file == nullptr) return trailer.digest;
   Status s = size < kDirectFrom ? WriteSmall(*file, data, trailer.bytes)
                                 : WriteLarge(*file, data, size, trailer.bytes);
   if (!s.ok()) {
@@ -388,6 +406,7 @@ Status DirectoryStore::List(ChunkId from, const std::function<bool(const ObjectN
   CURVEFS_TRY(const auto entries, disk_.List(dir_));
   for (const auto& entry : entries) {
     uint64_t dir;
+    if (entry.starts_with("curvefs.json")) continue;  // the marker of a shared DIR/objects
     if (!ParseDir(entry, &dir)) {
       ++unknown;
     } else if (dir >= from.value / kChunksPerDir) {
@@ -422,8 +441,12 @@ std::string DirectoryStorePath(const ObjectName& name) {
 }
 
 std::unique_ptr<ObjectStore> MakeDirectoryStore(Disk& disk, std::string dir, size_t open_files) {
-  return std::make_unique<DirectoryStore>(disk, std::move(dir),
-                                          open_files == 0 ? OpenFilesLimit() : open_files);
+  return std::make_unique<DirectoryStore>(
+      disk, std::move(dir), open_files == 0 ? OpenFilesLimit() : open_files, /*replaces=*/false);
+}
+
+std::unique_ptr<ObjectStore> MakeCacheDirectoryStore(Disk& disk, std::string dir, size_t open_files) {
+  return std::make_unique<DirectoryStore>(disk, std::move(dir), open_files, /*replaces=*/true);
 }
 
 }  // namespace curvefs::object

@@ -20,8 +20,9 @@ class MemoryObjectStore final : public ObjectStore {
     CopyOut(data, object->data.data());
     object->digest = MakeTrailer(data).digest;
     WriterLock lock(mu_);
-    objects_[name] = std::move(object);
-    return objects_[name]->digest;
+    const auto& stored = objects_.try_emplace(name, object).first->second;
+    if (stored->data != object->data) return Fail(NameConflict(name));
+    return stored->digest;
   }
 
   Status Sync(std::span<const ObjectName> names) override {

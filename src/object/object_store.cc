@@ -4,6 +4,12 @@
 
 namespace curvefs::object {
 
+Status NameConflict(const ObjectName& name) {
+  return {Code::kExists, "failed to store object " + name.ToString() +
+                             ": the store already has different data under this name; check whether another "
+                             "copy of the file system uses the same store"};
+}
+
 Status ObjectStore::DeleteMany(std::span<const ObjectName> names) {
   Status first;
   for (const auto& name : names) {

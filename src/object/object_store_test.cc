@@ -227,12 +227,18 @@ TEST_P(Contract, DigestsDifferAndAreChecked) {
   EXPECT_TRUE(ReadBack(*store_, Name(1), *a, 0, 10));
 }
 
-TEST_P(Contract, PutAgainReplaces) {
-  ASSERT_TRUE(store_->Put(Name(1), One(RandomBytes(50'000, 1))));
-  auto digest = store_->Put(Name(1), One("short"));
+TEST_P(Contract, PutNeverOverwritesWithDifferentBytes) {
+  const std::string bytes = RandomBytes(50'000, 1);
+  const auto digest = store_->Put(Name(1), One(bytes));
   ASSERT_TRUE(digest);
-  EXPECT_EQ(*ReadBack(*store_, Name(1), *digest, 0, 5), "short");
-  EXPECT_EQ(*store_->Size(Name(1)), 5u);
+  for (const std::string& other : {std::string("short"), RandomBytes(50'000, 2)}) {
+    const auto refused = store_->Put(Name(1), One(other));
+    ASSERT_FALSE(refused);
+    EXPECT_EQ(refused.error().code(), Code::kExists) << refused.error().ToString();
+    EXPECT_TRUE(ReadBack(*store_, Name(1), *digest, 0, bytes.size()) == bytes);
+  }
+  if (GetParam() == Kind::kEncrypted) return;  // each Put has a salt of its own
+  EXPECT_EQ(store_->Put(Name(1), One(bytes)).value_or(0), *digest);
 }
 
 TEST_P(Contract, MissingObjects) {
@@ -376,6 +382,19 @@ TEST_F(DirectoryTest, UnsyncedObjectsOfACrashAreNeverWrongBytes) {
     auto kept = ReadBack(*store, Name(4097), *synced, 0, bytes.size());
     ASSERT_TRUE(kept) << "seed " << seed << ": " << kept.error().ToString();
     EXPECT_TRUE(*kept == bytes);
+  }
+}
+
+TEST_F(DirectoryTest, PutCompletesAnInterruptedPut) {
+  const std::string bytes = RandomBytes(20'000);
+  const auto digest = store_->Put(Name(5), One(bytes));
+  ASSERT_TRUE(digest);
+  const std::string whole = disk_.Files().at(path_);
+  for (const std::string& torn : {whole.substr(0, 9000), std::string(4096, '\0') + whole.substr(4096)}) {
+    disk_.SetContent(path_, torn);
+    Restart();
+    EXPECT_EQ(store_->Put(Name(5), One(bytes)).value_or(0), *digest);
+    EXPECT_TRUE(disk_.Files().at(path_) == whole);
   }
 }
 

@@ -121,10 +121,12 @@ TEST_F(FsckTest, SeesALinkCountThatIsWrong) {
 }
 
 TEST_F(FsckTest, GcLeavesTheObjectsOfAnotherFileSystem) {
-  std::filesystem::create_directories(objects + "/0");
-  const std::string theirs = objects + "/0/5_0_0_2_9";
-  std::ofstream(theirs) << "x";
   int code = -1;
+  (void)Curvefs("fsck", &code);  // claims the empty directory
+  ASSERT_EQ(code, 0);
+  std::filesystem::create_directories(objects + "/objects/0");
+  const std::string theirs = objects + "/objects/0/5_0_0_2_9";
+  std::ofstream(theirs) << "x";
   const std::string said = Curvefs("gc", &code, {"--delete", "--older-than", "0s", "--idle"});
   EXPECT_EQ(code, 0) << said;
   EXPECT_TRUE(std::filesystem::exists(theirs)) << said;

@@ -149,8 +149,8 @@ part_power() {
   dd if=/dev/urandom of="$mnt/power/0" bs=1000000 count=20 conv=fsync 2>/dev/null
   cp --sparse=always "$base/disk" "$base/copy"
   mount -o loop "$base/copy" "$base/after" || { fail "the disk cannot be mounted"; return; }
-  [ "$(find "$objects" -type f | wc -l)" -ge 5 ] || fail "there are no objects to look at"
-  diff -r "$objects" "$base/after/objects" >"$base/lost" 2>&1 || fail "lost with the power: $(head -n 3 "$base/lost")"
+  [ "$(find "$objects/objects" -type f | wc -l)" -ge 5 ] || fail "there are no objects to look at"
+  diff -r "$objects/objects" "$base/after/objects/objects" >"$base/lost" 2>&1 || fail "lost with the power: $(head -n 3 "$base/lost")"
   umount "$base/after"; rm "$base/copy"
   rm -r "$mnt/power"
 }

@@ -246,9 +246,13 @@ part_absent() {
 
 strays() { # strays DIR: objects that nothing names: a copy of that has written them, and is gone
   rm -rf "$dir.copy"; cp -a "$1" "$dir.copy"
+  # Disguised as the owner, which saves two takeovers in each round.
+  grep -v '^directory_id' "$dir/curvefs.toml" >"$dir.copy/curvefs.toml"
   start "$dir.copy" --inline-max 0 || return 1
   i=0; while [ $i -lt 30 ]; do head -c 200000 /dev/urandom >"$mnt/stray$i"; i=$((i + 1)); done
-  stop; rm -rf "$dir.copy"
+  stop
+  sed -i "s/^store_generation.*/$(grep '^store_generation' "$dir.copy/curvefs.toml")/" "$dir/curvefs.toml"
+  rm -rf "$dir.copy"
 }
 # gc --delete is killed at any moment; it takes nothing that is in use, and the next one finishes its work. Encrypted, and with
 # objects that wait on a cache disk for their upload.

@@ -9,6 +9,7 @@
 
 #include "base/bytes.h"
 #include "base/hash.h"
+#include "meta/keys.h"
 #include "meta/ops/create.h"
 #include "meta/store_generation.h"
 #include "metaserver/process/server.h"
@@ -136,6 +137,13 @@ void Fill(MetaServer& server, const CopysetLoop& loop, const HeldCopyset& held, 
 void GetStatus(Site site, HeldCopyset& held, const proto::GetCopysetStatusRequest&, Answer answer) {
   proto::GetCopysetStatusResponse response;
   Fill(site.server, site.loop, held, response.mutable_status());
+  response.set_copied_directory_id(site.server.directory_copy_id());
+  std::string value;
+  if (held.copyset->store().Get(meta::SuperBlockKey(held.description.fs), &value).ok()) {
+    const meta::SuperBlock super = meta::DecodeSuperBlock(value).value_or(meta::SuperBlock());
+    response.set_super_uuid(super.uuid);
+    response.set_store_generation(super.store_generation);
+  }
   answer(response.SerializeAsString());
 }
 

@@ -77,6 +77,7 @@ class MetaServer final : public raft::NetTransport::Receiver {
   const net::Address& address() const { return address_; }
   MetaserverId id() const { return dir_->id(); }
   const std::string& dir() const { return options_.dir; }
+  const std::string& directory_copy_id() const { return dir_->copy_id(); }
   size_t loops() const { return loops_.size(); }
   CopysetLoop& LoopFor(raft::GroupId id) { return *loops_[LoopNumber(id, loops_.size())]; }
   CopysetLoop& LoopAt(size_t number) { return *loops_[number]; }

@@ -7,6 +7,7 @@
 #include <optional>
 #include <sstream>
 
+#include "base/directory_id.h"
 #include "base/toml.h"
 
 namespace curvefs::metaserver {
@@ -167,6 +168,8 @@ Status ServerDir::ReadOrMake(MetaserverId id, std::optional<MetaEngine> engine, 
               dir_ + " belongs to metaserver " + std::to_string(*found) + ", not to " + std::to_string(id)};
     }
     id_ = *found;
+    const std::string directory_id = DirectoryId(disk_, dir_);
+    if (table["directory_id"].value_or(directory_id) != directory_id) copy_id_ = directory_id;
     const auto made_with =
         ParseEngine(table["engine"].value_or(std::string(EngineName(MetaEngine::kMemory))));
     if (!made_with) return {Code::kCorrupt, path + ": " + made_with.error().message()};
@@ -194,7 +197,8 @@ Status ServerDir::ReadOrMake(MetaserverId id, std::optional<MetaEngine> engine, 
         path,
         "# This directory holds the metadata of a metaserver of CurveFS: curvefs metaserver --dir DIR\n"
         "# Its files are no one else's business; nothing here is meant to be edited.\nformat = " +
-            std::to_string(plain ? 1 : kServerDirFormat) + "\nid = " + std::to_string(id) + "\n" +
+            std::to_string(plain ? 1 : kServerDirFormat) + "\nid = " + std::to_string(id) +
+            "\ndirectory_id = \"" + DirectoryId(disk_, dir_) + "\"\n" +
             (plain ? "" : "engine = \"" + std::string(EngineName(engine_)) + "\"\n")));
   }
   auto office = disk_.ReadWholeFile(dir_ + std::string(kOffice), 64);

@@ -60,6 +60,8 @@ class ServerDir {
   const std::string& path() const { return dir_; }
   MetaserverId id() const { return id_; }
   MetaEngine engine() const { return engine_; }
+  // The DirectoryId of this directory if it is a copy of the one that the metaserver created; else empty.
+  const std::string& copy_id() const { return copy_id_; }
   std::string log_dir() const { return dir_ + "/log"; }
   std::string CopysetDir(raft::GroupId id) const;
   // Before the log is opened. kNotFound: there are copysets, and log_dir() is not the one that they had.
@@ -94,6 +96,7 @@ class ServerDir {
   Disk& disk_;
   const std::string dir_;
   MetaserverId id_ = 0;
+  std::string copy_id_;
   MetaEngine engine_ = MetaEngine::kMemory;
   uint64_t office_term_ = 0;
   std::unique_ptr<File> lock_;

@@ -87,8 +87,8 @@ Status CacheDisk::MakeDirs(const std::string& dir) {
 Result<std::unique_ptr<CacheDisk>> CacheDisk::Open(Disk& disk, const std::string& dir,
                                                    const std::string& uuid, bool read_only, Found* found) {
   std::unique_ptr<CacheDisk> d(new CacheDisk(disk, dir + "/" + uuid));
-  d->read_ = MakeDirectoryStore(disk, d->path_ + "/read", kOpenFiles);
-  d->write_ = MakeDirectoryStore(disk, d->path_ + "/write", kOpenFiles);
+  d->read_ = MakeCacheDirectoryStore(disk, d->path_ + "/read", kOpenFiles);
+  d->write_ = MakeCacheDirectoryStore(disk, d->path_ + "/write", kOpenFiles);
   if (read_only) {
     CURVEFS_TRY(const bool there, disk.Exists(d->path_ + "/write"));
     if (!there) return d;

@@ -88,6 +88,30 @@ class DiskCacheTest : public testing::Test {
 
 // ---- deleting
 
+TEST_F(DiskCacheTest, UploadSetsAnObjectAsideWhenItsNameIsTaken) {
+  const auto theirs = base_->Put(Name(1), One("theirs"));
+  ASSERT_TRUE(theirs);
+  options_.writeback = true;
+  Open();
+  Put(1, "ours");
+  ASSERT_TRUE(store_->Drain({}).ok());
+  EXPECT_EQ(store_->lost(), 1u);
+  EXPECT_EQ(base_->Stat(Name(1))->digest, *theirs);
+}
+
+TEST_F(DiskCacheTest, StopsAcceptingAndDrainingWhenTheStoreIsReadOnly) {
+  options_.writeback = true;
+  Open();
+  inner_->SetFaults({.put_fails = 1, .code = Code::kReadOnly});
+  Put(1, "waits");
+  EXPECT_EQ(store_->Drain({}).code(), Code::kInterrupted);
+  const auto refused = store_->Put(Name(2), One("refused"));
+  ASSERT_FALSE(refused);
+  EXPECT_EQ(refused.error().code(), Code::kReadOnly);
+  inner_->SetFaults({});
+  EXPECT_TRUE(test::Eventually([&] { return Inside() == std::set<uint64_t>{1}; }));
+}
+
 TEST_F(DiskCacheTest, AnUploadThatTakesLongHoldsUpNoDeletion) {
   options_.writeback = true;
   options_.upload_threads = 1;

@@ -63,12 +63,23 @@ Result<uint32_t> DiskCacheStore::Put(const ObjectName& name, const BufferList& d
   if (size > kMaxObjectData) {
     return Fail(Code::kTooBig, "object " + name.ToString() + " is larger than a block");
   }
-  // A retry: an older version must neither be uploaded over this one nor come back with a crash.
+  bool write_through;
+  {
+    MutexLock lock(mu_);
+    const Entry* known = Find(name);
+    if (known != nullptr && known->state != State::kClean) {
+      if (known->digest != MakeTrailer(data).digest) return Fail(NameConflict(name));
+      if (known->in_write && known->state != State::kLeaving && !lost_.contains(name)) return known->digest;
+    }
+    // Only the store can tell whether a cached name is still taken, or whether it accepts writes again.
+    write_through = known != nullptr || store_is_read_only_;
+  }
+  // A stale copy must not come back with a crash.
   bool inside;
   CURVEFS_CHECK_OK(DropLocal(name, SteadyTime::max(), &inside));
   for (Shelf& shelf : shelves_) CURVEFS_CHECK_OK(shelf.disk->SyncRemoved(std::span(&name, 1)));
 
-  if (MayWait()) {
+  if (!write_through && MayWait()) {
     const int disk = ShelfFor(name);
     Result<uint32_t> digest = Fail(Code::kUnavailable);
     if (disk >= 0) digest = PutWaiting(name, data, static_cast<uint16_t>(disk));
@@ -81,6 +92,10 @@ Result<uint32_t> DiskCacheStore::Put(const ObjectName& name, const BufferList& d
     stats_.put_through += disk >= 0;
   }
   CURVEFS_TRY(const uint32_t digest, inner_->Put(name, data));
+  if (write_through) {
+    MutexLock lock(mu_);
+    store_is_read_only_ = false;
+  }
   Enqueue(name, data, size + TrailerBytes(size));
   return digest;
 }
@@ -294,8 +309,10 @@ Status DiskCacheStore::Upload(const ObjectName& name, CacheDisk& disk, uint32_t 
     return bytes.error();
   }
   const size_t size = (*bytes)->size();
-  CURVEFS_TRY(const uint32_t stored, inner_->Put(name, {{*std::move(bytes), 0, size}}));
-  if (stored != digest) {
+  const auto stored = inner_->Put(name, {{*std::move(bytes), 0, size}});
+  if (!stored && stored.error().code() == Code::kExists) *fault = Fault::kDamaged;  // no retry can succeed
+  if (!stored) return stored.error();
+  if (*stored != digest) {
     return {Code::kCorrupt, "the store says that object " + name.ToString() + " is not what was uploaded"};
   }
   return inner_->Sync(std::span(&name, 1));
@@ -349,6 +366,7 @@ void DiskCacheStore::EndUpload(const ObjectName& name, Status status, Fault faul
       (fault == Fault::kUnreadable && status.code() == Code::kIo && e.faults >= kMostUnreadable);
   const bool news = damaged && lost_.emplace(name, false).second;
   lost_count_ += news;
+  if (fault == Fault::kNone) store_is_read_only_ = status.code() == Code::kReadOnly;
   if (status.ok()) {
     e.stored = true;
     lost_.erase(name);  // the disk has come back
@@ -422,8 +440,9 @@ Status DiskCacheStore::Drain(const std::function<bool(uint64_t objects, uint64_t
   upload_work_.NotifyAll();
   while (!AllStored()) {
     const uint64_t objects = waiting_, bytes = waiting_bytes_;
+    const bool refused = store_is_read_only_;
     lock.Unlock();
-    if (options_.upload_threads == 0 || options_.read_only || (go_on && !go_on(objects, bytes))) {
+    if (options_.upload_threads == 0 || options_.read_only || refused || (go_on && !go_on(objects, bytes))) {
       return {Code::kInterrupted, std::to_string(objects) + " objects (" + std::to_string(bytes) +
                                       " bytes) still wait for their upload"};
     }

@@ -92,15 +92,27 @@ Client::Client(ClientOptions options, CredentialSource source, Credentials crede
       source_(std::move(source)),
       clock_(clock),
       transport_(options_.transport),
+      target_{options_.endpoint, options_.style, options_.region},
       credentials_(std::move(credentials)),
       random_(std::random_device()()) {}
 
 Client::~Client() = default;
 
+Client::Target Client::target() const {
+  MutexLock lock(mu_);
+  return target_;
+}
+
+void Client::SetEndpoint(const ClientOptions& options) {
+  MutexLock lock(mu_);
+  target_ = {options.endpoint, options.style, options.region};
+}
+
 ErrorContext Client::Context(std::string_view method, std::string_view key) const {
   std::string what = std::string(method) + " s3://" + options_.bucket;
   if (!key.empty()) what += "/" + std::string(key);
-  return {std::move(what), options_.endpoint.ToString(), options_.bucket, options_.region};
+  const Target configured = target();
+  return {std::move(what), configured.endpoint.ToString(), options_.bucket, configured.region};
 }
 
 ClientStats Client::stats() const {
@@ -113,10 +125,11 @@ ClientStats Client::stats() const {
 void Client::Prepare(Request* request, const Credentials& credentials) {
   Exchange& e = request->exchange;
   const std::optional<Redirect>& redirect = request->redirect;
-  const Endpoint& endpoint = redirect ? redirect->endpoint : options_.endpoint;
+  const Target configured = target();
+  const Endpoint& endpoint = redirect ? redirect->endpoint : configured.endpoint;
   const Address address = redirect ? Address{endpoint.authority, redirect->path}
-                                   : AddressOf(endpoint, options_.style, options_.bucket, request->key);
-  const std::string& region = request->redirect_region.empty() ? options_.region : request->redirect_region;
+                                   : AddressOf(endpoint, configured.style, options_.bucket, request->key);
+  const std::string& region = request->redirect_region.empty() ? configured.region : request->redirect_region;
   if (request->payload_hash.empty()) {
     if (e.body == nullptr || TotalSize(*e.body) == 0) {
       request->payload_hash = Sha256Hex(std::string_view());
@@ -216,7 +229,7 @@ bool Client::FollowRedirect(Request* r) {
       e.outcome == Exchange::Outcome::kAnswered && (e.status == 302 || e.status == 307 || e.status == 308);
   if (temporary && r->redirects < kMaxRedirects) {
     r->redirect =
-        ParseRedirect(e.Header("location"), r->redirect ? r->redirect->endpoint : options_.endpoint);
+        ParseRedirect(e.Header("location"), r->redirect ? r->redirect->endpoint : target().endpoint);
   } else {
     r->redirect.reset();
   }
@@ -333,6 +346,17 @@ Status Client::Put(const std::string& key, const BufferList& body, bool if_absen
   Log(LogLevel::kInfo, "adapted the upload headers to the bucket's rules bucket=" + options_.bucket + " " +
                            negotiation.current().ToString());
   return {};
+}
+
+Status Client::PutIfAbsent(const std::string& key, const BufferList& body) {
+  if (conditional_writes_) {
+    const Status s = Put(key, body, /*if_absent=*/true);
+    if (s.code() != Code::kNotSupported) return s;
+    conditional_writes_ = false;
+  }
+  const auto size = Head(key);
+  if (size) return {Code::kExists, Context("PUT", key).what + ": the key exists"};
+  return size.error().code() == Code::kNotFound ? Put(key, body) : size.error();
 }
 
 // MD5 takes longer than the rest of an upload's CPU work, so it is sent only to buckets that require it.

@@ -87,6 +87,12 @@ class Client {
   // With `if_absent` kExists when the key is there. (Also when an earlier try of the same call put it, and
   // its answer was lost: whoever needs to know reads it.)
   Status Put(const std::string& key, const BufferList& body, bool if_absent = false);
+  // As Put with `if_absent`, on any store. Without conditional writes it sends HEAD and then PUT, which does
+  // not exclude a concurrent writer.
+  Status PutIfAbsent(const std::string& key, const BufferList& body);
+  // Whether the store is believed to honor If-None-Match. Probe determines it.
+  bool conditional_writes() const { return conditional_writes_; }
+  void set_conditional_writes(bool honored) { conditional_writes_ = honored; }
   // A whole object of at most kMaxAnswerText bytes.
   Result<std::string> Get(const std::string& key);
   // All at the same time; each has its own status, and the first that is not ok is returned.
@@ -100,6 +106,9 @@ class Client {
   Status List(const std::string& prefix, const std::string& after,
               const std::function<bool(const ListedObject&)>& visit);
 
+  // Sends all further requests, including retries, to the endpoint, region and style of `options`.
+  void SetEndpoint(const ClientOptions& options);
+
   // From now on nothing is tried again, and what is under way fails: for the end of a process whose store is
   // away.
   void GiveUp();
@@ -109,6 +118,12 @@ class Client {
 
  private:
   struct Request;
+  struct Target {
+    Endpoint endpoint;
+    Style style;
+    std::string region;
+  };
+  Target target() const;
 
   Client(ClientOptions options, CredentialSource source, Credentials credentials, const Clock& clock);
   void Execute(std::span<Request*> requests);
@@ -139,6 +154,7 @@ class Client {
   std::array<std::atomic<bool>, 3> failing_ = {};  // by Lane: what was last said in the log
   std::atomic<bool> no_delete_many_ = false, no_list_v2_ = false;
   std::array<std::atomic<SteadyTime>, 3> succeeded_at_ = {};  // by Lane
+  std::atomic<bool> conditional_writes_ = true;
   std::atomic<uint64_t> retries_ = 0, failures_ = 0;
   std::array<std::atomic<uint64_t>, kKindNames.size()> requests_ = {};
   std::array<std::atomic<uint64_t>, kErrorClassNames.size()> errors_ = {};
@@ -146,6 +162,7 @@ class Client {
   mutable Mutex mu_;  // a leaf
   CondVar gave_up_;
   bool given_up_ CURVEFS_GUARDED_BY(mu_) = false;
+  Target target_ CURVEFS_GUARDED_BY(mu_);  // replaces these fields of options_
   Credentials credentials_ CURVEFS_GUARDED_BY(mu_);
   UploadRequirements upload_requirements_ CURVEFS_GUARDED_BY(mu_);  // of the last successful upload
   std::mt19937_64 random_ CURVEFS_GUARDED_BY(mu_);

@@ -30,7 +30,7 @@ Result<Owner> ReadMarker(Client& client, const Location& location) {
     return j.is_object() && j.contains(name) && j[name].is_string() ? j[name].get<std::string>()
                                                                     : std::string();
   };
-  Owner owner{field("uuid"), field("name"), field("turn")};
+  Owner owner{field("uuid"), field("name")};
   if (owner.uuid.empty()) {
     return Fail(Code::kCorrupt, location.ToString() + "/" + std::string(kMarker) +
                                     " is not what curvefs writes; choose another prefix, or put it back");
@@ -38,6 +38,11 @@ Result<Owner> ReadMarker(Client& client, const Location& location) {
   if (j.value("curvefs", 0) > kMarkerVersion)
     return Fail(Code::kUnsupportedVersion,
                 location.ToString() + " was made by a newer curvefs; use that version");
+  if (j.contains("generation") && j["generation"].is_number_unsigned())
+    owner.generation = j["generation"].get<uint64_t>();
+  for (const Json& id : j.value("directories", Json::array())) {
+    if (id.is_string()) owner.directories.push_back(id.get<std::string>());
+  }
   return owner;
 }
 
@@ -48,7 +53,8 @@ Status OtherOwner(const Location& location, const Owner& owner) {
 
 BufferList MarkerText(const Owner& owner) {
   Json j = {{"curvefs", kMarkerVersion}, {"uuid", owner.uuid}, {"name", owner.name}};
-  if (!owner.turn.empty()) j["turn"] = owner.turn;
+  if (owner.generation != 0) j["generation"] = owner.generation;
+  if (!owner.directories.empty()) j["directories"] = owner.directories;
   return {BufferSlice::CopyOf(j.dump(2, ' ', false, Json::error_handler_t::replace) + "\n")};
 }
 
@@ -58,14 +64,14 @@ Status ProbeWrites(Client& client, const Location& location, const std::string& 
   for (size_t i = 0; i < kProbeBytes; ++i) body[0].buffer->data()[i] = static_cast<char>(random());
   const std::string_view sent = body[0].view();
   if (Status s = client.Put(key, body); !s.ok()) return During("writing", location, s);
-  Status again = client.Put(key, body, /*if_absent=*/true);
-  if (again.ok()) {
-    Log(LogLevel::kWarning,
-        location.ToString() +
-            ": the store ignores If-None-Match, so two file systems made at the same moment "
-            "could take the same prefix");
-  } else if (again.code() != Code::kExists && again.code() != Code::kNotSupported) {
-    return During("writing under a condition", location, again);
+  // The same request without the condition has just succeeded, so any rejection is that of the condition.
+  const Status again = client.Put(key, body, /*if_absent=*/true);
+  if (again.code() == Code::kUnavailable) return During("writing under a condition", location, again);
+  client.set_conditional_writes(again.code() == Code::kExists);
+  if (!client.conditional_writes()) {
+    Log(LogLevel::kInfo,
+        "the store does not support If-None-Match; a HEAD request precedes each upload store=" +
+            location.ToString());
   }
   auto whole = client.Get(key);
   if (!whole) return During("reading", location, whole.error());
@@ -140,9 +146,7 @@ Status Claim(Client& client, const Location& location, const std::string& uuid, 
                                std::string(kMarker) +
                                " that says whose they are; choose another prefix, or delete them"};
   }
-  const BufferList body = MarkerText({uuid, name, ""});
-  s = client.Put(location.Key(kMarker), body, /*if_absent=*/true);
-  if (s.code() == Code::kNotSupported) s = client.Put(location.Key(kMarker), body);
+  s = client.PutIfAbsent(location.Key(kMarker), MarkerText({uuid, name}));
   // kExists: another one was faster, or an earlier try of ours whose answer was lost.
   if (!s.ok() && s.code() != Code::kExists) return s;
   return CheckClaim(client, location, uuid, found);
@@ -153,7 +157,7 @@ Status Unclaim(Client& client, const Location& location, const std::string& uuid
   return client.Delete(location.Key(kMarker));
 }
 
-Status TakeTurn(Client& client, const Location& location, const Owner& owner) {
+Status WriteMarker(Client& client, const Location& location, const Owner& owner) {
   return client.Put(location.Key(kMarker), MarkerText(owner));
 }
 

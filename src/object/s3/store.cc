@@ -73,8 +73,8 @@ uint64_t FindDamage(const ChecksumTable& table, uint64_t unit, const Spans& piec
 
 class S3Store final : public ObjectStore {
  public:
-  S3Store(std::shared_ptr<Client> client, Location location, std::function<Status()> before_put)
-      : client_(std::move(client)), location_(std::move(location)), before_put_(std::move(before_put)) {}
+  S3Store(std::shared_ptr<Client> client, Location location)
+      : client_(std::move(client)), location_(std::move(location)) {}
 
   Result<uint32_t> Put(const ObjectName& name, const BufferList& data) override;
   Status Sync(std::span<const ObjectName> names) override;
@@ -109,7 +109,6 @@ class S3Store final : public ObjectStore {
 
   const std::shared_ptr<Client> client_;
   const Location location_;
-  const std::function<Status()> before_put_;
   TableCache tables_{kTableCacheBytes};
 };
 
@@ -143,19 +142,27 @@ Result<uint32_t> S3Store::Put(const ObjectName& name, const BufferList& data) {
   const size_t size = curvefs::TotalSize(data);
   if (size > kMaxObjectData)
     return Fail(Code::kTooBig, "object " + name.ToString() + " is larger than a block");
-  if (before_put_) CURVEFS_CHECK_OK(ForApplication(before_put_()));
   const Trailer trailer = MakeTrailer(data);
   BufferList body = data;
   body.push_back(BufferSlice::CopyOf(trailer.bytes));
   const std::string key = Key(name);
   tables_.Erase(key);
-  if (Status s = client_->Put(key, body); !s.ok())
+  const Status s = client_->PutIfAbsent(key, body);
+  if (!s.ok() && s.code() != Code::kExists)
     return Fail(ForApplication({s.code(), "cannot store object " + name.ToString() + ": " + s.message()}));
   auto table = std::make_shared<ChecksumTable>();
   table->data_bytes = size;
   table->digest = trailer.digest;
   table->units.resize(UnitsOf(size));
   std::memcpy(table->units.data(), trailer.bytes.data(), table->units.size() * sizeof(uint32_t));
+  if (s.code() == Code::kExists) {
+    // It is ours if the reply to an earlier attempt was lost, or if a crash interrupted a write-back upload.
+    const auto existing = FetchTable(name);
+    if (!existing && existing.error().code() != Code::kCorrupt)
+      return Fail(Code::kIo, existing.error().message());
+    if (!existing || (*existing)->data_bytes != size || (*existing)->units != table->units)
+      return Fail(NameConflict(name));
+  }
   tables_.Insert(key, std::move(table));
   return trailer.digest;
 }
@@ -377,9 +384,8 @@ std::string ObjectKey(const Location& location, const ObjectName& name) {
   return location.Key(std::string(kObjects) + DirOf(name.chunk) + "/" + name.ToString());
 }
 
-std::unique_ptr<ObjectStore> MakeS3Store(std::shared_ptr<Client> client, Location location,
-                                         std::function<Status()> before_put) {
-  return std::make_unique<S3Store>(std::move(client), std::move(location), std::move(before_put));
+std::unique_ptr<ObjectStore> MakeS3Store(std::shared_ptr<Client> client, Location location) {
+  return std::make_unique<S3Store>(std::move(client), std::move(location));
 }
 
 }  // namespace curvefs::object::s3

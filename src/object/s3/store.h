@@ -1,6 +1,6 @@
 // The ObjectStore in an S3 bucket (docs/FORMATS.md "Objects in S3").
 //
-//   PREFIX/curvefs.json                  which file system this is: written once, when it is made
+//   PREFIX/curvefs.json                  which file system this is, and which copy of it owns the store
 //   PREFIX/objects/<chunk / 4096 in 13 hex digits>/<name>   an object file, as in a directory store
 //
 // Put is durable; Sync only looks. A read fetches the checksum units that it needs, together with the
@@ -9,6 +9,7 @@
 
 #include <memory>
 #include <string>
+#include <vector>
 
 #include "base/status.h"
 #include "object/object_store.h"
@@ -22,22 +23,20 @@ inline constexpr uint64_t kNominalSpace = uint64_t{1} << 50;
 inline constexpr size_t kTableCacheBytes = 16 << 20;  // of checksum tables, in memory
 
 // The store in `location`. Makes no request.
-// A Put fails as `before_put` does.
-std::unique_ptr<ObjectStore> MakeS3Store(std::shared_ptr<Client> client, Location location,
-                                         std::function<Status()> before_put = nullptr);
+std::unique_ptr<ObjectStore> MakeS3Store(std::shared_ptr<Client> client, Location location);
 
 std::string ObjectKey(const Location& location, const ObjectName& name);
 
 // Whether the store does what a file system needs: for a change also write, conditional write and delete,
 // each read back below PREFIX/probe-…. The first thing that does not work is returned, with what to do about
-// it.
+// it. A store need not support conditional writes; `client` remembers whether it does.
 Status Probe(Client& client, const Location& location, bool read_only);
 
-// What PREFIX/curvefs.json says: whose data these are, and the last turn of his (empty: there was none yet).
-// Who has claimed a place says at each of his turns which it is. Of two copies of his metadata one does not
-// know the last turn of the other, and must not delete what it does not know either.
+// The content of PREFIX/curvefs.json. docs/adr/0038-store-ownership.md explains the last two fields.
 struct Owner {
-  std::string uuid, name, turn;
+  std::string uuid, name;
+  uint64_t generation = 0;
+  std::vector<std::string> directories;
 };
 
 // Makes the location this file system's: writes PREFIX/curvefs.json. ok if it is already. kExists: another
@@ -48,7 +47,7 @@ Status Claim(Client& client, const Location& location, const std::string& uuid, 
 Status CheckClaim(Client& client, const Location& location, const std::string& uuid, Owner* found = nullptr);
 // Makes it nobody's, if it is this file system's; else as CheckClaim.
 Status Unclaim(Client& client, const Location& location, const std::string& uuid);
-// Says that the turn `owner.turn` of the one who was found there begins.
-Status TakeTurn(Client& client, const Location& location, const Owner& owner);
+// Replaces PREFIX/curvefs.json unconditionally.
+Status WriteMarker(Client& client, const Location& location, const Owner& owner);
 
 }  // namespace curvefs::object::s3

@@ -49,6 +49,37 @@ TEST_F(S3StoreTest, TheBytesAreThoseOfAnObjectFile) {
   EXPECT_EQ(server_.Objects().at(key_), std::string(data[0].view()) + trailer.bytes);
 }
 
+TEST_F(S3StoreTest, PutSucceedsWhenItsFirstReplyIsLost) {
+  server_.Inject({.kind = Kind::kLostReply, .method = "PUT"});
+  const auto digest = store_->Put(Name(5), One("five"));
+  ASSERT_TRUE(digest) << digest.error().ToString();
+  EXPECT_EQ(Read(*Fresh(), *digest, 0, 4), "five");
+}
+
+TEST_F(S3StoreTest, PutDoesNotOverwriteWithoutConditionalWrites) {
+  server_.set_conditions(false);
+  uint64_t id = 0;
+  // Status 0 stands for a store that ignores the header.
+  for (const auto& [status, code] : std::vector<std::pair<int, std::string>>{
+           {0, ""}, {501, "NotImplemented"}, {400, "InvalidArgument"}, {403, "AccessDenied"}}) {
+    SCOPED_TRACE(status);
+    server_.SetRule([s = status, c = code](const test::HttpRequest& r) -> std::optional<test::HttpReply> {
+      if (s == 0 || r.Header("if-none-match").empty()) return std::nullopt;
+      return test::S3Server::ErrorReply(s, c);
+    });
+    const std::shared_ptr<Client> client(MakeClient(QuickOptions(server_)));
+    ASSERT_TRUE(Probe(*client, kPlace, false).ok());
+    EXPECT_TRUE(Claim(*client, {"bucket", "place" + std::to_string(++id)}, "u", "fs").ok());
+    const auto store = MakeS3Store(client, kPlace);
+    ASSERT_TRUE(store->Put(Name(id), One("first")));
+    EXPECT_TRUE(store->Put(Name(id), One("first")));
+    const auto refused = store->Put(Name(id), One("other"));
+    ASSERT_FALSE(refused);
+    EXPECT_EQ(refused.error().code(), Code::kExists);
+    EXPECT_TRUE(server_.Objects().at(ObjectKey(kPlace, Name(id))).starts_with("first"));
+  }
+}
+
 TEST_F(S3StoreTest, ItKnowsWhenAnObjectWasWritten) {
   ASSERT_TRUE(store_->Put(Name(5), One("five")));
   auto at = store_->WrittenAt(Name(5));
