@@ -225,7 +225,8 @@ class PosixFile final : public File {
 class PosixDisk final : public Disk {
  public:
   Result<std::unique_ptr<File>> Open(const std::string& path, Mode mode) override {
-    CURVEFS_TRY(auto file, OpenPosix(path, mode));
+    // Files that are only read include keys and tokens, which are often symbolic links.
+    CURVEFS_TRY(auto file, OpenPosix(path, mode, mode == Mode::kRead ? 0 : O_NOFOLLOW));
     return file;
   }
 
@@ -312,7 +313,7 @@ class PosixDisk final : public Disk {
 
  private:
   static Result<std::unique_ptr<File>> OpenLocked(const std::string& path, Mode mode, int how) {
-    CURVEFS_TRY(auto file, OpenPosix(path, mode));
+    CURVEFS_TRY(auto file, OpenPosix(path, mode, O_NOFOLLOW));
     if (!LockWhenKilledHolderEnded(file->fd(), how)) {
       if (errno == EWOULDBLOCK) return Fail(Code::kBusy, path + " is locked: it is in use");
       return std::unexpected(Error("lock", path));
@@ -320,8 +321,8 @@ class PosixDisk final : public Disk {
     return file;
   }
 
-  static Result<std::unique_ptr<PosixFile>> OpenPosix(const std::string& path, Mode mode) {
-    int flags = O_CLOEXEC | (mode == Mode::kRead ? O_RDONLY : O_RDWR);
+  static Result<std::unique_ptr<PosixFile>> OpenPosix(const std::string& path, Mode mode, int flags) {
+    flags |= O_CLOEXEC | (mode == Mode::kRead ? O_RDONLY : O_RDWR);
     if (mode == Mode::kCreate) flags |= O_CREAT;
     if (mode == Mode::kCreateNew) flags |= O_CREAT | O_EXCL;
     int fd = Retry([&] { return ::open(path.c_str(), flags, 0666); });

@@ -10,6 +10,7 @@
 #include <iostream>
 #include <memory>
 
+#include "base/private_path.h"
 #include "cli/commands.h"
 #include "cli/dump.h"
 #include "cli/mounts.h"
@@ -32,12 +33,15 @@ int RunDump(const DumpArgs& args) {
   const std::string path = args.file + (beside ? ".tmp" : "");
   std::ofstream file;
   if (!to_stdout) {
-    if (beside) {  // names and small files are in it
-      const int made = ::open(path.c_str(), O_CREAT | O_WRONLY | O_CLOEXEC, 0600);
-      if (made >= 0) {
-        (void)::fchmod(made, there ? st.st_mode & 07777 : 0600);
-        ::close(made);
-      }
+    if (const Status s = IsDescriptorPath(args.file) ? Status() : CheckTrustedPath(args.file); !s.ok())
+      return Complain("dump", s, kExitFailed);
+    if (beside) {
+      // The dump contains names and small files. O_EXCL ensures that no other user has prepared the file.
+      (void)::unlink(path.c_str());
+      const int made = ::open(path.c_str(), O_CREAT | O_EXCL | O_WRONLY | O_CLOEXEC, 0600);
+      if (made < 0) return Complain("dump", FromErrno(errno, "create " + path), kExitFailed);
+      if (there && st.st_uid == ::geteuid()) (void)::fchmod(made, st.st_mode & 07777);
+      ::close(made);
     }
     file.open(path, std::ios::binary | std::ios::trunc);
     if (!file) return Complain("dump", FromErrno(errno, "open " + path), kExitFailed);
@@ -72,7 +76,6 @@ int RunLoad(const DumpArgs& args) {
     file.open(args.file, std::ios::binary);
     if (!file) return Complain("load", FromErrno(errno, "open " + args.file), kExitFailed);
   }
-  ::umask(077);  // as mount does
   std::istream& in = from_stdin ? std::cin : file;
   auto pairs = Load(
       Disk::Posix(), *dir, [&](std::string* line) { return bool(std::getline(in, *line)); }, args.engine);

@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "base/directory_id.h"
+#include "base/private_path.h"
 #include "base/toml.h"
 #include "cli/mounts.h"
 #include "object/coded/data_key.h"
@@ -233,9 +234,12 @@ Result<std::unique_ptr<FsDir>> FsDir::Open(Disk& disk, std::string path, Create 
                                      " MNT' makes one");
   }
   if (!exists) {
-    CURVEFS_CHECK_OK(disk.MakeDir(name));
+    CURVEFS_CHECK_OK(MakePrivateDirectory(disk, name));
     CURVEFS_CHECK_OK(disk.SyncDir(ParentOf(name)));
   }
+  // There may be millions of objects, so the check stops at the directories that contain them.
+  CURVEFS_CHECK_OK(CheckPrivateDirectory(disk, name, {.skip = "objects"}));
+  CURVEFS_CHECK_OK(CheckPrivateDirectory(disk, dir->objects_dir(), {.follow_link = false, .depth = 1}));
   CURVEFS_CHECK_OK(dir->TakeLock(user, read_only));
   CURVEFS_CHECK_OK(dir->ReadOrMake(create, fresh, read_only));
   return dir;

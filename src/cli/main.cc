@@ -3,6 +3,7 @@
 #include <cstdio>
 #include <string>
 
+#include "base/private_path.h"
 #include "cli/commands.h"
 #include "cli/daemon.h"
 
@@ -59,6 +60,7 @@ int Run(CLI::App& app, int argc, char** argv, const int& exit_code) {
 }  // namespace
 
 int CurvefsMain(int argc, char** argv) {
+  UsePrivateUmask();
   AllowManyOpenFiles();
   const std::string program = argc > 0 ? argv[0] : "curvefs";
   const std::string name = program.substr(program.rfind('/') + 1);

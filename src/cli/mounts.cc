@@ -13,6 +13,8 @@
 #include <memory>
 #include <sstream>
 
+#include "base/private_path.h"
+
 namespace curvefs::cli {
 namespace {
 
@@ -110,7 +112,10 @@ Result<MountEntry> FindMount(const std::string& mount_point) {
 Result<std::string> DirectoryOfFs(const std::string& path) {
   std::string dir = AbsolutePath(path);
   auto mount = FindMount(dir);
-  if (!mount) return dir;
+  if (!mount) {
+    CURVEFS_CHECK_OK(CheckTrustedPath(path));  // `dir` no longer shows the symbolic links
+    return dir;
+  }
   if (mount->source.find("://") != std::string::npos)
     return Fail(Code::kInvalid, dir + " is where " + mount->source +
                                     " is mounted: a file system of a cluster, which fsck and gc take by that "

@@ -145,7 +145,7 @@ Status AwaitLock(const MountEntry& mount, Duration timeout) {
   if (!user || user->mount_point != mount.mount_point) return {};
   const SteadyTime deadline = Clock::System().Steady() + timeout;
   for (;;) {
-    auto lock = Disk::Posix().Lock(mount.source + "/LOCK");
+    auto lock = Disk::Posix().LockToRead(mount.source + "/LOCK");
     if (lock) break;
     if (lock.error().code() != Code::kBusy) return {};  // a read-only disk
     if (timeout.count() > 0 && Clock::System().Steady() >= deadline)

@@ -61,8 +61,8 @@ Status Write(const std::string& path, X509* certificate, EVP_PKEY* key) {
   const std::string text(data, n > 0 ? static_cast<size_t>(n) : 0);
   BIO_free(bio);
   if (!made) return Failed("write PEM");
-  // A key is for the owner of its file alone.
-  const mode_t mask = ::umask(key ? 077 : 022);
+  // Callers other than the programs, such as benchmarks, may have a wider umask.
+  const mode_t mask = ::umask(077);
   const Status written = Disk::Posix().WriteFileAtomically(path, text);
   ::umask(mask);
   return written;

@@ -13,6 +13,7 @@
 #include <tuple>
 
 #include "base/disk.h"
+#include "base/private_path.h"
 #include "cli/cluster/bring_up.h"
 #include "cli/cluster/plan.h"
 #include "cli/cluster/ports.h"
@@ -125,8 +126,11 @@ Status EnsureMasterKey(const std::string& dir) {
 // The plan of DIR; a missing or empty DIR gets one.
 Result<ClusterPlan> PlanOf(const LocalArgs& args) {
   std::error_code error;
-  std::filesystem::create_directories(args.dir, error);
+  std::filesystem::create_directories(std::filesystem::path(args.dir).parent_path(), error);
   if (error) return Fail(FromErrno(error.value(), "make " + args.dir));
+  CURVEFS_CHECK_OK(MakePrivateDirectory(Disk::Posix(), args.dir));
+  // The data stores in DIR/objects may be shared with other users.
+  CURVEFS_CHECK_OK(CheckPrivateDirectory(Disk::Posix(), args.dir, {.skip = "objects"}));
   auto plan = LoadPlan(args.dir);
   if (!plan && plan.error().code() != Code::kNotFound) return plan;
   if (plan) {
@@ -424,8 +428,9 @@ void AddCluster(CLI::App& app, int* exit_code) {
         ->required();
     sub->add_flag("--json", args->json, "Print JSON");
     sub->callback([=] {
+      const Status trusted = CheckPrivateDirectory(Disk::Posix(), args->dir, {.depth = 0});
       args->dir = AbsolutePath(args->dir);
-      *exit_code = run(*args);
+      *exit_code = trusted.ok() ? run(*args) : ExitCodeOf("cluster " + name, trusted);
     });
     return sub;
   };

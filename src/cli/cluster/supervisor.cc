@@ -17,6 +17,7 @@
 #include "base/disk.h"
 #include "base/log.h"
 #include "cli/cluster/control_socket.h"
+#include "cli/log.h"
 
 extern char** environ;
 
@@ -45,7 +46,8 @@ class Supervisor {
       if (::poll(wait, 2, Timeout()) < 0 && errno != EINTR) return FromErrno(errno, "poll");
       signalfd_siginfo info{};
       while (::read(signals, &info, sizeof info) == sizeof info) {
-        if (info.ssi_signo != SIGCHLD) End();
+        if (info.ssi_signo == SIGHUP) ReopenLog();
+        if (info.ssi_signo == SIGTERM || info.ssi_signo == SIGINT) End();
       }
       Reap();
       if ((wait[1].revents & POLLIN) != 0)
@@ -85,7 +87,8 @@ class Supervisor {
     struct stat st{};
     if (::stat(child.plan.log.c_str(), &st) == 0 && st.st_size > kLogBytes)
       (void)::rename(child.plan.log.c_str(), (child.plan.log + ".1").c_str());
-    const int log = ::open(child.plan.log.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0644);
+    const int log =
+        ::open(child.plan.log.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_NOFOLLOW | O_CLOEXEC, 0600);
     const int null = ::open("/dev/null", O_RDONLY | O_CLOEXEC);
     const pid_t parent = ::getpid(), pid = ::fork();
     if (pid == 0) {

@@ -3,9 +3,11 @@
 #include <semaphore.h>
 #include <signal.h>
 
+#include <atomic>
 #include <cerrno>
 
 #include "base/status.h"
+#include "cli/log.h"
 
 namespace curvefs {
 
@@ -13,8 +15,11 @@ namespace {
 
 sem_t came;  // of the process, for the handler can be told nothing
 
-void OnSignal(int) {
+std::atomic<bool> ending{false};
+
+void OnSignal(int signal) {
   const int saved = errno;
+  if (signal != SIGHUP) ending = true;
   ::sem_post(&came);
   errno = saved;
 }
@@ -24,6 +29,7 @@ sigset_t Signals() {
   ::sigemptyset(&signals);
   ::sigaddset(&signals, SIGTERM);
   ::sigaddset(&signals, SIGINT);
+  ::sigaddset(&signals, SIGHUP);
   return signals;
 }
 
@@ -36,14 +42,18 @@ void CatchEndSignals() {
   struct sigaction action{};
   action.sa_handler = OnSignal;
   action.sa_flags = SA_ONSTACK | SA_RESTART;  // Go's threads have small stacks of their own, and want both
-  for (int s : {SIGTERM, SIGINT}) CURVEFS_CHECK(::sigaction(s, &action, nullptr) == 0);
+  for (int s : {SIGTERM, SIGINT, SIGHUP}) CURVEFS_CHECK(::sigaction(s, &action, nullptr) == 0);
   ::signal(SIGPIPE, SIG_IGN);
 }
 
 void AwaitEndSignal() {
   const sigset_t signals = Signals();
   ::pthread_sigmask(SIG_UNBLOCK, &signals, nullptr);
-  while (::sem_wait(&came) != 0) CURVEFS_CHECK(errno == EINTR);
+  for (;;) {
+    while (::sem_wait(&came) != 0) CURVEFS_CHECK(errno == EINTR);
+    if (ending) break;
+    cli::ReopenLog();
+  }
   ::pthread_sigmask(SIG_BLOCK, &signals, nullptr);
 }
 

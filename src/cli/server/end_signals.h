@@ -1,4 +1,4 @@
-// The signals that end a server: SIGTERM and SIGINT.
+// Signal handling for servers: SIGTERM and SIGINT stop the server, and SIGHUP reopens its log.
 //
 // Not sigwait alone: Go's runtime, which a metaserver's Raft engine brings, starts threads before main that
 // block nothing, and the kernel may give a signal that was meant for the process to one of those (it looks
@@ -11,7 +11,8 @@ namespace curvefs {
 // ignored from now on.
 void CatchEndSignals();
 
-// By the main thread, once. Returns when one of them has come, be it before this call.
+// Call once, on the main thread. Returns when SIGTERM or SIGINT has arrived, even before this call, and
+// handles SIGHUP until then.
 void AwaitEndSignal();
 
 }  // namespace curvefs

@@ -9,6 +9,7 @@
 
 #include "base/disk.h"
 #include "base/log.h"
+#include "base/private_path.h"
 #include "cli/commands.h"
 #include "cli/config.h"
 #include "cli/daemon.h"
@@ -141,6 +142,7 @@ int Serve(const Flags& flags) {
 }  // namespace
 
 int MdsMain(int argc, char** argv) {
+  UsePrivateUmask();
   AllowManyOpenFiles();
   Flags flags;
   CLI::App app("An MDS of CurveFS: file systems, topology and placement of a cluster", "curvefs mds");

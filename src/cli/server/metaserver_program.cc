@@ -11,6 +11,7 @@
 
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/private_path.h"
 #include "cli/commands.h"
 #include "cli/config.h"
 #include "cli/daemon.h"
@@ -212,6 +213,7 @@ int Serve(const Args& args, const EngineParts& engine) {
 
 int MetaserverMain(int argc, char** argv, const EngineParts& engine) {
   KeepFreedMemory();
+  UsePrivateUmask();
   AllowManyOpenFiles();
   Args args;
   CLI::App app("A metaserver of CurveFS: holds replicas of the metadata", "curvefs metaserver");

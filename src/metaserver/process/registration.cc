@@ -3,6 +3,7 @@
 #include <cstdio>
 #include <random>
 
+#include "base/private_path.h"
 #include "base/toml.h"
 
 namespace curvefs::metaserver {
@@ -26,7 +27,8 @@ std::string RandomHex() {
 
 Result<Registration> Registration::ReadOrMake(Disk& disk, const std::string& dir) {
   const std::string path = dir + kFile;
-  CURVEFS_CHECK_OK(disk.MakeDir(dir));
+  CURVEFS_CHECK_OK(MakePrivateDirectory(disk, dir));
+  CURVEFS_CHECK_OK(CheckPrivateDirectory(disk, path, {.follow_link = false}));
   auto text = disk.ReadWholeFile(path, 64 << 10);
   if (!text) {
     if (text.error().code() != Code::kNotFound) return Fail(text.error());

@@ -8,6 +8,7 @@
 #include <sstream>
 
 #include "base/directory_id.h"
+#include "base/private_path.h"
 #include "base/toml.h"
 
 namespace curvefs::metaserver {
@@ -97,7 +98,7 @@ Result<CopysetDescription> ParseCopyset(std::string_view text, const std::string
 Result<std::unique_ptr<ServerDir>> ServerDir::Open(Disk& disk, std::string dir, MetaserverId id,
                                                    std::optional<MetaEngine> engine) {
   std::unique_ptr<ServerDir> server(new ServerDir(disk, std::move(dir)));
-  CURVEFS_CHECK_OK(disk.MakeDir(server->dir_));
+  CURVEFS_CHECK_OK(MakePrivateDirectory(disk, server->dir_));
   CURVEFS_TRY(const auto names, disk.List(server->dir_));
   const bool is_ours = std::ranges::find(names, kDescription.substr(1)) != names.end();
   for (const std::string& name : names) {
@@ -123,6 +124,7 @@ Result<std::unique_ptr<ServerDir>> ServerDir::OpenToRead(Disk& disk, std::string
 }
 
 Status ServerDir::TakeLock(bool read_only) {
+  CURVEFS_CHECK_OK(CheckPrivateDirectory(disk_, dir_));
   const std::string path = dir_ + "/LOCK";
   auto lock = disk_.Lock(path);
   if (!lock) {

@@ -7,6 +7,7 @@
 #include <map>
 
 #include "base/log.h"
+#include "base/private_path.h"
 #include "object/object_format.h"
 #include "object/open_objects.h"
 
@@ -78,10 +79,11 @@ Status CacheDisk::MakeDirs(const std::string& dir) {
   for (const std::string& path : {dir, path_, path_ + "/read", path_ + "/write", DamagedDir()}) {
     CURVEFS_TRY(const bool there, disk_.Exists(path));
     if (there) continue;
-    CURVEFS_CHECK_OK(disk_.MakeDir(path));
+    CURVEFS_CHECK_OK(MakePrivateDirectory(disk_, path));
     CURVEFS_CHECK_OK(disk_.SyncDir(ParentOf(path)));
   }
-  return {};
+  // In a sticky directory, another user may have created `path_` at any time before it existed.
+  return CheckPrivateDirectory(disk_, path_, {.follow_link = false, .depth = 1});
 }
 
 Result<std::unique_ptr<CacheDisk>> CacheDisk::Open(Disk& disk, const std::string& dir,
@@ -89,6 +91,8 @@ Result<std::unique_ptr<CacheDisk>> CacheDisk::Open(Disk& disk, const std::string
   std::unique_ptr<CacheDisk> d(new CacheDisk(disk, dir + "/" + uuid));
   d->read_ = MakeCacheDirectoryStore(disk, d->path_ + "/read", kOpenFiles);
   d->write_ = MakeCacheDirectoryStore(disk, d->path_ + "/write", kOpenFiles);
+  // Checksums do not authenticate an object, so no other user may ever have been able to write here.
+  CURVEFS_CHECK_OK(CheckPrivateDirectory(disk, d->path_, {.follow_link = false}));
   if (read_only) {
     CURVEFS_TRY(const bool there, disk.Exists(d->path_ + "/write"));
     if (!there) return d;

@@ -41,6 +41,7 @@ Result<std::unique_ptr<DiskCacheStore>> DiskCacheStore::Open(Disk& disk, std::un
     CacheDisk::Found found;
     auto opened = CacheDisk::Open(disk, dir, store->options_.uuid, store->options_.read_only, &found);
     if (!opened) {
+      if (opened.error().code() == Code::kNotPermitted) return Fail(opened.error());
       return Fail(opened.error().code(), "the cache directory " + dir +
                                              " cannot be used: " + opened.error().ToString() +
                                              "; repair the disk, or leave it out of --cache-dir");
