@@ -45,6 +45,7 @@ install: build
 	install -D -m 755 $(BUILD)/curvefs $(DESTDIR)$(PREFIX)/bin/curvefs
 	install -d $(DESTDIR)/etc/curvefs $(DESTDIR)/sbin $(DESTDIR)$(SYSTEMD) $(DESTDIR)$(PREFIX)/share/doc/curvefs/examples
 	ln -sfn $(PREFIX)/bin/curvefs $(DESTDIR)/sbin/mount.curvefs
+	ln -sfn $(PREFIX)/bin/curvefs $(DESTDIR)/sbin/mount.fuse.curvefs
 	ln -sfn $(PREFIX)/bin/curvefs $(DESTDIR)/sbin/umount.fuse.curvefs
 	for p in mds metaserver; do \
 	  [ ! -x $(BUILD)/curvefs-$$p ] || install -m 755 $(BUILD)/curvefs-$$p $(DESTDIR)$(PREFIX)/bin/curvefs-$$p; \
@@ -54,7 +55,7 @@ install: build
 	install -m 644 docs/OPERATIONS.md docs/CONFIG.md $(DESTDIR)$(PREFIX)/share/doc/curvefs
 
 uninstall:
-	rm -f $(DESTDIR)$(PREFIX)/bin/curvefs $(DESTDIR)/sbin/mount.curvefs $(DESTDIR)/sbin/umount.fuse.curvefs
+	rm -f $(DESTDIR)$(PREFIX)/bin/curvefs $(DESTDIR)/sbin/mount.curvefs $(DESTDIR)/sbin/mount.fuse.curvefs $(DESTDIR)/sbin/umount.fuse.curvefs
 	for p in mds metaserver; do rm -f $(DESTDIR)$(PREFIX)/bin/curvefs-$$p $(DESTDIR)$(SYSTEMD)/curvefs-$$p.service; done
 	rm -rf $(DESTDIR)$(PREFIX)/share/doc/curvefs
 

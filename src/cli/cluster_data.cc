@@ -6,6 +6,8 @@
 #include <utility>
 #include <vector>
 
+#include "base/private_path.h"
+#include "cli/mount_point.h"
 #include "object/coded/data_key.h"
 #include "object/s3/location.h"
 
@@ -49,6 +51,11 @@ Status CheckMarker(Disk& disk, const std::string& directory, const proto::FsInfo
           directory + " holds the data of another file system (" + j.value("name", std::string("?")) + ", " +
               j["uuid"].get<std::string>() +
               "); give each a directory of its own, or, if that one is deleted, empty this one"};
+}
+
+Status CheckStorePath(const std::string& directory, const ObjectsOptions& options) {
+  CURVEFS_CHECK_OK(CheckDisjointFromMount("the data directory", directory + kObjects, options.mount_point));
+  return CheckSharedPath(directory + kObjects);
 }
 
 Status ClaimDirectory(Disk& disk, const std::string& directory, const proto::FsInfo& fs) {
@@ -145,7 +152,9 @@ Status DescribeData(const ObjectsOptions& options, proto::CreateFsRequest* reque
 Status ClaimData(Disk& disk, const proto::FsInfo& fs, const ObjectsOptions& options) {
   if (fs.storage_case() == proto::FsInfo::kDirectory) {
     const bool elsewhere = options.data && options.data->starts_with(kDirectoryData);
-    return ClaimDirectory(disk, elsewhere ? DirectoryOf(*options.data) : fs.directory(), fs);
+    const std::string directory = elsewhere ? DirectoryOf(*options.data) : fs.directory();
+    CURVEFS_CHECK_OK(CheckStorePath(directory, options));
+    return ClaimDirectory(disk, directory, fs);
   }
   CURVEFS_TRY(const DataPlace place, S3Place(fs, options));
   CURVEFS_TRY(const OpenedObjects claimed,
@@ -163,6 +172,7 @@ Result<OpenedObjects> OpenData(Disk& disk, const proto::FsInfo& fs, const Object
                                         "; --data can say where that is on this machine: dir:PATH");
       directory = DirectoryOf(*options.data);
     }
+    CURVEFS_CHECK_OK(CheckStorePath(directory, options));
     Status status = CheckMarker(disk, directory, fs);
     if (status.code() == Code::kNotFound) {
       return Fail(Code::kNotFound, directory + kMarker + " is missing, so the data of '" + fs.fs_name() +

@@ -60,6 +60,7 @@ Result<ClusterFs::Found> ClusterFs::FindByName(Disk& disk, const ClusterFsOption
                                                    .mount_dir = AsText(options.mount_point),
                                                    .client = MountIdentity(),
                                                    .is_gone = IsGone,
+                                                   .mount_point_verified = true,
                                                    .news = std::move(news)}));
   const proto::FsInfo& fs = session_->fs();
   bool read_only = options.vfs.read_only || session_->read_only();
@@ -182,6 +183,7 @@ Result<std::unique_ptr<ClusterFs>> ClusterFs::Open(Disk& disk, ClusterFsOptions 
   CURVEFS_TRY(Found found, by_name ? fs->FindByName(disk, options) : fs->FindByCopyset(disk, options));
   options.vfs.read_only |= (fs->session_ && fs->session_->read_only()) || !fs->opened_.writable.ok();
   fs->read_only_ = options.vfs.read_only;
+  if (fs->read_only_) found.facts += "fs.read_only = true\n";
   options.vfs.gather_appends = options.keep_back && !options.write_lease;
   client::ClusterMetaOptions to;
   to.client.cluster = options.cluster;

@@ -511,9 +511,6 @@ Status ApplyMountOption(MountConfig* config, std::string_view option) {
       option.starts_with("x-") || option.starts_with("X-") || option.starts_with("comment=")) {
     return {};
   }
-  if (option == "remount") {
-    return {Code::kNotSupported, "a mount cannot be changed while it is used; unmount it and mount it again"};
-  }
   size_t equals = option.find('=');
   const Knob* knob = FindKnob(option.substr(0, equals));
   if (knob == nullptr) {
@@ -742,7 +739,8 @@ std::string ConfigMarkdown() {
   text += "\n- for mount(8), systemd and others, or always so here: ";
   list(kOthersOptions, [](std::string_view o) { return o; });
   text +=
-      " `x-…` `X-…` `comment=…`\n- `remount` is refused, anything else is an unknown option and an error\n";
+      " `x-…` `X-…` `comment=…`\n- `remount` changes `ro`, `rw`, `[no]suid`, `[no]dev` and `[no]exec` of a "
+      "running mount\n- any other option is an error\n";
   text +=
       "\n# Knobs of a metaserver\n\n"
       "Flags of `curvefs metaserver`; or in a file that `--config FILE` names, in TOML, one line `NAME = "

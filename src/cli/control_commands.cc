@@ -18,6 +18,7 @@ namespace {
 // that changed; the result is the sums.
 Result<ControlFields> Compact(client::MetaClient& meta, client::Vfs& vfs, const ControlFields& arguments,
                               ControlProgress& progress) {
+  if (vfs.remounted_read_only()) return Fail(Code::kReadOnly, "the mount is read-only");
   const InodeId top(FieldOr<uint64_t>(arguments, "inode", 0));
   if (!top) return Fail(Code::kInvalid, "compact needs 'inode'");
   CURVEFS_TRY(curvefs::meta::Inode inode, meta.GetInode(top));
@@ -98,7 +99,8 @@ struct Mounted {
   bool read_only = false;
 
   Status CheckWritable() const {
-    return read_only ? Status(Code::kReadOnly, "the mount is read-only") : Status();
+    return read_only || vfs.remounted_read_only() ? Status(Code::kReadOnly, "the mount is read-only")
+                                                  : Status();
   }
 };
 
@@ -178,9 +180,18 @@ void AddQuotaCommands(ControlServer& server, const std::function<Mounted()>& mou
              [=](const ControlFields& a, ControlProgress& p) { return CheckQuotas(mounted(), a, p); });
 }
 
+// remount: the kernel mount is now "read_only", or writable. In the first case, syncs all earlier writes.
+Result<ControlFields> NoteRemount(client::Vfs& vfs, const ControlFields& arguments) {
+  const bool read_only = FieldOr<bool>(arguments, "read_only", false);
+  vfs.SetRemountedReadOnly(read_only);
+  if (read_only) CURVEFS_CHECK_OK(vfs.SyncFs());
+  return ControlFields{};
+}
+
 }  // namespace
 
 void AddControlCommands(ControlServer& server, Standalone& fs) {
+  server.Add("remount", [&fs](const ControlFields& a, ControlProgress&) { return NoteRemount(fs.vfs(), a); });
   // Its copyset refuses changes by itself if it is read-only.
   AddQuotaCommands(server, [&fs] { return Mounted{fs.meta(), fs.vfs(), false}; });
   server.Add("warmup", [&fs](const ControlFields& a, ControlProgress& p) {
@@ -192,6 +203,7 @@ void AddControlCommands(ControlServer& server, Standalone& fs) {
 }
 
 void AddControlCommands(ControlServer& server, ClusterFs& fs) {
+  server.Add("remount", [&fs](const ControlFields& a, ControlProgress&) { return NoteRemount(fs.vfs(), a); });
   server.Add("warmup", [&fs](const ControlFields& a, ControlProgress& p) {
     return Warmup(fs.meta(), fs.cache(), a, p);
   });

@@ -6,6 +6,7 @@
 #include "base/private_path.h"
 #include "cli/commands.h"
 #include "cli/daemon.h"
+#include "cli/remount.h"
 
 namespace curvefs::cli {
 
@@ -44,6 +45,15 @@ int FlushOutput(int exit_code) {
   return Complain("", status, exit_code == kExitOk ? int{kExitFailed} : exit_code);
 }
 
+// mount.fuse appends "dev" and "suid" unless the list has their opposites. They must not weaken a mount.
+int RemountFromMountFuse(const std::string& mount_point, std::string list) {
+  for (const std::string_view added : {",suid", ",dev"}) {
+    if (list.ends_with(added)) list.resize(list.size() - added.size());
+  }
+  const Status status = Remount(mount_point, {list});
+  return status.ok() ? int{kExitOk} : Complain("mount", status, kExitMountFailed);
+}
+
 int Run(CLI::App& app, int argc, char** argv, const int& exit_code) {
   if (std::string words = UnknownCommand(&app, argc, argv); !words.empty()) {
     return Complain("", {Code::kInvalid, "there is no command '" + words + "'; 'curvefs --help' lists them"},
@@ -64,7 +74,11 @@ int CurvefsMain(int argc, char** argv) {
   AllowManyOpenFiles();
   const std::string program = argc > 0 ? argv[0] : "curvefs";
   const std::string name = program.substr(program.rfind('/') + 1);
-  if (name == "mount.curvefs") return MountHelperMain(argc, argv);
+  if (name == "mount.curvefs" || name == "mount.fuse.curvefs") return MountHelperMain(argc, argv);
+  // Without mount.fuse.curvefs, mount(8) runs mount.fuse, which runs "curvefs SOURCE MNT -o LIST".
+  if (argc == 5 && std::string_view(argv[1]).contains('/') && std::string_view(argv[3]) == "-o" &&
+      IsRemount({argv[4]}))
+    return RemountFromMountFuse(argv[2], argv[4]);
   if (name.starts_with("umount.")) return UmountHelperMain(argc, argv);
 
   int exit_code = kExitOk;

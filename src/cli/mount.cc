@@ -19,6 +19,7 @@
 #include <vector>
 
 #include "base/log.h"
+#include "base/private_path.h"
 #include "cli/base64.h"
 #include "cli/cluster_data.h"
 #include "cli/cluster_fs.h"
@@ -26,6 +27,7 @@
 #include "cli/daemon.h"
 #include "cli/log.h"
 #include "cli/mount_environment.h"
+#include "cli/mount_point.h"
 #include "cli/mount_report.h"
 #include "cli/mounts.h"
 #include "cli/token_file.h"
@@ -69,9 +71,13 @@ Status CheckCacheDirs(const MountRequest& r) {
     if (std::find(dirs.begin(), dirs.begin() + static_cast<ptrdiff_t>(i), dirs[i]) !=
         dirs.begin() + static_cast<ptrdiff_t>(i))
       return {Code::kInvalid, "--cache-dir names " + dirs[i] + " twice"};
-    if (IsBelow(dirs[i], r.mount_point) || (!r.dir.empty() && IsBelow(dirs[i], r.dir))) {
-      return {Code::kInvalid,
-              "the cache directory " + dirs[i] + " lies in the mount point or in DIR; choose another place"};
+    if (!r.dir.empty() && IsBelow(dirs[i], r.dir))
+      return {Code::kInvalid, "the cache directory " + dirs[i] + " is inside DIR; choose a path outside it"};
+    CURVEFS_CHECK_OK(CheckOutsideMount("the cache directory", dirs[i], r.mount_point));
+    // The cache uses only the subdirectory that is named after the file system's UUID.
+    const std::filesystem::path below = std::filesystem::path(r.mount_point).lexically_relative(dirs[i]);
+    if (!below.empty() && UuidBytes(below.begin()->string())) {
+      CURVEFS_CHECK_OK(CheckDisjointFromMount("the cache directory", dirs[i], r.mount_point));
     }
   }
   return {};
@@ -80,6 +86,7 @@ Status CheckCacheDirs(const MountRequest& r) {
 Status CheckMountPoint(const MountRequest& r) {
   if (r.mount_point.empty())
     return {Code::kInvalid, "the mount point is empty; name a directory to mount on"};
+  CURVEFS_CHECK_OK(CheckNotMounted(r.mount_point));
   struct stat st{};
   // A mount whose process died answers ENOTCONN; the session takes it away.
   if (::stat(r.mount_point.c_str(), &st) != 0 && errno != ENOTCONN) {
@@ -105,6 +112,7 @@ Status CheckDir(const MountRequest& r) {
             "DIR (" + r.dir + ") and the mount point (" + r.mount_point +
                 ") lie one in the other; the mount would hide its own files. Choose another place"};
   }
+  CURVEFS_CHECK_OK(CheckDisjointFromMount("DIR", r.dir, r.mount_point));
   return CheckCacheDirs(r);
 }
 
@@ -145,8 +153,30 @@ Status CheckStandaloneKnobs(const MountRequest& r) {
   return {};
 }
 
+bool LogsToFile(const MountConfig& c) {
+  return !c.log_file.empty() && c.log_file != "-" && c.log_file != "syslog";
+}
+
+// Paths that come from the file system's own settings are checked when its store is opened.
+Status CheckFilesOutsideMount(const MountRequest& r) {
+  const MountConfig& c = r.config;
+  const std::pair<std::string_view, std::string> files[] = {
+      {"the log file", LogsToFile(c) && !IsDescriptorPath(c.log_file) ? c.log_file : ""},
+      {"the data directory", c.data.starts_with(kDirectoryData) ? c.data.substr(kDirectoryData.size()) : ""},
+      {"the passphrase file", c.encrypt_passphrase_file},
+      {"the RSA key", c.encrypt_rsa_key},
+      {"the token file", c.token_file},
+      {"the TLS CA file", c.tls_ca},
+      {"the TLS certificate", c.tls_cert},
+      {"the TLS key", c.tls_key},
+      {"the S3 CA file", c.s3_ca}};
+  for (const auto& [what, path] : files) CURVEFS_CHECK_OK(CheckOutsideMount(what, path, r.mount_point));
+  return {};
+}
+
 Status CheckPlaces(const MountRequest& r) {
   CURVEFS_CHECK_OK(CheckMountPoint(r));
+  CURVEFS_CHECK_OK(CheckFilesOutsideMount(r));
   if (r.cluster.empty()) {
     CURVEFS_CHECK_OK(CheckStandaloneKnobs(r));
     CURVEFS_CHECK_OK(CheckDir(r));
@@ -193,7 +223,13 @@ std::string LogTarget(const MountRequest& r) {
 sigset_t EndSignals() {
   sigset_t set;
   sigemptyset(&set);
-  for (int s : {SIGINT, SIGTERM, SIGHUP}) sigaddset(&set, s);
+  for (int s : {SIGINT, SIGTERM}) sigaddset(&set, s);
+  return set;
+}
+
+sigset_t WatchedSignals() {
+  sigset_t set = EndSignals();
+  for (int s : {SIGHUP, SIGUSR2}) sigaddset(&set, s);
   return set;
 }
 
@@ -226,12 +262,14 @@ std::vector<std::string> CacheDirs(const MountConfig& c) {
   return dirs;
 }
 
-// Turns SIGINT, SIGTERM and SIGHUP into the end of a session. They are blocked in every other thread. The
-// second one also calls `give_up`, if there is any.
+// Handles the signals of a mount process, which are blocked in every other thread. SIGINT and SIGTERM end the
+// session; the second one also calls `give_up`, if it is set. SIGHUP reopens the log. SIGUSR2 calls `reopen`.
 class SignalWatch {
  public:
-  SignalWatch(fuse::Session& session, std::function<void()> give_up)
-      : give_up_(std::move(give_up)), thread_([this, &session] { Watch(session); }) {}
+  SignalWatch(fuse::Session& session, std::function<void()> give_up, std::function<void()> reopen)
+      : give_up_(std::move(give_up)),
+        reopen_(std::move(reopen)),
+        thread_([this, &session] { Watch(session); }) {}
   ~SignalWatch() {
     done_ = true;
     ::pthread_kill(thread_.native_handle(), SIGTERM);
@@ -240,20 +278,24 @@ class SignalWatch {
 
  private:
   void Watch(fuse::Session& session) {
-    const sigset_t set = EndSignals();
-    for (bool again = false;; again = true) {
+    const sigset_t set = WatchedSignals();
+    for (bool again = false;;) {
       int signal = 0;
       if (::sigwait(&set, &signal) != 0) continue;
       if (done_) return;
+      if (signal == SIGHUP) ReopenLog();
+      if (signal == SIGUSR2 && !again) reopen_();
+      if (signal == SIGHUP || signal == SIGUSR2) continue;
       Log(LogLevel::kInfo,
           std::string(::strsignal(signal)) + (again ? ", again: closing what is open" : ": unmounting"));
       if (again && give_up_) give_up_();  // first: the session waits for what is being served
       Status status = session.Stop(again ? fuse::Session::StopMode::kAbort : fuse::Session::StopMode::kWait);
       if (!status.ok()) Log(LogLevel::kError, "unmounting: " + status.ToString());
+      again = true;
     }
   }
 
-  const std::function<void()> give_up_;
+  const std::function<void()> give_up_, reopen_;
   std::atomic<bool> done_{false};
   std::thread thread_;
 };
@@ -279,21 +321,40 @@ fuse::SessionOptions ToSessionOptions(const MountRequest& r) {
   return o;
 }
 
-// Standard error of a process in the background: what the C++ runtime or a broken invariant has to say
-// belongs to the log.
-void SendStderrTo(const std::string& target) {
-  if (target == "-" || target == "syslog") return;
-  int fd = ::open(target.c_str(), O_WRONLY | O_APPEND | O_CLOEXEC);
-  if (fd < 0) return;
-  ::dup2(fd, STDERR_FILENO);
-  ::close(fd);
-}
+// State of a `remount,rw` of a mount that was started read-only (cli/remount.h).
+struct Reopening {
+  std::atomic<bool> requested{false};  // the session is ending, and a writable one should follow
+  std::optional<Status> result;        // to be reported once the file system is mounted again
+};
 
 // Who hears how it goes.
 struct Listeners {
   Readiness& starter;
   MountReport& umount;
+  Reopening& reopening;
 };
+
+// Ends a read-only session so that Serve can start a writable one. Fails if the mount is in use.
+void BeginReopening(const MountRequest& r, fuse::Session& session, const Listeners& listeners) {
+  Status status;
+  if (r.config.read_only) {
+    listeners.reopening.requested = true;
+    if (::umount2(r.mount_point.c_str(), UMOUNT_NOFOLLOW) == 0) {
+      (void)session.Stop(fuse::Session::StopMode::kAbort);
+      return;
+    }
+    status = errno == EBUSY ? Status(Code::kBusy, "it is in use; close its files and directories first")
+                            : FromErrno(errno, "unmount " + r.mount_point);
+    listeners.reopening.requested = false;
+  }
+  listeners.umount.Reopened(status);
+}
+
+Result<std::unique_ptr<fuse::Session>> MountSession(const MountRequest& r, client::Vfs& vfs) {
+  const MountPointLock lock(r.mount_point);
+  CURVEFS_CHECK_OK(CheckNotMounted(r.mount_point));  // again: opening the file system takes time
+  return fuse::Session::Mount(vfs, ToSessionOptions(r));
+}
 
 // Whether to go on waiting for so many uploads: neither one of the signals nor SIGUSR1 has come.
 std::function<bool(uint64_t objects, uint64_t bytes)> Draining(MountReport& report, sigset_t signals) {
@@ -308,19 +369,21 @@ std::function<bool(uint64_t objects, uint64_t bytes)> Draining(MountReport& repo
 Status ServeSession(const MountRequest& r, client::Vfs& vfs, const std::string& what,
                     const Listeners& listeners, const std::function<Status()>& shutdown,
                     const std::function<void()>& give_up = nullptr) {
-  auto session = fuse::Session::Mount(vfs, ToSessionOptions(r));
+  auto session = MountSession(r, vfs);
   if (!session) {
     (void)shutdown();
     return session.error();
   }
   Log(LogLevel::kInfo, what + " is mounted at " + r.mount_point + " (curvefs " CURVEFS_VERSION ")");
   if (auto mount = FindMount(r.mount_point)) listeners.umount.Mounted(mount->device);
+  if (const auto result = std::exchange(listeners.reopening.result, {})) listeners.umount.Reopened(*result);
   if (!listeners.starter.Ready()) {
     Log(LogLevel::kWarning, "the command that started this has been ended: unmounting");
     (void)(*session)->Stop(fuse::Session::StopMode::kWait);
   }
-  if (!r.foreground) SendStderrTo(LogTarget(r));
-  std::optional<SignalWatch> watch(std::in_place, **session, give_up);
+  if (!r.foreground) RedirectStderrToLog();
+  std::optional<SignalWatch> watch(std::in_place, **session, give_up,
+                                   [&] { BeginReopening(r, **session, listeners); });
   const Status served = (*session)->Run();
   listeners.umount.Unmounted();
   if (!give_up) watch.reset();  // `shutdown` looks at the signals itself
@@ -371,7 +434,10 @@ Status ServeStandalone(const MountRequest& r, EarlyMessages& early, const Listen
                                 " has the memory engine, which needs what it needs"};
   }
   // DIR is there now.
-  if (LogTarget(r) != "-") CURVEFS_CHECK_OK(StartLog(LogTarget(r), r.config.log_level));
+  if (Status s = LogTarget(r) == "-" ? Status() : StartLog(LogTarget(r), r.config.log_level); !s.ok()) {
+    (void)fs->Shutdown();
+    return s;
+  }
   early.Replay();
   if (fs->dir().crashed_user().pid != 0) {
     Log(LogLevel::kWarning, r.dir + " was not closed cleanly by process " +
@@ -385,7 +451,8 @@ Status ServeStandalone(const MountRequest& r, EarlyMessages& early, const Listen
                       [&fs] { return fs->Shutdown(); });
 }
 
-Status ServeCluster(const MountRequest& r, EarlyMessages& early, const Listeners& listeners) {
+Status ServeCluster(const MountRequest& r, std::string* token, EarlyMessages& early,
+                    const Listeners& listeners) {
   const StandaloneOptions common = ToStandaloneOptions(r);
   ClusterFsOptions options{.objects = common.objects,
                            .stack = common.stack,
@@ -408,7 +475,10 @@ Status ServeCluster(const MountRequest& r, EarlyMessages& early, const Listeners
   options.owner = HostName() + " " + std::to_string(::getpid()) + " " + AsText(r.mount_point);
   options.owner.resize(std::min(options.owner.size(), kMaxSessionOwner));
   while (!IsPlainUtf8(options.owner)) options.owner.pop_back();  // half a character
-  CURVEFS_TRY(options.token, ReadToken(r.config.token_file));
+  if (token->empty()) {  // ReadToken removes it from the environment, so it works only once
+    CURVEFS_TRY(*token, ReadToken(r.config.token_file));
+  }
+  options.token = *token;
   if (LogTarget(r) != "-") CURVEFS_CHECK_OK(StartLog(LogTarget(r), r.config.log_level));
   early.Replay();
   CURVEFS_TRY(auto fs, ClusterFs::Open(Disk::Posix(), std::move(options)));
@@ -423,18 +493,49 @@ Status ServeCluster(const MountRequest& r, EarlyMessages& early, const Listeners
       as_allowed, fs->vfs(), r.cluster, listeners, [&fs] { return fs->Shutdown(); }, [&fs] { fs->GiveUp(); });
 }
 
+Result<MountResources> ResourcesOf(const MountRequest& r) {
+  MountResources resources{.mount_point = r.mount_point};
+  if (r.cluster.empty()) resources.locks.push_back(r.dir);
+  std::string name = r.dir;
+  if (!r.cluster.empty()) {
+    CURVEFS_TRY(const ClusterPlace place, ParseClusterPlace(r.cluster));
+    name = place.fs;
+  }
+  for (const std::string& dir : CacheDirs(r.config)) resources.locks.push_back(dir + ":" + name);
+  return resources;
+}
+
 Status Serve(const MountRequest& r, Readiness& readiness) {
-  const sigset_t set = EndSignals();
+  CURVEFS_TRY(const MountResources resources, ResourcesOf(r));
+  AwaitPreviousMounts(resources, /*uploads=*/!r.config.read_only);  // while signals can still interrupt it
+  const sigset_t set = WatchedSignals();
   ::pthread_sigmask(SIG_BLOCK, &set, nullptr);
   const sigset_t no_wait = NoWaitSignal();
   ::pthread_sigmask(SIG_BLOCK, &no_wait, nullptr);
   ::signal(SIGPIPE, SIG_IGN);
-  ::umask(077);  // below DIR lies what files in the mount keep from other users
-  EarlyMessages early;
-  if (LogTarget(r) == "-") CURVEFS_CHECK_OK(StartLog("-", r.config.log_level));
-  MountReport report;
-  const Listeners listeners{readiness, report};
-  return r.cluster.empty() ? ServeStandalone(r, early, listeners) : ServeCluster(r, early, listeners);
+  MountReport report(resources);
+  Reopening reopening;
+  const Listeners listeners{readiness, report, reopening};
+  std::string token;
+  const auto serve = [&](const MountRequest& request) -> Status {
+    EarlyMessages early;
+    if (LogTarget(request) == "-") CURVEFS_CHECK_OK(StartLog("-", request.config.log_level));
+    return request.cluster.empty() ? ServeStandalone(request, early, listeners)
+                                   : ServeCluster(request, &token, early, listeners);
+  };
+  Status status = serve(r);
+  while (reopening.requested.exchange(false)) {
+    MountRequest writable = r;
+    writable.config.read_only = false;
+    writable.config.kernel_flags &= ~uint64_t{MS_RDONLY};
+    reopening.result = Status();
+    status = serve(writable);
+    if (!reopening.result) continue;
+    // The writable mount did not start. Restore the read-only one.
+    reopening.result = status;
+    status = serve(r);
+  }
+  return status;
 }
 
 // The parent's last step: the mount answers as one asks it.
@@ -458,6 +559,13 @@ std::string Absolute(const std::string& path) {
 }
 
 }  // namespace
+
+Status CheckPathOwners(const MountRequest& r) {
+  if (!r.dir.empty()) CURVEFS_CHECK_OK(CheckTrustedPath(r.dir));
+  for (const std::string& dir : CacheDirs(r.config)) CURVEFS_CHECK_OK(CheckTrustedPath(dir));
+  if (!LogsToFile(r.config) || IsDescriptorPath(r.config.log_file)) return {};
+  return CheckTrustedPath(r.config.log_file);
+}
 
 void MakePathsAbsolute(MountRequest* request) {
   MountConfig& c = request->config;
@@ -500,6 +608,7 @@ StandaloneOptions ToStandaloneOptions(const MountRequest& r) {
                .s3_upload_limit = c.s3_upload_limit,
                .s3_download_limit = c.s3_download_limit,
                .s3_timeout = c.s3_timeout};
+  o.objects.mount_point = r.mount_point;
   o.copyset.rocks.memory_bytes = c.meta_memory;
   o.copyset.commit_interval = c.commit_interval;
   o.copyset.snapshot_journal_bytes = c.snapshot_journal;

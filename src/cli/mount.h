@@ -19,6 +19,10 @@ struct MountRequest {
   InodeId root = kRootInode;  // the directory of the file system that is mounted
 };
 
+// Returns kNotPermitted if another user controls the way to DIR, a cache directory or the log file. Call it
+// before MakePathsAbsolute, which resolves symbolic links.
+Status CheckPathOwners(const MountRequest& request);
+
 // Takes relative paths as from the working directory. To be called once, before Mount.
 void MakePathsAbsolute(MountRequest* request);
 

@@ -13,6 +13,7 @@
 #include "cli/helper_options.h"
 #include "cli/mount.h"
 #include "cli/mount_environment.h"
+#include "cli/remount.h"
 
 namespace curvefs::cli {
 namespace {
@@ -27,6 +28,12 @@ struct MountArgs {
 };
 
 int RunMount(const MountArgs& args, int usage_code) {
+  if (IsRemount(args.options)) {
+    std::vector<std::string> options = args.options;
+    for (const auto& [name, value] : args.flags) options.push_back(name + "=" + value);
+    const Status status = Remount(args.mount_point, options);
+    return status.ok() ? kExitOk : Complain("mount", status, kExitMountFailed);
+  }
   auto config = ResolveMountConfig(
       Disk::Posix(), args.cluster.empty() ? args.standalone : "",
       [](const char* name) { return std::getenv(name); }, args.options, args.flags);
@@ -40,6 +47,7 @@ int RunMount(const MountArgs& args, int usage_code) {
       .config = *std::move(config),
       .foreground = args.foreground,
   };
+  if (const Status s = CheckPathOwners(request); !s.ok()) return Complain("mount", s, kExitMountFailed);
   MakePathsAbsolute(&request);
   KeepFreedMemory();
   Status status = Mount(request);
@@ -88,7 +96,7 @@ void AddMount(CLI::App& app, int* exit_code) {
   command->footer(
       "Every knob can also be given as -o NAME=VALUE or in the environment (curvefs config lists them). "
       "SIGTERM and SIGINT "
-      "to the mount's process unmount it. The log is DIR/curvefs.log.\n\n"
+      "to the mount's process unmount it; SIGHUP reopens the log. The log is DIR/curvefs.log.\n\n"
       "Examples:\n"
       "  curvefs mount --standalone /srv/fs /mnt\n"
       "  curvefs mount --standalone /srv/fs /mnt -f --cache-size 1GiB\n"

@@ -1,25 +1,40 @@
 #include "cli/mount_report.h"
 
 #include <fcntl.h>
+#include <poll.h>
+#include <signal.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <array>
 #include <filesystem>
+#include <fstream>
+#include <iterator>
+#include <set>
 #include <sstream>
 #include <utility>
+
+#include "base/hash.h"
+#include "cli/mounts.h"
 
 namespace curvefs::cli {
 namespace {
 
 constexpr const char* kName = "curvefs-mount";
-constexpr size_t kBytes = 1024;  // always the same, written at once, so that nobody reads half of two states
+constexpr size_t kBytes = 4096;  // always the same, written at once, so that nobody reads half of two states
 
-// "device 0:50\nSTATE\n", padded. STATE: "mounted", "storing", "waiting OBJECTS BYTES", "ended CODE MESSAGE".
+constexpr size_t kMaxLineBytes = 1000;
+
+// Four lines, padded with spaces:
+//   device 0:50
+//   mounted | storing | waiting OBJECTS BYTES | ended CODE MESSAGE
+//   hash of the mount point, then hashes of the lock names
+//   REOPENS CODE MESSAGE
 struct Text {
-  std::string device, state;
+  std::string device, state, resources, reopened;
 };
 Text ReadText(int fd) {
   std::array<char, kBytes> bytes{};
@@ -28,45 +43,145 @@ Text ReadText(int fd) {
   Text text;
   std::getline(in, text.device);
   std::getline(in, text.state);
+  std::getline(in, text.resources);
+  std::getline(in, text.reopened);
   return text;
+}
+
+std::string Hash(const std::string& name) {
+  return std::to_string(Xxh3(name));
+}
+
+std::string FormatResources(const MountResources& resources) {
+  std::string text = Hash(resources.mount_point);
+  for (const std::string& lock : resources.locks) text += " " + Hash(lock);
+  return text;
+}
+
+std::string FormatStatus(const Status& status) {
+  std::string message = status.message();
+  std::ranges::replace(message, '\n', ' ');
+  return std::to_string(static_cast<int>(status.code())) + " " + message;
+}
+
+Status ParseStatus(std::istream& in) {
+  int code = 0;
+  std::string message;
+  in >> code >> std::ws;
+  std::getline(in, message);
+  return {static_cast<Code>(code), std::move(message)};
+}
+
+// The process may be in another mount namespace, so its own mount table decides.
+bool IsAttached(int64_t pid, const std::string& device, const std::string& mount_point_hash) {
+  std::ostringstream table;
+  table << std::ifstream("/proc/" + std::to_string(pid) + "/mountinfo").rdbuf();
+  return std::ranges::any_of(ParseMountInfo(table.str()), [&](const MountEntry& mount) {
+    return mount.device == device && mount.type == kFsType && Hash(mount.mount_point) == mount_point_hash;
+  });
 }
 
 }  // namespace
 
-MountReport::MountReport() : fd_(::memfd_create(kName, MFD_CLOEXEC)) {}
+void AwaitPreviousMounts(const MountResources& resources, bool uploads) {
+  // The longer limit is below systemd's default timeout for mount units.
+  constexpr Duration kStoringLimit = std::chrono::seconds(80), kShortLimit = std::chrono::seconds(5);
+  std::set<std::string> own_locks;
+  for (const std::string& lock : resources.locks) own_locks.insert(Hash(lock));
+  const auto is_own = [&](const std::string& lock) { return own_locks.contains(lock); };
+  const SteadyTime start = Clock::System().Steady();
+  for (const MountProcess& process : MountProcess::List()) {
+    struct stat st{};
+    if (process.pid() == ::getpid() || ::fstat(process.report_, &st) != 0 || st.st_uid != ::geteuid())
+      continue;
+    std::istringstream hashes(ReadText(process.report_).resources);
+    std::string mount_point;
+    hashes >> mount_point;
+    const std::vector<std::string> locks{std::istream_iterator<std::string>(hashes), {}};
+    const bool conflicts = std::ranges::any_of(locks, is_own);
+    if (!conflicts && mount_point != Hash(resources.mount_point)) continue;
+    do {
+      const Text text = ReadText(process.report_);
+      if (text.state.empty()) break;  // it is starting
+      bool serving = false;
+      if (text.state == "mounted") {
+        const std::string device = text.device.substr(text.device.find(' ') + 1);
+        if (IsAttached(process.pid(), device, mount_point)) break;
+        // The superblock outlives the mount point after a lazy unmount or with bind mounts.
+        serving = ::access(("/sys/class/bdi/" + device).c_str(), F_OK) == 0;
+      }
+      if (uploads && conflicts && text.state.starts_with("waiting") && std::ranges::all_of(locks, is_own))
+        process.Signal(SIGUSR1);
+      if (Clock::System().Steady() - start >= (conflicts && !serving ? kStoringLimit : kShortLimit)) break;
+    } while (!process.AwaitExit(std::chrono::milliseconds(100)));
+  }
+}
+
+MountReport::MountReport(const MountResources& resources)
+    : fd_(::memfd_create(kName, MFD_CLOEXEC)), resources_(FormatResources(resources)) {}
 
 MountReport::~MountReport() {
   if (fd_ >= 0) ::close(fd_);
 }
 
-void MountReport::Write(const std::string& state) const {
+void MountReport::Write() {
   if (fd_ < 0) return;
-  std::string text = "device " + device_ + "\n" + state.substr(0, kBytes - 100) + "\n";
+  std::string text;
+  for (const std::string& line :
+       {"device " + device_, state_, resources_, std::to_string(reopens_) + " " + FormatStatus(reopened_)})
+    text += line.substr(0, kMaxLineBytes) + "\n";
   text.resize(kBytes, ' ');
   (void)!::pwrite(fd_, text.data(), text.size(), 0);
 }
 
+void MountReport::SetState(std::string state) {
+  const MutexLock lock(mu_);
+  state_ = std::move(state);
+  Write();
+}
+
 void MountReport::Mounted(const std::string& device) {
+  const MutexLock lock(mu_);
   device_ = device;
-  Write("mounted");
+  state_ = "mounted";
+  Write();
 }
 
-void MountReport::Unmounted() const {
-  Write("storing");
+void MountReport::Unmounted() {
+  SetState("storing");
 }
 
-void MountReport::Waiting(uint64_t objects, uint64_t bytes) const {
-  Write("waiting " + std::to_string(objects) + " " + std::to_string(bytes));
+void MountReport::Waiting(uint64_t objects, uint64_t bytes) {
+  SetState("waiting " + std::to_string(objects) + " " + std::to_string(bytes));
 }
 
-void MountReport::Ended(const Status& stored) const {
-  std::string message = stored.message();
-  std::ranges::replace(message, '\n', ' ');
-  Write("ended " + std::to_string(static_cast<int>(stored.code())) + " " + message);
+void MountReport::Ended(const Status& stored) {
+  SetState("ended " + FormatStatus(stored));
+}
+
+void MountReport::Reopened(const Status& result) {
+  const MutexLock lock(mu_);
+  ++reopens_;
+  reopened_ = result;
+  Write();
 }
 
 std::optional<MountProcess> MountProcess::Find(const std::string& device) {
+  std::optional<MountProcess> detached;
+  for (MountProcess& process : List()) {
+    const Text text = ReadText(process.report_);
+    if (text.device != "device " + device || text.state != "mounted") continue;
+    // A process that has not yet noticed its unmount still reports a device number that may be reused.
+    const std::string mount_point = text.resources.substr(0, text.resources.find(' '));
+    if (IsAttached(process.pid(), device, mount_point)) return std::move(process);
+    detached.emplace(std::move(process));
+  }
+  return detached;
+}
+
+std::vector<MountProcess> MountProcess::List() {
   namespace fs = std::filesystem;
+  std::vector<MountProcess> processes;
   std::error_code ignored;
   for (const fs::directory_entry& process : fs::directory_iterator("/proc", ignored)) {
     const std::string pid = process.path().filename();
@@ -80,13 +195,13 @@ std::optional<MountProcess> MountProcess::Find(const std::string& device) {
          fd.increment(denied)) {
       const std::string target = fs::read_symlink(fd->path(), ignored);
       if (!target.starts_with("/memfd:" + std::string(kName))) continue;
-      found.report_ = ::open(fd->path().c_str(), O_RDONLY | O_CLOEXEC);
-      const Text text = found.report_ < 0 ? Text() : ReadText(found.report_);
-      if (text.device == "device " + device && text.state.starts_with("mounted")) return found;
-      if (found.report_ >= 0) ::close(std::exchange(found.report_, -1));
+      found.report_ = ::open(fd->path().c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+      if (found.report_ < 0) continue;
+      processes.push_back(std::move(found));
+      break;
     }
   }
-  return {};
+  return processes;
 }
 
 MountProcess::MountProcess(MountProcess&& other) noexcept
@@ -101,19 +216,26 @@ MountProcess::~MountProcess() {
 
 MountProcess::State MountProcess::Read() const {
   State state;
-  std::istringstream in(ReadText(report_).state);
+  const Text text = ReadText(report_);
+  std::istringstream in(text.state);
   std::string word;
   in >> word;
   if (word == "waiting") in >> state.waiting_objects >> state.waiting_bytes;
-  if (word == "ended") {
-    int code = 0;
-    std::string message;
-    in >> code >> std::ws;
-    std::getline(in, message);
-    message.erase(message.find_last_not_of(' ') + 1);
-    state.stored = Status(static_cast<Code>(code), std::move(message));
-  }
+  if (word == "ended") state.stored = ParseStatus(in);
+  std::istringstream reopened(text.reopened);
+  reopened >> state.reopens;
+  state.reopened = ParseStatus(reopened);
   return state;
+}
+
+bool MountProcess::AwaitExit(Duration timeout) const {
+  pollfd exited{handle_, POLLIN, 0};
+  return ::poll(&exited, 1, static_cast<int>(std::chrono::ceil<std::chrono::milliseconds>(timeout).count())) >
+         0;
+}
+
+void MountProcess::Signal(int signal) const {
+  (void)::syscall(SYS_pidfd_send_signal, handle_, signal, nullptr, 0);
 }
 
 }  // namespace curvefs::cli

@@ -13,10 +13,12 @@ inline constexpr std::string_view kFsType = "fuse.curvefs";
 
 struct MountEntry {
   std::string mount_point;
-  std::string type;    // "fuse.curvefs"
-  std::string source;  // of ours: DIR
-  std::string device;  // "0:50"
-  std::string root;    // the part of the file system that is mounted there: "/" is all of it
+  std::string type;         // "fuse.curvefs"
+  std::string source;       // of ours: DIR
+  std::string device;       // "0:50"
+  std::string root;         // the part of the file system that is mounted there: "/" is all of it
+  std::string options;      // of the mount, then of the superblock: "rw,nosuid,rw,user_id=0"
+  bool propagates = false;  // it is a shared or slave mount (mount_namespaces(7))
 };
 
 // The lines of a mountinfo file, in order; lines that make no sense are passed over.

@@ -20,6 +20,9 @@ TEST(Mounts, ParsesMountInfo) {
   EXPECT_EQ(mounts[1].source, "/srv/a\\b");
   EXPECT_EQ(mounts[1].device, "0:50");
   EXPECT_EQ(mounts[1].root, "/");
+  EXPECT_EQ(mounts[1].options, "rw,nosuid,rw,user_id=0");
+  EXPECT_FALSE(mounts[1].propagates);
+  EXPECT_TRUE(mounts[2].propagates);
   EXPECT_EQ(mounts[2].type, "tmpfs");
 }
 

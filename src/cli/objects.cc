@@ -14,6 +14,7 @@
 
 #include "base/log.h"
 #include "base/mutex.h"
+#include "cli/mount_point.h"
 #include "meta/store_generation.h"
 #include "object/late_store.h"
 #include "object/s3/client.h"
@@ -349,6 +350,10 @@ Status TuneForEncryption(data::DataOptions* options) {
 Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description, const DataPlace& place,
                                     const ObjectsOptions& options, ObjectsUse use,
                                     std::shared_ptr<MetadataGeneration> metadata, bool may_be_unreachable) {
+  // Both files are read again while the file system is mounted.
+  CURVEFS_CHECK_OK(CheckOutsideMount("the S3 CA file", place.s3_ca, options.mount_point));
+  if (const char* key = std::getenv("AWS_ACCESS_KEY_ID"); key == nullptr || *key == '\0')
+    CURVEFS_CHECK_OK(CheckOutsideMount("the S3 credentials file", S3CredentialsFile(), options.mount_point));
   OpenedObjects opened;
   CURVEFS_TRY(const s3::Location location, s3::Location::Parse(place.data));
   CURVEFS_TRY(const s3::ClientOptions client_options, ToClientOptions(place, location, options));

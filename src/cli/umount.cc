@@ -1,7 +1,6 @@
 #include <poll.h>
 #include <signal.h>
 #include <sys/mount.h>
-#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -133,7 +132,7 @@ Status AwaitEnd(const MountProcess& process, const std::string& mount_point, Dur
 // signal means nothing.
 void LeaveUploads(const MountProcess& process) {
   // Else it waits, which is no harm.
-  (void)::syscall(SYS_pidfd_send_signal, process.handle(), SIGUSR1, nullptr, 0);
+  process.Signal(SIGUSR1);
 }
 
 // Nobody is to be seen who serves the mount: he was killed, is in a container, or of an older version. Of a

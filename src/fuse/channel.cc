@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <linux/capability.h>
+#include <poll.h>
 #include <spawn.h>
 #include <sys/ioctl.h>
 #include <sys/mount.h>
@@ -155,7 +156,7 @@ uint64_t DeviceOf(const std::string& mountpoint) {
 // from the kernel's cache; statfs never is.
 void RemoveDeadMount(const std::string& mountpoint) {
   struct statfs st;
-  if (::statfs(mountpoint.c_str(), &st) == 0 || errno != ENOTCONN) return;
+  if (::statfs(mountpoint.c_str(), &st) == 0 || (errno != ENOTCONN && errno != ECONNABORTED)) return;
   if (MayMount())
     ::umount2(mountpoint.c_str(), MNT_DETACH | UMOUNT_NOFOLLOW);
   else
@@ -203,15 +204,14 @@ Channel::~Channel() {
 }
 
 void Channel::CloseDevice() {
-  if (fd_ >= 0) ::close(fd_);
-  fd_ = -1;
+  if (const int fd = fd_.exchange(-1); fd >= 0) ::close(fd);
 }
 
 int Channel::Clone() const {
   if (mountpoint_.empty()) return -1;
   int fd = ::open(kDevice, O_RDWR | O_CLOEXEC);
   if (fd < 0) return -1;
-  uint32_t original = static_cast<uint32_t>(fd_);
+  uint32_t original = static_cast<uint32_t>(fd());
   if (::ioctl(fd, FUSE_DEV_IOC_CLONE, &original) == 0) return fd;
   ::close(fd);
   return -1;
@@ -221,6 +221,11 @@ Status Channel::Unmount(bool lazy) {
   if (mountpoint_.empty()) return {};
   if (uint64_t device = DeviceOf(mountpoint_); device != 0 && device != device_)
     return {};  // not ours any more
+  // After the connection has ended, the kernel may give our device number to the next mount at this place.
+  if (pollfd device{fd_, 0, 0}; device.fd < 0 || ::poll(&device, 1, 0) > 0) {
+    RemoveDeadMount(mountpoint_);
+    return {};
+  }
   if (MayMount()) {
     if (::umount2(mountpoint_.c_str(), UMOUNT_NOFOLLOW | (lazy ? MNT_DETACH : 0)) == 0) return {};
     if (errno == EINVAL || errno == ENOENT) return {};  // not mounted any more

@@ -1,6 +1,7 @@
 // Channel: a mount and the /dev/fuse file that serves it.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <memory>
 #include <string>
@@ -55,7 +56,7 @@ class Channel {
  private:
   Channel(int fd, std::string mountpoint);
 
-  int fd_;
+  std::atomic<int> fd_;
   std::string mountpoint_;
   uint64_t device_ = 0;  // its st_dev, as /sys/class/bdi spells it; 0 if unknown
 };

@@ -221,7 +221,11 @@ Status MountFs(Draft& draft, Volatile& v, const proto::MountFsRequest& request,
   size_t mounts = 0;
   draft.state().ForEach<proto::Mountpoint>(MountPrefix(fs->fs_id()), [&](const proto::Mountpoint& m) {
     ++mounts;
-    if (m.host() == request.host() && m.mount_dir() == request.mount_dir()) there = &m;
+    if (m.host() != request.host() || m.mount_dir() != request.mount_dir()) return;
+    // Containers may share a host name and a path, and a restarted container finds its old session here.
+    const bool coexists = request.mount_point_verified() && !request.client_uuid().empty() &&
+                          !m.client_uuid().empty() && m.client_uuid() != request.client_uuid();
+    if (!coexists && (there == nullptr || m.client_uuid() == request.client_uuid())) there = &m;
   });
   response->set_session_time_ms(v.session_time_ms);
   if (there != nullptr) {

@@ -48,6 +48,8 @@ add_test(NAME real_outages COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/outages.p
 set_tests_properties(real_outages PROPERTIES LABELS real SKIP_RETURN_CODE 77 TIMEOUT 600)
 add_test(NAME real_postgres COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/postgres.py --curvefs $<TARGET_FILE:curvefs>)
 set_tests_properties(real_postgres PROPERTIES LABELS real SKIP_RETURN_CODE 77 TIMEOUT 600)
+add_test(NAME real_mount_lifecycle COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/mount_lifecycle.py --curvefs $<TARGET_FILE:curvefs>)
+set_tests_properties(real_mount_lifecycle PROPERTIES LABELS real SKIP_RETURN_CODE 77 TIMEOUT 600)
 # A file system on three metaservers, mounted twice.
 if(CURVEFS_RAFT)
   add_test(NAME real_cluster COMMAND sh ${CMAKE_CURRENT_SOURCE_DIR}/cluster.sh --curvefs $<TARGET_FILE:curvefs>)

@@ -219,6 +219,27 @@ TEST(MdsSessionTest, WhoIsGoneMakesRoom) {
   EXPECT_EQ(MountsOf(*client), 1u);
 }
 
+TEST(MdsSessionTest, CoexistsWithAnotherContainerWhenMountPointIsVerified) {
+  InMemoryMds mds;
+  auto client = To(mds.addresses());
+  auto fs = MakeFs(*client, "fs");
+  ASSERT_TRUE(fs);
+  mds.MakeReady(*fs);
+  auto first = MdsSession::Begin(At(mds, "one"));
+  ASSERT_TRUE(first) << first.error().ToString();
+  auto options = At(mds, "two");
+  EXPECT_EQ(MdsSession::Begin(options).error().code(), Code::kExists);
+  options.mount_point_verified = true;
+  auto second = MdsSession::Begin(options);
+  ASSERT_TRUE(second) << second.error().ToString();
+  EXPECT_EQ(MountsOf(*client), 2u);
+  // A retry finds its own session among those of the same place.
+  auto retry = MdsSession::Begin(At(mds, "one"));
+  ASSERT_TRUE(retry) << retry.error().ToString();
+  EXPECT_EQ((*retry)->id(), (*first)->id());
+  EXPECT_NE((*second)->id(), (*first)->id());
+}
+
 TEST(MdsRoutesTest, TheRootAndWhereItIsNow) {
   InMemoryMds mds;
   auto client = To(mds.addresses());

@@ -100,22 +100,22 @@ Result<proto::MountFsResponse> MdsSession::MountOnce() {
   request.set_token(options_.token);
   request.set_data_level(kDataLevel);
   auto mounted = mds_->Call<proto::MountFsResponse>("MdsService/MountFs", request);
-  if (mounted || mounted.error().code() != Code::kExists || !options_.is_gone) return mounted;
-  // Whose is the record?
+  if (mounted || mounted.error().code() != Code::kExists) return mounted;
+  // Another session has this host and directory. End it if its process is known to be dead; otherwise it
+  // belongs to another container, or expires by itself.
   proto::GetFsInfoRequest get;
   get.set_fs_name(options_.fs);
   CURVEFS_TRY(const auto info, mds_->Call<proto::GetFsInfoResponse>("MdsService/GetFsInfo", get));
   for (const auto& mount : info.fs().mountpoints()) {
-    if (mount.host() != options_.host || mount.mount_dir() != options_.mount_dir ||
+    if (mount.host() != options_.host || mount.mount_dir() != options_.mount_dir || !options_.is_gone ||
         !options_.is_gone(mount.client_uuid()))
       continue;
-    Log(LogLevel::kInfo, "a mount that died at this place has left its record; it is taken away");
-    auto ended =
-        mds_->Call<proto::UmountFsResponse>("MdsService/UmountFs", Goodbye(options_, mount.session_id()));
-    if (!ended && ended.error().code() != Code::kNotFound) return Fail(ended.error());
-    return mds_->Call<proto::MountFsResponse>("MdsService/MountFs", request);
+    Log(LogLevel::kInfo, "ending the session of a dead mount session=" + std::to_string(mount.session_id()));
+    // Best effort: the session may have expired, or may belong to another token.
+    (void)mds_->Call<proto::UmountFsResponse>("MdsService/UmountFs", Goodbye(options_, mount.session_id()));
   }
-  return mounted;
+  request.set_mount_point_verified(options_.mount_point_verified);
+  return mds_->Call<proto::MountFsResponse>("MdsService/MountFs", request);
 }
 
 Status MdsSession::Mount() {

@@ -44,12 +44,21 @@ Result<ReadCost> Vfs::CostOfReading(InodeId id) {
   return cost;
 }
 
+void Vfs::SetRemountedReadOnly(bool read_only) {
+  core_->remounted_read_only = read_only;
+}
+
+bool Vfs::remounted_read_only() const {
+  return core_->remounted_read_only;
+}
+
 void Vfs::KeepTrash(Duration keep) {
   if (!core_->options.read_only) core_->trash.Keep(keep);
 }
 
 Result<size_t> Vfs::ExpireTrash(size_t max) {
   Core& c = *core_;
+  if (c.remounted_read_only) return size_t{0};
   return c.trash.Expire(max, [&c](const meta::Inode& inode) { c.AfterUnlink(inode); });
 }
 

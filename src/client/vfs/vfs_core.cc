@@ -284,7 +284,7 @@ void Vfs::Core::Reclaim(InodeId inode) {
 }
 
 bool Vfs::Core::Accessed(const meta::Inode& inode) {
-  if (options.read_only || options.atime == VfsOptions::Atime::kNoatime) return false;
+  if (options.read_only || remounted_read_only || options.atime == VfsOptions::Atime::kNoatime) return false;
   Timestamp now = clock.Wall();
   if (options.atime == VfsOptions::Atime::kRelatime) {
     // As the kernel does for local file systems: once after each change, and once a day.
