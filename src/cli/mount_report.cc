@@ -24,7 +24,7 @@ namespace curvefs::cli {
 namespace {
 
 constexpr const char* kName = "curvefs-mount";
-constexpr size_t kBytes = 4096;  // always the same, written at once, so that nobody reads half of two states
+constexpr size_t kBytes = 4096;  // fixed size, so that one write replaces the whole report
 
 constexpr size_t kMaxLineBytes = 1000;
 

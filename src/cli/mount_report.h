@@ -25,7 +25,7 @@ struct MountResources {
 };
 
 // Waits for processes of this user that are unmounted but still occupy one of `resources`, which is the case
-// right after a plain umount(8). A process that only waits for uploads is told to leave them to the caller,
+// right after a plain umount(8). Asks a process that only waits for uploads to leave them to the caller,
 // if the caller `uploads` and takes over all of its locks. Gives up after 80 s, or after 5 s if the process
 // shares no lock or is still serving open files; opening the file system then reports any conflict.
 void AwaitPreviousMounts(const MountResources& resources, bool uploads);

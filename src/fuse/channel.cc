@@ -211,7 +211,7 @@ int Channel::Clone() const {
   if (mountpoint_.empty()) return -1;
   int fd = ::open(kDevice, O_RDWR | O_CLOEXEC);
   if (fd < 0) return -1;
-  uint32_t original = static_cast<uint32_t>(fd());
+  uint32_t original = static_cast<uint32_t>(fd_.load());
   if (::ioctl(fd, FUSE_DEV_IOC_CLONE, &original) == 0) return fd;
   ::close(fd);
   return -1;

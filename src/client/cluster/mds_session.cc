@@ -102,7 +102,7 @@ Result<proto::MountFsResponse> MdsSession::MountOnce() {
   auto mounted = mds_->Call<proto::MountFsResponse>("MdsService/MountFs", request);
   if (mounted || mounted.error().code() != Code::kExists) return mounted;
   // Another session has this host and directory. End it if its process is known to be dead; otherwise it
-  // belongs to another container, or expires by itself.
+  // belongs to another container, or will expire.
   proto::GetFsInfoRequest get;
   get.set_fs_name(options_.fs);
   CURVEFS_TRY(const auto info, mds_->Call<proto::GetFsInfoResponse>("MdsService/GetFsInfo", get));
