@@ -133,8 +133,9 @@ Status MakeWritable(const MountEntry& mount, const std::string& root, std::set<s
     CURVEFS_TRY(running, RunningSettings(root));
   }
   if (!running.contains("fs.read_only = true")) return {};
-  return {Code::kReadOnly, "the token of " + mount.mount_point +
-                               " allows only reads; unmount it and mount it with a read-write token"};
+  return {Code::kReadOnly, mount.mount_point +
+                               " cannot become writable: its token allows only reads, or another "
+                               "copy of the file system owns the data store; see the log of the mount"};
 }
 
 }  // namespace

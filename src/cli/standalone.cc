@@ -172,7 +172,8 @@ Result<std::unique_ptr<Standalone>> Standalone::Open(Disk& disk, const Clock& cl
         return of_store() + (cache != nullptr ? CacheStatsText(cache->stats()) : std::string());
       },
       options.durable_names, [cache = fs->cache_] { return cache != nullptr ? cache->lost() : 0; });
-  options.vfs.config_text = Facts(*fs->dir_) + options.vfs.config_text;
+  options.vfs.config_text =
+      Facts(*fs->dir_) + (options.vfs.read_only ? "fs.read_only = true\n" : "") + options.vfs.config_text;
   AddControlCommands(fs->control_, *fs);
   options.vfs.control = [server = &fs->control_](const std::string& request, client::ControlReply& reply) {
     server->Serve(request, reply);

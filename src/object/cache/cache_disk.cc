@@ -148,6 +148,7 @@ void CacheDisk::Recover() {
   if (!detached_ && HoldsLockFile() && exists("/read") && exists("/write") && exists("/damaged")) return;
   const Status s = [&]() -> Status {
     recover_mu_.AssertHeld();
+    CURVEFS_CHECK_OK(CheckPrivateDirectory(disk_, path_, {.follow_link = false}));
     CURVEFS_CHECK_OK(MakeAncestors(disk_, ParentOf(path_)));
     CURVEFS_CHECK_OK(Acquire());
     CURVEFS_TRY(new_root_, disk_.Open(path_ + "/write", Disk::Mode::kRead));
