@@ -12,7 +12,9 @@
 #include <set>
 #include <sstream>
 
+#include "cli/cluster_place.h"
 #include "cli/control_client.h"
+#include "cli/helper_options.h"
 #include "cli/mount.h"
 #include "cli/mount_report.h"
 #include "cli/mounts.h"
@@ -150,7 +152,11 @@ Status Remount(const std::string& mount_point, const std::vector<std::string>& o
   const std::string& path = mount.mount_point;
   if (::geteuid() != 0) return {Code::kNotPermitted, "only root can remount " + path};
   const uint64_t flags = CurrentFlags(mount);
-  CURVEFS_TRY(const MountConfig requested, RequestedConfig(flags, option_lists));
+  // mount(8) passes every restriction that should remain, and omits exec, suid and dev. A cluster mount drops
+  // nosuid and nodev only on request, because they are its defaults.
+  uint64_t implied = IsClusterPlace(mount.source) ? uint64_t{MS_NOEXEC} : kChangeableFlags;
+  if (ParentMountCommand().empty()) implied = 0;
+  CURVEFS_TRY(const MountConfig requested, RequestedConfig(flags & ~implied, option_lists));
   CURVEFS_TRY(const ControlClient control,
               mount.root == "/" ? ControlClient(path) : ControlClient::For(path));
   CURVEFS_TRY(const auto running, RunningSettings(control.mount_point()));
