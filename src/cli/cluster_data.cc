@@ -30,6 +30,11 @@ Status UnclaimDirectory(Disk& disk, const std::string& directory) {
   CURVEFS_TRY(const auto parts, disk.List(root));
   for (const std::string& part : parts) (void)disk.RemoveDir(root + "/" + part);
   CURVEFS_CHECK_OK(disk.RemoveDir(root));
+  // An interrupted claim may have left the temporary marker.
+  CURVEFS_TRY(const auto names, disk.List(directory));
+  for (const std::string& name : names) {
+    if (("/" + name).starts_with(std::string(kMarker) + ".")) (void)disk.Remove(directory + "/" + name);
+  }
   return disk.Remove(directory + kMarker);
 }
 
@@ -66,6 +71,12 @@ Status ClaimDirectory(Disk& disk, const std::string& directory, const proto::FsI
   if (status.code() != Code::kNotFound) return status;
   CURVEFS_TRY(auto there, disk.List(directory));
   std::erase(there, "lost+found");  // of a disk that is all theirs
+  // Left by an interrupted claim: the temporary marker, and an empty directory for objects.
+  std::erase_if(there, [&](const std::string& name) {
+    if ("/" + name != kObjects) return ("/" + name).starts_with(std::string(kMarker) + "." + fs.uuid());
+    const auto objects = disk.List(directory + kObjects);
+    return objects && objects->empty();
+  });
   if (!there.empty())
     return {Code::kExists,
             directory + " is not empty (" + there.front() + "); data need a directory of their own"};

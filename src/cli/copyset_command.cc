@@ -19,7 +19,7 @@ struct Args {
   bool json = false;
   uint64_t copyset = 0, replica = 0, fs = 1, office = 0;
   net::TlsFiles tls;
-  std::string peers, address, change, name = "curvefs";
+  std::string peers, address, change, uuid, name = "curvefs";
   bool format = false, force = false;
   std::string mds;           // of list …
   bool server_given = true;  // … and whether a metaserver was named
@@ -38,9 +38,27 @@ Request Make(const Args& args) {
   return request;
 }
 
+// A request that names the copyset by its UUIDs: those of the replica on the metaserver, or the one of
+// --uuid, which the metaserver then checks.
+template <typename Request>
+Result<Request> MakeWithUuids(const Args& args, AdminClient& client) {
+  // Unlike GetCopysetStatus, the list includes replicas that could not be opened.
+  CURVEFS_TRY(const auto list,
+              client.Call<proto::ListCopysetsResponse>(AdminCall::kList, proto::ListCopysetsRequest()));
+  auto request = Make<Request>(args);
+  for (const auto& status : list.status()) {
+    if (status.copyset_id() != args.copyset) continue;
+    request.mutable_header()->set_copyset_uuid(args.uuid.empty() ? status.copyset_uuid() : args.uuid);
+    request.mutable_header()->set_fs_uuid(status.fs_uuid());
+  }
+  return request;
+}
+
 Json ToJson(const proto::CopysetStatus& s) {
   Json j{{"copyset", s.copyset_id()},
+         {"uuid", s.copyset_uuid()},
          {"fs", s.fs_id()},
+         {"fs_uuid", s.fs_uuid()},
          {"replica", s.replica_id()},
          {"leads", s.leads()},
          {"leader", s.leader().replica_id()},
@@ -184,7 +202,7 @@ Status Create(const Args& args) {
 
 Status ChangePeers(const Args& args) {
   CURVEFS_TRY(AdminClient client, Connect(args, args.server));
-  auto request = Make<proto::ChangePeersRequest>(args);
+  CURVEFS_TRY(auto request, MakeWithUuids<proto::ChangePeersRequest>(args, client));
   request.set_change(args.change == "add"       ? proto::ADD_LEARNER
                      : args.change == "promote" ? proto::PROMOTE
                                                 : proto::REMOVE);
@@ -192,10 +210,13 @@ Status ChangePeers(const Args& args) {
   request.mutable_peer()->set_address(args.address);
   if (request.change() == proto::ADD_LEARNER && !args.address.empty()) {
     // The replica must be there before it is a member; it joins with nothing, and gets all from the leader.
-    CURVEFS_TRY(const auto status, client.Call<proto::GetCopysetStatusResponse>(
-                                       AdminCall::kStatus, Make<proto::GetCopysetStatusRequest>(args)));
+    proto::GetCopysetStatusRequest get;
+    *get.mutable_header() = request.header();
+    CURVEFS_TRY(const auto status, client.Call<proto::GetCopysetStatusResponse>(AdminCall::kStatus, get));
     CURVEFS_TRY(AdminClient other, Connect(args, args.address));
-    auto join = Make<proto::CreateCopysetRequest>(args);
+    proto::CreateCopysetRequest join;
+    *join.mutable_header() = request.header();
+    join.set_hash_seed(status.status().hash_seed());
     join.set_replica_id(args.replica);
     join.set_fs_id(status.status().fs_id());
     if (auto made = other.Call<proto::CreateCopysetResponse>(AdminCall::kCreate, join); !made)
@@ -231,11 +252,12 @@ Status Snapshot(const Args& args) {
 
 Status Destroy(const Args& args) {
   CURVEFS_TRY(AdminClient client, Connect(args, args.server));
-  auto request = Make<proto::DestroyCopysetRequest>(args);
+  CURVEFS_TRY(auto request, MakeWithUuids<proto::DestroyCopysetRequest>(args, client));
   request.set_force(args.force);
   if (auto done = client.Call<proto::DestroyCopysetResponse>(AdminCall::kDestroy, request); !done)
     return done.error();
-  Done(args, "copyset " + std::to_string(args.copyset) + " is deleted on " + args.server);
+  Done(args, "copyset " + std::to_string(args.copyset) + " is deleted on " + args.server +
+                 "; 'curvefs copyset restore' can restore the replica for a day");
   return {};
 }
 
@@ -291,6 +313,31 @@ void AddRecover(CLI::App* command, int* exit_code) {
     if (args->yes) program.emplace_back("--yes-i-know-data-may-be-lost");
     if (args->json) program.emplace_back("--json");
     *exit_code = BecomeServer("metaserver", "copyset recover", std::move(program));
+  });
+}
+
+void AddRestore(CLI::App* command, int* exit_code) {
+  struct RestoreArgs {
+    std::string dir, uuid;
+    uint64_t copyset = 0;
+  };
+  auto args = std::make_shared<RestoreArgs>();
+  CLI::App* sub =
+      command->add_subcommand("restore", "Restore a replica that was destroyed within the last day");
+  sub->add_option("COPYSET", args->copyset, "Its id")->type_name("")->required()->check(CLI::PositiveNumber);
+  sub->add_option("--dir", args->dir, "The directory of its metaserver, which must be stopped")
+      ->type_name("DIR")
+      ->required();
+  sub->add_option("--uuid", args->uuid, "The copyset's UUID; needed only if several copysets have had the id")
+      ->type_name("UUID");
+  sub->footer(
+      "The MDS destroys the replica again if it is not a member of its copyset, or if etcd records its file "
+      "system as\ndeleted. To undo 'curvefs fs delete', first restore an etcd backup from before the "
+      "deletion.\n\nExample:\n  curvefs copyset restore 7 --dir /srv/ms");
+  sub->callback([=] {
+    std::vector<std::string> program = {"--restore-copyset", args->dir, std::to_string(args->copyset)};
+    if (!args->uuid.empty()) program.push_back(args->uuid);
+    *exit_code = BecomeServer("metaserver", "copyset restore", std::move(program));
   });
 }
 
@@ -368,8 +415,13 @@ void AddCopyset(CLI::App& app, int* exit_code) {
   add("snapshot", "Write a snapshot now, so that the log can be trimmed", &Snapshot);
   add("digest", "What a replica holds, in short: the same for all replicas that have applied the same",
       &Digest);
-  add("destroy", "Delete a replica that is no member any more", &Destroy)
-      ->add_flag("--force", args->force, "Also one that is; the copyset loses it");
+  CLI::App* destroy = add("destroy", "Delete a replica that is no member any more", &Destroy);
+  destroy->add_flag("--force", args->force, "Also one that is; the copyset loses it");
+  for (CLI::App* sub : {change, destroy})
+    sub->add_option("--uuid", args->uuid,
+                    "Fail unless the copyset has this UUID ('curvefs copyset list --json')")
+        ->type_name("UUID");
+  AddRestore(command, exit_code);
   AddRecover(command, exit_code);
   command->footer(
       "Examples:\n"

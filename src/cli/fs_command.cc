@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "base/layout.h"
 #include "cli/admin_client.h"
 #include "cli/base64.h"
 #include "cli/cluster_data.h"
@@ -40,6 +41,7 @@ struct FsArgs {
 
 std::string StateName(const proto::FsInfo& fs) {
   if (fs.state() == proto::FS_DELETING) return fs.data_left() ? "data left" : "being deleted";
+  if (fs.incomplete()) return "incomplete";
   return fs.state() == proto::FS_NEW ? "being made" : "ready";
 }
 
@@ -59,6 +61,7 @@ Json ToJson(const proto::FsInfo& fs) {
          {"block_size", fs.block_size()},
          {"chunk_size", fs.chunk_size()},
          {"token", fs.require_token()},
+         {"token_unconfirmed", fs.require_token_pending()},
          {"compress", CompressionOf(fs)},
          {"encrypted", !fs.codes().encrypted_with().empty()}};
   if (!fs.codes().encrypted_with().empty()) j["encrypted_with"] = fs.codes().encrypted_with();
@@ -105,7 +108,9 @@ void Print(const FsArgs& args, const proto::FsInfo& fs) {
     std::printf("encrypted   opened by its %s\n", fs.codes().encrypted_with().c_str());
   if (fs.has_s3_keys()) std::printf("S3 keys     handed to mounts that may write\n");
   if (fs.has_s3_read_keys()) std::printf("S3 keys     handed to mounts with a read-only token\n");
-  if (fs.require_token()) std::printf("token       needed to mount it\n");
+  if (fs.require_token())
+    std::printf("token       needed to mount it%s\n",
+                fs.require_token_pending() ? " (not confirmed by all metaservers)" : "");
   for (const auto& m : fs.mountpoints())
     std::printf("  %s (session %llu)\n", PlaceOf(m).c_str(), static_cast<unsigned long long>(m.session_id()));
   for (const auto& c : fs.waiting_cache())
@@ -128,6 +133,7 @@ Status ApplyLimits(const FsArgs& args, client::MdsClient& mds, const proto::FsIn
   CURVEFS_TRY(const Duration timeout, ParseDuration(args.mds.timeout));
   proto::SetLimitsRequest request;
   request.mutable_header()->set_copyset_id(root.copyset);
+  request.mutable_header()->set_fs_uuid(fs.uuid());
   request.set_bytes(fs.capacity());
   request.set_inodes(fs.inodes());
   Status last;
@@ -182,10 +188,13 @@ Status CheckTrash(const FsArgs& args, const proto::FsInfo& fs) {
               " --trash " + args.trash + "'"};
 }
 
-Result<proto::CreateFsRequest> CreateRequest(const FsArgs& args, const ObjectsOptions& objects) {
+Result<proto::CreateFsRequest> CreateRequest(const FsArgs& args, const ObjectsOptions& objects,
+                                             DataStackOptions* codes) {
   proto::CreateFsRequest request;
   request.set_fs_name(args.name);
   request.set_uuid(NewUuid());
+  std::random_device random;
+  request.set_attempt(uint64_t{random()} << 32 | random() | 1);
   request.set_claims(true);
   request.set_partitions(args.partitions != 0 ? args.partitions : 1);
   request.set_require_token(args.require_token);
@@ -210,11 +219,10 @@ Result<proto::CreateFsRequest> CreateRequest(const FsArgs& args, const ObjectsOp
     request.set_chunk_size(bytes);
   }
   CURVEFS_CHECK_OK(DescribeData(objects, &request));
-  DataStackOptions codes;
-  CURVEFS_TRY(codes.compress, object::ParseCompression(args.compress));
-  CURVEFS_TRY(codes.secret, ReadSecret(Disk::Posix(), args.passphrase_file, args.rsa_file,
-                                       std::getenv(kPassphraseVariable)));
-  CURVEFS_CHECK_OK(DescribeCodes(codes, &request));
+  CURVEFS_TRY(codes->compress, object::ParseCompression(args.compress));
+  CURVEFS_TRY(codes->secret, ReadSecret(Disk::Posix(), args.passphrase_file, args.rsa_file,
+                                        std::getenv(kPassphraseVariable)));
+  CURVEFS_CHECK_OK(DescribeCodes(*codes, &request));
   return request;
 }
 
@@ -223,6 +231,10 @@ Result<proto::FsInfo> AwaitReady(const FsArgs& args, client::MdsClient& mds, pro
   CURVEFS_TRY(const Duration timeout, ParseDuration(args.mds.timeout));
   const SteadyTime end = Clock::System().Steady() + timeout;
   while (fs.state() == proto::FS_NEW) {
+    if (fs.incomplete())
+      return Fail(Code::kBusy, "the creation of '" + args.name +
+                                   "' has not completed; repeat 'curvefs fs create " + args.name +
+                                   "' with its options");
     if (Clock::System().Steady() > end) {
       return Fail(Code::kUnavailable, "'" + args.name +
                                           "' is recorded, but its copysets are not made yet: metaservers do "
@@ -235,11 +247,21 @@ Result<proto::FsInfo> AwaitReady(const FsArgs& args, client::MdsClient& mds, pro
   return fs;
 }
 
-Status RecordDeleted(client::MdsClient& mds, const proto::FsInfo& fs, bool data_left) {
+// How far a deletion has come. The MDS retains the record until kDone, so that a repeated command resumes.
+enum class Deletion {
+  kObjectsLeft,
+  kMarkerLeft,
+  kDone,
+  kAbandoned,  // as kDone, but only if no other command has taken over the creation
+};
+
+Status RecordDeleted(client::MdsClient& mds, const proto::FsInfo& fs, Deletion step) {
   proto::DeleteFsInfoRequest request;
   request.set_fs_name(fs.fs_name());
   request.set_uuid(fs.uuid());
-  request.set_data_left(data_left);
+  request.set_data_left(step == Deletion::kObjectsLeft || step == Deletion::kMarkerLeft);
+  request.set_objects_deleted(step == Deletion::kMarkerLeft);
+  if (step == Deletion::kAbandoned) request.set_attempt(fs.creation_attempt());
   request.set_store_generation(fs.store_generation());
   auto deleted = mds.Call<proto::DeleteFsInfoResponse>("MdsService/DeleteFsInfo", request);
   // Not found any more: an answer was lost on the way.
@@ -248,6 +270,65 @@ Status RecordDeleted(client::MdsClient& mds, const proto::FsInfo& fs, bool data_
   const std::string where = MountsOf(fs);
   return {Code::kBusy, deleted.error().message() + (where.empty() ? "" : " (" + where + ")") +
                            "; unmount it there first. " + kDeadMounts};
+}
+
+// Records the file system as incomplete, claims its data store, and then lets the MDS create its copysets.
+// `resumes`: the request replaces the incomplete record of an earlier command.
+Result<proto::FsInfo> RecordAndClaim(client::MdsClient& mds, const proto::CreateFsRequest& request,
+                                     const ObjectsOptions& objects, bool resumes) {
+  CURVEFS_TRY(const auto made, mds.Call<proto::CreateFsResponse>("MdsService/CreateFs", request));
+  const proto::FsInfo& fs = made.fs();
+  if (const Status s = ClaimData(Disk::Posix(), fs, objects); !s.ok()) {
+    // The earlier command may have claimed a data store. Only the record knows the UUID of that claim.
+    if (!resumes && RecordDeleted(mds, fs, Deletion::kAbandoned).ok()) return Fail(s);
+    return Fail(s.code(), s.message() + "; '" + fs.fs_name() +
+                              "' remains incomplete: repeat the command, or delete the file system");
+  }
+  proto::UpdateFsInfoRequest complete;
+  complete.set_fs_name(fs.fs_name());
+  complete.set_completed_attempt(request.attempt());
+  CURVEFS_TRY(const auto completed,
+              mds.Call<proto::UpdateFsInfoResponse>("MdsService/UpdateFsInfo", complete));
+  return completed.fs();
+}
+
+// Whether `request` asks for what `fs` is. Encryption keys cannot be compared.
+bool HasSameSettings(const proto::FsInfo& fs, const proto::CreateFsRequest& request) {
+  const auto layout = Layout::Make(request.block_size(), request.chunk_size());
+  return layout && layout->block_size == fs.block_size() && layout->chunk_size == fs.chunk_size() &&
+         fs.directory() == request.directory() &&
+         fs.s3().SerializeAsString() == request.s3().SerializeAsString() &&
+         fs.capacity() == request.capacity() && fs.inodes() == request.inodes() &&
+         fs.trash_s() == request.trash_s() && fs.require_token() == request.require_token() &&
+         fs.codes().compression() == request.codes().compression() &&
+         fs.codes().encrypted_with() == request.codes().encrypted_with();
+}
+
+// Creates the file system, or continues where an interrupted command has stopped.
+Result<proto::FsInfo> CreateOrResume(const FsArgs& args, client::MdsClient& mds,
+                                     proto::CreateFsRequest request, const ObjectsOptions& objects,
+                                     const DataStackOptions& codes) {
+  const auto earlier = FindFs(mds, args.name);
+  if (!earlier && earlier.error().code() != Code::kNotFound) return earlier;
+  if (earlier && earlier->incomplete()) {
+    // The data store may have been claimed with the earlier UUID, and the wrapped key depends on the UUID.
+    request.set_uuid(earlier->uuid());
+    CURVEFS_CHECK_OK(DescribeCodes(codes, &request));
+    return RecordAndClaim(mds, request, objects, /*resumes=*/true);
+  }
+  if (!earlier || earlier->creation_attempt() == 0 || !HasSameSettings(*earlier, request))
+    return RecordAndClaim(mds, request, objects, /*resumes=*/false);
+  proto::ListPartitionRequest list;
+  list.set_fs_id(earlier->fs_id());
+  CURVEFS_TRY(const auto partitions,
+              mds.Call<proto::ListPartitionResponse>("TopologyService/ListPartition", list));
+  if (static_cast<uint32_t>(partitions.partition_size()) != request.partitions())
+    return Fail(Code::kExists,
+                "there is a file system '" + args.name + "' with another number of partitions");
+  if (!earlier->codes().encrypted_with().empty())
+    std::fprintf(stderr, "warning: '%s' is encrypted with the %s that the interrupted command was given\n",
+                 args.name.c_str(), earlier->codes().encrypted_with().c_str());
+  return earlier;
 }
 
 Status Create(const FsArgs& args) {
@@ -262,27 +343,19 @@ Status Create(const FsArgs& args) {
                                .s3_ca = given(args.s3_ca),
                                .s3_sse = given(args.s3_sse),
                                .s3_storage_class = given(args.s3_storage_class)};
-  CURVEFS_TRY(const proto::CreateFsRequest request, CreateRequest(args, objects));
+  DataStackOptions codes;
+  CURVEFS_TRY(const proto::CreateFsRequest request, CreateRequest(args, objects, &codes));
   CURVEFS_TRY(auto mds, ConnectMds(args.mds));
-  auto made = mds->Call<proto::CreateFsResponse>("MdsService/CreateFs", request);
-  if (!made) return made.error();
-  proto::FsInfo fs = made->fs();
-  Status claimed;
-  if (request.has_codes() && !fs.has_codes()) {
-    claimed = {Code::kNotSupported,
-               "the MDS is older than this command, and keeps no compression or encryption; update it first"};
-  } else {
-    claimed = ClaimData(Disk::Posix(), fs, objects);
-  }
-  if (!claimed.ok()) {
-    if (!RecordDeleted(*mds, fs, /*data_left=*/false).ok())
-      return {claimed.code(), claimed.message() + "; '" + fs.fs_name() +
-                                  "' is recorded all the same, since the MDS could not be told: delete it"};
-    return claimed;
-  }
+  CURVEFS_TRY(proto::FsInfo fs, CreateOrResume(args, *mds, request, objects, codes));
+  // Each replica receives the access rules when it is created, so --require-token needs no further wait.
   if (!args.no_wait) {
     CURVEFS_TRY(fs, AwaitReady(args, *mds, std::move(fs)));
   }
+  proto::UpdateFsInfoRequest finish;
+  finish.set_fs_name(args.name);
+  finish.set_creation_finished(true);
+  // The file system is usable without this; a repeated command would then succeed instead of failing.
+  (void)mds->Call<proto::UpdateFsInfoResponse>("MdsService/UpdateFsInfo", finish);
   CURVEFS_CHECK_OK(CheckTrash(args, fs));
   if (args.mds.json) {
     PrintJson(ToJson(fs));
@@ -480,6 +553,11 @@ Result<OpenedObjects> OpenDataToDelete(const FsArgs& args, proto::FsInfo* fs) {
   return opened;
 }
 
+// Whether an error of OpenData says that the data store has no marker of this file system.
+bool IsUnclaimed(const Status& status) {
+  return status.code() == Code::kNotFound || status.code() == Code::kExists;
+}
+
 Status Delete(const FsArgs& args) {
   CURVEFS_TRY(auto mds, ConnectMds(args.mds));
   CURVEFS_TRY(proto::FsInfo fs, FindToDelete(*mds, args.name));
@@ -491,23 +569,26 @@ Status Delete(const FsArgs& args) {
   // That it can be reached, before there is no way back.
   OpenedObjects opened;
   if (args.delete_data) {
-    CURVEFS_TRY(opened, OpenDataToDelete(args, &fs));
+    auto store = OpenDataToDelete(args, &fs);
+    // Otherwise a missing marker may mean that the disk is not mounted.
+    const bool has_no_objects = fs.incomplete() || fs.objects_deleted();
+    if (!store && !(has_no_objects && IsUnclaimed(store.error()))) return store.error();
+    if (store) opened = *std::move(store);
   }
-  CURVEFS_CHECK_OK(RecordDeleted(*mds, fs, /*data_left=*/args.delete_data));
+  CURVEFS_CHECK_OK(RecordDeleted(*mds, fs, opened.store ? Deletion::kObjectsLeft : Deletion::kDone));
   uint64_t objects = 0, foreign = 0;
-  if (args.delete_data) {
+  if (opened.store) {
     ProgressLine line("objects deleted");
     const auto gone = DeleteData(fs, *opened.store, [&](uint64_t n) { line.Show(n, 0); }, &foreign);
     line.End();
-    if (const Status s = gone ? RecordDeleted(*mds, fs, /*data_left=*/false) : gone.error(); !s.ok())
+    Status s = gone ? RecordDeleted(*mds, fs, Deletion::kMarkerLeft) : gone.error();
+    if (s.ok() && foreign == 0) s = opened.unclaim();
+    if (s.ok()) s = RecordDeleted(*mds, fs, Deletion::kDone);
+    if (!s.ok())
       return {s.code(), "'" + fs.fs_name() + "' is deleted, but perhaps not all of its data in " +
                             DataText(fs) + ": " + s.ToString() +
                             "; the same command goes on with them, without --data it leaves them there"};
     objects = *gone;
-    // Last: while the record is there the place must be known as its own.
-    if (const Status s = foreign == 0 ? opened.unclaim() : Status(); !s.ok())
-      return {s.code(), "'" + fs.fs_name() + "' and its objects are deleted, but not curvefs.json in " +
-                            DataText(fs) + ": " + s.ToString() + "; remove it by hand"};
     opened.give_up();
   }
   if (args.mds.json) {

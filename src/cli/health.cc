@@ -36,6 +36,10 @@ constexpr int kVoters = 3;
 
 void JudgeCopyset(const ClusterView& view, const proto::Copyset& copyset, Health* health, Findings* found) {
   const std::string name = "copyset " + std::to_string(copyset.copyset_id());
+  if (std::ranges::any_of(view.file_systems.fs(), [&](const proto::FsInfo& fs) {
+        return fs.fs_id() == copyset.fs_id() && fs.incomplete();
+      }))
+    return;  // reported once for the file system
   if (copyset.state() == proto::COPYSET_PLANNED)
     return found->Add(Health::kDegraded,
                       name + " is not made yet: not all of its metaservers have answered the MDS");
@@ -109,6 +113,11 @@ Health Judge(const ClusterView& view) {
     found.Add(Health::kDegraded,
               "metaserver " + id + " at " + metaserver.address() + " does not answer" +
                   (said == view.metaservers.end() ? "" : ": " + said->second.error().message()));
+  }
+  for (const auto& fs : view.file_systems.fs()) {
+    if (fs.incomplete() && fs.state() == proto::FS_NEW)
+      found.Add(Health::kDegraded, "the creation of file system '" + fs.fs_name() +
+                                       "' has not completed; repeat 'curvefs fs create', or delete it");
   }
   for (const auto& copyset : view.copysets.copyset()) JudgeCopyset(view, copyset, &health, &found);
   return health;

@@ -111,8 +111,9 @@ void PrintText(const ClusterView& view, const Health& health) {
   for (const auto& fs : view.file_systems.fs()) {
     std::printf("  %-24s %s, mounted %u times, data in %s\n", fs.fs_name().c_str(),
                 fs.state() == proto::FS_INITED ? "ready"
-                : fs.state() == proto::FS_NEW  ? "being made"
-                                               : "being deleted",
+                : fs.state() != proto::FS_NEW  ? "being deleted"
+                : fs.incomplete()              ? "incomplete"
+                                               : "being made",
                 fs.mount_num(), DataText(fs).c_str());
   }
 }

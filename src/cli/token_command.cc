@@ -2,6 +2,7 @@
 #include <unistd.h>
 
 #include <CLI/CLI.hpp>
+#include <algorithm>
 #include <cstdio>
 #include <ctime>
 #include <memory>
@@ -10,11 +11,16 @@
 #include "cli/mds_args.h"
 #include "cli/token_file.h"
 #include "cli/values.h"
+#include "client/cluster/pause.h"
 #include "net/token.h"
+#include "proto/heartbeat.pb.h"
 #include "proto/mds.pb.h"
 
 namespace curvefs::cli {
 namespace {
+
+constexpr Duration kPollInterval = std::chrono::milliseconds(50);
+constexpr Duration kGrantLimit = std::chrono::seconds(3);  // of the wait for a token that restricts nothing
 
 struct TokenArgs {
   MdsArgs mds;
@@ -45,6 +51,47 @@ Json ToJson(const proto::FsToken& token) {
           {"comment", token.comment()}};
 }
 
+// Waits until every metaserver that could serve `fs` enforces its current access rules and has stored them.
+// The error names the metaservers that have not confirmed within `limit`.
+Status AwaitAccessRules(client::MdsClient& mds, const proto::FsInfo& fs, Duration limit) {
+  proto::GetAccessStatusRequest request;
+  request.set_fs_uuid(fs.uuid());
+  const SteadyTime deadline = Clock::System().Steady() + limit;
+  for (;; client::PauseFor(kPollInterval)) {
+    CURVEFS_TRY(const auto status,
+                mds.Call<proto::GetAccessStatusResponse>("ScheduleService/GetAccessStatus", request));
+    if (status.pending().empty()) return {};
+    if (Clock::System().Steady() < deadline) continue;
+    std::string list;
+    for (const auto& metaserver : status.pending())
+      list += (list.empty() ? "" : ", ") + std::to_string(metaserver.metaserver_id()) + " (" +
+              metaserver.address() + ")";
+    return {Code::kUnavailable, "no confirmation from metaserver " + list};
+  }
+}
+
+// Fails only if the file system may still accept requests without a token.
+Status ConfirmNewToken(const TokenArgs& args, client::MdsClient& mds, Duration timeout) {
+  const auto unconfirmed = [&](const Status& why) {
+    return Status(
+        why.code(),
+        "the token is created, but the token requirement of '" + args.fs +
+            "' is not confirmed: " + why.message() +
+            ". A metaserver may accept requests without a token until it reaches the MDS; stop it or "
+            "reconnect it. 'curvefs fs info " +
+            args.fs + "' shows when the requirement is confirmed");
+  };
+  const auto fs = FindFs(mds, args.fs);
+  if (!fs) return unconfirmed(fs.error());
+  const bool restricts = fs->require_token_pending();
+  const Status status = AwaitAccessRules(mds, *fs, restricts ? timeout : std::min(timeout, kGrantLimit));
+  if (status.ok()) return {};
+  if (restricts) return unconfirmed(status);
+  std::fprintf(stderr, "warning: %s; a metaserver rejects the new token until it reaches the MDS\n",
+               status.message().c_str());
+  return {};
+}
+
 Status Create(const TokenArgs& args) {
   const int64_t now = Clock::System().Wall().sec();
   proto::CreateFsTokenRequest request;
@@ -62,6 +109,7 @@ Status Create(const TokenArgs& args) {
     request.set_expires_s(now + seconds);
   }
   CURVEFS_TRY(auto mds, ConnectMds(args.mds));
+  CURVEFS_TRY(const Duration timeout, ParseDuration(args.mds.timeout));
   CURVEFS_TRY(const std::string token, net::NewToken());
   request.set_hash(net::TokenHash(token));
   // First the file: a token that nobody has is of no use.
@@ -71,11 +119,13 @@ Status Create(const TokenArgs& args) {
     if (!args.out.empty()) (void)::unlink(args.out.c_str());
     return made.error();
   }
+  // The token is printed even without a confirmation, because it cannot be shown again.
+  const Status confirmed = ConfirmNewToken(args, *mds, timeout);
   if (args.mds.json) {
     Json j = ToJson(made->token());
     if (args.out.empty()) j["token"] = token;
     PrintJson(j);
-    return {};
+    return confirmed;
   }
   const std::string rights = RightsText(made->token(), now);
   std::printf("token %u of '%s', %s\n", made->token().token_id(), args.fs.c_str(), rights.c_str());
@@ -85,7 +135,7 @@ Status Create(const TokenArgs& args) {
     std::printf("mount with it: curvefs mount mds://%s/%s MNT --token-file %s\n", args.mds.mds.c_str(),
                 args.fs.c_str(), args.out.c_str());
   }
-  return {};
+  return confirmed;
 }
 
 Status List(const TokenArgs& args) {
@@ -115,16 +165,23 @@ Status List(const TokenArgs& args) {
 
 Status Revoke(const TokenArgs& args) {
   CURVEFS_TRY(auto mds, ConnectMds(args.mds));
+  CURVEFS_TRY(const Duration timeout, ParseDuration(args.mds.timeout));
+  CURVEFS_TRY(const proto::FsInfo fs, FindFs(*mds, args.fs));
   proto::RevokeFsTokenRequest request;
   request.set_fs_name(args.fs);
   request.set_token_id(args.id);
   auto revoked = mds->Call<proto::RevokeFsTokenResponse>("MdsService/RevokeFsToken", request);
   if (!revoked) return revoked.error();
+  if (const Status s = AwaitAccessRules(*mds, fs, timeout); !s.ok())
+    return {s.code(),
+            "the revocation of token " + std::to_string(args.id) + " of '" + args.fs +
+                "' is recorded, but not confirmed: " + s.message() +
+                ". A metaserver may accept the token until it reaches the MDS; stop it or reconnect it, "
+                "and repeat this command to confirm"};
   if (args.mds.json) {
     PrintJson({{"revoked", args.id}, {"fs", args.fs}});
   } else {
-    std::printf("token %u of '%s' is revoked; mounts with it get nothing more within a few heartbeats\n",
-                args.id, args.fs.c_str());
+    std::printf("token %u of '%s' is revoked; no metaserver accepts it\n", args.id, args.fs.c_str());
   }
   return {};
 }

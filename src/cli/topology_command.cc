@@ -304,7 +304,9 @@ Status ListCopysetsOfMds(const MdsArgs& args) {
     const char* state = c.state() == proto::COPYSET_READY ? "ready" : "planned";
     if (args.json) {
       out.push_back({{"copyset", c.copyset_id()},
+                     {"uuid", c.uuid()},
                      {"fs", c.fs_id()},
+                     {"fs_uuid", c.fs_uuid()},
                      {"state", state},
                      {"epoch", c.epoch()},
                      {"pool", c.pool_id()},

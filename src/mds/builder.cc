@@ -16,7 +16,9 @@ constexpr size_t kMostTold = 1000;
 Plans PlansOf(const State& state) {
   Plans plans;
   for (const auto& [key, copyset] : state.All<proto::Copyset>()) {
-    if (copyset.state() == proto::COPYSET_PLANNED) plans.copysets.push_back(copyset);
+    if (copyset.state() != proto::COPYSET_PLANNED) continue;
+    const auto* fs = state.Find<proto::FsInfo>(FsKey(copyset.fs_id()));
+    if (fs == nullptr || !fs->incomplete()) plans.copysets.push_back(copyset);
   }
   for (const auto& [key, fs] : state.All<proto::FsInfo>()) {
     if (fs.state() == proto::FS_DELETING) continue;
@@ -39,13 +41,19 @@ Plans PlansOf(const State& state) {
   return plans;
 }
 
-Builder::Builder(Loop& loop, const State& state, Metaservers& metaservers, uint64_t term, Change change)
-    : loop_(loop), state_(state), metaservers_(metaservers), term_(term), change_(std::move(change)) {
+Builder::Builder(Loop& loop, const State& state, Metaservers& metaservers, uint64_t term, Change change,
+                 std::function<bool()> may_build)
+    : loop_(loop),
+      state_(state),
+      metaservers_(metaservers),
+      term_(term),
+      change_(std::move(change)),
+      may_build_(std::move(may_build)) {
   Look();
 }
 
 void Builder::Look() {
-  const Plans plans = PlansOf(state_);
+  const Plans plans = may_build_() ? PlansOf(state_) : Plans();
   for (const proto::Copyset& copyset : plans.copysets) {
     if (copysets_.size() >= kMostAtOnce) break;
     if (copysets_.insert(copyset.copyset_id()).second) Make(copyset);
@@ -92,8 +100,8 @@ void Builder::Make(const proto::Copyset& copyset) {
         IfAlive([this, id](const Status&) { copysets_.erase(id); }));
   });
   proto::CreateCopysetRequest request;
-  request.mutable_header()->set_copyset_id(id);
-  request.mutable_header()->set_office_term(CommandTerm(state_, term_));
+  FillHeader(copyset, CommandTerm(state_, term_), request.mutable_header());
+  FillAccess(state_, copyset.fs_id(), request.mutable_access());
   request.set_fs_id(copyset.fs_id());
   request.set_hash_seed(copyset.hash_seed());
   *request.mutable_peer() = copyset.peer();
@@ -119,8 +127,7 @@ void Builder::Format(const Plans::Format& plan, int peer) {
     return;
   }
   proto::FormatCopysetRequest request;
-  request.mutable_header()->set_copyset_id(id);
-  request.mutable_header()->set_office_term(CommandTerm(state_, term_));
+  FillHeader(plan.copyset, CommandTerm(state_, term_), request.mutable_header());
   request.set_fs_id(plan.fs.fs_id());
   request.set_fs_name(plan.fs.fs_name());
   request.set_block_size(plan.fs.block_size());

@@ -20,7 +20,7 @@ namespace curvefs::mds {
 
 // What is to be done next; pure.
 struct Plans {
-  std::vector<proto::Copyset> copysets;  // PLANNED
+  std::vector<proto::Copyset> copysets;  // PLANNED, except those of incomplete file systems
   // A READY copyset, and the partitions that it does not know of. One that would order directories otherwise
   // than the root's is left alone: it is of a time when only the root's was used.
   struct Format {
@@ -39,7 +39,9 @@ class Builder {
 
   using Change = std::function<void(std::function<Status(Draft&, Volatile&)>, std::function<void(Status)>)>;
   // `change`: makes a change of the state durable, as Mds::Change. `state` and `metaservers` outlive it.
-  Builder(Loop& loop, const State& state, Metaservers& metaservers, uint64_t term, Change change);
+  // No command is sent while `may_build` returns false.
+  Builder(Loop& loop, const State& state, Metaservers& metaservers, uint64_t term, Change change,
+          std::function<bool()> may_build);
 
  private:
   void Look();
@@ -59,6 +61,7 @@ class Builder {
   Metaservers& metaservers_;
   const uint64_t term_;
   const Change change_;
+  const std::function<bool()> may_build_;
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
   std::set<uint32_t> copysets_, formats_;  // under way: copysets
   std::set<std::string> told_;             // failures that the log knows

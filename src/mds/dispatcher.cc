@@ -12,6 +12,14 @@ constexpr uint64_t kGenerations = 1000;  // reserved at a time
 constexpr size_t kMostTold = 1000;
 constexpr size_t kMostEvents = 200;
 constexpr uint64_t kMostGeneration = (1u << 31) - 1;  // replicas' ids are below 2^63
+// How long a majority of metaservers waits for the rest. Shorter than clients retry kUnavailable.
+constexpr Duration kReportGrace = std::chrono::seconds(3);
+constexpr int kMaxCatchUpSteps = 256;  // for one heartbeat; the next heartbeat continues
+
+// Metaservers that were registered by hand send no heartbeats, and those without an address do not run.
+bool MustReport(const proto::Metaserver& metaserver) {
+  return !metaserver.token().empty() && !metaserver.address().empty() && !metaserver.retired();
+}
 
 uint64_t Milliseconds(Duration time) {
   return static_cast<uint64_t>(
@@ -29,11 +37,12 @@ std::string FailureEvent(const proto::CopysetStatus& replica) {
 
 }  // namespace
 
-Dispatcher::Dispatcher(Loop& loop, const State& state, Volatile& known, uint64_t term,
-                       DispatcherOptions options, Change change)
+Dispatcher::Dispatcher(Loop& loop, const State& state, Volatile& known, Metaservers* metaservers,
+                       uint64_t term, DispatcherOptions options, Change change)
     : loop_(loop),
       state_(state),
       known_(known),
+      metaservers_(metaservers),
       term_(term),
       change_(std::move(change)),
       fleet_(options.fleet, loop.clock().Steady()),
@@ -125,6 +134,10 @@ void Dispatcher::Upkeep() {
 
 void Dispatcher::Round() {
   const SteadyTime now = loop_.clock().Steady();
+  if (const Status reports = CheckReports(); !reports.ok()) {
+    for (const uint32_t id : Unreported()) RequestHeartbeat(id);
+    if (fleet_.Judges(now) && told_.insert(reports.message()).second) Tell({reports.message(), true});
+  }
   RecordMembers();
   fleet_.Meet(state_, now);
   view_ = fleet_.View(state_, now);
@@ -145,7 +158,9 @@ Status Dispatcher::Heartbeat(const proto::HeartbeatRequest& said, proto::Heartbe
   const SteadyTime now = loop_.clock().Steady();
   const proto::HeartbeatRequest request = Fleet::WithoutStrangers(state_, said);
   CURVEFS_CHECK_OK(fleet_.Heard(state_, request, now));
-  CatchUpWith(said);
+  // Without a digest, the metaserver has not yet compared its access rules with ours.
+  if (CatchUpWith(said) && !said.access_digest().empty()) reported_.insert(said.metaserver_id());
+  ConfirmTokenRequirements();
   // Of the last round, but for what this one says itself.
   for (const auto& replica : request.copyset()) {
     auto copyset = view_.copysets.find(static_cast<uint32_t>(replica.copyset_id()));
@@ -170,13 +185,95 @@ Status Dispatcher::Heartbeat(const proto::HeartbeatRequest& said, proto::Heartbe
 }
 
 // After etcd was restored from a backup it counts again what it had counted, and metaservers know of more.
-void Dispatcher::CatchUpWith(const proto::HeartbeatRequest& heartbeat) {
-  if (!IsBehind(state_, heartbeat, CommandTerm(state_, term_)) || std::exchange(catching_up_, true)) return;
-  Log(LogLevel::kWarning, "metaserver " + std::to_string(heartbeat.metaserver_id()) +
-                              " knows of later changes of the cluster than this MDS: as after etcd was "
-                              "restored from a backup; its numbers are passed over");
-  change_([heartbeat, term = term_](Draft& draft, Volatile&) { return CatchUp(draft, heartbeat, term); },
-          IfAlive([this](const Status&) { catching_up_ = false; }));
+bool Dispatcher::CatchUpWith(const proto::HeartbeatRequest& heartbeat) {
+  for (int step = 0; step < kMaxCatchUpSteps; ++step) {
+    const bool behind = IsBehind(state_, heartbeat, CommandTerm(state_, term_));
+    if (!behind && heartbeat.extra_access().fs().empty()) return true;
+    bool changed = false, caught_up = false;
+    // The operation runs before change_ returns. The response to the heartbeat waits until it is durable.
+    change_(
+        [&](Draft& draft, Volatile& v) -> Status {
+          if (behind) {
+            CURVEFS_CHECK_OK(CatchUp(draft, heartbeat, term_));
+            v.next_chunk = v.next_generation = v.end_generation = 0;  // these reservations may be in use
+          } else {
+            caught_up = !RestoreAccessRule(draft, heartbeat.extra_access());
+          }
+          changed = draft.size() > 0;
+          return {};
+        },
+        [](const Status&) {});
+    if (!changed) return caught_up;
+    if (step == 0)
+      Log(LogLevel::kWarning,
+          "recovering state that is missing from etcd, as after a restore from a backup metaserver=" +
+              std::to_string(heartbeat.metaserver_id()));
+  }
+  return false;
+}
+
+std::vector<uint32_t> Dispatcher::Unreported() const {
+  std::vector<uint32_t> ids;
+  for (const auto& [key, row] : state_.All<proto::Metaserver>()) {
+    if (MustReport(row) && !reported_.contains(row.metaserver_id())) ids.push_back(row.metaserver_id());
+  }
+  return ids;
+}
+
+Status Dispatcher::CheckReports() {
+  if (reports_complete_) return {};
+  const std::vector<uint32_t> missing = Unreported();
+  const auto expected = static_cast<size_t>(std::ranges::count_if(
+      state_.All<proto::Metaserver>(), [](const auto& row) { return MustReport(row.second); }));
+  const bool majority = 2 * missing.size() < expected;
+  const Duration grace = std::min(kReportGrace, 2 * fleet_.options().interval);
+  reports_complete_ = missing.empty() || (majority && loop_.clock().Steady() - fleet_.begun() >= grace);
+  if (reports_complete_) return {};
+  std::string list;
+  for (const uint32_t id : missing) list += (list.empty() ? "" : ", ") + std::to_string(id);
+  return {Code::kUnavailable,
+          "the MDS allocates no ids and accepts no mounts until a majority of the metaservers has reported, "
+          "because etcd may have been restored from a backup; no report from metaserver " +
+              list + ": start it or, if it is permanently lost, run 'curvefs topology retire ID'"};
+}
+
+void Dispatcher::RequestHeartbeat(uint32_t id) {
+  const auto* row = state_.Find<proto::Metaserver>(MetaserverKey(id));
+  if (metaservers_ == nullptr || row == nullptr || row->grpc_address().empty() ||
+      !requesting_.insert(id).second)
+    return;
+  // A failure only means waiting for the regular heartbeat.
+  metaservers_->RequestHeartbeat(row->grpc_address(),
+                                 IfAlive([this, id](const Status&) { requesting_.erase(id); }));
+}
+
+void Dispatcher::ConfirmTokenRequirements() {
+  std::vector<proto::FsInfo> confirmed;
+  for (const auto& [key, fs] : state_.All<proto::FsInfo>()) {
+    if (fs.require_token_pending() &&
+        fleet_.AccessPending(state_, schedule_, fs.fs_id(), loop_.clock().Steady()).empty())
+      confirmed.push_back(fs);
+  }
+  for (proto::FsInfo& fs : confirmed) {
+    fs.set_require_token_pending(false);
+    change_([&fs](Draft& draft, Volatile&) { return draft.Put(fs), Status(); }, [](const Status&) {});
+  }
+}
+
+Status Dispatcher::GetAccessStatus(const proto::GetAccessStatusRequest& request,
+                                   proto::GetAccessStatusResponse* response) {
+  for (const auto& [key, fs] : state_.All<proto::FsInfo>()) {
+    if (fs.uuid() != request.fs_uuid()) continue;
+    for (const uint32_t id : fleet_.AccessPending(state_, schedule_, fs.fs_id(), loop_.clock().Steady())) {
+      proto::Metaserver* pending = response->add_pending();
+      pending->set_metaserver_id(id);
+      if (const auto* row = state_.Find<proto::Metaserver>(MetaserverKey(id)))
+        pending->set_address(row->address());
+      RequestHeartbeat(id);
+    }
+    return {};
+  }
+  return {Code::kNotFound, "no file system has the uuid " + request.fs_uuid()};
 }
 
 void Dispatcher::GetOperators(proto::GetOperatorsResponse* response) const {

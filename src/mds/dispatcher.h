@@ -7,9 +7,11 @@
 #include <memory>
 #include <set>
 #include <string>
+#include <vector>
 
 #include "base/loop.h"
 #include "mds/fleet.h"
+#include "mds/metaservers.h"
 #include "mds/operations.h"
 #include "mds/schedule.h"
 
@@ -23,11 +25,20 @@ struct DispatcherOptions {
 class Dispatcher {
  public:
   using Change = std::function<void(std::function<Status(Draft&, Volatile&)>, std::function<void(Status)>)>;
-  // `change`: makes a change of the state durable, as Mds::Change. `state` and `known` outlive it.
-  Dispatcher(Loop& loop, const State& state, Volatile& known, uint64_t term, DispatcherOptions options,
-             Change change);
+  // `change`: makes a change of the state durable, as Mds::Change. `state`, `known` and `metaservers`
+  // outlive it. `metaservers` may be null; heartbeats are then never requested ahead of time.
+  Dispatcher(Loop& loop, const State& state, Volatile& known, Metaservers* metaservers, uint64_t term,
+             DispatcherOptions options, Change change);
 
   Status Heartbeat(const proto::HeartbeatRequest& request, proto::HeartbeatResponse* response);
+  // A new leader cannot tell whether etcd was restored from a backup. Returns kUnavailable, with the remedy,
+  // until the metaservers have reported what they know: all that are not retired or, after a short grace
+  // period, a majority of them. Once it has returned OK, it always does.
+  Status CheckReports();
+  // Lists the metaservers that do not yet enforce the current access rules of a file system, and requests a
+  // heartbeat from each. kNotFound: no file system has that UUID.
+  Status GetAccessStatus(const proto::GetAccessStatusRequest& request,
+                         proto::GetAccessStatusResponse* response);
   void GetOperators(proto::GetOperatorsResponse* response) const;
   void ListMetaservers(proto::ListMetaserversResponse* response) const;
   const Schedule& schedule() const { return schedule_; }
@@ -40,7 +51,11 @@ class Dispatcher {
   void Extend(uint32_t fs, std::string reason, std::function<Status(Draft&, Volatile&)> change);
   void Tell(Notice notice);
   uint32_t NextGeneration();
-  void CatchUpWith(const proto::HeartbeatRequest& heartbeat);
+  // Returns whether the state now contains everything that the heartbeat reports.
+  bool CatchUpWith(const proto::HeartbeatRequest& heartbeat);
+  void ConfirmTokenRequirements();
+  std::vector<uint32_t> Unreported() const;
+  void RequestHeartbeat(uint32_t metaserver);
 
   template <typename F>
   auto IfAlive(F f) {
@@ -52,6 +67,7 @@ class Dispatcher {
   Loop& loop_;
   const State& state_;
   Volatile& known_;
+  Metaservers* const metaservers_;
   const uint64_t term_;
   const Change change_;
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
@@ -64,10 +80,13 @@ class Dispatcher {
   };
   std::deque<Event> events_;      // the last ones, for people
   std::set<uint32_t> recording_;  // copysets
-  bool reserving_ = false, ending_ = false, catching_up_ = false;
-  std::set<uint32_t> extending_;  // file systems
-  std::set<uint32_t> placing_;    // copysets
-  std::set<std::string> told_;    // failures that the log knows
+  bool reserving_ = false, ending_ = false;
+  std::set<uint32_t> reported_;  // metaservers whose knowledge has been merged into the state
+  bool reports_complete_ = false;
+  std::set<uint32_t> requesting_;  // metaservers with a RequestHeartbeat in flight
+  std::set<uint32_t> extending_;   // file systems
+  std::set<uint32_t> placing_;     // copysets
+  std::set<std::string> told_;     // failures that the log knows
 };
 
 }  // namespace curvefs::mds

@@ -33,6 +33,17 @@ std::string Seconds(Duration time) {
   return std::to_string(std::chrono::duration_cast<std::chrono::seconds>(time).count()) + " s";
 }
 
+void AnswerAccess(const State& state, const proto::HeartbeatRequest& heartbeat,
+                  proto::HeartbeatResponse* response) {
+  FillAccess(state, response->mutable_access());
+  response->set_access_digest(AccessDigest(response->access()));
+  if (heartbeat.access_digest() == response->access_digest()) response->clear_access();
+  for (const auto& fs : heartbeat.extra_access().fs()) {
+    if (state.Find<proto::Counter>(CounterKey(GoneFs(fs.fs_uuid()))) != nullptr)
+      response->add_deleted_fs_uuid(fs.fs_uuid());
+  }
+}
+
 }  // namespace
 
 Status Fleet::Heard(const State& state, const proto::HeartbeatRequest& heartbeat, SteadyTime now) {
@@ -87,7 +98,9 @@ proto::HeartbeatRequest Fleet::WithoutStrangers(const State& state, proto::Heart
   auto& replicas = *heartbeat.mutable_copyset();
   const auto strangers = std::remove_if(replicas.begin(), replicas.end(), [&](const auto& replica) {
     const auto* ours = state.Find<proto::Copyset>(CopysetKey(static_cast<uint32_t>(replica.copyset_id())));
-    return ours != nullptr && replica.hash_seed() != 0 && replica.hash_seed() != ours->hash_seed();
+    if (ours == nullptr) return false;
+    return (!replica.copyset_uuid().empty() && replica.copyset_uuid() != ours->uuid()) ||
+           (replica.hash_seed() != 0 && replica.hash_seed() != ours->hash_seed());
   });
   replicas.erase(strangers, replicas.end());
   return heartbeat;
@@ -246,7 +259,8 @@ bool Fleet::IsOrphan(const State& state, const Schedule& schedule, const proto::
   const auto* copyset = state.Find<proto::Copyset>(CopysetKey(id));
   // Its file system is deleted. Of one that has left no mark this state knows nothing, having been restored
   // from an old copy perhaps: it stays.
-  if (copyset == nullptr) return state.Find<proto::Counter>(CounterKey(GoneCopyset(id))) != nullptr;
+  if (copyset == nullptr)
+    return state.Find<proto::Counter>(CounterKey(GoneCopyset(id, replica.copyset_uuid()))) != nullptr;
   if (copyset->state() != proto::COPYSET_READY || Has(copyset->peer(), replica.replica_id())) return false;
   auto op = schedule.operators().find(id);
   if (op != schedule.operators().end() && op->second.add == replica.replica_id()) return false;
@@ -259,11 +273,7 @@ void Fleet::Answer(const State& state, const ClusterView& view, const Schedule& 
                    uint64_t term, bool judges, proto::HeartbeatResponse* response) const {
   response->set_interval_ms(static_cast<uint32_t>(
       std::chrono::duration_cast<std::chrono::milliseconds>(options_.interval).count()));
-  FillAccess(state, response->mutable_access());
-  auto head = [&](proto::CopysetRequestHeader* header, uint64_t copyset) {
-    header->set_copyset_id(copyset);
-    header->set_office_term(term);
-  };
+  FillLastIds(state, response);
   auto peer_of = [&](uint64_t replica, proto::CopysetPeer* peer) {
     peer->set_replica_id(replica);
     const auto* row = state.Find<proto::Metaserver>(MetaserverKey(MetaserverOfReplica(replica)));
@@ -276,6 +286,7 @@ void Fleet::Answer(const State& state, const ClusterView& view, const Schedule& 
   };
   auto heard = heard_.find(metaserver);
   if (heard == heard_.end()) return;
+  AnswerAccess(state, heard->second.said, response);
   for (const auto& replica : heard->second.said.copyset()) {
     const auto* copyset = state.Find<proto::Copyset>(CopysetKey(static_cast<uint32_t>(replica.copyset_id())));
     if (copyset != nullptr) {
@@ -284,7 +295,12 @@ void Fleet::Answer(const State& state, const ClusterView& view, const Schedule& 
     for (const auto& peer : replica.peer()) neighbour(peer.replica_id());
     if (!judges || !IsOrphan(state, schedule, replica, heard->second.last - options_.interval)) continue;
     auto* destroy = response->add_command()->mutable_destroy();
-    head(destroy->mutable_header(), replica.copyset_id());
+    proto::Copyset deleted;  // IsOrphan has found the tombstone of this UUID
+    deleted.set_copyset_id(static_cast<uint32_t>(replica.copyset_id()));
+    deleted.set_uuid(replica.copyset_uuid());
+    deleted.set_fs_uuid(replica.fs_uuid());
+    FillHeader(copyset != nullptr ? *copyset : deleted, term, destroy->mutable_header());
+    destroy->set_replica_id(replica.replica_id());
     destroy->set_force(true);
   }
   for (const auto& [id, op] : schedule.operators()) {
@@ -297,18 +313,19 @@ void Fleet::Answer(const State& state, const ClusterView& view, const Schedule& 
     auto* command = response->add_command();
     if (next.step == Step::kCreate) {
       auto* create = command->mutable_create();
-      head(create->mutable_header(), id);
+      FillHeader(*row, term, create->mutable_header());
+      FillAccess(state, row->fs_id(), create->mutable_access());
       create->set_replica_id(next.replica);
       create->set_fs_id(row->fs_id());
       create->set_hash_seed(row->hash_seed());
       for (const auto& peer : row->peer()) neighbour(peer.replica_id());
     } else if (next.step == Step::kTransfer) {
       auto* transfer = command->mutable_transfer();
-      head(transfer->mutable_header(), id);
+      FillHeader(*row, term, transfer->mutable_header());
       transfer->set_replica_id(next.replica);
     } else {
       auto* change = command->mutable_change();
-      head(change->mutable_header(), id);
+      FillHeader(*row, term, change->mutable_header());
       change->set_change(next.step == Step::kAddLearner ? proto::ADD_LEARNER
                          : next.step == Step::kPromote  ? proto::PROMOTE
                                                         : proto::REMOVE);
@@ -317,6 +334,35 @@ void Fleet::Answer(const State& state, const ClusterView& view, const Schedule& 
       change->set_voters(static_cast<uint32_t>(copyset->second.voters()));
     }
   }
+}
+
+std::set<uint32_t> Fleet::AccessPending(const State& state, const Schedule& schedule, uint32_t fs,
+                                        SteadyTime now) const {
+  std::set<uint32_t> pending;
+  for (const auto& [key, copyset] : state.All<proto::Copyset>()) {
+    if (copyset.fs_id() != fs) continue;
+    for (const auto& peer : copyset.peer()) pending.insert(MetaserverOfReplica(peer.replica_id()));
+    if (const auto leader = leaders_.find(copyset.copyset_id()); leader != leaders_.end()) {
+      for (const auto& peer : leader->second.members) pending.insert(MetaserverOfReplica(peer.replica_id()));
+    }
+    const auto op = schedule.operators().find(copyset.copyset_id());
+    if (op != schedule.operators().end() && op->second.add != 0)
+      pending.insert(MetaserverOfReplica(op->second.add));
+  }
+  // A replica that is not a member yet may be joining on the command of an operator or of an earlier MDS.
+  for (const auto& [id, heard] : heard_) {
+    if (now - heard.last < options_.unstable_after &&
+        std::ranges::any_of(heard.said.copyset(), [&](const auto& replica) { return replica.fs_id() == fs; }))
+      pending.insert(id);
+  }
+  proto::AccessRules rules;
+  FillAccess(state, &rules);
+  const std::string digest = AccessDigest(rules);
+  std::erase_if(pending, [&](uint32_t id) {
+    const auto heard = heard_.find(id);
+    return heard != heard_.end() && heard->second.said.access_digest() == digest;
+  });
+  return pending;
 }
 
 void Fleet::List(const State& state, SteadyTime now, proto::ListMetaserversResponse* response) const {

@@ -58,6 +58,10 @@ class Fleet {
   // What `metaserver` is told. `judges`: replicas that nobody wants are destroyed.
   void Answer(const State& state, const ClusterView& view, const Schedule& schedule, uint32_t metaserver,
               uint64_t term, bool judges, proto::HeartbeatResponse* response) const;
+  // Returns the metaservers that hold or are about to hold a replica of `fs`, and whose last heartbeat did
+  // not acknowledge the current access rules.
+  std::set<uint32_t> AccessPending(const State& state, const Schedule& schedule, uint32_t fs,
+                                   SteadyTime now) const;
 
   // For people.
   void List(const State& state, SteadyTime now, proto::ListMetaserversResponse* response) const;

@@ -231,7 +231,7 @@ TEST_F(FleetTest, AReplicaThatNobodyWantsIsDestroyedWhenThatIsSure) {
   EXPECT_EQ(Answer(fleet, none, 3).command_size(), 0);
   Draft marked(state_);
   proto::Counter gone;
-  gone.set_name(GoneCopyset(5000));
+  gone.set_name(GoneCopyset(5000, ""));
   gone.set_value(1);
   marked.Put(gone);
   marked.Take();

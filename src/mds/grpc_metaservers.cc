@@ -33,6 +33,10 @@ class GrpcMetaservers final : public Metaservers {
     Call<proto::FormatCopysetRequest, proto::FormatCopysetResponse>(address, "FormatCopyset", request,
                                                                     std::move(done));
   }
+  void RequestHeartbeat(const std::string& address, Done done) override {
+    Call<proto::RequestHeartbeatRequest, proto::RequestHeartbeatResponse>(address, "RequestHeartbeat", {},
+                                                                          std::move(done));
+  }
 
  private:
   using Channels = std::vector<std::shared_ptr<grpc::Channel>>;

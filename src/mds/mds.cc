@@ -101,11 +101,11 @@ void Mds::Loaded(Result<Ledger::Pairs> pairs) {
   auto change = [this](const std::function<Status(Draft&, Volatile&)>& operation, Done done) {
     Change(operation, std::move(done));
   };
-  dispatcher_ = std::make_unique<Dispatcher>(loop_, *state_, volatile_, static_cast<uint64_t>(term()),
-                                             options_.dispatcher, change);
+  dispatcher_ = std::make_unique<Dispatcher>(loop_, *state_, volatile_, metaservers_,
+                                             static_cast<uint64_t>(term()), options_.dispatcher, change);
   if (metaservers_ != nullptr) {
-    builder_ =
-        std::make_unique<Builder>(loop_, *state_, *metaservers_, static_cast<uint64_t>(term()), change);
+    builder_ = std::make_unique<Builder>(loop_, *state_, *metaservers_, static_cast<uint64_t>(term()), change,
+                                         [this] { return dispatcher_->CheckReports().ok(); });
   }
 }
 
@@ -133,8 +133,10 @@ void Mds::Change(const std::function<Status(Draft&, Volatile&)>& operation, Done
   std::vector<mds::Change> changes;
   Status status;
   {
+    volatile_.reports = dispatcher_ != nullptr ? dispatcher_->CheckReports() : Status(Code::kUnavailable);
     Draft draft(*state_);
     status = operation(draft, volatile_);
+    if (status.ok() && draft.allocated_ids()) status = volatile_.reports;
     if (status.ok() && (draft.size() > Ledger::kMaxAppend || draft.bytes() > Ledger::kMaxAppendBytes))
       status = {Code::kTooBig, "too much for one change of the state"};
     if (status.ok()) changes = draft.Take();

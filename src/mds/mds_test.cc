@@ -317,6 +317,7 @@ class FakeMetaservers final : public Metaservers {
       return any ? Status() : Status(Code::kExists);
     });
   }
+  void RequestHeartbeat(const std::string&, Done) override { ADD_FAILURE() << "these send no heartbeats"; }
   std::map<std::pair<std::string, uint64_t>, uint64_t> copysets;
   std::map<std::pair<uint32_t, uint32_t>, std::set<uint64_t>> formatted;  // (fs, partition), and where
   std::set<uint64_t> terms;

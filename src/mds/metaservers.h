@@ -21,6 +21,7 @@ class Metaservers {
   virtual ~Metaservers() = default;
   virtual void Create(const std::string& address, const proto::CreateCopysetRequest& request, Done done) = 0;
   virtual void Format(const std::string& address, const proto::FormatCopysetRequest& request, Done done) = 0;
+  virtual void RequestHeartbeat(const std::string& address, Done done) = 0;
 };
 
 // Over gRPC. `loop` outlives it; the destructor waits for calls to be cancelled.

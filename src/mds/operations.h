@@ -2,8 +2,9 @@
 // fill the response. The header of the response is the caller's business; the Status is what it says. A draft
 // whose function failed is thrown away.
 //
-// Files: operations_fs.cc, operations_token.cc, operations_keys.cc, operations_topology.cc,
-// operations_register.cc, operations_upkeep.cc, operations_partition.cc (with the choice of places).
+// Files: operations_fs.cc, operations_token.cc, operations_access.cc, operations_keys.cc,
+// operations_topology.cc, operations_register.cc, operations_upkeep.cc, operations_partition.cc (with the
+// choice of places).
 #pragma once
 
 #include <cstdint>
@@ -46,6 +47,9 @@ struct Volatile {
   // Generations of replicas (kReplicaGenerations) that are ours to give out: the first, and the one after the
   // last.
   uint64_t next_generation = 0, end_generation = 0;
+  // Not OK until enough metaservers have reported in this term (Dispatcher::CheckReports). Until then the
+  // state may be a restored backup that lacks ids and revocations.
+  Status reports;
   // What mounts have had written to the store lately, by file system and token: a leaky bucket each.
   struct Written {
     int64_t bytes = 0, at_s = 0;
@@ -64,6 +68,8 @@ Status MountFs(Draft& draft, Volatile& v, const proto::MountFsRequest& request,
                proto::MountFsResponse* response);
 // As FindFs; kNotFound.
 Result<const proto::FsInfo*> Named(const State& state, const std::string& name);
+// kBusy, with the remedy, if the creation of `fs` was interrupted or is still in progress.
+Status CheckComplete(const proto::FsInfo& fs);
 // ---- Keys to S3 (operations_keys.cc)
 Status SetS3Keys(Draft& draft, Volatile& v, const proto::SetS3KeysRequest& request,
                  proto::SetS3KeysResponse*);
@@ -83,7 +89,18 @@ Status CheckMountToken(const State& state, const proto::FsInfo& fs, const proto:
                        const std::string& token, int64_t now_s);
 // kNotSupported: it has a token with which it must keep to one partition.
 Status CheckNoConfinedTokens(const State& state, uint32_t fs);
+// Replaces the record of a token by a tombstone, and ends its mounts.
+void RevokeToken(Draft& draft, proto::FsToken token);
+
+// ---- Access rules for metaservers (operations_access.cc)
+// Appends the rules of all file systems, or of one, that require a token.
 void FillAccess(const State& state, proto::AccessRules* rules);
+void FillAccess(const State& state, uint32_t fs, proto::AccessRules* rules);
+// Identifies a set of rules. Never empty.
+std::string AccessDigest(const proto::AccessRules& rules);
+// Restores one token requirement, token or revocation that is in `reported` but not in the state. Returns
+// false if there is none. Rules of unknown file systems are ignored.
+bool RestoreAccessRule(Draft& draft, const proto::AccessRules& reported);
 
 Status UmountFs(Draft& draft, Volatile& v, const proto::UmountFsRequest& request);
 Status GetFsInfo(const State& state, const proto::GetFsInfoRequest& request,
@@ -168,12 +185,16 @@ uint64_t CommandTerm(const State& state, uint64_t elected);
 // over. Copysets and partitions of known file systems are entered again.
 bool IsBehind(const State& state, const proto::HeartbeatRequest& heartbeat, uint64_t command_term);
 Status CatchUp(Draft& draft, const proto::HeartbeatRequest& heartbeat, uint64_t elected);
+// Sets HeartbeatResponse.last_ids, which metaservers store and report back.
+void FillLastIds(const State& state, proto::HeartbeatResponse* response);
 
 // ---- Between them
 inline constexpr uint32_t kMostPlausibleId = 1u << 30;  // that a metaserver may speak of
 void PassOver(Draft& draft, const char* counter,
               uint64_t id);  // nobody gets `id`, or one below it, from now on
-void DeleteCopyset(Draft& draft, const proto::Copyset& copyset);           // with a mark that it was there
+void DeleteCopyset(Draft& draft, const proto::Copyset& copyset);  // with a mark that it was there
+// Addresses a command to `copyset` by its id and its UUIDs.
+void FillHeader(const proto::Copyset& copyset, uint64_t term, proto::CopysetRequestHeader* header);
 const proto::FsInfo* FindFs(const State& state, const std::string& name);  // that is not DELETING
 proto::Partition PartitionRow(uint32_t fs, uint32_t id);                   // in no copyset yet
 // Partitions of `fs` until `wanted` can make inodes. kUnavailable: no three zones of a pool have metaservers.

@@ -1,6 +1,7 @@
 // File systems, their mounts, and the ids of chunks.
 #include <algorithm>
 #include <utility>
+#include <vector>
 
 #include "base/layout.h"
 #include "base/limits.h"
@@ -82,6 +83,28 @@ void FillForMount(const State& state, const proto::FsInfo& fs, proto::FsInfo* ou
   if (fs.has_codes()) *out->mutable_codes() = fs.codes();
 }
 
+// Removes an incomplete file system. None of its copysets has been created, so no tombstones are needed.
+void RemoveIncomplete(Draft& draft, const proto::FsInfo fs) {
+  std::vector<proto::Partition> partitions;
+  draft.state().ForEach<proto::Partition>(PartitionPrefix(fs.fs_id()),
+                                          [&](const proto::Partition& p) { partitions.push_back(p); });
+  for (const proto::Partition& partition : partitions) {
+    draft.Remove(partition);
+    proto::Copyset copyset;
+    copyset.set_copyset_id(partition.copyset_id());
+    draft.Remove(copyset);
+  }
+  proto::Counter counter;
+  counter.set_name(PartitionIds(fs.fs_id()));
+  draft.Remove(counter);
+  draft.Remove(fs);
+}
+
+Status Superseded(const std::string& name) {
+  return {Code::kExists, "another 'curvefs fs create' has taken over the creation of '" + name +
+                             "'; 'curvefs fs info " + name + "' shows the result"};
+}
+
 }  // namespace
 
 std::string NewUuid(Volatile& v) {
@@ -116,6 +139,13 @@ Result<const proto::FsInfo*> Named(const State& state, const std::string& name) 
   return fs;
 }
 
+Status CheckComplete(const proto::FsInfo& fs) {
+  if (!fs.incomplete()) return {};
+  return {Code::kBusy, "the creation of '" + fs.fs_name() +
+                           "' has not completed; repeat 'curvefs fs create " + fs.fs_name() +
+                           "' with its options, or delete the file system"};
+}
+
 Status CreateFs(Draft& draft, Volatile& v, const proto::CreateFsRequest& request,
                 proto::CreateFsResponse* response) {
   CURVEFS_CHECK_OK(CheckName(request.fs_name()));
@@ -130,9 +160,17 @@ Status CreateFs(Draft& draft, Volatile& v, const proto::CreateFsRequest& request
   if (const proto::FsInfo* fs = FindFs(draft.state(), request.fs_name())) {
     if (request.uuid().empty() || fs->uuid() != request.uuid())
       return {Code::kExists, "there is a file system '" + request.fs_name() + "'"};
-    Fill(draft.state(), *fs, response->mutable_fs());
-    return {};
+    if (request.attempt() == 0 || request.attempt() == fs->creation_attempt()) {
+      Fill(draft.state(), *fs, response->mutable_fs());
+      return {};
+    }
+    if (!fs->incomplete()) return Superseded(request.fs_name());
+    RemoveIncomplete(draft, *fs);
   }
+  // Metaservers may still hold the access rules of the deleted file system.
+  if (draft.state().Find<proto::Counter>(CounterKey(GoneFs(request.uuid()))) != nullptr)
+    return {Code::kExists,
+            "the uuid " + request.uuid() + " belonged to a deleted file system; use a new one"};
   if (WithDataLeft(draft.state(), request.fs_name()) != nullptr)
     return {Code::kExists, "the data of a file system '" + request.fs_name() +
                                "' are being deleted; if that was interrupted, 'curvefs fs delete " +
@@ -158,6 +196,8 @@ Status CreateFs(Draft& draft, Volatile& v, const proto::CreateFsRequest& request
   fs.set_trash_s(request.trash_s());
   if (request.has_codes()) *fs.mutable_codes() = request.codes();
   fs.set_unclaimed(!request.claims());
+  fs.set_creation_attempt(request.attempt());
+  fs.set_incomplete(request.attempt() != 0);
   draft.Put(fs);
   CURVEFS_CHECK_OK(EnsurePartitions(draft, v, fs.fs_id(),
                                     request.partitions() != 0 ? request.partitions() : kFirstPartitions,
@@ -196,7 +236,9 @@ Status PartitionsAreKnown(Draft& draft, uint32_t id, const std::vector<uint32_t>
 
 Status MountFs(Draft& draft, Volatile& v, const proto::MountFsRequest& request,
                proto::MountFsResponse* response) {
+  CURVEFS_CHECK_OK(v.reports);  // the token may have been revoked since the backup
   CURVEFS_TRY(const proto::FsInfo* fs, Named(draft.state(), request.fs_name()));
+  CURVEFS_CHECK_OK(CheckComplete(*fs));
   if (request.host().empty() || request.mount_dir().empty() ||
       request.host().size() + request.mount_dir().size() + request.client_uuid().size() > kMaxText)
     return {Code::kInvalid, "a mount has a host and a directory"};
@@ -320,6 +362,11 @@ Status UpdateFsInfo(Draft& draft, const proto::UpdateFsInfoRequest& request,
   }
   if (request.has_s3()) CURVEFS_CHECK_OK(ChangeS3Endpoint(request.s3(), &fs));
   if (request.claimed()) fs.set_unclaimed(false);
+  if (request.completed_attempt() != 0) {
+    if (request.completed_attempt() != fs.creation_attempt()) return Superseded(request.fs_name());
+    fs.set_incomplete(false);
+  }
+  if (request.creation_finished() && !fs.incomplete()) fs.clear_creation_attempt();
   Fill(draft.state(), fs, response->mutable_fs());
   draft.Put(std::move(fs));
   return {};
@@ -330,7 +377,8 @@ Status DeleteFsInfo(Draft& draft, const proto::DeleteFsInfoRequest& request) {
   if (found == nullptr) {
     CURVEFS_TRY(found, Named(draft.state(), request.fs_name()));
   }
-  if (!request.uuid().empty() && found->uuid() != request.uuid())
+  if ((!request.uuid().empty() && found->uuid() != request.uuid()) ||
+      (request.attempt() != 0 && found->creation_attempt() != request.attempt()))
     return {Code::kNotFound, "the file system of that name is another one"};
   size_t mounts = 0;
   draft.state().ForEach<proto::Mountpoint>(MountPrefix(found->fs_id()), [&](const auto&) { ++mounts; });
@@ -340,6 +388,7 @@ Status DeleteFsInfo(Draft& draft, const proto::DeleteFsInfoRequest& request) {
   fs.set_state(proto::FS_DELETING);
   fs.set_data_left(request.data_left());
   fs.set_store_generation(std::max(fs.store_generation(), request.store_generation()));
+  if (request.objects_deleted()) fs.set_objects_deleted(true);
   draft.Put(std::move(fs));
   return {};
 }
@@ -361,6 +410,7 @@ Status AllocateS3Chunk(Draft& draft, Volatile& v, const proto::AllocateS3ChunkRe
   const uint32_t count = request.count();
   if (count == 0 || count > kMostChunkIdsAtOnce)
     return {Code::kInvalid, "1 to 65536 chunk ids are given out at once"};
+  CURVEFS_CHECK_OK(v.reports);  // checked here because a discarded draft does not roll back v.next_chunk
   const auto* fs = draft.state().Find<proto::FsInfo>(FsKey(request.fs_id()));
   if (fs == nullptr) return {Code::kNotFound, "there is no such file system"};
   CURVEFS_TRY(const proto::FsToken* token, CheckToken(draft.state(), *fs, request.token(), v.now_s()));

@@ -42,6 +42,8 @@ Result<uint32_t> NewCopyset(Draft& draft, Volatile& v, uint32_t fs) {
   copyset.set_pool_id(place.pool);
   copyset.set_state(proto::COPYSET_PLANNED);
   copyset.set_fs_id(fs);
+  copyset.set_uuid(NewUuid(v));
+  if (const auto* info = draft.state().Find<proto::FsInfo>(FsKey(fs))) copyset.set_fs_uuid(info->uuid());
   // Directories are in one order in all partitions: clients write entries of several in one transaction.
   const auto* root = draft.state().Find<proto::Partition>(PartitionKey(fs, 0));
   const auto* first =
@@ -158,10 +160,17 @@ Status PlaceAnew(Draft& draft, Volatile& v, uint32_t id) {
 void DeleteCopyset(Draft& draft, const proto::Copyset& copyset) {
   // Its replicas may go; one without such a mark is of a state that this one does not know.
   proto::Counter gone;
-  gone.set_name(GoneCopyset(copyset.copyset_id()));
+  gone.set_name(GoneCopyset(copyset.copyset_id(), copyset.uuid()));
   gone.set_value(1);
   draft.Put(gone);
   draft.Remove(copyset);
+}
+
+void FillHeader(const proto::Copyset& copyset, uint64_t term, proto::CopysetRequestHeader* header) {
+  header->set_copyset_id(copyset.copyset_id());
+  header->set_office_term(term);
+  header->set_copyset_uuid(copyset.uuid());
+  header->set_fs_uuid(copyset.fs_uuid());
 }
 
 Status CreatePartition(Draft& draft, Volatile& v, const proto::CreatePartitionRequest& request,

@@ -43,7 +43,10 @@ Status CreateFsToken(Draft& draft, const proto::CreateFsTokenRequest& request,
     return {Code::kInvalid, "a token is recorded by its SHA-256"};
   if (request.comment().size() > kMaxComment) return {Code::kInvalid, "a comment has at most 255 bytes"};
   CURVEFS_CHECK_OK(CheckSubdir(request.subdir()));
+  CURVEFS_CHECK_OK(CheckComplete(*fs));
   const uint32_t id = fs->fs_id();
+  if (draft.state().Find<proto::FsToken>(RevokedTokenKey(id, request.hash())) != nullptr)
+    return {Code::kNotPermitted, "this token of '" + request.fs_name() + "' was revoked; create a new one"};
   if (const auto* same =
           FindToken(draft.state(), id, [&](const auto& t) { return t.hash() == request.hash(); })) {
     *response->mutable_token() = *same;
@@ -68,6 +71,7 @@ Status CreateFsToken(Draft& draft, const proto::CreateFsTokenRequest& request,
                                "only: unmount it first ('curvefs fs info' shows where)"};
     proto::FsInfo closed = *fs;
     closed.set_require_token(true);
+    closed.set_require_token_pending(true);
     draft.Put(std::move(closed));
   }
   proto::FsToken token;
@@ -101,18 +105,29 @@ Status RevokeFsToken(Draft& draft, const proto::RevokeFsTokenRequest& request) {
   CURVEFS_TRY(const proto::FsInfo* fs, Named(draft.state(), request.fs_name()));
   const uint32_t id = fs->fs_id();
   const auto* found = draft.state().Find<proto::FsToken>(TokenKey(id, request.token_id()));
-  if (found == nullptr)
-    return {Code::kNotFound,
-            "'" + request.fs_name() + "' has no token " + std::to_string(request.token_id())};
-  const proto::FsToken token = *found;
+  if (found != nullptr) {
+    RevokeToken(draft, *found);
+    return {};
+  }
+  // The command is repeated to confirm a revocation.
+  bool revoked = false;
+  draft.state().ForEach<proto::FsToken>(RevokedTokenKey(id, ""), [&](const proto::FsToken& t) {
+    revoked |= t.token_id() == request.token_id();
+  });
+  if (revoked) return {};
+  return {Code::kNotFound, "'" + request.fs_name() + "' has no token " + std::to_string(request.token_id())};
+}
+
+void RevokeToken(Draft& draft, proto::FsToken token) {
   std::vector<proto::Mountpoint> mounts;
-  draft.state().ForEach<proto::Mountpoint>(MountPrefix(id), [&](const proto::Mountpoint& m) {
+  draft.state().ForEach<proto::Mountpoint>(MountPrefix(token.fs_id()), [&](const proto::Mountpoint& m) {
     // The others are refused when they refresh their session, and end with it.
     if (m.token_id() == token.token_id() && mounts.size() < kMountsAtOnce) mounts.push_back(m);
   });
   for (const proto::Mountpoint& mount : mounts) draft.Remove(mount);
   draft.Remove(token);
-  return {};
+  token.set_revoked(true);
+  draft.Put(std::move(token));
 }
 
 Result<const proto::FsToken*> CheckToken(const State& state, const proto::FsInfo& fs, const std::string& text,
@@ -155,21 +170,6 @@ Status CheckNoConfinedTokens(const State& state, uint32_t fs) {
   return {Code::kNotSupported,
           "token " + std::to_string(token->token_id()) + " is confined to " + token->subdir() +
               ", which needs one partition; revoke it, and make another with --trust-client"};
-}
-
-void FillAccess(const State& state, proto::AccessRules* rules) {
-  for (const auto& [key, fs] : state.All<proto::FsInfo>()) {
-    if (!fs.require_token()) continue;
-    auto* out = rules->add_fs();
-    out->set_fs_id(fs.fs_id());
-    state.ForEach<proto::FsToken>(TokenPrefix(fs.fs_id()), [&](const proto::FsToken& t) {
-      auto* token = out->add_token();
-      token->set_hash(t.hash());
-      token->set_read_only(t.read_only());
-      token->set_expires_s(t.expires_s());
-      if (t.confined()) token->set_subdir(t.subdir());
-    });
-  }
 }
 
 }  // namespace curvefs::mds

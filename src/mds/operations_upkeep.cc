@@ -11,6 +11,11 @@ namespace curvefs::mds {
 namespace {
 
 constexpr size_t kRowsAtOnce = 60;  // of a file system that ends, in one draft
+// The cluster-wide counters. Partition ids are recovered from the reported replicas instead.
+constexpr const char* kSharedCounters[] = {kFsIds,    kSessionIds,        kTokenIds,      kPoolIds,
+                                           kZoneIds,  kServerIds,         kMetaserverIds, kCopysetIds,
+                                           kChunkIds, kReplicaGenerations};
+constexpr uint64_t kMostPlausibleWideId = uint64_t{1} << 60;  // of the counters for 64-bit ids
 
 uint64_t Value(const State& state, const char* counter) {
   const auto* row = state.Find<proto::Counter>(CounterKey(counter));
@@ -46,6 +51,13 @@ std::map<const char*, uint64_t> HighestIds(const proto::HeartbeatRequest& heartb
       if (!peer.learner()) note_replica(peer.replica_id());  // a learner may be somebody's typing error
     }
   }
+  for (const char* counter : kSharedCounters) {
+    const auto last = heartbeat.last_ids().find(counter);
+    if (last == heartbeat.last_ids().end()) continue;
+    const bool wide = counter == kSessionIds || counter == kChunkIds;
+    if (last->second <= (wide ? kMostPlausibleWideId : kMostPlausibleId))
+      highest[counter] = std::max<uint64_t>(highest[counter], last->second);
+  }
   return highest;
 }
 
@@ -57,7 +69,8 @@ std::vector<proto::Copyset> ForgottenCopysets(const State& state, const proto::H
     if (found.size() == kRowsAtOnce / 4) break;
     const auto id = static_cast<uint32_t>(replica.copyset_id());
     if (!replica.leads() || replica.copyset_id() > kMostPlausibleId ||
-        state.Find<proto::Copyset>(CopysetKey(id)) != nullptr || Value(state, GoneCopyset(id).c_str()) != 0)
+        state.Find<proto::Copyset>(CopysetKey(id)) != nullptr ||
+        Value(state, GoneCopyset(id, replica.copyset_uuid()).c_str()) != 0)
       continue;
     const auto* info = state.Find<proto::FsInfo>(FsKey(replica.fs_id()));
     const auto* root = state.Find<proto::Partition>(PartitionKey(replica.fs_id(), 0));
@@ -72,9 +85,34 @@ std::vector<proto::Copyset> ForgottenCopysets(const State& state, const proto::H
     copyset.set_state(proto::COPYSET_READY);
     copyset.set_fs_id(replica.fs_id());
     copyset.set_hash_seed(replica.hash_seed());
+    copyset.set_uuid(replica.copyset_uuid());
+    copyset.set_fs_uuid(replica.fs_uuid());
     *copyset.mutable_peer() = replica.peer();
   }
   return found;
+}
+
+// Returns a copyset that is recorded as PLANNED although it is formatted, or null. The backup was taken
+// during its creation; it must be neither created again nor placed elsewhere.
+const proto::Copyset* CopysetCreatedSinceBackup(const State& state,
+                                                const proto::HeartbeatRequest& heartbeat) {
+  for (const auto& replica : heartbeat.copyset()) {
+    const auto* copyset = state.Find<proto::Copyset>(CopysetKey(static_cast<uint32_t>(replica.copyset_id())));
+    if (copyset != nullptr && copyset->state() == proto::COPYSET_PLANNED &&
+        copyset->uuid() == replica.copyset_uuid() && replica.partition_id_size() > 0)
+      return copyset;
+  }
+  return nullptr;
+}
+
+void MarkCreated(Draft& draft, proto::Copyset copyset) {
+  if (const auto* found = draft.state().Find<proto::FsInfo>(FsKey(copyset.fs_id()))) {
+    proto::FsInfo fs = *found;
+    fs.set_incomplete(false);
+    draft.Put(std::move(fs));
+  }
+  copyset.set_state(proto::COPYSET_READY);
+  draft.Put(std::move(copyset));
 }
 
 // Some that the metaserver has and the state has not: with their copyset, or with none if that is not known
@@ -132,7 +170,8 @@ uint64_t CommandTerm(const State& state, uint64_t elected) {
 }
 
 bool IsBehind(const State& state, const proto::HeartbeatRequest& heartbeat, uint64_t command_term) {
-  if (KnowsLaterOffice(heartbeat, command_term)) return true;
+  if (KnowsLaterOffice(heartbeat, command_term) || CopysetCreatedSinceBackup(state, heartbeat) != nullptr)
+    return true;
   if (!ForgottenCopysets(state, heartbeat).empty() || !ForgottenPartitions(state, heartbeat).empty())
     return true;
   return std::ranges::any_of(HighestIds(heartbeat),
@@ -141,7 +180,8 @@ bool IsBehind(const State& state, const proto::HeartbeatRequest& heartbeat, uint
 
 Status CatchUp(Draft& draft, const proto::HeartbeatRequest& heartbeat, uint64_t elected) {
   const uint64_t term = CommandTerm(draft.state(), elected);
-  if (KnowsLaterOffice(heartbeat, term)) draft.NextIds(kOfficeTerms, heartbeat.office_term() - term + 1);
+  if (KnowsLaterOffice(heartbeat, term)) PassOver(draft, kOfficeTerms, heartbeat.office_term() - elected + 1);
+  if (const auto* created = CopysetCreatedSinceBackup(draft.state(), heartbeat)) MarkCreated(draft, *created);
   for (const auto& [counter, id] : HighestIds(heartbeat)) PassOver(draft, counter, id);
   for (const proto::Copyset& copyset : ForgottenCopysets(draft.state(), heartbeat)) draft.Put(copyset);
   for (const proto::Partition& partition : ForgottenPartitions(draft.state(), heartbeat)) {
@@ -151,9 +191,18 @@ Status CatchUp(Draft& draft, const proto::HeartbeatRequest& heartbeat, uint64_t 
   return {};
 }
 
+void FillLastIds(const State& state, proto::HeartbeatResponse* response) {
+  for (const char* counter : kSharedCounters)
+    (*response->mutable_last_ids())[counter] = Value(state, counter);
+}
+
+// Does not use Draft::NextIds, because skipping ids is allowed while allocating them is not.
 void PassOver(Draft& draft, const char* counter, uint64_t id) {
-  const uint64_t last = Value(draft.state(), counter);
-  if (id > last) draft.NextIds(counter, id - last);
+  if (id <= Value(draft.state(), counter)) return;
+  proto::Counter row;
+  row.set_name(counter);
+  row.set_value(id);
+  draft.Put(std::move(row));
 }
 
 std::vector<uint32_t> FsToEnd(const State& state) {
@@ -189,13 +238,17 @@ Status EndFs(Draft& draft, uint32_t id) {
   }
   for (const auto& copyset : copysets) DeleteCopyset(draft, copyset);
   RemoveSome<proto::FsToken>(draft, TokenPrefix(id));
+  RemoveSome<proto::FsToken>(draft, RevokedTokenKey(id, ""));
   RemoveSome<proto::WaitingCache>(draft, CacheKey(id, ""));
   if (draft.size() + 2 >= kRowsAtOnce) return {};
   if (const auto* counter = draft.state().Find<proto::Counter>(CounterKey(PartitionIds(id)))) {
     const proto::Counter row = *counter;
     draft.Remove(row);
   }
-  if (!fs.data_left()) draft.Remove(fs);
+  if (fs.data_left()) return {};
+  // Lets metaservers drop its access rules.
+  if (fs.require_token()) PassOver(draft, GoneFs(fs.uuid()).c_str(), 1);
+  draft.Remove(fs);
   return {};
 }
 

@@ -54,14 +54,22 @@ std::string TokenPrefix(uint32_t fs) {
 std::string TokenKey(uint32_t fs, uint32_t token) {
   return TokenPrefix(fs) + Hex(token);
 }
+std::string RevokedTokenKey(uint32_t fs, const std::string& hash) {
+  std::string key = "revoked/" + Hex(fs) + "/";
+  for (const char byte : hash) key += Hex(static_cast<unsigned char>(byte)).substr(6);
+  return key;
+}
 std::string CacheKey(uint32_t fs, const std::string& id) {
   return "cache/" + Hex(fs) + "/" + id;
 }
 std::string CounterKey(const std::string& name) {
   return "counter/" + name;
 }
-std::string GoneCopyset(uint32_t copyset) {
-  return "gone/" + Hex(copyset);
+std::string GoneCopyset(uint32_t copyset, const std::string& uuid) {
+  return "gone/" + Hex(copyset) + "/" + uuid;
+}
+std::string GoneFs(const std::string& uuid) {
+  return "gone/fs/" + uuid;
 }
 std::string PartitionIds(uint32_t fs) {
   return "partition/" + Hex(fs);
@@ -87,7 +95,7 @@ Status State::Load(const std::string& key, const std::string& value) {
   if (table == "copyset") return LoadRow<proto::Copyset>(key, value);
   if (table == "partition") return LoadRow<proto::Partition>(key, value);
   if (table == "cluster") return LoadRow<proto::ClusterInfo>(key, value);
-  if (table == "token") return LoadRow<proto::FsToken>(key, value);
+  if (table == "token" || table == "revoked") return LoadRow<proto::FsToken>(key, value);
   if (table == "cache") return LoadRow<proto::WaitingCache>(key, value);
   if (table == "counter") return LoadRow<proto::Counter>(key, value);
   return {Code::kUnsupportedVersion, "the store's '" + key + "' is of a newer program"};
@@ -111,6 +119,7 @@ Draft::~Draft() {
 }
 
 uint64_t Draft::NextIds(const std::string& counter, uint64_t count) {
+  allocated_ids_ = true;
   proto::Counter row;
   row.set_name(counter);
   if (const auto* found = state_.Find<proto::Counter>(CounterKey(counter))) row = *found;

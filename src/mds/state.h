@@ -37,7 +37,8 @@ std::string PartitionKey(uint32_t fs, uint32_t partition);
 std::string PartitionPrefix(uint32_t fs);
 std::string TokenKey(uint32_t fs, uint32_t token);
 std::string TokenPrefix(uint32_t fs);
-std::string CacheKey(uint32_t fs, const std::string& id);  // without an id: what all begin with
+std::string RevokedTokenKey(uint32_t fs, const std::string& hash);  // with an empty hash: the prefix
+std::string CacheKey(uint32_t fs, const std::string& id);           // without an id: what all begin with
 std::string CounterKey(const std::string& name);
 inline constexpr const char* kClusterKey = "cluster/info";
 
@@ -66,7 +67,7 @@ inline std::string KeyOf(const proto::Partition& m) {
   return PartitionKey(m.fs_id(), m.partition_id());
 }
 inline std::string KeyOf(const proto::FsToken& m) {
-  return TokenKey(m.fs_id(), m.token_id());
+  return m.revoked() ? RevokedTokenKey(m.fs_id(), m.hash()) : TokenKey(m.fs_id(), m.token_id());
 }
 inline std::string KeyOf(const proto::WaitingCache& m) {
   return CacheKey(m.fs_id(), m.id());
@@ -130,8 +131,9 @@ inline constexpr const char* kChunkIds = "chunk";
 inline constexpr const char* kReplicaGenerations = "replica";  // the upper halves of replicas' ids
 inline constexpr const char* kOfficeTerms = "office";          // see CommandTerm
 std::string PartitionIds(uint32_t fs);                         // "partition/FS"
-// No counter: a mark, 1, that the copyset was there and has been deleted.
-std::string GoneCopyset(uint32_t copyset);  // "gone/COPYSET"
+// Not counters, but tombstones with the value 1: the copyset or the file system has been deleted.
+std::string GoneCopyset(uint32_t copyset, const std::string& uuid);  // "gone/COPYSET/UUID"
+std::string GoneFs(const std::string& uuid);                         // "gone/fs/UUID"
 
 class Draft {
  public:
@@ -162,6 +164,7 @@ class Draft {
   // The first of `count` ids that nobody ever got, from 1 on; 0 is none. They are lost if the draft is not
   // made durable.
   uint64_t NextIds(const std::string& counter, uint64_t count = 1);
+  bool allocated_ids() const { return allocated_ids_; }  // NextIds has been called
 
   size_t size() const { return changes_.size(); }
   size_t bytes() const {  // of keys and values
@@ -186,6 +189,7 @@ class Draft {
   State& state_;
   std::map<std::string, std::optional<std::string>> changes_;
   std::vector<std::function<void()>> undo_;  // in order
+  bool allocated_ids_ = false;
 };
 
 }  // namespace curvefs::mds

@@ -222,7 +222,9 @@ TEST_F(TokenTest, ReadOnlyExpiredAndRevoked) {
   EXPECT_EQ(state_.All<proto::Mountpoint>().size(), 3u);
   ASSERT_TRUE(Revoke(writer->token_id()).ok());
   EXPECT_EQ(state_.All<proto::Mountpoint>().size(), 2u) << "its mount is not known any more";
-  EXPECT_EQ(Revoke(writer->token_id()).code(), Code::kNotFound);
+  EXPECT_EQ(Revoke(writer->token_id()).code(), Code::kOk) << "repeated to confirm the revocation";
+  EXPECT_EQ(Revoke(writer->token_id() + 1).code(), Code::kNotFound);
+  EXPECT_EQ(Make("writer").error().code(), Code::kNotPermitted);
   EXPECT_EQ(Mount("/w", "writer").error().code(), Code::kNotPermitted);
   ASSERT_TRUE(Revoke(reader->token_id()).ok());
   ASSERT_TRUE(Revoke(brief->token_id()).ok());
@@ -284,6 +286,7 @@ TEST_F(TokenTest, ConfinedTokensAndSeveralPartitionsExcludeOneAnother) {
             Code::kNotSupported);
 
   ASSERT_TRUE(Revoke(made.token().token_id()).ok());
+  request.set_hash(net::TokenHash("another part"));
   proto::Partition second;
   second.set_fs_id(7);
   second.set_partition_id(1);

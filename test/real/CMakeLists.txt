@@ -67,6 +67,8 @@ if(CURVEFS_RAFT)
   set_tests_properties(real_outages_cluster PROPERTIES LABELS real SKIP_RETURN_CODE 77 TIMEOUT 600 RUN_SERIAL ON)
   add_test(NAME real_store_ownership COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/store_ownership.py --curvefs $<TARGET_FILE:curvefs>)
   set_tests_properties(real_store_ownership PROPERTIES LABELS real SKIP_RETURN_CODE 77 TIMEOUT 600 RUN_SERIAL ON)
+  add_test(NAME real_etcd_restore COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/etcd_restore.py --curvefs $<TARGET_FILE:curvefs>)
+  set_tests_properties(real_etcd_restore PROPERTIES LABELS real SKIP_RETURN_CODE 77 TIMEOUT 600 RUN_SERIAL ON)
   add_test(NAME real_postgres_cluster COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/postgres.py --curvefs $<TARGET_FILE:curvefs> --cluster)
   set_tests_properties(real_postgres_cluster PROPERTIES LABELS "real;full" SKIP_RETURN_CODE 77 TIMEOUT 600 RUN_SERIAL ON)
   # All sorts of failures at once, on both mounts of such a cluster; an hour; not in the fast set.

@@ -173,6 +173,10 @@ void ControlPlane::Format(const std::string& address, const proto::FormatCopyset
   Post([=, this] { nodes_.at(std::stoul(address)).metaserver.Format(request, done); });
 }
 
+void ControlPlane::RequestHeartbeat(const std::string&, Done done) {
+  Post([done = std::move(done)] { done(Code::kTimedOut); });
+}
+
 // ---- Heartbeats: one at a time, as metaserver/process/heartbeats.cc has them. An answer counts, as often as
 // it comes, until the next is sent; a heartbeat that was given up may still arrive.
 
@@ -206,6 +210,7 @@ void ControlPlane::Hear(size_t n, size_t machine, uint64_t beat, const proto::He
   auto response = std::make_shared<proto::HeartbeatResponse>();
   auto obey = [=, this] {
     if (nodes_[machine].beats != beat || !world_.up(machine)) return;
+    nodes_[machine].identity.set_access_digest(response->access_digest());
     for (const auto& command : response->command()) nodes_[machine].metaserver.Carry(command);
     BeatAfter(machine, kInterval);
   };

@@ -49,6 +49,7 @@ class ControlPlane final : private Loop, private Clock, private mds::Metaservers
   // Before the troubles, so nothing is lost.
   void Create(const std::string& address, const proto::CreateCopysetRequest& request, Done done) override;
   void Format(const std::string& address, const proto::FormatCopysetRequest& request, Done done) override;
+  void RequestHeartbeat(const std::string& address, Done done) override;  // always lost
 
   void Start(size_t n);
   size_t AnyThatServes();  // any at all, if none does

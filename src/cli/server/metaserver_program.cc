@@ -34,6 +34,7 @@ struct Args {
   std::vector<std::pair<std::string, std::string>> flags;
   std::vector<std::string> dump;     // DIR COPYSET
   std::vector<std::string> recover;  // DIR COPYSET REPLICA
+  std::vector<std::string> restore;  // DIR COPYSET [UUID]
   bool yes_lose_data = false, json = false;
 };
 
@@ -248,6 +249,9 @@ int MetaserverMain(int argc, char** argv, const EngineParts& engine) {
   app.add_flag("--yes-i-know-data-may-be-lost", args.yes_lose_data, "With --recover-copyset: do it")
       ->needs(recover);
   app.add_flag("--json", args.json, "With --recover-copyset: print JSON")->needs(recover);
+  app.add_option("--restore-copyset", args.restore, "Do not serve; see 'curvefs copyset restore'")
+      ->type_name("DIR COPYSET [UUID]")
+      ->expected(2, 3);
   app.footer(
       "Every knob can also be given in the environment, as CURVEFS_LISTEN for example.\n\n"
       "Examples:\n"
@@ -265,6 +269,11 @@ int MetaserverMain(int argc, char** argv, const EngineParts& engine) {
   if (!args.dump.empty()) {
     Status s = DumpState(args.dump[0], args.dump[1]);
     return s.ok() ? kExitOk : Complain("metaserver", s, kExitFailed);
+  }
+  if (!args.restore.empty()) {
+    Status s = Restore(args.restore[0], args.restore[1], args.restore.size() > 2 ? args.restore[2] : "");
+    return s.ok() ? kExitOk
+                  : Complain("copyset restore", s, s.code() == Code::kInvalid ? kExitUsage : kExitFailed);
   }
   if (!args.recover.empty()) {
     Status s = Recover(args.recover[0], args.recover[1], args.recover[2], args.yes_lose_data, args.json);

@@ -6,6 +6,7 @@
 
 #include "base/log.h"
 #include "metaserver/process/last_resort.h"
+#include "metaserver/process/retained_replicas.h"
 
 namespace curvefs::cli {
 namespace {
@@ -59,6 +60,16 @@ Status Recover(const std::string& dir, const std::string& copyset, const std::st
       static_cast<unsigned long long>(group), static_cast<unsigned long long>(survivor),
       static_cast<unsigned long long>(done->last), static_cast<unsigned long long>(done->committed),
       warning.c_str());
+  return {};
+}
+
+Status Restore(const std::string& dir, const std::string& copyset, const std::string& uuid) {
+  CURVEFS_TRY(const uint64_t group, Id(copyset, "copyset"));
+  CURVEFS_TRY(const auto restored,
+              metaserver::RestoreReplica(Disk::Posix(), dir, raft::GroupId(group), uuid));
+  std::printf("restored replica %llu of copyset %llu (file system %u); start the metaserver\n",
+              static_cast<unsigned long long>(restored.self.value), static_cast<unsigned long long>(group),
+              restored.fs.value);
   return {};
 }
 

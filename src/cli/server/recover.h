@@ -12,4 +12,8 @@ namespace curvefs::cli {
 Status Recover(const std::string& dir, const std::string& copyset, const std::string& replica,
                bool yes_lose_data, bool json);
 
+// Restores a destroyed replica in the directory of a stopped metaserver, and prints what it did. `uuid` may
+// be empty. Errors as for metaserver::RestoreReplica.
+Status Restore(const std::string& dir, const std::string& copyset, const std::string& uuid);
+
 }  // namespace curvefs::cli

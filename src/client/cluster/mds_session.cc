@@ -43,7 +43,14 @@ Status Missing(MdsClient& mds, const std::string& name, Status status) {
 Result<std::unique_ptr<MdsSession>> MdsSession::Begin(MdsSessionOptions options) {
   CURVEFS_TRY(auto mds, MdsClient::To({.servers = options.mds, .tls = options.tls}));
   std::unique_ptr<MdsSession> session(new MdsSession(std::move(options), std::move(mds)));
-  CURVEFS_CHECK_OK(session->Mount());
+  const SteadyTime deadline = Clock::System().Steady() + MdsClientOptions().timeout;
+  Status mounted = session->Mount();
+  // After a cold start, the leading MDS accepts no mounts until the metaservers have reported. The client
+  // pauses between its attempts.
+  while (mounted.code() == Code::kUnavailable && !session->mds_->leader().empty() &&
+         Clock::System().Steady() < deadline)
+    mounted = session->Mount();
+  CURVEFS_CHECK_OK(mounted);
   session->thread_ = std::thread([p = session.get()] { p->Run(); });
   return session;
 }

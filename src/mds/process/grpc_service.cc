@@ -297,6 +297,9 @@ void Running::HeartbeatService::Fill() {
                               proto::ReportLogPositionResponse* r) { return ReportLogPosition(d, q, r); });
 }
 void Running::ScheduleService::Fill() {
+  Dispatch<proto::GetAccessStatusRequest, proto::GetAccessStatusResponse>(
+      "GetAccessStatus", [](Dispatcher& d, const proto::GetAccessStatusRequest& q,
+                            proto::GetAccessStatusResponse* r) { return d.GetAccessStatus(q, r); });
   Dispatch<proto::GetOperatorsRequest, proto::GetOperatorsResponse>(
       "GetOperators", [](Dispatcher& d, const auto&, proto::GetOperatorsResponse* r) -> Status {
         d.GetOperators(r);

@@ -24,33 +24,98 @@ Result<std::unique_ptr<Access>> Access::Open(Disk& disk, const std::string& dir)
     return Fail(Code::kCorrupt, access->path_ +
                                     " cannot be read; without it nobody knows which file systems need a "
                                     "token: take it away only if none does, the MDS sends it again");
-  access->known_ = *std::move(bytes);
-  access->Use(rules);
+  Access& opened = *access;
+  {
+    const MutexLock lock(opened.rules_mu_);
+    Merge(rules, &opened.rules_);
+    opened.Enforce();
+  }
   return access;
 }
 
-void Access::Use(const proto::AccessRules& rules) {
+bool Access::Merge(const proto::AccessRules& from, Rules* into) {
+  bool changed = false;
+  for (const auto& fs : from.fs()) {
+    const auto [entry, new_fs] = into->try_emplace(fs.fs_uuid());
+    changed |= new_fs;
+    entry->second.fs_id = fs.fs_id();
+    for (const auto& token : fs.token()) {
+      const auto [known, new_token] = entry->second.tokens.try_emplace(token.hash(), token);
+      const bool revokes = token.revoked() && !known->second.revoked();
+      if (revokes) known->second = token;
+      changed |= new_token || revokes;
+    }
+  }
+  return changed;
+}
+
+void Access::Enforce() {
   auto table = std::make_shared<Table>();
-  for (const auto& fs : rules.fs()) {
-    Rights& rights = (*table)[fs.fs_id()];
-    for (const auto& token : fs.token())
-      rights[token.hash()] = {
+  for (const auto& [uuid, fs] : rules_) {
+    Rights& rights = (*table)[uuid];
+    for (const auto& [hash, token] : fs.tokens) {
+      if (token.revoked()) continue;
+      rights[hash] = {
           .read_only = token.read_only(),
           .until = token.expires_s(),
           .subdir = token.subdir().empty() ? nullptr : std::make_shared<std::string>(token.subdir())};
+    }
   }
   any_ = !table->empty();
   const MutexLock lock(mu_);
   table_ = std::move(table);
 }
 
-Status Access::Learn(const proto::AccessRules& rules) {
-  std::string bytes = rules.SerializeAsString();
-  if (bytes == known_) return {};
-  Use(rules);
-  CURVEFS_CHECK_OK(disk_.WriteFileAtomically(path_, bytes));
-  known_ = std::move(bytes);
+Status Access::Store() {
+  if (!dirty_) return {};
+  proto::AccessRules all;
+  for (const auto& [uuid, fs] : rules_) {
+    auto* out = all.add_fs();
+    out->set_fs_id(fs.fs_id);
+    out->set_fs_uuid(uuid);
+    for (const auto& [hash, token] : fs.tokens) *out->add_token() = token;
+  }
+  CURVEFS_CHECK_OK(disk_.WriteFileAtomically(path_, all.SerializeAsString()));
+  dirty_ = false;
   return {};
+}
+
+Status Access::Learn(const proto::AccessRules& rules) {
+  const MutexLock lock(rules_mu_);
+  if (Merge(rules, &rules_)) {
+    dirty_ = true;
+    Enforce();
+  }
+  return Store();
+}
+
+Status Access::Forget(const std::string& fs_uuid) {
+  const MutexLock lock(rules_mu_);
+  if (rules_.erase(fs_uuid) > 0) {
+    dirty_ = true;
+    Enforce();
+  }
+  return Store();
+}
+
+proto::AccessRules Access::Beyond(const proto::AccessRules& base) const {
+  Rules known;
+  Merge(base, &known);
+  proto::AccessRules extra;
+  const MutexLock lock(rules_mu_);
+  for (const auto& [uuid, fs] : rules_) {
+    const bool fs_is_known = known.contains(uuid);
+    const auto& tokens = known[uuid].tokens;
+    proto::AccessRules::Fs out;
+    out.set_fs_id(fs.fs_id);
+    out.set_fs_uuid(uuid);
+    for (const auto& [hash, token] : fs.tokens) {
+      const auto same = tokens.find(hash);
+      if (same == tokens.end() || (token.revoked() && !same->second.revoked())) *out.add_token() = token;
+    }
+    if (!fs_is_known || out.token_size() > 0) *extra.add_fs() = std::move(out);
+  }
+  return extra;
 }
 
 Result<Access::Right> Access::Check(const Request& request, Timestamp now) const {
@@ -60,7 +125,7 @@ Result<Access::Right> Access::Check(const Request& request, Timestamp now) const
     const MutexLock lock(mu_);
     table = table_;
   }
-  const auto fs = table->find(request.fs);
+  const auto fs = table->find(request.fs_uuid);
   if (fs == table->end()) return Right();
   const std::string name = "file system " + std::to_string(request.fs);
   if (request.token.empty())

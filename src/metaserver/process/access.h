@@ -1,7 +1,8 @@
-// Access: which requests a metaserver lets in of file systems that need a token (proto/heartbeat.proto). It
-// knows what the last heartbeat's answer said, also after a restart: DIR/access, which has hashes only.
+// Access: decides which requests a metaserver accepts for file systems that require a token (AccessRules in
+// proto/copyset.proto). The rules are stored in DIR/access, which contains only hashes of tokens.
 //
-// A file system that it has not heard of needs none. Thread-safe.
+// Rules only accumulate, so an MDS that runs on a restored etcd cannot lift a restriction. A file system
+// without rules requires no token. Thread-safe.
 #pragma once
 
 #include <atomic>
@@ -23,13 +24,19 @@ class Access {
   // What DIR/access says; nothing if it is missing. kCorrupt.
   static Result<std::unique_ptr<Access>> Open(Disk& disk, const std::string& dir);
 
-  // What the MDS says now. Durable, if it is another than before, and holds, also if that fails.
+  // Merges `rules` into the current ones; a revocation always wins. The result is durable if the call
+  // succeeds, and in force even if it fails. Blocks for the write.
   Status Learn(const proto::AccessRules& rules);
+  // Drops the rules of a deleted file system. Durability as for Learn.
+  Status Forget(const std::string& fs_uuid);
+  // Returns the file systems, tokens and revocations that are in force here but missing from `base`.
+  proto::AccessRules Beyond(const proto::AccessRules& base) const;
 
   struct Request {
-    uint32_t fs = 0;
-    std::string_view token;  // as it was shown
-    bool changes = false;    // more than the session's own records
+    uint32_t fs = 0;           // for messages
+    std::string_view fs_uuid;  // of the copyset that the request is for
+    std::string_view token;    // as it was shown
+    bool changes = false;      // more than the session's own records
   };
   struct Right {
     bool read_only = false;
@@ -41,14 +48,23 @@ class Access {
 
  private:
   using Rights = std::map<std::string, Right, std::less<>>;  // by the token's hash
-  using Table = std::map<uint32_t, Rights>;                  // by file system, those that need a token
+  using Table = std::map<std::string, Rights, std::less<>>;  // by UUID of the file system
+  struct FsRules {
+    uint32_t fs_id = 0;
+    std::map<std::string, proto::AccessRules::Token> tokens;  // by hash, including revoked ones
+  };
+  using Rules = std::map<std::string, FsRules>;  // by UUID of the file system
 
   Access(Disk& disk, std::string path) : disk_(disk), path_(std::move(path)) {}
-  void Use(const proto::AccessRules& rules);
+  static bool Merge(const proto::AccessRules& from, Rules* into);  // returns whether `into` changed
+  void Enforce() CURVEFS_REQUIRES(rules_mu_);
+  Status Store() CURVEFS_REQUIRES(rules_mu_);
 
   Disk& disk_;
   const std::string path_;
-  std::string known_;  // the rules as they were learned last, encoded; of the thread that learns
+  mutable Mutex rules_mu_;  // held while the file is written; acquired before mu_
+  Rules rules_ CURVEFS_GUARDED_BY(rules_mu_);
+  bool dirty_ CURVEFS_GUARDED_BY(rules_mu_) = false;  // rules_ differs from the file
   std::atomic<bool> any_{false};
   mutable Mutex mu_;
   std::shared_ptr<const Table> table_ CURVEFS_GUARDED_BY(mu_) = std::make_shared<const Table>();

@@ -4,11 +4,13 @@
 #include <array>
 #include <memory>
 #include <random>
+#include <type_traits>
 #include <utility>
 #include <vector>
 
 #include "base/bytes.h"
 #include "base/hash.h"
+#include "base/log.h"
 #include "meta/keys.h"
 #include "meta/ops/create.h"
 #include "meta/store_generation.h"
@@ -38,6 +40,29 @@ std::string Outcome(MetaServer& server, const HeldCopyset* held, const Status& s
   return EncodeFailure(status, leader.value, leader ? server.AddressOf(leader) : std::string());
 }
 
+// The commands that can destroy or replace data. They must name the copyset by its UUIDs.
+template <typename Request>
+constexpr bool kRequiresUuids = std::is_same_v<Request, proto::CreateCopysetRequest> ||
+                                std::is_same_v<Request, proto::FormatCopysetRequest> ||
+                                std::is_same_v<Request, proto::ChangePeersRequest> ||
+                                std::is_same_v<Request, proto::DestroyCopysetRequest>;
+
+// Fails if this metaserver has a replica with the id in `header`, but of another copyset or file system.
+Status CheckUuids(const CopysetLoop& loop, const proto::CopysetRequestHeader& header, bool required) {
+  const CopysetDescription* here = loop.FindDescription(raft::GroupId(header.copyset_id()));
+  const auto matches = [&](const std::string& named, const std::string& actual) {
+    return named == actual || (named.empty() && !required);
+  };
+  if (here == nullptr ||
+      (matches(header.copyset_uuid(), here->uuid) && matches(header.fs_uuid(), here->fs_uuid)))
+    return {};
+  return {Code::kNotPermitted,
+          "copyset " + std::to_string(header.copyset_id()) + " on this metaserver has uuid '" + here->uuid +
+              "' and belongs to file system '" + here->fs_uuid + "', but the command names '" +
+              header.copyset_uuid() + "' and '" + header.fs_uuid() +
+              "'; ids can be reused after an etcd restore, so check 'curvefs copyset list --json'"};
+}
+
 // Decodes, checks the term of office of a command, and goes on on the loop of the copyset. Questions say
 // nothing about terms: mounts may ask them.
 template <typename Request, void (*F)(Site, const Request&, Answer), bool is_command = true>
@@ -50,6 +75,8 @@ void Run(MetaServer& server, std::string_view bytes, Answer answer) {
   }
   CopysetLoop& loop = server.LoopFor(raft::GroupId(request->header().copyset_id()));
   loop.loop().Post([&server, &loop, request, answer = std::move(answer)]() mutable {
+    if (Status s = CheckUuids(loop, request->header(), kRequiresUuids<Request>); !s.ok())
+      return answer(EncodeFailure(s, 0, ""));
     F({server, loop}, *request, std::move(answer));
   });
 }
@@ -70,7 +97,9 @@ void Create(Site site, const proto::CreateCopysetRequest& in, Answer answer) {
   CopysetDescription d{.id = raft::GroupId(in.header().copyset_id()),
                        .self = raft::ReplicaId(in.replica_id()),
                        .fs = FsId(in.fs_id()),
-                       .hash_seed = in.hash_seed()};
+                       .hash_seed = in.hash_seed(),
+                       .uuid = in.header().copyset_uuid(),
+                       .fs_uuid = in.header().fs_uuid()};
   auto refuse = [&](std::string why) { answer(EncodeFailure({Code::kInvalid, std::move(why)}, 0, "")); };
   if (!d.id || !d.self || !d.fs) return refuse("a copyset, a replica and a file system have ids from 1 on");
   if (MetaserverOf(d.self) != site.server.id()) {
@@ -90,6 +119,7 @@ void Create(Site site, const proto::CreateCopysetRequest& in, Answer answer) {
     return refuse("this replica is not among the first");
   for (const proto::CopysetPeer& peer : in.peer())
     site.server.LearnAddress(raft::ReplicaId(peer.replica_id()), peer.address());
+  if (Status s = site.server.access().Learn(in.access()); !s.ok()) return answer(EncodeFailure(s, 0, ""));
   site.loop.Create(d, [answer = std::move(answer)](const Status& s) {
     answer(s.ok() ? Good() : EncodeFailure(s, 0, ""));
   });
@@ -123,6 +153,8 @@ void Fill(MetaServer& server, const CopysetLoop& loop, const HeldCopyset& held, 
   out->set_failure_message(status.failure.message());
   out->set_fs_id(held.description.fs.value);
   out->set_hash_seed(held.description.hash_seed);
+  out->set_copyset_uuid(held.description.uuid);
+  out->set_fs_uuid(held.description.fs_uuid);
   const kv::View& state = held.copyset->store();
   (void)ForEachPartition(state, [&](FsId fs, PartitionId partition) {  // as many as can be read
     if (fs == held.description.fs && meta::CheckHere(state, fs, partition).ok())
@@ -163,6 +195,8 @@ void List(MetaServer& server, std::string_view, Answer answer) {
           out->set_replica_id(broken.description.self.value);
           out->set_fs_id(broken.description.fs.value);
           out->set_hash_seed(broken.description.hash_seed);
+          out->set_copyset_uuid(broken.description.uuid);
+          out->set_fs_uuid(broken.description.fs_uuid);
           out->set_failure(ToWire(broken.why.code()));
           out->set_failure_message(broken.why.message());
           out->set_loop(static_cast<uint32_t>(loop.number()));
@@ -214,6 +248,14 @@ void Snapshot(Site site, HeldCopyset& held, const proto::SnapshotCopysetRequest&
 
 void Destroy(Site site, const proto::DestroyCopysetRequest& in, Answer answer) {
   const raft::GroupId id(in.header().copyset_id());
+  const CopysetDescription* here = site.loop.FindDescription(id);
+  if (here != nullptr && in.replica_id() != 0 && in.replica_id() != here->self.value) {
+    return answer(EncodeFailure(
+        {Code::kNotPermitted, "this metaserver has replica " + std::to_string(here->self.value) +
+                                  " of copyset " + std::to_string(id.value) + ", not replica " +
+                                  std::to_string(in.replica_id())},
+        0, ""));
+  }
   const HeldCopyset* held = site.loop.Find(id);
   const raft::GroupStatus status = held == nullptr ? raft::GroupStatus() : held->group->status();
   if (held != nullptr && !in.force() && !status.removed && status.failure.ok() &&
@@ -223,7 +265,11 @@ void Destroy(Site site, const proto::DestroyCopysetRequest& in, Answer answer) {
                                         " is a member of the copyset; remove it first, or use force"},
                       0, ""));
   }
-  answer(Outcome(site.server, nullptr, site.loop.Destroy(id)));
+  const Status destroyed = site.loop.Destroy(id);
+  if (destroyed.ok())
+    Log(LogLevel::kInfo, "destroyed a replica; 'curvefs copyset restore' can restore it for a day copyset=" +
+                             std::to_string(id.value) + " uuid=" + in.header().copyset_uuid());
+  answer(Outcome(site.server, nullptr, destroyed));
 }
 
 void Digest(Site, HeldCopyset& held, const proto::GetStateDigestRequest&, Answer answer) {

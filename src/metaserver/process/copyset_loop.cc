@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/log.h"
+#include "metaserver/process/retained_replicas.h"
 
 namespace curvefs::metaserver {
 namespace {
@@ -12,6 +13,7 @@ constexpr Duration kHousekeeping = std::chrono::seconds(1);
 // How long changes that nobody waits for gather, so that they share messages and syncs.
 constexpr Duration kPatience = std::chrono::milliseconds(2);
 constexpr Duration kLookForRoom = std::chrono::seconds(5);
+constexpr Duration kPurgeInterval = std::chrono::minutes(1);
 constexpr uint64_t kRoom = 64 << 20;  // bytes: a database that opens writes what it has in its log
 
 bool IsOnlyMember(const HeldCopyset& held) {
@@ -157,7 +159,18 @@ void CopysetLoop::Housekeep() {
     held->copyset->Housekeep();
   }
   if (loop_.clock().Steady() >= look_for_room_) ReopenTheFull();
+  if (number_ == 0 && now >= next_purge_) PurgeRetained();
   loop_.After(kHousekeeping, [this] { Housekeep(); });
+}
+
+void CopysetLoop::PurgeRetained() {
+  next_purge_ = loop_.clock().Steady() + kPurgeInterval;
+  background_->Run(
+      [this, cutoff_s = loop_.clock().Wall().sec() - kReplicaRetention.count()] {
+        if (const Status s = parts_.dir->PurgeRetained(cutoff_s); !s.ok())
+          Log(LogLevel::kWarning, "failed to delete expired replicas error=" + s.ToString());
+      },
+      [] {});
 }
 
 void CopysetLoop::ReopenTheFull() {
@@ -174,11 +187,7 @@ void CopysetLoop::ReopenTheFull() {
 
 void CopysetLoop::Reopen(const CopysetDescription& d) {
   // Destroyed since, and perhaps made anew.
-  const auto held = copysets_.find(d.id);
-  const auto broken = broken_.find(d.id);
-  const CopysetDescription* now = held != copysets_.end()   ? &held->second->description
-                                  : broken != broken_.end() ? &broken->second.description
-                                                            : nullptr;
+  const CopysetDescription* now = FindDescription(d.id);
   if (now == nullptr || now->self != d.self) return;
   if (!creating_.insert(d.id).second) return;
   Log(LogLevel::kInfo,
@@ -222,6 +231,12 @@ HeldCopyset* CopysetLoop::Find(raft::GroupId id) {
   return it == copysets_.end() ? nullptr : it->second.get();
 }
 
+const CopysetDescription* CopysetLoop::FindDescription(raft::GroupId id) const {
+  if (const auto held = copysets_.find(id); held != copysets_.end()) return &held->second->description;
+  const auto broken = broken_.find(id);
+  return broken == broken_.end() ? nullptr : &broken->second.description;
+}
+
 void CopysetLoop::Create(const CopysetDescription& d, std::function<void(Status)> done) {
   if (const HeldCopyset* there = Find(d.id)) {
     const std::string name = "copyset " + std::to_string(d.id.value);
@@ -241,6 +256,7 @@ void CopysetLoop::Create(const CopysetDescription& d, std::function<void(Status)
   struct Work {
     Status status;
     std::unique_ptr<HeldCopyset> held;
+    bool begun = false;  // the log of this id no longer belongs to a destroyed replica
   };
   auto work = std::make_shared<Work>();
   work->held = Hold(d);
@@ -251,7 +267,9 @@ void CopysetLoop::Create(const CopysetDescription& d, std::function<void(Status)
         work->status = [&]() -> Status {
           // Otherwise the next start would take the log of this one for that of the one before.
           CURVEFS_TRY(const bool left_over, parts_.dir->IsWithdrawn(description.id));
-          if (left_over) CURVEFS_CHECK_OK(EraseWithdrawn(description.id));
+          if (left_over)
+            CURVEFS_CHECK_OK(RetainReplica(*parts_.disk, *parts_.dir, *parts_.log, description.id));
+          work->begun = true;
           CURVEFS_CHECK_OK(parts_.dir->Describe(description));
           return OpenState(*work->held);
         }();
@@ -259,9 +277,10 @@ void CopysetLoop::Create(const CopysetDescription& d, std::function<void(Status)
       [this, work, id = d.id, done = std::move(done)] {
         creating_.erase(id);
         if (work->status.ok()) work->status = Add(std::move(work->held), true);
-        if (!work->status.ok()) {
+        if (!work->status.ok() && work->begun) {
           work->held.reset();
-          Status s = parts_.dir->Withdraw(id);
+          Status s = parts_.dir->Undescribe(id);
+          if (s.ok()) s = parts_.dir->Withdraw(id);
           if (s.ok() && parts_.log->Info(id)) s = parts_.log->Remove(id);
           if (!s.ok())
             Log(LogLevel::kWarning,
@@ -272,18 +291,18 @@ void CopysetLoop::Create(const CopysetDescription& d, std::function<void(Status)
 }
 
 Status CopysetLoop::Destroy(raft::GroupId id) {
+  const auto retain = [this, id] { RetainReplicaOrWarn(*parts_.disk, *parts_.dir, *parts_.log, id); };
   auto it = copysets_.find(id);
   if (broken_.contains(id) && !creating_.contains(id)) {
     CURVEFS_CHECK_OK(parts_.dir->Withdraw(id));
-    if (parts_.log->Info(id)) CURVEFS_CHECK_OK(parts_.log->Remove(id));
     broken_.erase(id);
-    background_->Run([this, id] { (void)EraseWithdrawn(id); }, [] {});  // else at the next start
+    background_->Run(retain, [] {});
     return {};
   }
   if (it == copysets_.end()) return {Code::kNotFound, "copyset " + std::to_string(id.value) + " is not here"};
   // From here on it is gone for whoever starts next, whatever comes in between.
   CURVEFS_CHECK_OK(parts_.dir->Withdraw(id));
-  CURVEFS_CHECK_OK(host_->Destroy(id));
+  host_->Close(id);
   // Its background work may still be under way; the thread does one piece after another. What a piece asks
   // for when it ends comes behind ours: so it is let go of one round later.
   struct Remains {
@@ -297,19 +316,8 @@ Status CopysetLoop::Destroy(raft::GroupId id) {
   };
   copysets_.erase(it);
   parts_.forget_routes(id);
-  background_->Run(
-      [this, id] {
-        if (Status s = EraseWithdrawn(id); !s.ok())
-          Log(LogLevel::kWarning, "deleting copyset " + std::to_string(id.value) + ": " + s.ToString());
-      },
-      [this, let_go] { background_->Run([] {}, let_go); });
+  background_->Run(retain, [this, let_go] { background_->Run([] {}, let_go); });
   return {};
-}
-
-// Its log was removed: that comes first.
-Status CopysetLoop::EraseWithdrawn(raft::GroupId id) {
-  CURVEFS_CHECK_OK(parts_.log->Sync());
-  return parts_.dir->Erase(id);
 }
 
 bool CopysetLoop::HandOver(uint64_t attempt) {

@@ -77,6 +77,7 @@ class CopysetLoop {
   // ---- On the loop
   raft::Host& host() { return *host_; }
   HeldCopyset* Find(raft::GroupId id);
+  const CopysetDescription* FindDescription(raft::GroupId id) const;  // also of a broken one; null: not here
   const std::map<raft::GroupId, std::unique_ptr<HeldCopyset>>& copysets() const { return copysets_; }
   // Those that could not be opened at the start, and why: they do not keep the others from it. The MDS has
   // them replaced.
@@ -89,7 +90,8 @@ class CopysetLoop {
   // Makes a copyset; `done` later, on the loop. It is durable then. Ok also if it is here already with the
   // same replica; kBusy if it is being made, is here as another replica, or another one has its id.
   void Create(const CopysetDescription& description, std::function<void(Status)> done);
-  // Closes it; its log and files are deleted, at once or at the next start.
+  // Closes it. Its log and files are moved aside in the background or at the next start
+  // (retained_replicas.h).
   Status Destroy(raft::GroupId id);
   // Hands the leadership of all that this loop leads to others; `attempt` says to which. True: nothing is
   // led.
@@ -112,7 +114,7 @@ class CopysetLoop {
   void Reopen(const CopysetDescription& description);
   Status OpenState(HeldCopyset& held) const;
   Status OpenOne(const CopysetDescription& description);
-  Status EraseWithdrawn(raft::GroupId id);
+  void PurgeRetained();
   std::unique_ptr<HeldCopyset> Hold(const CopysetDescription& description);
   Status Add(std::unique_ptr<HeldCopyset> held, bool create);
 
@@ -131,7 +133,8 @@ class CopysetLoop {
   std::map<raft::GroupId, Broken> broken_;
   SteadyTime housekept_{};  // last
   SteadyTime look_for_room_;
-  bool hurries_ = false;  // the host is told to hurry soon
+  SteadyTime next_purge_;  // of retained replicas
+  bool hurries_ = false;   // the host is told to hurry soon
 
   bool degraded_ = false;  // as last passed to RollbackGuard::SetDegraded
 };

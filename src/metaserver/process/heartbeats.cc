@@ -57,7 +57,10 @@ Result<MetaserverId> Heartbeats::Identify(const MdsOptions& options) {
 }
 
 Heartbeats::Heartbeats(MdsOptions options, MetaServer& server, std::string grpc_address)
-    : options_(std::move(options)), server_(server), grpc_address_(std::move(grpc_address)) {}
+    : options_(std::move(options)),
+      server_(server),
+      grpc_address_(std::move(grpc_address)),
+      last_ids_(Disk::Posix(), options_.dir) {}
 
 Result<std::unique_ptr<Heartbeats>> Heartbeats::Begin(MdsOptions options, MetaServer& server,
                                                       std::string grpc_address) {
@@ -165,6 +168,9 @@ Status Heartbeats::Beat(Duration* interval) {
   request.set_version(options_.version);
   request.set_sessions(server_.sessions());
   request.set_office_term(server_.office_term());
+  last_ids_.Report(&request);
+  request.set_access_digest(access_digest_);
+  if (!access_digest_.empty()) *request.mutable_extra_access() = server_.access().Beyond(mds_access_);
   if (auto space = Disk::Posix().Space(options_.dir)) {
     request.set_disk_bytes(space->total_bytes);
     request.set_disk_free_bytes(space->free_bytes);
@@ -180,12 +186,26 @@ Status Heartbeats::Beat(Duration* interval) {
   *interval = std::clamp<Duration>(std::chrono::milliseconds(response.interval_ms()), kShortest, kLongest);
   for (const auto& peer : response.peer())
     server_.LearnAddress(raft::ReplicaId(peer.replica_id()), peer.address());
-  if (response.has_access()) {
-    if (Status s = server_.access().Learn(response.access()); !s.ok())
-      Log(LogLevel::kWarning, "who may do what, as the MDS says, cannot be kept: " + s.ToString());
-  }
+  StoreAccess(response);
+  if (const Status s = last_ids_.Raise(response); !s.ok())
+    Log(LogLevel::kWarning, "failed to store the last ids from the MDS error=" + s.ToString());
   for (const auto& command : response.command()) Carry(command);
+  // The MDS may be waiting for the acknowledgment.
+  if (access_digest_ != request.access_digest()) *interval = Duration::zero();
   return {};
+}
+
+void Heartbeats::StoreAccess(const proto::HeartbeatResponse& response) {
+  if (response.has_access()) {
+    if (const Status s = server_.access().Learn(response.access()); !s.ok())
+      return Log(LogLevel::kWarning, "failed to store access rules from the MDS error=" + s.ToString());
+    mds_access_ = response.access();
+    access_digest_ = response.access_digest();
+  }
+  for (const std::string& uuid : response.deleted_fs_uuid()) {
+    if (const Status s = server_.ForgetAccess(uuid); !s.ok())
+      Log(LogLevel::kWarning, "failed to drop access rules fs_uuid=" + uuid + " error=" + s.ToString());
+  }
 }
 
 void Heartbeats::Carry(const proto::HeartbeatCommand& command) {

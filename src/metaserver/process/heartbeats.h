@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "base/mutex.h"
+#include "metaserver/process/last_ids.h"
 #include "metaserver/process/mds_link.h"
 #include "metaserver/process/registration.h"
 #include "metaserver/process/server.h"
@@ -43,6 +44,7 @@ class Heartbeats {
   void Run();
   Status Register(Duration limit);
   Status Beat(Duration* interval);
+  void StoreAccess(const proto::HeartbeatResponse& response);
   void Carry(const proto::HeartbeatCommand& command);
   std::string Ask(uint16_t method, const std::string& request);
 
@@ -51,6 +53,10 @@ class Heartbeats {
   const std::string grpc_address_;
   Registration registration_;
   std::unique_ptr<MdsLink> link_;
+  LastIds last_ids_;
+  // The last access rules of the MDS that were stored, and their digest, which is empty until then.
+  proto::AccessRules mds_access_;
+  std::string access_digest_;
 
   Mutex mu_;
   CondVar changed_;

@@ -19,6 +19,7 @@ namespace {
 constexpr Duration kAttempt = std::chrono::seconds(3);
 constexpr Duration kPause = std::chrono::milliseconds(100);  // when all have been asked
 constexpr size_t kMostHints = 16;                            // leaders at addresses that were not given
+constexpr int kMaxResponseBytes = 64 << 20;                  // access rules grow with every revocation
 
 class Link final : public MdsLink {
  public:
@@ -120,6 +121,7 @@ class Link final : public MdsLink {
       grpc::ChannelArguments arguments;
       arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 1000);
       arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
+      arguments.SetMaxReceiveMessageSize(kMaxResponseBytes);
       channel = grpc::CreateCustomChannel(address, credentials_, arguments);
     }
     return channel;

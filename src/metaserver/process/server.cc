@@ -7,6 +7,7 @@
 #include "base/log.h"
 #include "base/protowire.h"
 #include "metaserver/process/admin_calls.h"
+#include "metaserver/process/retained_replicas.h"
 #include "proto/meta_methods.h"
 #include "proto/meta_wire.h"
 #include "proto/shared_numbers.h"
@@ -124,14 +125,7 @@ Status MetaServer::Open() {
   kv::JournalRecovery recovery;
   CURVEFS_TRY(log_, raft::LogStore::Open(disk, dir_->log_dir(), options_.log, &recovery));
   CURVEFS_TRY(const auto withdrawn, dir_->Withdrawn());
-  CURVEFS_TRY(const auto held, dir_->Copysets());
-  for (raft::GroupId id : withdrawn) {
-    // Made again since: the log is that of the new one.
-    const bool is_here = std::ranges::find(held, id, &CopysetDescription::id) != held.end();
-    if (log_->Info(id) && !is_here) CURVEFS_CHECK_OK(log_->Remove(id));
-  }
-  if (!withdrawn.empty()) CURVEFS_CHECK_OK(log_->Sync());
-  for (raft::GroupId id : withdrawn) CURVEFS_CHECK_OK(dir_->Erase(id));
+  for (raft::GroupId id : withdrawn) RetainReplicaOrWarn(disk, *dir_, *log_, id);
   const auto durable_seq = [this]() -> uint64_t { return log_->stats().durable; };
   CURVEFS_TRY(rollback_guard_,
               RollbackGuard::Open(disk, options_.dir, dir_->id(), durable_seq, options_.rollback));
@@ -330,26 +324,24 @@ void MetaServer::Handle(uint16_t number, std::string_view request, Answer answer
   PeekedHeader header;
   if (!Peek(request, &header))
     return answer(EncodeFailure({Code::kInvalid, "a request that is no message of its kind"}, 0, ""));
-  const auto right = access_->Check(
-      {.fs = header.fs, .token = header.token, .changes = ChangesFiles(*method)}, Clock::System().Wall());
-  if (!right) return answer(EncodeFailure(right.error(), 0, ""));
   CopysetLoop& loop = LoopFor(header.copyset);
   const SteadyTime arrived = Clock::System().Steady();
   if (loop.loop().InLoop())
-    return HandleMeta(*method, loop, header.copyset, FsId(header.fs), *right, request, std::move(answer),
-                      std::move(link), arrived);
-  loop.loop().Post([this, method, &loop, header, right = *right, bytes = std::string(request),
-                    answer = std::move(answer), link = std::move(link), arrived]() mutable {
+    return HandleMeta(*method, loop, header.copyset, FsId(header.fs), header.token, request,
+                      std::move(answer), std::move(link), arrived);
+  loop.loop().Post([this, method, &loop, header, token = std::string(header.token),
+                    bytes = std::string(request), answer = std::move(answer), link = std::move(link),
+                    arrived]() mutable {
     if (header.timeout > Duration::zero() && Clock::System().Steady() - arrived > header.timeout)
       return answer(
           EncodeFailure({Code::kUnavailable, "the request waited for longer than its time-out"}, 0, ""));
-    HandleMeta(*method, loop, header.copyset, FsId(header.fs), right, bytes, std::move(answer),
+    HandleMeta(*method, loop, header.copyset, FsId(header.fs), token, bytes, std::move(answer),
                std::move(link), arrived);
   });
 }
 
 void MetaServer::HandleMeta(const MetaMethod& method, CopysetLoop& loop, raft::GroupId id, FsId fs,
-                            Access::Right right, std::string_view request, Answer answer,
+                            std::string_view token, std::string_view request, Answer answer,
                             std::shared_ptr<ClientLink> link, SteadyTime arrived) {
   HeldCopyset* held = loop.Find(id);
   if (held == nullptr) {
@@ -357,6 +349,11 @@ void MetaServer::HandleMeta(const MetaMethod& method, CopysetLoop& loop, raft::G
     return answer(EncodeFailure(
         {Code::kNotLeader, "copyset " + std::to_string(id.value) + " is not on this metaserver"}, 0, ""));
   }
+  auto checked = access_->Check(
+      {.fs = fs.value, .fs_uuid = held->description.fs_uuid, .token = token, .changes = ChangesFiles(method)},
+      Clock::System().Wall());
+  if (!checked) return answer(EncodeFailure(checked.error(), 0, ""));
+  Access::Right& right = *checked;
   TimeHistogram& of_copyset = method.changes ? held->meters->changes : held->meters->reads;
   TimeHistogram& of_method = method_times_[static_cast<size_t>(&method - MetaMethods().data())];
   // The histograms: answers come while the copyset is closed at the latest.
@@ -388,6 +385,18 @@ Status MetaServer::CheckOffice(uint64_t term) {
   CURVEFS_CHECK_OK(dir_->SetOfficeTerm(term));
   office_term_ = term;
   return {};
+}
+
+Status MetaServer::ForgetAccess(const std::string& fs_uuid) {
+  // In the order in which a replica passes through these states, so that none is missed.
+  CURVEFS_TRY(auto replicas, dir_->Copysets());
+  CURVEFS_TRY(const auto withdrawn, dir_->Withdrawn());
+  CURVEFS_TRY(const auto retained, dir_->Retained());
+  for (const RetainedReplica& replica : retained) replicas.push_back(replica.description);
+  if (!withdrawn.empty() ||
+      std::ranges::find(replicas, fs_uuid, &CopysetDescription::fs_uuid) != replicas.end())
+    return {};
+  return access_->Forget(fs_uuid);
 }
 
 void MetaServer::LearnAddress(raft::ReplicaId replica, const std::string& text) {

@@ -90,6 +90,9 @@ class MetaServer final : public raft::NetTransport::Receiver {
   uint64_t office_term() const { return office_term_; }  // the highest that it has been told of
   uint64_t sessions() const { return server_->sessions(); }
   Access& access() { return *access_; }
+  // Drops the access rules of a deleted file system, unless a replica of it, live or retained, is still on
+  // this disk. Blocks.
+  Status ForgetAccess(const std::string& fs_uuid);
   void LearnAddress(raft::ReplicaId replica, const std::string& address);
   std::string AddressOf(raft::ReplicaId replica) const;
   std::string MetricsText();
@@ -112,9 +115,9 @@ class MetaServer final : public raft::NetTransport::Receiver {
   Status Listen();
   void EndLoops();
   Status Quarantine(bool all);
-  void HandleMeta(const MetaMethod& method, CopysetLoop& loop, raft::GroupId id, FsId fs, Access::Right right,
-                  std::string_view request, Answer answer, std::shared_ptr<ClientLink> link,
-                  SteadyTime arrived);
+  void HandleMeta(const MetaMethod& method, CopysetLoop& loop, raft::GroupId id, FsId fs,
+                  std::string_view token, std::string_view request, Answer answer,
+                  std::shared_ptr<ClientLink> link, SteadyTime arrived);
 
   ServerOptions options_;
   std::unique_ptr<ServerDir> dir_;

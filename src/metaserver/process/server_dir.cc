@@ -19,6 +19,8 @@ constexpr std::string_view kOffice = "/office";
 constexpr std::string_view kCopysets = "/copysets";
 constexpr std::string_view kCopysetFile = "/copyset.toml";
 constexpr std::string_view kGone = ".gone";
+constexpr std::string_view kDestroyed = ".destroyed-";
+constexpr size_t kMaxUuid = 4096;
 constexpr uint64_t kMaxNumber = INT64_MAX;  // toml's
 
 std::string Hex(uint64_t value) {
@@ -62,7 +64,42 @@ std::optional<uint64_t> Number(const toml::table& table, const char* key,
   return value && *value > 0 ? std::optional(static_cast<uint64_t>(*value)) : std::nullopt;
 }
 
+// A TOML string. `text` has no control characters.
+std::string Quoted(std::string_view text) {
+  std::string quoted = "\"";
+  for (const char c : text) {
+    if (c == '"' || c == '\\') quoted += '\\';
+    quoted += c;
+  }
+  return quoted + "\"";
+}
+
+// The time in the name of a retained replica; nothing for any other name.
+std::optional<int64_t> DestroyedAt(std::string_view name) {
+  const size_t at = name.find(kDestroyed);
+  if (at == name.npos || !FromHex(name.substr(0, at))) return std::nullopt;
+  int64_t seconds = 0;
+  const char* const end = name.data() + name.size();
+  const auto parsed = std::from_chars(name.data() + at + kDestroyed.size(), end, seconds);
+  return parsed.ec == std::errc() && parsed.ptr == end ? std::optional(seconds) : std::nullopt;
+}
+
 }  // namespace
+
+bool IsStorableUuid(std::string_view text) {
+  return text.size() <= kMaxUuid &&
+         std::ranges::none_of(text, [](unsigned char c) { return c < 0x20 || c == 0x7f; });
+}
+
+Status RemoveTree(Disk& disk, const std::string& path) {
+  // Tried first, so that a symbolic link is not followed.
+  const Status removed = disk.Remove(path);
+  if (removed.ok()) return {};
+  const auto names = disk.List(path);
+  if (!names) return removed.code() == Code::kNotFound ? Status() : names.error();
+  for (const std::string& name : *names) CURVEFS_CHECK_OK(RemoveTree(disk, path + "/" + name));
+  return disk.RemoveDir(path);
+}
 
 std::string FormatCopyset(const CopysetDescription& d) {
   return "# A copyset of this metaserver; nothing here is meant to be edited.\n"
@@ -70,7 +107,8 @@ std::string FormatCopyset(const CopysetDescription& d) {
          std::to_string(kCopysetFormat) + "\ncopyset = " + std::to_string(d.id.value) +
          "\nreplica = " + std::to_string(d.self.value) + "\nfirst_voters = " + ListOf(d.first.voters) +
          "\nfs = " + std::to_string(d.fs.value) + "\nhash_seed = \"" + Hex(d.hash_seed) +
-         "\"\nchunk_size = " + std::to_string(d.chunk_size) + "\n";
+         "\"\nchunk_size = " + std::to_string(d.chunk_size) + "\nuuid = " + Quoted(d.uuid) +
+         "\nfs_uuid = " + Quoted(d.fs_uuid) + "\n";
 }
 
 Result<CopysetDescription> ParseCopyset(std::string_view text, const std::string& path) {
@@ -85,7 +123,10 @@ Result<CopysetDescription> ParseCopyset(std::string_view text, const std::string
                        .self = raft::ReplicaId(*self),
                        .fs = FsId(static_cast<uint32_t>(*fs)),
                        .hash_seed = *seed,
-                       .chunk_size = *chunk};
+                       .chunk_size = *chunk,
+                       .uuid = table["uuid"].value_or(std::string()),
+                       .fs_uuid = table["fs_uuid"].value_or(std::string())};
+  if (!IsStorableUuid(d.uuid) || !IsStorableUuid(d.fs_uuid)) return Fail(malformed);
   for (const auto& voter : *voters) {
     const auto value = voter.value<int64_t>();
     if (!value || *value <= 0) return Fail(malformed);
@@ -236,6 +277,8 @@ Status ServerDir::Describe(const CopysetDescription& d) {
   const auto too_large = [](auto id) { return id.value > kMaxNumber; };
   if (too_large(d.id) || too_large(d.self) || std::ranges::any_of(d.first.voters, too_large))
     return {Code::kInvalid, "an id over 2^63 - 1"};
+  if (!IsStorableUuid(d.uuid) || !IsStorableUuid(d.fs_uuid))
+    return {Code::kInvalid, "a UUID must have at most 4096 bytes and no control characters"};
   const std::string dir = CopysetDir(d.id);
   CURVEFS_CHECK_OK(disk_.MakeDir(dir));
   CURVEFS_CHECK_OK(disk_.SyncDir(dir_ + std::string(kCopysets)));
@@ -263,19 +306,55 @@ Result<std::vector<raft::GroupId>> ServerDir::Withdrawn() const {
 }
 
 Status ServerDir::Erase(raft::GroupId id) {
-  const std::string dir = CopysetDir(id) + std::string(kGone);
-  CURVEFS_TRY(const auto names, disk_.List(dir));
-  for (const std::string& name : names) {
-    const std::string path = dir + "/" + name;
-    auto inside = disk_.List(path);
-    if (!inside) {
-      CURVEFS_CHECK_OK(disk_.Remove(path));
-      continue;
-    }
-    for (const std::string& file : *inside) CURVEFS_CHECK_OK(disk_.Remove(path + "/" + file));
-    CURVEFS_CHECK_OK(disk_.RemoveDir(path));
+  return RemoveTree(disk_, WithdrawnDir(id));
+}
+
+std::string ServerDir::WithdrawnDir(raft::GroupId id) const {
+  return CopysetDir(id) + std::string(kGone);
+}
+
+Status ServerDir::Undescribe(raft::GroupId id) {
+  return RemoveTree(disk_, CopysetDir(id) + std::string(kCopysetFile));
+}
+
+Status ServerDir::Retain(raft::GroupId id, Timestamp now) {
+  CURVEFS_TRY(const bool described, disk_.Exists(WithdrawnDir(id) + std::string(kCopysetFile)));
+  if (!described) return Erase(id);
+  for (int64_t seconds = now.sec();; ++seconds) {
+    const std::string path = CopysetDir(id) + std::string(kDestroyed) + std::to_string(seconds);
+    CURVEFS_TRY(const bool taken, disk_.Exists(path));
+    if (taken) continue;
+    CURVEFS_CHECK_OK(disk_.Rename(WithdrawnDir(id), path));
+    return disk_.SyncDir(dir_ + std::string(kCopysets));
   }
-  return disk_.RemoveDir(dir);
+}
+
+Result<std::vector<RetainedReplica>> ServerDir::Retained() const {
+  CURVEFS_TRY(const auto names, disk_.List(dir_ + std::string(kCopysets)));
+  std::vector<RetainedReplica> found;
+  for (const std::string& name : names) {
+    const auto destroyed = DestroyedAt(name);
+    if (!destroyed) continue;
+    const std::string path = dir_ + std::string(kCopysets) + "/" + name;
+    const auto text = disk_.ReadWholeFile(path + std::string(kCopysetFile), 64 << 10);
+    if (!text) continue;
+    if (auto description = ParseCopyset(*text, path))
+      found.push_back({*std::move(description), path, *destroyed});
+  }
+  return found;
+}
+
+Status ServerDir::PurgeRetained(int64_t cutoff_s) {
+  CURVEFS_TRY(const auto names, disk_.List(dir_ + std::string(kCopysets)));
+  for (const std::string& name : names) {
+    const auto destroyed = DestroyedAt(name);
+    if (!destroyed || *destroyed > cutoff_s) continue;
+    const std::string path = dir_ + std::string(kCopysets) + "/" + name;
+    // The description goes first, so that a partly deleted replica cannot be restored.
+    CURVEFS_CHECK_OK(RemoveTree(disk_, path + std::string(kCopysetFile)));
+    CURVEFS_CHECK_OK(RemoveTree(disk_, path));
+  }
+  return {};
 }
 
 std::map<MetaserverId, std::string> ServerDir::Peers() const {

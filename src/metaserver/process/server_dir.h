@@ -8,7 +8,8 @@
 //   DIR/peers                     a line for each other metaserver: its id, and HOST:PORT
 //   DIR/log/                      the Raft logs of all groups (raft/log_store.h)
 //   DIR/copysets/ID/              one copyset: copyset.toml, and its state (state_files.h); ID in hexadecimal
-//   DIR/copysets/ID.gone/         one that is being deleted
+//   DIR/copysets/ID.gone/         one that is being destroyed
+//   DIR/copysets/ID.destroyed-T/  one that was destroyed at Unix time T (retained_replicas.h)
 #pragma once
 
 #include <cstdint>
@@ -44,6 +45,14 @@ struct CopysetDescription {
   FsId fs;
   uint64_t hash_seed = 0;
   uint64_t chunk_size = kChunkSize;
+  std::string uuid, fs_uuid;  // empty if the copyset was created without an MDS
+};
+
+// A destroyed replica that is still on the disk.
+struct RetainedReplica {
+  CopysetDescription description;
+  std::string path;
+  int64_t destroyed_s = 0;  // Unix time
 };
 
 class ServerDir {
@@ -79,6 +88,15 @@ class ServerDir {
   Result<std::vector<raft::GroupId>> Withdrawn() const;
   Result<bool> IsWithdrawn(raft::GroupId id) const;
   Status Erase(raft::GroupId id);
+  std::string WithdrawnDir(raft::GroupId id) const;
+  // Removes the description of a replica whose creation failed, so that it is not retained.
+  Status Undescribe(raft::GroupId id);
+  // Moves a withdrawn replica aside, or erases it if it has no description. Durable when it returns.
+  Status Retain(raft::GroupId id, Timestamp now);
+  // The retained replicas with a readable description, oldest first for each copyset.
+  Result<std::vector<RetainedReplica>> Retained() const;
+  // Deletes the replicas that were destroyed at or before `cutoff_s` (Unix time).
+  Status PurgeRetained(int64_t cutoff_s);
 
   // Where other metaservers are, as was said last: after a start they must find each other, also while there
   // is no MDS.
@@ -101,6 +119,11 @@ class ServerDir {
   uint64_t office_term_ = 0;
   std::unique_ptr<File> lock_;
 };
+
+// Deletes a file, or a directory with its contents. OK if `path` does not exist.
+Status RemoveTree(Disk& disk, const std::string& path);
+// Whether `text` can be stored as a UUID in a description: at most 4096 bytes without control characters.
+bool IsStorableUuid(std::string_view text);
 
 std::string FormatCopyset(const CopysetDescription& description);
 Result<CopysetDescription> ParseCopyset(std::string_view text, const std::string& path);

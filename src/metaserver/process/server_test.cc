@@ -16,6 +16,8 @@
 #include "base/log.h"
 #include "metaserver/process/admin_calls.h"
 #include "metaserver/process/grpc_service.h"
+#include "metaserver/process/last_ids.h"
+#include "metaserver/process/retained_replicas.h"
 #include "net/http/http_service.h"
 #include "proto/copyset.pb.h"
 #include "proto/meta_wire.h"
@@ -407,6 +409,146 @@ TEST_F(ServerTest, WhatIsLeftOfAnEarlierOneTakesNothingFromTheNewOne) {
   Start();
   EXPECT_EQ(Lookup(1, "f"), Code::kOk);
   EXPECT_FALSE(std::filesystem::exists(root + "/1/copysets/0000000000000001.gone"));
+}
+
+class ServerUuidTest : public ServerTest {
+ protected:
+  template <typename Request>
+  static Request For(const std::string& copyset_uuid, const std::string& fs_uuid) {
+    Request request;
+    request.mutable_header()->set_copyset_id(1);
+    request.mutable_header()->set_copyset_uuid(copyset_uuid);
+    request.mutable_header()->set_fs_uuid(fs_uuid);
+    return request;
+  }
+  template <typename Request>
+  Code Send(std::string_view method, const Request& request) {
+    return CodeOf(Call<proto::CreateCopysetResponse>(Admin(method), request));  // all begin with the header
+  }
+  Code CreateAs(const std::string& copyset_uuid, const std::string& fs_uuid, bool require_token = false) {
+    auto request = For<proto::CreateCopysetRequest>(copyset_uuid, fs_uuid);
+    request.set_replica_id(1);
+    request.set_fs_id(1);
+    request.add_peer()->set_replica_id(1);
+    if (require_token) request.mutable_access()->add_fs()->set_fs_uuid(fs_uuid);
+    return Send("CreateCopyset", request);
+  }
+  Code FormatAs(const std::string& copyset_uuid, const std::string& fs_uuid) {
+    auto request = For<proto::FormatCopysetRequest>(copyset_uuid, fs_uuid);
+    request.set_fs_id(1);
+    Code code = Code::kNotLeader;
+    const SteadyTime end = Clock::System().Steady() + std::chrono::seconds(30);
+    while (code == Code::kNotLeader && Clock::System().Steady() < end) code = Send("FormatCopyset", request);
+    return code;
+  }
+  Code DestroyAs(const std::string& copyset_uuid, const std::string& fs_uuid, uint64_t replica = 0) {
+    auto request = For<proto::DestroyCopysetRequest>(copyset_uuid, fs_uuid);
+    request.set_force(true);
+    request.set_replica_id(replica);
+    return Send("DestroyCopyset", request);
+  }
+  // Creates copyset 1 with one file, which exists only in the Raft log.
+  void Populate(const std::string& uuid, const std::string& file) {
+    ASSERT_EQ(CreateAs(uuid, "fs"), Code::kOk);
+    ASSERT_EQ(FormatAs(uuid, "fs"), Code::kOk);
+    ASSERT_EQ(Make(1, file), Code::kOk);
+  }
+  Code Restore(const std::string& uuid = "") {
+    const auto restored = RestoreReplica(Disk::Posix(), root + "/1", raft::GroupId(1), uuid);
+    return restored ? Code::kOk : restored.error().code();
+  }
+};
+
+TEST_F(ServerUuidTest, RejectsCommandsForAnotherCopysetWithTheSameId) {
+  Start();
+  ASSERT_NO_FATAL_FAILURE(Populate("set", "f"));
+  Stop();
+  Start();
+  for (const auto& [set, fs] : {std::pair{"other", "fs"}, std::pair{"set", "other"}, std::pair{"", ""}}) {
+    EXPECT_EQ(CreateAs(set, fs), Code::kNotPermitted);
+    EXPECT_EQ(FormatAs(set, fs), Code::kNotPermitted);
+    EXPECT_EQ(DestroyAs(set, fs), Code::kNotPermitted);
+    EXPECT_EQ(Send("ChangePeers", For<proto::ChangePeersRequest>(set, fs)), Code::kNotPermitted);
+  }
+  EXPECT_EQ(Send("SetLimits", For<proto::SetLimitsRequest>("", "other")), Code::kNotPermitted);
+  EXPECT_EQ(DestroyAs("set", "fs", (uint64_t{1} << 32) + 1), Code::kNotPermitted);
+  EXPECT_EQ(Lookup(1, "f"), Code::kOk);
+  EXPECT_EQ(DestroyAs("set", "fs", 1), Code::kOk);
+  EXPECT_EQ(Copysets(), 0u);
+}
+
+TEST_F(ServerUuidTest, NewReplicaRequiresTokenFromItsFirstRequest) {
+  Start();
+  ASSERT_EQ(CreateAs("set", "fs", /*require_token=*/true), Code::kOk);
+  ASSERT_EQ(FormatAs("set", "fs"), Code::kOk);
+  EXPECT_EQ(Make(1, "f"), Code::kNotPermitted);
+  ASSERT_TRUE(server->ForgetAccess("fs").ok());
+  server.reset();
+  Start();
+  EXPECT_EQ(Make(1, "f"), Code::kNotPermitted);
+}
+
+TEST_F(ServerUuidTest, RestoresDestroyedReplicaWithItsLog) {
+  Start();
+  ASSERT_NO_FATAL_FAILURE(Populate("first", "f"));
+  ASSERT_EQ(DestroyAs("first", "fs"), Code::kOk);
+  ASSERT_NO_FATAL_FAILURE(Populate("second", "g"));
+  EXPECT_EQ(Restore("first"), Code::kBusy);
+  Stop();
+  EXPECT_EQ(Restore("first"), Code::kExists);
+  // A crash right after the first step of a destruction.
+  const std::string dir = root + "/1/copysets/0000000000000001";
+  std::filesystem::rename(dir, dir + ".gone");
+  Start();
+  Stop();
+  EXPECT_EQ(Restore(), Code::kInvalid);
+  EXPECT_EQ(Restore("third"), Code::kNotFound);
+  ASSERT_EQ(Restore("first"), Code::kOk);
+  Start();
+  EXPECT_EQ(Lookup(1, "f"), Code::kOk);
+  EXPECT_EQ(Lookup(1, "g"), Code::kNotFound);
+  ASSERT_EQ(DestroyAs("first", "fs"), Code::kOk);
+  Stop();
+  ASSERT_EQ(Restore("second"), Code::kOk);
+  Start();
+  EXPECT_EQ(Lookup(1, "g"), Code::kOk);
+}
+
+TEST_F(ServerUuidTest, PurgesDestroyedReplicasAfterOneDay) {
+  Start();
+  for (const char* uuid : {"old", "recent"}) {
+    ASSERT_EQ(CreateAs(uuid, "fs"), Code::kOk);
+    ASSERT_EQ(DestroyAs(uuid, "fs"), Code::kOk);
+  }
+  Stop();
+  Start();  // finishes moving them aside
+  Stop();
+  const auto retained = ServerDir::Open(Disk::Posix(), root + "/1", 0).value()->Retained().value();
+  ASSERT_EQ(retained.size(), 2u);
+  const auto aged = [&](int hours) {
+    return root + "/1/copysets/0000000000000001.destroyed-" +
+           std::to_string(Clock::System().Wall().sec() - hours * 3600);
+  };
+  const std::string old = aged(25), recent = aged(23);
+  std::filesystem::rename(retained[0].path, old);
+  std::filesystem::rename(retained[1].path, recent);
+  Start();
+  const SteadyTime end = Clock::System().Steady() + std::chrono::seconds(30);
+  while (std::filesystem::exists(old) && Clock::System().Steady() < end) ::usleep(10'000);
+  Stop();
+  EXPECT_FALSE(std::filesystem::exists(old));
+  EXPECT_EQ(Restore("recent"), Code::kOk);
+}
+
+TEST_F(ServerTest, LastIdsNeverDecreaseAcrossRestarts) {
+  for (const uint64_t id : {5, 9, 2}) {
+    proto::HeartbeatResponse response;
+    (*response.mutable_last_ids())["token"] = id;
+    ASSERT_TRUE(LastIds(Disk::Posix(), root).Raise(response).ok());
+  }
+  proto::HeartbeatRequest heartbeat;
+  LastIds(Disk::Posix(), root).Report(&heartbeat);
+  EXPECT_EQ(heartbeat.last_ids().at("token"), 9u);
 }
 
 TEST_F(ServerTest, HundredsOfCopysetsStartInSeconds) {

@@ -1,0 +1,119 @@
+#include "metaserver/process/retained_replicas.h"
+
+#include <algorithm>
+#include <memory>
+#include <set>
+
+#include "base/log.h"
+
+namespace curvefs::metaserver {
+namespace {
+
+constexpr const char* kSavedLog = "/log";
+constexpr uint64_t kCopyBytes = 4 << 20;  // at a time
+
+Result<std::unique_ptr<raft::LogStore>> OpenSavedLog(Disk& disk, const std::string& replica_dir) {
+  raft::LogOptions options;
+  options.journal.segment_bytes = 256 << 10;  // segments are preallocated, and most logs are short
+  options.journal.prepare_ahead = false;
+  options.cache_bytes = kCopyBytes;
+  return raft::LogStore::Open(disk, replica_dir + kSavedLog, options, nullptr);
+}
+
+// Replaces the log of the group in `to`. Durable when it returns.
+Status CopyLog(const raft::LogStore& from, raft::LogStore& to, raft::GroupId id) {
+  const auto info = from.Info(id);
+  if (!info) return {Code::kNotFound, "the log of copyset " + std::to_string(id.value) + " is missing"};
+  raft::HardState start = info->hard;
+  start.commit = info->base.index;
+  CURVEFS_CHECK_OK(to.Reset(id, info->base, start));
+  for (raft::Index next = info->base.index + 1; next <= info->last;) {
+    CURVEFS_TRY(const auto entries, from.Read(id, next, info->last + 1, kCopyBytes));
+    CURVEFS_CHECK_OK(to.Append(id, nullptr, entries));
+    next += entries.size();
+  }
+  CURVEFS_CHECK_OK(to.Append(id, &info->hard, {}));
+  return to.Sync();
+}
+
+Status SaveLog(Disk& disk, const raft::LogStore& log, raft::GroupId id, const std::string& replica_dir) {
+  CURVEFS_CHECK_OK(RemoveTree(disk, replica_dir + kSavedLog));  // of an interrupted attempt
+  CURVEFS_CHECK_OK(disk.MakeDir(replica_dir + kSavedLog));
+  CURVEFS_TRY(const auto saved, OpenSavedLog(disk, replica_dir));
+  CURVEFS_CHECK_OK(CopyLog(log, *saved, id));
+  return disk.SyncDir(replica_dir);
+}
+
+Result<RetainedReplica> ChooseReplica(const ServerDir& dir, raft::GroupId id, const std::string& uuid) {
+  CURVEFS_TRY(auto replicas, dir.Retained());
+  std::erase_if(replicas, [&](const RetainedReplica& replica) {
+    return replica.description.id != id || (!uuid.empty() && replica.description.uuid != uuid);
+  });
+  const std::string name = "copyset " + std::to_string(id.value) + (uuid.empty() ? "" : " with uuid " + uuid);
+  if (replicas.empty())
+    return Fail(Code::kNotFound,
+                dir.path() + " has no destroyed replica of " + name + "; they are deleted after a day");
+  std::set<std::string> uuids;
+  for (const RetainedReplica& replica : replicas) uuids.insert(replica.description.uuid);
+  if (uuids.size() == 1) return replicas.back();
+  std::string list;
+  for (const std::string& one : uuids) list += (list.empty() ? "" : ", ") + one;
+  return Fail(Code::kInvalid, "several destroyed copysets had the id " + std::to_string(id.value) +
+                                  "; choose one with --uuid: " + list);
+}
+
+}  // namespace
+
+Status RetainReplica(Disk& disk, ServerDir& dir, raft::LogStore& log, raft::GroupId id) {
+  // If the copyset has been created again, the log belongs to the new replica.
+  CURVEFS_TRY(const bool recreated, disk.Exists(dir.CopysetDir(id) + "/copyset.toml"));
+  if (!recreated && log.Info(id)) {
+    const Status saved = SaveLog(disk, log, id, dir.WithdrawnDir(id));
+    if (!saved.ok()) {
+      CURVEFS_CHECK_OK(RemoveTree(disk, dir.WithdrawnDir(id) + kSavedLog));
+      // A damaged log must not keep the replica from being replaced.
+      if (saved.code() != Code::kCorrupt) return saved;
+      Log(LogLevel::kWarning, "retaining a destroyed replica without its log copyset=" +
+                                  std::to_string(id.value) + " error=" + saved.ToString());
+    }
+    CURVEFS_CHECK_OK(log.Remove(id));
+  }
+  CURVEFS_CHECK_OK(log.Sync());
+  return dir.Retain(id, Clock::System().Wall());
+}
+
+void RetainReplicaOrWarn(Disk& disk, ServerDir& dir, raft::LogStore& log, raft::GroupId id) {
+  if (const Status s = RetainReplica(disk, dir, log, id); !s.ok())
+    Log(LogLevel::kWarning,
+        "failed to move a destroyed replica aside path=" + dir.WithdrawnDir(id) + " error=" + s.ToString());
+}
+
+Result<CopysetDescription> RestoreReplica(Disk& disk, const std::string& path, raft::GroupId id,
+                                          const std::string& uuid) {
+  CURVEFS_TRY(const bool is_metaserver, disk.Exists(path + "/curvefs-metaserver.toml"));
+  if (!is_metaserver) return Fail(Code::kNotFound, path + " is not the directory of a metaserver");
+  CURVEFS_TRY(const auto dir, ServerDir::Open(disk, path, 0));
+  CURVEFS_TRY(const auto live, dir->Copysets());
+  if (std::ranges::find(live, id, &CopysetDescription::id) != live.end())
+    return Fail(Code::kExists, path + " has a live replica of copyset " + std::to_string(id.value) +
+                                   "; destroy it first if the retained one is to replace it");
+  CURVEFS_TRY(const auto log, raft::LogStore::Open(disk, dir->log_dir(), {}, nullptr));
+  CURVEFS_TRY(const bool withdrawn, dir->IsWithdrawn(id));
+  if (withdrawn) CURVEFS_CHECK_OK(RetainReplica(disk, *dir, *log, id));
+  CURVEFS_TRY(const RetainedReplica replica, ChooseReplica(*dir, id, uuid));
+  CURVEFS_TRY(const bool has_log, disk.Exists(replica.path + kSavedLog));
+  if (!has_log)
+    return Fail(Code::kCorrupt,
+                replica.path + " has no Raft log and cannot rejoin its group; restore another replica");
+  {
+    CURVEFS_TRY(const auto saved, OpenSavedLog(disk, replica.path));
+    CURVEFS_CHECK_OK(CopyLog(*saved, *log, id));
+  }
+  CURVEFS_CHECK_OK(RemoveTree(disk, dir->CopysetDir(id)));  // of a creation that wrote no description
+  CURVEFS_CHECK_OK(disk.Rename(replica.path, dir->CopysetDir(id)));
+  CURVEFS_CHECK_OK(disk.SyncDir(path + "/copysets"));
+  CURVEFS_CHECK_OK(RemoveTree(disk, dir->CopysetDir(id) + kSavedLog));
+  return replica.description;
+}
+
+}  // namespace curvefs::metaserver
