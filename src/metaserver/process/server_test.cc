@@ -12,6 +12,7 @@
 #include <filesystem>
 #include <fstream>
 #include <mutex>
+#include <thread>
 
 #include "base/log.h"
 #include "metaserver/process/admin_calls.h"
@@ -534,7 +535,7 @@ TEST_F(ServerUuidTest, PurgesDestroyedReplicasAfterOneDay) {
   std::filesystem::rename(retained[1].path, recent);
   Start();
   const SteadyTime end = Clock::System().Steady() + std::chrono::seconds(30);
-  while (std::filesystem::exists(old) && Clock::System().Steady() < end) ::usleep(10'000);
+  while (std::filesystem::exists(old) && Clock::System().Steady() < end) std::this_thread::yield();
   Stop();
   EXPECT_FALSE(std::filesystem::exists(old));
   EXPECT_EQ(Restore("recent"), Code::kOk);
