@@ -118,6 +118,10 @@ Status HeldLocks::SetOnce(InodeId inode, const FileLock& lock, bool* again) {
 
 Status HeldLocks::Set(InodeId inode, const FileLock& lock) {
   BlockingLock one_at_a_time(saying_);
+  return SetLocked(inode, lock);
+}
+
+Status HeldLocks::SetLocked(InodeId inode, const FileLock& lock) {
   for (bool again = true;;) {
     Status s = SetOnce(inode, lock, &again);
     if (again) continue;
@@ -164,16 +168,25 @@ bool HeldLocks::Holds(InodeId inode, const std::function<bool(const FileLock&)>&
   return it != held_.end() && std::ranges::any_of(it->second.all(), which);
 }
 
-bool HeldLocks::Release(InodeId inode, const std::function<bool(const FileLock&)>& which) {
-  std::vector<FileLock> going, staying;
-  {
-    MutexLock guard(mu_);
-    for (const auto* locks : {&held_, &lost_}) {
-      if (const auto it = locks->find(inode); it != locks->end())
-        std::ranges::partition_copy(it->second.all(), std::back_inserter(going), std::back_inserter(staying),
-                                    which);
-    }
+std::vector<FileLock> HeldLocks::HeldOrLost(InodeId inode) {
+  std::vector<FileLock> all;
+  MutexLock guard(mu_);
+  for (const auto* locks : {&held_, &lost_}) {
+    if (const auto it = locks->find(inode); it != locks->end())
+      all.insert(all.end(), it->second.all().begin(), it->second.all().end());
   }
+  return all;
+}
+
+bool HeldLocks::Release(InodeId inode, const std::function<bool(const FileLock&)>& which) {
+  // Closing a file without locks must not wait for the lock requests of other processes.
+  if (std::ranges::none_of(HeldOrLost(inode), which)) return false;
+  // An unlock request names an owner and a range, and the kernel reuses the owner of a closed file at once.
+  // No request may run between selecting and unlocking, or the unlock could remove the new file's lock.
+  BlockingLock one_at_a_time(saying_);
+  std::vector<FileLock> going, staying;
+  std::ranges::partition_copy(HeldOrLost(inode), std::back_inserter(going), std::back_inserter(staying),
+                              which);
   for (size_t i = 0; i < going.size();) {
     FileLock lock = going[i++];
     // One request for all of an owner who keeps none.
@@ -186,7 +199,7 @@ bool HeldLocks::Release(InodeId inode, const std::function<bool(const FileLock&)
       lock.last = std::max(lock.last, going[i].last);
     }
     lock.type = meta::LockType::kUnlock;
-    if (Status s = Set(inode, lock); !s.ok())
+    if (Status s = SetLocked(inode, lock); !s.ok())
       Log(LogLevel::kWarning,
           "giving back a lock of inode " + std::to_string(inode.value) + ": " + s.ToString());
   }

@@ -8,6 +8,7 @@
 #include <optional>
 #include <set>
 #include <span>
+#include <vector>
 
 #include "base/ids.h"
 #include "base/later.h"
@@ -30,7 +31,7 @@ class HeldLocks {
   // What is in the way of `wanted`; of another mount's, the pid is 0.
   Result<std::optional<meta::FileLock>> Conflict(InodeId inode, const meta::FileLock& wanted);
   bool Holds(InodeId inode, const std::function<bool(const meta::FileLock&)>& which);
-  // Gives those back. Returns whether there were any.
+  // Releases the locks that `which` selects, atomically with respect to Set. Returns whether there were any.
   bool Release(InodeId inode, const std::function<bool(const meta::FileLock&)>& which);
   // For a leader, or a session, that knows nothing of them. What was got under a session that has ended is
   // lost: others may have had it meanwhile.
@@ -46,6 +47,8 @@ class HeldLocks {
   void Drop();
   void Lose(InodeId inode, const meta::FileLock& lock) CURVEFS_REQUIRES(mu_);
   bool ForgetLost(InodeId inode, meta::FileLock lock);
+  std::vector<meta::FileLock> HeldOrLost(InodeId inode);
+  Status SetLocked(InodeId inode, const meta::FileLock& lock) CURVEFS_REQUIRES(saying_);
   Status SetOnce(InodeId inode, const meta::FileLock& lock, bool* again);
   uint64_t Session() CURVEFS_REQUIRES(mu_);  // the client's of now; takes its lock after mu_
 

@@ -2,11 +2,13 @@
 
 #include <gtest/gtest.h>
 
+#include <atomic>
 #include <future>
 #include <thread>
 #include <vector>
 
 #include "client/cluster/fake_metaserver_test.h"
+#include "test/support/eventually.h"
 
 namespace curvefs::client {
 namespace {
@@ -56,6 +58,33 @@ TEST(HeldLocks, ALossCountsUntilAllThatWasLostIsGivenUp) {
   EXPECT_FALSE(locks.SessionFor(std::vector{kFile}));
   EXPECT_TRUE(locks.Release(kFile, [](const meta::FileLock&) { return true; })) << "as by close";
   EXPECT_TRUE(locks.SessionFor(std::vector{kFile}));
+}
+
+TEST(HeldLocks, ReleaseKeepsLockOfNewHandleWhenOwnerIsReused) {
+  FakeCopyset f;
+  std::promise<void> dropping, resume;
+  HeldLocks locks(*f.copyset, [&, resumed = resume.get_future().share()](InodeId) {
+    dropping.set_value();
+    resumed.wait();
+  });
+  ASSERT_TRUE(locks.Set(kFile, {.owner = 7, .handle = 1}).ok());
+  // After a session change, Set waits for the drop callback. That holds the new request in flight.
+  ASSERT_TRUE(f.copyset->Renew(f.copyset->session()).ok());
+  std::thread locker([&] { EXPECT_TRUE(locks.Set(kFile, {.owner = 7, .handle = 2}).ok()); });
+  dropping.get_future().wait();
+
+  std::atomic<bool> selected = false;
+  std::thread closer([&] {
+    locks.Release(kFile, [&](const meta::FileLock& lock) {
+      selected = true;
+      return lock.handle == 1;
+    });
+  });
+  EXPECT_TRUE(test::Eventually([&] { return selected.load(); }));
+  resume.set_value();
+  locker.join();
+  closer.join();
+  EXPECT_TRUE(locks.Holds(kFile, [](const meta::FileLock& lock) { return lock.handle == 2; }));
 }
 
 }  // namespace

@@ -11,6 +11,8 @@ namespace curvefs::client {
 Status Vfs::SetLock(InodeId inode, HandleId handle, meta::FileLock lock) {
   Core& c = *core_;
   if (VirtualFiles::IsVirtual(inode)) return Code::kNotSupported;
+  // A flock belongs to the open file. The kernel reuses its owner token for it; handles are never reused.
+  if (lock.kind == meta::LockKind::kWhole) lock.owner = handle;
   // Who gets the lock next, anywhere, or a shared one beside it, reads what was written under it. It is given
   // back even so: nobody looks at the error of an unlock to try again.
   const bool wrote =
