@@ -1,9 +1,11 @@
 // Handlers: one request in, calls to the Vfs, one reply out. Nothing else knows both FUSE and Vfs.
 #pragma once
 
+#include <set>
 #include <string>
 
 #include "client/vfs/vfs.h"
+#include "fuse/closing_handles.h"
 #include "fuse/decode.h"
 #include "fuse/directory_aliases.h"
 #include "fuse/inbox.h"
@@ -23,6 +25,8 @@ struct HandlerOptions {
   // close(2) reaches Vfs::Flush. Otherwise the kernel is told not to ask: it writes back the file's pages and
   // reports their errors by itself.
   bool flush_on_close = false;
+  // write(2) leaves dirty pages in the kernel. Otherwise only shared mappings do.
+  bool writeback_cache = true;
   // Other mounts change the file system too: the kernel keeps no page from one open to the next, relies on
   // names no longer than `times`, and on attributes no longer than that or the mount's lease.
   bool shared = false;
@@ -46,7 +50,7 @@ class Handlers {
         options_(options),
         log_(log),
         pages_(vfs),
-        locks_(vfs, pages_, gone_),
+        locks_(vfs, pages_, closing_, gone_),
         attributes_([this, fd](InodeId inode) { return InvalidateAttributes(fd, KernelsName(inode)); }) {}
 
   // The kernel's root is 1, whatever inode is mounted there.
@@ -124,10 +128,23 @@ class Handlers {
 
   // Whether write(2) must be held back; invalidating the attributes makes the kernel send GETATTR first.
   bool ThrottlesWriters() { return options_.writeback_cache && vfs_.WritersMustWait(); }
+
+  // Whether `inode` reports no blocks although the kernel may hold dirty pages of it. Tools such as
+  // `tar --sparse` treat a file without blocks as one hole, so the kernel must not cache such attributes.
+  bool MayHideDirtyPages(const meta::Inode& inode);
+  // In that state, and with the writeback cache, reports one block instead. The result can be cached, which
+  // saves a GETATTR per write(2).
+  void AddPlaceholderBlock(meta::Inode* inode);
+  // Whether the kernel already has the mode, owner and size of a file that is open for writing.
+  bool KernelAttributesAreCurrent(InodeId inode);
+  // Has the kernel write back the file's dirty pages, then replies with the attributes. The kernel passes
+  // such a reply to stat(2) but does not apply it to its inode, so KernelAttributesAreCurrent must hold.
+  void ReplyAttributesAfterWriteback(const Exchange& x);
+
   void Fail(const Exchange& x, const Status& status);
   void Done(const Exchange& x, const Status& status);
   void Value(const Exchange& x, const Result<std::string>& value, uint32_t size);
-  void Give(const Exchange& x, const Result<client::Entry>& entry, std::string_view name);
+  void Give(const Exchange& x, Result<client::Entry> entry, std::string_view name);
   CacheTimes TimesOf(const Exchange& x, const meta::Inode& inode, std::string_view name = {});
   Result<client::Vfs::Created> CreateOrOpen(const Request& request, const Create& op);
   void NotePlace(const Exchange& x, const meta::Inode& inode, std::string_view name);
@@ -137,9 +154,13 @@ class Handlers {
   Log& log_;
   PageDropper pages_;
   std::atomic<bool> gone_{false};
+  ClosingHandles closing_;  // empty unless shared
   LockQueue locks_;
   DirectoryAliases aliases_;  // empty unless shared
   LostWrites lost_;
+  Mutex acl_changed_mu_;
+  // Files whose mode an ACL may have changed while they were open for writing.
+  std::set<InodeId> acl_changed_ CURVEFS_GUARDED_BY(acl_changed_mu_);
   KernelAttributes attributes_;  // unused unless shared
 };
 

@@ -9,8 +9,14 @@
 #include "client/served_caller.h"
 #include "fuse/errno.h"
 #include "fuse/handlers.h"
+#include "meta/acl.h"
 
 namespace curvefs::fuse {
+namespace {
+
+constexpr uint64_t kPlaceholderBytes = 512;  // one block of st_blocks
+
+}  // namespace
 
 void Handlers::NameRoot(Request* request) const {
   if (options_.root == kRootInode) return;
@@ -51,6 +57,32 @@ void Handlers::Done(const Exchange& x, const Status& status) {
 
 // Attributes.
 
+bool Handlers::MayHideDirtyPages(const meta::Inode& inode) {
+  // A mapping cannot extend a file, and its handle stays open until it is unmapped.
+  return inode.is_file() && inode.bytes == 0 && (options_.writeback_cache || inode.length > 0) &&
+         vfs_.HasWriters(inode.id);
+}
+
+void Handlers::AddPlaceholderBlock(meta::Inode* inode) {
+  if (options_.writeback_cache && MayHideDirtyPages(*inode)) inode->bytes = kPlaceholderBytes;
+}
+
+bool Handlers::KernelAttributesAreCurrent(InodeId inode) {
+  if (options_.shared) return false;
+  MutexLock lock(acl_changed_mu_);
+  return !acl_changed_.contains(inode);
+}
+
+void Handlers::ReplyAttributesAfterWriteback(const Exchange& x) {
+  pages_.Post(x.reply.fd(), x.request.inode, [this, id = x.request.inode, reply = x.reply] {
+    if (const Result<meta::Inode> inode = vfs_.GetAttr(id)) {
+      reply.Structs(EncodeAttrOut(*inode, {.entry = {}, .attr = {}}));
+    } else {
+      reply.Error(ToErrno(inode.error().code()));
+    }
+  });
+}
+
 void Handlers::On(Exchange& x, const GetAttr& op) {
   if (op.by_handle && lost_.any() && vfs_.HasWriters(x.request.inode)) {
     if (auto failure = lost_.Take(x.request.inode)) {
@@ -65,7 +97,12 @@ void Handlers::On(Exchange& x, const GetAttr& op) {
   }
   Result<meta::Inode> inode = vfs_.GetAttr(x.request.inode);
   if (!inode) return Fail(x, inode.error());
-  const bool reader = options_.shared && op.by_handle;  // stat(2) and fstat(2) name no handle
+  // stat(2) and fstat(2) name no handle. read(2) and write(2) do, and they do not need the block count.
+  const bool hides_pages = MayHideDirtyPages(*inode);
+  if (hides_pages && !op.by_handle && KernelAttributesAreCurrent(inode->id))
+    return ReplyAttributesAfterWriteback(x);
+  if (hides_pages) inode->bytes = kPlaceholderBytes;
+  const bool reader = options_.shared && op.by_handle;
   const auto newer = reader ? vfs_.NewerContent(*inode) : std::nullopt;
   constexpr CacheTimes kNever{.entry = {}, .attr = {}};
   // Once it has dropped pages for us the kernel ignores this reply, and nothing else can lower its length.
@@ -76,7 +113,10 @@ void Handlers::On(Exchange& x, const GetAttr& op) {
                         [reply = x.reply, out = EncodeAttrOut(*inode, kNever)] { reply.Structs(out); });
   const auto mtime = reader && !newer ? vfs_.TimeForReader(*inode) : std::nullopt;
   if (mtime) inode->mtime = *mtime;
-  x.reply.Structs(EncodeAttrOut(*inode, mtime ? kNever : TimesOf(x, *inode)));
+  CacheTimes times = mtime ? kNever : TimesOf(x, *inode);
+  // Only with the writeback cache does close(2) invalidate a cached placeholder.
+  if (hides_pages && !options_.writeback_cache) times = kNever;
+  x.reply.Structs(EncodeAttrOut(*inode, times));
 }
 
 void Handlers::On(Exchange& x, const SetAttributes& op) {
@@ -86,6 +126,10 @@ void Handlers::On(Exchange& x, const SetAttributes& op) {
 }
 
 void Handlers::On(Exchange& x, const SetXattr& op) {
+  if (!options_.shared && op.name == meta::kAclAccess && vfs_.HasWriters(x.request.inode)) {
+    MutexLock lock(acl_changed_mu_);
+    acl_changed_.insert(x.request.inode);
+  }
   Done(x, vfs_.SetXattr(x.request.caller, x.request.inode, op.name, op.value, op.create, op.replace,
                         op.kill_sgid));
 }
@@ -156,8 +200,15 @@ void Handlers::On(Exchange& x, const Write& op) {
 }
 
 void Handlers::On(Exchange& x, const Release& op) {
+  if (options_.shared) closing_.MarkClosing(x.request.inode, op.handle, ClosingHandles::kDuringRelease);
   if (vfs_.Release(x.request.inode, op.handle)) InvalidateAttributes(x.reply.fd(), x.request.inode);
-  if (options_.shared) locks_.Wake();
+  if (options_.shared) {
+    locks_.Wake();  // first, so that no waiter still names this handle's owner as its blocker
+    closing_.Remove(x.request.inode, op.handle);
+  } else {
+    MutexLock lock(acl_changed_mu_);
+    if (!acl_changed_.empty() && !vfs_.HasWriters(x.request.inode)) acl_changed_.erase(x.request.inode);
+  }
   if (lost_.any() && !vfs_.HasWriters(x.request.inode)) (void)lost_.Take(x.request.inode);  // told at close
   x.reply.Ok();
 }
@@ -169,6 +220,7 @@ void Handlers::On(Exchange& x, const Flush& op) {
   }
   const Status s = vfs_.Flush(x.request.inode, op.handle);
   if (options_.shared && vfs_.ReleaseLocks(x.request.inode, op.lock_owner)) locks_.Wake();
+  if (options_.shared) closing_.MarkClosing(x.request.inode, op.handle, ClosingHandles::kAfterFlush);
   Done(x, s);
 }
 
@@ -179,7 +231,12 @@ void Handlers::On(Exchange& x, const GetLock& op) {
     x.reply.Error(ENOSYS);
     return;
   }
+  const auto closing = closing_.List(x.request.inode);
   auto held = vfs_.LockConflict(x.request.inode, op.lock);
+  if (held && *held && !closing.empty()) {
+    closing_.Await(x.request.inode, closing);
+    held = vfs_.LockConflict(x.request.inode, op.lock);
+  }
   if (!held) return Fail(x, held.error());
   fuse_lk_out out{};
   out.lk.type = F_UNLCK;
@@ -197,7 +254,14 @@ void Handlers::On(Exchange& x, const SetLock& op) {
     x.reply.Error(ENOSYS);
     return;
   }
-  const Status s = vfs_.SetLock(x.request.inode, op.handle, op.lock);
+  closing_.Track(x.request.inode, op.handle);
+  // Listed before the attempt, because a RELEASE may complete between the conflict and its report.
+  const auto closing = closing_.List(x.request.inode, /*except=*/op.handle);
+  Status s = vfs_.SetLock(x.request.inode, op.handle, op.lock);
+  if (s.code() == Code::kWouldBlock && !op.wait && !closing.empty()) {
+    closing_.Await(x.request.inode, closing);
+    s = vfs_.SetLock(x.request.inode, op.handle, op.lock);
+  }
   if (s.code() == Code::kWouldBlock && op.wait)
     return locks_.Post(x.request.unique, x.request.inode, op, x.reply);
   // What is given back is so whatever `s` is.

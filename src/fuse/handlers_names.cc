@@ -11,8 +11,11 @@ namespace curvefs::fuse {
 // directory; or only this.
 CacheTimes Handlers::TimesOf(const Exchange& x, const meta::Inode& inode, std::string_view name) {
   CacheTimes times = options_.times;
+  const bool hides_pages = MayHideDirtyPages(inode);
+  if (hides_pages) times.attr = {};
   if (!options_.shared) return times;
   const Duration hold = vfs_.AttributesHold(inode);
+  if (hides_pages) return times;
   if (times.attr > Duration() && inode.is_file() && vfs_.NewerContent(inode)) times.attr = {};
   const bool place = hold > Duration() && !name.empty() && inode.is_dir() &&
                      attributes_.IsWalkedThrough(inode.id) &&
@@ -24,8 +27,9 @@ CacheTimes Handlers::TimesOf(const Exchange& x, const meta::Inode& inode, std::s
 }
 
 // Replies with an entry, whose reference then belongs to the kernel.
-void Handlers::Give(const Exchange& x, const Result<client::Entry>& entry, std::string_view name) {
+void Handlers::Give(const Exchange& x, Result<client::Entry> entry, std::string_view name) {
   if (!entry) return Fail(x, entry.error());
+  AddPlaceholderBlock(&entry->inode);
   if (!x.reply.Structs(EncodeEntry(*entry, TimesOf(x, entry->inode, name)))) vfs_.Forget(entry->inode.id, 1);
 }
 
@@ -47,7 +51,7 @@ void Handlers::On(Exchange& x, const Lookup& op) {
     return;
   }
   if (entry) NotePlace(x, entry->inode, op.name);
-  Give(x, entry, op.name);
+  Give(x, std::move(entry), op.name);
 }
 
 void Handlers::On(Exchange& x, const Forget& op) {
@@ -73,7 +77,7 @@ void Handlers::On(Exchange& x, const MkNod& op) {
 void Handlers::On(Exchange& x, const MkDir& op) {
   Result<client::Entry> made = vfs_.MkDir(x.request.caller, x.request.inode, op.name, op.mode);
   if (made) NotePlace(x, made->inode, op.name);
-  Give(x, made, op.name);
+  Give(x, std::move(made), op.name);
 }
 
 void Handlers::On(Exchange& x, const Unlink& op) {
@@ -134,6 +138,7 @@ void Handlers::On(Exchange& x, const Create& op) {
   auto created =
       op.unnamed ? vfs_.TmpFile(caller, x.request.inode, op.mode, op.flags) : CreateOrOpen(x.request, op);
   if (!created) return Fail(x, created.error());
+  AddPlaceholderBlock(&created->entry.inode);
   CacheTimes times = TimesOf(x, created->entry.inode);
   if (ThrottlesWriters()) times.attr = {};
   if (x.reply.Structs(EncodeEntry(created->entry, times), EncodeOpen(created->opened))) return;

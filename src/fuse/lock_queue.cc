@@ -80,14 +80,18 @@ void LockQueue::Stop() {
 
 bool LockQueue::IsDeadlocked(const Job& job) const {
   const uint64_t owner = job.op.lock.owner;
-  uint64_t next = job.blocked_by;
+  // The conflicting lock may belong to a closed file, whose owner token now identifies another open file.
+  const auto blocker_of = [this](const Job& waiter) {
+    return closing_.List(waiter.inode).empty() ? waiter.blocked_by : kUnknown;
+  };
+  uint64_t next = blocker_of(job);
   for (size_t i = 0; i < jobs_.size() && next != kUnknown && next != kElsewhere; ++i) {
     if (next == owner) return true;
     auto it = std::ranges::find_if(jobs_, [next](const Job& other) {
       return other.op.lock.kind == meta::LockKind::kRange && other.op.lock.owner == next;
     });
     if (it == jobs_.end()) return false;
-    next = it->blocked_by;
+    next = blocker_of(*it);
   }
   return next == owner;
 }

@@ -14,6 +14,7 @@
 #include "base/clock.h"
 #include "base/mutex.h"
 #include "client/vfs/vfs.h"
+#include "fuse/closing_handles.h"
 #include "fuse/decode.h"
 #include "fuse/page_dropper.h"
 #include "fuse/reply.h"
@@ -23,8 +24,9 @@ namespace curvefs::fuse {
 class LockQueue {
  public:
   // `gone`: the mount is, so nobody waits for servers any more.
-  LockQueue(client::Vfs& vfs, PageDropper& pages, const std::atomic<bool>& gone)
-      : vfs_(vfs), pages_(pages), gone_(gone) {}
+  LockQueue(client::Vfs& vfs, PageDropper& pages, const ClosingHandles& closing,
+            const std::atomic<bool>& gone)
+      : vfs_(vfs), pages_(pages), closing_(closing), gone_(gone) {}
   ~LockQueue() { Stop(); }
 
   // Answers the request `unique` later: when the lock is got, or cannot be, or when it is called off. The
@@ -60,6 +62,7 @@ class LockQueue {
 
   client::Vfs& vfs_;
   PageDropper& pages_;
+  const ClosingHandles& closing_;
   const std::atomic<bool>& gone_;
   Mutex mu_;
   CondVar wake_;

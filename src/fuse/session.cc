@@ -53,6 +53,7 @@ Session::Session(client::Vfs& vfs, SessionOptions options, std::unique_ptr<Chann
       handlers_(vfs, channel_->fd(),
                 {.cache_directories = options_.cache_directories,
                  .flush_on_close = options_.flush_on_close,
+                 .writeback_cache = options_.writeback_cache,
                  .shared = options_.shared,
                  .writeback_cache = options_.writeback_cache,
                  .times = options_.shared ? options_.shared_times : CacheTimes(),

@@ -436,6 +436,22 @@ TEST_F(SessionTest, SeekWritesBackFirstIfThereAreWriters) {
   EXPECT_EQ(Call(FUSE_LSEEK, 42, Bytes(in)).error, EINVAL);
 }
 
+TEST_F(SessionTest, StatWritesBackFirstWhenOpenFileHasNoBlocks) {
+  Start();
+  fake().entry.inode.bytes = 0;
+  EXPECT_EQ(Call(FUSE_GETATTR, 42, Bytes(fuse_getattr_in{})).As<fuse_attr_out>().attr_valid, kYear);
+  fake().has_writers = true;
+  EXPECT_EQ(
+      Call(FUSE_SETATTR, 42, Bytes(fuse_setattr_in{.valid = FATTR_SIZE})).As<fuse_attr_out>().attr_valid, 0u);
+  const auto stat = CallThatTells(42, FUSE_GETATTR, 42, Bytes(fuse_getattr_in{})).As<fuse_attr_out>();
+  EXPECT_EQ(stat.attr.blocks, 0u);
+  EXPECT_EQ(stat.attr_valid, 0u);
+  const auto before_write =
+      Call(FUSE_GETATTR, 42, Bytes(fuse_getattr_in{.getattr_flags = FUSE_GETATTR_FH})).As<fuse_attr_out>();
+  EXPECT_EQ(before_write.attr.blocks, 1u);
+  EXPECT_EQ(before_write.attr_valid, kYear);
+}
+
 TEST_F(SessionTest, StatFs) {
   Start();
   auto out = Call(FUSE_STATFS, 1, "").As<fuse_statfs_out>();
@@ -664,6 +680,40 @@ TEST_F(SessionTest, OfTwoWhoWaitForEachOtherOneIsToldSo) {
   reply = Receive();
   EXPECT_EQ(reply.unique, whole);
   EXPECT_EQ(reply.error, EINTR);
+}
+
+TEST_F(SessionTest, TryLockWaitsForReleaseWhenHolderWasClosed) {
+  Start({.shared = true});
+  ASSERT_EQ(Call(FUSE_SETLK, 42, Bytes(LockOf(F_WRLCK, 0, 1, FUSE_LK_FLOCK))).error, 0);
+  const SteadyTime closed = Clock::System().Steady();
+  ASSERT_EQ(Call(FUSE_FLUSH, 42, Bytes(fuse_flush_in{.fh = 77})).error, 0);
+  fake().fail = Code::kWouldBlock;
+  fuse_lk_in other = LockOf(F_WRLCK, 0, 1, FUSE_LK_FLOCK);
+  other.fh = 78;
+  EXPECT_EQ(Call(FUSE_SETLK, 42, Bytes(other)).error, EAGAIN);
+  EXPECT_GE(Clock::System().Steady() - closed, ClosingHandles::kAfterFlush);
+
+  ASSERT_EQ(Call(FUSE_RELEASE, 42, Bytes(fuse_release_in{.fh = 77})).error, 0);
+  (void)fake().TakeCalls();
+  EXPECT_EQ(Call(FUSE_SETLK, 42, Bytes(other)).error, EAGAIN);
+  EXPECT_EQ(fake().TakeCalls().size(), 1u) << "no retry once the handle is released";
+}
+
+TEST_F(SessionTest, DeadlockIsNotReportedWhileHolderIsClosing) {
+  Start({.shared = true});
+  ASSERT_EQ(Call(FUSE_SETLK, 42, Bytes(LockOf(F_WRLCK, 2, 3))).error, 0);
+  const SteadyTime closed = Clock::System().Steady();
+  ASSERT_EQ(Call(FUSE_FLUSH, 42, Bytes(fuse_flush_in{.fh = 77})).error, 0);
+  fake().fail = Code::kWouldBlock;
+  fake().crossed_locks = true;
+  for (const uint64_t owner : {5u, 6u}) {
+    fuse_lk_in waiter = LockOf(F_WRLCK, 0, 3);
+    waiter.owner = owner;
+    waiter.fh = 80 + owner;
+    Send(FUSE_SETLKW, 42, Bytes(waiter));
+  }
+  EXPECT_EQ(Receive().error, EDEADLK) << "no RELEASE followed, so the deadlock is real";
+  EXPECT_GE(Clock::System().Steady() - closed, ClosingHandles::kAfterFlush);
 }
 
 TEST_F(SessionTest, AbortEndsWaitingWorkers) {

@@ -343,15 +343,20 @@ std::string Runner::Seek(const Op& op, Slot& slot) {
   const Content& content = model_.Find(slot.ino)->content;
   auto got = fs_->vfs().Seek(slot.id, op.at, op.mode == 1);
   if (op.at >= content.length()) return CompareStatus(Code::kNoSuchExtent, StatusOf(got));
+  // Data and holes consist of whole pages.
+  const auto page_of = [](uint64_t at) { return at - at % Content::kPage; };
+  if (got && *got != op.at && *got != content.length() && *got != page_of(*got))
+    return "seek ends inside a page, at " + std::to_string(*got);
   if (op.mode == 1) {
     if (!got && got.error().code() != Code::kNoSuchExtent) return "seek fails: " + got.error().ToString();
     const uint64_t end = got ? *got : content.length();
     if (end < op.at || end > content.length()) return "data found at " + std::to_string(end);
-    return content.IsZero(op.at, end - op.at) ? "" : "data passed over before " + std::to_string(end);
+    const uint64_t begin = end == op.at ? end : page_of(op.at);
+    return content.IsZero(begin, end - begin) ? "" : "data passed over before " + std::to_string(end);
   }
   if (!got) return "seek fails: " + got.error().ToString();
   if (*got < op.at || *got > content.length()) return "a hole found at " + std::to_string(*got);
-  return *got == content.length() || content.IsZero(*got, 1)
+  return *got == content.length() || content.IsZero(page_of(*got), Content::kPage)
              ? ""
              : "a hole at " + std::to_string(*got) + ", where there is data";
 }

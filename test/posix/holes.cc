@@ -202,6 +202,37 @@ POSIX_TEST(seek, sparse_file) {
   }
 }
 
+POSIX_TEST(seek, unaligned_data_is_reported_in_whole_pages) {
+  for (bool synced : {false, true}) {
+    const Scope scope(synced ? "synced" : "dirty");
+    unlink("f");
+    Fd fd("f", O_CREAT | O_RDWR);
+    constexpr off_t kFirst = 4 << 20, kSecond = 8 << 20, kSize = kSecond + 100;
+    EXPECT_OK(ftruncate(fd, kSize));
+    EXPECT_EQ(10, pwrite(fd, kBytes.data(), 10, kFirst + 100));
+    EXPECT_EQ(10, pwrite(fd, kBytes.data(), 10, kFirst + 2 * kPage - 20));
+    EXPECT_EQ(10, pwrite(fd, kBytes.data(), 10, kSecond + 10));
+    if (synced) EXPECT_OK(fsync(fd));
+    EXPECT_EQ(kFirst, lseek(fd, 1, SEEK_DATA));
+    EXPECT_EQ(kFirst + 500, lseek(fd, kFirst + 500, SEEK_DATA));
+    EXPECT_EQ(kFirst + 2 * kPage, lseek(fd, kFirst, SEEK_HOLE));
+    EXPECT_EQ(kFirst + 2 * kPage + 1, lseek(fd, kFirst + 2 * kPage + 1, SEEK_HOLE));
+    EXPECT_EQ(kSecond, lseek(fd, kFirst + 2 * kPage, SEEK_DATA));
+    EXPECT_EQ(kSize, lseek(fd, kSecond, SEEK_HOLE));
+    // Punching a part of a page leaves no hole.
+    EXPECT_OK(fallocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, kFirst + 200, kPage));
+    EXPECT_EQ(kFirst + 2 * kPage, lseek(fd, kFirst, SEEK_HOLE));
+  }
+}
+
+POSIX_TEST(copy_file_range, hole_before_dirty_end) {
+  Fd a("a", O_CREAT | O_RDWR), b("b", O_CREAT | O_RDWR);
+  EXPECT_EQ(3, pwrite(a, "end", 3, 4 << 20));
+  loff_t in = 0, out = 0;
+  EXPECT_EQ(5000, copy_file_range(a, &in, b, &out, 5000, 0));
+  EXPECT_TRUE(ReadAllFd(b) == std::string(5000, 0));
+}
+
 POSIX_TEST(copy_file_range, ranges) {
   WriteFile("a", kBytes);
   Fd from("a", O_RDONLY);

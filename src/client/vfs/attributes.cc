@@ -130,13 +130,13 @@ Result<meta::Inode> Vfs::SetAttributes(const Caller& caller, InodeId id, const S
     request.size = change.size;
     inode = c.Truncate(request);
     dirty.end = 0;  // what remains dirty lies below the new length
+    dirty.bytes = c.data.DirtyBytes(id);
     if (inode && request.kill_suid_gid) inode = c.DropForeignSetgid(caller, *std::move(inode));
   } else {
     inode = c.meta.SetAttributes(request);
     if (!inode && had && inode.error().code() != Code::kNotFound) c.late.PutBack(id, *had);
   }
   if (inode) c.ApplyDirty(&*inode, dirty);
-  if (inode && !resized) c.ShowBlocks(&*inode);
   return inode;
 }
 
@@ -225,34 +225,45 @@ Status Vfs::RemoveXattr(const Caller&, InodeId inode, std::string_view name) {
   return r ? Status() : r.error();
 }
 
-Result<StatFs> Vfs::Core::FreeSpace() {
+Result<uint64_t> Vfs::Core::FreeBytes() {
   CURVEFS_TRY(DiskSpace space, objects.Space());
   const data::DataStats stats = data.stats();
-  const uint64_t waiting = stats.dirty_bytes + stats.flushing_bytes;
-  StatFs s;
-  s.free_bytes = space.free_bytes > waiting ? space.free_bytes - waiting : 0;
-  s.total_bytes = space.total_bytes;
-  // An inode takes room only in the metadata: so many more would fit.
-  constexpr uint64_t kInodeBytes = 512;
-  s.free_inodes = space.free_bytes / kInodeBytes;
-  return s;
+  return space.free_bytes - std::min(space.free_bytes, stats.dirty_bytes + stats.flushing_bytes);
 }
 
 Result<StatFs> Vfs::GetStatFs(InodeId inode) {
   Core& c = *core_;
   c.Count(Call::kGetStatFs);
-  CURVEFS_TRY(StatFs s, c.FreeSpace());
-  CURVEFS_TRY(MetaUsage usage, c.meta.Usage());
-  s.total_inodes = usage.inodes + s.free_inodes;
+  // Read before the usage, so that data stored in between is not missed.
+  const data::DataStats stats = c.data.stats();
+  const uint64_t dirty_bytes = stats.dirty_bytes + stats.flushing_bytes;
+  CURVEFS_TRY(const DiskSpace space, c.objects.Space());
+  CURVEFS_TRY(const MetaUsage usage, c.meta.Usage());
   auto left = [](uint64_t limit, uint64_t used) { return limit > used ? limit - used : 0; };
   std::vector<Limit> limits;
   if (!VirtualFiles::IsVirtual(inode)) limits = c.meta.LimitsAbove(inode);
+  // Without announced lengths, the file system's usage covers stored data only.
+  if (!limits.empty() && limits.back().dir == kRootInode && !c.meta.tracks_usage())
+    limits.back().used.bytes += dirty_bytes;
+  auto bytes = std::ranges::find_if(limits, [](const Limit& l) { return l.quota.bytes > 0; });
+
+  StatFs s{.total_bytes = space.total_bytes, .free_bytes = left(space.free_bytes, dirty_bytes)};
+  // A bucket has a nominal size and reports all of it as free. The bytes in use are those of the metadata,
+  // and the nominal size must restrict neither them nor a limit.
+  if (space.free_bytes == space.total_bytes) {
+    const uint64_t used_bytes = usage.bytes + dirty_bytes;
+    s.total_bytes = std::max(space.total_bytes, 2 * used_bytes);
+    s.free_bytes = bytes != limits.end() ? bytes->quota.bytes : s.total_bytes - used_bytes;
+  }
+  // An inode takes space only in the metadata; this estimates how many more would fit.
+  constexpr uint64_t kInodeBytes = 512;
+  s.free_inodes = space.free_bytes / kInodeBytes;
+  s.total_inodes = usage.inodes + s.free_inodes;
   // Every limit bounds what is free; what there is in total the nearest one says.
   for (const Limit& l : limits) {
     if (l.quota.bytes > 0) s.free_bytes = std::min(s.free_bytes, left(l.quota.bytes, l.used.bytes));
     if (l.quota.inodes > 0) s.free_inodes = std::min(s.free_inodes, left(l.quota.inodes, l.used.entries()));
   }
-  auto bytes = std::ranges::find_if(limits, [](const Limit& l) { return l.quota.bytes > 0; });
   if (bytes != limits.end()) s.total_bytes = bytes->quota.bytes;
   auto inodes = std::ranges::find_if(limits, [](const Limit& l) { return l.quota.inodes > 0; });
   if (inodes != limits.end()) s.total_inodes = inodes->used.entries() + s.free_inodes;

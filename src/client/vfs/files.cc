@@ -19,6 +19,12 @@ constexpr int kMostReads = 8, kMostReadsOfHole = 100;
 constexpr uint64_t kMaxCopy = uint64_t{1} << 30;                    // bytes in one CopyFileRange
 constexpr Duration kStoredWithin = std::chrono::milliseconds(100);  // of closing, if nobody looks before
 constexpr uint64_t kMostKeptBack = 64 << 20;  // bytes of closed files that others do not look at yet
+// With its writeback cache the kernel refreshes the block count only at close. We invalidate it whenever
+// writeback passes a multiple of this many bytes.
+constexpr uint64_t kBlockCountStep = 64 << 10;
+// SEEK_DATA and SEEK_HOLE report whole blocks, as ext4 does. Sparse tar formats cannot represent extents
+// that are not multiples of 512 bytes.
+constexpr uint64_t kSeekUnitBytes = 4096;
 
 bool Writes(int flags) {
   return (flags & O_ACCMODE) != O_RDONLY;
@@ -108,7 +114,8 @@ Result<Opened> Vfs::Open(const Caller& caller, InodeId id, int flags, bool kill_
     return prepared;
   }
   Opened opened = *prepared;
-  if (Writes(flags) && inode.bytes == 0 && c.options.kernel_times) changed = true;  // see ShowBlocks
+  // From now on the file can have dirty pages in the kernel, which a cached block count of 0 would deny.
+  if (Writes(flags) && inode.bytes == 0 && (c.options.kernel_times || inode.length > 0)) changed = true;
   // Pages that the kernel has are read without asking us, so opening only for reading counts as the access.
   // One that may also write is taken at its word when a read comes.
   c.ApplyDirty(&inode, dirty);
@@ -210,7 +217,9 @@ Result<size_t> Vfs::Write(InodeId id, HandleId handle, uint64_t offset, BufferSl
       }
     }
   }
-  if (flags.changes_attributes != nullptr) *flags.changes_attributes = privileged || first;
+  const bool count_is_stale = flags.from_page_cache && c.options.kernel_times &&
+                              offset / kBlockCountStep != (offset + n) / kBlockCountStep;
+  if (flags.changes_attributes != nullptr) *flags.changes_attributes = privileged || first || count_is_stale;
   const bool at_end = c.meta.shared() && offset >= c.pages.Length(id);
   if (flags.append && c.meta.shared()) {
     CURVEFS_CHECK_OK(c.AppendShared(id, file.get(), data, flags.sync));
@@ -348,8 +357,8 @@ Status Vfs::Fallocate(const Caller& caller, InodeId id, uint32_t mode, uint64_t 
   if (!zero) {
     CURVEFS_TRY(meta::Inode inode, c.Attributes(id));
     uint64_t grown = offset + len > inode.length ? offset + len - std::max(offset, inode.length) : 0;
-    CURVEFS_TRY(StatFs space, c.FreeSpace());
-    if (grown > space.free_bytes) return Code::kNoSpace;
+    CURVEFS_TRY(const uint64_t free_bytes, c.FreeBytes());
+    if (grown > free_bytes) return Code::kNoSpace;
     auto r = c.meta.Allocate(id, offset + len, !keep_size, kill);
     if (r && !keep_size) c.pages.Grown(id, offset + len);
     if (r && kill) r = c.DropForeignSetgid(caller, *std::move(r));
@@ -436,7 +445,8 @@ Result<uint64_t> Vfs::Seek(InodeId id, uint64_t offset, bool data) {
   if (!inode.is_file()) return Fail(Code::kInvalid);
   if (offset >= inode.length) return Fail(Code::kNoSuchExtent);
   if (VirtualFiles::IsVirtual(id)) return data ? offset : inode.length;
-  return data ? c.data.SeekData(id, offset, inode.length) : c.data.SeekHole(id, offset, inode.length);
+  return data ? c.data.SeekData(id, offset, inode.length, kSeekUnitBytes)
+              : c.data.SeekHole(id, offset, inode.length, kSeekUnitBytes);
 }
 
 bool Vfs::SyncsWrites(HandleId handle) {

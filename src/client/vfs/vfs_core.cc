@@ -165,7 +165,6 @@ Result<meta::Inode> Vfs::Core::Attributes(InodeId id) {
   const Dirty dirty = DirtyOf(id);
   CURVEFS_TRY(meta::Inode inode, meta.GetInode(id));
   ApplyDirty(&inode, dirty);
-  ShowBlocks(&inode);
   return inode;
 }
 
@@ -267,7 +266,6 @@ Entry Vfs::Core::MakeEntry(meta::Inode inode, bool maybe_dirty) {
     if (auto again = meta.GetInode(inode.id)) inode = *std::move(again);
     ApplyDirty(&inode, dirty);
   }
-  ShowBlocks(&inode);
   return {std::move(inode), true};
 }
 

@@ -376,19 +376,17 @@ struct Vfs::Core final : Appender::Target {
   // in one of the two.
   struct Dirty {
     uint64_t end = 0;
+    uint64_t bytes = 0;
     std::optional<Timestamp> written;
     std::optional<meta::SetAttrRequest> late;
   };
   Dirty DirtyOf(InodeId inode) {
     (void)appender.Store(inode);
-    return {.end = data.DirtyEnd(inode), .written = written.Shown(inode), .late = late.Get(inode)};
-  }
-  // What the kernel has of a file that is being written it may keep for long. Without a block the file would
-  // be taken for a hole (tar --sparse, cp), whatever its length.
-  void ShowBlocks(meta::Inode* inode) {
-    constexpr uint64_t kOneBlock = 512;
-    if (options.kernel_times && inode->is_file() && inode->bytes == 0 && refs.HasWriters(inode->id))
-      inode->bytes = kOneBlock;
+    const uint64_t end = data.DirtyEnd(inode);
+    return {.end = end,
+            .bytes = end == 0 ? 0 : data.DirtyBytes(inode),
+            .written = written.Shown(inode),
+            .late = late.Get(inode)};
   }
   // The inode's length, space, times, owner and mode as a reader sees them now.
   void ApplyDirty(meta::Inode* inode, const Dirty& dirty) const {
@@ -405,10 +403,8 @@ struct Vfs::Core final : Appender::Target {
       inode->uid = dirty.late->uid.value_or(inode->uid);
       inode->gid = dirty.late->gid.value_or(inode->gid);
     }
-    const uint64_t dirty_end = dirty.end;
-    if (dirty_end == 0) return;
-    inode->length = std::max(inode->length, dirty_end);
-    inode->bytes = std::max(inode->bytes, std::min(inode->bytes + data.DirtyBytes(inode->id), inode->length));
+    inode->length = std::max(inode->length, dirty.end);
+    inode->bytes = std::max(inode->bytes, std::min(inode->bytes + dirty.bytes, inode->length));
   }
   Result<meta::Inode> Attributes(InodeId inode);
   // Whether owner and mode of a file that is being written may wait for its content: nobody else looks, and
@@ -501,7 +497,7 @@ struct Vfs::Core final : Appender::Target {
   Result<DirUsage> UsageOf(InodeId dir);
   Result<std::string> UsageText(InodeId dir, std::string_view what);
   // Without regard to limits.
-  Result<StatFs> FreeSpace();
+  Result<uint64_t> FreeBytes();
 };
 
 }  // namespace curvefs::client

@@ -1,0 +1,58 @@
+#include "fuse/closing_handles.h"
+
+#include <algorithm>
+
+#include "base/blocking.h"
+
+namespace curvefs::fuse {
+namespace {
+
+SteadyTime Now() {
+  return Clock::System().Steady();
+}
+
+}  // namespace
+
+void ClosingHandles::Track(InodeId inode, client::HandleId handle) {
+  MutexLock lock(mu_);
+  closing_until_.try_emplace({inode, handle});
+}
+
+void ClosingHandles::MarkClosing(InodeId inode, client::HandleId handle, Duration time) {
+  MutexLock lock(mu_);
+  if (const auto it = closing_until_.find({inode, handle}); it != closing_until_.end())
+    it->second = Now() + time;
+}
+
+void ClosingHandles::Remove(InodeId inode, client::HandleId handle) {
+  MutexLock lock(mu_);
+  if (closing_until_.erase({inode, handle}) > 0) removed_.NotifyAll();
+}
+
+std::vector<client::HandleId> ClosingHandles::List(InodeId inode, client::HandleId except) const {
+  const SteadyTime now = Now();
+  std::vector<client::HandleId> handles;
+  MutexLock lock(mu_);
+  for (auto it = closing_until_.lower_bound({inode, 0});
+       it != closing_until_.end() && it->first.first == inode; ++it) {
+    if (it->second > now && it->first.second != except) handles.push_back(it->first.second);
+  }
+  return handles;
+}
+
+void ClosingHandles::Await(InodeId inode, const std::vector<client::HandleId>& handles) {
+  AboutToBlock();  // another worker may have to read the RELEASE
+  const SteadyTime start = Now();
+  MutexLock lock(mu_);
+  for (const client::HandleId handle : handles) {
+    for (;;) {
+      const auto it = closing_until_.find({inode, handle});
+      if (it == closing_until_.end()) break;
+      const SteadyTime until = std::min<SteadyTime>(it->second, start + kDuringRelease);
+      if (until <= Now()) break;
+      removed_.WaitUntil(mu_, until);
+    }
+  }
+}
+
+}  // namespace curvefs::fuse
