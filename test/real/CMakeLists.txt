@@ -50,8 +50,15 @@ add_test(NAME real_postgres COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/postgres
 set_tests_properties(real_postgres PROPERTIES LABELS real SKIP_RETURN_CODE 77 TIMEOUT 600)
 add_test(NAME real_mount_lifecycle COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/mount_lifecycle.py --curvefs $<TARGET_FILE:curvefs>)
 set_tests_properties(real_mount_lifecycle PROPERTIES LABELS real SKIP_RETURN_CODE 77 TIMEOUT 600)
+function(curvefs_kernel_state mode)
+  add_test(NAME real_kernel_state_${mode} COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/kernel_state.py --curvefs $<TARGET_FILE:curvefs>
+           --s3-server $<TARGET_FILE:s3_test_server> ${mode})
+  set_tests_properties(real_kernel_state_${mode} PROPERTIES LABELS real SKIP_RETURN_CODE 77 TIMEOUT 600)
+endfunction()
+curvefs_kernel_state(standalone)
 # A file system on three metaservers, mounted twice.
 if(CURVEFS_RAFT)
+  curvefs_kernel_state(cluster)
   add_test(NAME real_cluster COMMAND sh ${CMAKE_CURRENT_SOURCE_DIR}/cluster.sh --curvefs $<TARGET_FILE:curvefs>)
   add_test(NAME real_cluster_posix COMMAND sh ${CMAKE_CURRENT_SOURCE_DIR}/cluster.sh --curvefs $<TARGET_FILE:curvefs> posix)
   add_test(NAME real_cluster_write_lease COMMAND sh ${CMAKE_CURRENT_SOURCE_DIR}/cluster.sh --curvefs $<TARGET_FILE:curvefs> shared locks)
