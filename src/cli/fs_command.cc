@@ -459,13 +459,15 @@ Status AddPartitions(const FsArgs& args, client::MdsClient& mds, const proto::Fs
 Result<proto::S3Info> VerifyNewEndpoint(const FsArgs& args, const proto::FsInfo& fs) {
   if (!fs.has_s3()) {
     return Fail(Code::kInvalid, "the data of '" + fs.fs_name() + "' are in " + DataText(fs) +
-                                    ", not in S3; leave out --s3-endpoint, --s3-region and --s3-style");
+                                    ", not in S3; leave out the --s3-* options");
   }
   auto given = [](const std::string& text) { return text.empty() ? std::nullopt : std::optional(text); };
   const ObjectsOptions settings{.s3_endpoint = given(args.s3_endpoint),
                                 .s3_region = given(args.s3_region),
                                 .s3_style = given(args.s3_style),
-                                .s3_ca = given(args.s3_ca)};
+                                .s3_ca = given(args.s3_ca),
+                                .s3_sse = given(args.s3_sse),
+                                .s3_storage_class = given(args.s3_storage_class)};
   CURVEFS_TRY(const DataPlace place, S3Place(fs, settings));
   const auto opened = OpenData(Disk::Posix(), fs, settings, /*read_only=*/true);
   // The store of an unclaimed file system has no marker yet.
@@ -477,12 +479,15 @@ Result<proto::S3Info> VerifyNewEndpoint(const FsArgs& args, const proto::FsInfo&
   s3.set_endpoint(place.s3_endpoint);
   s3.set_region(place.s3_region);
   s3.set_style(place.s3_style);
+  s3.set_sse(place.s3_sse);
+  s3.set_storage_class(place.s3_storage_class);
   return s3;
 }
 
 Status Update(const FsArgs& args) {
   const bool limits = !args.capacity.empty() || !args.inodes.empty();
-  const bool moves = !args.s3_endpoint.empty() || !args.s3_region.empty() || !args.s3_style.empty();
+  const bool moves = !args.s3_endpoint.empty() || !args.s3_region.empty() || !args.s3_style.empty() ||
+                     !args.s3_sse.empty() || !args.s3_storage_class.empty();
   if (!limits && !moves && args.partitions == 0 && args.trash.empty() && args.lost_cache.empty() &&
       args.lost_mount.empty())
     return {Code::kInvalid,
@@ -749,6 +754,7 @@ void AddFs(CLI::App& app, int* exit_code) {
       ->add_option("--s3-ca", args->s3_ca,
                    "CA certificates with which this command verifies the new endpoint")
       ->type_name("FILE");
+  AddS3ObjectOptions(*update, args.get());
   update->footer(
       "Mounts learn of it within ten seconds, of partitions within a minute.\n\nExamples:\n"
       "  curvefs fs update home --capacity 2T --mds 10.0.0.1:8300\n"

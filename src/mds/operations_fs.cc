@@ -71,9 +71,7 @@ Status ChangeS3Endpoint(const proto::S3Info& s3, proto::FsInfo* fs) {
   if (s3.endpoint().empty() || s3.ByteSizeLong() > kMaxText)
     return {Code::kInvalid,
             "the S3 endpoint must not be empty, and the S3 settings are limited to 4096 bytes"};
-  fs->mutable_s3()->set_endpoint(s3.endpoint());
-  fs->mutable_s3()->set_region(s3.region());
-  fs->mutable_s3()->set_style(s3.style());
+  *fs->mutable_s3() = s3;
   return {};
 }
 
