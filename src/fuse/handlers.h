@@ -30,7 +30,6 @@ struct HandlerOptions {
   // Other mounts change the file system too: the kernel keeps no page from one open to the next, relies on
   // names no longer than `times`, and on attributes no longer than that or the mount's lease.
   bool shared = false;
-  bool writeback_cache = false;  // the kernel buffers write(2) in its page cache
   CacheTimes times;
   InodeId root = kRootInode;  // what the kernel calls 1
 };

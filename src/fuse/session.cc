@@ -55,7 +55,6 @@ Session::Session(client::Vfs& vfs, SessionOptions options, std::unique_ptr<Chann
                  .flush_on_close = options_.flush_on_close,
                  .writeback_cache = options_.writeback_cache,
                  .shared = options_.shared,
-                 .writeback_cache = options_.writeback_cache,
                  .times = options_.shared ? options_.shared_times : CacheTimes(),
                  .root = options_.root},
                 log_),
