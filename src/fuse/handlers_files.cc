@@ -99,7 +99,8 @@ void Handlers::On(Exchange& x, const GetAttr& op) {
   if (!inode) return Fail(x, inode.error());
   // stat(2) and fstat(2) name no handle. read(2) and write(2) do, and they do not need the block count.
   const bool hides_pages = MayHideDirtyPages(*inode);
-  if (hides_pages && !op.by_handle && KernelAttributesAreCurrent(inode->id))
+  // Writeback into a full write cache can wait for the object store, and stat(2) must not.
+  if (hides_pages && !op.by_handle && KernelAttributesAreCurrent(inode->id) && !vfs_.WritersMustWait())
     return ReplyAttributesAfterWriteback(x);
   if (hides_pages) inode->bytes = kPlaceholderBytes;
   const bool reader = options_.shared && op.by_handle;
