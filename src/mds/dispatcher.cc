@@ -14,6 +14,7 @@ constexpr size_t kMostEvents = 200;
 constexpr uint64_t kMostGeneration = (1u << 31) - 1;  // replicas' ids are below 2^63
 // How long a majority of metaservers waits for the rest. Shorter than clients retry kUnavailable.
 constexpr Duration kReportGrace = std::chrono::seconds(3);
+constexpr Duration kPublishPause = std::chrono::seconds(1);
 constexpr int kMaxCatchUpSteps = 256;  // for one heartbeat; the next heartbeat continues
 
 // Metaservers that were registered by hand send no heartbeats, and those without an address do not run.
@@ -245,6 +246,18 @@ void Dispatcher::RequestHeartbeat(uint32_t id) {
   // A failure only means waiting for the regular heartbeat.
   metaservers_->RequestHeartbeat(row->grpc_address(),
                                  IfAlive([this, id](const Status&) { requesting_.erase(id); }));
+}
+
+void Dispatcher::PublishLastIds() {
+  publish_due_ = std::exchange(publish_paused_, true);
+  if (publish_due_) return;
+  for (const auto& [key, row] : state_.All<proto::Metaserver>()) {
+    if (MustReport(row)) RequestHeartbeat(row.metaserver_id());
+  }
+  loop_.After(kPublishPause, IfAlive([this] {
+                publish_paused_ = false;
+                if (publish_due_) PublishLastIds();
+              }));
 }
 
 void Dispatcher::ConfirmTokenRequirements() {

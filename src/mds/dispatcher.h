@@ -35,6 +35,9 @@ class Dispatcher {
   // until the metaservers have reported what they know: all that are not retired or, after a short grace
   // period, a majority of them. Once it has returned OK, it always does.
   Status CheckReports();
+  // Called after ids were allocated. Requests a heartbeat from all metaservers, at most once a second, so
+  // that they store the new counters without waiting for the next interval.
+  void PublishLastIds();
   // Lists the metaservers that do not yet enforce the current access rules of a file system, and requests a
   // heartbeat from each. kNotFound: no file system has that UUID.
   Status GetAccessStatus(const proto::GetAccessStatusRequest& request,
@@ -83,10 +86,11 @@ class Dispatcher {
   bool reserving_ = false, ending_ = false;
   std::set<uint32_t> reported_;  // metaservers whose knowledge has been merged into the state
   bool reports_complete_ = false;
-  std::set<uint32_t> requesting_;  // metaservers with a RequestHeartbeat in flight
-  std::set<uint32_t> extending_;   // file systems
-  std::set<uint32_t> placing_;     // copysets
-  std::set<std::string> told_;     // failures that the log knows
+  bool publish_paused_ = false, publish_due_ = false;  // of PublishLastIds
+  std::set<uint32_t> requesting_;                      // metaservers with a RequestHeartbeat in flight
+  std::set<uint32_t> extending_;                       // file systems
+  std::set<uint32_t> placing_;                         // copysets
+  std::set<std::string> told_;                         // failures that the log knows
 };
 
 }  // namespace curvefs::mds

@@ -140,6 +140,7 @@ void Mds::Change(const std::function<Status(Draft&, Volatile&)>& operation, Done
     if (status.ok() && (draft.size() > Ledger::kMaxAppend || draft.bytes() > Ledger::kMaxAppendBytes))
       status = {Code::kTooBig, "too much for one change of the state"};
     if (status.ok()) changes = draft.Take();
+    if (status.ok() && draft.allocated_ids()) dispatcher_->PublishLastIds();
   }
   // A refusal may rest on what is not durable yet, so it waits as well.
   ledger_->Append(std::move(changes), [status = std::move(status), done = std::move(done)](

@@ -9,7 +9,7 @@
 //
 // Answers besides the operation's own: kNotLeader: nothing happened; leader() may know where to go.
 // kUnavailable: it has just been elected and is loading; nothing happened. kTimedOut: the office ended while
-// the change was under way; it may have been made. A change that allocates ids also fails with kUnavailable
+// the change was in flight; it may have been made. A change that allocates ids also fails with kUnavailable
 // until the metaservers have reported (Dispatcher::CheckReports).
 #pragma once
 

@@ -10,15 +10,33 @@ namespace {
 
 constexpr const char* kSecret = "the secret of a metaserver";
 
+// Counts the requests for heartbeats, and loses all commands.
+class CountingMetaservers final : public Metaservers {
+ public:
+  explicit CountingMetaservers(Loop& loop) : loop_(loop) {}
+  void Create(const std::string&, const proto::CreateCopysetRequest&, Done) override {}
+  void Format(const std::string&, const proto::FormatCopysetRequest&, Done) override {}
+  void RequestHeartbeat(const std::string& address, Done done) override {
+    ++requests[address];
+    loop_.Post([done = std::move(done)] { done(Status()); });
+  }
+  std::map<std::string, int> requests;  // by address
+
+ private:
+  Loop& loop_;
+};
+
 // Metaservers 1 to 3 in three zones, and the file system "old" with one copyset.
 class RestoreTest : public testing::Test {
  protected:
   RestoreTest() {
+    c_.metaservers = &metaservers_;
     c_.Begin(mds_);
     for (uint32_t id = 1; id <= 3; ++id) EXPECT_TRUE(Join(id).ok());
     old_ = Create("old").value();
     EXPECT_TRUE(c_.Ready(old_.fs_id()).ok());
   }
+  ~RestoreTest() override { c_.Kill(mds_); }
 
   const State& state() { return c_.Leader()->state(); }
   Status Join(uint32_t id) {
@@ -30,6 +48,7 @@ class RestoreTest : public testing::Test {
     request.set_zone(name);
     request.set_host_name(name);
     request.set_address(name);
+    request.set_grpc_address(name);
     proto::RegisterMetaserverResponse response;
     return c_.Change([&](Draft& d, Volatile& v) { return JoinCluster(d, v, request, &response); });
   }
@@ -138,6 +157,7 @@ class RestoreTest : public testing::Test {
   }
 
   Cluster c_;
+  CountingMetaservers metaservers_{c_.loop_};
   int mds_ = 1;
   proto::FsInfo old_;
   proto::HeartbeatRequest report_;
@@ -169,6 +189,15 @@ TEST_F(RestoreTest, AllocatesNoIdsUntilMetaserversHaveReported) {
   ASSERT_EQ(Mount(""), Code::kOk);
   EXPECT_EQ(mounted_.session_id(), session + 1);
   EXPECT_GT(c_.Chunks(old_.fs_id(), 1).value(), chunk);
+}
+
+TEST_F(RestoreTest, RequestsHeartbeatsAfterAllocatingIds) {
+  c_.loop_.Advance(3s);
+  metaservers_.requests.clear();
+  for (const char* name : {"a", "b", "c"}) ASSERT_TRUE(Create(name).has_value());
+  EXPECT_EQ(metaservers_.requests, (std::map<std::string, int>{{"1", 1}, {"2", 1}, {"3", 1}}));
+  c_.loop_.Advance(10s);
+  EXPECT_EQ(metaservers_.requests, (std::map<std::string, int>{{"1", 2}, {"2", 2}, {"3", 2}}));
 }
 
 TEST_F(RestoreTest, MajoritySufficesAfterGracePeriod) {

@@ -16,12 +16,12 @@ import sys
 import tempfile
 import time
 
-PATIENCE = 120  # seconds
+TIMEOUT_S = 120
 METASERVERS = ["metaserver1", "metaserver2", "metaserver3"]
 
 
 def wait_for(what, condition):
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT_S
     while not condition():
         assert time.monotonic() < deadline, "timed out waiting for " + what
         time.sleep(0.05)
@@ -34,7 +34,7 @@ class Cluster:
         os.mkdir(self.mnt)
 
     def attempt(self, *args):
-        return subprocess.run([self.curvefs, *args], capture_output=True, text=True, timeout=PATIENCE, check=False)
+        return subprocess.run([self.curvefs, *args], capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
 
     def run(self, *args):
         done = self.attempt(*args)
@@ -92,7 +92,7 @@ class Cluster:
 
 def test_repeated_create_completes_interrupted_one(c):
     with socket.create_server(("127.0.0.1", 0)) as silent_store:
-        silent_store.settimeout(PATIENCE)
+        silent_store.settimeout(TIMEOUT_S)
         endpoint = f"http://127.0.0.1:{silent_store.getsockname()[1]}"
         keys = dict(os.environ, AWS_ACCESS_KEY_ID="key", AWS_SECRET_ACCESS_KEY="secret")
         args = [c.curvefs, "fs", "create", "home", "--data", "s3://bucket/home", "--s3-endpoint", endpoint]
