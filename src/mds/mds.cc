@@ -136,7 +136,7 @@ void Mds::Change(const std::function<Status(Draft&, Volatile&)>& operation, Done
     volatile_.reports = dispatcher_ != nullptr ? dispatcher_->CheckReports() : Status(Code::kUnavailable);
     Draft draft(*state_);
     status = operation(draft, volatile_);
-    if (status.ok() && draft.allocated_ids()) status = volatile_.reports;
+    if (draft.allocated_ids() && !volatile_.reports.ok()) status = volatile_.reports;
     if (status.ok() && (draft.size() > Ledger::kMaxAppend || draft.bytes() > Ledger::kMaxAppendBytes))
       status = {Code::kTooBig, "too much for one change of the state"};
     if (status.ok()) changes = draft.Take();
