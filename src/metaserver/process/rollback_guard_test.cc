@@ -81,6 +81,7 @@ class Rollback : public ThreeServers {
 
   // Works while the server runs: the copy is repeated if a temporary file disappears.
   void CopyDirectory(size_t i) {
+    writes_in_copy = writes;
     ASSERT_TRUE(Eventually([&] {
       std::error_code error;
       std::filesystem::remove_all(DirOf(i) + ".copy");
@@ -128,7 +129,7 @@ class Rollback : public ThreeServers {
   bool with_mds = true;
   std::array<std::shared_ptr<FakeMds>, kServers> mds{std::make_shared<FakeMds>(), std::make_shared<FakeMds>(),
                                                      std::make_shared<FakeMds>()};
-  uint32_t writes = 0;
+  uint32_t writes = 0, writes_in_copy = 0;
 };
 
 TEST_F(Rollback, MdsDetectsLiveSnapshotWhenTheCurrentPeerIsDown) {
@@ -191,6 +192,7 @@ TEST_F(Rollback, RecoverReleasesAQuarantinedReplica) {
   ASSERT_TRUE(Eventually([&] { return IsQuarantined(kB); }));
   Stop(kB);
   ASSERT_TRUE(RecoverCopyset(Disk::Posix(), DirOf(kB), raft::GroupId(1), raft::ReplicaId(kB + 1), true));
+  writes = writes_in_copy;
   Start(kB);
   Write();
   ExpectNoQuarantine();
@@ -202,6 +204,7 @@ TEST_F(Rollback, SparesAReplicaThatWasRecoveredBeforeItsFirstStart) {
   LoseWriteOnB();
   const uint64_t lost_run = mds[kB]->recorded().run();
   ASSERT_TRUE(RecoverCopyset(Disk::Posix(), DirOf(kB), raft::GroupId(1), raft::ReplicaId(kB + 1), true));
+  writes = writes_in_copy;
   Start(kB);
   ASSERT_TRUE(Eventually([&] { return mds[kB]->recorded().run() != lost_run; }));
   Write();
@@ -244,6 +247,7 @@ TEST_F(Rollback, AcceptsABackupOfAllServersAndTheMds) {
     RestoreDirectory(i);
     mds[i]->Restore(etcd_backup[i]);
   }
+  writes = writes_in_copy;
   StartAll();
   Write();
   ExpectNoQuarantine();
