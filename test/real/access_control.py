@@ -91,6 +91,8 @@ def test_mount_defaults_to_nosuid_nodev():
     mounts = read("/proc/mounts").decode()
     assert restrictions(mounts, plain) == {"nosuid", "nodev"}
     assert restrictions(mounts, suid) == {"nodev"}
+    run(curvefs, "mount", f"mds://{mds}/open", plain, "-o", "remount,ro")
+    assert restrictions(read("/proc/mounts").decode(), plain) == {"nosuid", "nodev"}, "a remount keeps them"
 
 
 def test_mount8_overrides_defaults():

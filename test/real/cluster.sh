@@ -65,7 +65,7 @@ serve() { # serve N
   eval "pid$1=$!"
 }
 attach() { # attach N: mounts it at $base/N, in front of a process of ours
-  "$curvefs" mount -f "meta://$servers/1" "$base/$1" --data "dir:$objects" ${patience:+--timeout "$patience"} >>"$base/mount$1.log" 2>&1 8>&- 9>&- &
+  "$curvefs" mount -f "meta://$servers/1" "$base/$1" -o suid,dev --data "dir:$objects" ${patience:+--timeout "$patience"} >>"$base/mount$1.log" 2>&1 8>&- 9>&- &
   eval "mount$1=$!"
   there() { grep -q " $base/$1 fuse" /proc/mounts && stat "$base/$1/." >/dev/null; }
   wait_for 30 there "$1" || fail "does not mount: $(tail -n 3 "$base/mount$1.log")"
