@@ -128,7 +128,7 @@ class ClusterTest : public testing::Test {
   void FillADisk(const std::string& below, const char* size, uint64_t seed) {
     const std::string dir = cluster->servers().dir(2) + below;
     std::filesystem::create_directories(dir);
-    if (::mount("tmpfs", dir.c_str(), "tmpfs", 0, (std::string("size=") + size).c_str()) != 0)
+    if (::mount("tmpfs", dir.c_str(), "tmpfs", 0, (std::string("mode=700,size=") + size).c_str()) != 0)
       GTEST_SKIP() << "mounting a small disk needs privileges";
     struct Unmount {
       Cluster& cluster;

@@ -304,6 +304,9 @@ class Cluster(MountTests, unittest.TestCase):
                 finally:
                     server.terminate()
                 self.assertEqual(server.wait(TIMEOUT_S), 0)
+        for process in self.status["processes"]:
+            if process["name"] in ("mds1", "metaserver1"):
+                self.assert_reopens_log(process["pid"], pathlib.Path(process["log"]))
         stat = pathlib.Path(f"/proc/{self.status['processes'][0]['pid']}/stat").read_text()
         self.assert_reopens_log(int(stat.rsplit(") ", 1)[1].split()[1]), self.dir / "log/supervisor.log")
         must(CURVEFS, "cluster", "status", self.dir)

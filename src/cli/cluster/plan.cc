@@ -202,6 +202,8 @@ std::vector<ProcessPlan> ProcessesOf(const ClusterPlan& plan, const std::string&
     p.kind = kind;
     p.number = n;
     p.log = dir + "/log/" + p.name + ".log";
+    // A server can reopen its log on SIGHUP only if it knows the path.
+    if (kind != ProcessKind::kEtcd) Append(&p.command, {"--log-file", p.log});
     all.push_back(std::move(p));
   };
   for (uint32_t n = 1; n <= plan.etcd; ++n) add(Etcd(plan, n, dir), ProcessKind::kEtcd, "etcd", n);
