@@ -2,11 +2,12 @@
 """Checks that real mounts stay responsive while the object store or the metaservers are down, and that they
 survive the deletion of their cache directory.
 
-Usage: outages.py --curvefs BIN [standalone | cluster | TEST...]. Exits with 77 if the tests cannot run here.
+Usage: outages.py --curvefs BIN [standalone | TEST...]. Exits with 77 if the tests cannot run here.
 """
 import argparse
 import contextlib
 import errno
+import fcntl
 import json
 import os
 import shutil
@@ -38,6 +39,15 @@ with mmap.mmap(fd, 12 << 20) as m:
     print("written", flush=True)
     m.flush()
     time.sleep(600)
+"""
+# Holds a read lock until it receives SIGUSR1.
+LOCKER = """
+import fcntl, signal, sys, time
+f = open(sys.argv[1], "w+")
+signal.signal(signal.SIGUSR1, lambda *_: fcntl.lockf(f, fcntl.LOCK_UN))
+fcntl.lockf(f, fcntl.LOCK_SH)
+print("locked", flush=True)
+time.sleep(600)
 """
 
 
@@ -189,7 +199,7 @@ def test_killed_processes_exit_while_store_is_frozen(env):
     env.umount()
 
 
-def check_killed_writer_loses_nothing(env):
+def test_killed_writer_loses_nothing(env):
     env.mount("--memory-cache-size", "16MiB", "--s3-timeout", "10m")
     with frozen(env.s3.pid):
         writer = env.spawn(sys.executable, "-c", WRITER, env.mnt + "/big")
@@ -203,10 +213,6 @@ def check_killed_writer_loses_nothing(env):
         for i in range(accepted):
             assert f.read(MIB) == bytes([i % 251]) * MIB, f"block {i} of {accepted} is wrong"
     env.umount()
-
-
-def test_killed_writer_loses_nothing(env):
-    check_killed_writer_loses_nothing(env)
 
 
 def test_calls_fail_after_one_timeout(env):
@@ -250,7 +256,7 @@ def test_deleted_cache_recovers(env):
     env.umount()
 
 
-def check_lost_upload_is_reported(env):
+def test_lost_upload_is_reported(env):
     options = ("--cache-dir", env.cache, "--writeback", "--free-space-ratio", "0", "--s3-timeout", "10m",
                "--inline-max", "0", "--stage-max", "0", "--upload-threads", "1")
     env.mount(*options)
@@ -269,26 +275,37 @@ def check_lost_upload_is_reported(env):
     assert status != 0 and "lost from the write-back cache" in output, output
 
 
-def test_lost_upload_is_reported(env):
-    check_lost_upload_is_reported(env)
-
-
 def test_cluster(env):
     servers = env.start_cluster()
-    check_killed_writer_loses_nothing(env)
+    test_killed_writer_loses_nothing(env)
     env.mount()
+    lockers = [env.spawn(sys.executable, "-c", LOCKER, f"{env.mnt}/lock{i}") for i in range(2)]
+    assert [locker.stdout.readline() for locker in lockers] == ["locked\n"] * 2
     with open(env.mnt + "/open", "wb", buffering=0) as f:
         with frozen(*servers):
-            blocked = [env.spawn("mkdir", env.mnt + "/dir"), env.spawn("ls", "-l", env.mnt)]
+            lockers[0].send_signal(signal.SIGUSR1)  # its unlock request stalls all other lock requests
+            blocked = [env.spawn("mkdir", env.mnt + "/dir"), env.spawn("ls", "-l", env.mnt), lockers[1]]
             attempts = env.stats()["meta_unknown"]
             wait_until(lambda: env.stats()["meta_unknown"] > attempts + 2, "the leases have expired")
             assert "mount.pid" in run("cat", env.mnt + "/.curvefs.config", timeout=PROMPT)[1]
             assert all(process.poll() is None for process in blocked)
             kill_and_expect_exit(blocked)
+            kill_and_expect_exit(lockers)
         f.write(b"after")
+    with open(env.mnt + "/lock1", "w") as f:
+        fcntl.lockf(f, fcntl.LOCK_EX)  # blocks if the lock of the killed process has survived
     assert read(env.mnt + "/open") == b"after"
     env.umount()
-    check_lost_upload_is_reported(env)
+
+
+def test_cluster_reports_lost_upload(env):
+    env.start_cluster()
+    test_lost_upload_is_reported(env)
+
+
+def test_cluster_calls_fail_after_one_timeout(env):
+    env.start_cluster()
+    test_calls_fail_after_one_timeout(env)
 
 
 def main():
@@ -296,9 +313,9 @@ def main():
     parser.add_argument("--curvefs", required=True)
     parser.add_argument("tests", nargs="*", default=["standalone"])
     args = parser.parse_args()
-    standalone = [name[5:] for name in globals() if name.startswith("test_") and name != "test_cluster"]
+    standalone = [name[5:] for name in globals() if name.startswith("test_") and "cluster" not in name]
     names = standalone if args.tests == ["standalone"] else args.tests
-    if os.geteuid() != 0 or not os.path.exists("/dev/fuse") or ("cluster" in names and not shutil.which("etcd")):
+    if os.geteuid() != 0 or not os.path.exists("/dev/fuse") or ("cluster" in "".join(names) and not shutil.which("etcd")):
         print("skipped: these tests need root, /dev/fuse and, for a cluster, etcd")
         return 77
     os.environ.update(KEYS)

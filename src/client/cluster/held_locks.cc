@@ -5,7 +5,7 @@
 #include <utility>
 #include <vector>
 
-#include "base/blocking.h"
+#include "base/cancellation.h"
 #include "base/log.h"
 
 namespace curvefs::client {
@@ -117,7 +117,8 @@ Status HeldLocks::SetOnce(InodeId inode, const FileLock& lock, bool* again) {
 }
 
 Status HeldLocks::Set(InodeId inode, const FileLock& lock) {
-  BlockingLock one_at_a_time(saying_);
+  if (!LockUnlessCancelled(saying_)) return CancelledError();
+  const AdoptedLock one_at_a_time(saying_);
   return SetLocked(inode, lock);
 }
 
@@ -183,7 +184,19 @@ bool HeldLocks::Release(InodeId inode, const std::function<bool(const FileLock&)
   if (std::ranges::none_of(HeldOrLost(inode), which)) return false;
   // An unlock request names an owner and a range, and the kernel reuses the owner of a closed file at once.
   // No request may run between selecting and unlocking, or the unlock could remove the new file's lock.
-  BlockingLock one_at_a_time(saying_);
+  if (!LockUnlessCancelled(saying_)) {
+    // Another request is stalled. Forget the locks here; the leader learns of it from the next full report.
+    {
+      MutexLock guard(mu_);
+      for (auto* locks : {&held_, &lost_}) {
+        const auto it = locks->find(inode);
+        if (it != locks->end() && it->second.Drop(which) && it->second.empty()) locks->erase(it);
+      }
+    }
+    copyset_.TellAgain();
+    return true;
+  }
+  const AdoptedLock one_at_a_time(saying_);
   std::vector<FileLock> going, staying;
   std::ranges::partition_copy(HeldOrLost(inode), std::back_inserter(going), std::back_inserter(staying),
                               which);
