@@ -10,8 +10,11 @@
 #include "cli/cluster_generation.h"
 #include "cli/find_copyset.h"
 #include "cli/mds_args.h"
+#include "cli/mount_identity.h"
 #include "cli/mounts.h"
 #include "cli/token_file.h"
+#include "client/cluster/mds_session.h"
+#include "object/coded/coded_store.h"
 
 namespace curvefs::cli {
 namespace {
@@ -30,6 +33,21 @@ Result<ClusterState::Options> HowToAsk(const ClusterArgs& args) {
   options.client.owner = HostName() + " " + std::to_string(::getpid()) + " check";
   options.client.timeout = kTimeout;
   return options;
+}
+
+// The MDS gives the wrapped key only to a client that may mount the file system, so this opens a mount
+// session and closes it again.
+Result<std::string> FetchWrappedKey(const ClusterPlace& place, const ClusterArgs& args,
+                                    const std::string& token) {
+  CURVEFS_TRY(const auto session,
+              client::MdsSession::Begin({.mds = place.servers,
+                                         .tls = args.tls,
+                                         .fs = place.fs,
+                                         .token = token,
+                                         .host = HostName(),
+                                         .mount_dir = "(fsck " + std::to_string(::getpid()) + ")",
+                                         .client = MountIdentity()}));
+  return session->fs().codes().wrapped_key();
 }
 
 }  // namespace
@@ -89,15 +107,25 @@ Result<CheckedCluster> OpenCluster(Disk& disk, const std::string& place_text, co
                                                     .tls = args.tls,
                                                     .token = options.client.token}));
   CURVEFS_TRY(checked.opened, OpenData(disk, fs, objects, read_only, std::move(metadata)));
-  CURVEFS_TRY(const FsDescription description, DescriptionOf(fs));
+  CURVEFS_TRY(FsDescription description, DescriptionOf(fs));
   checked.mounted = fs.mount_num() > 0;
   checked.mounts = MountsOf(fs);
   checked.encrypted = !fs.codes().encrypted_with().empty();
   for (const auto& cache : fs.waiting_cache())
     checked.waits += (checked.waits.empty() ? "" : ", ") + cache.host() + ":" + cache.dir();
-  CURVEFS_TRY(DataStack stack, MakeDataStack(disk, {description, place_text}, std::move(checked.opened.store),
-                                             {.secret = args.secret}, StackUse::kCheck));
-  checked.opened.store = std::move(stack.objects);
+  if (checked.encrypted && !args.secret.given()) {  // enough to list objects and to read their sizes
+    checked.opened.store =
+        object::MakeCodedStore(std::move(checked.opened.store),
+                               {.compression = description.compress, .encrypted = true, .key = std::nullopt});
+  } else {
+    if (checked.encrypted) {
+      CURVEFS_TRY(description.wrapped_key, FetchWrappedKey(place, args, options.client.token));
+    }
+    CURVEFS_TRY(DataStack stack,
+                MakeDataStack(disk, {description, place_text}, std::move(checked.opened.store),
+                              {.secret = args.secret}, StackUse::kCheck));
+    checked.opened.store = std::move(stack.objects);
+  }
   options.client.fs = FsId(fs.fs_id());
   CURVEFS_TRY(options.routes, client::FindRoutes(*checked.mds, fs.fs_id()));
   options.find = [mds = checked.mds.get(), id = fs.fs_id()] { return client::FindRoutes(*mds, id); };

@@ -133,7 +133,8 @@ int RunFsck(FsckArgs args) {
   auto secret =
       ReadSecret(Disk::Posix(), args.passphrase_file, args.rsa_file, std::getenv(kPassphraseVariable));
   if (!secret) return Complain("fsck", secret.error(), kExitUsage);
-  args.options.secret = args.cluster.secret = *std::move(secret);
+  args.options.secret = *std::move(secret);
+  if (args.options.deep) args.cluster.secret = args.options.secret;
   ProgressLine progress("objects looked at");
   args.options.progress = [&](uint64_t done, uint64_t total) { progress.Show(done, total); };
   auto report = IsClusterPlace(args.place) ? CheckCluster(args) : CheckDirectory(args);

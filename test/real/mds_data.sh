@@ -98,7 +98,8 @@ expect 0 "its [1-9][0-9]* objects" "$curvefs" fs delete sealed --yes --data
 expect 0 "is ready" "$curvefs" fs create plain --data "dir:$dir/objects/plain"
 place=mds://$CURVEFS_MDS/plain
 expect 32 "without encryption" "$curvefs" mount "$place" "$mnt" --encrypt-passphrase-file "$base/pass"
-expect 0 "" env CURVEFS_PASSPHRASE=unused CURVEFS_TRASH=1d CURVEFS_META_ENGINE=rocksdb "$curvefs" mount "$place" "$mnt" --log-file "$base/mount.log"
+env CURVEFS_PASSPHRASE=unused CURVEFS_TRASH=1d CURVEFS_META_ENGINE=rocksdb "$curvefs" mount "$place" "$mnt" --log-file "$base/mount.log" ||
+  fail "environment variables that do not apply prevent the mount"
 "$curvefs" umount "$mnt" || fail "umount"
 expect 16 "has no unit" "$curvefs" fs update plain --trash 30
 expect 0 "14d" "$curvefs" fs update plain --trash 2w
