@@ -77,7 +77,7 @@ Status DataCache::Core::FlushForShutdown() {
 Status DataCache::Core::FlushFile(const FilePtr& file, FlushMode mode) {
   if (mode == FlushMode::kDurableSoon) counters.syncs.fetch_add(1, std::memory_order_relaxed);
   if (!file->flush_mu.LockUnlessCancelled()) return CancelledError();
-  TurnLock flush_lock(file->flush_mu, std::adopt_lock);
+  TurnLock flush_lock(file->flush_mu, kAlreadyLocked);
   if (!BeginFlush(*file, mode)) return {};
   return EndFlush(file, StoreFlushing(*file, mode));
 }

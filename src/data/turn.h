@@ -3,7 +3,6 @@
 #pragma once
 
 #include <list>
-#include <mutex>
 #include <utility>
 
 #include "base/blocking.h"
@@ -65,10 +64,13 @@ class CURVEFS_CAPABILITY("turn") Turn {
   std::list<Waiter*> waiters_ CURVEFS_GUARDED_BY(mu_);  // each lives on its thread's stack
 };
 
+struct AlreadyLocked {};
+inline constexpr AlreadyLocked kAlreadyLocked;
+
 // Unlocks a Turn that the caller already holds when the object is destroyed.
 class CURVEFS_SCOPED_CAPABILITY [[nodiscard]] TurnLock {
  public:
-  TurnLock(Turn& turn, std::adopt_lock_t) CURVEFS_REQUIRES(turn) : turn_(turn) {}
+  TurnLock(Turn& turn, AlreadyLocked) CURVEFS_REQUIRES(turn) : turn_(turn) {}
   ~TurnLock() CURVEFS_RELEASE() { turn_.unlock(); }
   TurnLock(const TurnLock&) = delete;
   TurnLock& operator=(const TurnLock&) = delete;

@@ -153,7 +153,7 @@ Status DataCache::Core::Change(InodeId inode, uint64_t offset, uint64_t len,
   }
   Status s;
   {
-    TurnLock flush_lock(file->flush_mu, std::adopt_lock);
+    TurnLock flush_lock(file->flush_mu, kAlreadyLocked);
     {
       MutexLock lock(file->mu);
       if (offset < end) file->dirty.Remove(offset, end, &file->leaving);

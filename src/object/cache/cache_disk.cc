@@ -3,7 +3,6 @@
 #include <sys/stat.h>
 
 #include <algorithm>
-#include <cerrno>
 #include <map>
 
 #include "base/log.h"
@@ -129,7 +128,10 @@ uint64_t CacheDisk::IdentifyLockFile() {
   const std::string path = path_ + "/LOCK";
   if (&disk_ != &Disk::Posix()) return disk_.Exists(path).value_or(true) ? 1 : 0;
   struct stat st{};
-  if (::lstat(path.c_str(), &st) != 0) return errno == EIO || errno == ENOMEM ? lock_identity_.load() : 0;
+  if (::lstat(path.c_str(), &st) != 0) {
+    const Result<bool> exists = disk_.Exists(path);  // an I/O error is no evidence that the file is gone
+    return !exists && exists.error().code() == Code::kIo ? lock_identity_.load() : 0;
+  }
   return std::max<uint64_t>(st.st_ino ^ (uint64_t{st.st_dev} << 40), 1);
 }
 
