@@ -736,7 +736,9 @@ std::vector<std::string> RunModel(uint64_t seed, bool lies, bool writeback) {
   options.free_space_ratio = 0;
   options.writeback = writeback;
   options.upload_threads = 2;
-  options.min_backoff = std::chrono::microseconds(100);
+  // Retries after disk errors start at min_backoff and ignore max_backoff. They must be slow, or a loaded
+  // machine gives up objects as unreadable between the simulated power cut and the crash.
+  options.min_backoff = std::chrono::milliseconds(100);
   options.max_backoff = std::chrono::milliseconds(2);
   struct Known {
     std::string bytes;
