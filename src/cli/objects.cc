@@ -114,6 +114,11 @@ OwnerMarker S3Marker(std::shared_ptr<s3::Client> client, const s3::Location& loc
           .cancel = [client] { client->GiveUp(); }};
 }
 
+bool IsMountRoot(const std::string& path) {
+  struct statx st{};
+  return ::statx(AT_FDCWD, path.c_str(), 0, 0, &st) == 0 && (st.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
+}
+
 // A marker that root rewrites must stay readable for the user who created it. Best effort.
 void CopyOwnerAndMode(const std::string& from, const std::string& to) {
   struct stat st{};
@@ -292,16 +297,18 @@ Result<OpenedObjects> OpenObjects(Disk& disk, FsDir& dir, const DataPlace& place
   const std::string objects = dir.objects_dir();
   opened.store = object::MakeDirectoryStore(disk, objects);
   if (use == ObjectsUse::kRead) return opened;
-  // A copy of DIR has objects of its own, unless DIR/objects is a symbolic link.
-  std::error_code ignored;
-  if (!std::filesystem::is_symlink(objects, ignored)) {
-    if (!dir.CopyId().empty()) (void)dir.SetStoreGeneration(description.store_generation, /*adopt=*/true);
+  // A copy of DIR has objects of its own, unless another directory is mounted at DIR/objects.
+  if (!IsMountRoot(objects)) {
+    // With a generation, the mount may only be missing at the moment.
+    if (description.store_generation == 0 && !dir.CopyId().empty())
+      (void)dir.SetStoreGeneration(0, /*adopt=*/true);
     return opened;
   }
   CURVEFS_TRY(const bool marked, disk.Exists(objects + kMarkerFile));
   if (!marked) {
     const Json marker{{"curvefs", 1}, {"uuid", description.uuid}, {"name", description.name}};
-    CURVEFS_CHECK_OK(WriteMarkerFile(disk, objects, marker));
+    // A full or read-only disk must not prevent the mount. A later mount creates the marker.
+    if (!WriteMarkerFile(disk, objects, marker).ok()) return opened;
   }
   CURVEFS_CHECK_OK(GuardDirectoryStore(disk, objects, description.uuid, std::move(metadata), &opened));
   return opened;

@@ -120,14 +120,20 @@ def expect_read_only(b, *source):
     b.run("fsck", source[-1], "--repair", code=8, says="does not own")
 
 
-def test_standalone_copy_with_linked_objects(b):
-    original, copy, store = b.base / "original", b.base / "copy", b.base / "linked"
+def test_standalone_copy_with_shared_objects(b):
+    original, copy, store = b.base / "original", b.base / "copy", b.base / "shared"
+
+    def bind_objects(directory):
+        subprocess.run(["mount", "--bind", store, directory / "objects"], check=True)
+        b.mounts.append(directory / "objects")
+
+    store.mkdir(0o700)
     b.run("umount", b.mount("--standalone", original))
-    (original / "objects").rename(store)
-    (original / "objects").symlink_to(store)
+    bind_objects(original)
     running = b.mount("--standalone", original, name="running")
     write(running / "old", b"o" * MIB)
     subprocess.run(["cp", "-a", original, copy], check=True)
+    bind_objects(copy)
     expect_read_only(b, "--standalone", copy)
 
     b.run("takeover", copy)
@@ -208,7 +214,7 @@ def main():
     with tempfile.TemporaryDirectory(prefix="curvefs-ownership.") as base:
         b = Bench(program, Path(base))
         try:
-            test_standalone_copy_with_linked_objects(b)
+            test_standalone_copy_with_shared_objects(b)
             mds = b.start_cluster("--etcd", "1", "--mds", "1")
             for test in (test_endpoint_update, test_meta_url_verifies_the_store, test_restored_cluster):
                 print(test.__name__, flush=True)

@@ -1,6 +1,7 @@
 // Writing through the disk cache: what waits on a disk, and its upload.
 #include <algorithm>
 #include <map>
+#include <optional>
 #include <utility>
 
 #include "base/limits.h"
@@ -74,12 +75,19 @@ Result<uint32_t> DiskCacheStore::Put(const ObjectName& name, const BufferList& d
     // Only the store can tell whether a cached name is still taken, or whether it accepts writes again.
     write_through = known != nullptr || store_is_read_only_;
   }
+  // The cached copy stays if the store refuses, so that the name remains known.
+  std::optional<uint32_t> stored;
+  if (write_through) {
+    CURVEFS_TRY(stored, inner_->Put(name, data));
+    MutexLock lock(mu_);
+    store_is_read_only_ = false;
+  }
   // A stale copy must not come back with a crash.
   bool inside;
   CURVEFS_CHECK_OK(DropLocal(name, SteadyTime::max(), &inside));
   for (Shelf& shelf : shelves_) CURVEFS_CHECK_OK(shelf.disk->SyncRemoved(std::span(&name, 1)));
 
-  if (!write_through && MayWait()) {
+  if (!stored && MayWait()) {
     const int disk = ShelfFor(name);
     Result<uint32_t> digest = Fail(Code::kUnavailable);
     if (disk >= 0) digest = PutWaiting(name, data, static_cast<uint16_t>(disk));
@@ -91,13 +99,11 @@ Result<uint32_t> DiskCacheStore::Put(const ObjectName& name, const BufferList& d
     MutexLock lock(mu_);
     stats_.put_through += disk >= 0;
   }
-  CURVEFS_TRY(const uint32_t digest, inner_->Put(name, data));
-  if (write_through) {
-    MutexLock lock(mu_);
-    store_is_read_only_ = false;
+  if (!stored) {
+    CURVEFS_TRY(stored, inner_->Put(name, data));
   }
   Enqueue(name, data, size + TrailerBytes(size));
-  return digest;
+  return *stored;
 }
 
 // On failure the object is on no disk.

@@ -91,6 +91,7 @@ TEST_F(S3StoreTest, ItKnowsWhenAnObjectWasWritten) {
 TEST_F(S3StoreTest, AWholeObjectIsOneRequest) {
   for (size_t size : {size_t{1}, size_t{4096}, size_t{10'000}, size_t{1 << 20}, size_t{kBlockSize}}) {
     const std::string bytes = RandomBytes(size);
+    ASSERT_TRUE(store_->Delete(Name(5)).ok());
     auto digest = store_->Put(Name(5), One(bytes));
     ASSERT_TRUE(digest);
     auto cold = Fresh();
