@@ -57,6 +57,7 @@ struct Stores {
   }
   // What comes of reading `bytes` put in the place of an object by somebody who can do that, digest and all.
   Result<std::string> ReadPlanted(const ObjectName& name, const std::string& bytes, size_t n) {
+    CURVEFS_CHECK_OK(base->Delete(name));
     CURVEFS_TRY(const uint32_t digest, base->Put(name, One(bytes)));
     std::string out(n, '?');
     CURVEFS_CHECK_OK(store->Read(name, digest, 0, out.data(), n));
@@ -100,6 +101,7 @@ TEST(CodedStoreTest, NothingOfTheDataCanBeSeenInside) {
   ASSERT_TRUE(s.store->Put(Name(1), One(bytes)));
   const std::string first = s.Inside(Name(1));
   EXPECT_EQ(first.find("log that repeats"), first.npos);
+  ASSERT_TRUE(s.store->Delete(Name(1)).ok());
   ASSERT_TRUE(s.store->Put(Name(1), One(bytes)));
   const std::string second = s.Inside(Name(1));
   size_t same = 0;
@@ -137,6 +139,7 @@ TEST(CodedStoreTest, ObjectsAndFramesCannotBeSwapped) {
                               whole.substr(first, frame) + whole.substr(first + 2 * frame);
   EXPECT_EQ(s.ReadPlanted(Name(1), swapped, bytes.size()).error().code(), Code::kCorrupt);
   // An older version's frame in a newer one.
+  ASSERT_TRUE(s.store->Delete(Name(1)).ok());
   ASSERT_TRUE(s.store->Put(Name(1), One(bytes)));
   const std::string newer = s.Inside(Name(1));
   const std::string mixed = newer.substr(0, first) + whole.substr(first);
