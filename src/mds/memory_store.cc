@@ -21,12 +21,12 @@ class MemoryWatch final : public Watch {
         range_(std::move(range)),
         next_(from),
         events_(std::move(events)) {
-    store_.watches_.insert(this);
+    store_.watches_.push_back(this);
     Poke();
   }
   ~MemoryWatch() override {
     *alive_ = false;
-    if (*store_alive_) store_.watches_.erase(this);
+    if (*store_alive_) std::erase(store_.watches_, this);
   }
 
   // Something may be there to tell; it is told a delay later.

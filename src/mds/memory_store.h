@@ -87,7 +87,7 @@ class MemoryStore {
   int64_t last_lease_ = 0x1000;
   std::set<std::string> cut_, deaf_;
   bool down_ = false;
-  std::set<class MemoryWatch*> watches_;
+  std::vector<class MemoryWatch*> watches_;  // in order of creation, which makes simulations repeatable
   std::function<Fault(const std::string&, const Transaction&)> fault_;
   std::function<void(const std::string&, const Transaction&, Revision)> watcher_;
 };
