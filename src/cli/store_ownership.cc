@@ -7,6 +7,7 @@
 #include "base/log.h"
 #include "client/cluster/pause.h"
 #include "meta/store_generation.h"
+#include "object/not_owner.h"
 
 namespace curvefs::cli {
 namespace {
@@ -131,9 +132,9 @@ Status StoreOwnership::Judge(const OwnerRecord& record, const MetadataGeneration
                                                                 " store=" + store_);
   }
   if (cause.empty()) return {};
-  return {Code::kReadOnly, name + " does not own the data store " + store_ + " because " + cause +
-                               ", so it may only read. If no other copy is in use, run 'curvefs takeover " +
-                               name + "'"};
+  return object::NotOwnerError(
+      name, store_ + " because " + cause +
+                ", so it may only read. If no other copy is in use, run 'curvefs takeover " + name + "'");
 }
 
 Status StoreOwnership::Verify(const OwnerRecord& record) {

@@ -32,7 +32,7 @@ Result<uint32_t> FaultObjectStore::Put(const ObjectName& name, const BufferList&
       --blocked_puts_;
     }
     if (Happens(faults_.put_fails))
-      return Fail(faults_.code, "an injected failure of Put " + name.ToString());
+      return Fail(faults_.code, "an injected failure of Put " + name.ToString() + faults_.message);
     fails_after = Happens(faults_.put_fails_after);
   }
   auto digest = base_.Put(name, data);

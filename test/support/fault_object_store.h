@@ -17,6 +17,7 @@ struct ObjectFaults {
   double read_fails = 0;       // kIo
   double delete_fails = 0;     // kIo; the object stays, as do all of one DeleteMany
   Code code = Code::kIo;       // of the failures of Put
+  std::string message;         // appended to their message
   double yields = 0;           // the thread gives others a chance first
 };
 

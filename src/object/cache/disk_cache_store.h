@@ -255,7 +255,7 @@ class DiskCacheStore final : public ObjectStore {
   uint64_t round_ CURVEFS_GUARDED_BY(mu_) = 1;  // what an earlier process left is of round 0
   uint32_t failures_in_a_row_ CURVEFS_GUARDED_BY(mu_) = 0;
   bool store_is_full_ CURVEFS_GUARDED_BY(mu_) = false;  // so said the last of them
-  // The last upload failed with kReadOnly. No new object waits on a disk then, and Drain does not wait.
+  // The last upload failed with NotOwnerError. No new object waits on a disk then, and Drain does not wait.
   bool store_is_read_only_ CURVEFS_GUARDED_BY(mu_) = false;
   SteadyTime no_room_until_ CURVEFS_GUARDED_BY(mu_){};  // a fill has failed: only what is asked for is read
   SteadyTime retry_at_ CURVEFS_GUARDED_BY(mu_){};       // no upload begins before

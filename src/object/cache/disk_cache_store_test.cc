@@ -9,6 +9,7 @@
 #include <thread>
 
 #include "base/log.h"
+#include "object/not_owner.h"
 #include "object/object_format.h"
 #include "test/support/eventually.h"
 #include "test/support/fault_object_store.h"
@@ -99,10 +100,11 @@ TEST_F(DiskCacheTest, UploadSetsAnObjectAsideWhenItsNameIsTaken) {
   EXPECT_EQ(base_->Stat(Name(1))->digest, *theirs);
 }
 
-TEST_F(DiskCacheTest, StopsAcceptingAndDrainingWhenTheStoreIsReadOnly) {
+TEST_F(DiskCacheTest, StopsAcceptingAndDrainingWhenTheStoreHasAnotherOwner) {
   options_.writeback = true;
   Open();
-  inner_->SetFaults({.put_fails = 1, .code = Code::kReadOnly});
+  inner_->SetFaults(
+      {.put_fails = 1, .code = Code::kReadOnly, .message = NotOwnerError("fs", "s3://b").message()});
   Put(1, "waits");
   EXPECT_EQ(store_->Drain({}).code(), Code::kInterrupted);
   const auto refused = store_->Put(Name(2), One("refused"));

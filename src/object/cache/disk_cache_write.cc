@@ -7,6 +7,7 @@
 #include "base/limits.h"
 #include "base/log.h"
 #include "object/cache/disk_cache_store.h"
+#include "object/not_owner.h"
 #include "object/object_format.h"
 
 namespace curvefs::object {
@@ -372,7 +373,7 @@ void DiskCacheStore::EndUpload(const ObjectName& name, Status status, Fault faul
       (fault == Fault::kUnreadable && status.code() == Code::kIo && e.faults >= kMostUnreadable);
   const bool news = damaged && lost_.emplace(name, false).second;
   lost_count_ += news;
-  if (fault == Fault::kNone) store_is_read_only_ = status.code() == Code::kReadOnly;
+  if (fault == Fault::kNone) store_is_read_only_ = IsNotOwnerError(status);
   if (status.ok()) {
     e.stored = true;
     lost_.erase(name);  // the disk has come back
