@@ -577,6 +577,7 @@ TEST_F(DataCacheTest, AnObjectThatIsToComeIsWaitedFor) {
       EXPECT_TRUE(memory_->Put(name, {BufferSlice{bytes, 0, bytes->size() / 2}}));  // half of it
     }
     if (asked == 3) {
+      EXPECT_TRUE(memory_->Delete(name).ok());
       EXPECT_TRUE(memory_->Put(name, {BufferSlice{bytes, 0, bytes->size()}}));
     }
     return asked <= 3 ? "a disk" : "";
@@ -617,6 +618,7 @@ TEST_F(DataCacheTest, AForeignObjectIsCorrupt) {
   ASSERT_TRUE(Write(0, Pattern(200'000)).ok());
   ASSERT_TRUE(cache_->Flush(kFile, false).ok());
   const auto name = *index_.Objects().begin();
+  ASSERT_TRUE(memory_->Delete(name).ok());
   ASSERT_TRUE(memory_->Put(name, {BufferSlice::CopyOf(Pattern(200'000, 1))}));
   auto list = cache_->Read(kFile, 0, 100, Length(), nullptr);
   EXPECT_EQ(list.error().code(), Code::kCorrupt);
