@@ -48,7 +48,7 @@ int FlushOutput(int exit_code) {
 // mount.fuse appends "dev" and "suid" unless the list has their opposites. They must not weaken a mount.
 int RemountFromMountFuse(const std::string& mount_point, std::string list) {
   for (const std::string_view added : {",suid", ",dev"}) {
-    if (list.ends_with(added)) list.resize(list.size() - added.size());
+    if (list.ends_with(added)) list.erase(list.rfind(added));
   }
   const Status status = Remount(mount_point, {list});
   return status.ok() ? int{kExitOk} : Complain("mount", status, kExitMountFailed);

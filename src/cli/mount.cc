@@ -119,14 +119,14 @@ Status CheckDir(const MountRequest& r) {
 // Knobs of what lies in DIR, or is chosen when a file system is made; and what a mount that shares its file
 // system with others cannot have.
 Status CheckClusterKnobs(const MountRequest& r) {
-  for (const std::string_view knob : kLocalMetadataOptions) {
-    if (r.config.is_given(std::string(knob)))
+  for (const std::string_view option : kLocalMetadataOptions) {
+    if (r.config.is_given(std::string(option)))
       return {Code::kInvalid,
-              "--" + std::string(knob) + " is for --standalone; " + r.cluster + " is a cluster's"};
+              "--" + std::string(option) + " is for --standalone; " + r.cluster + " is a cluster's"};
   }
-  for (const std::string_view knob : kMdsManagedOptions) {
-    if (r.config.is_given(std::string(knob)))
-      return {Code::kInvalid, "--" + std::string(knob) +
+  for (const std::string_view option : kMdsManagedOptions) {
+    if (r.config.is_given(std::string(option)))
+      return {Code::kInvalid, "--" + std::string(option) +
                                   " is for --standalone; of a cluster's file system it is set by 'curvefs fs "
                                   "create' and 'curvefs fs update'"};
   }
@@ -144,10 +144,10 @@ Status CheckClusterKnobs(const MountRequest& r) {
 
 // And those that say how to reach a cluster.
 Status CheckStandaloneKnobs(const MountRequest& r) {
-  for (const std::string_view knob : kClusterOnlyOptions) {
-    if (r.config.is_given(std::string(knob)))
+  for (const std::string_view option : kClusterOnlyOptions) {
+    if (r.config.is_given(std::string(option)))
       return {Code::kInvalid,
-              "--" + std::string(knob) +
+              "--" + std::string(option) +
                   " is for a cluster's file system, mds://...; a standalone one has no server"};
   }
   return {};
@@ -376,7 +376,8 @@ Status ServeSession(const MountRequest& r, client::Vfs& vfs, const std::string& 
   }
   Log(LogLevel::kInfo, what + " is mounted at " + r.mount_point + " (curvefs " CURVEFS_VERSION ")");
   if (auto mount = FindMount(r.mount_point)) listeners.umount.Mounted(mount->device);
-  if (const auto result = std::exchange(listeners.reopening.result, {})) listeners.umount.Reopened(*result);
+  if (listeners.reopening.result) listeners.umount.Reopened(*listeners.reopening.result);
+  listeners.reopening.result.reset();
   if (!listeners.starter.Ready()) {
     Log(LogLevel::kWarning, "the command that started this has been ended: unmounting");
     (void)(*session)->Stop(fuse::Session::StopMode::kWait);
