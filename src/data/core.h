@@ -51,6 +51,8 @@ struct DataCache::Core {
     std::atomic<uint64_t> waiting{0};          // bytes in `dirty`, for whoever does not hold mu
     bool forgotten CURVEFS_GUARDED_BY(mu) = false;
     std::atomic<uint32_t> failures{0};  // flushes that failed in a row
+    // When a background flush gives way to a Change that waits to discard some of its data.
+    std::atomic<SteadyTime> cancel_flush_at{SteadyTime::max()};
     std::atomic<Code> refused{
         Code::kOk};  // by a limit: then nothing more is taken, or one file fills the cache
 

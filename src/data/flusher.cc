@@ -120,6 +120,7 @@ void DataCache::Core::FlushInBackground(const FilePtr& file, FlushMode mode) {
   }
   // The error stays with the data: the file is scheduled again, and whoever calls Flush, or waits for memory,
   // gets it.
+  const CancellationScope scope([&] { return clock.Steady() >= file->cancel_flush_at.load(); });
   (void)FlushFile(file, mode);
 }
 

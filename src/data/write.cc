@@ -147,7 +147,16 @@ Status DataCache::Core::Change(InodeId inode, uint64_t offset, uint64_t len,
                                const std::function<Status()>& commit) {
   FilePtr file = FindOrMake(inode);
   const uint64_t end = len > ~uint64_t{0} - offset ? ~uint64_t{0} : offset + len;
-  if (!file->flush_mu.LockUnlessCancelled()) {
+  {
+    // With the store down, a background flush would hold the lock for a whole timeout.
+    constexpr Duration kFlushGrace = std::chrono::seconds(2);
+    MutexLock lock(file->mu);
+    if (offset < end && offset < std::max(file->dirty.end(), file->flushing.end()))
+      file->cancel_flush_at = std::min(file->cancel_flush_at.load(), clock.Steady() + kFlushGrace);
+  }
+  const bool locked = file->flush_mu.LockUnlessCancelled();
+  file->cancel_flush_at = SteadyTime::max();
+  if (!locked) {
     Release(std::move(file));
     return CancelledError();
   }

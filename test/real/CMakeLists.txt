@@ -70,7 +70,7 @@ if(CURVEFS_RAFT)
     add_test(NAME real_${name} COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/${name}.py --curvefs $<TARGET_FILE:curvefs>)
     set_tests_properties(real_${name} PROPERTIES LABELS real SKIP_RETURN_CODE 77 TIMEOUT 600 RUN_SERIAL ON)
   endforeach()
-  add_test(NAME real_outages_cluster COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/outages.py --curvefs $<TARGET_FILE:curvefs> cluster)
+  add_test(NAME real_outages_cluster COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/outages.py --curvefs $<TARGET_FILE:curvefs> cluster cluster_killed_appender_exits)
   add_test(NAME real_outages_cluster_full COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/outages.py --curvefs $<TARGET_FILE:curvefs>
            cluster_reports_lost_upload cluster_calls_fail_after_one_timeout)
   set_tests_properties(real_outages_cluster_full PROPERTIES LABELS "real;full" SKIP_RETURN_CODE 77 TIMEOUT 600 RUN_SERIAL ON)

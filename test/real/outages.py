@@ -256,6 +256,19 @@ def test_deleted_cache_recovers(env):
     env.umount()
 
 
+def test_cache_is_not_recreated_inside_the_mount(env):
+    env.mount("--cache-dir", env.cache, "--writeback", "--free-space-ratio", "0")
+    os.mkdir(env.mnt + "/inside", 0o700)
+    with frozen(int(read(env.mnt + "/.curvefs.config").decode().split("mount.pid = ")[1].split()[0])):
+        shutil.rmtree(env.cache)
+        os.symlink(env.mnt + "/inside", env.cache)
+    wait_until(lambda: b"a symbolic link now leads to" in read(env.log), "the link is refused")
+    run("dd", "if=/dev/zero", f"of={env.mnt}/file", "bs=1M", "count=5", "conv=fsync", timeout=30)
+    assert os.listdir(env.mnt + "/inside") == []
+    os.unlink(env.cache)
+    env.umount()
+
+
 def test_lost_upload_is_reported(env):
     options = ("--cache-dir", env.cache, "--writeback", "--free-space-ratio", "0", "--s3-timeout", "10m",
                "--inline-max", "0", "--stage-max", "0", "--upload-threads", "1")
@@ -295,6 +308,19 @@ def test_cluster(env):
     with open(env.mnt + "/lock1", "w") as f:
         fcntl.lockf(f, fcntl.LOCK_EX)  # blocks if the lock of the killed process has survived
     assert read(env.mnt + "/open") == b"after"
+    env.umount()
+
+
+def test_cluster_killed_appender_exits(env):
+    env.start_cluster()
+    env.mount("--s3-timeout", "10m")
+    write_synced(env.mnt + "/log", b"first")
+    with frozen(env.s3.pid):
+        appender = env.spawn("dd", "if=/dev/zero", f"of={env.mnt}/log", "bs=1M", "count=2", "oflag=append",
+                             "conv=notrunc")
+        wait_until(lambda: env.stats()["s3_in_flight"] > 0 and is_blocked(appender), "the appender blocks")
+        kill_and_expect_exit([appender])
+    assert read(env.mnt + "/log") == b"first"
     env.umount()
 
 

@@ -72,6 +72,12 @@ Result<ObjectName> NameAt(const std::string& fan_out, const std::string& file) {
   return name;
 }
 
+// A simulated disk has no symbolic links.
+Result<std::string> Resolve(Disk& disk, const std::string& path) {
+  if (&disk != &Disk::Posix()) return path;
+  return WalkPath(path, [](const std::string&, const struct stat*) { return Status(); });
+}
+
 }  // namespace
 
 Status CacheDisk::MakeDirs(const std::string& dir) {
@@ -92,6 +98,7 @@ Result<std::unique_ptr<CacheDisk>> CacheDisk::Open(Disk& disk, const std::string
   d->write_ = MakeCacheDirectoryStore(disk, d->path_ + "/write", kOpenFiles);
   // Checksums do not authenticate an object, so no other user may ever have been able to write here.
   CURVEFS_CHECK_OK(CheckPrivateDirectory(disk, d->path_, {.follow_link = false}));
+  CURVEFS_TRY(d->resolved_path_, Resolve(disk, d->path_));
   if (read_only) {
     CURVEFS_TRY(const bool there, disk.Exists(d->path_ + "/write"));
     if (!there) return d;
@@ -150,6 +157,12 @@ void CacheDisk::Recover() {
   if (!detached_ && HoldsLockFile() && exists("/read") && exists("/write") && exists("/damaged")) return;
   const Status s = [&]() -> Status {
     recover_mu_.AssertHeld();
+    // Only the original location was checked at mount time. Another one could lead into the mount itself.
+    CURVEFS_TRY(const std::string resolved, Resolve(disk_, path_));
+    if (resolved != resolved_path_) {
+      return {Code::kInvalid, "a symbolic link now leads to " + resolved + " instead of " + resolved_path_ +
+                                  "; remove the link, or mount again"};
+    }
     CURVEFS_CHECK_OK(CheckPrivateDirectory(disk_, path_, {.follow_link = false}));
     CURVEFS_CHECK_OK(MakeAncestors(disk_, ParentOf(path_)));
     CURVEFS_CHECK_OK(Acquire());

@@ -110,6 +110,7 @@ class CacheDisk {
 
   Disk& disk_;
   const std::string path_;
+  std::string resolved_path_;  // `path_` without symbolic links, as of Open
   std::unique_ptr<ObjectStore> read_, write_;
   std::atomic<uint64_t> errors_{0};
   std::atomic<bool> out_{false};
