@@ -272,6 +272,25 @@ Status RecordDeleted(client::MdsClient& mds, const proto::FsInfo& fs, Deletion s
                            "; unmount it there first. " + kDeadMounts};
 }
 
+// A restored etcd can list a file system as incomplete that has since been completed and filled.
+Status CheckStoreHasNoObjects(const proto::FsInfo& fs, const ObjectsOptions& objects) {
+  ObjectsOptions options = objects;
+  if (fs.has_s3()) options.data.reset();
+  CURVEFS_TRY(const OpenedObjects opened, OpenData(Disk::Posix(), fs, options, /*read_only=*/true));
+  bool found = false;
+  CURVEFS_CHECK_OK(opened.store->List(
+      ChunkId(0),
+      [&](const object::ObjectName&) {
+        found = true;
+        return false;
+      },
+      nullptr));
+  if (!found) return {};
+  return {Code::kExists, "cannot complete '" + fs.fs_name() + "' because " + DataText(fs) +
+                             " already holds its objects, as after an etcd restore from an older backup. "
+                             "Restore a newer backup of etcd, or choose another location with --data"};
+}
+
 // Records the file system as incomplete, claims its data store, and then lets the MDS create its copysets.
 // `resumes`: the request replaces the incomplete record of an earlier command.
 Result<proto::FsInfo> RecordAndClaim(client::MdsClient& mds, const proto::CreateFsRequest& request,
@@ -284,6 +303,7 @@ Result<proto::FsInfo> RecordAndClaim(client::MdsClient& mds, const proto::Create
     return Fail(s.code(), s.message() + "; '" + fs.fs_name() +
                               "' remains incomplete: repeat the command, or delete the file system");
   }
+  if (resumes) CURVEFS_CHECK_OK(CheckStoreHasNoObjects(fs, objects));
   proto::UpdateFsInfoRequest complete;
   complete.set_fs_name(fs.fs_name());
   complete.set_completed_attempt(request.attempt());

@@ -100,6 +100,14 @@ def test_repeated_create_completes_interrupted_one(c):
             create.kill()
     assert c.state("home") == "incomplete"
     c.fails("repeat 'curvefs fs create home'", *c.mount_args("home"))
+    # After an etcd restore, the store of an incomplete file system can hold data that was written later.
+    used = c.base + "/used"
+    os.makedirs(used + "/objects/0", mode=0o700)
+    with open(used + "/curvefs.json", "w", encoding="utf-8") as marker:
+        json.dump({"curvefs": 1, "uuid": c.json("fs", "list")[0]["uuid"], "name": "home"}, marker)
+    os.mknod(used + "/objects/0/1_0_0_1_2")
+    c.fails("already holds its objects", "fs", "create", "home", "--data", "dir:" + used)
+    assert c.state("home") == "incomplete"
     # What a command leaves that is killed while it claims a directory.
     os.makedirs(c.base + "/home/objects", mode=0o700)
     c.run(*c.create_args("home"))
