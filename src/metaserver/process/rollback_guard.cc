@@ -1,6 +1,7 @@
 #include "metaserver/process/rollback_guard.h"
 
 #include <algorithm>
+#include <cstdlib>
 #include <random>
 #include <sstream>
 #include <utility>
@@ -14,6 +15,7 @@ namespace {
 
 constexpr const char* kRunsFile = "/runs";
 constexpr const char* kPeersFile = "/peer-positions";
+constexpr const char* kAddressFile = "/address";
 constexpr size_t kMaxFileBytes = 1 << 20;
 
 // How often positions are stored and reported. While degraded, every commit depends on this metaserver and
@@ -82,7 +84,11 @@ Status RollbackGuard::Load() {
     history = *before;
   }
 
+  const std::string stored_address = disk_.ReadWholeFile(dir_ + kAddressFile, kMaxFileBytes).value_or("");
+  if (stored_address.empty()) (void)StoreAddress();  // without the file, clones are merely not recognized
+
   const MutexLock lock(mu_);
+  if (!options_.address.empty() && stored_address != options_.address) former_address_ = stored_address;
   history_ = std::move(history);
   std::istringstream lines(peers ? *peers : std::string());
   for (uint64_t id = 0, run = 0, seq = 0; lines >> id >> run >> seq;) {
@@ -91,6 +97,14 @@ Status RollbackGuard::Load() {
     peer.position.set_seq(seq);
     peer.stored_run = run;
   }
+  return {};
+}
+
+Status RollbackGuard::StoreAddress() {
+  if (options_.address.empty()) return {};
+  CURVEFS_CHECK_OK(disk_.WriteFileAtomically(dir_ + kAddressFile, options_.address));
+  const MutexLock lock(mu_);
+  former_address_.clear();
   return {};
 }
 
@@ -142,6 +156,15 @@ void RollbackGuard::CheckRecord(MetaserverId witness, const proto::LogPosition& 
   if (history_.Contains(recorded.run(), recorded.seq(), durable_seq_())) {
     witnesses_[witness] = {recorded, run_is_durable};
     return;
+  }
+  if (!former_address_.empty()) {
+    Log(LogLevel::kError,
+        "exiting because this directory is an old copy of a metaserver at another address, which may still "
+        "be "
+        "running; isolate a restore drill from production or, if the original is gone, delete the address "
+        "file and start again address_file=" +
+            dir_ + kAddressFile + " original_address=" + former_address_);
+    std::_Exit(1);
   }
   Log(LogLevel::kError,
       "metaserver directory is an old copy; stopping its replicas dir=" + dir_ +
@@ -249,8 +272,9 @@ Status RollbackGuard::StorePeers() {
 
 void RollbackGuard::RunStorage(const Quarantine& quarantine) {
   SteadyTime last{};
-  bool quarantine_failing = false, store_failing = false;
+  bool quarantine_failing = false, store_failing = false, address_failing = false;
   for (bool stop = false; !stop;) {
+    bool moved = false;
     {
       const MutexLock lock(mu_);
       while (!stop_storage_) {
@@ -265,7 +289,13 @@ void RollbackGuard::RunStorage(const Quarantine& quarantine) {
         (void)changed_.WaitUntil(mu_, last + interval);
       }
       stop = stop_storage_;
+      // The MDS or a peer has accepted the directory, so the metaserver has really moved.
+      moved = !former_address_.empty() &&
+              std::ranges::any_of(witnesses_, [this](const auto& witness) CURVEFS_REQUIRES(
+                                                  mu_) { return ConfirmedBy(witness.first); }) &&
+              Now() - *started_ >= options_.peer_wait;
     }
+    if (moved) LogFirstFailure("failed to store the metaserver's address", StoreAddress(), &address_failing);
     last = Now();
     if (rollback_pending_)
       LogFirstFailure("failed to record the rollback", HandleRollback(quarantine), &quarantine_failing);

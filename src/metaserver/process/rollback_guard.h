@@ -47,6 +47,10 @@ struct RollbackOptions {
   // How long an acknowledgment may wait for the MDS while the metaserver is degraded. Well below the election
   // timeout.
   Duration mds_wait = std::chrono::milliseconds(200);
+  // HOST:PORT of this metaserver; empty if the port is chosen at each start. An old copy that runs at another
+  // address than the directory last did may be a clone of a live metaserver. Rebuilding the clone would make
+  // the original look rolled back, so the guard ends the process instead, with exit code 1.
+  std::string address;
 };
 
 class RollbackGuard {
@@ -103,6 +107,7 @@ class RollbackGuard {
   RollbackGuard(Disk& disk, std::string dir, MetaserverId self, std::function<uint64_t()> durable_seq,
                 RollbackOptions options);
   Status Load();
+  Status StoreAddress() CURVEFS_EXCLUDES(mu_);
 
   proto::LogPositionReport ReportFor(MetaserverId witness) CURVEFS_REQUIRES(mu_);
   void CheckRecord(MetaserverId witness, const proto::LogPosition& recorded, bool run_is_durable)
@@ -130,6 +135,7 @@ class RollbackGuard {
   std::map<MetaserverId, Witness> witnesses_ CURVEFS_GUARDED_BY(mu_);
   uint64_t lost_run_ CURVEFS_GUARDED_BY(mu_) = 0;  // the run of the position that proved the rollback
   std::optional<SteadyTime> started_ CURVEFS_GUARDED_BY(mu_);
+  std::string former_address_ CURVEFS_GUARDED_BY(mu_);  // DIR/address, if it is not options_.address
   bool logged_wait_ CURVEFS_GUARDED_BY(mu_) = false;
 
   std::map<MetaserverId, Peer> peers_ CURVEFS_GUARDED_BY(mu_);

@@ -285,6 +285,24 @@ TEST_F(RollbackGuardTest, ReportsFirstWriteBeforeItIsAcknowledgedWhenDegraded) {
   EXPECT_TRUE(Eventually([&] { return mds[0]->recorded().seq() == 7; }, 3s)) << "before the periodic report";
 }
 
+TEST(RollbackGuardDeathTest, OldCopyAtAnotherAddressExitsInsteadOfReplacingTheOriginal) {
+  GTEST_FLAG_SET(death_test_style, "threadsafe");
+  const std::string dir = testing::TempDir() + "curvefs-rollback-clone";
+  std::filesystem::remove_all(dir);
+  std::filesystem::create_directories(dir);
+  const auto open = [&](const char* address) {
+    return *RollbackGuard::Open(Disk::Posix(), dir, 1, [] { return uint64_t{0}; }, {.address = address});
+  };
+  proto::PeerLogPositions newer;  // names a run that the directory has not seen
+  newer.mutable_recorded()->set_run(INT64_MAX - 1);
+  const auto original = open("10.0.0.1:8200");
+  EXPECT_EXIT((void)open("10.0.0.9:8200")->OnMessage(2, newer.SerializeAsString()),
+              testing::ExitedWithCode(1), "original_address=10.0.0.1:8200");
+  ASSERT_TRUE(original->OnMessage(2, newer.SerializeAsString()).ok());
+  EXPECT_TRUE(original->rollback_pending()) << "at its own address an old copy is rebuilt";
+  std::filesystem::remove_all(dir);
+}
+
 TEST_F(RollbackGuardTest, QuarantinesAllReplicasWhenTheCurrentRunLostWrites) {
   proto::PeerLogPositions message;
   *message.mutable_recorded() = mds[0]->recorded();

@@ -127,8 +127,10 @@ Status MetaServer::Open() {
   CURVEFS_TRY(const auto withdrawn, dir_->Withdrawn());
   for (raft::GroupId id : withdrawn) RetainReplicaOrWarn(disk, *dir_, *log_, id);
   const auto durable_seq = [this]() -> uint64_t { return log_->stats().durable; };
+  RollbackOptions rollback = options_.rollback;
+  if (options_.listen.port != 0) rollback.address = options_.listen.ToString();
   CURVEFS_TRY(rollback_guard_,
-              RollbackGuard::Open(disk, options_.dir, dir_->id(), durable_seq, options_.rollback));
+              RollbackGuard::Open(disk, options_.dir, dir_->id(), durable_seq, std::move(rollback)));
   sync_ = std::make_unique<SyncThread>(*log_, [this] { rollback_guard_->AfterSync(); });
   background_ = std::make_unique<BackgroundThread>(*log_);
   return {};
