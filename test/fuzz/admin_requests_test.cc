@@ -1,5 +1,6 @@
 // Administrators that send a metaserver anything (CopysetService): each request is answered, and it starts
 // again from what they have left in its directory, with the same replicas.
+#include <algorithm>
 #include <map>
 #include <set>
 
@@ -33,6 +34,13 @@ class AdminRequests : public ThreeServers {
     EXPECT_EQ(CodeOf(Call<proto::CreateCopysetResponse>(0, Admin("CreateCopyset"), Alone(1))), Code::kOk);
     EXPECT_EQ(Leader(1), 0u);
   }
+  // TakeOverStore succeeds only on a formatted copyset, which random requests rarely produce.
+  void Format() {
+    proto::FormatCopysetRequest format;
+    format.mutable_header()->set_copyset_id(1);
+    format.set_fs_id(1);
+    EXPECT_EQ(CodeOf(Call<proto::FormatCopysetResponse>(0, Admin("FormatCopyset"), format)), Code::kOk);
+  }
   void Send(test::RandomMessages& random) {
     const AdminMethod& method = random.OneOf(AdminMethods());
     const auto request = test::NewMessage(method.name, "Request");
@@ -61,7 +69,7 @@ class AdminRequests : public ThreeServers {
 };
 
 TEST_F(AdminRequests, AreAnsweredAndLeaveADirectoryThatStarts) {
-  test::ForEachSeed(20, [&](uint64_t seed) {
+  const auto run = [&](uint64_t seed) {
     std::filesystem::remove_all(DirOf(0));
     ASSERT_NO_FATAL_FAILURE(Start(0));
     test::RandomMessages random(seed);
@@ -69,7 +77,9 @@ TEST_F(AdminRequests, AreAnsweredAndLeaveADirectoryThatStarts) {
     random.Numbers("replica_id", {1, 1, 2});
     random.Numbers("fs_id", {1});
     for (const char* field : {"size", "office_term", "voters"}) random.Numbers(field, {0});
+    random.Numbers("store_generation", {0});
     LeadAlone();
+    if (seed % 2 == 0) Format();
     for (int i = 0; i < kRequests; ++i) Send(random);
     ASSERT_TRUE(Eventually([&] { return *open_ == 0; })) << "a request is not answered";
     const auto before = Replicas();
@@ -77,9 +87,15 @@ TEST_F(AdminRequests, AreAnsweredAndLeaveADirectoryThatStarts) {
     ASSERT_NO_FATAL_FAILURE(Start(0));
     EXPECT_EQ(Replicas(), before);
     Kill(0);
-  });
+  };
+  test::ForEachSeed(20, run);
+  // Some methods accept few random requests, and which ones are generated changes with the protocol.
+  const auto all_succeeded = [&] {
+    return std::ranges::all_of(served_, [](const auto& method) { return method.second > 0; });
+  };
+  for (uint64_t seed = 21; seed <= 400 && !all_succeeded() && !HasFailure(); ++seed) run(seed);
   Kill(0);
-  for (const auto& [name, count] : served_) EXPECT_GT(count, 0) << "no " << name << " was good enough";
+  for (const auto& [name, count] : served_) EXPECT_GT(count, 0) << "no " << name << " request succeeded";
 }
 
 TEST_F(AdminRequests, ReplicasThatCannotBeAreRefused) {
