@@ -7,6 +7,7 @@ set(CMAKE_CXX_EXTENSIONS OFF)
 set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
 
 set(CURVEFS_SANITIZE "" CACHE STRING "Sanitizers to build with: address,undefined or thread")
+option(CURVEFS_INJECTED_BUGS "Compile the deliberate bugs that mutation tests turn on (src/base/injected_bug.h)" OFF)
 option(CURVEFS_FUZZ "Build the libFuzzer targets (clang only)" OFF)
 
 find_program(CCACHE ccache)
@@ -16,6 +17,7 @@ if(CCACHE)
       CCACHE_SLOPPINESS=pch_defines,time_macros ${CCACHE})
 endif()
 
+add_compile_definitions(CURVEFS_INJECTED_BUGS=$<BOOL:${CURVEFS_INJECTED_BUGS}>)
 add_compile_options(-Wall -Wextra -Wno-missing-field-initializers -fno-omit-frame-pointer)
 if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
   # The annotations of src/base/thread_annotations.h; beta: the lock order, ACQUIRED_BEFORE and _AFTER.
@@ -74,4 +76,4 @@ enable_testing()
 add_subdirectory(src)
 add_subdirectory(test)
 add_subdirectory(bench)
-include(scripts/precompiled_headers.cmake)
+include(scripts/unity_build.cmake)

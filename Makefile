@@ -59,7 +59,7 @@ uninstall:
 	for p in mds metaserver; do rm -f $(DESTDIR)$(PREFIX)/bin/curvefs-$$p $(DESTDIR)$(SYSTEMD)/curvefs-$$p.service; done
 	rm -rf $(DESTDIR)$(PREFIX)/share/doc/curvefs
 
-# docs/CONFIG.md is made from the table of knobs in src/cli/config.cc.
+# docs/CONFIG.md is made from the table of knobs in src/config/config.cc.
 docs: build
 	$(BUILD)/curvefs config --markdown > docs/CONFIG.md
 

@@ -1,16 +1,12 @@
 #include "base/cancellation.h"
 
 #include <algorithm>
-#include <thread>
 #include <utility>
 
 #include "base/blocking.h"
 
 namespace curvefs {
 namespace {
-
-constexpr Duration kShortestLockPause = std::chrono::microseconds(20);
-constexpr Duration kLongestLockPause = std::chrono::milliseconds(5);
 
 thread_local CancellationScope* current = nullptr;
 
@@ -62,14 +58,8 @@ bool LockUnlessCancelled(Mutex& mu) CURVEFS_NO_THREAD_SAFETY_ANALYSIS {
     mu.Lock();
     return true;
   }
-  const SteadyTime began = Now();
-  for (SteadyTime next_check = began + kCancellationInterval; !mu.TryLock();) {
-    const SteadyTime now = Now();
-    if (now >= next_check) {
-      if (IsCancelled()) return false;
-      next_check = now + kCancellationInterval;
-    }
-    std::this_thread::sleep_for(std::clamp((now - began) / 16, kShortestLockPause, kLongestLockPause));
+  while (!mu.TryLockFor(kCancellationInterval)) {
+    if (IsCancelled()) return false;
   }
   return true;
 }

@@ -120,7 +120,7 @@ class PosixFile final : public File {
     // Cut short, or not possible after all: what is missing comes the common way, or its error does.
     const size_t got = r > 0 ? static_cast<size_t>(r) : 0;
     if (got == n) return n;
-    CURVEFS_TRY(const size_t rest, Read(offset + got, out + got, n - got));
+    ASSIGN_OR_RETURN(const size_t rest, Read(offset + got, out + got, n - got));
     return got + rest;
   }
 
@@ -184,7 +184,7 @@ class PosixFile final : public File {
   // The zeros are written, not only reserved: overwriting written blocks later changes no file metadata, so
   // that an fdatasync then is one device write and no commit of the file system's own journal.
   Status Allocate(uint64_t size) override {
-    CURVEFS_TRY(uint64_t old_size, Size());
+    ASSIGN_OR_RETURN(uint64_t old_size, Size());
     if (Retry([&] { return ::fallocate(fd_, 0, 0, static_cast<off_t>(size)); }) != 0 && errno != EOPNOTSUPP &&
         errno != ENOSYS) {
       return Error("reserve " + std::to_string(size) + " bytes for", path_);
@@ -193,7 +193,7 @@ class PosixFile final : public File {
     static const std::vector<char> zeros(kZeros);
     for (uint64_t at = old_size; at < size;) {
       size_t n = static_cast<size_t>(std::min<uint64_t>(kZeros, size - at));
-      CURVEFS_CHECK_OK(File::Write(at, std::string_view(zeros.data(), n)));
+      RETURN_IF_ERROR(File::Write(at, std::string_view(zeros.data(), n)));
       at += n;
     }
     return {};
@@ -226,7 +226,7 @@ class PosixDisk final : public Disk {
  public:
   Result<std::unique_ptr<File>> Open(const std::string& path, Mode mode) override {
     // Files that are only read include keys and tokens, which are often symbolic links.
-    CURVEFS_TRY(auto file, OpenPosix(path, mode, mode == Mode::kRead ? 0 : O_NOFOLLOW));
+    ASSIGN_OR_RETURN(auto file, OpenPosix(path, mode, mode == Mode::kRead ? 0 : O_NOFOLLOW));
     return file;
   }
 
@@ -313,7 +313,7 @@ class PosixDisk final : public Disk {
 
  private:
   static Result<std::unique_ptr<File>> OpenLocked(const std::string& path, Mode mode, int how) {
-    CURVEFS_TRY(auto file, OpenPosix(path, mode, O_NOFOLLOW));
+    ASSIGN_OR_RETURN(auto file, OpenPosix(path, mode, O_NOFOLLOW));
     if (!LockWhenKilledHolderEnded(file->fd(), how)) {
       if (errno == EWOULDBLOCK) return Fail(Code::kBusy, path + " is locked: it is in use");
       return std::unexpected(Error("lock", path));
@@ -341,10 +341,10 @@ Disk& Disk::Posix() {
 Status Disk::WriteFileAtomically(const std::string& path, std::string_view content) {
   std::string temporary = path + ".tmp";
   Status written = [&]() -> Status {
-    CURVEFS_TRY(auto file, Open(temporary, Mode::kCreate));
-    CURVEFS_CHECK_OK(file->Truncate(0));  // left by a crash
-    CURVEFS_CHECK_OK(file->Write(0, content));
-    CURVEFS_CHECK_OK(file->Sync());
+    ASSIGN_OR_RETURN(auto file, Open(temporary, Mode::kCreate));
+    RETURN_IF_ERROR(file->Truncate(0));  // left by a crash
+    RETURN_IF_ERROR(file->Write(0, content));
+    RETURN_IF_ERROR(file->Sync());
     return Rename(temporary, path);
   }();
   if (!written.ok()) {
@@ -355,14 +355,14 @@ Status Disk::WriteFileAtomically(const std::string& path, std::string_view conte
 }
 
 Result<std::string> Disk::ReadWholeFile(const std::string& path, size_t limit) {
-  CURVEFS_TRY(auto file, Open(path, Mode::kRead));
-  CURVEFS_TRY(uint64_t size, file->Size());
+  ASSIGN_OR_RETURN(auto file, Open(path, Mode::kRead));
+  ASSIGN_OR_RETURN(uint64_t size, file->Size());
   if (size > limit) {
     return Fail(Code::kTooBig,
                 path + " has " + std::to_string(size) + " bytes, the limit is " + std::to_string(limit));
   }
   std::string content(size, '\0');
-  CURVEFS_TRY(size_t n, file->Read(0, content.data(), content.size()));
+  ASSIGN_OR_RETURN(size_t n, file->Read(0, content.data(), content.size()));
   content.resize(n);
   return content;
 }

@@ -33,7 +33,7 @@ inline constexpr size_t kMaxInlineRecord = 128 << 10;  // bytes in one inline ch
 inline constexpr uint64_t kMaxTrashSeconds = uint64_t{3650} * 86'400;  // that deleted names are kept
 
 // What a copyset remembers of requests, until the client has acknowledged the replies
-// (metaserver/session_table.h).
+// (metaserver/session/session_table.h).
 inline constexpr size_t kMaxSessions = 10'000;                   // of one copyset
 inline constexpr size_t kMaxMachineSessions = kMaxSessions / 4;  // that one leader opens for one machine
 inline constexpr size_t kMaxSessionOwner = 255;  // bytes of the text that says whose a session is

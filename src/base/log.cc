@@ -1,5 +1,8 @@
 #include "base/log.h"
 
+#include <absl/strings/escaping.h>
+
+#include <algorithm>
 #include <cstdio>
 #include <utility>
 
@@ -8,26 +11,82 @@
 namespace curvefs {
 namespace {
 
-Mutex mu;  // held while the sink writes: lines come out one after another
-LogSink& sink() CURVEFS_REQUIRES(mu) {
-  static LogSink* s = new LogSink;
-  return *s;
+// The program has fewer distinct texts than this. The limit only guards against a caller that varies its
+// text.
+constexpr size_t kMaxLogBuckets = 1024;
+
+struct Logger {
+  Mutex mu;  // Held while the sink writes, so that lines do not interleave.
+  LogSink sink CURVEFS_GUARDED_BY(mu);
+  LogRateLimiter limiter CURVEFS_GUARDED_BY(mu);
+};
+
+// Never destroyed, because detached threads may log during exit.
+Logger& GlobalLogger() {
+  static Logger* logger = new Logger;
+  return *logger;
+}
+
+void AppendLogField(const LogField& field, std::string* line) {
+  const bool quote = field.value.empty() || std::ranges::any_of(field.value, [](unsigned char c) {
+                       return c <= ' ' || c == '"' || c == '\\' || c == 0x7f;
+                     });
+  if (!quote) {
+    *line += fmt::format(" {}={}", field.key, field.value);
+    return;
+  }
+  *line += fmt::format(" {}=\"", field.key);
+  for (const char& c : field.value) {
+    if (c == '\'') {
+      *line += c;  // Abseil would escape it, which is noise inside double quotes.
+    } else {
+      *line += absl::Utf8SafeCEscape(absl::string_view(&c, 1));
+    }
+  }
+  *line += '"';
 }
 
 }  // namespace
 
-void Log(LogLevel level, const std::string& message) {
-  MutexLock lock(mu);
-  if (sink()) {
-    sink()(level, message);
-  } else if (level != LogLevel::kInfo) {
-    std::fprintf(stderr, "curvefs: %s%s\n", level == LogLevel::kWarning ? "warning: " : "", message.c_str());
+std::optional<uint64_t> LogRateLimiter::Admit(std::string_view text, SteadyTime now) {
+  auto it = buckets_.find(text);
+  if (it == buckets_.end()) {
+    if (buckets_.size() >= kMaxLogBuckets) buckets_.clear();
+    it = buckets_.emplace(text, Bucket{now}).first;
+  }
+  Bucket& bucket = it->second;
+  const SteadyTime full_at = std::max(bucket.full_at, now) + kInterval;
+  if (full_at - now > kBurst * kInterval) {
+    ++bucket.dropped;
+    return std::nullopt;
+  }
+  bucket.full_at = full_at;
+  return std::exchange(bucket.dropped, 0);
+}
+
+void Log(LogLevel level, std::string_view text, LogFields fields) {
+  std::string line(text);
+  for (const LogField& field : fields) AppendLogField(field, &line);
+
+  Logger& logger = GlobalLogger();
+  const MutexLock lock(logger.mu);
+  if (level >= LogLevel::kWarning) {
+    const auto dropped = logger.limiter.Admit(text, Clock::System().Steady());
+    if (!dropped) return;
+    if (*dropped > 0) AppendLogField({"suppressed", *dropped}, &line);
+  }
+  if (logger.sink) {
+    logger.sink(level, line);
+  } else if (level >= LogLevel::kWarning) {
+    std::fprintf(stderr, "curvefs: %s%s\n", level == LogLevel::kWarning ? "warning: " : "", line.c_str());
   }
 }
 
-void SetLogSink(LogSink new_sink) {
-  MutexLock lock(mu);
-  sink() = std::move(new_sink);
+void SetLogSink(LogSink sink) {
+  Logger& logger = GlobalLogger();
+  const MutexLock lock(logger.mu);
+  logger.sink = std::move(sink);
+  logger.limiter = {};
 }
 
 }  // namespace curvefs

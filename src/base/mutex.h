@@ -23,6 +23,8 @@
 // mutex says so and why.
 #pragma once
 
+#include <pthread.h>
+
 #include <atomic>
 #include <condition_variable>
 #include <mutex>
@@ -42,6 +44,13 @@ class CURVEFS_CAPABILITY("mutex") Mutex {
   void Lock() CURVEFS_ACQUIRE() { mu_.lock(); }
   void Unlock() CURVEFS_RELEASE() { mu_.unlock(); }
   [[nodiscard]] bool TryLock() CURVEFS_TRY_ACQUIRE(true) { return mu_.try_lock(); }
+  // Waits for the mutex for about `timeout`. Returns false if the time ran out.
+  [[nodiscard]] bool TryLockFor(std::chrono::nanoseconds timeout) CURVEFS_TRY_ACQUIRE(true) {
+    const int64_t ns =
+        (std::chrono::system_clock::now().time_since_epoch() + timeout) / std::chrono::nanoseconds(1);
+    const timespec deadline{.tv_sec = ns / 1'000'000'000, .tv_nsec = ns % 1'000'000'000};
+    return pthread_mutex_timedlock(mu_.native_handle(), &deadline) == 0;
+  }
   // For what clang cannot see, as in a function that is called by one who holds it. Checks nothing at run
   // time.
   void AssertHeld() const CURVEFS_ASSERT_CAPABILITY(this) {}

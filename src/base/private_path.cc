@@ -66,7 +66,7 @@ Status Untrusted(const std::string& path, const Status& cause) {
 Result<std::string> ResolveTrusted(const std::string& path) {
   return WalkPath(path, [](const std::string& entry, const struct stat* st) -> Status {
     if (st == nullptr) return {};
-    CURVEFS_CHECK_OK(CheckOwner(entry, *st));
+    RETURN_IF_ERROR(CheckOwner(entry, *st));
     const bool sticky = (st->st_mode & S_ISVTX) != 0;
     return S_ISDIR(st->st_mode) && !sticky && IsWritableByOthers(entry, *st) ? WritableError(entry)
                                                                              : Status();
@@ -77,20 +77,20 @@ Result<std::string> ResolveTrusted(const std::string& path) {
 Status CheckTree(const std::string& path, int depth, std::string_view skip) {
   struct stat st{};
   if (::lstat(path.c_str(), &st) != 0) return errno == ENOENT ? Status() : FromErrno(errno, "stat " + path);
-  CURVEFS_CHECK_OK(CheckPrivateEntry(path, st));
+  RETURN_IF_ERROR(CheckPrivateEntry(path, st));
   if (!S_ISDIR(st.st_mode) || depth == 0) return {};
   const auto names = Disk::Posix().List(path);
   if (!names) return names.error().code() == Code::kNotFound ? Status() : names.error();
   for (const std::string& name : *names) {
     // fsck(8) owns lost+found, and no CurveFS program opens it.
-    if (name != skip && name != "lost+found") CURVEFS_CHECK_OK(CheckTree(path + "/" + name, depth - 1, {}));
+    if (name != skip && name != "lost+found") RETURN_IF_ERROR(CheckTree(path + "/" + name, depth - 1, {}));
   }
   return {};
 }
 
 Status CheckDirectory(const std::string& path, const PrivateDirectoryOptions& options) {
-  CURVEFS_TRY(const std::string resolved, ResolveTrusted(path));
-  CURVEFS_CHECK_OK(CheckTree(options.follow_link ? resolved : path, options.depth, options.skip));
+  ASSIGN_OR_RETURN(const std::string resolved, ResolveTrusted(path));
+  RETURN_IF_ERROR(CheckTree(options.follow_link ? resolved : path, options.depth, options.skip));
   // A default ACL overrides the umask.
   if (!HasAttribute(resolved, kDefaultAcl)) return {};
   return {Code::kNotPermitted, resolved +
@@ -121,7 +121,7 @@ Result<std::string> WalkPath(const std::string& path, const PathVisitor& visit) 
     const fs::path entry = current / name;  // the component "/" restarts at the root
     struct stat st{};
     const bool exists = ::lstat(entry.c_str(), &st) == 0;
-    CURVEFS_CHECK_OK(visit(entry.string(), exists ? &st : nullptr));
+    RETURN_IF_ERROR(visit(entry.string(), exists ? &st : nullptr));
     if (!exists || !S_ISLNK(st.st_mode)) {
       current = entry;
       continue;
@@ -152,7 +152,7 @@ Status CheckSharedPath(const std::string& path) {
 Status CheckPrivateEntry(const std::string& path, const struct stat& st) {
   if (S_ISLNK(st.st_mode))
     return {Code::kNotPermitted, path + " is a symbolic link; remove it, or use a bind mount instead"};
-  CURVEFS_CHECK_OK(CheckOwner(path, st));
+  RETURN_IF_ERROR(CheckOwner(path, st));
   const bool holds_data = S_ISDIR(st.st_mode) || S_ISREG(st.st_mode);
   return holds_data && IsWritableByOthers(path, st) ? WritableError(path) : Status();
 }
@@ -170,11 +170,11 @@ Status CheckPrivateDirectory(Disk& disk, const std::string& path, const PrivateD
 
 Status MakePrivateDirectory(Disk& disk, const std::string& path) {
   if (&disk != &Disk::Posix()) return disk.MakeDir(path);
-  CURVEFS_CHECK_OK(CheckTrustedPath(path));
+  RETURN_IF_ERROR(CheckTrustedPath(path));
   if (::mkdir(path.c_str(), 0700) == 0) {
     (void)::lremovexattr(path.c_str(), kDefaultAcl);  // inherited from the parent, if it has one
   } else {
-    CURVEFS_CHECK_OK(disk.MakeDir(path));  // succeeds if a directory exists; otherwise names the cause
+    RETURN_IF_ERROR(disk.MakeDir(path));  // succeeds if a directory exists; otherwise names the cause
   }
   // In a sticky directory, another user may have taken the name since the first check.
   return CheckPrivateDirectory(disk, path, {.depth = 0});

@@ -7,8 +7,8 @@
 //   Result<Inode> inode = LoadInode(view, id);
 //   if (!inode) return std::unexpected(inode.error());
 //
-//   CURVEFS_TRY(auto inode, LoadInode(view, id));   // the same, shorter
-//   CURVEFS_CHECK_OK(journal.Sync(seq));            // returns the Status if it is not ok
+//   ASSIGN_OR_RETURN(auto inode, LoadInode(view, id));   // the same, shorter
+//   RETURN_IF_ERROR(journal.Sync(seq));            // returns the Status if it is not ok
 #pragma once
 
 #include <cstdint>
@@ -57,10 +57,11 @@ enum class Code : uint8_t {
   kCrossDevice = 32,         // source and target are not in one file system
   kUnsupportedVersion = 33,  // written by a newer program
   kFenced = 34,              // the session is over: nothing happened, and nothing more will under it
-  kElsewhere = 35,           // another copyset has what this needs: nothing happened
+  kWrongPartition = 35,      // another copyset has what this needs: nothing happened
   kLocked = 36,              // a transaction between partitions is under way there: nothing happened; retry
+  kNotOwner = 37,            // Another copy of the metadata owns the data store.
 };
-inline constexpr Code kLastCode = Code::kLocked;
+inline constexpr Code kLastCode = Code::kNotOwner;
 
 // Whether a change that failed like this may have been made all the same, or may yet be. What it names must
 // stay then.
@@ -69,12 +70,12 @@ constexpr bool MayHaveHappened(Code code) {
 }
 
 // A limit is reached or a disk is full: it is refused again until somebody makes room.
-constexpr bool IsNoRoom(Code code) {
+constexpr bool IsOutOfSpace(Code code) {
   return code == Code::kNoSpace || code == Code::kQuotaExceeded;
 }
 
 // Nobody has answered a request, or not said what became of it.
-constexpr bool IsNoAnswer(Code code) {
+constexpr bool IsNoReply(Code code) {
   return code == Code::kTimedOut || code == Code::kUnavailable || code == Code::kIo ||
          code == Code::kInterrupted;
 }
@@ -137,15 +138,15 @@ Status FromErrno(int error, std::string_view what);
   } while (0)
 
 // Returns the Status from the enclosing function (Status or Result) unless it is ok.
-#define CURVEFS_CHECK_OK(expr)                                                \
+#define RETURN_IF_ERROR(expr)                                                 \
   do {                                                                        \
     if (::curvefs::Status curvefs_s_ = (expr); !curvefs_s_.ok()) [[unlikely]] \
       return ::curvefs::internal::Propagate(std::move(curvefs_s_));           \
   } while (0)
 
 // Declares or assigns `lhs` from a Result, or returns its error.
-#define CURVEFS_TRY(lhs, expr) CURVEFS_TRY_(CURVEFS_CONCAT(curvefs_r_, __LINE__), lhs, expr)
-#define CURVEFS_TRY_(tmp, lhs, expr)                               \
+#define ASSIGN_OR_RETURN(lhs, expr) CURVEFS_ASSIGN_OR_RETURN_(CURVEFS_CONCAT(curvefs_r_, __LINE__), lhs, expr)
+#define CURVEFS_ASSIGN_OR_RETURN_(tmp, lhs, expr)                  \
   auto tmp = (expr);                                               \
   if (!tmp) [[unlikely]]                                           \
     return ::curvefs::internal::Propagate(std::move(tmp).error()); \

@@ -30,7 +30,7 @@ TEST(StatusTest, EveryCodeHasANameOfItsOwn) {
   EXPECT_EQ(CodeName(static_cast<Code>(250)), "unknown code");
   EXPECT_EQ(static_cast<int>(Code::kUnsupportedVersion), 33);
   EXPECT_EQ(static_cast<int>(Code::kFenced), 34);
-  EXPECT_EQ(static_cast<int>(Code::kElsewhere), 35);
+  EXPECT_EQ(static_cast<int>(Code::kWrongPartition), 35);
   EXPECT_EQ(static_cast<int>(Code::kLocked), 36);
   EXPECT_EQ(static_cast<int>(Code::kCorrupt), 23);
 }
@@ -49,13 +49,13 @@ Result<int> Half(int n) {
   return n / 2;
 }
 Result<std::string> Quarter(int n) {
-  CURVEFS_TRY(int half, Half(n));
-  CURVEFS_TRY(half, Half(half));
+  ASSIGN_OR_RETURN(int half, Half(n));
+  ASSIGN_OR_RETURN(half, Half(half));
   return std::to_string(half);
 }
 Status IsQuarter(int n) {
-  CURVEFS_TRY(auto text, Quarter(n));
-  CURVEFS_CHECK_OK(text.empty() ? Status(Code::kInvalid) : Status());
+  ASSIGN_OR_RETURN(auto text, Quarter(n));
+  RETURN_IF_ERROR(text.empty() ? Status(Code::kInvalid) : Status());
   return {};
 }
 

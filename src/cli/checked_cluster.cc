@@ -6,15 +6,15 @@
 #include <algorithm>
 #include <utility>
 
-#include "cli/cluster_data.h"
-#include "cli/cluster_generation.h"
-#include "cli/find_copyset.h"
 #include "cli/mds_args.h"
-#include "cli/mount_identity.h"
-#include "cli/mounts.h"
-#include "cli/token_file.h"
-#include "client/cluster/mds_session.h"
-#include "object/coded/coded_store.h"
+#include "client/mds/mds_session.h"
+#include "fs/cluster_data.h"
+#include "fs/cluster_generation.h"
+#include "fs/find_copyset.h"
+#include "fs/mount_identity.h"
+#include "fs/token_file.h"
+#include "mount/mounts.h"
+#include "object/codec/codec_store.h"
 
 namespace curvefs::cli {
 namespace {
@@ -25,28 +25,28 @@ std::optional<std::string> Given(const std::string& text) {
   return text.empty() ? std::nullopt : std::optional(text);
 }
 
-Result<ClusterState::Options> HowToAsk(const ClusterArgs& args) {
-  ClusterState::Options options;
+Result<tools::ClusterState::Options> HowToAsk(const ClusterArgs& args) {
+  tools::ClusterState::Options options;
   options.client.cluster = args.cluster;
-  CURVEFS_TRY(options.client.connection.tls, net::LoadTls(args.tls));
-  CURVEFS_TRY(options.client.token, ReadToken(args.token_file));
-  options.client.owner = HostName() + " " + std::to_string(::getpid()) + " check";
+  ASSIGN_OR_RETURN(options.client.connection.tls, net::LoadTls(args.tls));
+  ASSIGN_OR_RETURN(options.client.token, fs::ReadToken(args.token_file));
+  options.client.owner = mount::HostName() + " " + std::to_string(::getpid()) + " check";
   options.client.timeout = kTimeout;
   return options;
 }
 
 // The MDS gives the wrapped key only to a client that may mount the file system, so this opens a mount
 // session and closes it again.
-Result<std::string> FetchWrappedKey(const ClusterPlace& place, const ClusterArgs& args,
+Result<std::string> FetchWrappedKey(const fs::MountSource& place, const ClusterArgs& args,
                                     const std::string& token) {
-  CURVEFS_TRY(const auto session,
-              client::MdsSession::Begin({.mds = place.servers,
-                                         .tls = args.tls,
-                                         .fs = place.fs,
-                                         .token = token,
-                                         .host = HostName(),
-                                         .mount_dir = "(fsck " + std::to_string(::getpid()) + ")",
-                                         .client = MountIdentity()}));
+  ASSIGN_OR_RETURN(const auto session,
+                   client::MdsSession::Begin({.mds = place.servers,
+                                              .tls = args.tls,
+                                              .fs = place.fs,
+                                              .token = token,
+                                              .host = mount::HostName(),
+                                              .mount_dir = "(fsck " + std::to_string(::getpid()) + ")",
+                                              .client = fs::MountIdentity()}));
   return session->fs().codes().wrapped_key();
 }
 
@@ -81,33 +81,33 @@ Status CheckNoClusterOptions(const ClusterArgs& args) {
 
 Result<CheckedCluster> OpenCluster(Disk& disk, const std::string& place_text, const ClusterArgs& args,
                                    bool read_only) {
-  CURVEFS_TRY(const ClusterPlace place, ParseClusterPlace(place_text));
-  CURVEFS_TRY(ClusterState::Options options, HowToAsk(args));
-  ObjectsOptions objects;
+  ASSIGN_OR_RETURN(const fs::MountSource place, fs::ParseClusterPlace(place_text));
+  ASSIGN_OR_RETURN(tools::ClusterState::Options options, HowToAsk(args));
+  fs::ObjectsOptions objects;
   objects.data = Given(args.data);
   objects.s3_ca = Given(args.s3_ca);
   CheckedCluster checked;
   if (!place.by_name()) {
-    CURVEFS_TRY(FoundCopyset found,
-                FindCopyset(disk, place, args.cluster, args.tls, options.client.token, objects, read_only));
+    ASSIGN_OR_RETURN(fs::FoundCopyset found, fs::FindCopyset(disk, place, args.cluster, args.tls,
+                                                             options.client.token, objects, read_only));
     options.client.fs = found.fs;
     options.routes = std::move(found.routes);
     checked.opened = std::move(found.opened);
-    checked.state = std::make_unique<ClusterState>(std::move(options));
+    checked.state = std::make_unique<tools::ClusterState>(std::move(options));
     return checked;
   }
-  CURVEFS_TRY(checked.mds, client::MdsClient::To({.servers = place.servers, .tls = args.tls}));
-  CURVEFS_TRY(const proto::FsInfo fs, FindFs(*checked.mds, place.fs));
+  ASSIGN_OR_RETURN(checked.mds, client::MdsClient::To({.servers = place.servers, .tls = args.tls}));
+  ASSIGN_OR_RETURN(const proto::FsInfo fs, FindFs(*checked.mds, place.fs));
   if (fs.state() != proto::FS_INITED)
     return Fail(Code::kUnavailable, "'" + place.fs + "' is not ready yet; 'curvefs fs info' shows it");
-  CURVEFS_TRY(auto metadata, MakeClusterGeneration({.name = place_text,
-                                                    .fs = FsId(fs.fs_id()),
-                                                    .mds = place.servers,
-                                                    .cluster = args.cluster,
-                                                    .tls = args.tls,
-                                                    .token = options.client.token}));
-  CURVEFS_TRY(checked.opened, OpenData(disk, fs, objects, read_only, std::move(metadata)));
-  CURVEFS_TRY(FsDescription description, DescriptionOf(fs));
+  ASSIGN_OR_RETURN(auto metadata, fs::MakeClusterGeneration({.name = place_text,
+                                                             .fs = FsId(fs.fs_id()),
+                                                             .mds = place.servers,
+                                                             .cluster = args.cluster,
+                                                             .tls = args.tls,
+                                                             .token = options.client.token}));
+  ASSIGN_OR_RETURN(checked.opened, fs::OpenData(disk, fs, objects, read_only, std::move(metadata)));
+  ASSIGN_OR_RETURN(fs::FsDescription description, fs::DescriptionOf(fs));
   checked.mounted = fs.mount_num() > 0;
   checked.mounts = MountsOf(fs);
   checked.encrypted = !fs.codes().encrypted_with().empty();
@@ -119,17 +119,17 @@ Result<CheckedCluster> OpenCluster(Disk& disk, const std::string& place_text, co
                                {.compression = description.compress, .encrypted = true, .key = std::nullopt});
   } else {
     if (checked.encrypted) {
-      CURVEFS_TRY(description.wrapped_key, FetchWrappedKey(place, args, options.client.token));
+      ASSIGN_OR_RETURN(description.wrapped_key, FetchWrappedKey(place, args, options.client.token));
     }
-    CURVEFS_TRY(DataStack stack,
-                MakeDataStack(disk, {description, place_text}, std::move(checked.opened.store),
-                              {.secret = args.secret}, StackUse::kCheck));
+    ASSIGN_OR_RETURN(fs::DataStack stack,
+                     fs::MakeDataStack(disk, {description, place_text}, std::move(checked.opened.store),
+                                       {.secret = args.secret}, fs::StackUse::kCheck));
     checked.opened.store = std::move(stack.objects);
   }
   options.client.fs = FsId(fs.fs_id());
-  CURVEFS_TRY(options.routes, client::FindRoutes(*checked.mds, fs.fs_id()));
+  ASSIGN_OR_RETURN(options.routes, client::FindRoutes(*checked.mds, fs.fs_id()));
   options.find = [mds = checked.mds.get(), id = fs.fs_id()] { return client::FindRoutes(*mds, id); };
-  checked.state = std::make_unique<ClusterState>(std::move(options));
+  checked.state = std::make_unique<tools::ClusterState>(std::move(options));
   return checked;
 }
 

@@ -8,11 +8,11 @@
 
 #include "base/disk.h"
 #include "base/status.h"
-#include "cli/cluster_state.h"
-#include "cli/data_stack.h"
-#include "cli/objects.h"
-#include "client/cluster/mds_client.h"
+#include "client/mds/mds_client.h"
+#include "fs/data_stack.h"
+#include "fs/objects.h"
 #include "net/tls.h"
+#include "tools/cluster_state.h"
 
 namespace CLI {
 class App;
@@ -27,7 +27,7 @@ struct ClusterArgs {
   std::string cluster;  // the name that the metaservers were given
   std::string token_file;
   std::string data, s3_ca;
-  Secret secret;  // of an encrypted file system; needed only to read the contents of its objects
+  fs::Secret secret;  // of an encrypted file system; needed only to read the contents of its objects
   std::vector<CLI::Option*> options;  // of these; they say nothing about a directory
 };
 void AddClusterOptions(CLI::App& command, ClusterArgs* args);
@@ -36,12 +36,12 @@ Status CheckNoClusterOptions(const ClusterArgs& args);
 
 struct CheckedCluster {
   std::unique_ptr<client::MdsClient> mds;
-  std::unique_ptr<ClusterState> state;
-  OpenedObjects opened;    // its store
-  bool encrypted = false;  // if so, reading the contents of objects needs ClusterArgs::secret
-  bool mounted = true;     // or it is not known
-  std::string mounts;      // MountsOf
-  std::string waits;       // where objects wait for their upload, for people; empty: nowhere
+  std::unique_ptr<tools::ClusterState> state;
+  fs::OpenedObjects opened;  // its store
+  bool encrypted = false;    // if so, reading the contents of objects needs ClusterArgs::secret
+  bool mounted = true;       // or it is not known
+  std::string mounts;        // MountsOf
+  std::string waits;         // where objects wait for their upload, for people; empty: nowhere
 };
 // `place`: mds://… or meta://…, as for a mount. Without `read_only`, the caller checks `opened.writable`
 // before it changes anything. Errors as of OpenData.

@@ -5,7 +5,7 @@
 #include <nlohmann/json.hpp>
 
 #include "cli/commands.h"
-#include "cli/control_client.h"
+#include "fs/control_client.h"
 
 namespace curvefs::cli {
 namespace {
@@ -20,37 +20,37 @@ struct CompactArgs {
 // The figures of a line or a result, in the order in which they are shown.
 constexpr const char* kFigures[] = {"objects_before", "objects_after", "requests_before", "requests_after"};
 
-Json FiguresOf(const ControlFields& fields) {
+Json FiguresOf(const fs::ControlFields& fields) {
   Json j;
-  for (const char* name : kFigures) j[name] = FieldOr<uint64_t>(fields, name, 0);
+  for (const char* name : kFigures) j[name] = fs::FieldOr<uint64_t>(fields, name, 0);
   return j;
 }
 
-void PrintFigures(const ControlFields& fields) {
+void PrintFigures(const fs::ControlFields& fields) {
   unsigned long long n[4];
-  for (size_t i = 0; i < 4; ++i) n[i] = FieldOr<uint64_t>(fields, kFigures[i], 0);
+  for (size_t i = 0; i < 4; ++i) n[i] = fs::FieldOr<uint64_t>(fields, kFigures[i], 0);
   std::printf("objects %llu -> %llu, requests to read %llu -> %llu\n", n[0], n[1], n[2], n[3]);
 }
 
 Status CompactOne(const std::string& path, const CompactArgs& args, Json* all) {
-  CURVEFS_TRY(PathInMount place, FindPathInMount(path));
+  ASSIGN_OR_RETURN(fs::PathInMount place, fs::FindPathInMount(path));
   Json files = Json::array();
-  CURVEFS_TRY(ControlFields total,
-              ControlClient(place.mount_point)
-                  .Call({"compact", {{"inode", place.inode}}}, [&](const ControlFields& line) {
-                    const std::string below = FieldOr<std::string>(line, "path", "");
-                    const std::string name = below.empty() ? path : path + "/" + below;
-                    if (args.json) {
-                      Json file = {{"path", name}};
-                      file.update(FiguresOf(line));
-                      files.push_back(std::move(file));
-                    } else if (!args.quiet) {
-                      std::printf("%s: ", name.c_str());
-                      PrintFigures(line);
-                    }
-                  }));
-  const uint64_t looked_at = FieldOr<uint64_t>(total, "files", 0),
-                 changed = FieldOr<uint64_t>(total, "changed", 0);
+  ASSIGN_OR_RETURN(fs::ControlFields total,
+                   fs::ControlClient(place.mount_point)
+                       .Call({"compact", {{"inode", place.inode}}}, [&](const fs::ControlFields& line) {
+                         const std::string below = fs::FieldOr<std::string>(line, "path", "");
+                         const std::string name = below.empty() ? path : path + "/" + below;
+                         if (args.json) {
+                           Json file = {{"path", name}};
+                           file.update(FiguresOf(line));
+                           files.push_back(std::move(file));
+                         } else if (!args.quiet) {
+                           std::printf("%s: ", name.c_str());
+                           PrintFigures(line);
+                         }
+                       }));
+  const uint64_t looked_at = fs::FieldOr<uint64_t>(total, "files", 0),
+                 changed = fs::FieldOr<uint64_t>(total, "changed", 0);
   if (args.json) {
     Json j = {{"path", path}, {"files", looked_at}, {"changed", changed}};
     j.update(FiguresOf(total));

@@ -4,7 +4,7 @@
 #include <nlohmann/json.hpp>
 
 #include "cli/commands.h"
-#include "cli/config.h"
+#include "config/config.h"
 
 namespace curvefs::cli {
 
@@ -22,10 +22,10 @@ void AddConfig(CLI::App& app, int* exit_code) {
       "uses");
   command->callback([=] {
     if (args->markdown) {
-      std::printf("%s", ConfigMarkdown().c_str());
+      std::printf("%s", config::ConfigMarkdown().c_str());
     } else if (args->json) {
       auto out = nlohmann::json::array();
-      for (const Knob& knob : MountKnobs()) {
+      for (const config::Knob& knob : config::MountKnobs()) {
         out.push_back({{"name", knob.name},
                        {"environment", knob.Environment()},
                        {"values", knob.Values()},
@@ -34,7 +34,7 @@ void AddConfig(CLI::App& app, int* exit_code) {
       }
       std::printf("%s\n", out.dump(2).c_str());
     } else {
-      for (const Knob& knob : MountKnobs()) {
+      for (const config::Knob& knob : config::MountKnobs()) {
         std::printf("--%s, %s\n    %s\n    %s; default %s\n", std::string(knob.name).c_str(),
                     knob.Environment().c_str(), std::string(knob.help).c_str(), knob.Values().c_str(),
                     knob.Default().c_str());

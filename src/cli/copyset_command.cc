@@ -5,11 +5,11 @@
 #include <nlohmann/json.hpp>
 #include <vector>
 
+#include "admin/admin_client.h"
 #include "base/hash.h"
-#include "cli/admin_client.h"
 #include "cli/commands.h"
 #include "cli/mds_args.h"
-#include "cli/values.h"
+#include "config/values.h"
 
 namespace curvefs::cli {
 namespace {
@@ -25,9 +25,9 @@ struct Args {
   bool server_given = true;  // … and whether a metaserver was named
 };
 
-Result<AdminClient> Connect(const Args& args, const std::string& server) {
-  CURVEFS_TRY(const Duration deadline, ParseDuration(args.timeout));
-  return AdminClient::To(server, args.cluster, args.tls, deadline);
+Result<admin::AdminClient> Connect(const Args& args, const std::string& server) {
+  ASSIGN_OR_RETURN(const Duration deadline, config::ParseDuration(args.timeout));
+  return admin::AdminClient::To(server, args.cluster, args.tls, deadline);
 }
 
 template <typename Request>
@@ -41,10 +41,10 @@ Request Make(const Args& args) {
 // A request that names the copyset by its UUIDs: those of the replica on the metaserver, or the one of
 // --uuid, which the metaserver then checks.
 template <typename Request>
-Result<Request> MakeWithUuids(const Args& args, AdminClient& client) {
+Result<Request> MakeWithUuids(const Args& args, admin::AdminClient& client) {
   // Unlike GetCopysetStatus, the list includes replicas that could not be opened.
-  CURVEFS_TRY(const auto list,
-              client.Call<proto::ListCopysetsResponse>(AdminCall::kList, proto::ListCopysetsRequest()));
+  ASSIGN_OR_RETURN(const auto list, client.Call<proto::ListCopysetsResponse>(admin::AdminCall::kList,
+                                                                             proto::ListCopysetsRequest()));
   auto request = Make<Request>(args);
   for (const auto& status : list.status()) {
     if (status.copyset_id() != args.copyset) continue;
@@ -119,18 +119,19 @@ void Done(const Args& args, const std::string& text) {
 Status List(const Args& args) {
   if (!args.server_given)
     return ListCopysetsOfMds({.mds = args.mds, .timeout = args.timeout, .json = args.json, .tls = args.tls});
-  CURVEFS_TRY(AdminClient client, Connect(args, args.server));
-  CURVEFS_TRY(const auto response, client.Call<proto::ListCopysetsResponse>(
-                                       AdminCall::kList, Make<proto::ListCopysetsRequest>(args)));
+  ASSIGN_OR_RETURN(admin::AdminClient client, Connect(args, args.server));
+  ASSIGN_OR_RETURN(const auto response, client.Call<proto::ListCopysetsResponse>(
+                                            admin::AdminCall::kList, Make<proto::ListCopysetsRequest>(args)));
   Print(args, response.status());
   return {};
 }
 
 Status ShowStatus(const Args& args) {
-  CURVEFS_TRY(AdminClient client, Connect(args, args.server));
+  ASSIGN_OR_RETURN(admin::AdminClient client, Connect(args, args.server));
   proto::ListCopysetsResponse shown;
-  CURVEFS_TRY(const auto response, client.Call<proto::GetCopysetStatusResponse>(
-                                       AdminCall::kStatus, Make<proto::GetCopysetStatusRequest>(args)));
+  ASSIGN_OR_RETURN(const auto response,
+                   client.Call<proto::GetCopysetStatusResponse>(admin::AdminCall::kStatus,
+                                                                Make<proto::GetCopysetStatusRequest>(args)));
   *shown.add_status() = response.status();
   Print(args, shown.status());
   return {};
@@ -150,7 +151,7 @@ Result<std::vector<Peer>> ParsePeers(const std::string& text) {
     const auto [end, error] = std::from_chars(item.data(), item.data() + std::min(equals, item.size()), id);
     if (equals == item.npos || error != std::errc() || end != item.data() + equals || id == 0)
       return Fail(Code::kInvalid, "'" + item + "' is not REPLICA=HOST:PORT");
-    CURVEFS_TRY(const net::Address address, net::ParseAddress(item.substr(equals + 1)));
+    ASSIGN_OR_RETURN(const net::Address address, net::ParseAddress(item.substr(equals + 1)));
     peers.push_back({id, address.ToString()});
   }
   if (peers.empty()) return Fail(Code::kInvalid, "no replicas are given");
@@ -159,7 +160,7 @@ Result<std::vector<Peer>> ParsePeers(const std::string& text) {
 
 // On all its metaservers, one after another. Repeating it does no harm: the seed is the same again.
 Status Create(const Args& args) {
-  CURVEFS_TRY(const auto peers, ParsePeers(args.peers));
+  ASSIGN_OR_RETURN(const auto peers, ParsePeers(args.peers));
   auto request = Make<proto::CreateCopysetRequest>(args);
   request.set_fs_id(static_cast<uint32_t>(args.fs));
   request.set_hash_seed(Xxh3(std::to_string(request.header().copyset_id()) + ":" + args.peers));
@@ -169,9 +170,9 @@ Status Create(const Args& args) {
     p->set_address(peer.address);
   }
   for (const Peer& peer : peers) {
-    CURVEFS_TRY(AdminClient client, Connect(args, peer.address));
+    ASSIGN_OR_RETURN(admin::AdminClient client, Connect(args, peer.address));
     request.set_replica_id(peer.replica);
-    if (auto made = client.Call<proto::CreateCopysetResponse>(AdminCall::kCreate, request); !made)
+    if (auto made = client.Call<proto::CreateCopysetResponse>(admin::AdminCall::kCreate, request); !made)
       return made.error();
   }
   if (!args.format) {
@@ -183,11 +184,11 @@ Status Create(const Args& args) {
   format.set_fs_name(args.name);
   Status last;
   // Its first leader takes a moment to be found.
-  const Duration limit = *ParseDuration(args.timeout);
+  const Duration limit = *config::ParseDuration(args.timeout);
   for (const SteadyTime end = Clock::System().Steady() + limit; Clock::System().Steady() < end;) {
     for (const Peer& peer : peers) {
-      CURVEFS_TRY(AdminClient client, Connect(args, peer.address));
-      auto made = client.Call<proto::FormatCopysetResponse>(AdminCall::kFormat, format);
+      ASSIGN_OR_RETURN(admin::AdminClient client, Connect(args, peer.address));
+      auto made = client.Call<proto::FormatCopysetResponse>(admin::AdminCall::kFormat, format);
       last = made ? Status() : made.error();
       if (last.ok()) {
         Done(args, "copyset " + std::to_string(args.copyset) + " is made, with file system " +
@@ -201,8 +202,8 @@ Status Create(const Args& args) {
 }
 
 Status ChangePeers(const Args& args) {
-  CURVEFS_TRY(AdminClient client, Connect(args, args.server));
-  CURVEFS_TRY(auto request, MakeWithUuids<proto::ChangePeersRequest>(args, client));
+  ASSIGN_OR_RETURN(admin::AdminClient client, Connect(args, args.server));
+  ASSIGN_OR_RETURN(auto request, MakeWithUuids<proto::ChangePeersRequest>(args, client));
   request.set_change(args.change == "add"       ? proto::ADD_LEARNER
                      : args.change == "promote" ? proto::PROMOTE
                                                 : proto::REMOVE);
@@ -212,17 +213,19 @@ Status ChangePeers(const Args& args) {
     // The replica must be there before it is a member; it joins with nothing, and gets all from the leader.
     proto::GetCopysetStatusRequest get;
     *get.mutable_header() = request.header();
-    CURVEFS_TRY(const auto status, client.Call<proto::GetCopysetStatusResponse>(AdminCall::kStatus, get));
-    CURVEFS_TRY(AdminClient other, Connect(args, args.address));
+    ASSIGN_OR_RETURN(const auto status,
+                     client.Call<proto::GetCopysetStatusResponse>(admin::AdminCall::kStatus, get));
+    ASSIGN_OR_RETURN(admin::AdminClient other, Connect(args, args.address));
     proto::CreateCopysetRequest join;
     *join.mutable_header() = request.header();
     join.set_hash_seed(status.status().hash_seed());
     join.set_replica_id(args.replica);
     join.set_fs_id(status.status().fs_id());
-    if (auto made = other.Call<proto::CreateCopysetResponse>(AdminCall::kCreate, join); !made)
+    if (auto made = other.Call<proto::CreateCopysetResponse>(admin::AdminCall::kCreate, join); !made)
       return made.error();
   }
-  if (auto changed = client.Call<proto::ChangePeersResponse>(AdminCall::kChangePeers, request); !changed)
+  if (auto changed = client.Call<proto::ChangePeersResponse>(admin::AdminCall::kChangePeers, request);
+      !changed)
     return changed.error();
   Done(args, "replica " + std::to_string(args.replica) +
                  (args.change == "add"       ? " is a learner"
@@ -232,18 +235,18 @@ Status ChangePeers(const Args& args) {
 }
 
 Status Transfer(const Args& args) {
-  CURVEFS_TRY(AdminClient client, Connect(args, args.server));
+  ASSIGN_OR_RETURN(admin::AdminClient client, Connect(args, args.server));
   auto request = Make<proto::TransferLeaderRequest>(args);
   request.set_replica_id(args.replica);
-  if (auto done = client.Call<proto::TransferLeaderResponse>(AdminCall::kTransfer, request); !done)
+  if (auto done = client.Call<proto::TransferLeaderResponse>(admin::AdminCall::kTransfer, request); !done)
     return done.error();
   Done(args, "replica " + std::to_string(args.replica) + " is asked to lead");
   return {};
 }
 
 Status Snapshot(const Args& args) {
-  CURVEFS_TRY(AdminClient client, Connect(args, args.server));
-  auto done = client.Call<proto::SnapshotCopysetResponse>(AdminCall::kSnapshot,
+  ASSIGN_OR_RETURN(admin::AdminClient client, Connect(args, args.server));
+  auto done = client.Call<proto::SnapshotCopysetResponse>(admin::AdminCall::kSnapshot,
                                                           Make<proto::SnapshotCopysetRequest>(args));
   if (!done) return done.error();
   Done(args, "a snapshot is being written");
@@ -251,10 +254,10 @@ Status Snapshot(const Args& args) {
 }
 
 Status Destroy(const Args& args) {
-  CURVEFS_TRY(AdminClient client, Connect(args, args.server));
-  CURVEFS_TRY(auto request, MakeWithUuids<proto::DestroyCopysetRequest>(args, client));
+  ASSIGN_OR_RETURN(admin::AdminClient client, Connect(args, args.server));
+  ASSIGN_OR_RETURN(auto request, MakeWithUuids<proto::DestroyCopysetRequest>(args, client));
   request.set_force(args.force);
-  if (auto done = client.Call<proto::DestroyCopysetResponse>(AdminCall::kDestroy, request); !done)
+  if (auto done = client.Call<proto::DestroyCopysetResponse>(admin::AdminCall::kDestroy, request); !done)
     return done.error();
   Done(args, "copyset " + std::to_string(args.copyset) + " is deleted on " + args.server +
                  "; 'curvefs copyset restore' can restore the replica for a day");
@@ -262,9 +265,10 @@ Status Destroy(const Args& args) {
 }
 
 Status Digest(const Args& args) {
-  CURVEFS_TRY(AdminClient client, Connect(args, args.server));
-  CURVEFS_TRY(const auto digest, client.Call<proto::GetStateDigestResponse>(
-                                     AdminCall::kDigest, Make<proto::GetStateDigestRequest>(args)));
+  ASSIGN_OR_RETURN(admin::AdminClient client, Connect(args, args.server));
+  ASSIGN_OR_RETURN(const auto digest,
+                   client.Call<proto::GetStateDigestResponse>(admin::AdminCall::kDigest,
+                                                              Make<proto::GetStateDigestRequest>(args)));
   char hex[17];
   std::snprintf(hex, sizeof hex, "%016llx", static_cast<unsigned long long>(digest.digest()));
   if (args.json) {

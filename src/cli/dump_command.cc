@@ -12,8 +12,8 @@
 
 #include "base/private_path.h"
 #include "cli/commands.h"
-#include "cli/dump.h"
-#include "cli/mounts.h"
+#include "mount/mounts.h"
+#include "tools/dump/dump.h"
 
 namespace curvefs::cli {
 namespace {
@@ -23,7 +23,7 @@ struct DumpArgs {
 };
 
 int RunDump(const DumpArgs& args) {
-  const auto dir = DirectoryOfFs(args.dir);
+  const auto dir = mount::DirectoryOfFs(args.dir);
   if (!dir) return Complain("dump", dir.error(), kExitUsage);
   const bool to_stdout = args.file == "-";
   // The last dump stays until this one is whole. What is no ordinary file (a pipe, a tape) is written itself.
@@ -51,7 +51,7 @@ int RunDump(const DumpArgs& args) {
     return Complain("dump", why, kExitFailed);
   };
   std::ostream& out = to_stdout ? std::cout : file;
-  auto pairs = Dump(Disk::Posix(), *dir, [&](const std::string& line) -> Status {
+  auto pairs = tools::Dump(Disk::Posix(), *dir, [&](const std::string& line) -> Status {
     if (!(out << line << '\n')) return FromErrno(errno, "write " + args.file);
     return {};
   });
@@ -68,7 +68,7 @@ int RunDump(const DumpArgs& args) {
 }
 
 int RunLoad(const DumpArgs& args) {
-  const auto dir = DirectoryOfFs(args.dir);
+  const auto dir = mount::DirectoryOfFs(args.dir);
   if (!dir) return Complain("load", dir.error(), kExitUsage);
   const bool from_stdin = args.file == "-";
   std::ifstream file;
@@ -77,7 +77,7 @@ int RunLoad(const DumpArgs& args) {
     if (!file) return Complain("load", FromErrno(errno, "open " + args.file), kExitFailed);
   }
   std::istream& in = from_stdin ? std::cin : file;
-  auto pairs = Load(
+  auto pairs = tools::Load(
       Disk::Posix(), *dir, [&](std::string* line) { return bool(std::getline(in, *line)); }, args.engine);
   if (!pairs) {
     Status status(pairs.error().code(), args.file + ": " + pairs.error().message());

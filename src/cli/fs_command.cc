@@ -7,20 +7,20 @@
 #include <string>
 #include <vector>
 
+#include "admin/admin_client.h"
 #include "base/layout.h"
-#include "cli/admin_client.h"
 #include "cli/base64.h"
-#include "cli/cluster_data.h"
-#include "cli/cluster_generation.h"
 #include "cli/commands.h"
 #include "cli/mds_args.h"
-#include "cli/mounts.h"
 #include "cli/progress_line.h"
-#include "cli/token_file.h"
-#include "cli/values.h"
-#include "client/cluster/cluster_meta.h"
-#include "client/cluster/mds_routes.h"
-#include "client/cluster/pause.h"
+#include "client/cluster_meta.h"
+#include "client/mds/mds_routes.h"
+#include "client/rpc/pause.h"
+#include "config/values.h"
+#include "fs/cluster_data.h"
+#include "fs/cluster_generation.h"
+#include "fs/token_file.h"
+#include "mount/mounts.h"
 
 namespace curvefs::cli {
 namespace {
@@ -54,7 +54,7 @@ Json ToJson(const proto::FsInfo& fs) {
          {"name", fs.fs_name()},
          {"uuid", fs.uuid()},
          {"state", StateName(fs)},
-         {"data", DataText(fs)},
+         {"data", fs::DataText(fs)},
          {"capacity", fs.capacity()},
          {"inodes", fs.inodes()},
          {"trash_s", fs.trash_s()},
@@ -83,26 +83,27 @@ Json ToJson(const proto::FsInfo& fs) {
 }
 
 std::string LimitText(uint64_t limit, bool bytes) {
-  return limit == 0 ? "no limit" : bytes ? FormatSize(limit) : std::to_string(limit);
+  return limit == 0 ? "no limit" : bytes ? config::FormatSize(limit) : std::to_string(limit);
 }
 
 std::string TrashText(const proto::FsInfo& fs) {
   if (fs.trash_s() == 0) return "none";
-  return "kept for " + FormatDuration(std::chrono::seconds(fs.trash_s()));
+  return "kept for " + config::FormatDuration(std::chrono::seconds(fs.trash_s()));
 }
 
 void Print(const FsArgs& args, const proto::FsInfo& fs) {
   if (args.mds.json) return PrintJson(ToJson(fs));
   std::printf("name        %s\nid          %u\nuuid        %s\nstate       %s\ndata        %s\n",
               fs.fs_name().c_str(), fs.fs_id(), fs.uuid().c_str(), StateName(fs).c_str(),
-              DataText(fs).c_str());
+              fs::DataText(fs).c_str());
   if (fs.has_s3()) std::printf("endpoint    %s (%s)\n", fs.s3().endpoint().c_str(), fs.s3().region().c_str());
   if (!fs.s3().sse().empty()) std::printf("S3 SSE      %s\n", fs.s3().sse().c_str());
   if (!fs.s3().storage_class().empty()) std::printf("S3 class    %s\n", fs.s3().storage_class().c_str());
   std::printf(
       "capacity    %s\ninodes      %s\ntrash       %s\nblock size  %s\nchunk size  %s\nmounts      %d\n",
       LimitText(fs.capacity(), true).c_str(), LimitText(fs.inodes(), false).c_str(), TrashText(fs).c_str(),
-      FormatSize(fs.block_size()).c_str(), FormatSize(fs.chunk_size()).c_str(), fs.mountpoints_size());
+      config::FormatSize(fs.block_size()).c_str(), config::FormatSize(fs.chunk_size()).c_str(),
+      fs.mountpoints_size());
   std::printf("compression %s\n", CompressionOf(fs).c_str());
   if (!fs.codes().encrypted_with().empty())
     std::printf("encrypted   opened by its %s\n", fs.codes().encrypted_with().c_str());
@@ -124,13 +125,13 @@ std::string NewUuid() {
   for (int i = 0; i < 16; ++i) bytes += static_cast<char>(device());
   bytes[6] = static_cast<char>((bytes[6] & 0x0f) | 0x40);  // version 4, variant 1 of RFC 4122
   bytes[8] = static_cast<char>((bytes[8] & 0x3f) | 0x80);
-  return UuidText(bytes);
+  return fs::UuidText(bytes);
 }
 
 // The limits are kept by the MDS, and hold at the copyset with the root, which has to be told.
 Status ApplyLimits(const FsArgs& args, client::MdsClient& mds, const proto::FsInfo& fs) {
-  CURVEFS_TRY(const client::CopysetRoute root, client::FindRoot(mds, fs.fs_id()));
-  CURVEFS_TRY(const Duration timeout, ParseDuration(args.mds.timeout));
+  ASSIGN_OR_RETURN(const client::CopysetRoute root, client::FindRoot(mds, fs.fs_id()));
+  ASSIGN_OR_RETURN(const Duration timeout, config::ParseDuration(args.mds.timeout));
   proto::SetLimitsRequest request;
   request.mutable_header()->set_copyset_id(root.copyset);
   request.mutable_header()->set_fs_uuid(fs.uuid());
@@ -140,9 +141,9 @@ Status ApplyLimits(const FsArgs& args, client::MdsClient& mds, const proto::FsIn
   const SteadyTime end = Clock::System().Steady() + timeout;
   do {
     for (const net::Address& address : root.servers) {
-      CURVEFS_TRY(AdminClient client,
-                  AdminClient::To(address.ToString(), args.mds.cluster, args.mds.tls, kAttempt));
-      auto set = client.Call<proto::SetLimitsResponse>(AdminCall::kSetLimits, request);
+      ASSIGN_OR_RETURN(admin::AdminClient client,
+                       admin::AdminClient::To(address.ToString(), args.mds.cluster, args.mds.tls, kAttempt));
+      auto set = client.Call<proto::SetLimitsResponse>(admin::AdminCall::kSetLimits, request);
       if (set) return {};
       if (set.error().code() != Code::kNotLeader || last.ok()) last = set.error();
     }
@@ -163,13 +164,13 @@ Result<uint64_t> Count(const std::string& text, const char* flag) {
 }
 
 Result<uint64_t> Size(const std::string& text, const char* flag) {
-  auto size = ParseSize(text);
+  auto size = config::ParseSize(text);
   if (!size) return Fail(size.error().code(), std::string(flag) + ": " + size.error().message());
   return size;
 }
 
 Result<uint64_t> TrashSeconds(const std::string& text) {
-  auto time = ParseDuration(text);
+  auto time = config::ParseDuration(text);
   if (!time) return Fail(time.error().code(), "--trash: " + time.error().message());
   const auto seconds = std::chrono::duration_cast<std::chrono::seconds>(*time);
   if (seconds != *time || static_cast<uint64_t>(seconds.count()) > kMaxTrashSeconds)
@@ -180,7 +181,7 @@ Result<uint64_t> TrashSeconds(const std::string& text) {
 // An MDS of a version without it takes the rest of the request.
 Status CheckTrash(const FsArgs& args, const proto::FsInfo& fs) {
   if (args.trash.empty()) return {};
-  CURVEFS_TRY(const uint64_t seconds, TrashSeconds(args.trash));
+  ASSIGN_OR_RETURN(const uint64_t seconds, TrashSeconds(args.trash));
   if (fs.trash_s() == seconds) return {};
   return {Code::kNotSupported,
           "the MDS is of a version without --trash: '" + fs.fs_name() +
@@ -188,8 +189,8 @@ Status CheckTrash(const FsArgs& args, const proto::FsInfo& fs) {
               " --trash " + args.trash + "'"};
 }
 
-Result<proto::CreateFsRequest> CreateRequest(const FsArgs& args, const ObjectsOptions& objects,
-                                             DataStackOptions* codes) {
+Result<proto::CreateFsRequest> CreateRequest(const FsArgs& args, const fs::ObjectsOptions& objects,
+                                             fs::DataStackOptions* codes) {
   proto::CreateFsRequest request;
   request.set_fs_name(args.name);
   request.set_uuid(NewUuid());
@@ -199,36 +200,36 @@ Result<proto::CreateFsRequest> CreateRequest(const FsArgs& args, const ObjectsOp
   request.set_partitions(args.partitions != 0 ? args.partitions : 1);
   request.set_require_token(args.require_token);
   if (!args.capacity.empty()) {
-    CURVEFS_TRY(const uint64_t bytes, Size(args.capacity, "--capacity"));
+    ASSIGN_OR_RETURN(const uint64_t bytes, Size(args.capacity, "--capacity"));
     request.set_capacity(bytes);
   }
   if (!args.inodes.empty()) {
-    CURVEFS_TRY(const uint64_t n, Count(args.inodes, "--inodes"));
+    ASSIGN_OR_RETURN(const uint64_t n, Count(args.inodes, "--inodes"));
     request.set_inodes(n);
   }
   if (!args.trash.empty()) {
-    CURVEFS_TRY(const uint64_t seconds, TrashSeconds(args.trash));
+    ASSIGN_OR_RETURN(const uint64_t seconds, TrashSeconds(args.trash));
     request.set_trash_s(seconds);
   }
   if (!args.block_size.empty()) {
-    CURVEFS_TRY(const uint64_t bytes, Size(args.block_size, "--block-size"));
+    ASSIGN_OR_RETURN(const uint64_t bytes, Size(args.block_size, "--block-size"));
     request.set_block_size(bytes);
   }
   if (!args.chunk_size.empty()) {
-    CURVEFS_TRY(const uint64_t bytes, Size(args.chunk_size, "--chunk-size"));
+    ASSIGN_OR_RETURN(const uint64_t bytes, Size(args.chunk_size, "--chunk-size"));
     request.set_chunk_size(bytes);
   }
-  CURVEFS_CHECK_OK(DescribeData(objects, &request));
-  CURVEFS_TRY(codes->compress, object::ParseCompression(args.compress));
-  CURVEFS_TRY(codes->secret, ReadSecret(Disk::Posix(), args.passphrase_file, args.rsa_file,
-                                        std::getenv(kPassphraseVariable)));
-  CURVEFS_CHECK_OK(DescribeCodes(*codes, &request));
+  RETURN_IF_ERROR(fs::DescribeData(objects, &request));
+  ASSIGN_OR_RETURN(codes->compress, object::ParseCompression(args.compress));
+  ASSIGN_OR_RETURN(codes->secret, fs::ReadSecret(Disk::Posix(), args.passphrase_file, args.rsa_file,
+                                                 std::getenv(fs::kPassphraseVariable)));
+  RETURN_IF_ERROR(fs::DescribeCodes(*codes, &request));
   return request;
 }
 
 // Until its copysets are there and its root is written.
 Result<proto::FsInfo> AwaitReady(const FsArgs& args, client::MdsClient& mds, proto::FsInfo fs) {
-  CURVEFS_TRY(const Duration timeout, ParseDuration(args.mds.timeout));
+  ASSIGN_OR_RETURN(const Duration timeout, config::ParseDuration(args.mds.timeout));
   const SteadyTime end = Clock::System().Steady() + timeout;
   while (fs.state() == proto::FS_NEW) {
     if (fs.incomplete())
@@ -242,7 +243,7 @@ Result<proto::FsInfo> AwaitReady(const FsArgs& args, client::MdsClient& mds, pro
                                           "('curvefs status' shows which answer). It is made when they do");
     }
     client::PauseFor(kPause);
-    CURVEFS_TRY(fs, FindFs(mds, args.name));
+    ASSIGN_OR_RETURN(fs, FindFs(mds, args.name));
   }
   return fs;
 }
@@ -273,20 +274,21 @@ Status RecordDeleted(client::MdsClient& mds, const proto::FsInfo& fs, Deletion s
 }
 
 // A restored etcd can list a file system as incomplete that has since been completed and filled.
-Status CheckStoreHasNoObjects(const proto::FsInfo& fs, const ObjectsOptions& objects) {
-  ObjectsOptions options = objects;
+Status CheckStoreHasNoObjects(const proto::FsInfo& fs, const fs::ObjectsOptions& objects) {
+  fs::ObjectsOptions options = objects;
   if (fs.has_s3()) options.data.reset();
-  CURVEFS_TRY(const OpenedObjects opened, OpenData(Disk::Posix(), fs, options, /*read_only=*/true));
+  ASSIGN_OR_RETURN(const fs::OpenedObjects opened,
+                   fs::OpenData(Disk::Posix(), fs, options, /*read_only=*/true));
   bool found = false;
-  CURVEFS_CHECK_OK(opened.store->List(
-      ChunkId(0),
+  RETURN_IF_ERROR(opened.store->List(
+      ObjectId(0),
       [&](const object::ObjectName&) {
         found = true;
         return false;
       },
       nullptr));
   if (!found) return {};
-  return {Code::kExists, "cannot complete '" + fs.fs_name() + "' because " + DataText(fs) +
+  return {Code::kExists, "cannot complete '" + fs.fs_name() + "' because " + fs::DataText(fs) +
                              " already holds its objects, as after an etcd restore from an older backup. "
                              "Restore a newer backup of etcd, or choose another location with --data"};
 }
@@ -294,21 +296,21 @@ Status CheckStoreHasNoObjects(const proto::FsInfo& fs, const ObjectsOptions& obj
 // Records the file system as incomplete, claims its data store, and then lets the MDS create its copysets.
 // `resumes`: the request replaces the incomplete record of an earlier command.
 Result<proto::FsInfo> RecordAndClaim(client::MdsClient& mds, const proto::CreateFsRequest& request,
-                                     const ObjectsOptions& objects, bool resumes) {
-  CURVEFS_TRY(const auto made, mds.Call<proto::CreateFsResponse>("MdsService/CreateFs", request));
+                                     const fs::ObjectsOptions& objects, bool resumes) {
+  ASSIGN_OR_RETURN(const auto made, mds.Call<proto::CreateFsResponse>("MdsService/CreateFs", request));
   const proto::FsInfo& fs = made.fs();
-  if (const Status s = ClaimData(Disk::Posix(), fs, objects); !s.ok()) {
+  if (const Status s = fs::ClaimData(Disk::Posix(), fs, objects); !s.ok()) {
     // The earlier command may have claimed a data store. Only the record knows the UUID of that claim.
     if (!resumes && RecordDeleted(mds, fs, Deletion::kAbandoned).ok()) return Fail(s);
     return Fail(s.code(), s.message() + "; '" + fs.fs_name() +
                               "' remains incomplete: repeat the command, or delete the file system");
   }
-  if (resumes) CURVEFS_CHECK_OK(CheckStoreHasNoObjects(fs, objects));
+  if (resumes) RETURN_IF_ERROR(CheckStoreHasNoObjects(fs, objects));
   proto::UpdateFsInfoRequest complete;
   complete.set_fs_name(fs.fs_name());
   complete.set_completed_attempt(request.attempt());
-  CURVEFS_TRY(const auto completed,
-              mds.Call<proto::UpdateFsInfoResponse>("MdsService/UpdateFsInfo", complete));
+  ASSIGN_OR_RETURN(const auto completed,
+                   mds.Call<proto::UpdateFsInfoResponse>("MdsService/UpdateFsInfo", complete));
   return completed.fs();
 }
 
@@ -326,22 +328,22 @@ bool HasSameSettings(const proto::FsInfo& fs, const proto::CreateFsRequest& requ
 
 // Creates the file system, or continues where an interrupted command has stopped.
 Result<proto::FsInfo> CreateOrResume(const FsArgs& args, client::MdsClient& mds,
-                                     proto::CreateFsRequest request, const ObjectsOptions& objects,
-                                     const DataStackOptions& codes) {
+                                     proto::CreateFsRequest request, const fs::ObjectsOptions& objects,
+                                     const fs::DataStackOptions& codes) {
   const auto earlier = FindFs(mds, args.name);
   if (!earlier && earlier.error().code() != Code::kNotFound) return earlier;
   if (earlier && earlier->incomplete()) {
     // The data store may have been claimed with the earlier UUID, and the wrapped key depends on the UUID.
     request.set_uuid(earlier->uuid());
-    CURVEFS_CHECK_OK(DescribeCodes(codes, &request));
+    RETURN_IF_ERROR(fs::DescribeCodes(codes, &request));
     return RecordAndClaim(mds, request, objects, /*resumes=*/true);
   }
   if (!earlier || earlier->creation_attempt() == 0 || !HasSameSettings(*earlier, request))
     return RecordAndClaim(mds, request, objects, /*resumes=*/false);
   proto::ListPartitionRequest list;
   list.set_fs_id(earlier->fs_id());
-  CURVEFS_TRY(const auto partitions,
-              mds.Call<proto::ListPartitionResponse>("TopologyService/ListPartition", list));
+  ASSIGN_OR_RETURN(const auto partitions,
+                   mds.Call<proto::ListPartitionResponse>("TopologyService/ListPartition", list));
   if (static_cast<uint32_t>(partitions.partition_size()) != request.partitions())
     return Fail(Code::kExists,
                 "there is a file system '" + args.name + "' with another number of partitions");
@@ -354,43 +356,43 @@ Result<proto::FsInfo> CreateOrResume(const FsArgs& args, client::MdsClient& mds,
 Status Create(const FsArgs& args) {
   auto given = [](const std::string& text) { return text.empty() ? std::nullopt : std::optional(text); };
   std::string data = args.data;
-  if (data.starts_with(kDirectoryData) && data.size() > kDirectoryData.size())
-    data = std::string(kDirectoryData) + AbsolutePath(data.substr(kDirectoryData.size()));
-  const ObjectsOptions objects{.data = given(data),
-                               .s3_endpoint = given(args.s3_endpoint),
-                               .s3_region = given(args.s3_region),
-                               .s3_style = given(args.s3_style),
-                               .s3_ca = given(args.s3_ca),
-                               .s3_sse = given(args.s3_sse),
-                               .s3_storage_class = given(args.s3_storage_class)};
-  DataStackOptions codes;
-  CURVEFS_TRY(const proto::CreateFsRequest request, CreateRequest(args, objects, &codes));
-  CURVEFS_TRY(auto mds, ConnectMds(args.mds));
-  CURVEFS_TRY(proto::FsInfo fs, CreateOrResume(args, *mds, request, objects, codes));
+  if (data.starts_with(fs::kDirectoryData) && data.size() > fs::kDirectoryData.size())
+    data = std::string(fs::kDirectoryData) + mount::AbsolutePath(data.substr(fs::kDirectoryData.size()));
+  const fs::ObjectsOptions objects{.data = given(data),
+                                   .s3_endpoint = given(args.s3_endpoint),
+                                   .s3_region = given(args.s3_region),
+                                   .s3_style = given(args.s3_style),
+                                   .s3_ca = given(args.s3_ca),
+                                   .s3_sse = given(args.s3_sse),
+                                   .s3_storage_class = given(args.s3_storage_class)};
+  fs::DataStackOptions codes;
+  ASSIGN_OR_RETURN(const proto::CreateFsRequest request, CreateRequest(args, objects, &codes));
+  ASSIGN_OR_RETURN(auto mds, ConnectMds(args.mds));
+  ASSIGN_OR_RETURN(proto::FsInfo fs, CreateOrResume(args, *mds, request, objects, codes));
   // Each replica receives the access rules when it is created, so --require-token needs no further wait.
   if (!args.no_wait) {
-    CURVEFS_TRY(fs, AwaitReady(args, *mds, std::move(fs)));
+    ASSIGN_OR_RETURN(fs, AwaitReady(args, *mds, std::move(fs)));
   }
   proto::UpdateFsInfoRequest finish;
   finish.set_fs_name(args.name);
   finish.set_creation_finished(true);
   // The file system is usable without this; a repeated command would then succeed instead of failing.
   (void)mds->Call<proto::UpdateFsInfoResponse>("MdsService/UpdateFsInfo", finish);
-  CURVEFS_CHECK_OK(CheckTrash(args, fs));
+  RETURN_IF_ERROR(CheckTrash(args, fs));
   if (args.mds.json) {
     PrintJson(ToJson(fs));
     return {};
   }
   std::printf("the file system '%s' is %s; its data are in %s\nmount it:  curvefs mount mds://%s/%s MNT\n",
-              fs.fs_name().c_str(), StateName(fs).c_str(), DataText(fs).c_str(), args.mds.mds.c_str(),
+              fs.fs_name().c_str(), StateName(fs).c_str(), fs::DataText(fs).c_str(), args.mds.mds.c_str(),
               fs.fs_name().c_str());
   return {};
 }
 
 Status List(const FsArgs& args) {
-  CURVEFS_TRY(auto mds, ConnectMds(args.mds));
-  CURVEFS_TRY(const auto all,
-              mds->Call<proto::ListFsInfoResponse>("MdsService/ListFsInfo", proto::ListFsInfoRequest()));
+  ASSIGN_OR_RETURN(auto mds, ConnectMds(args.mds));
+  ASSIGN_OR_RETURN(const auto all,
+                   mds->Call<proto::ListFsInfoResponse>("MdsService/ListFsInfo", proto::ListFsInfoRequest()));
   if (args.mds.json) {
     Json out = Json::array();
     for (const auto& fs : all.fs()) out.push_back(ToJson(fs));
@@ -400,21 +402,21 @@ Status List(const FsArgs& args) {
   std::printf("%6s  %-24s %-14s %7s %12s  %s\n", "id", "name", "state", "mounts", "capacity", "data");
   for (const auto& fs : all.fs()) {
     std::printf("%6u  %-24s %-14s %7u %12s  %s\n", fs.fs_id(), fs.fs_name().c_str(), StateName(fs).c_str(),
-                fs.mount_num(), LimitText(fs.capacity(), true).c_str(), DataText(fs).c_str());
+                fs.mount_num(), LimitText(fs.capacity(), true).c_str(), fs::DataText(fs).c_str());
   }
   return {};
 }
 
 Status Info(const FsArgs& args) {
-  CURVEFS_TRY(auto mds, ConnectMds(args.mds));
-  CURVEFS_TRY(const proto::FsInfo fs, FindFs(*mds, args.name));
+  ASSIGN_OR_RETURN(auto mds, ConnectMds(args.mds));
+  ASSIGN_OR_RETURN(const proto::FsInfo fs, FindFs(*mds, args.name));
   Print(args, fs);
   return {};
 }
 
 // Reading takes it out of the environment.
 Result<std::string> GivenToken() {
-  static const Result<std::string> token = ReadToken("");
+  static const Result<std::string> token = fs::ReadToken("");
   return token;
 }
 
@@ -427,7 +429,7 @@ Status EndLostMount(client::MdsClient& mds, const proto::FsInfo& fs, const std::
   request.set_fs_name(fs.fs_name());
   request.set_host(lost->host());
   request.set_mount_dir(lost->mount_dir());
-  CURVEFS_TRY(*request.mutable_token(), GivenToken());
+  ASSIGN_OR_RETURN(*request.mutable_token(), GivenToken());
   const auto ended = mds.Call<proto::UmountFsResponse>("MdsService/UmountFs", request);
   return ended ? Status() : ended.error();
 }
@@ -439,11 +441,11 @@ Status CheckNoQuotas(const FsArgs& args, const proto::FsInfo& fs, client::Routes
   to.client.fs = FsId(fs.fs_id());
   to.client.cluster = args.mds.cluster;
   to.client.owner = "curvefs fs update";
-  CURVEFS_TRY(to.client.timeout, ParseDuration(args.mds.timeout));
-  CURVEFS_TRY(to.client.connection.tls, net::LoadTls(args.mds.tls));
-  CURVEFS_TRY(to.client.token, GivenToken());
-  CURVEFS_TRY(const auto meta, client::ClusterMeta::Open(std::move(to)));
-  CURVEFS_TRY(const auto quotas, meta->ListQuotas());
+  ASSIGN_OR_RETURN(to.client.timeout, config::ParseDuration(args.mds.timeout));
+  ASSIGN_OR_RETURN(to.client.connection.tls, net::LoadTls(args.mds.tls));
+  ASSIGN_OR_RETURN(to.client.token, GivenToken());
+  ASSIGN_OR_RETURN(const auto meta, client::ClusterMeta::Open(std::move(to)));
+  ASSIGN_OR_RETURN(const auto quotas, meta->ListQuotas());
   if (std::ranges::all_of(quotas, [](const auto& q) { return q.dir == kRootInode; })) return {};
   return {Code::kNotSupported,
           "directories of '" + args.name +
@@ -452,25 +454,25 @@ Status CheckNoQuotas(const FsArgs& args, const proto::FsInfo& fs, client::Routes
 
 // Returns when mounts can use them.
 Status AddPartitions(const FsArgs& args, client::MdsClient& mds, const proto::FsInfo& fs) {
-  CURVEFS_TRY(client::Routes routes, client::FindRoutes(mds, fs.fs_id()));
+  ASSIGN_OR_RETURN(client::Routes routes, client::FindRoutes(mds, fs.fs_id()));
   auto open = [&] { return std::ranges::count_if(routes.partitions, &client::Routes::Partition::grows); };
   if (open() > args.partitions)
     return {Code::kInvalid, "'" + args.name + "' has " + std::to_string(open()) +
                                 " partitions with room, and none can be taken away"};
-  if (routes.partitions.size() == 1 && args.partitions > 1) CURVEFS_CHECK_OK(CheckNoQuotas(args, fs, routes));
+  if (routes.partitions.size() == 1 && args.partitions > 1) RETURN_IF_ERROR(CheckNoQuotas(args, fs, routes));
   proto::CreatePartitionRequest request;
   request.set_fs_id(fs.fs_id());
   request.set_count(args.partitions);
   if (auto made = mds.Call<proto::CreatePartitionResponse>("TopologyService/CreatePartition", request); !made)
     return made.error();
-  CURVEFS_TRY(const Duration timeout, ParseDuration(args.mds.timeout));
+  ASSIGN_OR_RETURN(const Duration timeout, config::ParseDuration(args.mds.timeout));
   for (const SteadyTime end = Clock::System().Steady() + timeout; open() < args.partitions;) {
     if (Clock::System().Steady() > end)
       return {Code::kUnavailable,
               "the partitions are recorded, and are made when metaservers answer the MDS ('curvefs status' "
               "shows which do)"};
     client::PauseFor(kPause);
-    CURVEFS_TRY(routes, client::FindRoutes(mds, fs.fs_id()));
+    ASSIGN_OR_RETURN(routes, client::FindRoutes(mds, fs.fs_id()));
   }
   return {};
 }
@@ -478,18 +480,18 @@ Status AddPartitions(const FsArgs& args, client::MdsClient& mds, const proto::Fs
 // Returns the S3 settings that `args` asks for, if the file system's data store is found through them.
 Result<proto::S3Info> VerifyNewEndpoint(const FsArgs& args, const proto::FsInfo& fs) {
   if (!fs.has_s3()) {
-    return Fail(Code::kInvalid, "the data of '" + fs.fs_name() + "' are in " + DataText(fs) +
+    return Fail(Code::kInvalid, "the data of '" + fs.fs_name() + "' are in " + fs::DataText(fs) +
                                     ", not in S3; leave out the --s3-* options");
   }
   auto given = [](const std::string& text) { return text.empty() ? std::nullopt : std::optional(text); };
-  const ObjectsOptions settings{.s3_endpoint = given(args.s3_endpoint),
-                                .s3_region = given(args.s3_region),
-                                .s3_style = given(args.s3_style),
-                                .s3_ca = given(args.s3_ca),
-                                .s3_sse = given(args.s3_sse),
-                                .s3_storage_class = given(args.s3_storage_class)};
-  CURVEFS_TRY(const DataPlace place, S3Place(fs, settings));
-  const auto opened = OpenData(Disk::Posix(), fs, settings, /*read_only=*/true);
+  const fs::ObjectsOptions settings{.s3_endpoint = given(args.s3_endpoint),
+                                    .s3_region = given(args.s3_region),
+                                    .s3_style = given(args.s3_style),
+                                    .s3_ca = given(args.s3_ca),
+                                    .s3_sse = given(args.s3_sse),
+                                    .s3_storage_class = given(args.s3_storage_class)};
+  ASSIGN_OR_RETURN(const fs::StoreUrl place, fs::S3Place(fs, settings));
+  const auto opened = fs::OpenData(Disk::Posix(), fs, settings, /*read_only=*/true);
   // The store of an unclaimed file system has no marker yet.
   if (!opened && !(fs.unclaimed() && opened.error().code() == Code::kNotFound)) {
     return Fail(opened.error().code(), "the endpoint of '" + fs.fs_name() + "' was not changed to " +
@@ -516,29 +518,30 @@ Status Update(const FsArgs& args) {
   proto::UpdateFsInfoRequest request;
   request.set_fs_name(args.name);
   if (!args.capacity.empty()) {
-    CURVEFS_TRY(const uint64_t bytes, Size(args.capacity, "--capacity"));
+    ASSIGN_OR_RETURN(const uint64_t bytes, Size(args.capacity, "--capacity"));
     request.set_capacity(bytes);
   }
   if (!args.inodes.empty()) {
-    CURVEFS_TRY(const uint64_t n, Count(args.inodes, "--inodes"));
+    ASSIGN_OR_RETURN(const uint64_t n, Count(args.inodes, "--inodes"));
     request.set_inodes(n);
   }
   if (!args.trash.empty()) {
-    CURVEFS_TRY(const uint64_t seconds, TrashSeconds(args.trash));
+    ASSIGN_OR_RETURN(const uint64_t seconds, TrashSeconds(args.trash));
     request.set_trash_s(seconds);
   }
   for (const std::string& id : args.lost_cache) request.add_lost_cache(id);
-  CURVEFS_TRY(auto mds, ConnectMds(args.mds));
-  CURVEFS_TRY(proto::FsInfo fs, FindFs(*mds, args.name));
+  ASSIGN_OR_RETURN(auto mds, ConnectMds(args.mds));
+  ASSIGN_OR_RETURN(proto::FsInfo fs, FindFs(*mds, args.name));
   if (moves) {
-    CURVEFS_TRY(*request.mutable_s3(), VerifyNewEndpoint(args, fs));
+    ASSIGN_OR_RETURN(*request.mutable_s3(), VerifyNewEndpoint(args, fs));
   }
-  for (const std::string& place : args.lost_mount) CURVEFS_CHECK_OK(EndLostMount(*mds, fs, place));
-  CURVEFS_TRY(const auto updated, mds->Call<proto::UpdateFsInfoResponse>("MdsService/UpdateFsInfo", request));
-  CURVEFS_TRY(fs, AwaitReady(args, *mds, updated.fs()));
-  if (limits) CURVEFS_CHECK_OK(ApplyLimits(args, *mds, fs));
-  if (args.partitions != 0) CURVEFS_CHECK_OK(AddPartitions(args, *mds, fs));
-  CURVEFS_CHECK_OK(CheckTrash(args, fs));
+  for (const std::string& place : args.lost_mount) RETURN_IF_ERROR(EndLostMount(*mds, fs, place));
+  ASSIGN_OR_RETURN(const auto updated,
+                   mds->Call<proto::UpdateFsInfoResponse>("MdsService/UpdateFsInfo", request));
+  ASSIGN_OR_RETURN(fs, AwaitReady(args, *mds, updated.fs()));
+  if (limits) RETURN_IF_ERROR(ApplyLimits(args, *mds, fs));
+  if (args.partitions != 0) RETURN_IF_ERROR(AddPartitions(args, *mds, fs));
+  RETURN_IF_ERROR(CheckTrash(args, fs));
   Print(args, fs);
   return {};
 }
@@ -547,8 +550,8 @@ Status Update(const FsArgs& args) {
 Result<proto::FsInfo> FindToDelete(client::MdsClient& mds, const std::string& name) {
   auto found = FindFs(mds, name);
   if (found || found.error().code() != Code::kNotFound) return found;
-  CURVEFS_TRY(const auto all,
-              mds.Call<proto::ListFsInfoResponse>("MdsService/ListFsInfo", proto::ListFsInfoRequest()));
+  ASSIGN_OR_RETURN(const auto all,
+                   mds.Call<proto::ListFsInfoResponse>("MdsService/ListFsInfo", proto::ListFsInfoRequest()));
   for (const auto& fs : all.fs()) {
     if (fs.fs_name() == name && fs.data_left()) return fs;
   }
@@ -556,20 +559,21 @@ Result<proto::FsInfo> FindToDelete(client::MdsClient& mds, const std::string& na
 }
 
 // Fails unless the file system owns its store. Sets fs->store_generation, which the MDS is to record.
-Result<OpenedObjects> OpenDataToDelete(const FsArgs& args, proto::FsInfo* fs) {
+Result<fs::OpenedObjects> OpenDataToDelete(const FsArgs& args, proto::FsInfo* fs) {
   const std::string name = "mds://" + args.mds.mds + "/" + fs->fs_name();
-  std::shared_ptr<MetadataGeneration> metadata = MakeFinalGeneration(name, fs->store_generation());
+  std::shared_ptr<fs::MetadataGeneration> metadata = fs::MakeFinalGeneration(name, fs->store_generation());
   if (fs->state() == proto::FS_INITED) {
-    CURVEFS_TRY(auto servers, client::ParseMdsList(args.mds.mds));
-    CURVEFS_TRY(metadata, MakeClusterGeneration({.name = name,
-                                                 .fs = FsId(fs->fs_id()),
-                                                 .mds = std::move(servers),
-                                                 .cluster = args.mds.cluster,
-                                                 .tls = args.mds.tls}));
+    ASSIGN_OR_RETURN(auto servers, client::ParseMdsList(args.mds.mds));
+    ASSIGN_OR_RETURN(metadata, fs::MakeClusterGeneration({.name = name,
+                                                          .fs = FsId(fs->fs_id()),
+                                                          .mds = std::move(servers),
+                                                          .cluster = args.mds.cluster,
+                                                          .tls = args.mds.tls}));
   }
-  ObjectsOptions way;
+  fs::ObjectsOptions way;
   if (!args.s3_ca.empty()) way.s3_ca = args.s3_ca;
-  CURVEFS_TRY(OpenedObjects opened, OpenData(Disk::Posix(), *fs, way, /*read_only=*/false, metadata));
+  ASSIGN_OR_RETURN(fs::OpenedObjects opened,
+                   fs::OpenData(Disk::Posix(), *fs, way, /*read_only=*/false, metadata));
   if (!opened.writable.ok()) {
     return Fail(Code::kReadOnly,
                 opened.writable.message() + ". To delete only the metadata, leave out --data");
@@ -584,15 +588,15 @@ bool IsUnclaimed(const Status& status) {
 }
 
 Status Delete(const FsArgs& args) {
-  CURVEFS_TRY(auto mds, ConnectMds(args.mds));
-  CURVEFS_TRY(proto::FsInfo fs, FindToDelete(*mds, args.name));
+  ASSIGN_OR_RETURN(auto mds, ConnectMds(args.mds));
+  ASSIGN_OR_RETURN(proto::FsInfo fs, FindToDelete(*mds, args.name));
   if (!args.yes) {
     return {Code::kInvalid, "this takes the file system '" + args.name +
                                 "' and all that is in it away for good (uuid " + fs.uuid() + ", data in " +
-                                DataText(fs) + "); if that is meant, add --yes"};
+                                fs::DataText(fs) + "); if that is meant, add --yes"};
   }
   // That it can be reached, before there is no way back.
-  OpenedObjects opened;
+  fs::OpenedObjects opened;
   if (args.delete_data) {
     auto store = OpenDataToDelete(args, &fs);
     // Otherwise a missing marker may mean that the disk is not mounted.
@@ -600,29 +604,29 @@ Status Delete(const FsArgs& args) {
     if (!store && !(has_no_objects && IsUnclaimed(store.error()))) return store.error();
     if (store) opened = *std::move(store);
   }
-  CURVEFS_CHECK_OK(RecordDeleted(*mds, fs, opened.store ? Deletion::kObjectsLeft : Deletion::kDone));
+  RETURN_IF_ERROR(RecordDeleted(*mds, fs, opened.store ? Deletion::kObjectsLeft : Deletion::kDone));
   uint64_t objects = 0, foreign = 0;
   if (opened.store) {
     ProgressLine line("objects deleted");
-    const auto gone = DeleteData(fs, *opened.store, [&](uint64_t n) { line.Show(n, 0); }, &foreign);
+    const auto gone = fs::DeleteData(fs, *opened.store, [&](uint64_t n) { line.Show(n, 0); }, &foreign);
     line.End();
     Status s = gone ? RecordDeleted(*mds, fs, Deletion::kMarkerLeft) : gone.error();
     if (s.ok() && foreign == 0) s = opened.unclaim();
     if (s.ok()) s = RecordDeleted(*mds, fs, Deletion::kDone);
     if (!s.ok())
       return {s.code(), "'" + fs.fs_name() + "' is deleted, but perhaps not all of its data in " +
-                            DataText(fs) + ": " + s.ToString() +
+                            fs::DataText(fs) + ": " + s.ToString() +
                             "; the same command goes on with them, without --data it leaves them there"};
     objects = *gone;
     opened.give_up();
   }
   if (args.mds.json) {
-    Json j{{"deleted", fs.fs_name()}, {"uuid", fs.uuid()}, {"data", DataText(fs)}};
+    Json j{{"deleted", fs.fs_name()}, {"uuid", fs.uuid()}, {"data", fs::DataText(fs)}};
     if (args.delete_data) j["objects_deleted"] = objects;
     PrintJson(j);
   } else if (args.delete_data) {
     std::printf("'%s' is deleted, and its %llu objects in %s\n", fs.fs_name().c_str(),
-                static_cast<unsigned long long>(objects), DataText(fs).c_str());
+                static_cast<unsigned long long>(objects), fs::DataText(fs).c_str());
     if (foreign > 0)
       std::printf("%llu other files are there, too, and are left as they are\n",
                   static_cast<unsigned long long>(foreign));
@@ -630,7 +634,7 @@ Status Delete(const FsArgs& args) {
     std::printf(
         "'%s' is deleted. Its data in %s are left there; remove them when nobody needs them (with --data it "
         "would have been done)\n",
-        fs.fs_name().c_str(), DataText(fs).c_str());
+        fs.fs_name().c_str(), fs::DataText(fs).c_str());
   }
   return {};
 }

@@ -5,14 +5,14 @@
 #include <nlohmann/json.hpp>
 
 #include "cli/checked_cluster.h"
-#include "cli/cluster_place.h"
 #include "cli/commands.h"
-#include "cli/fsck.h"
 #include "cli/mds_args.h"
-#include "cli/mounts.h"
-#include "cli/owned_state.h"
 #include "cli/progress_line.h"
-#include "cli/values.h"
+#include "config/values.h"
+#include "fs/mount_source.h"
+#include "mount/mounts.h"
+#include "tools/fsck/fsck.h"
+#include "tools/owned_state.h"
 
 namespace curvefs::cli {
 namespace {
@@ -22,24 +22,24 @@ using Json = nlohmann::ordered_json;
 struct FsckArgs {
   std::string place;  // a directory, or of a cluster
   ClusterArgs cluster;
-  FsckOptions options;
+  tools::FsckOptions options;
   bool json = false;
   std::string passphrase_file, rsa_file;
 };
 
-const char* LevelName(Finding::Level level) {
+const char* LevelName(tools::Finding::Level level) {
   switch (level) {
-    case Finding::Level::kNote:
+    case tools::Finding::Level::kNote:
       return "note";
-    case Finding::Level::kRepairable:
+    case tools::Finding::Level::kRepairable:
       return "error";
-    case Finding::Level::kLost:
+    case tools::Finding::Level::kLost:
       return "lost";
   }
   return "";
 }
 
-void PrintJson(const FsckReport& r, int exit_code) {
+void PrintJson(const tools::FsckReport& r, int exit_code) {
   Json j;
   j["exit_code"] = exit_code;
   j["errors"] = r.errors;
@@ -57,37 +57,38 @@ void PrintJson(const FsckReport& r, int exit_code) {
   j["leaked_bytes"] = r.leaked_bytes;
   j["journal_batches"] = r.journal_batches;
   j["findings"] = Json::array();
-  for (const Finding& f : r.findings) {
+  for (const tools::Finding& f : r.findings) {
     j["findings"].push_back({{"level", LevelName(f.level)}, {"kind", f.kind}, {"what", f.what}});
   }
   std::printf("%s\n", j.dump(2, ' ', false, Json::error_handler_t::replace).c_str());
 }
 
-void Print(const FsckReport& r, const FsckArgs& args) {
+void Print(const tools::FsckReport& r, const FsckArgs& args) {
   auto u = [](uint64_t v) { return static_cast<unsigned long long>(v); };
   constexpr size_t kShown = 100;
   uint64_t lost = 0;
-  for (const Finding& f : r.findings) lost += f.level == Finding::Level::kLost;
+  for (const tools::Finding& f : r.findings) lost += f.level == tools::Finding::Level::kLost;
   for (size_t i = 0; i < std::min(kShown, r.findings.size()); ++i) {
-    const Finding& f = r.findings[i];
+    const tools::Finding& f = r.findings[i];
     std::printf("%s: %s: %s\n", LevelName(f.level), f.kind.c_str(), f.what.c_str());
   }
   uint64_t found = 0;
   for (const auto& [kind, count] : r.counts) found += count;
   if (found > kShown)
-    std::printf("and %llu more; --json lists up to %zu\n", u(found - kShown), FsckReport::kMaxFindings);
+    std::printf("and %llu more; --json lists up to %zu\n", u(found - kShown),
+                tools::FsckReport::kMaxFindings);
   std::printf("%llu directories, %llu files, %llu others, %s in %llu objects", u(r.directories), u(r.files),
-              u(r.others), RoundedSize(r.bytes).c_str(), u(r.objects));
+              u(r.others), config::RoundedSize(r.bytes).c_str(), u(r.objects));
   if (args.options.deep) std::printf(" (%llu read and verified)", u(r.verified));
   std::printf("\n");
-  const bool cluster = IsClusterPlace(args.place);
+  const bool cluster = fs::IsClusterPlace(args.place);
   if (r.orphans > 0) {
     std::printf("%llu files without a name, %s\n", u(r.orphans),
                 cluster ? "open somewhere or being reclaimed" : "reclaimed at the next mount");
   }
   if (r.leaked > 0 && !args.options.repair) {
     std::printf("%llu objects (%s) can be reclaimed: curvefs fsck --repair\n", u(r.leaked),
-                RoundedSize(r.leaked_bytes).c_str());
+                config::RoundedSize(r.leaked_bytes).c_str());
   }
   if (args.options.repair && r.repaired > 0) std::printf("%llu repairs made\n", u(r.repaired));
   if (r.errors_left > 0) {
@@ -100,9 +101,10 @@ void Print(const FsckReport& r, const FsckArgs& args) {
   }
 }
 
-Result<FsckReport> CheckCluster(const FsckArgs& args) {
-  CURVEFS_TRY(CheckedCluster fs, OpenCluster(Disk::Posix(), args.place, args.cluster, !args.options.repair));
-  CURVEFS_CHECK_OK(fs.opened.writable);
+Result<tools::FsckReport> CheckCluster(const FsckArgs& args) {
+  ASSIGN_OR_RETURN(CheckedCluster fs,
+                   OpenCluster(Disk::Posix(), args.place, args.cluster, !args.options.repair));
+  RETURN_IF_ERROR(fs.opened.writable);
   if (fs.encrypted && args.options.deep && !args.cluster.secret.given())
     return Fail(Code::kAccessDenied,
                 args.place +
@@ -111,33 +113,33 @@ Result<FsckReport> CheckCluster(const FsckArgs& args) {
   if (!fs.waits.empty())
     return Fail(Code::kBusy, "objects of " + args.place + " wait for their upload at " + fs.waits +
                                  ", and would be taken for lost; check it when they are uploaded");
-  if (!args.options.repair) return FsckCluster(*fs.state, *fs.opened.store, args.options);
+  if (!args.options.repair) return tools::FsckCluster(*fs.state, *fs.opened.store, args.options);
   if (fs.mds && fs.mounted)
     return Fail(Code::kBusy,
                 args.place + " is mounted (" + fs.mounts + "); unmount it there first. " + kDeadMounts);
-  CURVEFS_TRY(auto copysets, fs.state->Copysets());
-  auto owned = OwnedState::Take(std::move(copysets), fs.state->fs());
+  ASSIGN_OR_RETURN(auto copysets, fs.state->Copysets());
+  auto owned = tools::OwnedState::Take(std::move(copysets), fs.state->fs());
   if (!owned && owned.error().code() == Code::kBusy)
     return Fail(Code::kBusy, args.place + " cannot be repaired now: " + owned.error().message());
   if (!owned) return Fail(owned.error());
-  return RepairCluster(**owned, *fs.opened.store, args.options);
+  return tools::RepairCluster(**owned, *fs.opened.store, args.options);
 }
 
-Result<FsckReport> CheckDirectory(const FsckArgs& args) {
-  CURVEFS_CHECK_OK(CheckNoClusterOptions(args.cluster));
-  CURVEFS_TRY(const std::string dir, DirectoryOfFs(args.place));
-  return Fsck(Disk::Posix(), dir, args.options);
+Result<tools::FsckReport> CheckDirectory(const FsckArgs& args) {
+  RETURN_IF_ERROR(CheckNoClusterOptions(args.cluster));
+  ASSIGN_OR_RETURN(const std::string dir, mount::DirectoryOfFs(args.place));
+  return tools::Fsck(Disk::Posix(), dir, args.options);
 }
 
 int RunFsck(FsckArgs args) {
-  auto secret =
-      ReadSecret(Disk::Posix(), args.passphrase_file, args.rsa_file, std::getenv(kPassphraseVariable));
+  auto secret = fs::ReadSecret(Disk::Posix(), args.passphrase_file, args.rsa_file,
+                               std::getenv(fs::kPassphraseVariable));
   if (!secret) return Complain("fsck", secret.error(), kExitUsage);
   args.options.secret = *std::move(secret);
   if (args.options.deep) args.cluster.secret = args.options.secret;
   ProgressLine progress("objects looked at");
   args.options.progress = [&](uint64_t done, uint64_t total) { progress.Show(done, total); };
-  auto report = IsClusterPlace(args.place) ? CheckCluster(args) : CheckDirectory(args);
+  auto report = fs::IsClusterPlace(args.place) ? CheckCluster(args) : CheckDirectory(args);
   progress.End();
   if (!report) {
     // Damage that cannot be passed over leaves errors; the message says what --repair would do.

@@ -4,12 +4,12 @@
 #include <nlohmann/json.hpp>
 
 #include "cli/checked_cluster.h"
-#include "cli/cluster_place.h"
 #include "cli/commands.h"
-#include "cli/gc.h"
-#include "cli/mounts.h"
 #include "cli/progress_line.h"
-#include "cli/values.h"
+#include "config/values.h"
+#include "fs/mount_source.h"
+#include "mount/mounts.h"
+#include "tools/gc/gc.h"
 
 namespace curvefs::cli {
 namespace {
@@ -25,11 +25,11 @@ struct GcArgs {
   bool remove = false, json = false, idle = false;
 };
 
-void PrintJson(const GcReport& r) {
+void PrintJson(const tools::GcReport& r) {
   Json j = {{"found", r.found},           {"bytes", r.bytes},   {"deleted", r.deleted},
             {"kept_young", r.kept_young}, {"in_use", r.in_use}, {"waiting", r.waiting},
             {"objects", Json::array()}};
-  for (const GcObject& o : r.objects) {
+  for (const tools::GcObject& o : r.objects) {
     j["objects"].push_back(
         {{"name", o.name.ToString()},
          {"bytes", o.size},
@@ -38,15 +38,15 @@ void PrintJson(const GcReport& r) {
   std::printf("%s\n", j.dump(2).c_str());
 }
 
-void Print(const GcReport& r, const GcArgs& args) {
+void Print(const tools::GcReport& r, const GcArgs& args) {
   auto u = [](uint64_t v) { return static_cast<unsigned long long>(v); };
   constexpr size_t kShown = 100;
   for (size_t i = 0; i < std::min(kShown, r.objects.size()); ++i) {
-    const GcObject& o = r.objects[i];
-    std::printf("%s  %s\n", o.name.ToString().c_str(), RoundedSize(o.size).c_str());
+    const tools::GcObject& o = r.objects[i];
+    std::printf("%s  %s\n", o.name.ToString().c_str(), config::RoundedSize(o.size).c_str());
   }
   if (r.found > kShown) std::printf("and %llu more\n", u(r.found - kShown));
-  std::printf("%llu objects that nothing names, %s%s\n", u(r.found), RoundedSize(r.bytes).c_str(),
+  std::printf("%llu objects that nothing names, %s%s\n", u(r.found), config::RoundedSize(r.bytes).c_str(),
               r.found == 0  ? ""
               : args.remove ? "; deleted"
                             : "; --delete deletes them");
@@ -55,35 +55,36 @@ void Print(const GcReport& r, const GcArgs& args) {
   std::printf("%llu objects are in use\n", u(r.in_use));
   if (r.waiting > 0) {
     std::printf("%llu objects wait for deletion by %s mount\n", u(r.waiting),
-                IsClusterPlace(args.place) ? "a" : "the next");
+                fs::IsClusterPlace(args.place) ? "a" : "the next");
   }
 }
 
-Result<GcReport> CollectCluster(const GcArgs& args, const GcOptions& options) {
-  CURVEFS_TRY(CheckedCluster fs, OpenCluster(Disk::Posix(), args.place, args.cluster, !args.remove));
-  CURVEFS_CHECK_OK(fs.opened.writable);
+Result<tools::GcReport> CollectCluster(const GcArgs& args, const tools::GcOptions& options) {
+  ASSIGN_OR_RETURN(CheckedCluster fs, OpenCluster(Disk::Posix(), args.place, args.cluster, !args.remove));
+  RETURN_IF_ERROR(fs.opened.writable);
   if (args.remove && fs.mounted && !args.idle && options.older_than < kNamedSurely) {
     return Fail(
         Code::kInvalid,
         "a mount stores objects before it names them, and may be about to: give --older-than 10m or more, "
         "or unmount the file system everywhere first, or say that nobody writes to it (--idle)");
   }
-  return GcCluster(*fs.state, Clock::System(), *fs.opened.store, options);
+  return tools::GcCluster(*fs.state, Clock::System(), *fs.opened.store, options);
 }
 
-Result<GcReport> CollectDirectory(const GcArgs& args, const GcOptions& options) {
-  CURVEFS_CHECK_OK(CheckNoClusterOptions(args.cluster));
-  CURVEFS_TRY(const std::string dir, DirectoryOfFs(args.place));
-  return Gc(Disk::Posix(), Clock::System(), dir, options);
+Result<tools::GcReport> CollectDirectory(const GcArgs& args, const tools::GcOptions& options) {
+  RETURN_IF_ERROR(CheckNoClusterOptions(args.cluster));
+  ASSIGN_OR_RETURN(const std::string dir, mount::DirectoryOfFs(args.place));
+  return tools::Gc(Disk::Posix(), Clock::System(), dir, options);
 }
 
 int RunGc(const GcArgs& args) {
-  auto older_than = ParseDuration(args.older_than);
+  auto older_than = config::ParseDuration(args.older_than);
   if (!older_than) return Complain("gc", older_than.error(), kExitUsage);
   ProgressLine progress("objects");
-  GcOptions options{.remove = args.remove, .older_than = *older_than, .progress = nullptr};
+  tools::GcOptions options{.remove = args.remove, .older_than = *older_than, .progress = nullptr};
   options.progress = [&](uint64_t done, uint64_t total) { progress.Show(done, total); };
-  auto report = IsClusterPlace(args.place) ? CollectCluster(args, options) : CollectDirectory(args, options);
+  auto report =
+      fs::IsClusterPlace(args.place) ? CollectCluster(args, options) : CollectDirectory(args, options);
   progress.End();
   if (!report) {
     const Code code = report.error().code();

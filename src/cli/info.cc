@@ -14,11 +14,11 @@
 #include "base/ids.h"
 #include "base/limits.h"
 #include "cli/commands.h"
-#include "cli/control_client.h"
-#include "cli/fs_dir.h"
-#include "cli/values.h"
-#include "client/vfs/virtual_names.h"
-#include "object/coded/data_key.h"
+#include "config/values.h"
+#include "fs/control_client.h"
+#include "fs/fs_dir.h"
+#include "object/codec/data_key.h"
+#include "vfs/virtual_names.h"
 
 namespace curvefs::cli {
 namespace {
@@ -79,11 +79,13 @@ void Print(const std::string& path, const Json& j) {
   if (j.contains("entries")) {
     std::printf("  entries    %llu\n", u(Number(j, "entries")));
   } else {
-    std::printf("  length     %llu (%s)\n", u(Number(j, "length")), RoundedSize(Number(j, "length")).c_str());
+    std::printf("  length     %llu (%s)\n", u(Number(j, "length")),
+                config::RoundedSize(Number(j, "length")).c_str());
   }
   if (j.contains("rfiles")) {
     std::printf("  below it   %llu files, %llu directories, %llu bytes (%s)\n", u(Number(j, "rfiles")),
-                u(Number(j, "rsubdirs")), u(Number(j, "rbytes")), RoundedSize(Number(j, "rbytes")).c_str());
+                u(Number(j, "rsubdirs")), u(Number(j, "rbytes")),
+                config::RoundedSize(Number(j, "rbytes")).c_str());
   }
   auto records = j.find("records");
   if (records == j.end() || !records->is_array() || records->empty()) return;
@@ -100,24 +102,24 @@ void Print(const std::string& path, const Json& j) {
 // What the directory of a file system says of it; kNotFound if it is none.
 Result<Json> AskDir(const std::string& path) {
   const std::string file = path + "/curvefs.toml";
-  CURVEFS_TRY(const std::string text, Disk::Posix().ReadWholeFile(file, 1 << 20));
-  CURVEFS_TRY(const FsDescription d, ParseDescription(text, file));
+  ASSIGN_OR_RETURN(const std::string text, Disk::Posix().ReadWholeFile(file, 1 << 20));
+  ASSIGN_OR_RETURN(const fs::FsDescription d, fs::ParseDescription(text, file));
   Json j = {{"uuid", d.uuid}, {"name", d.name}, {"engine", EngineName(d.engine)}, {"format", d.format}};
   j["compress"] = object::CompressionName(d.compress);
   j["encrypted"] = !d.wrapped_key.empty();
   if (!d.wrapped_key.empty()) {
-    CURVEFS_TRY(j["encrypted_with"], object::WrappedWith(d.wrapped_key));
+    ASSIGN_OR_RETURN(j["encrypted_with"], object::WrappedWith(d.wrapped_key));
   }
-  CURVEFS_TRY(j["uploads_waiting"], Disk::Posix().Exists(path + "/writeback"));
+  ASSIGN_OR_RETURN(j["uploads_waiting"], Disk::Posix().Exists(path + "/writeback"));
   return j;
 }
 
 // What the virtual configuration file says of the file system, if `path` is the root of a mount.
 Result<Json> AskRoot(const std::string& path) {
-  CURVEFS_TRY(const PathInMount place, FindPathInMount(path));
+  ASSIGN_OR_RETURN(const fs::PathInMount place, fs::FindPathInMount(path));
   if (place.inode != kRootInode.value) return Fail(Code::kNotFound);
-  const std::string file = place.mount_point + "/" + std::string(client::kConfigName);
-  CURVEFS_TRY(const std::string text, Disk::Posix().ReadWholeFile(file, 1 << 20));
+  const std::string file = place.mount_point + "/" + std::string(vfs::kConfigName);
+  ASSIGN_OR_RETURN(const std::string text, Disk::Posix().ReadWholeFile(file, 1 << 20));
   Json j = Json::object();
   std::istringstream lines(text);
   for (std::string line; std::getline(lines, line);) {

@@ -3,9 +3,9 @@
 #include <cstdio>
 #include <memory>
 
-#include "cli/cluster_data.h"
 #include "cli/commands.h"
 #include "cli/mds_args.h"
+#include "fs/cluster_data.h"
 
 namespace curvefs::cli {
 namespace {
@@ -18,11 +18,12 @@ struct KeysArgs {
 
 // Those of this process, once they have opened the data: wrong ones would stop every mount.
 Status FindKeys(const KeysArgs& args, const proto::FsInfo& fs, proto::S3Keys* out) {
-  CURVEFS_TRY(const auto keys, OwnS3Keys(Disk::Posix()));
-  ObjectsOptions way;
+  ASSIGN_OR_RETURN(const auto keys, fs::OwnS3Keys(Disk::Posix()));
+  fs::ObjectsOptions way;
   if (!args.s3_ca.empty()) way.s3_ca = args.s3_ca;
-  if (fs.unclaimed() && !args.read_only) CURVEFS_CHECK_OK(ClaimData(Disk::Posix(), fs, way));
-  if (const auto opened = OpenData(Disk::Posix(), fs, way, args.read_only); !opened) return opened.error();
+  if (fs.unclaimed() && !args.read_only) RETURN_IF_ERROR(fs::ClaimData(Disk::Posix(), fs, way));
+  if (const auto opened = fs::OpenData(Disk::Posix(), fs, way, args.read_only); !opened)
+    return opened.error();
   out->set_access_key(keys.access_key);
   out->set_secret_key(keys.secret_key);
   out->set_session_token(keys.session_token);
@@ -30,12 +31,12 @@ Status FindKeys(const KeysArgs& args, const proto::FsInfo& fs, proto::S3Keys* ou
 }
 
 Status Change(const KeysArgs& args, bool set) {
-  CURVEFS_TRY(auto mds, ConnectMds(args.mds));
-  CURVEFS_TRY(const proto::FsInfo fs, FindFs(*mds, args.fs));
+  ASSIGN_OR_RETURN(auto mds, ConnectMds(args.mds));
+  ASSIGN_OR_RETURN(const proto::FsInfo fs, FindFs(*mds, args.fs));
   proto::SetS3KeysRequest request;
   request.set_fs_name(args.fs);
   request.set_read_only(args.read_only);
-  if (set && fs.has_s3()) CURVEFS_CHECK_OK(FindKeys(args, fs, request.mutable_keys()));
+  if (set && fs.has_s3()) RETURN_IF_ERROR(FindKeys(args, fs, request.mutable_keys()));
   if (const auto done = mds->Call<proto::SetS3KeysResponse>("MdsService/SetS3Keys", request); !done)
     return done.error();
   if (set && !args.mds.tls.given())

@@ -5,8 +5,8 @@
 
 #include "base/private_path.h"
 #include "cli/commands.h"
-#include "cli/daemon.h"
-#include "cli/remount.h"
+#include "mount/daemon.h"
+#include "mount/remount.h"
 
 namespace curvefs::cli {
 
@@ -50,7 +50,7 @@ int RemountFromMountFuse(const std::string& mount_point, std::string list) {
   for (const std::string_view added : {",suid", ",dev"}) {
     if (list.ends_with(added)) list.erase(list.rfind(added));
   }
-  const Status status = Remount(mount_point, {list});
+  const Status status = mount::Remount(mount_point, {list});
   return status.ok() ? int{kExitOk} : Complain("mount", status, kExitMountFailed);
 }
 
@@ -71,13 +71,13 @@ int Run(CLI::App& app, int argc, char** argv, const int& exit_code) {
 
 int CurvefsMain(int argc, char** argv) {
   UsePrivateUmask();
-  AllowManyOpenFiles();
+  mount::AllowManyOpenFiles();
   const std::string program = argc > 0 ? argv[0] : "curvefs";
   const std::string name = program.substr(program.rfind('/') + 1);
   if (name == "mount.curvefs" || name == "mount.fuse.curvefs") return MountHelperMain(argc, argv);
   // Without mount.fuse.curvefs, mount(8) runs mount.fuse, which runs "curvefs SOURCE MNT -o LIST".
   if (argc == 5 && std::string_view(argv[1]).contains('/') && std::string_view(argv[3]) == "-o" &&
-      IsRemount({argv[4]}))
+      mount::IsRemount({argv[4]}))
     return RemountFromMountFuse(argv[2], argv[4]);
   if (name.starts_with("umount.")) return UmountHelperMain(argc, argv);
 

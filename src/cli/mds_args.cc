@@ -7,7 +7,7 @@
 
 #include "cli/base64.h"
 #include "cli/commands.h"
-#include "cli/values.h"
+#include "config/values.h"
 #include "proto/mds.pb.h"
 
 namespace curvefs::cli {
@@ -56,7 +56,7 @@ Result<std::unique_ptr<client::MdsClient>> ConnectMds(const MdsArgs& args) {
   auto servers = client::ParseMdsList(args.mds);
   if (!servers) return Fail(Code::kInvalid, "--mds '" + args.mds + "': " + servers.error().message());
   options.servers = *std::move(servers);
-  CURVEFS_TRY(options.timeout, ParseDuration(args.timeout));
+  ASSIGN_OR_RETURN(options.timeout, config::ParseDuration(args.timeout));
   options.silence = std::min(options.silence, options.timeout);
   return client::MdsClient::To(std::move(options));
 }

@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "base/status.h"
-#include "client/cluster/mds_client.h"
+#include "client/mds/mds_client.h"
 #include "net/tls.h"
 #include "proto/mds.pb.h"
 

@@ -7,13 +7,13 @@
 #include <memory>
 
 #include "base/memory.h"
-#include "cli/cluster_place.h"
 #include "cli/commands.h"
-#include "cli/config.h"
-#include "cli/helper_options.h"
-#include "cli/mount.h"
-#include "cli/mount_environment.h"
-#include "cli/remount.h"
+#include "config/config.h"
+#include "fs/mount_source.h"
+#include "mount/helper_options.h"
+#include "mount/mount.h"
+#include "mount/mount_environment.h"
+#include "mount/remount.h"
 
 namespace curvefs::cli {
 namespace {
@@ -28,29 +28,30 @@ struct MountArgs {
 };
 
 int RunMount(const MountArgs& args, int usage_code) {
-  if (IsRemount(args.options)) {
+  if (mount::IsRemount(args.options)) {
     std::vector<std::string> options = args.options;
     for (const auto& [name, value] : args.flags) options.push_back(name + "=" + value);
-    const Status status = Remount(args.mount_point, options);
+    const Status status = mount::Remount(args.mount_point, options);
     return status.ok() ? kExitOk : Complain("mount", status, kExitMountFailed);
   }
-  auto config = ResolveMountConfig(
+  auto config = mount::ResolveMountConfig(
       Disk::Posix(), args.cluster.empty() ? args.standalone : "",
       [](const char* name) { return std::getenv(name); }, args.options, args.flags);
   if (!config) return Complain("mount", config.error(), usage_code);
   // Any client that may write can create setuid programs and device nodes for every other mount.
   if (!args.cluster.empty()) config->kernel_flags |= (MS_NOSUID | MS_NODEV) & ~config->cleared_kernel_flags;
-  MountRequest request{
+  mount::MountRequest request{
       .dir = args.cluster.empty() ? args.standalone : "",
       .cluster = args.cluster,
       .mount_point = args.mount_point,
       .config = *std::move(config),
       .foreground = args.foreground,
   };
-  if (const Status s = CheckPathOwners(request); !s.ok()) return Complain("mount", s, kExitMountFailed);
-  MakePathsAbsolute(&request);
+  if (const Status s = mount::CheckPathOwners(request); !s.ok())
+    return Complain("mount", s, kExitMountFailed);
+  mount::MakePathsAbsolute(&request);
   KeepFreedMemory();
-  Status status = Mount(request);
+  Status status = mount::Mount(request);
   return status.ok() ? kExitOk : Complain("mount", status, kExitMountFailed);
 }
 
@@ -76,16 +77,16 @@ void AddMount(CLI::App& app, int* exit_code) {
   command->add_option("-o", args->options, "Mount options, as in fstab: ro,noatime,commit-interval=200ms")
       ->type_name("LIST")
       ->allow_extra_args(false);
-  for (const Knob& knob : MountKnobs()) {
+  for (const config::Knob& knob : config::MountKnobs()) {
     const std::string name(knob.name);
     std::string help(knob.help);
-    if (knob.kind == KnobKind::kSwitch) {
+    if (knob.kind == config::KnobKind::kSwitch) {
       command->add_flag_callback(
                  "--" + name, [=] { args->flags.emplace_back(name, "true"); }, help)
           ->group("Knobs");
       continue;
     }
-    if (knob.kind != KnobKind::kText)
+    if (knob.kind != config::KnobKind::kText)
       help += " May be " + knob.Values() + ", default " + knob.Default() + ".";
     command
         ->add_option_function<std::string>(
@@ -108,7 +109,7 @@ void AddMount(CLI::App& app, int* exit_code) {
     args->mount_point = words->back();
     if (words->size() == 2) args->cluster = words->front();
     if ((words->size() == 2) != args->standalone.empty() ||
-        (words->size() == 2 && !IsClusterPlace(args->cluster))) {
+        (words->size() == 2 && !fs::IsClusterPlace(args->cluster))) {
       *exit_code = Complain(
           "mount",
           {Code::kInvalid, "say what to mount: either --standalone DIR MNT or mds://HOST:PORT/NAME MNT"},
@@ -149,10 +150,10 @@ int MountHelperMain(int argc, char** argv) {
     }
   }
   if (words.size() != 2) return usage("a directory and a mount point are needed");
-  (IsClusterPlace(words[0]) ? args.cluster : args.standalone) = words[0];
+  (fs::IsClusterPlace(words[0]) ? args.cluster : args.standalone) = words[0];
   args.mount_point = words[1];
   // These go first, so that a "nosuid" or "nodev" that mount(8) did pass overrides them.
-  const auto removed = OptionsRemovedByMount(ParentMountCommand(), words[0], words[1]);
+  const auto removed = mount::OptionsRemovedByMount(mount::ParentMountCommand(), words[0], words[1]);
   args.options.insert(args.options.begin(), removed.begin(), removed.end());
   return fake ? int{kExitOk} : RunMount(args, kExitMountUsage);
 }

@@ -3,7 +3,7 @@
 #include <cstdio>
 #include <string>
 
-#include "cli/values.h"
+#include "config/values.h"
 #include "proto/heartbeat.pb.h"
 
 namespace curvefs::cli {
@@ -87,9 +87,9 @@ Json ToJson(const proto::ListMetaserversResponse& r) {
 }  // namespace
 
 Status ShowOperators(const MdsArgs& args) {
-  CURVEFS_TRY(auto mds, ConnectMds(args));
-  CURVEFS_TRY(const auto r, mds->Call<proto::GetOperatorsResponse>("ScheduleService/GetOperators",
-                                                                   proto::GetOperatorsRequest()));
+  ASSIGN_OR_RETURN(auto mds, ConnectMds(args));
+  ASSIGN_OR_RETURN(const auto r, mds->Call<proto::GetOperatorsResponse>("ScheduleService/GetOperators",
+                                                                        proto::GetOperatorsRequest()));
   if (args.json) {
     PrintJson(ToJson(r));
     return {};
@@ -114,9 +114,9 @@ Status ShowOperators(const MdsArgs& args) {
 }
 
 Status ShowMetaservers(const MdsArgs& args) {
-  CURVEFS_TRY(auto mds, ConnectMds(args));
-  CURVEFS_TRY(const auto r, mds->Call<proto::ListMetaserversResponse>("ScheduleService/ListMetaservers",
-                                                                      proto::ListMetaserversRequest()));
+  ASSIGN_OR_RETURN(auto mds, ConnectMds(args));
+  ASSIGN_OR_RETURN(const auto r, mds->Call<proto::ListMetaserversResponse>("ScheduleService/ListMetaservers",
+                                                                           proto::ListMetaserversRequest()));
   if (args.json) {
     PrintJson(ToJson(r));
     return {};
@@ -125,7 +125,8 @@ Status ShowMetaservers(const MdsArgs& args) {
               "replicas", "leaders", "clients", "disk free");
   for (const auto& m : r.metaserver()) {
     std::string disk = "?";
-    if (m.disk_bytes() > 0) disk = RoundedSize(m.disk_free_bytes()) + " of " + RoundedSize(m.disk_bytes());
+    if (m.disk_bytes() > 0)
+      disk = config::RoundedSize(m.disk_free_bytes()) + " of " + config::RoundedSize(m.disk_bytes());
     const std::string heard = m.health() == proto::METASERVER_UNKNOWN ? "" : Age(m.silent_ms()) + " ago";
     std::printf("%4u %-21s %-12s %-10s %9s %8u %8u %8llu  %s%s\n", m.metaserver().metaserver_id(),
                 m.metaserver().address().c_str(), m.zone().c_str(), HealthName(m), heard.c_str(),

@@ -5,8 +5,8 @@
 #include <optional>
 
 #include "cli/commands.h"
-#include "cli/control_client.h"
-#include "cli/values.h"
+#include "config/values.h"
+#include "fs/control_client.h"
 
 namespace curvefs::cli {
 namespace {
@@ -19,7 +19,7 @@ struct QuotaArgs {
   bool json = false, repair = false;
 };
 
-Json ToJson(const ControlFields& fields) {
+Json ToJson(const fs::ControlFields& fields) {
   Json j = Json::object();
   for (const char* name : {"path", "inode", "bytes", "used_bytes", "inodes", "used_inodes"}) {
     if (auto found = fields.find(name); found != fields.end())
@@ -34,29 +34,30 @@ void Print(const Json& j) {
 
 std::string LimitText(uint64_t limit, bool size) {
   if (limit == 0) return "-";
-  return size ? FormatSize(limit) : std::to_string(limit);
+  return size ? config::FormatSize(limit) : std::to_string(limit);
 }
 
 void PrintHeader() {
   std::printf("%15s %15s %12s %12s  %s\n", "bytes", "used", "inodes", "used", "directory, in the mount");
 }
-void PrintRow(const ControlFields& f) {
-  auto number = [&](const char* name) { return FieldOr<uint64_t>(f, name, 0); };
-  std::printf(
-      "%15s %15llu %12s %12llu  %s\n", LimitText(number("bytes"), true).c_str(),
-      static_cast<unsigned long long>(number("used_bytes")), LimitText(number("inodes"), false).c_str(),
-      static_cast<unsigned long long>(number("used_inodes")), FieldOr<std::string>(f, "path", "?").c_str());
+void PrintRow(const fs::ControlFields& f) {
+  auto number = [&](const char* name) { return fs::FieldOr<uint64_t>(f, name, 0); };
+  std::printf("%15s %15llu %12s %12llu  %s\n", LimitText(number("bytes"), true).c_str(),
+              static_cast<unsigned long long>(number("used_bytes")),
+              LimitText(number("inodes"), false).c_str(),
+              static_cast<unsigned long long>(number("used_inodes")),
+              fs::FieldOr<std::string>(f, "path", "?").c_str());
 }
 
-Result<ControlFields> Ask(const QuotaArgs& args, const std::string& command, ControlFields arguments,
-                          const std::function<void(const ControlFields&)>& progress = nullptr) {
-  CURVEFS_TRY(PathInMount place, FindPathInMount(args.path));
+Result<fs::ControlFields> Ask(const QuotaArgs& args, const std::string& command, fs::ControlFields arguments,
+                              const std::function<void(const fs::ControlFields&)>& progress = nullptr) {
+  ASSIGN_OR_RETURN(fs::PathInMount place, fs::FindPathInMount(args.path));
   arguments["inode"] = place.inode;
-  return ControlClient(place.mount_point).Call({command, std::move(arguments)}, progress);
+  return fs::ControlClient(place.mount_point).Call({command, std::move(arguments)}, progress);
 }
 
-Status ShowOne(const QuotaArgs& args, const std::string& command, ControlFields arguments) {
-  CURVEFS_TRY(ControlFields f, Ask(args, command, std::move(arguments)));
+Status ShowOne(const QuotaArgs& args, const std::string& command, fs::ControlFields arguments) {
+  ASSIGN_OR_RETURN(fs::ControlFields f, Ask(args, command, std::move(arguments)));
   if (args.json) {
     Print(ToJson(f));
   } else {
@@ -67,9 +68,9 @@ Status ShowOne(const QuotaArgs& args, const std::string& command, ControlFields 
 }
 
 Status Set(const QuotaArgs& args) {
-  ControlFields arguments;
+  fs::ControlFields arguments;
   if (!args.bytes.empty()) {
-    CURVEFS_TRY(arguments["bytes"], ParseSize(args.bytes));
+    ASSIGN_OR_RETURN(arguments["bytes"], config::ParseSize(args.bytes));
   }
   if (args.inodes) arguments["inodes"] = *args.inodes;
   if (arguments.empty()) return {Code::kInvalid, "quota set needs --bytes or --inodes; 0 takes a limit away"};
@@ -78,7 +79,7 @@ Status Set(const QuotaArgs& args) {
 
 // Says nothing, but for --json.
 Status Remove(const QuotaArgs& args) {
-  ControlFields none = {{"bytes", uint64_t{0}}, {"inodes", uint64_t{0}}};
+  fs::ControlFields none = {{"bytes", uint64_t{0}}, {"inodes", uint64_t{0}}};
   if (args.json) return ShowOne(args, "quota_set", std::move(none));
   auto gone = Ask(args, "quota_set", std::move(none));
   return gone ? Status() : gone.error();
@@ -87,13 +88,13 @@ Status Remove(const QuotaArgs& args) {
 Status List(const QuotaArgs& args) {
   Json all = Json::array();
   if (!args.json) PrintHeader();
-  CURVEFS_TRY(ControlFields end, Ask(args, "quota_list", {}, [&](const ControlFields& f) {
-                if (args.json) {
-                  all.push_back(ToJson(f));
-                } else {
-                  PrintRow(f);
-                }
-              }));
+  ASSIGN_OR_RETURN(fs::ControlFields end, Ask(args, "quota_list", {}, [&](const fs::ControlFields& f) {
+                     if (args.json) {
+                       all.push_back(ToJson(f));
+                     } else {
+                       PrintRow(f);
+                     }
+                   }));
   if (args.json) Print(all);
   return {};
 }
@@ -101,29 +102,29 @@ Status List(const QuotaArgs& args) {
 // Exit codes as those of fsck.
 Result<int> Check(const QuotaArgs& args) {
   Json paths = Json::array();
-  CURVEFS_TRY(ControlFields end,
-              Ask(args, "quota_check", {{"repair", args.repair}}, [&](const ControlFields& f) {
-                const std::string path = FieldOr<std::string>(f, "path", "?");
-                if (args.json) {
-                  paths.push_back(path);
-                } else {
-                  std::printf("wrong: %s\n", path.c_str());
-                }
-              }));
-  const uint64_t wrong = FieldOr<uint64_t>(end, "wrong", 0);
+  ASSIGN_OR_RETURN(fs::ControlFields end,
+                   Ask(args, "quota_check", {{"repair", args.repair}}, [&](const fs::ControlFields& f) {
+                     const std::string path = fs::FieldOr<std::string>(f, "path", "?");
+                     if (args.json) {
+                       paths.push_back(path);
+                     } else {
+                       std::printf("wrong: %s\n", path.c_str());
+                     }
+                   }));
+  const uint64_t wrong = fs::FieldOr<uint64_t>(end, "wrong", 0);
   const int code = wrong == 0 ? kExitOk : args.repair ? kExitRepaired : kExitErrorsLeft;
   if (args.json) {
     Print({{"exit_code", code},
-           {"files", FieldOr<uint64_t>(end, "files", 0)},
-           {"directories", FieldOr<uint64_t>(end, "directories", 0)},
+           {"files", fs::FieldOr<uint64_t>(end, "files", 0)},
+           {"directories", fs::FieldOr<uint64_t>(end, "directories", 0)},
            {"wrong", wrong},
            {"repaired", args.repair ? wrong : 0},
            {"wrong_directories", std::move(paths)}});
     return code;
   }
   std::printf("%llu files, %llu directories: %s\n",
-              static_cast<unsigned long long>(FieldOr<uint64_t>(end, "files", 0)),
-              static_cast<unsigned long long>(FieldOr<uint64_t>(end, "directories", 0)),
+              static_cast<unsigned long long>(fs::FieldOr<uint64_t>(end, "files", 0)),
+              static_cast<unsigned long long>(fs::FieldOr<uint64_t>(end, "directories", 0)),
               wrong == 0    ? "the figures are right"
               : args.repair ? "the figures were wrong, and are right now"
                             : "figures are wrong; --repair sets them right");

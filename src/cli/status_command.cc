@@ -5,13 +5,13 @@
 #include <thread>
 #include <vector>
 
-#include "cli/admin_client.h"
-#include "cli/cluster_data.h"
+#include "admin/admin_client.h"
+#include "admin/health.h"
 #include "cli/commands.h"
-#include "cli/health.h"
 #include "cli/mds_args.h"
 #include "cli/operators.h"
-#include "cli/values.h"
+#include "config/values.h"
+#include "fs/cluster_data.h"
 
 namespace curvefs::cli {
 namespace {
@@ -20,7 +20,7 @@ constexpr Duration kLook = std::chrono::seconds(3);  // at one metaserver
 constexpr size_t kAtOnce = 16;
 
 // Asks every metaserver, some at a time.
-void AskMetaservers(const MdsArgs& args, ClusterView* view) {
+void AskMetaservers(const MdsArgs& args, admin::ClusterView* view) {
   const auto& all = view->topology.metaserver();
   std::vector<Result<proto::ListCopysetsResponse>> said(static_cast<size_t>(all.size()),
                                                         Fail(Code::kUnavailable));
@@ -29,10 +29,10 @@ void AskMetaservers(const MdsArgs& args, ClusterView* view) {
   for (size_t i = 0; i < std::min(kAtOnce, said.size()); ++i) {
     threads.emplace_back([&] {
       for (int at = next++; at < all.size(); at = next++) {
-        auto client = AdminClient::To(all.at(at).address(), args.cluster, args.tls, kLook);
+        auto client = admin::AdminClient::To(all.at(at).address(), args.cluster, args.tls, kLook);
         if (client) {
-          said[static_cast<size_t>(at)] =
-              client->Call<proto::ListCopysetsResponse>(AdminCall::kList, proto::ListCopysetsRequest());
+          said[static_cast<size_t>(at)] = client->Call<proto::ListCopysetsResponse>(
+              admin::AdminCall::kList, proto::ListCopysetsRequest());
         } else {
           said[static_cast<size_t>(at)] = Fail(client.error());
         }
@@ -44,10 +44,10 @@ void AskMetaservers(const MdsArgs& args, ClusterView* view) {
     view->metaservers.emplace(all.at(at).metaserver_id(), std::move(said[static_cast<size_t>(at)]));
 }
 
-Result<ClusterView> Look(const MdsArgs& args) {
-  CURVEFS_TRY(auto mds, ConnectMds(args));
+Result<admin::ClusterView> Look(const MdsArgs& args) {
+  ASSIGN_OR_RETURN(auto mds, ConnectMds(args));
   // One that leads is waited for; without one the rest cannot be known.
-  ClusterView view;
+  admin::ClusterView view;
   auto topology =
       mds->Call<proto::ListTopologyResponse>("TopologyService/ListTopology", proto::ListTopologyRequest());
   view.mds = mds->Look();
@@ -58,16 +58,17 @@ Result<ClusterView> Look(const MdsArgs& args) {
     return Fail(topology.error());
   }
   view.topology = *std::move(topology);
-  CURVEFS_TRY(view.copysets, mds->Call<proto::ListCopysetResponse>("TopologyService/ListCopyset",
-                                                                   proto::ListCopysetRequest()));
-  CURVEFS_TRY(view.file_systems,
-              mds->Call<proto::ListFsInfoResponse>("MdsService/ListFsInfo", proto::ListFsInfoRequest()));
+  ASSIGN_OR_RETURN(view.copysets, mds->Call<proto::ListCopysetResponse>("TopologyService/ListCopyset",
+                                                                        proto::ListCopysetRequest()));
+  ASSIGN_OR_RETURN(view.file_systems,
+                   mds->Call<proto::ListFsInfoResponse>("MdsService/ListFsInfo", proto::ListFsInfoRequest()));
   AskMetaservers(args, &view);
   return view;
 }
 
-Json ToJson(const ClusterView& view, const Health& health) {
-  Json j{{"health", LevelName(health.level)}, {"problems", health.problems}, {"leader", health.leader}};
+Json ToJson(const admin::ClusterView& view, const admin::Health& health) {
+  Json j{
+      {"health", admin::LevelName(health.level)}, {"problems", health.problems}, {"leader", health.leader}};
   j["mds"] = Json::array();
   for (const auto& m : view.mds)
     j["mds"].push_back({{"address", m.address}, {"answers", m.answers.ok()}, {"leads", m.leads}});
@@ -96,8 +97,8 @@ Json ToJson(const ClusterView& view, const Health& health) {
   return j;
 }
 
-void PrintText(const ClusterView& view, const Health& health) {
-  std::printf("%s\n", LevelName(health.level));
+void PrintText(const admin::ClusterView& view, const admin::Health& health) {
+  std::printf("%s\n", admin::LevelName(health.level));
   for (const std::string& problem : health.problems) std::printf("  ! %s\n", problem.c_str());
   size_t up = 0;
   for (const auto& m : view.mds) up += m.answers.ok();
@@ -114,22 +115,22 @@ void PrintText(const ClusterView& view, const Health& health) {
                 : fs.state() != proto::FS_NEW  ? "being deleted"
                 : fs.incomplete()              ? "incomplete"
                                                : "being made",
-                fs.mount_num(), DataText(fs).c_str());
+                fs.mount_num(), fs::DataText(fs).c_str());
   }
 }
 
 int Run(const MdsArgs& args) {
   auto view = Look(args);
   if (!view) return ExitCodeOf("status", view.error());
-  const Health health = Judge(*view);
+  const admin::Health health = admin::Judge(*view);
   if (args.json) {
     PrintJson(ToJson(*view, health));
   } else {
     PrintText(*view, health);
   }
-  return health.level == Health::kHealthy    ? kExitOk
-         : health.level == Health::kDegraded ? kExitDegraded
-                                             : kExitErrorsLeft;
+  return health.level == admin::Health::kHealthy    ? kExitOk
+         : health.level == admin::Health::kDegraded ? kExitDegraded
+                                                    : kExitErrorsLeft;
 }
 
 }  // namespace

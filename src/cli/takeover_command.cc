@@ -4,10 +4,10 @@
 #include <memory>
 
 #include "cli/checked_cluster.h"
-#include "cli/cluster_place.h"
 #include "cli/commands.h"
-#include "cli/mounts.h"
-#include "cli/objects.h"
+#include "fs/mount_source.h"
+#include "fs/objects.h"
+#include "mount/mounts.h"
 
 namespace curvefs::cli {
 namespace {
@@ -18,14 +18,14 @@ struct TakeoverArgs {
 };
 
 Status TakeOverPlace(const TakeoverArgs& args) {
-  if (IsClusterPlace(args.place)) {
-    CURVEFS_TRY(const CheckedCluster fs,
-                OpenCluster(Disk::Posix(), args.place, args.cluster, /*read_only=*/false));
+  if (fs::IsClusterPlace(args.place)) {
+    ASSIGN_OR_RETURN(const CheckedCluster fs,
+                     OpenCluster(Disk::Posix(), args.place, args.cluster, /*read_only=*/false));
     return fs.opened.ownership->TakeOver();
   }
-  CURVEFS_CHECK_OK(CheckNoClusterOptions(args.cluster));
-  CURVEFS_TRY(const std::string dir, DirectoryOfFs(args.place));
-  return TakeOverStore(Disk::Posix(), dir);
+  RETURN_IF_ERROR(CheckNoClusterOptions(args.cluster));
+  ASSIGN_OR_RETURN(const std::string dir, mount::DirectoryOfFs(args.place));
+  return fs::TakeOverStore(Disk::Posix(), dir);
 }
 
 int RunTakeover(const TakeoverArgs& args) {

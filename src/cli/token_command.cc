@@ -9,9 +9,9 @@
 
 #include "cli/commands.h"
 #include "cli/mds_args.h"
-#include "cli/token_file.h"
-#include "cli/values.h"
-#include "client/cluster/pause.h"
+#include "client/rpc/pause.h"
+#include "config/values.h"
+#include "fs/token_file.h"
 #include "net/token.h"
 #include "proto/heartbeat.pb.h"
 #include "proto/mds.pb.h"
@@ -58,8 +58,8 @@ Status AwaitAccessRules(client::MdsClient& mds, const proto::FsInfo& fs, Duratio
   request.set_fs_uuid(fs.uuid());
   const SteadyTime deadline = Clock::System().Steady() + limit;
   for (;; client::PauseFor(kPollInterval)) {
-    CURVEFS_TRY(const auto status,
-                mds.Call<proto::GetAccessStatusResponse>("ScheduleService/GetAccessStatus", request));
+    ASSIGN_OR_RETURN(const auto status,
+                     mds.Call<proto::GetAccessStatusResponse>("ScheduleService/GetAccessStatus", request));
     if (status.pending().empty()) return {};
     if (Clock::System().Steady() < deadline) continue;
     std::string list;
@@ -102,18 +102,18 @@ Status Create(const TokenArgs& args) {
   request.set_subdir(args.subdir);
   request.set_trust_client(args.trust_client);
   if (!args.expires.empty()) {
-    auto left = ParseDuration(args.expires);
+    auto left = config::ParseDuration(args.expires);
     if (!left) return {Code::kInvalid, "--expires: " + left.error().message()};
     const auto seconds = std::chrono::duration_cast<std::chrono::seconds>(*left).count();
     if (seconds <= 0) return {Code::kInvalid, "--expires: a token is good for a second at least"};
     request.set_expires_s(now + seconds);
   }
-  CURVEFS_TRY(auto mds, ConnectMds(args.mds));
-  CURVEFS_TRY(const Duration timeout, ParseDuration(args.mds.timeout));
-  CURVEFS_TRY(const std::string token, net::NewToken());
+  ASSIGN_OR_RETURN(auto mds, ConnectMds(args.mds));
+  ASSIGN_OR_RETURN(const Duration timeout, config::ParseDuration(args.mds.timeout));
+  ASSIGN_OR_RETURN(const std::string token, net::NewToken());
   request.set_hash(net::TokenHash(token));
   // First the file: a token that nobody has is of no use.
-  if (!args.out.empty()) CURVEFS_CHECK_OK(WriteSecret(args.out, token));
+  if (!args.out.empty()) RETURN_IF_ERROR(fs::WriteSecret(args.out, token));
   auto made = mds->Call<proto::CreateFsTokenResponse>("MdsService/CreateFsToken", request);
   if (!made) {
     if (!args.out.empty()) (void)::unlink(args.out.c_str());
@@ -139,17 +139,18 @@ Status Create(const TokenArgs& args) {
 }
 
 Status List(const TokenArgs& args) {
-  CURVEFS_TRY(auto mds, ConnectMds(args.mds));
+  ASSIGN_OR_RETURN(auto mds, ConnectMds(args.mds));
   proto::ListFsTokensRequest request;
   request.set_fs_name(args.fs);
-  CURVEFS_TRY(const auto all, mds->Call<proto::ListFsTokensResponse>("MdsService/ListFsTokens", request));
+  ASSIGN_OR_RETURN(const auto all,
+                   mds->Call<proto::ListFsTokensResponse>("MdsService/ListFsTokens", request));
   if (args.mds.json) {
     Json out = Json::array();
     for (const auto& token : all.token()) out.push_back(ToJson(token));
     PrintJson(out);
     return {};
   }
-  CURVEFS_TRY(const proto::FsInfo fs, FindFs(*mds, args.fs));
+  ASSIGN_OR_RETURN(const proto::FsInfo fs, FindFs(*mds, args.fs));
   if (!fs.require_token())
     std::printf("'%s' has no token, and is mounted without one\n", args.fs.c_str());
   else if (all.token().empty())
@@ -164,9 +165,9 @@ Status List(const TokenArgs& args) {
 }
 
 Status Revoke(const TokenArgs& args) {
-  CURVEFS_TRY(auto mds, ConnectMds(args.mds));
-  CURVEFS_TRY(const Duration timeout, ParseDuration(args.mds.timeout));
-  CURVEFS_TRY(const proto::FsInfo fs, FindFs(*mds, args.fs));
+  ASSIGN_OR_RETURN(auto mds, ConnectMds(args.mds));
+  ASSIGN_OR_RETURN(const Duration timeout, config::ParseDuration(args.mds.timeout));
+  ASSIGN_OR_RETURN(const proto::FsInfo fs, FindFs(*mds, args.fs));
   proto::RevokeFsTokenRequest request;
   request.set_fs_name(args.fs);
   request.set_token_id(args.id);

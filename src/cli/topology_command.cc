@@ -77,8 +77,8 @@ Json ToJson(const Topology& t) {
 // As a tree, or the metaservers as a table.
 Status List(const TopologyArgs& args) {
   if (!args.kind.empty()) return ShowMetaservers(args.mds);
-  CURVEFS_TRY(auto mds, ConnectMds(args.mds));
-  CURVEFS_TRY(const Topology t, ListAll(*mds));
+  ASSIGN_OR_RETURN(auto mds, ConnectMds(args.mds));
+  ASSIGN_OR_RETURN(const Topology t, ListAll(*mds));
   if (args.mds.json) {
     PrintJson(ToJson(t));
     return {};
@@ -119,15 +119,15 @@ Status CreateMetaserver(const TopologyArgs& args, client::MdsClient& mds, const 
             "a metaserver has the --uuid of its directory, and a --grpc-address where the MDS reaches it; "
             "NAME is its HOST:PORT for clients"};
   proto::RegisterMetaserverRequest request;
-  CURVEFS_TRY(const uint32_t server, FindServer(t, args.in));
-  CURVEFS_TRY(const net::Address address, net::ParseAddress(args.name));
-  CURVEFS_TRY(const net::Address grpc, net::ParseAddress(args.grpc_address));
+  ASSIGN_OR_RETURN(const uint32_t server, FindServer(t, args.in));
+  ASSIGN_OR_RETURN(const net::Address address, net::ParseAddress(args.name));
+  ASSIGN_OR_RETURN(const net::Address grpc, net::ParseAddress(args.grpc_address));
   request.set_server_id(server);
   request.set_uuid(args.uuid);
   request.set_address(address.ToString());
   request.set_grpc_address(grpc.ToString());
-  CURVEFS_TRY(const auto made,
-              mds.Call<proto::RegisterMetaserverResponse>("TopologyService/RegisterMetaserver", request));
+  ASSIGN_OR_RETURN(const auto made, mds.Call<proto::RegisterMetaserverResponse>(
+                                        "TopologyService/RegisterMetaserver", request));
   Made(args,
        "metaserver " + address.ToString() + " is there; run it with --id " +
            std::to_string(made.metaserver().metaserver_id()),
@@ -136,32 +136,34 @@ Status CreateMetaserver(const TopologyArgs& args, client::MdsClient& mds, const 
 }
 
 Status Create(const TopologyArgs& args) {
-  CURVEFS_TRY(auto mds, ConnectMds(args.mds));
+  ASSIGN_OR_RETURN(auto mds, ConnectMds(args.mds));
   if (args.kind == "pool") {
     proto::CreatePoolRequest request;
     request.set_name(args.name);
-    CURVEFS_TRY(const auto made, mds->Call<proto::CreatePoolResponse>("TopologyService/CreatePool", request));
+    ASSIGN_OR_RETURN(const auto made,
+                     mds->Call<proto::CreatePoolResponse>("TopologyService/CreatePool", request));
     Made(args, "pool " + args.name + " is there", made.pool().pool_id());
     return {};
   }
-  CURVEFS_CHECK_OK(NeedsIn(args, args.kind == "zone" ? "pool" : args.kind == "server" ? "zone" : "server"));
-  CURVEFS_TRY(const Topology t, ListAll(*mds));
+  RETURN_IF_ERROR(NeedsIn(args, args.kind == "zone" ? "pool" : args.kind == "server" ? "zone" : "server"));
+  ASSIGN_OR_RETURN(const Topology t, ListAll(*mds));
   if (args.kind == "zone") {
     proto::CreateZoneRequest request;
-    CURVEFS_TRY(const uint32_t pool, FindPool(t, args.in));
+    ASSIGN_OR_RETURN(const uint32_t pool, FindPool(t, args.in));
     request.set_pool_id(pool);
     request.set_name(args.name);
-    CURVEFS_TRY(const auto made, mds->Call<proto::CreateZoneResponse>("TopologyService/CreateZone", request));
+    ASSIGN_OR_RETURN(const auto made,
+                     mds->Call<proto::CreateZoneResponse>("TopologyService/CreateZone", request));
     Made(args, "zone " + args.name + " is there", made.zone().zone_id());
     return {};
   }
   if (args.kind == "server") {
     proto::CreateServerRequest request;
-    CURVEFS_TRY(const uint32_t zone, FindZone(t, args.in));
+    ASSIGN_OR_RETURN(const uint32_t zone, FindZone(t, args.in));
     request.set_zone_id(zone);
     request.set_host_name(args.name);
-    CURVEFS_TRY(const auto made,
-                mds->Call<proto::CreateServerResponse>("TopologyService/CreateServer", request));
+    ASSIGN_OR_RETURN(const auto made,
+                     mds->Call<proto::CreateServerResponse>("TopologyService/CreateServer", request));
     Made(args, "server " + args.name + " is there", made.server().server_id());
     return {};
   }
@@ -176,32 +178,32 @@ Status DeleteOne(client::MdsClient& mds, const char* method, const Request& requ
 }
 
 Status Delete(const TopologyArgs& args) {
-  CURVEFS_TRY(auto mds, ConnectMds(args.mds));
-  CURVEFS_TRY(const Topology t, ListAll(*mds));
+  ASSIGN_OR_RETURN(auto mds, ConnectMds(args.mds));
+  ASSIGN_OR_RETURN(const Topology t, ListAll(*mds));
   Status done;
   uint32_t id = 0;
   if (args.kind == "pool") {
     proto::DeletePoolRequest request;
-    CURVEFS_TRY(id, FindPool(t, args.name));
+    ASSIGN_OR_RETURN(id, FindPool(t, args.name));
     request.set_pool_id(id);
     done = DeleteOne<proto::DeletePoolResponse>(*mds, "DeletePool", request);
   } else if (args.kind == "zone") {
     proto::DeleteZoneRequest request;
-    CURVEFS_TRY(id, FindZone(t, args.name));
+    ASSIGN_OR_RETURN(id, FindZone(t, args.name));
     request.set_zone_id(id);
     done = DeleteOne<proto::DeleteZoneResponse>(*mds, "DeleteZone", request);
   } else if (args.kind == "server") {
     proto::DeleteServerRequest request;
-    CURVEFS_TRY(id, FindServer(t, args.name));
+    ASSIGN_OR_RETURN(id, FindServer(t, args.name));
     request.set_server_id(id);
     done = DeleteOne<proto::DeleteServerResponse>(*mds, "DeleteServer", request);
   } else {
     proto::DeleteMetaserverRequest request;
-    CURVEFS_TRY(id, FindMetaserver(t, args.name));
+    ASSIGN_OR_RETURN(id, FindMetaserver(t, args.name));
     request.set_metaserver_id(id);
     done = DeleteOne<proto::DeleteMetaserverResponse>(*mds, "DeleteMetaserver", request);
   }
-  CURVEFS_CHECK_OK(done);
+  RETURN_IF_ERROR(done);
   if (args.mds.json) {
     PrintJson({{"deleted", args.kind}, {"id", id}});
   } else {
@@ -226,14 +228,14 @@ size_t ZonesBesides(const Topology& t, uint32_t id) {
 }
 
 Status Retire(const TopologyArgs& args) {
-  CURVEFS_TRY(auto mds, ConnectMds(args.mds));
-  CURVEFS_TRY(const Topology t, ListAll(*mds));
+  ASSIGN_OR_RETURN(auto mds, ConnectMds(args.mds));
+  ASSIGN_OR_RETURN(const Topology t, ListAll(*mds));
   proto::RetireMetaserverRequest request;
-  CURVEFS_TRY(const uint32_t id, FindMetaserver(t, args.name));
+  ASSIGN_OR_RETURN(const uint32_t id, FindMetaserver(t, args.name));
   request.set_metaserver_id(id);
   request.set_retired(!args.undo);
-  CURVEFS_TRY(const auto done,
-              mds->Call<proto::RetireMetaserverResponse>("TopologyService/RetireMetaserver", request));
+  ASSIGN_OR_RETURN(const auto done,
+                   mds->Call<proto::RetireMetaserverResponse>("TopologyService/RetireMetaserver", request));
   static_cast<void>(done);
   if (const size_t zones = ZonesBesides(t, id); !args.undo && zones < 3) {
     std::fprintf(
@@ -260,12 +262,12 @@ const char* StateOf(proto::PartitionState state) {
 }
 
 Status ListPartitions(const TopologyArgs& args) {
-  CURVEFS_TRY(auto mds, ConnectMds(args.mds));
-  CURVEFS_TRY(const proto::FsInfo fs, FindFs(*mds, args.fs));
+  ASSIGN_OR_RETURN(auto mds, ConnectMds(args.mds));
+  ASSIGN_OR_RETURN(const proto::FsInfo fs, FindFs(*mds, args.fs));
   proto::ListPartitionRequest request;
   request.set_fs_id(fs.fs_id());
-  CURVEFS_TRY(const auto list,
-              mds->Call<proto::ListPartitionResponse>("TopologyService/ListPartition", request));
+  ASSIGN_OR_RETURN(const auto list,
+                   mds->Call<proto::ListPartitionResponse>("TopologyService/ListPartition", request));
   if (args.mds.json) {
     Json out = Json::array();
     for (const auto& p : list.partition()) {
@@ -289,9 +291,9 @@ Status ListPartitions(const TopologyArgs& args) {
 }  // namespace
 
 Status ListCopysetsOfMds(const MdsArgs& args) {
-  CURVEFS_TRY(auto mds, ConnectMds(args));
-  CURVEFS_TRY(const auto list, mds->Call<proto::ListCopysetResponse>("TopologyService/ListCopyset",
-                                                                     proto::ListCopysetRequest()));
+  ASSIGN_OR_RETURN(auto mds, ConnectMds(args));
+  ASSIGN_OR_RETURN(const auto list, mds->Call<proto::ListCopysetResponse>("TopologyService/ListCopyset",
+                                                                          proto::ListCopysetRequest()));
   Json out = Json::array();
   if (!args.json) std::printf("%10s %8s %-8s %8s  %s\n", "copyset", "fs", "state", "epoch", "replicas");
   for (const auto& c : list.copyset()) {

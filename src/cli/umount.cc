@@ -14,10 +14,10 @@
 #include <utility>
 
 #include "cli/commands.h"
-#include "cli/fs_dir.h"
-#include "cli/mount_report.h"
-#include "cli/mounts.h"
-#include "cli/values.h"
+#include "config/values.h"
+#include "fs/fs_dir.h"
+#include "mount/mount_report.h"
+#include "mount/mounts.h"
 
 namespace curvefs::cli {
 namespace {
@@ -58,7 +58,7 @@ Status Detach(const std::string& mount_point, bool lazy, bool force) {
   if (errno == EPERM) return UmountByHelper(mount_point, lazy);
   if (errno != EBUSY) return FromErrno(errno, "unmount " + mount_point);
   std::string users;
-  for (const std::string& user : UsersOf(mount_point, 5)) users += (users.empty() ? "" : ", ") + user;
+  for (const std::string& user : mount::UsersOf(mount_point, 5)) users += (users.empty() ? "" : ", ") + user;
   return {Code::kBusy, mount_point + " is in use" + (users.empty() ? "" : " by " + users) +
                            "; end that first, or use --lazy to take the mount away and let it end by itself"};
 }
@@ -66,7 +66,8 @@ Status Detach(const std::string& mount_point, bool lazy, bool force) {
 // Says on standard error, now and then, what the process is still waiting for.
 class Waiting {
  public:
-  explicit Waiting(const MountProcess& process) : process_(process), began_(Clock::System().Steady()) {}
+  explicit Waiting(const mount::MountProcess& process)
+      : process_(process), began_(Clock::System().Steady()) {}
   ~Waiting() {
     if (on_terminal_ && told_) std::fprintf(stderr, "\n");
   }
@@ -77,9 +78,10 @@ class Waiting {
     if (now - began_ < kPatience || (told_ && !on_terminal_ && now - last_ < kEvery)) return;
     const std::string pid = std::to_string(process_.pid());
     std::string what = "waiting for process " + pid + " to store its data";
-    if (const MountProcess::State state = process_.Read(); state.waiting_objects > 0) {
+    if (const mount::MountProcess::State state = process_.Read(); state.waiting_objects > 0) {
       what = "waiting for uploads: " + std::to_string(state.waiting_objects) + " objects, " +
-             RoundedSize(state.waiting_bytes) + " (to leave them for the next mount: kill -USR1 " + pid + ")";
+             config::RoundedSize(state.waiting_bytes) + " (to leave them for the next mount: kill -USR1 " +
+             pid + ")";
     }
     if (what == last_text_ && (told_ || on_terminal_)) return;
     std::fprintf(stderr, on_terminal_ ? "\r\033[Kcurvefs umount: %s" : "curvefs umount: %s\n", what.c_str());
@@ -89,7 +91,7 @@ class Waiting {
   }
 
  private:
-  const MountProcess& process_;
+  const mount::MountProcess& process_;
   const SteadyTime began_;
   const bool on_terminal_ = ::isatty(STDERR_FILENO) == 1;
   bool told_ = false;
@@ -98,7 +100,7 @@ class Waiting {
 };
 
 // Returns when the process has ended, with how it went, or kTimedOut. A zero timeout means for ever.
-Status AwaitEnd(const MountProcess& process, const std::string& mount_point, Duration timeout) {
+Status AwaitEnd(const mount::MountProcess& process, const std::string& mount_point, Duration timeout) {
   constexpr int64_t kLookMs = 1000;
   const Clock& clock = Clock::System();
   const SteadyTime deadline = clock.Steady() + timeout;
@@ -130,17 +132,17 @@ Status AwaitEnd(const MountProcess& process, const std::string& mount_point, Dur
 
 // Lets the process leave its uploads to the next mount. Only once the mount is gone: while it is there the
 // signal means nothing.
-void LeaveUploads(const MountProcess& process) {
+void LeaveUploads(const mount::MountProcess& process) {
   // Else it waits, which is no harm.
   process.Signal(SIGUSR1);
 }
 
 // Nobody is to be seen who serves the mount: he was killed, is in a container, or of an older version. Of a
 // standalone one DIR/LOCK says more: it is held until all is stored, and left empty then.
-Status AwaitLock(const MountEntry& mount, Duration timeout) {
+Status AwaitLock(const mount::MountEntry& mount, Duration timeout) {
   constexpr auto kPause = std::chrono::milliseconds(100);
   if (mount.source.find("://") != mount.source.npos) return {};
-  const auto user = FsDir::LastUser(Disk::Posix(), mount.source);
+  const auto user = fs::FsDir::LastUser(Disk::Posix(), mount.source);
   if (!user || user->mount_point != mount.mount_point) return {};
   const SteadyTime deadline = Clock::System().Steady() + timeout;
   for (;;) {
@@ -151,7 +153,7 @@ Status AwaitLock(const MountEntry& mount, Duration timeout) {
       return {Code::kTimedOut, "the process of " + mount.mount_point + " is still storing its data"};
     std::this_thread::sleep_for(kPause);
   }
-  const auto left = FsDir::LastUser(Disk::Posix(), mount.source);
+  const auto left = fs::FsDir::LastUser(Disk::Posix(), mount.source);
   if (!left || left->pid != user->pid) return {};
   return {Code::kIo,
           mount.mount_point + " is unmounted, but process " + std::to_string(user->pid) +
@@ -160,15 +162,15 @@ Status AwaitLock(const MountEntry& mount, Duration timeout) {
 }
 
 Status Umount(const UmountArgs& args) {
-  CURVEFS_TRY(Duration timeout, ParseDuration(args.timeout));
-  const std::string mount_point = AbsolutePath(args.mount_point);
-  CURVEFS_TRY(const MountEntry mount, FindMount(mount_point));
-  const auto process = MountProcess::Find(mount.device);
-  CURVEFS_CHECK_OK(Detach(mount_point, args.lazy, args.force));
+  ASSIGN_OR_RETURN(Duration timeout, config::ParseDuration(args.timeout));
+  const std::string mount_point = mount::AbsolutePath(args.mount_point);
+  ASSIGN_OR_RETURN(const mount::MountEntry mount, mount::FindMount(mount_point));
+  const auto process = mount::MountProcess::Find(mount.device);
+  RETURN_IF_ERROR(Detach(mount_point, args.lazy, args.force));
   if (process && args.no_wait) LeaveUploads(*process);
   if (args.lazy || args.force) return {};
   // A bind mount, or one of several: the others go on.
-  const auto mounts = CurrentMounts();
+  const auto mounts = mount::CurrentMounts();
   if (std::ranges::any_of(mounts, [&](const auto& m) { return m.device == mount.device; })) return {};
   if (process) return AwaitEnd(*process, mount_point, timeout);
   return args.no_wait ? Status() : AwaitLock(mount, timeout);

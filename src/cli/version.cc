@@ -4,7 +4,7 @@
 #include <nlohmann/json.hpp>
 
 #include "cli/commands.h"
-#include "cli/fs_dir.h"
+#include "fs/fs_dir.h"
 #include "kv/snapshot.h"
 
 namespace curvefs::cli {
@@ -20,12 +20,12 @@ void AddVersion(CLI::App& app, int* exit_code) {
       nlohmann::json out = {{"version", CURVEFS_VERSION},
                             {"build", CURVEFS_BUILD_TYPE},
                             {"compiler", __VERSION__},
-                            {"dir_format", kDirFormat},
+                            {"dir_format", fs::kDirFormat},
                             {"snapshot_format", kv::kSnapshotVersion}};
       std::printf("%s\n", out.dump().c_str());
     } else {
       std::printf("curvefs %s (%s, gcc %s), directory format %u, snapshot format %u\n", CURVEFS_VERSION,
-                  CURVEFS_BUILD_TYPE, __VERSION__, kDirFormat, kv::kSnapshotVersion);
+                  CURVEFS_BUILD_TYPE, __VERSION__, fs::kDirFormat, kv::kSnapshotVersion);
     }
     *exit_code = kExitOk;
   });

@@ -8,10 +8,10 @@
 #include <nlohmann/json.hpp>
 
 #include "cli/commands.h"
-#include "cli/control_client.h"
-#include "cli/mounts.h"
-#include "cli/values.h"
-#include "cli/warmup.h"
+#include "config/values.h"
+#include "fs/control_client.h"
+#include "fs/warmup.h"
+#include "mount/mounts.h"
 
 namespace curvefs::cli {
 namespace {
@@ -29,9 +29,9 @@ struct WarmupArgs {
 struct Sums {
   std::map<std::string, uint64_t> figures;
   std::string failure;
-  void Add(const ControlFields& fields) {
-    for (const char* name : kFillFigures) figures[name] += FieldOr<uint64_t>(fields, name, 0);
-    if (failure.empty()) failure = FieldOr<std::string>(fields, "failure", "");
+  void Add(const fs::ControlFields& fields) {
+    for (const char* name : kFillFigures) figures[name] += fs::FieldOr<uint64_t>(fields, name, 0);
+    if (failure.empty()) failure = fs::FieldOr<std::string>(fields, "failure", "");
   }
 };
 
@@ -46,15 +46,17 @@ class FillLine {
   ~FillLine() {
     if (shown_) std::fprintf(stderr, "\r\033[K");
   }
-  void Show(const ControlFields& f) {
+  void Show(const fs::ControlFields& f) {
     if (!on_) return;
-    const uint64_t objects = FieldOr<uint64_t>(f, "objects", 0), done = FieldOr<uint64_t>(f, "done", 0);
+    const uint64_t objects = fs::FieldOr<uint64_t>(f, "objects", 0),
+                   done = fs::FieldOr<uint64_t>(f, "done", 0);
     constexpr uint64_t kWidth = 30;
     const auto full = static_cast<int>(objects == 0 ? 0 : done * kWidth / objects);
     std::fprintf(stderr, "\r\033[K[%.*s%.*s] %llu of %llu objects, %llu files, %s", full,
                  "##############################", static_cast<int>(kWidth) - full,
-                 "                              ", U(done), U(objects), U(FieldOr<uint64_t>(f, "files", 0)),
-                 RoundedSize(FieldOr<uint64_t>(f, "bytes", 0)).c_str());
+                 "                              ", U(done), U(objects),
+                 U(fs::FieldOr<uint64_t>(f, "files", 0)),
+                 config::RoundedSize(fs::FieldOr<uint64_t>(f, "bytes", 0)).c_str());
     shown_ = true;
   }
 
@@ -71,15 +73,16 @@ Status Run(const WarmupArgs& args, Sums* sums, int* bad_paths) {
     inodes.swap(by_mount[mount]);
     if (inodes.empty()) return {};
     const std::string mode = args.check ? "check" : args.evict ? "evict" : "fill";
-    CURVEFS_TRY(ControlFields result,
-                ControlClient(mount).Call(
-                    {"warmup", {{"inodes", std::move(inodes)}, {"mode", mode}, {"threads", args.threads}}},
-                    [&](const ControlFields& fields) { line.Show(fields); }));
+    ASSIGN_OR_RETURN(
+        fs::ControlFields result,
+        fs::ControlClient(mount).Call(
+            {"warmup", {{"inodes", std::move(inodes)}, {"mode", mode}, {"threads", args.threads}}},
+            [&](const fs::ControlFields& fields) { line.Show(fields); }));
     sums->Add(result);
     return {};
   };
   auto add = [&](const std::string& path) -> Status {
-    auto place = FindPathInMount(path);
+    auto place = fs::FindPathInMount(path);
     if (!place) {
       ++*bad_paths;
       Complain("warmup", place.error(), kExitFailed);
@@ -91,14 +94,14 @@ Status Run(const WarmupArgs& args, Sums* sums, int* bad_paths) {
   };
   for (const std::string& path : args.paths) {
     if (path != "-") {
-      CURVEFS_CHECK_OK(add(path));
+      RETURN_IF_ERROR(add(path));
       continue;
     }
     for (std::string name; std::getline(std::cin, name);) {
-      if (!name.empty()) CURVEFS_CHECK_OK(add(name));
+      if (!name.empty()) RETURN_IF_ERROR(add(name));
     }
   }
-  for (const auto& [mount, inodes] : by_mount) CURVEFS_CHECK_OK(flush(mount));
+  for (const auto& [mount, inodes] : by_mount) RETURN_IF_ERROR(flush(mount));
   return {};
 }
 
@@ -114,8 +117,8 @@ int RunWarmup(const WarmupArgs& args) {
     std::printf("%s\n", j.dump(2).c_str());
   } else {
     std::printf("%llu files, %s in %llu objects; %s in %llu objects are in the cache", U(f["files"]),
-                RoundedSize(f["bytes"]).c_str(), U(f["objects"]), RoundedSize(f["cached_bytes"]).c_str(),
-                U(f["cached_objects"]));
+                config::RoundedSize(f["bytes"]).c_str(), U(f["objects"]),
+                config::RoundedSize(f["cached_bytes"]).c_str(), U(f["cached_objects"]));
     if (!args.check) std::printf(", %llu %s", U(f["changed"]), args.evict ? "evicted" : "brought in now");
     std::printf("\n");
   }
@@ -144,7 +147,7 @@ void AddWarmup(CLI::App& app, int* exit_code) {
   command->add_flag("--evict", args->evict, "Take them out of the cache, except what waits for its upload")
       ->excludes(check);
   command->add_option("--threads", args->threads, "Objects read from the store at the same time")
-      ->check(CLI::Range(uint64_t{1}, kMaxWarmupThreads))
+      ->check(CLI::Range(uint64_t{1}, fs::kMaxWarmupThreads))
       ->capture_default_str();
   command->add_flag("-q,--quiet", args->quiet, "No progress bar");
   command->add_flag("--json", args->json, "Print a JSON object");

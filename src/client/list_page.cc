@@ -6,13 +6,13 @@ Result<std::vector<MetaClient::Listed>> ListPage(const meta::Reader& reader, Ino
                                                  uint32_t max, bool with_inodes) {
   std::vector<MetaClient::Listed> page;
   if (max == 0) return page;
-  CURVEFS_CHECK_OK(meta::ListDirectory(reader, dir, cookie, [&](const meta::ListedEntry& entry) {
+  RETURN_IF_ERROR(meta::ListDirectory(reader, dir, cookie, [&](const meta::ListedEntry& entry) {
     page.push_back({std::string(entry.name), entry.dentry, entry.cookie, {}});
     return page.size() < max;
   }));
   if (!with_inodes) return page;
   for (MetaClient::Listed& entry : page) {
-    CURVEFS_TRY(entry.inode, reader.GetInode(entry.dentry.inode));
+    ASSIGN_OR_RETURN(entry.inode, reader.GetInode(entry.dentry.inode));
   }
   return page;
 }

@@ -1,5 +1,5 @@
 // MetaClient: the metadata service as the client sees it. In the standalone mount it calls the copyset in the
-// same process (src/cli/standalone.cc); in a cluster it routes to metaservers.
+// same process (src/fs/standalone.cc); in a cluster it routes to metaservers.
 //
 // Every function blocks until the operation is acknowledged; "durable" is another matter: see Sync. Any
 // thread may call.
@@ -105,7 +105,7 @@ class MetaClient {
   virtual Result<meta::Inode> ZeroRange(InodeId inode, uint64_t offset, uint64_t len, bool kill_suid_gid) = 0;
   virtual Result<meta::Inode> Allocate(InodeId inode, uint64_t end, bool extend, bool kill_suid_gid) = 0;
   virtual Result<meta::CloneReply> CloneRange(const meta::CloneRequest& request) = 0;
-  virtual Result<ChunkId> NewChunks(uint32_t n) = 0;
+  virtual Result<ObjectId> NewChunks(uint32_t n) = 0;
 
   // What this mount has open stays when it loses its last name elsewhere. Called for each open and each
   // close; CreateOpen makes a file (a named one or, without a name, an orphan) and opens it. kStale: it is
@@ -120,9 +120,9 @@ class MetaClient {
   virtual bool shared() const { return false; }
   // Where `shared`: for how long from now attributes that were answered hold, unless the watcher is told
   // meanwhile, or has been since the question. 0: they must be asked for again each time.
-  virtual Duration AttributesHold(const meta::Inode&) { return Duration(); }
+  virtual Duration AttrTtl(const meta::Inode&) { return Duration(); }
   // Whether a directory whose attributes hold also has that name for as long. To be asked after them.
-  virtual bool PlaceHolds(InodeId, std::string_view, InodeId) { return false; }
+  virtual bool DentryLeaseHolds(InodeId, std::string_view, InodeId) { return false; }
   // Empty: nobody is told any more; returns when no call is under way.
   virtual void WatchAttributes(AttributeWatcher) {}
   // `lost` is called, on a thread of the client, with a file that a lock to write it was lost of, since this

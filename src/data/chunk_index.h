@@ -66,7 +66,7 @@ class ChunkIndex {
   virtual std::vector<meta::SharedObject> TakeSparse(uint32_t max) = 0;
 
   // `n` consecutive new chunk ids, the first one returned. Never the same twice, also after a crash.
-  virtual Result<ChunkId> NewChunks(uint32_t n) = 0;
+  virtual Result<ObjectId> NewChunks(uint32_t n) = 0;
 
   virtual FsId fs() const = 0;
 

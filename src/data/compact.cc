@@ -172,7 +172,8 @@ void DataCache::Core::CompactorMain() {
     compactor_done_.NotifyAll();
     for (const ChunkOfFile& chunk : left) CompactAgain(chunk, due.at(chunk).staged);
     for (const auto& [chunk, planned] : due) {
-      if (planned.aim() == Aim::kSpace) CompactAgain(chunk, 0);  // no more writes may come to ask for that
+      if (planned.aim() == CompactionGoal::kSpace)
+        CompactAgain(chunk, 0);  // no more writes may come to ask for that
     }
     pause = left.size() < due.size() ? kNow : std::clamp(2 * pause, kPause, 16 * kPause);
     hurry_from = clock.Steady() + pause;
@@ -210,12 +211,12 @@ std::vector<DataCache::Core::ChunkOfFile> DataCache::Core::CompactTogether(
 
 // First without keeping others from storing. If they cut what is being rewritten, or overwrite whole objects,
 // in the end with flush_mu held: else it might never succeed.
-Status DataCache::Core::Compact(InodeId inode, uint32_t chunk_index, Aim aim) {
+Status DataCache::Core::Compact(InodeId inode, uint32_t chunk_index, CompactionGoal aim) {
   FilePtr file = FindOrMake(inode);
   Status s = Code::kBusy;
   for (int attempt = 1; attempt <= kAttempts && (s.code() == Code::kBusy || s.code() == Code::kStale);
        ++attempt) {
-    std::unique_lock<Turn> flush_lock(file->flush_mu, std::defer_lock);
+    std::unique_lock<FlushLock> flush_lock(file->flush_mu, std::defer_lock);
     if (attempt == kAttempts) flush_lock.lock();
     s = CompactOnce(*file, chunk_index, aim, /*exclusive=*/flush_lock.owns_lock());
   }
@@ -224,8 +225,9 @@ Status DataCache::Core::Compact(InodeId inode, uint32_t chunk_index, Aim aim) {
   return s;
 }
 
-Status DataCache::Core::CompactOnce(File& file, uint32_t chunk_index, Aim aim, bool exclusive) {
-  CURVEFS_TRY(auto records, index.Records(file.inode, chunk_index * layout.chunk_size, layout.chunk_size));
+Status DataCache::Core::CompactOnce(File& file, uint32_t chunk_index, CompactionGoal aim, bool exclusive) {
+  ASSIGN_OR_RETURN(auto records,
+                   index.Records(file.inode, chunk_index * layout.chunk_size, layout.chunk_size));
   if (IsSmallFile(records, options.inline_max)) return {};
   size_t left = records.size();
   const auto step = [&](const std::vector<meta::ChunkRecord>& before, const auto& store) {
@@ -234,7 +236,7 @@ Status DataCache::Core::CompactOnce(File& file, uint32_t chunk_index, Aim aim, b
     Status s = store(&after);
     if (s.ok()) {
       // Between a Change and its commit nothing is replaced.
-      std::unique_lock<Turn> flush_lock(file.flush_mu, std::defer_lock);
+      std::unique_lock<FlushLock> flush_lock(file.flush_mu, std::defer_lock);
       if (!exclusive) flush_lock.lock();
       s = clock.Steady() - began < options.named_within
               ? ReplaceOne({file.inode, before, after})
@@ -254,12 +256,13 @@ Status DataCache::Core::CompactOnce(File& file, uint32_t chunk_index, Aim aim, b
     Status s = step(merge.records, [&](auto* after) { return RewriteVisible(file.inode, merge, after); });
     if (!s.ok() && s.code() != Code::kBusy) return s;
     if (!s.ok()) overtaken = std::move(s);
-    if (aim != Aim::kAskedFor && !exclusive && counters.syncs != syncs && left <= kRecordsWithoutRest)
+    if (aim != CompactionGoal::kAskedFor && !exclusive && counters.syncs != syncs &&
+        left <= kRecordsWithoutRest)
       Rest(kRest * (clock.Steady() - began));
   }
   for (const auto& moved : plan.moves)
-    CURVEFS_CHECK_OK(step(moved, [&](auto* after) { return MoveOut(file.inode, moved, after); }));
-  if (!overtaken.ok() || aim == Aim::kSpace) return overtaken;
+    RETURN_IF_ERROR(step(moved, [&](auto* after) { return MoveOut(file.inode, moved, after); }));
+  if (!overtaken.ok() || aim == CompactionGoal::kSpace) return overtaken;
   MutexLock lock(mu_);
   if (scattered_.size() >= kMaxQueued) scattered_.clear();
   scattered_.erase({file.inode, chunk_index});
@@ -270,7 +273,7 @@ Status DataCache::Core::CompactOnce(File& file, uint32_t chunk_index, Aim aim, b
 Status DataCache::Core::ReplaceOne(ChunkIndex::Replacement replacement) {
   std::vector<ChunkIndex::Replacement> one;
   one.push_back(std::move(replacement));
-  CURVEFS_TRY(const auto statuses, index.Replace(std::move(one)));
+  ASSIGN_OR_RETURN(const auto statuses, index.Replace(std::move(one)));
   return statuses.front();
 }
 
@@ -323,8 +326,8 @@ Result<BufferSlice> DataCache::Core::Gather(InodeId inode, const std::vector<met
       if (bytes) read = *std::move(bytes);
     }
     for (const Copy& c : copies) {
-      CURVEFS_TRY(const BufferSlice bytes, read ? read->Sub(c.from() - hull.begin, c.range.size())
-                                                : ReadPiece(inode, *c.record, c.range, false));
+      ASSIGN_OR_RETURN(const BufferSlice bytes, read ? read->Sub(c.from() - hull.begin, c.range.size())
+                                                     : ReadPiece(inode, *c.record, c.range, false));
       CopyOut({bytes}, c.to);
     }
   }
@@ -337,11 +340,11 @@ Status DataCache::Core::RewriteVisible(InodeId inode, const Merge& merge,
   const auto& [before, pieces, plan] = merge;
   if (plan.empty()) return {};
   const uint32_t compaction = NextCompaction(before);
-  CURVEFS_TRY(const ChunkId chunk, index.NewChunks(static_cast<uint32_t>(plan.size())));
+  ASSIGN_OR_RETURN(const ObjectId chunk, index.NewChunks(static_cast<uint32_t>(plan.size())));
   for (size_t i = 0; i < plan.size(); ++i) {
     if (stopping()) return Ended();
-    CURVEFS_TRY(const BufferSlice bytes, Gather(inode, before, pieces, plan[i]));
-    CURVEFS_TRY(auto records, PutObject(inode, plan[i], {bytes}, ChunkId(chunk.value + i), compaction));
+    ASSIGN_OR_RETURN(const BufferSlice bytes, Gather(inode, before, pieces, plan[i]));
+    ASSIGN_OR_RETURN(auto records, PutObject(inode, plan[i], {bytes}, ObjectId(chunk.value + i), compaction));
     std::ranges::move(records, std::back_inserter(*after));
   }
   return {};
@@ -354,13 +357,13 @@ Status DataCache::Core::MoveOut(InodeId inode, const std::vector<meta::ChunkReco
   PlannedObject plan;
   BufferList bytes;
   for (const auto& r : before) {
-    CURVEFS_TRY(auto slice, ReadPiece(inode, r, {r.offset, r.end()}, false));  // verifies it
+    ASSIGN_OR_RETURN(auto slice, ReadPiece(inode, r, {r.offset, r.end()}, false));  // verifies it
     bytes.push_back(std::move(slice));
     plan.parts.push_back({r.offset, r.end()});
     plan.bytes += r.len;
   }
-  CURVEFS_TRY(const ChunkId chunk, index.NewChunks(1));
-  CURVEFS_TRY(*after, PutObject(inode, plan, bytes, chunk, 1));
+  ASSIGN_OR_RETURN(const ObjectId chunk, index.NewChunks(1));
+  ASSIGN_OR_RETURN(*after, PutObject(inode, plan, bytes, chunk, 1));
   return {};
 }
 

@@ -53,7 +53,7 @@ uint64_t VisibleBytes(const Merge& merge) {
 bool IsWorthIt(const Merge& merge, bool crowded, bool asked_for) {
   const uint64_t visible = VisibleBytes(merge), before = merge.records.size();
   uint64_t stored = 0, after = 0;
-  std::set<ChunkId> objects;
+  std::set<ObjectId> objects;
   for (const auto& r : merge.records) {
     if (!r.in_object()) continue;
     stored += r.len;
@@ -68,7 +68,7 @@ bool IsWorthIt(const Merge& merge, bool crowded, bool asked_for) {
 // Of an object that is named after another file, what lies at its beginning has come by a copy. With `packs`
 // the rest is taken for a part of one that files share, which is for Repack.
 Records WorthMoving(InodeId inode, Records records, bool inline_ones, bool packs) {
-  std::map<ChunkId, uint64_t> used;
+  std::map<ObjectId, uint64_t> used;
   for (const auto& r : records) used[r.chunk_id] += r.len;
   std::erase_if(records, [&](const auto& r) {
     if (r.is_inline()) return !inline_ones;
@@ -92,9 +92,10 @@ Records& AddTo(std::vector<Records>* lists, uint64_t* bytes, uint64_t more, cons
 }  // namespace
 
 CompactionPlan PlanCompaction(const Layout& layout, InodeId inode, Records records, uint64_t inline_max,
-                              Aim aim) {
+                              CompactionGoal aim) {
   const ChunkLoad load = LoadOf(0, records);
-  const bool crowded = aim != Aim::kSpace && TooManyRecords(load), asked_for = aim == Aim::kAskedFor;
+  const bool crowded = aim != CompactionGoal::kSpace && TooManyRecords(load),
+             asked_for = aim == CompactionGoal::kAskedFor;
   const bool packs = !asked_for || load.live_bytes <= PackBelow(layout);
   std::vector<Records> merged;
   Records others;

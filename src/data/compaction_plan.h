@@ -26,7 +26,7 @@ struct CompactionPlan {
 };
 
 // What is worth rewriting; each also what those before it are.
-enum class Aim {
+enum class CompactionGoal {
   kSpace,       // objects that are mostly unused, and inline bytes: for a chunk that is still being written
   kFewRecords,  // blocks in many pieces
   kAskedFor,    // any record or object that can be saved
@@ -34,6 +34,6 @@ enum class Aim {
 
 // `records`: all of one chunk, by sequence; not none.
 CompactionPlan PlanCompaction(const Layout& layout, InodeId inode, std::vector<meta::ChunkRecord> records,
-                              uint64_t inline_max, Aim aim);
+                              uint64_t inline_max, CompactionGoal aim);
 
 }  // namespace curvefs::data

@@ -16,13 +16,15 @@ class CompactionPlanTest : public testing::Test {
       records_.push_back({.sequence = id,
                           .offset = offset + i * step,
                           .len = len,
-                          .chunk_id = ChunkId(id),
+                          .chunk_id = ObjectId(id),
                           .object_inode = kFile,
                           .object_size = len});
     }
   }
   std::vector<Merge> Merges(bool asked_for) {
-    return PlanCompaction({}, kFile, records_, 0, asked_for ? Aim::kAskedFor : Aim::kFewRecords).merges;
+    return PlanCompaction({}, kFile, records_, 0,
+                          asked_for ? CompactionGoal::kAskedFor : CompactionGoal::kFewRecords)
+        .merges;
   }
 
   std::vector<meta::ChunkRecord> records_;
@@ -47,7 +49,7 @@ TEST_F(CompactionPlanTest, BlocksWithLittleInThemShareAnObject) {
 TEST_F(CompactionPlanTest, ScatteredRecordsStayAndAreNotLookedAtAfterEachWrite) {
   Add(0, 100, 5000, 1000);
   EXPECT_TRUE(Merges(false).empty());
-  for (auto& r : records_) r.chunk_id = ChunkId(1);  // as a compaction leaves them
+  for (auto& r : records_) r.chunk_id = ObjectId(1);  // as a compaction leaves them
   EXPECT_TRUE(Merges(true).empty());
   EXPECT_FALSE(WorthCompacting({.records = 5001}, 0, /*left=*/5000));
   EXPECT_TRUE(WorthCompacting({.records = 7000}, 0, /*left=*/5000));
@@ -64,19 +66,19 @@ TEST_F(CompactionPlanTest, WhatIsLeftOfACopyIsMovedButNoPackedFile) {
   Add(0, 10'000, 1, 0);
   records_[0].object_inode = InodeId(6);
   records_[0].object_size = kBlockSize;
-  EXPECT_EQ(PlanCompaction({}, kFile, records_, 0, Aim::kSpace).moves.size(), 1u);
+  EXPECT_EQ(PlanCompaction({}, kFile, records_, 0, CompactionGoal::kSpace).moves.size(), 1u);
   records_[0].object_offset = 50'000;
-  EXPECT_TRUE(PlanCompaction({}, kFile, records_, 0, Aim::kAskedFor).moves.empty());
+  EXPECT_TRUE(PlanCompaction({}, kFile, records_, 0, CompactionGoal::kAskedFor).moves.empty());
   Add(kBlockSize, kBlockSize, 1, 0);  // a large file's few pages share objects, too
-  EXPECT_TRUE(PlanCompaction({}, kFile, records_, 0, Aim::kFewRecords).moves.empty());
-  EXPECT_EQ(PlanCompaction({}, kFile, records_, 0, Aim::kAskedFor).moves.size(), 1u);
+  EXPECT_TRUE(PlanCompaction({}, kFile, records_, 0, CompactionGoal::kFewRecords).moves.empty());
+  EXPECT_EQ(PlanCompaction({}, kFile, records_, 0, CompactionGoal::kAskedFor).moves.size(), 1u);
 }
 
 TEST_F(CompactionPlanTest, AChunkThatIsStillWrittenIsNotRewrittenForItsRecords) {
   Add(0, kBlockSize, 1, 0);
   Add(4096, 4096, 200, 8192);
   EXPECT_EQ(Merges(/*asked_for=*/false).size(), 1u);
-  EXPECT_TRUE(PlanCompaction({}, kFile, records_, 0, Aim::kSpace).merges.empty());
+  EXPECT_TRUE(PlanCompaction({}, kFile, records_, 0, CompactionGoal::kSpace).merges.empty());
 }
 
 }  // namespace

@@ -18,14 +18,14 @@
 #include "base/clock.h"
 #include "base/mutex.h"
 #include "data/budget.h"
+#include "data/circuit_breaker.h"
 #include "data/compaction_plan.h"
 #include "data/data_cache.h"
 #include "data/dirty_map.h"
 #include "data/extents.h"
-#include "data/outage.h"
+#include "data/flush_lock.h"
 #include "data/plan.h"
 #include "data/read_cache.h"
-#include "data/turn.h"
 #include "data/workers.h"
 
 namespace curvefs::data {
@@ -38,7 +38,7 @@ struct DataCache::Core {
 
     // Held while data of the file is stored and its records are committed, by Flush, Change and the end of
     // Compact. First in the lock order; held over I/O.
-    Turn flush_mu CURVEFS_ACQUIRED_BEFORE(mu);
+    FlushLock flush_mu CURVEFS_ACQUIRED_BEFORE(mu);
 
     // Second in the lock order. No I/O under it. The maps are changed under it; `flushing` and `leaving` only
     // by the holder of flush_mu.
@@ -120,15 +120,15 @@ struct DataCache::Core {
   Result<size_t> PutAndCommit(File& file, std::span<const PlannedObject> plan)
       CURVEFS_REQUIRES(file.flush_mu);
   std::vector<Status> Commit(std::vector<Stored> stored);  // flush_mu of all of them is held
-  void LetGo(const Stored& stored, const std::vector<ChunkLoad>& loads);
+  void DiscardDirty(const Stored& stored, const std::vector<ChunkLoad>& loads);
   Status CommitRecords(File& file, std::vector<meta::ChunkRecord> records, std::vector<Range> done)
       CURVEFS_REQUIRES(file.flush_mu);
 
   // objects.cc
   Result<std::vector<meta::ChunkRecord>> PutObject(InodeId inode, const PlannedObject& plan,
-                                                   const BufferList& bytes, ChunkId chunk,
+                                                   const BufferList& bytes, ObjectId chunk,
                                                    uint32_t compaction);
-  meta::ChunkRecord NewObject(InodeId inode, uint64_t begin, uint64_t bytes, ChunkId chunk) const;
+  meta::ChunkRecord NewObject(InodeId inode, uint64_t begin, uint64_t bytes, ObjectId chunk) const;
   Status Put(meta::ChunkRecord* record, const BufferList& bytes);
   static meta::ChunkRecord TakePart(meta::ChunkRecord* stored, const Range& part);
   void DeleteObjects(const std::vector<meta::ChunkRecord>& records);
@@ -138,7 +138,7 @@ struct DataCache::Core {
 
   // pack.cc
   void TakeSmallDue(std::vector<FilePtr>* group) CURVEFS_REQUIRES(mu_);
-  std::vector<FilePtr> FlushTogether(const std::vector<FilePtr>& files, const Outage::Watch& watch);
+  std::vector<FilePtr> FlushTogether(const std::vector<FilePtr>& files, const CircuitBreaker::Watch& watch);
   void FlushGroup(const std::vector<FilePtr>& group);
   struct Member;
   Result<bool> Join(Member* member);
@@ -169,7 +169,7 @@ struct DataCache::Core {
   Result<BufferSlice> ReadPiece(InodeId inode, const meta::ChunkRecord& record, Range range,
                                 bool whole_objects);
   std::vector<Segment> NotYetStored(InodeId inode, Range range) const;
-  bool Anticipate(InodeId inode, Range range, uint64_t length, ReadStream* stream);
+  bool Prefetch(InodeId inode, Range range, uint64_t length, ReadStream* stream);
   void ReadFilesAhead(InodeId inode, const meta::ChunkRecord& first);
   void ReadAhead(InodeId inode, Range range, ReadStream& stream);
   Result<uint64_t> Seek(InodeId inode, uint64_t offset, uint64_t length, uint64_t unit_bytes, bool data);
@@ -178,10 +178,10 @@ struct DataCache::Core {
   struct Planned {
     SteadyTime due, latest;  // however often it is written meanwhile
     uint64_t staged = 0;     // bytes in the metadata that wait for an object
-    Aim aim() const { return due < latest ? Aim::kFewRecords : Aim::kSpace; }
+    CompactionGoal aim() const { return due < latest ? CompactionGoal::kFewRecords : CompactionGoal::kSpace; }
   };
-  Status Compact(InodeId inode, uint32_t chunk_index, Aim aim);
-  Status CompactOnce(File& file, uint32_t chunk_index, Aim aim, bool exclusive);
+  Status Compact(InodeId inode, uint32_t chunk_index, CompactionGoal aim);
+  Status CompactOnce(File& file, uint32_t chunk_index, CompactionGoal aim, bool exclusive);
   Status RewriteVisible(InodeId inode, const Merge& merge, std::vector<meta::ChunkRecord>* after);
   Result<BufferSlice> Gather(InodeId inode, const std::vector<meta::ChunkRecord>& records,
                              const std::vector<Piece>& pieces, const PlannedObject& plan);
@@ -214,10 +214,10 @@ struct DataCache::Core {
   struct {
     std::atomic<uint64_t> object{0}, first{0}, last{0};
   } file_stream;
-  ReadHabit read_habit;
+  AccessPattern read_habit;
   std::atomic<uint64_t> streamed_bytes{0};  // through any ReadStream
   ReadCache read_cache;
-  Outage outage;
+  CircuitBreaker outage;
   Workers putters;
 
   // Files by inode. A shard's lock comes after File::flush_mu and before File::mu.

@@ -148,7 +148,7 @@ Result<uint64_t> DataCache::SeekHole(InodeId inode, uint64_t offset, uint64_t le
 }
 
 Status DataCache::Compact(InodeId inode, uint32_t chunk_index) {
-  return core_->Compact(inode, chunk_index, Aim::kAskedFor);
+  return core_->Compact(inode, chunk_index, CompactionGoal::kAskedFor);
 }
 
 void DataCache::FinishTidying(Duration patience) {

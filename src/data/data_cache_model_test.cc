@@ -87,7 +87,7 @@ class Model {
     cache_.reset();
     // No object is missing, none is left over (a delete that failed may leave some).
     std::set<object::ObjectName> there;
-    (void)objects_.List(ChunkId(0), [&](const auto& n) { return there.insert(n).second; }, nullptr);
+    (void)objects_.List(ObjectId(0), [&](const auto& n) { return there.insert(n).second; }, nullptr);
     const auto used = index_.Objects();
     for (const auto& n : used) {
       if (!there.contains(n)) return "missing object " + n.ToString();

@@ -44,7 +44,7 @@ class DataCacheTest : public testing::Test {
   }
   uint64_t StoredObjects() {
     uint64_t n = 0;
-    EXPECT_TRUE(memory_->List(ChunkId(0), [&](const auto&) { return ++n, true; }).ok());
+    EXPECT_TRUE(memory_->List(ObjectId(0), [&](const auto&) { return ++n, true; }).ok());
     return n;
   }
   static std::string Pattern(size_t n, int seed = 0) {
@@ -64,7 +64,7 @@ class DataCacheTest : public testing::Test {
 TEST_F(DataCacheTest, FlushNeitherOverwritesNorDeletesAnObjectWithTheSameName) {
   const auto next = index_.NewChunks(1);
   ASSERT_TRUE(next);
-  const object::ObjectName taken{ChunkId(next->value + 1), 0, 0, index_.fs(), kFile};
+  const object::ObjectName taken{ObjectId(next->value + 1), 0, 0, index_.fs(), kFile};
   const auto theirs = memory_->Put(taken, {BufferSlice::CopyOf("theirs")});
   ASSERT_TRUE(theirs);
   Start();
@@ -342,7 +342,7 @@ TEST_F(DataCacheTest, AFailedCommitDeletesItsObjects) {
   index_.FailAppends(1, Code::kNoSpace);
   EXPECT_EQ(cache_->Flush(kFile, false).code(), Code::kNoSpace);
   uint64_t left = 0;
-  ASSERT_TRUE(objects_.List(ChunkId(0), [&](const auto&) { return ++left > 0; }, nullptr).ok());
+  ASSERT_TRUE(objects_.List(ObjectId(0), [&](const auto&) { return ++left > 0; }, nullptr).ok());
   EXPECT_EQ(left, 0u);
   ASSERT_TRUE(cache_->Flush(kFile, false).ok());
   EXPECT_TRUE(Read(0, 100'000) == Pattern(100'000));
@@ -355,7 +355,7 @@ TEST_F(DataCacheTest, ADeletedFileIsDroppedQuietly) {
   EXPECT_TRUE(cache_->Flush(kFile, false).ok());
   EXPECT_FALSE(cache_->IsDirty(kFile));
   uint64_t left = 0;
-  ASSERT_TRUE(objects_.List(ChunkId(0), [&](const auto&) { return ++left > 0; }, nullptr).ok());
+  ASSERT_TRUE(objects_.List(ObjectId(0), [&](const auto&) { return ++left > 0; }, nullptr).ok());
   EXPECT_EQ(left, 0u);
 }
 

@@ -14,7 +14,7 @@ meta::ChunkRecord Record(uint64_t offset, uint64_t len) {
   meta::ChunkRecord r;
   r.offset = offset;
   r.len = len;
-  r.chunk_id = ChunkId(1);
+  r.chunk_id = ObjectId(1);
   return r;
 }
 

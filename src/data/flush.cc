@@ -47,7 +47,7 @@ std::string Joined(const std::vector<Segment>& segments, size_t n) {
 Status DataCache::Core::FlushAll() {
   Status first;
   std::vector<FilePtr> files = AllFiles();
-  const Outage::Watch watch(outage);
+  const CircuitBreaker::Watch watch(outage);
   for (const FilePtr& file : FlushTogether(files, watch)) {
     Status s = FlushFile(file, watch.away() ? FlushMode::kNoObjects : FlushMode::kAll);
     if (!s.ok() && watch.away()) s = FlushFile(file, FlushMode::kNoObjects);
@@ -114,7 +114,7 @@ bool DataCache::Core::BeginFlush(File& file, FlushMode mode) {
 // How it went: what is not stored goes back.
 Status DataCache::Core::EndFlush(const FilePtr& file, Status s) {
   counters.flushes.fetch_add(1, std::memory_order_relaxed);
-  const bool cancelled = !s.ok() && !IsNoRoom(s.code()) && IsCancelled();  // the background takes over
+  const bool cancelled = !s.ok() && !IsOutOfSpace(s.code()) && IsCancelled();  // the background takes over
   MutexLock lock(file->mu);
   counters.flushing_bytes -= file->flushing.bytes();  // nothing, if all went well
   if (s.code() == Code::kNotFound || file->forgotten) {
@@ -123,7 +123,7 @@ Status DataCache::Core::EndFlush(const FilePtr& file, Status s) {
     return {};
   }
   const bool overtaken = s.code() == Code::kBusy;  // others have changed the file: that is no failure
-  if (!overtaken && !cancelled) file->refused = IsNoRoom(s.code()) ? s.code() : Code::kOk;
+  if (!overtaken && !cancelled) file->refused = IsOutOfSpace(s.code()) ? s.code() : Code::kOk;
   if (s.ok()) {
     file->failures = 0;
     if (file->dirty.empty()) index.Clean(file->inode);
@@ -145,7 +145,7 @@ Status DataCache::Core::EndFlush(const FilePtr& file, Status s) {
 Status DataCache::Core::StoreFlushing(File& file, FlushMode mode) {
   for (int i = 0; i < kMostMerges; ++i) {
     Stored stored{.file = &file};
-    CURVEFS_TRY(const bool small, SmallFile(file, &stored));
+    ASSIGN_OR_RETURN(const bool small, SmallFile(file, &stored));
     if (!small) break;
     std::vector<Stored> one;
     one.push_back(std::move(stored));
@@ -161,7 +161,7 @@ Status DataCache::Core::StoreFlushing(File& file, FlushMode mode) {
 // If the file, with what is now added, is small enough to live in the metadata, a record of all its content.
 Result<bool> DataCache::Core::SmallFile(const File& file, Stored* stored) {
   if (file.being_stored().end() > options.inline_max) return false;
-  CURVEFS_TRY(const auto records, index.Records(file.inode, 0, options.inline_max + 1));
+  ASSIGN_OR_RETURN(const auto records, index.Records(file.inode, 0, options.inline_max + 1));
   uint64_t end = file.being_stored().end();
   for (const auto& r : records) {
     if (r.in_object() || r.end() > options.inline_max) return false;
@@ -207,11 +207,11 @@ Status DataCache::Core::StoreInline(File& file) {
     return CommitRecords(file, std::exchange(records, {}), std::exchange(done, {}));
   };
   const auto zeros = CutAt(file.being_stored().Runs(0, kAll, true), layout.chunk_size, layout.chunk_size);
-  for (const Range& part : zeros) CURVEFS_CHECK_OK(add(ZeroRecord(part), part));
+  for (const Range& part : zeros) RETURN_IF_ERROR(add(ZeroRecord(part), part));
   for (const Range& part :
        CutAt(file.being_stored().Runs(0, kAll, false), layout.chunk_size, kMaxInlineRecord)) {
     std::string bytes = Joined(file.being_stored().Collect(part.begin, part.end), part.size());
-    CURVEFS_CHECK_OK(add(InlineRecord(part.begin, std::move(bytes)), part));
+    RETURN_IF_ERROR(add(InlineRecord(part.begin, std::move(bytes)), part));
   }
   return CommitRecords(file, std::move(records), std::move(done));
 }
@@ -219,7 +219,7 @@ Status DataCache::Core::StoreInline(File& file) {
 // Stores planned objects, several at once, and meanwhile commits those before which none is missing. Returns
 // how many it has: fewer than all if the store is too slow for several at once. The others do not stay.
 Result<size_t> DataCache::Core::PutAndCommit(File& file, std::span<const PlannedObject> plan) {
-  CURVEFS_TRY(const ChunkId chunk, index.NewChunks(static_cast<uint32_t>(plan.size())));
+  ASSIGN_OR_RETURN(const ObjectId chunk, index.NewChunks(static_cast<uint32_t>(plan.size())));
   struct Upload {
     BufferList bytes;
     SteadyTime began;
@@ -237,7 +237,7 @@ Result<size_t> DataCache::Core::PutAndCommit(File& file, std::span<const Planned
     if (stop) return;
     Upload& u = uploads[i];
     u.began = clock.Steady();
-    u.records = PutObject(file.inode, plan[i], std::exchange(u.bytes, {}), ChunkId(chunk.value + i), 0);
+    u.records = PutObject(file.inode, plan[i], std::exchange(u.bytes, {}), ObjectId(chunk.value + i), 0);
     (u.records ? u.stored : stop) = true;
   };
   size_t next = 0;  // those before it have been given to Commit
@@ -265,7 +265,7 @@ Result<size_t> DataCache::Core::PutAndCommit(File& file, std::span<const Planned
     if (!u.records && failure.ok()) failure = u.records.error();
   }
   DeleteObjects(unnamed);
-  CURVEFS_CHECK_OK(failure);
+  RETURN_IF_ERROR(failure);
   return next;
 }
 
@@ -279,7 +279,7 @@ Status DataCache::Core::StoreObjects(File& file) {
         zeros.begin() + static_cast<ptrdiff_t>(std::min(zeros.size(), i + kMaxRecordsPerAppend)));
     std::vector<meta::ChunkRecord> records;
     for (const Range& range : part) records.push_back(ZeroRecord(range));
-    CURVEFS_CHECK_OK(CommitRecords(file, std::move(records), part));
+    RETURN_IF_ERROR(CommitRecords(file, std::move(records), part));
   }
   size_t together = kMaxObjectsPerRound;
   for (size_t first = 0; first < plan.size();) {
@@ -288,7 +288,8 @@ Status DataCache::Core::StoreObjects(File& file) {
            (last == first || records_planned + plan[last].parts.size() <= kMaxRecordsPerAppend)) {
       records_planned += plan[last++].parts.size();
     }
-    CURVEFS_TRY(const size_t committed, PutAndCommit(file, std::span(plan).subspan(first, last - first)));
+    ASSIGN_OR_RETURN(const size_t committed,
+                     PutAndCommit(file, std::span(plan).subspan(first, last - first)));
     first += committed;
     if (first < last) together = 1;
   }
@@ -346,14 +347,14 @@ std::vector<Status> DataCache::Core::Commit(std::vector<Stored> stored) {
         statuses[places[k]] = (*appended)[k].error();
       } else {
         statuses[places[k]] = {};
-        LetGo(stored[places[k]], *(*appended)[k]);
+        DiscardDirty(stored[places[k]], *(*appended)[k]);
       }
     }
     if (failure.ok()) counters.inline_records.fetch_add(inline_records, std::memory_order_relaxed);
   }
   // With an unknown outcome the records may be there: then the objects stay, for fsck to judge.
   if (MayHaveHappened(failure.code())) return statuses;
-  std::set<ChunkId> named;
+  std::set<ObjectId> named;
   for (size_t i = 0; i < stored.size(); ++i) {
     if (!statuses[i].ok()) continue;
     for (const auto& r : objects_put[i]) named.insert(r.chunk_id);
@@ -367,7 +368,7 @@ std::vector<Status> DataCache::Core::Commit(std::vector<Stored> stored) {
 }
 
 // The records are committed.
-void DataCache::Core::LetGo(const Stored& stored, const std::vector<ChunkLoad>& loads) {
+void DataCache::Core::DiscardDirty(const Stored& stored, const std::vector<ChunkLoad>& loads) {
   File& file = *stored.file;
   {
     MutexLock lock(file.mu);

@@ -12,7 +12,7 @@ object::ObjectName DataCache::Core::NameOf(const meta::ChunkRecord& r) const {
 
 // A record of an object yet to be stored: all but its digest, and the place of a part.
 meta::ChunkRecord DataCache::Core::NewObject(InodeId inode, uint64_t begin, uint64_t bytes,
-                                             ChunkId chunk) const {
+                                             ObjectId chunk) const {
   meta::ChunkRecord r;
   r.chunk_id = chunk;
   r.block = static_cast<uint32_t>(begin % layout.chunk_size / layout.block_size);
@@ -47,11 +47,11 @@ Status DataCache::Core::Put(meta::ChunkRecord* record, const BufferList& bytes) 
 
 // Stores one object and returns the records for its parts.
 Result<std::vector<meta::ChunkRecord>> DataCache::Core::PutObject(InodeId inode, const PlannedObject& plan,
-                                                                  const BufferList& bytes, ChunkId chunk,
+                                                                  const BufferList& bytes, ObjectId chunk,
                                                                   uint32_t compaction) {
   meta::ChunkRecord r = NewObject(inode, plan.parts.front().begin, plan.bytes, chunk);
   r.compaction = compaction;
-  CURVEFS_CHECK_OK(Put(&r, bytes));
+  RETURN_IF_ERROR(Put(&r, bytes));
   // Scattered writes will be compacted, and a block that was is likely to be again.
   if (options.far_objects && (plan.parts.size() > 1 || compaction > 0))
     read_cache.Keep({NameOf(r), r.digest, r.object_size}, bytes);

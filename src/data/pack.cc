@@ -18,7 +18,7 @@ constexpr size_t kMaxLookedAt = 4 * kMaxGroup;
 // A file that takes part: its flush_mu is held, and what is to be stored is in `flushing`.
 struct DataCache::Core::Member {
   FilePtr file;
-  std::unique_lock<Turn> flush_lock;
+  std::unique_lock<FlushLock> flush_lock;
   Stored stored;             // complete but for the records of `parts`
   std::vector<Range> parts;  // go to the object
   uint64_t bytes = 0;        // thereof
@@ -49,7 +49,7 @@ void DataCache::Core::TakeSmallDue(std::vector<FilePtr>* group) {
 }
 
 void DataCache::Core::FlushGroup(const std::vector<FilePtr>& group) {
-  for (const FilePtr& file : FlushTogether(group, Outage::Watch(outage))) {
+  for (const FilePtr& file : FlushTogether(group, CircuitBreaker::Watch(outage))) {
     if (file->failures == 0) FlushInBackground(file, FlushMode::kAll);  // else it is scheduled again
   }
 }
@@ -68,7 +68,7 @@ Result<bool> DataCache::Core::Join(Member* member) {
   const auto zeros = CutAt(file->being_stored().Runs(0, kAll, true), layout.chunk_size, layout.chunk_size);
   for (const Range& part : member->parts) member->bytes += part.size();
   if (member->parts.size() + zeros.size() > kMaxParts || member->bytes > PackBelow(layout)) {
-    CURVEFS_CHECK_OK(EndFlush(file, StoreFlushing(*file, FlushMode::kAll)));
+    RETURN_IF_ERROR(EndFlush(file, StoreFlushing(*file, FlushMode::kAll)));
     return false;
   }
   for (const Range& part : zeros) member->stored.records.push_back(ZeroRecord(part));
@@ -91,9 +91,9 @@ Status DataCache::Core::PutTogether(std::vector<Member>& members) {
     }
   }
   if (first == nullptr) return {};
-  CURVEFS_TRY(const ChunkId chunk, index.NewChunks(1));
+  ASSIGN_OR_RETURN(const ObjectId chunk, index.NewChunks(1));
   meta::ChunkRecord r = NewObject(first->file->inode, first->parts.front().begin, TotalSize(bytes), chunk);
-  CURVEFS_CHECK_OK(Put(&r, bytes));
+  RETURN_IF_ERROR(Put(&r, bytes));
   for (Member& m : members) {
     for (const Range& part : m.parts) m.stored.records.push_back(TakePart(&r, part));
   }
@@ -123,7 +123,7 @@ void DataCache::Core::StoreTogether(std::vector<Member> members, std::vector<Fil
 // are large, or just being flushed, or because it failed.
 // Files of different partitions have nothing to do with one another: their records are not in one place.
 std::vector<DataCache::Core::FilePtr> DataCache::Core::FlushTogether(const std::vector<FilePtr>& all,
-                                                                     const Outage::Watch& watch) {
+                                                                     const CircuitBreaker::Watch& watch) {
   std::vector<FilePtr> files = all;
   // By partition, and as they were made: so they are often read, and deleted.
   std::ranges::sort(files, {}, [](const FilePtr& file) { return file->inode; });

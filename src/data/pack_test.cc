@@ -46,7 +46,7 @@ class PackTest : public testing::Test {
   }
   uint64_t StoredObjects() {
     uint64_t n = 0;
-    EXPECT_TRUE(memory_->List(ChunkId(0), [&](const auto&) { return ++n, true; }).ok());
+    EXPECT_TRUE(memory_->List(ObjectId(0), [&](const auto&) { return ++n, true; }).ok());
     return n;
   }
 
@@ -316,7 +316,7 @@ TEST_F(PackTest, MostlyUnusedObjectsAreRepacked) {
   auto bytes_stored = [&] {
     uint64_t n = 0;
     EXPECT_TRUE(
-        memory_->List(ChunkId(0), [&](const auto& name) { return n += memory_->Size(name).value(), true; })
+        memory_->List(ObjectId(0), [&](const auto& name) { return n += memory_->Size(name).value(), true; })
             .ok());
     return n;
   };

@@ -148,7 +148,7 @@ Result<BufferList> DataCache::Core::ReadOnce(InodeId inode, Range range, bool se
   const auto gaps = GapsOf(segments, range);
   if (!gaps.empty()) {
     const Range hull{gaps.front().begin, gaps.back().end};
-    CURVEFS_TRY(const auto records, index.Records(inode, hull.begin, hull.size()));
+    ASSIGN_OR_RETURN(const auto records, index.Records(inode, hull.begin, hull.size()));
     ConsiderTidying(inode, records);
     if (options.far_objects && range.begin == 0 && !records.empty()) ReadFilesAhead(inode, records.front());
     const auto pieces = Resolve(records, hull.begin, hull.size());
@@ -159,8 +159,8 @@ Result<BufferList> DataCache::Core::ReadOnce(InodeId inode, Range range, bool se
         const uint64_t end = std::min(gap.end, piece->end());
         BufferSlice bytes = BufferSlice::Zeros(end - at);
         if (piece->record >= 0) {
-          CURVEFS_TRY(bytes,
-                      ReadPiece(inode, records[static_cast<size_t>(piece->record)], {at, end}, sequential));
+          ASSIGN_OR_RETURN(
+              bytes, ReadPiece(inode, records[static_cast<size_t>(piece->record)], {at, end}, sequential));
         }
         segments.push_back({at, std::move(bytes)});
         at = end;
@@ -177,7 +177,7 @@ Result<BufferList> DataCache::Core::ReadOnce(InodeId inode, Range range, bool se
 
 // Finds out how the reader goes through the file, and asks for what it will want next. Whether there is a
 // pattern, so that objects are worth reading whole.
-bool DataCache::Core::Anticipate(InodeId inode, Range range, uint64_t length, ReadStream* stream) {
+bool DataCache::Core::Prefetch(InodeId inode, Range range, uint64_t length, ReadStream* stream) {
   if (stream == nullptr || range.size() == length) return false;
   const auto advice =
       stream->Note(range, streamed_bytes.fetch_add(range.size()),
@@ -194,7 +194,7 @@ Result<BufferList> DataCache::Core::Read(InodeId inode, uint64_t offset, size_t 
                                          ReadStream* stream) {
   if (offset >= length || n == 0) return BufferList{};
   const Range range{offset, offset + std::min<uint64_t>(n, length - offset)};
-  const bool ahead = Anticipate(inode, range, length, stream);
+  const bool ahead = Prefetch(inode, range, length, stream);
 
   // An object may be compacted away after its record was looked up: then there are new records, of the same
   // content.
@@ -284,7 +284,7 @@ Result<uint64_t> DataCache::Core::Seek(InodeId inode, uint64_t offset, uint64_t 
   for (uint64_t at = hole; at < length;) {
     const Range range{at, at + std::min(window, length - at)};
     const auto dirty = NotYetStored(inode, range);
-    CURVEFS_TRY(const auto records, index.Records(inode, range.begin, range.size()));
+    ASSIGN_OR_RETURN(const auto records, index.Records(inode, range.begin, range.size()));
     auto is_data = [&](const Piece& p) {
       if (p.record < 0) return false;
       const auto& r = records[static_cast<size_t>(p.record)];

@@ -12,7 +12,7 @@ namespace {
 
 Result<std::shared_ptr<Buffer>> Fetch(object::ObjectStore& objects, const ObjectRef& object) {
   auto bytes = Buffer::Make(object.size);
-  CURVEFS_CHECK_OK(
+  RETURN_IF_ERROR(
       objects.Read(object.name, object.digest, object.part_at.value_or(0), bytes->data(), object.size));
   return bytes;
 }

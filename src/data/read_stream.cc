@@ -19,7 +19,7 @@ constexpr int64_t kStridesAhead = 4;
 
 }  // namespace
 
-ReadHabit::Kind ReadHabit::Note(Range read, uint64_t through) {
+AccessPattern::Kind AccessPattern::Note(Range read, uint64_t through) {
   constexpr int kMost = 8;
   const int score = score_.load(std::memory_order_relaxed);
   const bool begins = read.begin == 0, ends = read.begin < through && read.end >= through;

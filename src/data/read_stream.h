@@ -16,7 +16,7 @@
 namespace curvefs::data {
 
 // Whether the files that were begun lately were read through, or only their heads. Races lose a vote.
-class ReadHabit {
+class AccessPattern {
  public:
   enum class Kind { kUnknown, kHeads, kThrough };
   // Who comes up to the offset `through` reads through. Returns the habit before this read.
@@ -28,7 +28,7 @@ class ReadHabit {
 
 class ReadStream {
  public:
-  using Habit = ReadHabit::Kind;
+  using Habit = AccessPattern::Kind;
   struct Limits {
     uint64_t block_bytes = 0;
     uint64_t ahead_bytes = 0;   // of one run

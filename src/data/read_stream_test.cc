@@ -18,7 +18,7 @@ class ReadStreamTest : public testing::Test {
     uint64_t to = 0;
     for (uint64_t at = begin; at < begin + n; at += kMiB) {
       const Range read{at, std::min(begin + n, at + kMiB)};
-      const auto advice = stream_.Note(read, read_, ReadHabit::Kind::kUnknown, kLimits);
+      const auto advice = stream_.Note(read, read_, AccessPattern::Kind::kUnknown, kLimits);
       read_ += read.size();
       whole_ = advice.whole_objects;
       for (const Range& range : advice.fetch) {
@@ -87,8 +87,8 @@ TEST_F(ReadStreamTest, RandomReadsDoNotDisturbARun) {
   EXPECT_GT(Read(8 * kMiB, 4 * kMiB), to);
 }
 
-TEST(ReadHabit, DecidesWhatTheFirstReadsOfAFileFetch) {
-  ReadHabit habit;
+TEST(AccessPattern, DecidesWhatTheFirstReadsOfAFileFetch) {
+  AccessPattern habit;
   const auto last_of_ten_files = [&](uint64_t n) {
     std::vector<ReadStream::Advice> advice;
     for (int i = 0; i < 10; ++i) {

@@ -15,7 +15,7 @@ constexpr size_t kMaxRecordsMoved = 1000;  // in one change of the metadata
 }  // namespace
 
 Status DataCache::Core::Repack() {
-  std::map<ChunkOfFile, std::set<ChunkId>> wanted;
+  std::map<ChunkOfFile, std::set<ObjectId>> wanted;
   for (const meta::SharedObject& object : index.TakeSparse(kMaxSparse)) {
     for (const auto& user : object.users) wanted[{user.inode, user.chunk_index}].insert(object.chunk);
   }
@@ -60,7 +60,7 @@ Status DataCache::Core::Collect(InodeId inode, std::vector<meta::ChunkRecord> re
   for (auto& r : records) {
     if (!meant(r)) continue;
     if (moves->size + r.len > layout.block_size || moves->records >= kMaxRecordsMoved) break;
-    CURVEFS_TRY(auto slice, ReadPiece(inode, r, {r.offset, r.end()}, false));
+    ASSIGN_OR_RETURN(auto slice, ReadPiece(inode, r, {r.offset, r.end()}, false));
     moves->bytes.push_back(std::move(slice));
     meta::ChunkRecord after{.offset = r.offset, .len = r.len};
     moves->size += r.len;
@@ -83,9 +83,9 @@ Status DataCache::Core::Move(Moves moves, std::vector<ChunkOfFile>* left) {
   std::ranges::transform(moves.chunks, std::back_inserter(stay), chunk_of);
   Status s = [&]() -> Status {
     const auto& first = moves.chunks.front();
-    CURVEFS_TRY(const ChunkId chunk, index.NewChunks(1));
+    ASSIGN_OR_RETURN(const ObjectId chunk, index.NewChunks(1));
     meta::ChunkRecord stored = NewObject(first.inode, first.after.front().offset, moves.size, chunk);
-    CURVEFS_CHECK_OK(Put(&stored, moves.bytes));
+    RETURN_IF_ERROR(Put(&stored, moves.bytes));
     return PutInPlace(std::move(moves.chunks), stored, &stay);
   }();
   if (left != nullptr) std::ranges::move(stay, std::back_inserter(*left));
@@ -96,7 +96,7 @@ Status DataCache::Core::Move(Moves moves, std::vector<ChunkOfFile>* left) {
 Status DataCache::Core::PutInPlace(std::vector<ChunkIndex::Replacement> moved,
                                    const meta::ChunkRecord& stored, std::vector<ChunkOfFile>* stay) {
   std::vector<FilePtr> files;
-  std::vector<std::unique_lock<Turn>> locks;
+  std::vector<std::unique_lock<FlushLock>> locks;
   std::vector<ChunkIndex::Replacement> chunks;
   std::vector<ChunkOfFile> meant, others;
   meta::ChunkRecord next = stored;

@@ -78,13 +78,13 @@ Status DataCache::Core::Write(InodeId inode, uint64_t offset, BufferSlice data, 
   if (data.size == 0) return {Code::kInvalid, "an empty write"};
   if (offset > layout.max_file_size() || data.size > layout.max_file_size() - offset)
     return Code::kFileTooBig;
-  CURVEFS_CHECK_OK(CheckSpace(data.is_zero() ? 0 : data.size));
+  RETURN_IF_ERROR(CheckSpace(data.is_zero() ? 0 : data.size));
   if (data.is_zero() || data.buffer->size() <= kLargestKept) {
-    CURVEFS_CHECK_OK(WritePiece(inode, offset, data, may_overdraw));
+    RETURN_IF_ERROR(WritePiece(inode, offset, data, may_overdraw));
   } else {
     for (size_t at = 0; at < data.size; at += kPiece) {
       BufferSlice piece = data.Sub(at, std::min(kPiece, data.size - at));
-      CURVEFS_CHECK_OK(WritePiece(inode, offset + at, piece, may_overdraw));
+      RETURN_IF_ERROR(WritePiece(inode, offset + at, piece, may_overdraw));
     }
   }
   counters.written_bytes.fetch_add(data.size, std::memory_order_relaxed);
@@ -124,7 +124,7 @@ Status DataCache::Core::WritePiece(InodeId inode, uint64_t offset, const BufferS
       if (!overdraw_at) overdraw_at = clock.Steady() + kWaitBeforeOverdraft;
       overdraw = !WaitForMemory(cost, /*overdraw=*/false, *overdraw_at).ok();
     } else {
-      CURVEFS_CHECK_OK(WaitForMemory(cost, overdraw));
+      RETURN_IF_ERROR(WaitForMemory(cost, overdraw));
     }
   }
 }

@@ -187,8 +187,8 @@ Result<std::unique_ptr<Channel>> Channel::Mount(const std::string& mountpoint, c
   struct stat st;
   if (::stat(resolved, &st) < 0) return Fail(FromErrno(errno, mountpoint));
   if (!S_ISDIR(st.st_mode)) return Fail(Code::kNotDirectory, mountpoint + " is not a directory");
-  CURVEFS_TRY(int fd,
-              MayMount() ? MountAsRoot(resolved, st.st_mode, options) : MountAsUser(resolved, options));
+  ASSIGN_OR_RETURN(int fd,
+                   MayMount() ? MountAsRoot(resolved, st.st_mode, options) : MountAsUser(resolved, options));
   return std::unique_ptr<Channel>(new Channel(fd, resolved));
 }
 

@@ -13,25 +13,25 @@ SteadyTime Now() {
 
 }  // namespace
 
-void ClosingHandles::Track(InodeId inode, client::HandleId handle) {
+void ClosingHandles::Track(InodeId inode, vfs::HandleId handle) {
   MutexLock lock(mu_);
   closing_until_.try_emplace({inode, handle});
 }
 
-void ClosingHandles::MarkClosing(InodeId inode, client::HandleId handle, Duration time) {
+void ClosingHandles::MarkClosing(InodeId inode, vfs::HandleId handle, Duration time) {
   MutexLock lock(mu_);
   if (const auto it = closing_until_.find({inode, handle}); it != closing_until_.end())
     it->second = Now() + time;
 }
 
-void ClosingHandles::Remove(InodeId inode, client::HandleId handle) {
+void ClosingHandles::Remove(InodeId inode, vfs::HandleId handle) {
   MutexLock lock(mu_);
   if (closing_until_.erase({inode, handle}) > 0) removed_.NotifyAll();
 }
 
-std::vector<client::HandleId> ClosingHandles::List(InodeId inode, client::HandleId except) const {
+std::vector<vfs::HandleId> ClosingHandles::List(InodeId inode, vfs::HandleId except) const {
   const SteadyTime now = Now();
-  std::vector<client::HandleId> handles;
+  std::vector<vfs::HandleId> handles;
   MutexLock lock(mu_);
   for (auto it = closing_until_.lower_bound({inode, 0});
        it != closing_until_.end() && it->first.first == inode; ++it) {
@@ -40,11 +40,11 @@ std::vector<client::HandleId> ClosingHandles::List(InodeId inode, client::Handle
   return handles;
 }
 
-void ClosingHandles::Await(InodeId inode, const std::vector<client::HandleId>& handles) {
+void ClosingHandles::Await(InodeId inode, const std::vector<vfs::HandleId>& handles) {
   AboutToBlock();  // another worker may have to read the RELEASE
   const SteadyTime start = Now();
   MutexLock lock(mu_);
-  for (const client::HandleId handle : handles) {
+  for (const vfs::HandleId handle : handles) {
     for (;;) {
       const auto it = closing_until_.find({inode, handle});
       if (it == closing_until_.end()) break;

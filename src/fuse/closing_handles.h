@@ -16,7 +16,7 @@
 #include "base/clock.h"
 #include "base/ids.h"
 #include "base/mutex.h"
-#include "client/vfs/vfs.h"
+#include "vfs/vfs.h"
 
 namespace curvefs::fuse {
 
@@ -27,21 +27,21 @@ class ClosingHandles {
   static constexpr Duration kDuringRelease = std::chrono::seconds(2);
 
   // Records that a lock was requested through `handle`. All other handles are ignored.
-  void Track(InodeId inode, client::HandleId handle);
+  void Track(InodeId inode, vfs::HandleId handle);
   // Marks a tracked handle as closing for `time` from now.
-  void MarkClosing(InodeId inode, client::HandleId handle, Duration time);
+  void MarkClosing(InodeId inode, vfs::HandleId handle, Duration time);
   // Forgets `handle`. Call after its locks have been released.
-  void Remove(InodeId inode, client::HandleId handle);
+  void Remove(InodeId inode, vfs::HandleId handle);
 
   // Returns the closing handles of `inode`, other than `except`.
-  std::vector<client::HandleId> List(InodeId inode, client::HandleId except = 0) const;
+  std::vector<vfs::HandleId> List(InodeId inode, vfs::HandleId except = 0) const;
   // Blocks until none of `handles` is closing, for at most kDuringRelease.
-  void Await(InodeId inode, const std::vector<client::HandleId>& handles);
+  void Await(InodeId inode, const std::vector<vfs::HandleId>& handles);
 
  private:
   mutable Mutex mu_;  // a leaf
   CondVar removed_;
-  std::map<std::pair<InodeId, client::HandleId>, SteadyTime> closing_until_ CURVEFS_GUARDED_BY(mu_);
+  std::map<std::pair<InodeId, vfs::HandleId>, SteadyTime> closing_until_ CURVEFS_GUARDED_BY(mu_);
 };
 
 }  // namespace curvefs::fuse

@@ -62,26 +62,26 @@ int OpenFlags(uint32_t flags) {
 Operation DecodeSetAttr(Body& body) {
   auto in = body.Struct<fuse_setattr_in>();
   static constexpr std::pair<uint32_t, uint32_t> kBits[] = {
-      {FATTR_MODE, client::SetAttr::kMode},
-      {FATTR_UID, client::SetAttr::kUid},
-      {FATTR_GID, client::SetAttr::kGid},
-      {FATTR_SIZE, client::SetAttr::kSize},
-      {FATTR_ATIME, client::SetAttr::kAtime},
-      {FATTR_MTIME, client::SetAttr::kMtime},
-      {FATTR_CTIME, client::SetAttr::kCtime},
-      {FATTR_ATIME_NOW, client::SetAttr::kAtimeNow},
-      {FATTR_MTIME_NOW, client::SetAttr::kMtimeNow},
-      {FATTR_KILL_SUIDGID, client::SetAttr::kKillSuidGid},
+      {FATTR_MODE, vfs::SetAttr::kMode},
+      {FATTR_UID, vfs::SetAttr::kUid},
+      {FATTR_GID, vfs::SetAttr::kGid},
+      {FATTR_SIZE, vfs::SetAttr::kSize},
+      {FATTR_ATIME, vfs::SetAttr::kAtime},
+      {FATTR_MTIME, vfs::SetAttr::kMtime},
+      {FATTR_CTIME, vfs::SetAttr::kCtime},
+      {FATTR_ATIME_NOW, vfs::SetAttr::kAtimeNow},
+      {FATTR_MTIME_NOW, vfs::SetAttr::kMtimeNow},
+      {FATTR_KILL_SUIDGID, vfs::SetAttr::kKillSuidGid},
   };
-  client::SetAttr change;
+  vfs::SetAttr change;
   for (auto [kernel, ours] : kBits)
     if (in.valid & kernel) change.what |= ours;
   // With FATTR_ATIME_NOW comes the kernel's time. It counts where the kernel gives the other times, too, so
   // that touch(1) sets both to the same.
   const bool kernels = (in.valid & FATTR_MTIME) != 0 && (in.valid & FATTR_MTIME_NOW) == 0;
-  if (change.what & client::SetAttr::kAtimeNow)
-    change.what &= ~uint32_t{kernels ? client::SetAttr::kAtimeNow : client::SetAttr::kAtime};
-  if (change.what & client::SetAttr::kMtimeNow) change.what &= ~uint32_t{client::SetAttr::kMtime};
+  if (change.what & vfs::SetAttr::kAtimeNow)
+    change.what &= ~uint32_t{kernels ? vfs::SetAttr::kAtimeNow : vfs::SetAttr::kAtime};
+  if (change.what & vfs::SetAttr::kMtimeNow) change.what &= ~uint32_t{vfs::SetAttr::kMtime};
   change.mode = in.mode & 07777;
   change.uid = in.uid;
   change.gid = in.gid;
@@ -99,19 +99,19 @@ Operation DecodeRename(Body& body, uint64_t new_parent, uint32_t flags) {
   op.new_name = body.String();
   switch (flags) {
     case 0:
-      op.mode = client::RenameMode::kReplace;
+      op.mode = vfs::RenameMode::kReplace;
       break;
     case RENAME_NOREPLACE:
-      op.mode = client::RenameMode::kNoReplace;
+      op.mode = vfs::RenameMode::kNoReplace;
       break;
     case RENAME_EXCHANGE:
-      op.mode = client::RenameMode::kExchange;
+      op.mode = vfs::RenameMode::kExchange;
       break;
     case RENAME_WHITEOUT:
-      op.mode = client::RenameMode::kWhiteout;
+      op.mode = vfs::RenameMode::kWhiteout;
       break;
     case RENAME_WHITEOUT | RENAME_NOREPLACE:
-      op.mode = client::RenameMode::kWhiteoutNoReplace;
+      op.mode = vfs::RenameMode::kWhiteoutNoReplace;
       break;
     default:
       return Refused{EINVAL};
@@ -200,7 +200,7 @@ Operation DecodeLock(Body& body, uint32_t opcode) {
 }
 
 // Operations that make a name also bring the caller's umask.
-Operation DecodeMaking(Body& body, uint32_t opcode, client::Caller* caller) {
+Operation DecodeMaking(Body& body, uint32_t opcode, vfs::Caller* caller) {
   switch (opcode) {
     case FUSE_MKNOD: {
       auto in = body.Struct<fuse_mknod_in>();
@@ -228,7 +228,7 @@ Operation DecodeMaking(Body& body, uint32_t opcode, client::Caller* caller) {
   }
 }
 
-Operation DecodeOperation(Body& body, uint32_t opcode, Dialect dialect, client::Caller* caller) {
+Operation DecodeOperation(Body& body, uint32_t opcode, Dialect dialect, vfs::Caller* caller) {
   switch (opcode) {
     case FUSE_LOOKUP:
       return Lookup{body.String()};
@@ -336,7 +336,7 @@ Operation DecodeOperation(Body& body, uint32_t opcode, Dialect dialect, client::
     case FUSE_IOCTL: {
       auto in = body.Struct<fuse_ioctl_in>();
       // ENOSYS the kernel would hand to the application.
-      if (in.cmd != static_cast<uint32_t>(client::kControlIoctl)) return Refused{ENOTTY};
+      if (in.cmd != static_cast<uint32_t>(vfs::kControlIoctl)) return Refused{ENOTTY};
       const uint32_t bytes = body.Struct<uint32_t>();
       return TellControl{in.fh, body.Bytes(bytes)};
     }

@@ -12,8 +12,8 @@
 
 #include "base/ids.h"
 #include "base/status.h"
-#include "client/vfs/vfs.h"
 #include "fuse/abi.h"
+#include "vfs/vfs.h"
 
 namespace curvefs::fuse {
 
@@ -30,7 +30,7 @@ struct GetAttr {
   bool by_handle = false;  // by one who has the file open, or of what is about to be written to it
 };
 struct SetAttributes {
-  client::SetAttr change;
+  vfs::SetAttr change;
 };
 struct ReadLink {};
 struct Symlink {
@@ -54,7 +54,7 @@ struct Rename {
   std::string_view name;
   InodeId new_parent;
   std::string_view new_name;
-  client::RenameMode mode = client::RenameMode::kReplace;
+  vfs::RenameMode mode = vfs::RenameMode::kReplace;
 };
 struct Link {
   InodeId inode;
@@ -72,30 +72,30 @@ struct Create {
   bool unnamed = false;   /* O_TMPFILE */
 };
 struct Read {
-  client::HandleId handle = 0;
+  vfs::HandleId handle = 0;
   uint64_t offset = 0;
   uint32_t size = 0;
 };
 struct Write {
-  client::HandleId handle = 0;
+  vfs::HandleId handle = 0;
   uint64_t offset = 0;
   std::string_view data;
-  client::Vfs::WriteFlags flags;
+  vfs::Vfs::WriteFlags flags;
   bool to_end = false; /* O_APPEND: for a file system that others share */
 };
 struct StatFs {};
 struct Release {
-  client::HandleId handle = 0;
+  vfs::HandleId handle = 0;
 };
 struct Flush {
-  client::HandleId handle = 0;
+  vfs::HandleId handle = 0;
   uint64_t lock_owner = 0;
 };
 struct GetLock {
   meta::FileLock lock;
 };
 struct SetLock {
-  client::HandleId handle = 0;
+  vfs::HandleId handle = 0;
   meta::FileLock lock;
   bool wait = false;
 };
@@ -129,7 +129,7 @@ struct ReadDir {
   bool no_atime = false; /* O_NOATIME */
 };
 struct ReleaseDir {
-  client::HandleId handle = 0;
+  vfs::HandleId handle = 0;
 };
 struct FsyncDir {
   uint64_t handle = 0;
@@ -147,10 +147,10 @@ struct CopyFileRange {
   InodeId to;
   uint64_t to_offset = 0, len = 0;
   bool wide = false;
-  client::HandleId to_handle = 0;
+  vfs::HandleId to_handle = 0;
 };
 struct TellControl {
-  client::HandleId handle = 0;
+  vfs::HandleId handle = 0;
   std::string_view part;
 };
 struct SyncFs {};
@@ -172,7 +172,7 @@ struct Request {
   uint32_t opcode = 0;
   uint64_t unique = 0;  // of this request; the reply carries it. 0: there is nobody to reply to
   InodeId inode;        // the operand; of operations on names the directory
-  client::Caller caller;
+  vfs::Caller caller;
   Operation operation;
 };
 

@@ -11,9 +11,9 @@
 
 #include "fuse/channel.h"
 #include "fuse/errno.h"
-#include "fuse/inbox.h"
 #include "fuse/init.h"
 #include "fuse/log.h"
+#include "fuse/request_buffer.h"
 
 namespace curvefs::fuse {
 namespace {
@@ -150,7 +150,7 @@ TEST(InitTest, OtherVersions) {
 TEST(InboxTest, LargePayloadsAreHandedOver) {
   int pair[2];
   ASSERT_EQ(::socketpair(AF_UNIX, SOCK_SEQPACKET, 0, pair), 0);
-  Inbox inbox(64 << 10);
+  RequestBuffer inbox(64 << 10);
   std::string message = std::string(kWriteHeader, 'h') + std::string(40'000, 'p');
   ASSERT_EQ(::write(pair[0], message.data(), message.size()), static_cast<ssize_t>(message.size()));
   ASSERT_EQ(inbox.Receive(pair[1]), static_cast<ssize_t>(message.size()));

@@ -73,7 +73,7 @@ int ToErrno(Code code) {
     case Code::kBadHandle:
       return EBADF;
     case Code::kCrossDevice:
-    case Code::kElsewhere:
+    case Code::kWrongPartition:
       return EXDEV;
     case Code::kUnsupportedVersion:
       return EIO;

@@ -12,15 +12,15 @@
 #include <vector>
 
 #include "base/mutex.h"
-#include "client/vfs/vfs.h"
+#include "vfs/vfs.h"
 
 namespace curvefs::fuse {
 
 struct FakeVfs {
   // What calls return.
   std::atomic<Code> fail = Code::kOk;  // if not kOk, every call that can fail does
-  client::Entry entry;
-  client::Opened opened;
+  vfs::Entry entry;
+  vfs::Opened opened;
   BufferList content;
   std::string text;                // of links and attributes
   std::vector<std::string> names;  // in every directory; with cookies 1, 2, …
@@ -38,8 +38,8 @@ struct FakeVfs {
   void Note(std::string line);
   BufferSlice written;  // by the last Write
 
-  static FakeVfs& Get();                       // the one and only
-  static std::unique_ptr<client::Vfs> Make();  // a Vfs that speaks to a fresh one
+  static FakeVfs& Get();                    // the one and only
+  static std::unique_ptr<vfs::Vfs> Make();  // a Vfs that speaks to a fresh one
 
  private:
   Mutex mu_;

@@ -14,14 +14,14 @@ FakeVfs& FakeVfs::Get() {
   return *fake;
 }
 
-std::unique_ptr<client::Vfs> FakeVfs::Make() {
+std::unique_ptr<vfs::Vfs> FakeVfs::Make() {
   delete fake;
   fake = new FakeVfs;
   // The fake never looks at what a real Vfs is made of.
   alignas(std::max_align_t) static char nothing[64];
-  return std::make_unique<client::Vfs>(reinterpret_cast<client::MetaClient&>(nothing),
-                                       reinterpret_cast<object::ObjectStore&>(nothing), data::DataOptions{},
-                                       client::VfsOptions{}, Clock::System());
+  return std::make_unique<vfs::Vfs>(reinterpret_cast<client::MetaClient&>(nothing),
+                                    reinterpret_cast<object::ObjectStore&>(nothing), data::DataOptions{},
+                                    vfs::VfsOptions{}, Clock::System());
 }
 
 void FakeVfs::Note(std::string line) {
@@ -154,10 +154,10 @@ Status Vfs::RemoveXattr(const Caller& c, InodeId inode, std::string_view name) {
   return Fake().fail.load();
 }
 void Vfs::Watch(std::function<void(InodeId)>) {}
-Duration Vfs::AttributesHold(const meta::Inode&) {
+Duration Vfs::AttrTtl(const meta::Inode&) {
   return Fake().attributes_hold;
 }
-bool Vfs::PlaceHolds(InodeId, std::string_view, InodeId) {
+bool Vfs::DentryLeaseHolds(InodeId, std::string_view, InodeId) {
   return true;
 }
 void Vfs::WatchAttributes(AttributeWatcher watcher) {

@@ -4,17 +4,17 @@
 #include <set>
 #include <string>
 
-#include "client/vfs/vfs.h"
 #include "fuse/closing_handles.h"
 #include "fuse/decode.h"
 #include "fuse/directory_aliases.h"
-#include "fuse/inbox.h"
 #include "fuse/kernel_attributes.h"
 #include "fuse/lock_queue.h"
 #include "fuse/log.h"
 #include "fuse/lost_writes.h"
 #include "fuse/page_dropper.h"
 #include "fuse/reply.h"
+#include "fuse/request_buffer.h"
+#include "vfs/vfs.h"
 
 namespace curvefs::fuse {
 
@@ -36,7 +36,7 @@ struct HandlerOptions {
 
 // What a worker lends to the handlers.
 struct Workspace {
-  Inbox inbox;
+  RequestBuffer inbox;
   std::string scratch;  // listings are made here
 };
 
@@ -44,7 +44,7 @@ struct Workspace {
 class Handlers {
  public:
   // Tells the kernel at `fd` what it must not rely on any more.
-  Handlers(client::Vfs& vfs, int fd, HandlerOptions options, Log& log)
+  Handlers(vfs::Vfs& vfs, int fd, HandlerOptions options, Log& log)
       : vfs_(vfs),
         options_(options),
         log_(log),
@@ -143,12 +143,12 @@ class Handlers {
   void Fail(const Exchange& x, const Status& status);
   void Done(const Exchange& x, const Status& status);
   void Value(const Exchange& x, const Result<std::string>& value, uint32_t size);
-  void Give(const Exchange& x, Result<client::Entry> entry, std::string_view name);
+  void Give(const Exchange& x, Result<vfs::Entry> entry, std::string_view name);
   CacheTimes TimesOf(const Exchange& x, const meta::Inode& inode, std::string_view name = {});
-  Result<client::Vfs::Created> CreateOrOpen(const Request& request, const Create& op);
+  Result<vfs::Vfs::Created> CreateOrOpen(const Request& request, const Create& op);
   void NotePlace(const Exchange& x, const meta::Inode& inode, std::string_view name);
 
-  client::Vfs& vfs_;
+  vfs::Vfs& vfs_;
   const HandlerOptions options_;
   Log& log_;
   PageDropper pages_;

@@ -6,7 +6,7 @@
 #include <cerrno>
 
 #include "base/limits.h"
-#include "client/served_caller.h"
+#include "client/request_context.h"
 #include "fuse/errno.h"
 #include "fuse/handlers.h"
 #include "meta/acl.h"
@@ -34,7 +34,7 @@ void Handlers::NameRoot(Request* request) const {
 
 void Handlers::Handle(const Request& request, Workspace& workspace, int fd) {
   Exchange x{request, workspace, Responder(fd, request.unique), attributes_.Begin()};
-  const client::ServedCaller caller(
+  const client::RequestContext caller(
       request.caller.pid, &gone_, [this, unique = request.unique] { return locks_.WasInterrupted(unique); });
   std::visit([&](const auto& op) { On(x, op); }, request.operation);
 }
@@ -162,7 +162,7 @@ void Handlers::On(Exchange& x, const RemoveXattr& op) {
 // Open files.
 
 void Handlers::On(Exchange& x, const Open& op) {
-  Result<client::Opened> opened = vfs_.Open(x.request.caller, x.request.inode, op.flags, op.kill_suid_gid);
+  Result<vfs::Opened> opened = vfs_.Open(x.request.caller, x.request.inode, op.flags, op.kill_suid_gid);
   if (!opened) return Fail(x, opened.error());
   // Before the reply: a stat after this open(2) must see the new times.
   if (opened->attributes_changed || ThrottlesWriters()) InvalidateAttributes(x.reply.fd(), x.request.inode);
@@ -177,7 +177,7 @@ void Handlers::On(Exchange& x, const Read& op) {
 
 void Handlers::On(Exchange& x, const Write& op) {
   size_t size = op.data.size();
-  client::Vfs::WriteFlags flags = op.flags;
+  vfs::Vfs::WriteFlags flags = op.flags;
   flags.caller = x.request.caller;
   flags.append = options_.shared && op.to_end;
   bool changes_attributes = false, past_pages = false;
@@ -344,7 +344,7 @@ void Handlers::On(Exchange& x, const CopyFileRange& op) {
 // The mount.
 
 void Handlers::On(Exchange& x, const StatFs&) {
-  Result<client::StatFs> stat = vfs_.GetStatFs(x.request.inode);
+  Result<vfs::StatFs> stat = vfs_.GetStatFs(x.request.inode);
   if (!stat) return Fail(x, stat.error());
   x.reply.Structs(EncodeStatFs(*stat));
 }
@@ -363,8 +363,8 @@ void Handlers::On(Exchange& x, const Init&) {
 
 void Handlers::On(Exchange& x, const Interrupt& op) {
   if (options_.shared) return locks_.Interrupt(op.unique);  // is not answered itself
-  // Without metaservers every wait has a timeout, and ServedCaller detects killed processes. After this reply
-  // the kernel sends no more interrupts.
+  // Without metaservers every wait has a timeout, and RequestContext detects killed processes. After this
+  // reply the kernel sends no more interrupts.
   x.reply.Error(ENOSYS);
 }
 

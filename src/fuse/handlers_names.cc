@@ -14,20 +14,20 @@ CacheTimes Handlers::TimesOf(const Exchange& x, const meta::Inode& inode, std::s
   const bool hides_pages = MayHideDirtyPages(inode);
   if (hides_pages) times.attr = {};
   if (!options_.shared) return times;
-  const Duration hold = vfs_.AttributesHold(inode);
+  const Duration hold = vfs_.AttrTtl(inode);
   if (hides_pages) return times;
   if (times.attr > Duration() && inode.is_file() && vfs_.NewerContent(inode)) times.attr = {};
   const bool place = hold > Duration() && !name.empty() && inode.is_dir() &&
                      attributes_.IsWalkedThrough(inode.id) &&
-                     vfs_.PlaceHolds(x.request.inode, name, inode.id);
+                     vfs_.DentryLeaseHolds(x.request.inode, name, inode.id);
   const Duration time = attributes_.Give(x.begun, inode.id, hold, place);
   times.attr = std::max<Duration>(times.attr, time);
-  if (place) times.entry = std::max<Duration>(times.entry, std::min(time, KernelAttributes::kPlace));
+  if (place) times.entry = std::max<Duration>(times.entry, std::min(time, KernelAttributes::kDirectoryLease));
   return times;
 }
 
 // Replies with an entry, whose reference then belongs to the kernel.
-void Handlers::Give(const Exchange& x, Result<client::Entry> entry, std::string_view name) {
+void Handlers::Give(const Exchange& x, Result<vfs::Entry> entry, std::string_view name) {
   if (!entry) return Fail(x, entry.error());
   AddPlaceholderBlock(&entry->inode);
   if (!x.reply.Structs(EncodeEntry(*entry, TimesOf(x, entry->inode, name)))) vfs_.Forget(entry->inode.id, 1);
@@ -42,7 +42,7 @@ void Handlers::NotePlace(const Exchange& x, const meta::Inode& inode, std::strin
 void Handlers::On(Exchange& x, const Lookup& op) {
   attributes_.WalkThrough(x.request.inode);
   aliases_.AwaitOverdue();
-  Result<client::Entry> entry = vfs_.Lookup(x.request.caller, x.request.inode, op.name);
+  Result<vfs::Entry> entry = vfs_.Lookup(x.request.caller, x.request.inode, op.name);
   // A missing name is worth remembering, but "." (of an inode that a file handle from outside names) is not a
   // name.
   if (!entry && entry.error().code() == Code::kNotFound && op.name != ".") {
@@ -75,7 +75,7 @@ void Handlers::On(Exchange& x, const MkNod& op) {
 }
 
 void Handlers::On(Exchange& x, const MkDir& op) {
-  Result<client::Entry> made = vfs_.MkDir(x.request.caller, x.request.inode, op.name, op.mode);
+  Result<vfs::Entry> made = vfs_.MkDir(x.request.caller, x.request.inode, op.name, op.mode);
   if (made) NotePlace(x, made->inode, op.name);
   Give(x, std::move(made), op.name);
 }
@@ -93,7 +93,7 @@ void Handlers::On(Exchange& x, const Rename& op) {
       vfs_.Rename(x.request.caller, x.request.inode, op.name, op.new_parent, op.new_name, op.mode);
   if (done.ok() && options_.shared)
     aliases_.Renamed(KernelsName(x.request.inode), op.name, KernelsName(op.new_parent), op.new_name,
-                     op.mode == client::RenameMode::kExchange);
+                     op.mode == vfs::RenameMode::kExchange);
   Done(x, done);
 }
 
@@ -110,7 +110,7 @@ void Handlers::On(Exchange& x, const ReadLink&) {
 // Another mount has made the name since the kernel looked. The kernel takes ESTALE as: look again, and open
 // what is there by the rules for opening; but only once, and the name may come and go. An answer with the
 // file passes by its permissions, so it is for its owner alone.
-Result<client::Vfs::Created> Handlers::CreateOrOpen(const Request& request, const Create& op) {
+Result<vfs::Vfs::Created> Handlers::CreateOrOpen(const Request& request, const Create& op) {
   constexpr int kAttempts = 100;
   for (int i = 0; i < kAttempts; ++i) {
     auto created = vfs_.Create(request.caller, request.inode, op.name, op.mode, op.flags);
@@ -125,7 +125,7 @@ Result<client::Vfs::Created> Handlers::CreateOrOpen(const Request& request, cons
     const auto opened = plain ? vfs_.Open(request.caller, there.id, op.flags) : curvefs::Fail(Code::kStale);
     if (opened) {
       entry->inode = vfs_.GetAttr(there.id).value_or(there);
-      return client::Vfs::Created{*std::move(entry), *opened};
+      return vfs::Vfs::Created{*std::move(entry), *opened};
     }
     vfs_.Forget(there.id, 1);
     if (opened.error().code() != Code::kNotFound) return curvefs::Fail(opened.error());
@@ -134,7 +134,7 @@ Result<client::Vfs::Created> Handlers::CreateOrOpen(const Request& request, cons
 }
 
 void Handlers::On(Exchange& x, const Create& op) {
-  const client::Caller& caller = x.request.caller;
+  const vfs::Caller& caller = x.request.caller;
   auto created =
       op.unnamed ? vfs_.TmpFile(caller, x.request.inode, op.mode, op.flags) : CreateOrOpen(x.request, op);
   if (!created) return Fail(x, created.error());
@@ -153,7 +153,7 @@ void Handlers::On(Exchange& x, const OpenDir&) {
     x.reply.Error(ENOSYS);
     return;
   }
-  Result<client::Opened> opened = vfs_.OpenDir(x.request.inode);
+  Result<vfs::Opened> opened = vfs_.OpenDir(x.request.inode);
   if (!opened) return Fail(x, opened.error());
   if (opened->attributes_changed) InvalidateAttributes(x.reply.fd(), x.request.inode);
   if (!x.reply.Structs(fuse_open_out{.fh = opened->handle})) vfs_.ReleaseDir(x.request.inode, opened->handle);
@@ -163,7 +163,7 @@ void Handlers::On(Exchange& x, const ReadDir& op) {
   DirectoryWriter writer(&x.workspace.scratch, std::min(op.size, kMaxTransfer), op.plus);
   Status status = vfs_.ReadDir(
       x.request.inode, op.cookie, op.plus,
-      [&](const client::DirEntry& entry) {
+      [&](const vfs::DirEntry& entry) {
         if (!writer.Add(entry, entry.entry == nullptr ? CacheTimes() : TimesOf(x, entry.entry->inode)))
           return false;
         if (entry.entry != nullptr) NotePlace(x, entry.entry->inode, entry.name);

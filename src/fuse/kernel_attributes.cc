@@ -29,7 +29,7 @@ Duration KernelAttributes::Give(uint64_t begun, InodeId inode, Duration hold, bo
   }
   SteadyTime& until = given_[inode];
   until = std::max(until, now + time + kLate);
-  if (place) places_[inode] = std::max(places_[inode], now + std::min(time, kPlace) + kLate);
+  if (place) places_[inode] = std::max(places_[inode], now + std::min(time, kDirectoryLease) + kLate);
   return time;
 }
 

@@ -24,7 +24,7 @@ namespace curvefs::fuse {
 class KernelAttributes {
  public:
   // Who moves a directory waits for it; what is looked up again and again costs little more than without end.
-  static constexpr Duration kPlace = std::chrono::milliseconds(100);
+  static constexpr Duration kDirectoryLease = std::chrono::milliseconds(100);
 
   // Tells the kernel. False: it does not have the inode. Does not block.
   using Forget = std::function<bool(InodeId)>;
@@ -35,8 +35,8 @@ class KernelAttributes {
   // Of a request, before anything that its reply says is looked up.
   uint64_t Begin() const { return sequence_.load(std::memory_order_acquire); }
   // For how long the kernel may rely on the inode's attributes by the reply to that request; `hold` is as of
-  // Vfs::AttributesHold, asked after the attributes themselves.
-  // `place`: it is a directory, and also stays where the reply says, for so long but kPlace at most.
+  // Vfs::AttrTtl, asked after the attributes themselves.
+  // `place`: it is a directory, and also stays where the reply says, for so long but kDirectoryLease at most.
   Duration Give(uint64_t begun, InodeId inode, Duration hold, bool place = false);
 
   // A name is looked up in it. Only then is its place worth that others wait: not that of one that is a lock.

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <cerrno>
 
-#include "client/served_caller.h"
+#include "client/request_context.h"
 #include "fuse/errno.h"
 
 namespace curvefs::fuse {
@@ -85,7 +85,7 @@ bool LockQueue::IsDeadlocked(const Job& job) const {
     return closing_.List(waiter.inode).empty() ? waiter.blocked_by : kUnknown;
   };
   uint64_t next = blocker_of(job);
-  for (size_t i = 0; i < jobs_.size() && next != kUnknown && next != kElsewhere; ++i) {
+  for (size_t i = 0; i < jobs_.size() && next != kUnknown && next != kWrongPartition; ++i) {
     if (next == owner) return true;
     auto it = std::ranges::find_if(jobs_, [next](const Job& other) {
       return other.op.lock.kind == meta::LockKind::kRange && other.op.lock.owner == next;
@@ -115,7 +115,7 @@ void LockQueue::Main() {
     const bool ask = first->blocked_by == kUnknown && first->op.lock.kind == meta::LockKind::kRange;
     lock.Unlock();
     const Status s = [&] {
-      const client::ServedCaller caller(first->op.lock.pid, &gone_);  // who is killed waits no more
+      const client::RequestContext caller(first->op.lock.pid, &gone_);  // who is killed waits no more
       const Status set = vfs_.SetLock(first->inode, first->op.handle, first->op.lock);
       if (set.ok()) Grant(first->inode, first->reply);
       return set;
@@ -123,7 +123,7 @@ void LockQueue::Main() {
     uint64_t blocked_by = kUnknown;
     if (s.code() == Code::kWouldBlock && ask) {
       auto conflict = vfs_.LockConflict(first->inode, first->op.lock);
-      blocked_by = conflict && *conflict && (*conflict)->pid != 0 ? (*conflict)->owner : kElsewhere;
+      blocked_by = conflict && *conflict && (*conflict)->pid != 0 ? (*conflict)->owner : kWrongPartition;
     }
     lock.Lock();
     tried_ = nullptr;

@@ -13,19 +13,18 @@
 
 #include "base/clock.h"
 #include "base/mutex.h"
-#include "client/vfs/vfs.h"
 #include "fuse/closing_handles.h"
 #include "fuse/decode.h"
 #include "fuse/page_dropper.h"
 #include "fuse/reply.h"
+#include "vfs/vfs.h"
 
 namespace curvefs::fuse {
 
 class LockQueue {
  public:
   // `gone`: the mount is, so nobody waits for servers any more.
-  LockQueue(client::Vfs& vfs, PageDropper& pages, const ClosingHandles& closing,
-            const std::atomic<bool>& gone)
+  LockQueue(vfs::Vfs& vfs, PageDropper& pages, const ClosingHandles& closing, const std::atomic<bool>& gone)
       : vfs_(vfs), pages_(pages), closing_(closing), gone_(gone) {}
   ~LockQueue() { Stop(); }
 
@@ -55,12 +54,12 @@ class LockQueue {
     bool called_off = false;
     uint64_t blocked_by = kUnknown;  // the owner of a lock in the way, if it is one of this mount
   };
-  static constexpr uint64_t kUnknown = 0, kElsewhere = ~uint64_t{0};
+  static constexpr uint64_t kUnknown = 0, kWrongPartition = ~uint64_t{0};
   void Main();
   // Whether it waits for somebody who waits, perhaps for others who wait, for its own owner.
   bool IsDeadlocked(const Job& job) const CURVEFS_REQUIRES(mu_);
 
-  client::Vfs& vfs_;
+  vfs::Vfs& vfs_;
   PageDropper& pages_;
   const ClosingHandles& closing_;
   const std::atomic<bool>& gone_;

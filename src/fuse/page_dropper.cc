@@ -20,7 +20,7 @@ void PageDropper::Run(Job job) {
   wake_.NotifyOne();
 }
 
-void PageDropper::Renew(int fd, const client::Vfs::Content& content, std::function<void()> answer) {
+void PageDropper::Renew(int fd, const vfs::Vfs::Content& content, std::function<void()> answer) {
   Run([this, fd, content, answer = std::move(answer)] {
     if (content.only.empty()) WriteBackPages(fd, content.inode);
     for (const auto& range : content.only) WriteBackPages(fd, content.inode, range.begin, range.size());

@@ -11,19 +11,19 @@
 
 #include "base/ids.h"
 #include "base/mutex.h"
-#include "client/vfs/vfs.h"
+#include "vfs/vfs.h"
 
 namespace curvefs::fuse {
 
 class PageDropper {
  public:
-  explicit PageDropper(client::Vfs& vfs) : vfs_(vfs) {}
+  explicit PageDropper(vfs::Vfs& vfs) : vfs_(vfs) {}
   ~PageDropper() { Stop(); }
 
   // Calls `answer` afterwards. The number waiting is bounded by the kernel: each has a process that waits.
   void Post(int fd, InodeId inode, std::function<void()> answer);
   // The same, for what Vfs::NewerContent has said: also raises the kernel's length, and tells the Vfs.
-  void Renew(int fd, const client::Vfs::Content& content, std::function<void()> answer);
+  void Renew(int fd, const vfs::Vfs::Content& content, std::function<void()> answer);
 
   // Drops what is left; call when nothing is served any more. Idempotent.
   void Stop();
@@ -34,7 +34,7 @@ class PageDropper {
   void Run(Job job);
   void Main();
 
-  client::Vfs& vfs_;
+  vfs::Vfs& vfs_;
   Mutex mu_;
   CondVar wake_;
   std::deque<Job> jobs_ CURVEFS_GUARDED_BY(mu_);

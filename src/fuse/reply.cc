@@ -79,7 +79,7 @@ fuse_attr_out EncodeAttrOut(const meta::Inode& inode, const CacheTimes& times) {
   return out;
 }
 
-fuse_entry_out EncodeEntry(const client::Entry& entry, const CacheTimes& times) {
+fuse_entry_out EncodeEntry(const vfs::Entry& entry, const CacheTimes& times) {
   fuse_entry_out out{};
   out.nodeid = entry.inode.id.value;
   out.generation = 0;  // inode ids are never reused
@@ -97,7 +97,7 @@ fuse_entry_out EncodeNegativeEntry(const CacheTimes& times) {
   return out;
 }
 
-fuse_open_out EncodeOpen(const client::Opened& opened) {
+fuse_open_out EncodeOpen(const vfs::Opened& opened) {
   fuse_open_out out{};
   out.fh = opened.handle;
   // Parallel direct writes have a meaning for direct files only; newer kernels drop the flag on others.
@@ -108,7 +108,7 @@ fuse_open_out EncodeOpen(const client::Opened& opened) {
   return out;
 }
 
-fuse_statfs_out EncodeStatFs(const client::StatFs& stat) {
+fuse_statfs_out EncodeStatFs(const vfs::StatFs& stat) {
   fuse_statfs_out out{};
   out.st.bsize = out.st.frsize = kBlock;
   out.st.blocks = stat.total_bytes / kBlock;
@@ -119,7 +119,7 @@ fuse_statfs_out EncodeStatFs(const client::StatFs& stat) {
   return out;
 }
 
-bool DirectoryWriter::Add(const client::DirEntry& entry, const CacheTimes& times) {
+bool DirectoryWriter::Add(const vfs::DirEntry& entry, const CacheTimes& times) {
   fuse_direntplus record{};
   record.dirent.ino = entry.inode.value;
   record.dirent.off = entry.cookie;

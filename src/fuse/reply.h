@@ -13,8 +13,8 @@
 
 #include "base/ids.h"
 #include "base/status.h"
-#include "client/vfs/vfs.h"
 #include "fuse/abi.h"
+#include "vfs/vfs.h"
 
 namespace curvefs::fuse {
 
@@ -30,11 +30,11 @@ struct CacheTimes {
 
 fuse_attr EncodeAttr(const meta::Inode& inode);
 fuse_attr_out EncodeAttrOut(const meta::Inode& inode, const CacheTimes& times);
-fuse_entry_out EncodeEntry(const client::Entry& entry, const CacheTimes& times);
+fuse_entry_out EncodeEntry(const vfs::Entry& entry, const CacheTimes& times);
 // "No such name".
 fuse_entry_out EncodeNegativeEntry(const CacheTimes& times);
-fuse_open_out EncodeOpen(const client::Opened& opened);
-fuse_statfs_out EncodeStatFs(const client::StatFs& stat);
+fuse_open_out EncodeOpen(const vfs::Opened& opened);
+fuse_statfs_out EncodeStatFs(const vfs::StatFs& stat);
 
 // Collects directory entries for READDIR or READDIRPLUS in at most `limit` bytes.
 class DirectoryWriter {
@@ -45,7 +45,7 @@ class DirectoryWriter {
   }
 
   // False if the entry does not fit any more. `times`: of its name and attributes.
-  bool Add(const client::DirEntry& entry, const CacheTimes& times = {});
+  bool Add(const vfs::DirEntry& entry, const CacheTimes& times = {});
 
  private:
   std::string& out_;

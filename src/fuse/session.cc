@@ -30,7 +30,7 @@ bool IsEnd(int error) {
 }
 
 // ENOENT: the request was taken back between being picked and being copied.
-bool IsPassing(int error) {
+bool IsRetryable(int error) {
   return error == EINTR || error == EAGAIN || error == ENOENT;
 }
 
@@ -45,7 +45,7 @@ SessionOptions Agreeing(SessionOptions options) {
 
 }  // namespace
 
-Session::Session(client::Vfs& vfs, SessionOptions options, std::unique_ptr<Channel> channel)
+Session::Session(vfs::Vfs& vfs, SessionOptions options, std::unique_ptr<Channel> channel)
     : vfs_(vfs),
       options_(Agreeing(std::move(options))),
       channel_(std::move(channel)),
@@ -61,23 +61,23 @@ Session::Session(client::Vfs& vfs, SessionOptions options, std::unique_ptr<Chann
       gate_(std::clamp(static_cast<int>(std::thread::hardware_concurrency()), 1,
                        std::clamp(options_.workers, 1, 256))) {}
 
-Result<std::unique_ptr<Session>> Session::Mount(client::Vfs& vfs, SessionOptions options) {
-  CURVEFS_TRY(auto channel, Channel::Mount(options.mountpoint, options.mount));
+Result<std::unique_ptr<Session>> Session::Mount(vfs::Vfs& vfs, SessionOptions options) {
+  ASSIGN_OR_RETURN(auto channel, Channel::Mount(options.mountpoint, options.mount));
   std::unique_ptr<Session> session(new Session(vfs, std::move(options), std::move(channel)));
   vfs.Watch([fd = session->channel_->fd(), root = session->options_.root](InodeId dir) {
     InvalidateDirectory(fd, dir == root ? kRootInode : dir);
   });
   session->WatchAttributes();
-  CURVEFS_CHECK_OK(session->Handshake());  // on failure ~Session unmounts
+  RETURN_IF_ERROR(session->Handshake());  // on failure ~Session unmounts
   uint32_t read_ahead = session->options_.read_ahead_kib;
   if (read_ahead != 0) session->channel_->RaiseReadAhead(read_ahead);  // a mount by a user does without
   return session;
 }
 
-Result<std::unique_ptr<Session>> Session::Attach(client::Vfs& vfs, int fd, SessionOptions options) {
+Result<std::unique_ptr<Session>> Session::Attach(vfs::Vfs& vfs, int fd, SessionOptions options) {
   std::unique_ptr<Session> session(new Session(vfs, std::move(options), Channel::Over(fd)));
   session->WatchAttributes();
-  CURVEFS_CHECK_OK(session->Handshake());
+  RETURN_IF_ERROR(session->Handshake());
   return session;
 }
 
@@ -96,13 +96,13 @@ Session::~Session() {
 
 // The kernel's first request, before any other, is INIT.
 Status Session::Handshake() {
-  Inbox inbox(options_.max_write);
+  RequestBuffer inbox(options_.max_write);
   for (;;) {
     ssize_t n = inbox.Receive(channel_->fd());
-    if (n < 0 && IsPassing(errno)) continue;
+    if (n < 0 && IsRetryable(errno)) continue;
     if (n < 0) return FromErrno(errno, "reading the first request of the kernel");
     Request request;
-    CURVEFS_CHECK_OK(DecodeRequest(inbox.message(), {}, &request));
+    RETURN_IF_ERROR(DecodeRequest(inbox.message(), {}, &request));
     const Init* offer = std::get_if<Init>(&request.operation);
     if (offer == nullptr) return {Code::kInvalid, "the kernel's first request is not INIT"};
     Responder reply(channel_->fd(), request.unique);
@@ -189,7 +189,7 @@ namespace {
 // Operations that may wait for a disk, or take long. The others are done sooner than another thread wakes up.
 bool IsLong(const Request& request) {
   if (const auto* change = std::get_if<SetAttributes>(&request.operation))
-    return (change->change.what & client::SetAttr::kSize) != 0;
+    return (change->change.what & vfs::SetAttr::kSize) != 0;
   if (const auto* open = std::get_if<Open>(&request.operation)) return (open->flags & O_TRUNC) != 0;
   if (const auto* write = std::get_if<Write>(&request.operation)) return write->flags.sync;
   return std::holds_alternative<Read>(request.operation) ||
@@ -206,7 +206,8 @@ constexpr int kBacklog = 16;
 
 }  // namespace
 
-ssize_t Session::ReceiveGated(Inbox& inbox, const Lane& lane, bool* reading, int* from, bool* at_once) {
+ssize_t Session::ReceiveGated(RequestBuffer& inbox, const Lane& lane, bool* reading, int* from,
+                              bool* at_once) {
   thread_local int found_at_once = 0;
   for (;;) {
     if (!*reading) {
@@ -246,7 +247,7 @@ void Session::Work(Lane lane) {
   ::sigemptyset(&wake);
   ::sigaddset(&wake, kWakeSignal);
   ::pthread_sigmask(SIG_UNBLOCK, &wake, nullptr);  // whatever the thread that called Run blocks
-  Workspace workspace{.inbox = Inbox(options_.max_write), .scratch = {}};
+  Workspace workspace{.inbox = RequestBuffer(options_.max_write), .scratch = {}};
   Status failure;
   const bool gated = lane.impatient >= 0;
   bool reading = false;  // counted as a reader by the gate
@@ -259,7 +260,7 @@ void Session::Work(Lane lane) {
     bool at_once = false;
     ssize_t n =
         gated ? ReceiveGated(workspace.inbox, lane, &reading, &fd, &at_once) : workspace.inbox.Receive(fd);
-    if (n < 0 && IsPassing(errno)) continue;
+    if (n < 0 && IsRetryable(errno)) continue;
     if (n == 0 || (n < 0 && IsEnd(errno))) break;
     if (n < 0) {
       failure = FromErrno(errno, "reading requests of the kernel");

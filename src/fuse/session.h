@@ -1,7 +1,7 @@
 // Session: a mounted CurveFS. Threads that read requests from the kernel, have them served by a Vfs, and
 // reply.
 //
-//   CURVEFS_TRY(auto session, fuse::Session::Mount(vfs, options));
+//   ASSIGN_OR_RETURN(auto session, fuse::Session::Mount(vfs, options));
 //   Status status = session->Run();      // until it is unmounted, from outside or by Stop
 //   Status stored = vfs.Shutdown();
 #pragma once
@@ -15,13 +15,13 @@
 
 #include "base/mutex.h"
 #include "base/status.h"
-#include "client/vfs/vfs.h"
 #include "fuse/channel.h"
-#include "fuse/gate.h"
 #include "fuse/handlers.h"
-#include "fuse/inbox.h"
 #include "fuse/init.h"
 #include "fuse/log.h"
+#include "fuse/reader_pool.h"
+#include "fuse/request_buffer.h"
+#include "vfs/vfs.h"
 
 namespace curvefs::fuse {
 
@@ -46,9 +46,9 @@ class Session {
  public:
   // Mounts, and settles the protocol with the kernel. From then on the mount is visible, and whoever uses it
   // waits for Run. `vfs` outlives the session.
-  static Result<std::unique_ptr<Session>> Mount(client::Vfs& vfs, SessionOptions options);
+  static Result<std::unique_ptr<Session>> Mount(vfs::Vfs& vfs, SessionOptions options);
   // For tests: speaks to a socket, that sends whole messages, in place of the kernel. Owns `fd`.
-  static Result<std::unique_ptr<Session>> Attach(client::Vfs& vfs, int fd, SessionOptions options);
+  static Result<std::unique_ptr<Session>> Attach(vfs::Vfs& vfs, int fd, SessionOptions options);
   // Unmounts if Run has not ended by itself. Not while Run runs.
   ~Session();
 
@@ -68,7 +68,7 @@ class Session {
   uint64_t protocol_flags() const { return agreed_.flags; }
 
  private:
-  Session(client::Vfs& vfs, SessionOptions options, std::unique_ptr<Channel> channel);
+  Session(vfs::Vfs& vfs, SessionOptions options, std::unique_ptr<Channel> channel);
   void WatchAttributes();
   Status Handshake();
   // What a worker reads from. A reply goes to the file that the request came from.
@@ -81,19 +81,19 @@ class Session {
   void Work(Lane lane);
   void Serve(const Request& request, Workspace& workspace, int fd);
   // Reads a request through the gate, lingering first; `*from` is the file it came from, `*at_once` says that
-  // it was there already. As Inbox::Receive; also 0 when the gate has stopped.
-  ssize_t ReceiveGated(Inbox& inbox, const Lane& lane, bool* reading, int* from, bool* at_once);
+  // it was there already. As RequestBuffer::Receive; also 0 when the gate has stopped.
+  ssize_t ReceiveGated(RequestBuffer& inbox, const Lane& lane, bool* reading, int* from, bool* at_once);
   void Unmount();
   void AbortWorkers();
 
-  client::Vfs& vfs_;
+  vfs::Vfs& vfs_;
   const SessionOptions options_;
   std::unique_ptr<Channel> channel_;
   Log log_;
   Handlers handlers_;
   Agreement agreed_;
   std::atomic<bool> abort_ = false;  // workers end after the request they serve
-  Gate gate_;
+  ReaderPool gate_;
   QuickReads quick_reads_;
   std::atomic<int> busy_ = 0;          // workers that are serving a request
   std::atomic<int64_t> finished_ = 0;  // requests since the last call of AddWorkersIfStalled

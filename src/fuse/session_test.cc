@@ -134,7 +134,7 @@ class SessionTest : public testing::Test {
     EXPECT_EQ(out.attr.mtimensec, 250u);
   }
 
-  std::unique_ptr<client::Vfs> vfs_;
+  std::unique_ptr<vfs::Vfs> vfs_;
   std::unique_ptr<Session> session_;
   std::thread runner_;
   int kernel_ = -1;
@@ -225,7 +225,7 @@ TEST_F(SessionTest, Attributes) {
   in.mtime = 3;
   in.mtimensec = 4;
   EXPECT_EQ(Call(FUSE_SETATTR, 42, Bytes(in)).error, 0);
-  using client::SetAttr;
+  using vfs::SetAttr;
   uint32_t what = SetAttr::kMode | SetAttr::kSize | SetAttr::kAtime | SetAttr::kMtime | SetAttr::kKillSuidGid;
   EXPECT_EQ(fake().TakeCall(),
             "setattr 11/12/13/0 42 " + std::to_string(what) + " 04755 0 0 10 3000000000 3000000004 0");

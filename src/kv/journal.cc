@@ -199,7 +199,7 @@ Status FileJournal::WriteFrames(FramePosition* done) {
     const Seq first = durable() + 1;
     const size_t first_size = UnstampedFrameSize(writing_[done->chunk].data() + done->offset);
     if (!active_.file || active_.offset + first_size > active_.size) {
-      CURVEFS_CHECK_OK(RollOver(first, first_size));
+      RETURN_IF_ERROR(RollOver(first, first_size));
     }
     // As many frames as fit into this segment.
     Seq last = 0;
@@ -271,18 +271,18 @@ Status FileJournal::MakeSegment(Seq first, uint64_t size, bool from_spare) {
                        .size = size,
                        .content = options_.content->number};
   Status made = [&]() CURVEFS_REQUIRES(leader_) -> Status {
-    CURVEFS_TRY(active_.file, disk_.Open(temporary, Disk::Mode::kCreate));
-    if (!from_spare) CURVEFS_CHECK_OK(active_.file->Truncate(0));
-    CURVEFS_CHECK_OK(active_.file->Allocate(size));
-    CURVEFS_CHECK_OK(active_.file->Write(0, EncodeSegmentHeader(header)));
-    CURVEFS_CHECK_OK(active_.file->Sync());
+    ASSIGN_OR_RETURN(active_.file, disk_.Open(temporary, Disk::Mode::kCreate));
+    if (!from_spare) RETURN_IF_ERROR(active_.file->Truncate(0));
+    RETURN_IF_ERROR(active_.file->Allocate(size));
+    RETURN_IF_ERROR(active_.file->Write(0, EncodeSegmentHeader(header)));
+    RETURN_IF_ERROR(active_.file->Sync());
     return disk_.Rename(temporary, path);
   }();
   if (!made.ok()) {
     (void)disk_.Remove(temporary);
     return made;
   }
-  CURVEFS_CHECK_OK(disk_.SyncDir(dir_));
+  RETURN_IF_ERROR(disk_.SyncDir(dir_));
   active_.first = first;
   active_.offset = kSegmentHeader;
   active_.size = size;
@@ -307,13 +307,13 @@ bool FileJournal::TakeSpare(uint64_t size) {
 void FileJournal::PrepareSpare() {
   const std::string temporary = Path(kSpareTemporary);
   Status made = [&]() -> Status {
-    CURVEFS_TRY(auto file, disk_.Open(temporary, Disk::Mode::kCreate));
-    CURVEFS_CHECK_OK(file->Truncate(0));
+    ASSIGN_OR_RETURN(auto file, disk_.Open(temporary, Disk::Mode::kCreate));
+    RETURN_IF_ERROR(file->Truncate(0));
     // In steps: a commit waits for whatever the disk was given before it.
     for (uint64_t size = 0; size < options_.segment_bytes;) {
       size = std::min(size + kPrepareStep, options_.segment_bytes);
-      CURVEFS_CHECK_OK(file->Allocate(size));
-      CURVEFS_CHECK_OK(file->Sync());
+      RETURN_IF_ERROR(file->Allocate(size));
+      RETURN_IF_ERROR(file->Sync());
     }
     return disk_.Rename(temporary, Path(kSpareName));
   }();
@@ -361,13 +361,13 @@ Result<std::string> FileJournal::Read(Seq seq, FramePlace place) const {
     return Fail(Code::kCorrupt, path + " at byte " + std::to_string(place.offset) + ": frame " +
                                     std::to_string(seq) + " is damaged");
   };
-  CURVEFS_TRY(auto file, disk_.Open(path, Disk::Mode::kRead));
+  ASSIGN_OR_RETURN(auto file, disk_.Open(path, Disk::Mode::kRead));
   std::string bytes(kFrameHeader, '\0');
-  CURVEFS_TRY(size_t n, file->Read(place.offset, bytes.data(), bytes.size()));
+  ASSIGN_OR_RETURN(size_t n, file->Read(place.offset, bytes.data(), bytes.size()));
   auto header = DecodeFrameHeader(std::string_view(bytes).substr(0, n), salt);
   if (!header || header->seq != seq) return damaged();
   bytes.resize(FrameSize(header->length));
-  CURVEFS_TRY(n, file->Read(place.offset, bytes.data(), bytes.size()));
+  ASSIGN_OR_RETURN(n, file->Read(place.offset, bytes.data(), bytes.size()));
   if (!FrameHolds(std::string_view(bytes).substr(0, n), *header, salt)) return damaged();
   return bytes.substr(kFrameHeader, header->length);
 }
@@ -406,7 +406,7 @@ Result<std::unique_ptr<Journal>> Journal::Open(Disk& disk, std::string dir, Seq 
                                                JournalOptions options, JournalRecovery* recovery) {
   JournalRecovery unused;
   if (recovery == nullptr) recovery = &unused;
-  CURVEFS_TRY(auto recovered, RecoverJournal(disk, dir, applied, replay, options, recovery));
+  ASSIGN_OR_RETURN(auto recovered, RecoverJournal(disk, dir, applied, replay, options, recovery));
   return std::make_unique<FileJournal>(disk, std::move(dir), options, std::move(recovered));
 }
 

@@ -16,8 +16,8 @@ class Recovery {
       : disk_(disk), dir_(dir), applied_(applied), replay_(replay), options_(options), report_(report) {}
 
   Result<RecoveredJournal> Run() {
-    CURVEFS_CHECK_OK(ListSegments());
-    CURVEFS_CHECK_OK(DropEmptyLast());
+    RETURN_IF_ERROR(ListSegments());
+    RETURN_IF_ERROR(DropEmptyLast());
     report_->first = out_.segments.empty() ? 0 : out_.segments[0].first;
     // Segments whose successor begins at or before applied + 1 hold nothing that we need.
     size_t i = 0;
@@ -34,7 +34,7 @@ class Recovery {
                       ": the snapshot that held them is gone or an old one; put it back, from a "
                       "backup of the whole directory");
     }
-    for (; i < out_.segments.size(); ++i) CURVEFS_CHECK_OK(ReadSegment(i));
+    for (; i < out_.segments.size(); ++i) RETURN_IF_ERROR(ReadSegment(i));
     out_.last = std::max(expected_ - 1, applied_);
     report_->last = out_.last;
     if (report_->first >= expected_) report_->first = 0;
@@ -42,10 +42,10 @@ class Recovery {
     if (expected_ - 1 < applied_) {
       // The store is ahead of the log (it saved batches that the log had not made durable): the log begins
       // anew behind the store.
-      CURVEFS_CHECK_OK(RemoveFrom(0));
+      RETURN_IF_ERROR(RemoveFrom(0));
       report_->first = 0;
     }
-    CURVEFS_CHECK_OK(Settle());
+    RETURN_IF_ERROR(Settle());
     return std::move(out_);
   }
 
@@ -55,16 +55,16 @@ class Recovery {
   bool IsLast(size_t i) const { return i + 1 == out_.segments.size(); }
 
   Status ListSegments() {
-    CURVEFS_TRY(auto names, disk_.List(dir_));
+    ASSIGN_OR_RETURN(auto names, disk_.List(dir_));
     for (const std::string& name : names) {
       if (auto first = ParseSegmentName(name)) {
-        CURVEFS_TRY(auto file, disk_.Open(Path(name), Disk::Mode::kRead));
-        CURVEFS_TRY(uint64_t size, file->Size());
+        ASSIGN_OR_RETURN(auto file, disk_.Open(Path(name), Disk::Mode::kRead));
+        ASSIGN_OR_RETURN(uint64_t size, file->Size());
         out_.segments.push_back({*first, size});
       } else if (name == kSpareName) {
         out_.has_spare = true;
       } else if (!options_.read_only && (name == kSpareTemporary || name == kSegmentTemporary)) {
-        CURVEFS_CHECK_OK(disk_.Remove(Path(name)));
+        RETURN_IF_ERROR(disk_.Remove(Path(name)));
       }
     }
     std::sort(out_.segments.begin(), out_.segments.end(),
@@ -76,11 +76,11 @@ class Recovery {
   Status DropEmptyLast() {
     if (out_.segments.empty()) return {};
     const std::string path = PathOf(out_.segments.back());
-    CURVEFS_TRY(auto file, disk_.Open(path, Disk::Mode::kRead));
+    ASSIGN_OR_RETURN(auto file, disk_.Open(path, Disk::Mode::kRead));
     std::string block(kSegmentHeader, '\0');
-    CURVEFS_TRY(size_t n, file->Read(0, block.data(), block.size()));
+    ASSIGN_OR_RETURN(size_t n, file->Read(0, block.data(), block.size()));
     if (!AllZero(std::string_view(block).substr(0, n))) return {};
-    CURVEFS_TRY(std::string bytes, disk_.ReadWholeFile(path, kMaxSegment));
+    ASSIGN_OR_RETURN(std::string bytes, disk_.ReadWholeFile(path, kMaxSegment));
     if (!AllZero(bytes)) return {};
     if (options_.read_only) {
       out_.segments.pop_back();
@@ -97,7 +97,7 @@ class Recovery {
       return CutFrom(i, "batches " + std::to_string(expected_) + " to " + std::to_string(segment.first - 1) +
                             " are missing before " + path);
     }
-    CURVEFS_TRY(std::string bytes, disk_.ReadWholeFile(path, kMaxSegment));
+    ASSIGN_OR_RETURN(std::string bytes, disk_.ReadWholeFile(path, kMaxSegment));
     auto header = DecodeSegmentHeader(bytes);
     if (!header && header.error().code() == Code::kUnsupportedVersion)
       return {Code::kUnsupportedVersion, path + ": " + header.error().message()};
@@ -120,7 +120,7 @@ class Recovery {
       auto frame = DecodeFrameHeader(rest, header->salt);
       if (!frame || frame->seq != expected_ || !FrameHolds(rest, *frame, header->salt)) break;
       if (options_.placed) options_.placed(expected_, {segment.first, offset});
-      CURVEFS_CHECK_OK(ReplayFrame(*frame, rest.substr(kFrameHeader, frame->length), path, offset));
+      RETURN_IF_ERROR(ReplayFrame(*frame, rest.substr(kFrameHeader, frame->length), path, offset));
       if (frame->durable + 1 == frame->seq) tail_ = offset;  // the first of a group: all before it is durable
       offset += FrameSize(frame->length);
       ++expected_;
@@ -129,9 +129,9 @@ class Recovery {
     std::string evidence = IsLast(i) ? EvidenceIn(bytes, offset, header->salt)
                                      : SegmentName(out_.segments[i + 1].first) + " says so";
     if (!evidence.empty()) {
-      CURVEFS_CHECK_OK(CutFrom(i + 1, path + " at byte " + std::to_string(offset) + ": batch " +
-                                          std::to_string(expected_) +
-                                          " is damaged, and was durable: " + evidence));
+      RETURN_IF_ERROR(CutFrom(i + 1, path + " at byte " + std::to_string(offset) + ": batch " +
+                                         std::to_string(expected_) +
+                                         " is damaged, and was durable: " + evidence));
     }
     last_bytes_ = std::move(bytes);
     last_header_ = *header;
@@ -179,7 +179,7 @@ class Recovery {
   Status RemoveFrom(size_t i) {
     if (i >= out_.segments.size()) return {};
     while (out_.segments.size() > i) {
-      CURVEFS_CHECK_OK(disk_.Remove(PathOf(out_.segments.back())));
+      RETURN_IF_ERROR(disk_.Remove(PathOf(out_.segments.back())));
       out_.segments.pop_back();
     }
     return disk_.SyncDir(dir_);
@@ -189,15 +189,15 @@ class Recovery {
   // again (after a failed sync the page cache may hold what the disk does not), what is behind it is wiped.
   Status Settle() {
     if (out_.segments.empty()) return {};
-    CURVEFS_CHECK_OK(
+    RETURN_IF_ERROR(
         disk_.SyncDir(dir_));  // the last start may have ended between making a name and syncing it
     Segment& segment = out_.segments.back();
     if (last_header_.first != segment.first) {
       // What followed this segment was cut away, and it was read to its end: a new one begins behind it.
       return {};
     }
-    CURVEFS_TRY(auto file, disk_.Open(PathOf(segment), Disk::Mode::kReadWrite));
-    CURVEFS_CHECK_OK(file->Allocate(last_header_.size));  // it may have been cut
+    ASSIGN_OR_RETURN(auto file, disk_.Open(PathOf(segment), Disk::Mode::kReadWrite));
+    RETURN_IF_ERROR(file->Allocate(last_header_.size));  // it may have been cut
     std::string_view bytes = last_bytes_;
     size_t dirty_end = bytes.find_last_not_of('\0') + 1;
     if (dirty_end > last_end_) {
@@ -206,8 +206,8 @@ class Recovery {
                 last_bytes_.begin() + static_cast<ptrdiff_t>(dirty_end), '\0');
     }
     size_t end = std::max<size_t>(dirty_end, last_end_);
-    if (tail_ < end) CURVEFS_CHECK_OK(file->Write(tail_, bytes.substr(tail_, end - tail_)));
-    CURVEFS_CHECK_OK(file->Sync());
+    if (tail_ < end) RETURN_IF_ERROR(file->Write(tail_, bytes.substr(tail_, end - tail_)));
+    RETURN_IF_ERROR(file->Sync());
     segment.bytes = std::max<uint64_t>(last_header_.size, bytes.size());
     out_.active = {.file = std::move(file),
                    .first = segment.first,

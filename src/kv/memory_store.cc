@@ -204,19 +204,19 @@ Result<Seq> MemoryStore::Save() {
     saving_->before.emplace(kAppliedKey, applied_value);  // goes into the file at its place
   }
   Status status = [&]() -> Status {
-    CURVEFS_TRY(auto writer, SnapshotWriter::Create(disk_, path_, pairs));
+    ASSIGN_OR_RETURN(auto writer, SnapshotWriter::Create(disk_, path_, pairs));
     std::string bytes;
     std::vector<std::pair<uint32_t, uint32_t>> lengths;
     for (bool more = true; more;) {
       more = NextSlice(&bytes, &lengths);
       const char* p = bytes.data();
       for (auto [key, value] : lengths) {
-        CURVEFS_CHECK_OK(writer->Add({p, key}, {p + key, value}));
+        RETURN_IF_ERROR(writer->Add({p, key}, {p + key, value}));
         p += key + value;
       }
     }
-    CURVEFS_CHECK_OK(RunBarrier(seq));
-    CURVEFS_CHECK_OK(RunBarrier(seq));
+    RETURN_IF_ERROR(RunBarrier(seq));
+    RETURN_IF_ERROR(RunBarrier(seq));
     return writer->Finish();
   }();
   WriterLock lock(mu_);

@@ -33,7 +33,7 @@ Status Overlay::Scan(std::string_view begin, std::string_view end, const Visitor
     }
     return true;
   };
-  CURVEFS_CHECK_OK(base_.Scan(begin, end, [&](std::string_view key, std::string_view value) {
+  RETURN_IF_ERROR(base_.Scan(begin, end, [&](std::string_view key, std::string_view value) {
     if (!visit_changes_before(key, false)) return false;
     if (in_range() && change->first == key) {  // the change hides the base's pair
       stopped = change->second.value && !visit(key, *change->second.value);

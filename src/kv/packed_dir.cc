@@ -29,14 +29,14 @@ bool IsName(std::string_view name) {
 
 Result<std::unique_ptr<PackReader>> PackReader::Open(Disk& disk, const std::string& dir) {
   std::unique_ptr<PackReader> pack(new PackReader(disk));
-  CURVEFS_TRY(const auto names, disk.List(dir));
+  ASSIGN_OR_RETURN(const auto names, disk.List(dir));
   std::string list;
   uint64_t at = 0;
   for (const std::string& name : names) {
     if (IsNote(name)) continue;
     if (!IsName(name)) return Fail(Code::kInvalid, dir + "/" + name + " has a name that cannot be packed");
-    CURVEFS_TRY(const auto file, disk.Open(dir + "/" + name, Disk::Mode::kRead));
-    CURVEFS_TRY(const uint64_t size, file->Size());
+    ASSIGN_OR_RETURN(const auto file, disk.Open(dir + "/" + name, Disk::Mode::kRead));
+    ASSIGN_OR_RETURN(const uint64_t size, file->Size());
     PutLe<uint16_t>(&list, static_cast<uint16_t>(name.size()));
     list += name;
     PutLe<uint64_t>(&list, size);
@@ -70,12 +70,12 @@ Result<std::string> PackReader::Read(uint64_t offset, size_t n) {
     if (part == 0) continue;
     const size_t number = static_cast<size_t>(file - files_.begin());
     if (opened_ != number) {
-      CURVEFS_TRY(open_, disk_.Open(file->path, Disk::Mode::kRead));
+      ASSIGN_OR_RETURN(open_, disk_.Open(file->path, Disk::Mode::kRead));
       opened_ = number;
     }
     const size_t before = bytes.size();
     bytes.resize(before + part);
-    CURVEFS_TRY(const size_t got, open_->Read(from, bytes.data() + before, part));
+    ASSIGN_OR_RETURN(const size_t got, open_->Read(from, bytes.data() + before, part));
     if (got < part) return Fail(Code::kCorrupt, file->path + " has become shorter");
   }
   return bytes;
@@ -122,7 +122,7 @@ Status Unpacker::ParseHead() {
 Status Unpacker::OpenNext() {
   while (at_ < files_.size()) {
     if (!file_) {
-      CURVEFS_TRY(file_, disk_.Open(dir_ + "/" + files_[at_].name, Disk::Mode::kCreateNew));
+      ASSIGN_OR_RETURN(file_, disk_.Open(dir_ + "/" + files_[at_].name, Disk::Mode::kCreateNew));
       written_ = 0;
     }
     if (written_ < files_[at_].size) return {};
@@ -135,9 +135,9 @@ Status Unpacker::OpenNext() {
 Status Unpacker::Append(std::string_view bytes) {
   if (!parsed_) {
     head_.append(bytes);
-    CURVEFS_CHECK_OK(ParseHead());
+    RETURN_IF_ERROR(ParseHead());
     if (!parsed_) return {};
-    CURVEFS_CHECK_OK(OpenNext());
+    RETURN_IF_ERROR(OpenNext());
     const std::string rest = std::move(head_);
     return rest.empty() ? Status() : Append(rest);
   }
@@ -145,10 +145,10 @@ Status Unpacker::Append(std::string_view bytes) {
     if (at_ == files_.size()) return {Code::kCorrupt, "more came for " + dir_ + " than was announced"};
     const std::string_view part =
         bytes.substr(0, static_cast<size_t>(std::min<uint64_t>(bytes.size(), files_[at_].size - written_)));
-    CURVEFS_CHECK_OK(file_->Write(written_, part));
+    RETURN_IF_ERROR(file_->Write(written_, part));
     written_ += part.size();
     bytes.remove_prefix(part.size());
-    if (written_ == files_[at_].size) CURVEFS_CHECK_OK(OpenNext());
+    if (written_ == files_[at_].size) RETURN_IF_ERROR(OpenNext());
   }
   return {};
 }
@@ -157,8 +157,8 @@ Status Unpacker::Finish() {
   if (!parsed_ || at_ < files_.size())
     return {Code::kCorrupt, "less came for " + dir_ + " than was announced"};
   for (const Coming& coming : files_) {
-    CURVEFS_TRY(const auto file, disk_.Open(dir_ + "/" + coming.name, Disk::Mode::kReadWrite));
-    CURVEFS_CHECK_OK(file->Sync());
+    ASSIGN_OR_RETURN(const auto file, disk_.Open(dir_ + "/" + coming.name, Disk::Mode::kReadWrite));
+    RETURN_IF_ERROR(file->Sync());
   }
   return disk_.SyncDir(dir_);
 }

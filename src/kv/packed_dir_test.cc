@@ -40,7 +40,7 @@ class PackedDirTest : public testing::Test {
     EXPECT_TRUE(disk.MakeDir(to).ok());
     Unpacker unpacker(disk, to);
     for (; !bytes.empty(); bytes.remove_prefix(std::min(piece, bytes.size())))
-      CURVEFS_CHECK_OK(unpacker.Append(bytes.substr(0, piece)));
+      RETURN_IF_ERROR(unpacker.Append(bytes.substr(0, piece)));
     return unpacker.Finish();
   }
   // A head that lists one file, as an attacker might write it.

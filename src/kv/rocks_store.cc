@@ -94,7 +94,8 @@ rocksdb::Options MakeOptions(const RocksOptions& wanted) {
   table.format_version = 5;
   options.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
 
-  // Scans pass what was deleted until it is compacted: orphans and freed objects, a directory that was emptied.
+  // Scans pass what was deleted until it is compacted: orphans and freed objects, a directory that was
+  // emptied.
   options.table_properties_collector_factories.push_back(
       rocksdb::NewCompactOnDeletionCollectorFactory(/*sliding_window_size=*/8192, /*deletion_trigger=*/4096));
 
@@ -295,8 +296,8 @@ class RocksStore final : public KVStore {
       return Fail(Code::kReadOnly, "the RocksDB store in " + dir_ + " is open for reading only");
     if (rocksdb::Status resumed = gate_->Resume(db_); !resumed.ok())
       return Fail(Convert(resumed, "go on after an error in " + dir_));
-    Seq seq = applied();                // at least all up to here is in the flush that begins now
-    CURVEFS_CHECK_OK(RunBarrier(seq));  // FlushGate runs it again, but cannot fail
+    Seq seq = applied();               // at least all up to here is in the flush that begins now
+    RETURN_IF_ERROR(RunBarrier(seq));  // FlushGate runs it again, but cannot fail
     rocksdb::FlushOptions options;
     options.wait = true;
     if (rocksdb::Status flushed = db_->Flush(options); !flushed.ok())

@@ -46,7 +46,7 @@ class FileSnapshotWriter final : public SnapshotWriter {
     PutLe<uint32_t>(&buffer_, static_cast<uint32_t>(value.size()));
     buffer_.append(value);
     if (buffer_.size() < kWindow) return {};
-    CURVEFS_CHECK_OK(WriteOut());
+    RETURN_IF_ERROR(WriteOut());
     // In steps: a commit waits for whatever the disk was given before it.
     return ++windows_ % kWindowsPerSync == 0 ? file_->Sync() : Status();
   }
@@ -54,13 +54,13 @@ class FileSnapshotWriter final : public SnapshotWriter {
   Status Finish() override {
     CURVEFS_CHECK(left_ == 0);
     buffer_.push_back(kEndMark);
-    CURVEFS_CHECK_OK(WriteOut());
+    RETURN_IF_ERROR(WriteOut());
     uint64_t checksum = hash_.Digest();
     buffer_.assign(reinterpret_cast<const char*>(&checksum), sizeof checksum);
-    CURVEFS_CHECK_OK(WriteOut());
-    CURVEFS_CHECK_OK(file_->Sync());
+    RETURN_IF_ERROR(WriteOut());
+    RETURN_IF_ERROR(file_->Sync());
     file_.reset();
-    CURVEFS_CHECK_OK(disk_.Rename(path_ + ".tmp", path_));
+    RETURN_IF_ERROR(disk_.Rename(path_ + ".tmp", path_));
     finished_ = true;
     return disk_.SyncDir(DirOf(path_));
   }
@@ -68,7 +68,7 @@ class FileSnapshotWriter final : public SnapshotWriter {
  private:
   Status WriteOut() {
     hash_.Update(buffer_);
-    CURVEFS_CHECK_OK(file_->Write(offset_, buffer_));
+    RETURN_IF_ERROR(file_->Write(offset_, buffer_));
     offset_ += buffer_.size();
     buffer_.clear();
     return {};
@@ -99,7 +99,7 @@ class HashingReader {
       size_t want = std::max(n, kWindow) - have;
       if (want > file_size_ - read_) want = file_size_ - read_;
       window_.resize(have + want);
-      CURVEFS_TRY(size_t got, file_.Read(read_, window_.data() + have, want));
+      ASSIGN_OR_RETURN(size_t got, file_.Read(read_, window_.data() + have, want));
       read_ += got;
       window_.resize(have + got);
     }
@@ -135,24 +135,24 @@ class SnapshotWalk {
       : in_(file, file_size), path_(path), visit_(visit) {}
 
   Status Run() {
-    CURVEFS_TRY(std::string_view magic, in_.Take(kSnapshotMagic.size()));
+    ASSIGN_OR_RETURN(std::string_view magic, in_.Take(kSnapshotMagic.size()));
     if (magic != kSnapshotMagic)
       return Corrupt("is no snapshot: it does not begin with " + std::string(kSnapshotMagic));
-    CURVEFS_TRY(auto version, Number<uint32_t>());
+    ASSIGN_OR_RETURN(auto version, Number<uint32_t>());
     if (version > kSnapshotVersion) {
       return {Code::kUnsupportedVersion,
               path_ + " has version " + std::to_string(version) + ", this program reads up to " +
                   std::to_string(kSnapshotVersion) + ": use the newer program that wrote it"};
     }
     if (version == 0) return Corrupt("version 0");
-    CURVEFS_TRY(auto pairs, Number<uint64_t>());
-    for (uint64_t i = 0; i < pairs; ++i) CURVEFS_CHECK_OK(Pair());
-    CURVEFS_TRY(auto mark, Number<char>());
+    ASSIGN_OR_RETURN(auto pairs, Number<uint64_t>());
+    for (uint64_t i = 0; i < pairs; ++i) RETURN_IF_ERROR(Pair());
+    ASSIGN_OR_RETURN(auto mark, Number<char>());
     if (mark != kEndMark) return Corrupt("no end mark after " + std::to_string(pairs) + " pairs");
     uint64_t expected = in_.HashOfTaken();
-    CURVEFS_TRY(auto checksum, Number<uint64_t>());
+    ASSIGN_OR_RETURN(auto checksum, Number<uint64_t>());
     if (checksum != expected) return Corrupt("checksum differs");
-    CURVEFS_TRY(auto rest, in_.Take(1));
+    ASSIGN_OR_RETURN(auto rest, in_.Take(1));
     if (!rest.empty()) return Corrupt("bytes after the checksum");
     return {};
   }
@@ -165,24 +165,24 @@ class SnapshotWalk {
 
   template <typename T>
   Result<T> Number() {
-    CURVEFS_TRY(std::string_view bytes, in_.Take(sizeof(T)));
+    ASSIGN_OR_RETURN(std::string_view bytes, in_.Take(sizeof(T)));
     if (bytes.size() < sizeof(T)) return Fail(Corrupt("the file ends here, too early"));
     return GetLe<T>(bytes.data());
   }
 
   Status Pair() {
-    CURVEFS_TRY(auto key_length, Number<uint32_t>());
+    ASSIGN_OR_RETURN(auto key_length, Number<uint32_t>());
     if (key_length == 0 || key_length > kMaxKey)
       return Corrupt("key of " + std::to_string(key_length) + " bytes");
     // The key and the length after it in one piece; the key is copied as the window may move below it.
-    CURVEFS_TRY(std::string_view bytes, in_.Take(key_length + 4));
+    ASSIGN_OR_RETURN(std::string_view bytes, in_.Take(key_length + 4));
     if (bytes.size() < key_length + 4) return Corrupt("the file ends here, too early");
     std::string_view key = bytes.substr(0, key_length);
     auto value_length = GetLe<uint32_t>(bytes.data() + key_length);
     if (value_length > kMaxValue) return Corrupt("value of " + std::to_string(value_length) + " bytes");
     if (key <= std::string_view(key_)) return Corrupt("keys are out of order");
     key_.assign(key);
-    CURVEFS_TRY(std::string_view value, in_.Take(value_length));
+    ASSIGN_OR_RETURN(std::string_view value, in_.Take(value_length));
     if (value.size() < value_length) return Corrupt("the file ends here, too early");
     if (visit_ != nullptr) (*visit_)(key_, value);
     return {};
@@ -198,17 +198,17 @@ class SnapshotWalk {
 
 Result<std::unique_ptr<SnapshotWriter>> SnapshotWriter::Create(Disk& disk, const std::string& path,
                                                                uint64_t pairs) {
-  CURVEFS_TRY(auto file, disk.Open(path + ".tmp", Disk::Mode::kCreate));
+  ASSIGN_OR_RETURN(auto file, disk.Open(path + ".tmp", Disk::Mode::kCreate));
   auto writer = std::make_unique<FileSnapshotWriter>(disk, path, std::move(file), pairs);
-  CURVEFS_CHECK_OK(writer->Start());
+  RETURN_IF_ERROR(writer->Start());
   return writer;
 }
 
 Status ReadSnapshot(Disk& disk, const std::string& path, const PairVisitor& visit) {
   auto file = disk.Open(path, Disk::Mode::kRead);
   if (!file) return file.error();
-  CURVEFS_TRY(uint64_t size, (*file)->Size());
-  CURVEFS_CHECK_OK(SnapshotWalk(**file, size, path, nullptr).Run());
+  ASSIGN_OR_RETURN(uint64_t size, (*file)->Size());
+  RETURN_IF_ERROR(SnapshotWalk(**file, size, path, nullptr).Run());
   // Checked again while visiting: the bytes are read anew.
   return SnapshotWalk(**file, size, path, &visit).Run();
 }

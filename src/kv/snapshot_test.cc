@@ -19,8 +19,8 @@ using Pairs = std::vector<std::pair<std::string, std::string>>;
 constexpr const char* kPath = "/snapshot";
 
 Status Write(Disk& disk, const Pairs& pairs) {
-  CURVEFS_TRY(auto writer, SnapshotWriter::Create(disk, kPath, pairs.size()));
-  for (const auto& [key, value] : pairs) CURVEFS_CHECK_OK(writer->Add(key, value));
+  ASSIGN_OR_RETURN(auto writer, SnapshotWriter::Create(disk, kPath, pairs.size()));
+  for (const auto& [key, value] : pairs) RETURN_IF_ERROR(writer->Add(key, value));
   return writer->Finish();
 }
 

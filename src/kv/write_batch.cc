@@ -106,7 +106,7 @@ void WriteBatch::Clear() {
 Status WriteBatch::ForEach(std::string_view encoded, const Visitor& visit) {
   for (size_t offset = 0; offset < encoded.size();) {
     Record record;
-    CURVEFS_CHECK_OK(Parse<true>(encoded, &offset, &record));
+    RETURN_IF_ERROR(Parse<true>(encoded, &offset, &record));
     visit(record.type, record.key, record.value);
   }
   return {};
@@ -126,7 +126,7 @@ Result<uint32_t> WriteBatch::Verify(std::string_view encoded) {
   uint32_t count = 0;
   for (size_t offset = 0; offset < encoded.size(); ++count) {
     Record record;
-    CURVEFS_CHECK_OK(Parse<true>(encoded, &offset, &record));
+    RETURN_IF_ERROR(Parse<true>(encoded, &offset, &record));
   }
   if (count > kMaxBatchRecords)
     return Fail(Code::kCorrupt, "batch of " + std::to_string(count) + " records is over the limit");

@@ -6,7 +6,7 @@
 #include <map>
 #include <utility>
 
-#include "mds/etcd_channels.h"
+#include "mds/etcd/etcd_channels.h"
 #include "mds/metaservers.h"
 #include "net/grpc/credentials.h"
 #include "proto/meta_wire.h"
@@ -89,7 +89,7 @@ class GrpcMetaservers final : public Metaservers {
 
 Result<std::unique_ptr<Metaservers>> ConnectMetaservers(Loop& loop, Duration limit,
                                                         const net::TlsFiles& tls) {
-  CURVEFS_TRY(auto credentials, net::ChannelCredentialsOf(tls));
+  ASSIGN_OR_RETURN(auto credentials, net::ChannelCredentialsOf(tls));
   return std::make_unique<GrpcMetaservers>(loop, limit, std::move(credentials), tls.given());
 }
 

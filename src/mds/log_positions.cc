@@ -7,7 +7,7 @@
 
 namespace curvefs::mds {
 
-Status ReportLogPosition(Draft& draft, const proto::ReportLogPositionRequest& request,
+Status ReportLogPosition(StateTxn& draft, const proto::ReportLogPositionRequest& request,
                          proto::ReportLogPositionResponse* response) {
   const std::string name = "metaserver " + std::to_string(request.metaserver_id());
   const auto* row = draft.state().Find<proto::Metaserver>(MetaserverKey(request.metaserver_id()));

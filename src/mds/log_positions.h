@@ -2,7 +2,7 @@
 #pragma once
 
 #include "base/status.h"
-#include "mds/state.h"
+#include "mds/state/state.h"
 #include "proto/heartbeat.pb.h"
 
 namespace curvefs::mds {
@@ -10,7 +10,7 @@ namespace curvefs::mds {
 // Applies the report to the metaserver's row and returns the position that is recorded afterwards. A report
 // that does not change the position writes nothing. Errors: kNotFound if the metaserver is not registered,
 // kNotPermitted if the token is wrong.
-Status ReportLogPosition(Draft& draft, const proto::ReportLogPositionRequest& request,
+Status ReportLogPosition(StateTxn& draft, const proto::ReportLogPositionRequest& request,
                          proto::ReportLogPositionResponse* response);
 
 }  // namespace curvefs::mds

@@ -29,7 +29,8 @@ class LogPositions : public testing::Test {
     request.set_address(address);
     proto::RegisterMetaserverResponse response;
     EXPECT_TRUE(
-        cluster_.Change([&](Draft& d, Volatile& v) { return JoinCluster(d, v, request, &response); }).ok());
+        cluster_.Change([&](StateTxn& d, OpContext& v) { return JoinCluster(d, v, request, &response); })
+            .ok());
   }
 
   Result<Position> Report(Position current, Position verified = {}, const char* token = kToken,
@@ -43,7 +44,7 @@ class LogPositions : public testing::Test {
     request.mutable_report()->mutable_verified()->set_seq(verified.second);
     proto::ReportLogPositionResponse response;
     const Status s =
-        cluster_.Change([&](Draft& d, Volatile&) { return ReportLogPosition(d, request, &response); });
+        cluster_.Change([&](StateTxn& d, OpContext&) { return ReportLogPosition(d, request, &response); });
     if (!s.ok()) return Fail(s);
     return Position{response.recorded().run(), response.recorded().seq()};
   }

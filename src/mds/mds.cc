@@ -70,17 +70,17 @@ void Mds::Lead() {
   volatile_.session_time_ms = static_cast<uint32_t>(
       std::chrono::duration_cast<std::chrono::milliseconds>(options_.session_time).count());
   seen_.clear();
-  ledger_ = std::make_unique<Ledger>(
+  ledger_ = std::make_unique<FencedStateWriter>(
       loop_, coordinator_, options_.ledger, election_.Fence(), IfAlive([this](const Status& status) {
         // From within the ledger: it goes when it has returned.
         SetServes(false);
         loop_.Post(IfAlive(
             [this, status] { election_.StepDown("the state cannot be written: " + status.ToString()); }));
       }));
-  ledger_->Load(IfAlive([this](Result<Ledger::Pairs> pairs) { Loaded(std::move(pairs)); }));
+  ledger_->Load(IfAlive([this](Result<FencedStateWriter::Pairs> pairs) { Loaded(std::move(pairs)); }));
 }
 
-void Mds::Loaded(Result<Ledger::Pairs> pairs) {
+void Mds::Loaded(Result<FencedStateWriter::Pairs> pairs) {
   Status status = pairs ? Status() : pairs.error();
   for (size_t i = 0; status.ok() && i < pairs->size(); ++i)
     status = state_->Load((*pairs)[i].first, (*pairs)[i].second);
@@ -98,14 +98,15 @@ void Mds::Loaded(Result<Ledger::Pairs> pairs) {
   SetServes(true);
   counters_.load_time = loop_.clock().Steady() - elected_;
   ExpireSessions();
-  auto change = [this](const std::function<Status(Draft&, Volatile&)>& operation, Done done) {
+  auto change = [this](const std::function<Status(StateTxn&, OpContext&)>& operation, Done done) {
     Change(operation, std::move(done));
   };
-  dispatcher_ = std::make_unique<Dispatcher>(loop_, *state_, volatile_, metaservers_,
-                                             static_cast<uint64_t>(term()), options_.dispatcher, change);
+  dispatcher_ = std::make_unique<HeartbeatHandler>(
+      loop_, *state_, volatile_, metaservers_, static_cast<uint64_t>(term()), options_.dispatcher, change);
   if (metaservers_ != nullptr) {
-    builder_ = std::make_unique<Builder>(loop_, *state_, *metaservers_, static_cast<uint64_t>(term()), change,
-                                         [this] { return dispatcher_->CheckReports().ok(); });
+    builder_ =
+        std::make_unique<CopysetProvisioner>(loop_, *state_, *metaservers_, static_cast<uint64_t>(term()),
+                                             change, [this] { return dispatcher_->CheckReports().ok(); });
   }
 }
 
@@ -127,17 +128,18 @@ Status Mds::Refusal() {
   return {Code::kNotLeader, "this MDS does not lead"};
 }
 
-void Mds::Change(const std::function<Status(Draft&, Volatile&)>& operation, Done done) {
+void Mds::Change(const std::function<Status(StateTxn&, OpContext&)>& operation, Done done) {
   if (!serves_ || resigning_) return done(Refusal());
   ++counters_.changes;
   std::vector<mds::Change> changes;
   Status status;
   {
     volatile_.reports = dispatcher_ != nullptr ? dispatcher_->CheckReports() : Status(Code::kUnavailable);
-    Draft draft(*state_);
+    StateTxn draft(*state_);
     status = operation(draft, volatile_);
     if (draft.allocated_ids() && !volatile_.reports.ok()) status = volatile_.reports;
-    if (status.ok() && (draft.size() > Ledger::kMaxAppend || draft.bytes() > Ledger::kMaxAppendBytes))
+    if (status.ok() &&
+        (draft.size() > FencedStateWriter::kMaxAppend || draft.bytes() > FencedStateWriter::kMaxAppendBytes))
       status = {Code::kTooBig, "too much for one change of the state"};
     if (status.ok()) changes = draft.Take();
     if (status.ok() && draft.allocated_ids()) dispatcher_->PublishLastIds();
@@ -165,14 +167,14 @@ void Mds::RefreshSession(uint32_t fs, uint64_t session, const std::string& token
         if (IsRevoked(state, *mount)) return {Code::kFenced, "the token of the session has been revoked"};
         const auto* info = state.Find<proto::FsInfo>(FsKey(fs));
         if (info == nullptr) return {Code::kFenced, "the file system of the session no longer exists"};
-        CURVEFS_CHECK_OK(CheckMountToken(state, *info, *mount, token, volatile_.now_s()));
+        RETURN_IF_ERROR(CheckMountToken(state, *info, *mount, token, volatile_.now_s()));
         seen_[{fs, session}] = loop_.clock().Steady();
         return {};
       },
       std::move(done));
 }
 
-void Mds::Dispatch(const std::function<Status(Dispatcher&)>& operation, Done done) {
+void Mds::Dispatch(const std::function<Status(HeartbeatHandler&)>& operation, Done done) {
   if (!serves_ || resigning_ || dispatcher_ == nullptr) return done(Refusal());
   ++counters_.reads;
   Status status = operation(*dispatcher_);
@@ -198,7 +200,7 @@ void Mds::ExpireSessions() {
     if (!serves_ || resigning_) return;
     seen_.erase(id);
     ++counters_.sessions_expired;
-    Change([id](Draft& draft, Volatile&) { return EndMount(draft, id.first, id.second); },
+    Change([id](StateTxn& draft, OpContext&) { return EndMount(draft, id.first, id.second); },
            [](const Status&) {});
   }
   std::erase_if(seen_, [&](const auto& s) {

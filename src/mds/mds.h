@@ -1,7 +1,8 @@
 // Mds: one MDS of several, without its transports: stands for election, and while it leads holds the state
 // and makes changes to it.
 //
-//   mds.Change([&](Draft& d, Volatile& v) { return CreateFs(d, v, request, &response); }, [&](Status s) { …
+//   mds.Change([&](StateTxn& d, OpContext& v) { return CreateFs(d, v, request, &response); }, [&](Status s) {
+//   …
 //   }); mds.Read([&](const State& s) { return GetFsInfo(s, request, &response); }, [&](Status s) { … });
 //
 // A change is answered when it is durable; so is a read of what a change that is not yet durable has left.
@@ -10,7 +11,7 @@
 // Answers besides the operation's own: kNotLeader: nothing happened; leader() may know where to go.
 // kUnavailable: it has just been elected and is loading; nothing happened. kTimedOut: the office ended while
 // the change was in flight; it may have been made. A change that allocates ids also fails with kUnavailable
-// until the metaservers have reported (Dispatcher::CheckReports).
+// until the metaservers have reported (HeartbeatHandler::CheckReports).
 #pragma once
 
 #include <functional>
@@ -20,12 +21,12 @@
 #include <utility>
 
 #include "base/loop.h"
-#include "mds/builder.h"
-#include "mds/dispatcher.h"
-#include "mds/election.h"
-#include "mds/ledger.h"
-#include "mds/operations.h"
-#include "mds/state.h"
+#include "mds/election/election.h"
+#include "mds/ops/operations.h"
+#include "mds/schedule/copyset_provisioner.h"
+#include "mds/schedule/heartbeat_handler.h"
+#include "mds/state/fenced_state_writer.h"
+#include "mds/state/state.h"
 
 namespace curvefs::mds {
 
@@ -60,12 +61,12 @@ class Mds {
   void Resign(Duration limit, std::function<void()> done);
 
   using Done = std::function<void(Status)>;
-  void Change(const std::function<Status(Draft&, Volatile&)>& operation, Done done);
+  void Change(const std::function<Status(StateTxn&, OpContext&)>& operation, Done done);
   void Read(const std::function<Status(const State&)>& operation, Done done);
   // kFenced: the session has ended. kNotPermitted: `token` may not act for the mount.
   void RefreshSession(uint32_t fs, uint64_t session, const std::string& token, Done done);
   // `operation` on what watches over metaservers. It sees what is not durable yet, and changes no state.
-  void Dispatch(const std::function<Status(Dispatcher&)>& operation, Done done);
+  void Dispatch(const std::function<Status(HeartbeatHandler&)>& operation, Done done);
 
   bool serves() const { return serves_; }
   Revision term() const { return election_.term(); }
@@ -76,7 +77,7 @@ class Mds {
  private:
   void Lead();
   void Stop();
-  void Loaded(Result<Ledger::Pairs> pairs);
+  void Loaded(Result<FencedStateWriter::Pairs> pairs);
   void SetServes(bool serves);
   void ExpireSessions();
   Status Refusal();
@@ -99,11 +100,11 @@ class Mds {
 
   // Of this office.
   std::unique_ptr<State> state_;
-  Volatile volatile_;
+  OpContext volatile_;
   std::map<std::pair<uint32_t, uint64_t>, SteadyTime> seen_;  // sessions, by file system and id
-  std::unique_ptr<Ledger> ledger_;
-  std::unique_ptr<Builder> builder_;
-  std::unique_ptr<Dispatcher> dispatcher_;
+  std::unique_ptr<FencedStateWriter> ledger_;
+  std::unique_ptr<CopysetProvisioner> builder_;
+  std::unique_ptr<HeartbeatHandler> dispatcher_;
   MdsCounters counters_;
 };
 

@@ -11,8 +11,8 @@
 #include <string>
 #include <vector>
 
+#include "mds/etcd/memory_store.h"
 #include "mds/mds.h"
-#include "mds/memory_store.h"
 #include "proto/shared_numbers.h"
 
 namespace curvefs::mds {
@@ -50,7 +50,7 @@ class Cluster {
     return nullptr;
   }
   // The operation's answer, from whoever leads. kInterrupted: none came in a minute.
-  Status Change(const std::function<Status(Draft&, Volatile&)>& operation) {
+  Status Change(const std::function<Status(StateTxn&, OpContext&)>& operation) {
     Mds* leader = Leader();
     if (leader == nullptr) return Code::kInterrupted;
     auto result = std::make_shared<std::optional<Status>>();
@@ -61,9 +61,9 @@ class Cluster {
     return Wait(result);
   }
   template <typename Response>
-  Result<Response> Do(std::function<Status(Draft&, Volatile&, Response*)> operation) {
+  Result<Response> Do(std::function<Status(StateTxn&, OpContext&, Response*)> operation) {
     Response response;
-    Status s = Change([&](Draft& d, Volatile& v) { return operation(d, v, &response); });
+    Status s = Change([&](StateTxn& d, OpContext& v) { return operation(d, v, &response); });
     if (!s.ok()) return Fail(s);
     return response;
   }
@@ -90,14 +90,14 @@ class Cluster {
   }
   // Zones 1 to `zones` with `each` metaservers.
   void BuildTopology(int zones, int each) {
-    auto pool = Do<proto::CreatePoolResponse>([](Draft& d, Volatile&, auto* r) {
+    auto pool = Do<proto::CreatePoolResponse>([](StateTxn& d, OpContext&, auto* r) {
       proto::CreatePoolRequest q;
       q.set_name("pool");
       return CreatePool(d, q, r);
     });
     ASSERT_TRUE(pool.has_value());
     for (int z = 1; z <= zones; ++z) {
-      auto zone = Do<proto::CreateZoneResponse>([&](Draft& d, Volatile&, auto* r) {
+      auto zone = Do<proto::CreateZoneResponse>([&](StateTxn& d, OpContext&, auto* r) {
         proto::CreateZoneRequest q;
         q.set_pool_id(pool->pool().pool_id());
         q.set_name("zone" + std::to_string(z));
@@ -106,14 +106,14 @@ class Cluster {
       ASSERT_TRUE(zone.has_value());
       for (int m = 1; m <= each; ++m) {
         const std::string name = std::to_string(z) + "-" + std::to_string(m);
-        auto server = Do<proto::CreateServerResponse>([&](Draft& d, Volatile&, auto* r) {
+        auto server = Do<proto::CreateServerResponse>([&](StateTxn& d, OpContext&, auto* r) {
           proto::CreateServerRequest q;
           q.set_zone_id(zone->zone().zone_id());
           q.set_host_name("host" + name);
           return CreateServer(d, q, r);
         });
         ASSERT_TRUE(server.has_value());
-        auto metaserver = Do<proto::RegisterMetaserverResponse>([&](Draft& d, Volatile&, auto* r) {
+        auto metaserver = Do<proto::RegisterMetaserverResponse>([&](StateTxn& d, OpContext&, auto* r) {
           proto::RegisterMetaserverRequest q;
           q.set_server_id(server->server().server_id());
           q.set_uuid("uuid" + name);
@@ -126,7 +126,7 @@ class Cluster {
     }
   }
   Result<proto::FsInfo> MakeFs(const std::string& name, const std::string& uuid = "") {
-    auto made = Do<proto::CreateFsResponse>([&](Draft& d, Volatile& v, auto* r) {
+    auto made = Do<proto::CreateFsResponse>([&](StateTxn& d, OpContext& v, auto* r) {
       proto::CreateFsRequest q;
       q.set_fs_name(name);
       q.set_uuid(uuid);
@@ -138,7 +138,7 @@ class Cluster {
   }
   Result<proto::MountFsResponse> Mount(const std::string& name, const std::string& dir,
                                        const std::string& uuid, uint32_t data_level = 0) {
-    return Do<proto::MountFsResponse>([&](Draft& d, Volatile& v, auto* r) {
+    return Do<proto::MountFsResponse>([&](StateTxn& d, OpContext& v, auto* r) {
       proto::MountFsRequest q;
       q.set_fs_name(name);
       q.set_host("host");
@@ -153,16 +153,16 @@ class Cluster {
     proto::SetWaitingCachesRequest q;
     q.set_fs_id(fs);
     q.set_session_id(session);
-    auto fill = [round](const std::string& id, proto::WaitingCache* cache) {
+    auto fill = [round](const std::string& id, proto::WritebackCacheInfo* cache) {
       cache->set_id(id);
       cache->set_round(round);
     };
     for (const std::string& id : waiting) fill(id, q.add_cache());
     for (const std::string& id : done) fill(id, q.add_done());
-    return Change([&](Draft& d, Volatile& v) { return SetWaitingCaches(d, v, q); });
+    return Change([&](StateTxn& d, OpContext& v) { return SetWaitingCaches(d, v, q); });
   }
   Result<uint64_t> Chunks(uint32_t fs, uint32_t count) {
-    auto made = Do<proto::AllocateS3ChunkResponse>([&](Draft& d, Volatile& v, auto* r) {
+    auto made = Do<proto::AllocateS3ChunkResponse>([&](StateTxn& d, OpContext& v, auto* r) {
       proto::AllocateS3ChunkRequest q;
       q.set_fs_id(fs);
       q.set_count(count);
@@ -172,7 +172,7 @@ class Cluster {
     return made->first_chunk_id() - proto::kFirstChunkOfMds;
   }
   Status Ready(uint32_t fs) {
-    return Change([fs](Draft& d, Volatile&) { return FsIsReady(d, fs); });
+    return Change([fs](StateTxn& d, OpContext&) { return FsIsReady(d, fs); });
   }
 
   ManualLoop loop_;

@@ -11,7 +11,7 @@
 
 #include "base/limits.h"
 #include "mds/mds_fixture_test.h"
-#include "mds/placement.h"
+#include "mds/schedule/placement.h"
 
 namespace curvefs::mds {
 namespace {
@@ -26,12 +26,12 @@ TEST(Mds, PartitionsOwnTheirIdsAndLieInThreeZones) {
   more.set_fs_id(fs->fs_id());
   more.set_count(10);
   auto made = c.Do<proto::CreatePartitionResponse>(
-      [&](Draft& d, Volatile& v, auto* r) { return CreatePartition(d, v, more, r); });
+      [&](StateTxn& d, OpContext& v, auto* r) { return CreatePartition(d, v, more, r); });
   ASSERT_TRUE(made.has_value());
   EXPECT_EQ(made->partition_size(), 7) << "three were there";
   for (uint32_t full : {0, 4}) more.add_full(full);
   made = c.Do<proto::CreatePartitionResponse>(
-      [&](Draft& d, Volatile& v, auto* r) { return CreatePartition(d, v, more, r); });
+      [&](StateTxn& d, OpContext& v, auto* r) { return CreatePartition(d, v, more, r); });
   EXPECT_EQ(made->partition_size(), 2) << "those that are full do not count";
 
   proto::ListPartitionRequest list;
@@ -60,21 +60,21 @@ TEST(Mds, PartitionsOwnTheirIdsAndLieInThreeZones) {
   }
   more.add_full(99);
   EXPECT_EQ(c.Do<proto::CreatePartitionResponse>(
-                 [&](Draft& d, Volatile& v, auto* r) { return CreatePartition(d, v, more, r); })
+                 [&](StateTxn& d, OpContext& v, auto* r) { return CreatePartition(d, v, more, r); })
                 .error()
                 .code(),
             Code::kNotFound);
   more.clear_full();
   more.set_count(kMostPartitionsAtOnce + 1);
   EXPECT_FALSE(c.Do<proto::CreatePartitionResponse>(
-      [&](Draft& d, Volatile& v, auto* r) { return CreatePartition(d, v, more, r); }));
+      [&](StateTxn& d, OpContext& v, auto* r) { return CreatePartition(d, v, more, r); }));
 }
 
 TEST(Placement, IsEvenAndKeepsAway) {
   State state;
   uint32_t next = 0;
   {
-    Draft draft(state);
+    StateTxn draft(state);
     for (uint32_t z = 1; z <= 5; ++z) {
       proto::Zone zone;
       zone.set_zone_id(z);
@@ -105,7 +105,7 @@ TEST(Placement, IsEvenAndKeepsAway) {
       copyset.add_peer()->set_replica_id(m);
       ++load[m];
     }
-    Draft draft(state);
+    StateTxn draft(state);
     draft.Put(copyset);
     draft.Take();
   }
@@ -130,19 +130,20 @@ TEST(Mds, TopologyIsHeldTogether) {
 
   proto::DeletePoolRequest pool;
   pool.set_pool_id(1);
-  EXPECT_EQ(c.Change([&](Draft& d, Volatile&) { return DeletePool(d, pool); }).code(), Code::kNotEmpty);
+  EXPECT_EQ(c.Change([&](StateTxn& d, OpContext&) { return DeletePool(d, pool); }).code(), Code::kNotEmpty);
   proto::DeleteZoneRequest zone;
   zone.set_zone_id(1);
-  EXPECT_EQ(c.Change([&](Draft& d, Volatile&) { return DeleteZone(d, zone); }).code(), Code::kNotEmpty);
+  EXPECT_EQ(c.Change([&](StateTxn& d, OpContext&) { return DeleteZone(d, zone); }).code(), Code::kNotEmpty);
   proto::DeleteServerRequest server;
   server.set_server_id(1);
-  EXPECT_EQ(c.Change([&](Draft& d, Volatile&) { return DeleteServer(d, server); }).code(), Code::kNotEmpty);
+  EXPECT_EQ(c.Change([&](StateTxn& d, OpContext&) { return DeleteServer(d, server); }).code(),
+            Code::kNotEmpty);
   proto::DeleteMetaserverRequest metaserver;
   metaserver.set_metaserver_id(1);
-  EXPECT_EQ(c.Change([&](Draft& d, Volatile& v) { return DeleteMetaserver(d, v, metaserver); }).code(),
+  EXPECT_EQ(c.Change([&](StateTxn& d, OpContext& v) { return DeleteMetaserver(d, v, metaserver); }).code(),
             Code::kBusy);
   metaserver.set_metaserver_id(9);
-  EXPECT_EQ(c.Change([&](Draft& d, Volatile& v) { return DeleteMetaserver(d, v, metaserver); }).code(),
+  EXPECT_EQ(c.Change([&](StateTxn& d, OpContext& v) { return DeleteMetaserver(d, v, metaserver); }).code(),
             Code::kNotFound);
 
   proto::RegisterMetaserverRequest reg;
@@ -150,11 +151,11 @@ TEST(Mds, TopologyIsHeldTogether) {
   reg.set_server_id(1);
   reg.set_address("10.9.9.9:1");
   auto again = c.Do<proto::RegisterMetaserverResponse>(
-      [&](Draft& d, Volatile&, auto* r) { return RegisterMetaserver(d, reg, r); });
+      [&](StateTxn& d, OpContext&, auto* r) { return RegisterMetaserver(d, reg, r); });
   EXPECT_EQ(again->metaserver().metaserver_id(), 1u);
   EXPECT_EQ(again->metaserver().address(), "10.9.9.9:1");
   reg.set_uuid("stranger");
-  EXPECT_EQ(c.Change([&](Draft& d, Volatile&) {
+  EXPECT_EQ(c.Change([&](StateTxn& d, OpContext&) {
                proto::RegisterMetaserverResponse r;
                return RegisterMetaserver(d, reg, &r);
              }).code(),
@@ -198,7 +199,7 @@ TEST(Mds, AMountThatNeverSpeaksEndsWithItsToken) {
   c.Begin(1);
   c.BuildTopology(3, 1);
   const uint32_t fs = c.MakeFs("data")->fs_id();
-  const auto two = [&](Draft& d, Volatile&) {
+  const auto two = [&](StateTxn& d, OpContext&) {
     for (const uint32_t token : {0u, 9u}) {
       proto::Mountpoint mount;
       mount.set_fs_id(fs);
@@ -242,7 +243,7 @@ TEST(Mds, WhatComesTogetherIsCommittedTogether) {
   int done = 0;
   for (int i = 0; i < 500; ++i) {
     c.Leader()->Change(
-        [i](Draft& d, Volatile&) {
+        [i](StateTxn& d, OpContext&) {
           proto::CreatePoolRequest q;
           proto::CreatePoolResponse r;
           q.set_name("pool" + std::to_string(i));
@@ -276,7 +277,7 @@ TEST(Mds, ResigningFinishesWhatHasBegun) {
   c.loop_.Advance(1s);
   std::optional<Status> status;
   bool resigned = false;
-  auto make = [](Draft& d, Volatile&) {
+  auto make = [](StateTxn& d, OpContext&) {
     proto::CreatePoolRequest q;
     proto::CreatePoolResponse r;
     q.set_name("p");
@@ -377,7 +378,7 @@ TEST(Mds, WhatIsPlannedIsMade) {
   more.set_fs_id(fs->fs_id());
   more.set_count(5);
   ASSERT_TRUE(c.Do<proto::CreatePartitionResponse>(
-      [&](Draft& d, Volatile& v, auto* r) { return CreatePartition(d, v, more, r); }));
+      [&](StateTxn& d, OpContext& v, auto* r) { return CreatePartition(d, v, more, r); }));
   c.loop_.Advance(10s);
   check(5);
   ASSERT_EQ(fake.terms.size(), 2u);
@@ -445,7 +446,7 @@ class Life {
     umount.set_fs_name("two");
     umount.set_session_id(*std::next(sessions.begin()));
     Again([&] {
-      Status s = c.Change([&](Draft& d, Volatile& v) { return UmountFs(d, v, umount); });
+      Status s = c.Change([&](StateTxn& d, OpContext& v) { return UmountFs(d, v, umount); });
       return s.code() == Code::kNotFound ? Status() : s;
     });
   }
@@ -474,7 +475,7 @@ class Life {
     EXPECT_TRUE(s.ok()) << s.ToString();
   }
   static Status Pool(Cluster& c, const char* name) {
-    return c.Change([&](Draft& d, Volatile&) {
+    return c.Change([&](StateTxn& d, OpContext&) {
       proto::CreatePoolRequest q;
       proto::CreatePoolResponse r;
       q.set_name(name);
@@ -482,17 +483,17 @@ class Life {
     });
   }
   static Status ZoneAndServer(Cluster& c, int z) {
-    return c.Change([&](Draft& d, Volatile&) -> Status {
+    return c.Change([&](StateTxn& d, OpContext&) -> Status {
       proto::CreateZoneRequest zone;
       proto::CreateZoneResponse made;
       zone.set_pool_id(1);
       zone.set_name("z" + std::to_string(z));
-      CURVEFS_CHECK_OK(CreateZone(d, zone, &made));
+      RETURN_IF_ERROR(CreateZone(d, zone, &made));
       proto::CreateServerRequest server;
       proto::CreateServerResponse host;
       server.set_zone_id(made.zone().zone_id());
       server.set_host_name("h" + std::to_string(z));
-      CURVEFS_CHECK_OK(CreateServer(d, server, &host));
+      RETURN_IF_ERROR(CreateServer(d, server, &host));
       proto::RegisterMetaserverRequest reg;
       proto::RegisterMetaserverResponse registered;
       reg.set_server_id(host.server().server_id());
@@ -629,13 +630,13 @@ TEST(MdsFailures, RandomKillsAndFaults) {
       proto::CreatePoolRequest q;
       q.set_name(name);
       proto::CreatePoolResponse r;
-      if (c.Change([&](Draft& d, Volatile&) { return CreatePool(d, q, &r); }).ok()) {
+      if (c.Change([&](StateTxn& d, OpContext&) { return CreatePool(d, q, &r); }).ok()) {
         auto [there, fresh] = made.emplace(name, r.pool().pool_id());
         EXPECT_EQ(there->second, r.pool().pool_id()) << "it has got another id";
       }
       if (fs == 0) {
         // Enough for chunk ids.
-        Status s = c.Change([&](Draft& d, Volatile&) {
+        Status s = c.Change([&](StateTxn& d, OpContext&) {
           proto::FsInfo info;
           info.set_fs_id(7);
           d.Put(info);
@@ -671,14 +672,14 @@ TEST(StateTest, ADraftThatIsNotTakenLeavesNothing) {
   pool.set_pool_id(1);
   pool.set_name("a");
   {
-    Draft draft(state);
+    StateTxn draft(state);
     draft.Put(pool);
     draft.NextIds("x", 5);
     EXPECT_EQ(draft.Take().size(), 2u);
   }
   const auto before = state.Dump();
   {
-    Draft draft(state);
+    StateTxn draft(state);
     pool.set_name("b");
     draft.Put(pool);
     draft.Put(pool);

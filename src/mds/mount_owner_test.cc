@@ -31,7 +31,7 @@ class MountOwnerTest : public testing::Test {
     request.set_expires_s(expires_s);
     proto::CreateFsTokenResponse response;
     ASSERT_TRUE(
-        cluster_.Change([&](Draft& d, Volatile&) { return CreateFsToken(d, request, &response); }).ok());
+        cluster_.Change([&](StateTxn& d, OpContext&) { return CreateFsToken(d, request, &response); }).ok());
   }
   void Mount(const std::string& token) {
     proto::MountFsRequest request;
@@ -43,7 +43,7 @@ class MountOwnerTest : public testing::Test {
     request.set_token(token);
     proto::MountFsResponse response;
     ASSERT_TRUE(
-        cluster_.Change([&](Draft& d, Volatile& v) { return MountFs(d, v, request, &response); }).ok());
+        cluster_.Change([&](StateTxn& d, OpContext& v) { return MountFs(d, v, request, &response); }).ok());
     sessions_[token] = response.session_id();
   }
   Code Refresh(const std::string& mount, const std::string& token) {
@@ -56,7 +56,7 @@ class MountOwnerTest : public testing::Test {
     request.set_fs_name("data");
     request.set_session_id(sessions_.at(mount));
     request.set_token(token);
-    return cluster_.Change([&](Draft& d, Volatile& v) { return UmountFs(d, v, request); }).code();
+    return cluster_.Change([&](StateTxn& d, OpContext& v) { return UmountFs(d, v, request); }).code();
   }
   // Records the cache "disk" in `round`, or reports that its uploads are complete.
   Code SetCache(const std::string& token, uint64_t round, bool done = false) {
@@ -64,10 +64,10 @@ class MountOwnerTest : public testing::Test {
     request.set_fs_id(fs_);
     request.set_session_id(sessions_.at(token));
     request.set_token(token);
-    proto::WaitingCache* cache = done ? request.add_done() : request.add_cache();
+    proto::WritebackCacheInfo* cache = done ? request.add_done() : request.add_cache();
     cache->set_id("disk");
     cache->set_round(round);
-    return cluster_.Change([&](Draft& d, Volatile& v) { return SetWaitingCaches(d, v, request); }).code();
+    return cluster_.Change([&](StateTxn& d, OpContext& v) { return SetWaitingCaches(d, v, request); }).code();
   }
 
   Cluster cluster_;
@@ -114,7 +114,8 @@ TEST_F(MountOwnerTest, IdAllocationNeedsWriteAccess) {
     request.set_count(1);
     request.set_token(token);
     proto::AllocateS3ChunkResponse response;
-    return cluster_.Change([&](Draft& d, Volatile& v) { return AllocateS3Chunk(d, v, request, &response); })
+    return cluster_
+        .Change([&](StateTxn& d, OpContext& v) { return AllocateS3Chunk(d, v, request, &response); })
         .code();
   };
   for (const char* token : {"", "reader", "expired"})

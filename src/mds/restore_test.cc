@@ -1,8 +1,8 @@
 // The MDS on a store that was restored from a backup, and the confirmation of access rules.
 #include <gtest/gtest.h>
 
-#include "mds/builder.h"
 #include "mds/mds_fixture_test.h"
+#include "mds/schedule/copyset_provisioner.h"
 #include "net/token.h"
 
 namespace curvefs::mds {
@@ -50,7 +50,7 @@ class RestoreTest : public testing::Test {
     request.set_address(name);
     request.set_grpc_address(name);
     proto::RegisterMetaserverResponse response;
-    return c_.Change([&](Draft& d, Volatile& v) { return JoinCluster(d, v, request, &response); });
+    return c_.Change([&](StateTxn& d, OpContext& v) { return JoinCluster(d, v, request, &response); });
   }
   Result<proto::FsInfo> Create(const std::string& name, uint64_t attempt = 0, uint32_t partitions = 1) {
     proto::CreateFsRequest request;
@@ -60,7 +60,7 @@ class RestoreTest : public testing::Test {
     request.set_partitions(partitions);
     request.set_attempt(attempt);
     proto::CreateFsResponse response;
-    CURVEFS_CHECK_OK(c_.Change([&](Draft& d, Volatile& v) { return CreateFs(d, v, request, &response); }));
+    RETURN_IF_ERROR(c_.Change([&](StateTxn& d, OpContext& v) { return CreateFs(d, v, request, &response); }));
     return response.fs();
   }
   Code Complete(const std::string& name, uint64_t attempt) {
@@ -68,7 +68,7 @@ class RestoreTest : public testing::Test {
     request.set_fs_name(name);
     request.set_completed_attempt(attempt);
     proto::UpdateFsInfoResponse response;
-    return c_.Change([&](Draft& d, Volatile&) { return UpdateFsInfo(d, request, &response); }).code();
+    return c_.Change([&](StateTxn& d, OpContext&) { return UpdateFsInfo(d, request, &response); }).code();
   }
   uint32_t NewToken(const std::string& text, bool read_only = false) {
     proto::CreateFsTokenRequest request;
@@ -76,14 +76,15 @@ class RestoreTest : public testing::Test {
     request.set_hash(net::TokenHash(text));
     request.set_read_only(read_only);
     proto::CreateFsTokenResponse response;
-    EXPECT_TRUE(c_.Change([&](Draft& d, Volatile&) { return CreateFsToken(d, request, &response); }).ok());
+    EXPECT_TRUE(
+        c_.Change([&](StateTxn& d, OpContext&) { return CreateFsToken(d, request, &response); }).ok());
     return response.token().token_id();
   }
   Code Revoke(uint32_t token) {
     proto::RevokeFsTokenRequest request;
     request.set_fs_name("old");
     request.set_token_id(token);
-    return c_.Change([&](Draft& d, Volatile&) { return RevokeFsToken(d, request); }).code();
+    return c_.Change([&](StateTxn& d, OpContext&) { return RevokeFsToken(d, request); }).code();
   }
   Code Mount(const std::string& token) {
     proto::MountFsRequest request;
@@ -92,9 +93,9 @@ class RestoreTest : public testing::Test {
     request.set_mount_dir("/" + token);
     request.set_client_uuid("client");
     request.set_token(token);
-    return c_.Change([&](Draft& d, Volatile& v) { return MountFs(d, v, request, &mounted_); }).code();
+    return c_.Change([&](StateTxn& d, OpContext& v) { return MountFs(d, v, request, &mounted_); }).code();
   }
-  Status Dispatch(const std::function<Status(Dispatcher&)>& operation) {
+  Status Dispatch(const std::function<Status(HeartbeatHandler&)>& operation) {
     auto result = std::make_shared<std::optional<Status>>();
     c_.Leader()->Dispatch(operation, [result](Status s) { *result = std::move(s); });
     return c_.Wait(result);
@@ -109,7 +110,7 @@ class RestoreTest : public testing::Test {
     for (int i = 0; i < 2; ++i) {
       request.set_access_digest(response.access_digest());
       response.Clear();
-      EXPECT_TRUE(Dispatch([&](Dispatcher& d) { return d.Heartbeat(request, &response); }).ok());
+      EXPECT_TRUE(Dispatch([&](HeartbeatHandler& d) { return d.Heartbeat(request, &response); }).ok());
     }
     return response;
   }
@@ -131,7 +132,7 @@ class RestoreTest : public testing::Test {
     proto::GetAccessStatusRequest request;
     request.set_fs_uuid(old_.uuid());
     proto::GetAccessStatusResponse response;
-    EXPECT_TRUE(Dispatch([&](Dispatcher& d) { return d.GetAccessStatus(request, &response); }).ok());
+    EXPECT_TRUE(Dispatch([&](HeartbeatHandler& d) { return d.GetAccessStatus(request, &response); }).ok());
     std::vector<uint32_t> ids;
     for (const auto& metaserver : response.pending()) ids.push_back(metaserver.metaserver_id());
     return ids;
@@ -217,7 +218,7 @@ TEST_F(RestoreTest, RetiredMetaserversAreNotAwaited) {
     proto::RetireMetaserverRequest request;
     request.set_metaserver_id(id);
     request.set_retired(true);
-    ASSERT_TRUE(c_.Change([&](Draft& d, Volatile&) { return RetireMetaserver(d, request); }).ok());
+    ASSERT_TRUE(c_.Change([&](StateTxn& d, OpContext&) { return RetireMetaserver(d, request); }).ok());
   }
   EXPECT_EQ(Mount(""), Code::kOk);
 }
@@ -226,7 +227,7 @@ TEST_F(RestoreTest, DestroysOnlyTheDeletedCopysetWhenItsIdWasReused) {
   const proto::CopysetStatus deleted = *AddReplica(old_);
   proto::DeleteFsInfoRequest request;
   request.set_fs_name("old");
-  ASSERT_TRUE(c_.Change([&](Draft& d, Volatile&) { return DeleteFsInfo(d, request); }).ok());
+  ASSERT_TRUE(c_.Change([&](StateTxn& d, OpContext&) { return DeleteFsInfo(d, request); }).ok());
   c_.loop_.Advance(16s);
   const proto::HeartbeatResponse response = Report(1);
   ASSERT_EQ(response.command_size(), 1);
@@ -319,7 +320,8 @@ TEST_F(CreationTest, IncompleteFileSystemIsNotBuiltAndCanBeReplaced) {
   proto::DeleteFsInfoRequest abandon;
   abandon.set_fs_name("new");
   abandon.set_attempt(1);
-  EXPECT_EQ(c_.Change([&](Draft& d, Volatile&) { return DeleteFsInfo(d, abandon); }).code(), Code::kNotFound);
+  EXPECT_EQ(c_.Change([&](StateTxn& d, OpContext&) { return DeleteFsInfo(d, abandon); }).code(),
+            Code::kNotFound);
 
   ASSERT_EQ(Complete("new", 2), Code::kOk);
   EXPECT_EQ(PlansOf(state()).copysets.size(), planned + 1);

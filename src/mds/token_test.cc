@@ -3,7 +3,7 @@
 
 #include <gtest/gtest.h>
 
-#include "mds/operations.h"
+#include "mds/ops/operations.h"
 
 namespace curvefs::mds {
 namespace {
@@ -17,13 +17,13 @@ class TokenTest : public testing::Test {
     fs.mutable_s3()->set_bucket("bucket");
     fs.set_fs_name("home");
     fs.set_state(proto::FS_INITED);
-    Draft draft(state_);
+    StateTxn draft(state_);
     draft.Put(fs);
     (void)draft.Take();
   }
   template <typename F>
   Status Change(F f) {
-    Draft draft(state_);
+    StateTxn draft(state_);
     Status s = f(draft);
     if (s.ok()) (void)draft.Take();
     return s;
@@ -35,7 +35,7 @@ class TokenTest : public testing::Test {
     request.set_read_only(read_only);
     request.set_expires_s(expires);
     proto::CreateFsTokenResponse response;
-    CURVEFS_CHECK_OK(Change([&](Draft& d) { return CreateFsToken(d, request, &response); }));
+    RETURN_IF_ERROR(Change([&](StateTxn& d) { return CreateFsToken(d, request, &response); }));
     return response.token();
   }
   Result<proto::MountFsResponse> Mount(const std::string& dir, const std::string& token) {
@@ -47,14 +47,14 @@ class TokenTest : public testing::Test {
     request.set_data_level(2);
     request.set_token(token);
     proto::MountFsResponse response;
-    CURVEFS_CHECK_OK(Change([&](Draft& d) { return MountFs(d, volatile_, request, &response); }));
+    RETURN_IF_ERROR(Change([&](StateTxn& d) { return MountFs(d, volatile_, request, &response); }));
     return response;
   }
   Status Revoke(uint32_t id) {
     proto::RevokeFsTokenRequest request;
     request.set_fs_name("home");
     request.set_token_id(id);
-    return Change([&](Draft& d) { return RevokeFsToken(d, request); });
+    return Change([&](StateTxn& d) { return RevokeFsToken(d, request); });
   }
   // Without a secret they are taken away.
   Status SetKeys(const std::string& secret, bool read_only = false) {
@@ -65,7 +65,7 @@ class TokenTest : public testing::Test {
       request.mutable_keys()->set_access_key("ACCESS");
       request.mutable_keys()->set_secret_key(secret);
     }
-    return Change([&](Draft& d) { return SetS3Keys(d, volatile_, request, nullptr); });
+    return Change([&](StateTxn& d) { return SetS3Keys(d, volatile_, request, nullptr); });
   }
   proto::AccessRules Rules() {
     proto::AccessRules rules;
@@ -74,7 +74,7 @@ class TokenTest : public testing::Test {
   }
 
   State state_;
-  Volatile volatile_;
+  OpContext volatile_;
   int64_t now_ = 1'000;
 };
 
@@ -89,14 +89,14 @@ TEST_F(TokenTest, AMountSpeaksForItselfAlone) {
     request.set_fs_name("home");
     request.set_session_id(session);
     request.set_token(token);
-    return Change([&](Draft& d) { return UmountFs(d, volatile_, request); }).code();
+    return Change([&](StateTxn& d) { return UmountFs(d, volatile_, request); }).code();
   };
   const auto caches = [&](uint64_t session, const std::string& token) {
     proto::SetWaitingCachesRequest request;
     request.set_fs_id(7);
     request.set_session_id(session);
     request.set_token(token);
-    return Change([&](Draft& d) { return SetWaitingCaches(d, volatile_, request); }).code();
+    return Change([&](StateTxn& d) { return SetWaitingCaches(d, volatile_, request); }).code();
   };
   for (const char* token : {"", "reader", "none"}) {
     EXPECT_EQ(umount(writer->session_id(), token), Code::kNotPermitted) << token;
@@ -121,12 +121,12 @@ class WrittenByMounts : public TokenTest {
     request.set_session_id(session_);
     request.set_token("busy");
     for (int i = first; i < first + caches; ++i) {
-      proto::WaitingCache* cache = done ? request.add_done() : request.add_cache();
+      proto::WritebackCacheInfo* cache = done ? request.add_done() : request.add_cache();
       cache->set_id(std::to_string(i));
       cache->set_dir(std::string(path, 'd'));
       cache->set_round(round);
     }
-    return Change([&](Draft& d) { return SetWaitingCaches(d, volatile_, request); }).code();
+    return Change([&](StateTxn& d) { return SetWaitingCaches(d, volatile_, request); }).code();
   }
 
   uint64_t session_ = 0;
@@ -165,7 +165,7 @@ TEST_F(WrittenByMounts, CachesThatAnOlderMdsHasRecordedCount) {
   proto::FsInfo old = fs();
   for (const char* id : {"0", "1"}) old.add_waiting_cache()->set_id(id);
   old.mutable_waiting_cache(1)->set_round(5);
-  ASSERT_TRUE(Change([&](Draft& d) { return d.Put(old), Status(); }).ok());
+  ASSERT_TRUE(Change([&](StateTxn& d) { return d.Put(old), Status(); }).ok());
   EXPECT_EQ(Say(false, 0, 2, 4), Code::kOk);
   EXPECT_EQ(CountWaitingCaches(state_, fs()), 2u);
   EXPECT_EQ(FindWaitingCache(state_, fs(), "0")->round(), 4u);
@@ -179,7 +179,7 @@ TEST_F(TokenTest, TheFirstTokenClosesTheFileSystem) {
   ASSERT_TRUE(open.has_value());
   EXPECT_EQ(Rules().fs_size(), 0);
   EXPECT_EQ(Make("one").error().code(), Code::kBusy) << "a mount without a token would be cut off";
-  ASSERT_TRUE(Change([&](Draft& d) { return EndMount(d, 7, open->session_id()); }).ok());
+  ASSERT_TRUE(Change([&](StateTxn& d) { return EndMount(d, 7, open->session_id()); }).ok());
   const auto one = Make("one");
   ASSERT_TRUE(one.has_value());
   EXPECT_EQ(one->hash(), "") << "an answer does not show it";
@@ -197,7 +197,7 @@ TEST_F(TokenTest, OfADirectory) {
     request.set_hash(net::TokenHash("of " + subdir));
     request.set_subdir(subdir);
     proto::CreateFsTokenResponse response;
-    return Change([&](Draft& d) { return CreateFsToken(d, request, &response); }).code();
+    return Change([&](StateTxn& d) { return CreateFsToken(d, request, &response); }).code();
   };
   for (const char* bad : {"a", "/", "/a/", "//a", "/a/../b", "/.", "a/b"})
     EXPECT_EQ(make(bad), Code::kInvalid) << bad;
@@ -278,19 +278,22 @@ TEST_F(TokenTest, ConfinedTokensAndSeveralPartitionsExcludeOneAnother) {
   request.set_hash(net::TokenHash("part"));
   request.set_subdir("/a");
   proto::CreateFsTokenResponse made;
-  const auto make = [&] { return Change([&](Draft& d) { return CreateFsToken(d, request, &made); }).code(); };
+  const auto make = [&] {
+    return Change([&](StateTxn& d) { return CreateFsToken(d, request, &made); }).code();
+  };
   ASSERT_EQ(make(), Code::kOk);
   EXPECT_EQ(Rules().fs(0).token(0).subdir(), "/a");
   EXPECT_TRUE(Mount("/m", "part").value().confined());
-  EXPECT_EQ(Change([&](Draft& d) { return EnsurePartitions(d, volatile_, 7, 2, [](const auto&) {}); }).code(),
-            Code::kNotSupported);
+  EXPECT_EQ(
+      Change([&](StateTxn& d) { return EnsurePartitions(d, volatile_, 7, 2, [](const auto&) {}); }).code(),
+      Code::kNotSupported);
 
   ASSERT_TRUE(Revoke(made.token().token_id()).ok());
   request.set_hash(net::TokenHash("another part"));
   proto::Partition second;
   second.set_fs_id(7);
   second.set_partition_id(1);
-  ASSERT_TRUE(Change([&](Draft& d) { return d.Put(second), Status(); }).ok());
+  ASSERT_TRUE(Change([&](StateTxn& d) { return d.Put(second), Status(); }).ok());
   EXPECT_EQ(make(), Code::kNotSupported);
   request.set_trust_client(true);
   ASSERT_EQ(make(), Code::kOk);

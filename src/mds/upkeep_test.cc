@@ -1,8 +1,8 @@
 // Partitions in advance of need, and the end of deleted file systems.
 #include <gtest/gtest.h>
 
-#include "mds/fleet.h"
-#include "mds/operations.h"
+#include "mds/ops/operations.h"
+#include "mds/schedule/cluster_view.h"
 
 namespace curvefs::mds {
 namespace {
@@ -21,11 +21,11 @@ class UpkeepTest : public testing::Test {
       request.set_host_name("host" + n);
       request.set_address("address" + n);
       proto::RegisterMetaserverResponse response;
-      EXPECT_TRUE(Do([&](Draft& d) { return JoinCluster(d, known_, request, &response); }).ok());
+      EXPECT_TRUE(Do([&](StateTxn& d) { return JoinCluster(d, known_, request, &response); }).ok());
     }
   }
-  Status Do(const std::function<Status(Draft&)>& operation) {
-    Draft draft(state_);
+  Status Do(const std::function<Status(StateTxn&)>& operation) {
+    StateTxn draft(state_);
     Status s = operation(draft);
     changes_ = draft.size();
     if (s.ok()) draft.Take();
@@ -37,8 +37,8 @@ class UpkeepTest : public testing::Test {
     request.set_directory("/objects");
     request.set_partitions(partitions);
     proto::CreateFsResponse response;
-    EXPECT_TRUE(Do([&](Draft& d) { return CreateFs(d, known_, request, &response); }).ok());
-    EXPECT_TRUE(Do([&](Draft& d) { return FsIsReady(d, response.fs().fs_id()); }).ok());
+    EXPECT_TRUE(Do([&](StateTxn& d) { return CreateFs(d, known_, request, &response); }).ok());
+    EXPECT_TRUE(Do([&](StateTxn& d) { return FsIsReady(d, response.fs().fs_id()); }).ok());
     return response.fs().fs_id();
   }
   void SetFull(uint32_t fs, uint32_t id) {
@@ -46,11 +46,11 @@ class UpkeepTest : public testing::Test {
     request.set_fs_id(fs);
     request.add_full(id);
     proto::CreatePartitionResponse response;
-    EXPECT_TRUE(Do([&](Draft& d) { return CreatePartition(d, known_, request, &response); }).ok());
+    EXPECT_TRUE(Do([&](StateTxn& d) { return CreatePartition(d, known_, request, &response); }).ok());
   }
 
   State state_;
-  Volatile known_;
+  OpContext known_;
   uint64_t random_ = 0;
   size_t changes_ = 0;
 };
@@ -63,7 +63,7 @@ TEST_F(UpkeepTest, AFullPartitionIsFollowedByANewOne) {
   const auto needed = PartitionsNeeded(state_);
   EXPECT_EQ(needed, (std::vector<std::pair<uint32_t, uint32_t>>{{three, 3}, {one, 3}}));
   for (const auto& [fs, wanted] : needed) {
-    EXPECT_TRUE(Do([&, fs = fs, wanted = wanted](Draft& d) {
+    EXPECT_TRUE(Do([&, fs = fs, wanted = wanted](StateTxn& d) {
                   return EnsurePartitions(d, known_, fs, wanted, [](const proto::Partition&) {});
                 }).ok());
   }
@@ -73,12 +73,12 @@ TEST_F(UpkeepTest, AFullPartitionIsFollowedByANewOne) {
 
 TEST_F(UpkeepTest, AFullCopysetIsFollowedByANewOneUnlessItIsTheOnlyOne) {
   const uint32_t six = MakeFs("six", 6), one = MakeFs("one", 1);
-  ASSERT_TRUE(Do([&](Draft& d) { return PartitionsAreKnown(d, six, {0, 1, 2, 3, 4, 5}); }).ok());
-  ASSERT_TRUE(Do([&](Draft& d) { return PartitionsAreKnown(d, one, {0}); }).ok());
+  ASSERT_TRUE(Do([&](StateTxn& d) { return PartitionsAreKnown(d, six, {0, 1, 2, 3, 4, 5}); }).ok());
+  ASSERT_TRUE(Do([&](StateTxn& d) { return PartitionsAreKnown(d, one, {0}); }).ok());
   using ByFs = std::map<uint32_t, uint32_t>;
   EXPECT_EQ(CopysetsToRelieve(state_, {2, 4, 99}), (ByFs{{six, 2}, {one, 4}}));
   auto relieve = [&](uint32_t fs, uint32_t id) {
-    return Do([&](Draft& d) { return RelieveCopyset(d, known_, fs, id); }).code();
+    return Do([&](StateTxn& d) { return RelieveCopyset(d, known_, fs, id); }).code();
   };
   EXPECT_EQ(relieve(one, 4), Code::kNotSupported);
   EXPECT_EQ(relieve(six, 2), Code::kOk);
@@ -98,26 +98,26 @@ TEST_F(UpkeepTest, NothingIsLeftOfADeletedFileSystem) {
     for (uint32_t p = 0; p < 16; ++p)
       SetFull(fs, static_cast<uint32_t>(state_.Find<proto::Counter>(CounterKey(PartitionIds(fs)))->value()) -
                       1 - p % 3);
-    ASSERT_TRUE(Do([&](Draft& d) {
+    ASSERT_TRUE(Do([&](StateTxn& d) {
                   return EnsurePartitions(d, known_, fs, 16, [](const proto::Partition&) {});
                 }).ok());
   }
-  EXPECT_EQ(Do([&](Draft& d) { return EndFs(d, fs); }).code(), Code::kInvalid) << "it is in use";
+  EXPECT_EQ(Do([&](StateTxn& d) { return EndFs(d, fs); }).code(), Code::kInvalid) << "it is in use";
   EXPECT_TRUE(FsToEnd(state_).empty());
   proto::DeleteFsInfoRequest request;
   request.set_fs_name("big");
   request.set_data_left(true);
-  ASSERT_TRUE(Do([&](Draft& d) { return DeleteFsInfo(d, request); }).ok());
+  ASSERT_TRUE(Do([&](StateTxn& d) { return DeleteFsInfo(d, request); }).ok());
   for (int i = 0; i < 100 && !FsToEnd(state_).empty(); ++i)
-    ASSERT_TRUE(Do([&](Draft& d) { return EndFs(d, fs); }).ok());
+    ASSERT_TRUE(Do([&](StateTxn& d) { return EndFs(d, fs); }).ok());
   EXPECT_TRUE(FsToEnd(state_).empty());
   EXPECT_EQ(state_.Find<proto::Partition>(PartitionKey(fs, 0)), nullptr);
   EXPECT_NE(state_.Find<proto::FsInfo>(FsKey(fs)), nullptr) << "it says where its objects are";
   request.set_data_left(false);
-  ASSERT_TRUE(Do([&](Draft& d) { return DeleteFsInfo(d, request); }).ok());
+  ASSERT_TRUE(Do([&](StateTxn& d) { return DeleteFsInfo(d, request); }).ok());
   ASSERT_EQ(FsToEnd(state_), std::vector<uint32_t>{fs});
   for (int i = 0; i < 100 && !FsToEnd(state_).empty(); ++i) {
-    ASSERT_TRUE(Do([&](Draft& d) { return EndFs(d, fs); }).ok());
+    ASSERT_TRUE(Do([&](StateTxn& d) { return EndFs(d, fs); }).ok());
     EXPECT_LE(changes_, 64u);
   }
   auto after = state_.Dump();
@@ -141,7 +141,7 @@ TEST_F(UpkeepTest, SomebodyNewTakesTheAddressOfOneThatIsSilent) {
   request.set_host_name("host2");
   request.set_address("address2");
   proto::RegisterMetaserverResponse response;
-  auto join = [&] { return Do([&](Draft& d) { return JoinCluster(d, known_, request, &response); }); };
+  auto join = [&] { return Do([&](StateTxn& d) { return JoinCluster(d, known_, request, &response); }); };
   EXPECT_EQ(join().code(), Code::kExists);
   known_.silent = {2};
   EXPECT_TRUE(join().ok());
@@ -159,13 +159,13 @@ TEST_F(UpkeepTest, ACopysetThatWasToBeMadeOnASilentMetaserverGetsAnotherPlace) {
   request.set_host_name("host4");
   request.set_address("address4");
   proto::RegisterMetaserverResponse joined;
-  ASSERT_TRUE(Do([&](Draft& d) { return JoinCluster(d, known_, request, &joined); }).ok());
+  ASSERT_TRUE(Do([&](StateTxn& d) { return JoinCluster(d, known_, request, &joined); }).ok());
   proto::CreateFsRequest create;
   create.set_fs_name("a");
   create.set_directory("/objects");
   create.set_partitions(1);
   proto::CreateFsResponse made;
-  ASSERT_TRUE(Do([&](Draft& d) { return CreateFs(d, known_, create, &made); }).ok());
+  ASSERT_TRUE(Do([&](StateTxn& d) { return CreateFs(d, known_, create, &made); }).ok());
   const uint32_t fs = made.fs().fs_id();
   const auto* partition = state_.Find<proto::Partition>(PartitionKey(fs, 0));
   const uint32_t old = partition->copyset_id();
@@ -174,7 +174,7 @@ TEST_F(UpkeepTest, ACopysetThatWasToBeMadeOnASilentMetaserverGetsAnotherPlace) {
   EXPECT_TRUE(CopysetsToPlaceAnew(state_, known_).empty());
   known_.silent = known_.unreachable = {victim};
   ASSERT_EQ(CopysetsToPlaceAnew(state_, known_), std::vector{old});
-  ASSERT_TRUE(Do([&](Draft& d) { return PlaceAnew(d, known_, old); }).ok());
+  ASSERT_TRUE(Do([&](StateTxn& d) { return PlaceAnew(d, known_, old); }).ok());
   EXPECT_TRUE(CopysetsToPlaceAnew(state_, known_).empty());
   EXPECT_EQ(state_.Find<proto::Copyset>(CopysetKey(old)), nullptr);
   partition = state_.Find<proto::Partition>(PartitionKey(fs, 0));
@@ -194,7 +194,7 @@ TEST_F(UpkeepTest, AnotherCopysetWithTheSameIdIsAStranger) {
     replica->set_term(seed == ours.hash_seed() + 1 ? 99 : 1);
   }
   heartbeat.add_copyset()->set_copyset_id(4711);
-  const auto known = Fleet::WithoutStrangers(state_, heartbeat);
+  const auto known = ClusterView::WithoutStrangers(state_, heartbeat);
   ASSERT_EQ(known.copyset_size(), 3);
   for (const auto& replica : known.copyset()) EXPECT_NE(replica.term(), 99u);
 }
@@ -211,9 +211,9 @@ TEST_F(UpkeepTest, PartitionsMadeAfterTheBackupComeBackOrArePassedOver) {
     replica->add_partition_id(copyset + 1);
     EXPECT_TRUE(IsBehind(state_, heartbeat, 7));
   }
-  ASSERT_TRUE(Do([&](Draft& d) { return CatchUp(d, heartbeat, 7); }).ok());
+  ASSERT_TRUE(Do([&](StateTxn& d) { return CatchUp(d, heartbeat, 7); }).ok());
   EXPECT_FALSE(IsBehind(state_, heartbeat, 7));
-  ASSERT_TRUE(Do([&](Draft& d) { return EnsurePartitions(d, known_, fs, 3, [](const auto&) {}); }).ok());
+  ASSERT_TRUE(Do([&](StateTxn& d) { return EnsurePartitions(d, known_, fs, 3, [](const auto&) {}); }).ok());
   std::map<uint32_t, uint32_t> copyset_of;
   for (const auto& [key, p] : state_.All<proto::Partition>()) copyset_of[p.partition_id()] = p.copyset_id();
   EXPECT_EQ(copyset_of, (std::map<uint32_t, uint32_t>{{0, 1}, {2, 1}, {11, 10}}));
@@ -224,7 +224,7 @@ TEST_F(UpkeepTest, CopysetsMadeAfterTheBackupComeBackByTheirLeadersWord) {
   const proto::Copyset first = *state_.Find<proto::Copyset>(CopysetKey(1));
   proto::Copyset deleted;
   deleted.set_copyset_id(7);
-  ASSERT_TRUE(Do([&](Draft& d) { return d.Put(deleted), DeleteCopyset(d, deleted), Status(); }).ok());
+  ASSERT_TRUE(Do([&](StateTxn& d) { return d.Put(deleted), DeleteCopyset(d, deleted), Status(); }).ok());
   proto::HeartbeatRequest heartbeat;
   for (const uint32_t copyset : {7, 8, 9}) {
     auto* replica = heartbeat.add_copyset();
@@ -234,12 +234,12 @@ TEST_F(UpkeepTest, CopysetsMadeAfterTheBackupComeBackByTheirLeadersWord) {
     replica->add_partition_id(copyset);
     for (const uint64_t peer : {1, 2, 40}) replica->add_peer()->set_replica_id(peer);
   }
-  ASSERT_TRUE(Do([&](Draft& d) { return CatchUp(d, heartbeat, 7); }).ok());
+  ASSERT_TRUE(Do([&](StateTxn& d) { return CatchUp(d, heartbeat, 7); }).ok());
   EXPECT_EQ(state_.All<proto::Copyset>().size(), 1u);
   EXPECT_EQ(state_.Find<proto::Counter>(CounterKey(kMetaserverIds))->value(), 40u) << "it may be down";
   for (auto& replica : *heartbeat.mutable_copyset()) replica.set_leads(true);
   ASSERT_TRUE(IsBehind(state_, heartbeat, 7));
-  ASSERT_TRUE(Do([&](Draft& d) { return CatchUp(d, heartbeat, 7); }).ok());
+  ASSERT_TRUE(Do([&](StateTxn& d) { return CatchUp(d, heartbeat, 7); }).ok());
   EXPECT_FALSE(IsBehind(state_, heartbeat, 7));
   ASSERT_EQ(state_.All<proto::Copyset>().size(), 2u);
   EXPECT_EQ(state_.Find<proto::Copyset>(CopysetKey(9))->peer_size(), 3);
@@ -256,7 +256,7 @@ TEST_F(UpkeepTest, WhatWasGivenOutAfterTheBackupIsPassedOver) {
   replica->set_copyset_id(40);
   replica->set_fs_id(12);
   replica->set_replica_id((uint64_t{9} << 32) + 1);
-  ASSERT_TRUE(Do([&](Draft& d) { return CatchUp(d, heartbeat, 7); }).ok());
+  ASSERT_TRUE(Do([&](StateTxn& d) { return CatchUp(d, heartbeat, 7); }).ok());
   EXPECT_GT(CommandTerm(state_, 7), 500u);
   EXPECT_FALSE(IsBehind(state_, heartbeat, CommandTerm(state_, 7)));
   EXPECT_EQ(MakeFs("b", 1), 13u);

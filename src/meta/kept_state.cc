@@ -92,7 +92,7 @@ void KeptState::LearnUnused(FsId fs, PartitionId partition, uint64_t next_inode,
            kv::PrefixEnd(KindPrefix(fs, partition, kind))},
           {});
   }
-  const ChunkId chunk(next_chunk);
+  const ObjectId chunk(next_chunk);
   Learn({FreeKey(fs, partition, chunk), kv::PrefixEnd(KindPrefix(fs, partition, KeyKind::kFree))}, {});
   Learn({RefsKey(fs, partition, chunk), kv::PrefixEnd(KindPrefix(fs, partition, KeyKind::kRefs))}, {});
   Learn({SharedKey(fs, partition, chunk), kv::PrefixEnd(KindPrefix(fs, partition, KeyKind::kShared))}, {});

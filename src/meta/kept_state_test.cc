@@ -105,8 +105,8 @@ class Program {
         return [=](Txn& t) { return RemoveDirectory(t, dir, name, InodeId()); };
       case 5:
         return [=](Txn& t) -> Result<Inode> {
-          CURVEFS_TRY(const RenameReply reply,
-                      Rename(t, {.parent = dir, .name = name, .new_parent = to, .new_name = other}));
+          ASSIGN_OR_RETURN(const RenameReply reply,
+                           Rename(t, {.parent = dir, .name = name, .new_parent = to, .new_name = other}));
           return reply.moved;
         };
       case 6:
@@ -116,7 +116,7 @@ class Program {
       case 8:
         return [=](Txn& t) -> Result<Inode> {
           const ChunkRecord record{.offset = at, .len = 3, .inline_data = "abc"};
-          CURVEFS_TRY(const AppendReply reply, AppendChunks(t, {.inode = file, .records = {record}}));
+          ASSIGN_OR_RETURN(const AppendReply reply, AppendChunks(t, {.inode = file, .records = {record}}));
           return reply.inode;
         };
       default:

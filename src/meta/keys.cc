@@ -52,13 +52,13 @@ std::string ChunkKey(FsId fs, InodeId inode, uint32_t chunk_index, uint64_t sequ
   return k;
 }
 
-std::string FreeKey(FsId fs, PartitionId partition, ChunkId chunk) {
+std::string FreeKey(FsId fs, PartitionId partition, ObjectId chunk) {
   std::string k = KindPrefix(fs, partition, KeyKind::kFree);
   PutBe(&k, chunk.value, 8);
   return k;
 }
 
-std::string RefsKey(FsId fs, PartitionId partition, ChunkId chunk) {
+std::string RefsKey(FsId fs, PartitionId partition, ObjectId chunk) {
   std::string k = KindPrefix(fs, partition, KeyKind::kRefs);
   PutBe(&k, chunk.value, 8);
   return k;
@@ -71,7 +71,7 @@ std::string LinkKey(FsId fs, InodeId inode, InodeId parent, std::string_view nam
   return k;
 }
 
-std::string SharedKey(FsId fs, PartitionId partition, ChunkId chunk) {
+std::string SharedKey(FsId fs, PartitionId partition, ObjectId chunk) {
   std::string k = KindPrefix(fs, partition, KeyKind::kShared);
   PutBe(&k, chunk.value, 8);
   return k;
@@ -105,7 +105,7 @@ std::string GrantPrefix(FsId fs) {
   PutBe(&k, fs.value, 4);
   return k;
 }
-std::string GrantKey(FsId fs, ChunkId last) {
+std::string GrantKey(FsId fs, ObjectId last) {
   std::string k = GrantPrefix(fs);
   PutBe(&k, last.value, 8);
   return k;
@@ -159,7 +159,7 @@ bool ParseKey(std::string_view key, ParsedKey* out) {
     case KeyKind::kFree:
     case KeyKind::kRefs:
     case KeyKind::kShared:
-      out->chunk = ChunkId(r.Be(8));
+      out->chunk = ObjectId(r.Be(8));
       break;
     case KeyKind::kSession:
     case KeyKind::kOutcome:
@@ -168,7 +168,7 @@ bool ParseKey(std::string_view key, ParsedKey* out) {
       break;
     case KeyKind::kGrant:
       r.Be(4);  // the file system that the ids belong to
-      out->chunk = ChunkId(r.Be(8));
+      out->chunk = ObjectId(r.Be(8));
       break;
     case KeyKind::kPartition:
     case KeyKind::kSuperBlock:

@@ -91,20 +91,20 @@ std::string DentryKey(FsId fs, InodeId parent, uint64_t name_hash, std::string_v
 std::string DentryHashPrefix(FsId fs, InodeId parent, uint64_t name_hash);
 std::string ChunkPrefix(FsId fs, InodeId inode, uint32_t chunk_index);
 std::string ChunkKey(FsId fs, InodeId inode, uint32_t chunk_index, uint64_t sequence);
-std::string FreeKey(FsId fs, PartitionId partition, ChunkId chunk);
-std::string RefsKey(FsId fs, PartitionId partition, ChunkId chunk);
+std::string FreeKey(FsId fs, PartitionId partition, ObjectId chunk);
+std::string RefsKey(FsId fs, PartitionId partition, ObjectId chunk);
 std::string LinkKey(FsId fs, InodeId inode, InodeId parent, std::string_view name);
 inline std::string QuotaKey(FsId fs, InodeId dir) {
   return InodePrefix(fs, KeyKind::kQuota, dir);
 }
-std::string SharedKey(FsId fs, PartitionId partition, ChunkId chunk);
+std::string SharedKey(FsId fs, PartitionId partition, ObjectId chunk);
 std::string PartitionKey(FsId fs, PartitionId partition);
 std::string SuperBlockKey(FsId fs);
 std::string SessionKey(uint64_t session);
 std::string OutcomePrefix(uint64_t session);
 std::string OutcomeKey(uint64_t session, uint64_t sequence);
 std::string GrantPrefix(FsId fs);
-std::string GrantKey(FsId fs, ChunkId last);
+std::string GrantKey(FsId fs, ObjectId last);
 
 // The lock of a key, or of all keys that begin with a prefix; both are longer than fs and partition.
 std::string LockKey(std::string_view key);
@@ -128,7 +128,7 @@ struct ParsedKey {
   InodeId parent;             // L
   uint32_t chunk_index = 0;   // C
   uint64_t sequence = 0;      // C Y
-  ChunkId chunk;              // F R U G
+  ObjectId chunk;             // F R U G
   uint64_t session = 0;       // E Y
   TransactionId transaction;  // T V
 };

@@ -8,11 +8,11 @@ Status CheckHere(const kv::View& view, FsId fs, PartitionId partition) {
   std::string value;
   Status s = view.Get(PartitionKey(fs, partition), &value);
   if (s.code() != Code::kNotFound) return s;
-  if (partition != PartitionId(0)) return Code::kElsewhere;
+  if (partition != PartitionId(0)) return Code::kWrongPartition;
   s = view.Get(InodeKey(fs, kRootInode), &value);
   if (s.code() != Code::kNotFound) return s;
   s = view.Get(SuperBlockKey(fs), &value);
-  if (s.ok()) return Code::kElsewhere;
+  if (s.ok()) return Code::kWrongPartition;
   return s.code() == Code::kNotFound ? Status() : s;
 }
 
@@ -28,7 +28,7 @@ Status LockGuard::Here(std::string_view key) const {
   for (const PartitionId known : here_) {
     if (known == partition) return {};
   }
-  CURVEFS_CHECK_OK(CheckHere(view_, fs_.fs, partition));
+  RETURN_IF_ERROR(CheckHere(view_, fs_.fs, partition));
   here_.push_back(partition);
   return {};
 }
@@ -77,7 +77,7 @@ Status LockGuard::CheckKey(std::string_view key, bool writing) const {
   if (!Guarded(key) || !AnyLocks(key)) return {};
   std::string value;
   Status s = view_.Get(LockKey(key), &value);
-  if (s.ok()) CURVEFS_CHECK_OK(Judge(key, value, writing));
+  if (s.ok()) RETURN_IF_ERROR(Judge(key, value, writing));
   if (!s.ok() && s.code() != Code::kNotFound) return s;
   // An entry of a directory that a transaction needs empty.
   if (!writing || static_cast<KeyKind>(key[kKeyHeader - 1]) != KeyKind::kDentry || key.size() <= kInodePrefix)
@@ -88,18 +88,18 @@ Status LockGuard::CheckKey(std::string_view key, bool writing) const {
 }
 
 Status LockGuard::Get(std::string_view key, std::string* value) const {
-  CURVEFS_CHECK_OK(Here(key));
-  CURVEFS_CHECK_OK(CheckKey(key, false));
+  RETURN_IF_ERROR(Here(key));
+  RETURN_IF_ERROR(CheckKey(key, false));
   return view_.Get(key, value);
 }
 
 Status LockGuard::Scan(std::string_view begin, std::string_view end, const Visitor& visit) const {
-  CURVEFS_CHECK_OK(Here(begin));
+  RETURN_IF_ERROR(Here(begin));
   if (!Guarded(begin) || !AnyLocks(begin)) return view_.Scan(begin, end, visit);
   // Up to where the caller has looked; an entry that a lock announces may not be there yet.
   std::string last;
   bool stopped = false;
-  CURVEFS_CHECK_OK(view_.Scan(begin, end, [&](std::string_view key, std::string_view value) {
+  RETURN_IF_ERROR(view_.Scan(begin, end, [&](std::string_view key, std::string_view value) {
     stopped = !visit(key, value);
     if (stopped) last = key;
     return !stopped;
@@ -113,7 +113,7 @@ Status LockGuard::Scan(std::string_view begin, std::string_view end, const Visit
                                       end.substr(0, 4) == begin.substr(0, 4)
                                   ? LockKey(end)
                                   : locks_end;
-  CURVEFS_CHECK_OK(view_.Scan(LockKey(begin), bounded, [&](std::string_view, std::string_view lock) {
+  RETURN_IF_ERROR(view_.Scan(LockKey(begin), bounded, [&](std::string_view, std::string_view lock) {
     conflict = Judge(begin, std::string(lock), false);
     return conflict.ok();
   }));
@@ -123,7 +123,7 @@ Status LockGuard::Scan(std::string_view begin, std::string_view end, const Visit
 Status LockGuard::CheckDirectoryRename() const {
   std::string root;
   Status s = view_.Get(InodeKey(fs_.fs, kRootInode), &root);
-  if (s.code() == Code::kNotFound) return Code::kElsewhere;
+  if (s.code() == Code::kNotFound) return Code::kWrongPartition;
   return s.ok() ? CheckKey(DirectoryRenameKey(fs_.fs), true) : s;
 }
 

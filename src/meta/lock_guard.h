@@ -7,9 +7,10 @@
 //   LockGuard guard(view, fs, now);
 //   Txn txn(guard, fs, now);
 //   ... the operation ...
-//   CURVEFS_CHECK_OK(guard.CheckWrites(batch));
+//   RETURN_IF_ERROR(guard.CheckWrites(batch));
 //
-// With Partitions::kSome it also refuses, by kElsewhere, keys of partitions that are not in the view at all.
+// With Partitions::kSome it also refuses, by kWrongPartition, keys of partitions that are not in the view at
+// all.
 //
 // Where there is no lock it costs one look per partition, or two. Not thread-safe.
 #pragma once
@@ -25,7 +26,7 @@
 namespace curvefs::meta {
 
 // Whether the view has the partition: its record, or, of partition 0, the root directory, which may be there
-// without; a view without any file system has it, too. kElsewhere: it has not.
+// without; a view without any file system has it, too. kWrongPartition: it has not.
 Status CheckHere(const kv::View& view, FsId fs, PartitionId partition);
 
 class LockGuard final : public kv::View {
@@ -42,7 +43,7 @@ class LockGuard final : public kv::View {
 
   Status CheckWrites(const kv::WriteBatch& batch) const;
   // For a move of a directory into another directory of this copyset. kLocked: somebody moves one across
-  // partitions. kElsewhere: this copyset has not the root, beside which that would be seen.
+  // partitions. kWrongPartition: this copyset has not the root, beside which that would be seen.
   Status CheckDirectoryRename() const;
   // Whether the key itself is locked. `writing`: what was only read is an obstacle, too.
   Status CheckKey(std::string_view key, bool writing) const;

@@ -26,7 +26,7 @@ void PutGrant(Txn& txn, const Grant& grant) {
   w.Varint(1, grant.first);
   w.Fixed64(2, grant.principal);
   w.Fixed64(3, static_cast<uint64_t>(grant.issued.ns));
-  txn.Set(GrantKey(txn.fs().fs, ChunkId(grant.last)), std::move(value));
+  txn.Set(GrantKey(txn.fs().fs, ObjectId(grant.last)), std::move(value));
 }
 
 Result<Grant> DecodeGrant(std::string_view key, std::string_view value) {
@@ -44,26 +44,26 @@ Result<Grant> DecodeGrant(std::string_view key, std::string_view value) {
 }
 
 // Returns up to `limit` grants with last >= from, in ascending order.
-Result<std::vector<Grant>> ListGrants(const Txn& txn, ChunkId from, size_t limit) {
+Result<std::vector<Grant>> ListGrants(const Txn& txn, ObjectId from, size_t limit) {
   std::vector<Grant> grants;
   Status failure;
   const FsId fs = txn.fs().fs;
-  CURVEFS_CHECK_OK(txn.view().Scan(GrantKey(fs, from), kv::PrefixEnd(GrantPrefix(fs)),
-                                   [&](std::string_view key, std::string_view value) {
-                                     auto grant = DecodeGrant(key, value);
-                                     if (!grant) {
-                                       failure = grant.error();
-                                       return false;
-                                     }
-                                     grants.push_back(*grant);
-                                     return grants.size() < limit;
-                                   }));
-  CURVEFS_CHECK_OK(failure);
+  RETURN_IF_ERROR(txn.view().Scan(GrantKey(fs, from), kv::PrefixEnd(GrantPrefix(fs)),
+                                  [&](std::string_view key, std::string_view value) {
+                                    auto grant = DecodeGrant(key, value);
+                                    if (!grant) {
+                                      failure = grant.error();
+                                      return false;
+                                    }
+                                    grants.push_back(*grant);
+                                    return grants.size() < limit;
+                                  }));
+  RETURN_IF_ERROR(failure);
   return grants;
 }
 
-Status ConsumeId(Txn& txn, uint64_t principal, ChunkId id) {
-  CURVEFS_TRY(const std::vector<Grant> found, ListGrants(txn, id, 1));
+Status ConsumeId(Txn& txn, uint64_t principal, ObjectId id) {
+  ASSIGN_OR_RETURN(const std::vector<Grant> found, ListGrants(txn, id, 1));
   if (found.empty() || found.front().first > id.value || found.front().principal != principal) {
     return {Code::kAccessDenied, "object id " + std::to_string(id.value) +
                                      " was not issued to this token, has expired or is already committed; "
@@ -83,12 +83,12 @@ Status ConsumeId(Txn& txn, uint64_t principal, ChunkId id) {
 
 }  // namespace
 
-Status GrantObjectIds(Txn& txn, uint64_t principal, ChunkId first, uint32_t count, Timestamp now) {
+Status GrantObjectIds(Txn& txn, uint64_t principal, ObjectId first, uint32_t count, Timestamp now) {
   // Ids increase over time, so the oldest grants come first.
-  CURVEFS_TRY(const std::vector<Grant> oldest, ListGrants(txn, ChunkId(0), kMaxExpiredPerGrant));
+  ASSIGN_OR_RETURN(const std::vector<Grant> oldest, ListGrants(txn, ObjectId(0), kMaxExpiredPerGrant));
   for (const Grant& grant : oldest) {
     if (now.ns - grant.issued.ns >= kGrantLifetime.count())
-      txn.Del(GrantKey(txn.fs().fs, ChunkId(grant.last)));
+      txn.Del(GrantKey(txn.fs().fs, ObjectId(grant.last)));
   }
   PutGrant(txn,
            {.first = first.value, .last = first.value + count - 1, .principal = principal, .issued = now});
@@ -96,7 +96,7 @@ Status GrantObjectIds(Txn& txn, uint64_t principal, ChunkId first, uint32_t coun
 }
 
 Status ConsumeObjectGrants(Txn& txn, uint64_t principal) {
-  for (const ObjectRef& object : txn.new_objects()) CURVEFS_CHECK_OK(ConsumeId(txn, principal, object.chunk));
+  for (const ObjectRef& object : txn.new_objects()) RETURN_IF_ERROR(ConsumeId(txn, principal, object.chunk));
   return {};
 }
 

@@ -25,7 +25,7 @@ inline constexpr Duration kGrantLifetime = std::chrono::hours(24);
 // Grants the newly allocated ids [first, first + count) to `principal`, and deletes a few expired grants.
 // `now` must be the leader's time: Txn::now() is chosen by the client when a request is replayed.
 // Requires count > 0.
-Status GrantObjectIds(Txn& txn, uint64_t principal, ChunkId first, uint32_t count, Timestamp now);
+Status GrantObjectIds(Txn& txn, uint64_t principal, ObjectId first, uint32_t count, Timestamp now);
 
 // Removes the ids of txn.new_objects() from the grants of `principal`. Returns kAccessDenied if one of them
 // is not in such a grant; the caller must then discard the transaction.

@@ -441,7 +441,7 @@ class Content : public Ops {
       r.inline_data = *bytes;
       r.inline_crc = Crc32c(*bytes);
     } else {
-      r.chunk_id = ChunkId(++next_chunk);
+      r.chunk_id = ObjectId(++next_chunk);
       r.object_inode = a;
       r.object_size = len;
       objects[r.chunk_id] = *bytes;
@@ -483,10 +483,10 @@ class Content : public Ops {
     const auto store = [&](const ChunkRecord& r) {
       request.after.push_back({.offset = r.offset,
                                .len = r.len,
-                               .chunk_id = ChunkId(++next_chunk),
+                               .chunk_id = ObjectId(++next_chunk),
                                .object_inode = id,
                                .object_size = r.len});
-      unnamed[ChunkId(next_chunk)] =
+      unnamed[ObjectId(next_chunk)] =
           r.in_object() ? objects[r.chunk_id].substr(r.object_offset, r.len) : r.inline_data;
     };
     if (!merged) std::ranges::for_each(request.before, store);
@@ -506,9 +506,9 @@ class Content : public Ops {
   }
   // Byte counts, reference counts, and that exactly the objects without users are to be freed.
   void CheckBooks() {
-    std::map<ChunkId, uint64_t> uses, counted;
+    std::map<ObjectId, uint64_t> uses, counted;
     std::map<InodeId, uint64_t> bytes;
-    std::set<ChunkId> free;
+    std::set<ObjectId> free;
     for (const auto& [key, value] : view.map) {
       ParsedKey k;
       ASSERT_TRUE(ParseKey(key, &k));
@@ -540,7 +540,7 @@ class Content : public Ops {
 
   InodeId a, b;
   uint64_t next_chunk = 0;
-  std::map<ChunkId, std::string> objects, unnamed;
+  std::map<ObjectId, std::string> objects, unnamed;
 };
 
 TEST_F(Content, RandomChangesReadAsTheBytesDo) {
@@ -627,7 +627,7 @@ TEST_F(Content, AMergeMayMakeMoreRecordsThoughTheNextSequenceIsTaken) {
   const std::string content = ReadFile(a);
   std::vector<ChunkRecord> halves;
   for (const uint64_t offset : {0, 150}) {
-    const ChunkId id(++next_chunk);
+    const ObjectId id(++next_chunk);
     halves.push_back({.offset = offset, .len = 150, .chunk_id = id, .object_inode = a, .object_size = 150});
     objects[id] = content.substr(offset, 150);
   }
@@ -648,11 +648,11 @@ TEST_F(Content, CanaryAFreedObjectInUseIsNoticed) {
   std::mt19937_64 rng(1);
   std::string bytes;
   AppendRequest request{.inode = a};
-  ChunkRecord r{.offset = 0, .len = 10, .chunk_id = ChunkId(1), .object_inode = a, .object_size = 10};
+  ChunkRecord r{.offset = 0, .len = 10, .chunk_id = ObjectId(1), .object_inode = a, .object_size = 10};
   request.records = {r};
   ASSERT_TRUE(Change([&](Txn& t) { return AppendChunks(t, request); }));
-  view.map[FreeKey(fs.fs, PartitionId(0), ChunkId(1))] = EncodeFreeObject({ChunkId(1), 0, 0, a});
-  std::set<ChunkId> free, used;
+  view.map[FreeKey(fs.fs, PartitionId(0), ObjectId(1))] = EncodeFreeObject({ObjectId(1), 0, 0, a});
+  std::set<ObjectId> free, used;
   for (const auto& [key, value] : view.map) {
     ParsedKey k;
     ParseKey(key, &k);
@@ -673,15 +673,15 @@ TEST_F(Content, CompactionKeepsNewerWritesAndLosesToCuts) {
   append(100, 200);
   auto before = *reader().ChunkRecords(a, 0);
   std::string seen = ReadFile(a);
-  ChunkRecord whole{.offset = 0, .len = 300, .chunk_id = ChunkId(99), .object_inode = a, .object_size = 300};
-  objects[ChunkId(99)] = seen;
+  ChunkRecord whole{.offset = 0, .len = 300, .chunk_id = ObjectId(99), .object_inode = a, .object_size = 300};
+  objects[ObjectId(99)] = seen;
   append(250, 10);  // leaves what compaction read as it is, and is newer
   std::string newer = ReadFile(a);
   ASSERT_NE(seen, newer);
   ASSERT_TRUE(Replace(a, before, {whole}).ok());
   EXPECT_EQ(ReadFile(a), newer);
   before = *reader().ChunkRecords(a, 0);
-  objects[whole.chunk_id = ChunkId(100)] = newer;
+  objects[whole.chunk_id = ObjectId(100)] = newer;
   append(245, 70);  // takes one record that compaction read, and the end of the other
   newer = ReadFile(a);
   ASSERT_TRUE(Replace(a, before, {whole}).ok());
@@ -855,7 +855,7 @@ TEST_F(Ops, SharedObjects) {
   auto part = [](uint64_t at, uint64_t len) {
     return ChunkRecord{.offset = 0,
                        .len = len,
-                       .chunk_id = ChunkId(77),
+                       .chunk_id = ObjectId(77),
                        .object_inode = kRootInode,
                        .object_offset = at,
                        .object_size = 1000};
@@ -865,10 +865,10 @@ TEST_F(Ops, SharedObjects) {
   });
   ASSERT_TRUE(replies);
   EXPECT_EQ((*replies)[1].error().code(), Code::kNotFound);
-  auto refs = [&] { return *DecodeRefs(view.map.at(RefsKey(fs.fs, PartitionId(0), ChunkId(77)))); };
+  auto refs = [&] { return *DecodeRefs(view.map.at(RefsKey(fs.fs, PartitionId(0), ObjectId(77)))); };
   EXPECT_EQ(refs(), (ObjectRefs{2, 900}));
-  const std::string shared = SharedKey(fs.fs, PartitionId(0), ChunkId(77));
-  EXPECT_EQ(DecodeShared(ChunkId(77), view.map.at(shared))->users,
+  const std::string shared = SharedKey(fs.fs, PartitionId(0), ObjectId(77));
+  EXPECT_EQ(DecodeShared(ObjectId(77), view.map.at(shared))->users,
             (std::vector<SharedObject::User>{{a, 0}, {b, 0}}));
 
   // A copy counts as well, though not as one of those it was packed for.
@@ -881,7 +881,7 @@ TEST_F(Ops, SharedObjects) {
   auto cut = [&](InodeId id) {
     return Change([&](Txn& t) {
       auto r = SetAttributes(t, {.inode = id, .size = 0});
-      sparse = t.sparse_objects() == std::vector{ChunkId(77)};
+      sparse = t.sparse_objects() == std::vector{ObjectId(77)};
       return r;
     });
   };
@@ -894,7 +894,7 @@ TEST_F(Ops, SharedObjects) {
   ASSERT_TRUE(cut(b));
   EXPECT_EQ(freed.size(), 1u);
   EXPECT_FALSE(view.map.contains(shared));
-  EXPECT_FALSE(view.map.contains(RefsKey(fs.fs, PartitionId(0), ChunkId(77))));
+  EXPECT_FALSE(view.map.contains(RefsKey(fs.fs, PartitionId(0), ObjectId(77))));
 }
 
 TEST_F(Ops, ALoopOfDirectoriesIsReportedNotFollowed) {

@@ -147,7 +147,7 @@ Result<ChunkRecord> DecodeChunk(InodeId inode, uint64_t sequence, std::string_vi
         c.len = r.number();
         break;
       case 3:
-        c.chunk_id = ChunkId(r.number());
+        c.chunk_id = ObjectId(r.number());
         break;
       case 4:
         c.block = U32(r.number());
@@ -318,7 +318,7 @@ std::string EncodeFreeObject(const FreeObject& f) {
   return out;
 }
 
-Result<FreeObject> DecodeFreeObject(ChunkId chunk, std::string_view value) {
+Result<FreeObject> DecodeFreeObject(ObjectId chunk, std::string_view value) {
   FreeObject f;
   f.chunk = chunk;
   ProtoReader r(value);
@@ -382,7 +382,7 @@ std::string EncodeShared(const SharedObject& object) {
   return out;
 }
 
-Result<SharedObject> DecodeShared(ChunkId chunk, std::string_view value) {
+Result<SharedObject> DecodeShared(ObjectId chunk, std::string_view value) {
   SharedObject object;
   object.chunk = chunk;
   std::vector<uint64_t> inodes, chunks;

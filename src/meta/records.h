@@ -65,7 +65,7 @@ struct ChunkRecord {
   uint64_t sequence = 0;  // from the key: commit order; where records overlap, the highest wins
   uint64_t offset = 0;
   uint64_t len = 0;
-  ChunkId chunk_id;
+  ObjectId chunk_id;
   uint32_t block = 0;
   uint32_t compaction = 0;
   InodeId object_inode;        // in the object's name
@@ -127,13 +127,13 @@ std::string EncodeSuperBlock(const SuperBlock& super);
 Result<SuperBlock> DecodeSuperBlock(std::string_view value);
 
 struct FreeObject {
-  ChunkId chunk;  // from the key
+  ObjectId chunk;  // from the key
   uint32_t block = 0;
   uint32_t compaction = 0;
   InodeId inode;
 };
 std::string EncodeFreeObject(const FreeObject& object);
-Result<FreeObject> DecodeFreeObject(ChunkId chunk, std::string_view value);
+Result<FreeObject> DecodeFreeObject(ObjectId chunk, std::string_view value);
 
 // Limits of a directory: of the lengths of all files below it, and of the number of inodes below it.
 struct Quota {
@@ -161,11 +161,11 @@ struct SharedObject {
     uint32_t chunk_index = 0;
     friend auto operator<=>(const User&, const User&) = default;
   };
-  ChunkId chunk;  // from the key
+  ObjectId chunk;  // from the key
   uint64_t size = 0;
   std::vector<User> users;
 };
 std::string EncodeShared(const SharedObject& object);
-Result<SharedObject> DecodeShared(ChunkId chunk, std::string_view value);
+Result<SharedObject> DecodeShared(ObjectId chunk, std::string_view value);
 
 }  // namespace curvefs::meta

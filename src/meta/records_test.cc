@@ -69,7 +69,7 @@ TEST(Records, ChunksAreTheProtobufMessage) {
     c.len = 1 + r.Number() % (1 << 20);
     InodeId inode(1 + (r.Number() >> 1));
     if (seed % 2 == 0) {
-      c.chunk_id = ChunkId(1 + (r.Number() >> 1));
+      c.chunk_id = ObjectId(1 + (r.Number() >> 1));
       c.block = r.Number32();
       c.compaction = r.Number32();
       c.object_inode = seed % 4 == 0 ? inode : InodeId(inode.value + 1);
@@ -112,19 +112,19 @@ TEST(Records, SmallOnesAreTheProtobufMessages) {
   ASSERT_TRUE(dm.ParseFromString(EncodeDentry({InodeId(77), 8})));
   EXPECT_EQ(dm.inode(), 77u);
   curvefs::FreeObject fm;
-  ASSERT_TRUE(fm.ParseFromString(EncodeFreeObject({ChunkId(1), 2, 3, InodeId(4)})));
+  ASSERT_TRUE(fm.ParseFromString(EncodeFreeObject({ObjectId(1), 2, 3, InodeId(4)})));
   EXPECT_EQ(fm.inode(), 4u);
   curvefs::ObjectRefs rm;
   ASSERT_TRUE(rm.ParseFromString(EncodeRefs({1000, 77})));
   EXPECT_EQ(rm.count(), 1000u);
   EXPECT_EQ(*DecodeRefs(rm.SerializeAsString()), (ObjectRefs{1000, 77}));
-  SharedObject shared{ChunkId(5), 4096, {{InodeId(3), 0}, {InodeId(3), 9}, {InodeId(1ull << 45), 70'000}}};
+  SharedObject shared{ObjectId(5), 4096, {{InodeId(3), 0}, {InodeId(3), 9}, {InodeId(1ull << 45), 70'000}}};
   curvefs::SharedObject hm;
   ASSERT_TRUE(hm.ParseFromString(EncodeShared(shared)));
   ASSERT_EQ(hm.inode_size(), 3);
   EXPECT_EQ(hm.inode(2), 1ull << 45);
   EXPECT_EQ(hm.chunk(1), 9u);
-  auto back = DecodeShared(ChunkId(5), hm.SerializeAsString());
+  auto back = DecodeShared(ObjectId(5), hm.SerializeAsString());
   ASSERT_TRUE(back);
   EXPECT_EQ(back->users, shared.users);
   EXPECT_EQ(back->size, 4096u);
@@ -134,11 +134,11 @@ TEST(Records, RefusesWhatIsNotOne) {
   EXPECT_EQ(DecodeInode(InodeId(1), "").error().code(), Code::kCorrupt);  // no type
   EXPECT_EQ(DecodeInode(InodeId(1), "\xff").error().code(), Code::kCorrupt);
   EXPECT_EQ(DecodeDentry("").error().code(), Code::kCorrupt);
-  EXPECT_EQ(DecodeShared(ChunkId(1), "\x08\x05\x12\x01\x07").error().code(), Code::kCorrupt);  // no chunk
-  EXPECT_EQ(DecodeShared(ChunkId(1), "\x08\x05\x12\x01\xff").error().code(), Code::kCorrupt);
+  EXPECT_EQ(DecodeShared(ObjectId(1), "\x08\x05\x12\x01\x07").error().code(), Code::kCorrupt);  // no chunk
+  EXPECT_EQ(DecodeShared(ObjectId(1), "\x08\x05\x12\x01\xff").error().code(), Code::kCorrupt);
   ChunkRecord beyond{.offset = 0,
                      .len = 10,
-                     .chunk_id = ChunkId(1),
+                     .chunk_id = ObjectId(1),
                      .object_inode = InodeId(1),
                      .object_offset = 5,
                      .object_size = 10};
@@ -161,8 +161,8 @@ TEST(Keys, SortAsTheyAreListedAndParseBack) {
   ASSERT_TRUE(ParseKey(ChunkKey(fs, far, 7, 8), &k));
   EXPECT_EQ(k.chunk_index, 7u);
   EXPECT_EQ(k.sequence, 8u);
-  ASSERT_TRUE(ParseKey(FreeKey(fs, PartitionId(0), ChunkId(11)), &k));
-  EXPECT_EQ(k.chunk, ChunkId(11));
+  ASSERT_TRUE(ParseKey(FreeKey(fs, PartitionId(0), ObjectId(11)), &k));
+  EXPECT_EQ(k.chunk, ObjectId(11));
   for (std::string bad :
        {std::string(), std::string(8, 'I'), InodeKey(fs, a) + "x", DentryHashPrefix(fs, a, 1)}) {
     EXPECT_FALSE(ParseKey(bad, &k));

@@ -85,7 +85,7 @@ Result<Replacement> PlanReplacement(const Records& now, const Records& before, c
     for (size_t i = 0; i < after.size(); ++i)
       plan.added.push_back(Placed(after[i], before[i].sequence, LeftOf(before[i], now)));
   } else {
-    CURVEFS_CHECK_OK(PlaceMerged(now, before, after, &plan));
+    RETURN_IF_ERROR(PlaceMerged(now, before, after, &plan));
   }
   return plan;
 }

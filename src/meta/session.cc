@@ -69,7 +69,7 @@ Result<uint64_t> OpenSession(Txn& txn, std::string_view owner, uint64_t salt, ui
   std::string value;
   Status s = txn.view().Get(SessionKey(0), &value);
   if (s.ok()) {
-    CURVEFS_TRY(counter, DecodeSession(value));
+    ASSIGN_OR_RETURN(counter, DecodeSession(value));
   } else if (s.code() != Code::kNotFound) {
     return Fail(s);
   }
@@ -91,17 +91,17 @@ Result<Session> Find(const Txn& txn, uint64_t session) {
   Status s = session == 0 ? Status(Code::kNotFound) : txn.view().Get(SessionKey(session), &value);
   if (s.code() == Code::kNotFound)
     return Fail(Code::kFenced, "session " + std::to_string(session) + " is over");
-  CURVEFS_CHECK_OK(s);
+  RETURN_IF_ERROR(s);
   return DecodeSession(value);
 }
 
 Status DeleteOutcomes(Txn& txn, uint64_t session, uint64_t below) {
   std::vector<std::string> keys;
-  CURVEFS_CHECK_OK(txn.view().Scan(OutcomeKey(session, 0), OutcomeKey(session, below),
-                                   [&](std::string_view key, std::string_view) {
-                                     keys.emplace_back(key);
-                                     return true;
-                                   }));
+  RETURN_IF_ERROR(txn.view().Scan(OutcomeKey(session, 0), OutcomeKey(session, below),
+                                  [&](std::string_view key, std::string_view) {
+                                    keys.emplace_back(key);
+                                    return true;
+                                  }));
   for (const std::string& key : keys) txn.Del(key);
   return {};
 }
@@ -109,27 +109,27 @@ Status DeleteOutcomes(Txn& txn, uint64_t session, uint64_t below) {
 }  // namespace
 
 Status EndSession(Txn& txn, uint64_t session) {
-  CURVEFS_TRY(Session found, Find(txn, session));
+  ASSIGN_OR_RETURN(Session found, Find(txn, session));
   txn.Del(SessionKey(session));
   return DeleteOutcomes(txn, session, ~uint64_t{0});
 }
 
 Status Acknowledge(Txn& txn, uint64_t session, uint64_t acknowledged) {
-  CURVEFS_TRY(Session found, Find(txn, session));
+  ASSIGN_OR_RETURN(Session found, Find(txn, session));
   found.acknowledged = std::max(found.acknowledged, acknowledged);
   txn.Set(SessionKey(session), EncodeSession(found));
   return DeleteOutcomes(txn, session, acknowledged);
 }
 
 Status SetAhead(Txn& txn, uint64_t session, bool ahead) {
-  CURVEFS_TRY(Session found, Find(txn, session));
+  ASSIGN_OR_RETURN(Session found, Find(txn, session));
   found.ahead = ahead;
   txn.Set(SessionKey(session), EncodeSession(found));
   return {};
 }
 
 Status SetWriteLease(Txn& txn, uint64_t session, FsId fs) {
-  CURVEFS_TRY(Session found, Find(txn, session));
+  ASSIGN_OR_RETURN(Session found, Find(txn, session));
   found.write_lease = fs;
   txn.Set(SessionKey(session), EncodeSession(found));
   return {};

@@ -5,7 +5,7 @@
 // carries `acknowledged`, below which the client has all answers. So a request that comes again, to whatever
 // leader, gets its first answer, and one that comes again later than that is refused.
 //
-// Pure: keys in meta/keys.h, values here. Who may do what when is metaserver/session_table.h.
+// Pure: keys in meta/keys.h, values here. Who may do what when is metaserver/session/session_table.h.
 #pragma once
 
 #include <cstdint>

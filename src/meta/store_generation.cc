@@ -16,7 +16,7 @@ constexpr uint64_t kEpochs = 4096;       // keeps object ids below 2^56
 
 Result<SuperBlock> ReadSuperBlock(const Txn& txn) {
   std::string value;
-  CURVEFS_CHECK_OK(txn.view().Get(SuperBlockKey(txn.fs().fs), &value));
+  RETURN_IF_ERROR(txn.view().Get(SuperBlockKey(txn.fs().fs), &value));
   return DecodeSuperBlock(value);
 }
 
@@ -37,7 +37,7 @@ uint64_t StoreEpoch(uint64_t generation) {
 
 Status SkipObjectIdsToEpoch(Txn& txn, uint64_t generation) {
   const uint64_t first = StoreEpoch(generation) << kObjectIdEpochShift;
-  CURVEFS_TRY(PartitionRecord counters, txn.GetPartition(PartitionId(0)));
+  ASSIGN_OR_RETURN(PartitionRecord counters, txn.GetPartition(PartitionId(0)));
   if (counters.next_chunk >= first) return {};
   counters.next_chunk = first;
   txn.Set(PartitionKey(txn.fs().fs, PartitionId(0)), EncodePartition(counters));
@@ -45,7 +45,7 @@ Status SkipObjectIdsToEpoch(Txn& txn, uint64_t generation) {
 }
 
 Result<uint64_t> AdvanceStoreGeneration(Txn& txn, uint64_t store_generation, uint32_t step) {
-  CURVEFS_TRY(SuperBlock super, ReadSuperBlock(txn));
+  ASSIGN_OR_RETURN(SuperBlock super, ReadSuperBlock(txn));
   if (step == 0 || super.store_generation < store_generation) return super.store_generation;
   super.store_generation += std::min(step, kMaxGenerationStep);
   txn.Set(SuperBlockKey(super.fs), EncodeSuperBlock(super));
@@ -53,10 +53,10 @@ Result<uint64_t> AdvanceStoreGeneration(Txn& txn, uint64_t store_generation, uin
 }
 
 Result<uint64_t> TakeOverStore(Txn& txn, uint64_t store_generation) {
-  CURVEFS_TRY(SuperBlock super, ReadSuperBlock(txn));
-  CURVEFS_CHECK_OK(CheckHere(txn.view(), super.fs, PartitionId(0)));
-  CURVEFS_TRY(super.store_generation, NextStoreEpoch(super.store_generation, store_generation));
-  CURVEFS_CHECK_OK(SkipObjectIdsToEpoch(txn, super.store_generation));
+  ASSIGN_OR_RETURN(SuperBlock super, ReadSuperBlock(txn));
+  RETURN_IF_ERROR(CheckHere(txn.view(), super.fs, PartitionId(0)));
+  ASSIGN_OR_RETURN(super.store_generation, NextStoreEpoch(super.store_generation, store_generation));
+  RETURN_IF_ERROR(SkipObjectIdsToEpoch(txn, super.store_generation));
   txn.Set(SuperBlockKey(super.fs), EncodeSuperBlock(super));
   return super.store_generation;
 }

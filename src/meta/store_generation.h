@@ -31,7 +31,7 @@ Status SkipObjectIdsToEpoch(Txn& txn, uint64_t generation);
 Result<uint64_t> AdvanceStoreGeneration(Txn& txn, uint64_t store_generation, uint32_t step);
 
 // Moves SuperBlock::store_generation and the object ids of partition 0 into the next epoch. Returns the new
-// generation. Errors as above; kElsewhere: partition 0 is in another copyset.
+// generation. Errors as above; kWrongPartition: partition 0 is in another copyset.
 Result<uint64_t> TakeOverStore(Txn& txn, uint64_t store_generation);
 
 }  // namespace curvefs::meta

@@ -56,7 +56,7 @@ Result<bool> Subtree::IsDeleted(const Inode& inode) const {
   if (!inode.former_home) return false;
   if (!inode.parent) return true;
   // The directory of its hour may have been brought back as a whole.
-  CURVEFS_TRY(const Inode hour, Get(inode.parent));
+  ASSIGN_OR_RETURN(const Inode hour, Get(inode.parent));
   return IsTrash(hour.parent);
 }
 
@@ -78,7 +78,7 @@ Result<bool> Subtree::WasInside(Inode deleted) const {
   for (;;) {
     auto home = Get(deleted.former_home);
     if (!home) return FalseIfMissing(home.error());
-    CURVEFS_TRY(const bool too, IsDeleted(*home));
+    ASSIGN_OR_RETURN(const bool too, IsDeleted(*home));
     if (!too) return IsInside(home->id);
     deleted = *std::move(home);
   }
@@ -90,28 +90,28 @@ Result<bool> Subtree::HasLinkInside(InodeId file) const {
   const std::string end = kv::PrefixEnd(from);
   for (;;) {
     ParsedKey link;
-    CURVEFS_CHECK_OK(reader_.view().Scan(
+    RETURN_IF_ERROR(reader_.view().Scan(
         from, end, [&](std::string_view key, std::string_view) { return !ParseKey(key, &link); }));
     if (!link.parent) return false;
-    CURVEFS_TRY(const Inode dir, Get(link.parent));
+    ASSIGN_OR_RETURN(const Inode dir, Get(link.parent));
     if (auto inside = IsInside(dir.id); !inside || *inside) return inside;
     from = kv::PrefixEnd(LinkKey(reader_.fs().fs, file, link.parent, ""));
   }
 }
 
 Status Subtree::CheckInode(InodeId id, std::optional<Timestamp> trashed_since) const {
-  CURVEFS_TRY(const Inode inode, Get(id));
-  CURVEFS_TRY(const bool deleted, IsDeleted(inode));
+  ASSIGN_OR_RETURN(const Inode inode, Get(id));
+  ASSIGN_OR_RETURN(const bool deleted, IsDeleted(inode));
   if (deleted)
     return Verdict(!inode.parent || (trashed_since && inode.ctime >= *trashed_since) ? WasInside(inode)
                                                                                      : false);
-  CURVEFS_TRY(const bool at_home, IsInside(id == top_ ? id : inode.parent));
+  ASSIGN_OR_RETURN(const bool at_home, IsInside(id == top_ ? id : inode.parent));
   return Verdict(at_home || (inode.flags & kHasLinks) == 0 ? at_home : HasLinkInside(id));
 }
 
 Status Subtree::CheckDirectory(InodeId id) const {
-  CURVEFS_TRY(const Inode inode, Get(id));
-  CURVEFS_TRY(const bool deleted, IsDeleted(inode));
+  ASSIGN_OR_RETURN(const Inode inode, Get(id));
+  ASSIGN_OR_RETURN(const bool deleted, IsDeleted(inode));
   return deleted ? Status(Code::kNotFound) : Verdict(IsInside(id == top_ ? id : inode.parent));
 }
 
@@ -137,13 +137,13 @@ Status Subtree::CheckCreate(InodeId parent, std::string_view name, uint32_t mode
                             Timestamp now) const {
   const Status inside = CheckDirectory(parent);
   if (inside.code() != Code::kAccessDenied || mode != (S_IFDIR | 0700)) return inside;
-  CURVEFS_TRY(const Inode root, reader_.GetInode(kRootInode));
+  ASSIGN_OR_RETURN(const Inode root, reader_.GetInode(kRootInode));
   return uid == root.uid ? Verdict(IsWayToTrash(parent, name, now)) : inside;
 }
 
 Status KeepOrphansInside(Txn& txn, InodeId top) {
   for (const InodeId id : txn.new_orphans()) {
-    CURVEFS_TRY(Inode orphan, txn.GetInode(id));
+    ASSIGN_OR_RETURN(Inode orphan, txn.GetInode(id));
     orphan.former_home = top;
     txn.PutInode(orphan);
   }

@@ -24,13 +24,13 @@ Result<std::optional<std::string>> Find(const kv::View& view, std::string_view k
 }
 
 Result<std::optional<Intent>> FindIntent(const Txn& txn, PartitionId partition, const TransactionId& id) {
-  CURVEFS_TRY(const auto value, Find(txn.view(), IntentKey(txn.fs().fs, partition, id)));
+  ASSIGN_OR_RETURN(const auto value, Find(txn.view(), IntentKey(txn.fs().fs, partition, id)));
   if (!value) return std::nullopt;
   return DecodeIntent(*value);
 }
 
 Result<std::optional<Decision>> FindDecision(const Txn& txn, PartitionId partition, const TransactionId& id) {
-  CURVEFS_TRY(const auto value, Find(txn.view(), DecisionKey(txn.fs().fs, partition, id)));
+  ASSIGN_OR_RETURN(const auto value, Find(txn.view(), DecisionKey(txn.fs().fs, partition, id)));
   if (!value) return std::nullopt;
   return DecodeDecision(*value);
 }
@@ -75,13 +75,13 @@ Status CheckPart(FsId fs, PartitionId partition, const TransactionPart& part) {
   Checker check{.fs = fs, .partition = partition};
   ParsedKey parsed;
   for (const Expectation& e : part.expected)
-    CURVEFS_CHECK_OK(check.Key(e.key, e.value ? e.value->size() : 0, &parsed));
-  for (const std::string& key : part.locked) CURVEFS_CHECK_OK(check.Key(key, 0, &parsed));
+    RETURN_IF_ERROR(check.Key(e.key, e.value ? e.value->size() : 0, &parsed));
+  for (const std::string& key : part.locked) RETURN_IF_ERROR(check.Key(key, 0, &parsed));
   for (const std::string& prefix : part.empty) {
     if (!IsDirectoryPrefix(prefix, fs, partition)) return Invalid("a malformed directory");
   }
   Status failure;
-  CURVEFS_CHECK_OK(kv::WriteBatch::ForEach(
+  RETURN_IF_ERROR(kv::WriteBatch::ForEach(
       part.writes.encoded(), [&](kv::RecordType type, std::string_view key, std::string_view value) {
         if (!failure.ok()) return;
         failure = check.Key(key, value.size(), &parsed);
@@ -90,7 +90,7 @@ Status CheckPart(FsId fs, PartitionId partition, const TransactionPart& part) {
         if (type == kv::RecordType::kSet && failure.ok() && !IsWellFormed(parsed, value))
           failure = Invalid("a malformed record");
       }));
-  CURVEFS_CHECK_OK(failure);
+  RETURN_IF_ERROR(failure);
   if (check.keys + part.empty.size() > kMaxTransactionKeys || check.bytes > kMaxTransactionBytes)
     return {Code::kTooBig, "a transaction between partitions is over its limits"};
   return {};
@@ -130,7 +130,7 @@ Status CheckState(const Txn& txn, PartitionId partition, const TransactionId& id
     if (Status s = guard.CheckKey(key, true); !s.ok()) return refused(std::move(s));
   }
   for (const Expectation& e : part.expected) {
-    CURVEFS_TRY(const auto value, Find(txn.view(), e.key));
+    ASSIGN_OR_RETURN(const auto value, Find(txn.view(), e.key));
     if (value != e.value) return Code::kStale;
   }
   for (const std::string& prefix : part.empty) {
@@ -176,9 +176,9 @@ void Apply(Txn& txn, std::string_view encoded) {
 // Takes the intent and its locks away; a lock that is another's by now stays.
 Status Release(Txn& txn, PartitionId partition, const TransactionId& id, const Intent& intent) {
   for (const std::string& key : intent.locked) {
-    CURVEFS_TRY(const auto value, Find(txn.view(), LockKey(key)));
+    ASSIGN_OR_RETURN(const auto value, Find(txn.view(), LockKey(key)));
     if (!value) continue;
-    CURVEFS_TRY(const Lock lock, DecodeLock(*value));
+    ASSIGN_OR_RETURN(const Lock lock, DecodeLock(*value));
     if (lock.txn == id) txn.Del(LockKey(key));
   }
   txn.Del(IntentKey(txn.fs().fs, partition, id));
@@ -204,10 +204,10 @@ Result<PartitionId> CheckReadable(FsId fs, std::string_view begin, std::string_v
 
 Status Prepare(Txn& txn, PartitionId partition, const TransactionId& id, PartitionId coordinator,
                const TransactionPart& part, LockedBy* by) {
-  CURVEFS_CHECK_OK(CheckPart(txn.fs().fs, partition, part));
+  RETURN_IF_ERROR(CheckPart(txn.fs().fs, partition, part));
   Keys keys = KeysOf(part);
-  CURVEFS_CHECK_OK(CheckState(txn, partition, id, part, keys, by));
-  CURVEFS_TRY(auto before, FindIntent(txn, partition, id));
+  RETURN_IF_ERROR(CheckState(txn, partition, id, part, keys, by));
+  ASSIGN_OR_RETURN(auto before, FindIntent(txn, partition, id));
   Intent intent = before ? *std::move(before) : Intent{.coordinator = coordinator, .since = txn.now()};
   if (intent.coordinator != coordinator) return Invalid("two coordinators");
   if (!part.writes.empty()) intent.writes = part.writes.encoded();
@@ -227,16 +227,16 @@ Status Prepare(Txn& txn, PartitionId partition, const TransactionId& id, Partiti
 
 Status Commit(Txn& txn, PartitionId coordinator, const TransactionId& id, const TransactionPart& part,
               std::vector<PartitionId> participants, LockedBy* by) {
-  CURVEFS_CHECK_OK(CheckPart(txn.fs().fs, coordinator, part));
+  RETURN_IF_ERROR(CheckPart(txn.fs().fs, coordinator, part));
   if (participants.size() > kMaxParticipants) return Invalid("too many participants");
-  CURVEFS_TRY(const auto decision, FindDecision(txn, coordinator, id));
+  ASSIGN_OR_RETURN(const auto decision, FindDecision(txn, coordinator, id));
   if (decision && decision->committed) return {};
   if (decision) return {Code::kStale, "the transaction has been given up"};
-  CURVEFS_CHECK_OK(CheckState(txn, coordinator, id, part, KeysOf(part), by));
-  CURVEFS_TRY(const auto intent, FindIntent(txn, coordinator, id));
+  RETURN_IF_ERROR(CheckState(txn, coordinator, id, part, KeysOf(part), by));
+  ASSIGN_OR_RETURN(const auto intent, FindIntent(txn, coordinator, id));
   if (intent) {
     Apply(txn, intent->writes);
-    CURVEFS_CHECK_OK(Release(txn, coordinator, id, *intent));
+    RETURN_IF_ERROR(Release(txn, coordinator, id, *intent));
   }
   Apply(txn, part.writes.encoded());
   txn.Set(DecisionKey(txn.fs().fs, coordinator, id),
@@ -245,24 +245,24 @@ Status Commit(Txn& txn, PartitionId coordinator, const TransactionId& id, const 
 }
 
 Status Finish(Txn& txn, PartitionId partition, const TransactionId& id, bool committed) {
-  CURVEFS_TRY(const auto intent, FindIntent(txn, partition, id));
+  ASSIGN_OR_RETURN(const auto intent, FindIntent(txn, partition, id));
   if (!intent) return {};
   if (committed) Apply(txn, intent->writes);
   return Release(txn, partition, id, *intent);
 }
 
 Result<Decision> Resolve(Txn& txn, PartitionId coordinator, const TransactionId& id) {
-  CURVEFS_TRY(auto decision, FindDecision(txn, coordinator, id));
+  ASSIGN_OR_RETURN(auto decision, FindDecision(txn, coordinator, id));
   if (decision) return *std::move(decision);
   const Decision aborted{.committed = false, .made = txn.now(), .participants = {}};
   txn.Set(DecisionKey(txn.fs().fs, coordinator, id), EncodeDecision(aborted));
   // Its intent at the coordinator itself has nothing to wait for.
-  CURVEFS_CHECK_OK(Finish(txn, coordinator, id, false));
+  RETURN_IF_ERROR(Finish(txn, coordinator, id, false));
   return aborted;
 }
 
 Status Forget(Txn& txn, PartitionId coordinator, const TransactionId& id) {
-  CURVEFS_TRY(const auto decision, FindDecision(txn, coordinator, id));
+  ASSIGN_OR_RETURN(const auto decision, FindDecision(txn, coordinator, id));
   if (!decision) return {};
   if (decision->committed || txn.now().ns - decision->made.ns >= kDecisionIsKept.count())
     txn.Del(DecisionKey(txn.fs().fs, coordinator, id));
@@ -279,7 +279,7 @@ Status ForEachOf(const Reader& reader, PartitionId partition, KeyKind kind,
                  const std::function<bool(const TransactionId&, const Record&)>& visit) {
   const std::string begin = KindPrefix(reader.fs().fs, partition, kind);
   Status failure;
-  CURVEFS_CHECK_OK(
+  RETURN_IF_ERROR(
       reader.view().Scan(begin, kv::PrefixEnd(begin), [&](std::string_view key, std::string_view value) {
         ParsedKey parsed;
         auto record = decode(value);

@@ -103,7 +103,7 @@ TransactionPart LocksOf(const TransactionPart& part) {
 
 // Whether the call may have taken effect although it failed.
 bool IsUnknown(Code code) {
-  return code == Code::kNotLeader || IsNoAnswer(code);
+  return code == Code::kNotLeader || IsNoReply(code);
 }
 
 class Runner {
@@ -120,7 +120,7 @@ class Runner {
       if (done_) return s;
       GiveUp();
       if (s.code() == Code::kLocked) {
-        CURVEFS_CHECK_OK(WaitForLock(calls_, by_, round));
+        RETURN_IF_ERROR(WaitForLock(calls_, by_, round));
       } else if (s.code() == Code::kStale) {
         calls_.Pause(round);
       } else if (!confirm_) {
@@ -144,7 +144,7 @@ class Runner {
         const Code code = moves.error().code();
         if (code == Code::kLocked || code == Code::kStale || IsUnknown(code)) return moves.error();
         if (lock_first && !locked && view.read().size() <= kMaxTransactionKeys) {
-          CURVEFS_CHECK_OK(LockAll(view.read(), &held));
+          RETURN_IF_ERROR(LockAll(view.read(), &held));
           locked = true;
           view.Clear();
           continue;
@@ -156,16 +156,16 @@ class Runner {
       if (*moves && !mutex) {
         TransactionPart part;
         part.locked.push_back(DirectoryRenameKey(fs_.fs));
-        CURVEFS_CHECK_OK(Prepare(PartitionId(0), part));
+        RETURN_IF_ERROR(Prepare(PartitionId(0), part));
         mutex = true;
         view.Clear();
         continue;
       }
-      CURVEFS_TRY(const kv::WriteBatch batch, txn.ToBatch());
+      ASSIGN_OR_RETURN(const kv::WriteBatch batch, txn.ToBatch());
       if (batch.empty()) return Confirm(view, Status());
       const Parts parts = Split(view, batch);
       if (lock_first && !locked) {
-        for (const auto& [partition, part] : parts) CURVEFS_CHECK_OK(Prepare(partition, LocksOf(part)));
+        for (const auto& [partition, part] : parts) RETURN_IF_ERROR(Prepare(partition, LocksOf(part)));
         locked = true;
         view.Clear();
         continue;
@@ -181,7 +181,7 @@ class Runner {
       parts[PartitionOfKey(key)].locked.push_back(key);
       held->insert(key);
     }
-    for (const auto& [partition, part] : parts) CURVEFS_CHECK_OK(Prepare(partition, part));
+    for (const auto& [partition, part] : parts) RETURN_IF_ERROR(Prepare(partition, part));
     return {};
   }
 
@@ -209,7 +209,7 @@ class Runner {
       if (partition == coordinator_) {
         own = part;
       } else {
-        CURVEFS_CHECK_OK(Prepare(partition, part));
+        RETURN_IF_ERROR(Prepare(partition, part));
       }
     }
     std::vector<PartitionId> participants;
@@ -233,7 +233,7 @@ class Runner {
       }
       s = decision->committed ? Status() : Status(locked ? Code::kLocked : Code::kStale);
     }
-    CURVEFS_CHECK_OK(s);
+    RETURN_IF_ERROR(s);
     done_ = true;
     bool finished = true;
     for (PartitionId p : participants) finished = calls_.Finish(p, id_, true).ok() && finished;
@@ -271,7 +271,7 @@ Status WaitForLock(PartitionCalls& calls, const LockedBy& by, int round) {
     calls.Pause(round);
     return {};
   }
-  CURVEFS_TRY(const Decision decision, calls.Resolve(by.coordinator, by.txn));
+  ASSIGN_OR_RETURN(const Decision decision, calls.Resolve(by.coordinator, by.txn));
   return calls.Finish(by.partition, by.txn, decision.committed);
 }
 

@@ -2,7 +2,7 @@
 // records that it fetches, and carries it through.
 //
 //   Status s = RunTransaction(calls, fs, PartitionOf(parent), [&](Txn& txn) -> Result<bool> {
-//     CURVEFS_TRY(reply, Rename(txn, request));
+//     ASSIGN_OR_RETURN(reply, Rename(txn, request));
 //     return reply.moved.is_dir() && request.parent != request.new_parent;
 //   });
 //

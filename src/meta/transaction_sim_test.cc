@@ -69,11 +69,11 @@ class LocalView final : public kv::View {
   LocalView(const kv::View& view, StoreInMemory& store, Partitions& all)
       : view_(view), store_(store), all_(all) {}
   Status Get(std::string_view key, std::string* value) const override {
-    if (&all_.OfKey(key) != &store_) return Code::kElsewhere;
+    if (&all_.OfKey(key) != &store_) return Code::kWrongPartition;
     return view_.Get(key, value);
   }
   Status Scan(std::string_view begin, std::string_view end, const Visitor& visit) const override {
-    if (&all_.OfKey(begin) != &store_) return Code::kElsewhere;
+    if (&all_.OfKey(begin) != &store_) return Code::kWrongPartition;
     return view_.Scan(begin, end, visit);
   }
 
@@ -279,7 +279,7 @@ Result<InodeId> Client::Local(PartitionId at, const Operation& operation, Locked
   const kv::WriteBatch batch = txn.ToBatch().value();
   if (s.ok() && !pass) s = guard.CheckWrites(batch);
   kv::WriteBatch::ForEachTrusted(batch.encoded(), [&](kv::RecordType, std::string_view key, auto) {
-    if (s.ok() && &sim_.partitions.OfKey(key) != &store) s = Code::kElsewhere;
+    if (s.ok() && &sim_.partitions.OfKey(key) != &store) s = Code::kWrongPartition;
   });
   *by = guard.by();
   if (!s.ok()) return Fail(s);
@@ -369,7 +369,7 @@ TEST(Transaction, ADirectoryThatChangesAllTheTimeIsSaidNotToBeEmpty) {
   ASSERT_TRUE(dir);
   BusyCalls calls(partitions, dir->id);
   const Status s = RunTransaction(calls, fs, PartitionId(0), [&](Txn& t) -> Result<bool> {
-    CURVEFS_TRY(const auto removed, RemoveDirectory(t, kRootInode, "busy", InodeId()));
+    ASSIGN_OR_RETURN(const auto removed, RemoveDirectory(t, kRootInode, "busy", InodeId()));
     (void)removed;
     return false;
   });

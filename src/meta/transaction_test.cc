@@ -242,7 +242,7 @@ TEST_F(Transactions, TheCoordinatorFinishesItsOwnIntentWithTheCommit) {
 
 TEST_F(Transactions, AMoveOfADirectoryAsksWhereTheRootIs) {
   LockGuard away_guard(partitions.Of(kAway), fs, Timestamp{partitions.now});
-  EXPECT_EQ(away_guard.CheckDirectoryRename().code(), Code::kElsewhere);
+  EXPECT_EQ(away_guard.CheckDirectoryRename().code(), Code::kWrongPartition);
   auto at_home = [&] {
     return LockGuard(partitions.Of(kHome), fs, Timestamp{partitions.now}).CheckDirectoryRename();
   };

@@ -21,7 +21,7 @@ class TreeClient : public PartitionCalls {
  public:
   // Returns the inode that gets or loses a name, if one does. A copy may run as long as the load lives.
   using Operation = std::function<Result<InodeId>(Txn&)>;
-  // In the copyset of that partition alone, or kElsewhere.
+  // In the copyset of that partition alone, or kWrongPartition.
   virtual Result<InodeId> Local(PartitionId at, const Operation& operation, LockedBy* by) = 0;
 };
 
@@ -83,8 +83,8 @@ class TreeLoad {
       (void)WaitForLock(client, by, round);
       result = client.Local(at, operation, &by);
     }
-    if (result || result.error().code() != Code::kElsewhere) return result;
-    CURVEFS_CHECK_OK(RunTransaction(client, fs_, at, [&](Txn& t) -> Result<bool> {
+    if (result || result.error().code() != Code::kWrongPartition) return result;
+    RETURN_IF_ERROR(RunTransaction(client, fs_, at, [&](Txn& t) -> Result<bool> {
       result = operation(t);
       if (!result) return Fail(result.error());
       return t.moves_directory() && !options_.canary_no_rename_lock;
@@ -100,7 +100,7 @@ class TreeLoad {
       if (inode) change.evaluated.insert(*inode);
       return inode;
     });
-    change.unknown = !result && IsNoAnswer(result.error().code());
+    change.unknown = !result && IsNoReply(result.error().code());
     if (!result) return result;
     change.acknowledged = *result;
     ++acknowledged_;
@@ -168,12 +168,12 @@ class TreeLoad {
     last_moved_ = moved;
     last_target_ = to.parent;
     const auto replaced = Change(client, from, -1, [=](Txn& t) -> Result<InodeId> {
-      CURVEFS_TRY(const RenameReply reply,
-                  Rename(t, {.parent = from.parent,
-                             .name = from.name,
-                             .new_parent = to.parent,
-                             .new_name = to.name,
-                             .kind = exchange ? RenameKind::kExchange : RenameKind::kReplace}));
+      ASSIGN_OR_RETURN(const RenameReply reply,
+                       Rename(t, {.parent = from.parent,
+                                  .name = from.name,
+                                  .new_parent = to.parent,
+                                  .new_name = to.name,
+                                  .kind = exchange ? RenameKind::kExchange : RenameKind::kReplace}));
       return reply.replaced ? reply.replaced->id : InodeId();
     });
     if (replaced && moved) names_[to] = moved;

@@ -9,19 +9,19 @@ namespace curvefs::meta {
 
 Result<Inode> Reader::GetInode(InodeId id) const {
   std::string value;
-  CURVEFS_CHECK_OK(view_.Get(InodeKey(fs_.fs, id), &value));
+  RETURN_IF_ERROR(view_.Get(InodeKey(fs_.fs, id), &value));
   return DecodeInode(id, value);
 }
 
 Result<Inode> Reader::GetDirectory(InodeId id) const {
-  CURVEFS_TRY(Inode inode, GetInode(id));
+  ASSIGN_OR_RETURN(Inode inode, GetInode(id));
   if (!inode.is_dir()) return Fail(Code::kNotDirectory);
   return inode;
 }
 
 Result<Dentry> Reader::GetDentry(InodeId parent, std::string_view name) const {
   std::string value;
-  CURVEFS_CHECK_OK(view_.Get(DentryKey(fs_.fs, parent, NameHash(fs_.hash_seed, name), name), &value));
+  RETURN_IF_ERROR(view_.Get(DentryKey(fs_.fs, parent, NameHash(fs_.hash_seed, name), name), &value));
   return DecodeDentry(value);
 }
 
@@ -29,7 +29,7 @@ Result<PartitionRecord> Reader::GetPartition(PartitionId partition) const {
   std::string value;
   Status s = view_.Get(PartitionKey(fs_.fs, partition), &value);
   if (s.code() == Code::kNotFound) return PartitionRecord{};
-  CURVEFS_CHECK_OK(s);
+  RETURN_IF_ERROR(s);
   return DecodePartition(value);
 }
 
@@ -44,7 +44,7 @@ Result<bool> Reader::IsOrphan(InodeId id) const {
 Result<bool> Reader::HasEntries(InodeId dir) const {
   std::string begin = InodePrefix(fs_.fs, KeyKind::kDentry, dir);
   bool found = false;
-  CURVEFS_CHECK_OK(view_.Scan(begin, kv::PrefixEnd(begin), [&](std::string_view, std::string_view) {
+  RETURN_IF_ERROR(view_.Scan(begin, kv::PrefixEnd(begin), [&](std::string_view, std::string_view) {
     found = true;
     return false;
   }));
@@ -54,7 +54,7 @@ Result<bool> Reader::HasEntries(InodeId dir) const {
 Status Reader::ScanChunks(InodeId inode, std::string_view begin, std::string_view end, uint64_t from,
                           uint64_t to, const std::function<bool(ChunkRecord&&)>& visit) const {
   Status failure;
-  CURVEFS_CHECK_OK(view_.Scan(begin, end, [&](std::string_view key, std::string_view value) {
+  RETURN_IF_ERROR(view_.Scan(begin, end, [&](std::string_view key, std::string_view value) {
     const uint64_t sequence = GetBe(key.data() + key.size() - 8, 8);
     auto extent = PeekChunk(sequence, value);
     if (extent && (extent->offset >= to || extent->end() <= from)) return true;
@@ -71,7 +71,7 @@ Status Reader::ScanChunks(InodeId inode, std::string_view begin, std::string_vie
 Result<std::vector<ChunkRecord>> Reader::ChunkRecords(InodeId inode, uint32_t chunk_index) const {
   std::vector<ChunkRecord> records;
   const std::string begin = ChunkPrefix(fs_.fs, inode, chunk_index);
-  CURVEFS_CHECK_OK(ScanChunks(inode, begin, kv::PrefixEnd(begin), 0, kMaxFileSize, [&](ChunkRecord&& record) {
+  RETURN_IF_ERROR(ScanChunks(inode, begin, kv::PrefixEnd(begin), 0, kMaxFileSize, [&](ChunkRecord&& record) {
     records.push_back(std::move(record));
     return true;
   }));
@@ -114,7 +114,7 @@ Result<Inode> Txn::GetInode(InodeId id) const {
 }
 
 Result<Inode> Txn::GetDirectory(InodeId id) const {
-  CURVEFS_TRY(Inode inode, GetInode(id));
+  ASSIGN_OR_RETURN(Inode inode, GetInode(id));
   if (!inode.is_dir()) return Fail(Code::kNotDirectory);
   return inode;
 }
@@ -154,7 +154,7 @@ Status Txn::RemoveDentry(Inode* parent, std::string_view name, Inode* child) {
   if ((child->flags & kHasLinks) == 0) {
     child->parent = InodeId();
   } else {
-    CURVEFS_CHECK_OK(RemoveLinkRecord(parent->id, name, child));
+    RETURN_IF_ERROR(RemoveLinkRecord(parent->id, name, child));
   }
   if (!child->parent) child->former_home = parent->id;
   if (parent->length > 0) --parent->length;
@@ -176,7 +176,7 @@ Status Txn::RemoveLinkRecord(InodeId parent, std::string_view name, Inode* child
   } else {
     child->parent = InodeId();
   }
-  CURVEFS_CHECK_OK(view().Scan(prefix, kv::PrefixEnd(prefix), [&](std::string_view k, std::string_view) {
+  RETURN_IF_ERROR(view().Scan(prefix, kv::PrefixEnd(prefix), [&](std::string_view k, std::string_view) {
     next = k;
     return false;
   }));
@@ -186,7 +186,7 @@ Status Txn::RemoveLinkRecord(InodeId parent, std::string_view name, Inode* child
     child->parent = parsed.parent;
     Del(next);
     next.clear();
-    CURVEFS_CHECK_OK(view().Scan(prefix, kv::PrefixEnd(prefix), [&](std::string_view k, std::string_view) {
+    RETURN_IF_ERROR(view().Scan(prefix, kv::PrefixEnd(prefix), [&](std::string_view k, std::string_view) {
       next = k;
       return false;
     }));
@@ -213,13 +213,13 @@ Result<PartitionRecord*> Txn::Counters(PartitionId partition) {
   for (Counted& c : counters_) {
     if (c.partition == partition) return &c.record;
   }
-  CURVEFS_TRY(const PartitionRecord record, GetPartition(partition));
+  ASSIGN_OR_RETURN(const PartitionRecord record, GetPartition(partition));
   counters_.push_back({partition, record});
   return &counters_.back().record;
 }
 
 Result<InodeId> Txn::NewInode(PartitionId partition) {
-  CURVEFS_TRY(PartitionRecord * p, Counters(partition));
+  ASSIGN_OR_RETURN(PartitionRecord * p, Counters(partition));
   uint64_t counter = std::max<uint64_t>(p->next_inode, kRootInode.value + 1);
   if (counter > kInodeCounterMask)
     return Fail(Code::kNoSpace, "the partition has handed out all its inode ids");
@@ -228,15 +228,15 @@ Result<InodeId> Txn::NewInode(PartitionId partition) {
   return MakeInodeId(partition, counter);
 }
 
-Result<ChunkId> Txn::NewChunks(PartitionId partition, uint32_t n) {
-  CURVEFS_TRY(PartitionRecord * p, Counters(partition));
+Result<ObjectId> Txn::NewChunks(PartitionId partition, uint32_t n) {
+  ASSIGN_OR_RETURN(PartitionRecord * p, Counters(partition));
   uint64_t first = std::max<uint64_t>(p->next_chunk, 1);
   p->next_chunk = first + n;
-  return ChunkId(first);
+  return ObjectId(first);
 }
 
 Status Txn::SetSweepFrom(PartitionId partition, uint64_t chunk) {
-  CURVEFS_TRY(PartitionRecord * p, Counters(partition));
+  ASSIGN_OR_RETURN(PartitionRecord * p, Counters(partition));
   p->sweep_from = chunk;
   return {};
 }
@@ -272,7 +272,7 @@ Status Txn::ShrinkChunk(Inode* inode, const ChunkRecord& old, uint64_t offset, u
   if (!r.is_zeros()) CountBytes(inode, static_cast<int64_t>(len) - static_cast<int64_t>(old.len));
   if (!r.in_object()) return {};
   bool stored;
-  CURVEFS_TRY(ObjectRefs refs, Refs(r, &stored));
+  ASSIGN_OR_RETURN(ObjectRefs refs, Refs(r, &stored));
   if (refs.live == 0) return {};
   refs.live -= std::min(refs.live - 1, old.len - len);
   PutRefs(r, refs);
@@ -296,7 +296,7 @@ void Txn::PutRefs(const ChunkRecord& record, const ObjectRefs& refs) {
 
 Status Txn::ChangeRefs(const ChunkRecord& record, int64_t delta) {
   bool stored;
-  CURVEFS_TRY(ObjectRefs refs, Refs(record, &stored));
+  ASSIGN_OR_RETURN(ObjectRefs refs, Refs(record, &stored));
   const bool shared = refs.live > 0;
   refs.count = static_cast<uint64_t>(std::max<int64_t>(static_cast<int64_t>(refs.count) + delta, 0));
   if (shared && delta > 0) refs.live += record.len * static_cast<uint64_t>(delta);

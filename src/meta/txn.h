@@ -64,7 +64,7 @@ class Reader {
 
 // The name of a stored object, as ObjectStore knows it.
 struct ObjectRef {
-  ChunkId chunk;
+  ObjectId chunk;
   uint32_t block = 0;
   uint32_t compaction = 0;
   InodeId inode;
@@ -112,7 +112,7 @@ class Txn : public Reader {
 
   // A new inode id of the partition; counts the inode. kNoSpace: it has handed out all.
   Result<InodeId> NewInode(PartitionId partition);
-  Result<ChunkId> NewChunks(PartitionId partition, uint32_t n);
+  Result<ObjectId> NewChunks(PartitionId partition, uint32_t n);
   Status SetSweepFrom(PartitionId partition, uint64_t chunk);  // see PartitionRecord
 
   // Chunk records. Remove and Shrink keep the inode's and the partition's byte counts, the object reference
@@ -155,7 +155,7 @@ class Txn : public Reader {
     return freed_objects_;
   }  // may be deleted once the batch is durable
   // Objects shared by files, of which less than half is still in use.
-  const std::vector<ChunkId>& sparse_objects() const { return sparse_objects_; }
+  const std::vector<ObjectId>& sparse_objects() const { return sparse_objects_; }
 
  private:
   Result<PartitionRecord*> Counters(
@@ -180,7 +180,7 @@ class Txn : public Reader {
   mutable std::map<InodeId, size_t> share_of_;  // where they are, if they are many
   bool pass_quotas_ = false;
   bool moves_directory_ = false;
-  std::vector<ChunkId> sparse_objects_;
+  std::vector<ObjectId> sparse_objects_;
 };
 
 }  // namespace curvefs::meta

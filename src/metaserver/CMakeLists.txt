@@ -2,14 +2,14 @@
 find_package(absl REQUIRED)
 curvefs_folder(metaserver USES curvefs_raft curvefs_net curvefs_meta curvefs_proto curvefs_object absl::flat_hash_map
                absl::flat_hash_set absl::inlined_vector TEST_USES curvefs_test_support
-               WITHOUT "(/process/|handlers[a-z_]*_test\\.cc$)")
+               WITHOUT "(/process/|/handlers/.*_test\\.cc$)")
 
 if(NOT CURVEFS_RAFT)
   return()
 endif()
 # Over a real group, so with the engine.
-add_executable(metaserver_calls_test handlers_test.cc handlers_early_test.cc handlers_state_test.cc handlers_transactions_test.cc
-               handlers_access_test.cc handlers_confinement_test.cc handlers_usage_test.cc handlers_write_leases_test.cc)
+file(GLOB handler_tests CONFIGURE_DEPENDS handlers/*_test.cc)
+add_executable(metaserver_calls_test ${handler_tests})
 target_include_directories(metaserver_calls_test PRIVATE ${CMAKE_SOURCE_DIR})
 target_link_libraries(metaserver_calls_test PRIVATE curvefs_metaserver curvefs_raft_etcd curvefs_test_support GTest::gtest_main)
 add_test(NAME metaserver_calls COMMAND metaserver_calls_test)

@@ -12,7 +12,7 @@ Status ForEachPartition(const kv::View& state, const std::function<bool(FsId, Pa
   constexpr size_t kPartitionPrefix = meta::kKeyHeader - 1;
   for (std::string from = meta::KindPrefix(FsId(1), PartitionId(0), {}); !from.empty();) {
     std::string key;
-    CURVEFS_CHECK_OK(state.Scan(from, "", [&](std::string_view k, std::string_view) {
+    RETURN_IF_ERROR(state.Scan(from, "", [&](std::string_view k, std::string_view) {
       key = k;
       return false;
     }));
@@ -32,7 +32,7 @@ Status ForEachPartition(const kv::View& state, const std::function<bool(FsId, Pa
 Status LeapIds(const kv::View& state, kv::WriteBatch* batch) {
   constexpr uint64_t kInodes = uint64_t{1} << 32, kChunks = uint64_t{1} << 40;  // of 2^40, and of 2^62
   std::vector<std::string> keys;
-  CURVEFS_CHECK_OK(ForEachPartition(state, [&](FsId fs, PartitionId partition) {
+  RETURN_IF_ERROR(ForEachPartition(state, [&](FsId fs, PartitionId partition) {
     keys.push_back(meta::PartitionKey(fs, partition));
     return true;
   }));
@@ -40,8 +40,8 @@ Status LeapIds(const kv::View& state, kv::WriteBatch* batch) {
     std::string value;
     const Status read = state.Get(key, &value);
     if (read.code() == Code::kNotFound) continue;  // another copyset's
-    CURVEFS_CHECK_OK(read);
-    CURVEFS_TRY(meta::PartitionRecord counters, meta::DecodePartition(value));
+    RETURN_IF_ERROR(read);
+    ASSIGN_OR_RETURN(meta::PartitionRecord counters, meta::DecodePartition(value));
     counters.next_inode = std::min(counters.next_inode + kInodes, kInodeCounterMask + 1);
     counters.next_chunk += kChunks;
     batch->Set(key, meta::EncodePartition(counters));
@@ -98,7 +98,7 @@ Result<bool> HasQuotas(const kv::View& state, const meta::SuperBlock& super) {
   if (super.capacity_bytes > 0 || super.capacity_inodes > 0) return true;
   const std::string begin = meta::KindPrefix(super.fs, PartitionId(0), meta::KeyKind::kQuota);
   bool any = false;
-  CURVEFS_CHECK_OK(state.Scan(begin, kv::PrefixEnd(begin), [&](std::string_view, std::string_view) {
+  RETURN_IF_ERROR(state.Scan(begin, kv::PrefixEnd(begin), [&](std::string_view, std::string_view) {
     any = true;
     return false;
   }));
@@ -120,7 +120,7 @@ Status AddToUsage(const kv::View& state, FsId fs, size_t max, UsageTree* tree) {
   const std::string end = kv::PrefixEnd(meta::KindPrefix(fs, PartitionId(0), meta::KeyKind::kInode));
   size_t seen = 0;
   Status failure;
-  CURVEFS_CHECK_OK(state.Scan(begin, end, [&](std::string_view key, std::string_view value) {
+  RETURN_IF_ERROR(state.Scan(begin, end, [&](std::string_view key, std::string_view value) {
     meta::ParsedKey parsed;
     if (!meta::ParseKey(key, &parsed)) return true;
     auto inode = meta::DecodeInode(parsed.inode, value);
@@ -131,21 +131,21 @@ Status AddToUsage(const kv::View& state, FsId fs, size_t max, UsageTree* tree) {
     tree->Add(parsed.inode, meta::ShareOf(*inode));
     return ++seen < max;
   }));
-  CURVEFS_CHECK_OK(failure);
+  RETURN_IF_ERROR(failure);
   if (seen < max) tree->Complete();
   return {};
 }
 
 Status ChangeQuota(meta::Txn& txn, InodeId dir, const meta::Quota& quota, meta::SuperBlock* super) {
   const FsId fs = txn.fs().fs;
-  CURVEFS_TRY(meta::Inode inode, txn.GetDirectory(dir));
+  ASSIGN_OR_RETURN(meta::Inode inode, txn.GetDirectory(dir));
   if (inode.nlink == 0) return Code::kNotFound;
   txn.PassQuotas();
   if (dir == kRootInode) {
     // The caller's copy may predate the last change of store_generation.
     std::string value;
-    CURVEFS_CHECK_OK(txn.view().Get(meta::SuperBlockKey(fs), &value));
-    CURVEFS_TRY(*super, meta::DecodeSuperBlock(value));
+    RETURN_IF_ERROR(txn.view().Get(meta::SuperBlockKey(fs), &value));
+    ASSIGN_OR_RETURN(*super, meta::DecodeSuperBlock(value));
     super->capacity_bytes = quota.bytes;
     super->capacity_inodes = quota.inodes;
     txn.Set(meta::SuperBlockKey(fs), meta::EncodeSuperBlock(*super));

@@ -121,7 +121,7 @@ Status UsageTree::Check(std::span<const meta::UsageChange> changes) const {
     if (c.before.home) count(c.before.home, WeightOf(c.inode, c.before), -1);
     if (c.after.home) count(c.after.home, WeightOf(c.inode, c.after), +1);
   }
-  for (const auto& [node, delta] : deltas) CURVEFS_CHECK_OK(Allowed(*node, delta));
+  for (const auto& [node, delta] : deltas) RETURN_IF_ERROR(Allowed(*node, delta));
   return {};
 }
 
@@ -135,7 +135,7 @@ Status UsageTree::Announce(InodeId file, const meta::UsageShare& share, uint64_t
   if (checked && counted && quotas_ > 0 && after > before) {
     const Delta delta{.bytes = static_cast<int64_t>(after - before)};
     for (const Node* at = Find(share.home); at != nullptr; at = at->parent) {
-      if (at->quota.any()) CURVEFS_CHECK_OK(Allowed(*at, delta));
+      if (at->quota.any()) RETURN_IF_ERROR(Allowed(*at, delta));
     }
   }
   if (counted) {

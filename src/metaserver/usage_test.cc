@@ -14,7 +14,7 @@
 #include "meta/ops/create.h"
 #include "meta/ops/names.h"
 #include "meta/ops/rename.h"
-#include "metaserver/copyset.h"
+#include "metaserver/local/copyset.h"
 #include "test/support/sim_disk.h"
 
 namespace curvefs::metaserver {
@@ -324,7 +324,7 @@ TEST_F(UsageTest, AnOlderFileSystemGetsItsHomesAtTheFirstMount) {
   // As an older version would have left it.
   ASSERT_TRUE(c->Change([&](Txn& t) -> Status {
                  for (InodeId id : {f->id, g->id}) {
-                   CURVEFS_TRY(meta::Inode inode, t.GetInode(id));
+                   ASSIGN_OR_RETURN(meta::Inode inode, t.GetInode(id));
                    inode.parent = InodeId();
                    inode.flags = 0;
                    t.PutInode(inode);

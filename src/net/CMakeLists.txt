@@ -5,7 +5,7 @@ curvefs_folder(net USES curvefs_base TEST_USES curvefs_test_support WITHOUT "/(h
 target_include_directories(curvefs_net SYSTEM PRIVATE ${CURVEFS_ASIO_INCLUDE})
 target_compile_definitions(curvefs_net PRIVATE ASIO_STANDALONE ASIO_NO_DEPRECATED)
 target_link_libraries(curvefs_net PRIVATE OpenSSL::SSL OpenSSL::Crypto)
-target_compile_definitions(net_test PRIVATE CURVEFS_GOLDEN_DIR="${CMAKE_SOURCE_DIR}/test/golden")
+target_compile_definitions(net_test PRIVATE CURVEFS_GOLDEN_DIR="${CMAKE_SOURCE_DIR}/test/support/golden")
 
 # TLS for gRPC, by the same files and rules, and its port. A library of its own: the hot wire links no gRPC.
 find_package(PkgConfig REQUIRED)

@@ -79,13 +79,13 @@ Result<std::unique_ptr<Authority>> Authority::Make(std::string stem, const std::
   std::unique_ptr<Authority> made(new Authority(std::move(stem)));
   Key key(EVP_EC_gen("P-256"), &EVP_PKEY_free);
   if (!key) return Fail(Failed("make a key"));
-  CURVEFS_TRY(Certificate x, NewCertificate(name, nullptr, key.get(), valid));
+  ASSIGN_OR_RETURN(Certificate x, NewCertificate(name, nullptr, key.get(), valid));
   if (!Extend(x.get(), x.get(), NID_basic_constraints, "critical,CA:TRUE") ||
       !Extend(x.get(), x.get(), NID_key_usage, "critical,keyCertSign,cRLSign") ||
       X509_sign(x.get(), key.get(), EVP_sha256()) == 0)
     return Fail(Failed("sign a certificate"));
-  CURVEFS_CHECK_OK(Write(made->stem_ + "-ca.pem", x.get(), nullptr));
-  CURVEFS_CHECK_OK(Write(made->stem_ + "-ca.key", nullptr, key.get()));
+  RETURN_IF_ERROR(Write(made->stem_ + "-ca.pem", x.get(), nullptr));
+  RETURN_IF_ERROR(Write(made->stem_ + "-ca.key", nullptr, key.get()));
   made->key_ = key.release();
   made->certificate_ = x.release();
   return made;
@@ -101,7 +101,7 @@ Result<TlsFiles> Authority::Issue(const std::string& file, const std::vector<std
   auto* issuer = static_cast<X509*>(certificate_);
   Key key(EVP_EC_gen("P-256"), &EVP_PKEY_free);
   if (!key) return Fail(Failed("make a key"));
-  CURVEFS_TRY(Certificate x, NewCertificate(hosts.front(), issuer, key.get(), valid));
+  ASSIGN_OR_RETURN(Certificate x, NewCertificate(hosts.front(), issuer, key.get(), valid));
   std::string names;
   for (const std::string& host : hosts)
     names += (names.empty() ? "" : ",") + std::string(IsAddress(host) ? "IP:" : "DNS:") + host;
@@ -110,8 +110,8 @@ Result<TlsFiles> Authority::Issue(const std::string& file, const std::vector<std
               use == Use::kClient ? "clientAuth" : "serverAuth,clientAuth") ||
       X509_sign(x.get(), static_cast<EVP_PKEY*>(key_), EVP_sha256()) == 0)
     return Fail(Failed("sign a certificate"));
-  CURVEFS_CHECK_OK(Write(file + ".pem", x.get(), nullptr));
-  CURVEFS_CHECK_OK(Write(file + ".key", nullptr, key.get()));
+  RETURN_IF_ERROR(Write(file + ".pem", x.get(), nullptr));
+  RETURN_IF_ERROR(Write(file + ".key", nullptr, key.get()));
   return TlsFiles{.ca = stem_ + "-ca.pem", .cert = file + ".pem", .key = file + ".key"};
 }
 

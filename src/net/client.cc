@@ -68,7 +68,7 @@ void Client::Rep::Begin(FrameType type, std::string bytes, SteadyTime deadline, 
   if (calls.size() >= options.max_outstanding)
     return Refuse(std::move(done), {Code::kUnavailable, "too many requests wait for this server"});
   if (!connection && !last_failure.ok()) {
-    dialer->Hurry();
+    dialer->FlushNow();
     if (!dialer->dialing()) return Refuse(std::move(done), last_failure);
   }
   const uint64_t id = next_id++;

@@ -160,7 +160,7 @@ void Dialer::Redial() {
   if (!rep_->dialing && !rep_->closed) rep_->Pause();
 }
 
-void Dialer::Hurry() {
+void Dialer::FlushNow() {
   if (rep_->dialing || rep_->closed) return;
   if (rep_->loop.clock().Steady() - rep_->last_dial < rep_->options.min_pause) return;
   rep_->Dial();

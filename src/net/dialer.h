@@ -35,7 +35,7 @@ class Dialer {
   // The connection has ended (its owner's `closed` says so): dial again.
   void Redial();
   // Not in a pause longer than the shortest: for when there is something to send.
-  void Hurry();
+  void FlushNow();
   bool dialing() const;  // an attempt is under way
   const Address& address() const;
 

@@ -36,7 +36,7 @@ std::string RemoteOf(const tcp::socket& socket) {
 Result<uint16_t> Listen(tcp::acceptor& acceptor, const std::string& host, uint16_t port) {
   const Address address{host, port};
   asio::error_code error;
-  CURVEFS_TRY(tcp::endpoint endpoint, EndpointOf(acceptor.get_executor(), address));
+  ASSIGN_OR_RETURN(tcp::endpoint endpoint, EndpointOf(acceptor.get_executor(), address));
   acceptor.open(endpoint.protocol(), error);
   if (error && host.empty()) {  // a machine without IPv6
     endpoint = tcp::endpoint(tcp::v4(), port);
@@ -81,7 +81,7 @@ struct Listener::Rep : std::enable_shared_from_this<Listener::Rep> {
 
 Status Listener::Rep::Open() {
   address.host = options.address.host;
-  CURVEFS_TRY(address.port, Listen(acceptor, address.host, options.address.port));
+  ASSIGN_OR_RETURN(address.port, Listen(acceptor, address.host, options.address.port));
   if (!options.connection.incoming) options.connection.incoming.emplace(kBytesOfMachine);
   if (!options.connection.outgoing) options.connection.outgoing.emplace(kBytesOfMachine);
   options.hello.lanes = static_cast<uint32_t>(std::max<size_t>(1, lanes.size()));
@@ -157,7 +157,7 @@ void Listener::Rep::Close() {
 Result<std::unique_ptr<Listener>> Listener::Open(AsioLoop& loop, ListenerOptions options, Events events,
                                                  std::vector<AsioLoop*> lanes) {
   auto rep = std::make_shared<Rep>(loop, std::move(options), std::move(events), std::move(lanes));
-  CURVEFS_CHECK_OK(rep->Open());
+  RETURN_IF_ERROR(rep->Open());
   rep->Accept();
   return std::unique_ptr<Listener>(new Listener(std::move(rep)));
 }

@@ -77,7 +77,7 @@ Status WriteLarge(File& file, const BufferList& data, size_t size, const std::st
   std::memcpy(buffer->data() + size, trailer.data(), trailer.size());
   std::memset(buffer->data() + end, 0, padded - end);
   const iovec all{buffer->data(), padded};
-  CURVEFS_CHECK_OK(file.WriteDirect(0, std::span(&all, 1)));
+  RETURN_IF_ERROR(file.WriteDirect(0, std::span(&all, 1)));
   return file.Truncate(end);
 }
 
@@ -106,7 +106,7 @@ class DirectoryStore final : public ObjectStore {
   Status Delete(const ObjectName& name) override;
   Result<ObjectStat> Stat(const ObjectName& name) override;
   Result<Timestamp> WrittenAt(const ObjectName& name) override { return disk_.ModifiedAt(Path(name)); }
-  Status List(ChunkId from, const std::function<bool(const ObjectName&)>& visit, uint64_t* foreign) override;
+  Status List(ObjectId from, const std::function<bool(const ObjectName&)>& visit, uint64_t* foreign) override;
   Result<DiskSpace> Space() override { return disk_.Space(dir_); }
 
  private:
@@ -150,7 +150,7 @@ class DirectoryStore final : public ObjectStore {
 
 Status DirectoryStore::MakeFanOutDir(uint64_t dir) {
   MutexLock lock(dirs_mu_);
-  CURVEFS_CHECK_OK(disk_.MakeDir(DirPath(dir)));
+  RETURN_IF_ERROR(disk_.MakeDir(DirPath(dir)));
   ++made_;
   return {};
 }
@@ -168,7 +168,7 @@ std::shared_ptr<File> DirectoryStore::Root() {
 // Examines an existing file. True: it is the object with this trailer, and intact. False: it is what an
 // interrupted Put leaves, and may be replaced. kExists: it is another object.
 Result<bool> DirectoryStore::IsStored(const ObjectName& name, const Trailer& trailer) {
-  CURVEFS_TRY(const std::string bytes, disk_.ReadWholeFile(Path(name), 2 * kMaxObjectFile));
+  ASSIGN_OR_RETURN(const std::string bytes, disk_.ReadWholeFile(Path(name), 2 * kMaxObjectFile));
   const auto table = ParseTrailer(bytes.size(), bytes);
   if (!table && table.error().code() == Code::kCorrupt) return false;
   if (!table || !bytes.ends_with(trailer.bytes)) return Fail(NameConflict(name));
@@ -181,16 +181,16 @@ Result<std::unique_ptr<File>> DirectoryStore::CreateEmpty(const ObjectName& name
   const std::string path = Path(name);
   auto file = disk_.Open(path, Disk::Mode::kCreateNew);
   if (!file && file.error().code() == Code::kNotFound) {
-    CURVEFS_CHECK_OK(MakeFanOutDir(DirOf(name)));
+    RETURN_IF_ERROR(MakeFanOutDir(DirOf(name)));
     file = disk_.Open(path, Disk::Mode::kCreateNew);
   }
   if (!file && file.error().code() == Code::kExists) {
     if (!replaces_) {
-      CURVEFS_TRY(const bool stored, IsStored(name, trailer));
+      ASSIGN_OR_RETURN(const bool stored, IsStored(name, trailer));
       if (stored) return nullptr;
     }
-    CURVEFS_TRY(file, disk_.Open(path, Disk::Mode::kCreate));
-    CURVEFS_CHECK_OK((*file)->Truncate(0));
+    ASSIGN_OR_RETURN(file, disk_.Open(path, Disk::Mode::kCreate));
+    RETURN_IF_ERROR((*file)->Truncate(0));
   }
   return file;
 }
@@ -202,7 +202,7 @@ Result<uint32_t> DirectoryStore::Put(const ObjectName& name, const BufferList& d
   Trailer trailer = MakeTrailer(data);
 
   open_.Erase(name);
-  CURVEFS_TRY(auto file, CreateEmpty(name, trailer));
+  ASSIGN_OR_RETURN(auto file, CreateEmpty(name, trailer));
   if (file == nullptr) return trailer.digest;
   Status s = size < kDirectFrom ? WriteSmall(*file, data, trailer.bytes)
                                 : WriteLarge(*file, data, size, trailer.bytes);
@@ -225,17 +225,17 @@ Result<uint32_t> DirectoryStore::Put(const ObjectName& name, const BufferList& d
 
 Status DirectoryStore::SyncOne(const ObjectName& name) {
   if (auto object = open_.Find(name)) return object->file->Sync();
-  CURVEFS_TRY(auto file, disk_.Open(Path(name), Disk::Mode::kRead));
+  ASSIGN_OR_RETURN(auto file, disk_.Open(Path(name), Disk::Mode::kRead));
   return file->Sync();
 }
 
 Status DirectoryStore::SyncEach(std::span<const ObjectName> names, bool root) {
   std::set<uint64_t> dirs;
   for (const auto& name : names) {
-    CURVEFS_CHECK_OK(SyncOne(name));
+    RETURN_IF_ERROR(SyncOne(name));
     dirs.insert(DirOf(name));
   }
-  for (uint64_t dir : dirs) CURVEFS_CHECK_OK(disk_.SyncDir(DirPath(dir)));
+  for (uint64_t dir : dirs) RETURN_IF_ERROR(disk_.SyncDir(DirPath(dir)));
   return root ? disk_.SyncDir(dir_) : Status();
 }
 
@@ -243,7 +243,7 @@ Status DirectoryStore::SyncEach(std::span<const ObjectName> names, bool root) {
 // place.
 Status DirectoryStore::Rewrite(const ObjectName& name) {
   open_.Erase(name);
-  CURVEFS_TRY(const std::string bytes, disk_.ReadWholeFile(Path(name), kMaxObjectFile));
+  ASSIGN_OR_RETURN(const std::string bytes, disk_.ReadWholeFile(Path(name), kMaxObjectFile));
   auto table = ParseTrailer(bytes.size(), bytes);
   if (!table) return Damaged(name, "its sync failed, and now " + table.error().message());
   if (uint64_t at = table->FindDamage(0, bytes.data(), table->data_bytes); at != ~uint64_t{0}) {
@@ -251,12 +251,12 @@ Status DirectoryStore::Rewrite(const ObjectName& name) {
   }
   const std::string fresh = Path(name) + ".new";
   {
-    CURVEFS_TRY(auto file, disk_.Open(fresh, Disk::Mode::kCreate));
-    CURVEFS_CHECK_OK(file->Truncate(0));
-    CURVEFS_CHECK_OK(file->Write(0, bytes));
-    CURVEFS_CHECK_OK(file->Sync());
+    ASSIGN_OR_RETURN(auto file, disk_.Open(fresh, Disk::Mode::kCreate));
+    RETURN_IF_ERROR(file->Truncate(0));
+    RETURN_IF_ERROR(file->Write(0, bytes));
+    RETURN_IF_ERROR(file->Sync());
   }
-  CURVEFS_CHECK_OK(disk_.Rename(fresh, Path(name)));
+  RETURN_IF_ERROR(disk_.Rename(fresh, Path(name)));
   MutexLock lock(suspects_mu_);
   suspects_.erase(name);
   return {};
@@ -309,9 +309,9 @@ Result<std::shared_ptr<const OpenObject>> DirectoryStore::Open(const ObjectName&
     return Fail(Code::kNotFound, "object " + name.ToString() + " is not there: " + Path(name));
   }
   fresh->file = *std::move(opened);
-  CURVEFS_TRY(const uint64_t file_bytes, fresh->file->Size());
+  ASSIGN_OR_RETURN(const uint64_t file_bytes, fresh->file->Size());
   std::string tail(std::min<uint64_t>(file_bytes, kMaxTrailerBytes), '\0');
-  CURVEFS_TRY(const size_t got, fresh->file->Read(file_bytes - tail.size(), tail.data(), tail.size()));
+  ASSIGN_OR_RETURN(const size_t got, fresh->file->Read(file_bytes - tail.size(), tail.data(), tail.size()));
   tail.resize(got);
   auto table = ParseTrailer(file_bytes, tail);
   if (!table) {
@@ -325,7 +325,7 @@ Result<std::shared_ptr<const OpenObject>> DirectoryStore::Open(const ObjectName&
 }
 
 Result<std::shared_ptr<const OpenObject>> DirectoryStore::OpenFor(const ObjectName& name, uint32_t digest) {
-  CURVEFS_TRY(auto object, Open(name));
+  ASSIGN_OR_RETURN(auto object, Open(name));
   if (object->table.digest == digest) return object;
   open_.Erase(name);  // whoever repairs the file need not restart us
   return Fail(Damaged(name, "it is not the one that the metadata means (another digest)"));
@@ -344,7 +344,7 @@ Status DirectoryStore::ReadUnits(const ObjectName& name, const OpenObject& objec
 }
 
 Status DirectoryStore::Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) {
-  CURVEFS_TRY(auto object, OpenFor(name, digest));
+  ASSIGN_OR_RETURN(auto object, OpenFor(name, digest));
   const uint64_t size = object->table.data_bytes;
   if (offset > size || n > size - offset) {
     return Damaged(
@@ -358,12 +358,12 @@ Status DirectoryStore::Read(const ObjectName& name, uint32_t digest, uint64_t of
 
   std::vector<char> bounce(std::min<uint64_t>(stop - begin, kBounce));
   if (stop - begin <= kBounce) {
-    CURVEFS_CHECK_OK(ReadUnits(name, *object, begin / kChecksumUnit, bounce.data(), stop - begin));
+    RETURN_IF_ERROR(ReadUnits(name, *object, begin / kChecksumUnit, bounce.data(), stop - begin));
     std::memcpy(out, bounce.data() + (offset - begin), n);
     return {};
   }
   if (begin < offset) {
-    CURVEFS_CHECK_OK(ReadUnits(name, *object, begin / kChecksumUnit, bounce.data(), kChecksumUnit));
+    RETURN_IF_ERROR(ReadUnits(name, *object, begin / kChecksumUnit, bounce.data(), kChecksumUnit));
     const size_t head = begin + kChecksumUnit - offset;
     std::memcpy(out, bounce.data() + (offset - begin), head);
     out += head;
@@ -371,9 +371,9 @@ Status DirectoryStore::Read(const ObjectName& name, uint32_t digest, uint64_t of
   }
   const uint64_t last =
       stop == end ? stop : end / kChecksumUnit * kChecksumUnit;  // end of the units read in place
-  CURVEFS_CHECK_OK(ReadUnits(name, *object, begin / kChecksumUnit, out, last - begin));
+  RETURN_IF_ERROR(ReadUnits(name, *object, begin / kChecksumUnit, out, last - begin));
   if (last < end) {
-    CURVEFS_CHECK_OK(ReadUnits(name, *object, last / kChecksumUnit, bounce.data(), stop - last));
+    RETURN_IF_ERROR(ReadUnits(name, *object, last / kChecksumUnit, bounce.data(), stop - last));
     std::memcpy(out + (last - begin), bounce.data(), end - last);
   }
   return {};
@@ -395,15 +395,15 @@ Status DirectoryStore::Delete(const ObjectName& name) {
 }
 
 Result<ObjectStat> DirectoryStore::Stat(const ObjectName& name) {
-  CURVEFS_TRY(auto object, Open(name));
+  ASSIGN_OR_RETURN(auto object, Open(name));
   return ObjectStat{.size = object->table.data_bytes, .digest = object->table.digest};
 }
 
-Status DirectoryStore::List(ChunkId from, const std::function<bool(const ObjectName&)>& visit,
+Status DirectoryStore::List(ObjectId from, const std::function<bool(const ObjectName&)>& visit,
                             uint64_t* foreign) {
   uint64_t unknown = 0;
   std::vector<uint64_t> dirs;
-  CURVEFS_TRY(const auto entries, disk_.List(dir_));
+  ASSIGN_OR_RETURN(const auto entries, disk_.List(dir_));
   for (const auto& entry : entries) {
     uint64_t dir;
     if (entry.starts_with("curvefs.json")) continue;  // the marker of a shared DIR/objects
@@ -417,7 +417,7 @@ Status DirectoryStore::List(ChunkId from, const std::function<bool(const ObjectN
   bool go_on = true;
   for (uint64_t dir : dirs) {
     if (!go_on) break;
-    CURVEFS_TRY(const auto files, disk_.List(DirPath(dir)));
+    ASSIGN_OR_RETURN(const auto files, disk_.List(DirPath(dir)));
     std::vector<ObjectName> names;
     for (const auto& file : files) {
       auto name = ObjectName::Parse(file);

@@ -11,7 +11,7 @@
 
 namespace curvefs::object {
 
-LateStore::LateStore(std::unique_ptr<ObjectStore> inner, LateStoreOptions options, Status why)
+LazyStore::LazyStore(std::unique_ptr<ObjectStore> inner, LateStoreOptions options, Status why)
     : inner_(std::move(inner)), options_(std::move(options)), why_(std::move(why)) {
   looker_ = std::thread([this] {
     ::pthread_setname_np(::pthread_self(), "store-look");
@@ -19,18 +19,18 @@ LateStore::LateStore(std::unique_ptr<ObjectStore> inner, LateStoreOptions option
   });
 }
 
-LateStore::~LateStore() {
+LazyStore::~LazyStore() {
   GiveUp();
   looker_.join();
 }
 
-void LateStore::GiveUp() {
+void LazyStore::GiveUp() {
   MutexLock lock(mu_);
   stop_ = true;
   changed_.NotifyAll();
 }
 
-bool LateStore::Sleep(Duration pause) {
+bool LazyStore::Sleep(Duration pause) {
   const SteadyTime until = Clock::System().Steady() + pause;
   MutexLock lock(mu_);
   while (!stop_ && changed_.WaitUntil(mu_, until)) {
@@ -38,7 +38,7 @@ bool LateStore::Sleep(Duration pause) {
   return !stop_;
 }
 
-void LateStore::LookMain() {
+void LazyStore::LookMain() {
   bool refused = false;
   for (Duration pause = options_.first_pause; Sleep(pause);
        pause = std::min(2 * pause, options_.longest_pause)) {
@@ -56,7 +56,7 @@ void LateStore::LookMain() {
   }
 }
 
-Status LateStore::Reach() {
+Status LazyStore::Reach() {
   if (reached()) return {};
   AboutToBlock();
   // Retries that directly follow a timeout, by the kernel or by the data cache, do not wait again.
@@ -72,58 +72,59 @@ Status LateStore::Reach() {
   return {Code::kIo, "the object store has not been reached since the mount: " + why_.message()};
 }
 
-Result<uint32_t> LateStore::Put(const ObjectName& name, const BufferList& data) {
-  CURVEFS_CHECK_OK(Reach());
+Result<uint32_t> LazyStore::Put(const ObjectName& name, const BufferList& data) {
+  RETURN_IF_ERROR(Reach());
   return inner_->Put(name, data);
 }
 
-Status LateStore::Sync(std::span<const ObjectName> names) {
-  CURVEFS_CHECK_OK(Reach());
+Status LazyStore::Sync(std::span<const ObjectName> names) {
+  RETURN_IF_ERROR(Reach());
   return inner_->Sync(names);
 }
 
-Status LateStore::Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) {
-  CURVEFS_CHECK_OK(Reach());
+Status LazyStore::Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) {
+  RETURN_IF_ERROR(Reach());
   return inner_->Read(name, digest, offset, out, n);
 }
 
-Result<std::shared_ptr<Buffer>> LateStore::ReadWhole(const ObjectName& name, uint32_t digest) {
-  CURVEFS_CHECK_OK(Reach());
+Result<std::shared_ptr<Buffer>> LazyStore::ReadWhole(const ObjectName& name, uint32_t digest) {
+  RETURN_IF_ERROR(Reach());
   return inner_->ReadWhole(name, digest);
 }
 
-void LateStore::Prefetch(const ObjectName& name, uint64_t offset, size_t n) {
+void LazyStore::Prefetch(const ObjectName& name, uint64_t offset, size_t n) {
   if (reached()) inner_->Prefetch(name, offset, n);
 }
 
-Status LateStore::Delete(const ObjectName& name) {
-  CURVEFS_CHECK_OK(Reach());
+Status LazyStore::Delete(const ObjectName& name) {
+  RETURN_IF_ERROR(Reach());
   return inner_->Delete(name);
 }
 
-Status LateStore::DeleteMany(std::span<const ObjectName> names) {
-  CURVEFS_CHECK_OK(Reach());
+Status LazyStore::DeleteMany(std::span<const ObjectName> names) {
+  RETURN_IF_ERROR(Reach());
   return inner_->DeleteMany(names);
 }
 
-Result<ObjectStat> LateStore::Stat(const ObjectName& name) {
-  CURVEFS_CHECK_OK(Reach());
+Result<ObjectStat> LazyStore::Stat(const ObjectName& name) {
+  RETURN_IF_ERROR(Reach());
   return inner_->Stat(name);
 }
 
-Result<Timestamp> LateStore::WrittenAt(const ObjectName& name) {
-  CURVEFS_CHECK_OK(Reach());
+Result<Timestamp> LazyStore::WrittenAt(const ObjectName& name) {
+  RETURN_IF_ERROR(Reach());
   return inner_->WrittenAt(name);
 }
 
-Status LateStore::List(ChunkId from, const std::function<bool(const ObjectName&)>& visit, uint64_t* foreign) {
-  CURVEFS_CHECK_OK(Reach());
+Status LazyStore::List(ObjectId from, const std::function<bool(const ObjectName&)>& visit,
+                       uint64_t* foreign) {
+  RETURN_IF_ERROR(Reach());
   return inner_->List(from, visit, foreign);
 }
 
-Status LateStore::ListDetails(ChunkId from, const std::function<bool(const ObjectDetails&)>& visit,
+Status LazyStore::ListDetails(ObjectId from, const std::function<bool(const ObjectDetails&)>& visit,
                               uint64_t* foreign) {
-  CURVEFS_CHECK_OK(Reach());
+  RETURN_IF_ERROR(Reach());
   return inner_->ListDetails(from, visit, foreign);
 }
 

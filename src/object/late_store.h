@@ -1,4 +1,4 @@
-// LateStore: a store that cannot be reached yet. It is looked for in the background until it answers; until
+// LazyStore: a store that cannot be reached yet. It is looked for in the background until it answers; until
 // then every operation waits, for as long as `patience`, and then fails with kIo.
 //
 // So a mount can begin while its store is away: what a disk cache around this one holds is served, and what
@@ -25,11 +25,11 @@ struct LateStoreOptions {
 };
 
 // Threads: as ObjectStore.
-class LateStore final : public ObjectStore {
+class LazyStore final : public ObjectStore {
  public:
   // `why`: what the look that failed already said.
-  LateStore(std::unique_ptr<ObjectStore> inner, LateStoreOptions options, Status why);
-  ~LateStore() override;  // waits for a look that is under way
+  LazyStore(std::unique_ptr<ObjectStore> inner, LateStoreOptions options, Status why);
+  ~LazyStore() override;  // waits for a look that is under way
 
   bool reached() const { return reached_.load(std::memory_order_acquire); }
   // From now on nothing waits. For the end of a process.
@@ -44,8 +44,8 @@ class LateStore final : public ObjectStore {
   Status DeleteMany(std::span<const ObjectName> names) override;
   Result<ObjectStat> Stat(const ObjectName& name) override;
   Result<Timestamp> WrittenAt(const ObjectName& name) override;
-  Status List(ChunkId from, const std::function<bool(const ObjectName&)>& visit, uint64_t* foreign) override;
-  Status ListDetails(ChunkId from, const std::function<bool(const ObjectDetails&)>& visit,
+  Status List(ObjectId from, const std::function<bool(const ObjectName&)>& visit, uint64_t* foreign) override;
+  Status ListDetails(ObjectId from, const std::function<bool(const ObjectDetails&)>& visit,
                      uint64_t* foreign) override;
   Result<DiskSpace> Space() override { return inner_->Space(); }
 

@@ -63,7 +63,8 @@ class MemoryObjectStore final : public ObjectStore {
     return ObjectStat{.size = object->data.size(), .digest = object->digest};
   }
 
-  Status List(ChunkId from, const std::function<bool(const ObjectName&)>& visit, uint64_t* foreign) override {
+  Status List(ObjectId from, const std::function<bool(const ObjectName&)>& visit,
+              uint64_t* foreign) override {
     if (foreign != nullptr) *foreign = 0;
     std::vector<ObjectName> names;  // visit may call us
     {

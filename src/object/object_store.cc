@@ -18,7 +18,7 @@ Status ObjectStore::DeleteMany(std::span<const ObjectName> names) {
   return first;
 }
 
-Status ObjectStore::ListDetails(ChunkId from, const std::function<bool(const ObjectDetails&)>& visit,
+Status ObjectStore::ListDetails(ObjectId from, const std::function<bool(const ObjectDetails&)>& visit,
                                 uint64_t* foreign) {
   return List(from, [&](const ObjectName& name) { return visit({.name = name}); }, foreign);
 }
@@ -29,23 +29,23 @@ Result<Timestamp> ObjectStore::WrittenAt(const ObjectName& name) {
 
 Result<Timestamp> ObjectStore::StoreTime() {
   // No file system has chunk 0, so no list shows this one. Others may ask at the same time.
-  const ObjectName probe{ChunkId(0), 0, 0, FsId(0), InodeId(std::random_device()())};
-  CURVEFS_TRY(const uint32_t digest, Put(probe, {BufferSlice::CopyOf("now")}));
+  const ObjectName probe{ObjectId(0), 0, 0, FsId(0), InodeId(std::random_device()())};
+  ASSIGN_OR_RETURN(const uint32_t digest, Put(probe, {BufferSlice::CopyOf("now")}));
   (void)digest;
   auto now = WrittenAt(probe);
-  CURVEFS_CHECK_OK(Delete(probe));
+  RETURN_IF_ERROR(Delete(probe));
   return now;
 }
 
 Result<uint64_t> ObjectStore::Size(const ObjectName& name) {
-  CURVEFS_TRY(const ObjectStat stat, Stat(name));
+  ASSIGN_OR_RETURN(const ObjectStat stat, Stat(name));
   return stat.size;
 }
 
 Result<std::shared_ptr<Buffer>> ObjectStore::ReadWhole(const ObjectName& name, uint32_t digest) {
-  CURVEFS_TRY(const ObjectStat stat, Stat(name));
+  ASSIGN_OR_RETURN(const ObjectStat stat, Stat(name));
   auto bytes = Buffer::Make(stat.size);
-  CURVEFS_CHECK_OK(Read(name, digest, 0, bytes->data(), stat.size));
+  RETURN_IF_ERROR(Read(name, digest, 0, bytes->data(), stat.size));
   return bytes;
 }
 

@@ -27,7 +27,7 @@ namespace curvefs::object {
 
 // SPEC D2. The inode is the one that the object was first written for.
 struct ObjectName {
-  ChunkId chunk;
+  ObjectId chunk;
   uint32_t block = 0;       // index of the block within its chunk
   uint32_t compaction = 0;  // 0 until compacted
   FsId fs;
@@ -93,12 +93,12 @@ class ObjectStore {
 
   // Calls visit for each object with name.chunk >= from, in order of chunk, until it returns false. Entries
   // that are not objects of ours are passed over and counted in *foreign if given.
-  virtual Status List(ChunkId from, const std::function<bool(const ObjectName&)>& visit,
+  virtual Status List(ObjectId from, const std::function<bool(const ObjectName&)>& visit,
                       uint64_t* foreign = nullptr) = 0;
 
   // As List, with what the list says of each. Without a request for each: by default only the names. A
   // wrapper forwards it.
-  virtual Status ListDetails(ChunkId from, const std::function<bool(const ObjectDetails&)>& visit,
+  virtual Status ListDetails(ObjectId from, const std::function<bool(const ObjectDetails&)>& visit,
                              uint64_t* foreign = nullptr);
 
   // Free and total bytes where the objects lie.

@@ -9,7 +9,7 @@
 
 #include "base/limits.h"
 #include "object/cache/disk_cache_store.h"
-#include "object/coded/coded_store.h"
+#include "object/codec/codec_store.h"
 #include "object/object_format.h"
 #include "object/s3/store.h"
 #include "test/support/fault_object_store.h"
@@ -20,7 +20,7 @@ namespace curvefs::object {
 namespace {
 
 ObjectName Name(uint64_t chunk, uint32_t block = 0) {
-  return {ChunkId(chunk), block, 0, FsId(1), InodeId(77)};
+  return {ObjectId(chunk), block, 0, FsId(1), InodeId(77)};
 }
 
 std::string RandomBytes(size_t n, uint32_t seed = 1) {
@@ -36,7 +36,7 @@ BufferList One(std::string_view bytes) {
 Result<std::string> ReadBack(ObjectStore& store, const ObjectName& name, uint32_t digest, uint64_t offset,
                              size_t n) {
   std::string out(n, '?');
-  CURVEFS_CHECK_OK(store.Read(name, digest, offset, out.data(), n));
+  RETURN_IF_ERROR(store.Read(name, digest, offset, out.data(), n));
   return out;
 }
 
@@ -81,11 +81,12 @@ class TwoStores final : public ObjectStore {
     reader_->Prefetch(name, offset, n);
   }
   Status Delete(const ObjectName& name) override {
-    CURVEFS_CHECK_OK(writer_.Delete(name));
+    RETURN_IF_ERROR(writer_.Delete(name));
     return reader_->Delete(name);
   }
   Result<ObjectStat> Stat(const ObjectName& name) override { return writer_.Stat(name); }
-  Status List(ChunkId from, const std::function<bool(const ObjectName&)>& visit, uint64_t* foreign) override {
+  Status List(ObjectId from, const std::function<bool(const ObjectName&)>& visit,
+              uint64_t* foreign) override {
     return reader_->List(from, visit, foreign);
   }
   Result<DiskSpace> Space() override { return reader_->Space(); }
@@ -265,7 +266,7 @@ TEST_P(Contract, DeletesMany) {
   EXPECT_TRUE(store_->DeleteMany(names).ok()) << "those that are not there are deleted already";
   EXPECT_TRUE(store_->DeleteMany({}).ok());
   std::vector<ObjectName> left;
-  ASSERT_TRUE(store_->List(ChunkId(0), [&](const auto& n) { return left.push_back(n), true; }).ok());
+  ASSERT_TRUE(store_->List(ObjectId(0), [&](const auto& n) { return left.push_back(n), true; }).ok());
   EXPECT_EQ(left, std::vector{kept});
 }
 
@@ -291,14 +292,14 @@ TEST_P(Contract, ListInOrderOfChunks) {
     seen.push_back(n);
     return true;
   };
-  ASSERT_TRUE(store_->List(ChunkId(0), take, &foreign).ok());
+  ASSERT_TRUE(store_->List(ObjectId(0), take, &foreign).ok());
   EXPECT_EQ(seen, names);
   EXPECT_EQ(foreign, 0u);
   seen.clear();
-  ASSERT_TRUE(store_->List(ChunkId(13), take, nullptr).ok());
+  ASSERT_TRUE(store_->List(ObjectId(13), take, nullptr).ok());
   EXPECT_EQ(seen, (std::vector<ObjectName>(names.begin() + 2, names.end())));
   int count = 0;
-  ASSERT_TRUE(store_->List(ChunkId(0), [&](const auto&) { return ++count < 2; }, nullptr).ok());
+  ASSERT_TRUE(store_->List(ObjectId(0), [&](const auto&) { return ++count < 2; }, nullptr).ok());
   EXPECT_EQ(count, 2);
 }
 
@@ -337,7 +338,7 @@ INSTANTIATE_TEST_SUITE_P(Stores, Contract,
                          NameOfKind);
 
 TEST(ObjectNames, RoundTrip) {
-  const ObjectName name{ChunkId(~uint64_t{0}), ~0u, 3, FsId(1), InodeId(1)};
+  const ObjectName name{ObjectId(~uint64_t{0}), ~0u, 3, FsId(1), InodeId(1)};
   EXPECT_EQ(name.ToString(), "18446744073709551615_4294967295_3_1_1");
   EXPECT_EQ(*ObjectName::Parse(name.ToString()), name);
   for (const char* bad :
@@ -499,7 +500,7 @@ TEST_F(DirectoryTest, ForeignFilesAreCounted) {
   disk_.SetContent("/o/0/9999_0_0_1_1", "in the wrong directory");
   disk_.SetContent("/o/lost+found", "");
   uint64_t foreign = 0, ours = 0;
-  ASSERT_TRUE(store_->List(ChunkId(0), [&](const auto&) { return ++ours > 0; }, &foreign).ok());
+  ASSERT_TRUE(store_->List(ObjectId(0), [&](const auto&) { return ++ours > 0; }, &foreign).ok());
   EXPECT_EQ(ours, 1u);
   EXPECT_EQ(foreign, 3u);
 }

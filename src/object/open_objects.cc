@@ -24,7 +24,7 @@ void OpenObjects::Insert(const ObjectName& name, std::shared_ptr<const OpenObjec
   }
   by_use_.push_front({name, std::move(object), now});
   by_name_[name] = by_use_.begin();
-  if (by_use_.size() == 1) closer_.Ask();
+  if (by_use_.size() == 1) closer_.Schedule();
   if (by_use_.size() <= limit_) return;
   closed = std::move(by_use_.back().object);
   by_name_.erase(by_use_.back().name);
@@ -49,7 +49,7 @@ void OpenObjects::CloseUnused() {
     by_name_.erase(by_use_.back().name);
     closed.splice(closed.begin(), by_use_, std::prev(by_use_.end()));
   }
-  if (!by_use_.empty()) closer_.Ask();
+  if (!by_use_.empty()) closer_.Schedule();
 }
 
 }  // namespace curvefs::object

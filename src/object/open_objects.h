@@ -10,8 +10,8 @@
 #include <utility>
 
 #include "base/clock.h"
+#include "base/deferred_task.h"
 #include "base/disk.h"
-#include "base/later.h"
 #include "base/mutex.h"
 #include "object/object_format.h"
 #include "object/object_store.h"
@@ -57,7 +57,7 @@ class OpenObjects {
   Mutex mu_;                                         // a leaf
   std::list<Entry> by_use_ CURVEFS_GUARDED_BY(mu_);  // most recent first
   std::unordered_map<ObjectName, std::list<Entry>::iterator, Hash> by_name_ CURVEFS_GUARDED_BY(mu_);
-  Later closer_;
+  DeferredTask closer_;
 };
 
 }  // namespace curvefs::object

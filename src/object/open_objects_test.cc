@@ -11,7 +11,7 @@ using namespace std::chrono_literals;
 
 ObjectName Name(uint64_t chunk) {
   ObjectName name;
-  name.chunk = ChunkId(chunk);
+  name.chunk = ObjectId(chunk);
   return name;
 }
 

@@ -70,7 +70,7 @@ enum class MetaCall : uint16_t {
   kAdvanceStoreGeneration,
 };
 
-// LeaseNews: of the server, by itself.
+// LeaseRecall: of the server, by itself.
 inline constexpr uint16_t kLeaseNews = 2048;
 
 }  // namespace curvefs::proto

@@ -181,7 +181,7 @@ Result<meta::ChunkRecord> FromWire(InodeId file, const proto::S3ChunkInfo& in) {
   record.sequence = in.sequence();
   record.offset = in.offset();
   record.len = in.len();
-  record.chunk_id = ChunkId(in.chunk_id());
+  record.chunk_id = ObjectId(in.chunk_id());
   record.block = in.block();
   record.compaction = in.compaction();
   // As meta::DecodeChunk has it: only an object has an inode in its name.
@@ -208,7 +208,7 @@ Result<std::vector<meta::ChunkRecord>> FromWire(
   std::vector<meta::ChunkRecord> records;
   records.reserve(static_cast<size_t>(in.size()));
   for (const proto::S3ChunkInfo& info : in) {
-    CURVEFS_TRY(records.emplace_back(), FromWire(file, info));
+    ASSIGN_OR_RETURN(records.emplace_back(), FromWire(file, info));
   }
   return records;
 }

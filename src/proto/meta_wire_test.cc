@@ -58,7 +58,7 @@ TEST(MetaWire, InodesAndChunksComeBack) {
   meta::ChunkRecord chunk{.sequence = 1,
                           .offset = 2,
                           .len = 3,
-                          .chunk_id = ChunkId(4),
+                          .chunk_id = ObjectId(4),
                           .block = 5,
                           .compaction = 6,
                           .object_inode = InodeId(7),

@@ -20,7 +20,7 @@ Status Weigh(const google::protobuf::Descriptor& type, std::string_view bytes, i
     const auto* field = type.FindFieldByNumber(reader.field());
     if (field != nullptr && field->message_type() != nullptr) {
       *weight += kOfMessage;
-      CURVEFS_CHECK_OK(Weigh(*field->message_type(), reader.bytes(), depth + 1, weight));
+      RETURN_IF_ERROR(Weigh(*field->message_type(), reader.bytes(), depth + 1, weight));
     } else if (field != nullptr && field->is_packable()) {
       *weight += 1 + reader.bytes().size() / 4;
     } else {

@@ -15,7 +15,7 @@ protobuf_generate_cpp(RAFT_PROTO_CC RAFT_PROTO_H ${CMAKE_SOURCE_DIR}/src/proto/r
 add_executable(raft_test ${tests} ${RAFT_PROTO_CC})
 target_include_directories(raft_test PRIVATE ${CMAKE_SOURCE_DIR} ${CMAKE_CURRENT_BINARY_DIR})
 target_link_libraries(raft_test PRIVATE curvefs_raft curvefs_test_support protobuf::libprotobuf GTest::gtest_main)
-target_compile_definitions(raft_test PRIVATE CURVEFS_GOLDEN_DIR="${CMAKE_SOURCE_DIR}/test/golden")
+target_compile_definitions(raft_test PRIVATE CURVEFS_GOLDEN_DIR="${CMAKE_SOURCE_DIR}/test/support/golden")
 add_test(NAME raft COMMAND raft_test)
 set_tests_properties(raft PROPERTIES TIMEOUT 600)
 

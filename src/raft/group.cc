@@ -28,11 +28,11 @@ Status Group::Start(bool create) {
   snapshot_ = machine_.snapshot();
   if (create) {
     if (log.Info(id_)) return {Code::kExists, name + " is on this disk already"};
-    CURVEFS_CHECK_OK(log.Reset(id_, snapshot_, {.term = snapshot_.term, .commit = snapshot_.index}));
+    RETURN_IF_ERROR(log.Reset(id_, snapshot_, {.term = snapshot_.term, .commit = snapshot_.index}));
   }
   // A group that is opened again may find there what a full disk has not taken yet; the engine counts all as
   // durable.
-  CURVEFS_CHECK_OK(log.Sync());
+  RETURN_IF_ERROR(log.Sync());
   std::optional<LogInfo> info = log.Info(id_);
   if (!info) return {Code::kNotFound, name + " is not in the log of this disk"};
   if (snapshot_.index < info->base.index) {
@@ -48,8 +48,8 @@ Status Group::Start(bool create) {
     HardState hard = info->hard;
     if (hard.term < snapshot_.term) hard = {.term = snapshot_.term};
     hard.commit = snapshot_.index;
-    CURVEFS_CHECK_OK(log.Reset(id_, snapshot_, hard));
-    CURVEFS_CHECK_OK(log.Sync());
+    RETURN_IF_ERROR(log.Reset(id_, snapshot_, hard));
+    RETURN_IF_ERROR(log.Sync());
     info = log.Info(id_);
   }
   applied_ = machine_.applied();
@@ -75,7 +75,7 @@ Status Group::Start(bool create) {
     start.log.push_back({.term = head.term, .index = ++index, .kind = head.kind, .size = head.size});
     start.hard.term = std::max(start.hard.term, head.term);
     if (head.kind != EntryKind::kChange || index <= snapshot_.index || index > applied_) continue;
-    CURVEFS_TRY(auto entries, log.Read(id_, index, index + 1, 0));
+    ASSIGN_OR_RETURN(auto entries, log.Read(id_, index, index + 1, 0));
     MemberChange change;
     if (!DecodeChange(BytesOf(entries[0].payload), &change) || !ApplyChange(change, &members_)) continue;
     if (change.kind != MemberChange::Kind::kRemove) start.newest_replica = index;
@@ -100,21 +100,21 @@ Status Group::Propose(Payload payload, Proposed done, bool patient) {
                                std::to_string(kMaxEntryBytes)};
   }
   if (!patient) return ProposeNow(std::move(payload), nullptr, std::move(done));
-  CURVEFS_CHECK_OK(TakeOn(payload->size()));
+  RETURN_IF_ERROR(TakeOn(payload->size()));
   if (patient_.empty()) host_.patient_.push_back(id_);
   patient_.push_back({std::move(payload), std::move(done)});
-  if (patient_.size() >= kMostPatient) Hurry();
+  if (patient_.size() >= kMostPatient) FlushNow();
   return {};
 }
 
 Status Group::ProposeNow(Payload payload, const MemberChange* change, Proposed done) {
-  CURVEFS_CHECK_OK(TakeOn(payload->size()));
-  Hurry();
+  RETURN_IF_ERROR(TakeOn(payload->size()));
+  FlushNow();
   Give(std::move(payload), change, std::move(done));
   return {};
 }
 
-void Group::Hurry() {
+void Group::FlushNow() {
   for (Patient& p : std::exchange(patient_, {})) Give(std::move(p.payload), nullptr, std::move(p.done));
 }
 
@@ -190,7 +190,7 @@ Status Group::TransferLeadership(ReplicaId to) {
   if (!members_.IsVoter(to)) return {Code::kInvalid, "no voter: replica " + std::to_string(to.value)};
   if (to == self_) return {};
   Stir();
-  Hurry();
+  FlushNow();
   transfer_ = {.to = to};
   GoOnWithTransfer();
   return {};
@@ -250,7 +250,7 @@ GroupStatus Group::status() const {
 
 void Group::Tick() {
   if (dead()) return;
-  Hurry();  // at the latest, if the host's owner does not care
+  FlushNow();  // at the latest, if the host's owner does not care
   if (phase_ == Phase::kRestoring) return;
   if (phase_ == Phase::kBlocked) Append();
   if (phase_ == Phase::kPersisting && sync_failed_) {
@@ -433,7 +433,7 @@ void Group::Persist() {
 // while they are made durable, the engine lists the rest of them once more.
 Result<Payload> Group::PayloadOf(const EngineEntry& e) {
   if (auto it = pending_.find(e.handle); it != pending_.end()) return it->second;
-  CURVEFS_TRY(auto entries, host_.log_.Read(id_, e.index, e.index + 1, 1));
+  ASSIGN_OR_RETURN(auto entries, host_.log_.Read(id_, e.index, e.index + 1, 1));
   if (entries.front().term != e.term)
     return Fail(Code::kCorrupt, "the Raft engine lists an entry that is not known");
   return std::move(entries.front().payload);

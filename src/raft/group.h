@@ -92,11 +92,11 @@ class Group {
   // kUnavailable (too much waits already), kTooBig (over kMaxEntryBytes): it is nowhere, and `done` never
   // runs. A proposal that is refused later takes all with it that were made before `done` said so: each may
   // have been made in the belief that those before it will be.
-  // `patient`: nobody waits for the outcome yet. It goes with the next one that is not, or at Hurry, so that
-  // many are one round of messages and syncs.
+  // `patient`: nobody waits for the outcome yet. It goes with the next one that is not, or at FlushNow, so
+  // that many are one round of messages and syncs.
   Status Propose(Payload payload, Proposed done, bool patient = false);
   // Somebody waits now.
-  void Hurry();
+  void FlushNow();
   // `done` runs when this replica has applied everything that was committed when Read was called: reads of
   // its state are linearizable then, within the callback. kNotLeader: nothing was read.
   void Read(std::function<void(Status)> done);

@@ -79,9 +79,9 @@ void Host::ReportUnreachable(GroupId group, ReplicaId peer) {
   engine_.ReportUnreachable(group, peer);
 }
 
-void Host::Hurry() {
+void Host::FlushNow() {
   for (GroupId id : std::exchange(patient_, {})) {
-    if (Group* group = Find(id)) group->Hurry();
+    if (Group* group = Find(id)) group->FlushNow();
   }
 }
 

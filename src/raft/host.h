@@ -55,9 +55,9 @@ class Host {
   void Receive(SnapshotReply reply);
   void ReportUnreachable(GroupId group, ReplicaId peer);
   void Pump();
-  // Proposals wait for others to go with them (Group::Propose). Call Hurry within a few milliseconds.
+  // Proposals wait for others to go with them (Group::Propose). Call FlushNow within a few milliseconds.
   bool patient() const { return !patient_.empty(); }
-  void Hurry();
+  void FlushNow();
 
   uint64_t runs() const { return runs_; }    // of the engine
   uint64_t syncs() const { return syncs_; }  // asked for

@@ -18,7 +18,7 @@ uint32_t CountRecord(std::string_view) {
   return 1;
 }
 Result<uint32_t> VerifyRecord(std::string_view bytes) {
-  CURVEFS_TRY(LogRecord record, DecodeRecord(bytes, false, nullptr));
+  ASSIGN_OR_RETURN(LogRecord record, DecodeRecord(bytes, false, nullptr));
   return CountRecord(bytes);
 }
 
@@ -108,7 +108,7 @@ Result<LogRecord> DecodeRecord(std::string_view bytes, bool payloads, std::vecto
     hard.commit = in.Le<uint64_t>();
   }
   if (flags & kHasBase) {
-    CURVEFS_TRY(record.base, DecodeMeta(in.Bytes(in.Le<uint32_t>())));
+    ASSIGN_OR_RETURN(record.base, DecodeMeta(in.Bytes(in.Le<uint32_t>())));
   }
   if (flags & kHasEntries) {
     auto n = in.Le<uint32_t>();

@@ -38,10 +38,11 @@ Result<std::unique_ptr<LogStore>> LogStore::Open(Disk& disk, std::string dir, Lo
   options.journal.placed = [self](Seq seq, kv::FramePlace place) { self->Placed(seq, place); };
   self->options_ = options;
   kv::JournalRecovery report;
-  CURVEFS_TRY(self->journal_,
-              kv::Journal::Open(
-                  disk, dir, 0, [self](Seq seq, std::string_view bytes) { return self->Replay(seq, bytes); },
-                  options.journal, &report));
+  ASSIGN_OR_RETURN(
+      self->journal_,
+      kv::Journal::Open(
+          disk, dir, 0, [self](Seq seq, std::string_view bytes) { return self->Replay(seq, bytes); },
+          options.journal, &report));
   if (recovery) *recovery = report;
   MutexLock lock(self->mu_);
   // The record of a trim is durable before a segment goes, and is behind what it lets go.
@@ -53,7 +54,7 @@ Result<std::unique_ptr<LogStore>> LogStore::Open(Disk& disk, std::string dir, Lo
                     " were removed on purpose. Put the files back; if they are lost, remove this "
                     "replica from its groups and add a new one");
   }
-  CURVEFS_CHECK_OK(self->CheckReplayed());
+  RETURN_IF_ERROR(self->CheckReplayed());
   return store;
 }
 
@@ -66,7 +67,7 @@ Result<std::unique_ptr<LogStore>> LogStore::Open(Disk& disk, std::string dir, Lo
 
 Status LogStore::Replay(Seq seq, std::string_view bytes) {
   std::vector<uint32_t> sizes;
-  CURVEFS_TRY(LogRecord record, DecodeRecord(bytes, false, &sizes));
+  ASSIGN_OR_RETURN(LogRecord record, DecodeRecord(bytes, false, &sizes));
   MutexLock lock(mu_);
   if (record.kind == RecordKind::kTrim) {
     if (record.trimmed >= seq) return WrittenWrong(seq, "it trims what comes after it").error();
@@ -83,8 +84,8 @@ Status LogStore::Replay(Seq seq, std::string_view bytes) {
     log.hard = *record.hard;
     log.hard_seq = seq;
   }
-  if (record.base) CURVEFS_CHECK_OK(ReplayBase(seq, record, &log));
-  CURVEFS_CHECK_OK(ReplayEntries(seq, record, sizes, &log));
+  if (record.base) RETURN_IF_ERROR(ReplayBase(seq, record, &log));
+  RETURN_IF_ERROR(ReplayEntries(seq, record, sizes, &log));
   if (record.kind == RecordKind::kRewrite)
     log.half_copied = (record.entries.empty() ? log.base.index : record.entries.back().index) < log.last();
   return {};
@@ -240,7 +241,7 @@ Result<std::vector<Entry>> LogStore::ReadOnce(GroupId group, Index begin, Index 
         *moved = !PlaceOf(frames[i]);
         return Fail(bytes.error());
       }
-      CURVEFS_TRY(record, DecodeRecord(*bytes, true, nullptr));
+      ASSIGN_OR_RETURN(record, DecodeRecord(*bytes, true, nullptr));
       loaded = frames[i];
     }
     const Index at = entries[i].index - (record.entries.empty() ? 0 : record.entries[0].index);
@@ -262,7 +263,7 @@ uint64_t LogStore::rewritten_bytes() const {
 Status LogStore::Reset(GroupId group, const SnapshotMeta& base, const HardState& hard) {
   MutexLock lock(mu_);
   Seq seq = 0;
-  CURVEFS_CHECK_OK(AppendRecord(RecordKind::kReset, group, &hard, &base, {}, &seq));
+  RETURN_IF_ERROR(AppendRecord(RecordKind::kReset, group, &hard, &base, {}, &seq));
   GroupLog& log = groups_[group];
   Cut(&log, log.base.index + 1);
   log = {.hard = hard, .base = base, .hard_seq = seq, .base_seq = seq, .whole = true};
@@ -281,7 +282,7 @@ Status LogStore::Append(GroupId group, const HardState* hard, std::span<const En
   while (first || !entries.empty()) {
     auto part = entries.first(RecordPart(entries));
     Seq seq = 0;
-    CURVEFS_CHECK_OK(AppendRecord(RecordKind::kAppend, group, first ? hard : nullptr, nullptr, part, &seq));
+    RETURN_IF_ERROR(AppendRecord(RecordKind::kAppend, group, first ? hard : nullptr, nullptr, part, &seq));
     if (first && hard) {
       log.hard = *hard;
       log.hard_seq = seq;
@@ -311,7 +312,7 @@ Status LogStore::Compact(GroupId group, const SnapshotMeta& base) {
   CURVEFS_CHECK(base.index <= log.last());
   if (base.index <= log.base.index) return {};
   Seq seq = 0;
-  CURVEFS_CHECK_OK(AppendRecord(RecordKind::kCompact, group, nullptr, &base, {}, &seq));
+  RETURN_IF_ERROR(AppendRecord(RecordKind::kCompact, group, nullptr, &base, {}, &seq));
   CompactMemory(&log, base);
   log.base_seq = seq;
   // Snapshots are written one after another: the others' turn is coming.
@@ -326,7 +327,7 @@ Status LogStore::Remove(GroupId group) {
   auto it = groups_.find(group);
   if (it == groups_.end()) return {};
   Seq seq = 0;
-  CURVEFS_CHECK_OK(AppendRecord(RecordKind::kRemove, group, nullptr, nullptr, {}, &seq));
+  RETURN_IF_ERROR(AppendRecord(RecordKind::kRemove, group, nullptr, nullptr, {}, &seq));
   Cut(&it->second, it->second.base.index + 1);
   groups_.erase(it);
   return {};
@@ -368,7 +369,7 @@ Status LogStore::Trim() {
     for (const auto& [group, log] : groups_) alive += log.bytes + log.slots.size() * kEntryOnDisk;
     if (2 * alive > total) keep_from = 0;
   }
-  CURVEFS_CHECK_OK(CopyOld(keep_from));
+  RETURN_IF_ERROR(CopyOld(keep_from));
   Seq upto = 0;
   {
     MutexLock lock(mu_);
@@ -384,11 +385,11 @@ Status LogStore::Trim() {
   // The record must be durable before a file goes: else its absence would look like damage.
   {
     MutexLock lock(mu_);
-    CURVEFS_TRY(Seq seq, journal_->Append(EncodeTrim(upto)));
+    ASSIGN_OR_RETURN(Seq seq, journal_->Append(EncodeTrim(upto)));
     (void)seq;
     trimmed_ = upto;
   }
-  CURVEFS_CHECK_OK(Sync());
+  RETURN_IF_ERROR(Sync());
   {
     // Only whole segments go: the journal keeps the one that holds upto + 1.
     MutexLock lock(places_mu_);
@@ -413,7 +414,7 @@ Status LogStore::CopyOld(Seq keep_from) {
       continue;
     log.trims_waited = 0;
     if (!old && !log.half_copied) continue;
-    CURVEFS_CHECK_OK(Copy(group, &log));
+    RETURN_IF_ERROR(Copy(group, &log));
     Evict();
   }
   return {};
@@ -424,7 +425,7 @@ Status LogStore::CopyOld(Seq keep_from) {
 Status LogStore::Copy(GroupId group, GroupLog* log) {
   log->half_copied = true;
   Seq seq = 0;
-  CURVEFS_CHECK_OK(AppendRecord(RecordKind::kRewrite, group, &log->hard, &log->base, {}, &seq));
+  RETURN_IF_ERROR(AppendRecord(RecordKind::kRewrite, group, &log->hard, &log->base, {}, &seq));
   log->hard_seq = log->base_seq = seq;
   std::vector<Entry> part;
   size_t bytes = 0;
@@ -433,17 +434,17 @@ Status LogStore::Copy(GroupId group, GroupLog* log) {
     const Slot& slot = log->slots[i];
     const size_t more = slot.size + sizeof(Entry);
     if (!part.empty() && bytes + more > kRecordBytes) {
-      CURVEFS_CHECK_OK(CopyPart(group, log, &part));
+      RETURN_IF_ERROR(CopyPart(group, log, &part));
       bytes = 0;
     }
     Entry e{.term = slot.term, .index = log->base.index + 1 + i, .kind = slot.kind, .payload = slot.payload};
     if (slot.size > 0 && !e.payload) {
-      CURVEFS_TRY(e.payload, Load(e.index, slot, &frame));
+      ASSIGN_OR_RETURN(e.payload, Load(e.index, slot, &frame));
     }
     bytes += more;
     part.push_back(std::move(e));
   }
-  if (!part.empty()) CURVEFS_CHECK_OK(CopyPart(group, log, &part));
+  if (!part.empty()) RETURN_IF_ERROR(CopyPart(group, log, &part));
   log->half_copied = false;
   return {};
 }
@@ -451,7 +452,7 @@ Status LogStore::Copy(GroupId group, GroupLog* log) {
 // One record, of consecutive entries.
 Status LogStore::CopyPart(GroupId group, GroupLog* log, std::vector<Entry>* part) {
   Seq seq = 0;
-  CURVEFS_CHECK_OK(AppendRecord(RecordKind::kRewrite, group, &log->hard, &log->base, *part, &seq));
+  RETURN_IF_ERROR(AppendRecord(RecordKind::kRewrite, group, &log->hard, &log->base, *part, &seq));
   for (Entry& copied : *part) {
     Slot& slot = log->slots[copied.index - log->base.index - 1];
     rewritten_bytes_ += slot.size + sizeof(Entry);
@@ -473,8 +474,8 @@ Result<Payload> LogStore::Load(Index index, const Slot& slot, Frame* frame) cons
   if (frame->seq != slot.seq) {
     auto place = PlaceOf(slot.seq);
     if (!place) return Fail(Code::kNotFound);
-    CURVEFS_TRY(std::string bytes, journal_->Read(slot.seq, *place));
-    CURVEFS_TRY(LogRecord record, DecodeRecord(bytes, true, nullptr));
+    ASSIGN_OR_RETURN(std::string bytes, journal_->Read(slot.seq, *place));
+    ASSIGN_OR_RETURN(LogRecord record, DecodeRecord(bytes, true, nullptr));
     *frame = {slot.seq, std::move(record.entries)};
   }
   const Index at = index - (frame->entries.empty() ? 0 : frame->entries[0].index);
@@ -486,7 +487,7 @@ Result<Payload> LogStore::Load(Index index, const Slot& slot, Frame* frame) cons
 
 Status LogStore::AppendRecord(RecordKind kind, GroupId group, const HardState* hard, const SnapshotMeta* base,
                               std::span<const Entry> entries, Seq* seq) {
-  CURVEFS_TRY(*seq, journal_->Append(EncodeRecord(kind, group, hard, base, entries)));
+  ASSIGN_OR_RETURN(*seq, journal_->Append(EncodeRecord(kind, group, hard, base, entries)));
   return {};
 }
 

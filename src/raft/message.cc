@@ -154,7 +154,7 @@ Result<Message> DecodeMessage(std::string_view bytes) {
         m.context = in.bytes();
         break;
       case 12: {
-        CURVEFS_TRY(m.snapshot, DecodeMeta(in.bytes()));
+        ASSIGN_OR_RETURN(m.snapshot, DecodeMeta(in.bytes()));
         break;
       }
       case 13: {
@@ -223,7 +223,7 @@ Result<SnapshotChunk> DecodeChunk(std::string_view bytes) {
         chunk.term = in.number();
         break;
       case 5: {
-        CURVEFS_TRY(chunk.meta, DecodeMeta(in.bytes()));
+        ASSIGN_OR_RETURN(chunk.meta, DecodeMeta(in.bytes()));
         break;
       }
       case 6:

@@ -490,12 +490,12 @@ void Rep::OnPack(const PeerPtr& peer, net::Connection& c, const net::Frame& fram
   } else if (s.ok()) {
     s = Unpack(frame.payload, [&](PackItem kind, std::string_view bytes) -> Status {
       if (kind == PackItem::kMessage) {
-        CURVEFS_TRY(Message message, DecodeMessage(bytes));
-        CURVEFS_CHECK_OK(CheckSender(*peer, message.from));
+        ASSIGN_OR_RETURN(Message message, DecodeMessage(bytes));
+        RETURN_IF_ERROR(CheckSender(*peer, message.from));
         add(message.group, message.from, std::move(message));
       } else {
-        CURVEFS_TRY(SnapshotReply reply, DecodeReply(bytes));
-        CURVEFS_CHECK_OK(CheckSender(*peer, reply.from));
+        ASSIGN_OR_RETURN(SnapshotReply reply, DecodeReply(bytes));
+        RETURN_IF_ERROR(CheckSender(*peer, reply.from));
         add(reply.group, reply.from, reply);
       }
       return {};

@@ -17,7 +17,7 @@ Status Unpack(std::string_view pack, const std::function<Status(PackItem, std::s
         kind != static_cast<uint8_t>(PackItem::kSnapshotReply)) {
       return {Code::kCorrupt, "an unknown item in a pack of Raft messages"};
     }
-    CURVEFS_CHECK_OK(take(static_cast<PackItem>(kind), item.substr(1)));
+    RETURN_IF_ERROR(take(static_cast<PackItem>(kind), item.substr(1)));
   }
   return {};
 }

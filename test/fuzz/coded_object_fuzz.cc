@@ -6,7 +6,7 @@
 #include <string_view>
 #include <vector>
 
-#include "object/coded/coded_format.h"
+#include "object/codec/coded_format.h"
 
 using namespace curvefs;
 using namespace curvefs::object;
@@ -14,7 +14,7 @@ using namespace curvefs::object;
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   if (size == 0) return 0;
   const std::string_view input(reinterpret_cast<const char*>(data) + 1, size - 1);
-  const ObjectName name{ChunkId(5), 0, 0, FsId(1), InodeId(7)};
+  const ObjectName name{ObjectId(5), 0, 0, FsId(1), InodeId(7)};
   std::array<unsigned char, DataKey::kBytes> key_bytes{};
   const DataKey key(key_bytes);
   const bool as_data = data[0] % 2 == 1;

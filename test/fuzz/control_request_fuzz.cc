@@ -3,16 +3,16 @@
 #include <string_view>
 
 #include "base/status.h"
-#include "cli/control_server.h"
+#include "fs/control_server.h"
 
 using namespace curvefs;
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const std::string_view text(reinterpret_cast<const char*>(data), size);
-  (void)cli::DecodeControlLine(text);
-  auto request = cli::DecodeControlRequest(text);
+  (void)fs::DecodeControlLine(text);
+  auto request = fs::DecodeControlRequest(text);
   if (!request) return 0;
-  auto again = cli::DecodeControlRequest(cli::EncodeControlRequest(*request));
+  auto again = fs::DecodeControlRequest(fs::EncodeControlRequest(*request));
   CURVEFS_CHECK(again.has_value());
   CURVEFS_CHECK(again->arguments.size() == request->arguments.size());
   return 0;

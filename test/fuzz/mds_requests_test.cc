@@ -55,7 +55,7 @@ class Life {
   void ChangeInMemoryOnly() {
     proto::Pool pool;
     pool.set_pool_id(99);
-    Draft draft(const_cast<State&>(cluster_.At(1).state()));
+    StateTxn draft(const_cast<State&>(cluster_.At(1).state()));
     draft.Put(pool);
     (void)draft.Take();
   }
@@ -67,7 +67,7 @@ class Life {
     q.set_fs_name(name);
     q.mutable_s3()->set_bucket("bucket");
     proto::CreateFsResponse made;
-    const Status s = cluster_.Change([&](Draft& d, Volatile& v) {
+    const Status s = cluster_.Change([&](StateTxn& d, OpContext& v) {
       v.master_key = MasterKey::From(std::string(32, 'k')).value();
       return CreateFs(d, v, q, &made);
     });
@@ -82,7 +82,8 @@ class Life {
     q.set_address("127.0.0.1:" + std::to_string(n));
     q.set_token(kToken);
     proto::RegisterMetaserverResponse joined;
-    const Status s = cluster_.Change([&](Draft& d, Volatile& v) { return JoinCluster(d, v, q, &joined); });
+    const Status s =
+        cluster_.Change([&](StateTxn& d, OpContext& v) { return JoinCluster(d, v, q, &joined); });
     EXPECT_TRUE(s.ok()) << s.ToString();
     random_.Texts("cluster_uuid", {joined.cluster_uuid()});
   }
@@ -91,8 +92,8 @@ class Life {
     proto::ListTopologyResponse topology;
     proto::ListCopysetResponse copysets;
     const Status read = cluster_.Read([&](const State& s) -> Status {
-      CURVEFS_CHECK_OK(ListFsInfo(s, &all));
-      CURVEFS_CHECK_OK(ListTopology(s, &topology));
+      RETURN_IF_ERROR(ListFsInfo(s, &all));
+      RETURN_IF_ERROR(ListTopology(s, &topology));
       return ListCopyset(s, &copysets);
     });
     EXPECT_TRUE(read.ok()) << read.ToString();
@@ -112,7 +113,7 @@ class Life {
   void Heartbeat() {
     Ask<proto::HeartbeatRequest, proto::HeartbeatResponse>([this](const auto& request, auto* response) {
       auto result = std::make_shared<std::optional<Status>>();
-      cluster_.At(1).Dispatch([&](Dispatcher& d) { return d.Heartbeat(request, response); },
+      cluster_.At(1).Dispatch([&](HeartbeatHandler& d) { return d.Heartbeat(request, response); },
                               [result](Status s) { *result = std::move(s); });
       return cluster_.Wait(result);
     });
@@ -123,29 +124,29 @@ class Life {
   void AddChange(F f) {
     calls_.push_back([this, f] {
       Ask<Q, R>([&](const Q& q, R* r) {
-        return cluster_.Change([&](Draft& d, Volatile& v) { return f(d, v, q, r); });
+        return cluster_.Change([&](StateTxn& d, OpContext& v) { return f(d, v, q, r); });
       });
     });
   }
   template <typename Q, typename R>
-  void Add(Status (*f)(Draft&, Volatile&, const Q&, R*)) {
+  void Add(Status (*f)(StateTxn&, OpContext&, const Q&, R*)) {
     AddChange<Q, R>(f);
   }
   template <typename Q, typename R>
-  void Add(Status (*f)(Draft&, const Q&, R*)) {
-    AddChange<Q, R>([f](Draft& d, Volatile&, const Q& q, R* r) { return f(d, q, r); });
+  void Add(Status (*f)(StateTxn&, const Q&, R*)) {
+    AddChange<Q, R>([f](StateTxn& d, OpContext&, const Q& q, R* r) { return f(d, q, r); });
   }
   template <typename Q, typename R>
   void Add(Status (*f)(const State&, const Q&, R*)) {
-    AddChange<Q, R>([f](Draft& d, Volatile&, const Q& q, R* r) { return f(d.state(), q, r); });
+    AddChange<Q, R>([f](StateTxn& d, OpContext&, const Q& q, R* r) { return f(d.state(), q, r); });
   }
   template <typename Q>
-  void Add(Status (*f)(Draft&, const Q&)) {
-    AddChange<Q>([f](Draft& d, Volatile&, const Q& q, auto*) { return f(d, q); });
+  void Add(Status (*f)(StateTxn&, const Q&)) {
+    AddChange<Q>([f](StateTxn& d, OpContext&, const Q& q, auto*) { return f(d, q); });
   }
   template <typename V, typename Q>
-  void Add(Status (*f)(Draft&, V&, const Q&)) {
-    AddChange<Q>([f](Draft& d, Volatile& v, const Q& q, auto*) { return f(d, v, q); });
+  void Add(Status (*f)(StateTxn&, V&, const Q&)) {
+    AddChange<Q>([f](StateTxn& d, OpContext& v, const Q& q, auto*) { return f(d, v, q); });
   }
   void AddAll(auto... operations) { (Add(operations), ...); }
 

@@ -2,11 +2,11 @@
 // and so does its end.
 #include <fcntl.h>
 
-#include "client/cluster/leased_meta.h"
-#include "client/vfs/vfs.h"
+#include "client/delegation/leased_meta.h"
 #include "object/object_store.h"
-#include "test/cluster/meta_of_three.h"
 #include "test/fuzz/random_messages.h"
+#include "test/integration/cluster/meta_of_three.h"
+#include "vfs/vfs.h"
 
 namespace curvefs::client {
 namespace {
@@ -77,7 +77,7 @@ class Liar {
         : session(s.weak_from_this()), id(s.number()), loop(s.connection().loop()), lies(std::move(l)) {}
     uint64_t number() const override { return id; }
     void Send(uint16_t type, std::string bytes) override {
-      proto::LeaseNews news;
+      proto::LeaseRecall news;
       CURVEFS_CHECK(news.ParseFromString(bytes));
       const MutexLock lock(lies->mu);
       if (lies->ended) return;
@@ -100,14 +100,14 @@ class Liar {
 };
 
 // What a kernel might ask for, of whatever it was told. Returns how many calls succeeded.
-int Work(Vfs& vfs, uint64_t seed) {
+int Work(vfs::Vfs& vfs, uint64_t seed) {
   test::RandomMessages random(seed);
   std::vector<InodeId> dirs{kRootInode};
-  std::vector<std::pair<InodeId, HandleId>> files;
+  std::vector<std::pair<InodeId, vfs::HandleId>> files;
   const auto name = [&] { return std::string(1, static_cast<char>('a' + random.Below(6))); };
   const auto dir = [&] { return random.OneOf(dirs); };
   const auto size = [&] { return 1 + random.Below(uint64_t{2} << random.Below(19)); };
-  const auto open = [&](const Result<Entry>& entry) {
+  const auto open = [&](const Result<vfs::Entry>& entry) {
     if (entry && entry->inode.is_dir()) dirs.push_back(entry->inode.id);
     if (!entry || !entry->inode.is_file()) return entry.has_value();
     const auto opened = vfs.Open({}, entry->inode.id, O_RDWR);
@@ -125,13 +125,13 @@ int Work(Vfs& vfs, uint64_t seed) {
       },
       [&] { return vfs.Unlink({}, dir(), name()).ok(); },
       [&] { return vfs.RmDir({}, dir(), name()).ok(); },
-      [&] { return vfs.Rename({}, dir(), name(), dir(), name(), RenameMode::kReplace).ok(); },
-      [&] { return vfs.ReadDir(dir(), 0, random.OneIn(2), [](const DirEntry&) { return true; }).ok(); },
+      [&] { return vfs.Rename({}, dir(), name(), dir(), name(), vfs::RenameMode::kReplace).ok(); },
+      [&] { return vfs.ReadDir(dir(), 0, random.OneIn(2), [](const vfs::DirEntry&) { return true; }).ok(); },
       [&] { return vfs.GetStatFs(dir()).has_value(); },
       [&] { return vfs.DirectoryUsage(dir()).has_value(); },
   };
   using I = InodeId;
-  using H = HandleId;
+  using H = vfs::HandleId;
   const std::vector<std::function<bool(I, H)>> of_files = {
       [&](I f, H h) {
         return vfs
@@ -140,7 +140,9 @@ int Work(Vfs& vfs, uint64_t seed) {
       },
       [&](I f, H h) { return vfs.Read(f, h, size() - 1, size()).has_value(); },
       [&](I f, H h) { return vfs.Fsync(f, h, false).ok(); },
-      [&](I f, H) { return vfs.SetAttributes({}, f, {.what = SetAttr::kSize, .size = size()}).has_value(); },
+      [&](I f, H) {
+        return vfs.SetAttributes({}, f, {.what = vfs::SetAttr::kSize, .size = size()}).has_value();
+      },
       [&](I f, H) { return vfs.Fallocate({}, f, kFallocZeroRange, size(), size()).ok(); },
       [&](I f, H) {
         return vfs.CopyFileRange({}, f, 0, random.OneOf(files).first, size(), size()).has_value();
@@ -193,8 +195,8 @@ class MetaserverAnswers : public metaserver::ThreeServers {
                   **meta, WriteLease::Options{.store = [](const auto&) { return true; }, .timeout = 300ms})
             : nullptr;
     const auto objects = object::MakeMemoryObjectStore();
-    Vfs vfs(leased ? static_cast<MetaClient&>(*leased) : **meta, *objects, {},
-            {.store_close = true, .kernel_times = false}, Clock::System());
+    vfs::Vfs vfs(leased ? static_cast<MetaClient&>(*leased) : **meta, *objects, {},
+                 {.store_close = true, .kernel_times = false}, Clock::System());
     for (const auto& liar : liars) liar->Begin();
     good_ += Work(vfs, seed);
     (*meta)->Upkeep();

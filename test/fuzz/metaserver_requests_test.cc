@@ -3,7 +3,7 @@
 #include <map>
 #include <set>
 
-#include "metaserver/handlers_fixture_test.h"
+#include "metaserver/handlers/handlers_fixture_test.h"
 #include "test/fuzz/random_messages.h"
 
 namespace curvefs::metaserver {

@@ -16,12 +16,12 @@ constexpr const char* kFiles[] = {
     "registration.toml",       "access", "copysets/0000000000000001/copyset.toml"};
 
 Status ReadAll(Disk& disk) {
-  CURVEFS_TRY(const auto dir, ServerDir::Open(disk, "/dir", 0));
+  ASSIGN_OR_RETURN(const auto dir, ServerDir::Open(disk, "/dir", 0));
   CURVEFS_CHECK(!dir->Peers().contains(0));
-  CURVEFS_TRY(const auto copysets, dir->Copysets());
+  ASSIGN_OR_RETURN(const auto copysets, dir->Copysets());
   for (const CopysetDescription& copyset : copysets)
     CURVEFS_CHECK(ParseCopyset(FormatCopyset(copyset), "").has_value());
-  CURVEFS_TRY(const auto access, Access::Open(disk, "/dir"));
+  ASSIGN_OR_RETURN(const auto access, Access::Open(disk, "/dir"));
   (void)access->Check({.fs = 1, .token = "token", .changes = true}, {});
   const auto registration = Registration::ReadOrMake(disk, "/dir");
   return registration ? Status() : registration.error();

@@ -3,29 +3,29 @@
 #include <cstdint>
 #include <string_view>
 
-#include "cli/cluster/plan.h"
-#include "cli/cluster_place.h"
-#include "cli/config_file.h"
-#include "cli/dump.h"
-#include "cli/mounts.h"
-#include "cli/values.h"
+#include "config/config_file.h"
+#include "config/values.h"
+#include "devcluster/plan.h"
+#include "fs/mount_source.h"
 #include "kv/write_batch.h"
+#include "mount/mounts.h"
 #include "net/token.h"
+#include "tools/dump/dump.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   using namespace curvefs;
   const std::string_view text(reinterpret_cast<const char*>(data), size);
-  (void)cli::ParseConfigFile(text, "mds.toml");
-  (void)cli::ParseDescription(text, "curvefs.toml");
-  (void)cli::ParsePlan(text);
-  (void)cli::ParseClusterPlace(text);
-  (void)cli::ParseMountInfo(text);
-  (void)cli::ParseSize(text);
-  (void)cli::ParseDuration(text);
+  (void)config::ParseConfigFile(text, "mds.toml");
+  (void)fs::ParseDescription(text, "curvefs.toml");
+  (void)devcluster::ParsePlan(text);
+  (void)fs::ParseClusterPlace(text);
+  (void)mount::ParseMountInfo(text);
+  (void)config::ParseSize(text);
+  (void)config::ParseDuration(text);
   (void)net::ParseToken(text);
-  if (const auto pair = cli::PairFromJson(text)) {
+  if (const auto pair = tools::PairFromJson(text)) {
     kv::WriteBatch().Set(pair->key, pair->value);
-    CURVEFS_CHECK(cli::PairFromJson(cli::PairToJson(pair->key, pair->value)).has_value());
+    CURVEFS_CHECK(tools::PairFromJson(tools::PairToJson(pair->key, pair->value)).has_value());
   }
   return 0;
 }

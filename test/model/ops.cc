@@ -6,7 +6,7 @@
 #include <array>
 
 #include "base/limits.h"
-#include "client/vfs/vfs.h"
+#include "vfs/vfs.h"
 
 namespace curvefs::test {
 namespace {

@@ -166,7 +166,7 @@ Ino PosixModel::MakeInode(const ModelInode& dir, Ino dir_ino, const NewInode& wh
 
 Result<Ino> PosixModel::Create(Ino dir, const std::string& name, const NewInode& what) {
   if (name.size() > kMaxName) return Fail(Code::kNameTooLong);
-  CURVEFS_TRY(ModelInode * d, Dir(dir));
+  ASSIGN_OR_RETURN(ModelInode * d, Dir(dir));
   if (d->nlink == 0) return Fail(Code::kNotFound);
   if (d->names.contains(name)) return Fail(Code::kExists);
   const Ino ino = MakeInode(*d, dir, what);
@@ -175,7 +175,7 @@ Result<Ino> PosixModel::Create(Ino dir, const std::string& name, const NewInode&
 }
 
 Result<Ino> PosixModel::CreateUnnamed(Ino dir, const NewInode& what) {
-  CURVEFS_TRY(ModelInode * d, Dir(dir));
+  ASSIGN_OR_RETURN(ModelInode * d, Dir(dir));
   if (d->nlink == 0) return Fail(Code::kNotFound);
   const Ino ino = MakeInode(*d, dir, what);
   Get(ino)->nlink = 0;
@@ -184,7 +184,7 @@ Result<Ino> PosixModel::CreateUnnamed(Ino dir, const NewInode& what) {
 
 Status PosixModel::Link(Ino ino, Ino dir, const std::string& name) {
   if (name.size() > kMaxName) return Code::kNameTooLong;
-  CURVEFS_TRY(ModelInode * d, Dir(dir));
+  ASSIGN_OR_RETURN(ModelInode * d, Dir(dir));
   if (d->nlink == 0) return Code::kNotFound;
   ModelInode* inode = Get(ino);
   if (S_ISDIR(inode->mode)) return Code::kNotPermitted;
@@ -196,7 +196,7 @@ Status PosixModel::Link(Ino ino, Ino dir, const std::string& name) {
 }
 
 Status PosixModel::Unlink(Ino dir, const std::string& name) {
-  CURVEFS_TRY(Ino ino, Lookup(dir, name));
+  ASSIGN_OR_RETURN(Ino ino, Lookup(dir, name));
   if (S_ISDIR(Get(ino)->mode)) return Code::kIsDirectory;
   RemoveName(dir, name);
   Lose(ino);
@@ -204,7 +204,7 @@ Status PosixModel::Unlink(Ino dir, const std::string& name) {
 }
 
 Status PosixModel::RmDir(Ino dir, const std::string& name) {
-  CURVEFS_TRY(Ino ino, Lookup(dir, name));
+  ASSIGN_OR_RETURN(Ino ino, Lookup(dir, name));
   if (!S_ISDIR(Get(ino)->mode)) return Code::kNotDirectory;
   if (!Get(ino)->names.empty()) return Code::kNotEmpty;
   RemoveName(dir, name);
@@ -221,8 +221,8 @@ bool PosixModel::IsBelow(Ino dir, Ino ancestor) const {
 Status PosixModel::Rename(Ino dir, const std::string& name, Ino new_dir, const std::string& new_name,
                           RenameHow how, uint32_t uid, uint32_t gid) {
   if (name.size() > kMaxName || new_name.size() > kMaxName) return Code::kNameTooLong;
-  CURVEFS_TRY(ModelInode * from, Dir(dir));
-  CURVEFS_TRY(ModelInode * to, Dir(new_dir));
+  ASSIGN_OR_RETURN(ModelInode * from, Dir(dir));
+  ASSIGN_OR_RETURN(ModelInode * to, Dir(new_dir));
   if (to->nlink == 0) return Code::kNotFound;
   if (!from->names.contains(name)) return Code::kNotFound;
   const Ino moved = from->names.at(name).ino;

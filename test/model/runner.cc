@@ -49,7 +49,7 @@ Runner::~Runner() {
 
 std::string Runner::Open() {
   std::mt19937_64 random(setup_.seed);
-  cli::StandaloneOptions options;
+  fs::StandaloneOptions options;
   options.seed = setup_.seed;
   options.engine = setup_.engine;
   options.copyset.rocks.env = rocks_env_.get();
@@ -67,7 +67,7 @@ std::string Runner::Open() {
       random() % 2 == 0 ? Duration(std::chrono::hours(1)) : Duration(std::chrono::milliseconds(1));
   options.data.flush_threads = 1 + random() % 2;
   options.data.reserve_bytes = 0;
-  auto fs = cli::Standalone::Open(disk_, clock_, "/fs", options);
+  auto fs = fs::Standalone::Open(disk_, clock_, "/fs", options);
   if (!fs) return "the file system does not open: " + fs.error().ToString();
   fs_ = std::move(*fs);
   return {};
@@ -343,7 +343,7 @@ std::string Runner::ReadFile(InodeId id, uint64_t length, Content* content) {
 // The same text as PosixModel::Dump, from the real thing.
 std::string Runner::DumpReal(const std::set<std::string>& loose, std::string* dump,
                              std::map<std::string, Real>* found) {
-  client::Vfs& vfs = fs_->vfs();
+  vfs::Vfs& vfs = fs_->vfs();
   auto root = vfs.GetAttr(kRootInode);
   if (!root) return "getattr of the root fails";
   std::vector<std::string> order = {"/"};
@@ -357,7 +357,7 @@ std::string Runner::DumpReal(const std::set<std::string>& loose, std::string* du
     std::map<std::string, meta::Inode> children;
     std::string wrong;
     // From the cookie after ".": listing from the start would count as an access.
-    Status s = vfs.ReadDir(real.id, 1, true, [&](const client::DirEntry& e) {
+    Status s = vfs.ReadDir(real.id, 1, true, [&](const vfs::DirEntry& e) {
       if (e.name == "..") return true;
       if (e.entry == nullptr) {
         wrong = "an entry without attributes";

@@ -13,7 +13,7 @@
 #include <string>
 #include <vector>
 
-#include "cli/standalone.h"
+#include "fs/standalone.h"
 #include "test/model/ops.h"
 #include "test/model/posix_model.h"
 #include "test/support/rocks_disk.h"
@@ -53,13 +53,13 @@ class Runner {
   struct Slot {
     Ino ino = 0;
     InodeId id;
-    client::HandleId handle = 0;
+    vfs::HandleId handle = 0;
     int flags = 0;
   };
   struct DirSlot {
     Ino ino = 0;
     InodeId id;
-    client::HandleId handle = 0;
+    vfs::HandleId handle = 0;
     uint64_t cookie = 0;
     bool ended = false;
     std::set<uint64_t> from_start;  // births of the entries that were there when the listing began
@@ -119,7 +119,7 @@ class Runner {
   SimDisk disk_;
   std::unique_ptr<rocksdb::Env> rocks_env_;
   StepClock clock_;
-  std::unique_ptr<cli::Standalone> fs_;
+  std::unique_ptr<fs::Standalone> fs_;
   PosixModel model_;
   std::vector<PosixModel> history_;  // with crashes: the states since the last sync, the first one durable
   std::map<Ino, Touched> touched_;

@@ -38,8 +38,8 @@ bool Writes(int flags) {
 }  // namespace
 
 std::string Runner::Names(const Op& op) {
-  client::Vfs& vfs = fs_->vfs();
-  const client::Caller caller{.uid = op.uid, .gid = op.gid, .umask = 022};
+  vfs::Vfs& vfs = fs_->vfs();
+  const vfs::Caller caller{.uid = op.uid, .gid = op.gid, .umask = 022};
   Ino ino;
   InodeId id;
   Status status;
@@ -95,13 +95,13 @@ std::string Runner::Names(const Op& op) {
       const Status want = model_.Rename(at.dir, at.name, to.dir, to.name,
                                         static_cast<PosixModel::RenameHow>(op.mode), op.uid, op.gid);
       return CompareStatus(want, vfs.Rename(caller, at.dir_id, at.name, to.dir_id, to.name,
-                                            static_cast<client::RenameMode>(op.mode)));
+                                            static_cast<vfs::RenameMode>(op.mode)));
     }
     default:
       break;
   }
   PosixModel::NewInode what{.mode = op.mode, .uid = op.uid, .gid = op.gid, .umask = 022};
-  Result<client::Entry> got = Fail(Code::kInvalid);
+  Result<vfs::Entry> got = Fail(Code::kInvalid);
   if (op.kind == Kind::kMkDir) {
     what.mode = S_IFDIR | op.mode;
     got = vfs.MkDir(caller, at.dir_id, at.name, op.mode);
@@ -127,7 +127,7 @@ std::string Runner::Attributes(const Op& op) {
   InodeId id;
   Status status;
   if (std::string wrong = Get(op.a, &ino, &id, &status); !wrong.empty() || ino == 0) return wrong;
-  using client::SetAttr;
+  using vfs::SetAttr;
   PosixModel::Change want;
   SetAttr real;
   if (op.kind == Kind::kTruncate) {
@@ -159,7 +159,7 @@ std::string Runner::Xattrs(const Op& op) {
   InodeId id;
   Status status;
   if (std::string wrong = Get(op.a, &ino, &id, &status); !wrong.empty() || ino == 0) return wrong;
-  client::Vfs& vfs = fs_->vfs();
+  vfs::Vfs& vfs = fs_->vfs();
   std::string wrong;
   if (op.kind == Kind::kSetXattr) {
     const std::string value = Fill(op.seed, op.n);
@@ -188,9 +188,9 @@ std::string Runner::Xattrs(const Op& op) {
 }
 
 std::string Runner::OpenClose(const Op& op) {
-  client::Vfs& vfs = fs_->vfs();
+  vfs::Vfs& vfs = fs_->vfs();
   Slot& slot = slots_[op.slot];
-  const client::Caller caller{.uid = op.uid, .gid = op.gid, .umask = 022};
+  const vfs::Caller caller{.uid = op.uid, .gid = op.gid, .umask = 022};
   if (op.kind == Kind::kClose) {
     Close(&slot);
     return {};
@@ -262,7 +262,7 @@ void Runner::Touch(Ino ino, uint64_t at, uint64_t n, bool shortened) {
 }
 
 std::string Runner::ReadWrite(const Op& op, Slot& slot) {
-  client::Vfs& vfs = fs_->vfs();
+  vfs::Vfs& vfs = fs_->vfs();
   if (op.kind == Kind::kFsync) {
     const Status s = setup_.lie == Lie::kForgottenSync ? Status() : vfs.Fsync(slot.id, 0, op.seed % 2 == 0);
     touched_.erase(slot.ino);
@@ -286,14 +286,14 @@ std::string Runner::ReadWrite(const Op& op, Slot& slot) {
   if (op.kind == Kind::kSlotTruncate) {
     if (!Writes(slot.flags)) return {};
     Touch(slot.ino, op.n, ~uint64_t{0} - op.n, true);
-    auto got = vfs.SetAttributes({}, slot.id, {.what = client::SetAttr::kSize, .size = op.n});
+    auto got = vfs.SetAttributes({}, slot.id, {.what = vfs::SetAttr::kSize, .size = op.n});
     const Status want = model_.SetAttributes(slot.ino, {.size = op.n});
     if (std::string wrong = CompareStatus(want, StatusOf(got)); !wrong.empty()) return wrong;
     return Compare(slot.ino, *got);
   }
   const std::string data = Fill(op.seed, op.n);
   const bool append = (slot.flags & O_APPEND) != 0, sync = op.mode == 1;
-  const client::Vfs::WriteFlags flags{
+  const vfs::Vfs::WriteFlags flags{
       .append = append, .sync = sync, .kill_suid_gid = op.uid != 0, .caller = {.uid = op.uid, .gid = op.gid}};
   auto got = vfs.Write(slot.id, slot.handle, op.at, BufferSlice::CopyOf(data), flags);
   if (!Writes(slot.flags)) return CompareStatus(Code::kBadHandle, StatusOf(got));
@@ -362,7 +362,7 @@ std::string Runner::Seek(const Op& op, Slot& slot) {
 }
 
 std::string Runner::Listing(const Op& op) {
-  client::Vfs& vfs = fs_->vfs();
+  vfs::Vfs& vfs = fs_->vfs();
   DirSlot& slot = dirs_[op.slot];
   if (op.kind == Kind::kOpenDir) {
     CloseDir(&slot);
@@ -389,7 +389,7 @@ std::string Runner::Listing(const Op& op) {
   }
   uint64_t left = op.n;
   std::string wrong;
-  Status s = vfs.ReadDir(slot.id, slot.cookie, op.mode == 1, [&](const client::DirEntry& e) {
+  Status s = vfs.ReadDir(slot.id, slot.cookie, op.mode == 1, [&](const vfs::DirEntry& e) {
     if (left == 0) return false;
     left--;
     slot.cookie = e.cookie;

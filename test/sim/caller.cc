@@ -64,11 +64,11 @@ Result<std::string> Caller::Call(PartitionId partition, bool changes, const Serv
     header.set_acknowledged(session.sequence + 1);
     if (changes) header.set_sequence(++session.sequence);
     bool unknown = false;
-    CURVEFS_TRY(Reply reply, Ask(group, header, serve, &unknown));
+    ASSIGN_OR_RETURN(Reply reply, Ask(group, header, serve, &unknown));
     const bool put_off = reply.header.status() == proto::LOCKED || reply.header.status() == proto::ELSEWHERE;
     if (changes && unknown && put_off) {
       header.set_withdraw(true);
-      CURVEFS_TRY(const Reply last, Ask(group, header, serve, &unknown));
+      ASSIGN_OR_RETURN(const Reply last, Ask(group, header, serve, &unknown));
       ++cluster_.tally[last.header.status() == proto::WOULD_BLOCK ? "changes withdrawn"
                                                                   : "changes done before their withdrawal"];
       if (last.header.status() != proto::WOULD_BLOCK) reply = last;
@@ -87,7 +87,7 @@ Result<std::string> Caller::Call(PartitionId partition, bool changes, const Serv
 Status Caller::Open(GroupId group) {
   const Serve open = Handler(*metaserver::FindMetaMethod("OpenSession"), proto::OpenSessionRequest());
   bool unknown = false;
-  CURVEFS_TRY(const Reply reply, Ask(group, {}, open, &unknown));
+  ASSIGN_OR_RETURN(const Reply reply, Ask(group, {}, open, &unknown));
   proto::OpenSessionResponse opened;
   CURVEFS_CHECK(opened.ParseFromString(reply.bytes));
   sessions_[group].id = opened.session_id();
@@ -103,7 +103,7 @@ Result<Caller::Reply> Caller::Ask(GroupId group, proto::RequestHeader header, co
   for (const Time end = world.now() + kCallLimit; world.now() < end && !dead_; Wait(20 * kMillisecond)) {
     Reply reply = Attempt(group, session.machine, header, serve);
     const Code code = StatusOf(reply.header).code();
-    if (code != Code::kNotLeader && !IsNoAnswer(code)) return reply;
+    if (code != Code::kNotLeader && !IsNoReply(code)) return reply;
     *unknown |= code == Code::kTimedOut;
     const std::string& hint = reply.header.leader().address();
     session.machine = hint.empty() ? world.random().Below(world.options().machines) : std::stoul(hint);

@@ -7,7 +7,7 @@
 #include <map>
 #include <string>
 
-#include "metaserver/handlers.h"
+#include "metaserver/handlers/handlers.h"
 #include "proto/meta_wire.h"
 #include "test/sim/cluster.h"
 #include "test/support/fiber.h"
@@ -34,7 +34,7 @@ class Caller {
               meta::LockedBy* by = nullptr, Response* response = nullptr) {
     const metaserver::MetaMethod& method = *metaserver::FindMetaMethod(name);
     cluster_.world.Trace(std::string(name) + " at partition " + std::to_string(partition.value));
-    CURVEFS_TRY(const std::string bytes, Call(partition, method.changes, Handler(method, request), by));
+    ASSIGN_OR_RETURN(const std::string bytes, Call(partition, method.changes, Handler(method, request), by));
     CURVEFS_CHECK(response == nullptr || response->ParseFromString(bytes));
     return {};
   }

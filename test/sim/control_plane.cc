@@ -135,7 +135,7 @@ void ControlPlane::Register(size_t machine) {
   request.set_address("10.0.0." + number + ":8200");
   request.set_grpc_address(number);
   auto response = std::make_shared<proto::RegisterMetaserverResponse>();
-  mds->Change([=](mds::Draft& d, mds::Volatile& v) { return JoinCluster(d, v, request, response.get()); },
+  mds->Change([=](mds::StateTxn& d, mds::OpContext& v) { return JoinCluster(d, v, request, response.get()); },
               [=, &identity = nodes_[machine].identity](const Status& s) {
                 if (!s.ok()) return;
                 identity.set_metaserver_id(response->metaserver().metaserver_id());
@@ -147,7 +147,7 @@ void ControlPlane::Register(size_t machine) {
 bool ControlPlane::MakeFs() {
   mds::Mds* mds = Leader();
   if (mds == nullptr || world_.now() < kAllAreHeard) return false;
-  auto create = [](mds::Draft& d, mds::Volatile& v) {
+  auto create = [](mds::StateTxn& d, mds::OpContext& v) {
     proto::CreateFsRequest request;
     request.set_fs_name("fs");
     request.set_directory("/objects");
@@ -214,7 +214,7 @@ void ControlPlane::Hear(size_t n, size_t machine, uint64_t beat, const proto::He
     for (const auto& command : response->command()) nodes_[machine].metaserver.Carry(command);
     BeatAfter(machine, kInterval);
   };
-  candidates_[n].mds->Dispatch([&](mds::Dispatcher& d) { return d.Heartbeat(request, response.get()); },
+  candidates_[n].mds->Dispatch([&](mds::HeartbeatHandler& d) { return d.Heartbeat(request, response.get()); },
                                [=, this](const Status& s) {
                                  if (s.ok()) Send(n, machine, obey);
                                });

@@ -7,7 +7,7 @@
 #include "meta/ops/create.h"
 #include "meta/ops/names.h"
 #include "meta/ops/rename.h"
-#include "metaserver/replicated_copyset.h"
+#include "metaserver/replica/replicated_copyset.h"
 
 namespace curvefs::sim {
 namespace {
@@ -76,7 +76,7 @@ class CopysetMachine final : public Machine, public metaserver::Background {
   raft::Index applied() const override { return copyset_->applied(); }
   Status Apply(std::span<const raft::Entry> entries) override {
     for (const raft::Entry& e : entries) {
-      CURVEFS_CHECK_OK(copyset_->Apply(std::span(&e, 1)));
+      RETURN_IF_ERROR(copyset_->Apply(std::span(&e, 1)));
       watcher_.applied({.term = e.term, .index = e.index, .kind = EntryKindForWatcher()},
                        Xxh3(raft::BytesOf(e.payload), e.term));
     }
@@ -141,27 +141,28 @@ Status WriteRegister(meta::Txn& txn, uint64_t key, uint64_t value, size_t paddin
   if (!txn.GetInode(kRootInode)) meta::MakeRoot(txn, 0755, 0, 0);
   auto there = meta::Lookup(txn, kRootInode, name);
   if (there && value % 3 != 0) {
-    CURVEFS_TRY(auto changed, meta::SetXattr(txn, {.inode = there->id, .name = kAttribute, .value = text}));
+    ASSIGN_OR_RETURN(auto changed,
+                     meta::SetXattr(txn, {.inode = there->id, .name = kAttribute, .value = text}));
     return {};
   }
-  CURVEFS_TRY(meta::Inode file,
-              meta::Create(txn, {.parent = kRootInode, .name = temporary, .mode = S_IFREG | 0644}));
-  CURVEFS_TRY(auto changed, meta::SetXattr(txn, {.inode = file.id, .name = kAttribute, .value = text}));
-  CURVEFS_TRY(
+  ASSIGN_OR_RETURN(meta::Inode file,
+                   meta::Create(txn, {.parent = kRootInode, .name = temporary, .mode = S_IFREG | 0644}));
+  ASSIGN_OR_RETURN(auto changed, meta::SetXattr(txn, {.inode = file.id, .name = kAttribute, .value = text}));
+  ASSIGN_OR_RETURN(
       changed,
       meta::SetXattr(txn, {.inode = file.id, .name = "user.padding", .value = std::string(padding, 'p')}));
-  CURVEFS_TRY(auto moved, meta::Rename(txn, {.parent = kRootInode,
-                                             .name = temporary,
-                                             .new_parent = kRootInode,
-                                             .new_name = name,
-                                             .kind = meta::RenameKind::kReplace}));
+  ASSIGN_OR_RETURN(auto moved, meta::Rename(txn, {.parent = kRootInode,
+                                                  .name = temporary,
+                                                  .new_parent = kRootInode,
+                                                  .new_name = name,
+                                                  .kind = meta::RenameKind::kReplace}));
   return {};
 }
 
 Result<uint64_t> ReadRegister(const meta::Reader& reader, uint64_t key) {
   auto file = meta::Lookup(reader, kRootInode, FileOf(key));
   if (!file) return 0;
-  CURVEFS_TRY(std::string text, meta::GetXattr(reader, file->id, kAttribute));
+  ASSIGN_OR_RETURN(std::string text, meta::GetXattr(reader, file->id, kAttribute));
   return std::stoull(text);
 }
 

@@ -109,7 +109,7 @@ std::string RegisterMachine::Encode(const raft::SnapshotMeta& meta) const {
 
 Status RegisterMachine::Decode(std::string_view bytes) {
   ByteReader in(bytes);
-  CURVEFS_TRY(snapshot_, raft::DecodeMeta(in.Bytes(in.Le<uint32_t>())));
+  ASSIGN_OR_RETURN(snapshot_, raft::DecodeMeta(in.Bytes(in.Le<uint32_t>())));
   hash_ = in.Le<uint64_t>();
   registers_.clear();
   while (in.ok() && in.remaining() > 0) {
@@ -133,7 +133,7 @@ void RegisterMachine::TakeSnapshot(SnapshotDone done) {
 }
 
 Result<std::unique_ptr<raft::SnapshotReader>> RegisterMachine::OpenSnapshot() {
-  CURVEFS_TRY(std::string bytes, disk_.ReadWholeFile(path_));
+  ASSIGN_OR_RETURN(std::string bytes, disk_.ReadWholeFile(path_));
   return std::make_unique<StringReader>(snapshot_, std::move(bytes));
 }
 

@@ -12,7 +12,7 @@
 #include <string>
 
 #include "base/disk.h"
-#include "metaserver/replicated_copyset.h"
+#include "metaserver/replica/replicated_copyset.h"
 #include "raft/group.h"
 #include "raft/seams.h"
 

@@ -4,7 +4,7 @@
 #include <cstdint>
 #include <string>
 
-#include "metaserver/replicated_copyset.h"
+#include "metaserver/replica/replicated_copyset.h"
 #include "raft/group.h"
 #include "test/sim/world.h"
 

@@ -12,7 +12,7 @@ namespace curvefs::sim {
 namespace {
 
 // The client does not know what became of it.
-bool IsPassing(Code code) {
+bool IsRetryable(Code code) {
   return code == Code::kNotLeader || code == Code::kUnavailable || code == Code::kTimedOut;
 }
 
@@ -98,7 +98,7 @@ void SessionClient::Reclaim(size_t machine, uint64_t round, size_t next) {
   }
   const Request request = kept_[next].request;
   auto at_leader = copyset;
-  copyset->ChangeOnce(
+  copyset->MutateOnce(
       {.session = request.session,
        .sequence = request.sequence,
        .acknowledged = kept_.front().request.sequence,
@@ -112,7 +112,7 @@ void SessionClient::Reclaim(size_t machine, uint64_t round, size_t next) {
       [this, request, machine, round, next, at_leader](const Result<std::string>& answer) {
         if (round != rounds_ || session_ == 0) return;
         const Code code = answer ? Code::kOk : answer.error().code();
-        if (IsPassing(code)) {
+        if (IsRetryable(code)) {
           reclaiming_ = false;
           return;
         }
@@ -212,26 +212,26 @@ Result<std::string> SessionClient::Evaluate(meta::Txn& txn, const Request& reque
   meta::Inode made;
   switch (request.kind) {
     case Kind::kCreate: {
-      CURVEFS_TRY(made,
-                  meta::Create(txn, {.parent = kRootInode, .name = "contended", .mode = S_IFREG | 0644}));
+      ASSIGN_OR_RETURN(
+          made, meta::Create(txn, {.parent = kRootInode, .name = "contended", .mode = S_IFREG | 0644}));
       break;
     }
     case Kind::kRemove: {
-      CURVEFS_TRY(made, meta::Unlink(txn, kRootInode, "contended"));
+      ASSIGN_OR_RETURN(made, meta::Unlink(txn, kRootInode, "contended"));
       break;
     }
     case Kind::kWrite: {
-      CURVEFS_TRY(made, meta::Create(txn, {.parent = kRootInode,
-                                           .name = mine + std::to_string(request.sequence),
-                                           .mode = S_IFREG | 0644}));
+      ASSIGN_OR_RETURN(made, meta::Create(txn, {.parent = kRootInode,
+                                                .name = mine + std::to_string(request.sequence),
+                                                .mode = S_IFREG | 0644}));
       // They do not pile up: no copy of a request so old is on its way to any good.
       if (request.sequence > 3)
         (void)meta::Unlink(txn, kRootInode, mine + std::to_string(request.sequence - 3));
-      CURVEFS_CHECK_OK(WriteRegister(txn, request.key, request.value, 20));
+      RETURN_IF_ERROR(WriteRegister(txn, request.key, request.value, 20));
       break;
     }
   }
-  CURVEFS_TRY(meta::PartitionRecord counters, txn.GetPartition(PartitionId(0)));
+  ASSIGN_OR_RETURN(meta::PartitionRecord counters, txn.GetPartition(PartitionId(0)));
   // Another time it would be another reply.
   return std::to_string(made.id.value) + " " + std::to_string(counters.next_inode) + " " +
          std::to_string(txn.now().ns);
@@ -252,7 +252,7 @@ void SessionClient::Send() {
   size_t machine;
   auto* copyset = Replica(&machine);
   if (!copyset || reclaiming_) return;
-  copyset->ChangeOnce(
+  copyset->MutateOnce(
       {.session = request_.session,
        .sequence = request_.sequence,
        .acknowledged = kept_.empty() ? request_.sequence : kept_.front().request.sequence,
@@ -272,7 +272,7 @@ void SessionClient::OnAnswer(const Request& request, const Result<std::string>& 
     reclaiming_ = true;
     world_.At(1, [this, machine, round = ++rounds_] { Reclaim(machine, round, 0); });
   }
-  if (IsPassing(code)) return;
+  if (IsRetryable(code)) return;
   const std::string which =
       "request " + std::to_string(request.sequence) + " of session " + std::to_string(request.session);
   if (code == Code::kFenced) return Fenced();

@@ -2,7 +2,7 @@
 // session, sent again and again, to any replica, until there is an answer; and now and then once more after
 // that. It checks that each request was done once and has one answer, and records writes in the history.
 // With `early` it goes on when it has an early answer, keeps what was answered so until it is committed, and
-// sends it again to a leader that asks (metaserver/early_answers.h).
+// sends it again to a leader that asks (metaserver/replica/early_answers.h).
 #pragma once
 
 #include <cstdint>

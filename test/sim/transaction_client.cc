@@ -26,14 +26,14 @@ void TransactionClient::Pause(int round) {
 
 Result<InodeId> TransactionClient::Local(PartitionId at, const Operation& operation, meta::LockedBy* by) {
   auto evaluate = [operation](meta::Txn& txn) -> Result<std::string> {
-    CURVEFS_TRY(const InodeId inode, operation(txn));
+    ASSIGN_OR_RETURN(const InodeId inode, operation(txn));
     proto::CreateResponse response;
     response.mutable_inode()->set_inode_id(inode.value);
     return response.SerializeAsString();
   };
   auto serve = [evaluate](const metaserver::MetaTarget& target, const proto::RequestHeader& in,
                           metaserver::Answer answer) {
-    target.copyset->ChangeOnce({.session = in.session_id(),
+    target.copyset->MutateOnce({.session = in.session_id(),
                                 .sequence = in.sequence(),
                                 .acknowledged = in.acknowledged(),
                                 .withdraw = in.withdraw()},
@@ -41,7 +41,7 @@ Result<InodeId> TransactionClient::Local(PartitionId at, const Operation& operat
                                  answer(reply ? *reply : FailureOf(target, reply.error()));
                                });
   };
-  CURVEFS_TRY(const std::string bytes, caller_.Call(at, true, serve, by));
+  ASSIGN_OR_RETURN(const std::string bytes, caller_.Call(at, true, serve, by));
   proto::CreateResponse response;
   CURVEFS_CHECK(response.ParseFromString(bytes));
   return InodeId(response.inode().inode_id());
@@ -51,7 +51,7 @@ Status TransactionClient::Get(const Id& id, std::string_view key, std::string* v
   auto request = About<proto::GetRecordsRequest>(id);
   request.add_key(std::string(key));
   proto::GetRecordsResponse response;
-  CURVEFS_CHECK_OK(caller_.Call(meta::PartitionOfKey(key), "GetRecords", request, by, &response));
+  RETURN_IF_ERROR(caller_.Call(meta::PartitionOfKey(key), "GetRecords", request, by, &response));
   *value = response.record(0).value();
   return response.record(0).found() ? Status() : Code::kNotFound;
 }
@@ -64,7 +64,7 @@ Result<std::optional<TransactionClient::KeyValue>> TransactionClient::First(cons
   request.set_begin(std::string(begin));
   request.set_end(std::string(end));
   proto::GetRecordsResponse response;
-  CURVEFS_CHECK_OK(caller_.Call(meta::PartitionOfKey(begin), "GetRecords", request, by, &response));
+  RETURN_IF_ERROR(caller_.Call(meta::PartitionOfKey(begin), "GetRecords", request, by, &response));
   if (!response.first().found()) return std::nullopt;
   return KeyValue(response.first().key(), response.first().value());
 }
@@ -74,7 +74,7 @@ Status TransactionClient::Prepare(PartitionId at, const Id& id, PartitionId coor
   auto request = About<proto::PrepareTransactionRequest>(id);
   request.set_coordinator(coordinator.value);
   ToWire(part, request.mutable_part());
-  CURVEFS_CHECK_OK(caller_.Call(at, "PrepareTransaction", request, by));
+  RETURN_IF_ERROR(caller_.Call(at, "PrepareTransaction", request, by));
   prepared_[at] = {id, caller_.term(at)};
   return {};
 }
@@ -98,7 +98,7 @@ Status TransactionClient::Commit(PartitionId at, const Id& id, const Part& part,
   }
   Topple(at);
   const Term before = caller_.term(at);
-  CURVEFS_CHECK_OK(caller_.Call(at, "CommitTransaction", request, by));
+  RETURN_IF_ERROR(caller_.Call(at, "CommitTransaction", request, by));
   ++cluster_.tally["commits"];
   cluster_.tally["commits answered by a later leader"] += caller_.term(at) > before;
   return {};
@@ -107,7 +107,7 @@ Status TransactionClient::Commit(PartitionId at, const Id& id, const Part& part,
 Status TransactionClient::Finish(PartitionId at, const Id& id, bool committed) {
   auto request = About<proto::FinishTransactionRequest>(id);
   request.set_committed(committed);
-  CURVEFS_CHECK_OK(caller_.Call(at, "FinishTransaction", request));
+  RETURN_IF_ERROR(caller_.Call(at, "FinishTransaction", request));
   const auto& [own, term] = prepared_[at];
   cluster_.tally["commits finished by a later leader"] += committed && own == id && caller_.term(at) > term;
   return {};
@@ -116,8 +116,8 @@ Status TransactionClient::Finish(PartitionId at, const Id& id, bool committed) {
 Result<meta::Decision> TransactionClient::Resolve(PartitionId at, const Id& id) {
   if (cluster_.canary == ClusterCanary::kNoResolve) return meta::Decision();
   proto::ResolveTransactionResponse response;
-  CURVEFS_CHECK_OK(caller_.Call(at, "ResolveTransaction", About<proto::ResolveTransactionRequest>(id),
-                                nullptr, &response));
+  RETURN_IF_ERROR(caller_.Call(at, "ResolveTransaction", About<proto::ResolveTransactionRequest>(id), nullptr,
+                               &response));
   ++cluster_.tally[response.committed() ? "resolved as committed" : "resolved as given up"];
   return meta::Decision{.committed = response.committed()};
 }
@@ -129,17 +129,17 @@ Status TransactionClient::Forget(PartitionId at, const Id& id) {
 Status TransactionClient::FinishLeft() {
   for (const auto& [at, group] : cluster_.routes) {
     proto::ListTransactionsResponse left;
-    CURVEFS_CHECK_OK(caller_.Call(at, "ListTransactions", proto::ListTransactionsRequest(), nullptr, &left));
+    RETURN_IF_ERROR(caller_.Call(at, "ListTransactions", proto::ListTransactionsRequest(), nullptr, &left));
     for (const auto& intent : left.intent()) {
       const meta::LockedBy old{*TransactionIdOf(intent.transaction()), PartitionId(intent.coordinator()), at,
                                meta::kLockIsOld};
-      CURVEFS_CHECK_OK(meta::WaitForLock(*this, old, 0));
+      RETURN_IF_ERROR(meta::WaitForLock(*this, old, 0));
     }
     for (const auto& decision : left.decision()) {
       const Id id = *TransactionIdOf(decision.transaction());
       for (const uint32_t p : decision.participant())
-        CURVEFS_CHECK_OK(Finish(PartitionId(p), id, decision.committed()));
-      CURVEFS_CHECK_OK(Forget(at, id));
+        RETURN_IF_ERROR(Finish(PartitionId(p), id, decision.committed()));
+      RETURN_IF_ERROR(Forget(at, id));
     }
   }
   return {};

@@ -143,7 +143,7 @@ void World::Pump(size_t machine) {
   if (!m.host->patient() || std::exchange(m.hurries, true)) return;
   WithMachine(machine, 2 * kMillisecond, [this, machine] {
     machines_[machine].hurries = false;
-    machines_[machine].host->Hurry();
+    machines_[machine].host->FlushNow();
     Pump(machine);
   });
 }

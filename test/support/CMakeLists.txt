@@ -4,7 +4,7 @@ list(FILTER sources EXCLUDE REGEX "_main\\.cc$")
 add_library(curvefs_test_support STATIC ${sources})
 target_include_directories(curvefs_test_support PUBLIC ${CMAKE_SOURCE_DIR})
 find_package(OpenSSL REQUIRED)
-target_link_libraries(curvefs_test_support PUBLIC curvefs_base curvefs_object curvefs_net rocksdb PRIVATE OpenSSL::Crypto)
+target_link_libraries(curvefs_test_support PUBLIC curvefs_base curvefs_meta curvefs_object curvefs_net rocksdb PRIVATE OpenSSL::Crypto)
 # The S3 server as a process, for the tests on a real mount.
 add_executable(s3_test_server s3_server_main.cc)
 target_link_libraries(s3_test_server PRIVATE curvefs_test_support)

@@ -135,7 +135,7 @@ Result<std::vector<Status>> FakeChunkIndex::Replace(std::vector<Replacement> chu
 
 std::vector<meta::SharedObject> FakeChunkIndex::TakeSparse(uint32_t max) {
   std::lock_guard lock(mu_);
-  std::map<ChunkId, std::pair<meta::SharedObject, uint64_t>> used;  // and how many bytes of it
+  std::map<ObjectId, std::pair<meta::SharedObject, uint64_t>> used;  // and how many bytes of it
   for (const auto& [inode, file] : files_) {
     for (const auto& [index, records] : file.chunks) {
       for (const auto& r : records) {
@@ -159,7 +159,7 @@ Status FakeChunkIndex::ReplaceIn(File* file, const std::vector<meta::ChunkRecord
                                  std::vector<meta::ChunkRecord> after) {
   if (before.empty()) return Code::kInvalid;
   auto& chunk = file->chunks[layout_.ChunkOf(before.front().offset)];
-  CURVEFS_TRY(const auto plan, meta::PlanReplacement(chunk, before, after));
+  ASSIGN_OR_RETURN(const auto plan, meta::PlanReplacement(chunk, before, after));
   for (const auto& old : plan.removed) {
     chunk.erase(std::ranges::find(chunk, old.sequence, &meta::ChunkRecord::sequence));
     Unuse(old);
@@ -175,9 +175,9 @@ Status FakeChunkIndex::ReplaceIn(File* file, const std::vector<meta::ChunkRecord
   return {};
 }
 
-Result<ChunkId> FakeChunkIndex::NewChunks(uint32_t n) {
+Result<ObjectId> FakeChunkIndex::NewChunks(uint32_t n) {
   std::lock_guard lock(mu_);
-  const ChunkId first(next_chunk_);
+  const ObjectId first(next_chunk_);
   next_chunk_ += n;
   return first;
 }

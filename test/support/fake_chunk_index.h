@@ -25,7 +25,7 @@ class FakeChunkIndex final : public data::ChunkIndex {
   Result<std::vector<Appended>> Append(std::vector<FileRecords> files) override;
   Result<std::vector<Status>> Replace(std::vector<Replacement> chunks) override;
   std::vector<meta::SharedObject> TakeSparse(uint32_t max) override;
-  Result<ChunkId> NewChunks(uint32_t n) override;
+  Result<ObjectId> NewChunks(uint32_t n) override;
   FsId fs() const override { return FsId(1); }
   bool durable_at_once() const override { return durable_at_once_; }
   void SetDurableAtOnce(bool so) { durable_at_once_ = so; }  // before it is used

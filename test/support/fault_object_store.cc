@@ -43,7 +43,7 @@ Result<uint32_t> FaultObjectStore::Put(const ObjectName& name, const BufferList&
 }
 
 Status FaultObjectStore::Sync(std::span<const ObjectName> names) {
-  CURVEFS_CHECK_OK(base_.Sync(names));
+  RETURN_IF_ERROR(base_.Sync(names));
   std::lock_guard lock(mu_);
   for (const auto& name : names) unsynced_.erase(name);
   return {};
@@ -92,7 +92,7 @@ Result<object::ObjectStat> FaultObjectStore::Stat(const ObjectName& name) {
   return base_.Stat(name);
 }
 
-Status FaultObjectStore::List(ChunkId from, const std::function<bool(const ObjectName&)>& visit,
+Status FaultObjectStore::List(ObjectId from, const std::function<bool(const ObjectName&)>& visit,
                               uint64_t* foreign) {
   return base_.List(from, visit, foreign);
 }

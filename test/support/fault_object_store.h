@@ -37,9 +37,9 @@ class FaultObjectStore final : public object::ObjectStore {
   Result<Timestamp> WrittenAt(const object::ObjectName& name) override {
     return written_at_ ? written_at_(name) : base_.WrittenAt(name);
   }
-  Status List(ChunkId from, const std::function<bool(const object::ObjectName&)>& visit,
+  Status List(ObjectId from, const std::function<bool(const object::ObjectName&)>& visit,
               uint64_t* foreign) override;
-  Status ListDetails(ChunkId from, const std::function<bool(const object::ObjectDetails&)>& visit,
+  Status ListDetails(ObjectId from, const std::function<bool(const object::ObjectDetails&)>& visit,
                      uint64_t* foreign) override {
     return base_.ListDetails(from, visit, foreign);
   }

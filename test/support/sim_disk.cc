@@ -58,9 +58,9 @@ class SimDisk::OpenFile final : public File {
   }
 
   Result<size_t> Read(uint64_t offset, char* out, size_t n) override {
-    CURVEFS_CHECK_OK(disk_->Enter(Op::kRead, path_));
+    RETURN_IF_ERROR(disk_->Enter(Op::kRead, path_));
     std::lock_guard guard(disk_->mu_);
-    CURVEFS_CHECK_OK(Usable(false));
+    RETURN_IF_ERROR(Usable(false));
     if (offset >= node_->data.size()) return size_t{0};
     n = std::min<size_t>(n, node_->data.size() - offset);
     std::memcpy(out, node_->data.data() + offset, n);
@@ -70,11 +70,11 @@ class SimDisk::OpenFile final : public File {
   Status Write(uint64_t offset, std::span<const iovec> pieces) override {
     Status injected = disk_->Enter(Op::kWrite, path_);
     std::lock_guard guard(disk_->mu_);
-    CURVEFS_CHECK_OK(Usable(true));
+    RETURN_IF_ERROR(Usable(true));
     std::string bytes;
     for (const iovec& piece : pieces) bytes.append(static_cast<const char*>(piece.iov_base), piece.iov_len);
     if (!injected.ok()) bytes.resize(disk_->Random(bytes.size() + 1));  // a part of it is done
-    CURVEFS_CHECK_OK(disk_->Grow(*node_, offset + bytes.size(), path_));
+    RETURN_IF_ERROR(disk_->Grow(*node_, offset + bytes.size(), path_));
     std::memcpy(node_->data.data() + offset, bytes.data(), bytes.size());
     node_->unsynced.push_back({Node::Unsynced::Kind::kWrite, offset, std::move(bytes)});
     return injected;
@@ -83,7 +83,7 @@ class SimDisk::OpenFile final : public File {
   Status Sync() override {
     Status injected = disk_->Enter(Op::kSync, path_);
     std::lock_guard guard(disk_->mu_);
-    CURVEFS_CHECK_OK(Usable(false));
+    RETURN_IF_ERROR(Usable(false));
     if (disk_->syncs_are_lies_) return injected;
     disk_->SettleUnsynced(*node_, injected.ok() ? Keep::kEverything : disk_->failed_sync_keeps_);
     return injected;
@@ -92,7 +92,7 @@ class SimDisk::OpenFile final : public File {
   Status SyncFileSystem() override {
     Status injected = disk_->Enter(Op::kSync, path_);
     std::lock_guard guard(disk_->mu_);
-    CURVEFS_CHECK_OK(Usable(false));
+    RETURN_IF_ERROR(Usable(false));
     if (disk_->syncs_are_lies_) return injected;
     for (auto& [name, node] : disk_->names_)
       disk_->SettleUnsynced(*node, injected.ok() ? Keep::kEverything : disk_->failed_sync_keeps_);
@@ -105,21 +105,21 @@ class SimDisk::OpenFile final : public File {
   }
 
   Status Allocate(uint64_t size) override {
-    CURVEFS_CHECK_OK(disk_->Enter(Op::kAllocate, path_));
+    RETURN_IF_ERROR(disk_->Enter(Op::kAllocate, path_));
     std::lock_guard guard(disk_->mu_);
-    CURVEFS_CHECK_OK(Usable(true));
+    RETURN_IF_ERROR(Usable(true));
     if (size <= node_->data.size()) return {};
-    CURVEFS_CHECK_OK(disk_->Grow(*node_, size, path_));
+    RETURN_IF_ERROR(disk_->Grow(*node_, size, path_));
     node_->unsynced.push_back({Node::Unsynced::Kind::kResize, size, {}});
     return {};
   }
 
   Status Truncate(uint64_t size) override {
-    CURVEFS_CHECK_OK(disk_->Enter(Op::kTruncate, path_));
+    RETURN_IF_ERROR(disk_->Enter(Op::kTruncate, path_));
     std::lock_guard guard(disk_->mu_);
-    CURVEFS_CHECK_OK(Usable(true));
+    RETURN_IF_ERROR(Usable(true));
     if (size > node_->data.size()) {
-      CURVEFS_CHECK_OK(disk_->Grow(*node_, size, path_));
+      RETURN_IF_ERROR(disk_->Grow(*node_, size, path_));
     } else {
       if (node_->links > 0) disk_->used_ -= node_->data.size() - size;
       node_->data.resize(size);
@@ -130,7 +130,7 @@ class SimDisk::OpenFile final : public File {
 
   Result<uint64_t> Size() override {
     std::lock_guard guard(disk_->mu_);
-    CURVEFS_CHECK_OK(Usable(false));
+    RETURN_IF_ERROR(Usable(false));
     return uint64_t{node_->data.size()};
   }
 
@@ -175,7 +175,7 @@ Status SimDisk::Enter(Op op, const std::string& path) {
 }
 
 Result<std::unique_ptr<File>> SimDisk::Open(const std::string& path, Mode mode) {
-  CURVEFS_CHECK_OK(Enter(Op::kOpen, path));
+  RETURN_IF_ERROR(Enter(Op::kOpen, path));
   std::lock_guard guard(mu_);
   auto it = names_.find(path);
   if (it == names_.end()) {
@@ -195,7 +195,7 @@ Result<std::unique_ptr<File>> SimDisk::Open(const std::string& path, Mode mode) 
 }
 
 Status SimDisk::MakeDir(const std::string& path) {
-  CURVEFS_CHECK_OK(Enter(Op::kMakeDir, path));
+  RETURN_IF_ERROR(Enter(Op::kMakeDir, path));
   std::lock_guard guard(mu_);
   if (auto it = names_.find(path); it != names_.end()) {
     return it->second->is_dir ? Status() : Status(Code::kExists, "make directory " + path);
@@ -208,7 +208,7 @@ Status SimDisk::MakeDir(const std::string& path) {
 }
 
 Status SimDisk::Remove(const std::string& path) {
-  CURVEFS_CHECK_OK(Enter(Op::kRemove, path));
+  RETURN_IF_ERROR(Enter(Op::kRemove, path));
   std::lock_guard guard(mu_);
   auto it = names_.find(path);
   if (it == names_.end()) return {Code::kNotFound, "remove " + path};
@@ -219,7 +219,7 @@ Status SimDisk::Remove(const std::string& path) {
 }
 
 Status SimDisk::RemoveDir(const std::string& path) {
-  CURVEFS_CHECK_OK(Enter(Op::kRemove, path));
+  RETURN_IF_ERROR(Enter(Op::kRemove, path));
   std::lock_guard guard(mu_);
   auto it = names_.find(path);
   if (it == names_.end()) return {Code::kNotFound, "remove directory " + path};
@@ -232,7 +232,7 @@ Status SimDisk::RemoveDir(const std::string& path) {
 }
 
 Status SimDisk::Rename(const std::string& from, const std::string& to) {
-  CURVEFS_CHECK_OK(Enter(Op::kRename, from));
+  RETURN_IF_ERROR(Enter(Op::kRename, from));
   std::lock_guard guard(mu_);
   auto it = names_.find(from);
   if (it == names_.end()) return {Code::kNotFound, "rename " + from};
@@ -246,7 +246,7 @@ Status SimDisk::Rename(const std::string& from, const std::string& to) {
 }
 
 Status SimDisk::Link(const std::string& from, const std::string& to) {
-  CURVEFS_CHECK_OK(Enter(Op::kLink, from));
+  RETURN_IF_ERROR(Enter(Op::kLink, from));
   std::lock_guard guard(mu_);
   auto it = names_.find(from);
   if (it == names_.end()) return {Code::kNotFound, "link " + from};
@@ -259,7 +259,7 @@ Status SimDisk::Link(const std::string& from, const std::string& to) {
 }
 
 Status SimDisk::SyncDir(const std::string& path) {
-  CURVEFS_CHECK_OK(Enter(Op::kSyncDir, path));
+  RETURN_IF_ERROR(Enter(Op::kSyncDir, path));
   std::lock_guard guard(mu_);
   if (!names_.contains(path)) return {Code::kNotFound, "sync directory " + path};
   if (syncs_are_lies_) return {};
@@ -269,7 +269,7 @@ Status SimDisk::SyncDir(const std::string& path) {
 }
 
 Result<std::vector<std::string>> SimDisk::List(const std::string& path) {
-  CURVEFS_CHECK_OK(Enter(Op::kList, path));
+  RETURN_IF_ERROR(Enter(Op::kList, path));
   std::lock_guard guard(mu_);
   auto it = names_.find(path);
   if (it == names_.end()) return Fail(Code::kNotFound, "list " + path);
@@ -293,8 +293,8 @@ Result<DiskSpace> SimDisk::Space(const std::string&) {
 }
 
 Result<std::unique_ptr<File>> SimDisk::Lock(const std::string& path) {
-  CURVEFS_CHECK_OK(Enter(Op::kLock, path));
-  CURVEFS_TRY(auto file, Open(path, Mode::kCreate));
+  RETURN_IF_ERROR(Enter(Op::kLock, path));
+  ASSIGN_OR_RETURN(auto file, Open(path, Mode::kCreate));
   std::lock_guard guard(mu_);
   if (!locks_.insert(path).second) return Fail(Code::kBusy, path + " is locked: it is in use");
   return std::make_unique<OpenFile>(this, names_.at(path), path, epoch_, true, true);

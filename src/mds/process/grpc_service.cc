@@ -58,9 +58,9 @@ class Running final : public GrpcService {
   }
 
   Status Listen(const std::string& address, const net::TlsFiles& tls) {
-    CURVEFS_TRY(port_, net::GrpcPort::Open(
-                           {address, tls, kMaxMessage, kMaxAnswer, kEndLimit},
-                           {&mds_service_, &topology_service_, &heartbeat_service_, &schedule_service_}));
+    ASSIGN_OR_RETURN(port_, net::GrpcPort::Open({address, tls, kMaxMessage, kMaxAnswer, kEndLimit},
+                                                {&mds_service_, &topology_service_, &heartbeat_service_,
+                                                 &schedule_service_}));
     SetLeads(false);
     return {};
   }
@@ -113,10 +113,10 @@ class Running final : public GrpcService {
     }
     template <typename Request, typename Response>
     void Change(const std::string& method,
-                Status (*operation)(Draft&, Volatile&, const Request&, Response*)) {
+                Status (*operation)(StateTxn&, OpContext&, const Request&, Response*)) {
       Add<Request, Response>(method, [operation](Mds& mds, const Request& request,
                                                  const std::shared_ptr<Response>& response, Done done) {
-        mds.Change([&](Draft& d, Volatile& v) { return operation(d, v, request, response.get()); },
+        mds.Change([&](StateTxn& d, OpContext& v) { return operation(d, v, request, response.get()); },
                    std::move(done));
       });
     }
@@ -130,11 +130,11 @@ class Running final : public GrpcService {
 
     template <typename Request, typename Response>
     void Dispatch(const std::string& method,
-                  std::function<Status(Dispatcher&, const Request&, Response*)> f) {
+                  std::function<Status(HeartbeatHandler&, const Request&, Response*)> f) {
       Add<Request, Response>(
           method, [f = std::move(f)](Mds& mds, const Request& request,
                                      const std::shared_ptr<Response>& response, Done done) {
-            mds.Dispatch([&](Dispatcher& d) { return f(d, request, response.get()); }, std::move(done));
+            mds.Dispatch([&](HeartbeatHandler& d) { return f(d, request, response.get()); }, std::move(done));
           });
     }
 
@@ -212,7 +212,7 @@ void Running::MdsService::Fill() {
   Change<proto::CreateFsRequest, proto::CreateFsResponse>("CreateFs", &CreateFs);
   Change<proto::MountFsRequest, proto::MountFsResponse>("MountFs", &MountFs);
   Change<proto::UmountFsRequest, proto::UmountFsResponse>(
-      "UmountFs", [](Draft& d, Volatile& v, const proto::UmountFsRequest& q, proto::UmountFsResponse*) {
+      "UmountFs", [](StateTxn& d, OpContext& v, const proto::UmountFsRequest& q, proto::UmountFsResponse*) {
         return UmountFs(d, v, q);
       });
   Add<proto::RefreshSessionRequest, proto::RefreshSessionResponse>(
@@ -225,21 +225,21 @@ void Running::MdsService::Fill() {
         return ListFsInfo(s, r);
       });
   Change<proto::UpdateFsInfoRequest, proto::UpdateFsInfoResponse>(
-      "UpdateFsInfo", [](Draft& d, Volatile&, const proto::UpdateFsInfoRequest& q,
+      "UpdateFsInfo", [](StateTxn& d, OpContext&, const proto::UpdateFsInfoRequest& q,
                          proto::UpdateFsInfoResponse* r) { return UpdateFsInfo(d, q, r); });
   Change<proto::DeleteFsInfoRequest, proto::DeleteFsInfoResponse>(
-      "DeleteFsInfo", [](Draft& d, Volatile&, const proto::DeleteFsInfoRequest& q,
+      "DeleteFsInfo", [](StateTxn& d, OpContext&, const proto::DeleteFsInfoRequest& q,
                          proto::DeleteFsInfoResponse*) { return DeleteFsInfo(d, q); });
   Change<proto::SetWaitingCachesRequest, proto::SetWaitingCachesResponse>(
-      "SetWaitingCaches", [](Draft& d, Volatile& v, const proto::SetWaitingCachesRequest& q,
+      "SetWaitingCaches", [](StateTxn& d, OpContext& v, const proto::SetWaitingCachesRequest& q,
                              proto::SetWaitingCachesResponse*) { return SetWaitingCaches(d, v, q); });
   Change<proto::AllocateS3ChunkRequest, proto::AllocateS3ChunkResponse>("AllocateS3Chunk", &AllocateS3Chunk);
   Change<proto::CreateFsTokenRequest, proto::CreateFsTokenResponse>(
-      "CreateFsToken", [](Draft& d, Volatile&, const proto::CreateFsTokenRequest& q,
+      "CreateFsToken", [](StateTxn& d, OpContext&, const proto::CreateFsTokenRequest& q,
                           proto::CreateFsTokenResponse* r) { return CreateFsToken(d, q, r); });
   Read<proto::ListFsTokensRequest, proto::ListFsTokensResponse>("ListFsTokens", &ListFsTokens);
   Change<proto::RevokeFsTokenRequest, proto::RevokeFsTokenResponse>(
-      "RevokeFsToken", [](Draft& d, Volatile&, const proto::RevokeFsTokenRequest& q,
+      "RevokeFsToken", [](StateTxn& d, OpContext&, const proto::RevokeFsTokenRequest& q,
                           proto::RevokeFsTokenResponse*) { return RevokeFsToken(d, q); });
   Change<proto::SetS3KeysRequest, proto::SetS3KeysResponse>("SetS3Keys", &SetS3Keys);
 }
@@ -248,33 +248,35 @@ void Running::MdsService::Fill() {
 void Running::TopologyService::Fill() {
   using namespace proto;  // NOLINT: nothing but its messages is named here
   Change<CreatePoolRequest, CreatePoolResponse>(
-      "CreatePool", [](Draft& d, Volatile&, const CreatePoolRequest& q, CreatePoolResponse* r) {
+      "CreatePool", [](StateTxn& d, OpContext&, const CreatePoolRequest& q, CreatePoolResponse* r) {
         return CreatePool(d, q, r);
       });
   Change<DeletePoolRequest, DeletePoolResponse>(
-      "DeletePool",
-      [](Draft& d, Volatile&, const DeletePoolRequest& q, DeletePoolResponse*) { return DeletePool(d, q); });
+      "DeletePool", [](StateTxn& d, OpContext&, const DeletePoolRequest& q, DeletePoolResponse*) {
+        return DeletePool(d, q);
+      });
   Change<CreateZoneRequest, CreateZoneResponse>(
-      "CreateZone", [](Draft& d, Volatile&, const CreateZoneRequest& q, CreateZoneResponse* r) {
+      "CreateZone", [](StateTxn& d, OpContext&, const CreateZoneRequest& q, CreateZoneResponse* r) {
         return CreateZone(d, q, r);
       });
   Change<DeleteZoneRequest, DeleteZoneResponse>(
-      "DeleteZone",
-      [](Draft& d, Volatile&, const DeleteZoneRequest& q, DeleteZoneResponse*) { return DeleteZone(d, q); });
+      "DeleteZone", [](StateTxn& d, OpContext&, const DeleteZoneRequest& q, DeleteZoneResponse*) {
+        return DeleteZone(d, q);
+      });
   Change<CreateServerRequest, CreateServerResponse>(
-      "CreateServer", [](Draft& d, Volatile&, const CreateServerRequest& q, CreateServerResponse* r) {
+      "CreateServer", [](StateTxn& d, OpContext&, const CreateServerRequest& q, CreateServerResponse* r) {
         return CreateServer(d, q, r);
       });
   Change<DeleteServerRequest, DeleteServerResponse>(
-      "DeleteServer", [](Draft& d, Volatile&, const DeleteServerRequest& q, DeleteServerResponse*) {
+      "DeleteServer", [](StateTxn& d, OpContext&, const DeleteServerRequest& q, DeleteServerResponse*) {
         return DeleteServer(d, q);
       });
   Change<RegisterMetaserverRequest, RegisterMetaserverResponse>("RegisterMetaserver", &JoinCluster);
   Change<RetireMetaserverRequest, RetireMetaserverResponse>(
-      "RetireMetaserver", [](Draft& d, Volatile&, const RetireMetaserverRequest& q,
+      "RetireMetaserver", [](StateTxn& d, OpContext&, const RetireMetaserverRequest& q,
                              RetireMetaserverResponse*) { return RetireMetaserver(d, q); });
   Change<DeleteMetaserverRequest, DeleteMetaserverResponse>(
-      "DeleteMetaserver", [](Draft& d, Volatile& v, const DeleteMetaserverRequest& q,
+      "DeleteMetaserver", [](StateTxn& d, OpContext& v, const DeleteMetaserverRequest& q,
                              DeleteMetaserverResponse*) { return DeleteMetaserver(d, v, q); });
   Read<ListTopologyRequest, ListTopologyResponse>(
       "ListTopology",
@@ -289,24 +291,24 @@ void Running::TopologyService::Fill() {
 // In the order of heartbeat.proto.
 void Running::HeartbeatService::Fill() {
   Dispatch<proto::HeartbeatRequest, proto::HeartbeatResponse>(
-      "Heartbeat", [](Dispatcher& d, const proto::HeartbeatRequest& q, proto::HeartbeatResponse* r) {
+      "Heartbeat", [](HeartbeatHandler& d, const proto::HeartbeatRequest& q, proto::HeartbeatResponse* r) {
         return d.Heartbeat(q, r);
       });
   Change<proto::ReportLogPositionRequest, proto::ReportLogPositionResponse>(
-      "ReportLogPosition", [](Draft& d, Volatile&, const proto::ReportLogPositionRequest& q,
+      "ReportLogPosition", [](StateTxn& d, OpContext&, const proto::ReportLogPositionRequest& q,
                               proto::ReportLogPositionResponse* r) { return ReportLogPosition(d, q, r); });
 }
 void Running::ScheduleService::Fill() {
   Dispatch<proto::GetAccessStatusRequest, proto::GetAccessStatusResponse>(
-      "GetAccessStatus", [](Dispatcher& d, const proto::GetAccessStatusRequest& q,
+      "GetAccessStatus", [](HeartbeatHandler& d, const proto::GetAccessStatusRequest& q,
                             proto::GetAccessStatusResponse* r) { return d.GetAccessStatus(q, r); });
   Dispatch<proto::GetOperatorsRequest, proto::GetOperatorsResponse>(
-      "GetOperators", [](Dispatcher& d, const auto&, proto::GetOperatorsResponse* r) -> Status {
+      "GetOperators", [](HeartbeatHandler& d, const auto&, proto::GetOperatorsResponse* r) -> Status {
         d.GetOperators(r);
         return {};
       });
   Dispatch<proto::ListMetaserversRequest, proto::ListMetaserversResponse>(
-      "ListMetaservers", [](Dispatcher& d, const auto&, proto::ListMetaserversResponse* r) -> Status {
+      "ListMetaservers", [](HeartbeatHandler& d, const auto&, proto::ListMetaserversResponse* r) -> Status {
         d.ListMetaservers(r);
         return {};
       });
@@ -317,7 +319,7 @@ void Running::ScheduleService::Fill() {
 Result<std::unique_ptr<GrpcService>> GrpcService::Listen(Loop& loop, const std::string& address,
                                                          const net::TlsFiles& tls) {
   auto running = std::make_unique<Running>(loop);
-  CURVEFS_CHECK_OK(running->Listen(address, tls));
+  RETURN_IF_ERROR(running->Listen(address, tls));
   return running;
 }
 

@@ -15,31 +15,32 @@ MdsServer::MdsServer(MdsServerOptions options)
 
 Result<std::unique_ptr<MdsServer>> MdsServer::Start(MdsServerOptions options) {
   std::unique_ptr<MdsServer> server(new MdsServer(std::move(options)));
-  CURVEFS_CHECK_OK(server->Open());
+  RETURN_IF_ERROR(server->Open());
   return server;
 }
 
 Status MdsServer::Open() {
-  CURVEFS_TRY(const net::Address listen, net::ParseAddress(options_.listen));
-  CURVEFS_TRY(grpc_, GrpcService::Listen(loop_, listen.ToString(), options_.tls));
+  ASSIGN_OR_RETURN(const net::Address listen, net::ParseAddress(options_.listen));
+  ASSIGN_OR_RETURN(grpc_, GrpcService::Listen(loop_, listen.ToString(), options_.tls));
   address_ = options_.advertise;
   if (address_.empty()) address_ = net::Address{listen.host, static_cast<uint16_t>(grpc_->port())}.ToString();
   if (options_.metrics_port >= 0) {
-    CURVEFS_TRY(http_, net::HttpService::Start(
-                           options_.metrics_host, options_.metrics_port, [this] { return MetricsText(); },
-                           [] { return std::string("serving\n"); }, options_.metrics_tls));
+    ASSIGN_OR_RETURN(http_,
+                     net::HttpService::Start(
+                         options_.metrics_host, options_.metrics_port, [this] { return MetricsText(); },
+                         [] { return std::string("serving\n"); }, options_.metrics_tls));
   }
   MdsOptions mds = options_.mds;
   mds.election.name = address_;
   // On the loop alone.
   mds.random = [random = std::make_shared<std::mt19937_64>(std::random_device()())] { return (*random)(); };
   mds.serves = [this](bool serves) { grpc_->SetLeads(serves); };
-  CURVEFS_CHECK_OK(mds.election.Check());
+  RETURN_IF_ERROR(mds.election.Check());
   // All members of etcd can be asked while the lease lasts: it is kept alive every third of it.
   EtcdOptions etcd = options_.etcd;
   etcd.attempt = std::min(etcd.attempt, mds.election.lease_time / 6);
-  CURVEFS_TRY(coordinator_, ConnectEtcd(loop_, std::move(etcd)));
-  CURVEFS_TRY(metaservers_, ConnectMetaservers(loop_, options_.metaserver_limit, options_.tls));
+  ASSIGN_OR_RETURN(coordinator_, ConnectEtcd(loop_, std::move(etcd)));
+  ASSIGN_OR_RETURN(metaservers_, ConnectMetaservers(loop_, options_.metaserver_limit, options_.tls));
   OnLoop([&] {
     mds_ = std::make_unique<Mds>(loop_, *coordinator_, metaservers_.get(), std::move(mds));
     grpc_->Attach(mds_.get());

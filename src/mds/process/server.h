@@ -7,7 +7,7 @@
 #include <string>
 
 #include "base/loop.h"
-#include "mds/etcd_coordinator.h"
+#include "mds/etcd/etcd_coordinator.h"
 #include "mds/mds.h"
 #include "mds/process/grpc_service.h"
 #include "net/http/http_service.h"

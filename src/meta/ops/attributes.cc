@@ -15,7 +15,7 @@ Status SetSize(Txn& txn, Inode* inode, uint64_t size) {
   if (!inode->is_file()) return Code::kInvalid;
   if (size > txn.fs().max_file_size()) return Code::kFileTooBig;
   if (size < inode->length) {
-    CURVEFS_TRY(bool all, CutTail(txn, inode, size, kMaxCut));
+    ASSIGN_OR_RETURN(bool all, CutTail(txn, inode, size, kMaxCut));
     static_cast<void>(all);  // inode->length says how far it got
   } else {
     inode->length = size;
@@ -30,8 +30,8 @@ Status SetMode(Txn& txn, Inode* inode, uint32_t mode) {
   inode->mode = (inode->mode & S_IFMT) | (mode & 07777);
   if ((inode->flags & kHasAccessAcl) == 0) return Status();
   std::string key = XattrKey(txn.fs().fs, inode->id, kAclAccess), value;
-  CURVEFS_CHECK_OK(txn.view().Get(key, &value));
-  CURVEFS_TRY(Acl acl, ParseAcl(value));
+  RETURN_IF_ERROR(txn.view().Get(key, &value));
+  ASSIGN_OR_RETURN(Acl acl, ParseAcl(value));
   ApplyMode(&acl, mode);
   txn.Set(key, FormatAcl(acl));
   return Status();
@@ -46,7 +46,7 @@ Status CheckXattrRequest(const SetXattrRequest& request) {
 
 // An access ACL that the mode bits can express is not stored; `*store` is then false.
 Status ApplyAcl(Inode* inode, const SetXattrRequest& request, bool* store) {
-  CURVEFS_TRY(Acl acl, ParseAcl(request.value));
+  ASSIGN_OR_RETURN(Acl acl, ParseAcl(request.value));
   if (request.name == kAclDefault) {
     if (!inode->is_dir()) return Code::kAccessDenied;
     inode->flags |= kHasDefaultAcl;
@@ -72,7 +72,7 @@ void DropPrivileges(Txn& txn, Inode* inode, bool group_member) {
 }
 
 Result<Inode> SetAttributes(Txn& txn, const SetAttrRequest& request) {
-  CURVEFS_TRY(Inode inode, txn.GetInode(request.inode));
+  ASSIGN_OR_RETURN(Inode inode, txn.GetInode(request.inode));
   if (request.touch_atime) {
     if (request.atime) inode.atime = *request.atime;
     txn.PutInode(inode);
@@ -83,8 +83,8 @@ Result<Inode> SetAttributes(Txn& txn, const SetAttrRequest& request) {
     if (request.gid) inode.gid = *request.gid;
     DropPrivileges(txn, &inode, request.caller_in_group);
   }
-  if (request.mode) CURVEFS_CHECK_OK(SetMode(txn, &inode, *request.mode));
-  if (request.size) CURVEFS_CHECK_OK(SetSize(txn, &inode, *request.size));
+  if (request.mode) RETURN_IF_ERROR(SetMode(txn, &inode, *request.mode));
+  if (request.size) RETURN_IF_ERROR(SetSize(txn, &inode, *request.size));
   if (request.kill_suid_gid) DropPrivileges(txn, &inode, /*group_member=*/true);
   if (request.atime) inode.atime = *request.atime;
   if (request.mtime) inode.mtime = *request.mtime;
@@ -103,18 +103,18 @@ Status Touch(Txn& txn, InodeId id, Timestamp time) {
 }
 
 Result<Inode> SetXattr(Txn& txn, const SetXattrRequest& request) {
-  CURVEFS_CHECK_OK(CheckXattrRequest(request));
-  CURVEFS_TRY(Inode inode, txn.GetInode(request.inode));
+  RETURN_IF_ERROR(CheckXattrRequest(request));
+  ASSIGN_OR_RETURN(Inode inode, txn.GetInode(request.inode));
   bool store = true;
   if (request.name == kAclAccess || request.name == kAclDefault)
-    CURVEFS_CHECK_OK(ApplyAcl(&inode, request, &store));
+    RETURN_IF_ERROR(ApplyAcl(&inode, request, &store));
   std::string key = XattrKey(txn.fs().fs, inode.id, request.name), old;
   Status found = txn.view().Get(key, &old);
   if (!found.ok() && found.code() != Code::kNotFound) return Fail(found);
   if (request.create && found.ok()) return Fail(Code::kExists);
   if (request.replace && !found.ok()) return Fail(Code::kNoAttribute);
   if (!found.ok() && store) {
-    CURVEFS_TRY(std::string names, ListXattrs(txn, inode.id));
+    ASSIGN_OR_RETURN(std::string names, ListXattrs(txn, inode.id));
     if (names.size() + request.name.size() + 1 > kMaxXattrList) {
       return Fail(Code::kNoSpace, "too many extended attributes on one file");
     }
@@ -131,13 +131,13 @@ Result<Inode> SetXattr(Txn& txn, const SetXattrRequest& request) {
 }
 
 Result<Inode> RemoveXattr(Txn& txn, InodeId id, std::string_view name) {
-  CURVEFS_TRY(Inode inode, txn.GetInode(id));
+  ASSIGN_OR_RETURN(Inode inode, txn.GetInode(id));
   std::string key = XattrKey(txn.fs().fs, id, name), old;
   Status found = txn.view().Get(key, &old);
   if (found.code() == Code::kNotFound && (name == kAclDefault || name == kAclAccess))
     return inode;  // as there
   if (found.code() == Code::kNotFound) return Fail(Code::kNoAttribute);
-  CURVEFS_CHECK_OK(found);
+  RETURN_IF_ERROR(found);
   txn.Del(key);
   if (name == kAclDefault) inode.flags &= ~uint32_t{kHasDefaultAcl};
   if (name == kAclAccess)
@@ -148,21 +148,21 @@ Result<Inode> RemoveXattr(Txn& txn, InodeId id, std::string_view name) {
 }
 
 Result<std::string> GetXattr(const Reader& reader, InodeId id, std::string_view name) {
-  CURVEFS_TRY(Inode inode, reader.GetInode(id));
+  ASSIGN_OR_RETURN(Inode inode, reader.GetInode(id));
   if ((inode.flags & kHasXattrs) == 0) return Fail(Code::kNoAttribute);
   std::string value;
   Status s = reader.view().Get(XattrKey(reader.fs().fs, id, name), &value);
   if (s.code() == Code::kNotFound) return Fail(Code::kNoAttribute);
-  CURVEFS_CHECK_OK(s);
+  RETURN_IF_ERROR(s);
   return value;
 }
 
 Result<std::string> ListXattrs(const Reader& reader, InodeId id) {
-  CURVEFS_TRY(Inode inode, reader.GetInode(id));
+  ASSIGN_OR_RETURN(Inode inode, reader.GetInode(id));
   std::string names;
   if ((inode.flags & kHasXattrs) == 0) return names;
   std::string begin = InodePrefix(reader.fs().fs, KeyKind::kXattr, id);
-  CURVEFS_CHECK_OK(
+  RETURN_IF_ERROR(
       reader.view().Scan(begin, kv::PrefixEnd(begin), [&](std::string_view key, std::string_view) {
         names.append(key.substr(kInodePrefix));
         names.push_back('\0');

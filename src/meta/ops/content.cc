@@ -52,7 +52,7 @@ Result<ChunkState> AppendToChunk(Txn& txn, Inode* inode, uint32_t index,
   uint64_t newest = 0;
   Status failure;
   const std::string begin = ChunkPrefix(txn.fs().fs, inode->id, index);
-  CURVEFS_CHECK_OK(
+  RETURN_IF_ERROR(
       txn.view().Scan(begin, kv::PrefixEnd(begin), [&](std::string_view key, std::string_view value) {
         newest = GetBe(key.data() + key.size() - 8, 8);
         auto extent = PeekChunk(newest, value);
@@ -72,13 +72,13 @@ Result<ChunkState> AppendToChunk(Txn& txn, Inode* inode, uint32_t index,
         touched.push_back(*std::move(record));
         return true;
       }));
-  CURVEFS_CHECK_OK(failure);
+  RETURN_IF_ERROR(failure);
   for (const auto& t : touched) {
     auto [from, to] = Uncovered(t.offset, t.end(), covered);
     if (from == to) {
-      CURVEFS_CHECK_OK(txn.RemoveChunk(inode, t));
+      RETURN_IF_ERROR(txn.RemoveChunk(inode, t));
     } else {
-      CURVEFS_CHECK_OK(txn.ShrinkChunk(inode, t, from, to - from));
+      RETURN_IF_ERROR(txn.ShrinkChunk(inode, t, from, to - from));
     }
   }
   uint64_t sequence = SequenceAfter(newest);
@@ -96,7 +96,7 @@ void Touch(Txn& txn, Inode* inode, bool kill_suid_gid) {
 }
 
 Result<Inode> GetFile(const Txn& txn, InodeId id) {
-  CURVEFS_TRY(Inode inode, txn.GetInode(id));
+  ASSIGN_OR_RETURN(Inode inode, txn.GetInode(id));
   if (inode.is_dir()) return Fail(Code::kIsDirectory);
   if (!inode.is_file()) return Fail(Code::kInvalid);
   return inode;
@@ -110,11 +110,11 @@ uint32_t ChunkOf(const Txn& txn, uint64_t offset) {
 Result<std::optional<uint32_t>> NextUsedChunk(const Txn& txn, InodeId inode, uint32_t index) {
   std::optional<uint32_t> found;
   const std::string end = kv::PrefixEnd(InodePrefix(txn.fs().fs, KeyKind::kChunk, inode));
-  CURVEFS_CHECK_OK(txn.view().Scan(ChunkPrefix(txn.fs().fs, inode, index), end,
-                                   [&](std::string_view key, std::string_view) {
-                                     if (ParsedKey parsed; ParseKey(key, &parsed)) found = parsed.chunk_index;
-                                     return !found;
-                                   }));
+  RETURN_IF_ERROR(txn.view().Scan(ChunkPrefix(txn.fs().fs, inode, index), end,
+                                  [&](std::string_view key, std::string_view) {
+                                    if (ParsedKey parsed; ParseKey(key, &parsed)) found = parsed.chunk_index;
+                                    return !found;
+                                  }));
   return found;
 }
 
@@ -146,7 +146,7 @@ class NewObjects {
     uint64_t count = 0, bytes = 0;
     std::vector<SharedObject::User> users;
   };
-  std::map<ChunkId, Use> objects_;
+  std::map<ObjectId, Use> objects_;
 };
 
 // kBusy if the first record covers others than it was made of, or the file has another length or version than
@@ -156,7 +156,7 @@ Status CheckStillSo(const Txn& txn, const Inode& inode, const AppendRequest& req
   if (request.version && *request.version != inode.version) return Code::kBusy;
   if (!request.made_of || request.records.empty()) return {};
   const ChunkRecord& record = request.records.front();
-  CURVEFS_TRY(auto covered, txn.ChunkRecords(request.inode, ChunkOf(txn, record.offset)));
+  ASSIGN_OR_RETURN(auto covered, txn.ChunkRecords(request.inode, ChunkOf(txn, record.offset)));
   std::erase_if(covered, [&](const auto& r) { return r.end() <= record.offset || r.offset >= record.end(); });
   return MarkOf(covered) == *request.made_of ? Status() : Status(Code::kBusy);
 }
@@ -167,12 +167,12 @@ Status AppendToFile(Txn& txn, const AppendRequest& request, AppendReply* reply) 
   uint64_t end = reply->inode.length;
   const bool had_content = end > 0;
   for (const auto& r : request.records) {
-    CURVEFS_CHECK_OK(CheckRecord(txn, r));
+    RETURN_IF_ERROR(CheckRecord(txn, r));
     by_chunk[ChunkOf(txn, r.offset)].push_back(&r);
     end = std::max(end, r.end());
   }
   for (const auto& [index, records] : by_chunk) {
-    CURVEFS_TRY(ChunkState state, AppendToChunk(txn, &reply->inode, index, records));
+    ASSIGN_OR_RETURN(ChunkState state, AppendToChunk(txn, &reply->inode, index, records));
     reply->chunks.push_back(state);
   }
   reply->inode.length = end;
@@ -196,7 +196,7 @@ Status SetWithContent(Txn& txn, SetAttrRequest set, AppendReply* reply) {
   if (set.inode != reply->inode.id || set.size)
     return {Code::kInvalid, "with content come attributes of the same file, and no length"};
   if (set.ctime) set.ctime = std::max(*set.ctime, reply->inode.ctime);
-  CURVEFS_TRY(reply->inode, SetAttributes(txn, set));
+  ASSIGN_OR_RETURN(reply->inode, SetAttributes(txn, set));
   reply->has_attributes = true;
   return {};
 }
@@ -229,14 +229,14 @@ Result<std::vector<Result<AppendReply>>> AppendChunks(Txn& txn, const std::vecto
   objects.Put(txn);
   for (size_t i = 0; i < requests.size(); ++i) {
     if (!replies[i]) continue;
-    CURVEFS_CHECK_OK(AppendToFile(txn, requests[i], &*replies[i]));
-    if (requests[i].attributes) CURVEFS_CHECK_OK(SetWithContent(txn, *requests[i].attributes, &*replies[i]));
+    RETURN_IF_ERROR(AppendToFile(txn, requests[i], &*replies[i]));
+    if (requests[i].attributes) RETURN_IF_ERROR(SetWithContent(txn, *requests[i].attributes, &*replies[i]));
   }
   return replies;
 }
 
 Result<AppendReply> AppendChunks(Txn& txn, const AppendRequest& request) {
-  CURVEFS_TRY(auto replies, AppendChunks(txn, std::vector{request}));
+  ASSIGN_OR_RETURN(auto replies, AppendChunks(txn, std::vector{request}));
   return std::move(replies.front());
 }
 
@@ -249,24 +249,24 @@ Result<Replacement> FindPlace(const Txn& txn, const ReplaceRequest& request) {
   const uint32_t index = ChunkOf(txn, before.front().offset);
   for (const auto* records : {&before, &after}) {
     for (const auto& r : *records) {
-      CURVEFS_CHECK_OK(CheckRecord(txn, r));
+      RETURN_IF_ERROR(CheckRecord(txn, r));
       if (ChunkOf(txn, r.offset) != index) return Fail(Code::kInvalid);
     }
   }
-  CURVEFS_TRY(const auto existing, txn.ChunkRecords(id, index));
+  ASSIGN_OR_RETURN(const auto existing, txn.ChunkRecords(id, index));
   return PlanReplacement(existing, before, after);
 }
 
 // Each new record is added whole and then cut, so that an object of which nothing is left is freed.
 Status Replace(Txn& txn, const ReplaceRequest& request, const Replacement& replacement) {
-  CURVEFS_TRY(Inode inode, GetFile(txn, request.inode));
-  for (const auto& old : replacement.removed) CURVEFS_CHECK_OK(txn.RemoveChunk(&inode, old));
+  ASSIGN_OR_RETURN(Inode inode, GetFile(txn, request.inode));
+  for (const auto& old : replacement.removed) RETURN_IF_ERROR(txn.RemoveChunk(&inode, old));
   for (const auto& [record, from, to] : replacement.added) {
     txn.AddChunk(&inode, record, record.sequence);
     if (from == to) {
-      CURVEFS_CHECK_OK(txn.RemoveChunk(&inode, record));
+      RETURN_IF_ERROR(txn.RemoveChunk(&inode, record));
     } else if (to - from < record.len) {
-      CURVEFS_CHECK_OK(txn.ShrinkChunk(&inode, record, from, to - from));
+      RETURN_IF_ERROR(txn.ShrinkChunk(&inode, record, from, to - from));
     }
   }
   txn.PutInode(inode);
@@ -294,7 +294,7 @@ Result<std::vector<Status>> ReplaceChunks(Txn& txn, const std::vector<ReplaceReq
   }
   objects.Put(txn);
   for (size_t i = 0; i < requests.size(); ++i) {
-    if (statuses[i].ok()) CURVEFS_CHECK_OK(Replace(txn, requests[i], places[i]));
+    if (statuses[i].ok()) RETURN_IF_ERROR(Replace(txn, requests[i], places[i]));
   }
   return statuses;
 }
@@ -303,21 +303,21 @@ Status ClearRange(Txn& txn, Inode* inode, uint64_t offset, uint64_t len) {
   const uint64_t chunk = txn.fs().chunk_size;
   for (uint64_t at = offset; at < offset + len;) {
     // Past holes in one step: they may be billions of chunks.
-    CURVEFS_TRY(const auto next, NextUsedChunk(txn, inode->id, ChunkOf(txn, at)));
+    ASSIGN_OR_RETURN(const auto next, NextUsedChunk(txn, inode->id, ChunkOf(txn, at)));
     if (!next || *next * chunk >= offset + len) break;
     at = std::max(at, *next * chunk);
     uint64_t to = std::min(offset + len, (at / chunk + 1) * chunk);
-    CURVEFS_TRY(auto existing, txn.ChunkRecords(inode->id, ChunkOf(txn, at)));
+    ASSIGN_OR_RETURN(auto existing, txn.ChunkRecords(inode->id, ChunkOf(txn, at)));
     bool split = false;
     for (const auto& e : existing) {
       uint64_t from = std::max(e.offset, at), end = std::min(e.end(), to);
       if (from >= end) continue;
       if (from == e.offset && end == e.end()) {
-        CURVEFS_CHECK_OK(txn.RemoveChunk(inode, e));
+        RETURN_IF_ERROR(txn.RemoveChunk(inode, e));
       } else if (from == e.offset) {
-        CURVEFS_CHECK_OK(txn.ShrinkChunk(inode, e, end, e.end() - end));
+        RETURN_IF_ERROR(txn.ShrinkChunk(inode, e, end, e.end() - end));
       } else if (end == e.end()) {
-        CURVEFS_CHECK_OK(txn.ShrinkChunk(inode, e, e.offset, from - e.offset));
+        RETURN_IF_ERROR(txn.ShrinkChunk(inode, e, e.offset, from - e.offset));
       } else {
         split = true;
       }
@@ -331,17 +331,17 @@ Status ClearRange(Txn& txn, Inode* inode, uint64_t offset, uint64_t len) {
 }
 
 Result<Inode> ZeroRange(Txn& txn, InodeId id, uint64_t offset, uint64_t len, bool kill_suid_gid) {
-  CURVEFS_TRY(Inode inode, GetFile(txn, id));
+  ASSIGN_OR_RETURN(Inode inode, GetFile(txn, id));
   // Past the end there are no records.
   if (offset < inode.length)
-    CURVEFS_CHECK_OK(ClearRange(txn, &inode, offset, std::min(len, inode.length - offset)));
+    RETURN_IF_ERROR(ClearRange(txn, &inode, offset, std::min(len, inode.length - offset)));
   Touch(txn, &inode, kill_suid_gid);
   txn.PutInode(inode);
   return inode;
 }
 
 Result<Inode> Allocate(Txn& txn, InodeId id, uint64_t end, bool extend, bool kill_suid_gid) {
-  CURVEFS_TRY(Inode inode, GetFile(txn, id));
+  ASSIGN_OR_RETURN(Inode inode, GetFile(txn, id));
   if (end > txn.fs().max_file_size()) return Fail(Code::kFileTooBig);
   if (extend && end > inode.length) {
     inode.length = end;
@@ -352,9 +352,9 @@ Result<Inode> Allocate(Txn& txn, InodeId id, uint64_t end, bool extend, bool kil
 }
 
 Result<CloneReply> CloneRange(Txn& txn, const CloneRequest& request) {
-  CURVEFS_TRY(Inode from, GetFile(txn, request.from));
+  ASSIGN_OR_RETURN(Inode from, GetFile(txn, request.from));
   CloneReply reply;
-  CURVEFS_TRY(reply.to, GetFile(txn, request.to));
+  ASSIGN_OR_RETURN(reply.to, GetFile(txn, request.to));
   if (request.len == 0) return reply;
   if (request.from_offset + request.len > from.length ||
       request.from_offset + request.len < request.from_offset)
@@ -369,7 +369,7 @@ Result<CloneReply> CloneRange(Txn& txn, const CloneRequest& request) {
     const auto there = RecordsInRange(txn, request.to, request.to_offset, len, kMostOverwritten);
     if (there || there.error().code() != Code::kTooBig) break;
   }
-  CURVEFS_TRY(auto records, RecordsInRange(txn, request.from, request.from_offset, len));
+  ASSIGN_OR_RETURN(auto records, RecordsInRange(txn, request.from, request.from_offset, len));
 
   // The source's pieces, cut where the target's chunks end, as records of the target.
   std::vector<ChunkRecord> copies;
@@ -398,12 +398,12 @@ Result<CloneReply> CloneRange(Txn& txn, const CloneRequest& request) {
   // The source is read: now it may change, if the target is the same file. Its objects gain users before the
   // target's old ones lose theirs.
   for (const auto& c : copies) {
-    if (c.in_object()) CURVEFS_CHECK_OK(txn.ChangeRefs(c, +1));
+    if (c.in_object()) RETURN_IF_ERROR(txn.ChangeRefs(c, +1));
   }
-  CURVEFS_CHECK_OK(ClearRange(txn, &reply.to, request.to_offset, end - request.to_offset));
+  RETURN_IF_ERROR(ClearRange(txn, &reply.to, request.to_offset, end - request.to_offset));
   for (size_t i = 0; i < copies.size();) {
     uint32_t index = ChunkOf(txn, copies[i].offset);
-    CURVEFS_TRY(auto existing, txn.ChunkRecords(request.to, index));
+    ASSIGN_OR_RETURN(auto existing, txn.ChunkRecords(request.to, index));
     uint64_t sequence = NextSequence(existing);
     for (; i < copies.size() && ChunkOf(txn, copies[i].offset) == index; ++i) {
       txn.AddChunk(&reply.to, copies[i], sequence++);
@@ -450,7 +450,7 @@ Result<std::vector<ChunkRecord>> LastRecords(const Txn& txn, const Inode& inode,
 }  // namespace
 
 Result<bool> CutTail(Txn& txn, Inode* inode, uint64_t length, uint32_t max_records) {
-  CURVEFS_TRY(auto cut, LastRecords(txn, *inode, length, max_records));
+  ASSIGN_OR_RETURN(auto cut, LastRecords(txn, *inode, length, max_records));
   bool all = cut.size() <= max_records;
   if (!all) {
     // The last ones go, and the file is as long as what stays.
@@ -459,9 +459,9 @@ Result<bool> CutTail(Txn& txn, Inode* inode, uint64_t length, uint32_t max_recor
   }
   for (const auto& r : cut) {
     if (r.offset >= length) {
-      CURVEFS_CHECK_OK(txn.RemoveChunk(inode, r));
+      RETURN_IF_ERROR(txn.RemoveChunk(inode, r));
     } else if (r.end() > length) {
-      CURVEFS_CHECK_OK(txn.ShrinkChunk(inode, r, r.offset, length - r.offset));
+      RETURN_IF_ERROR(txn.ShrinkChunk(inode, r, r.offset, length - r.offset));
     }
   }
   inode->length = length;
@@ -469,7 +469,7 @@ Result<bool> CutTail(Txn& txn, Inode* inode, uint64_t length, uint32_t max_recor
 }
 
 Result<bool> Reclaim(Txn& txn, InodeId id, uint32_t max_records) {
-  CURVEFS_TRY(bool orphan, txn.IsOrphan(id));
+  ASSIGN_OR_RETURN(bool orphan, txn.IsOrphan(id));
   if (!orphan) return true;
   auto found = txn.GetInode(id);
   if (!found) {
@@ -479,9 +479,9 @@ Result<bool> Reclaim(Txn& txn, InodeId id, uint32_t max_records) {
   }
   Inode inode = *std::move(found);
   // From the end, so that the next step need not pass what this one has deleted: that costs with RocksDB.
-  CURVEFS_TRY(auto records, LastRecords(txn, inode, 0, max_records));
+  ASSIGN_OR_RETURN(auto records, LastRecords(txn, inode, 0, max_records));
   for (uint32_t i = 0; i < max_records && !records.empty(); ++i, records.pop_back())
-    CURVEFS_CHECK_OK(txn.RemoveChunk(&inode, records.back()));
+    RETURN_IF_ERROR(txn.RemoveChunk(&inode, records.back()));
   if (!records.empty()) {
     inode.length = records.back().end();
     txn.PutInode(inode);
@@ -490,11 +490,10 @@ Result<bool> Reclaim(Txn& txn, InodeId id, uint32_t max_records) {
   std::vector<std::string> xattrs;
   const std::string begin = InodePrefix(txn.fs().fs, KeyKind::kXattr, id);
   if ((inode.flags & kHasXattrs) != 0) {
-    CURVEFS_CHECK_OK(
-        txn.view().Scan(begin, kv::PrefixEnd(begin), [&](std::string_view key, std::string_view) {
-          xattrs.emplace_back(key);
-          return true;
-        }));
+    RETURN_IF_ERROR(txn.view().Scan(begin, kv::PrefixEnd(begin), [&](std::string_view key, std::string_view) {
+      xattrs.emplace_back(key);
+      return true;
+    }));
   }
   for (const auto& key : xattrs) txn.Del(key);
   txn.DeleteInode(inode);
@@ -515,12 +514,12 @@ Result<std::vector<ChunkRecord>> RecordsInRange(const Reader& reader, InodeId in
   std::string to = last >= ~uint32_t{0} ? kv::PrefixEnd(InodePrefix(reader.fs().fs, KeyKind::kChunk, inode))
                                         : ChunkPrefix(reader.fs().fs, inode, static_cast<uint32_t>(last + 1));
   uint64_t bytes = 0;
-  CURVEFS_CHECK_OK(reader.ScanChunks(inode, ChunkPrefix(reader.fs().fs, inode, first), to, offset, end,
-                                     [&](ChunkRecord&& record) {
-                                       bytes += kRecordBytes + record.inline_data.size();
-                                       records.push_back(std::move(record));
-                                       return bytes <= most_bytes;
-                                     }));
+  RETURN_IF_ERROR(reader.ScanChunks(inode, ChunkPrefix(reader.fs().fs, inode, first), to, offset, end,
+                                    [&](ChunkRecord&& record) {
+                                      bytes += kRecordBytes + record.inline_data.size();
+                                      records.push_back(std::move(record));
+                                      return bytes <= most_bytes;
+                                    }));
   if (bytes > most_bytes) return Fail(Code::kTooBig, "too many records at once; ask for a part of the range");
   return records;
 }

@@ -20,8 +20,8 @@ Status Inherit(Txn& txn, const Inode& parent, const CreateRequest& request, Inod
     return Status();
   }
   std::string value;
-  CURVEFS_CHECK_OK(txn.view().Get(XattrKey(txn.fs().fs, parent.id, kAclDefault), &value));
-  CURVEFS_TRY(Acl acl, ParseAcl(value));
+  RETURN_IF_ERROR(txn.view().Get(XattrKey(txn.fs().fs, parent.id, kAclDefault), &value));
+  ASSIGN_OR_RETURN(Acl acl, ParseAcl(value));
   if (inode->is_dir()) {
     txn.Set(XattrKey(txn.fs().fs, inode->id, kAclDefault), value);
     inode->flags |= kHasDefaultAcl | kHasXattrs;
@@ -47,13 +47,13 @@ void FillNew(const Txn& txn, const CreateRequest& request, Inode* inode) {
 Result<Inode> MakeInode(Txn& txn, const Inode& parent, const CreateRequest& request) {
   Inode inode;
   if (request.reserved) {
-    CURVEFS_TRY(inode, txn.GetInode(request.reserved));
+    ASSIGN_OR_RETURN(inode, txn.GetInode(request.reserved));
     if (inode.nlink != 0 || ((inode.mode ^ request.mode) & S_IFMT) != 0) return Fail(Code::kInvalid);
     txn.DeleteOrphan(inode.id);
   } else {
-    CURVEFS_TRY(inode.id, txn.NewInode(PartitionOf(parent.id)));
+    ASSIGN_OR_RETURN(inode.id, txn.NewInode(PartitionOf(parent.id)));
   }
-  CURVEFS_CHECK_OK(Inherit(txn, parent, request, &inode));
+  RETURN_IF_ERROR(Inherit(txn, parent, request, &inode));
   inode.nlink = inode.is_dir() ? 2 : 1;
   FillNew(txn, request, &inode);
   return inode;
@@ -97,13 +97,13 @@ Status CheckFree(const Reader& reader, InodeId parent, std::string_view name) {
 }
 
 Result<Inode> Create(Txn& txn, const CreateRequest& request) {
-  CURVEFS_CHECK_OK(CheckName(request.name));
-  CURVEFS_CHECK_OK(CheckRequest(request));
-  CURVEFS_TRY(Inode parent, txn.GetDirectory(request.parent));
+  RETURN_IF_ERROR(CheckName(request.name));
+  RETURN_IF_ERROR(CheckRequest(request));
+  ASSIGN_OR_RETURN(Inode parent, txn.GetDirectory(request.parent));
   if (parent.nlink == 0) return Fail(Code::kNotFound);  // removed, but still somebody's working directory
-  CURVEFS_CHECK_OK(CheckFree(txn, parent.id, request.name));
+  RETURN_IF_ERROR(CheckFree(txn, parent.id, request.name));
   if (S_ISDIR(request.mode) && parent.nlink >= kMaxLinks) return Fail(Code::kTooManyLinks);
-  CURVEFS_TRY(Inode inode, MakeInode(txn, parent, request));
+  ASSIGN_OR_RETURN(Inode inode, MakeInode(txn, parent, request));
   txn.AddDentry(&parent, request.name, &inode);
   txn.PutInode(inode);
   txn.PutInode(parent);
@@ -111,11 +111,11 @@ Result<Inode> Create(Txn& txn, const CreateRequest& request) {
 }
 
 Result<Inode> CreateUnnamed(Txn& txn, const CreateRequest& request) {
-  CURVEFS_CHECK_OK(CheckRequest(request));
+  RETURN_IF_ERROR(CheckRequest(request));
   if (!S_ISREG(request.mode)) return Fail(Code::kInvalid);
-  CURVEFS_TRY(Inode parent, txn.GetDirectory(request.parent));
+  ASSIGN_OR_RETURN(Inode parent, txn.GetDirectory(request.parent));
   if (parent.nlink == 0) return Fail(Code::kNotFound);
-  CURVEFS_TRY(Inode inode, MakeInode(txn, parent, request));
+  ASSIGN_OR_RETURN(Inode inode, MakeInode(txn, parent, request));
   inode.nlink = 0;
   txn.PutInode(inode);
   txn.PutOrphan(inode.id);
@@ -123,9 +123,9 @@ Result<Inode> CreateUnnamed(Txn& txn, const CreateRequest& request) {
 }
 
 Result<Inode> CreateLoose(Txn& txn, PartitionId partition, const CreateRequest& request) {
-  CURVEFS_CHECK_OK(CheckRequest(request));
+  RETURN_IF_ERROR(CheckRequest(request));
   Inode inode;
-  CURVEFS_TRY(inode.id, txn.NewInode(partition));
+  ASSIGN_OR_RETURN(inode.id, txn.NewInode(partition));
   inode.mode = request.mode;
   inode.uid = request.uid;
   inode.gid = request.gid;

@@ -22,7 +22,7 @@ uint64_t CookieOf(uint64_t hash, uint64_t ordinal) {
 
 Result<Inode> Lookup(const Reader& reader, InodeId parent, std::string_view name) {
   if (name.size() > kMaxName) return Fail(Code::kNameTooLong);
-  CURVEFS_TRY(Dentry dentry, reader.GetDentry(parent, name));
+  ASSIGN_OR_RETURN(Dentry dentry, reader.GetDentry(parent, name));
   return reader.GetInode(dentry.inode);
 }
 
@@ -38,7 +38,7 @@ Status ListDirectory(const Reader& reader, InodeId dir, uint64_t cookie,
   std::string end = kv::PrefixEnd(InodePrefix(fs, KeyKind::kDentry, dir));
   uint64_t last_hash = ~uint64_t{0}, ordinal = 0;
   Status failure;
-  CURVEFS_CHECK_OK(reader.view().Scan(
+  RETURN_IF_ERROR(reader.view().Scan(
       DentryHashPrefix(fs, dir, from_hash), end, [&](std::string_view key, std::string_view value) {
         uint64_t hash = GetBe(key.data() + kInodePrefix, kNameHashBytes);
         ordinal = hash == last_hash ? ordinal + 1 : 1;
@@ -65,12 +65,12 @@ Status ListDirectoryAfter(const Reader& reader, InodeId dir, std::string_view la
 }
 
 Result<Inode> Link(Txn& txn, InodeId id, InodeId parent_id, std::string_view name) {
-  CURVEFS_CHECK_OK(CheckName(name));
-  CURVEFS_TRY(Inode parent, txn.GetDirectory(parent_id));
+  RETURN_IF_ERROR(CheckName(name));
+  ASSIGN_OR_RETURN(Inode parent, txn.GetDirectory(parent_id));
   if (parent.nlink == 0) return Fail(Code::kNotFound);
-  CURVEFS_TRY(Inode inode, txn.GetInode(id));
+  ASSIGN_OR_RETURN(Inode inode, txn.GetInode(id));
   if (inode.is_dir()) return Fail(Code::kNotPermitted);
-  CURVEFS_CHECK_OK(CheckFree(txn, parent_id, name));
+  RETURN_IF_ERROR(CheckFree(txn, parent_id, name));
   if (inode.nlink >= kMaxLinks) return Fail(Code::kTooManyLinks);
   if (inode.nlink == 0) txn.DeleteOrphan(id);
   ++inode.nlink;
@@ -82,14 +82,14 @@ Result<Inode> Link(Txn& txn, InodeId id, InodeId parent_id, std::string_view nam
 }
 
 Result<Inode> Unlink(Txn& txn, InodeId parent_id, std::string_view name, InodeId trash) {
-  CURVEFS_TRY(Inode parent, txn.GetDirectory(parent_id));
-  CURVEFS_TRY(Dentry dentry, txn.GetDentry(parent_id, name));
-  CURVEFS_TRY(Inode inode, txn.GetInode(dentry.inode));
+  ASSIGN_OR_RETURN(Inode parent, txn.GetDirectory(parent_id));
+  ASSIGN_OR_RETURN(Dentry dentry, txn.GetDentry(parent_id, name));
+  ASSIGN_OR_RETURN(Inode inode, txn.GetInode(dentry.inode));
   if (inode.is_dir()) return Fail(Code::kIsDirectory);
   txn.PassQuotas();
-  CURVEFS_TRY(bool kept, MoveToTrash(txn, &parent, name, &inode, trash));
+  ASSIGN_OR_RETURN(bool kept, MoveToTrash(txn, &parent, name, &inode, trash));
   if (kept) return inode;
-  CURVEFS_CHECK_OK(txn.RemoveDentry(&parent, name, &inode));
+  RETURN_IF_ERROR(txn.RemoveDentry(&parent, name, &inode));
   if (inode.nlink > 0) --inode.nlink;
   inode.ctime = txn.now();
   if (inode.nlink == 0) txn.PutOrphan(inode.id);
@@ -99,16 +99,16 @@ Result<Inode> Unlink(Txn& txn, InodeId parent_id, std::string_view name, InodeId
 }
 
 Result<Inode> RemoveDirectory(Txn& txn, InodeId parent_id, std::string_view name, InodeId trash) {
-  CURVEFS_TRY(Inode parent, txn.GetDirectory(parent_id));
-  CURVEFS_TRY(Dentry dentry, txn.GetDentry(parent_id, name));
-  CURVEFS_TRY(Inode inode, txn.GetInode(dentry.inode));
+  ASSIGN_OR_RETURN(Inode parent, txn.GetDirectory(parent_id));
+  ASSIGN_OR_RETURN(Dentry dentry, txn.GetDentry(parent_id, name));
+  ASSIGN_OR_RETURN(Inode inode, txn.GetInode(dentry.inode));
   if (!inode.is_dir()) return Fail(Code::kNotDirectory);
-  CURVEFS_TRY(bool has_entries, txn.HasEntries(inode.id));
+  ASSIGN_OR_RETURN(bool has_entries, txn.HasEntries(inode.id));
   if (has_entries) return Fail(Code::kNotEmpty);
   txn.PassQuotas();
-  CURVEFS_TRY(bool kept, MoveToTrash(txn, &parent, name, &inode, trash));
+  ASSIGN_OR_RETURN(bool kept, MoveToTrash(txn, &parent, name, &inode, trash));
   if (kept) return inode;
-  CURVEFS_CHECK_OK(txn.RemoveDentry(&parent, name, &inode));
+  RETURN_IF_ERROR(txn.RemoveDentry(&parent, name, &inode));
   txn.DropQuota(&inode);
   inode.nlink = 0;
   inode.ctime = txn.now();

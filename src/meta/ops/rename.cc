@@ -37,33 +37,33 @@ Status AddWhiteout(Txn& txn, const RenameRequest& request, Inode* parent) {
                          .gid = request.gid,
                          .reserved = request.whiteout};
   txn.PutInode(*parent);
-  CURVEFS_TRY(Inode made, Create(txn, whiteout));
-  CURVEFS_TRY(*parent, txn.GetInode(parent->id));
+  ASSIGN_OR_RETURN(Inode made, Create(txn, whiteout));
+  ASSIGN_OR_RETURN(*parent, txn.GetInode(parent->id));
   return Status();
 }
 
 }  // namespace
 
 Result<RenameReply> Rename(Txn& txn, const RenameRequest& request) {
-  CURVEFS_CHECK_OK(CheckName(request.name));
-  CURVEFS_CHECK_OK(CheckName(request.new_name));
+  RETURN_IF_ERROR(CheckName(request.name));
+  RETURN_IF_ERROR(CheckName(request.new_name));
   Parents parents;
   parents.same = request.parent == request.new_parent;
-  CURVEFS_TRY(parents.from_copy, txn.GetDirectory(request.parent));
+  ASSIGN_OR_RETURN(parents.from_copy, txn.GetDirectory(request.parent));
   if (!parents.same) {
-    CURVEFS_TRY(parents.to_copy, txn.GetDirectory(request.new_parent));
+    ASSIGN_OR_RETURN(parents.to_copy, txn.GetDirectory(request.new_parent));
   }
   if (parents.to().nlink == 0) return Fail(Code::kNotFound);
   const bool exchange = request.kind == RenameKind::kExchange;
 
-  CURVEFS_TRY(Dentry dentry, txn.GetDentry(request.parent, request.name));
-  CURVEFS_TRY(Inode moved, txn.GetInode(dentry.inode));
+  ASSIGN_OR_RETURN(Dentry dentry, txn.GetDentry(request.parent, request.name));
+  ASSIGN_OR_RETURN(Inode moved, txn.GetInode(dentry.inode));
   std::optional<Inode> target;
   auto target_dentry = txn.GetDentry(request.new_parent, request.new_name);
   if (target_dentry) {
     if (request.kind == RenameKind::kNoReplace || request.kind == RenameKind::kWhiteoutNoReplace)
       return Fail(Code::kExists);
-    CURVEFS_TRY(target, txn.GetInode(target_dentry->inode));
+    ASSIGN_OR_RETURN(target, txn.GetInode(target_dentry->inode));
   } else if (target_dentry.error().code() != Code::kNotFound) {
     return Fail(target_dentry.error());
   } else if (exchange) {
@@ -76,11 +76,11 @@ Result<RenameReply> Rename(Txn& txn, const RenameRequest& request) {
   if (!parents.same) {
     if (moved.is_dir() || (exchange && target->is_dir())) txn.NoteDirectoryMove();
     if (moved.is_dir()) {
-      CURVEFS_TRY(bool below, IsBelow(txn, request.new_parent, moved.id));
+      ASSIGN_OR_RETURN(bool below, IsBelow(txn, request.new_parent, moved.id));
       if (below) return Fail(Code::kInvalid);
     }
     if (exchange && target->is_dir()) {
-      CURVEFS_TRY(bool below, IsBelow(txn, request.parent, target->id));
+      ASSIGN_OR_RETURN(bool below, IsBelow(txn, request.parent, target->id));
       if (below) return Fail(Code::kInvalid);
     }
   }
@@ -88,16 +88,16 @@ Result<RenameReply> Rename(Txn& txn, const RenameRequest& request) {
     if (target->is_dir() && !moved.is_dir()) return Fail(Code::kIsDirectory);
     if (!target->is_dir() && moved.is_dir()) return Fail(Code::kNotDirectory);
     if (target->is_dir()) {
-      CURVEFS_TRY(bool has_entries, txn.HasEntries(target->id));
+      ASSIGN_OR_RETURN(bool has_entries, txn.HasEntries(target->id));
       if (has_entries) return Fail(Code::kNotEmpty);
     }
-    CURVEFS_TRY(bool kept, MoveToTrash(txn, &parents.to(), request.new_name, &*target, request.trash));
+    ASSIGN_OR_RETURN(bool kept, MoveToTrash(txn, &parents.to(), request.new_name, &*target, request.trash));
     if (kept) {
       // The trash may be one of the parents, or what moves.
-      CURVEFS_TRY(moved, txn.GetInode(moved.id));
-      CURVEFS_TRY(parents.from_copy, txn.GetDirectory(request.parent));
+      ASSIGN_OR_RETURN(moved, txn.GetInode(moved.id));
+      ASSIGN_OR_RETURN(parents.from_copy, txn.GetDirectory(request.parent));
       if (!parents.same) {
-        CURVEFS_TRY(parents.to_copy, txn.GetDirectory(request.new_parent));
+        ASSIGN_OR_RETURN(parents.to_copy, txn.GetDirectory(request.new_parent));
       }
       replaced = std::exchange(target, std::nullopt);
     } else {
@@ -109,8 +109,8 @@ Result<RenameReply> Rename(Txn& txn, const RenameRequest& request) {
   }
 
   // A directory's "..", and the link that this is in its parent, follow its entry.
-  CURVEFS_CHECK_OK(txn.RemoveDentry(&parents.from(), request.name, &moved));
-  if (target) CURVEFS_CHECK_OK(txn.RemoveDentry(&parents.to(), request.new_name, &*target));
+  RETURN_IF_ERROR(txn.RemoveDentry(&parents.from(), request.name, &moved));
+  if (target) RETURN_IF_ERROR(txn.RemoveDentry(&parents.to(), request.new_name, &*target));
   txn.AddDentry(&parents.to(), request.new_name, &moved);
   moved.ctime = txn.now();
   if (exchange) {
@@ -119,7 +119,7 @@ Result<RenameReply> Rename(Txn& txn, const RenameRequest& request) {
   }
   if (target) txn.PutInode(*target);
   if (request.kind == RenameKind::kWhiteout || request.kind == RenameKind::kWhiteoutNoReplace)
-    CURVEFS_CHECK_OK(AddWhiteout(txn, request, &parents.from()));
+    RETURN_IF_ERROR(AddWhiteout(txn, request, &parents.from()));
   txn.PutInode(moved);
   txn.PutInode(parents.from());
   if (!parents.same) txn.PutInode(parents.to());

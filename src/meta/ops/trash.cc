@@ -54,7 +54,7 @@ Result<bool> IsBelow(Txn& txn, InodeId dir, InodeId ancestor) {
       mark = at;
       next_mark *= 2;
     }
-    CURVEFS_TRY(Inode inode, txn.Reader::GetInode(at));  // not noted for usage: that is a search each
+    ASSIGN_OR_RETURN(Inode inode, txn.Reader::GetInode(at));  // not noted for usage: that is a search each
     at = inode.parent;
   }
 }
@@ -75,12 +75,12 @@ Result<bool> MoveToTrash(Txn& txn, Inode* parent, std::string_view name, Inode* 
       return Fail(Code::kBadHandle, "the directory of the trash is in another place");
   }
   auto there_already = IsBelow(txn, parent->id, hour->parent);
-  if (!there_already && there_already.error().code() == Code::kElsewhere) there_already = false;
+  if (!there_already && there_already.error().code() == Code::kWrongPartition) there_already = false;
   if (!there_already) return there_already;
   if (*there_already || (child->is_dir() && hour->nlink >= kMaxLinks)) return false;
   const std::string kept = TrashName(parent->id, child->id, name);
-  CURVEFS_CHECK_OK(CheckFree(txn, trash, kept));
-  CURVEFS_CHECK_OK(txn.RemoveDentry(parent, name, child));
+  RETURN_IF_ERROR(CheckFree(txn, trash, kept));
+  RETURN_IF_ERROR(txn.RemoveDentry(parent, name, child));
   txn.AddDentry(&*hour, kept, child);
   child->former_home = parent->id;
   child->ctime = txn.now();

@@ -75,7 +75,7 @@ Status Access::Store() {
     out->set_fs_uuid(uuid);
     for (const auto& [hash, token] : fs.tokens) *out->add_token() = token;
   }
-  CURVEFS_CHECK_OK(disk_.WriteFileAtomically(path_, all.SerializeAsString()));
+  RETURN_IF_ERROR(disk_.WriteFileAtomically(path_, all.SerializeAsString()));
   dirty_ = false;
   return {};
 }

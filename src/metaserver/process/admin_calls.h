@@ -5,7 +5,7 @@
 #include <span>
 #include <string_view>
 
-#include "metaserver/handlers.h"
+#include "metaserver/handlers/handlers.h"
 
 namespace curvefs::metaserver {
 

@@ -50,7 +50,7 @@ void CopysetLoop::SetTransport(raft::Transport& transport) {
     hurries_ = true;
     loop_.After(kPatience, [this] {
       hurries_ = false;
-      host_->Hurry();  // the hook follows
+      host_->FlushNow();  // the hook follows
     });
   });
 }
@@ -71,8 +71,8 @@ std::unique_ptr<HeldCopyset> CopysetLoop::Hold(const CopysetDescription& d) {
 
 Status CopysetLoop::Add(std::unique_ptr<HeldCopyset> held, bool create) {
   const CopysetDescription& d = held->description;
-  CURVEFS_TRY(held->group, create ? host_->Create(d.id, d.self, *held->copyset)
-                                  : host_->Open(d.id, d.self, *held->copyset));
+  ASSIGN_OR_RETURN(held->group, create ? host_->Create(d.id, d.self, *held->copyset)
+                                       : host_->Open(d.id, d.self, *held->copyset));
   held->copyset->Attach(held->group);
   if (Status s = ApplyRolledBackMarker(*held); !s.ok()) {
     host_->Close(d.id);
@@ -87,8 +87,9 @@ Status CopysetLoop::Add(std::unique_ptr<HeldCopyset> held, bool create) {
 // Opens the state. Any thread may, as long as nobody else has `held`.
 Status CopysetLoop::OpenState(HeldCopyset& held) const {
   const CopysetDescription& d = held.description;
-  CURVEFS_TRY(held.copyset, ReplicatedCopyset::Open(*parts_.disk, parts_.dir->CopysetDir(d.id), d.first,
-                                                    held.fs, Clock::System(), *background_, parts_.copyset));
+  ASSIGN_OR_RETURN(held.copyset,
+                   ReplicatedCopyset::Open(*parts_.disk, parts_.dir->CopysetDir(d.id), d.first, held.fs,
+                                           Clock::System(), *background_, parts_.copyset));
   return {};
 }
 
@@ -96,7 +97,7 @@ Status CopysetLoop::OpenOne(const CopysetDescription& d) {
   auto held = Hold(d);
   Status opened = OpenState(*held);
   if (opened.code() == Code::kNotFound) return {Code::kCorrupt, opened.message()};
-  CURVEFS_CHECK_OK(opened);
+  RETURN_IF_ERROR(opened);
   // Without a log: its creation was not finished, and nobody has heard of it.
   const bool create = !parts_.log->Info(d.id).has_value();
   if (create && held->copyset->snapshot().index > 1) {
@@ -155,7 +156,7 @@ void CopysetLoop::Housekeep() {
   const Duration late = housekept_ == SteadyTime() ? Duration() : now - housekept_ - kHousekeeping;
   housekept_ = now;
   for (auto& [id, held] : copysets_) {
-    if (late > kHousekeeping) held->copyset->Excuse(late);
+    if (late > kHousekeeping) held->copyset->ExtendDeadlines(late);
     held->copyset->Housekeep();
   }
   if (loop_.clock().Steady() >= look_for_room_) ReopenTheFull();
@@ -266,11 +267,11 @@ void CopysetLoop::Create(const CopysetDescription& d, std::function<void(Status)
         const CopysetDescription& description = work->held->description;
         work->status = [&]() -> Status {
           // Otherwise the next start would take the log of this one for that of the one before.
-          CURVEFS_TRY(const bool left_over, parts_.dir->IsWithdrawn(description.id));
+          ASSIGN_OR_RETURN(const bool left_over, parts_.dir->IsWithdrawn(description.id));
           if (left_over)
-            CURVEFS_CHECK_OK(RetainReplica(*parts_.disk, *parts_.dir, *parts_.log, description.id));
+            RETURN_IF_ERROR(RetainReplica(*parts_.disk, *parts_.dir, *parts_.log, description.id));
           work->begun = true;
-          CURVEFS_CHECK_OK(parts_.dir->Describe(description));
+          RETURN_IF_ERROR(parts_.dir->Describe(description));
           return OpenState(*work->held);
         }();
       },
@@ -294,14 +295,14 @@ Status CopysetLoop::Destroy(raft::GroupId id) {
   const auto retain = [this, id] { RetainReplicaOrWarn(*parts_.disk, *parts_.dir, *parts_.log, id); };
   auto it = copysets_.find(id);
   if (broken_.contains(id) && !creating_.contains(id)) {
-    CURVEFS_CHECK_OK(parts_.dir->Withdraw(id));
+    RETURN_IF_ERROR(parts_.dir->Withdraw(id));
     broken_.erase(id);
     background_->Run(retain, [] {});
     return {};
   }
   if (it == copysets_.end()) return {Code::kNotFound, "copyset " + std::to_string(id.value) + " is not here"};
   // From here on it is gone for whoever starts next, whatever comes in between.
-  CURVEFS_CHECK_OK(parts_.dir->Withdraw(id));
+  RETURN_IF_ERROR(parts_.dir->Withdraw(id));
   host_->Close(id);
   // Its background work may still be under way; the thread does one piece after another. What a piece asks
   // for when it ends comes behind ours: so it is let go of one round later.
@@ -360,14 +361,14 @@ std::string CopysetLoop::RolledBackMarker(raft::GroupId id) const {
 
 Status CopysetLoop::ApplyRolledBackMarker(const HeldCopyset& held) {
   const raft::GroupId id = held.description.id;
-  CURVEFS_TRY(const bool marked, parts_.disk->Exists(RolledBackMarker(id)));
+  ASSIGN_OR_RETURN(const bool marked, parts_.disk->Exists(RolledBackMarker(id)));
   if (!marked) return {};
   if (!IsOnlyMember(held)) {
     host_->Stop(id, RolledBackError(parts_.dir->id()));
     return {};
   }
   // The operator has chosen this replica with `curvefs copyset recover`.
-  CURVEFS_CHECK_OK(parts_.disk->Remove(RolledBackMarker(id)));
+  RETURN_IF_ERROR(parts_.disk->Remove(RolledBackMarker(id)));
   return parts_.disk->SyncDir(parts_.dir->CopysetDir(id));
 }
 
@@ -378,7 +379,7 @@ Status CopysetLoop::Quarantine(bool all) {
   }
   for (const auto& [id, broken] : broken_) ids.push_back(id);  // it may be opened again later
   for (raft::GroupId id : ids) host_->Stop(id, RolledBackError(parts_.dir->id()));
-  for (raft::GroupId id : ids) CURVEFS_CHECK_OK(parts_.disk->WriteFileAtomically(RolledBackMarker(id), ""));
+  for (raft::GroupId id : ids) RETURN_IF_ERROR(parts_.disk->WriteFileAtomically(RolledBackMarker(id), ""));
   return {};
 }
 

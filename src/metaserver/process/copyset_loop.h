@@ -14,7 +14,7 @@
 
 #include "base/disk.h"
 #include "base/metrics.h"
-#include "metaserver/handlers.h"
+#include "metaserver/handlers/handlers.h"
 #include "metaserver/process/rollback_guard.h"
 #include "metaserver/process/server_dir.h"
 #include "metaserver/process/sync_thread.h"

@@ -88,7 +88,8 @@ class Running final : public GrpcService {
                     return uint16_t{0};
                   }) {}
   Status Listen(const std::string& address, const net::TlsFiles& tls) {
-    CURVEFS_TRY(port_, net::GrpcPort::Open({address, tls, kMaxMessage, kMaxMessage}, {&meta_, &copysets_}));
+    ASSIGN_OR_RETURN(port_,
+                     net::GrpcPort::Open({address, tls, kMaxMessage, kMaxMessage}, {&meta_, &copysets_}));
     return {};
   }
   int port() const override { return port_->port(); }
@@ -104,7 +105,7 @@ class Running final : public GrpcService {
 Result<std::unique_ptr<GrpcService>> GrpcService::Start(MetaServer& server, const std::string& address,
                                                         const net::TlsFiles& tls) {
   auto running = std::make_unique<Running>(server);
-  CURVEFS_CHECK_OK(running->Listen(address, tls));
+  RETURN_IF_ERROR(running->Listen(address, tls));
   return running;
 }
 

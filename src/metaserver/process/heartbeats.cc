@@ -43,16 +43,16 @@ bool IsRefusal(const Status& s) {
 }  // namespace
 
 Result<MetaserverId> Heartbeats::Identify(const MdsOptions& options) {
-  CURVEFS_TRY(Registration registration, Registration::ReadOrMake(Disk::Posix(), options.dir));
+  ASSIGN_OR_RETURN(Registration registration, Registration::ReadOrMake(Disk::Posix(), options.dir));
   if (registration.metaserver_id != 0) return registration.metaserver_id;
-  CURVEFS_TRY(const auto link, MdsLink::To(options.mds, options.tls));
+  ASSIGN_OR_RETURN(const auto link, MdsLink::To(options.mds, options.tls));
   proto::RegisterMetaserverResponse response;
-  CURVEFS_CHECK_OK(link->Register(RequestOf(options, registration), &response, options.register_limit));
+  RETURN_IF_ERROR(link->Register(RequestOf(options, registration), &response, options.register_limit));
   registration.metaserver_id = response.metaserver().metaserver_id();
   registration.cluster = response.cluster_uuid();
   if (registration.metaserver_id == 0 || registration.cluster.empty())
     return Fail(Code::kNotSupported, "the MDS gives metaservers no ids; it is older than this one");
-  CURVEFS_CHECK_OK(registration.Write(Disk::Posix(), options.dir));
+  RETURN_IF_ERROR(registration.Write(Disk::Posix(), options.dir));
   return registration.metaserver_id;
 }
 
@@ -65,8 +65,8 @@ Heartbeats::Heartbeats(MdsOptions options, MetaServer& server, std::string grpc_
 Result<std::unique_ptr<Heartbeats>> Heartbeats::Begin(MdsOptions options, MetaServer& server,
                                                       std::string grpc_address) {
   std::unique_ptr<Heartbeats> made(new Heartbeats(std::move(options), server, std::move(grpc_address)));
-  CURVEFS_TRY(made->registration_, Registration::ReadOrMake(Disk::Posix(), made->options_.dir));
-  CURVEFS_TRY(made->link_, MdsLink::To(made->options_.mds, made->options_.tls));
+  ASSIGN_OR_RETURN(made->registration_, Registration::ReadOrMake(Disk::Posix(), made->options_.dir));
+  ASSIGN_OR_RETURN(made->link_, MdsLink::To(made->options_.mds, made->options_.tls));
   const Status registered = made->Register(kFirstLimit);
   if (IsRefusal(registered)) return Fail(registered);
   if (!registered.ok())
@@ -104,7 +104,7 @@ Status Heartbeats::Register(Duration limit) {
   request.set_address(server_.address().ToString());
   request.set_grpc_address(grpc_address_);
   proto::RegisterMetaserverResponse response;
-  CURVEFS_CHECK_OK(link_->Register(request, &response, limit));
+  RETURN_IF_ERROR(link_->Register(request, &response, limit));
   if (response.metaserver().metaserver_id() != server_.id()) {
     return {Code::kExists, "the MDS knows this metaserver as " +
                                std::to_string(response.metaserver().metaserver_id()) + ", its directory as " +
@@ -178,11 +178,11 @@ Status Heartbeats::Beat(Duration* interval) {
   proto::ListCopysetsResponse list;
   if (!list.ParseFromString(Ask(NumberOf("ListCopysets"), proto::ListCopysetsRequest().SerializeAsString())))
     return {Code::kIo, "the list of copysets cannot be read"};
-  CURVEFS_CHECK_OK(StatusOf(list.header()));
+  RETURN_IF_ERROR(StatusOf(list.header()));
   request.mutable_copyset()->Swap(list.mutable_status());
 
   proto::HeartbeatResponse response;
-  CURVEFS_CHECK_OK(link_->Heartbeat(request, &response, kLimit));
+  RETURN_IF_ERROR(link_->Heartbeat(request, &response, kLimit));
   *interval = std::clamp<Duration>(std::chrono::milliseconds(response.interval_ms()), kShortest, kLongest);
   for (const auto& peer : response.peer())
     server_.LearnAddress(raft::ReplicaId(peer.replica_id()), peer.address());

@@ -33,7 +33,7 @@ Status LastIds::Raise(const proto::HeartbeatResponse& response) {
   if (!dirty_) return {};
   std::string text;
   for (const auto& [name, id] : ids_) text += name + " " + std::to_string(id) + "\n";
-  CURVEFS_CHECK_OK(disk_.WriteFileAtomically(path_, text));
+  RETURN_IF_ERROR(disk_.WriteFileAtomically(path_, text));
   dirty_ = false;
   return {};
 }

@@ -143,7 +143,7 @@ class Link final : public MdsLink {
 }  // namespace
 
 Result<std::unique_ptr<MdsLink>> MdsLink::To(std::vector<std::string> addresses, const net::TlsFiles& tls) {
-  CURVEFS_TRY(auto credentials, net::ChannelCredentialsOf(tls));
+  ASSIGN_OR_RETURN(auto credentials, net::ChannelCredentialsOf(tls));
   return std::make_unique<Link>(std::move(addresses), std::move(credentials), tls.given());
 }
 

@@ -19,7 +19,7 @@ class GrpcMdsWitness final : public MdsWitness {
     request.set_token(registration_.token);
     *request.mutable_report() = report;
     proto::ReportLogPositionResponse response;
-    CURVEFS_CHECK_OK(link_->ReportLogPosition(request, &response, kReportLimit));
+    RETURN_IF_ERROR(link_->ReportLogPosition(request, &response, kReportLimit));
     return response.recorded();
   }
   void Cancel() override { link_->Cancel(); }
@@ -32,8 +32,8 @@ class GrpcMdsWitness final : public MdsWitness {
 }  // namespace
 
 Result<std::shared_ptr<MdsWitness>> MakeMdsWitness(const MdsOptions& options) {
-  CURVEFS_TRY(Registration registration, Registration::ReadOrMake(Disk::Posix(), options.dir));
-  CURVEFS_TRY(auto link, MdsLink::To(options.mds, options.tls));
+  ASSIGN_OR_RETURN(Registration registration, Registration::ReadOrMake(Disk::Posix(), options.dir));
+  ASSIGN_OR_RETURN(auto link, MdsLink::To(options.mds, options.tls));
   return std::make_shared<GrpcMdsWitness>(std::move(registration), std::move(link));
 }
 

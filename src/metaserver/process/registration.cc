@@ -27,13 +27,13 @@ std::string RandomHex() {
 
 Result<Registration> Registration::ReadOrMake(Disk& disk, const std::string& dir) {
   const std::string path = dir + kFile;
-  CURVEFS_CHECK_OK(MakePrivateDirectory(disk, dir));
-  CURVEFS_CHECK_OK(CheckPrivateDirectory(disk, path, {.follow_link = false}));
+  RETURN_IF_ERROR(MakePrivateDirectory(disk, dir));
+  RETURN_IF_ERROR(CheckPrivateDirectory(disk, path, {.follow_link = false}));
   auto text = disk.ReadWholeFile(path, 64 << 10);
   if (!text) {
     if (text.error().code() != Code::kNotFound) return Fail(text.error());
     Registration made{.uuid = RandomHex(), .token = RandomHex()};
-    CURVEFS_CHECK_OK(made.Write(disk, dir));
+    RETURN_IF_ERROR(made.Write(disk, dir));
     return made;
   }
   toml::parse_result parsed = toml::parse(*text);

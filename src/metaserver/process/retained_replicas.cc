@@ -26,26 +26,26 @@ Status CopyLog(const raft::LogStore& from, raft::LogStore& to, raft::GroupId id)
   if (!info) return {Code::kNotFound, "the log of copyset " + std::to_string(id.value) + " is missing"};
   raft::HardState start = info->hard;
   start.commit = info->base.index;
-  CURVEFS_CHECK_OK(to.Reset(id, info->base, start));
+  RETURN_IF_ERROR(to.Reset(id, info->base, start));
   for (raft::Index next = info->base.index + 1; next <= info->last;) {
-    CURVEFS_TRY(const auto entries, from.Read(id, next, info->last + 1, kCopyBytes));
-    CURVEFS_CHECK_OK(to.Append(id, nullptr, entries));
+    ASSIGN_OR_RETURN(const auto entries, from.Read(id, next, info->last + 1, kCopyBytes));
+    RETURN_IF_ERROR(to.Append(id, nullptr, entries));
     next += entries.size();
   }
-  CURVEFS_CHECK_OK(to.Append(id, &info->hard, {}));
+  RETURN_IF_ERROR(to.Append(id, &info->hard, {}));
   return to.Sync();
 }
 
 Status SaveLog(Disk& disk, const raft::LogStore& log, raft::GroupId id, const std::string& replica_dir) {
-  CURVEFS_CHECK_OK(RemoveTree(disk, replica_dir + kSavedLog));  // of an interrupted attempt
-  CURVEFS_CHECK_OK(disk.MakeDir(replica_dir + kSavedLog));
-  CURVEFS_TRY(const auto saved, OpenSavedLog(disk, replica_dir));
-  CURVEFS_CHECK_OK(CopyLog(log, *saved, id));
+  RETURN_IF_ERROR(RemoveTree(disk, replica_dir + kSavedLog));  // of an interrupted attempt
+  RETURN_IF_ERROR(disk.MakeDir(replica_dir + kSavedLog));
+  ASSIGN_OR_RETURN(const auto saved, OpenSavedLog(disk, replica_dir));
+  RETURN_IF_ERROR(CopyLog(log, *saved, id));
   return disk.SyncDir(replica_dir);
 }
 
 Result<RetainedReplica> ChooseReplica(const ServerDir& dir, raft::GroupId id, const std::string& uuid) {
-  CURVEFS_TRY(auto replicas, dir.Retained());
+  ASSIGN_OR_RETURN(auto replicas, dir.Retained());
   std::erase_if(replicas, [&](const RetainedReplica& replica) {
     return replica.description.id != id || (!uuid.empty() && replica.description.uuid != uuid);
   });
@@ -66,19 +66,19 @@ Result<RetainedReplica> ChooseReplica(const ServerDir& dir, raft::GroupId id, co
 
 Status RetainReplica(Disk& disk, ServerDir& dir, raft::LogStore& log, raft::GroupId id) {
   // If the copyset has been created again, the log belongs to the new replica.
-  CURVEFS_TRY(const bool recreated, disk.Exists(dir.CopysetDir(id) + "/copyset.toml"));
+  ASSIGN_OR_RETURN(const bool recreated, disk.Exists(dir.CopysetDir(id) + "/copyset.toml"));
   if (!recreated && log.Info(id)) {
     const Status saved = SaveLog(disk, log, id, dir.WithdrawnDir(id));
     if (!saved.ok()) {
-      CURVEFS_CHECK_OK(RemoveTree(disk, dir.WithdrawnDir(id) + kSavedLog));
+      RETURN_IF_ERROR(RemoveTree(disk, dir.WithdrawnDir(id) + kSavedLog));
       // A damaged log must not keep the replica from being replaced.
       if (saved.code() != Code::kCorrupt) return saved;
       Log(LogLevel::kWarning, "retaining a destroyed replica without its log copyset=" +
                                   std::to_string(id.value) + " error=" + saved.ToString());
     }
-    CURVEFS_CHECK_OK(log.Remove(id));
+    RETURN_IF_ERROR(log.Remove(id));
   }
-  CURVEFS_CHECK_OK(log.Sync());
+  RETURN_IF_ERROR(log.Sync());
   return dir.Retain(id, Clock::System().Wall());
 }
 
@@ -90,29 +90,29 @@ void RetainReplicaOrWarn(Disk& disk, ServerDir& dir, raft::LogStore& log, raft::
 
 Result<CopysetDescription> RestoreReplica(Disk& disk, const std::string& path, raft::GroupId id,
                                           const std::string& uuid) {
-  CURVEFS_TRY(const bool is_metaserver, disk.Exists(path + "/curvefs-metaserver.toml"));
+  ASSIGN_OR_RETURN(const bool is_metaserver, disk.Exists(path + "/curvefs-metaserver.toml"));
   if (!is_metaserver) return Fail(Code::kNotFound, path + " is not the directory of a metaserver");
-  CURVEFS_TRY(const auto dir, ServerDir::Open(disk, path, 0));
-  CURVEFS_TRY(const auto live, dir->Copysets());
+  ASSIGN_OR_RETURN(const auto dir, ServerDir::Open(disk, path, 0));
+  ASSIGN_OR_RETURN(const auto live, dir->Copysets());
   if (std::ranges::find(live, id, &CopysetDescription::id) != live.end())
     return Fail(Code::kExists, path + " has a live replica of copyset " + std::to_string(id.value) +
                                    "; destroy it first if the retained one is to replace it");
-  CURVEFS_TRY(const auto log, raft::LogStore::Open(disk, dir->log_dir(), {}, nullptr));
-  CURVEFS_TRY(const bool withdrawn, dir->IsWithdrawn(id));
-  if (withdrawn) CURVEFS_CHECK_OK(RetainReplica(disk, *dir, *log, id));
-  CURVEFS_TRY(const RetainedReplica replica, ChooseReplica(*dir, id, uuid));
-  CURVEFS_TRY(const bool has_log, disk.Exists(replica.path + kSavedLog));
+  ASSIGN_OR_RETURN(const auto log, raft::LogStore::Open(disk, dir->log_dir(), {}, nullptr));
+  ASSIGN_OR_RETURN(const bool withdrawn, dir->IsWithdrawn(id));
+  if (withdrawn) RETURN_IF_ERROR(RetainReplica(disk, *dir, *log, id));
+  ASSIGN_OR_RETURN(const RetainedReplica replica, ChooseReplica(*dir, id, uuid));
+  ASSIGN_OR_RETURN(const bool has_log, disk.Exists(replica.path + kSavedLog));
   if (!has_log)
     return Fail(Code::kCorrupt,
                 replica.path + " has no Raft log and cannot rejoin its group; restore another replica");
   {
-    CURVEFS_TRY(const auto saved, OpenSavedLog(disk, replica.path));
-    CURVEFS_CHECK_OK(CopyLog(*saved, *log, id));
+    ASSIGN_OR_RETURN(const auto saved, OpenSavedLog(disk, replica.path));
+    RETURN_IF_ERROR(CopyLog(*saved, *log, id));
   }
-  CURVEFS_CHECK_OK(RemoveTree(disk, dir->CopysetDir(id)));  // of a creation that wrote no description
-  CURVEFS_CHECK_OK(disk.Rename(replica.path, dir->CopysetDir(id)));
-  CURVEFS_CHECK_OK(disk.SyncDir(path + "/copysets"));
-  CURVEFS_CHECK_OK(RemoveTree(disk, dir->CopysetDir(id) + kSavedLog));
+  RETURN_IF_ERROR(RemoveTree(disk, dir->CopysetDir(id)));  // of a creation that wrote no description
+  RETURN_IF_ERROR(disk.Rename(replica.path, dir->CopysetDir(id)));
+  RETURN_IF_ERROR(disk.SyncDir(path + "/copysets"));
+  RETURN_IF_ERROR(RemoveTree(disk, dir->CopysetDir(id) + kSavedLog));
   return replica.description;
 }
 

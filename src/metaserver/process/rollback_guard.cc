@@ -59,7 +59,7 @@ Result<std::unique_ptr<RollbackGuard>> RollbackGuard::Open(Disk& disk, std::stri
                                                            RollbackOptions options) {
   std::unique_ptr<RollbackGuard> guard(
       new RollbackGuard(disk, std::move(dir), self, std::move(durable_seq), std::move(options)));
-  CURVEFS_CHECK_OK(guard->Load());
+  RETURN_IF_ERROR(guard->Load());
   return guard;
 }
 
@@ -102,7 +102,7 @@ Status RollbackGuard::Load() {
 
 Status RollbackGuard::StoreAddress() {
   if (options_.address.empty()) return {};
-  CURVEFS_CHECK_OK(disk_.WriteFileAtomically(dir_ + kAddressFile, options_.address));
+  RETURN_IF_ERROR(disk_.WriteFileAtomically(dir_ + kAddressFile, options_.address));
   const MutexLock lock(mu_);
   former_address_.clear();
   return {};
@@ -206,11 +206,11 @@ Status RollbackGuard::HandleRollback(const Quarantine& quarantine) {
   const uint64_t lost_run = lost_run_;
   lock.Unlock();
   // If the current run lost writes, the process itself was resumed from a snapshot of its memory.
-  CURVEFS_CHECK_OK(quarantine(/*all=*/lost_run == history.current_run()));
+  RETURN_IF_ERROR(quarantine(/*all=*/lost_run == history.current_run()));
   // Only now may the witnesses' records be replaced: after a crash they prove the rollback again.
   history.BeginRun(NewRunId(std::max(history.current_run(), lost_run)), durable_seq_());
   history.ForgetEarlierRuns();
-  CURVEFS_CHECK_OK(disk_.WriteFileAtomically(dir_ + kRunsFile, history.Format()));
+  RETURN_IF_ERROR(disk_.WriteFileAtomically(dir_ + kRunsFile, history.Format()));
   lock.Lock();
   history_ = std::move(history);
   rollback_pending_ = false;

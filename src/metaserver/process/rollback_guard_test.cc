@@ -5,8 +5,8 @@
 #include <atomic>
 #include <filesystem>
 
-#include "metaserver/process/last_resort.h"
 #include "metaserver/process/servers_fixture_test.h"
+#include "metaserver/process/unsafe_recovery.h"
 #include "proto/heartbeat.pb.h"
 #include "proto/log_position.h"
 

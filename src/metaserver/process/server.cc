@@ -96,17 +96,17 @@ MetaServer::~MetaServer() {
 
 Result<std::unique_ptr<MetaServer>> MetaServer::Start(ServerOptions options) {
   std::unique_ptr<MetaServer> server(new MetaServer(std::move(options)));
-  CURVEFS_CHECK_OK(server->Open());
-  CURVEFS_CHECK_OK(server->Listen());
-  CURVEFS_CHECK_OK(server->StartLoops());
+  RETURN_IF_ERROR(server->Open());
+  RETURN_IF_ERROR(server->Listen());
+  RETURN_IF_ERROR(server->StartLoops());
   server->rollback_guard_->Start([self = server.get()](bool all) { return self->Quarantine(all); });
   return server;
 }
 
 Status MetaServer::Open() {
   Disk& disk = Disk::Posix();
-  CURVEFS_TRY(dir_, ServerDir::Open(disk, options_.dir, options_.id, options_.copyset.engine));
-  CURVEFS_TRY(access_, Access::Open(disk, options_.dir));
+  ASSIGN_OR_RETURN(dir_, ServerDir::Open(disk, options_.dir, options_.id, options_.copyset.engine));
+  ASSIGN_OR_RETURN(access_, Access::Open(disk, options_.dir));
   options_.copyset.handle_salt = [] {
     std::random_device random;
     return std::uniform_int_distribution<uint64_t>()(random);
@@ -121,16 +121,16 @@ Status MetaServer::Open() {
     }
   }
   office_term_ = dir_->office_term();
-  CURVEFS_CHECK_OK(dir_->CheckLogIsThere());
+  RETURN_IF_ERROR(dir_->CheckLogIsThere());
   kv::JournalRecovery recovery;
-  CURVEFS_TRY(log_, raft::LogStore::Open(disk, dir_->log_dir(), options_.log, &recovery));
-  CURVEFS_TRY(const auto withdrawn, dir_->Withdrawn());
+  ASSIGN_OR_RETURN(log_, raft::LogStore::Open(disk, dir_->log_dir(), options_.log, &recovery));
+  ASSIGN_OR_RETURN(const auto withdrawn, dir_->Withdrawn());
   for (raft::GroupId id : withdrawn) RetainReplicaOrWarn(disk, *dir_, *log_, id);
   const auto durable_seq = [this]() -> uint64_t { return log_->stats().durable; };
   RollbackOptions rollback = options_.rollback;
   if (options_.listen.port != 0) rollback.address = options_.listen.ToString();
-  CURVEFS_TRY(rollback_guard_,
-              RollbackGuard::Open(disk, options_.dir, dir_->id(), durable_seq, std::move(rollback)));
+  ASSIGN_OR_RETURN(rollback_guard_,
+                   RollbackGuard::Open(disk, options_.dir, dir_->id(), durable_seq, std::move(rollback)));
   sync_ = std::make_unique<SyncThread>(*log_, [this] { rollback_guard_->AfterSync(); });
   background_ = std::make_unique<BackgroundThread>(*log_);
   return {};
@@ -193,28 +193,28 @@ Status MetaServer::Listen() {
   net::ListenerOptions listen{.address = options_.listen,
                               .connection = connection,
                               .hello = {.sender = dir_->id(), .cluster = options_.cluster}};
-  CURVEFS_TRY(listener_, net::Listener::Open(first, listen,
-                                             {.admit =
-                                                  [this](const net::Hello& theirs, net::Hello* reply) {
-                                                    return theirs.role == net::Role::kSession
-                                                               ? Status()
-                                                               : transport_->Admit(theirs, reply);
-                                                  },
-                                              .connected =
-                                                  [this](net::ConnectionPtr c) {
-                                                    if (c->theirs().role == net::Role::kSession) {
-                                                      server_->Adopt(std::move(c));
-                                                    } else {
-                                                      transport_->Adopt(std::move(c));
-                                                    }
-                                                  }},
-                                             lanes));
+  ASSIGN_OR_RETURN(listener_, net::Listener::Open(first, listen,
+                                                  {.admit =
+                                                       [this](const net::Hello& theirs, net::Hello* reply) {
+                                                         return theirs.role == net::Role::kSession
+                                                                    ? Status()
+                                                                    : transport_->Admit(theirs, reply);
+                                                       },
+                                                   .connected =
+                                                       [this](net::ConnectionPtr c) {
+                                                         if (c->theirs().role == net::Role::kSession) {
+                                                           server_->Adopt(std::move(c));
+                                                         } else {
+                                                           transport_->Adopt(std::move(c));
+                                                         }
+                                                       }},
+                                                  lanes));
   address_ = listener_->address();
   return {};
 }
 
 Status MetaServer::StartLoops() {
-  CURVEFS_TRY(const auto copysets, dir_->Copysets());
+  ASSIGN_OR_RETURN(const auto copysets, dir_->Copysets());
   std::vector<std::vector<CopysetDescription>> by_loop(loops_.size());
   for (const CopysetDescription& d : copysets) by_loop[LoopNumber(d.id, loops_.size())].push_back(d);
   {
@@ -287,7 +287,7 @@ void MetaServer::Shutdown() {
 Status MetaServer::Quarantine(bool all) {
   std::vector<Status> results(loops_.size());
   OnEveryLoop([&](CopysetLoop& loop) { results[loop.number()] = loop.Quarantine(all); });
-  for (const Status& result : results) CURVEFS_CHECK_OK(result);
+  for (const Status& result : results) RETURN_IF_ERROR(result);
   return {};
 }
 
@@ -384,16 +384,16 @@ Status MetaServer::CheckOffice(uint64_t term) {
     return {Code::kNotPermitted, "the command is of term of office " + std::to_string(term) +
                                      ", and there was one of " + std::to_string(dir_->office_term())};
   }
-  CURVEFS_CHECK_OK(dir_->SetOfficeTerm(term));
+  RETURN_IF_ERROR(dir_->SetOfficeTerm(term));
   office_term_ = term;
   return {};
 }
 
 Status MetaServer::ForgetAccess(const std::string& fs_uuid) {
   // In the order in which a replica passes through these states, so that none is missed.
-  CURVEFS_TRY(auto replicas, dir_->Copysets());
-  CURVEFS_TRY(const auto withdrawn, dir_->Withdrawn());
-  CURVEFS_TRY(const auto retained, dir_->Retained());
+  ASSIGN_OR_RETURN(auto replicas, dir_->Copysets());
+  ASSIGN_OR_RETURN(const auto withdrawn, dir_->Withdrawn());
+  ASSIGN_OR_RETURN(const auto retained, dir_->Retained());
   for (const RetainedReplica& replica : retained) replicas.push_back(replica.description);
   if (!withdrawn.empty() ||
       std::ranges::find(replicas, fs_uuid, &CopysetDescription::fs_uuid) != replicas.end())

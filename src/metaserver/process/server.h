@@ -18,7 +18,7 @@
 
 #include "base/disk.h"
 #include "base/mutex.h"
-#include "metaserver/handlers.h"
+#include "metaserver/handlers/handlers.h"
 #include "metaserver/process/access.h"
 #include "metaserver/process/copyset_loop.h"
 #include "metaserver/process/rollback_guard.h"

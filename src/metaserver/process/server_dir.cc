@@ -97,7 +97,7 @@ Status RemoveTree(Disk& disk, const std::string& path) {
   if (removed.ok()) return {};
   const auto names = disk.List(path);
   if (!names) return removed.code() == Code::kNotFound ? Status() : names.error();
-  for (const std::string& name : *names) CURVEFS_CHECK_OK(RemoveTree(disk, path + "/" + name));
+  for (const std::string& name : *names) RETURN_IF_ERROR(RemoveTree(disk, path + "/" + name));
   return disk.RemoveDir(path);
 }
 
@@ -112,7 +112,7 @@ std::string FormatCopyset(const CopysetDescription& d) {
 }
 
 Result<CopysetDescription> ParseCopyset(std::string_view text, const std::string& path) {
-  CURVEFS_TRY(const toml::table table, Parse(text, path, kCopysetFormat));
+  ASSIGN_OR_RETURN(const toml::table table, Parse(text, path, kCopysetFormat));
   const auto id = Number(table, "copyset"), self = Number(table, "replica"), fs = Number(table, "fs"),
              chunk = Number(table, "chunk_size");
   const auto seed = FromHex(table["hash_seed"].value_or(std::string()));
@@ -139,8 +139,8 @@ Result<CopysetDescription> ParseCopyset(std::string_view text, const std::string
 Result<std::unique_ptr<ServerDir>> ServerDir::Open(Disk& disk, std::string dir, MetaserverId id,
                                                    std::optional<MetaEngine> engine) {
   std::unique_ptr<ServerDir> server(new ServerDir(disk, std::move(dir)));
-  CURVEFS_CHECK_OK(MakePrivateDirectory(disk, server->dir_));
-  CURVEFS_TRY(const auto names, disk.List(server->dir_));
+  RETURN_IF_ERROR(MakePrivateDirectory(disk, server->dir_));
+  ASSIGN_OR_RETURN(const auto names, disk.List(server->dir_));
   const bool is_ours = std::ranges::find(names, kDescription.substr(1)) != names.end();
   for (const std::string& name : names) {
     if (is_ours) break;
@@ -150,22 +150,22 @@ Result<std::unique_ptr<ServerDir>> ServerDir::Open(Disk& disk, std::string dir, 
     return Fail(Code::kExists, server->dir_ + " is not empty, and not the directory of a metaserver ('" +
                                    name + "' is in it)");
   }
-  CURVEFS_CHECK_OK(server->TakeLock(false));
-  CURVEFS_CHECK_OK(server->ReadOrMake(id, engine, false));
+  RETURN_IF_ERROR(server->TakeLock(false));
+  RETURN_IF_ERROR(server->ReadOrMake(id, engine, false));
   return server;
 }
 
 Result<std::unique_ptr<ServerDir>> ServerDir::OpenToRead(Disk& disk, std::string dir) {
   std::unique_ptr<ServerDir> server(new ServerDir(disk, std::move(dir)));
-  CURVEFS_TRY(const bool there, disk.Exists(server->dir_ + std::string(kDescription)));
+  ASSIGN_OR_RETURN(const bool there, disk.Exists(server->dir_ + std::string(kDescription)));
   if (!there) return Fail(Code::kNotFound, server->dir_ + " is not the directory of a metaserver");
-  CURVEFS_CHECK_OK(server->TakeLock(true));
-  CURVEFS_CHECK_OK(server->ReadOrMake(0, {}, true));
+  RETURN_IF_ERROR(server->TakeLock(true));
+  RETURN_IF_ERROR(server->ReadOrMake(0, {}, true));
   return server;
 }
 
 Status ServerDir::TakeLock(bool read_only) {
-  CURVEFS_CHECK_OK(CheckPrivateDirectory(disk_, dir_));
+  RETURN_IF_ERROR(CheckPrivateDirectory(disk_, dir_));
   const std::string path = dir_ + "/LOCK";
   auto lock = disk_.Lock(path);
   if (!lock) {
@@ -181,10 +181,10 @@ Status ServerDir::TakeLock(bool read_only) {
 
 // A log that nothing was synced to yet has no segment: a file tells it from one that is gone.
 Status ServerDir::CheckLogIsThere() {
-  CURVEFS_TRY(const auto names, disk_.List(log_dir()));
+  ASSIGN_OR_RETURN(const auto names, disk_.List(log_dir()));
   if (std::ranges::any_of(names, [](const std::string& name) { return name.starts_with("journal-"); }))
     return {};
-  CURVEFS_TRY(const auto copysets, Copysets());
+  ASSIGN_OR_RETURN(const auto copysets, Copysets());
   if (copysets.empty()) return disk_.WriteFileAtomically(log_dir() + "/journal-begun.log", "");
   return {Code::kNotFound, log_dir() +
                                ": the log is gone, and with it what the replicas here have "
@@ -203,7 +203,7 @@ Status ServerDir::ReadOrMake(MetaserverId id, std::optional<MetaEngine> engine, 
   const std::string path = dir_ + std::string(kDescription);
   auto text = disk_.ReadWholeFile(path, 64 << 10);
   if (text) {
-    CURVEFS_TRY(const toml::table table, Parse(*text, path, kServerDirFormat));
+    ASSIGN_OR_RETURN(const toml::table table, Parse(*text, path, kServerDirFormat));
     const auto found = Number(table, "id");
     if (!found || *found > UINT32_MAX) return {Code::kCorrupt, path + " does not say whose it is"};
     if (id != 0 && *found != id) {
@@ -234,9 +234,9 @@ Status ServerDir::ReadOrMake(MetaserverId id, std::optional<MetaEngine> engine, 
     engine_ = engine.value_or(MetaEngine::kMemory);
     const bool plain = engine_ == MetaEngine::kMemory;
     for (const std::string& sub : {log_dir(), dir_ + std::string(kCopysets)})
-      CURVEFS_CHECK_OK(disk_.MakeDir(sub));
-    CURVEFS_CHECK_OK(disk_.SyncDir(dir_));
-    CURVEFS_CHECK_OK(disk_.WriteFileAtomically(
+      RETURN_IF_ERROR(disk_.MakeDir(sub));
+    RETURN_IF_ERROR(disk_.SyncDir(dir_));
+    RETURN_IF_ERROR(disk_.WriteFileAtomically(
         path,
         "# This directory holds the metadata of a metaserver of CurveFS: curvefs metaserver --dir DIR\n"
         "# Its files are no one else's business; nothing here is meant to be edited.\nformat = " +
@@ -257,7 +257,7 @@ std::string ServerDir::CopysetDir(raft::GroupId id) const {
 }
 
 Result<std::vector<CopysetDescription>> ServerDir::Copysets() const {
-  CURVEFS_TRY(const auto names, disk_.List(dir_ + std::string(kCopysets)));
+  ASSIGN_OR_RETURN(const auto names, disk_.List(dir_ + std::string(kCopysets)));
   std::vector<CopysetDescription> found;
   for (const std::string& name : names) {
     const auto id = FromHex(name);
@@ -265,8 +265,8 @@ Result<std::vector<CopysetDescription>> ServerDir::Copysets() const {
     const std::string path = CopysetDir(raft::GroupId(*id)) + std::string(kCopysetFile);
     auto text = disk_.ReadWholeFile(path, 64 << 10);
     if (!text && text.error().code() == Code::kNotFound) continue;  // a creation that did not get so far
-    CURVEFS_CHECK_OK(text ? Status() : text.error());
-    CURVEFS_TRY(const CopysetDescription description, ParseCopyset(*text, path));
+    RETURN_IF_ERROR(text ? Status() : text.error());
+    ASSIGN_OR_RETURN(const CopysetDescription description, ParseCopyset(*text, path));
     if (description.id.value != *id) return Fail(Code::kCorrupt, path + " describes another copyset");
     found.push_back(description);
   }
@@ -280,8 +280,8 @@ Status ServerDir::Describe(const CopysetDescription& d) {
   if (!IsStorableUuid(d.uuid) || !IsStorableUuid(d.fs_uuid))
     return {Code::kInvalid, "a UUID must have at most 4096 bytes and no control characters"};
   const std::string dir = CopysetDir(d.id);
-  CURVEFS_CHECK_OK(disk_.MakeDir(dir));
-  CURVEFS_CHECK_OK(disk_.SyncDir(dir_ + std::string(kCopysets)));
+  RETURN_IF_ERROR(disk_.MakeDir(dir));
+  RETURN_IF_ERROR(disk_.SyncDir(dir_ + std::string(kCopysets)));
   return disk_.WriteFileAtomically(dir + std::string(kCopysetFile), FormatCopyset(d));
 }
 
@@ -291,12 +291,12 @@ Result<bool> ServerDir::IsWithdrawn(raft::GroupId id) const {
 
 Status ServerDir::Withdraw(raft::GroupId id) {
   const std::string dir = CopysetDir(id);
-  CURVEFS_CHECK_OK(disk_.Rename(dir, dir + std::string(kGone)));
+  RETURN_IF_ERROR(disk_.Rename(dir, dir + std::string(kGone)));
   return disk_.SyncDir(dir_ + std::string(kCopysets));
 }
 
 Result<std::vector<raft::GroupId>> ServerDir::Withdrawn() const {
-  CURVEFS_TRY(const auto names, disk_.List(dir_ + std::string(kCopysets)));
+  ASSIGN_OR_RETURN(const auto names, disk_.List(dir_ + std::string(kCopysets)));
   std::vector<raft::GroupId> found;
   for (std::string_view name : names) {
     if (!name.ends_with(kGone)) continue;
@@ -318,19 +318,19 @@ Status ServerDir::Undescribe(raft::GroupId id) {
 }
 
 Status ServerDir::Retain(raft::GroupId id, Timestamp now) {
-  CURVEFS_TRY(const bool described, disk_.Exists(WithdrawnDir(id) + std::string(kCopysetFile)));
+  ASSIGN_OR_RETURN(const bool described, disk_.Exists(WithdrawnDir(id) + std::string(kCopysetFile)));
   if (!described) return Erase(id);
   for (int64_t seconds = now.sec();; ++seconds) {
     const std::string path = CopysetDir(id) + std::string(kDestroyed) + std::to_string(seconds);
-    CURVEFS_TRY(const bool taken, disk_.Exists(path));
+    ASSIGN_OR_RETURN(const bool taken, disk_.Exists(path));
     if (taken) continue;
-    CURVEFS_CHECK_OK(disk_.Rename(WithdrawnDir(id), path));
+    RETURN_IF_ERROR(disk_.Rename(WithdrawnDir(id), path));
     return disk_.SyncDir(dir_ + std::string(kCopysets));
   }
 }
 
 Result<std::vector<RetainedReplica>> ServerDir::Retained() const {
-  CURVEFS_TRY(const auto names, disk_.List(dir_ + std::string(kCopysets)));
+  ASSIGN_OR_RETURN(const auto names, disk_.List(dir_ + std::string(kCopysets)));
   std::vector<RetainedReplica> found;
   for (const std::string& name : names) {
     const auto destroyed = DestroyedAt(name);
@@ -345,14 +345,14 @@ Result<std::vector<RetainedReplica>> ServerDir::Retained() const {
 }
 
 Status ServerDir::PurgeRetained(int64_t cutoff_s) {
-  CURVEFS_TRY(const auto names, disk_.List(dir_ + std::string(kCopysets)));
+  ASSIGN_OR_RETURN(const auto names, disk_.List(dir_ + std::string(kCopysets)));
   for (const std::string& name : names) {
     const auto destroyed = DestroyedAt(name);
     if (!destroyed || *destroyed > cutoff_s) continue;
     const std::string path = dir_ + std::string(kCopysets) + "/" + name;
     // The description goes first, so that a partly deleted replica cannot be restored.
-    CURVEFS_CHECK_OK(RemoveTree(disk_, path + std::string(kCopysetFile)));
-    CURVEFS_CHECK_OK(RemoveTree(disk_, path));
+    RETURN_IF_ERROR(RemoveTree(disk_, path + std::string(kCopysetFile)));
+    RETURN_IF_ERROR(RemoveTree(disk_, path));
   }
   return {};
 }
@@ -376,7 +376,7 @@ Status ServerDir::SetPeers(const std::map<MetaserverId, std::string>& peers) {
 
 Status ServerDir::SetOfficeTerm(uint64_t term) {
   if (term <= office_term_) return {};
-  CURVEFS_CHECK_OK(disk_.WriteFileAtomically(dir_ + std::string(kOffice), Hex(term)));
+  RETURN_IF_ERROR(disk_.WriteFileAtomically(dir_ + std::string(kOffice), Hex(term)));
   office_term_ = term;
   return {};
 }

@@ -11,7 +11,7 @@
 #include "base/loop.h"
 #include "base/metrics.h"
 #include "base/mutex.h"
-#include "metaserver/replicated_copyset.h"
+#include "metaserver/replica/replicated_copyset.h"
 #include "raft/log_store.h"
 #include "raft/seams.h"
 

@@ -30,24 +30,24 @@ Status Check(const TlsFiles& tls) {
 Result<std::shared_ptr<grpc::ChannelCredentials>> ChannelCredentialsOf(const TlsFiles& tls, bool anonymous) {
   if (!tls.given()) return grpc::InsecureChannelCredentials();
   const bool shows = !anonymous || !tls.cert.empty() || !tls.key.empty();
-  if (shows) CURVEFS_CHECK_OK(Check(tls));
+  if (shows) RETURN_IF_ERROR(Check(tls));
   grpc::SslCredentialsOptions options;
-  CURVEFS_TRY(options.pem_root_certs, Contents(tls.ca));
+  ASSIGN_OR_RETURN(options.pem_root_certs, Contents(tls.ca));
   if (shows) {
-    CURVEFS_TRY(options.pem_cert_chain, Contents(tls.cert));
-    CURVEFS_TRY(options.pem_private_key, Contents(tls.key));
+    ASSIGN_OR_RETURN(options.pem_cert_chain, Contents(tls.cert));
+    ASSIGN_OR_RETURN(options.pem_private_key, Contents(tls.key));
   }
   return grpc::SslCredentials(options);
 }
 
 Result<std::shared_ptr<grpc::ServerCredentials>> ServerCredentialsOf(const TlsFiles& tls) {
   if (!tls.given()) return grpc::InsecureServerCredentials();
-  CURVEFS_CHECK_OK(Check(tls));
+  RETURN_IF_ERROR(Check(tls));
   grpc::SslServerCredentialsOptions options(GRPC_SSL_REQUEST_AND_REQUIRE_CLIENT_CERTIFICATE_AND_VERIFY);
-  CURVEFS_TRY(options.pem_root_certs, Contents(tls.ca));
+  ASSIGN_OR_RETURN(options.pem_root_certs, Contents(tls.ca));
   grpc::SslServerCredentialsOptions::PemKeyCertPair pair;
-  CURVEFS_TRY(pair.cert_chain, Contents(tls.cert));
-  CURVEFS_TRY(pair.private_key, Contents(tls.key));
+  ASSIGN_OR_RETURN(pair.cert_chain, Contents(tls.cert));
+  ASSIGN_OR_RETURN(pair.private_key, Contents(tls.key));
   options.pem_key_cert_pairs.push_back(std::move(pair));
   return grpc::SslServerCredentials(options);
 }

@@ -87,8 +87,8 @@ GrpcPort::GrpcPort(std::unique_ptr<Rep> rep) : rep_(std::move(rep)) {}
 
 Result<std::unique_ptr<GrpcPort>> GrpcPort::Open(const GrpcPortOptions& options,
                                                  const std::vector<grpc::Service*>& services) {
-  CURVEFS_TRY(auto credentials, ServerCredentialsOf(options.tls));
-  CURVEFS_TRY(const Address address, ParseAddress(options.address));
+  ASSIGN_OR_RETURN(auto credentials, ServerCredentialsOf(options.tls));
+  ASSIGN_OR_RETURN(const Address address, ParseAddress(options.address));
   auto rep = std::make_unique<Rep>(options);
   // To gRPC both of these are all addresses, of either family.
   const bool all = address.host == "0.0.0.0" || address.host == "::";

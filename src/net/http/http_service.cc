@@ -45,9 +45,9 @@ struct Exchange {
   }
 
   Status Decrypt() {
-    CURVEFS_TRY(bool more, tls->Handshake());
+    ASSIGN_OR_RETURN(bool more, tls->Handshake());
     while (more && !complete()) {
-      CURVEFS_TRY(const size_t n, tls->Read(in.data(), in.size()));
+      ASSIGN_OR_RETURN(const size_t n, tls->Read(in.data(), in.size()));
       request.append(in.data(), n);
       more = n > 0;
     }
@@ -179,7 +179,7 @@ Result<std::unique_ptr<HttpService>> HttpService::Start(const std::string& host,
   auto rep = std::make_unique<Rep>();
   rep->metrics = std::move(metrics);
   rep->health = std::move(health);
-  CURVEFS_TRY(rep->tls, LoadTls(tls));
+  ASSIGN_OR_RETURN(rep->tls, LoadTls(tls));
   const auto bound = Listen(rep->acceptor, host, static_cast<uint16_t>(port));
   if (!bound) return Fail(bound.error().code(), "HTTP: " + bound.error().message());
   rep->port = *bound;

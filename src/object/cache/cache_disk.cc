@@ -24,10 +24,10 @@ std::string ParentOf(const std::string& path) {
 
 Status MakeAncestors(Disk& disk, const std::string& path) {
   const std::string parent = ParentOf(path);
-  CURVEFS_TRY(const bool exists, disk.Exists(parent));
+  ASSIGN_OR_RETURN(const bool exists, disk.Exists(parent));
   if (exists || parent == path) return {};
-  CURVEFS_CHECK_OK(MakeAncestors(disk, parent));
-  CURVEFS_CHECK_OK(disk.MakeDir(parent));
+  RETURN_IF_ERROR(MakeAncestors(disk, parent));
+  RETURN_IF_ERROR(disk.MakeDir(parent));
   return disk.SyncDir(ParentOf(parent));
 }
 
@@ -52,22 +52,22 @@ bool IsOrdinary(Code code) {
 // no directory.
 Status Walk(Disk& disk, const std::string& dir,
             const std::function<Status(const std::string& fan_out, const std::string& file)>& visit) {
-  CURVEFS_TRY(const auto fan_outs, disk.List(dir));
+  ASSIGN_OR_RETURN(const auto fan_outs, disk.List(dir));
   for (const auto& fan_out : fan_outs) {
     auto files = disk.List(dir + "/" + fan_out);
     if (!files) {
       if (files.error().code() != Code::kNotDirectory) return files.error();
-      CURVEFS_CHECK_OK(visit("", fan_out));
+      RETURN_IF_ERROR(visit("", fan_out));
       continue;
     }
-    for (const auto& file : *files) CURVEFS_CHECK_OK(visit(fan_out, file));
+    for (const auto& file : *files) RETURN_IF_ERROR(visit(fan_out, file));
   }
   return {};
 }
 
 // The object that a file is, if it lies where a directory store would look for it.
 Result<ObjectName> NameAt(const std::string& fan_out, const std::string& file) {
-  CURVEFS_TRY(const ObjectName name, ObjectName::Parse(file));
+  ASSIGN_OR_RETURN(const ObjectName name, ObjectName::Parse(file));
   if (DirectoryStorePath(name) != fan_out + "/" + file) return Fail(Code::kInvalid);
   return name;
 }
@@ -82,10 +82,10 @@ Result<std::string> Resolve(Disk& disk, const std::string& path) {
 
 Status CacheDisk::MakeDirs(const std::string& dir) {
   for (const std::string& path : {dir, path_, path_ + "/read", path_ + "/write", DamagedDir()}) {
-    CURVEFS_TRY(const bool there, disk_.Exists(path));
+    ASSIGN_OR_RETURN(const bool there, disk_.Exists(path));
     if (there) continue;
-    CURVEFS_CHECK_OK(MakePrivateDirectory(disk_, path));
-    CURVEFS_CHECK_OK(disk_.SyncDir(ParentOf(path)));
+    RETURN_IF_ERROR(MakePrivateDirectory(disk_, path));
+    RETURN_IF_ERROR(disk_.SyncDir(ParentOf(path)));
   }
   // In a sticky directory, another user may have created `path_` at any time before it existed.
   return CheckPrivateDirectory(disk_, path_, {.follow_link = false, .depth = 1});
@@ -97,23 +97,23 @@ Result<std::unique_ptr<CacheDisk>> CacheDisk::Open(Disk& disk, const std::string
   d->read_ = MakeCacheDirectoryStore(disk, d->path_ + "/read", kOpenFiles);
   d->write_ = MakeCacheDirectoryStore(disk, d->path_ + "/write", kOpenFiles);
   // Checksums do not authenticate an object, so no other user may ever have been able to write here.
-  CURVEFS_CHECK_OK(CheckPrivateDirectory(disk, d->path_, {.follow_link = false}));
-  CURVEFS_TRY(d->resolved_path_, Resolve(disk, d->path_));
+  RETURN_IF_ERROR(CheckPrivateDirectory(disk, d->path_, {.follow_link = false}));
+  ASSIGN_OR_RETURN(d->resolved_path_, Resolve(disk, d->path_));
   if (read_only) {
-    CURVEFS_TRY(const bool there, disk.Exists(d->path_ + "/write"));
+    ASSIGN_OR_RETURN(const bool there, disk.Exists(d->path_ + "/write"));
     if (!there) return d;
   } else {
     MutexLock lock(d->recover_mu_);
-    CURVEFS_CHECK_OK(d->Acquire());
+    RETURN_IF_ERROR(d->Acquire());
   }
-  CURVEFS_CHECK_OK(d->ScanWrite(read_only, found));
-  CURVEFS_CHECK_OK(d->ScanRead(read_only, found));
+  RETURN_IF_ERROR(d->ScanWrite(read_only, found));
+  RETURN_IF_ERROR(d->ScanRead(read_only, found));
   return d;
 }
 
 // Creates the missing directories and takes the lock, unless this object holds it already.
 Status CacheDisk::Acquire() {
-  CURVEFS_CHECK_OK(MakeDirs(ParentOf(path_)));
+  RETURN_IF_ERROR(MakeDirs(ParentOf(path_)));
   if (lock_ != nullptr && HoldsLockFile()) return {};
   auto lock = disk_.Lock(path_ + "/LOCK");
   if (!lock && lock.error().code() == Code::kBusy) {
@@ -158,15 +158,15 @@ void CacheDisk::Recover() {
   const Status s = [&]() -> Status {
     recover_mu_.AssertHeld();
     // Only the original location was checked at mount time. Another one could lead into the mount itself.
-    CURVEFS_TRY(const std::string resolved, Resolve(disk_, path_));
+    ASSIGN_OR_RETURN(const std::string resolved, Resolve(disk_, path_));
     if (resolved != resolved_path_) {
       return {Code::kInvalid, "a symbolic link now leads to " + resolved + " instead of " + resolved_path_ +
                                   "; remove the link, or mount again"};
     }
-    CURVEFS_CHECK_OK(CheckPrivateDirectory(disk_, path_, {.follow_link = false}));
-    CURVEFS_CHECK_OK(MakeAncestors(disk_, ParentOf(path_)));
-    CURVEFS_CHECK_OK(Acquire());
-    CURVEFS_TRY(new_root_, disk_.Open(path_ + "/write", Disk::Mode::kRead));
+    RETURN_IF_ERROR(CheckPrivateDirectory(disk_, path_, {.follow_link = false}));
+    RETURN_IF_ERROR(MakeAncestors(disk_, ParentOf(path_)));
+    RETURN_IF_ERROR(Acquire());
+    ASSIGN_OR_RETURN(new_root_, disk_.Open(path_ + "/write", Disk::Mode::kRead));
     return {};
   }();
   if (s.ok()) {
@@ -201,7 +201,7 @@ Result<bool> CacheDisk::Restore(const ObjectName& name, uint32_t digest) {
   MutexLock lock(recover_mu_);
   const std::string path = path_ + "/write/" + DirectoryStorePath(name);
   if (!detached_ && disk_.Exists(path).value_or(false)) return false;
-  CURVEFS_TRY(const auto bytes, ReadWritten(name, digest));
+  ASSIGN_OR_RETURN(const auto bytes, ReadWritten(name, digest));
   if (detached_) return Fail(Code::kIo, path_ + " is out of use");
   // Readers may open the file at any time, so it must appear atomically.
   const BufferSlice data{bytes, 0, bytes->size()};
@@ -216,7 +216,7 @@ Result<bool> CacheDisk::Restore(const ObjectName& name, uint32_t digest) {
 // To sync many objects, write_ syncs the file system that it opened first. A recreated directory may be on
 // another one.
 Status CacheDisk::SyncWritten(std::span<const ObjectName> names) {
-  CURVEFS_CHECK_OK(write_->Sync(names));
+  RETURN_IF_ERROR(write_->Sync(names));
   if (names.size() <= kDirectorySyncOneByOne) return {};
   std::shared_ptr<File> root;
   {
@@ -229,14 +229,14 @@ Status CacheDisk::SyncWritten(std::span<const ObjectName> names) {
 // If only the footer is damaged, the table of checksums says that the rest is what was written.
 Result<std::optional<CacheDisk::Waiting>> CacheDisk::MendFooter(const ObjectName& name) {
   const std::string path = path_ + "/write/" + DirectoryStorePath(name);
-  CURVEFS_TRY(std::string file, disk_.ReadWholeFile(path, kMaxObjectFile));
+  ASSIGN_OR_RETURN(std::string file, disk_.ReadWholeFile(path, kMaxObjectFile));
   const auto data_bytes = DataBytesOf(file.size());
   if (!data_bytes || *data_bytes == 0) return std::optional<Waiting>();
   const Trailer trailer = MakeTrailer({BufferSlice::CopyOf(std::string_view(file).substr(0, *data_bytes))});
   const size_t table = trailer.bytes.size() - kFooterBytes;
   if (file.compare(*data_bytes, table, trailer.bytes, 0, table) != 0) return std::optional<Waiting>();
   file.replace(*data_bytes, file.npos, trailer.bytes);
-  CURVEFS_CHECK_OK(disk_.WriteFileAtomically(path, file));
+  RETURN_IF_ERROR(disk_.WriteFileAtomically(path, file));
   return Waiting{{name, file.size()}, trailer.digest};
 }
 
@@ -244,15 +244,15 @@ Status CacheDisk::ScanWrite(bool read_only, Found* found) {
   const std::string dir = path_ + "/write";
   if (!read_only) {
     // What a process before us removed shall not come back either: nobody remembers it.
-    CURVEFS_TRY(const auto fan_outs, disk_.List(dir));
+    ASSIGN_OR_RETURN(const auto fan_outs, disk_.List(dir));
     for (const std::string& fan_out : fan_outs) {
       Status s = disk_.SyncDir(dir + "/" + fan_out);
       if (!s.ok() && s.code() != Code::kNotDirectory) return s;
     }
-    CURVEFS_CHECK_OK(disk_.SyncDir(dir));
-    CURVEFS_CHECK_OK(disk_.SyncDir(DamagedDir()));  // what was set aside
+    RETURN_IF_ERROR(disk_.SyncDir(dir));
+    RETURN_IF_ERROR(disk_.SyncDir(DamagedDir()));  // what was set aside
   }
-  CURVEFS_CHECK_OK(Walk(disk_, dir, [&](const std::string& fan_out, const std::string& file) -> Status {
+  RETURN_IF_ERROR(Walk(disk_, dir, [&](const std::string& fan_out, const std::string& file) -> Status {
     auto name = NameAt(fan_out, file);
     if (!name) {
       ++found->foreign;  // could be somebody's; the disk is ours, the last copy of something may not be
@@ -272,7 +272,7 @@ Status CacheDisk::ScanWrite(bool read_only, Found* found) {
     }
     if (code != Code::kCorrupt) return stat.error();
     if (!read_only) {
-      CURVEFS_TRY(const auto mended, MendFooter(*name));
+      ASSIGN_OR_RETURN(const auto mended, MendFooter(*name));
       if (mended) {
         found->waiting.push_back(*mended);
         return {};
@@ -280,7 +280,7 @@ Status CacheDisk::ScanWrite(bool read_only, Found* found) {
     }
     ++found->torn;
     if (read_only) return {};
-    CURVEFS_CHECK_OK(RemoveWritten(*name));
+    RETURN_IF_ERROR(RemoveWritten(*name));
     return read_->Delete(*name);
   }));
   if (read_only) return {};
@@ -308,7 +308,7 @@ Status CacheDisk::ScanRead(bool read_only, Found* found) {
   for (size_t i = 0; i < order.size(); ++i) known[order[i].name] = i;
 
   std::vector<std::pair<size_t, CachedObject>> there;  // with its place in the order
-  CURVEFS_CHECK_OK(Walk(disk_, dir, [&](const std::string& fan_out, const std::string& file) -> Status {
+  RETURN_IF_ERROR(Walk(disk_, dir, [&](const std::string& fan_out, const std::string& file) -> Status {
     const std::string path = dir + "/" + (fan_out.empty() ? "" : fan_out + "/") + file;
     auto name = NameAt(fan_out, file);
     if (name && waiting.contains(*name)) return {};
@@ -318,8 +318,8 @@ Status CacheDisk::ScanRead(bool read_only, Found* found) {
       place = known[*name];
       bytes = order[place].bytes;
     } else if (name) {
-      CURVEFS_TRY(auto opened, disk_.Open(path, Disk::Mode::kRead));
-      CURVEFS_TRY(bytes, opened->Size());
+      ASSIGN_OR_RETURN(auto opened, disk_.Open(path, Disk::Mode::kRead));
+      ASSIGN_OR_RETURN(bytes, opened->Size());
     }
     if (!name || bytes > kMaxObjectFile || there.size() >= kMaxCachedObjects) {
       ++found->foreign;
@@ -339,7 +339,7 @@ Status CacheDisk::LinkForReading(const ObjectName& name) {
   const std::string from = path_ + "/write/" + path, to = path_ + "/read/" + path;
   Status s = disk_.Link(from, to);
   if (s.code() != Code::kNotFound) return s;
-  CURVEFS_CHECK_OK(disk_.MakeDir(ParentOf(to)));
+  RETURN_IF_ERROR(disk_.MakeDir(ParentOf(to)));
   return disk_.Link(from, to);
 }
 
@@ -378,7 +378,7 @@ Status CacheDisk::SyncRemoved(std::span<const ObjectName> names) {
       }
     }
   }
-  for (const ObjectName& name : again) CURVEFS_CHECK_OK(RemoveWritten(name));
+  for (const ObjectName& name : again) RETURN_IF_ERROR(RemoveWritten(name));
   MutexLock lock(removals_mu_);
   if (removals_.empty()) return {};
   std::set<std::string> dirs;

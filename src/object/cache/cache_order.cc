@@ -51,7 +51,7 @@ Result<std::vector<CachedObject>> DecodeCacheOrder(std::string_view bytes) {
   }
   std::vector<CachedObject> objects(count);
   for (auto& [name, size] : objects) {
-    name.chunk = ChunkId(reader.Le<uint64_t>());
+    name.chunk = ObjectId(reader.Le<uint64_t>());
     name.block = reader.Le<uint32_t>();
     name.compaction = reader.Le<uint32_t>();
     name.fs = FsId(reader.Le<uint32_t>());

@@ -26,7 +26,7 @@ void DiskCacheStore::CheckMain() {
 
 void DiskCacheStore::CheckDisks() {
   if (options_.read_only) return;
-  for (Shelf& shelf : shelves_) shelf.disk->Recover();
+  for (CacheShard& shelf : shelves_) shelf.disk->Recover();
   for (const ObjectName& name : NextSample()) Verify(name);
   for (size_t disk = 0; disk < shelves_.size(); ++disk) {
     if (shelves_[disk].disk->TakeChanged()) VerifyAll(static_cast<uint16_t>(disk));
@@ -46,7 +46,7 @@ std::vector<ObjectName> DiskCacheStore::NextSample() {
 }
 
 void DiskCacheStore::VerifyAll(uint16_t disk) {
-  Shelf& shelf = shelves_[disk];
+  CacheShard& shelf = shelves_[disk];
   // Objects that await their upload go first, while their descriptors are still open.
   std::deque<ObjectName> names;
   {
@@ -84,7 +84,7 @@ DiskCacheStore::Presence DiskCacheStore::Verify(const ObjectName& name) {
   const uint16_t number = before->disk;
   // The file of an object that has just been uploaded is being removed from write/ on purpose.
   if (options_.read_only || (pending && (before->stored || !before->in_write))) return Presence::kPresent;
-  Shelf& shelf = shelves_[number];
+  CacheShard& shelf = shelves_[number];
   CacheDisk& disk = *shelf.disk;
   lock.Unlock();
   if (disk.HasFile(name, pending)) return Presence::kPresent;

@@ -48,7 +48,7 @@ class CacheRecoveryTest : public testing::Test {
     options_.upload_threads = 0;
     Open();
   }
-  static ObjectName Name(uint64_t chunk) { return {ChunkId(chunk), 0, 0, FsId(1), InodeId(77)}; }
+  static ObjectName Name(uint64_t chunk) { return {ObjectId(chunk), 0, 0, FsId(1), InodeId(77)}; }
   uint32_t Put(uint64_t chunk) {
     const auto digest = store_->Put(Name(chunk), {BufferSlice::CopyOf("content")});
     EXPECT_TRUE(digest);

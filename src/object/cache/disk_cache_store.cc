@@ -46,7 +46,7 @@ Result<std::unique_ptr<DiskCacheStore>> DiskCacheStore::Open(Disk& disk, std::un
                                              " cannot be used: " + opened.error().ToString() +
                                              "; repair the disk, or leave it out of --cache-dir");
     }
-    Shelf shelf;
+    CacheShard shelf;
     shelf.disk = *std::move(opened);
     store->shelves_.push_back(std::move(shelf));
     store->Adopt(number++, found);
@@ -58,7 +58,7 @@ Result<std::unique_ptr<DiskCacheStore>> DiskCacheStore::Open(Disk& disk, std::un
 // What lies on a disk at the start.
 void DiskCacheStore::Adopt(uint16_t disk, const CacheDisk::Found& found) {
   MutexLock lock(mu_);
-  Shelf& shelf = shelves_[disk];
+  CacheShard& shelf = shelves_[disk];
   for (const CachedObject& object : found.cached) {
     auto [it, fresh] = entries_.try_emplace(object.name);
     if (!fresh) continue;  // on another disk already, from when there were more or fewer of them
@@ -151,7 +151,7 @@ bool DiskCacheStore::AwaitIdle(const ObjectName& name, SteadyTime until) {
 }
 
 void DiskCacheStore::AddClean(const ObjectName& name, Entry* entry) {
-  Shelf& shelf = shelves_[entry->disk];
+  CacheShard& shelf = shelves_[entry->disk];
   entry->state = State::kClean;
   shelf.by_use.push_front(name);
   entry->by_use = shelf.by_use.begin();
@@ -160,7 +160,7 @@ void DiskCacheStore::AddClean(const ObjectName& name, Entry* entry) {
 
 // Forgets a clean object.
 void DiskCacheStore::Take(Entries::iterator it) {
-  Shelf& shelf = shelves_[it->second.disk];
+  CacheShard& shelf = shelves_[it->second.disk];
   shelf.bytes -= it->second.bytes;
   shelf.clean_bytes -= it->second.bytes;
   shelf.by_use.erase(it->second.by_use);
@@ -194,7 +194,7 @@ bool DiskCacheStore::Touch(const ObjectName& name) {
 // Reserves `bytes` on a disk; makes room by evicting, a little more than is needed so that not every write
 // has to. False: what waits, or what others have on the disk, leaves no room.
 bool DiskCacheStore::MakeRoom(uint16_t disk, uint64_t bytes) {
-  Shelf& shelf = shelves_[disk];
+  CacheShard& shelf = shelves_[disk];
   if (!shelf.disk->IsAttached()) return false;
   auto space = shelf.disk->Space();
   shelf.disk->Note(space ? Status() : space.error());
@@ -230,7 +230,7 @@ bool DiskCacheStore::MakeRoom(uint16_t disk, uint64_t bytes) {
 
 // The disk is fuller than it said.
 void DiskCacheStore::EvictFrom(uint16_t disk, uint64_t bytes) {
-  Shelf& shelf = shelves_[disk];
+  CacheShard& shelf = shelves_[disk];
   std::vector<ObjectName> victims;
   {
     MutexLock lock(mu_);
@@ -374,7 +374,7 @@ Status DiskCacheStore::Read(const ObjectName& name, uint32_t digest, uint64_t of
   if (options_.read_only || options_.only_waiting || ShelfFor(name) < 0 || n == 0 || (offset > 0 && !whole)) {
     return inner_->Read(name, digest, offset, out, n);
   }
-  CURVEFS_TRY(const auto bytes, Fetch(name, digest, offset + n, whole));
+  ASSIGN_OR_RETURN(const auto bytes, Fetch(name, digest, offset + n, whole));
   if (offset > bytes->size() || n > bytes->size() - offset) {
     return inner_->Read(name, digest, offset, out, n);  // says what is wrong
   }
@@ -386,7 +386,7 @@ Result<std::shared_ptr<Buffer>> DiskCacheStore::ReadWhole(const ObjectName& name
   Status s;
   std::shared_ptr<Buffer> bytes;
   auto read = [&](ObjectStore& store) -> Status {
-    CURVEFS_TRY(bytes, store.ReadWhole(name, digest));
+    ASSIGN_OR_RETURN(bytes, store.ReadWhole(name, digest));
     return {};
   };
   const Local local = ReadLocal(name, read, &s);
@@ -442,14 +442,14 @@ Result<Timestamp> DiskCacheStore::WrittenAt(const ObjectName& name) {
   return at;
 }
 
-Status DiskCacheStore::List(ChunkId from, const std::function<bool(const ObjectName&)>& visit,
+Status DiskCacheStore::List(ObjectId from, const std::function<bool(const ObjectName&)>& visit,
                             uint64_t* foreign) {
   return ListDetails(from, [&](const ObjectDetails& object) { return visit(object.name); }, foreign);
 }
 
 // What waits and what the store lists, merged in order. What the store has of an object that waits may be an
 // older try of it.
-Status DiskCacheStore::ListDetails(ChunkId from, const std::function<bool(const ObjectDetails&)>& visit,
+Status DiskCacheStore::ListDetails(ObjectId from, const std::function<bool(const ObjectDetails&)>& visit,
                                    uint64_t* foreign) {
   std::vector<ObjectName> waiting;
   {
@@ -465,7 +465,7 @@ Status DiskCacheStore::ListDetails(ChunkId from, const std::function<bool(const 
   std::ranges::sort(waiting);
   auto next = waiting.begin();
   bool go_on = true;
-  CURVEFS_CHECK_OK(inner_->ListDetails(
+  RETURN_IF_ERROR(inner_->ListDetails(
       from,
       [&](const ObjectDetails& object) {
         bool waits = false;
@@ -566,7 +566,7 @@ void DiskCacheStore::AwaitFills() {
 }
 
 void DiskCacheStore::SaveOrder() {
-  for (Shelf& shelf : shelves_) {
+  for (CacheShard& shelf : shelves_) {
     std::vector<CachedObject> order;
     {
       MutexLock lock(mu_);
@@ -592,7 +592,7 @@ bool DiskCacheStore::Cached(const ObjectName& name) {
 Status DiskCacheStore::Warm(const ObjectName& name, uint32_t digest) {
   if (Cached(name)) return {};
   if (options_.read_only) return {Code::kReadOnly, "the cache is opened for reading only"};
-  CURVEFS_TRY(auto bytes, inner_->ReadWhole(name, digest));
+  ASSIGN_OR_RETURN(auto bytes, inner_->ReadWhole(name, digest));
   const size_t size = bytes->size();
   return FillNow(name, {{std::move(bytes), 0, size}}, FileBytes(size));
 }
@@ -616,7 +616,7 @@ bool DiskCacheStore::Evict(const ObjectName& name) {
 DiskCacheStats DiskCacheStore::stats() const {
   MutexLock lock(mu_);
   DiskCacheStats s = stats_;
-  for (const Shelf& shelf : shelves_) {
+  for (const CacheShard& shelf : shelves_) {
     s.bytes += shelf.bytes;
     s.disk_errors += shelf.disk->errors();
     s.disks_out += shelf.disk->out();

@@ -92,8 +92,8 @@ class DiskCacheStore final : public ObjectStore {
   Result<ObjectStat> Stat(const ObjectName& name) override;
   Result<Timestamp> WrittenAt(const ObjectName& name) override;
   Result<Timestamp> StoreTime() override { return inner_->StoreTime(); }
-  Status List(ChunkId from, const std::function<bool(const ObjectName&)>& visit, uint64_t* foreign) override;
-  Status ListDetails(ChunkId from, const std::function<bool(const ObjectDetails&)>& visit,
+  Status List(ObjectId from, const std::function<bool(const ObjectName&)>& visit, uint64_t* foreign) override;
+  Status ListDetails(ObjectId from, const std::function<bool(const ObjectDetails&)>& visit,
                      uint64_t* foreign) override;
   Result<DiskSpace> Space() override { return inner_->Space(); }
 
@@ -162,7 +162,7 @@ class DiskCacheStore final : public ObjectStore {
     size_t operator()(const ObjectName& n) const noexcept;
   };
   using Entries = std::unordered_map<ObjectName, Entry, NameHash>;
-  struct Shelf {                      // one disk's share
+  struct CacheShard {                 // one disk's share
     std::unique_ptr<CacheDisk> disk;  // fixed; the rest is guarded by mu_
     std::list<ObjectName> by_use;     // the clean ones, most recent first
     uint64_t bytes = 0;               // of all, with what is reserved for writes under way
@@ -232,7 +232,7 @@ class DiskCacheStore final : public ObjectStore {
 
   const std::unique_ptr<ObjectStore> inner_;
   const DiskCacheOptions options_;
-  std::vector<Shelf> shelves_;
+  std::vector<CacheShard> shelves_;
   Mutex mark_mu_;  // held over before_writeback, and what takes it back; before mu_
   bool marked_ CURVEFS_GUARDED_BY(mark_mu_) = false;
   uint32_t putting_ CURVEFS_GUARDED_BY(mark_mu_) = 0;  // Puts that may make an object wait

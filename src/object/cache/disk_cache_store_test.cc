@@ -21,7 +21,7 @@ namespace {
 using test::SimDisk;
 
 ObjectName Name(uint64_t chunk) {
-  return {ChunkId(chunk), 0, 0, FsId(1), InodeId(77)};
+  return {ObjectId(chunk), 0, 0, FsId(1), InodeId(77)};
 }
 std::string Bytes(size_t n, uint64_t seed) {
   std::mt19937_64 random(seed);
@@ -48,7 +48,7 @@ class DiskCacheTest : public testing::Test {
     store_.reset();
     auto inner = std::make_unique<test::FaultObjectStore>(*base_, 1);
     inner_ = inner.get();
-    CURVEFS_TRY(store_, DiskCacheStore::Open(disk_, std::move(inner), options_));
+    ASSIGN_OR_RETURN(store_, DiskCacheStore::Open(disk_, std::move(inner), options_));
     return {};
   }
   void Open() {
@@ -62,13 +62,13 @@ class DiskCacheTest : public testing::Test {
   }
   Result<std::string> Read(uint64_t chunk, uint32_t digest, uint64_t offset, size_t n) {
     std::string out(n, '?');
-    CURVEFS_CHECK_OK(store_->Read(Name(chunk), digest, offset, out.data(), n));
+    RETURN_IF_ERROR(store_->Read(Name(chunk), digest, offset, out.data(), n));
     return out;
   }
   std::set<uint64_t> Inside() {  // what the store itself has
     std::set<uint64_t> chunks;
     EXPECT_TRUE(
-        base_->List(ChunkId(0), [&](const ObjectName& n) { return chunks.insert(n.chunk.value).second; })
+        base_->List(ObjectId(0), [&](const ObjectName& n) { return chunks.insert(n.chunk.value).second; })
             .ok());
     return chunks;
   }
@@ -375,7 +375,7 @@ TEST_F(WritebackTest, PutsWaitOnTheDiskAndAreUploaded) {
   EXPECT_TRUE(Inside().empty());
   std::vector<ObjectName> listed;
   ASSERT_TRUE(
-      store_->List(ChunkId(0), [&](const auto& n) { return listed.push_back(n), true; }, nullptr).ok());
+      store_->List(ObjectId(0), [&](const auto& n) { return listed.push_back(n), true; }, nullptr).ok());
   EXPECT_EQ(listed, std::vector{Name(1)});
   EXPECT_TRUE(disk_.Files().contains(PathOf(1, "write")) && disk_.Files().contains(PathOf(1)));
   inner_->HoldPuts(false);
@@ -712,7 +712,7 @@ TEST_F(WritebackTest, ReadOnlyShowsWhatWaitsAndChangesNothing) {
   EXPECT_EQ(*Read(1, digest, 0, 3), "one");
   EXPECT_EQ(store_->Stat(Name(1))->size, 3u);
   int listed = 0;
-  ASSERT_TRUE(store_->List(ChunkId(0), [&](const auto&) { return ++listed > 0; }, nullptr).ok());
+  ASSERT_TRUE(store_->List(ObjectId(0), [&](const auto&) { return ++listed > 0; }, nullptr).ok());
   EXPECT_EQ(listed, 1);
   EXPECT_EQ(store_->Delete(Name(1)).code(), Code::kReadOnly);
   EXPECT_EQ(store_->Drain({}).code(), Code::kInterrupted);
@@ -839,7 +839,7 @@ std::vector<std::string> RunModel(uint64_t seed, bool lies, bool writeback) {
     }
     std::vector<ObjectName> unknown;
     (void)(*again)->List(
-        ChunkId(0),
+        ObjectId(0),
         [&](const ObjectName& n) {
           if (!live.contains(n.chunk.value)) unknown.push_back(n);
           if (deleted.contains(n.chunk.value)) wrong.push_back("came back: " + n.ToString());
@@ -851,7 +851,7 @@ std::vector<std::string> RunModel(uint64_t seed, bool lies, bool writeback) {
     if (chance(50) && !(*again)->Drain({}).ok()) wrong.push_back("does not drain");
     if ((*again)->stats().waiting_objects == 0) {
       std::set<uint64_t> inside;
-      (void)base->List(ChunkId(0), [&](const ObjectName& n) { return inside.insert(n.chunk.value).second; });
+      (void)base->List(ObjectId(0), [&](const ObjectName& n) { return inside.insert(n.chunk.value).second; });
       for (const auto& [chunk, k] : live) {
         if (!inside.contains(chunk)) wrong.push_back("not uploaded: " + std::to_string(chunk));
       }
@@ -889,7 +889,7 @@ TEST(DiskCacheModel, CanaryDisksThatLieAreNoticed) {
 TEST(CacheOrder, RoundTripAndDamage) {
   std::vector<CachedObject> objects;
   for (uint64_t i = 1; i <= 50; ++i)
-    objects.push_back({{ChunkId(i), 1, 2, FsId(3), InodeId(i * 7)}, i * 1000});
+    objects.push_back({{ObjectId(i), 1, 2, FsId(3), InodeId(i * 7)}, i * 1000});
   const std::string bytes = EncodeCacheOrder(objects);
   EXPECT_EQ(*DecodeCacheOrder(bytes), objects);
   EXPECT_TRUE(DecodeCacheOrder(EncodeCacheOrder({}))->empty());

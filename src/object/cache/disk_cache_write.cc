@@ -38,7 +38,7 @@ bool DiskCacheStore::MayWait() {
 Status DiskCacheStore::EndWriteback(const std::function<Status()>& forget) {
   MutexLock lock(mark_mu_);
   if (putting_ > 0 || stats().waiting_objects > 0) return Code::kBusy;
-  for (Shelf& shelf : shelves_) CURVEFS_CHECK_OK(shelf.disk->SyncAllRemoved());
+  for (CacheShard& shelf : shelves_) RETURN_IF_ERROR(shelf.disk->SyncAllRemoved());
   marked_ = false;  // whatever comes of it: noting it again does no harm
   return forget();
 }
@@ -53,7 +53,7 @@ Result<bool> DiskCacheStore::PassRound() {
       return false;
     next = round_ + 1;
   }
-  for (Shelf& shelf : shelves_) CURVEFS_CHECK_OK(shelf.disk->SyncAllRemoved());
+  for (CacheShard& shelf : shelves_) RETURN_IF_ERROR(shelf.disk->SyncAllRemoved());
   MutexLock lock(mu_);
   round_ = next;
   return true;
@@ -79,14 +79,14 @@ Result<uint32_t> DiskCacheStore::Put(const ObjectName& name, const BufferList& d
   // The cached copy stays if the store refuses, so that the name remains known.
   std::optional<uint32_t> stored;
   if (write_through) {
-    CURVEFS_TRY(stored, inner_->Put(name, data));
+    ASSIGN_OR_RETURN(stored, inner_->Put(name, data));
     MutexLock lock(mu_);
     store_is_read_only_ = false;
   }
   // A stale copy must not come back with a crash.
   bool inside;
-  CURVEFS_CHECK_OK(DropLocal(name, SteadyTime::max(), &inside));
-  for (Shelf& shelf : shelves_) CURVEFS_CHECK_OK(shelf.disk->SyncRemoved(std::span(&name, 1)));
+  RETURN_IF_ERROR(DropLocal(name, SteadyTime::max(), &inside));
+  for (CacheShard& shelf : shelves_) RETURN_IF_ERROR(shelf.disk->SyncRemoved(std::span(&name, 1)));
 
   if (!stored && MayWait()) {
     const int disk = ShelfFor(name);
@@ -101,7 +101,7 @@ Result<uint32_t> DiskCacheStore::Put(const ObjectName& name, const BufferList& d
     stats_.put_through += disk >= 0;
   }
   if (!stored) {
-    CURVEFS_TRY(stored, inner_->Put(name, data));
+    ASSIGN_OR_RETURN(stored, inner_->Put(name, data));
   }
   Enqueue(name, data, size + TrailerBytes(size));
   return *stored;
@@ -266,7 +266,7 @@ Status DiskCacheStore::DeleteIdle(std::span<const ObjectName> names, SteadyTime 
     }
   }
   // Before the store: else a crash could bring one back, to be uploaded again when nobody knows it any more.
-  for (Shelf& shelf : shelves_) {
+  for (CacheShard& shelf : shelves_) {
     Status s = shelf.disk->SyncRemoved(names);
     if (s.ok()) continue;
     if (first.ok()) first = std::move(s);
@@ -416,7 +416,7 @@ void DiskCacheStore::EndUpload(const ObjectName& name, Status status, Fault faul
     e.state = State::kWaiting;
     uploads_.push_back(name);
     ++stats_.upload_failures;
-    store_is_full_ = IsNoRoom(status.code());
+    store_is_full_ = IsOutOfSpace(status.code());
     // All wait: most likely it is not this object but the store.
     const uint32_t doublings = std::min<uint32_t>(failures_in_a_row_++, 20);
     retry_at_ =
@@ -460,7 +460,7 @@ Status DiskCacheStore::Drain(const std::function<bool(uint64_t objects, uint64_t
   }
   const bool all_gone = waiting_ == 0;
   lock.Unlock();
-  for (Shelf& shelf : shelves_) {
+  for (CacheShard& shelf : shelves_) {
     if (Status s = shelf.disk->SyncAllRemoved(); all_gone && !s.ok()) return s;
   }
   return {};

@@ -82,7 +82,7 @@ Result<std::unique_ptr<Client>> Client::Make(ClientOptions options, CredentialSo
     return Fail(Code::kInvalid,
                 "without TLS the payload must be signed: nothing else protects it on the way");
   }
-  CURVEFS_TRY(auto credentials, source());
+  ASSIGN_OR_RETURN(auto credentials, source());
   return std::unique_ptr<Client>(
       new Client(std::move(options), std::move(source), std::move(credentials), clock));
 }
@@ -390,7 +390,7 @@ Status Client::PutParts(const std::string& key, const BufferList& body, bool if_
   begin.headers = ObjectHeaders(options_.object_settings, requirements);
   Execute(&begin);
   if (!begin.status.ok()) *failure = begin.failure;
-  CURVEFS_CHECK_OK(begin.status);
+  RETURN_IF_ERROR(begin.status);
   auto id = ParseUploadId(begin.exchange.text);
   if (!id) return {Code::kIo, Context("POST", key).what + ": " + id.error().message()};
   auto abort = [&](const Request& failed) {
@@ -434,7 +434,7 @@ Status Client::PutParts(const std::string& key, const BufferList& body, bool if_
 Result<std::string> Client::Get(const std::string& key) {
   Request r(Kind::kGet, Lane::kDownload, "GET", key);
   Execute(&r);
-  CURVEFS_CHECK_OK(r.status);
+  RETURN_IF_ERROR(r.status);
   return std::move(r.exchange.text);
 }
 
@@ -495,10 +495,10 @@ Result<uint64_t> Client::Head(const std::string& key) {
     RangeRead read{.key = key, .bytes = 1, .into = {{&first_byte, 1}}};
     const Status s = Read(std::span(&read, 1));
     if (s.code() == Code::kInvalid) return uint64_t{0};  // only an empty object has no first byte
-    CURVEFS_CHECK_OK(s);
+    RETURN_IF_ERROR(s);
     return read.total;
   }
-  CURVEFS_CHECK_OK(r.status);
+  RETURN_IF_ERROR(r.status);
   const std::string text = r.exchange.Header("content-length");
   uint64_t bytes = 0;
   auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), bytes);
@@ -557,7 +557,7 @@ Status Client::DeleteBatch(std::span<const std::string> keys) {
     Execute(&r);
     if (!r.status.ok() && (IsRequestRejected(r.failure) || r.status.code() == Code::kNotFound))
       return {Code::kNotSupported, r.status.message()};
-    CURVEFS_CHECK_OK(r.status);
+    RETURN_IF_ERROR(r.status);
     auto failures = ParseDeleteResult(r.exchange.text);
     if (!failures) return {Code::kIo, Context("POST", "?delete").what + ": " + failures.error().message()};
     std::erase_if(*failures, [](const DeleteFailure& f) { return f.code == "NoSuchKey"; });
@@ -597,7 +597,7 @@ Status Client::List(const std::string& prefix, const std::string& after,
       version_2 = false;
       continue;
     }
-    CURVEFS_CHECK_OK(r.status);
+    RETURN_IF_ERROR(r.status);
     if (!version_2) no_list_v2_ = true;
     auto page = ParseListPage(r.exchange.text);
     if (!page) return {Code::kIo, Context("LIST", prefix).what + ": " + page.error().message()};

@@ -1,7 +1,7 @@
 // Client: the requests of S3 that CurveFS needs, on one bucket, with retries.
 //
-//   CURVEFS_TRY(auto client, s3::Client::Make(options, [] { return FindCredentials(…); }, Clock::System()));
-//   CURVEFS_CHECK_OK(client->Put("a/b", data));
+//   ASSIGN_OR_RETURN(auto client, s3::Client::Make(options, [] { return FindCredentials(…); },
+//   Clock::System())); RETURN_IF_ERROR(client->Put("a/b", data));
 //
 // Every call blocks until it has succeeded, failed for good, or has been tried for `retry_total`. What may
 // pass by itself (5xx, 429, SlowDown, resets, time-outs) is tried again after a growing, random pause. When

@@ -24,7 +24,7 @@ Status Wrong(const char* step, const Location& location, const std::string& what
 }
 
 Result<Owner> ReadMarker(Client& client, const Location& location) {
-  CURVEFS_TRY(const std::string text, client.Get(location.Key(kMarker)));
+  ASSIGN_OR_RETURN(const std::string text, client.Get(location.Key(kMarker)));
   const Json j = Json::parse(text, nullptr, /*allow_exceptions=*/false);
   auto field = [&j](const char* name) {
     return j.is_object() && j.contains(name) && j[name].is_string() ? j[name].get<std::string>()
@@ -110,7 +110,7 @@ Status Probe(Client& client, const Location& location, bool read_only) {
   Status s = ProbeWrites(client, location, key);
   if (s.code() == Code::kUnavailable) return s;  // somebody waits; it would not be deleted either
   Status deleted = client.Delete(key);
-  CURVEFS_CHECK_OK(s);
+  RETURN_IF_ERROR(s);
   if (!deleted.ok()) return During("deleting", location, deleted);
   auto after = client.Get(key);
   if (after) return Wrong("deleting", location, "what was deleted is still there");
@@ -137,7 +137,7 @@ Status Claim(Client& client, const Location& location, const std::string& uuid, 
   Status s = CheckClaim(client, location, uuid, found);
   if (s.code() != Code::kNotFound) return s;
   std::string object_there;
-  CURVEFS_CHECK_OK(client.List(location.Key("objects/"), "", [&](const ListedObject& object) {
+  RETURN_IF_ERROR(client.List(location.Key("objects/"), "", [&](const ListedObject& object) {
     object_there = object.key;
     return false;
   }));
@@ -153,7 +153,7 @@ Status Claim(Client& client, const Location& location, const std::string& uuid, 
 }
 
 Status Unclaim(Client& client, const Location& location, const std::string& uuid) {
-  CURVEFS_CHECK_OK(CheckClaim(client, location, uuid));
+  RETURN_IF_ERROR(CheckClaim(client, location, uuid));
   return client.Delete(location.Key(kMarker));
 }
 

@@ -17,7 +17,7 @@ constexpr size_t kDirDigits = 13;  // of a chunk id divided by 4096: all names o
                                    // long, so that the order of keys is the order of chunks
 constexpr std::string_view kObjects = "objects/";
 
-std::string DirOf(ChunkId chunk) {
+std::string DirOf(ObjectId chunk) {
   constexpr std::string_view kHex = "0123456789abcdef";
   std::string text(kDirDigits, '0');
   uint64_t dir = chunk.value / kChunksPerDir;
@@ -85,10 +85,11 @@ class S3Store final : public ObjectStore {
   Result<std::shared_ptr<Buffer>> ReadWhole(const ObjectName& name, uint32_t digest) override;
   Result<ObjectStat> Stat(const ObjectName& name) override;
   Result<Timestamp> WrittenAt(const ObjectName& name) override;
-  Status List(ChunkId from, const std::function<bool(const ObjectName&)>& visit, uint64_t* foreign) override {
+  Status List(ObjectId from, const std::function<bool(const ObjectName&)>& visit,
+              uint64_t* foreign) override {
     return ListDetails(from, [&](const ObjectDetails& object) { return visit(object.name); }, foreign);
   }
-  Status ListDetails(ChunkId from, const std::function<bool(const ObjectDetails&)>& visit,
+  Status ListDetails(ObjectId from, const std::function<bool(const ObjectDetails&)>& visit,
                      uint64_t* foreign) override;
   Result<DiskSpace> Space() override { return DiskSpace{kNominalSpace, kNominalSpace}; }
 
@@ -237,8 +238,8 @@ Status S3Store::ReadWithTail(const ObjectName& name, uint32_t digest, Plan& plan
   reads[1] = {.key = Key(name), .from_end = true, .bytes = tail.size(), .into = {tail}};
   (void)client_->Read(reads);  // each has its own status
   if (!reads[1].status.ok()) return Failed(name, reads[1].status);
-  CURVEFS_TRY(const Table table,
-              KeepTable(name, reads[1].total, std::string_view(tail.data(), reads[1].received)));
+  ASSIGN_OR_RETURN(const Table table,
+                   KeepTable(name, reads[1].total, std::string_view(tail.data(), reads[1].received)));
   if (!reads[0].status.ok()) return Failed(name, reads[0].status);
   return Verify(name, digest, *table, plan, reads[0].received);
 }
@@ -255,12 +256,12 @@ Status S3Store::ReadToEnd(const ObjectName& name, uint32_t digest, Plan& plan) {
   read.into.emplace_back(tail);
   if (Status s = client_->Read(std::span(&read, 1)); !s.ok()) return Failed(name, s);
   if (read.total == size + TrailerBytes(size) && read.received == read.total - plan.begin) {
-    CURVEFS_TRY(const Table table,
-                KeepTable(name, read.total, std::string_view(tail).substr(0, TrailerBytes(size))));
+    ASSIGN_OR_RETURN(const Table table,
+                     KeepTable(name, read.total, std::string_view(tail).substr(0, TrailerBytes(size))));
     return Verify(name, digest, *table, plan, size - plan.begin);
   }
   if (rest > 0) std::memcpy(plan.into.back().data(), tail.data(), rest);
-  CURVEFS_TRY(const Table table, FetchTable(name));
+  ASSIGN_OR_RETURN(const Table table, FetchTable(name));
   return Verify(name, digest, *table, plan, read.received);
 }
 
@@ -275,7 +276,7 @@ Status S3Store::Read(const ObjectName& name, uint32_t digest, uint64_t offset, c
   }
   if (n == 0) {
     if (table == nullptr) {
-      CURVEFS_TRY(table, FetchTable(name));
+      ASSIGN_OR_RETURN(table, FetchTable(name));
     }
     if (table->digest == digest && offset <= table->data_bytes) return {};
     return Damaged(name, "it is not the one that the metadata means");
@@ -308,7 +309,7 @@ Status S3Store::DeleteMany(std::span<const ObjectName> names) {
 Result<ObjectStat> S3Store::Stat(const ObjectName& name) {
   Table table = tables_.Find(Key(name));
   if (table == nullptr) {
-    CURVEFS_TRY(table, FetchTable(name));
+    ASSIGN_OR_RETURN(table, FetchTable(name));
   }
   return ObjectStat{table->data_bytes, table->digest};
 }
@@ -317,25 +318,25 @@ Result<ObjectStat> S3Store::Stat(const ObjectName& name) {
 Result<std::shared_ptr<Buffer>> S3Store::ReadWhole(const ObjectName& name, uint32_t digest) {
   if (Table table = tables_.Find(Key(name)); table != nullptr && table->digest == digest) {
     auto data = Buffer::Make(table->data_bytes);
-    CURVEFS_CHECK_OK(Read(name, digest, 0, data->data(), data->size()));
+    RETURN_IF_ERROR(Read(name, digest, 0, data->data(), data->size()));
     return data;
   }
   auto all = Buffer::Make(kMaxObjectFile);
   RangeRead read{.key = Key(name), .bytes = all->size(), .into = {{all->data(), all->size()}}};
   if (Status s = client_->Read(std::span(&read, 1)); !s.ok()) return Fail(Failed(name, s));
   const std::string_view got(all->data(), read.received);
-  CURVEFS_TRY(const Table table, KeepTable(name, read.total, got));
+  ASSIGN_OR_RETURN(const Table table, KeepTable(name, read.total, got));
   auto data = Buffer::Make(table->data_bytes);
   std::memcpy(data->data(), all->data(), data->size());
   Plan whole(0, data->data(), data->size());
-  CURVEFS_CHECK_OK(Verify(name, digest, *table, whole, table->data_bytes));
+  RETURN_IF_ERROR(Verify(name, digest, *table, whole, table->data_bytes));
   return data;
 }
 
 Result<Timestamp> S3Store::WrittenAt(const ObjectName& name) {
   const std::string key = Key(name);
   Result<Timestamp> found = Fail(Code::kNotFound);
-  CURVEFS_CHECK_OK(ForApplication(client_->List(key, "", [&](const ListedObject& object) {
+  RETURN_IF_ERROR(ForApplication(client_->List(key, "", [&](const ListedObject& object) {
     if (object.key != key) return true;
     found = object.modified.ns != 0 ? Result<Timestamp>(object.modified) : ObjectStore::WrittenAt(name);
     return false;
@@ -343,7 +344,7 @@ Result<Timestamp> S3Store::WrittenAt(const ObjectName& name) {
   return found;
 }
 
-Status S3Store::ListDetails(ChunkId from, const std::function<bool(const ObjectDetails&)>& visit,
+Status S3Store::ListDetails(ObjectId from, const std::function<bool(const ObjectDetails&)>& visit,
                             uint64_t* foreign) {
   const std::string all = location_.Key(kObjects);
   uint64_t unknown = 0;
@@ -372,7 +373,7 @@ Status S3Store::ListDetails(ChunkId from, const std::function<bool(const ObjectD
     if (name->chunk >= from) there.push_back({*name, DataBytesOf(object.bytes), object.modified});
     return go_on;
   });
-  CURVEFS_CHECK_OK(ForApplication(std::move(s)));
+  RETURN_IF_ERROR(ForApplication(std::move(s)));
   if (go_on) flush();
   if (foreign != nullptr) *foreign = unknown;
   return {};

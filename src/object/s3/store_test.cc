@@ -12,16 +12,16 @@
 namespace curvefs::object::s3 {
 namespace {
 
-const Location kPlace{"bucket", "fs"};
+const Location kDentry{"bucket", "fs"};
 
 ObjectName Name(uint64_t chunk) {
-  return {ChunkId(chunk), 0, 0, FsId(1), InodeId(77)};
+  return {ObjectId(chunk), 0, 0, FsId(1), InodeId(77)};
 }
 
 class S3StoreTest : public S3Test {
  protected:
   std::unique_ptr<ObjectStore> Fresh() {
-    return MakeS3Store(std::shared_ptr<Client>(MakeClient(QuickOptions(server_))), kPlace);
+    return MakeS3Store(std::shared_ptr<Client>(MakeClient(QuickOptions(server_))), kDentry);
   }
   std::string Read(ObjectStore& store, uint32_t digest, uint64_t offset, size_t n) {
     std::string out(n, '?');
@@ -33,11 +33,11 @@ class S3StoreTest : public S3Test {
 };
 
 TEST_F(S3StoreTest, KeysAreInTheOrderOfChunks) {
-  EXPECT_EQ(ObjectKey(kPlace, Name(5)), key_);
+  EXPECT_EQ(ObjectKey(kDentry, Name(5)), key_);
   EXPECT_EQ(ObjectKey({"bucket", ""}, Name(0x123456789abcdef0)),
             "objects/123456789abcd/1311768467463790320_0_0_1_77");
-  EXPECT_LT(ObjectKey(kPlace, Name(4095)), ObjectKey(kPlace, Name(65536)));
-  EXPECT_LT(ObjectKey(kPlace, Name(0xfff'ffff)), ObjectKey(kPlace, Name(~uint64_t{0})));
+  EXPECT_LT(ObjectKey(kDentry, Name(4095)), ObjectKey(kDentry, Name(65536)));
+  EXPECT_LT(ObjectKey(kDentry, Name(0xfff'ffff)), ObjectKey(kDentry, Name(~uint64_t{0})));
 }
 
 TEST_F(S3StoreTest, TheBytesAreThoseOfAnObjectFile) {
@@ -68,15 +68,15 @@ TEST_F(S3StoreTest, PutDoesNotOverwriteWithoutConditionalWrites) {
       return test::S3Server::ErrorReply(s, c);
     });
     const std::shared_ptr<Client> client(MakeClient(QuickOptions(server_)));
-    ASSERT_TRUE(Probe(*client, kPlace, false).ok());
+    ASSERT_TRUE(Probe(*client, kDentry, false).ok());
     EXPECT_TRUE(Claim(*client, {"bucket", "place" + std::to_string(++id)}, "u", "fs").ok());
-    const auto store = MakeS3Store(client, kPlace);
+    const auto store = MakeS3Store(client, kDentry);
     ASSERT_TRUE(store->Put(Name(id), One("first")));
     EXPECT_TRUE(store->Put(Name(id), One("first")));
     const auto refused = store->Put(Name(id), One("other"));
     ASSERT_FALSE(refused);
     EXPECT_EQ(refused.error().code(), Code::kExists);
-    EXPECT_TRUE(server_.Objects().at(ObjectKey(kPlace, Name(id))).starts_with("first"));
+    EXPECT_TRUE(server_.Objects().at(ObjectKey(kDentry, Name(id))).starts_with("first"));
   }
 }
 
@@ -190,7 +190,7 @@ TEST_F(S3StoreTest, ForeignKeysAreCounted) {
   server_.SetObject("fs/objects/0000000000000/5_0_0_1_77.old", "x");
   server_.SetObject("fs/other", "not looked at");
   uint64_t foreign = 0, ours = 0;
-  ASSERT_TRUE(store_->List(ChunkId(0), [&](const auto&) { return ++ours > 0; }, &foreign).ok());
+  ASSERT_TRUE(store_->List(ObjectId(0), [&](const auto&) { return ++ours > 0; }, &foreign).ok());
   EXPECT_EQ(ours, 1u);
   EXPECT_EQ(foreign, 3u);
 }
@@ -199,7 +199,7 @@ TEST_F(S3StoreTest, AThousandFreedObjectsAreOneRequest) {
   std::vector<ObjectName> names;
   for (uint64_t i = 1; i <= 1000; ++i) {
     names.push_back(Name(i));
-    server_.SetObject(ObjectKey(kPlace, names.back()), "x");
+    server_.SetObject(ObjectKey(kDentry, names.back()), "x");
   }
   EXPECT_TRUE(store_->DeleteMany(names).ok());
   EXPECT_TRUE(server_.Objects().empty());
@@ -224,14 +224,14 @@ TEST_F(S3StoreTest, TheTableCacheIsBounded) {
 // ---- before it is used
 
 TEST_F(S3StoreTest, TheProbePassesAndLeavesNothing) {
-  Status s = Probe(*client_, kPlace, false);
+  Status s = Probe(*client_, kDentry, false);
   EXPECT_TRUE(s.ok()) << s.ToString();
   EXPECT_TRUE(server_.Objects().empty());
   const auto puts = server_.requests("PUT");
-  EXPECT_TRUE(Probe(*client_, kPlace, true).ok());
+  EXPECT_TRUE(Probe(*client_, kDentry, true).ok());
   EXPECT_EQ(server_.requests("PUT"), puts) << "only looks";
   server_.set_conditions(false);
-  EXPECT_TRUE(Probe(*client_, kPlace, false).ok()) << "a store without conditions will do";
+  EXPECT_TRUE(Probe(*client_, kDentry, false).ok()) << "a store without conditions will do";
 }
 
 TEST_F(S3StoreTest, TheProbeNamesWhatDoesNotWork) {
@@ -243,27 +243,27 @@ TEST_F(S3StoreTest, TheProbeNamesWhatDoesNotWork) {
   for (const Case& c : {Case{"PUT", "(writing)", "s3:PutObject"}, Case{"GET", "(reading)", "s3:GetObject"},
                         Case{"DELETE", "(deleting)", "s3:DeleteObject"}}) {
     server_.Deny({c.method});
-    Status s = Probe(*client_, kPlace, false);
+    Status s = Probe(*client_, kDentry, false);
     EXPECT_TRUE(Says(s, c.step) && Says(s, c.permission) && Says(s, "s3://bucket/fs")) << s.ToString();
   }
   server_.Deny({});
   server_.Inject({.kind = Kind::kIgnoreRange, .method = "GET", .after = 1, .count = 2});
-  Status s = Probe(*client_, kPlace, false);
+  Status s = Probe(*client_, kDentry, false);
   EXPECT_TRUE(Says(s, "(reading ranges)")) << s.ToString();
   server_.ClearFaults();
   server_.Inject({.kind = Kind::kFlipBit, .method = "GET"});
-  EXPECT_TRUE(Says(Probe(*client_, kPlace, false), "other bytes"));
+  EXPECT_TRUE(Says(Probe(*client_, kDentry, false), "other bytes"));
 }
 
 TEST_F(S3StoreTest, APlaceBelongsToOne) {
-  ASSERT_EQ(CheckClaim(*client_, kPlace, "u1").code(), Code::kNotFound);
-  ASSERT_TRUE(Claim(*client_, kPlace, "u1", "first").ok());
-  EXPECT_TRUE(Claim(*client_, kPlace, "u1", "first").ok()) << "again";
-  EXPECT_TRUE(CheckClaim(*client_, kPlace, "u1").ok());
-  Status s = Claim(*client_, kPlace, "u2", "second");
+  ASSERT_EQ(CheckClaim(*client_, kDentry, "u1").code(), Code::kNotFound);
+  ASSERT_TRUE(Claim(*client_, kDentry, "u1", "first").ok());
+  EXPECT_TRUE(Claim(*client_, kDentry, "u1", "first").ok()) << "again";
+  EXPECT_TRUE(CheckClaim(*client_, kDentry, "u1").ok());
+  Status s = Claim(*client_, kDentry, "u2", "second");
   EXPECT_EQ(s.code(), Code::kExists);
   EXPECT_TRUE(Says(s, "'first'") && Says(s, "choose another")) << s.ToString();
-  EXPECT_EQ(CheckClaim(*client_, kPlace, "u2").code(), Code::kExists);
+  EXPECT_EQ(CheckClaim(*client_, kDentry, "u2").code(), Code::kExists);
   EXPECT_TRUE(Claim(*client_, {"bucket", "other"}, "u2", "second").ok());
   EXPECT_EQ(Unclaim(*client_, {"bucket", "other"}, "u1").code(), Code::kExists);
   EXPECT_TRUE(Unclaim(*client_, {"bucket", "other"}, "u2").ok());

@@ -143,7 +143,7 @@ class Transport::Driver {
   void Begin(const Waiting& waiting);
   void SetUp(Running* r);
   void Hold(Running* r, RateLimit* limit);
-  void LetGo();
+  void DiscardDirty();
   void GiveUpLate();
   void CollectDone();
   void End(Running* r, CURLcode code, const char* why);
@@ -260,7 +260,7 @@ void Transport::Driver::Main() {
     if (up_.limited()) up_.Refill(now_);
     if (down_.limited()) down_.Refill(now_);
     StartWaiting();
-    LetGo();
+    DiscardDirty();
     int still = 0;
     curl_multi_perform(multi_, &still);
     CollectDone();
@@ -477,7 +477,7 @@ void Transport::Driver::Hold(Running* r, RateLimit* limit) {
 }
 
 // In the order in which they were held, as far as the limits allow now: each takes one step at least.
-void Transport::Driver::LetGo() {
+void Transport::Driver::DiscardDirty() {
   std::deque<Running*> stay;
   std::array<size_t, 2> budget = {up_.Allowed(SIZE_MAX), down_.Allowed(SIZE_MAX)};
   for (size_t i = held_.size(); i > 0; --i) {

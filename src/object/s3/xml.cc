@@ -44,7 +44,7 @@ Timestamp ParseTime(const char* text) {
 
 Result<ListPage> ParseListPage(std::string_view text) {
   pugi::xml_document document;
-  CURVEFS_TRY(const pugi::xml_node root, Root(&document, text, "ListBucketResult"));
+  ASSIGN_OR_RETURN(const pugi::xml_node root, Root(&document, text, "ListBucketResult"));
   const bool encoded = std::string_view(root.child_value("EncodingType")) == "url";
   ListPage page;
   for (pugi::xml_node entry : root.children("Contents")) {
@@ -84,7 +84,7 @@ std::string DeleteRequest(std::span<const std::string> keys) {
 
 Result<std::vector<DeleteFailure>> ParseDeleteResult(std::string_view text) {
   pugi::xml_document document;
-  CURVEFS_TRY(const pugi::xml_node root, Root(&document, text, "DeleteResult"));
+  ASSIGN_OR_RETURN(const pugi::xml_node root, Root(&document, text, "DeleteResult"));
   std::vector<DeleteFailure> failures;
   for (pugi::xml_node entry : root.children("Error"))
     failures.push_back({entry.child_value("Key"), entry.child_value("Code"), entry.child_value("Message")});
@@ -93,7 +93,7 @@ Result<std::vector<DeleteFailure>> ParseDeleteResult(std::string_view text) {
 
 Result<std::string> ParseUploadId(std::string_view text) {
   pugi::xml_document document;
-  CURVEFS_TRY(const pugi::xml_node root, Root(&document, text, "InitiateMultipartUploadResult"));
+  ASSIGN_OR_RETURN(const pugi::xml_node root, Root(&document, text, "InitiateMultipartUploadResult"));
   std::string id = root.child_value("UploadId");
   if (id.empty()) return Fail(Code::kCorrupt, "a multipart upload without an id");
   return id;

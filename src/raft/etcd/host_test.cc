@@ -63,7 +63,8 @@ TEST_F(HostTest, AppendsGoOutWhileTheLeaderSyncs) {
   EXPECT_EQ(second, 4u);
 }
 
-// What nobody waits for goes out with the next that somebody does, or at Hurry; in its order, in one round.
+// What nobody waits for goes out with the next that somebody does, or at FlushNow; in its order, in one
+// round.
 TEST_F(HostTest, PatientProposalsGoTogether) {
   FakeMachine machine(First({k1, k2, k3}));
   Group* group = Lead(machine);
@@ -87,7 +88,7 @@ TEST_F(HostTest, PatientProposalsGoTogether) {
   EXPECT_EQ(machine.text, "abc");
 
   propose("d", true);
-  host->Hurry();
+  host->FlushNow();
   host->Pump();
   EXPECT_FALSE(host->patient());
   ASSERT_TRUE(syncer.Finish());

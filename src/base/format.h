@@ -1,0 +1,50 @@
+// Text formatting. Include this header to use fmt::format with Status, Code and the strong ids.
+#pragma once
+
+#include <fmt/format.h>
+
+#include <string>
+#include <string_view>
+
+#include "base/clock.h"
+#include "base/ids.h"
+#include "base/status.h"
+
+namespace curvefs {
+
+// Formats a duration for a message, for example "250ms", "1.5s" or "2h30m". Durations of a second or more are
+// truncated to milliseconds.
+std::string FormatDuration(Duration duration);
+
+// Lower-case hexadecimal, two digits per byte.
+std::string HexEncode(std::string_view bytes);
+// Base64 with padding (RFC 4648, section 4).
+std::string Base64Encode(std::string_view bytes);
+// Returns kInvalid unless `text` is exactly what Base64Encode produces for some input.
+Result<std::string> Base64Decode(std::string_view text);
+
+}  // namespace curvefs
+
+// Formats as Status::ToString().
+template <>
+struct fmt::formatter<curvefs::Status> : fmt::formatter<std::string_view> {
+  auto format(const curvefs::Status& status, fmt::format_context& context) const {
+    return fmt::formatter<std::string_view>::format(status.ToString(), context);
+  }
+};
+
+// Formats as CodeName().
+template <>
+struct fmt::formatter<curvefs::Code> : fmt::formatter<std::string_view> {
+  auto format(curvefs::Code code, fmt::format_context& context) const {
+    return fmt::formatter<std::string_view>::format(curvefs::CodeName(code), context);
+  }
+};
+
+// Formats as the underlying integer.
+template <typename Tag, typename Rep>
+struct fmt::formatter<curvefs::StrongId<Tag, Rep>> : fmt::formatter<Rep> {
+  auto format(curvefs::StrongId<Tag, Rep> id, fmt::format_context& context) const {
+    return fmt::formatter<Rep>::format(id.value, context);
+  }
+};

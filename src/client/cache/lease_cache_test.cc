@@ -1,0 +1,50 @@
+#include "client/cache/lease_cache.h"
+
+#include <gtest/gtest.h>
+
+#include "base/loop.h"
+
+namespace curvefs::client {
+namespace {
+
+using namespace std::chrono_literals;
+
+class LeaseRenewal : public testing::Test {
+ protected:
+  LeaseRenewal() { inode_.id = InodeId(5); }
+
+  void Answer(std::chrono::microseconds lease) {
+    proto::ResponseHeader header;
+    header.set_lease_epoch(1);
+    header.set_lease_us(static_cast<uint32_t>(lease.count()));
+    cache_.Keep(cache_.Begin(), cache_.Sending(0), header, {.inodes = {inode_}});
+  }
+  // How often a busy mount asks in that time, if it is always given so much.
+  int Asks(Duration time, std::chrono::microseconds lease) {
+    int asked = 0;
+    for (const SteadyTime end = clock_.Steady() + time; clock_.Steady() < end; clock_.Advance(100us)) {
+      if (cache_.Inode(inode_.id)) continue;
+      ++asked;
+      Answer(lease);
+    }
+    return asked;
+  }
+
+  ManualLoop clock_;
+  LeaseCache cache_{clock_};
+  meta::Inode inode_;
+};
+
+TEST_F(LeaseRenewal, AShortAnswerIsSoonFollowedByAnotherRequest) {
+  Answer(100ms);
+  EXPECT_EQ(Asks(100us, 100ms), 1);
+  EXPECT_EQ(Asks(3ms, 700ms), 1);
+  EXPECT_GT(cache_.Holds(inode_), 600ms);
+}
+
+TEST_F(LeaseRenewal, ALeaderThatHasNoMoreIsNotAskedAllTheTime) {
+  EXPECT_LT(Asks(1s, 100ms), 30);
+}
+
+}  // namespace
+}  // namespace curvefs::client

@@ -1,0 +1,111 @@
+#include "client/rpc/freed_objects.h"
+
+#include <algorithm>
+#include <span>
+#include <utility>
+#include <vector>
+
+#include "base/log.h"
+
+namespace curvefs::client {
+
+using proto::MetaCall;
+
+namespace {
+
+constexpr size_t kSlice = 1000;                             // of one deletion
+constexpr Duration kOthersTurn = std::chrono::seconds(35);  // longer than a metaserver keeps a mount's turn
+
+}  // namespace
+
+std::vector<proto::FreedObject> HeldBack::Pass(std::vector<proto::FreedObject> listed,
+                                               const CacheRounds& now) {
+  if (held_.empty()) {
+    if (now.empty()) return listed;
+    held_ = std::move(listed);
+    since_ = now;
+    return {};
+  }
+  for (const auto& [cache, round] : since_) {
+    const auto it = now.find(cache);
+    if (it != now.end() && it->second < round + kRounds) return {};
+  }
+  return std::exchange(held_, {});
+}
+
+FreedObjects::FreedObjects(ClusterMeta& meta, object::ObjectStore& objects, FsId fs, Duration interval,
+                           std::function<Result<CacheRounds>()> rounds)
+    : meta_(meta), objects_(objects), fs_(fs), interval_(interval), rounds_(std::move(rounds)) {
+  thread_ = std::thread([this] { Run(); });
+}
+
+FreedObjects::~FreedObjects() {
+  {
+    MutexLock lock(mu_);
+    stop_ = true;
+    wake_.NotifyAll();
+  }
+  thread_.join();
+}
+
+Result<size_t> FreedObjects::DeleteSome() {
+  size_t deleted = 0;
+  Status failure;
+  for (const auto& copyset : meta_.Copysets()) {
+    auto some = DeleteSome(*copyset);
+    if (some) deleted += *some;
+    if (!some && failure.ok()) failure = some.error();
+  }
+  if (!failure.ok()) return Fail(std::move(failure));
+  return deleted;
+}
+
+Result<size_t> FreedObjects::DeleteSome(CopysetClient& copyset) {
+  ASSIGN_OR_RETURN(const auto listed, copyset.InSession<proto::ListFreedResponse>(MetaCall::kListFreed,
+                                                                                  proto::ListFreedRequest()));
+  if (listed.object_size() == 0) return size_t{0};
+  std::vector<proto::FreedObject> freed(listed.object().begin(), listed.object().end());
+  if (rounds_) {
+    ASSIGN_OR_RETURN(const CacheRounds now, rounds_());
+    freed = held_[copyset.copyset()].Pass(std::move(freed), now);
+    if (freed.empty()) return size_t{0};
+  }
+  std::vector<object::ObjectName> names;
+  for (const proto::FreedObject& object : freed) {
+    names.push_back(
+        {ObjectId(object.chunk_id()), object.block(), object.compaction(), fs_, InodeId(object.inode_id())});
+  }
+  for (size_t at = 0; at < names.size(); at += kSlice) {
+    const size_t end = std::min(names.size(), at + kSlice);
+    RETURN_IF_ERROR(objects_.DeleteMany(std::span(names).subspan(at, end - at)));
+    proto::DropFreedRequest drop;
+    drop.mutable_object()->Assign(freed.begin() + static_cast<std::ptrdiff_t>(at),
+                                  freed.begin() + static_cast<std::ptrdiff_t>(end));
+    const auto dropped = copyset.Change<proto::DropFreedResponse>(MetaCall::kDropFreed, std::move(drop));
+    if (!dropped && dropped.error().code() == Code::kBusy) return at;  // another mount has taken over
+    if (!dropped) return Fail(dropped.error());
+  }
+  return names.size();
+}
+
+void FreedObjects::Run() {
+  bool fails = false;
+  for (;;) {
+    const Result<size_t> deleted = DeleteSome();
+    meta_.Upkeep();
+    if (!deleted && !std::exchange(fails, true))
+      Log(LogLevel::kWarning,
+          "objects cannot be deleted, which is tried again: " + deleted.error().ToString());
+    if (deleted && std::exchange(fails, false)) Log(LogLevel::kInfo, "objects can be deleted again");
+    MutexLock lock(mu_);
+    // Perhaps another mount can, which gets its turn when this one has not asked for a while.
+    const SteadyTime until =
+        Clock::System().Steady() + (deleted ? interval_ : std::max(interval_, kOthersTurn));
+    // While there are more it goes on at once.
+    while (!stop_ && (!deleted || *deleted == 0) && Clock::System().Steady() < until)
+      wake_.WaitUntil(mu_, until);
+    if (stop_) return;
+  }
+}
+
+}  // namespace curvefs::client

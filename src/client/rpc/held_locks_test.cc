@@ -1,0 +1,91 @@
+#include "client/rpc/held_locks.h"
+
+#include <gtest/gtest.h>
+
+#include <atomic>
+#include <future>
+#include <thread>
+#include <vector>
+
+#include "client/rpc/fake_metaserver_test.h"
+#include "test/support/eventually.h"
+
+namespace curvefs::client {
+namespace {
+
+constexpr InodeId kFile{5}, kRead{6}, kAppended{7};
+
+// This mount was not heard of for too long, and others may have the lock.
+TEST(HeldLocks, WhatWasWrittenUnderALostOneIsDroppedBeforeItCanBeStored) {
+  FakeCopyset f;
+  std::promise<void> go_on;
+  std::vector<InodeId> dropped;
+  HeldLocks locks(*f.copyset, [&, wait = go_on.get_future().share()](InodeId inode) {
+    dropped.push_back(inode);
+    wait.wait();
+  });
+  ASSERT_TRUE(locks.Set(kFile, {.type = meta::LockType::kWrite}).ok());
+  ASSERT_TRUE(locks.Set(kRead, {.type = meta::LockType::kRead}).ok());
+  ASSERT_TRUE(locks.Set(kAppended, {.kind = meta::LockKind::kAppend}).ok());
+  const uint64_t session = f.copyset->session();
+  EXPECT_EQ(*locks.SessionFor(std::vector{kRead, kAppended}), 0u) << "in any";
+  EXPECT_EQ(*locks.SessionFor(std::vector{kRead, kFile}), session);
+
+  ASSERT_TRUE(f.copyset->Renew(session).ok());
+  const auto late = f.copyset->Change<proto::CreateResponse>(proto::MetaCall::kCreate, proto::CreateRequest(),
+                                                             Duration(), nullptr, session);
+  ASSERT_FALSE(late);
+  EXPECT_EQ(late.error().code(), Code::kFenced);
+  const auto refused = locks.SessionFor(std::vector{kFile});
+  ASSERT_FALSE(refused);
+  EXPECT_EQ(refused.error().code(), Code::kFenced);
+  EXPECT_EQ(*locks.SessionFor(std::vector{kRead}), 0u);
+  go_on.set_value();
+  ASSERT_TRUE(locks.Set(kFile, {.type = meta::LockType::kWrite}).ok()) << "it waits for that";
+  EXPECT_EQ(dropped, std::vector{kFile});
+  EXPECT_EQ(*locks.SessionFor(std::vector{kFile}), f.copyset->session());
+}
+
+TEST(HeldLocks, ALossCountsUntilAllThatWasLostIsGivenUp) {
+  FakeCopyset f;
+  HeldLocks locks(*f.copyset, nullptr);
+  ASSERT_TRUE(locks.Set(kFile, {.begin = 0, .last = 9}).ok());
+  ASSERT_TRUE(locks.Set(kFile, {.begin = 20, .last = 29}).ok());
+  ASSERT_TRUE(f.copyset->Renew(f.copyset->session()).ok());
+  ASSERT_TRUE(locks.Set(kFile, {.begin = 40, .last = 49}).ok());
+  EXPECT_TRUE(locks.Set(kFile, {.type = meta::LockType::kUnlock, .begin = 40}).ok());
+  EXPECT_EQ(locks.Set(kFile, {.type = meta::LockType::kUnlock, .begin = 20}).code(), Code::kIo);
+  EXPECT_FALSE(locks.SessionFor(std::vector{kFile}));
+  EXPECT_TRUE(locks.Release(kFile, [](const meta::FileLock&) { return true; })) << "as by close";
+  EXPECT_TRUE(locks.SessionFor(std::vector{kFile}));
+}
+
+TEST(HeldLocks, ReleaseKeepsLockOfNewHandleWhenOwnerIsReused) {
+  FakeCopyset f;
+  std::promise<void> dropping, resume;
+  HeldLocks locks(*f.copyset, [&, resumed = resume.get_future().share()](InodeId) {
+    dropping.set_value();
+    resumed.wait();
+  });
+  ASSERT_TRUE(locks.Set(kFile, {.owner = 7, .handle = 1}).ok());
+  // After a session change, Set waits for the drop callback. That holds the new request in flight.
+  ASSERT_TRUE(f.copyset->Renew(f.copyset->session()).ok());
+  std::thread locker([&] { EXPECT_TRUE(locks.Set(kFile, {.owner = 7, .handle = 2}).ok()); });
+  dropping.get_future().wait();
+
+  std::atomic<bool> selected = false;
+  std::thread closer([&] {
+    locks.Release(kFile, [&](const meta::FileLock& lock) {
+      selected = true;
+      return lock.handle == 1;
+    });
+  });
+  EXPECT_TRUE(test::Eventually([&] { return selected.load(); }));
+  resume.set_value();
+  locker.join();
+  closer.join();
+  EXPECT_TRUE(locks.Holds(kFile, [](const meta::FileLock& lock) { return lock.handle == 2; }));
+}
+
+}  // namespace
+}  // namespace curvefs::client

@@ -1,0 +1,20 @@
+# The three programs. The servers link neither FUSE nor the client, and only curvefs-metaserver has the Go runtime.
+add_custom_target(curvefs-programs)
+function(curvefs_program name)
+  cmake_parse_arguments(ARG "" "" "SOURCES;USES" ${ARGN})
+  add_executable(${name} ${ARG_SOURCES})
+  target_link_libraries(${name} PRIVATE ${ARG_USES})
+  target_compile_definitions(${name} PRIVATE CURVEFS_VERSION="${PROJECT_VERSION}")
+  set_target_properties(${name} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
+  install(TARGETS ${name} RUNTIME DESTINATION bin)
+  add_dependencies(curvefs-programs ${name})
+endfunction()
+
+curvefs_program(curvefs SOURCES curvefs_main.cc USES curvefs_cli)
+curvefs_program(curvefs-mds SOURCES curvefs_mds_main.cc mds_program.cc shutdown_signals.cc
+                USES curvefs_config curvefs_mds_process)
+if(CURVEFS_RAFT)
+  curvefs_program(curvefs-metaserver
+                  SOURCES curvefs_metaserver_main.cc metaserver_program.cc recover.cc shutdown_signals.cc state_dump.cc
+                  USES curvefs_config curvefs_metaserver_process curvefs_raft_etcd)
+endif()

@@ -1,0 +1,3 @@
+curvefs_folder(config USES curvefs_net spdlog TEST_USES curvefs_test_support)
+target_compile_definitions(curvefs_config PRIVATE SPDLOG_SHARED_LIB SPDLOG_COMPILED_LIB SPDLOG_FMT_EXTERNAL)
+target_compile_definitions(config_test PRIVATE CURVEFS_SOURCE_DIR="${CMAKE_SOURCE_DIR}")

@@ -1,0 +1,1 @@
+curvefs_folder(fs USES curvefs_vfs curvefs_metaserver curvefs_config TEST_USES curvefs_test_support)

@@ -1,0 +1,431 @@
+#include "fs/objects.h"
+
+#include <fcntl.h>
+#include <pwd.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cstdlib>
+#include <filesystem>
+#include <nlohmann/json.hpp>
+#include <random>
+#include <utility>
+
+#include "base/log.h"
+#include "base/mutex.h"
+#include "meta/store_generation.h"
+#include "mount/mount_point.h"
+#include "object/late_store.h"
+#include "object/s3/client.h"
+#include "object/s3/credentials.h"
+#include "object/s3/location.h"
+#include "object/s3/store.h"
+
+namespace curvefs::fs {
+namespace {
+
+namespace s3 = object::s3;
+using Json = nlohmann::ordered_json;
+
+constexpr Duration kProbeTries = std::chrono::seconds(5);  // somebody waits for the mount
+constexpr const char* kMarkerFile = "/curvefs.json";
+constexpr size_t kMaxMarkerBytes = 64 << 10;
+constexpr const char* kDefaultRegion = "us-east-1";
+constexpr uint32_t kRemoteFlushThreads = 8;
+constexpr uint64_t kMostThreads = 128;  // of a kind
+
+s3::Client::CredentialSource Keys(Disk& disk, const ObjectsOptions& options) {
+  return [&disk, other_keys = options.other_keys]() -> Result<s3::Credentials> {
+    auto own = OwnS3Keys(disk);
+    if (own || !other_keys) return own;
+    auto other = other_keys();
+    return other ? other : Fail(own.error().code(), own.error().message() + ". " + other.error().message());
+  };
+}
+
+Result<s3::ClientOptions> ToClientOptions(const StoreUrl& place, const s3::Location& location,
+                                          const ObjectsOptions& options) {
+  s3::ClientOptions o;
+  o.bucket = location.bucket;
+  ASSIGN_OR_RETURN(o.endpoint, s3::Endpoint::Parse(place.s3_endpoint));
+  o.region = place.s3_region;
+  o.style = place.s3_style == "virtual" ? s3::Style::kVirtual : s3::Style::kPath;
+  o.sign_payload = options.s3_sign_payload;
+  ASSIGN_OR_RETURN(o.object_settings, s3::ObjectSettings::Parse(place.s3_sse, place.s3_storage_class));
+  o.retry_total = options.s3_timeout;
+  o.request_timeout = std::max<Duration>(o.request_timeout, options.s3_timeout);
+  // One that stands still is given up early enough for the whole to end in time.
+  o.transport.stall_timeout = std::min<Duration>(o.transport.stall_timeout, options.s3_timeout);
+  o.transport.ca_file = place.s3_ca;
+  o.transport.at_once[static_cast<size_t>(s3::Lane::kUpload)] = options.s3_uploads;
+  o.transport.at_once[static_cast<size_t>(s3::Lane::kDownload)] = options.s3_downloads;
+  o.transport.upload_bytes_per_second = options.s3_upload_limit;
+  o.transport.download_bytes_per_second = options.s3_download_limit;
+  return o;
+}
+
+// A client with short timeouts, for the checks that precede the use of a store.
+Result<std::shared_ptr<s3::Client>> MakeProber(Disk& disk, s3::ClientOptions client,
+                                               const ObjectsOptions& options) {
+  client.retry_total = std::min(client.retry_total, kProbeTries);
+  client.request_timeout = std::min(client.request_timeout, 2 * kProbeTries);
+  ASSIGN_OR_RETURN(std::shared_ptr<s3::Client> prober,
+                   s3::Client::Make(std::move(client), Keys(disk, options), Clock::System()));
+  prober->set_conditional_writes(false);  // until the probe has shown otherwise
+  return prober;
+}
+
+// Checks that the store works and belongs to the file system. Sets `*writable` to the verdict of `ownership`,
+// which may be null.
+Status Look(s3::Client& prober, const s3::Location& location, const FsDescription& description,
+            ObjectsUse use, StoreOwnership* ownership, Status* writable) {
+  // Ownership comes first, so that a copy does not even write the probe. The steps below explain other
+  // errors.
+  if (ownership != nullptr && use == ObjectsUse::kUse) {
+    s3::Owner owner;
+    const Status claimed = s3::CheckClaim(prober, location, description.uuid, &owner);
+    if (claimed.code() == Code::kUnavailable)
+      return {claimed.code(),
+              "the object store " + location.ToString() + " cannot be used: " + claimed.message()};
+    if (claimed.ok()) *writable = ownership->Verify({owner.generation, owner.directories});
+    if (writable->code() != Code::kReadOnly) RETURN_IF_ERROR(*writable);
+  }
+  if (Status s = s3::Probe(prober, location, use == ObjectsUse::kRead || !writable->ok()); !s.ok()) {
+    if (!IsOutOfSpace(s.code()) || use == ObjectsUse::kMake) return s;
+    Log(LogLevel::kWarning, s.message() + "; files can be read and deleted meanwhile");
+  }
+  return use == ObjectsUse::kMake ? s3::Claim(prober, location, description.uuid, description.name)
+                                  : s3::CheckClaim(prober, location, description.uuid);
+}
+
+OwnerMarker S3Marker(std::shared_ptr<s3::Client> client, const s3::Location& location,
+                     const FsDescription& fs) {
+  return {.read = [client, location, uuid = fs.uuid]() -> Result<OwnerRecord> {
+            s3::Owner owner;
+            RETURN_IF_ERROR(s3::CheckClaim(*client, location, uuid, &owner));
+            return OwnerRecord{owner.generation, std::move(owner.directories)};
+          },
+          .write =
+              [client, location, uuid = fs.uuid, name = fs.name](const OwnerRecord& record) {
+                return s3::WriteMarker(*client, location,
+                                       {uuid, name, record.generation, record.directories});
+              },
+          .cancel = [client] { client->GiveUp(); }};
+}
+
+bool IsMountRoot(const std::string& path) {
+  struct statx st{};
+  return ::statx(AT_FDCWD, path.c_str(), 0, 0, &st) == 0 && (st.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
+}
+
+// A marker that root rewrites must stay readable for the user who created it. Best effort.
+void CopyOwnerAndMode(const std::string& from, const std::string& to) {
+  struct stat st{};
+  if (::stat(from.c_str(), &st) != 0) return;
+  const int fd = ::open(to.c_str(), O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+  if (fd < 0) return;
+  struct stat own{};
+  if (::fstat(fd, &own) == 0 && own.st_nlink == 1) {
+    std::ignore = ::fchown(fd, st.st_uid, st.st_gid);
+    std::ignore = ::fchmod(fd, st.st_mode & 0666);
+  }
+  ::close(fd);
+}
+
+Result<Json> ReadMarkerFile(Disk& disk, const std::string& directory, const std::string& uuid) {
+  const std::string path = directory + kMarkerFile;
+  auto text = disk.ReadWholeFile(path, kMaxMarkerBytes);
+  // On NFS, an open file becomes stale when another machine replaces it.
+  if (!text && text.error().code() != Code::kNotFound) text = disk.ReadWholeFile(path, kMaxMarkerBytes);
+  if (!text) return Fail(text.error());
+  Json marker = Json::parse(*text, nullptr, /*allow_exceptions=*/false);
+  if (marker.is_object() && marker.contains("uuid") && marker["uuid"] == uuid) return marker;
+  return Fail(
+      Code::kExists,
+      path + " is not the marker of this file system; check that the right directory is mounted there");
+}
+
+// Several machines may write at once, so each uses a temporary file of its own.
+Status WriteMarkerFile(Disk& disk, const std::string& directory, const Json& marker) {
+  const std::string path = directory + kMarkerFile;
+  const std::string temporary = path + "." + std::to_string(std::random_device()());
+  Status s =
+      disk.WriteFileAtomically(temporary, marker.dump(2, ' ', false, Json::error_handler_t::replace) + "\n");
+  if (s.ok() && &disk == &Disk::Posix()) CopyOwnerAndMode(path, temporary);
+  if (s.ok()) s = disk.Rename(temporary, path);
+  if (s.ok()) return disk.SyncDir(directory);
+  (void)disk.Remove(temporary);
+  (void)disk.Remove(temporary + ".tmp");
+  return s;
+}
+
+OwnerMarker DirectoryMarker(Disk& disk, const std::string& directory, const std::string& uuid) {
+  return {.read = [&disk, directory, uuid]() -> Result<OwnerRecord> {
+            ASSIGN_OR_RETURN(Json marker, ReadMarkerFile(disk, directory, uuid));
+            OwnerRecord record;
+            if (marker["generation"].is_number_unsigned())
+              record.generation = marker["generation"].get<uint64_t>();
+            for (const Json& id : marker["directories"]) {
+              if (id.is_string()) record.directories.push_back(id.get<std::string>());
+            }
+            return record;
+          },
+          .write = [&disk, directory, uuid](const OwnerRecord& record) -> Status {
+            ASSIGN_OR_RETURN(Json marker, ReadMarkerFile(disk, directory, uuid));
+            marker["generation"] = record.generation;
+            marker["directories"] = record.directories;
+            return WriteMarkerFile(disk, directory, marker);
+          }};
+}
+
+// The store generation of a standalone file system, in curvefs.toml.
+class DirGeneration final : public MetadataGeneration {
+ public:
+  explicit DirGeneration(FsDir& dir) : dir_(dir) {}
+
+  Result<State> Advance(uint64_t store_generation, uint32_t step, bool) override {
+    const MutexLock lock(mu_);
+    const uint64_t current = dir_.description().store_generation;
+    if (step != 0 && current >= store_generation)
+      RETURN_IF_ERROR(dir_.SetStoreGeneration(current + step, /*adopt=*/false));
+    State state{.generation = dir_.description().store_generation};
+    if (std::string id = dir_.CopyId(); !id.empty()) state.copies.push_back(std::move(id));
+    return state;
+  }
+
+  // The journal is not opened, because it may need a repair, which only the owner may make. The next mount
+  // moves the object ids into the new epoch.
+  Result<State> TakeOver(uint64_t store_generation) override {
+    const MutexLock lock(mu_);
+    ASSIGN_OR_RETURN(const uint64_t generation,
+                     meta::NextStoreEpoch(dir_.description().store_generation, store_generation));
+    RETURN_IF_ERROR(dir_.MarkCopy(true));
+    RETURN_IF_ERROR(dir_.SetStoreGeneration(generation, /*adopt=*/true));
+    return State{.generation = generation};
+  }
+
+  std::string name() const override { return dir_.path(); }
+
+ private:
+  FsDir& dir_;
+  Mutex mu_;  // serializes the writes of curvefs.toml
+};
+
+}  // namespace
+
+const std::string& S3CredentialsFile() {
+  static const std::string file = [] {
+    const std::string named = s3::CredentialsFile([](const char* name) -> const char* {
+      const char* value = std::getenv(name);
+      if (value != nullptr || std::string_view(name) != "HOME") return value;
+      const passwd* user = ::getpwuid(::geteuid());  // systemd does not set HOME for a mount unit
+      return user != nullptr ? user->pw_dir : nullptr;
+    });
+    std::error_code error;
+    const std::string absolute = std::filesystem::absolute(named, error).string();
+    return error ? named : absolute;
+  }();
+  return file;
+}
+
+Result<s3::Credentials> OwnS3Keys(Disk& disk) {
+  return s3::FindCredentials(
+      [](const char* name) -> const char* {
+        if (std::string_view(name) == "AWS_SHARED_CREDENTIALS_FILE") return S3CredentialsFile().c_str();
+        return std::getenv(name);
+      },
+      disk);
+}
+
+Result<StoreUrl> ChoosePlace(const StoreUrl& remembered, bool fresh, const ObjectsOptions& options,
+                             const std::string& dir) {
+  StoreUrl place = remembered;
+  if (options.data) {
+    ASSIGN_OR_RETURN(const s3::Location location, s3::Location::Parse(*options.data));
+    if (fresh) {
+      place.data = location.ToString();
+    } else if (place.data != location.ToString()) {
+      return Fail(
+          Code::kInvalid,
+          dir + " keeps its data in " + (place.data.empty() ? dir + "/objects" : place.data) + ", not in " +
+              location.ToString() +
+              "; leave --data out. To move the data make a new file system there, and copy the files");
+    }
+  }
+  if (place.data.empty()) {
+    if (!options.has_s3_settings()) return place;
+    return Fail(Code::kInvalid,
+                "--s3-… say how to reach a bucket, but the data of " + dir + " are in " + dir +
+                    "/objects; a new file system keeps them in S3 with --data s3://BUCKET/PREFIX");
+  }
+  if (options.s3_region) place.s3_region = *options.s3_region;
+  if (place.s3_region.empty()) place.s3_region = kDefaultRegion;
+  if (options.s3_style) place.s3_style = *options.s3_style;
+  if (place.s3_style.empty()) place.s3_style = "path";
+  if (options.s3_ca) place.s3_ca = *options.s3_ca;
+  if (options.s3_sse) place.s3_sse = *options.s3_sse;
+  if (options.s3_storage_class) place.s3_storage_class = *options.s3_storage_class;
+  if (auto valid = s3::ObjectSettings::Parse(place.s3_sse, place.s3_storage_class); !valid)
+    return Fail(valid.error());
+  if (options.s3_endpoint) {
+    ASSIGN_OR_RETURN(const s3::Endpoint endpoint, s3::Endpoint::Parse(*options.s3_endpoint));
+    place.s3_endpoint = endpoint.ToString();
+  }
+  if (place.s3_endpoint.empty()) place.s3_endpoint = s3::Endpoint::OfAws(place.s3_region).ToString();
+  return place;
+}
+
+Status GuardDirectoryStore(Disk& disk, const std::string& directory, const std::string& uuid,
+                           std::shared_ptr<MetadataGeneration> metadata, OpenedObjects* opened) {
+  OwnerMarker marker = DirectoryMarker(disk, directory, uuid);
+  ASSIGN_OR_RETURN(const OwnerRecord record, marker.read());
+  opened->ownership = std::make_shared<StoreOwnership>(std::move(marker), std::move(metadata), directory,
+                                                       StoreOwnership::Options());
+  opened->store = MakeOwnedStore(std::move(opened->store), opened->ownership);
+  opened->writable = opened->ownership->Verify(record);
+  return opened->writable.code() == Code::kReadOnly ? Status() : opened->writable;
+}
+
+Result<OpenedObjects> OpenObjects(Disk& disk, FsDir& dir, const StoreUrl& place,
+                                  const ObjectsOptions& options, ObjectsUse use, bool may_be_unreachable) {
+  const FsDescription& description = dir.description();
+  auto metadata = std::make_shared<DirGeneration>(dir);
+  if (!place.data.empty())
+    return OpenS3Objects(disk, description, place, options, use, std::move(metadata), may_be_unreachable);
+  OpenedObjects opened;
+  const std::string objects = dir.objects_dir();
+  opened.store = object::MakeDirectoryStore(disk, objects);
+  if (use == ObjectsUse::kRead) return opened;
+  // A copy of DIR has objects of its own, unless another directory is mounted at DIR/objects.
+  if (!IsMountRoot(objects)) {
+    // With a generation, the mount may only be missing at the moment.
+    if (description.store_generation == 0 && !dir.CopyId().empty())
+      (void)dir.SetStoreGeneration(0, /*adopt=*/true);
+    return opened;
+  }
+  ASSIGN_OR_RETURN(const bool marked, disk.Exists(objects + kMarkerFile));
+  if (!marked) {
+    const Json marker{{"curvefs", 1}, {"uuid", description.uuid}, {"name", description.name}};
+    // A full or read-only disk must not prevent the mount. A later mount creates the marker.
+    if (!WriteMarkerFile(disk, objects, marker).ok()) return opened;
+  }
+  RETURN_IF_ERROR(GuardDirectoryStore(disk, objects, description.uuid, std::move(metadata), &opened));
+  return opened;
+}
+
+Status TakeOverStore(Disk& disk, const std::string& path) {
+  ASSIGN_OR_RETURN(auto dir, FsDir::Open(disk, path, FsDir::Create::kNo, {}, {.command = "takeover"},
+                                         /*read_only=*/false));
+  auto take_over = [&]() -> Status {
+    ASSIGN_OR_RETURN(const OpenedObjects opened,
+                     OpenObjects(disk, *dir, dir->description().place, {}, ObjectsUse::kUse));
+    if (opened.ownership == nullptr) {
+      return {Code::kInvalid,
+              "the objects of " + path +
+                  " are inside the directory and are not shared with a copy; it needs no takeover"};
+    }
+    return opened.ownership->TakeOver();
+  };
+  const Status taken = take_over();
+  const Status cleaned = dir->Clean();
+  return taken.ok() ? cleaned : taken;
+}
+
+void TuneForS3(const ObjectsOptions& objects, data::DataOptions* options) {
+  options->flush_threads = kRemoteFlushThreads;
+  // One large file leaves a place for another's upload, and reading ahead half of them to those who wait.
+  options->put_threads = static_cast<uint32_t>(std::clamp<uint64_t>(objects.s3_uploads, 2, kMostThreads) - 2);
+  options->ahead_threads =
+      static_cast<uint32_t>(std::clamp<uint64_t>(objects.s3_downloads / 2, 1, kMostThreads));
+  options->readahead_bytes = std::max(options->readahead_bytes, options->ahead_threads * kBlockSize);
+  options->far_objects = true;
+  options->final_flush_timeout = objects.s3_timeout;
+}
+
+Status TuneForEncryption(data::DataOptions* options) {
+  if ((options->inline_max != 0 && options->inline_max != kDefaultInlineMax) ||
+      (options->staged_max != 0 && options->staged_max != kStagedInlineMax))
+    return {Code::kInvalid,
+            "the file system is encrypted, and keeps no content in the metadata, which are not; leave "
+            "--stage-max and --inline-max out"};
+  options->inline_max = options->staged_max = 0;
+  options->encrypted = true;
+  return {};
+}
+
+Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description, const StoreUrl& place,
+                                    const ObjectsOptions& options, ObjectsUse use,
+                                    std::shared_ptr<MetadataGeneration> metadata, bool may_be_unreachable) {
+  // Both files are read again while the file system is mounted.
+  RETURN_IF_ERROR(mount::CheckOutsideMount("the S3 CA file", place.s3_ca, options.mount_point));
+  if (const char* key = std::getenv("AWS_ACCESS_KEY_ID"); key == nullptr || *key == '\0')
+    RETURN_IF_ERROR(
+        mount::CheckOutsideMount("the S3 credentials file", S3CredentialsFile(), options.mount_point));
+  OpenedObjects opened;
+  ASSIGN_OR_RETURN(const s3::Location location, s3::Location::Parse(place.data));
+  ASSIGN_OR_RETURN(const s3::ClientOptions client_options, ToClientOptions(place, location, options));
+  ASSIGN_OR_RETURN(const std::shared_ptr<s3::Client> prober, MakeProber(disk, client_options, options));
+  ASSIGN_OR_RETURN(std::shared_ptr<s3::Client> client,
+                   s3::Client::Make(client_options, Keys(disk, options), Clock::System()));
+  opened.store = s3::MakeS3Store(client, location);
+  if (metadata != nullptr && use != ObjectsUse::kRead) {
+    opened.ownership = std::make_shared<StoreOwnership>(
+        S3Marker(client, location, description), std::move(metadata), place.data, StoreOwnership::Options());
+    opened.store = MakeOwnedStore(std::move(opened.store), opened.ownership);
+  }
+  auto look = [prober, client, location, description, use, ownership = opened.ownership](Status* writable) {
+    const Status s = Look(*prober, location, description, use, ownership.get(), writable);
+    client->set_conditional_writes(prober->conditional_writes());
+    return s;
+  };
+  Status looked = look(&opened.writable);
+  if (!looked.ok() && !(may_be_unreachable && looked.code() == Code::kUnavailable))
+    return Fail(std::move(looked));
+
+  const ObjectsUse later_use =
+      use == ObjectsUse::kRead || !opened.writable.ok() ? ObjectsUse::kRead : ObjectsUse::kUse;
+  opened.switch_endpoint = [&disk, client, location, description, options, later_use,
+                            current = place](const StoreUrl& to) mutable -> Status {
+    if (to == current) return {};
+    ASSIGN_OR_RETURN(const s3::ClientOptions moved, ToClientOptions(to, location, options));
+    ASSIGN_OR_RETURN(const std::shared_ptr<s3::Client> moved_prober, MakeProber(disk, moved, options));
+    Status unused;
+    RETURN_IF_ERROR(Look(*moved_prober, location, description, later_use, nullptr, &unused));
+    client->set_conditional_writes(moved_prober->conditional_writes());
+    client->SetEndpoint(moved);
+    current = to;
+    Log(LogLevel::kInfo,
+        "switched to a new S3 endpoint endpoint=" + to.s3_endpoint + " region=" + to.s3_region);
+    return {};
+  };
+  opened.stats_text = [client] { return s3::StatsText(client->stats()); };
+  opened.unclaim = [client, location, uuid = description.uuid] {
+    return s3::Unclaim(*client, location, uuid);
+  };
+  opened.give_up = [client] { client->GiveUp(); };
+  if (looked.ok()) return opened;
+
+  // A copied directory can be recognized without the store.
+  if (opened.ownership != nullptr) opened.writable = opened.ownership->Verify({});
+  Log(LogLevel::kWarning, looked.message() +
+                              "; the file system is mounted all the same: what the cache directories hold "
+                              "is served, reads of other data fail until the store is back");
+  auto look_again = [look] {
+    Status writable;  // the store itself refuses writes if it must
+    return look(&writable);
+  };
+  auto late = std::make_unique<object::LazyStore>(
+      std::move(opened.store), object::LateStoreOptions{.look = look_again, .patience = options.s3_timeout},
+      std::move(looked));
+  opened.reached = [store = late.get()] { return store->reached(); };
+  opened.give_up = [client, prober, store = late.get()] {
+    prober->GiveUp();
+    store->GiveUp();
+    client->GiveUp();
+  };
+  opened.store = std::move(late);
+  return opened;
+}
+
+}  // namespace curvefs::fs

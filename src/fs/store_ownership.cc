@@ -1,0 +1,279 @@
+#include "fs/store_ownership.h"
+
+#include <algorithm>
+#include <random>
+#include <utility>
+
+#include "base/log.h"
+#include "client/rpc/pause.h"
+#include "meta/store_generation.h"
+#include "object/not_owner.h"
+
+namespace curvefs::fs {
+namespace {
+
+using object::ObjectName;
+
+constexpr Duration kFinishTimeout = std::chrono::seconds(2);
+constexpr size_t kMaxListedDirectories = 64;
+constexpr int kTakeOverAttempts = 5;
+
+SteadyTime Now() {
+  return Clock::System().Steady();
+}
+
+bool Lists(const OwnerRecord& record, const std::string& directory) {
+  return std::ranges::find(record.directories, directory) != record.directories.end();
+}
+
+// Callers of a store give kNotFound, kExists and others a meaning that does not apply to the marker.
+Status AsStoreError(const Status& status) {
+  if (status.ok() || status.code() == Code::kReadOnly || status.code() == Code::kInterrupted) return status;
+  return {Code::kIo, status.message()};
+}
+
+class OwnedStore final : public object::ObjectStore {
+ public:
+  OwnedStore(std::unique_ptr<ObjectStore> store, std::shared_ptr<StoreOwnership> ownership)
+      : ownership_(std::move(ownership)), store_(std::move(store)) {}
+
+  Result<uint32_t> Put(const ObjectName& name, const BufferList& data) override {
+    RETURN_IF_ERROR(ownership_->CheckWrite());
+    return store_->Put(name, data);
+  }
+  Status Delete(const ObjectName& name) override {
+    RETURN_IF_ERROR(ownership_->CheckDelete());
+    return store_->Delete(name);
+  }
+  Status DeleteMany(std::span<const ObjectName> names) override {
+    constexpr size_t kBatch = 1000;  // a long deletion is checked repeatedly
+    Status first_error;
+    for (size_t at = 0; at < names.size(); at += kBatch) {
+      RETURN_IF_ERROR(ownership_->CheckDelete());
+      Status deleted = store_->DeleteMany(names.subspan(at, std::min(kBatch, names.size() - at)));
+      if (first_error.ok()) first_error = std::move(deleted);
+    }
+    return first_error;
+  }
+
+  Status Sync(std::span<const ObjectName> names) override { return store_->Sync(names); }
+  Status Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) override {
+    return store_->Read(name, digest, offset, out, n);
+  }
+  Result<std::shared_ptr<Buffer>> ReadWhole(const ObjectName& name, uint32_t digest) override {
+    return store_->ReadWhole(name, digest);
+  }
+  void Prefetch(const ObjectName& name, uint64_t offset, size_t n) override {
+    store_->Prefetch(name, offset, n);
+  }
+  Result<object::ObjectStat> Stat(const ObjectName& name) override { return store_->Stat(name); }
+  Result<Timestamp> WrittenAt(const ObjectName& name) override { return store_->WrittenAt(name); }
+  Status List(ObjectId from, const std::function<bool(const ObjectName&)>& visit,
+              uint64_t* foreign) override {
+    return store_->List(from, visit, foreign);
+  }
+  Status ListDetails(ObjectId from, const std::function<bool(const object::ObjectDetails&)>& visit,
+                     uint64_t* foreign) override {
+    return store_->ListDetails(from, visit, foreign);
+  }
+  Result<DiskSpace> Space() override { return store_->Space(); }
+
+ private:
+  const std::shared_ptr<StoreOwnership> ownership_;
+  const std::unique_ptr<ObjectStore> store_;
+};
+
+}  // namespace
+
+StoreOwnership::StoreOwnership(OwnerMarker marker, std::shared_ptr<MetadataGeneration> metadata,
+                               std::string store, Options options)
+    : marker_(std::move(marker)),
+      metadata_(std::move(metadata)),
+      store_(std::move(store)),
+      options_(options) {}
+
+StoreOwnership::~StoreOwnership() {
+  if (!thread_.joinable()) return;
+  {
+    const MutexLock lock(mu_);
+    modified_at_.reset();
+    stopping_ = true;
+    changed_.NotifyAll();
+  }
+  marker_.cancel();
+  thread_.join();
+}
+
+// `record` must have been read before `state`. In the other order, another mount of the same metadata could
+// advance both generations in between, and the store would seem to be ahead.
+Status StoreOwnership::Judge(const OwnerRecord& record, const MetadataGeneration::State& state) {
+  const auto unlisted = static_cast<size_t>(
+      std::ranges::count_if(state.copies, [&](const std::string& id) { return !Lists(record, id); }));
+  std::string cause;
+  if (meta::StoreEpoch(state.generation) < meta::StoreEpoch(record.generation)) {
+    cause = "another copy of its metadata has taken the store over";
+  } else if (state.generation < record.generation) {
+    cause = "a newer copy of its metadata has used the store";
+  } else if (2 * unlisted > state.directories) {
+    cause = "its metadata were copied or restored from a backup";
+  }
+  const Verdict verdict = cause.empty() ? Verdict::kOwner : Verdict::kNotOwner;
+  Verdict previous;
+  {
+    const MutexLock lock(mu_);
+    previous = std::exchange(verdict_, verdict);
+    metadata_generation_ = state.generation;
+    store_generation_ = record.generation;
+    if (verdict == Verdict::kNotOwner) lease_end_ = {};
+  }
+  const std::string name = metadata_->name();
+  if (previous != Verdict::kUnknown && previous != verdict) {
+    Log(cause.empty() ? LogLevel::kInfo : LogLevel::kError, std::string(cause.empty() ? "regained" : "lost") +
+                                                                " ownership of the data store fs=" + name +
+                                                                " store=" + store_);
+  }
+  if (cause.empty()) return {};
+  return object::NotOwnerError(
+      name, store_ + " because " + cause +
+                ", so it may only read. If no other copy is in use, run 'curvefs takeover " + name + "'");
+}
+
+Status StoreOwnership::Verify(const OwnerRecord& record) {
+  ASSIGN_OR_RETURN(const auto state, metadata_->Advance(record.generation, /*step=*/0, /*wait=*/true));
+  return Judge(record, state);
+}
+
+uint64_t StoreOwnership::generation() const {
+  const MutexLock lock(mu_);
+  return metadata_generation_;
+}
+
+// Writes must go on while the metadata are unreachable, for example during an election. They therefore
+// consult the metadata only after a takeover; a write cannot destroy an object in any case.
+Status StoreOwnership::Check(bool deleting) {
+  const SteadyTime started = Now();
+  ASSIGN_OR_RETURN(const OwnerRecord record, marker_.read());
+  bool in_doubt;
+  {
+    const MutexLock lock(mu_);
+    const bool taken_over = meta::StoreEpoch(record.generation) > meta::StoreEpoch(metadata_generation_);
+    in_doubt =
+        verdict_ != Verdict::kOwner || taken_over || (deleting && record.generation > metadata_generation_);
+  }
+  if (in_doubt) {
+    ASSIGN_OR_RETURN(const auto state, metadata_->Advance(record.generation, /*step=*/0, /*wait=*/false));
+    RETURN_IF_ERROR(Judge(record, state));
+  }
+  const MutexLock lock(mu_);
+  modified_at_ = store_generation_ = record.generation;
+  lease_end_ = started + options_.lease;
+  return {};
+}
+
+Status StoreOwnership::CheckWrite() {
+  {
+    const MutexLock lock(mu_);
+    const SteadyTime now = Now();
+    // In the second half of the lease one writer renews it while the others continue.
+    if (now < lease_end_ && (renewing_ || now + options_.lease / 2 < lease_end_)) {
+      modified_at_ = store_generation_;
+      return {};
+    }
+    renewing_ = true;
+  }
+  const Status checked = Check(/*deleting=*/false);
+  const MutexLock lock(mu_);
+  renewing_ = false;
+  return AsStoreError(checked);
+}
+
+Status StoreOwnership::CheckDelete() {
+  return AsStoreError(Check(/*deleting=*/true));
+}
+
+// Only verifies if another mount has advanced the generation since `modified_at`.
+Status StoreOwnership::Advance(std::optional<uint64_t> modified_at) {
+  ASSIGN_OR_RETURN(OwnerRecord record, marker_.read());
+  const bool due = !modified_at || record.generation <= *modified_at;
+  const uint32_t step = due ? 1 + std::random_device()() % meta::kMaxGenerationStep : 0;
+  ASSIGN_OR_RETURN(const auto state, metadata_->Advance(record.generation, step, /*wait=*/false));
+  RETURN_IF_ERROR(Judge(record, state));
+  if (!due) return {};
+  // Stores have no portable compare-and-swap. Reading again narrows the window in which the write could undo
+  // a takeover, and TakeOver covers the rest.
+  ASSIGN_OR_RETURN(record, marker_.read());
+  if (record.generation >= state.generation) return {};
+  record.generation = state.generation;
+  for (const std::string& id : state.copies) {
+    if (!Lists(record, id)) record.directories.insert(record.directories.begin(), id);
+  }
+  record.directories.resize(std::min(record.directories.size(), kMaxListedDirectories));
+  RETURN_IF_ERROR(marker_.write(record));
+  const MutexLock lock(mu_);
+  store_generation_ = record.generation;
+  return {};
+}
+
+// A failure is not fatal: a file system whose store or metadata disk is full must still allow deletions.
+void StoreOwnership::AdvanceOrRetryLater(std::optional<uint64_t> modified_at) {
+  const Status advanced = Advance(modified_at);
+  if (advanced.ok() || advanced.code() == Code::kReadOnly) return;
+  Log(LogLevel::kInfo,
+      "failed to advance the store generation store=" + store_ + " error=" + advanced.ToString());
+  const MutexLock lock(mu_);
+  modified_at_ = store_generation_;
+}
+
+void StoreOwnership::Start(bool advance_now) {
+  if (advance_now) AdvanceOrRetryLater(std::nullopt);
+  const MutexLock lock(mu_);
+  running_ = true;
+  thread_ = std::thread([this] { Run(); });
+}
+
+void StoreOwnership::Run() {
+  RelockableMutexLock lock(mu_);
+  for (bool last = false; !last;) {
+    const SteadyTime due = Now() + options_.advance_interval;
+    while (!stopping_ && changed_.WaitUntil(mu_, due)) {
+    }
+    last = stopping_;
+    const std::optional<uint64_t> modified_at = std::exchange(modified_at_, std::nullopt);
+    if (!modified_at) continue;
+    lock.Unlock();
+    AdvanceOrRetryLater(modified_at);
+    lock.Lock();
+  }
+  running_ = false;
+  changed_.NotifyAll();
+}
+
+void StoreOwnership::Finish() {
+  const SteadyTime deadline = Now() + kFinishTimeout;
+  const MutexLock lock(mu_);
+  stopping_ = true;
+  changed_.NotifyAll();
+  while (running_ && changed_.WaitUntil(mu_, deadline)) {
+  }
+}
+
+Status StoreOwnership::TakeOver() {
+  ASSIGN_OR_RETURN(OwnerRecord record, marker_.read());
+  ASSIGN_OR_RETURN(const auto state, metadata_->TakeOver(record.generation));
+  // The former owner may overwrite the marker once more, if it had read it just before.
+  for (int attempt = 0; attempt < kTakeOverAttempts; ++attempt) {
+    RETURN_IF_ERROR(marker_.write({state.generation, state.copies}));
+    client::PauseFor(options_.lease);
+    ASSIGN_OR_RETURN(record, marker_.read());
+    if (record.generation >= state.generation) return Verify(record);
+  }
+  return {Code::kBusy, "failed to take over " + store_ +
+                           ": another copy of the file system overwrites curvefs.json; stop it and retry"};
+}
+
+std::unique_ptr<object::ObjectStore> MakeOwnedStore(std::unique_ptr<object::ObjectStore> store,
+                                                    std::shared_ptr<StoreOwnership> ownership) {
+  return std::make_unique<OwnedStore>(std::move(store), std::move(ownership));
+}
+
+}  // namespace curvefs::fs

@@ -1,0 +1,114 @@
+// The access rules that metaservers enforce, and their recovery after an etcd restore.
+#include <algorithm>
+#include <map>
+#include <string>
+#include <utility>
+
+#include "mds/ops/operations.h"
+#include "net/token.h"
+
+namespace curvefs::mds {
+namespace {
+
+bool IsWellFormed(const proto::AccessRules::Token& token) {
+  return token.hash().size() == net::kTokenHashBytes && token.ByteSizeLong() <= 2 * kMaxText;
+}
+
+proto::FsToken RecordOf(uint32_t fs, const proto::AccessRules::Token& rule) {
+  proto::FsToken token;
+  token.set_fs_id(fs);
+  token.set_token_id(rule.token_id());
+  token.set_hash(rule.hash());
+  token.set_read_only(rule.read_only());
+  token.set_created_s(rule.created_s());
+  token.set_expires_s(rule.expires_s());
+  token.set_comment(rule.comment());
+  token.set_confined(!rule.subdir().empty());
+  token.set_subdir(token.confined() ? rule.subdir() : rule.trusted_subdir());
+  token.set_revoked(rule.revoked());
+  return token;
+}
+
+void RestoreToken(StateTxn& draft, proto::FsToken token) {
+  // A metaserver that reports late may bring a token whose id has been allocated again.
+  if (token.token_id() == 0 || token.token_id() > kMostPlausibleId ||
+      (!token.revoked() && draft.state().Find<proto::FsToken>(KeyOf(token)) != nullptr)) {
+    // Not by StateTxn::NextIds, which fails until the reports are complete.
+    const auto* last = draft.state().Find<proto::Counter>(CounterKey(kTokenIds));
+    token.set_token_id(static_cast<uint32_t>(last == nullptr ? 1 : last->value() + 1));
+  }
+  PassOver(draft, kTokenIds, token.token_id());
+  draft.Put(std::move(token));
+}
+
+bool RestoreRuleOf(StateTxn& draft, const proto::FsInfo& fs, const proto::AccessRules::Fs& reported) {
+  if (!fs.require_token()) {
+    proto::FsInfo restricted = fs;
+    restricted.set_require_token(true);
+    restricted.set_require_token_pending(true);
+    draft.Put(std::move(restricted));
+    return true;
+  }
+  std::map<std::string, const proto::FsToken*> valid;  // by hash
+  draft.state().ForEach<proto::FsToken>(TokenPrefix(fs.fs_id()),
+                                        [&](const proto::FsToken& t) { valid[t.hash()] = &t; });
+  for (const auto& rule : reported.token()) {
+    if (!IsWellFormed(rule)) continue;
+    if (draft.state().Find<proto::FsToken>(RevokedTokenKey(fs.fs_id(), rule.hash())) != nullptr) continue;
+    const auto known = valid.find(rule.hash());
+    if (known == valid.end()) {
+      RestoreToken(draft, RecordOf(fs.fs_id(), rule));
+      return true;
+    }
+    if (rule.revoked()) {
+      RevokeToken(draft, *known->second);
+      return true;
+    }
+  }
+  return false;
+}
+
+}  // namespace
+
+void FillAccess(const State& state, uint32_t id, proto::AccessRules* rules) {
+  const auto* fs = state.Find<proto::FsInfo>(FsKey(id));
+  // Rules cannot be withdrawn, and the settings of an incomplete file system may still be replaced.
+  if (fs == nullptr || !fs->require_token() || fs->incomplete()) return;
+  auto* out = rules->add_fs();
+  out->set_fs_id(id);
+  out->set_fs_uuid(fs->uuid());
+  const auto add = [&](const proto::FsToken& t) {
+    auto* token = out->add_token();
+    token->set_hash(t.hash());
+    token->set_token_id(t.token_id());
+    token->set_revoked(t.revoked());
+    if (t.revoked()) return;
+    token->set_read_only(t.read_only());
+    token->set_expires_s(t.expires_s());
+    token->set_created_s(t.created_s());
+    token->set_comment(t.comment());
+    *(t.confined() ? token->mutable_subdir() : token->mutable_trusted_subdir()) = t.subdir();
+  };
+  state.ForEach<proto::FsToken>(TokenPrefix(id), add);
+  state.ForEach<proto::FsToken>(RevokedTokenKey(id, ""), add);
+}
+
+void FillAccess(const State& state, proto::AccessRules* rules) {
+  for (const auto& [key, fs] : state.All<proto::FsInfo>()) {
+    if (fs.require_token()) FillAccess(state, fs.fs_id(), rules);
+  }
+}
+
+std::string AccessDigest(const proto::AccessRules& rules) {
+  return net::TokenHash(rules.SerializeAsString());
+}
+
+bool RestoreAccessRule(StateTxn& draft, const proto::AccessRules& reported) {
+  return std::ranges::any_of(reported.fs(), [&](const proto::AccessRules::Fs& rules) {
+    const auto* fs = draft.state().Find<proto::FsInfo>(FsKey(rules.fs_id()));
+    return fs != nullptr && fs->uuid() == rules.fs_uuid() && fs->state() != proto::FS_DELETING &&
+           RestoreRuleOf(draft, *fs, rules);
+  });
+}
+
+}  // namespace curvefs::mds

@@ -1,0 +1,48 @@
+#include "mds/state/master_key.h"
+
+#include <openssl/crypto.h>
+#include <openssl/hmac.h>
+
+namespace curvefs::mds {
+namespace {
+
+constexpr size_t kSaltBytes = DataKey::kBytes;
+
+DataKey HmacSha256(std::string_view key, std::string_view message) {
+  std::array<unsigned char, DataKey::kBytes> bytes;
+  CURVEFS_CHECK(HMAC(EVP_sha256(), key.data(), static_cast<int>(key.size()),
+                     reinterpret_cast<const unsigned char*>(message.data()), message.size(), bytes.data(),
+                     nullptr) != nullptr);
+  const DataKey derived(bytes);
+  OPENSSL_cleanse(bytes.data(), bytes.size());
+  return derived;
+}
+
+}  // namespace
+
+Result<MasterKey> MasterKey::From(std::string_view text) {
+  if (text.size() < DataKey::kBytes)
+    return Fail(Code::kInvalid, "a master key has 32 bytes or more; 'openssl rand -hex 32' makes one");
+  while (text.size() > DataKey::kBytes && (text.back() == '\n' || text.back() == '\r')) text.remove_suffix(1);
+  return MasterKey(HmacSha256("curvefs master key", text));
+}
+
+Result<std::string> MasterKey::Seal(std::string_view owner, std::string_view secret) const {
+  ASSIGN_OR_RETURN(const DataKey salt, DataKey::Random());
+  std::string sealed(salt.view());
+  sealed.resize(kSaltBytes + secret.size() + Gcm::kTagBytes);
+  Gcm(HmacSha256(key_.view(), salt.view())).Seal(0, owner, secret, sealed.data() + kSaltBytes);
+  return sealed;
+}
+
+Result<std::string> MasterKey::Open(std::string_view owner, std::string_view sealed) const {
+  if (sealed.size() >= kSaltBytes + Gcm::kTagBytes) {
+    std::string secret(sealed.size() - kSaltBytes - Gcm::kTagBytes, '\0');
+    const Gcm gcm(HmacSha256(key_.view(), sealed.substr(0, kSaltBytes)));
+    if (gcm.Open(0, owner, sealed.substr(kSaltBytes), secret.data())) return secret;
+  }
+  return Fail(Code::kAccessDenied,
+              "the leading MDS has another --master-key-file than the one that sealed it");
+}
+
+}  // namespace curvefs::mds

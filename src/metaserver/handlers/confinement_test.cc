@@ -1,0 +1,108 @@
+// What a session with a token for /ann may keep of what has left it. test/fuzz tries every call on the rest.
+#include "metaserver/handlers/handlers_fixture_test.h"
+
+namespace curvefs::metaserver {
+namespace {
+
+class ConfinementTest : public HandlersTest {
+ protected:
+  void SetUp() override {
+    ASSERT_NO_FATAL_FAILURE(Open({raft::ReplicaId(1)}));
+    ann = Make(1, "ann", S_IFDIR | 0755).inode().inode_id();
+    hers = Make(ann, "hers").inode().inode_id();
+    his = Make(1, "his").inode().inode_id();
+    session = Call<proto::OpenSessionResponse>("OpenSession", proto::OpenSessionRequest()).session_id();
+  }
+  template <typename Response, typename Request>
+  Response AsAnn(std::string_view name, Request request) {
+    request.mutable_header()->set_session_id(session);
+    request.mutable_header()->set_sequence(++sequence);
+    target.subdir = std::make_shared<std::string>("/ann");
+    const auto response = Call<Response>(name, request);
+    target.subdir = nullptr;
+    return response;
+  }
+  Code Look(uint64_t inode) {
+    proto::GetInodeRequest request;
+    request.set_inode_id(inode);
+    return CodeOf(AsAnn<proto::GetInodeResponse>("GetInode", request));
+  }
+
+  uint64_t ann = 0, hers = 0, his = 0, session = 0, sequence = 0;
+};
+
+TEST_F(ConfinementTest, OnlyWhatWasOpenedInsideIsKept) {
+  proto::DropLeasesRequest opened;
+  for (const uint64_t inode : {hers, his, his + 1}) opened.add_open_inode_id(inode);
+  opened.set_open_order(1);
+  ASSERT_EQ(CodeOf(AsAnn<proto::DropLeasesResponse>("DropLeases", opened)), Code::kOk);
+  ASSERT_EQ(Make(1, "later").inode().inode_id(), his + 1);
+  proto::RenameRequest out;
+  out.set_parent_inode_id(ann);
+  out.set_name("hers");
+  out.set_new_parent_inode_id(1);
+  out.set_new_name("moved");
+  ASSERT_EQ(CodeOf(Call<proto::RenameResponse>("Rename", out)), Code::kOk);
+  EXPECT_EQ(Look(hers), Code::kOk);
+  EXPECT_EQ(Look(his), Code::kAccessDenied);
+  EXPECT_EQ(Look(his + 1), Code::kAccessDenied);
+
+  proto::LinkRequest back;
+  back.set_inode_id(hers);
+  back.set_parent_inode_id(ann);
+  back.set_name("back");
+  EXPECT_EQ(CodeOf(AsAnn<proto::LinkResponse>("Link", back)), Code::kAccessDenied);
+}
+
+TEST_F(ConfinementTest, OneFileOutsideDoesNotFailTheOthers) {
+  proto::AppendChunksRequest append;
+  proto::SayLocksRequest locks;
+  locks.set_order(1);
+  for (const uint64_t inode : {his, hers, his + 1}) {
+    append.add_file()->set_inode_id(inode);
+    auto* held = locks.add_held();
+    held->set_inode_id(inode);
+    held->mutable_lock()->set_kind(proto::LOCK_WHOLE);
+    held->mutable_lock()->set_type(proto::WRITE_LOCK);
+  }
+  const auto appended = AsAnn<proto::AppendChunksResponse>("AppendChunks", append);
+  ASSERT_EQ(appended.file_size(), 3);
+  EXPECT_EQ(appended.file(0).status(), proto::ACCESS_DENIED);
+  EXPECT_EQ(appended.file(1).status(), proto::OK);
+  EXPECT_EQ(appended.file(2).status(), proto::NOT_FOUND);
+  const auto said = AsAnn<proto::SayLocksResponse>("SayLocks", locks);
+  EXPECT_EQ(std::vector(said.lost().begin(), said.lost().end()), (std::vector<uint32_t>{0, 2}));
+}
+
+// Read as the answer to Create, that to AppendChunks for no file names the root.
+TEST_F(ConfinementTest, ARememberedAnswerOpensNothing) {
+  proto::AppendChunksRequest append;
+  append.add_file()->set_inode_id(999);
+  ASSERT_EQ(CodeOf(AsAnn<proto::AppendChunksResponse>("AppendChunks", append)), Code::kOk);
+  --sequence;
+  proto::CreateRequest create;
+  create.set_open_order(1);
+  EXPECT_EQ(CodeOf(AsAnn<proto::CreateResponse>("Create", create)), Code::kAccessDenied);
+  EXPECT_FALSE(copyset->IsOpen({fs.fs, kRootInode}));
+}
+
+TEST_F(ConfinementTest, NothingComesBackFromTheTrashWhateverItsTimes) {
+  const uint64_t trash = Make(1, ".trash", S_IFDIR | 0700).inode().inode_id();
+  proto::UnlinkRequest unlink;
+  unlink.set_parent_inode_id(ann);
+  unlink.set_name("hers");
+  unlink.set_trash_inode_id(Make(trash, "2030-01-01-00", S_IFDIR | 0700).inode().inode_id());
+  ASSERT_EQ(CodeOf(AsAnn<proto::UnlinkResponse>("Unlink", unlink)), Code::kOk);
+  proto::UpdateInodeRequest update;
+  update.set_inode_id(hers);
+  update.set_ctime_ns(INT64_MAX);
+  ASSERT_EQ(CodeOf(AsAnn<proto::UpdateInodeResponse>("UpdateInode", update)), Code::kOk);
+  proto::LinkRequest link;
+  link.set_inode_id(hers);
+  link.set_parent_inode_id(ann);
+  link.set_name("back");
+  EXPECT_EQ(CodeOf(AsAnn<proto::LinkResponse>("Link", link)), Code::kAccessDenied);
+}
+
+}  // namespace
+}  // namespace curvefs::metaserver

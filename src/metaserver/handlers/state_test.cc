@@ -1,0 +1,137 @@
+// The whole state of a file system, read while it changes.
+#include <set>
+
+#include "kv/write_batch.h"
+#include "meta/keys.h"
+#include "metaserver/handlers/handlers_fixture_test.h"
+
+namespace curvefs::metaserver {
+namespace {
+
+class StateTest : public HandlersTest {
+ protected:
+  uint64_t Pin(uint32_t hold_ms = 1'000) {
+    proto::PinStateRequest request;
+    request.set_hold_ms(hold_ms);
+    const auto pinned = Call<proto::PinStateResponse>("PinState", request);
+    EXPECT_EQ(CodeOf(pinned), Code::kOk) << pinned.header().message();
+    return pinned.pin();
+  }
+  Code Resume(uint64_t pin) {
+    proto::ResumeChangesRequest request;
+    request.set_pin(pin);
+    return CodeOf(Call<proto::ResumeChangesResponse>("ResumeChanges", request));
+  }
+  proto::ReadStateResponse Page(uint64_t pin, const std::string& after = "", uint32_t partition = 0) {
+    proto::ReadStateRequest request;
+    request.set_pin(pin);
+    request.set_after(after);
+    request.mutable_header()->set_partition_id(partition);
+    return Call<proto::ReadStateResponse>("ReadState", request);
+  }
+  // The names of all entries.
+  std::set<std::string> Names(uint64_t pin, int* pages) {
+    std::set<std::string> names;
+    std::string after;
+    do {
+      const auto page = Page(pin, after);
+      EXPECT_EQ(CodeOf(page), Code::kOk) << page.header().message();
+      EXPECT_TRUE(kv::WriteBatch::Verify(page.records()).has_value());
+      kv::WriteBatch::ForEachTrusted(page.records(),
+                                     [&](kv::RecordType, std::string_view raw, std::string_view) {
+                                       meta::ParsedKey key;
+                                       ASSERT_TRUE(meta::ParseKey(raw, &key));
+                                       EXPECT_EQ(key.fs, FsId(now));
+                                       if (key.kind == meta::KeyKind::kDentry) {
+                                         EXPECT_TRUE(names.emplace(key.name).second);
+                                       }
+                                     });
+      after = page.last();
+      ++*pages;
+    } while (!after.empty());
+    return names;
+  }
+};
+
+TEST_F(StateTest, IsReadAsItWasThen) {
+  Open({raft::ReplicaId(1)});
+  std::set<std::string> names;
+  for (int i = 0; i < 20; ++i) {
+    const std::string name = "f" + std::to_string(i);
+    const auto made = Make(1, name);
+    ASSERT_EQ(CodeOf(made), Code::kOk);
+    names.insert(name);
+    proto::SetXattrRequest large;  // more than one page
+    large.set_inode_id(made.inode().inode_id());
+    large.set_name("user.x");
+    large.set_value(std::string(60'000, 'x'));
+    for (const char* more : {"user.x", "user.y"}) {
+      large.set_name(more);
+      ASSERT_EQ(CodeOf(Call<proto::SetXattrResponse>("SetXattr", large)), Code::kOk);
+    }
+  }
+  const uint64_t pin = Pin();
+  ASSERT_EQ(Resume(pin), Code::kOk);
+  for (int i = 0; i < 20; i += 2) {
+    proto::UnlinkRequest unlink;
+    unlink.set_parent_inode_id(1);
+    unlink.set_name("f" + std::to_string(i));
+    ASSERT_EQ(CodeOf(Call<proto::UnlinkResponse>("Unlink", unlink)), Code::kOk);
+    ASSERT_EQ(CodeOf(Make(1, "new" + std::to_string(i))), Code::kOk);
+  }
+  int pages = 0;
+  EXPECT_EQ(Names(pin, &pages), names);
+  EXPECT_GE(pages, 2);
+
+  EXPECT_EQ(CodeOf(Page(pin, "another's key")), Code::kInvalid);
+  EXPECT_EQ(CodeOf(Page(pin + 1)), Code::kNotFound);
+  ASSERT_TRUE(Format(2, "second").ok());
+  now = 2;
+  EXPECT_EQ(CodeOf(Page(pin)), Code::kNotFound) << "it is another file system's";
+  now = 1;
+  proto::UnpinStateRequest unpin;
+  unpin.set_pin(pin);
+  EXPECT_EQ(CodeOf(Call<proto::UnpinStateResponse>("UnpinState", unpin)), Code::kOk);
+  EXPECT_EQ(CodeOf(Page(pin)), Code::kNotFound);
+}
+
+TEST_F(StateTest, ChangesWaitUntilTheyMayGoOn) {
+  Open({raft::ReplicaId(1)});
+  const uint64_t session =
+      Call<proto::OpenSessionResponse>("OpenSession", proto::OpenSessionRequest()).session_id();
+  ASSERT_NE(session, 0u);
+  size_t names = 0;
+  for (const uint64_t by : {uint64_t{0}, session}) {
+    const uint64_t pin = Pin();
+    std::optional<std::string> made;
+    proto::CreateRequest request;
+    request.mutable_header()->set_fs_id(now);
+    request.mutable_header()->set_session_id(by);
+    request.mutable_header()->set_sequence(by == 0 ? 0 : 1);
+    request.set_parent_inode_id(1);
+    request.set_name("by " + std::to_string(by));
+    request.set_mode(S_IFREG | 0644);
+    FindMetaMethod("Create")->run(target, request.SerializeAsString(),
+                                  [&](std::string bytes) { made = std::move(bytes); });
+    for (int i = 0; i < 100; ++i) Turn();
+    EXPECT_FALSE(made.has_value());
+    int pages = 0;
+    EXPECT_EQ(Names(pin, &pages).size(), names) << "reads do not wait";
+    EXPECT_EQ(Resume(pin), Code::kOk);
+    for (int i = 0; i < 100 && !made; ++i) Turn();
+    ASSERT_TRUE(made.has_value());
+    proto::CreateResponse response;
+    ASSERT_TRUE(response.ParseFromString(*made));
+    EXPECT_EQ(CodeOf(response), Code::kOk);
+    EXPECT_EQ(Names(pin, &pages).size(), names++);
+  }
+  // Who never comes back.
+  const uint64_t lost = Pin(10);
+  for (int i = 0; i < 20; ++i) Turn();
+  copyset->TickLeases();
+  EXPECT_EQ(Resume(lost), Code::kStale);
+  EXPECT_EQ(CodeOf(Make(1, "next")), Code::kOk);
+}
+
+}  // namespace
+}  // namespace curvefs::metaserver

@@ -1,0 +1,115 @@
+// Usage of directories and quotas, as mounts of a cluster ask for them.
+#include "metaserver/handlers/handlers_fixture_test.h"
+
+namespace curvefs::metaserver {
+namespace {
+
+class UsageCallsTest : public HandlersTest {
+ protected:
+  void SetUp() override {
+    Open({raft::ReplicaId(1)});
+    ASSERT_TRUE(Format(2, "two").ok());
+    now = 2;
+  }
+  uint64_t MkDir(uint64_t parent, const std::string& name) {
+    const auto made = Make(parent, name, S_IFDIR | 0755);
+    EXPECT_EQ(CodeOf(made), Code::kOk);
+    return made.inode().inode_id();
+  }
+  // Of a call that says that it must count first.
+  template <typename Response, typename Request>
+  Response Counted(std::string_view name, const Request& request) {
+    for (int i = 0; i < 100; ++i) {
+      const auto response = Call<Response>(name, request);
+      if (CodeOf(response) != Code::kUnavailable) return response;
+    }
+    ADD_FAILURE() << name << " does not come to an end";
+    return {};
+  }
+  proto::GetDirUsageResponse Below(uint64_t inode) {
+    proto::GetDirUsageRequest request;
+    request.set_inode_id(inode);
+    return Counted<proto::GetDirUsageResponse>("GetDirUsage", request);
+  }
+  Code SetQuota(uint64_t dir, uint64_t bytes, uint64_t inodes) {
+    proto::SetQuotaRequest request;
+    request.set_inode_id(dir);
+    request.set_bytes(bytes);
+    request.set_inodes(inodes);
+    return CodeOf(Call<proto::SetQuotaResponse>("SetQuota", request));
+  }
+  Code Append(uint64_t file, uint64_t length) {
+    proto::AppendChunksRequest request;
+    auto* of = request.add_file();
+    of->set_inode_id(file);
+    auto* chunk = of->add_chunk();  // zeros
+    chunk->set_len(length);
+    return CodeOf(Call<proto::AppendChunksResponse>("AppendChunks", request));
+  }
+};
+
+TEST_F(UsageCallsTest, AreCountedWhenSomebodyAsksAndThenKept) {
+  const uint64_t a = MkDir(1, "a"), b = MkDir(a, "b");
+  const uint64_t file = Make(b, "f").inode().inode_id();
+  ASSERT_EQ(Append(file, 1000), Code::kOk);
+  auto found = Below(a);
+  ASSERT_EQ(CodeOf(found), Code::kOk);
+  EXPECT_EQ(found.usage().files(), 1u);
+  EXPECT_EQ(found.usage().subdirs(), 1u);
+  EXPECT_EQ(found.usage().bytes(), 1000u);
+  EXPECT_EQ(found.limit_size(), 0);
+  ASSERT_EQ(Append(file, 3000), Code::kOk);
+  Make(a, "g");
+  found = Below(a);
+  EXPECT_EQ(found.usage().files(), 2u);
+  EXPECT_EQ(found.usage().bytes(), 3000u);
+  EXPECT_EQ(Below(b).usage().files(), 1u);
+  EXPECT_EQ(CodeOf(Below(99)), Code::kNotFound);
+}
+
+TEST_F(UsageCallsTest, QuotasRefuseWhatIsMore) {
+  const uint64_t a = MkDir(1, "a"), b = MkDir(a, "b");
+  EXPECT_EQ(SetQuota(1, 1, 1), Code::kInvalid);
+  EXPECT_EQ(SetQuota(99, 1, 1), Code::kNotFound);
+  ASSERT_EQ(SetQuota(a, 2000, 3), Code::kOk);
+  const uint64_t file = Make(b, "f").inode().inode_id();
+  EXPECT_EQ(Append(file, 2000), Code::kOk);
+  EXPECT_EQ(Append(file, 2001), Code::kQuotaExceeded);
+  EXPECT_EQ(CodeOf(Make(b, "g")), Code::kOk);
+  EXPECT_EQ(CodeOf(Make(a, "h")), Code::kQuotaExceeded);
+  EXPECT_EQ(CodeOf(Make(1, "h")), Code::kOk);
+  const auto found = Below(file);
+  ASSERT_EQ(found.limit_size(), 1);
+  EXPECT_EQ(found.limit(0).inode_id(), a);
+  EXPECT_EQ(found.limit(0).bytes(), 2000u);
+  EXPECT_EQ(found.limit(0).used().files(), 2u);
+
+  ASSERT_EQ(SetQuota(b, 0, 7), Code::kOk);
+  auto all = Counted<proto::ListQuotasResponse>("ListQuotas", proto::ListQuotasRequest());
+  ASSERT_EQ(all.limit_size(), 2);
+  EXPECT_EQ(all.limit(1).inode_id(), b);
+  proto::ListQuotasRequest rest;
+  rest.set_after_inode_id(a);
+  EXPECT_EQ(Counted<proto::ListQuotasResponse>("ListQuotas", rest).limit_size(), 1);
+  ASSERT_EQ(SetQuota(a, 0, 0), Code::kOk);
+  EXPECT_EQ(Append(file, 2001), Code::kOk);
+}
+
+TEST_F(UsageCallsTest, ACheckCountsAnewWhileThingsChange) {
+  const uint64_t a = MkDir(1, "a");
+  ASSERT_EQ(SetQuota(a, 0, 10), Code::kOk);
+  for (const bool repair : {false, true}) {
+    proto::CheckUsageRequest request;
+    request.set_repair(repair);
+    const auto checked = Counted<proto::CheckUsageResponse>("CheckUsage", request);
+    EXPECT_EQ(CodeOf(checked), Code::kOk);
+    EXPECT_EQ(checked.wrong_inode_id_size(), 0);
+    Make(a, repair ? "f" : "g");
+  }
+  const auto found = Below(a);
+  EXPECT_EQ(found.usage().files(), 2u);
+  ASSERT_EQ(found.limit_size(), 1) << "the new figures have the limits, too";
+}
+
+}  // namespace
+}  // namespace curvefs::metaserver

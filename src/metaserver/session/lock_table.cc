@@ -1,0 +1,171 @@
+#include "metaserver/session/lock_table.h"
+
+#include <algorithm>
+
+#include "base/limits.h"
+
+namespace curvefs::metaserver {
+
+void LockTable::Clear() {
+  holders_.clear();
+  files_.clear();
+  append_waiters_.clear();
+  expected_ = 0;
+}
+
+void LockTable::Expect(const std::vector<SessionTable::Info>& sessions) {
+  Clear();
+  for (const auto& info : sessions) holders_[info.session].expected = true;
+  expected_ = sessions.size();
+}
+
+void LockTable::DropAll(uint64_t session, Holder* holder) {
+  for (const OpenFile& file : holder->files) {
+    auto it = files_.find(file);
+    it->second.Drop([&](const meta::FileLock& held) { return held.session == session; });
+    if (it->second.empty()) files_.erase(it);
+  }
+  holder->files.clear();
+  holder->locks = 0;
+}
+
+void LockTable::Ended(uint64_t session) {
+  auto it = holders_.find(session);
+  if (it == holders_.end()) return;
+  DropAll(session, &it->second);
+  if (it->second.expected) --expected_;
+  holders_.erase(it);
+}
+
+Status LockTable::Number(Holder* holder, uint64_t order) const {
+  if (order < holder->order) return {Code::kBusy, "a later lock request of the session came before this one"};
+  holder->order = order;
+  return {};
+}
+
+void LockTable::Change(Holder* holder, OpenFile file, const meta::FileLock& lock) {
+  meta::FileLocks& locks = files_[file];
+  auto own = [&] {
+    return static_cast<size_t>(std::ranges::count(locks.all(), lock.session, &meta::FileLock::session));
+  };
+  const size_t before = own();
+  locks.Apply(lock);
+  const size_t holds = own();
+  holder->locks += holds - before;
+  if (holds > 0)
+    holder->files.insert(file);
+  else
+    holder->files.erase(file);
+  if (locks.empty()) files_.erase(file);
+}
+
+// A busy appender asks again as soon as it has given the lock back; one who polls would hardly ever get it.
+bool LockTable::MayAppend(OpenFile file, const meta::FileLock& lock, SteadyTime now) {
+  constexpr Duration kOthersAfter = std::chrono::milliseconds(10);
+  constexpr Duration kGoneAfter = std::chrono::milliseconds(150);  // longer than a waiter pauses
+  auto it = append_waiters_.find(file);
+  if (it != append_waiters_.end() && now - it->second.last > kGoneAfter) {
+    append_waiters_.erase(std::exchange(it, append_waiters_.end()));
+  }
+  if (const meta::FileLock* held = Conflict(file, lock)) {
+    if (append_waiters_.size() >= kMaxLocks) append_waiters_.clear();
+    append_waiters_.try_emplace(file, Waiters{held->session, now}).first->second.last = now;
+    return false;
+  }
+  if (it == append_waiters_.end()) return true;
+  if (it->second.behind == lock.session) return now - it->second.first < kOthersAfter;
+  append_waiters_.erase(it);
+  return true;
+}
+
+Status LockTable::Set(uint64_t order, OpenFile file, const meta::FileLock& lock, SteadyTime now) {
+  Holder& holder = holders_[lock.session];
+  if (holder.expected) return {Code::kUnavailable, "the session has not yet said what it holds"};
+  RETURN_IF_ERROR(Number(&holder, order));
+  // flock(2): to change a lock is to give the old one up first, so that two who change do not wait for each
+  // other.
+  if (lock.kind == meta::LockKind::kWhole && lock.type != meta::LockType::kUnlock) {
+    meta::FileLock old = lock;
+    old.type = meta::LockType::kUnlock;
+    if (Conflict(file, lock) != nullptr) {
+      Change(&holder, file, old);
+      return Code::kWouldBlock;
+    }
+  }
+  // Who has it already asks again if the answer was lost, and must not be told to wait for its own waiter.
+  const auto has = [&](const meta::FileLock& held) {
+    return held.kind == lock.kind && held.session == lock.session;
+  };
+  if (lock.kind == meta::LockKind::kAppend && lock.type != meta::LockType::kUnlock &&
+      !(holder.files.contains(file) && std::ranges::any_of(files_[file].all(), has)) &&
+      !MayAppend(file, lock, now))
+    return Code::kWouldBlock;
+  if (Conflict(file, lock) != nullptr) return Code::kWouldBlock;
+  auto it = files_.find(file);
+  auto splits = [&](const meta::FileLock& held) {
+    return held.session == lock.session && held.owner == lock.owner && held.kind == lock.kind &&
+           held.begin < lock.begin && lock.last < held.last;
+  };
+  if (holder.locks >= kMaxSessionLocks &&
+      (lock.type != meta::LockType::kUnlock ||
+       (it != files_.end() && std::ranges::any_of(it->second.all(), splits))))
+    return {Code::kNoMemory, "the session has " + std::to_string(kMaxSessionLocks) + " locks"};
+  if (lock.type != meta::LockType::kUnlock) {
+    if (it != files_.end() && it->second.size() >= kMaxLocks)
+      return {Code::kNoMemory, "there are " + std::to_string(kMaxLocks) + " locks on the file"};
+    if (holder.files.size() >= kMaxLocks)
+      return {Code::kNoMemory, "the session has locks on " + std::to_string(kMaxLocks) + " files"};
+  }
+  Change(&holder, file, lock);
+  return {};
+}
+
+Result<std::vector<size_t>> LockTable::SayAgain(
+    uint64_t session, uint64_t order, const std::vector<std::pair<OpenFile, meta::FileLock>>& held) {
+  Holder& holder = holders_[session];
+  RETURN_IF_ERROR(Number(&holder, order));
+  DropAll(session, &holder);
+  struct OfFile {
+    std::vector<meta::FileLock> locks;
+    std::vector<size_t> places;  // in `held`
+  };
+  std::map<OpenFile, OfFile> said;
+  for (size_t i = 0; const auto& [file, lock] : held) {
+    OfFile& of = said[file];
+    of.locks.push_back(lock);
+    of.places.push_back(i++);
+  }
+  std::vector<size_t> lost;
+  for (const auto& [file, of] : said) {
+    meta::FileLocks& locks = files_[file];
+    const size_t before = locks.size();
+    for (const size_t i : locks.AddAll(of.locks)) lost.push_back(of.places[i]);
+    holder.locks += locks.size() - before;
+    if (locks.size() > before) holder.files.insert(file);
+    if (locks.empty()) files_.erase(file);
+  }
+  if (holder.expected) --expected_;
+  holder.expected = false;
+  return lost;
+}
+
+const meta::FileLock* LockTable::Conflict(OpenFile file, const meta::FileLock& wanted) const {
+  auto it = files_.find(file);
+  return it == files_.end() ? nullptr : it->second.Conflict(wanted);
+}
+
+bool LockTable::HeldBesides(uint64_t session, FsId fs) const {
+  return std::ranges::any_of(holders_, [&](const auto& holder) {
+    if (holder.first == session) return false;
+    return holder.second.expected ||
+           std::ranges::any_of(holder.second.files, [&](const OpenFile& f) { return f.fs == fs; });
+  });
+}
+
+size_t LockTable::size() const {
+  size_t n = 0;
+  for (const auto& [file, locks] : files_) n += locks.size();
+  return n;
+}
+
+}  // namespace curvefs::metaserver

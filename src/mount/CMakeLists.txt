@@ -1,0 +1,1 @@
+curvefs_folder(mount USES curvefs_fs curvefs_fuse TEST_USES curvefs_test_support)

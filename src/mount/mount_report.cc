@@ -1,0 +1,241 @@
+#include "mount/mount_report.h"
+
+#include <fcntl.h>
+#include <poll.h>
+#include <signal.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <filesystem>
+#include <fstream>
+#include <iterator>
+#include <set>
+#include <sstream>
+#include <utility>
+
+#include "base/hash.h"
+#include "mount/mounts.h"
+
+namespace curvefs::mount {
+namespace {
+
+constexpr const char* kName = "curvefs-mount";
+constexpr size_t kBytes = 4096;  // fixed size, so that one write replaces the whole report
+
+constexpr size_t kMaxLineBytes = 1000;
+
+// Four lines, padded with spaces:
+//   device 0:50
+//   mounted | storing | waiting OBJECTS BYTES | ended CODE MESSAGE
+//   hash of the mount point, then hashes of the lock names
+//   REOPENS CODE MESSAGE
+struct Text {
+  std::string device, state, resources, reopened;
+};
+Text ReadText(int fd) {
+  std::array<char, kBytes> bytes{};
+  const ssize_t n = ::pread(fd, bytes.data(), bytes.size(), 0);
+  std::istringstream in(std::string(bytes.data(), n > 0 ? static_cast<size_t>(n) : 0));
+  Text text;
+  std::getline(in, text.device);
+  std::getline(in, text.state);
+  std::getline(in, text.resources);
+  std::getline(in, text.reopened);
+  return text;
+}
+
+std::string Hash(const std::string& name) {
+  return std::to_string(Xxh3(name));
+}
+
+std::string FormatResources(const MountResources& resources) {
+  std::string text = Hash(resources.mount_point);
+  for (const std::string& lock : resources.locks) text += " " + Hash(lock);
+  return text;
+}
+
+std::string FormatStatus(const Status& status) {
+  std::string message = status.message();
+  std::ranges::replace(message, '\n', ' ');
+  return std::to_string(static_cast<int>(status.code())) + " " + message;
+}
+
+Status ParseStatus(std::istream& in) {
+  int code = 0;
+  std::string message;
+  in >> code >> std::ws;
+  std::getline(in, message);
+  return {static_cast<Code>(code), std::move(message)};
+}
+
+// The process may be in another mount namespace, so its own mount table decides.
+bool IsAttached(int64_t pid, const std::string& device, const std::string& mount_point_hash) {
+  std::ostringstream table;
+  table << std::ifstream("/proc/" + std::to_string(pid) + "/mountinfo").rdbuf();
+  return std::ranges::any_of(ParseMountInfo(table.str()), [&](const MountEntry& mount) {
+    return mount.device == device && mount.type == kFsType && Hash(mount.mount_point) == mount_point_hash;
+  });
+}
+
+}  // namespace
+
+void AwaitPreviousMounts(const MountResources& resources, bool uploads) {
+  // The longer limit is below systemd's default timeout for mount units.
+  constexpr Duration kStoringLimit = std::chrono::seconds(80), kShortLimit = std::chrono::seconds(5);
+  std::set<std::string> own_locks;
+  for (const std::string& lock : resources.locks) own_locks.insert(Hash(lock));
+  const auto is_own = [&](const std::string& lock) { return own_locks.contains(lock); };
+  const SteadyTime start = Clock::System().Steady();
+  for (const MountProcess& process : MountProcess::List()) {
+    struct stat st{};
+    if (process.pid() == ::getpid() || ::fstat(process.report_, &st) != 0 || st.st_uid != ::geteuid())
+      continue;
+    std::istringstream hashes(ReadText(process.report_).resources);
+    std::string mount_point;
+    hashes >> mount_point;
+    const std::vector<std::string> locks{std::istream_iterator<std::string>(hashes), {}};
+    const bool conflicts = std::ranges::any_of(locks, is_own);
+    if (!conflicts && mount_point != Hash(resources.mount_point)) continue;
+    do {
+      const Text text = ReadText(process.report_);
+      if (text.state.empty()) break;  // it is starting
+      bool serving = false;
+      if (text.state == "mounted") {
+        const std::string device = text.device.substr(text.device.find(' ') + 1);
+        if (IsAttached(process.pid(), device, mount_point)) break;
+        // The superblock outlives the mount point after a lazy unmount or with bind mounts.
+        serving = ::access(("/sys/class/bdi/" + device).c_str(), F_OK) == 0;
+      }
+      if (uploads && conflicts && text.state.starts_with("waiting") && std::ranges::all_of(locks, is_own))
+        process.Signal(SIGUSR1);
+      if (Clock::System().Steady() - start >= (conflicts && !serving ? kStoringLimit : kShortLimit)) break;
+    } while (!process.AwaitExit(std::chrono::milliseconds(100)));
+  }
+}
+
+MountReport::MountReport(const MountResources& resources)
+    : fd_(::memfd_create(kName, MFD_CLOEXEC)), resources_(FormatResources(resources)) {}
+
+MountReport::~MountReport() {
+  if (fd_ >= 0) ::close(fd_);
+}
+
+void MountReport::Write() {
+  if (fd_ < 0) return;
+  std::string text;
+  for (const std::string& line :
+       {"device " + device_, state_, resources_, std::to_string(reopens_) + " " + FormatStatus(reopened_)})
+    text += line.substr(0, kMaxLineBytes) + "\n";
+  text.resize(kBytes, ' ');
+  (void)!::pwrite(fd_, text.data(), text.size(), 0);
+}
+
+void MountReport::SetState(std::string state) {
+  const MutexLock lock(mu_);
+  state_ = std::move(state);
+  Write();
+}
+
+void MountReport::Mounted(const std::string& device) {
+  const MutexLock lock(mu_);
+  device_ = device;
+  state_ = "mounted";
+  Write();
+}
+
+void MountReport::Unmounted() {
+  SetState("storing");
+}
+
+void MountReport::Waiting(uint64_t objects, uint64_t bytes) {
+  SetState("waiting " + std::to_string(objects) + " " + std::to_string(bytes));
+}
+
+void MountReport::Ended(const Status& stored) {
+  SetState("ended " + FormatStatus(stored));
+}
+
+void MountReport::Reopened(const Status& result) {
+  const MutexLock lock(mu_);
+  ++reopens_;
+  reopened_ = result;
+  Write();
+}
+
+std::optional<MountProcess> MountProcess::Find(const std::string& device) {
+  std::optional<MountProcess> detached;
+  for (MountProcess& process : List()) {
+    const Text text = ReadText(process.report_);
+    if (text.device != "device " + device || text.state != "mounted") continue;
+    // A process that has not yet noticed its unmount still reports a device number that may be reused.
+    const std::string mount_point = text.resources.substr(0, text.resources.find(' '));
+    if (IsAttached(process.pid(), device, mount_point)) return std::move(process);
+    detached.emplace(std::move(process));
+  }
+  return detached;
+}
+
+std::vector<MountProcess> MountProcess::List() {
+  namespace fs = std::filesystem;
+  std::vector<MountProcess> processes;
+  std::error_code ignored;
+  for (const fs::directory_entry& process : fs::directory_iterator("/proc", ignored)) {
+    const std::string pid = process.path().filename();
+    if (pid.find_first_not_of("0123456789") != pid.npos) continue;
+    // First: from then on the number means this process.
+    const int handle = static_cast<int>(::syscall(SYS_pidfd_open, std::stoi(pid), 0));
+    if (handle < 0) continue;
+    MountProcess found(std::stoi(pid), handle, -1);
+    std::error_code denied;
+    for (fs::directory_iterator fd(process.path() / "fd", denied), end; !denied && fd != end;
+         fd.increment(denied)) {
+      const std::string target = fs::read_symlink(fd->path(), ignored);
+      if (!target.starts_with("/memfd:" + std::string(kName))) continue;
+      found.report_ = ::open(fd->path().c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+      if (found.report_ < 0) continue;
+      processes.push_back(std::move(found));
+      break;
+    }
+  }
+  return processes;
+}
+
+MountProcess::MountProcess(MountProcess&& other) noexcept
+    : pid_(other.pid_),
+      handle_(std::exchange(other.handle_, -1)),
+      report_(std::exchange(other.report_, -1)) {}
+
+MountProcess::~MountProcess() {
+  if (handle_ >= 0) ::close(handle_);
+  if (report_ >= 0) ::close(report_);
+}
+
+MountProcess::State MountProcess::Read() const {
+  State state;
+  const Text text = ReadText(report_);
+  std::istringstream in(text.state);
+  std::string word;
+  in >> word;
+  if (word == "waiting") in >> state.waiting_objects >> state.waiting_bytes;
+  if (word == "ended") state.stored = ParseStatus(in);
+  std::istringstream reopened(text.reopened);
+  reopened >> state.reopens;
+  state.reopened = ParseStatus(reopened);
+  return state;
+}
+
+bool MountProcess::AwaitExit(Duration timeout) const {
+  pollfd exited{handle_, POLLIN, 0};
+  return ::poll(&exited, 1, static_cast<int>(std::chrono::ceil<std::chrono::milliseconds>(timeout).count())) >
+         0;
+}
+
+void MountProcess::Signal(int signal) const {
+  (void)::syscall(SYS_pidfd_send_signal, handle_, signal, nullptr, 0);
+}
+
+}  // namespace curvefs::mount

@@ -1,0 +1,1 @@
+curvefs_folder(tools USES curvefs_fs TEST_USES curvefs_test_support)

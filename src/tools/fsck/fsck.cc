@@ -1,0 +1,254 @@
+#include "tools/fsck/fsck.h"
+
+#include <algorithm>
+#include <functional>
+#include <memory>
+#include <utility>
+
+#include "fs/objects.h"
+#include "meta/txn.h"
+#include "metaserver/local/copyset.h"
+#include "tools/cluster_state.h"
+#include "tools/fsck/fsck_checker.h"
+#include "tools/offline.h"
+#include "tools/owned_state.h"
+
+namespace curvefs::tools {
+namespace {
+
+constexpr int kMaxPasses = 8;  // what a pass repairs shows at most a few more things
+constexpr uint32_t kBatchRecords = 1000;
+constexpr size_t kBatchBytes = 1 << 20;
+
+using Commit = std::function<Status(const kv::WriteBatch&)>;
+
+Checker::Depth DepthOf(bool deep) {
+  return deep ? Checker::Depth::kBytes : Checker::Depth::kSizes;
+}
+
+Status Apply(const Commit& commit, const Checker& checker) {
+  kv::WriteBatch batch;
+  for (const auto& [key, value] : checker.repairs()) {
+    if (value) {
+      batch.Set(key, *value);
+    } else {
+      batch.Del(key);
+    }
+    if (batch.count() < kBatchRecords && batch.encoded().size() < kBatchBytes) continue;
+    RETURN_IF_ERROR(commit(batch));
+    batch.Clear();
+  }
+  return commit(batch);
+}
+
+void KeepFindings(const Checker& checker, FsckReport* report) {
+  report->findings = checker.findings();
+  report->counts = checker.counts();
+  report->errors = checker.errors();
+}
+
+// Passes until one finds nothing more to repair. `view` shows what `commit` has changed. With `keep_objects`
+// those that nothing refers to now stay.
+Status Repair(const kv::View& view, const Commit& commit, object::ObjectStore& objects,
+              const FsckOptions& options, bool keep_objects, bool of_cluster, FsckReport* report) {
+  uint64_t damaged = 0;  // found by reading the objects, which only the first pass does
+  for (int pass = 1; pass < kMaxPasses; ++pass) {
+    Checker checker(view, objects, DepthOf(options.deep && pass == 1), options.progress);
+    RETURN_IF_ERROR(checker.Run());
+    if (of_cluster) RETURN_IF_ERROR(checker.CheckComplete());
+    if (pass == 1) {
+      KeepFindings(checker, report);
+      damaged = checker.errors_of_deep_reads();
+    }
+    report->errors_left = checker.errors() + (pass == 1 ? 0 : damaged);
+    checker.Describe(report);
+    const bool delete_leaked = !keep_objects && !checker.leaked().empty();
+    if (checker.repairs().empty() && !delete_leaked) return {};
+    RETURN_IF_ERROR(Apply(commit, checker));
+    report->repaired += checker.repairs().size();
+    if (!delete_leaked) continue;
+    std::vector<object::ObjectName> leaked;
+    for (const auto& object : checker.leaked()) leaked.push_back(object.name);
+    RETURN_IF_ERROR(objects.DeleteMany(leaked));
+    report->repaired += leaked.size();
+  }
+  return {Code::kCorrupt,
+          "repairing did not come to an end; this is a defect of curvefs: keep the directory and report it"};
+}
+
+Result<uint64_t> HighestChunk(object::ObjectStore& objects) {
+  uint64_t highest = 0;
+  RETURN_IF_ERROR(objects.List(ObjectId(0), [&](const object::ObjectName& name) {
+    highest = std::max(highest, name.chunk.value);
+    return true;
+  }));
+  return highest;
+}
+
+// The next mount takes what nothing refers to, at the end of the ids, for what a crash has left.
+Status PutOutOfItsReach(OfflineStore& store, uint64_t highest) {
+  const meta::FsContext fs{};
+  ASSIGN_OR_RETURN(meta::PartitionRecord counters,
+                   meta::Reader(store.view(), fs).GetPartition(PartitionId(0)));
+  counters.next_chunk = std::max(counters.next_chunk, highest + 1 + metaserver::kChunkWindow);
+  counters.sweep_from = 0;
+  kv::WriteBatch batch;
+  batch.Set(meta::PartitionKey(fs.fs, PartitionId(0)), meta::EncodePartition(counters));
+  return store.Commit(batch);
+}
+
+}  // namespace
+
+Status Checker::Run() {
+  RETURN_IF_ERROR(ScanAll());
+  CheckSuper();
+  RETURN_IF_ERROR(ScanEntries());
+  CheckReach();
+  CheckInodes();
+  CheckPartitions();
+  RETURN_IF_ERROR(CheckObjects());
+  for (const auto& [id, inode] : mended_) Set(meta::InodeKey(fs_, id), meta::EncodeInode(inode));
+  return {};
+}
+
+void Checker::Found(Finding::Level level, std::string_view kind, std::string what) {
+  ++counts_[std::string(kind)];
+  errors_ += level != Finding::Level::kNote;
+  if (findings_.size() < FsckReport::kMaxFindings)
+    findings_.push_back({level, std::string(kind), std::move(what)});
+}
+
+Checker::InodeFacts* Checker::Find(InodeId id) {
+  auto found = inodes_.find(id.value);
+  return found == inodes_.end() ? nullptr : &found->second;
+}
+
+meta::Inode* Checker::Mend(InodeId id) {
+  auto [it, fresh] = mended_.try_emplace(id);
+  if (fresh) {
+    std::string value;
+    if (view_.Get(meta::InodeKey(fs_, id), &value).ok()) {
+      if (auto inode = meta::DecodeInode(id, value)) it->second = *std::move(inode);
+    }
+    it->second.id = id;
+  }
+  return &it->second;
+}
+
+void Checker::Describe(FsckReport* report) const {
+  report->directories = report->files = report->others = report->bytes = 0;
+  for (const auto& [id, facts] : inodes_) {
+    (facts.is_dir() ? report->directories : facts.is_file() ? report->files : report->others) += 1;
+    report->bytes += facts.chunk_bytes;
+  }
+  report->objects = 0;
+  for (const auto& [chunk, object] : chunks_) report->objects += object.uses > 0;
+  report->orphans = orphans_;
+  report->leaked += leaked_.size();
+  report->leaked_bytes += leaked_bytes_;
+  report->verified += verified_;
+}
+
+Result<FsckReport> Fsck(Disk& disk, const std::string& path, const FsckOptions& options,
+                        object::ObjectStore* objects) {
+  fs::DirUser user{.command = "fsck"};
+  ASSIGN_OR_RETURN(auto dir, fs::FsDir::Open(disk, path, fs::FsDir::Create::kNo, {}, user, !options.repair));
+  std::unique_ptr<object::ObjectStore> own;
+  bool is_copy = false;
+  if (objects == nullptr) {
+    ASSIGN_OR_RETURN(fs::OpenedObjects opened,
+                     fs::OpenObjects(disk, *dir, dir->description().place, {},
+                                     options.repair ? fs::ObjectsUse::kUse : fs::ObjectsUse::kRead));
+    if (!opened.writable.ok()) RETURN_IF_ERROR(dir->Clean());
+    RETURN_IF_ERROR(opened.writable);
+    is_copy = dir->IsMarkedCopy();
+    ASSIGN_OR_RETURN(fs::DataStack stack,
+                     fs::MakeDataStack(disk, *dir, std::move(opened.store), {.secret = options.secret},
+                                       options.repair ? fs::StackUse::kRepair : fs::StackUse::kCheck));
+    own = std::move(stack.objects);
+    objects = own.get();
+  }
+  FsckReport report;
+  uint64_t highest = 0;
+  if (options.repair) {
+    // First a look that changes nothing: metadata that are gone, rather than damaged, cannot be mended, and
+    // what is left must stay as it is for whoever puts them back.
+    ASSIGN_OR_RETURN(auto look,
+                     OfflineStore::Open(disk, *dir, {.write = false, .truncate_at_corruption = true}));
+    Checker checker(look->view(), *objects, Checker::Depth::kNames);
+    RETURN_IF_ERROR(checker.Run());
+    if (!look->recovery().corruption.empty()) {
+      ASSIGN_OR_RETURN(highest, HighestChunk(*objects));
+    }
+    if (!checker.has_super()) {
+      KeepFindings(checker, &report);
+      report.errors_left = report.errors;
+      checker.Describe(&report);
+      RETURN_IF_ERROR(dir->Clean());
+      return report;
+    }
+  }
+  ASSIGN_OR_RETURN(
+      auto store,
+      OfflineStore::Open(disk, *dir, {.write = options.repair, .truncate_at_corruption = options.repair}));
+  report.journal_batches = store->recovery().batches;
+  const std::string& cut = store->recovery().corruption;
+  if (options.repair) {
+    // What was cut off the journal may have referred to those that nothing refers to now. At once, since this
+    // may not come to its end; and again then, since the counters may need repair first.
+    if (!cut.empty() && PutOutOfItsReach(*store, highest).ok()) RETURN_IF_ERROR(store->Finish());
+    auto commit = [&](const kv::WriteBatch& batch) { return store->Commit(batch); };
+    RETURN_IF_ERROR(Repair(store->view(), commit, *objects, options,
+                           /*keep_objects=*/!cut.empty() || is_copy, /*of_cluster=*/false, &report));
+    if (!cut.empty()) {
+      RETURN_IF_ERROR(PutOutOfItsReach(*store, highest));
+      report.findings.insert(report.findings.begin(),
+                             {Finding::Level::kRepairable, "journal", "cut at the corruption: " + cut});
+      ++report.counts["journal"];
+      ++report.errors;
+      ++report.repaired;
+    }
+    RETURN_IF_ERROR(store->Finish());
+  } else {
+    Checker checker(store->view(), *objects, DepthOf(options.deep), options.progress);
+    RETURN_IF_ERROR(checker.Run());
+    KeepFindings(checker, &report);
+    report.errors_left = report.errors;
+    checker.Describe(&report);
+  }
+  RETURN_IF_ERROR(dir->Clean());
+  return report;
+}
+
+Result<FsckReport> FsckCluster(ClusterState& state, object::ObjectStore& objects,
+                               const FsckOptions& options) {
+  CURVEFS_CHECK(!options.repair);
+  ASSIGN_OR_RETURN(const ClusterState::Taken taken, state.Take());
+  Checker checker(*taken.store, objects, DepthOf(options.deep), options.progress,
+                  [&] { return state.NamedObjects(); });
+  RETURN_IF_ERROR(checker.Run());
+  RETURN_IF_ERROR(checker.CheckComplete());
+  FsckReport report;
+  KeepFindings(checker, &report);
+  checker.Describe(&report);
+  report.leaked = report.leaked_bytes = 0;
+  for (const Finding& found : taken.findings) {
+    ++report.counts[found.kind];
+    report.errors += found.level != Finding::Level::kNote;
+  }
+  report.findings.insert(report.findings.begin(), taken.findings.begin(), taken.findings.end());
+  report.errors_left = report.errors;
+  return report;
+}
+
+Result<FsckReport> RepairCluster(OwnedState& state, object::ObjectStore& objects,
+                                 const FsckOptions& options) {
+  FsckReport report;
+  auto commit = [&](const kv::WriteBatch& batch) { return state.Commit(batch); };
+  RETURN_IF_ERROR(
+      Repair(state.view(), commit, objects, options, /*keep_objects=*/true, /*of_cluster=*/true, &report));
+  report.leaked = report.leaked_bytes = 0;
+  return report;
+}
+
+}  // namespace curvefs::tools

@@ -1,0 +1,42 @@
+#include "tools/offline.h"
+
+namespace curvefs::tools {
+
+Result<std::unique_ptr<OfflineStore>> OfflineStore::Open(Disk& disk, const fs::FsDir& dir, Options options) {
+  std::unique_ptr<OfflineStore> s(new OfflineStore);
+  if (options.write) {
+    for (const std::string& path : {dir.meta_dir(), fs::JournalDir(dir), fs::StoreDir(dir)})
+      RETURN_IF_ERROR(disk.MakeDir(path));
+    RETURN_IF_ERROR(disk.SyncDir(dir.meta_dir()));
+  }
+  s->store_ = dir.description().engine == metaserver::MetaEngine::kRocksdb
+                  ? kv::MakeRocksStore(fs::StoreDir(dir), {.read_only = !options.write})
+                  : kv::MakeMemoryStore(disk, fs::StoreDir(dir));
+  s->store_->SetBarrier([p = s.get()](Seq upto) { return p->journal_ ? p->journal_->Sync(upto) : Status(); });
+  RETURN_IF_ERROR(s->store_->Load());
+  kv::JournalOptions journal_options;
+  journal_options.segment_bytes = 1 << 20;  // few and small batches come
+  journal_options.read_only = !options.write;
+  journal_options.truncate_at_corruption = options.truncate_at_corruption;
+  ASSIGN_OR_RETURN(s->journal_, kv::Journal::Open(
+                                    disk, fs::JournalDir(dir), s->store_->applied(),
+                                    [p = s.get()](Seq seq, std::string_view batch) {
+                                      return p->store_->Apply(batch, seq);
+                                    },
+                                    journal_options, &s->recovery_));
+  return s;
+}
+
+Status OfflineStore::Commit(const kv::WriteBatch& batch) {
+  if (batch.empty()) return {};
+  ASSIGN_OR_RETURN(Seq seq, journal_->Append(batch.encoded()));
+  return store_->Apply(batch.encoded(), seq);
+}
+
+Status OfflineStore::Finish() {
+  RETURN_IF_ERROR(journal_->Sync(journal_->last()));
+  ASSIGN_OR_RETURN(Seq saved, store_->Save());
+  return journal_->TrimTo(saved);
+}
+
+}  // namespace curvefs::tools

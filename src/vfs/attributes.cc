@@ -1,0 +1,331 @@
+// Attributes, extended attributes, the whole file system's figures, and the life of a Vfs.
+#include <algorithm>
+
+#include "meta/acl.h"
+#include "vfs/vfs_core.h"
+
+namespace curvefs::vfs {
+namespace {
+
+// A virtual extended attribute: how the file is stored, as JSON.
+constexpr std::string_view kInodeXattr = "curvefs.inode";
+// Of directories: curvefs.dir.rfiles and so on, in decimal.
+constexpr std::string_view kUsagePrefix = "curvefs.dir.";
+
+// The namespaces of xattr(7); of system, only the ACLs.
+Status CheckXattrName(std::string_view name) {
+  if (name == meta::kAclAccess || name == meta::kAclDefault) return Status();
+  for (std::string_view prefix : {"user.", "trusted.", "security."}) {
+    if (name.starts_with(prefix)) return name.size() > prefix.size() ? Status() : Status(Code::kInvalid);
+  }
+  return Code::kNotSupported;
+}
+
+// Only the superuser sees the names of the trusted namespace (xattr(7)).
+std::string WithoutTrusted(std::string_view names) {
+  std::string out;
+  for (size_t at = 0; at < names.size();) {
+    std::string_view name = names.substr(at, names.find('\0', at) - at);
+    if (!name.starts_with("trusted.")) out.append(name).push_back('\0');
+    at += name.size() + 1;
+  }
+  return out;
+}
+
+// With the first records, as many as a value has room for. `more`: there are others than these.
+std::string DescribeInode(FsId fs, const Layout& layout, const meta::Inode& inode,
+                          const std::vector<meta::ChunkRecord>& records, bool more) {
+  constexpr size_t kRoom = kMaxXattrValue - 512;  // the rest is for the last one
+  std::string out = "{\"inode\":" + std::to_string(inode.id.value) +
+                    ",\"partition\":" + std::to_string(PartitionOf(inode.id).value) +
+                    ",\"length\":" + std::to_string(inode.length) +
+                    ",\"bytes\":" + std::to_string(inode.bytes) + ",\"records\":[";
+  bool first = true;
+  for (const auto& r : records) {
+    more |= out.size() > kRoom;
+    if (out.size() > kRoom) break;
+    if (!first) out += ',';
+    first = false;
+    out += "{\"offset\":" + std::to_string(r.offset) + ",\"len\":" + std::to_string(r.len) +
+           ",\"chunk\":" + std::to_string(layout.ChunkOf(r.offset));
+    if (r.in_object()) {
+      object::ObjectName name{r.chunk_id, r.block, r.compaction, fs, r.object_inode};
+      out += ",\"kind\":\"object\",\"object\":\"" + name.ToString() +
+             "\",\"object_offset\":" + std::to_string(r.object_offset);
+    } else {
+      out += r.is_inline() ? ",\"kind\":\"inline\"" : ",\"kind\":\"zeros\"";
+    }
+    out += '}';
+  }
+  return out + (more ? "],\"truncated\":true}" : "]}");
+}
+
+}  // namespace
+
+Vfs::Vfs(client::MetaClient& meta, object::ObjectStore& objects, data::DataOptions data_options,
+         VfsOptions options, const Clock& clock)
+    : core_(std::make_unique<Core>(meta, objects, data_options, std::move(options), clock)) {}
+
+Vfs::~Vfs() = default;
+
+Result<meta::Inode> Vfs::GetAttr(InodeId inode) {
+  core_->Count(Call::kGetAttr);
+  if (inode == core_->meta.root()) return core_->root.GetInode();
+  return core_->Attributes(inode);
+}
+
+Result<meta::Inode> Vfs::SetAttributes(const Caller& caller, InodeId id, const SetAttr& change) {
+  Core& c = *core_;
+  c.Count(Call::kSetAttributes);
+  RETURN_IF_ERROR(c.CheckWritable(id));
+  RETURN_IF_ERROR(c.appender.Store(id));
+  if (change.what & SetAttr::kCtime) c.clock.Seen(change.ctime);  // nobody else can set it
+  Timestamp now = c.clock.Wall();
+  meta::SetAttrRequest request{.inode = id};
+  if (change.what & SetAttr::kMode) request.mode = change.mode;
+  if (change.what & SetAttr::kUid) request.uid = change.uid;
+  if (change.what & SetAttr::kGid) request.gid = change.gid;
+  if (change.what & SetAttr::kAtime) request.atime = change.atime;
+  if (change.what & SetAttr::kAtimeNow) request.atime = now;
+  if (change.what & SetAttr::kMtime) request.mtime = change.mtime;
+  if (change.what & SetAttr::kMtimeNow) request.mtime = now;
+  if (change.what & SetAttr::kCtime) request.ctime = change.ctime;
+  request.kill_suid_gid = (change.what & SetAttr::kKillSuidGid) != 0;
+  const bool resized = (change.what & SetAttr::kSize) != 0;
+  auto judge = [&]() -> Status {
+    if (!request.uid && !request.gid && !c.meta.shared()) return {};
+    ASSIGN_OR_RETURN(const meta::Inode current, c.Attributes(id));
+    // The kernel has judged by the owner that it knows. Another mount may have given the file away since. Who
+    // writes need not own it, and kernels before 5.12 clear its set-id bits in his name.
+    const uint32_t mode = current.mode & 07777;
+    const bool drops_bits = request.mode && (*request.mode & mode) == *request.mode &&
+                            (*request.mode | S_ISUID | S_ISGID) == (mode | S_ISUID | S_ISGID);
+    const bool as_owner =
+        (request.mode && !drops_bits) || (change.what & (SetAttr::kAtime | SetAttr::kMtime)) != 0;
+    const Capability instead = as_owner ? Capability::kFowner : Capability::kChown;
+    if (c.meta.shared() && (as_owner || request.uid || request.gid) &&
+        !MayActAsOwner(caller, current, instead))
+      return Code::kNotPermitted;
+    if (request.uid || request.gid) request.caller_in_group = InGroup(caller, current.gid);
+    return {};
+  };
+  if (!resized && c.OwnerMayWait(request)) {
+    RETURN_IF_ERROR(judge());
+    if (c.LetOwnerWait(request)) return c.Attributes(id);
+  }
+  // The owner is looked at when what was written is there, which may take long.
+  if (caller.uid != 0 && (request.mode || request.uid || request.gid) && c.written.Get(id)) c.Settle(id);
+  // Of what was answered before, and may go with this.
+  const auto had = c.late.GetWaiting(id);
+  RETURN_IF_ERROR(judge());
+  if (!resized && c.meta.shared()) {
+    ASSIGN_OR_RETURN(const bool done, c.SetWithContent(&request));
+    if (done) return c.Attributes(id);
+  }
+  // What could not be stored goes without its time.
+  if (resized || request.mtime) (void)c.written.Forget(id);
+  Core::Dirty dirty = c.DirtyOf(id);
+  Result<meta::Inode> inode = Fail(Code::kInvalid);
+  if (resized) {
+    request.size = change.size;
+    inode = c.Truncate(request);
+    dirty.end = 0;  // what remains dirty lies below the new length
+    dirty.bytes = c.data.DirtyBytes(id);
+    if (inode && request.kill_suid_gid) inode = c.DropForeignSetgid(caller, *std::move(inode));
+  } else {
+    inode = c.meta.SetAttributes(request);
+    if (!inode && had && inode.error().code() != Code::kNotFound) c.late.PutBack(id, *had);
+  }
+  if (inode) c.ApplyDirty(&*inode, dirty);
+  return inode;
+}
+
+Status Vfs::SetXattr(const Caller& caller, InodeId inode, std::string_view name, std::string_view value,
+                     bool create, bool replace, bool kill_sgid) {
+  Core& c = *core_;
+  c.Count(Call::kSetXattr);
+  RETURN_IF_ERROR(c.CheckWritable(inode));
+  if (name.starts_with("curvefs.")) return Code::kNotPermitted;
+  RETURN_IF_ERROR(CheckXattrName(name));
+  // So cp -p sets the mode, which can go with the content.
+  if (const auto mode =
+          name == meta::kAclAccess && !replace ? c.ModeInsteadOfAcl(inode, value) : std::nullopt) {
+    const auto set = SetAttributes(caller, inode, {.what = SetAttr::kMode, .mode = *mode});
+    return set ? Status() : set.error();
+  }
+  // An access list changes the mode, and a change of owner takes capabilities: what was set before goes
+  // first.
+  if (!name.starts_with("user.") && c.late.Get(inode)) c.Settle(inode);
+  auto r = c.meta.SetXattr({.inode = inode,
+                            .name = name,
+                            .value = value,
+                            .create = create,
+                            .replace = replace,
+                            .kill_sgid = kill_sgid});
+  return r ? Status() : r.error();
+}
+
+Result<client::DirUsage> Vfs::Core::UsageOf(InodeId dir) {
+  const bool first = !meta.tracks_usage();
+  RETURN_IF_ERROR(meta.TrackUsage());
+  // What was written before lengths were announced counts once it is stored. Where they never are, what
+  // cannot be stored does not count.
+  if (first && !options.read_only) {
+    Status flushed = FlushAll();
+    if (!flushed.ok() && !meta.shared()) return Fail(std::move(flushed));
+  }
+  return meta.UsageBelow(dir);
+}
+
+Result<std::string> Vfs::Core::UsageText(InodeId id, std::string_view what) {
+  ASSIGN_OR_RETURN(meta::Inode inode, meta.GetInode(id));
+  if (!inode.is_dir()) return Fail(Code::kNoAttribute);
+  if (what != "rfiles" && what != "rsubdirs" && what != "rbytes" && what != "rentries")
+    return Fail(Code::kNoAttribute);
+  ASSIGN_OR_RETURN(client::DirUsage u, UsageOf(id));
+  return std::to_string(what == "rfiles"     ? u.files
+                        : what == "rsubdirs" ? u.subdirs
+                        : what == "rbytes"   ? u.bytes
+                                             : u.entries());
+}
+
+Result<std::string> Vfs::GetXattr(InodeId id, std::string_view name) {
+  Core& c = *core_;
+  c.Count(Call::kGetXattr);
+  if (VirtualFiles::IsVirtual(id)) return Fail(Code::kNoAttribute);
+  if (name == kInodeXattr) {
+    ASSIGN_OR_RETURN(meta::Inode inode, c.Attributes(id));
+    std::vector<meta::ChunkRecord> records;
+    constexpr uint64_t kLookedAt = uint64_t{16} << 30;  // of a file that holds more
+    const uint64_t length = inode.bytes > kLookedAt ? kLookedAt : inode.length;
+    if (inode.is_file()) {
+      ASSIGN_OR_RETURN(records, c.meta.Records(id, 0, length));
+    }
+    return DescribeInode(c.meta.fs(), c.layout, inode, records, length < inode.length);
+  }
+  if (name.starts_with(kUsagePrefix)) return c.UsageText(id, name.substr(kUsagePrefix.size()));
+  RETURN_IF_ERROR(CheckXattrName(name));
+  if (id == c.meta.root() && name == meta::kAclAccess) return c.root.GetAccessAcl();
+  return c.meta.GetXattr(id, name);
+}
+
+Result<std::string> Vfs::ListXattr(const Caller& caller, InodeId inode) {
+  core_->Count(Call::kListXattr);
+  if (VirtualFiles::IsVirtual(inode)) return std::string();
+  ASSIGN_OR_RETURN(std::string names, core_->meta.ListXattrs(inode));
+  return caller.uid == 0 ? names : WithoutTrusted(names);
+}
+
+Status Vfs::RemoveXattr(const Caller&, InodeId inode, std::string_view name) {
+  Core& c = *core_;
+  c.Count(Call::kRemoveXattr);
+  RETURN_IF_ERROR(c.CheckWritable(inode));
+  RETURN_IF_ERROR(CheckXattrName(name));
+  auto r = c.meta.RemoveXattr(inode, name);
+  return r ? Status() : r.error();
+}
+
+Result<uint64_t> Vfs::Core::FreeBytes() {
+  ASSIGN_OR_RETURN(DiskSpace space, objects.Space());
+  const data::DataStats stats = data.stats();
+  return space.free_bytes - std::min(space.free_bytes, stats.dirty_bytes + stats.flushing_bytes);
+}
+
+Result<StatFs> Vfs::GetStatFs(InodeId inode) {
+  Core& c = *core_;
+  c.Count(Call::kGetStatFs);
+  // Read before the usage, so that data stored in between is not missed.
+  const data::DataStats stats = c.data.stats();
+  const uint64_t dirty_bytes = stats.dirty_bytes + stats.flushing_bytes;
+  ASSIGN_OR_RETURN(const DiskSpace space, c.objects.Space());
+  ASSIGN_OR_RETURN(const client::MetaUsage usage, c.meta.Usage());
+  auto left = [](uint64_t limit, uint64_t used) { return limit > used ? limit - used : 0; };
+  std::vector<client::Limit> limits;
+  if (!VirtualFiles::IsVirtual(inode)) limits = c.meta.LimitsAbove(inode);
+  // Without announced lengths, the file system's usage covers stored data only.
+  if (!limits.empty() && limits.back().dir == kRootInode && !c.meta.tracks_usage())
+    limits.back().used.bytes += dirty_bytes;
+  auto bytes = std::ranges::find_if(limits, [](const client::Limit& l) { return l.quota.bytes > 0; });
+
+  StatFs s{.total_bytes = space.total_bytes, .free_bytes = left(space.free_bytes, dirty_bytes)};
+  // A bucket has a nominal size and reports all of it as free. The bytes in use are those of the metadata,
+  // and the nominal size must restrict neither them nor a limit.
+  if (space.free_bytes == space.total_bytes) {
+    const uint64_t used_bytes = usage.bytes + dirty_bytes;
+    s.total_bytes = std::max(space.total_bytes, 2 * used_bytes);
+    s.free_bytes = bytes != limits.end() ? bytes->quota.bytes : s.total_bytes - used_bytes;
+  }
+  // An inode takes space only in the metadata; this estimates how many more would fit.
+  constexpr uint64_t kInodeBytes = 512;
+  s.free_inodes = space.free_bytes / kInodeBytes;
+  s.total_inodes = usage.inodes + s.free_inodes;
+  // Every limit bounds what is free; what there is in total the nearest one says.
+  for (const client::Limit& l : limits) {
+    if (l.quota.bytes > 0) s.free_bytes = std::min(s.free_bytes, left(l.quota.bytes, l.used.bytes));
+    if (l.quota.inodes > 0) s.free_inodes = std::min(s.free_inodes, left(l.quota.inodes, l.used.entries()));
+  }
+  if (bytes != limits.end()) s.total_bytes = bytes->quota.bytes;
+  auto inodes = std::ranges::find_if(limits, [](const client::Limit& l) { return l.quota.inodes > 0; });
+  if (inodes != limits.end()) s.total_inodes = inodes->used.entries() + s.free_inodes;
+  return s;
+}
+
+Status Vfs::SyncFs() {
+  Core& c = *core_;
+  if (c.options.read_only) return Status();
+  Status flushed = c.FlushAll();
+  for (const InodeId inode : c.late.Waiting()) c.SetWaiting(inode);  // with no content to go with
+  Status synced = c.meta.Sync();
+  return flushed.ok() ? synced : flushed;
+}
+
+Status Vfs::Shutdown() {
+  constexpr Duration kTidying = std::chrono::seconds(5);
+  core_->control.Stop();
+  if (!core_->options.read_only) {
+    const Status appended = core_->appender.StoreAll(), flushed = core_->data.FlushForShutdown();
+    if (!flushed.ok()) {
+      // Commit what was stored, without waiting for the object store again.
+      for (const InodeId inode : core_->late.Waiting()) core_->SetWaiting(inode);
+      (void)core_->meta.Sync();
+      return flushed;
+    }
+    RETURN_IF_ERROR(SyncFs());
+    RETURN_IF_ERROR(appended);
+  }
+  core_->data.FinishTidying(kTidying);
+  return {};
+}
+
+std::string Vfs::StatsText() {
+  Core& c = *core_;
+  std::string out;
+  auto line = [&out](std::string_view name, uint64_t value) {
+    out.append(name);
+    out += ' ' + std::to_string(value) + '\n';
+  };
+  for (size_t i = 0; i < kCallNames.size(); ++i) {
+    line("vfs_calls_" + std::string(kCallNames[i]), c.calls[i].load(std::memory_order_relaxed));
+  }
+  line("vfs_bytes_read", c.bytes_read.load(std::memory_order_relaxed));
+  line("vfs_bytes_written", c.bytes_written.load(std::memory_order_relaxed));
+  line("vfs_inodes_referenced", c.refs.size());
+  data::DataStats d = c.data.stats();
+  line("data_dirty_bytes", d.dirty_bytes);
+  line("data_flushing_bytes", d.flushing_bytes);
+  line("data_read_cache_bytes", d.read_cache_bytes);
+  line("data_read_bytes", d.read_bytes);
+  line("data_read_hits", d.read_hits);
+  line("data_read_misses", d.read_misses);
+  line("data_written_bytes", d.written_bytes);
+  line("data_flushes", d.flushes);
+  line("data_flush_failures", d.flush_failures);
+  line("data_objects_put", d.objects_put);
+  line("data_inline_records", d.inline_records);
+  line("data_compactions", d.compactions);
+  line("data_writer_waits", d.waits);
+  out += c.meta.StatsText();
+  return c.options.stats_text ? out + c.options.stats_text() : out;
+}
+
+}  // namespace curvefs::vfs

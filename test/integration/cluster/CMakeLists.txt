@@ -1,0 +1,28 @@
+# Real metaserver processes on this machine: what they survive, and how fast they are. See docs/TESTING.md.
+if(NOT CURVEFS_RAFT)
+  return()
+endif()
+add_library(curvefs_test_cluster STATIC client.cc servers.cc cluster.cc load.cc workers.cc ${CMAKE_SOURCE_DIR}/test/sim/history.cc)
+target_include_directories(curvefs_test_cluster PUBLIC ${CMAKE_SOURCE_DIR})
+target_link_libraries(curvefs_test_cluster PUBLIC curvefs_metaserver_process)
+add_executable(cluster_bench cluster_bench.cc)
+target_link_libraries(cluster_bench PRIVATE curvefs_test_cluster)
+add_dependencies(cluster_bench curvefs-metaserver)
+
+# Mounts' metadata clients against three metaservers in this process.
+add_executable(write_lease_test large_files_test.cc write_lease_test.cc)
+target_include_directories(write_lease_test PRIVATE ${CMAKE_SOURCE_DIR})
+target_link_libraries(write_lease_test PRIVATE curvefs_toolsent curvefs_metaserver_process curvefs_raft_etcd curvefs_test_support
+                      GTest::gtest_main)
+add_test(NAME write_lease COMMAND write_lease_test)
+set_tests_properties(write_lease PROPERTIES TIMEOUT 300 RUN_SERIAL ON)
+
+add_executable(cluster_test cluster_test.cc fsck_test.cc recover_test.cc signals_test.cc tls_test.cc)
+target_link_libraries(cluster_test PRIVATE curvefs_test_cluster curvefs_cli curvefs_test_support GTest::gtest_main)
+target_compile_definitions(cluster_test PRIVATE CURVEFS_METASERVER="$<TARGET_FILE:curvefs-metaserver>"
+  CURVEFS_PROGRAM="$<TARGET_FILE:curvefs>")
+add_dependencies(cluster_test curvefs-metaserver curvefs)
+add_test(NAME cluster COMMAND cluster_test)
+set_tests_properties(cluster PROPERTIES TIMEOUT 300 RUN_SERIAL ON)
+add_test(NAME cluster_full COMMAND cluster_test --gtest_filter=*AnyOfThree*)
+set_tests_properties(cluster_full PROPERTIES TIMEOUT 1200 LABELS full ENVIRONMENT CURVEFS_CLUSTER_SECONDS=300)
