@@ -5,23 +5,23 @@
 namespace curvefs {
 namespace {
 
-thread_local BlockingHook* current = nullptr;
+thread_local BlockingHook* current_hook = nullptr;
 
 }  // namespace
 
 void AboutToBlock() {
-  if (current != nullptr) current->hook_();
+  if (current_hook != nullptr) current_hook->hook_();
 }
 
-bool MayWaitAMoment() {
-  return current == nullptr || !current->awaited_;
+bool MayWaitBriefly() {
+  return current_hook == nullptr || !current_hook->awaited_;
 }
 
 BlockingHook::BlockingHook(std::function<void()> hook)
-    : hook_(std::move(hook)), outer_(std::exchange(current, this)) {}
+    : hook_(std::move(hook)), outer_(std::exchange(current_hook, this)) {}
 
 BlockingHook::~BlockingHook() {
-  current = outer_;
+  current_hook = outer_;
 }
 
 }  // namespace curvefs

@@ -1,7 +1,7 @@
-// Telling a thread's employer that the thread is about to wait for long.
+// Lets a worker thread notify its thread pool before it blocks.
 //
-// A thread that others rely on (the one that reads the kernel's requests) sets a hook; whoever makes a thread
-// wait for memory or a disk calls AboutToBlock first, so that the work can be handed to another thread.
+// A thread that reads kernel requests installs a BlockingHook. Code that may wait for memory, a disk or the
+// network calls AboutToBlock first, so that the pool can wake another thread to read the next request.
 #pragma once
 
 #include <functional>
@@ -11,15 +11,15 @@
 
 namespace curvefs {
 
-// Calls this thread's hook, if it has one. Cheap when it has none. Not under a lock that the hook could need.
+// Calls the current thread's hook, if it has one. The caller must not hold a lock that the hook needs.
 void AboutToBlock();
 
-// Whether nobody waits for this thread as far as its employer knows: then it may wait for a moment, less than
-// it takes another to wake up, before it calls AboutToBlock.
-bool MayWaitAMoment();
-inline constexpr Duration kMoment = std::chrono::microseconds(150);
+// Returns true if no request is known to be queued behind the current thread. The thread may then wait for up
+// to kBriefWait, which is less than the cost of waking another thread, before it calls AboutToBlock.
+bool MayWaitBriefly();
+inline constexpr Duration kBriefWait = std::chrono::microseconds(150);
 
-// A MutexLock for a mutex that is held over long waits.
+// A MutexLock for a mutex that can be held for a long time. Calls AboutToBlock if the mutex is contended.
 class CURVEFS_SCOPED_CAPABILITY [[nodiscard]] BlockingLock {
  public:
   explicit BlockingLock(Mutex& mu) CURVEFS_ACQUIRE(mu) : mu_(mu) {
@@ -35,18 +35,20 @@ class CURVEFS_SCOPED_CAPABILITY [[nodiscard]] BlockingLock {
   Mutex& mu_;
 };
 
-// This thread's hook while it lives.
+// Installs `hook` for the current thread until the object is destroyed. Hooks nest; the innermost one
+// applies.
 class BlockingHook {
  public:
   explicit BlockingHook(std::function<void()> hook);
   ~BlockingHook();
   BlockingHook(const BlockingHook&) = delete;
   BlockingHook& operator=(const BlockingHook&) = delete;
+  // Records whether other requests are waiting for this thread; see MayWaitBriefly.
   void SetAwaited(bool awaited) { awaited_ = awaited; }
 
  private:
   friend void AboutToBlock();
-  friend bool MayWaitAMoment();
+  friend bool MayWaitBriefly();
   std::function<void()> hook_;
   BlockingHook* outer_;
   bool awaited_ = false;

@@ -18,21 +18,21 @@ namespace {
 
 constexpr size_t kPage = 4096;
 constexpr size_t kHugePage = 2 << 20;
-constexpr size_t kMediumFrom = 32 << 10;  // smaller ones are malloc's business
-constexpr size_t kMediumUnit = 16 << 10;  // sizes are rounded up to a multiple
+constexpr size_t kMediumFrom = 32 << 10;  // Smaller buffers come directly from malloc.
+constexpr size_t kMediumUnit = 16 << 10;  // Medium sizes are rounded up to a multiple of this.
 constexpr size_t kMediumMaxBytes = 32 << 20;
 constexpr size_t kLargeFrom = 256 << 10;
 constexpr size_t kMaxWaste = 64 << 10;
 constexpr size_t kLargeMaxBytes = 96 << 20;
 
-// Free buffers of medium size, of which there may be many: a stack for each multiple of the unit. (malloc
-// gives such memory back to the system again and again, and each page then costs a fault.)
+// Free medium-sized buffers, in one stack per rounded size. Without the pool, malloc would repeatedly return
+// this memory to the kernel, and every page would fault again on its next use.
 class MediumPool {
  public:
   static size_t Round(size_t size) { return (size + kMediumUnit - 1) / kMediumUnit * kMediumUnit; }
 
-  // `size` is a rounded one. Null if there is none.
-  char* Take(size_t size) {
+  // `size` must be a result of Round. Returns null if no such buffer is free.
+  char* Acquire(size_t size) {
     MutexLock lock(mu_);
     auto& stack = free_[size / kMediumUnit];
     if (stack.empty()) return nullptr;
@@ -41,7 +41,7 @@ class MediumPool {
     bytes_ -= size;
     return data;
   }
-  void Give(char* data, size_t size) {
+  void Release(char* data, size_t size) {
     {
       MutexLock lock(mu_);
       if (bytes_ + size <= kMediumMaxBytes) {
@@ -54,17 +54,17 @@ class MediumPool {
   }
 
  private:
-  Mutex mu_;  // a leaf
+  Mutex mu_;  // Leaf lock.
   std::array<std::vector<char*>, kLargeFrom / kMediumUnit + 1> free_ CURVEFS_GUARDED_BY(mu_);
   size_t bytes_ CURVEFS_GUARDED_BY(mu_) = 0;
 };
 
-// Free large buffers: there are only a few sizes in use. One that is a little too large will do: a block's
-// buffer and an object's, which has a table behind the block, serve one another.
+// Free large buffers. Only a few sizes are in use. A request accepts a buffer that is up to kMaxWaste too
+// large, so that blocks and objects (a block plus a checksum table) share buffers.
 class LargePool {
  public:
-  // Sets *size to what the buffer really has. Null if there is none.
-  char* Take(size_t* size) {
+  // Sets *size to the capacity of the returned buffer. Returns null if no suitable buffer is free.
+  char* Acquire(size_t* size) {
     MutexLock lock(mu_);
     auto newest = std::find_if(free_.rbegin(), free_.rend(), [&](const Entry& e) {
       return e.size >= *size && e.size - *size <= kMaxWaste;
@@ -77,8 +77,8 @@ class LargePool {
     return data;
   }
 
-  // Those that were given back longest ago make room: sizes no longer in use must not fill the pool.
-  void Give(char* data, size_t size) {
+  // Evicts the least recently released buffers, so that sizes no longer in use do not fill the pool.
+  void Release(char* data, size_t size) {
     std::vector<Entry> dropped;
     {
       MutexLock lock(mu_);
@@ -97,8 +97,8 @@ class LargePool {
     char* data;
     size_t size;
   };
-  Mutex mu_;                                        // a leaf
-  std::deque<Entry> free_ CURVEFS_GUARDED_BY(mu_);  // the longest unused first
+  Mutex mu_;                                        // Leaf lock.
+  std::deque<Entry> free_ CURVEFS_GUARDED_BY(mu_);  // Least recently released first.
   size_t bytes_ CURVEFS_GUARDED_BY(mu_) = 0;
 };
 
@@ -112,13 +112,13 @@ LargePool& large_pool() {
   return *p;
 }
 
-// Memory of a huge page or more asks for huge pages: one fault for each of them instead of 512, and direct
-// I/O in few pieces.
+// Large allocations request huge pages, which need one page fault instead of 512 and split direct I/O into
+// fewer segments.
 char* Allocate(size_t size) {
   if (size < kPage) return static_cast<char*>(std::malloc(size ? size : 1));
   const size_t unit = size < kHugePage ? kPage : kHugePage;
   void* p = std::aligned_alloc(unit, (size + unit - 1) / unit * unit);
-  if (p != nullptr && unit == kHugePage) ::madvise(p, size, MADV_HUGEPAGE);  // a wish
+  if (p != nullptr && unit == kHugePage) ::madvise(p, size, MADV_HUGEPAGE);  // Best effort.
   return static_cast<char*>(p);
 }
 
@@ -128,10 +128,10 @@ std::shared_ptr<Buffer> Buffer::Make(size_t size) {
   size_t capacity = size;
   char* data = nullptr;
   if (size >= kLargeFrom) {
-    data = large_pool().Take(&capacity);
+    data = large_pool().Acquire(&capacity);
   } else if (size >= kMediumFrom) {
     capacity = MediumPool::Round(size);
-    data = medium_pool().Take(capacity);
+    data = medium_pool().Acquire(capacity);
   }
   if (data == nullptr) data = Allocate(capacity);
   if (data == nullptr) throw std::bad_alloc();
@@ -140,9 +140,9 @@ std::shared_ptr<Buffer> Buffer::Make(size_t size) {
 
 Buffer::~Buffer() {
   if (size_ >= kLargeFrom) {
-    large_pool().Give(data_, capacity_);
+    large_pool().Release(data_, capacity_);
   } else if (size_ >= kMediumFrom) {
-    medium_pool().Give(data_, capacity_);
+    medium_pool().Release(data_, capacity_);
   } else {
     std::free(data_);
   }

@@ -1,5 +1,5 @@
-// Byte buffers that are shared, not copied: the payload of a write request becomes part of the write
-// cache, a block in the read cache is sent to the kernel, each without a copy.
+// Reference-counted byte buffers. They let the payload of a write request enter the write cache, and a cached
+// block reach the kernel, without a copy.
 #pragma once
 
 #include <cstddef>
@@ -10,8 +10,9 @@
 
 namespace curvefs {
 
-// Memory of a fixed size, page-aligned when it is a page or more. From 32 KiB on it is kept and handed out
-// again (bounded), because fresh pages cost a fault each.
+// A fixed-size, uninitialized block of memory, page-aligned if it is at least one page long. Buffers of 32
+// KiB or more are recycled through bounded pools, because each newly mapped page costs a page fault. Make is
+// thread-safe; callers synchronize access to the bytes.
 class Buffer {
  public:
   static std::shared_ptr<Buffer> Make(size_t size);
@@ -27,17 +28,17 @@ class Buffer {
   Buffer(char* data, size_t size, size_t capacity) : data_(data), size_(size), capacity_(capacity) {}
   char* data_;
   size_t size_;
-  size_t capacity_;  // what was allocated
+  size_t capacity_;  // The allocated size in bytes; size_ <= capacity_.
 };
 
-// A part of a Buffer. With no buffer it stands for `size` zero bytes (a hole).
+// A byte range of a Buffer. A slice without a buffer represents `size` zero bytes (a hole).
 struct BufferSlice {
   std::shared_ptr<Buffer> buffer;
   size_t offset = 0;
   size_t size = 0;
 
   bool is_zero() const { return buffer == nullptr; }
-  const char* data() const { return buffer->data() + offset; }  // not for a zero slice
+  const char* data() const { return buffer->data() + offset; }  // Not valid for a zero slice.
   std::string_view view() const { return {data(), size}; }
   BufferSlice Sub(size_t at, size_t n) const { return {buffer, offset + at, n}; }
 
@@ -45,7 +46,7 @@ struct BufferSlice {
   static BufferSlice Zeros(size_t n) { return {nullptr, 0, n}; }
 };
 
-// Consecutive bytes, in pieces.
+// A sequence of bytes that is stored in several slices.
 using BufferList = std::vector<BufferSlice>;
 size_t TotalSize(const BufferList& list);
 // Copies all bytes of `list` to `out` (TotalSize bytes); zero slices become zeros.

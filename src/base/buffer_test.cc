@@ -9,10 +9,10 @@
 namespace curvefs {
 namespace {
 
-TEST(BufferTest, EverySizeHoldsItsBytes) {
+TEST(BufferTest, ProvidesAlignedMemoryOfEverySize) {
   for (size_t size : {size_t{0}, size_t{1}, size_t{4095}, size_t{4096}, size_t{32} << 10,
                       (size_t{32} << 10) + 1, (size_t{256} << 10) - 1, size_t{256} << 10, size_t{4} << 20}) {
-    for (int again = 0; again < 2; ++again) {  // the second time it may be one that was given back
+    for (int again = 0; again < 2; ++again) {  // The second buffer may come from a pool.
       auto b = Buffer::Make(size);
       ASSERT_EQ(b->size(), size);
       std::memset(b->data(), 0x5a, size);
@@ -21,7 +21,6 @@ TEST(BufferTest, EverySizeHoldsItsBytes) {
   }
 }
 
-// What is in use is never handed out a second time, whatever was given back before.
 TEST(BufferTest, BuffersInUseDoNotOverlap) {
   std::vector<std::shared_ptr<Buffer>> held;
   uint32_t state = 1;
@@ -43,14 +42,14 @@ TEST(BufferTest, BuffersInUseDoNotOverlap) {
   }
 }
 
-TEST(BufferTest, MediumAndLargeOnesAreUsedAgain) {
+TEST(BufferTest, RecyclesMediumAndLargeBuffers) {
   for (size_t size : {size_t{100} << 10, size_t{1} << 20}) {
     const char* first = Buffer::Make(size)->data();
     EXPECT_EQ(Buffer::Make(size - 1)->data(), first) << size;
   }
 }
 
-TEST(BufferTest, ListsAreCopiedOutWithTheirHoles) {
+TEST(BufferTest, CopyOutFillsHolesWithZeros) {
   const BufferList list{BufferSlice::CopyOf("abc"), BufferSlice::Zeros(2),
                         BufferSlice::CopyOf("xyz").Sub(1, 2)};
   ASSERT_EQ(TotalSize(list), 7u);

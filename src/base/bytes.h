@@ -1,5 +1,5 @@
-// Fixed-width integers in byte strings: little-endian for records and files, big-endian for keys
-// (so that byte order is number order), and a bounds-checked reader for bytes from outside.
+// Encodes and decodes fixed-width integers. Records and files use little-endian order. Keys use big-endian
+// order, so that they sort numerically. ByteReader adds bounds checks for untrusted input.
 #pragma once
 
 #include <bit>
@@ -23,7 +23,7 @@ inline T GetLe(const char* p) {
   return v;
 }
 
-// The low `bytes` bytes of v, most significant first. `bytes` is 1 to 8.
+// Appends the low `bytes` bytes of `v`, most significant first. `bytes` is 1 to 8.
 inline void PutBe(std::string* out, uint64_t v, int bytes) {
   char b[8];
   for (int i = bytes - 1; i >= 0; --i, v >>= 8) b[i] = static_cast<char>(v);
@@ -35,23 +35,23 @@ inline uint64_t GetBe(const char* p, int bytes) {
   return v;
 }
 
-// Reads forward through `data`. Once a read does not fit, every later read fails too and ok()
-// stays false, so a decoder may check once at its end. The bytes are not owned.
+// Reads sequentially from `data`, which it does not own. After a read past the end, ok() stays false and
+// every read returns zero or an empty view, so a decoder can check once at the end.
 class ByteReader {
  public:
   explicit ByteReader(std::string_view data) : data_(data) {}
 
   template <typename T>
   T Le() {
-    if (!Take(sizeof(T))) return T{};
+    if (!Advance(sizeof(T))) return T{};
     return GetLe<T>(data_.data() + pos_ - sizeof(T));
   }
   uint64_t Be(int bytes) {
-    if (!Take(static_cast<size_t>(bytes))) return 0;
+    if (!Advance(static_cast<size_t>(bytes))) return 0;
     return GetBe(data_.data() + pos_ - static_cast<size_t>(bytes), bytes);
   }
   std::string_view Bytes(size_t n) {
-    if (!Take(n)) return {};
+    if (!Advance(n)) return {};
     return data_.substr(pos_ - n, n);
   }
   bool ok() const { return ok_; }
@@ -59,7 +59,7 @@ class ByteReader {
   size_t remaining() const { return data_.size() - pos_; }
 
  private:
-  bool Take(size_t n) {
+  bool Advance(size_t n) {
     if (!ok_ || n > data_.size() - pos_) return ok_ = false;
     pos_ += n;
     return true;

@@ -16,7 +16,7 @@ TEST(BytesTest, LittleEndian) {
   EXPECT_EQ(GetLe<uint32_t>(s.data() + 1), 0x05040302u);
 }
 
-TEST(BytesTest, BigEndianKeepsOrder) {
+TEST(BytesTest, BigEndianPreservesOrder) {
   std::string s;
   PutBe(&s, 0x010203, 3);
   EXPECT_EQ(s, std::string("\x01\x02\x03"));
@@ -40,7 +40,7 @@ TEST(BytesTest, ReaderStaysFailed) {
   EXPECT_EQ(in.remaining(), 1u);
   EXPECT_EQ(in.Le<uint32_t>(), 0u);
   EXPECT_FALSE(in.ok());
-  EXPECT_EQ(in.Bytes(1), "");  // would fit, but one before did not
+  EXPECT_EQ(in.Bytes(1), "");  // This read would fit, but an earlier one failed.
   EXPECT_FALSE(in.ok());
   EXPECT_EQ(in.Be(1), 0u);
 
@@ -50,12 +50,12 @@ TEST(BytesTest, ReaderStaysFailed) {
 }
 
 // Values from the reference implementation: the checksums of every stored format depend on them.
-TEST(HashTest, Xxh3IsTheStandardOne) {
+TEST(HashTest, Xxh3MatchesReferenceValues) {
   EXPECT_EQ(Xxh3(""), 0x2d06800538d394c2u);
   EXPECT_EQ(Xxh3("", 0x9e3779b185ebca8d), 0xa8a6b918b2f0364au);
 }
 
-TEST(HashTest, PiecesHashAsTheWhole) {
+TEST(HashTest, StreamMatchesSingleCall) {
   std::string all;
   Xxh3Stream stream;
   for (int i = 0; i < 500; ++i) {

@@ -8,7 +8,7 @@
 namespace curvefs {
 namespace {
 
-thread_local CancellationScope* current = nullptr;
+thread_local CancellationScope* current_scope = nullptr;
 
 SteadyTime Now() {
   return Clock::System().Steady();
@@ -17,14 +17,14 @@ SteadyTime Now() {
 }  // namespace
 
 CancellationScope::CancellationScope(std::function<bool()> cancelled)
-    : cancelled_(std::move(cancelled)), outer_(std::exchange(current, this)) {}
+    : cancelled_(std::move(cancelled)), outer_(std::exchange(current_scope, this)) {}
 
 CancellationScope::~CancellationScope() {
-  current = outer_;
+  current_scope = outer_;
 }
 
 bool IsCancelled() {
-  return current != nullptr && current->cancelled_ && current->cancelled_();
+  return current_scope != nullptr && current_scope->cancelled_ && current_scope->cancelled_();
 }
 
 Status CancelledError() {
@@ -32,7 +32,7 @@ Status CancelledError() {
 }
 
 bool WaitUnlessCancelled(CondVar& cv, Mutex& mu, SteadyTime until) {
-  if (current == nullptr || !current->cancelled_) {
+  if (current_scope == nullptr || !current_scope->cancelled_) {
     if (until == SteadyTime::max()) {
       cv.Wait(mu);
     } else {
@@ -40,7 +40,7 @@ bool WaitUnlessCancelled(CondVar& cv, Mutex& mu, SteadyTime until) {
     }
     return true;
   }
-  SteadyTime& next_check = current->next_check_;
+  SteadyTime& next_check = current_scope->next_check_;
   if (next_check == SteadyTime()) next_check = Now() + kCancellationInterval;
   cv.WaitUntil(mu, std::min(until, next_check));
   if (Now() < next_check) return true;
@@ -54,7 +54,7 @@ bool WaitUnlessCancelled(CondVar& cv, Mutex& mu, SteadyTime until) {
 bool LockUnlessCancelled(Mutex& mu) CURVEFS_NO_THREAD_SAFETY_ANALYSIS {
   if (mu.TryLock()) return true;
   AboutToBlock();
-  if (current == nullptr) {
+  if (current_scope == nullptr) {
     mu.Lock();
     return true;
   }

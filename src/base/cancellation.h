@@ -1,4 +1,4 @@
-// Cancellation of blocking calls (docs/adr/0034-bounded-waits.md).
+// Cancellation of blocking calls. See ADR 0034.
 //
 // A thread that serves a request installs a CancellationScope. Code that may wait for the network, or for
 // another thread that does, waits with the functions below and returns an error once the request is
@@ -46,9 +46,8 @@ Status CancelledError();
 [[nodiscard]] bool WaitUnlessCancelled(CondVar& cv, Mutex& mu, SteadyTime until = SteadyTime::max())
     CURVEFS_REQUIRES(mu);
 
-// Locks a mutex that its holder may keep over a network call. Returns false without the lock if the thread is
-// cancelled first. Calls AboutToBlock before it waits. A cancellable thread polls, so use it only where
-// contention is rare or the holder is slow anyway.
+// Locks a mutex that may be held during a network call. Returns false without the lock if the thread is
+// cancelled first. Calls AboutToBlock before it waits.
 [[nodiscard]] bool LockUnlessCancelled(Mutex& mu) CURVEFS_TRY_ACQUIRE(true, mu);
 
 // Unlocks a mutex that the caller already holds when the object is destroyed.

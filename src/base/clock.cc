@@ -8,31 +8,32 @@
 namespace curvefs {
 namespace {
 
-// Coarse: file times then order exactly as those the kernel itself gives out with its own write-back cache,
-// which uses the same clock. Since Linux 6.13 that one runs ahead by up to a tick once somebody has been
-// given a fine time (Documentation/filesystems/multigrain-ts.rst), which is not to be asked for: Seen.
+// Uses the coarse clock, as the kernel does for files in its write-back cache, so that timestamps from both
+// sources are ordered consistently. Since Linux 6.13 the kernel's file timestamps can be up to one tick ahead
+// of the coarse clock (Documentation/filesystems/multigrain-ts.rst). User space cannot query that offset, so
+// ObserveKernelTime() learns it from the timestamps that the kernel sends.
 class SystemClock final : public Clock {
-  static constexpr int64_t kMostAhead = 20'000'000;  // ns; the longest tick is 10 ms
-  mutable std::atomic<int64_t> least_{std::numeric_limits<int64_t>::min()};
+  static constexpr int64_t kMaxLeadNs = 20'000'000;  // Nanoseconds. The longest kernel tick is 10 ms.
+  mutable std::atomic<int64_t> lower_bound_ns_{std::numeric_limits<int64_t>::min()};
 
   static Timestamp Coarse() {
     timespec t;
     clock_gettime(CLOCK_REALTIME_COARSE, &t);
     return Timestamp::From(t.tv_sec, t.tv_nsec);
   }
-  // A clock that was set back is followed.
+  // Follows the system clock if it is set back by more than kMaxLeadNs.
   Timestamp Wall() const override {
-    const int64_t now = Coarse().ns, least = least_.load(std::memory_order_relaxed);
-    return {least > now && least - now <= kMostAhead ? least : now};
+    const int64_t now = Coarse().ns, least = lower_bound_ns_.load(std::memory_order_relaxed);
+    return {least > now && least - now <= kMaxLeadNs ? least : now};
   }
   SteadyTime Steady() const override { return SteadyTime(std::chrono::steady_clock::now()); }
-  void Seen(Timestamp time) const override {
+  void ObserveKernelTime(Timestamp time) const override {
     const int64_t now = Coarse().ns;
-    if (time.ns <= now || time.ns - now > kMostAhead) return;
-    // One that is further ahead is of before the clock was set back.
-    for (int64_t least = least_.load(std::memory_order_relaxed);
-         (least < time.ns || least - now > kMostAhead) &&
-         !least_.compare_exchange_weak(least, time.ns, std::memory_order_relaxed);) {
+    if (time.ns <= now || time.ns - now > kMaxLeadNs) return;
+    // A lower bound that is too far ahead dates from before the clock was set back, so it is replaced.
+    for (int64_t least = lower_bound_ns_.load(std::memory_order_relaxed);
+         (least < time.ns || least - now > kMaxLeadNs) &&
+         !lower_bound_ns_.compare_exchange_weak(least, time.ns, std::memory_order_relaxed);) {
     }
   }
 };

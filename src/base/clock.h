@@ -1,5 +1,5 @@
-// Time: wall-clock stamps for files, steady time for intervals. Both come from a Clock, so that a
-// simulation can own them.
+// Wall-clock timestamps for files and monotonic time for intervals. Both come from a Clock, so that tests and
+// the simulator can control time.
 #pragma once
 
 #include <chrono>
@@ -8,12 +8,12 @@
 
 namespace curvefs {
 
-// Nanoseconds since 1970-01-01T00:00:00Z, negative before; years 1678 to 2262.
+// Nanoseconds since 1970-01-01T00:00:00Z, negative for earlier times. The range is the years 1678 to 2262.
 struct Timestamp {
   int64_t ns = 0;
   friend constexpr auto operator<=>(Timestamp, Timestamp) = default;
 
-  // Seconds and nanoseconds as in struct timespec (0 <= nsec < 1e9); out of range is clamped.
+  // Converts from the fields of a struct timespec (0 <= nsec < 1e9). Clamps a time that is out of range.
   static Timestamp From(int64_t sec, int64_t nsec);
   int64_t sec() const { return ns / 1'000'000'000 - (ns % 1'000'000'000 < 0 ? 1 : 0); }
   int64_t nsec() const {
@@ -31,11 +31,11 @@ class Clock {
   virtual ~Clock() = default;
   virtual Timestamp Wall() const = 0;
   virtual SteadyTime Steady() const = 0;
-  // The kernel gave a file this time: Wall is not behind it from now on. One that is not from just now is
-  // ignored.
-  virtual void Seen(Timestamp) const {}
+  // Reports a timestamp that the kernel assigned to a file, so that Wall() never returns an earlier time
+  // afterwards. A timestamp more than a few clock ticks from the present is ignored.
+  virtual void ObserveKernelTime(Timestamp) const {}
 
-  // The machine's clocks.
+  // Returns the operating system's clock.
   static Clock& System();
 };
 

@@ -1,4 +1,5 @@
-// CRC-32C (Castagnoli, RFC 3720 appendix B.4), with the processor's instruction where there is one.
+// CRC-32C (Castagnoli; RFC 3720, appendix B.4). Intel's ISA-L computes it with CPU instructions on x86-64 and
+// Arm.
 #pragma once
 
 #include <cstddef>
@@ -7,7 +8,7 @@
 
 namespace curvefs {
 
-// The checksum of `n` bytes that follow data whose checksum is `crc` (0 at the start).
+// Extends `crc`, the checksum of the preceding data (0 for none), with `n` more bytes. Thread-safe.
 uint32_t Crc32c(uint32_t crc, const char* data, size_t n);
 inline uint32_t Crc32c(std::string_view bytes) {
   return Crc32c(0, bytes.data(), bytes.size());

@@ -8,7 +8,7 @@
 namespace curvefs {
 namespace {
 
-// One bit at a time, from the definition.
+// Computes the checksum bit by bit, from its definition.
 uint32_t Reference(std::string_view bytes) {
   uint32_t crc = ~0u;
   for (unsigned char c : bytes) {
@@ -47,7 +47,7 @@ TEST(Crc32c, EveryLengthAndAlignment) {
   }
 }
 
-TEST(Crc32c, ContinuesWhereItStopped) {
+TEST(Crc32c, ExtendsPartialChecksum) {
   const std::string bytes = RandomBytes(10000, 2);
   const uint32_t whole = Crc32c(bytes);
   for (size_t cut : {0, 1, 7, 8, 503, 504, 4032, 4096, 9999, 10000}) {
@@ -56,7 +56,7 @@ TEST(Crc32c, ContinuesWhereItStopped) {
   }
 }
 
-TEST(Crc32c, NoticesEverySingleBit) {
+TEST(Crc32c, DetectsEverySingleBitError) {
   std::string bytes = RandomBytes(600, 3);
   const uint32_t right = Crc32c(bytes);
   for (size_t bit = 0; bit < bytes.size() * 8; ++bit) {

@@ -17,10 +17,12 @@
 #include <string_view>
 #include <thread>
 
+#include "base/format.h"
+
 namespace curvefs {
 namespace {
 
-// Runs the system call again while a signal interrupts it.
+// Retries a system call that a signal interrupts.
 template <typename F>
 auto Retry(F&& call) {
   decltype(call()) r;
@@ -52,9 +54,8 @@ struct Fd {
   int fd;
 };
 
-// The process that holds a lock of the file's by flock(2), as the kernel lists them (proc_locks(5)): "1:
-// FLOCK ADVISORY WRITE PID MAJOR:MINOR:INODE 0 EOF". Nothing if there is none any more, or it cannot be seen
-// from here.
+// Returns the pid of the process that holds a flock(2) lock on the file, or "" if there is none or it is in
+// another PID namespace. A line of proc_locks(5) reads "1: FLOCK ADVISORY WRITE PID MAJOR:MINOR:INODE 0 EOF".
 std::string LockHolder(int fd) {
   struct stat st;
   if (::fstat(fd, &st) != 0) return {};
@@ -69,9 +70,9 @@ std::string LockHolder(int fd) {
   return {};
 }
 
-// Whether the process has been killed, and only its last threads are still on their way out: they keep its
-// files open until then.
-bool IsEnding(const std::string& pid) {
+// Returns true if the process is exiting or has a pending SIGKILL. Its files stay open until its last thread
+// exits.
+bool IsExiting(const std::string& pid) {
   std::ifstream in("/proc/" + pid + "/stat");
   std::string line;
   if (!std::getline(in, line)) return true;
@@ -84,16 +85,17 @@ bool IsEnding(const std::string& pid) {
          (std::stoul(fields[31]) & kKilled) != 0;
 }
 
-// Takes the lock at once, or, if who holds it has been killed, when that has ended. False with errno
-// otherwise.
-bool LockWhenKilledHolderEnded(int fd, int how) {
+// Takes the lock without blocking, except that it waits for a holder that is exiting. On failure, returns
+// false and sets errno.
+bool LockAfterKilledHolderExits(int fd, int how) {
   constexpr auto kPause = std::chrono::milliseconds(2);
-  int alive = 0;  // looks in a row: there is a moment between taking the signal and being marked as exiting
+  // A killed process briefly looks alive between taking the signal and being marked as exiting.
+  int alive = 0;  // Consecutive checks that found the holder alive.
   for (int i = 0; i < 5000; i++) {
     if (Retry([&] { return ::flock(fd, how | LOCK_NB); }) == 0) return true;
     if (errno != EWOULDBLOCK) return false;
     const std::string holder = LockHolder(fd);
-    alive = holder.empty() || !IsEnding(holder) ? alive + 1 : 0;
+    alive = holder.empty() || !IsExiting(holder) ? alive + 1 : 0;
     if (alive == 3) break;
     std::this_thread::sleep_for(kPause);
   }
@@ -110,14 +112,14 @@ class PosixFile final : public File {
   PosixFile(int fd, std::string path) : fd_(fd), path_(std::move(path)) {}
   ~PosixFile() override { ::close(fd_); }
 
-  // Through a descriptor of its own: others may be reading through fd_ into memory that is not aligned.
+  // Opens a second descriptor, because other threads may be reading through fd_ into unaligned memory.
   Result<size_t> ReadDirect(uint64_t offset, char* out, size_t n) override {
     if (!IsAligned(offset, out, n)) return Read(offset, out, n);
     const std::string self = "/proc/self/fd/" + std::to_string(fd_);
     Fd direct(Retry([&] { return ::open(self.c_str(), O_RDONLY | O_DIRECT | O_CLOEXEC); }));
     if (direct.fd < 0) return Read(offset, out, n);
     ssize_t r = Retry([&] { return ::pread(direct.fd, out, n, static_cast<off_t>(offset)); });
-    // Cut short, or not possible after all: what is missing comes the common way, or its error does.
+    // After a short or failed direct read, a buffered read returns the rest or reports the error.
     const size_t got = r > 0 ? static_cast<size_t>(r) : 0;
     if (got == n) return n;
     ASSIGN_OR_RETURN(const size_t rest, Read(offset + got, out + got, n - got));
@@ -131,8 +133,8 @@ class PosixFile final : public File {
     if (flags < 0 || ::fcntl(fd_, F_SETFL, flags | O_DIRECT) != 0) return Write(offset, pieces);
     Status s = Write(offset, pieces);
     ::fcntl(fd_, F_SETFL, flags);
-    return s.code() == Code::kInvalid ? Write(offset, pieces)
-                                      : s;  // EINVAL: not that way on this file system
+    // EINVAL means that this file system does not support direct I/O with this alignment.
+    return s.code() == Code::kInvalid ? Write(offset, pieces) : s;
   }
 
   Result<size_t> Read(uint64_t offset, char* out, size_t n) override {
@@ -141,8 +143,7 @@ class PosixFile final : public File {
       ssize_t r =
           Retry([&] { return ::pread(fd_, out + done, n - done, static_cast<off_t>(offset + done)); });
       if (r < 0)
-        return std::unexpected(
-            Error("read " + std::to_string(n) + " bytes at " + std::to_string(offset) + " of", path_));
+        return std::unexpected(Error(fmt::format("read {} bytes at offset {} of", n, offset), path_));
       if (r == 0) break;
       done += static_cast<size_t>(r);
     }
@@ -155,7 +156,7 @@ class PosixFile final : public File {
     while (i < left.size()) {
       int n = static_cast<int>(std::min<size_t>(left.size() - i, IOV_MAX));
       ssize_t r = Retry([&] { return ::pwritev(fd_, &left[i], n, static_cast<off_t>(offset)); });
-      if (r < 0) return Error("write at " + std::to_string(offset) + " of", path_);
+      if (r < 0) return Error(fmt::format("write at offset {} of", offset), path_);
       offset += static_cast<uint64_t>(r);
       auto done = static_cast<size_t>(r);
       while (i < left.size() && done >= left[i].iov_len) done -= left[i++].iov_len;
@@ -173,7 +174,7 @@ class PosixFile final : public File {
 
   Status SyncFileSystem() override {
     if (Retry([&] { return ::syncfs(fd_); }) != 0) return Error("sync file system of", path_);
-    // After an error the kernel may write nothing there any more, and says that all went well.
+    // After an error the kernel may remount the file system read-only, and syncfs then reports success.
     struct statvfs fs;
     if (::fstatvfs(fd_, &fs) != 0) return Error("sync file system of", path_);
     if ((fs.f_flag & ST_RDONLY) != 0)
@@ -181,15 +182,15 @@ class PosixFile final : public File {
     return {};
   }
 
-  // The zeros are written, not only reserved: overwriting written blocks later changes no file metadata, so
-  // that an fdatasync then is one device write and no commit of the file system's own journal.
+  // Writes the zeros instead of only reserving blocks. Overwriting written blocks changes no file metadata,
+  // so a later fdatasync needs one device write and no commit of the local file system's journal.
   Status Allocate(uint64_t size) override {
     ASSIGN_OR_RETURN(uint64_t old_size, Size());
     if (Retry([&] { return ::fallocate(fd_, 0, 0, static_cast<off_t>(size)); }) != 0 && errno != EOPNOTSUPP &&
         errno != ENOSYS) {
-      return Error("reserve " + std::to_string(size) + " bytes for", path_);
+      return Error(fmt::format("reserve {} bytes for", size), path_);
     }
-    static constexpr size_t kZeros = 64 << 10;  // larger writes take huge pages, and hold up commits longer
+    static constexpr size_t kZeros = 64 << 10;  // Larger writes use huge pages and slow down later commits.
     static const std::vector<char> zeros(kZeros);
     for (uint64_t at = old_size; at < size;) {
       size_t n = static_cast<size_t>(std::min<uint64_t>(kZeros, size - at));
@@ -235,7 +236,7 @@ class PosixDisk final : public Disk {
     int error = errno;
     struct stat st;
     if (error == EEXIST && ::stat(path.c_str(), &st) == 0 && S_ISDIR(st.st_mode)) return {};
-    return FromErrno(error, "make directory " + path);
+    return FromErrno(error, "create directory " + path);
   }
 
   Status Remove(const std::string& path) override {
@@ -302,20 +303,20 @@ class PosixDisk final : public Disk {
                      .free_bytes = uint64_t{st.f_bavail} * st.f_frsize};
   }
 
-  // flock belongs to the open file, not to the process, so a second Lock here is refused as elsewhere.
+  // A flock belongs to the open file, so a second Lock call in the same process also fails.
   Result<std::unique_ptr<File>> Lock(const std::string& path) override {
     return OpenLocked(path, Mode::kCreate, LOCK_EX);
   }
 
-  Result<std::unique_ptr<File>> LockToRead(const std::string& path) override {
+  Result<std::unique_ptr<File>> LockShared(const std::string& path) override {
     return OpenLocked(path, Mode::kRead, LOCK_SH);
   }
 
  private:
   static Result<std::unique_ptr<File>> OpenLocked(const std::string& path, Mode mode, int how) {
     ASSIGN_OR_RETURN(auto file, OpenPosix(path, mode, O_NOFOLLOW));
-    if (!LockWhenKilledHolderEnded(file->fd(), how)) {
-      if (errno == EWOULDBLOCK) return Fail(Code::kBusy, path + " is locked: it is in use");
+    if (!LockAfterKilledHolderExits(file->fd(), how)) {
+      if (errno == EWOULDBLOCK) return Fail(Code::kBusy, path + " is locked because it is in use");
       return std::unexpected(Error("lock", path));
     }
     return file;
@@ -342,7 +343,7 @@ Status Disk::WriteFileAtomically(const std::string& path, std::string_view conte
   std::string temporary = path + ".tmp";
   Status written = [&]() -> Status {
     ASSIGN_OR_RETURN(auto file, Open(temporary, Mode::kCreate));
-    RETURN_IF_ERROR(file->Truncate(0));  // left by a crash
+    RETURN_IF_ERROR(file->Truncate(0));  // A crash may have left an old temporary file.
     RETURN_IF_ERROR(file->Write(0, content));
     RETURN_IF_ERROR(file->Sync());
     return Rename(temporary, path);
@@ -359,7 +360,7 @@ Result<std::string> Disk::ReadWholeFile(const std::string& path, size_t limit) {
   ASSIGN_OR_RETURN(uint64_t size, file->Size());
   if (size > limit) {
     return Fail(Code::kTooBig,
-                path + " has " + std::to_string(size) + " bytes, the limit is " + std::to_string(limit));
+                fmt::format("{} has {} bytes, which exceeds the limit of {}", path, size, limit));
   }
   std::string content(size, '\0');
   ASSIGN_OR_RETURN(size_t n, file->Read(0, content.data(), content.size()));

@@ -1,9 +1,8 @@
-// Disk: the files of the machine, as the journal, snapshots and the directory object store see them.
+// The local file system, as an interface that the journal, checkpoints and the directory object store use.
 //
-// A seam for tests: PosixDisk is the real one; test/support/sim_disk.h keeps files in memory, drops what
-// was not synced when told to crash, and injects errors. Paths are ordinary paths; "synced" has the meaning
-// of fsync(2): data written is durable after File::Sync, a new, renamed or removed name after Disk::SyncDir
-// of its directory.
+// Disk::Posix() is the real implementation. test/support/sim_disk.h stores files in memory, injects errors,
+// and loses unsynced data in a simulated crash. Durability follows fsync(2): written data is durable after
+// File::Sync, and a created, renamed or removed name is durable after Disk::SyncDir on its directory.
 #pragma once
 
 #include <sys/uio.h>
@@ -19,38 +18,37 @@
 
 namespace curvefs {
 
-// One open file. Thread-safe; positions are explicit. Closed by the destructor.
+// An open file. Thread-safe, because every call takes an explicit offset. The destructor closes the file.
 class File {
  public:
   virtual ~File() = default;
 
-  // Reads up to n bytes at `offset` into `out`. Fewer only at the end of the file.
+  // Reads up to `n` bytes at `offset` into `out`. Returns fewer only at the end of the file.
   virtual Result<size_t> Read(uint64_t offset, char* out, size_t n) = 0;
 
-  // Writes all pieces one after another at `offset`; on failure any part may have been written.
+  // Writes the pieces consecutively at `offset`. After a failure, any part of them may have been written.
   virtual Status Write(uint64_t offset, std::span<const iovec> pieces) = 0;
   Status Write(uint64_t offset, std::string_view bytes) {
     iovec v{const_cast<char*>(bytes.data()), bytes.size()};
     return Write(offset, std::span(&v, 1));
   }
 
-  // As Read and Write, for much data at once that is not soon wanted again: past the page cache, if offsets,
-  // sizes and memory are all multiples of kDirectUnit and the file system can; otherwise just as they do.
-  // WriteDirect is for whoever is alone with the file.
+  // Like Read and Write, for large transfers that will not be needed again soon. They bypass the page cache
+  // if offsets, sizes and addresses are multiples of kDirectUnit and the file system supports direct I/O. No
+  // other thread may use the file during WriteDirect.
   static constexpr size_t kDirectUnit = 4096;
   virtual Result<size_t> ReadDirect(uint64_t offset, char* out, size_t n) { return Read(offset, out, n); }
   virtual Status WriteDirect(uint64_t offset, std::span<const iovec> pieces) { return Write(offset, pieces); }
 
-  // Data and size durable (fdatasync). After a failure nothing written since the last successful Sync may be
-  // relied on: a caller that still wants it durable writes it again elsewhere.
+  // Makes the data and the size durable (fdatasync). After a failure, everything written since the last
+  // successful Sync may be lost, even if a retry succeeds. The caller must write that data to another file.
   virtual Status Sync() = 0;
-  // Everything on the file system that the file, or directory, lies on (syncfs). The kernel tells each
-  // descriptor once of what could not be written since it was opened: hold on to one from before the first
-  // write.
+  // Makes the whole file system that contains this file or directory durable (syncfs). The kernel reports
+  // only write errors that occurred after the descriptor was opened, so open it before the first write.
   virtual Status SyncFileSystem() = 0;
 
-  // Reserves [0, size) so that writes there cannot fail for lack of space, and makes the file that long;
-  // the new part reads as zeros.
+  // Extends the file to at least `size` bytes and reserves the space, so that writes below `size` cannot fail
+  // with kNoSpace. The new part reads as zeros.
   virtual Status Allocate(uint64_t size) = 0;
   virtual Status Truncate(uint64_t size) = 0;
   virtual Result<uint64_t> Size() = 0;
@@ -61,46 +59,52 @@ class File {
 
 struct DiskSpace {
   uint64_t total_bytes = 0;
-  uint64_t free_bytes = 0;  // free to us (not the superuser's reserve)
+  uint64_t free_bytes = 0;  // Excludes the space that is reserved for the superuser.
 };
 
 // Thread-safe.
 class Disk {
  public:
-  enum class Mode { kRead, kReadWrite, kCreate /* or open */, kCreateNew /* kExists if there */ };
+  enum class Mode {
+    kRead,
+    kReadWrite,
+    kCreate,     // Opens the file for reading and writing, and creates it if it does not exist.
+    kCreateNew,  // Like kCreate, but fails with kExists if the file exists.
+  };
 
   virtual ~Disk() = default;
   virtual Result<std::unique_ptr<File>> Open(const std::string& path, Mode mode) = 0;
-  virtual Status MakeDir(const std::string& path) = 0;  // ok if it is there already
-  virtual Status Remove(const std::string& path) = 0;   // a file; kNotFound if it is not there
+  virtual Status MakeDir(const std::string& path) = 0;  // Succeeds if the directory already exists.
+  virtual Status Remove(const std::string& path) = 0;   // Removes a file; kNotFound if it is missing.
   virtual Status RemoveDir(const std::string& path) = 0;
   virtual Status Rename(const std::string& from, const std::string& to) = 0;
-  // A second name for a file (a hard link). kExists if there is something under it.
+  // Creates a hard link. Returns kExists if `to` exists.
   virtual Status Link(const std::string& from, const std::string& to) = 0;
   virtual Status SyncDir(const std::string& path) = 0;
-  virtual Result<std::vector<std::string>> List(
-      const std::string& path) = 0;  // names, sorted, without . and ..
+  // Returns the sorted names in a directory, without "." and "..".
+  virtual Result<std::vector<std::string>> List(const std::string& path) = 0;
   virtual Result<bool> Exists(const std::string& path) = 0;
   virtual Result<DiskSpace> Space(const std::string& path) = 0;
-  // When the file's content was last changed. kNotFound; kNotSupported: this disk keeps no times.
+  // Returns the file's modification time, kNotFound, or kNotSupported if this Disk does not record times.
   virtual Result<Timestamp> ModifiedAt(const std::string& path) {
-    return Fail(Code::kNotSupported, "no times are kept for " + path);
+    return Fail(Code::kNotSupported, "this disk does not record the modification time of " + path);
   }
 
-  // Takes an exclusive lock on the file (made if missing), held until the returned object is destroyed
-  // or the process ends. kBusy if another process, or this one, holds it; one that has been killed is waited
-  // for (10 s at most).
+  // Takes an exclusive lock on a file, which is created if it is missing. The lock is held until the returned
+  // object is destroyed or the process exits. Returns kBusy if any process, including this one, holds the
+  // lock. If the holder has been killed but has not exited yet, waits for up to 10 s.
   virtual Result<std::unique_ptr<File>> Lock(const std::string& path) = 0;
-  // For who may not write there: a lock of the file beside others of this kind, but not beside Lock.
-  // kNotFound: there is no such file, and so nobody who has it.
-  virtual Result<std::unique_ptr<File>> LockToRead(const std::string& path) = 0;
+  // Takes a shared lock, which needs no write access and conflicts only with Lock. Returns kNotFound if the
+  // file does not exist, in which case no process holds the lock.
+  virtual Result<std::unique_ptr<File>> LockShared(const std::string& path) = 0;
 
-  // The machine's own.
+  // Returns the real file system.
   static Disk& Posix();
 
-  // Writes a small file whole and durably: a temporary beside it, synced, renamed over `path`, directory
-  // synced.
+  // Replaces a small file atomically and durably: writes and syncs a temporary file, renames it to `path`,
+  // and syncs the directory.
   Status WriteFileAtomically(const std::string& path, std::string_view content);
+  // Returns kTooBig if the file is larger than `limit` bytes.
   Result<std::string> ReadWholeFile(const std::string& path, size_t limit = size_t{1} << 30);
 };
 

@@ -1,5 +1,4 @@
-// The contract of Disk and File, held by the machine's disk and by the simulated one; then what only the
-// latter does.
+// Tests the contract of Disk and File on the real and the simulated disk, then the simulated disk's faults.
 #include "base/disk.h"
 
 #include <gtest/gtest.h>
@@ -88,7 +87,7 @@ TEST_P(DiskTest, ReadAndWriteAtOffsets) {
   EXPECT_EQ(Content("a"), std::string("helloworld\0\0!", 13));
 }
 
-TEST_P(DiskTest, DirectReadsAndWritesAreTheSameAlignedOrNot) {
+TEST_P(DiskTest, DirectIoMatchesBufferedIoAtAnyAlignment) {
   constexpr size_t kSize = 64 << 10;
   auto* aligned = static_cast<char*>(std::aligned_alloc(File::kDirectUnit, 2 * kSize));
   for (size_t i = 0; i < 2 * kSize; ++i) aligned[i] = static_cast<char>(i * 7 + i / 4096);
@@ -133,7 +132,7 @@ TEST_P(DiskTest, AllocateAndTruncate) {
   ASSERT_TRUE(file->Write(0, "data").ok());
   ASSERT_TRUE(file->Allocate(3 << 20).ok());
   EXPECT_EQ(Content("a"), "data" + std::string((3 << 20) - 4, '\0'));
-  ASSERT_TRUE(file->Allocate(10).ok());  // never shorter
+  ASSERT_TRUE(file->Allocate(10).ok());  // Allocate never shrinks a file.
   EXPECT_EQ(file->Size().value(), 3u << 20);
   ASSERT_TRUE(file->Truncate(2).ok());
   ASSERT_TRUE(file->Truncate(5).ok());
@@ -142,7 +141,7 @@ TEST_P(DiskTest, AllocateAndTruncate) {
 }
 
 TEST_P(DiskTest, NamesAndDirectories) {
-  EXPECT_TRUE(disk_->MakeDir(dir_).ok());  // there already
+  EXPECT_TRUE(disk_->MakeDir(dir_).ok());  // The directory already exists.
   ASSERT_TRUE(disk_->MakeDir(Path("sub")).ok());
   Open("b");
   Open("a");
@@ -153,7 +152,7 @@ TEST_P(DiskTest, NamesAndDirectories) {
   EXPECT_TRUE(disk_->Exists(Path("sub/c")).value());
   EXPECT_FALSE(disk_->Exists(Path("sub/d")).value());
   EXPECT_EQ(disk_->RemoveDir(Path("sub")).code(), Code::kNotEmpty);
-  ASSERT_TRUE(disk_->Rename(Path("sub/c"), Path("a")).ok());  // over another
+  ASSERT_TRUE(disk_->Rename(Path("sub/c"), Path("a")).ok());  // Replaces an existing file.
   EXPECT_EQ(disk_->Rename(Path("none"), Path("a")).code(), Code::kNotFound);
   ASSERT_TRUE(disk_->Link(Path("a"), Path("sub/second")).ok());
   ASSERT_TRUE(Open("a")->Write(0, "seen under both").ok());
@@ -177,7 +176,7 @@ TEST_P(DiskTest, NamesAndDirectories) {
   EXPECT_LE(disk_->Space(dir_)->free_bytes, disk_->Space(dir_)->total_bytes);
 }
 
-TEST_P(DiskTest, AnOpenFileOutlivesItsName) {
+TEST_P(DiskTest, OpenFileSurvivesUnlink) {
   auto file = Open("a");
   ASSERT_TRUE(disk_->Remove(Path("a")).ok());
   EXPECT_TRUE(file->Write(0, "x").ok());
@@ -197,10 +196,10 @@ TEST_P(DiskTest, LockIsExclusiveAlsoInOneProcess) {
   EXPECT_TRUE(disk_->Lock(Path("lock")).has_value());
 }
 
-// What a killed process had locked can be locked as soon as kill(2) has returned, though it takes a while to
-// give its memory back.
-TEST_P(DiskTest, LockOfAKilledProcess) {
-  if (GetParam() != "posix") GTEST_SKIP() << "processes of the machine";
+// The lock of a killed process is available as soon as kill(2) returns, although the process needs some time
+// to release its memory.
+TEST_P(DiskTest, LockWaitsForKilledHolder) {
+  if (GetParam() != "posix") GTEST_SKIP() << "needs real processes";
   int ready[2];
   ASSERT_EQ(::pipe(ready), 0);
   const pid_t child = ::fork();
@@ -252,7 +251,7 @@ class SimDiskTest : public testing::Test {
   SimDisk disk_;
 };
 
-TEST_F(SimDiskTest, ACrashKeepsWhatWasSynced) {
+TEST_F(SimDiskTest, CrashPreservesSyncedData) {
   auto file = Open("/a");
   ASSERT_TRUE(file->Write(0, "synced").ok());
   ASSERT_TRUE(file->Sync().ok());
@@ -268,11 +267,11 @@ TEST_F(SimDiskTest, ACrashKeepsWhatWasSynced) {
   EXPECT_EQ(Content("/a").size(), 100u);
   disk_.Crash(1, SimDisk::Keep::kNothing);
   EXPECT_EQ(Content("/a"), "synced");
-  EXPECT_EQ(file->Write(0, "x").code(), Code::kIo);  // opened before the crash
+  EXPECT_EQ(file->Write(0, "x").code(), Code::kIo);  // The file was opened before the crash.
   EXPECT_EQ(disk_.used_bytes(), 6u);
 }
 
-TEST_F(SimDiskTest, ACrashMayKeepEverything) {
+TEST_F(SimDiskTest, CrashMayPreserveUnsyncedData) {
   ASSERT_TRUE(Open("/a")->Write(0, "x").ok());
   ASSERT_TRUE(disk_.Rename("/a", "/b").ok());
   disk_.Crash(1, SimDisk::Keep::kEverything);
@@ -297,7 +296,7 @@ TEST_F(SimDiskTest, RenameAndRemoveAreUndoneUnlessSynced) {
   EXPECT_EQ(Content("/a"), "<none>");
 }
 
-TEST_F(SimDiskTest, ALinkIsOneFileWithTwoNames) {
+TEST_F(SimDiskTest, HardLinkSharesData) {
   ASSERT_TRUE(disk_.WriteFileAtomically("/a", "1234").ok());
   ASSERT_TRUE(disk_.Link("/a", "/b").ok());
   EXPECT_EQ(disk_.used_bytes(), 4u);
@@ -337,13 +336,13 @@ TEST_F(SimDiskTest, SomeWritesAreTornAtSectors) {
   EXPECT_GT(none, 10);
 }
 
-TEST_F(SimDiskTest, AFailedSyncDropsTheDirtyPagesButShowsThem) {
+TEST_F(SimDiskTest, FailedSyncLosesDataThatStaysReadable) {
   auto file = Open("/a");
   ASSERT_TRUE(disk_.SyncDir("/").ok());
   ASSERT_TRUE(file->Write(0, "lost").ok());
   disk_.FailNth(SimDisk::Op::kSync, 1, Code::kIo);
   EXPECT_EQ(file->Sync().code(), Code::kIo);
-  EXPECT_TRUE(file->Sync().ok());  // and says nothing of what is gone
+  EXPECT_TRUE(file->Sync().ok());  // The retry does not report the lost data.
   EXPECT_EQ(Content("/a"), "lost");
   disk_.Crash(1, SimDisk::Keep::kEverything);
   EXPECT_EQ(Content("/a"), "");

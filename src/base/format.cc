@@ -21,7 +21,8 @@ std::string Base64Encode(std::string_view bytes) {
 Result<std::string> Base64Decode(std::string_view text) {
   std::string bytes;
   // Abseil also accepts white space and missing padding. Encoding the result again rejects those.
-  if (!absl::Base64Unescape(absl::string_view(text.data(), text.size()), &bytes) || Base64Encode(bytes) != text)
+  if (!absl::Base64Unescape(absl::string_view(text.data(), text.size()), &bytes) ||
+      Base64Encode(bytes) != text)
     return Fail(Code::kInvalid, "invalid base64");
   return bytes;
 }

@@ -22,10 +22,10 @@ EVP_CIPHER_CTX* ThreadContext() {
   return context.get();
 }
 
-// The number, after four zero bytes.
-void MakeNonce(uint64_t number, unsigned char* nonce) {
+// The nonce is four zero bytes followed by `counter` in little-endian order.
+void MakeNonce(uint64_t counter, unsigned char* nonce) {
   std::memset(nonce, 0, kNonceBytes);
-  std::memcpy(nonce + kNonceBytes - sizeof number, &number, sizeof number);
+  std::memcpy(nonce + kNonceBytes - sizeof counter, &counter, sizeof counter);
 }
 
 const unsigned char* In(std::string_view s) {
@@ -41,19 +41,20 @@ DataKey::~DataKey() {
 Result<DataKey> DataKey::Random() {
   std::array<unsigned char, kBytes> bytes;
   if (RAND_priv_bytes(bytes.data(), kBytes) != 1)
-    return Fail(Code::kIo, "the system gives no random numbers");
+    return Fail(Code::kIo, "failed to generate a key: the system's random number generator is unavailable");
   return DataKey(bytes);
 }
 
-void Gcm::Seal(uint64_t number, std::string_view bound, std::string_view plain, char* out) const {
+void Gcm::Seal(uint64_t counter, std::string_view associated_data, std::string_view plain, char* out) const {
   EVP_CIPHER_CTX* c = ThreadContext();
   unsigned char nonce[kNonceBytes];
-  MakeNonce(number, nonce);
+  MakeNonce(counter, nonce);
   auto* to = reinterpret_cast<unsigned char*>(out);
   int n = 0, last = 0;
-  // None of these fails with arguments that are right.
+  // These calls fail only for invalid arguments.
   CURVEFS_CHECK(EVP_EncryptInit_ex(c, EVP_aes_256_gcm(), nullptr, key_.data(), nonce) == 1);
-  CURVEFS_CHECK(EVP_EncryptUpdate(c, nullptr, &n, In(bound), static_cast<int>(bound.size())) == 1);
+  CURVEFS_CHECK(
+      EVP_EncryptUpdate(c, nullptr, &n, In(associated_data), static_cast<int>(associated_data.size())) == 1);
   n = 0;
   if (!plain.empty()) {
     CURVEFS_CHECK(EVP_EncryptUpdate(c, to, &n, In(plain), static_cast<int>(plain.size())) == 1);
@@ -62,18 +63,18 @@ void Gcm::Seal(uint64_t number, std::string_view bound, std::string_view plain, 
   CURVEFS_CHECK(EVP_CIPHER_CTX_ctrl(c, EVP_CTRL_GCM_GET_TAG, kTagBytes, to + plain.size()) == 1);
 }
 
-bool Gcm::Open(uint64_t number, std::string_view bound, std::string_view sealed, char* out) const {
+bool Gcm::Open(uint64_t counter, std::string_view associated_data, std::string_view sealed, char* out) const {
   if (sealed.size() < kTagBytes) return false;
   const std::string_view text = sealed.substr(0, sealed.size() - kTagBytes);
   EVP_CIPHER_CTX* c = ThreadContext();
   unsigned char nonce[kNonceBytes], tag[kTagBytes];
-  MakeNonce(number, nonce);
+  MakeNonce(counter, nonce);
   std::memcpy(tag, sealed.data() + text.size(), kTagBytes);
   auto* to = reinterpret_cast<unsigned char*>(out);
   int n = 0, last = 0;
   const bool good =
       EVP_DecryptInit_ex(c, EVP_aes_256_gcm(), nullptr, key_.data(), nonce) == 1 &&
-      EVP_DecryptUpdate(c, nullptr, &n, In(bound), static_cast<int>(bound.size())) == 1 &&
+      EVP_DecryptUpdate(c, nullptr, &n, In(associated_data), static_cast<int>(associated_data.size())) == 1 &&
       (n = 0, text.empty() || EVP_DecryptUpdate(c, to, &n, In(text), static_cast<int>(text.size())) == 1) &&
       EVP_CIPHER_CTX_ctrl(c, EVP_CTRL_GCM_SET_TAG, kTagBytes, tag) == 1 &&
       EVP_DecryptFinal_ex(c, to + n, &last) == 1;

@@ -1,4 +1,5 @@
-// AES-256-GCM with a key that is used for one object or secret only, so that a counter may be the nonce.
+// Authenticated encryption with AES-256-GCM (NIST SP 800-38D). Each key protects one object or secret, so a
+// counter can serve as the nonce.
 #pragma once
 
 #include <array>
@@ -10,7 +11,7 @@
 
 namespace curvefs {
 
-// 32 bytes that are wiped when they go.
+// A 256-bit key. The destructor wipes it from memory.
 class DataKey {
  public:
   static constexpr size_t kBytes = 32;
@@ -29,17 +30,19 @@ class DataKey {
   std::array<unsigned char, kBytes> bytes_;
 };
 
+// Thread-safe.
 class Gcm {
  public:
   static constexpr size_t kTagBytes = 16;
 
   explicit Gcm(const DataKey& key) : key_(key) {}
 
-  // Encrypts `plain` to `out`: as many bytes, and the tag. A number is used once with a key. `bound` is
-  // authenticated, not encrypted.
-  void Seal(uint64_t number, std::string_view bound, std::string_view plain, char* out) const;
-  // Decrypts what Seal made (bytes and tag) to `out`. False if any of it was changed; then `out` is wiped.
-  bool Open(uint64_t number, std::string_view bound, std::string_view sealed, char* out) const;
+  // Encrypts `plain` into `out`, which must hold plain.size() + kTagBytes bytes. `counter` is the nonce and
+  // must never be reused with the same key. `associated_data` is authenticated but not encrypted.
+  void Seal(uint64_t counter, std::string_view associated_data, std::string_view plain, char* out) const;
+  // Decrypts the output of Seal into `out`, which must hold sealed.size() - kTagBytes bytes. Returns false
+  // and wipes `out` if authentication fails.
+  bool Open(uint64_t counter, std::string_view associated_data, std::string_view sealed, char* out) const;
 
  private:
   DataKey key_;

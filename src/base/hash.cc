@@ -1,6 +1,6 @@
 #include "base/hash.h"
 
-#define XXH_INLINE_ALL  // short inputs, on the hot path: the call would cost more than the hash
+#define XXH_INLINE_ALL  // Inputs on the hot path are so short that a call would cost more than the hash.
 #include <xxhash.h>
 
 namespace curvefs {

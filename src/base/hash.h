@@ -1,4 +1,4 @@
-// XXH3-64, the checksum of everything we store except object data (that is CRC32C, base/crc32c.h).
+// XXH3-64, the checksum of all stored data except objects, which use CRC-32C (base/crc32c.h).
 #pragma once
 
 #include <cstdint>
@@ -10,12 +10,12 @@ namespace curvefs {
 uint64_t Xxh3(std::string_view bytes);
 uint64_t Xxh3(std::string_view bytes, uint64_t seed);
 
-// The same value for bytes that come in pieces.
+// Computes Xxh3 incrementally. Not thread-safe.
 class Xxh3Stream {
  public:
   Xxh3Stream();
   void Update(std::string_view bytes);
-  uint64_t Digest() const;  // of all bytes so far; more may follow
+  uint64_t Digest() const;  // The hash of the bytes so far. Update may be called again.
 
  private:
   struct State;

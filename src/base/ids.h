@@ -1,4 +1,4 @@
-// Strong ids: integers that cannot be mistaken for one another.
+// Strongly typed ids. The compiler rejects one kind of id where another is expected. Zero means "none".
 #pragma once
 
 #include <compare>
@@ -24,15 +24,16 @@ struct StrongId {
   }
 };
 
-using FsId = StrongId<struct FsIdTag, uint32_t>;                // 1 and up
-using PartitionId = StrongId<struct PartitionIdTag, uint32_t>;  // 24 bits
-using InodeId = StrongId<struct InodeIdTag, uint64_t>;          // never reused; 0 is none
-using ObjectId = StrongId<struct ObjectIdTag, uint64_t>;  // one per stored object; increases; never reused
+using FsId = StrongId<struct FsIdTag, uint32_t>;                // Starts at 1.
+using PartitionId = StrongId<struct PartitionIdTag, uint32_t>;  // At most 24 bits.
+using InodeId = StrongId<struct InodeIdTag, uint64_t>;          // Never reused.
+// Identifies a stored object. Increasing, never reused.
+using ObjectId = StrongId<struct ObjectIdTag, uint64_t>;
 
-// Position of a batch in the log of one copyset: 1, 2, 3 … without gaps; 0 is "before the first".
+// The position of a batch in a copyset's log. Positions start at 1 and have no gaps; 0 precedes the first.
 using Seq = uint64_t;
 
-// An inode id is the id of the partition that made it (24 bits) and a counter (40 bits).
+// An inode id consists of the id of the partition that created it (24 bits) and a counter (40 bits).
 inline constexpr int kInodeCounterBits = 40;
 inline constexpr uint64_t kInodeCounterMask = (uint64_t{1} << kInodeCounterBits) - 1;
 inline constexpr InodeId kRootInode{1};

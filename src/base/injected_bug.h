@@ -7,8 +7,8 @@
 //   if (options.bug.Is(Bug::kForgetVote)) state.vote = {};   // Production code.
 //   options.bug.Inject(Bug::kForgetVote);                    // A test, inside #if CURVEFS_INJECTED_BUGS.
 //
-// The build defines CURVEFS_INJECTED_BUGS as 0 for release builds and as 1 for all others. In a release build,
-// Is() is the constant false, so the compiler removes the buggy branch, and Inject() does not exist.
+// The build defines CURVEFS_INJECTED_BUGS as 0 for release builds and as 1 for all others. In a release
+// build, Is() is the constant false, so the compiler removes the buggy branch, and Inject() does not exist.
 #pragma once
 
 namespace curvefs {

@@ -15,7 +15,7 @@ TEST(Layout, SizesArePowersOfTwoWithinBounds) {
     EXPECT_FALSE(Layout::Make(0, chunk).has_value()) << chunk;
 }
 
-TEST(Layout, TheLastByteOfTheLargestFileHasAChunk) {
+TEST(Layout, ChunkIndexCoversLargestFile) {
   const Layout small{1 << 20, 1 << 20};
   EXPECT_EQ(small.ChunkOf(small.max_file_size() - 1), UINT32_MAX);
   EXPECT_EQ(MaxFileSize(256 << 20), kMaxFileSize);

@@ -1,4 +1,4 @@
-// Every limit of the system in one place, with the relations between them checked by the compiler.
+// The fixed limits of the system. The static assertions at the end check the relations between them.
 #pragma once
 
 #include <cstddef>
@@ -6,54 +6,54 @@
 
 namespace curvefs {
 
-inline constexpr size_t kMaxName = 255;           // bytes of a directory entry's name
-inline constexpr size_t kMaxSymlink = 4095;       // bytes of a symbolic link's target
-inline constexpr uint32_t kMaxLinks = 1'000'000;  // link count of a file (a directory: of its subdirectories)
+inline constexpr size_t kMaxName = 255;           // Bytes in the name of a directory entry.
+inline constexpr size_t kMaxSymlink = 4095;       // Bytes in the target of a symbolic link.
+inline constexpr uint32_t kMaxLinks = 1'000'000;  // Hard links of a file, or subdirectories of a directory.
 inline constexpr size_t kMaxXattrName = 255;
-inline constexpr size_t kMaxXattrValue = 64 << 10;  // the kernel's own limit
-inline constexpr size_t kMaxXattrList = 64 << 10;   // names of one inode together, as listxattr returns them
-inline constexpr uint64_t kMaxFileSize = uint64_t{1} << 58;  // 2^32 chunks
+inline constexpr size_t kMaxXattrValue = 64 << 10;           // Bytes; the same as the kernel's limit.
+inline constexpr size_t kMaxXattrList = 64 << 10;            // Bytes that listxattr returns for one inode.
+inline constexpr uint64_t kMaxFileSize = uint64_t{1} << 58;  // 2^32 chunks of the default size.
 
-inline constexpr uint64_t kChunkSize = 64 << 20;   // unit of the chunk index, by default (base/layout.h)
-inline constexpr uint64_t kBlockSize = 4 << 20;    // largest object: by default, and at most
-inline constexpr uint64_t kCodedSlack = 64 << 10;  // what compression and encryption may add to a block
-inline constexpr uint64_t kMaxObjectData = kBlockSize + kCodedSlack;
-inline constexpr size_t kChecksumUnit = 4 << 10;  // bytes of an object under one CRC32C
+inline constexpr uint64_t kChunkSize = 64 << 20;         // The default chunk size; see base/layout.h.
+inline constexpr uint64_t kBlockSize = 4 << 20;          // The default and maximum block size.
+inline constexpr uint64_t kMaxCodecOverhead = 64 << 10;  // Bytes that compression and encryption may add.
+inline constexpr uint64_t kMaxObjectData = kBlockSize + kMaxCodecOverhead;
+inline constexpr size_t kChecksumUnit = 4 << 10;  // Bytes of an object that one CRC-32C covers.
 
-inline constexpr size_t kMaxKey = 1 << 10;           // key of a KVStore
-inline constexpr size_t kMaxValue = 1 << 20;         // value of a KVStore
-inline constexpr size_t kMaxBatchBytes = 16 << 20;   // one batch in the journal, encoded
-inline constexpr size_t kMaxBatchRecords = 100'000;  // records of one batch
+inline constexpr size_t kMaxKey = 1 << 10;           // Bytes in a KVStore key.
+inline constexpr size_t kMaxValue = 1 << 20;         // Bytes in a KVStore value.
+inline constexpr size_t kMaxBatchBytes = 16 << 20;   // Encoded bytes in one journal batch.
+inline constexpr size_t kMaxBatchRecords = 100'000;  // Records in one journal batch.
 
-inline constexpr size_t kDefaultInlineMax = 4 << 10;  // content of a file kept in the metadata for good
-inline constexpr size_t kStagedInlineMax =
-    128 << 10;  // fsynced dirty data of a file that goes through the journal
-inline constexpr size_t kMaxInlineRecord = 128 << 10;  // bytes in one inline chunk record
+// By default, files of up to this many bytes are stored permanently in the metadata instead of in objects.
+inline constexpr size_t kDefaultInlineMax = 4 << 10;
+// An fsync of up to this many dirty bytes is staged in the metadata log and moved to an object later.
+inline constexpr size_t kStagedInlineMax = 128 << 10;
+inline constexpr size_t kMaxInlineRecord = 128 << 10;  // Bytes of file data in one inline chunk record.
 
-inline constexpr uint64_t kMaxTrashSeconds = uint64_t{3650} * 86'400;  // that deleted names are kept
+inline constexpr uint64_t kMaxTrashSeconds = uint64_t{3650} * 86'400;  // The longest trash retention.
 
-// What a copyset remembers of requests, until the client has acknowledged the replies
-// (metaserver/session/session_table.h).
-inline constexpr size_t kMaxSessions = 10'000;                   // of one copyset
-inline constexpr size_t kMaxMachineSessions = kMaxSessions / 4;  // that one leader opens for one machine
-inline constexpr size_t kMaxSessionOwner = 255;  // bytes of the text that says whose a session is
-inline constexpr uint64_t kMaxOutcomes =
-    1'024;  // requests of one session: so far past the first unacknowledged
-inline constexpr size_t kMaxOpenFiles = 1'000'000;   // of one session
-inline constexpr size_t kMaxLocks = 10'000;          // on a file, and files of a session with locks
-inline constexpr size_t kMaxSessionLocks = 100'000;  // that a session can say again to a new leader
-inline constexpr size_t kMaxReply = 64 << 10;        // bytes of a reply that is remembered
-inline constexpr size_t kMaxSessionBytes = 1 << 20;  // of remembered replies of one session
+// Limits on client sessions and their reply cache; see metaserver/session/session_table.h.
+inline constexpr size_t kMaxSessions = 10'000;                   // Per copyset.
+inline constexpr size_t kMaxMachineSessions = kMaxSessions / 4;  // Per client machine and leader.
+inline constexpr size_t kMaxSessionOwner = 255;  // Bytes in the description of a session's owner.
+// How far a request number may be ahead of the session's oldest unacknowledged request.
+inline constexpr uint64_t kMaxUnacknowledgedRequests = 1'024;
+inline constexpr size_t kMaxOpenFiles = 1'000'000;   // Per session.
+inline constexpr size_t kMaxLocks = 10'000;          // Locks per file, and locked files per session.
+inline constexpr size_t kMaxSessionLocks = 100'000;  // Locks that a session can replay to a new leader.
+inline constexpr size_t kMaxReply = 64 << 10;        // Bytes in one cached reply.
+inline constexpr size_t kMaxSessionBytes = 1 << 20;  // Bytes of cached replies per session.
 
 static_assert(kChunkSize % kBlockSize == 0);
 static_assert(kBlockSize % kChecksumUnit == 0);
-static_assert(kCodedSlack % kChecksumUnit == 0);
+static_assert(kMaxCodecOverhead % kChecksumUnit == 0);
 static_assert(kMaxName + 64 < kMaxKey);
 static_assert(kMaxXattrValue + 64 < kMaxValue);
 static_assert(kMaxInlineRecord + 128 < kMaxValue);
 static_assert(kStagedInlineMax <= kMaxInlineRecord);
 static_assert(kMaxValue * 4 < kMaxBatchBytes);
 static_assert(kMaxReply + 4096 < kMaxValue);
-static_assert(kMaxOutcomes < kMaxBatchRecords);
+static_assert(kMaxUnacknowledgedRequests < kMaxBatchRecords);
 
 }  // namespace curvefs

@@ -64,10 +64,14 @@ std::optional<uint64_t> LogRateLimiter::Admit(std::string_view text, SteadyTime 
   return std::exchange(bucket.dropped, 0);
 }
 
-void Log(LogLevel level, std::string_view text, LogFields fields) {
+std::string FormatLogLine(std::string_view text, LogFields fields) {
   std::string line(text);
   for (const LogField& field : fields) AppendLogField(field, &line);
+  return line;
+}
 
+void Log(LogLevel level, std::string_view text, LogFields fields) {
+  std::string line = FormatLogLine(text, fields);
   Logger& logger = GlobalLogger();
   const MutexLock lock(logger.mu);
   if (level >= LogLevel::kWarning) {

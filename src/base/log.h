@@ -44,8 +44,11 @@ struct LogField {
 };
 using LogFields = std::initializer_list<LogField>;
 
-// Writes one line. Values that are empty or contain spaces, quotes or control characters are quoted and
-// escaped. Warnings and errors are subject to a LogRateLimiter.
+// Returns `text` followed by the fields. Values that are empty or contain spaces, quotes or control
+// characters are quoted and escaped.
+std::string FormatLogLine(std::string_view text, LogFields fields);
+
+// Writes one line. Warnings and errors are subject to a LogRateLimiter.
 void Log(LogLevel level, std::string_view text, LogFields fields = {});
 
 inline void LogDebug(std::string_view text, LogFields fields = {}) {

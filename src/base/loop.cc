@@ -45,7 +45,7 @@ void ThreadLoop::Main() {
     tasks_.erase(tasks_.begin());
     lock.Unlock();
     task();
-    task = nullptr;  // what it holds goes before the lock is taken again
+    task = nullptr;  // Destroy the captured state before reacquiring the lock.
     lock.Lock();
   }
 }

@@ -1,12 +1,11 @@
-// Loops and strands: who runs what, and when.
+// Two ways to serialize access to state.
 //
-// A Strand is the owner of a piece of state (a copyset): at most one writer is inside at a time, or any
-// number of readers. It is not a thread: in the standalone mount the thread that brings an operation runs
-// it itself, which saves the two thread hops (20 µs each) that a queue would cost. A server later puts the
-// strand of each copyset on one of its loops.
+// A Strand protects a piece of state, such as a copyset, and admits one writer or any number of readers. It
+// has no thread: the caller runs its own operation, which saves the two thread switches (20 µs each) that a
+// queue would cost.
 //
-// A Loop runs functions one after another, now or after a time. ThreadLoop has a thread of its own;
-// ManualLoop runs only when a test or a simulator tells it that time has passed.
+// A Loop runs tasks one at a time, immediately or after a delay. ThreadLoop has its own thread. ManualLoop
+// runs tasks only when a test or the simulator advances its clock.
 #pragma once
 
 #include <atomic>
@@ -23,25 +22,26 @@
 
 namespace curvefs {
 
-// To clang it is a lock: what it owns is CURVEFS_GUARDED_BY(strand_), and the functions it runs say so:
+// Clang's analysis treats a strand as a lock. Annotate its state with CURVEFS_GUARDED_BY(strand_), and call:
 //   strand_.Run([&]() CURVEFS_REQUIRES(strand_) { ++owned_; });
 //   strand_.Read([&]() CURVEFS_REQUIRES_SHARED(strand_) { return owned_; });
 class CURVEFS_CAPABILITY("strand") Strand {
  public:
-  // Runs f() as the only one inside. Must not be called from inside the same strand.
+  // Runs f() with exclusive access. Must not be called from inside the same strand.
   template <typename F>
   decltype(auto) Run(F&& f)
-      CURVEFS_EXCLUDES(this) CURVEFS_NO_THREAD_SAFETY_ANALYSIS {  // what f requires is this strand
+      CURVEFS_EXCLUDES(this) CURVEFS_NO_THREAD_SAFETY_ANALYSIS {  // `f` requires this strand.
     const Writer inside(*this);
     return std::forward<F>(f)();
   }
-  // For one that has much to do, between its turns: lets in those who wait now. A lock alone would give it
-  // turn after turn, since a thread that is awake takes it sooner than one that must wake up.
-  void LetOthersIn() {
-    for (int i = 0; i < kMostYields && waiting_.load(std::memory_order_relaxed) > 0; ++i)
+  // Yields until the threads that are waiting for the strand have entered it. A long job calls this between
+  // its steps. Otherwise it would starve them, because a running thread reacquires a lock before a sleeping
+  // thread wakes up.
+  void YieldToWaiters() {
+    for (int i = 0; i < kMaxYields && waiting_.load(std::memory_order_relaxed) > 0; ++i)
       std::this_thread::yield();
   }
-  // Runs f() with other readers but no writer inside.
+  // Runs f() with shared access.
   template <typename F>
   decltype(auto) Read(F&& f) const CURVEFS_EXCLUDES(this) CURVEFS_NO_THREAD_SAFETY_ANALYSIS {
     const Reader inside(*this);
@@ -49,7 +49,7 @@ class CURVEFS_CAPABILITY("strand") Strand {
   }
 
  private:
-  static constexpr int kMostYields = 10'000;  // others may come for ever
+  static constexpr int kMaxYields = 10'000;  // New waiters may keep arriving.
   struct Waiting {
     explicit Waiting(std::atomic<int>& n) : count(n) { ++count; }
     ~Waiting() { --count; }
@@ -82,35 +82,36 @@ class Loop {
   using Task = std::function<void()>;
   virtual ~Loop() = default;
 
-  // Runs `task` on the loop, `delay` from now or later, after tasks due earlier. Thread-safe.
+  // Runs `task` on the loop no sooner than `delay` from now, after all tasks that are due earlier.
+  // Thread-safe.
   virtual void After(Duration delay, Task task) = 0;
   void Post(Task task) { After(Duration::zero(), std::move(task)); }
   virtual const Clock& clock() const = 0;
 };
 
-// A loop with a thread. Tasks that are not due when it stops are dropped.
+// A loop with its own thread. Tasks that have not started when the loop stops are dropped.
 class ThreadLoop final : public Loop {
  public:
-  explicit ThreadLoop(std::string name);  // at most 15 characters: the thread's name
-  ~ThreadLoop() override;                 // Stop()
+  explicit ThreadLoop(std::string name);  // `name` names the thread; Linux uses its first 15 characters.
+  ~ThreadLoop() override;                 // Calls Stop().
   void After(Duration delay, Task task) override;
   const Clock& clock() const override { return Clock::System(); }
 
-  // Waits for the running task and ends the thread. Idempotent; not from a task of its own.
+  // Waits for the running task and stops the thread. Idempotent. Must not be called from a task of this loop.
   void Stop();
 
  private:
   void Main();
 
-  Mutex mu_;  // a leaf; not held while a task runs
+  Mutex mu_;  // Leaf lock. Not held while a task runs.
   CondVar wake_;
-  std::multimap<SteadyTime, Task> tasks_
-      CURVEFS_GUARDED_BY(mu_);  // by due time, equal times in order of arrival
+  // Ordered by due time, then by order of arrival.
+  std::multimap<SteadyTime, Task> tasks_ CURVEFS_GUARDED_BY(mu_);
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
   std::thread thread_;
 };
 
-// A loop and clock for tests: nothing happens until Advance.
+// A loop and a clock for tests. Time passes and tasks run only in Advance. Not thread-safe.
 class ManualLoop final : public Loop, public Clock {
  public:
   void After(Duration delay, Task task) override;
@@ -118,7 +119,7 @@ class ManualLoop final : public Loop, public Clock {
   Timestamp Wall() const override { return {kEpoch + now_.time_since_epoch().count()}; }
   SteadyTime Steady() const override { return now_; }
 
-  // Lets `d` pass, running each task at its time. Returns the number of tasks run.
+  // Advances the clock by `d` and runs each task at its due time. Returns the number of tasks that ran.
   size_t Advance(Duration d);
 
  private:

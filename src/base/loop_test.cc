@@ -40,7 +40,7 @@ TEST(ThreadLoopTest, RunsInOrderAndByTime) {
   std::vector<int> order;
   std::promise<void> done;
   std::promise<void> ready;
-  loop.Post([&] { ready.get_future().wait(); });  // until all are there
+  loop.Post([&] { ready.get_future().wait(); });  // Blocks the loop until all tasks are queued.
   loop.After(milliseconds(2), [&] {
     order.push_back(2);
     done.set_value();
@@ -53,7 +53,7 @@ TEST(ThreadLoopTest, RunsInOrderAndByTime) {
   EXPECT_EQ(order, (std::vector<int>{0, 1, 2}));
 }
 
-TEST(ThreadLoopTest, StopDropsWhatIsNotDueAndIsIdempotent) {
+TEST(ThreadLoopTest, StopDropsPendingTasksAndIsIdempotent) {
   auto token = std::make_shared<int>();
   {
     ThreadLoop loop("test");
@@ -65,7 +65,7 @@ TEST(ThreadLoopTest, StopDropsWhatIsNotDueAndIsIdempotent) {
   EXPECT_EQ(token.use_count(), 1);
 }
 
-TEST(ThreadLoopTest, ATaskMayPostAndItsStateGoesBeforeTheNext) {
+TEST(ThreadLoopTest, DestroysTaskBeforeRunningTheNext) {
   ThreadLoop loop("test");
   std::promise<long> count;
   auto token = std::make_shared<int>();
@@ -109,8 +109,8 @@ TEST(TimestampTest, SecondsAndNanoseconds) {
   EXPECT_LT(Timestamp::From(INT64_MIN, 0).sec(), 0);
 }
 
-// One with much to do lets in who waits: counted in its turns, not in time.
-TEST(Strand, WhoHasManyTurnsLetsOthersIn) {
+// Measures the delay in steps of the busy thread, not in time, so that CPU load does not matter.
+TEST(StrandTest, YieldPreventsStarvation) {
   Strand strand;
   std::atomic<int> turns{0};
   std::atomic<bool> stop{false};
@@ -122,7 +122,7 @@ TEST(Strand, WhoHasManyTurnsLetsOthersIn) {
         while (++work < 20'000) {
         }
       });
-      strand.LetOthersIn();
+      strand.YieldToWaiters();
     }
   });
   while (turns == 0) std::this_thread::yield();
@@ -134,7 +134,7 @@ TEST(Strand, WhoHasManyTurnsLetsOthersIn) {
   }
   stop = true;
   busy.join();
-  // The turn under way, and one that may begin before the waiter is counted. Preemption there may add a few.
+  // One step may be in progress and one may start before the waiter is counted. Preemption adds a few.
   EXPECT_LE(worst, 20);
 }
 

@@ -7,15 +7,15 @@
 
 namespace curvefs {
 
-void KeepFreedMemory() {
+void RetainFreedMemory() {
 #ifdef __GLIBC__
   for (const char* own : {"MALLOC_TRIM_THRESHOLD_", "MALLOC_MMAP_THRESHOLD_", "MALLOC_TOP_PAD_"})
     if (std::getenv(own) != nullptr) return;
   ::mallopt(M_TRIM_THRESHOLD, 32 << 20);
-  ::mallopt(M_MMAP_THRESHOLD, 1 << 20);  // larger ones, whole blocks, go back at once
+  ::mallopt(M_MMAP_THRESHOLD, 1 << 20);  // Larger allocations return to the kernel when freed.
   ::mallopt(M_TOP_PAD, 1 << 20);
-  ::mallopt(M_MXFAST,
-            0);  // else many small blocks that were freed are merged all at once, for tenths of a second
+  // Fast bins are consolidated all at once, which can stall a thread for hundreds of milliseconds.
+  ::mallopt(M_MXFAST, 0);
 #endif
 }
 

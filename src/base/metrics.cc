@@ -1,15 +1,14 @@
 #include "base/metrics.h"
 
 #include <algorithm>
-#include <cstdio>
+
+#include "base/format.h"
 
 namespace curvefs {
 namespace {
 
 std::string Seconds(double seconds) {
-  char text[32];
-  std::snprintf(text, sizeof text, "%.9g", seconds);
-  return text;
+  return fmt::format("{:.9g}", seconds);
 }
 
 }  // namespace
@@ -60,7 +59,7 @@ void MetricsText::Sample(const Labels& labels, double value) {
 }
 
 void MetricsText::Sample(const Labels& labels, const TimeHistogram& histogram) {
-  // The sum of the buckets is the count that goes with them, whatever is recorded meanwhile.
+  // Derive the count from the buckets, so that the two agree while other threads are recording.
   uint64_t count = 0;
   for (size_t i = 0; i < TimeHistogram::kBounds.size(); ++i) {
     count += histogram.in_bucket(i);

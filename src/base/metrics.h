@@ -1,5 +1,5 @@
-// Numbers for whoever watches the process: histograms of times, and the text in which Prometheus takes
-// numbers. Format: https://prometheus.io/docs/instrumenting/exposition_formats/
+// Latency histograms and a writer for the Prometheus text format
+// (https://prometheus.io/docs/instrumenting/exposition_formats/).
 #pragma once
 
 #include <array>
@@ -15,10 +15,10 @@
 
 namespace curvefs {
 
-// How long things took. Thread-safe, and cheap enough for every operation.
+// A latency histogram. Thread-safe, and cheap enough to record every operation.
 class TimeHistogram {
  public:
-  // Upper bounds of the buckets, in microseconds; one more bucket holds what is longer.
+  // Inclusive upper bounds of the buckets, in microseconds. A final bucket counts longer durations.
   static constexpr std::array<uint64_t, 16> kBounds = {
       50,     100,    200,     500,     1'000,   2'000,     5'000,     10'000,
       20'000, 50'000, 100'000, 200'000, 500'000, 1'000'000, 2'000'000, 5'000'000};
@@ -33,20 +33,20 @@ class TimeHistogram {
   std::atomic<uint64_t> count_{0}, sum_ns_{0};
 };
 
-// Writes the text. All samples of one name come one after another, as the format wants it.
+// Builds a metrics page. The format requires the samples of one metric to be consecutive. Not thread-safe.
 class MetricsText {
  public:
   using Labels = std::initializer_list<std::pair<std::string_view, std::string>>;
 
-  // Begins the samples called `name`; `type`: "counter" or "gauge".
+  // Starts a metric. `type` is "counter" or "gauge". Follow it with one Sample call per set of labels.
   void Begin(std::string_view name, std::string_view type, std::string_view help);
   void Sample(const Labels& labels, uint64_t value);
   void Sample(const Labels& labels, double value);
-  // Begins the samples of histograms; then one for each set of labels.
+  // Starts a histogram metric. Follow it with one Sample call per set of labels.
   void BeginHistogram(std::string_view name, std::string_view help) { Begin(name, "histogram", help); }
   void Sample(const Labels& labels, const TimeHistogram& histogram);
 
-  // For one that has one sample without labels.
+  // Adds a metric that has a single sample and no labels.
   void Add(std::string_view name, std::string_view type, std::string_view help, uint64_t value) {
     Begin(name, type, help);
     Sample({}, value);

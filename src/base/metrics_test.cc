@@ -5,7 +5,7 @@
 namespace curvefs {
 namespace {
 
-TEST(Metrics, TextThatPrometheusReads) {
+TEST(Metrics, WritesPrometheusTextFormat) {
   MetricsText text;
   text.Add("curvefs_things_total", "counter", "Things.", 3);
   text.Begin("curvefs_depth", "gauge", "Depth.");
@@ -23,7 +23,7 @@ TEST(Metrics, TextThatPrometheusReads) {
 
 TEST(Metrics, Histogram) {
   TimeHistogram h;
-  h.Record(std::chrono::microseconds(50));  // the bound itself is inside
+  h.Record(std::chrono::microseconds(50));  // The bound is inclusive.
   h.Record(std::chrono::nanoseconds(50'001));
   h.Record(std::chrono::seconds(60));
   h.Record(std::chrono::nanoseconds(-5));

@@ -1,5 +1,6 @@
-// Mutexes that clang can check (base/thread_annotations.h). Below src/ nothing else locks: the standard ones
-// carry no annotations. They are the standard ones inside, at the same cost.
+// Wrappers around the standard mutexes with annotations for clang's lock analysis
+// (base/thread_annotations.h). They add no cost. Code in src/ must use these instead of the standard types,
+// which have no annotations.
 //
 //   class Counter {
 //    public:
@@ -15,17 +16,18 @@
 //
 //    private:
 //     Mutex mu_;
-//     CondVar changed_;  // count_
+//     CondVar changed_;  // Signaled when count_ changes.
 //     int count_ CURVEFS_GUARDED_BY(mu_) = 0;
 //   };
 //
-// No call that blocks on the network, a disk or an object store under one, unless the comment beside the
-// mutex says so and why.
+// Do not block on the network, a disk or an object store while holding a mutex, unless the comment on that
+// mutex allows it and explains why.
 #pragma once
 
 #include <pthread.h>
 
 #include <atomic>
+#include <chrono>
 #include <condition_variable>
 #include <mutex>
 #include <shared_mutex>
@@ -34,7 +36,7 @@
 
 namespace curvefs {
 
-// One holder at a time. Not recursive.
+// An exclusive lock. Not recursive.
 class CURVEFS_CAPABILITY("mutex") Mutex {
  public:
   Mutex() = default;
@@ -51,8 +53,7 @@ class CURVEFS_CAPABILITY("mutex") Mutex {
     const timespec deadline{.tv_sec = ns / 1'000'000'000, .tv_nsec = ns % 1'000'000'000};
     return pthread_mutex_timedlock(mu_.native_handle(), &deadline) == 0;
   }
-  // For what clang cannot see, as in a function that is called by one who holds it. Checks nothing at run
-  // time.
+  // Informs the analysis that the mutex is held where it cannot infer that. Checks nothing at run time.
   void AssertHeld() const CURVEFS_ASSERT_CAPABILITY(this) {}
 
  private:
@@ -60,8 +61,8 @@ class CURVEFS_CAPABILITY("mutex") Mutex {
   std::mutex mu_;
 };
 
-// One writer or any number of readers; not recursive, for readers neither. A writer that waits goes before
-// readers that come later: the standard one lets a stream of readers starve it.
+// A reader-writer lock. Not recursive, even for readers. A waiting writer has priority over later readers,
+// whereas std::shared_mutex lets a stream of readers starve it.
 class CURVEFS_CAPABILITY("mutex") SharedMutex {
  public:
   SharedMutex() = default;
@@ -91,13 +92,13 @@ class CURVEFS_CAPABILITY("mutex") SharedMutex {
   void AssertHeldShared() const CURVEFS_ASSERT_SHARED_CAPABILITY(this) {}
 
  private:
-  std::atomic<int> waiting_{0};  // writers
-  std::mutex turn_;              // of a writer that waits; before mu_
+  std::atomic<int> waiting_{0};  // The number of waiting writers.
+  std::mutex turn_;              // Held by a waiting writer. Acquired before mu_.
   std::shared_mutex mu_;
 };
 
-// Not a lock, but to clang the same: a part that only one thread plays at a time, by some other arrangement,
-// and what belongs to whoever plays it.
+// A capability for clang's analysis that does nothing at run time. It marks state that belongs to the one
+// thread that currently performs a role, when some other mechanism guarantees that there is only one.
 class CURVEFS_CAPABILITY("role") Role {
  public:
   void Begin() CURVEFS_ACQUIRE() {}
@@ -105,7 +106,7 @@ class CURVEFS_CAPABILITY("role") Role {
   void AssertHeld() const CURVEFS_ASSERT_CAPABILITY(this) {}
 };
 
-// Holds a mutex as long as it lives.
+// Holds a mutex until the end of the scope.
 class CURVEFS_SCOPED_CAPABILITY [[nodiscard]] MutexLock {
  public:
   explicit MutexLock(Mutex& mu) CURVEFS_ACQUIRE(mu) : mu_(mu) { mu_.Lock(); }
@@ -117,7 +118,7 @@ class CURVEFS_SCOPED_CAPABILITY [[nodiscard]] MutexLock {
   Mutex& mu_;
 };
 
-// The same, for one who lets go of it now and then, or before the end.
+// Like MutexLock, but can release and reacquire the mutex within the scope.
 class CURVEFS_SCOPED_CAPABILITY [[nodiscard]] RelockableMutexLock {
  public:
   explicit RelockableMutexLock(Mutex& mu) CURVEFS_ACQUIRE(mu) : mu_(mu), held_(true) { mu_.Lock(); }
@@ -163,9 +164,9 @@ class CURVEFS_SCOPED_CAPABILITY [[nodiscard]] ReaderLock {
   SharedMutex& mu_;
 };
 
-// Waits for a change of what a mutex guards. The mutex is let go of while waiting. Wakes without a reason
-// too, so a wait is a loop around its condition; there is no form that takes the condition as a function,
-// since clang would not know that it runs under the mutex.
+// A condition variable. A wait releases the mutex and may wake spuriously, so callers loop on their
+// condition. There is no overload that takes a predicate, because clang cannot see that the predicate runs
+// under the mutex.
 class CondVar {
  public:
   void Wait(Mutex& mu) CURVEFS_REQUIRES(mu) {
@@ -173,8 +174,8 @@ class CondVar {
     cv_.wait(lock);
     lock.release();
   }
-  // False if the time has come. The time is a copy: it is looked at again after the wait, when what it was
-  // read from may have changed or be gone.
+  // Returns false on timeout. `time` is passed by value because it is read again after the wait, when the
+  // caller's variable may have changed or been destroyed.
   template <typename Clock, typename Duration>
   bool WaitUntil(Mutex& mu, std::chrono::time_point<Clock, Duration> time) CURVEFS_REQUIRES(mu) {
     std::unique_lock lock(mu.mu_, std::adopt_lock);

@@ -13,7 +13,7 @@
 namespace curvefs {
 namespace {
 
-// As the comment of mutex.h has it.
+// The example from mutex.h.
 class Counter {
  public:
   void Add() {
@@ -25,7 +25,7 @@ class Counter {
     MutexLock lock(mu_);
     while (count_ < n) changed_.Wait(mu_);
   }
-  // Whether n came before the time.
+  // Returns true if the count reached `n` before `time`.
   bool WaitUntil(int n, std::chrono::steady_clock::time_point time) {
     MutexLock lock(mu_);
     while (count_ < n) {
@@ -59,7 +59,7 @@ TEST(MutexTest, OneHolderAtATime) {
   EXPECT_EQ(shared.value, 40'000);
 }
 
-// Whether another thread could take it now.
+// Returns true if another thread can acquire the mutex now.
 template <typename M>
 bool IsFree(M& mu) {
   return std::async(std::launch::async,
@@ -81,7 +81,7 @@ bool IsFreeForReaders(SharedMutex& mu) {
       .get();
 }
 
-TEST(MutexTest, LocksGiveBackWhatTheyHold) {
+TEST(MutexTest, ScopedLocksReleaseTheMutex) {
   Mutex mu;
   {
     MutexLock lock(mu);
@@ -100,8 +100,22 @@ TEST(MutexTest, LocksGiveBackWhatTheyHold) {
   {
     RelockableMutexLock lock(mu);
     lock.Unlock();
-  }  // not once more
+  }  // The destructor must not unlock again.
   EXPECT_TRUE(IsFree(mu));
+}
+
+TEST(MutexTest, TryLockForTimesOutOnlyWhileHeld) {
+  Mutex mu;
+  const auto acquire_within = [&](std::chrono::nanoseconds timeout) {
+    if (!mu.TryLockFor(timeout)) return false;
+    mu.Unlock();
+    return true;
+  };
+  RelockableMutexLock held(mu);
+  EXPECT_FALSE(std::async(std::launch::async, acquire_within, std::chrono::milliseconds(5)).get());
+  auto waiter = std::async(std::launch::async, acquire_within, std::chrono::hours(1));
+  held.Unlock();
+  EXPECT_TRUE(waiter.get());
 }
 
 TEST(MutexTest, OneWriterOrManyReaders) {
@@ -119,7 +133,7 @@ TEST(MutexTest, OneWriterOrManyReaders) {
   EXPECT_TRUE(IsFree(mu));
 }
 
-TEST(MutexTest, AWriterThatWaitsGoesBeforeNewReaders) {
+TEST(MutexTest, WaitingWriterBlocksNewReaders) {
   SharedMutex mu;
   std::thread writer;
   {
@@ -133,7 +147,7 @@ TEST(MutexTest, AWriterThatWaitsGoesBeforeNewReaders) {
   EXPECT_TRUE(IsFreeForReaders(mu));
 }
 
-TEST(CondVarTest, WaitsForAChangeAndLetsOthersIn) {
+TEST(CondVarTest, WaitReleasesTheMutex) {
   Counter counter;
   std::thread other([&] {
     for (int i = 0; i < 3; ++i) counter.Add();
@@ -144,7 +158,7 @@ TEST(CondVarTest, WaitsForAChangeAndLetsOthersIn) {
   counter.WaitFor(4);
 }
 
-TEST(CondVarTest, EndsWithTheTime) {
+TEST(CondVarTest, WaitUntilTimesOut) {
   Counter counter;
   const auto now = std::chrono::steady_clock::now();
   EXPECT_FALSE(counter.WaitUntil(1, now));
@@ -153,11 +167,11 @@ TEST(CondVarTest, EndsWithTheTime) {
   std::thread other([&] { counter.Add(); });
   EXPECT_TRUE(counter.WaitUntil(1, now + std::chrono::hours(1)));
   other.join();
-  counter.Add();  // the mutex was given back
+  counter.Add();  // Would deadlock if the mutex were still held.
 }
 
-// A time that the mutex guards may be set anew, or its owner be gone, while somebody waits for it.
-TEST(CondVarTest, WaitsForTheTimeThatWasGiven) {
+// Another thread may change or destroy a guarded deadline during the wait.
+TEST(CondVarTest, WaitUntilCopiesTheDeadline) {
   struct {
     Mutex mu;
     CondVar changed;

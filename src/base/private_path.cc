@@ -13,9 +13,7 @@
 namespace curvefs {
 namespace {
 
-namespace fs = std::filesystem;
-
-constexpr int kMaxLinks = 40;  // as in the kernel
+constexpr int kMaxSymlinkDepth = 40;  // as in the kernel
 constexpr const char* kAccessAcl = "system.posix_acl_access";
 constexpr const char* kDefaultAcl = "system.posix_acl_default";
 
@@ -106,19 +104,19 @@ void UsePrivateUmask() {
 
 Result<std::string> WalkPath(const std::string& path, const PathVisitor& visit) {
   std::error_code error;
-  const fs::path absolute = fs::absolute(path, error);
+  const std::filesystem::path absolute = std::filesystem::absolute(path, error);
   if (error) return Fail(FromErrno(error.value(), "resolve '" + path + "'"));
-  std::deque<fs::path> remaining(absolute.begin(), absolute.end());
-  fs::path current;
+  std::deque<std::filesystem::path> remaining(absolute.begin(), absolute.end());
+  std::filesystem::path current;
   for (int links = 0; !remaining.empty();) {
-    const fs::path name = std::move(remaining.front());
+    const std::filesystem::path name = std::move(remaining.front());
     remaining.pop_front();
     if (name.empty() || name == ".") continue;
     if (name == "..") {
       current = current.parent_path();
       continue;
     }
-    const fs::path entry = current / name;  // the component "/" restarts at the root
+    const std::filesystem::path entry = current / name;  // the component "/" restarts at the root
     struct stat st{};
     const bool exists = ::lstat(entry.c_str(), &st) == 0;
     RETURN_IF_ERROR(visit(entry.string(), exists ? &st : nullptr));
@@ -126,8 +124,8 @@ Result<std::string> WalkPath(const std::string& path, const PathVisitor& visit) 
       current = entry;
       continue;
     }
-    if (++links > kMaxLinks) return Fail(FromErrno(ELOOP, "resolve " + path));
-    const fs::path target = fs::read_symlink(entry, error);
+    if (++links > kMaxSymlinkDepth) return Fail(FromErrno(ELOOP, "resolve " + path));
+    const std::filesystem::path target = std::filesystem::read_symlink(entry, error);
     if (error) return Fail(FromErrno(error.value(), "read the symbolic link " + entry.string()));
     remaining.insert(remaining.begin(), target.begin(), target.end());
   }
@@ -143,7 +141,7 @@ Status CheckSharedPath(const std::string& path) {
   const auto resolved = WalkPath(path, [](const std::string& entry, const struct stat* st) -> Status {
     constexpr mode_t kPublic = S_ISVTX | S_IWOTH;
     struct stat parent{};
-    if (st == nullptr || ::stat(fs::path(entry).parent_path().c_str(), &parent) != 0) return {};
+    if (st == nullptr || ::stat(std::filesystem::path(entry).parent_path().c_str(), &parent) != 0) return {};
     return (parent.st_mode & kPublic) == kPublic ? CheckOwner(entry, *st) : Status();
   });
   return resolved ? Status() : Untrusted(path, resolved.error());
@@ -160,7 +158,7 @@ Status CheckPrivateEntry(const std::string& path, const struct stat& st) {
 bool IsDescriptorPath(std::string_view path) {
   return path == "/dev/stdout" || path == "/dev/stderr" ||
          ((path.starts_with("/dev/") || path.starts_with("/proc/")) && !path.starts_with("/dev/shm/") &&
-          fs::path(path).parent_path().filename() == "fd");
+          std::filesystem::path(path).parent_path().filename() == "fd");
 }
 
 Status CheckPrivateDirectory(Disk& disk, const std::string& path, const PrivateDirectoryOptions& options) {

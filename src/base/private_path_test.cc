@@ -10,23 +10,21 @@
 namespace curvefs {
 namespace {
 
-namespace fs = std::filesystem;
-
 constexpr uid_t kOtherUser = 54321;
 
 class PrivatePath : public testing::Test {
  protected:
   void SetUp() override {
     old_umask_ = ::umask(022);
-    std::string name = (fs::temp_directory_path() / "curvefs-private-XXXXXX").string();
+    std::string name = (std::filesystem::temp_directory_path() / "curvefs-private-XXXXXX").string();
     ASSERT_NE(::mkdtemp(name.data()), nullptr);
-    top_ = fs::canonical(name).string();
-    fs::create_directories(top_ + "/parent/state/sub");
+    top_ = std::filesystem::canonical(name).string();
+    std::filesystem::create_directories(top_ + "/parent/state/sub");
     state_ = top_ + "/parent/state";
     std::ofstream(state_ + "/sub/file") << "x";
   }
   void TearDown() override {
-    fs::remove_all(top_);
+    std::filesystem::remove_all(top_);
     ::umask(old_umask_);
   }
   Code Check(const PrivateDirectoryOptions& options = {}) const {
@@ -41,9 +39,9 @@ class PrivatePath : public testing::Test {
 };
 
 TEST_F(PrivatePath, ResolvesLinksAndMissingComponents) {
-  fs::create_symlink("parent/state", top_ + "/relative");
-  fs::create_symlink(top_ + "/missing/x", top_ + "/dangling");
-  fs::create_symlink("loop", top_ + "/loop");
+  std::filesystem::create_symlink("parent/state", top_ + "/relative");
+  std::filesystem::create_symlink(top_ + "/missing/x", top_ + "/dangling");
+  std::filesystem::create_symlink("loop", top_ + "/loop");
   const auto accept = [](const std::string&, const struct stat*) { return Status(); };
   EXPECT_EQ(WalkPath(top_ + "/relative/..//./state/", accept).value(), state_);
   EXPECT_EQ(WalkPath(top_ + "/dangling/y", accept).value(), top_ + "/missing/x/y");
@@ -55,9 +53,11 @@ TEST_F(PrivatePath, ResolvesLinksAndMissingComponents) {
 TEST_F(PrivatePath, RefusesWorldWritableEntryAtAnyLevel) {
   EXPECT_EQ(Check(), Code::kOk);
   for (const std::string& path : Levels()) {
-    fs::permissions(path, fs::perms::others_write, fs::perm_options::add);
+    std::filesystem::permissions(path, std::filesystem::perms::others_write,
+                                 std::filesystem::perm_options::add);
     EXPECT_EQ(Check(), Code::kNotPermitted) << path;
-    fs::permissions(path, fs::perms::others_write, fs::perm_options::remove);
+    std::filesystem::permissions(path, std::filesystem::perms::others_write,
+                                 std::filesystem::perm_options::remove);
   }
 }
 
@@ -67,9 +67,11 @@ TEST_F(PrivatePath, RefusesForeignOwnerOrWritableGroupAtAnyLevel) {
     ASSERT_EQ(::chown(path.c_str(), kOtherUser, 0), 0);
     EXPECT_EQ(Check(), Code::kNotPermitted) << path;
     ASSERT_EQ(::chown(path.c_str(), 0, 0), 0);
-    fs::permissions(path, fs::perms::group_write, fs::perm_options::add);
+    std::filesystem::permissions(path, std::filesystem::perms::group_write,
+                                 std::filesystem::perm_options::add);
     EXPECT_EQ(Check(), Code::kNotPermitted) << path;
-    fs::permissions(path, fs::perms::group_write, fs::perm_options::remove);
+    std::filesystem::permissions(path, std::filesystem::perms::group_write,
+                                 std::filesystem::perm_options::remove);
   }
   EXPECT_EQ(Check(), Code::kOk);
 }
@@ -82,7 +84,7 @@ TEST_F(PrivatePath, AcceptsStickyDirectoryOnlyAsAncestor) {
 }
 
 TEST_F(PrivatePath, RefusesLinkInsideDirectory) {
-  fs::create_symlink("/etc/passwd", state_ + "/sub/LOCK");
+  std::filesystem::create_symlink("/etc/passwd", state_ + "/sub/LOCK");
   EXPECT_EQ(Check(), Code::kNotPermitted);
   EXPECT_EQ(Check({.depth = 1}), Code::kOk);
   EXPECT_EQ(Check({.skip = "sub"}), Code::kOk);
@@ -90,7 +92,7 @@ TEST_F(PrivatePath, RefusesLinkInsideDirectory) {
 
 TEST_F(PrivatePath, FollowsLinkToDirectoryOnlyWhenTrusted) {
   const std::string link = top_ + "/link";
-  fs::create_symlink(state_, link);
+  std::filesystem::create_symlink(state_, link);
   EXPECT_TRUE(CheckPrivateDirectory(Disk::Posix(), link).ok());
   EXPECT_EQ(CheckPrivateDirectory(Disk::Posix(), link, {.follow_link = false}).code(), Code::kNotPermitted);
   if (::geteuid() != 0) GTEST_SKIP() << "needs root";
@@ -103,20 +105,20 @@ TEST_F(PrivatePath, FollowsLinkToDirectoryOnlyWhenTrusted) {
 
 TEST_F(PrivatePath, CreatesDirectoryWithMode0700) {
   ASSERT_TRUE(MakePrivateDirectory(Disk::Posix(), top_ + "/new").ok());
-  EXPECT_EQ(fs::status(top_ + "/new").permissions(), fs::perms::owner_all);
+  EXPECT_EQ(std::filesystem::status(top_ + "/new").permissions(), std::filesystem::perms::owner_all);
   EXPECT_TRUE(MakePrivateDirectory(Disk::Posix(), top_ + "/new").ok());
   ASSERT_EQ(::chmod(state_.c_str(), 0777), 0);
   EXPECT_EQ(MakePrivateDirectory(Disk::Posix(), state_ + "/new").code(), Code::kNotPermitted);
-  EXPECT_FALSE(fs::exists(state_ + "/new"));
+  EXPECT_FALSE(std::filesystem::exists(state_ + "/new"));
 }
 
 TEST_F(PrivatePath, DiskDoesNotWriteOrLockThroughLink) {
-  fs::create_symlink(top_ + "/victim", state_ + "/LOCK");
+  std::filesystem::create_symlink(top_ + "/victim", state_ + "/LOCK");
   EXPECT_FALSE(Disk::Posix().Lock(state_ + "/LOCK").has_value());
   EXPECT_FALSE(Disk::Posix().Open(state_ + "/LOCK", Disk::Mode::kCreate).has_value());
-  EXPECT_FALSE(fs::exists(top_ + "/victim"));
+  EXPECT_FALSE(std::filesystem::exists(top_ + "/victim"));
   std::ofstream(top_ + "/victim") << "x";
-  EXPECT_FALSE(Disk::Posix().LockToRead(state_ + "/LOCK").has_value());
+  EXPECT_FALSE(Disk::Posix().LockShared(state_ + "/LOCK").has_value());
 }
 
 }  // namespace

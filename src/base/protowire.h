@@ -1,9 +1,8 @@
-// The protobuf wire format, as far as our records need it: varints, fixed64 and byte strings.
+// A minimal protobuf codec for varints, fixed-width integers and byte strings.
 //
-// Records in the KVStore are protobuf messages (src/proto/records.proto). They are encoded and
-// decoded on every metadata operation, by this small codec, which allocates nothing; a test holds
-// it against the generated classes in both directions.
-// Format: https://protobuf.dev/programming-guides/encoding/
+// Records in the KVStore are protobuf messages (src/proto/records.proto). Every metadata operation encodes
+// and decodes them, so this codec avoids the allocations of the generated classes. A test checks that the two
+// are compatible in both directions. Format: https://protobuf.dev/programming-guides/encoding/
 #pragma once
 
 #include <cstdint>
@@ -14,12 +13,12 @@
 
 namespace curvefs {
 
-// A varint by itself, as in a packed repeated field.
+// Appends a varint without a tag, as in a packed repeated field.
 inline void PutVarint(std::string* out, uint64_t v) {
   for (; v >= 0x80; v >>= 7) out->push_back(static_cast<char>(v | 0x80));
   out->push_back(static_cast<char>(v));
 }
-// Reads one at *p, which it moves on; false if it is cut off or too long.
+// Reads a varint at *p and advances *p. Returns false if the varint is truncated or too long.
 inline bool GetVarint(const char** p, const char* end, uint64_t* v) {
   *v = 0;
   for (int shift = 0; shift < 64 && *p < end; shift += 7) {
@@ -30,6 +29,7 @@ inline bool GetVarint(const char** p, const char* end, uint64_t* v) {
   return false;
 }
 
+// Appends the fields of a message to a string, which must outlive the writer.
 class ProtoWriter {
  public:
   explicit ProtoWriter(std::string* out) : out_(out) {}
@@ -62,8 +62,9 @@ class ProtoWriter {
   std::string* out_;
 };
 
-// Walks the fields of a message: while (r.Next()) switch (r.field()) { case 1: x = r.number(); … }
-// Unknown fields are passed over. Malformed input ends the walk with ok() false.
+// Iterates over the fields of a message, which it does not own:
+//   while (r.Next()) switch (r.field()) { case 1: x = r.number(); ... }
+// On malformed input, Next returns false and ok() becomes false.
 class ProtoReader {
  public:
   explicit ProtoReader(std::string_view data) : p_(data.data()), end_(p_ + data.size()) {}

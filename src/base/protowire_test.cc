@@ -5,7 +5,7 @@
 namespace curvefs {
 namespace {
 
-TEST(ProtoWireTest, BytesAreProtobufs) {
+TEST(ProtoWireTest, MatchesProtobufEncoding) {
   std::string s;
   ProtoWriter out(&s);
   out.Varint(1, 150);
@@ -48,7 +48,7 @@ TEST(ProtoWireTest, RoundTrip) {
   EXPECT_TRUE(in.ok());
 }
 
-TEST(ProtoWireTest, MalformedInputEndsTheWalk) {
+TEST(ProtoWireTest, RejectsMalformedInput) {
   for (std::string_view bad :
        {std::string_view("\x08", 1),                                               // no value
         std::string_view("\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01", 12),  // too long
@@ -68,7 +68,7 @@ TEST(ProtoWireTest, MalformedInputEndsTheWalk) {
   }
 }
 
-TEST(ProtoWireTest, EveryCutOfAMessageIsSafe) {
+TEST(ProtoWireTest, HandlesEveryTruncation) {
   std::string s;
   ProtoWriter out(&s);
   out.Varint(1, 1u << 20);

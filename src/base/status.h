@@ -1,14 +1,10 @@
-// Status and Result: how every function of CurveFS reports failure.
+// Status and Result<T>, the types by which CurveFS functions report failure. No function throws.
 //
-// A Status is a closed, wire-stable code and, where it helps a person, a message that says what
-// failed, on what, and what to do. Expected misses (a name that is not there) carry no message, so
-// that they cost nothing. No exception crosses a function of ours.
+// A Status has a code and an optional message that names the object, the cause and the remedy. Expected
+// failures, such as the lookup of a missing name, have no message, so they do not allocate.
 //
-//   Result<Inode> inode = LoadInode(view, id);
-//   if (!inode) return std::unexpected(inode.error());
-//
-//   ASSIGN_OR_RETURN(auto inode, LoadInode(view, id));   // the same, shorter
-//   RETURN_IF_ERROR(journal.Sync(seq));            // returns the Status if it is not ok
+//   ASSIGN_OR_RETURN(auto inode, LoadInode(view, id));
+//   RETURN_IF_ERROR(journal.Sync(seq));
 #pragma once
 
 #include <cstdint>
@@ -19,62 +15,61 @@
 
 namespace curvefs {
 
-// Numbers are part of the wire format: never renumber, never reuse.
-// "retry" says whether the same request may be sent again without thought.
+// The numbers are part of the wire protocol. Never renumber or reuse them.
 enum class Code : uint8_t {
   kOk = 0,
-  kNotFound = 1,             // no such name, inode or object
-  kExists = 2,               // the name is taken
-  kNotDirectory = 3,         // a path component, or the operand, is not a directory
-  kIsDirectory = 4,          // the operand is a directory and must not be
-  kNotEmpty = 5,             // directory not empty
-  kInvalid = 6,              // the request makes no sense
-  kNameTooLong = 7,          // a name over 255 bytes, a symlink target over 4095
-  kTooManyLinks = 8,         // link count at its limit
-  kNoSpace = 9,              // no space or no inodes left
-  kQuotaExceeded = 10,       // a quota is used up
-  kNotPermitted = 11,        // POSIX EPERM: the operation itself is not allowed
-  kAccessDenied = 12,        // POSIX EACCES: permission bits forbid it
-  kReadOnly = 13,            // mounted or opened read-only
-  kLoop = 14,                // too many levels, or a directory moved below itself (as kInvalid to POSIX)
-  kFileTooBig = 15,          // past the largest file
-  kNoAttribute = 16,         // no such extended attribute
-  kBufferTooSmall = 17,      // the caller's buffer cannot hold the answer (ERANGE)
-  kTooBig = 18,              // the value is over its limit (E2BIG)
-  kNotSupported = 19,        // not supported here
-  kStale = 20,               // the inode this handle named is gone
-  kBusy = 21,                // in use
-  kIo = 22,                  // the device or the store failed; retry may help
-  kCorrupt = 23,             // stored bytes are not what was written
-  kNotLeader = 24,           // retry elsewhere
-  kUnavailable = 25,         // retry later
-  kTimedOut = 26,            // outcome unknown
-  kInterrupted = 27,         // the caller gave up waiting
-  kWouldBlock = 28,          // not now, and the caller asked not to wait
-  kNoMemory = 29,            // out of memory or of a bounded resource
-  kNoSuchExtent = 30,        // SEEK_DATA or SEEK_HOLE found nothing (ENXIO)
-  kBadHandle = 31,           // not open, or not open for this
-  kCrossDevice = 32,         // source and target are not in one file system
-  kUnsupportedVersion = 33,  // written by a newer program
-  kFenced = 34,              // the session is over: nothing happened, and nothing more will under it
-  kWrongPartition = 35,      // another copyset has what this needs: nothing happened
-  kLocked = 36,              // a transaction between partitions is under way there: nothing happened; retry
+  kNotFound = 1,             // The name, inode or object does not exist.
+  kExists = 2,               // The name already exists.
+  kNotDirectory = 3,         // A path component or the operand is not a directory.
+  kIsDirectory = 4,          // The operand must not be a directory.
+  kNotEmpty = 5,             // The directory is not empty.
+  kInvalid = 6,              // An argument is invalid.
+  kNameTooLong = 7,          // A name exceeds 255 bytes, or a link target 4095 bytes.
+  kTooManyLinks = 8,         // The link count is at its limit.
+  kNoSpace = 9,              // No space or no inodes are left.
+  kQuotaExceeded = 10,       // A quota is exhausted.
+  kNotPermitted = 11,        // The operation is not allowed (EPERM).
+  kAccessDenied = 12,        // Permissions forbid the access (EACCES).
+  kReadOnly = 13,            // The file system or file is read-only.
+  kLoop = 14,                // A path is too deep, or a rename would move a directory below itself.
+  kFileTooBig = 15,          // The offset exceeds the maximum file size.
+  kNoAttribute = 16,         // The extended attribute does not exist.
+  kBufferTooSmall = 17,      // The result does not fit into the caller's buffer (ERANGE).
+  kTooBig = 18,              // A value exceeds its size limit (E2BIG).
+  kNotSupported = 19,        // The operation is not supported.
+  kStale = 20,               // The inode that a handle refers to no longer exists.
+  kBusy = 21,                // The resource is in use.
+  kIo = 22,                  // A device or the data store failed. A retry may succeed.
+  kCorrupt = 23,             // Stored data differs from what was written.
+  kNotLeader = 24,           // This server is not the leader. Retry on another server.
+  kUnavailable = 25,         // The service is temporarily unavailable. Retry later.
+  kTimedOut = 26,            // No reply arrived in time. The request may have taken effect.
+  kInterrupted = 27,         // The caller stopped waiting.
+  kWouldBlock = 28,          // The operation would block, and the caller asked not to wait.
+  kNoMemory = 29,            // Memory or another bounded resource is exhausted.
+  kNoSuchExtent = 30,        // SEEK_DATA or SEEK_HOLE found nothing (ENXIO).
+  kBadHandle = 31,           // The handle is not open, or not open for this kind of access.
+  kCrossDevice = 32,         // The source and the target are in different file systems.
+  kUnsupportedVersion = 33,  // The data was written by a newer version.
+  kFenced = 34,              // The session has ended. This request and later ones have no effect.
+  kWrongPartition = 35,      // The request needs records of another copyset. It had no effect.
+  kLocked = 36,              // A cross-partition transaction locks the records. No effect; retry.
   kNotOwner = 37,            // Another copy of the metadata owns the data store.
 };
 inline constexpr Code kLastCode = Code::kNotOwner;
 
-// Whether a change that failed like this may have been made all the same, or may yet be. What it names must
-// stay then.
+// Returns true if a mutation that failed with `code` may have been applied, or may still be applied later.
+// The caller must then not delete the objects that the mutation refers to.
 constexpr bool MayHaveHappened(Code code) {
   return code == Code::kTimedOut || code == Code::kIo || code == Code::kInterrupted || code == Code::kCorrupt;
 }
 
-// A limit is reached or a disk is full: it is refused again until somebody makes room.
+// Returns true if a quota or a disk is full. A retry fails until space is freed.
 constexpr bool IsOutOfSpace(Code code) {
   return code == Code::kNoSpace || code == Code::kQuotaExceeded;
 }
 
-// Nobody has answered a request, or not said what became of it.
+// Returns true if no reply arrived, or if the reply does not say whether the request took effect.
 constexpr bool IsNoReply(Code code) {
   return code == Code::kTimedOut || code == Code::kUnavailable || code == Code::kIo ||
          code == Code::kInterrupted;
@@ -85,8 +80,8 @@ std::string_view CodeName(Code code);
 
 class [[nodiscard]] Status {
  public:
-  Status() = default;                 // ok
-  Status(Code code) : code_(code) {}  // NOLINT: a bare code is a Status without a message
+  Status() = default;                 // Success.
+  Status(Code code) : code_(code) {}  // NOLINT: a code converts implicitly.
   Status(Code code, std::string message) : code_(code), message_(std::move(message)) {}
 
   bool ok() const { return code_ == Code::kOk; }
@@ -94,9 +89,10 @@ class [[nodiscard]] Status {
   Code code() const { return code_; }
   const std::string& message() const { return message_; }
 
-  // "corrupt: journal-000012 at 4096: …", or the code's name alone.
+  // Returns "CODE NAME: MESSAGE", or only the code's name if there is no message.
   std::string ToString() const;
 
+  // Compares only the codes.
   friend bool operator==(const Status& a, const Status& b) { return a.code_ == b.code_; }
 
  private:
@@ -107,7 +103,7 @@ class [[nodiscard]] Status {
 template <typename T>
 using Result = std::expected<T, Status>;
 
-// A failure as a value to return from a function of any Result type.
+// Returns an error that converts to any Result<T>.
 inline std::unexpected<Status> Fail(Code code) {
   return std::unexpected(Status(code));
 }
@@ -118,11 +114,11 @@ inline std::unexpected<Status> Fail(Status status) {
   return std::unexpected(std::move(status));
 }
 
-// Turns the errno of a failed system call into a Status: "what: strerror". For base/ and object/
-// only; the way back, from Code to errno, is fuse/errno.h.
+// Converts the errno of a failed system call to a Status with the message "WHAT: STRERROR". The reverse
+// conversion is in fuse/errno.h.
 Status FromErrno(int error, std::string_view what);
 
-// Ends the process, loudly: for broken invariants of our own state, never for input.
+// Prints the failed condition and aborts. Use CURVEFS_CHECK instead of calling this directly.
 [[noreturn]] void CheckFailed(const char* file, int line, const char* condition, std::string_view detail);
 
 }  // namespace curvefs
@@ -130,21 +126,22 @@ Status FromErrno(int error, std::string_view what);
 #define CURVEFS_CONCAT_(a, b) a##b
 #define CURVEFS_CONCAT(a, b) CURVEFS_CONCAT_(a, b)
 
-// Always on, also in release builds.
+// Aborts if `cond` is false, in release builds too. Use it for our own invariants, never to validate input.
 #define CURVEFS_CHECK(cond)                                  \
   do {                                                       \
     if (!(cond)) [[unlikely]]                                \
       ::curvefs::CheckFailed(__FILE__, __LINE__, #cond, {}); \
   } while (0)
 
-// Returns the Status from the enclosing function (Status or Result) unless it is ok.
+// If `expr` yields an error Status, returns it from the enclosing function, which returns Status or
+// Result<T>.
 #define RETURN_IF_ERROR(expr)                                                 \
   do {                                                                        \
     if (::curvefs::Status curvefs_s_ = (expr); !curvefs_s_.ok()) [[unlikely]] \
       return ::curvefs::internal::Propagate(std::move(curvefs_s_));           \
   } while (0)
 
-// Declares or assigns `lhs` from a Result, or returns its error.
+// Declares or assigns `lhs` from a Result, or returns the error from the enclosing function.
 #define ASSIGN_OR_RETURN(lhs, expr) CURVEFS_ASSIGN_OR_RETURN_(CURVEFS_CONCAT(curvefs_r_, __LINE__), lhs, expr)
 #define CURVEFS_ASSIGN_OR_RETURN_(tmp, lhs, expr)                  \
   auto tmp = (expr);                                               \

@@ -19,10 +19,10 @@ TEST(StatusTest, CodeAndMessage) {
   EXPECT_EQ(Status(Code::kNotFound).ToString(), "not found");
 }
 
-// The numbers are on the wire.
-TEST(StatusTest, EveryCodeHasANameOfItsOwn) {
+// The numbers are part of the wire protocol.
+TEST(StatusTest, CodesHaveUniqueNamesAndStableNumbers) {
   std::set<std::string_view> names;
-  for (int code = 0; code <= static_cast<int>(Code::kLocked); ++code) {
+  for (int code = 0; code <= static_cast<int>(kLastCode); ++code) {
     std::string_view name = CodeName(static_cast<Code>(code));
     EXPECT_NE(name, "unknown code") << code;
     EXPECT_TRUE(names.insert(name).second) << name;
@@ -66,7 +66,7 @@ TEST(StatusTest, PropagationBetweenStatusAndResult) {
   EXPECT_EQ(IsQuarter(3).message(), "odd");
 }
 
-TEST(StatusTest, CheckEndsTheProcess) {
+TEST(StatusTest, FailedCheckAborts) {
   EXPECT_DEATH(CURVEFS_CHECK(1 + 1 == 3), "check failed: 1 \\+ 1 == 3");
 }
 

@@ -6,6 +6,7 @@
 #include <random>
 #include <vector>
 
+#include "base/format.h"
 #include "base/limits.h"
 #include "base/loop.h"
 #include "base/mutex.h"
@@ -16,12 +17,12 @@
 namespace curvefs::kv {
 namespace {
 
-constexpr size_t kChunk = 256 << 10;  // bytes of frames in one piece of memory; a larger frame has its own
-constexpr uint64_t kPrepareStep = 2 << 20;  // bytes of a spare segment
-constexpr size_t kFreeChunks = 16;          // kept to be used again
+constexpr size_t kChunkBytes = 256 << 10;   // Size of a buffer chunk. A larger frame gets a chunk of its own.
+constexpr uint64_t kPrepareStep = 2 << 20;  // Bytes of a spare segment to allocate per sync.
+constexpr size_t kFreeChunks = 16;          // The maximum number of chunks retained for reuse.
 constexpr char kPageOfZeros[4096] = {};
 
-// Frames in order, in pieces, so that growing moves nothing.
+// Consecutive frames, stored in chunks so that an append never moves earlier frames.
 using Frames = std::vector<std::string>;
 struct FramePosition {
   size_t chunk = 0, offset = 0;
@@ -45,7 +46,7 @@ class FileJournal final : public Journal {
   Result<Seq> Append(std::string_view encoded) override;
   Status Sync(Seq upto) override;
   Status TrimTo(Seq upto) override;
-  Result<std::string> Read(Seq seq, FramePlace place) const override;
+  Result<std::string> Read(Seq seq, FrameLocation location) const override;
   Seq last() const override { return last_.load(std::memory_order_acquire); }
   Seq durable() const override { return durable_.load(std::memory_order_acquire); }
   JournalStats stats() const override;
@@ -56,14 +57,14 @@ class FileJournal final : public Journal {
   std::string Path(const std::string& name) const { return dir_ + "/" + name; }
   Status WriteFrames(FramePosition* done) CURVEFS_REQUIRES(leader_);
   Status RollOver(Seq first, size_t frame_bytes) CURVEFS_REQUIRES(leader_);
-  Status MakeSegment(Seq first, uint64_t size, bool from_spare) CURVEFS_REQUIRES(leader_);
-  bool TakeSpare(uint64_t size) CURVEFS_REQUIRES(leader_);
-  void KeepRest(FramePosition done) CURVEFS_REQUIRES(leader_, mu_);
+  Status CreateSegment(Seq first, uint64_t size, bool from_spare) CURVEFS_REQUIRES(leader_);
+  bool ClaimSpare(uint64_t size) CURVEFS_REQUIRES(leader_);
+  void RequeueUnwritten(FramePosition done) CURVEFS_REQUIRES(leader_, mu_);
 
   void PrepareSpare();
   uint64_t Salt() const;
-  Status ReadOnly() const {
-    return {Code::kReadOnly, "the journal in " + dir_ + " is open for reading only"};
+  Status ReadOnlyError() const {
+    return {Code::kReadOnly, fmt::format("cannot modify the journal in {}: it is open read-only", dir_)};
   }
 
   Disk& disk_;
@@ -71,57 +72,58 @@ class FileJournal final : public Journal {
   const JournalOptions options_;
   Barrier barrier_;
 
-  Role leader_;  // the one thread that has set syncing_
+  Role leader_;  // Held by the group commit leader, the thread that set syncing_.
   ActiveSegment active_ CURVEFS_GUARDED_BY(leader_);
-  Frames writing_ CURVEFS_GUARDED_BY(leader_);  // what it writes
+  Frames writing_ CURVEFS_GUARDED_BY(leader_);  // The frames that the leader is writing.
 
-  mutable Mutex mu_;  // never held during I/O
+  mutable Mutex mu_;  // Never held during I/O.
   CondVar synced_;
-  Frames pending_ CURVEFS_GUARDED_BY(mu_);               // appended since the leader took its own
-  size_t buffered_bytes_ CURVEFS_GUARDED_BY(mu_) = 0;    // of pending_ and writing_
-  Frames free_ CURVEFS_GUARDED_BY(mu_);                  // empty, to be used again
-  Seq writing_last_ CURVEFS_GUARDED_BY(mu_) = 0;         // last frame in writing_
-  bool syncing_ CURVEFS_GUARDED_BY(mu_) = false;         // there is a leader
-  uint64_t attempts_ CURVEFS_GUARDED_BY(mu_) = 0;        // finished syncs
-  uint64_t failed_attempt_ CURVEFS_GUARDED_BY(mu_) = 0;  // the last one that failed, with `failure_`
+  Frames pending_ CURVEFS_GUARDED_BY(mu_);               // Frames that no leader has picked up yet.
+  size_t buffered_bytes_ CURVEFS_GUARDED_BY(mu_) = 0;    // Total of pending_ and writing_.
+  Frames free_ CURVEFS_GUARDED_BY(mu_);                  // Empty chunks for reuse.
+  Seq writing_last_ CURVEFS_GUARDED_BY(mu_) = 0;         // The last frame in writing_.
+  bool syncing_ CURVEFS_GUARDED_BY(mu_) = false;         // True while there is a leader.
+  uint64_t attempts_ CURVEFS_GUARDED_BY(mu_) = 0;        // The number of finished syncs.
+  uint64_t failed_attempt_ CURVEFS_GUARDED_BY(mu_) = 0;  // The latest failed sync; its error is failure_.
   Status failure_ CURVEFS_GUARDED_BY(mu_);
-  std::vector<Segment> segments_ CURVEFS_GUARDED_BY(mu_);  // oldest first
+  std::vector<Segment> segments_ CURVEFS_GUARDED_BY(mu_);  // Oldest first.
   Spare spare_ CURVEFS_GUARDED_BY(mu_);
   CondVar spare_changed_;
   uint64_t syncs_ CURVEFS_GUARDED_BY(mu_) = 0,
                   appended_bytes_ CURVEFS_GUARDED_BY(mu_) = 0, failures_ CURVEFS_GUARDED_BY(mu_) = 0;
 
-  std::atomic<Seq> last_;     // written under mu_
-  std::atomic<Seq> durable_;  // written by the leader
+  std::atomic<Seq> last_;     // Written under mu_.
+  std::atomic<Seq> durable_;  // Written by the leader.
 
-  std::optional<ThreadLoop> preparer_;  // last: stopped before the rest goes
+  std::optional<ThreadLoop> preparer_;  // Declared last, so that it stops before other members are destroyed.
 };
 
 Result<Seq> FileJournal::Append(std::string_view encoded) {
-  if (options_.read_only) return Fail(ReadOnly());
+  if (options_.read_only) return Fail(ReadOnlyError());
   if (encoded.size() > kMaxBatchBytes) {
-    return Fail(Code::kTooBig, "batch of " + std::to_string(encoded.size()) + " bytes, the limit is " +
-                                   std::to_string(kMaxBatchBytes));
+    return Fail(Code::kTooBig, fmt::format("a batch of {} bytes exceeds the journal's limit of {} bytes",
+                                           encoded.size(), kMaxBatchBytes));
   }
-  const uint32_t count = options_.content->count(encoded);
+  const uint32_t count = options_.payload_format->count(encoded);
   const size_t size = FrameSize(encoded.size());
   RelockableMutexLock lock(mu_);
   while (buffered_bytes_ + size > options_.max_buffer_bytes && buffered_bytes_ > 0) {
     Seq upto = last_.load(std::memory_order_relaxed);
     lock.Unlock();
     if (Status s = Sync(upto); !s.ok()) {
-      return Fail(Code::kNoSpace, "the journal's buffer of " + std::to_string(options_.max_buffer_bytes) +
-                                      " bytes is full and cannot be written: " + s.message());
+      return Fail(Code::kNoSpace,
+                  fmt::format("the journal buffer ({} bytes) is full and cannot be written to {}: {}",
+                              options_.max_buffer_bytes, dir_, s.message()));
     }
     lock.Lock();
   }
   Seq seq = last_.load(std::memory_order_relaxed) + 1;
   if (pending_.empty() || pending_.back().capacity() - pending_.back().size() < size) {
-    if (size <= kChunk && !free_.empty()) {
+    if (size <= kChunkBytes && !free_.empty()) {
       pending_.push_back(std::move(free_.back()));
       free_.pop_back();
     } else {
-      pending_.emplace_back().reserve(std::max(kChunk, size));
+      pending_.emplace_back().reserve(std::max(kChunkBytes, size));
     }
   }
   AppendFrame(&pending_.back(), seq, count, encoded);
@@ -133,11 +135,11 @@ Result<Seq> FileJournal::Append(std::string_view encoded) {
 
 Status FileJournal::Sync(Seq upto) {
   if (durable() >= upto) return {};
-  if (options_.read_only) return ReadOnly();
+  if (options_.read_only) return ReadOnlyError();
   RelockableMutexLock lock(mu_);
   upto = std::min(upto, last_.load(std::memory_order_relaxed));
   while (syncing_) {
-    // Somebody leads. Its outcome is ours if our batches are among those that it writes.
+    // Another thread is the leader. This call shares its result if it is writing all batches up to `upto`.
     const uint64_t attempt = attempts_ + 1;
     const bool ours = upto <= writing_last_;
     while (attempts_ < attempt) synced_.Wait(mu_);
@@ -157,7 +159,7 @@ Status FileJournal::Sync(Seq upto) {
   if (status.ok()) status = WriteFrames(&done);
 
   lock.Lock();
-  KeepRest(done);
+  RequeueUnwritten(done);
   ++attempts_;
   ++syncs_;
   if (!status.ok()) {
@@ -172,12 +174,12 @@ Status FileJournal::Sync(Seq upto) {
   return status;
 }
 
-// Frees the chunks that are written, and puts what is not before what came meanwhile.
-void FileJournal::KeepRest(FramePosition done) {
+// Recycles the chunks that were written and moves unwritten frames back to the front of pending_.
+void FileJournal::RequeueUnwritten(FramePosition done) {
   for (size_t i = 0; i < done.chunk; ++i) {
     buffered_bytes_ -= writing_[i].size();
     writing_[i].clear();
-    if (free_.size() < kFreeChunks && writing_[i].capacity() <= 2 * kChunk)
+    if (free_.size() < kFreeChunks && writing_[i].capacity() <= 2 * kChunkBytes)
       free_.push_back(std::move(writing_[i]));
   }
   writing_.erase(writing_.begin(), writing_.begin() + static_cast<ptrdiff_t>(done.chunk));
@@ -190,23 +192,23 @@ void FileJournal::KeepRest(FramePosition done) {
   writing_.clear();
 }
 
-// Writes and syncs writing_, segment by segment, raising durable_. *done is the end of what is durable of it,
-// also on failure.
+// Writes and syncs writing_ one segment at a time and advances durable_. Even on failure, *done is set to the
+// end of the durable part of writing_.
 Status FileJournal::WriteFrames(FramePosition* done) {
   std::vector<iovec> pieces;
-  std::vector<std::pair<Seq, FramePlace>> places;
+  std::vector<std::pair<Seq, FrameLocation>> locations;
   while (done->chunk < writing_.size()) {
     const Seq first = durable() + 1;
     const size_t first_size = UnstampedFrameSize(writing_[done->chunk].data() + done->offset);
     if (!active_.file || active_.offset + first_size > active_.size) {
       RETURN_IF_ERROR(RollOver(first, first_size));
     }
-    // As many frames as fit into this segment.
+    // Gather as many frames as fit into the active segment.
     Seq last = 0;
     size_t size = 0;
     FramePosition end = *done;
     pieces.clear();
-    places.clear();
+    locations.clear();
     while (end.chunk < writing_.size()) {
       std::string& chunk = writing_[end.chunk];
       const size_t begin = end.offset;
@@ -215,7 +217,7 @@ Status FileJournal::WriteFrames(FramePosition* done) {
         size_t frame_size = UnstampedFrameSize(frame);
         if (active_.offset + size + frame_size > active_.size) break;
         last = StampFrame(frame, first - 1, active_.salt);
-        if (options_.placed) places.push_back({last, {active_.first, active_.offset + size}});
+        if (options_.on_located) locations.push_back({last, {active_.first, active_.offset + size}});
         size += frame_size;
         end.offset += frame_size;
       }
@@ -223,21 +225,21 @@ Status FileJournal::WriteFrames(FramePosition* done) {
       if (end.offset < chunk.size()) break;
       end = {end.chunk + 1, 0};
     }
-    // To the end of the page: else the system reads that from the disk first, unless it has it yet.
+    // Pad to a page boundary. A partial write to an uncached page makes the kernel read it from disk first.
     const uint64_t stop = active_.offset + size;
     if (const uint64_t rest = std::min(-stop % sizeof kPageOfZeros, active_.size - stop); rest > 0)
       pieces.push_back({const_cast<char*>(kPageOfZeros), rest});
     Status written = active_.file->Write(active_.offset, pieces);
     if (written.ok()) written = active_.file->Sync();
     if (!written.ok()) {
-      // What the disk holds now is unknown, so nothing is ever written to this segment again: the next
-      // attempt makes a new one.
+      // The state of the segment on disk is now unknown, so never write to it again. The next attempt creates
+      // a new segment.
       active_ = {};
       return written;
     }
     active_.offset += size;
     *done = end;
-    for (const auto& [seq, place] : places) options_.placed(seq, place);
+    for (const auto& [seq, location] : locations) options_.on_located(seq, location);
     durable_.store(last, std::memory_order_release);
     if (preparer_ && active_.offset > active_.size / 2) {
       {
@@ -251,26 +253,27 @@ Status FileJournal::WriteFrames(FramePosition* done) {
   return {};
 }
 
-// Makes the segment that begins with `first` the active one. All before `first` is durable.
+// Starts a new active segment at `first`. All earlier batches must be durable.
 Status FileJournal::RollOver(Seq first, size_t frame_bytes) {
   active_ = {};
-  uint64_t size = std::max<uint64_t>(options_.segment_bytes, kSegmentHeader + frame_bytes);
-  Status made = MakeSegment(first, size, TakeSpare(size));
-  if (!made.ok()) active_ = {};
-  return made;
+  uint64_t size = std::max<uint64_t>(options_.segment_bytes, kSegmentHeaderBytes + frame_bytes);
+  Status created = CreateSegment(first, size, ClaimSpare(size));
+  if (!created.ok()) active_ = {};
+  return created;
 }
 
-// The name appears only when header and zeros are durable, so a segment under its name is always whole. If
-// there is one that begins with `first` already, a sync of its first frames failed, and it is replaced.
-Status FileJournal::MakeSegment(Seq first, uint64_t size, bool from_spare) {
+// The file is renamed into place only after its header and zeros are durable, so a file with a segment name
+// is always complete. If a segment that starts at `first` exists already, its first sync failed, and it is
+// replaced.
+Status FileJournal::CreateSegment(Seq first, uint64_t size, bool from_spare) {
   const std::string temporary = Path(from_spare ? kSpareName : kSegmentTemporary);
   const std::string path = Path(SegmentName(first));
   SegmentHeader header{.first = first,
                        .durable = first - 1,
                        .salt = Salt(),
                        .size = size,
-                       .content = options_.content->number};
-  Status made = [&]() CURVEFS_REQUIRES(leader_) -> Status {
+                       .payload_format = options_.payload_format->number};
+  Status created = [&]() CURVEFS_REQUIRES(leader_) -> Status {
     ASSIGN_OR_RETURN(active_.file, disk_.Open(temporary, Disk::Mode::kCreate));
     if (!from_spare) RETURN_IF_ERROR(active_.file->Truncate(0));
     RETURN_IF_ERROR(active_.file->Allocate(size));
@@ -278,13 +281,13 @@ Status FileJournal::MakeSegment(Seq first, uint64_t size, bool from_spare) {
     RETURN_IF_ERROR(active_.file->Sync());
     return disk_.Rename(temporary, path);
   }();
-  if (!made.ok()) {
+  if (!created.ok()) {
     (void)disk_.Remove(temporary);
-    return made;
+    return created;
   }
   RETURN_IF_ERROR(disk_.SyncDir(dir_));
   active_.first = first;
-  active_.offset = kSegmentHeader;
+  active_.offset = kSegmentHeaderBytes;
   active_.size = size;
   active_.salt = header.salt;
   MutexLock lock(mu_);
@@ -293,9 +296,9 @@ Status FileJournal::MakeSegment(Seq first, uint64_t size, bool from_spare) {
   return {};
 }
 
-// True if there is a prepared segment of the wanted size, which is then the caller's. Waits for one being
-// prepared: that is nearer to its end than a new one.
-bool FileJournal::TakeSpare(uint64_t size) {
+// Claims the spare segment and returns true if there is one of the given size. Waits for a spare that is
+// being prepared, because that is faster than allocating another segment.
+bool FileJournal::ClaimSpare(uint64_t size) {
   MutexLock lock(mu_);
   while (spare_ == Spare::kPreparing) spare_changed_.Wait(mu_);
   if (spare_ != Spare::kReady || size != options_.segment_bytes) return false;
@@ -303,13 +306,13 @@ bool FileJournal::TakeSpare(uint64_t size) {
   return true;
 }
 
-// On the preparer's thread. A failure is not reported: the roll-over will meet it, and say so.
+// Runs on the preparer thread. Errors are ignored here, because RollOver will hit and report them.
 void FileJournal::PrepareSpare() {
   const std::string temporary = Path(kSpareTemporary);
-  Status made = [&]() -> Status {
+  Status created = [&]() -> Status {
     ASSIGN_OR_RETURN(auto file, disk_.Open(temporary, Disk::Mode::kCreate));
     RETURN_IF_ERROR(file->Truncate(0));
-    // In steps: a commit waits for whatever the disk was given before it.
+    // Sync in small steps, because a concurrent commit has to wait for all earlier writes to the disk.
     for (uint64_t size = 0; size < options_.segment_bytes;) {
       size = std::min(size + kPrepareStep, options_.segment_bytes);
       RETURN_IF_ERROR(file->Allocate(size));
@@ -317,16 +320,16 @@ void FileJournal::PrepareSpare() {
     }
     return disk_.Rename(temporary, Path(kSpareName));
   }();
-  if (!made.ok()) (void)disk_.Remove(temporary);
+  if (!created.ok()) (void)disk_.Remove(temporary);
   {
     MutexLock lock(mu_);
-    spare_ = made.ok() ? Spare::kReady : Spare::kNone;
+    spare_ = created.ok() ? Spare::kReady : Spare::kNone;
   }
   spare_changed_.NotifyAll();
 }
 
 Status FileJournal::TrimTo(Seq upto) {
-  if (options_.read_only) return ReadOnly();
+  if (options_.read_only) return ReadOnlyError();
   std::vector<Segment> old;
   {
     MutexLock lock(mu_);
@@ -336,7 +339,7 @@ Status FileJournal::TrimTo(Seq upto) {
     segments_.erase(segments_.begin(), segments_.begin() + static_cast<ptrdiff_t>(n));
   }
   if (old.empty()) return {};
-  // Oldest first, so that what a crash leaves has no holes.
+  // Remove the oldest first, so that a crash cannot leave a gap.
   for (size_t i = 0; i < old.size(); ++i) {
     Status removed = disk_.Remove(Path(SegmentName(old[i].first)));
     if (removed.ok() || removed.code() == Code::kNotFound) continue;
@@ -347,34 +350,35 @@ Status FileJournal::TrimTo(Seq upto) {
   return disk_.SyncDir(dir_);
 }
 
-Result<std::string> FileJournal::Read(Seq seq, FramePlace place) const {
-  const std::string path = Path(SegmentName(place.segment));
+Result<std::string> FileJournal::Read(Seq seq, FrameLocation location) const {
+  const std::string path = Path(SegmentName(location.segment));
   uint64_t salt = 0;
   {
     MutexLock lock(mu_);
     auto it = std::find_if(segments_.begin(), segments_.end(),
-                           [&](const Segment& s) { return s.first == place.segment; });
-    if (it == segments_.end()) return Fail(Code::kNotFound, path + " has been removed");
+                           [&](const Segment& s) { return s.first == location.segment; });
+    if (it == segments_.end())
+      return Fail(Code::kNotFound, fmt::format("journal segment {} has been removed", path));
     salt = it->salt;
   }
   auto damaged = [&] {
-    return Fail(Code::kCorrupt, path + " at byte " + std::to_string(place.offset) + ": frame " +
-                                    std::to_string(seq) + " is damaged");
+    return Fail(Code::kCorrupt,
+                fmt::format("{} at byte {}: frame {} is damaged", path, location.offset, seq));
   };
   ASSIGN_OR_RETURN(auto file, disk_.Open(path, Disk::Mode::kRead));
-  std::string bytes(kFrameHeader, '\0');
-  ASSIGN_OR_RETURN(size_t n, file->Read(place.offset, bytes.data(), bytes.size()));
+  std::string bytes(kFrameHeaderBytes, '\0');
+  ASSIGN_OR_RETURN(size_t n, file->Read(location.offset, bytes.data(), bytes.size()));
   auto header = DecodeFrameHeader(std::string_view(bytes).substr(0, n), salt);
   if (!header || header->seq != seq) return damaged();
   bytes.resize(FrameSize(header->length));
-  ASSIGN_OR_RETURN(n, file->Read(place.offset, bytes.data(), bytes.size()));
-  if (!FrameHolds(std::string_view(bytes).substr(0, n), *header, salt)) return damaged();
-  return bytes.substr(kFrameHeader, header->length);
+  ASSIGN_OR_RETURN(n, file->Read(location.offset, bytes.data(), bytes.size()));
+  if (!IsFrameIntact(std::string_view(bytes).substr(0, n), *header, salt)) return damaged();
+  return bytes.substr(kFrameHeaderBytes, header->length);
 }
 
 JournalStats FileJournal::stats() const {
   MutexLock lock(mu_);
-  const Seq durable_now = durable();  // before last(), which it must not pass
+  const Seq durable_now = durable();  // Read before last(), so that durable <= last.
   JournalStats stats{.last = last(),
                      .durable = durable_now,
                      .buffered_bytes = buffered_bytes_,
@@ -400,7 +404,7 @@ uint32_t CountBatch(std::string_view encoded) {
 
 }  // namespace
 
-const JournalContent kBatchContent{.number = 0, .count = &CountBatch, .verify = &WriteBatch::Verify};
+const PayloadFormat kWriteBatchFormat{.number = 0, .count = &CountBatch, .verify = &WriteBatch::Verify};
 
 Result<std::unique_ptr<Journal>> Journal::Open(Disk& disk, std::string dir, Seq applied, const Replay& replay,
                                                JournalOptions options, JournalRecovery* recovery) {

@@ -1,27 +1,25 @@
-// Journal: the log of a copyset on one machine: batches in order, made durable in groups.
+// Journal: a write-ahead log of batches with group commit.
 //
-// Append puts a batch into memory and gives it its sequence number; Sync makes everything up to a number
-// durable. Many callers of Sync share one write and one fdatasync (group commit): the first does it for all
-// that wait meanwhile.
+// Append copies a batch into memory and assigns its sequence number. Sync makes all batches up to a sequence
+// number durable. Concurrent callers of Sync share one write and one fdatasync.
 //
-// On disk: segments of fixed size `journal-<first seq, 20 digits>.log`, preallocated and filled with zeros,
-// so that a sync need not commit file metadata. A segment is a header and a sequence of batch frames, each
-// with the sequence number, the highest number known durable when it was written, the length and an XXH3-64
-// checksum (docs/FORMATS.md "Journal").
+// On disk, the journal is a series of segment files named `journal-<first seq, 20 digits>.log`. Segments are
+// preallocated and filled with zeros, so that a sync does not have to commit file metadata. A segment holds a
+// header and one frame per batch. Each frame records its sequence number, the highest sequence number that
+// was durable when it was written, its length and an XXH3-64 checksum. See docs/reference/formats.md.
 //
-// Recovery reads the segments in order. A frame that does not verify ends the log if nothing says that it was
-// ever durable: the frames after it, if any, are remains of writes that were never acknowledged, and are
-// wiped. But if the header of any later frame or segment says that the log was durable beyond this point, the
-// journal is corrupt: Open fails with file and offset, and with JournalOptions::truncate_at_corruption (fsck
-// --repair) cuts it there instead. Segments that hold only batches which the store has already are not read,
-// so damage in them does no harm.
+// Recovery reads the segments in order and stops at the first invalid frame. If a later frame or segment
+// header shows that this frame was once durable, the journal is corrupt, and Open fails with the file name
+// and offset (but see JournalOptions::truncate_at_corruption). Otherwise the frame is a torn write that was
+// never acknowledged, and recovery overwrites it and everything after it with zeros. Recovery skips segments
+// whose batches are all in the store already, so damage in them is harmless.
 //
-// Failures: when a write or sync fails, nothing is lost: frames not yet durable stay in memory and the next
-// Sync writes them again, to a new segment, which supersedes what the old one holds from there on. Meanwhile
-// Append goes on until `max_buffer_bytes` and then fails with kNoSpace.
+// A failed write or sync loses nothing. Frames stay in memory until they are durable, and the next Sync
+// writes them to a new segment, which supersedes the old segment from its first frame on. Meanwhile, Append
+// succeeds until `max_buffer_bytes` are buffered and then fails with kNoSpace.
 //
-// Threads: all functions may be called by any thread; appends are ordered by the caller (the copyset's
-// strand).
+// All functions are thread-safe. A caller that needs a particular order of batches must serialize its
+// appends.
 #pragma once
 
 #include <atomic>
@@ -37,88 +35,96 @@
 
 namespace curvefs::kv {
 
-// Where a frame is.
-struct FramePlace {
-  Seq segment = 0;  // the first number in it, which names it
-  uint64_t offset = 0;
+// The position of a frame on disk.
+struct FrameLocation {
+  Seq segment = 0;      // The segment's first sequence number, which determines its file name.
+  uint64_t offset = 0;  // In bytes from the start of the segment file.
 };
 
-// What the frames hold. The journal itself does not look inside.
-struct JournalContent {
-  uint32_t number = 0;  // in the segment header: 0 batches of SET and DEL, 1 the log of Raft groups
-  // The number of records in a payload that this process made. Kept in the frame's header.
+// Describes the payloads of a journal. The journal treats payloads as opaque bytes.
+struct PayloadFormat {
+  uint32_t number = 0;  // Stored in each segment header: 0 for write batches, 1 for Raft log records.
+  // Counts the records in a payload that this process encoded. The count is stored in the frame header.
   uint32_t (*count)(std::string_view payload) = nullptr;
-  // Checks a payload that was read, and returns the same number.
+  // Validates a payload that was read from disk and returns its record count.
   Result<uint32_t> (*verify)(std::string_view payload) = nullptr;
 };
-extern const JournalContent kBatchContent;
+extern const PayloadFormat kWriteBatchFormat;
 
 inline constexpr uint64_t kJournalBufferBytes = 64 << 20;
 
 struct JournalOptions {
-  uint64_t segment_bytes = 32 << 20;
-  size_t max_buffer_bytes = kJournalBufferBytes;
+  uint64_t segment_bytes = 32 << 20;              // A frame that is larger than this gets a larger segment.
+  size_t max_buffer_bytes = kJournalBufferBytes;  // The limit on frames that are not yet durable.
+  // Makes Open discard the first corrupt frame and all later ones instead of failing. Used by fsck --repair.
   bool truncate_at_corruption = false;
-  bool read_only = false;  // recover without changing anything on disk; Append and Sync fail with kReadOnly
-  // A thread makes the next segment ready while this one fills; else it is made at the roll-over.
+  // Recovers without modifying any file. Append, Sync and TrimTo fail with kReadOnly.
+  bool read_only = false;
+  // Preallocates the next segment on a background thread, instead of when the active segment is full.
   bool prepare_ahead = true;
-  uint64_t salt = 0;  // of new segments' checksums; 0: random, as it must be outside of tests
-  const JournalContent* content = &kBatchContent;
-  // Begin with the oldest segment there is, whatever `applied` is: who uses the journal checks that itself.
+  // The checksum seed of new segments. 0 selects a random seed; only tests may set another value.
+  uint64_t salt = 0;
+  const PayloadFormat* payload_format = &kWriteBatchFormat;
+  // Ignores `applied` and replays from the oldest segment. The caller must detect missing batches itself.
   bool from_oldest = false;
-  // Called once for each frame, in order, when it is known where it is: at the start before it is replayed,
-  // later when it is durable, by the thread that syncs, without locks held.
-  std::function<void(Seq, FramePlace)> placed;
+  // Reports the location of each frame once, in order. Recovery calls it before it replays the frame. Sync
+  // calls it once the frame is durable, with no locks held.
+  std::function<void(Seq, FrameLocation)> on_located;
 };
 
+// What Journal::Open found on disk.
 struct JournalRecovery {
-  Seq first = 0;            // lowest sequence number on disk, 0 if none
-  Seq last = 0;             // last one replayed, or `applied` if none
-  uint64_t batches = 0;     // replayed
-  uint64_t torn_bytes = 0;  // bytes after the last good frame that were discarded
-  std::string corruption;   // what was cut away with truncate_at_corruption, empty if nothing
+  Seq first = 0;            // The lowest sequence number on disk, or 0 if there is none.
+  Seq last = 0;             // The last replayed sequence number, or `applied` if nothing was replayed.
+  uint64_t batches = 0;     // The number of replayed batches.
+  uint64_t torn_bytes = 0;  // Bytes discarded after the last valid frame.
+  std::string corruption;   // Describes the corruption at which the journal was truncated, if any.
 };
 
 struct JournalStats {
-  Seq last = 0, durable = 0;
+  Seq last = 0, durable = 0;  // durable <= last
   uint64_t buffered_bytes = 0, disk_bytes = 0, syncs = 0, appended_bytes = 0, failures = 0;
 };
 
 class Journal {
  public:
-  // Recovers the journal in `dir` (which exists) and calls replay(seq, encoded batch) for each batch after
-  // `applied`, in order without gaps; a gap between `applied` and the first batch is kCorrupt. An error of
-  // `replay` ends Open. All that was replayed is durable when Open returns. `recovery` may be null.
+  // Recovers the journal in the existing directory `dir`. Calls `replay` for each batch after `applied`, in
+  // order and without gaps. All replayed batches are durable when Open returns. `disk` must outlive the
+  // journal, and `recovery` may be null.
+  //
+  // Returns kCorrupt if a durable batch after `applied` is damaged or missing, kUnsupportedVersion for a
+  // newer format, kInvalid for another payload format, or the first error from `replay`.
   using Replay = std::function<Status(Seq, std::string_view encoded)>;
   static Result<std::unique_ptr<Journal>> Open(Disk& disk, std::string dir, Seq applied, const Replay& replay,
                                                JournalOptions options, JournalRecovery* recovery);
-  // Does not sync: what is not durable is lost, as in a crash.
+  // Does not sync. Batches that are not durable are lost, as in a crash.
   virtual ~Journal() = default;
 
-  // Called before frames up to `upto` are written, by the thread that syncs, without locks held: makes
-  // durable whatever the batches refer to ("data before metadata"). If it fails, Sync fails with its error
-  // and nothing is written. Set once, before the first Append. It must not wait for a caller of Append: that
-  // one may be waiting for this sync.
+  // Sets a function that runs before the frames up to `upto` are written. It makes the data that those
+  // batches refer to durable ("data before metadata"). It runs on the syncing thread with no locks held. If
+  // it fails, Sync writes nothing and returns its error. It must not wait for a caller of Append, which may
+  // itself be waiting for this sync. Call SetBarrier at most once, before the first Append.
   using Barrier = std::function<Status(Seq upto)>;
   virtual void SetBarrier(Barrier barrier) = 0;
 
-  // Takes the batch into the log: a copy into memory, no I/O, unless the buffer is full: then it syncs first,
-  // and fails with kNoSpace if that fails. kTooBig for a batch over kMaxBatchBytes.
+  // Copies the batch into the buffer and returns its sequence number. Does no I/O unless the buffer is full;
+  // then it syncs first and returns kNoSpace if the sync fails. Returns kTooBig if the batch exceeds
+  // kMaxBatchBytes.
   virtual Result<Seq> Append(std::string_view encoded) = 0;
 
-  // Returns once every batch up to `upto`, or up to last() if that is less, is durable. Blocks for the I/O.
+  // Blocks until all batches up to min(upto, last()) are durable.
   virtual Status Sync(Seq upto) = 0;
 
-  // Removes the segments that hold only batches <= upto (the store has saved them); never the one being
-  // written. After a failure the rest is tried again by the next call.
+  // Removes the segments that hold only batches <= upto, except for the active segment. The caller must have
+  // saved these batches elsewhere. After a failure, the next call retries the remaining segments.
   virtual Status TrimTo(Seq upto) = 0;
 
-  // The payload of a frame whose place is known and whose segment has not been trimmed. kCorrupt, naming file
-  // and offset, if it is not what was written.
-  virtual Result<std::string> Read(Seq seq, FramePlace place) const = 0;
+  // Reads the payload of a durable frame. Returns kNotFound if its segment was trimmed, and kCorrupt, with
+  // the file name and offset, if the frame is damaged.
+  virtual Result<std::string> Read(Seq seq, FrameLocation location) const = 0;
 
-  virtual Seq last() const = 0;
-  virtual Seq durable() const = 0;
+  virtual Seq last() const = 0;     // The sequence number of the last appended batch.
+  virtual Seq durable() const = 0;  // All batches up to this sequence number are durable.
   virtual JournalStats stats() const = 0;
 };
 

@@ -1,7 +1,7 @@
-// A store and its journal, as a copyset runs them, on a disk that crashes, fails and fills up at random
-// moments.
+// Runs a store and its journal, as a copyset does, on a disk that crashes, fails and fills up at random.
 //
-// After every crash: everything that Sync or Save acknowledged is there, and the state is one that existed.
+// After every crash, the store must hold the result of a prefix of the batches, and that prefix must include
+// every batch that Sync or Save acknowledged.
 #include <gtest/gtest.h>
 
 #include <map>
@@ -25,7 +25,7 @@ class CrashRun {
 
   SimDisk& disk() { return *disk_; }
 
-  // Empty if all went well, else what did not.
+  // Returns a description of the first violation, or an empty string.
   std::string Run(int steps) {
     if (!Open()) return error_;
     for (int i = 0; i < steps && error_.empty(); ++i) Step();
@@ -57,7 +57,7 @@ class CrashRun {
       Close();
       disk_->Crash(random_(), kKeeps[random_() % 4]);
       Open();
-    } else {  // only the process ends
+    } else {  // Restart the process without crashing the machine.
       Close();
       Open();
     }
@@ -75,7 +75,7 @@ class CrashRun {
     }
     auto seq = journal_->Append(batch.encoded());
     if (!seq) return;
-    if (*seq != batches_.size() + 1) error_ = "append gave out number " + std::to_string(*seq);
+    if (*seq != batches_.size() + 1) error_ = "unexpected sequence number " + std::to_string(*seq);
     batches_.emplace_back(batch.encoded());
     if (!store_->Apply(batch.encoded(), *seq).ok()) error_ = "apply failed";
   }
@@ -94,7 +94,7 @@ class CrashRun {
       Status s = journal_->Sync(upto);
       return s;
     });
-    if (Status s = store_->Load(); !s.ok()) return Wrong("load: " + s.ToString());
+    if (Status s = store_->Load(); !s.ok()) return RecordFailure("load: " + s.ToString());
     const Seq saved = store_->applied();
     JournalRecovery recovery;
     auto journal = Journal::Open(
@@ -104,21 +104,21 @@ class CrashRun {
           return store_->Apply(encoded, seq);
         },
         SmallSegments(6000), &recovery);
-    if (!journal) return Wrong("open: " + journal.error().ToString());
+    if (!journal) return RecordFailure("open: " + journal.error().ToString());
     journal_ = *std::move(journal);
     const Seq last = store_->applied();
-    if (last != journal_->last() || last != recovery.last) return Wrong("store and journal differ");
+    if (last != journal_->last() || last != recovery.last) return RecordFailure("store and journal differ");
     if (last < acknowledged_) {
-      return Wrong("lost: acknowledged " + std::to_string(acknowledged_) + ", there is " +
-                   std::to_string(last));
+      return RecordFailure("batches up to " + std::to_string(acknowledged_) +
+                           " were acknowledged, but recovery ended at " + std::to_string(last));
     }
-    if (last > batches_.size()) return Wrong("more than was ever there");
+    if (last > batches_.size()) return RecordFailure("recovered more batches than were appended");
     batches_.resize(last);
     acknowledged_ = last;
-    return SameState();
+    return MatchesModel();
   }
 
-  bool SameState() {
+  bool MatchesModel() {
     std::map<std::string, std::string> model, state;
     for (const std::string& batch : batches_) {
       WriteBatch::ForEachTrusted(batch, [&](RecordType type, std::string_view key, std::string_view value) {
@@ -134,10 +134,10 @@ class CrashRun {
       return true;
     });
     return (s.ok() && state == model) ||
-           Wrong("the state is not that after " + std::to_string(batches_.size()));
+           RecordFailure("the state differs from the model after batch " + std::to_string(batches_.size()));
   }
 
-  bool Wrong(std::string what) {
+  bool RecordFailure(std::string what) {
     error_ = std::move(what);
     return false;
   }
@@ -147,30 +147,30 @@ class CrashRun {
   bool store_waits_for_log_, failures_;
   std::unique_ptr<KVStore> store_;
   std::unique_ptr<Journal> journal_;
-  std::vector<std::string> batches_;  // batches_[i] has number i + 1
+  std::vector<std::string> batches_;  // batches_[i] has sequence number i + 1.
   Seq acknowledged_ = 0;
   std::string error_;
 };
 
 #ifdef __SANITIZE_THREAD__
-constexpr uint64_t kSeeds = 40;  // one thread only, and slow
+constexpr uint64_t kSeeds = 40;  // The test is single-threaded, and slow under ThreadSanitizer.
 #else
 constexpr uint64_t kSeeds = 400;
 #endif
 
-TEST(JournalCrashTest, NothingAcknowledgedIsLost) {
+TEST(JournalCrashTest, AcknowledgedBatchesSurviveCrashes) {
   for (uint64_t seed = 1; seed <= kSeeds; ++seed) {
     CrashRun run(seed);
     ASSERT_EQ(run.Run(200), "") << "seed " << seed;
   }
 }
 
-// Canary: on a disk whose syncs do nothing the same check must fail, and soon.
-TEST(JournalCrashTest, CanaryADiskThatLiesIsFoundOut) {
+// Shows that the checker works: most runs must fail if the disk ignores syncs.
+TEST(JournalCrashTest, DetectsDiskThatIgnoresSyncs) {
   int found = 0;
   for (uint64_t seed = 1; seed <= 20; ++seed) {
     CrashRun run(seed);
-    run.disk().SetSyncsAreLies(true);
+    run.disk().SetIgnoreSyncs(true);
     found += !run.Run(200).empty();
   }
   EXPECT_GE(found, 15);

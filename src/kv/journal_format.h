@@ -1,8 +1,7 @@
-// The bytes of a journal segment (docs/FORMATS.md "Journal"): a header block, then frames, then zeros.
+// The format of a journal segment: a header block, then frames, then zeros. See docs/reference/formats.md.
 //
-// Everything in a segment is checksummed with the segment's own random salt, so that nothing else can pass
-// for a frame of it: not an older use of the blocks, not a copy of a journal that a user keeps as a small
-// file inside the metadata.
+// Frame checksums are seeded with the segment's random salt. Foreign bytes therefore cannot be mistaken for a
+// frame, whether they are stale disk blocks or a copy of a journal that a user stored as an inline file.
 #pragma once
 
 #include <cstddef>
@@ -17,50 +16,52 @@
 namespace curvefs::kv {
 
 inline constexpr uint32_t kJournalVersion = 1;
-inline constexpr size_t kSegmentHeader = 4096;  // a block of its own: writing frames never rewrites it
-inline constexpr size_t kFrameHeader = 32;
-inline constexpr size_t kFrameTrailer = 8;
+// A whole block, so that writing frames never rewrites it.
+inline constexpr size_t kSegmentHeaderBytes = 4096;
+inline constexpr size_t kFrameHeaderBytes = 32;
+inline constexpr size_t kFrameTrailerBytes = 8;
 inline constexpr size_t kFrameAlign = 8;
 
 struct SegmentHeader {
-  Seq first = 0;    // of its first frame; frames from here on in older segments are superseded
-  Seq durable = 0;  // everything up to here was durable when the segment was made: first - 1
+  Seq first = 0;    // The first frame's sequence number. Supersedes frames >= first in older segments.
+  Seq durable = 0;  // The last durable sequence number when the segment was created: first - 1.
   uint64_t salt = 0;
-  uint64_t size = 0;     // of the file
-  uint32_t content = 0;  // JournalContent::number
+  uint64_t size = 0;            // The file size in bytes.
+  uint32_t payload_format = 0;  // PayloadFormat::number
 };
 
-// kSegmentHeader bytes.
+// Returns kSegmentHeaderBytes bytes.
 std::string EncodeSegmentHeader(const SegmentHeader& header);
-// kCorrupt or kUnsupportedVersion, without the name of the file.
+// Returns kCorrupt or kUnsupportedVersion on failure. The caller adds the file name to the message.
 Result<SegmentHeader> DecodeSegmentHeader(std::string_view block);
 
 struct FrameHeader {
   Seq seq = 0;
-  Seq durable = 0;      // known to be durable when the frame was written; less than seq
-  uint32_t length = 0;  // of the encoded batch
-  uint32_t count = 0;   // records in it
+  Seq durable = 0;      // The last durable sequence number when the frame was written; durable < seq.
+  uint32_t length = 0;  // The payload size in bytes.
+  uint32_t count = 0;   // The number of records in the payload.
 };
 
+// Returns the size on disk of a frame with `length` bytes of payload.
 constexpr size_t FrameSize(size_t length) {
-  return kFrameHeader + (length + kFrameAlign - 1) / kFrameAlign * kFrameAlign + kFrameTrailer;
+  return kFrameHeaderBytes + (length + kFrameAlign - 1) / kFrameAlign * kFrameAlign + kFrameTrailerBytes;
 }
 
-// Appends a frame that is complete but for what only the writer knows: see StampFrame.
+// Appends a frame to `out`, leaving `durable` and the checksums for StampFrame to fill in.
 void AppendFrame(std::string* out, Seq seq, uint32_t count, std::string_view encoded);
-// Size of the frame that AppendFrame left at `frame`.
+// Returns the size of the frame that AppendFrame wrote at `frame`.
 size_t UnstampedFrameSize(const char* frame);
-// Fills in `durable` and the checksums. May be repeated with other values. Returns the frame's sequence
-// number.
+// Fills in `durable` and the checksums and returns the frame's sequence number. A frame may be stamped again
+// with other values.
 Seq StampFrame(char* frame, Seq durable, uint64_t salt);
 
-// The header of the frame at the beginning of `bytes`, if its own checksum holds; the payload may still be
-// damaged.
+// Decodes the frame header at the start of `bytes`, or returns nullopt if it is invalid. Does not check the
+// payload.
 std::optional<FrameHeader> DecodeFrameHeader(std::string_view bytes, uint64_t salt);
-// True if the whole frame with this header is there and its checksum holds.
-bool FrameHolds(std::string_view bytes, const FrameHeader& header, uint64_t salt);
+// Returns true if `bytes` starts with the complete frame for `header` and its checksum matches.
+bool IsFrameIntact(std::string_view bytes, const FrameHeader& header, uint64_t salt);
 
-// "journal-00000000000000000042.log"
+// Convert between a first sequence number and a file name such as "journal-00000000000000000042.log".
 std::string SegmentName(Seq first);
 std::optional<Seq> ParseSegmentName(std::string_view name);
 

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "base/format.h"
+
 namespace curvefs::kv {
 namespace {
 
@@ -19,20 +21,18 @@ class Recovery {
     RETURN_IF_ERROR(ListSegments());
     RETURN_IF_ERROR(DropEmptyLast());
     report_->first = out_.segments.empty() ? 0 : out_.segments[0].first;
-    // Segments whose successor begins at or before applied + 1 hold nothing that we need.
+    // Skip the segments whose batches are all in the store already.
     size_t i = 0;
     while (i + 1 < out_.segments.size() && out_.segments[i + 1].first <= applied_ + 1) ++i;
     expected_ = out_.segments.empty() ? applied_ + 1 : out_.segments[i].first;
     if (options_.from_oldest) applied_ = expected_ - 1;
     if (expected_ > applied_ + 1) {
-      // Not the journal is damaged, but the state that it continues is gone. To cut it would be to throw
-      // everything away.
+      // The journal is intact, but the state that it builds on is missing. Truncating the journal would
+      // discard everything, so fail even with truncate_at_corruption.
       return Fail(Code::kCorrupt,
-                  "batches " + std::to_string(applied_ + 1) + " to " +
-                      std::to_string(out_.segments[0].first - 1) + " are missing before " +
-                      PathOf(out_.segments[0]) +
-                      ": the snapshot that held them is gone or an old one; put it back, from a "
-                      "backup of the whole directory");
+                  fmt::format("batches {} to {} are missing before {}: the snapshot that contained them is "
+                              "missing or outdated; restore it from a backup of the whole directory",
+                              applied_ + 1, out_.segments[0].first - 1, PathOf(out_.segments[0])));
     }
     for (; i < out_.segments.size(); ++i) RETURN_IF_ERROR(ReadSegment(i));
     out_.last = std::max(expected_ - 1, applied_);
@@ -40,12 +40,11 @@ class Recovery {
     if (report_->first >= expected_) report_->first = 0;
     if (options_.read_only) return std::move(out_);
     if (expected_ - 1 < applied_) {
-      // The store is ahead of the log (it saved batches that the log had not made durable): the log begins
-      // anew behind the store.
+      // The store saved batches that never became durable in the journal. Start a new journal after them.
       RETURN_IF_ERROR(RemoveFrom(0));
       report_->first = 0;
     }
-    RETURN_IF_ERROR(Settle());
+    RETURN_IF_ERROR(PrepareActiveSegment());
     return std::move(out_);
   }
 
@@ -72,12 +71,12 @@ class Recovery {
     return {};
   }
 
-  // A last segment without a single byte set was being made when the machine stopped: nothing was ever in it.
+  // An all-zero last segment was being created at the time of a crash and never held a frame.
   Status DropEmptyLast() {
     if (out_.segments.empty()) return {};
     const std::string path = PathOf(out_.segments.back());
     ASSIGN_OR_RETURN(auto file, disk_.Open(path, Disk::Mode::kRead));
-    std::string block(kSegmentHeader, '\0');
+    std::string block(kSegmentHeaderBytes, '\0');
     ASSIGN_OR_RETURN(size_t n, file->Read(0, block.data(), block.size()));
     if (!AllZero(std::string_view(block).substr(0, n))) return {};
     ASSIGN_OR_RETURN(std::string bytes, disk_.ReadWholeFile(path, kMaxSegment));
@@ -94,44 +93,48 @@ class Recovery {
     const Segment segment = out_.segments[i];
     const std::string path = PathOf(segment);
     if (segment.first > expected_) {
-      return CutFrom(i, "batches " + std::to_string(expected_) + " to " + std::to_string(segment.first - 1) +
-                            " are missing before " + path);
+      return HandleCorruption(
+          i, fmt::format("batches {} to {} are missing before {}", expected_, segment.first - 1, path));
     }
     ASSIGN_OR_RETURN(std::string bytes, disk_.ReadWholeFile(path, kMaxSegment));
     auto header = DecodeSegmentHeader(bytes);
     if (!header && header.error().code() == Code::kUnsupportedVersion)
-      return {Code::kUnsupportedVersion, path + ": " + header.error().message()};
-    if (!header) return CutFrom(i, path + " at byte 0: " + header.error().message());
+      return {Code::kUnsupportedVersion, fmt::format("{}: {}", path, header.error().message())};
+    if (!header) return HandleCorruption(i, fmt::format("{} at byte 0: {}", path, header.error().message()));
     if (header->first != segment.first) {
-      return CutFrom(i, path + " at byte 0: the segment begins with batch " + std::to_string(header->first) +
-                            ", not as its name says");
+      return HandleCorruption(
+          i, fmt::format("{} at byte 0: the segment starts with batch {}, which does not match "
+                         "its file name",
+                         path, header->first));
     }
-    if (header->content != options_.content->number) {
+    if (header->payload_format != options_.payload_format->number) {
       return {Code::kInvalid,
-              path + ": the journal holds another kind of log (" + std::to_string(header->content) +
-                  ", not " + std::to_string(options_.content->number) + "): this is the wrong directory"};
+              fmt::format("{}: the journal holds another kind of log (payload format {}, expected {}); check "
+                          "that this is the right directory",
+                          path, header->payload_format, options_.payload_format->number)};
     }
     out_.segments[i].salt = header->salt;
-    uint64_t offset = kSegmentHeader;
+    uint64_t offset = kSegmentHeaderBytes;
     tail_ = offset;
-    const Seq end = IsLast(i) ? 0 : out_.segments[i + 1].first;  // 0: no end
+    const Seq end = IsLast(i) ? 0 : out_.segments[i + 1].first;  // 0 means unbounded.
     while (expected_ != end) {
       std::string_view rest = std::string_view(bytes).substr(offset);
       auto frame = DecodeFrameHeader(rest, header->salt);
-      if (!frame || frame->seq != expected_ || !FrameHolds(rest, *frame, header->salt)) break;
-      if (options_.placed) options_.placed(expected_, {segment.first, offset});
-      RETURN_IF_ERROR(ReplayFrame(*frame, rest.substr(kFrameHeader, frame->length), path, offset));
-      if (frame->durable + 1 == frame->seq) tail_ = offset;  // the first of a group: all before it is durable
+      if (!frame || frame->seq != expected_ || !IsFrameIntact(rest, *frame, header->salt)) break;
+      if (options_.on_located) options_.on_located(expected_, {segment.first, offset});
+      RETURN_IF_ERROR(ReplayFrame(*frame, rest.substr(kFrameHeaderBytes, frame->length), path, offset));
+      if (frame->durable + 1 == frame->seq) tail_ = offset;  // The first frame of a commit group.
       offset += FrameSize(frame->length);
       ++expected_;
     }
     if (expected_ == end) return {};
-    std::string evidence = IsLast(i) ? EvidenceIn(bytes, offset, header->salt)
-                                     : SegmentName(out_.segments[i + 1].first) + " says so";
+    std::string evidence = IsLast(i)
+                               ? FindDurabilityEvidence(bytes, offset, header->salt)
+                               : fmt::format("the next segment, {}", SegmentName(out_.segments[i + 1].first));
     if (!evidence.empty()) {
-      RETURN_IF_ERROR(CutFrom(i + 1, path + " at byte " + std::to_string(offset) + ": batch " +
-                                         std::to_string(expected_) +
-                                         " is damaged, and was durable: " + evidence));
+      RETURN_IF_ERROR(HandleCorruption(
+          i + 1, fmt::format("{} at byte {}: batch {} is damaged, but was durable according to {}", path,
+                             offset, expected_, evidence)));
     }
     last_bytes_ = std::move(bytes);
     last_header_ = *header;
@@ -142,32 +145,33 @@ class Recovery {
   Status ReplayFrame(const FrameHeader& frame, std::string_view encoded, const std::string& path,
                      uint64_t at) {
     if (frame.seq <= applied_) return {};
-    auto count = options_.content->verify(encoded);
+    auto count = options_.payload_format->verify(encoded);
     if (!count || *count != frame.count) {
       return {Code::kCorrupt,
-              path + " at byte " + std::to_string(at) + ": batch " + std::to_string(frame.seq) +
-                  " was written wrong: " + (count ? "number of records differs" : count.error().message())};
+              fmt::format("{} at byte {}: batch {} has a valid checksum but is malformed: {}", path, at,
+                          frame.seq, count ? "record count mismatch" : count.error().message())};
     }
     ++report_->batches;
     return replay_(frame.seq, encoded);
   }
 
-  // Looks behind a bad frame for one which says that the log was durable beyond it. Empty if there is none.
-  std::string EvidenceIn(std::string_view bytes, uint64_t offset, uint64_t salt) const {
-    for (uint64_t at = offset; at + kFrameHeader <= bytes.size(); at += kFrameAlign) {
+  // Searches from the invalid frame at `offset` for a frame header which proves that batch expected_ was
+  // durable. Returns a description of that frame, or an empty string.
+  std::string FindDurabilityEvidence(std::string_view bytes, uint64_t offset, uint64_t salt) const {
+    for (uint64_t at = offset; at + kFrameHeaderBytes <= bytes.size(); at += kFrameAlign) {
       auto frame = DecodeFrameHeader(bytes.substr(at), salt);
       if (frame && frame->durable >= expected_) {
-        return "the frame of batch " + std::to_string(frame->seq) + " at byte " + std::to_string(at) +
-               " says so";
+        return fmt::format("the frame of batch {} at byte {}", frame->seq, at);
       }
     }
     return {};
   }
 
-  // The journal is corrupt: fails, or drops the segments from the i-th on if told to cut it.
-  Status CutFrom(size_t i, const std::string& what) {
+  // Returns kCorrupt or, with truncate_at_corruption, drops segment i and all later ones.
+  Status HandleCorruption(size_t i, const std::string& what) {
     if (!options_.truncate_at_corruption) {
-      return {Code::kCorrupt, what + "; fsck --repair cuts the journal there and loses what comes after"};
+      return {Code::kCorrupt,
+              fmt::format("{}; fsck --repair truncates the journal there, losing all later batches", what)};
     }
     report_->corruption = what;
     if (!options_.read_only) return RemoveFrom(i);
@@ -175,7 +179,7 @@ class Recovery {
     return {};
   }
 
-  // Newest first: a crash in between leaves a journal that is cut less far.
+  // Removes segment i and all later ones, newest first, so that a crash cannot leave a gap.
   Status RemoveFrom(size_t i) {
     if (i >= out_.segments.size()) return {};
     while (out_.segments.size() > i) {
@@ -185,19 +189,19 @@ class Recovery {
     return disk_.SyncDir(dir_);
   }
 
-  // Makes the last segment ready to be written to: what was read but is not known to be durable is written
-  // again (after a failed sync the page cache may hold what the disk does not), what is behind it is wiped.
-  Status Settle() {
+  // Prepares the last segment for appends and zeroes any torn tail. Frames that are not known to be durable
+  // are rewritten, because after a failed sync the page cache can hold data that never reached the disk.
+  Status PrepareActiveSegment() {
     if (out_.segments.empty()) return {};
-    RETURN_IF_ERROR(
-        disk_.SyncDir(dir_));  // the last start may have ended between making a name and syncing it
+    // The previous process may have stopped between renaming a segment and syncing the directory.
+    RETURN_IF_ERROR(disk_.SyncDir(dir_));
     Segment& segment = out_.segments.back();
     if (last_header_.first != segment.first) {
-      // What followed this segment was cut away, and it was read to its end: a new one begins behind it.
+      // This segment is complete and its successors were dropped. The next write starts a new segment.
       return {};
     }
     ASSIGN_OR_RETURN(auto file, disk_.Open(PathOf(segment), Disk::Mode::kReadWrite));
-    RETURN_IF_ERROR(file->Allocate(last_header_.size));  // it may have been cut
+    RETURN_IF_ERROR(file->Allocate(last_header_.size));  // The file may have been truncated.
     std::string_view bytes = last_bytes_;
     size_t dirty_end = bytes.find_last_not_of('\0') + 1;
     if (dirty_end > last_end_) {
@@ -227,10 +231,10 @@ class Recovery {
   JournalRecovery* const report_;
 
   RecoveredJournal out_;
-  Seq expected_ = 0;   // the next sequence number
-  uint64_t tail_ = 0;  // offset in the current segment of the first frame not known durable
+  Seq expected_ = 0;   // The next sequence number to read.
+  uint64_t tail_ = 0;  // Offset in the current segment of the first frame that is not known to be durable.
 
-  // The last segment that was read to the end of the log.
+  // The segment in which the log ends.
   std::string last_bytes_;
   SegmentHeader last_header_;
   uint64_t last_end_ = 0;

@@ -1,5 +1,5 @@
-// Reads the segments of a journal after a start, and makes the directory fit to go on writing. See journal.h
-// for the rules, journal_format.h for the bytes. Used by Journal::Open only.
+// Journal recovery: replays the segments at startup and prepares the directory for new appends. Internal to
+// Journal::Open. See journal.h for the rules and journal_format.h for the format.
 #pragma once
 
 #include <memory>
@@ -15,29 +15,30 @@ namespace curvefs::kv {
 struct Segment {
   Seq first = 0;
   uint64_t bytes = 0;
-  uint64_t salt = 0;  // known of those that were read
+  uint64_t salt = 0;  // 0 if recovery skipped the segment.
 };
 
-// A segment that is written to.
+// The segment that receives new frames.
 struct ActiveSegment {
-  std::unique_ptr<File> file;  // null: none, the next write makes one
+  std::unique_ptr<File> file;  // Null if there is no active segment; the next write creates one.
   Seq first = 0;
-  uint64_t offset = 0;  // where the next frame goes
+  uint64_t offset = 0;  // Where the next frame will be written.
   uint64_t size = 0;
   uint64_t salt = 0;
 };
 
-inline constexpr const char* kSpareName = "journal-spare.log";        // a segment prepared ahead: zeros
-inline constexpr const char* kSpareTemporary = "journal-spare.tmp";   // … being prepared
-inline constexpr const char* kSegmentTemporary = "journal-next.tmp";  // a segment being made, not yet named
+inline constexpr const char* kSpareName = "journal-spare.log";       // A preallocated segment, all zeros.
+inline constexpr const char* kSpareTemporary = "journal-spare.tmp";  // The spare while it is being allocated.
+inline constexpr const char* kSegmentTemporary = "journal-next.tmp";  // A new segment before its rename.
 
 struct RecoveredJournal {
-  std::vector<Segment> segments;  // oldest first; the active one is the last
+  std::vector<Segment> segments;  // Oldest first. The active segment is the last.
   ActiveSegment active;
-  Seq last = 0;
+  Seq last = 0;  // Appends continue at last + 1.
   bool has_spare = false;
 };
 
+// Arguments and errors are those of Journal::Open, except that `report` must not be null.
 Result<RecoveredJournal> RecoverJournal(Disk& disk, const std::string& dir, Seq applied,
                                         const Journal::Replay& replay, const JournalOptions& options,
                                         JournalRecovery* report);

@@ -1,4 +1,4 @@
-// Recovery from damaged journals: every cut, every flipped byte, lost and foreign files.
+// Recovery from damaged journals: truncation and bit flips at every offset, and missing or unrelated files.
 #include "kv/journal_recovery.h"
 
 #include <gtest/gtest.h>
@@ -16,17 +16,17 @@ namespace {
 using test::SimDisk;
 using Files = std::map<std::string, std::string>;
 
-std::string PathOf(Seq first) {
+std::string SegmentPath(Seq first) {
   return std::string(kDir) + "/" + SegmentName(first);
 }
 
-JournalOptions Cutting() {
+JournalOptions RepairOptions() {
   auto options = SmallSegments();
   options.truncate_at_corruption = true;
   return options;
 }
 
-// The files of a journal with batches 1 to `last`, synced in groups of `group`.
+// Returns the files of a journal with batches 1 to `last`, synced in groups of `group`.
 Files MakeFiles(Seq last, Seq group, JournalOptions options = SmallSegments()) {
   auto disk = NewDisk();
   auto opened = OpenJournal(*disk, 0, options);
@@ -39,11 +39,11 @@ Files MakeFiles(Seq last, Seq group, JournalOptions options = SmallSegments()) {
   return disk->Files();
 }
 
-// Where each frame of a segment begins, and behind the last the end.
+// Returns the offset of each frame in a segment, followed by the end offset of the last frame.
 std::vector<uint64_t> FrameOffsets(const std::string& segment) {
   auto header = DecodeSegmentHeader(segment);
   CURVEFS_CHECK(header.has_value());
-  std::vector<uint64_t> offsets{kSegmentHeader};
+  std::vector<uint64_t> offsets{kSegmentHeaderBytes};
   while (offsets.back() < segment.size()) {
     auto frame = DecodeFrameHeader(std::string_view(segment).substr(offsets.back()), header->salt);
     if (!frame) break;
@@ -52,9 +52,9 @@ std::vector<uint64_t> FrameOffsets(const std::string& segment) {
   return offsets;
 }
 
-// What must hold after any recovery that succeeded: a prefix was replayed, what follows goes on from there,
-// and what was behind it never comes back.
-void CheckGoesOn(SimDisk& disk, Opened& opened, const std::string& what) {
+// Checks a successful recovery: it replayed a prefix of the batches, appends continue after that prefix, and
+// discarded batches do not reappear.
+void CheckAppendsResume(SimDisk& disk, Opened& opened, const std::string& what) {
   const Seq last = opened.recovery.last;
   ASSERT_TRUE(opened.Replayed(1, last)) << what;
   for (Seq seq = last + 1; seq <= last + 3; ++seq) {
@@ -69,7 +69,7 @@ void CheckGoesOn(SimDisk& disk, Opened& opened, const std::string& what) {
   ASSERT_TRUE(again.Replayed(1, last + 3)) << what;
 }
 
-TEST(JournalRecoveryTest, CutAtEveryByte) {
+TEST(JournalRecoveryTest, HandlesTruncationAtEveryByte) {
   const Files files = MakeFiles(12, 4);
   ASSERT_EQ(files.size(), 1u);
   const auto& [path, good] = *files.begin();
@@ -78,9 +78,9 @@ TEST(JournalRecoveryTest, CutAtEveryByte) {
   for (size_t size = 0; size <= offsets.back(); ++size) {
     auto disk = DiskWith({{path, good.substr(0, size)}});
     auto opened = OpenJournal(*disk);
-    std::string what = "cut to " + std::to_string(size);
-    if (size > 0 &&
-        size < kSegmentHeader) {  // a header is durable before it gets its name: this is no torn write
+    std::string what = "truncated to " + std::to_string(size);
+    // A header is durable before the segment is renamed into place, so a partial one is not a torn write.
+    if (size > 0 && size < kSegmentHeaderBytes) {
       ASSERT_EQ(opened.status.code(), Code::kCorrupt) << what;
       continue;
     }
@@ -88,12 +88,12 @@ TEST(JournalRecoveryTest, CutAtEveryByte) {
     Seq whole = 0;
     while (whole < 12 && offsets[whole + 1] <= size) ++whole;
     ASSERT_EQ(opened.recovery.last, whole) << what;
-    if (size % 11 == 0 || size == offsets[whole]) CheckGoesOn(*disk, opened, what);
+    if (size % 11 == 0 || size == offsets[whole]) CheckAppendsResume(*disk, opened, what);
   }
 }
 
-TEST(JournalRecoveryTest, FlipEveryByte) {
-  const Files files = MakeFiles(12, 4);  // durable, as the file says: 8
+TEST(JournalRecoveryTest, HandlesBitFlipInEveryByte) {
+  const Files files = MakeFiles(12, 4);  // The frames prove that batches up to 8 were durable.
   const auto& [path, good] = *files.begin();
   const auto offsets = FrameOffsets(good);
   auto disk = NewDisk();
@@ -103,30 +103,30 @@ TEST(JournalRecoveryTest, FlipEveryByte) {
     disk->SetContent(path, bad);
     auto opened = OpenJournal(*disk);
     std::string what = "flipped byte " + std::to_string(at);
-    if (at < kSegmentHeader || at < offsets[8]) {
+    if (at < kSegmentHeaderBytes || at < offsets[8]) {
       ASSERT_EQ(opened.status.code(), Code::kCorrupt) << what;
       ASSERT_NE(opened.status.message().find(path + " at byte "), std::string::npos)
           << opened.status.message();
-      auto cut = OpenJournal(*disk, 0, Cutting());
-      ASSERT_TRUE(cut.status.ok()) << what << cut.status.ToString();
-      ASSERT_FALSE(cut.recovery.corruption.empty());
+      auto repaired = OpenJournal(*disk, 0, RepairOptions());
+      ASSERT_TRUE(repaired.status.ok()) << what << repaired.status.ToString();
+      ASSERT_FALSE(repaired.recovery.corruption.empty());
       Seq whole = 0;
       while (at >= offsets[0] && offsets[whole + 1] <= at) ++whole;
-      ASSERT_EQ(cut.recovery.last, whole) << what;
-      if (at % 13 == 0) CheckGoesOn(*disk, cut, what);
+      ASSERT_EQ(repaired.recovery.last, whole) << what;
+      if (at % 13 == 0) CheckAppendsResume(*disk, repaired, what);
     } else {
       ASSERT_TRUE(opened.status.ok()) << what << opened.status.ToString();
       Seq whole = 8;
       while (whole < 12 && offsets[whole + 1] <= at) ++whole;
-      ASSERT_EQ(opened.recovery.last, whole) << what;  // 12 behind the last frame, where the byte is wiped
+      ASSERT_EQ(opened.recovery.last, whole) << what;  // 12 if the flip is after the last frame.
       ASSERT_GT(opened.recovery.torn_bytes, 0u);
-      if (at % 13 == 0) CheckGoesOn(*disk, opened, what);
+      if (at % 13 == 0) CheckAppendsResume(*disk, opened, what);
     }
   }
 }
 
-// The same in a segment that has a successor: nothing of it may be missing.
-TEST(JournalRecoveryTest, FlipAndCutInAnOlderSegment) {
+// Every frame in a segment that has a successor was durable.
+TEST(JournalRecoveryTest, DamageInOlderSegmentIsCorruption) {
   const Files files = MakeFiles(60, 60);
   ASSERT_GE(files.size(), 3u);
   const auto& [path, good] = *files.begin();
@@ -139,25 +139,25 @@ TEST(JournalRecoveryTest, FlipAndCutInAnOlderSegment) {
     bad[path] = good.substr(0, at);
     disk = DiskWith(bad);
     ASSERT_EQ(OpenJournal(*disk).status.code(), Code::kCorrupt) << at;
-    auto cut = OpenJournal(*disk, 0, Cutting());
-    ASSERT_TRUE(cut.status.ok());
-    CheckGoesOn(*disk, cut, "cut at " + std::to_string(at));
+    auto repaired = OpenJournal(*disk, 0, RepairOptions());
+    ASSERT_TRUE(repaired.status.ok());
+    CheckAppendsResume(*disk, repaired, "truncated at " + std::to_string(at));
   }
 }
 
-// A batch whose sync was never acknowledged is torn; the one behind it arrived whole. It must not come back
-// when its number is used again, even though the new frame in front of it ends exactly where it begins.
-TEST(JournalRecoveryTest, RemainsAreNeverResurrected) {
-  const Files files = MakeFiles(6, 2);  // the frames of 5 and 6 say: durable up to 4
+// An unacknowledged batch is torn, but the next one reached the disk intact. That one must not reappear, even
+// if a new frame ends exactly where it begins.
+TEST(JournalRecoveryTest, DiscardedFramesDoNotReappear) {
+  const Files files = MakeFiles(6, 2);  // Frames 5 and 6 record that batches up to 4 were durable.
   const auto& [path, good] = *files.begin();
   const auto offsets = FrameOffsets(good);
   std::string torn = good;
-  torn[offsets[4] + kFrameHeader] ^= 1;  // batch 5
+  torn[offsets[4] + kFrameHeaderBytes] ^= 1;  // batch 5
   auto disk = DiskWith({{path, torn}});
   auto opened = OpenJournal(*disk);
   ASSERT_TRUE(opened.status.ok()) << opened.status.ToString();
   EXPECT_EQ(opened.recovery.last, 4u);
-  // Where the remains end is where the zeros begin, and a checksum's last byte may be one of them.
+  // torn_bytes excludes trailing zeros, and the last byte of a checksum can be zero.
   EXPECT_EQ(opened.recovery.torn_bytes, torn.find_last_not_of('\0') + 1 - offsets[4]);
   const std::string other = BatchFor(5, 100, 'w');
   ASSERT_EQ(opened.journal->Append(other).value(), 5u);
@@ -168,16 +168,16 @@ TEST(JournalRecoveryTest, RemainsAreNeverResurrected) {
     ASSERT_EQ(again.recovery.last, 5u);
     EXPECT_EQ(again.replayed.back().second, other);
   }
-  // Canary: had the remains not been wiped, batch 6 would be back.
+  // Control case: batch 6 does reappear if its frame is not zeroed.
   std::string unwiped = disk->Files()[path];
   unwiped.replace(offsets[5], offsets[6] - offsets[5], good.substr(offsets[5], offsets[6] - offsets[5]));
   disk->SetContent(path, unwiped);
   EXPECT_EQ(OpenJournal(*disk).recovery.last, 6u);
 }
 
-// The page cache shows what a failed sync never wrote; a process that starts then reads it, hands it on, and
-// must not lose it in the next crash.
-TEST(JournalRecoveryTest, WhatWasReplayedIsDurable) {
+// After a failed sync, the page cache holds frames that are not on disk. A restarted process replays them, so
+// it must not lose them in the next crash.
+TEST(JournalRecoveryTest, ReplayedBatchesAreDurable) {
   auto disk = NewDisk();
   {
     auto opened = OpenJournal(*disk);
@@ -192,10 +192,10 @@ TEST(JournalRecoveryTest, WhatWasReplayedIsDurable) {
   EXPECT_TRUE(OpenJournal(*disk).Replayed(1, 9));
 }
 
-// After a failed sync the frames go to a new segment; what the old one holds of them does not count.
-TEST(JournalRecoveryTest, ANewSegmentSupersedesTheRemainsInTheOldOne) {
+// After a failed sync, frames are rewritten to a new segment, and their copies in the old one are ignored.
+TEST(JournalRecoveryTest, NewSegmentSupersedesTailOfOldSegment) {
   auto disk = NewDisk();
-  std::string old_path = PathOf(1);
+  std::string old_path = SegmentPath(1);
   {
     auto opened = OpenJournal(*disk);
     for (Seq seq = 1; seq <= 9; ++seq) {
@@ -212,10 +212,10 @@ TEST(JournalRecoveryTest, ANewSegmentSupersedesTheRemainsInTheOldOne) {
   }
   disk->Crash(1, SimDisk::Keep::kNothing);
   const Files files = disk->Files();
-  ASSERT_EQ(FrameOffsets(files.at(old_path)).size(), 10u);  // all of 1 to 9 did reach the old segment
-  ASSERT_TRUE(files.contains(PathOf(6)));
+  ASSERT_EQ(FrameOffsets(files.at(old_path)).size(), 10u);  // Batches 1 to 9 all reached the old segment.
+  ASSERT_TRUE(files.contains(SegmentPath(6)));
   EXPECT_TRUE(OpenJournal(*disk).Replayed(1, 10));
-  // The remains may be damaged in any way.
+  // Damage to the superseded frames is harmless.
   auto offsets = FrameOffsets(files.at(old_path));
   for (size_t at = offsets[5]; at < offsets[9]; at += 5) {
     Files bad = files;
@@ -224,7 +224,7 @@ TEST(JournalRecoveryTest, ANewSegmentSupersedesTheRemainsInTheOldOne) {
   }
 }
 
-TEST(JournalRecoveryTest, LostAndForeignFiles) {
+TEST(JournalRecoveryTest, HandlesMissingAndUnrelatedFiles) {
   const Files files = MakeFiles(200, 10);
   ASSERT_GE(files.size(), 5u);
   auto middle = std::next(files.begin(), 2);
@@ -234,25 +234,24 @@ TEST(JournalRecoveryTest, LostAndForeignFiles) {
     auto disk = DiskWith(lost);
     auto opened = OpenJournal(*disk);
     EXPECT_EQ(opened.status.code(), Code::kCorrupt);
-    // The segment before says where it ends by the name of the one behind, which is not the one that follows
-    // it.
-    auto cut = OpenJournal(*disk, 0, Cutting());
-    ASSERT_TRUE(cut.status.ok());
-    CheckGoesOn(*disk, cut, "missing segment");
+    // The preceding segment appears incomplete, because it ends before the next remaining segment starts.
+    auto repaired = OpenJournal(*disk, 0, RepairOptions());
+    ASSERT_TRUE(repaired.status.ok());
+    CheckAppendsResume(*disk, repaired, "missing segment");
   }
   {
-    Files lost = files;  // the first one: harmless if the store has its batches
+    Files lost = files;  // Losing the first segment is harmless if the store has its batches.
     lost.erase(lost.begin());
     Seq first = *ParseSegmentName(lost.begin()->first.substr(3));
     auto disk = DiskWith(lost);
     EXPECT_EQ(OpenJournal(*disk).status.code(), Code::kCorrupt);
     EXPECT_TRUE(OpenJournal(*disk, first - 1).Replayed(first, 200));
-    // Cutting there would throw away all that is left, for the sake of a snapshot that may be put back.
-    EXPECT_EQ(OpenJournal(*disk, 5, Cutting()).status.code(), Code::kCorrupt);
+    // Repair must not discard the whole journal, because the snapshot might still be restored.
+    EXPECT_EQ(OpenJournal(*disk, 5, RepairOptions()).status.code(), Code::kCorrupt);
     EXPECT_TRUE(OpenJournal(*disk, first - 1).Replayed(first, 200));
   }
   {
-    Files odd = files;  // not ours, not read, not touched
+    Files odd = files;  // Unrelated files are neither read nor removed.
     odd[std::string(kDir) + "/journal-1.log"] = "x";
     odd[std::string(kDir) + "/journal-0000000000000000000a.log"] = "x";
     odd[std::string(kDir) + "/journal-99999999999999999999.log"] = "x";
@@ -263,22 +262,22 @@ TEST(JournalRecoveryTest, LostAndForeignFiles) {
   }
   {
     Files renamed = files;
-    renamed[PathOf(1'000)] = renamed.rbegin()->second;
+    renamed[SegmentPath(1'000)] = renamed.rbegin()->second;
     auto opened = OpenJournal(*DiskWith(renamed));
     EXPECT_EQ(opened.status.code(), Code::kCorrupt);
   }
 }
 
-TEST(JournalRecoveryTest, ASegmentThatWasNeverFilled) {
+TEST(JournalRecoveryTest, AllZeroSegmentIsAcceptedOnlyAtEnd) {
   const Files files = MakeFiles(50, 10);
   for (size_t size : {size_t{0}, size_t{100}, size_t{8192}}) {
     Files more = files;
-    more[PathOf(51)] = std::string(size, '\0');
+    more[SegmentPath(51)] = std::string(size, '\0');
     auto disk = DiskWith(more);
     auto opened = OpenJournal(*disk);
     ASSERT_TRUE(opened.status.ok()) << opened.status.ToString();
     EXPECT_EQ(opened.recovery.last, 50u);
-    CheckGoesOn(*disk, opened, "empty last segment");
+    CheckAppendsResume(*disk, opened, "empty last segment");
 
     more = files;
     more[std::next(more.begin())->first] = std::string(size, '\0');
@@ -286,8 +285,8 @@ TEST(JournalRecoveryTest, ASegmentThatWasNeverFilled) {
   }
 }
 
-// Damage in a segment that the store does not need does no harm, so that a saved store always opens.
-TEST(JournalRecoveryTest, DamageBeforeTheStoreIsNotLookedAt) {
+// Recovery skips segments whose batches are all in the store.
+TEST(JournalRecoveryTest, IgnoresDamageInAppliedSegments) {
   Files files = MakeFiles(200, 10);
   Seq second = *ParseSegmentName(std::next(files.begin())->first.substr(3));
   files.begin()->second = "all gone";
@@ -295,11 +294,11 @@ TEST(JournalRecoveryTest, DamageBeforeTheStoreIsNotLookedAt) {
   EXPECT_TRUE(OpenJournal(*DiskWith(files), second - 1).Replayed(second, 200));
 }
 
-// A user may keep a copy of a journal as a small file in the metadata. The frames inside are not ours.
-TEST(JournalRecoveryTest, FramesInsideOfABatchAreNotEvidence) {
+// A user can store a copy of a journal as an inline file. Recovery must ignore the frames in that copy.
+TEST(JournalRecoveryTest, IgnoresFramesEmbeddedInPayload) {
   const Files other = MakeFiles(40, 1);
   WriteBatch evil;
-  evil.Set("file", other.begin()->second.substr(kSegmentHeader));
+  evil.Set("file", other.begin()->second.substr(kSegmentHeaderBytes));
   auto disk = NewDisk();
   {
     auto opened = OpenJournal(*disk, 0, SmallSegments(64 << 10));
@@ -317,12 +316,12 @@ TEST(JournalRecoveryTest, FramesInsideOfABatchAreNotEvidence) {
   EXPECT_EQ(opened.recovery.last, 1u);
 }
 
-TEST(JournalRecoveryTest, ABatchThatWasWrittenWrong) {
+TEST(JournalRecoveryTest, RejectsMalformedBatchWithValidChecksum) {
   Files files = MakeFiles(3, 3);
   auto& [path, bytes] = *files.begin();
   auto header = DecodeSegmentHeader(bytes);
   auto offsets = FrameOffsets(bytes);
-  bytes[offsets[1] + kFrameHeader + 20] ^= 1;  // in the record, then make the frame hold again
+  bytes[offsets[1] + kFrameHeaderBytes + 20] ^= 1;  // Damage the record, then recompute the frame checksum.
   std::string& b = bytes;
   StampFrame(b.data() + offsets[1], 0, header->salt);
   auto opened = OpenJournal(*DiskWith(files));
@@ -330,35 +329,35 @@ TEST(JournalRecoveryTest, ABatchThatWasWrittenWrong) {
   EXPECT_NE(opened.status.message().find("batch 2"), std::string::npos);
 }
 
-// ---- The format
+// ---- Format
 
-TEST(JournalFormatTest, Golden) {
+TEST(JournalFormatTest, MatchesGoldenFile) {
   auto options = SmallSegments();
   options.salt = 0x0123456789abcdef;
   const Files files = MakeFiles(6, 2, options);
   ASSERT_EQ(files.size(), 1u);
   EXPECT_EQ(files.begin()->first, "/d/journal-00000000000000000001.log");
   EXPECT_TRUE(test::MatchesGolden("journal-v1.bin", files.begin()->second));
-  auto opened = OpenJournal(*DiskWith({{PathOf(1), test::ReadGolden("journal-v1.bin")}}));
+  auto opened = OpenJournal(*DiskWith({{SegmentPath(1), test::ReadGolden("journal-v1.bin")}}));
   ASSERT_TRUE(opened.status.ok()) << opened.status.ToString();
   EXPECT_TRUE(opened.Replayed(1, 6));
 }
 
-TEST(JournalFormatTest, ANewerVersionIsRefused) {
+TEST(JournalFormatTest, RejectsNewerVersion) {
   Files files = MakeFiles(6, 2);
   std::string& bytes = files.begin()->second;
   auto set_version = [&](uint32_t version) {
     std::memcpy(bytes.data() + 8, &version, sizeof version);
-    uint64_t checksum = Xxh3(std::string_view(bytes).substr(0, kSegmentHeader - 8));
-    std::memcpy(bytes.data() + kSegmentHeader - 8, &checksum, sizeof checksum);
+    uint64_t checksum = Xxh3(std::string_view(bytes).substr(0, kSegmentHeaderBytes - 8));
+    std::memcpy(bytes.data() + kSegmentHeaderBytes - 8, &checksum, sizeof checksum);
   };
   set_version(kJournalVersion + 1);
   auto disk = DiskWith(files);
   auto opened = OpenJournal(*disk);
   EXPECT_EQ(opened.status.code(), Code::kUnsupportedVersion);
   EXPECT_NE(opened.status.message().find(files.begin()->first), std::string::npos);
-  EXPECT_EQ(OpenJournal(*disk, 0, Cutting()).status.code(),
-            Code::kUnsupportedVersion);  // repair is no way round
+  EXPECT_EQ(OpenJournal(*disk, 0, RepairOptions()).status.code(),
+            Code::kUnsupportedVersion);  // Repair does not bypass the version check.
   EXPECT_EQ(disk->Files(), files);
   set_version(0);
   EXPECT_EQ(OpenJournal(*DiskWith(files)).status.code(), Code::kCorrupt);
@@ -366,7 +365,7 @@ TEST(JournalFormatTest, ANewerVersionIsRefused) {
   EXPECT_TRUE(OpenJournal(*DiskWith(files)).Replayed(1, 6));
 }
 
-TEST(JournalFormatTest, SegmentNames) {
+TEST(JournalFormatTest, FormatsAndParsesSegmentNames) {
   EXPECT_EQ(SegmentName(42), "journal-00000000000000000042.log");
   for (Seq seq : {Seq{1}, Seq{42}, ~Seq{0}}) EXPECT_EQ(ParseSegmentName(SegmentName(seq)), seq);
   for (const char* name : {"", "journal-.log", "journal-00000000000000000000.log", kSpareName,

@@ -1,5 +1,5 @@
-// The journal in use: group commit, barrier, failures, trimming. Damage is in journal_recovery_test.cc,
-// crashes at random in journal_crash_test.cc.
+// Tests of group commit, the barrier, I/O failures and trimming. See journal_recovery_test.cc for damaged
+// files and journal_crash_test.cc for random crashes.
 #include "kv/journal.h"
 
 #include <gtest/gtest.h>
@@ -29,7 +29,7 @@ void AppendUpTo(Journal& journal, Seq last) {
     ASSERT_TRUE(assert_ok_.ok()) << #expr << ": " << assert_ok_.ToString(); \
   } while (0)
 
-TEST(JournalTest, ReplaysWhatWasSynced) {
+TEST(JournalTest, ReplaysSyncedBatches) {
   auto disk = NewDisk();
   {
     auto opened = OpenJournal(*disk);
@@ -54,7 +54,7 @@ TEST(JournalTest, ReplaysWhatWasSynced) {
   EXPECT_EQ(opened.journal->Append(BatchFor(11)).value(), 11u);
 }
 
-TEST(JournalTest, ManySegments) {
+TEST(JournalTest, ReplaysAcrossSegments) {
   auto disk = NewDisk();
   auto opened = OpenJournal(*disk);
   for (Seq seq = 1; seq <= 500; ++seq) {
@@ -72,7 +72,7 @@ TEST(JournalTest, ManySegments) {
   }
 }
 
-TEST(JournalTest, OneSyncForManySegmentsAndFramesLargerThanASegment) {
+TEST(JournalTest, SyncsManySegmentsAndOversizedFrameAtOnce) {
   auto disk = NewDisk();
   auto opened = OpenJournal(*disk);
   AppendUpTo(*opened.journal, 2000);
@@ -90,7 +90,7 @@ TEST(JournalTest, OneSyncForManySegmentsAndFramesLargerThanASegment) {
   EXPECT_EQ(again.replayed[2000].second, big.encoded());
 }
 
-TEST(JournalTest, AFailureInTheMiddleOfALargeSync) {
+TEST(JournalTest, RecoversFromFailureDuringLargeSync) {
   for (uint64_t nth = 5; nth < 120; nth += 9) {
     auto disk = NewDisk();
     auto opened = OpenJournal(*disk);
@@ -108,11 +108,11 @@ TEST(JournalTest, AFailureInTheMiddleOfALargeSync) {
   }
 }
 
-TEST(JournalTest, SyncOfWhatIsDurableDoesNothing) {
+TEST(JournalTest, SyncOfDurableBatchesDoesNoIo) {
   auto disk = NewDisk();
   auto opened = OpenJournal(*disk);
   AppendUpTo(*opened.journal, 3);
-  ASSERT_OK(opened.journal->Sync(1'000'000));  // up to last()
+  ASSERT_OK(opened.journal->Sync(1'000'000));  // Clamped to last().
   EXPECT_EQ(opened.journal->durable(), 3u);
   uint64_t syncs = disk->count(Op::kSync);
   ASSERT_OK(opened.journal->Sync(3));
@@ -121,7 +121,7 @@ TEST(JournalTest, SyncOfWhatIsDurableDoesNothing) {
   EXPECT_EQ(disk->count(Op::kSync), syncs);
 }
 
-TEST(JournalTest, BatchesOverTheLimitAreRefused) {
+TEST(JournalTest, RejectsOversizedBatch) {
   auto disk = NewDisk();
   auto opened = OpenJournal(*disk);
   WriteBatch batch;
@@ -130,27 +130,27 @@ TEST(JournalTest, BatchesOverTheLimitAreRefused) {
   EXPECT_EQ(opened.journal->last(), 0u);
 }
 
-// While one sync runs, others queue up behind it; one more sync serves them all.
-TEST(JournalTest, GroupCommit) {
+// Callers that arrive during a sync all share the next one.
+TEST(JournalTest, ConcurrentSyncsShareOneCommit) {
   auto disk = NewDisk();
   auto opened = OpenJournal(*disk, 0, SmallSegments(1 << 20));
   Journal& journal = *opened.journal;
   AppendUpTo(journal, 1);
-  ASSERT_OK(journal.Sync(1));  // makes the segment
+  ASSERT_OK(journal.Sync(1));  // Creates the segment.
 
-  std::promise<void> inside, go_on;
+  std::promise<void> inside, resume;
   std::atomic<int> syncs = 0;
   disk->SetHook([&](Op op, const std::string&) {
     if (op == Op::kSync && syncs++ == 0) {
       inside.set_value();
-      go_on.get_future().wait();
+      resume.get_future().wait();
     }
   });
   AppendUpTo(journal, 2);
   std::vector<std::jthread> threads;
   threads.emplace_back([&] { EXPECT_TRUE(journal.Sync(2).ok()); });
   inside.get_future().wait();
-  AppendUpTo(journal, 20);  // while the first is being synced
+  AppendUpTo(journal, 20);  // The first sync is still in progress.
   EXPECT_EQ(journal.durable(), 1u);
   for (Seq seq = 3; seq <= 20; ++seq) {
     threads.emplace_back([&, seq] {
@@ -158,17 +158,17 @@ TEST(JournalTest, GroupCommit) {
       EXPECT_GE(journal.durable(), seq);
     });
   }
-  go_on.set_value();
+  resume.set_value();
   threads.clear();
   EXPECT_EQ(syncs, 2);
   EXPECT_EQ(journal.durable(), 20u);
 }
 
-TEST(JournalTest, ManyThreads) {
+TEST(JournalTest, SupportsConcurrentAppendSyncAndTrim) {
   auto disk = NewDisk();
-  auto opened = OpenJournal(*disk, 0, {.segment_bytes = 64 << 10});  // with segments prepared ahead
+  auto opened = OpenJournal(*disk, 0, {.segment_bytes = 64 << 10});  // prepare_ahead is on.
   Journal& journal = *opened.journal;
-  std::mutex order;  // the strand
+  std::mutex order;  // Serializes appends.
   {
     std::vector<std::jthread> threads;
     for (int t = 0; t < 4; ++t) {
@@ -200,37 +200,37 @@ TEST(JournalTest, ManyThreads) {
   EXPECT_TRUE(again.Replayed(1001, 2000));
 }
 
-TEST(JournalTest, BarrierRunsBeforeTheWriteWithoutLocks) {
+TEST(JournalTest, BarrierRunsBeforeWriteWithoutLocks) {
   auto disk = NewDisk();
   auto opened = OpenJournal(*disk);
   Journal& journal = *opened.journal;
   std::vector<Seq> calls;
-  Status answer;
+  Status barrier_status;
   journal.SetBarrier([&](Seq upto) {
     calls.push_back(upto);
     EXPECT_LT(journal.durable(), upto);
-    if (calls.size() == 1) AppendUpTo(journal, 6);  // would deadlock if a lock were held
-    return answer;
+    if (calls.size() == 1) AppendUpTo(journal, 6);  // Would deadlock if a lock were held.
+    return barrier_status;
   });
   AppendUpTo(journal, 5);
   ASSERT_OK(journal.Sync(5));
   EXPECT_EQ(calls, std::vector<Seq>{5});
-  EXPECT_EQ(journal.durable(), 5u);  // 6 came too late for the barrier, so it is not written
+  EXPECT_EQ(journal.durable(), 5u);  // The barrier did not cover batch 6, so it is not written.
 
-  answer = Status(Code::kIo, "object store is away");
+  barrier_status = Status(Code::kIo, "object store is unreachable");
   uint64_t writes = disk->count(Op::kWrite);
   Status failed = journal.Sync(6);
   EXPECT_EQ(failed.code(), Code::kIo);
-  EXPECT_EQ(failed.message(), answer.message());
+  EXPECT_EQ(failed.message(), barrier_status.message());
   EXPECT_EQ(disk->count(Op::kWrite), writes);
 
-  answer = {};
+  barrier_status = {};
   ASSERT_OK(journal.Sync(6));
   disk->Crash(1, SimDisk::Keep::kNothing);
   EXPECT_TRUE(OpenJournal(*disk).Replayed(1, 6));
 }
 
-TEST(JournalTest, AFailedSyncIsEverybodysAndLosesNothing) {
+TEST(JournalTest, FailedSyncLosesNoBatches) {
   auto disk = NewDisk();
   auto opened = OpenJournal(*disk, 0, SmallSegments(1 << 20));
   Journal& journal = *opened.journal;
@@ -238,12 +238,12 @@ TEST(JournalTest, AFailedSyncIsEverybodysAndLosesNothing) {
   ASSERT_OK(journal.Sync(5));
   AppendUpTo(journal, 10);
 
-  std::promise<void> inside, go_on;
+  std::promise<void> inside, resume;
   std::atomic<int> syncs = 0;
   disk->SetHook([&](Op op, const std::string&) {
     if (op == Op::kSync && syncs++ == 0) {
       inside.set_value();
-      go_on.get_future().wait();
+      resume.get_future().wait();
     }
   });
   disk->FailNth(Op::kSync, 1, Code::kIo);
@@ -252,19 +252,20 @@ TEST(JournalTest, AFailedSyncIsEverybodysAndLosesNothing) {
     std::jthread leader([&] { failures += !journal.Sync(10).ok(); });
     inside.get_future().wait();
     AppendUpTo(journal, 15);
-    std::jthread late([&] { EXPECT_TRUE(journal.Sync(15).ok()); });  // leads the next one, which succeeds
-    go_on.set_value();
+    std::jthread late([&] { EXPECT_TRUE(journal.Sync(15).ok()); });  // Leads the next sync, which succeeds.
+    resume.set_value();
   }
   EXPECT_EQ(failures, 1);
   EXPECT_EQ(journal.durable(), 15u);
   EXPECT_EQ(journal.stats().failures, 1u);
-  EXPECT_TRUE(disk->Files().contains(std::string(kDir) + "/" + SegmentName(6)));  // written again elsewhere
+  EXPECT_TRUE(
+      disk->Files().contains(std::string(kDir) + "/" + SegmentName(6)));  // Rewritten to a new segment.
   disk->Crash(1, SimDisk::Keep::kNothing);
   EXPECT_TRUE(OpenJournal(*disk).Replayed(1, 15));
 }
 
-// Whatever single call fails, and however often: Sync says so, and a later Sync makes everything durable.
-TEST(JournalTest, EveryFailureOfTheDiskIsSurvived) {
+// Whichever disk operation fails, once or repeatedly, a later Sync makes all batches durable.
+TEST(JournalTest, SurvivesFailureOfAnyDiskOperation) {
   for (Op op : {Op::kOpen, Op::kWrite, Op::kSync, Op::kAllocate, Op::kTruncate, Op::kRename, Op::kSyncDir}) {
     for (auto keeps : {SimDisk::Keep::kNothing, SimDisk::Keep::kSome, SimDisk::Keep::kEverything}) {
       for (uint64_t nth = 1; nth <= 12; ++nth) {
@@ -283,7 +284,7 @@ TEST(JournalTest, EveryFailureOfTheDiskIsSurvived) {
           disk->ClearFaults();
           SCOPED_TRACE(testing::Message()
                        << "op " << static_cast<int>(op) << " nth " << nth << " times " << times);
-          if (nth % 2 == 0) {  // a machine that stops right after the failures
+          if (nth % 2 == 0) {  // Crash right after the failures.
             disk->Crash(nth, keeps);
             auto again = OpenJournal(*disk);
             ASSERT_OK(again.status);
@@ -302,7 +303,7 @@ TEST(JournalTest, EveryFailureOfTheDiskIsSurvived) {
   }
 }
 
-TEST(JournalTest, DiskFullAndSpaceAgain) {
+TEST(JournalTest, ResumesAfterDiskFull) {
   auto disk = NewDisk();
   auto options = SmallSegments();
   options.max_buffer_bytes = 20'000;
@@ -323,13 +324,13 @@ TEST(JournalTest, DiskFullAndSpaceAgain) {
   EXPECT_GE(journal.durable(), 10u);
   Seq last = journal.last();
   disk->SetCapacity(1 << 20);
-  AppendUpTo(journal, last + 1);  // makes room itself
+  AppendUpTo(journal, last + 1);  // Append syncs to drain the buffer.
   ASSERT_OK(journal.Sync(last + 1));
   disk->Crash(1, SimDisk::Keep::kNothing);
   EXPECT_TRUE(OpenJournal(*disk).Replayed(1, last + 1));
 }
 
-TEST(JournalTest, TrimRemovesWhatTheStoreHas) {
+TEST(JournalTest, TrimRemovesSavedSegments) {
   auto disk = NewDisk();
   auto opened = OpenJournal(*disk);
   AppendUpTo(*opened.journal, 300);
@@ -348,7 +349,7 @@ TEST(JournalTest, TrimRemovesWhatTheStoreHas) {
     ASSERT_OK(again.status);
     EXPECT_TRUE(again.Replayed(151, 300));
     EXPECT_GT(again.recovery.first, 100u);
-    ASSERT_OK(again.journal->TrimTo(300));  // all but the one that is written to
+    ASSERT_OK(again.journal->TrimTo(300));  // Removes all but the active segment.
     EXPECT_EQ(disk->Files().size(), 1u);
   }
   auto gap = OpenJournal(*disk, 100);
@@ -357,8 +358,8 @@ TEST(JournalTest, TrimRemovesWhatTheStoreHas) {
   EXPECT_TRUE(gap.replayed.empty());
 }
 
-// The memory engine may save batches that the log had not yet made durable.
-TEST(JournalTest, AStoreAheadOfTheLog) {
+// The memory engine can save batches that are not yet durable in the journal.
+TEST(JournalTest, RestartsAfterStoreWhenStoreIsAhead) {
   for (bool crash : {false, true}) {
     auto disk = NewDisk();
     {
@@ -383,7 +384,7 @@ TEST(JournalTest, AStoreAheadOfTheLog) {
   }
 }
 
-TEST(JournalTest, ReadOnlyChangesNothing) {
+TEST(JournalTest, ReadOnlyModifiesNoFiles) {
   auto disk = NewDisk();
   {
     auto opened = OpenJournal(*disk);
@@ -411,7 +412,7 @@ TEST(JournalTest, ReadOnlyChangesNothing) {
   }
 }
 
-TEST(JournalTest, ASegmentIsPreparedAheadAndUsed) {
+TEST(JournalTest, UsesPreallocatedSegment) {
   auto disk = NewDisk();
   std::promise<void> prepared;
   bool once = false;
@@ -430,14 +431,14 @@ TEST(JournalTest, ASegmentIsPreparedAheadAndUsed) {
   AppendUpTo(journal, 450);
   ASSERT_OK(journal.Sync(450));
   opened.journal.reset();
-  EXPECT_EQ(disk->count(Op::kRename), 3u);  // the first segment, the spare, and the spare again as the second
+  EXPECT_EQ(disk->count(Op::kRename), 3u);  // Segment 1, the spare, and the spare becoming segment 2.
   disk->Crash(1, SimDisk::Keep::kNothing);
   auto again = OpenJournal(*disk);
   ASSERT_OK(again.status);
   EXPECT_TRUE(again.Replayed(1, 450));
 }
 
-TEST(JournalTest, AnErrorOfReplayEndsOpen) {
+TEST(JournalTest, OpenFailsWhenReplayFails) {
   auto disk = NewDisk();
   {
     auto opened = OpenJournal(*disk);

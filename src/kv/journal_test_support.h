@@ -1,6 +1,7 @@
-// What the tests of the journal share: batches that tell their number, and reopening.
+// Helpers for the journal tests: deterministic batches, and opening a journal on a simulated disk.
 #pragma once
 
+#include <map>
 #include <memory>
 #include <string>
 #include <utility>
@@ -14,12 +15,12 @@ namespace curvefs::kv {
 
 inline constexpr const char* kDir = "/d";
 
-// Small segments, and nothing that depends on the speed of a thread.
+// Options with small segments and no background thread, so that tests are deterministic.
 inline JournalOptions SmallSegments(uint64_t bytes = 8192) {
   return {.segment_bytes = bytes, .prepare_ahead = false};
 }
 
-// The batch with this number; `version` makes another one of the same size.
+// Returns the batch for `seq`. Another `version` gives a different batch of the same size.
 inline std::string BatchFor(Seq seq, size_t value_bytes = 100, char version = 'v') {
   WriteBatch batch;
   batch.Set("key" + std::to_string(seq % 7), std::to_string(seq) + std::string(value_bytes, version));
@@ -33,7 +34,7 @@ struct Opened {
   JournalRecovery recovery;
   std::vector<std::pair<Seq, std::string>> replayed;
 
-  // True if the replayed batches are BatchFor(first) … BatchFor(last) with no gap.
+  // Returns true if exactly BatchFor(first) to BatchFor(last) were replayed.
   bool Replayed(Seq first, Seq last) const {
     if (replayed.size() != last + 1 - first) return false;
     for (size_t i = 0; i < replayed.size(); ++i) {
@@ -66,7 +67,7 @@ inline std::unique_ptr<test::SimDisk> NewDisk() {
   return disk;
 }
 
-// A disk with these files, all durable.
+// Returns a disk on which these files are durable.
 inline std::unique_ptr<test::SimDisk> DiskWith(const std::map<std::string, std::string>& files) {
   auto disk = NewDisk();
   for (const auto& [path, bytes] : files) disk->SetContent(path, bytes);

@@ -1,4 +1,4 @@
-// The memory engine of kv/store.h: all pairs in a B-tree, the snapshot file as the durable state.
+// The memory engine of KVStore. All pairs are in a B-tree, and the durable state is a snapshot file.
 #include <absl/container/btree_set.h>
 
 #include <algorithm>
@@ -18,14 +18,15 @@
 namespace curvefs::kv {
 namespace {
 
-constexpr size_t kSavePairs = 1000;       // pairs that Save looks at without letting Apply in
-constexpr size_t kSaveBytes = 256 << 10;  // … and bytes
+// Limits on what Save copies per acquisition of the lock, which bound how long it blocks Apply.
+constexpr size_t kSavePairs = 1000;
+constexpr size_t kSaveBytes = 256 << 10;
 
-// One pair in one piece of memory: two lengths, the key, the value. Millions of them exist, so they have no
-// pointers and no padding of their own.
+// A key/value pair in a single allocation: the two lengths, then the key, then the value. A store holds
+// millions of pairs, so the layout has no pointers or padding.
 struct Pair {
   uint16_t key_length;
-  uint16_t value_length_low;  // in two halves, so that the struct needs no alignment beyond 2
+  uint16_t value_length_low;  // Split in two, so that the struct needs only 2-byte alignment.
   uint16_t value_length_high;
 
   static constexpr size_t kOverhead = 6;
@@ -59,7 +60,7 @@ struct ByKey {
   }
 };
 
-// Holds the mutex for reading, but for once only in each thread: a visitor of Scan may call Get.
+// A shared lock that is reentrant within a thread, because a Scan visitor may call Get or Scan.
 class CURVEFS_SCOPED_CAPABILITY ReadLock {
  public:
   explicit ReadLock(SharedMutex& mu) CURVEFS_ACQUIRE_SHARED(mu) CURVEFS_NO_THREAD_SAFETY_ANALYSIS
@@ -99,9 +100,9 @@ class MemoryStore final : public KVStore {
   Status Scan(std::string_view begin, std::string_view end, const Visitor& visit) const override;
 
  private:
-  // A Save in progress. Pairs up to `cursor` are written; of those behind it, `before` holds what has changed
-  // since the moment of the snapshot, as it was then (nullopt: was not there). Changed by Apply under the
-  // exclusive lock and by Save under the shared one.
+  // The copy-on-write state of a Save in progress. Keys <= `cursor` have been copied out. For each later key
+  // that was modified since the Save began, `before` holds the original value, or nullopt if the key did not
+  // exist. Apply updates this under the exclusive lock, and Save under the shared lock.
   struct Saving {
     std::string cursor;
     std::map<std::string, std::optional<std::string>, std::less<>> before;
@@ -109,22 +110,22 @@ class MemoryStore final : public KVStore {
 
   void Set(std::string_view key, std::string_view value) CURVEFS_REQUIRES(mu_);
   void Del(std::string_view key) CURVEFS_REQUIRES(mu_);
-  void KeepForSave(std::string_view key, const Pair* old) CURVEFS_REQUIRES(mu_);
-  bool NextSlice(std::string* out, std::vector<std::pair<uint32_t, uint32_t>>* lengths);
+  void PreserveForSave(std::string_view key, const Pair* old) CURVEFS_REQUIRES(mu_);
+  bool CopyNextSlice(std::string* out, std::vector<std::pair<uint32_t, uint32_t>>* lengths);
 
   Disk& disk_;
   const std::string path_;
-  Mutex save_mu_ CURVEFS_ACQUIRED_BEFORE(mu_);  // one Save at a time; held over its I/O
+  Mutex save_mu_ CURVEFS_ACQUIRED_BEFORE(mu_);  // Serializes Save calls. Held during their I/O.
 
   mutable SharedMutex mu_;
   absl::btree_set<Pair*, ByKey> pairs_ CURVEFS_GUARDED_BY(mu_);
   uint64_t key_value_bytes_ CURVEFS_GUARDED_BY(mu_) = 0;
   std::optional<Saving> saving_ CURVEFS_GUARDED_BY(mu_);
-  std::atomic<Seq> applied_{0};  // written under mu_
+  std::atomic<Seq> applied_{0};  // Written under mu_.
 };
 
 Status MemoryStore::Load() {
-  WriterLock lock(mu_);  // nobody else is here yet
+  WriterLock lock(mu_);  // Uncontended: no other thread uses the store before Load returns.
   Status read =
       ReadSnapshot(disk_, path_, [&](std::string_view key, std::string_view value) CURVEFS_REQUIRES(mu_) {
         if (key == kAppliedKey) {
@@ -157,19 +158,19 @@ Status MemoryStore::Apply(std::string_view encoded, Seq seq) {
 void MemoryStore::Set(std::string_view key, std::string_view value) {
   auto it = pairs_.lower_bound(key);
   if (it == pairs_.end() || (*it)->key() != key) {
-    KeepForSave(key, nullptr);
+    PreserveForSave(key, nullptr);
     pairs_.insert(it, Pair::Make(key, value));
     key_value_bytes_ += key.size() + value.size();
     return;
   }
   Pair* old = *it;
-  KeepForSave(key, old);
+  PreserveForSave(key, old);
   if (old->value_length() == value.size()) {
     old->Overwrite(value);
     return;
   }
   key_value_bytes_ += value.size() - old->value_length();
-  const_cast<Pair*&>(*it) = Pair::Make(key, value);  // the key, and so the order, stays
+  const_cast<Pair*&>(*it) = Pair::Make(key, value);  // The key is the same, so the order is preserved.
   std::free(old);
 }
 
@@ -177,21 +178,21 @@ void MemoryStore::Del(std::string_view key) {
   auto it = pairs_.find(key);
   if (it == pairs_.end()) return;
   Pair* old = *it;
-  KeepForSave(key, old);
+  PreserveForSave(key, old);
   key_value_bytes_ -= key.size() + old->value_length();
   pairs_.erase(it);
   std::free(old);
 }
 
-void MemoryStore::KeepForSave(std::string_view key, const Pair* old) {
+void MemoryStore::PreserveForSave(std::string_view key, const Pair* old) {
   if (!saving_ || key <= std::string_view(saving_->cursor)) return;
   auto it = saving_->before.lower_bound(key);
-  if (it != saving_->before.end() && it->first == key) return;  // the first change counts
+  if (it != saving_->before.end() && it->first == key) return;  // The original value is already recorded.
   saving_->before.emplace_hint(it, key, old ? std::optional<std::string>(old->value()) : std::nullopt);
 }
 
 Result<Seq> MemoryStore::Save() {
-  MutexLock one(save_mu_);
+  MutexLock save_lock(save_mu_);
   Seq seq;
   uint64_t pairs;
   {
@@ -201,21 +202,20 @@ Result<Seq> MemoryStore::Save() {
     std::string applied_value;
     PutLe<Seq>(&applied_value, seq);
     saving_.emplace();
-    saving_->before.emplace(kAppliedKey, applied_value);  // goes into the file at its place
+    saving_->before.emplace(kAppliedKey, applied_value);  // Merged into the file in key order.
   }
   Status status = [&]() -> Status {
     ASSIGN_OR_RETURN(auto writer, SnapshotWriter::Create(disk_, path_, pairs));
     std::string bytes;
     std::vector<std::pair<uint32_t, uint32_t>> lengths;
     for (bool more = true; more;) {
-      more = NextSlice(&bytes, &lengths);
+      more = CopyNextSlice(&bytes, &lengths);
       const char* p = bytes.data();
       for (auto [key, value] : lengths) {
         RETURN_IF_ERROR(writer->Add({p, key}, {p + key, value}));
         p += key + value;
       }
     }
-    RETURN_IF_ERROR(RunBarrier(seq));
     RETURN_IF_ERROR(RunBarrier(seq));
     return writer->Finish();
   }();
@@ -225,15 +225,16 @@ Result<Seq> MemoryStore::Save() {
   return seq;
 }
 
-// Copies the next pairs of the snapshot, keys and values one after another. False at the end.
-bool MemoryStore::NextSlice(std::string* out, std::vector<std::pair<uint32_t, uint32_t>>* lengths) {
+// Copies the next pairs of the snapshot to `out` as concatenated keys and values. Returns true if more
+// remain.
+bool MemoryStore::CopyNextSlice(std::string* out, std::vector<std::pair<uint32_t, uint32_t>>* lengths) {
   out->clear();
   lengths->clear();
   ReadLock lock(mu_);
   std::string& cursor = saving_->cursor;
   auto& before = saving_->before;
   auto pair = pairs_.upper_bound(std::string_view(cursor));
-  auto old = before.begin();  // all in it are behind the cursor
+  auto old = before.begin();  // All keys in `before` are greater than the cursor.
   std::string_view key;
   auto put = [&](std::string_view k, std::string_view v) {
     out->append(k).append(v);
@@ -243,7 +244,8 @@ bool MemoryStore::NextSlice(std::string* out, std::vector<std::pair<uint32_t, ui
     const bool has_pair = pair != pairs_.end(), has_old = old != before.end();
     if (!has_pair && !has_old) break;
     if (has_old && (!has_pair || old->first <= (*pair)->key())) {
-      if (has_pair && old->first == (*pair)->key()) ++pair;  // as it is now, which is not what is wanted
+      if (has_pair && old->first == (*pair)->key())
+        ++pair;  // Skip the current value in favor of the original.
       key = old->first;
       if (old->second) put(key, *old->second);
       ++old;
@@ -261,7 +263,7 @@ bool MemoryStore::NextSlice(std::string* out, std::vector<std::pair<uint32_t, ui
 
 StoreStats MemoryStore::stats() const {
   ReadLock lock(mu_);
-  // A B-tree node is about three quarters full; malloc rounds up to 16 bytes and keeps 8 for itself.
+  // Assumes B-tree nodes that are 3/4 full, and 8 bytes each for malloc's header and average rounding.
   constexpr uint64_t kPerPair = Pair::kOverhead + 8 + 8 + sizeof(Pair*) * 4 / 3;
   return {.pairs = pairs_.size(),
           .key_value_bytes = key_value_bytes_,
@@ -289,7 +291,7 @@ Status MemoryStore::Scan(std::string_view begin, std::string_view end, const Vis
 }  // namespace
 
 Status KVStore::Checkpoint(const std::string&) {
-  return {Code::kNotSupported, "this engine makes no copies of its state"};
+  return {Code::kNotSupported, "this storage engine does not support checkpoints"};
 }
 
 std::unique_ptr<KVStore> MakeMemoryStore(Disk& disk, std::string dir) {

@@ -3,30 +3,31 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/format.h"
 #include "base/limits.h"
 
 namespace curvefs::kv {
 
 Status Overlay::Get(std::string_view key, std::string* value) const {
-  auto it = changes_.find(key);
-  if (it == changes_.end()) return base_.Get(key, value);
+  auto it = entries_.find(key);
+  if (it == entries_.end()) return base_.Get(key, value);
   if (!it->second.value) return Code::kNotFound;
   *value = *it->second.value;
   return {};
 }
 
 Status Overlay::Scan(std::string_view begin, std::string_view end, const Visitor& visit) const {
-  auto change = changes_.lower_bound(begin);
+  auto entry = entries_.lower_bound(begin);
   auto in_range = [&] {
-    return change != changes_.end() && (end.empty() || std::string_view(change->first) < end);
+    return entry != entries_.end() && (end.empty() || std::string_view(entry->first) < end);
   };
   if (!in_range()) return base_.Scan(begin, end, visit);
 
   bool stopped = false;
-  // Visits the changes before `key`; false once the visitor has had enough.
-  auto visit_changes_before = [&](std::string_view key, bool to_the_end) {
-    for (; in_range() && (to_the_end || std::string_view(change->first) < key); ++change) {
-      if (change->second.value && !visit(change->first, *change->second.value)) {
+  // Visits the overlay's entries before `key`. Returns false if the visitor stops the scan.
+  auto visit_entries_before = [&](std::string_view key, bool to_the_end) {
+    for (; in_range() && (to_the_end || std::string_view(entry->first) < key); ++entry) {
+      if (entry->second.value && !visit(entry->first, *entry->second.value)) {
         stopped = true;
         return false;
       }
@@ -34,29 +35,29 @@ Status Overlay::Scan(std::string_view begin, std::string_view end, const Visitor
     return true;
   };
   RETURN_IF_ERROR(base_.Scan(begin, end, [&](std::string_view key, std::string_view value) {
-    if (!visit_changes_before(key, false)) return false;
-    if (in_range() && change->first == key) {  // the change hides the base's pair
-      stopped = change->second.value && !visit(key, *change->second.value);
-      ++change;
+    if (!visit_entries_before(key, false)) return false;
+    if (in_range() && entry->first == key) {  // The overlay shadows the base.
+      stopped = entry->second.value && !visit(key, *entry->second.value);
+      ++entry;
     } else {
       stopped = !visit(key, value);
     }
     return !stopped;
   }));
-  if (!stopped) visit_changes_before({}, true);
+  if (!stopped) visit_entries_before({}, true);
   return {};
 }
 
 void Overlay::Put(std::string_view key, std::optional<std::string> value, uint64_t number) {
-  auto it = changes_.lower_bound(key);
-  if (it == changes_.end() || it->first != key) {
-    changes_.emplace_hint(it, key, Change{{std::move(value), number}, {}});
+  auto it = entries_.lower_bound(key);
+  if (it == entries_.end() || it->first != key) {
+    entries_.emplace_hint(it, key, Entry{{std::move(value), number}, {}});
     return;
   }
-  Change& change = it->second;
-  if (change.number != number) change.hidden.push_back(std::move(static_cast<Version&>(change)));
-  change.value = std::move(value);
-  change.number = number;
+  Entry& entry = it->second;
+  if (entry.number != number) entry.hidden.push_back(std::move(static_cast<Version&>(entry)));
+  entry.value = std::move(value);
+  entry.number = number;
 }
 
 void Overlay::Add(std::string_view encoded, uint64_t number) {
@@ -65,39 +66,41 @@ void Overlay::Add(std::string_view encoded, uint64_t number) {
   });
 }
 
-void Overlay::Forget(std::string_view encoded, uint64_t number) {
+void Overlay::Remove(std::string_view encoded, uint64_t number) {
   WriteBatch::ForEachTrusted(encoded, [&](RecordType, std::string_view key, std::string_view) {
-    auto it = changes_.find(key);
-    if (it == changes_.end()) return;
-    Change& change = it->second;
-    if (change.number != number) {
-      auto hidden = std::ranges::find(change.hidden, number, &Version::number);
-      if (hidden != change.hidden.end()) change.hidden.erase(hidden);
-    } else if (change.hidden.empty()) {
-      changes_.erase(it);
+    auto it = entries_.find(key);
+    if (it == entries_.end()) return;
+    Entry& entry = it->second;
+    if (entry.number != number) {
+      auto hidden = std::ranges::find(entry.hidden, number, &Version::number);
+      if (hidden != entry.hidden.end()) entry.hidden.erase(hidden);
+    } else if (entry.hidden.empty()) {
+      entries_.erase(it);
     } else {
-      static_cast<Version&>(change) = std::move(change.hidden.back());
-      change.hidden.pop_back();
+      static_cast<Version&>(entry) = std::move(entry.hidden.back());
+      entry.hidden.pop_back();
     }
   });
 }
 
 Result<WriteBatch> Overlay::ToBatch() const {
   size_t bytes = 0;
-  bool fits = changes_.size() <= kMaxBatchRecords;
-  for (const auto& [key, change] : changes_) {
-    const std::string_view value = change.value ? std::string_view(*change.value) : std::string_view();
+  bool fits = entries_.size() <= kMaxBatchRecords;
+  for (const auto& [key, entry] : entries_) {
+    const std::string_view value = entry.value ? std::string_view(*entry.value) : std::string_view();
     fits = fits && key.size() <= kMaxKey && value.size() <= kMaxValue;
     bytes += WriteBatch::SizeOf(key, value);
   }
   if (!fits || bytes > kMaxBatchBytes)
-    return Fail(Code::kTooBig, "a change of " + std::to_string(changes_.size()) + " records and " +
-                                   std::to_string(bytes) + " bytes is too large; make it in parts");
+    return Fail(Code::kTooBig,
+                fmt::format("a mutation of {} records and {} bytes is too large; split it into smaller "
+                            "operations",
+                            entries_.size(), bytes));
   WriteBatch batch;
   batch.Reserve(bytes);
-  for (const auto& [key, change] : changes_) {
-    if (change.value) {
-      batch.Set(key, *change.value);
+  for (const auto& [key, entry] : entries_) {
+    if (entry.value) {
+      batch.Set(key, *entry.value);
     } else {
       batch.Del(key);
     }

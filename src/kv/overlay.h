@@ -1,8 +1,8 @@
-// Overlay: a view of `base` with changes laid over it, and the batch of those changes.
+// Overlay: a View that layers uncommitted writes over a base view.
 //
-// An operation is evaluated on an overlay: it reads its own writes, and what it wrote becomes one WriteBatch.
-// A replicated copyset stacks another one below it, of what is proposed but not yet committed. Not
-// thread-safe.
+// An operation is evaluated on an overlay, so that it reads its own writes, which then become one WriteBatch.
+// A replicated copyset puts a second overlay underneath, with the batches that are proposed but not yet
+// committed. The base view must outlive the overlay. Not thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -21,7 +21,7 @@ namespace curvefs::kv {
 class Overlay final : public View {
  public:
   explicit Overlay(const View& base) : base_(base) {}
-  // Not a copy: to stack one on another, pass the lower as a `const View&`.
+  // To stack overlays, pass the lower one to the constructor as a `const View&`.
   Overlay(const Overlay&) = delete;
   Overlay& operator=(const Overlay&) = delete;
 
@@ -31,27 +31,29 @@ class Overlay final : public View {
   void Set(std::string_view key, std::string value) { Put(key, std::move(value), 0); }
   void Del(std::string_view key) { Put(key, std::nullopt, 0); }
 
-  // Lays an encoded batch over the view, and takes it away again, in whatever order: of the batches that are
-  // there the latest shows. `number`: not 0, rising.
+  // Add layers an encoded batch over the view, and Remove takes the same batch off again. Batches may be
+  // removed in any order; for each key, the newest remaining batch is visible. `number` identifies the batch.
+  // It must be nonzero and increase with each Add.
   void Add(std::string_view encoded, uint64_t number);
-  void Forget(std::string_view encoded, uint64_t number);
+  void Remove(std::string_view encoded, uint64_t number);
 
-  bool empty() const { return changes_.empty(); }
-  // The changes, in key order, one record for each key. kTooBig: no store would take it (base/limits.h).
+  bool empty() const { return entries_.empty(); }
+  // Returns the writes as a batch with one record per key, in key order. Returns kTooBig if the batch would
+  // exceed a limit in base/limits.h.
   Result<WriteBatch> ToBatch() const;
 
  private:
   struct Version {
-    std::optional<std::string> value;  // nullopt: deleted
-    uint64_t number = 0;               // of the batch that made it
+    std::optional<std::string> value;  // nullopt if the key is deleted.
+    uint64_t number = 0;               // The batch that wrote this version, or 0 for Set and Del.
   };
-  struct Change : Version {
-    std::vector<Version> hidden;  // by it, of earlier batches, in their order
+  struct Entry : Version {
+    std::vector<Version> hidden;  // Versions from earlier batches, oldest first.
   };
   void Put(std::string_view key, std::optional<std::string> value, uint64_t number);
 
   const View& base_;
-  std::map<std::string, Change, std::less<>> changes_;
+  std::map<std::string, Entry, std::less<>> entries_;
 };
 
 }  // namespace curvefs::kv

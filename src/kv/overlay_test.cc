@@ -30,8 +30,8 @@ class MapView final : public View {
   bool broken = false;
 };
 
-std::string Dump(const View& view, std::string_view begin = "", std::string_view end = "",
-                 int limit = 1 << 30) {
+std::string ScanToString(const View& view, std::string_view begin = "", std::string_view end = "",
+                         int limit = 1 << 30) {
   std::string out;
   Status s = view.Scan(begin, end, [&](std::string_view key, std::string_view value) {
     if (!out.empty()) out += ' ';
@@ -42,7 +42,7 @@ std::string Dump(const View& view, std::string_view begin = "", std::string_view
   return out;
 }
 
-TEST(PrefixEndTest, IsTheSmallestGreaterKey) {
+TEST(PrefixEndTest, ReturnsSmallestKeyAfterPrefix) {
   EXPECT_EQ(PrefixEnd("abc"), "abd");
   EXPECT_EQ(PrefixEnd("a\xff"), "b");
   EXPECT_EQ(PrefixEnd("a\xff\xff"), "b");
@@ -51,7 +51,7 @@ TEST(PrefixEndTest, IsTheSmallestGreaterKey) {
   EXPECT_EQ(PrefixEnd("a\x7f"), "a\x80");
 }
 
-TEST(OverlayTest, ReadsItsOwnChanges) {
+TEST(OverlayTest, ReadsOwnWrites) {
   MapView base;
   base.pairs = {{"b", "1"}, {"d", "1"}, {"f", "1"}};
   Overlay overlay(base);
@@ -61,12 +61,12 @@ TEST(OverlayTest, ReadsItsOwnChanges) {
   overlay.Del("f");
   overlay.Del("x");
   overlay.Set("g", "2");
-  EXPECT_EQ(Dump(overlay), "a=2 b=1 d=2 g=2");
-  EXPECT_EQ(Dump(overlay, "b", "g"), "b=1 d=2");
-  EXPECT_EQ(Dump(overlay, "b", "d"), "b=1");
-  EXPECT_EQ(Dump(overlay, "", "", 2), "a=2 b=1");
-  EXPECT_EQ(Dump(overlay, "c", "", 1), "d=2");
-  EXPECT_EQ(Dump(overlay, "f", "", 1), "g=2");
+  EXPECT_EQ(ScanToString(overlay), "a=2 b=1 d=2 g=2");
+  EXPECT_EQ(ScanToString(overlay, "b", "g"), "b=1 d=2");
+  EXPECT_EQ(ScanToString(overlay, "b", "d"), "b=1");
+  EXPECT_EQ(ScanToString(overlay, "", "", 2), "a=2 b=1");
+  EXPECT_EQ(ScanToString(overlay, "c", "", 1), "d=2");
+  EXPECT_EQ(ScanToString(overlay, "f", "", 1), "g=2");
   std::string value;
   EXPECT_TRUE(overlay.Get("d", &value).ok());
   EXPECT_EQ(value, "2");
@@ -76,7 +76,7 @@ TEST(OverlayTest, ReadsItsOwnChanges) {
   EXPECT_EQ(overlay.Scan("", "", [](auto, auto) { return true; }).code(), Code::kIo);
 }
 
-TEST(OverlayTest, TheBatchHasOneRecordForEachKeyInOrder) {
+TEST(OverlayTest, BatchHasOneRecordPerKeyInOrder) {
   MapView base;
   Overlay overlay(base);
   overlay.Set("b", "1");
@@ -91,7 +91,7 @@ TEST(OverlayTest, TheBatchHasOneRecordForEachKeyInOrder) {
   EXPECT_EQ(overlay.ToBatch().value().encoded(), expected.encoded());
 }
 
-TEST(OverlayTest, WhatNoStoreWouldTakeIsNoBatch) {
+TEST(OverlayTest, ToBatchEnforcesLimits) {
   const auto code = [](size_t records, size_t key, size_t value) {
     const MapView base;
     Overlay overlay(base);
@@ -112,8 +112,8 @@ TEST(OverlayTest, WhatNoStoreWouldTakeIsNoBatch) {
   EXPECT_EQ(code(kMaxBatchBytes / kMaxValue, 8, kMaxValue), Code::kTooBig);
 }
 
-// Against a plain map, with overlays stacked.
-TEST(OverlayTest, RandomChangesMatchAMap) {
+// Compares two stacked overlays with a plain map.
+TEST(OverlayTest, RandomWritesMatchModel) {
   for (uint64_t seed = 1; seed <= 200; ++seed) {
     std::mt19937_64 random(seed);
     auto key = [&] { return std::string(1, static_cast<char>('a' + random() % 12)); };
@@ -134,13 +134,14 @@ TEST(OverlayTest, RandomChangesMatchAMap) {
     }
     std::string begin = key(), end = random() % 2 ? key() : "";
     int limit = 1 + static_cast<int>(random() % 8);
-    EXPECT_EQ(Dump(upper, begin, end, limit), Dump(model, begin, end, limit)) << "seed " << seed;
-    EXPECT_EQ(Dump(upper), Dump(model)) << "seed " << seed;
+    EXPECT_EQ(ScanToString(upper, begin, end, limit), ScanToString(model, begin, end, limit))
+        << "seed " << seed;
+    EXPECT_EQ(ScanToString(upper), ScanToString(model)) << "seed " << seed;
   }
 }
 
-// A proposal that came to nothing, while one before it is still under way: what that one wrote shows again.
-TEST(Overlay, WhatALaterBatchHidIsThereAgainWhenThatIsGone) {
+// If a proposal fails while an earlier one is still in flight, the earlier one's writes become visible again.
+TEST(OverlayTest, RemovingBatchRevealsEarlierVersion) {
   MapView base;
   Overlay overlay(base);
   auto batch = [](std::string_view value) {
@@ -161,19 +162,19 @@ TEST(Overlay, WhatALaterBatchHidIsThereAgainWhenThatIsGone) {
   overlay.Add(batch(""), 3);
   overlay.Add(batch("22"), 4);
   EXPECT_EQ(get(), "22");
-  overlay.Forget(batch("22"), 4);
+  overlay.Remove(batch("22"), 4);
   EXPECT_EQ(get(), "none");
-  overlay.Forget(batch("21"), 2);  // out of order
+  overlay.Remove(batch("21"), 2);  // Out of order.
   EXPECT_EQ(get(), "none");
-  overlay.Forget(batch(""), 3);
+  overlay.Remove(batch(""), 3);
   EXPECT_EQ(get(), "20");
-  overlay.Forget(batch("20"), 1);
+  overlay.Remove(batch("20"), 1);
   EXPECT_EQ(get(), "none");
   EXPECT_TRUE(overlay.empty());
 }
 
-// A replicated copyset: batches that are proposed lie over the state until they are applied to it.
-TEST(Overlay, BatchesComeAndGoButForKeysThatALaterOneChanged) {
+// As in a replicated copyset, proposed batches stay in the overlay until they are applied to the base.
+TEST(OverlayTest, RemovingBatchPreservesLaterWrites) {
   MapView base;
   base.pairs = {{"a", "0"}, {"b", "0"}};
   Overlay overlay(base);
@@ -188,13 +189,13 @@ TEST(Overlay, BatchesComeAndGoButForKeysThatALaterOneChanged) {
   EXPECT_TRUE(overlay.Get("a", &value).ok());
   EXPECT_EQ(value, "2");
   EXPECT_EQ(overlay.Get("b", &value).code(), Code::kNotFound);
-  base.pairs = {{"a", "1"}};  // the first is applied
-  overlay.Forget(one.encoded(), 1);
+  base.pairs = {{"a", "1"}};  // The first batch is applied.
+  overlay.Remove(one.encoded(), 1);
   EXPECT_TRUE(overlay.Get("a", &value).ok());
   EXPECT_EQ(value, "2");
   EXPECT_EQ(overlay.Get("b", &value).code(), Code::kNotFound);
   EXPECT_FALSE(overlay.empty());
-  overlay.Forget(two.encoded(), 2);  // the second is not: leadership was lost
+  overlay.Remove(two.encoded(), 2);  // The second is dropped, as after a loss of leadership.
   EXPECT_TRUE(overlay.empty());
   EXPECT_TRUE(overlay.Get("a", &value).ok());
   EXPECT_EQ(value, "1");

@@ -1,10 +1,12 @@
-// The files of a directory as one stream of bytes, to be read at any offset, and the way back.
+// Serializes the files of a directory as one byte stream, and restores a directory from such a stream. This
+// is how a RocksDB checkpoint is sent as a Raft snapshot.
 //
-//   magic "CVFSPACK" | version 4 | length of the list 4 | list | crc32c of all that 4 | the files, one after
-//   another list: of each file: length of the name 2 | name | size 8
+//   stream:     magic "CVFSPACK" | version (4) | list length (4) | list | CRC32C (4) | file data
+//   list entry: name length (2) | name | file size (8)
 //
-// All little-endian. The bytes of the files have no checksum of their own here: what is packed are files that
-// bring theirs (RocksDB's), and frames of the wire have one each.
+// Field sizes are in bytes, and integers are little-endian. The CRC covers everything before it. The file
+// data is concatenated in list order. It has no checksum here, because RocksDB files and network frames have
+// their own.
 #pragma once
 
 #include <cstdint>
@@ -20,54 +22,55 @@ namespace curvefs::kv {
 
 inline constexpr std::string_view kPackMagic = "CVFSPACK";
 inline constexpr uint32_t kPackVersion = 1;
-inline constexpr size_t kMaxPackList = 16 << 20;  // bytes
+inline constexpr size_t kMaxPackListBytes = 16 << 20;  // The maximum size of the file list in bytes.
 
-// Reads a directory without subdirectories whose files stay as they are meanwhile. Files that are called as
-// RocksDB's own notes (LOG, LOCK, OPTIONS) are left out. One thread at a time.
+// Provides random access to the stream for a directory. The directory must have no subdirectories and must
+// not change while the reader exists. RocksDB's LOG, LOCK and OPTIONS files are omitted. Not thread-safe.
 class PackReader {
  public:
   static Result<std::unique_ptr<PackReader>> Open(Disk& disk, const std::string& dir);
-  uint64_t size() const { return size_; }
-  // Up to n bytes at `offset`; fewer only at the end. kCorrupt: a file is shorter than it was.
+  uint64_t size() const { return size_; }  // The length of the stream in bytes.
+  // Reads n bytes at `offset`, or fewer at the end of the stream. Returns kCorrupt if a file has shrunk.
   Result<std::string> Read(uint64_t offset, size_t n);
 
  private:
-  struct Packed {
+  struct PackedFile {
     std::string path;
-    uint64_t begin, size;  // in the stream
+    uint64_t begin, size;  // The file's byte range in the stream.
   };
   PackReader(Disk& disk) : disk_(disk) {}
   Disk& disk_;
-  std::string head_;
-  std::vector<Packed> files_;
+  std::string header_;
+  std::vector<PackedFile> files_;
   uint64_t size_ = 0;
-  std::unique_ptr<File> open_;  // files_[opened_]
+  std::unique_ptr<File> open_;  // The open handle of files_[opened_].
   size_t opened_ = 0;
 };
 
-// Takes a stream in pieces, and writes the files to a directory, which exists. What comes is not trusted:
-// kCorrupt, kUnsupportedVersion; after a failure nothing more may be appended.
+// Receives a stream in pieces of any size and writes its files to an existing directory. The input is
+// untrusted: Append returns kCorrupt or kUnsupportedVersion if it is invalid, and must not be called again
+// after an error. Not thread-safe.
 class Unpacker {
  public:
   Unpacker(Disk& disk, std::string dir) : disk_(disk), dir_(std::move(dir)) {}
   Status Append(std::string_view bytes);
-  Status Finish();  // everything came, and is durable: kCorrupt if not
+  Status Finish();  // Makes the files durable. Returns kCorrupt if the stream is incomplete.
 
  private:
-  struct Coming {
+  struct FileEntry {
     std::string name;
     uint64_t size;
   };
-  Status ParseHead();
+  Status ParseHeader();
   Status OpenNext();
 
   Disk& disk_;
   const std::string dir_;
-  std::string head_;
+  std::string header_;
   bool parsed_ = false;
-  std::vector<Coming> files_;
-  size_t at_ = 0;         // which of them comes
-  uint64_t written_ = 0;  // of that
+  std::vector<FileEntry> files_;
+  size_t current_ = 0;    // Index of the file being written.
+  uint64_t written_ = 0;  // Bytes written to that file.
   std::unique_ptr<File> file_;
 };
 

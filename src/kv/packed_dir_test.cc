@@ -43,24 +43,24 @@ class PackedDirTest : public testing::Test {
       RETURN_IF_ERROR(unpacker.Append(bytes.substr(0, piece)));
     return unpacker.Finish();
   }
-  // A head that lists one file, as an attacker might write it.
-  static std::string HeadWith(const std::string& name, uint64_t size, uint32_t version = kPackVersion) {
+  // Returns a header that lists one file, with a valid checksum but arbitrary fields.
+  static std::string HeaderWith(const std::string& name, uint64_t size, uint32_t version = kPackVersion) {
     std::string list;
     PutLe<uint16_t>(&list, static_cast<uint16_t>(name.size()));
     list += name;
     PutLe<uint64_t>(&list, size);
-    std::string head(kPackMagic);
-    PutLe<uint32_t>(&head, version);
-    PutLe<uint32_t>(&head, static_cast<uint32_t>(list.size()));
-    head += list;
-    PutLe<uint32_t>(&head, Crc32c(head));
-    return head;
+    std::string header(kPackMagic);
+    PutLe<uint32_t>(&header, version);
+    PutLe<uint32_t>(&header, static_cast<uint32_t>(list.size()));
+    header += list;
+    PutLe<uint32_t>(&header, Crc32c(header));
+    return header;
   }
 
   test::SimDisk disk;
 };
 
-TEST_F(PackedDirTest, GoesThereAndBackInPiecesOfAnySize) {
+TEST_F(PackedDirTest, RoundTripsWithAnyPieceSize) {
   const std::string bytes = Pack(1 << 20);
   for (size_t piece : {1, 7, 100, 4096, 1 << 20}) {
     EXPECT_TRUE(Pack(piece) == bytes) << piece;
@@ -73,14 +73,14 @@ TEST_F(PackedDirTest, GoesThereAndBackInPiecesOfAnySize) {
   }
 }
 
-TEST_F(PackedDirTest, IsDurableOnceFinished) {
+TEST_F(PackedDirTest, FilesAreDurableAfterFinish) {
   ASSERT_TRUE(Unpack(Pack(1000), 1000, "/to").ok());
   ASSERT_TRUE(disk.SyncDir("/").ok());
   disk.Crash(1);
   EXPECT_EQ(*disk.ReadWholeFile("/to/000007.sst"), std::string(5000, 's'));
 }
 
-TEST_F(PackedDirTest, EveryPieceCanBeAskedForAgain) {
+TEST_F(PackedDirTest, ReadsAtAnyOffset) {
   const std::string bytes = Pack(1 << 20);
   auto pack = PackReader::Open(disk, "/from");
   for (size_t at : {bytes.size() - 1, size_t{0}, bytes.size() / 2, size_t{10}})
@@ -88,29 +88,30 @@ TEST_F(PackedDirTest, EveryPieceCanBeAskedForAgain) {
   EXPECT_EQ(*(*pack)->Read(bytes.size(), 50), "");
 }
 
-TEST_F(PackedDirTest, RefusesWhatIsNotWhole) {
+TEST_F(PackedDirTest, RejectsTruncatedOrDamagedStream) {
   const std::string bytes = Pack(1000);
   EXPECT_EQ(Unpack("", 10, "/none").code(), Code::kCorrupt);
   for (size_t size : {size_t{5}, size_t{20}, bytes.size() - 1})
     EXPECT_EQ(Unpack(bytes.substr(0, size), 10, "/half" + std::to_string(size)).code(), Code::kCorrupt)
         << size;
   EXPECT_EQ(Unpack(bytes + "x", 10, "/more").code(), Code::kCorrupt);
-  // Every byte of the head counts.
-  const size_t head = bytes.find("ssss");
-  for (size_t at = 0; at < head; ++at) {
+  // Damage to any byte of the header is detected.
+  const size_t header = bytes.find("ssss");
+  for (size_t at = 0; at < header; ++at) {
     std::string damaged = bytes;
     damaged[at] ^= 0x20;
     EXPECT_FALSE(Unpack(damaged, 1000, "/damaged" + std::to_string(at)).ok()) << at;
   }
 }
 
-TEST_F(PackedDirTest, NamesCannotLeadElsewhere) {
+TEST_F(PackedDirTest, RejectsUnsafeNamesAndInvalidHeaders) {
   int n = 0;
   for (const char* name : {"../evil", "/evil", "a/b", "..", ".hidden", ""})
-    EXPECT_EQ(Unpack(HeadWith(name, 0), 10, "/hostile" + std::to_string(++n)).code(), Code::kCorrupt) << name;
-  EXPECT_EQ(Unpack(HeadWith("x", ~uint64_t{0}), 10, "/huge").code(), Code::kCorrupt);
-  EXPECT_EQ(Unpack(HeadWith("x", 0, 9), 10, "/newer").code(), Code::kUnsupportedVersion);
-  EXPECT_TRUE(Unpack(HeadWith("x", 0), 10, "/good").ok());
+    EXPECT_EQ(Unpack(HeaderWith(name, 0), 10, "/hostile" + std::to_string(++n)).code(), Code::kCorrupt)
+        << name;
+  EXPECT_EQ(Unpack(HeaderWith("x", ~uint64_t{0}), 10, "/huge").code(), Code::kCorrupt);
+  EXPECT_EQ(Unpack(HeaderWith("x", 0, 9), 10, "/newer").code(), Code::kUnsupportedVersion);
+  EXPECT_TRUE(Unpack(HeaderWith("x", 0), 10, "/good").ok());
 }
 
 }  // namespace

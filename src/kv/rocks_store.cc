@@ -1,6 +1,6 @@
-// The RocksDB engine of kv/store.h. RocksDB's own log is off: ours comes before it. A write batch carries the
-// new applied sequence number with it and lies in one memtable whole, so what any flush leaves on disk is a
-// state that existed, with its number.
+// The RocksDB engine of KVStore. RocksDB's write-ahead log is disabled, because batches are already in the
+// journal or the Raft log. Each write includes the new applied sequence number and goes into a single
+// memtable, so every flush leaves a consistent state on disk together with its sequence number.
 #include <rocksdb/cache.h>
 #include <rocksdb/convenience.h>
 #include <rocksdb/db.h>
@@ -17,6 +17,7 @@
 #include <chrono>
 
 #include "base/bytes.h"
+#include "base/format.h"
 #include "base/mutex.h"
 #include "kv/journal.h"
 #include "kv/overlay.h"
@@ -27,25 +28,25 @@ namespace curvefs::kv {
 namespace {
 
 constexpr int kMaxOpenFiles = 256;
-constexpr int kMaxOpenFilesOfMany = 32;  // of each of many stores
+constexpr int kMaxOpenFilesShared = 32;  // Per store, when stores share a RocksMemory.
 constexpr int kBloomBitsPerKey = 10;
 constexpr uint64_t kMinWriteBuffer = 1 << 20;
-constexpr uint64_t kMaxWriteBufferOfMany = 16 << 20;
-constexpr uint64_t kArenaBlockOfMany = 64 << 10;  // the least that a store with changes holds
+constexpr uint64_t kMaxWriteBufferShared = 16 << 20;
+constexpr uint64_t kArenaBlockShared = 64 << 10;  // The minimum memory use of a nonempty memtable.
 
 }  // namespace
 
 // Memtables count against the cache, so `bytes` bounds both together.
 class RocksMemory {
  public:
-  RocksMemory(uint64_t bytes, bool of_many)
+  RocksMemory(uint64_t bytes, bool shared)
       : bytes(bytes),
-        of_many(of_many),
+        shared(shared),
         cache(rocksdb::NewLRUCache(bytes)),
         write_buffers(
             std::make_shared<rocksdb::WriteBufferManager>(std::max(bytes / 2, kMinWriteBuffer), cache)) {}
   const uint64_t bytes;
-  const bool of_many;
+  const bool shared;
   const std::shared_ptr<rocksdb::Cache> cache;
   const std::shared_ptr<rocksdb::WriteBufferManager> write_buffers;
 };
@@ -65,7 +66,7 @@ rocksdb::Options MakeOptions(const RocksOptions& wanted) {
   options.create_if_missing = true;
   const std::shared_ptr<RocksMemory> memory =
       wanted.memory ? wanted.memory : std::make_shared<RocksMemory>(wanted.memory_bytes, false);
-  options.max_open_files = memory->of_many ? kMaxOpenFilesOfMany : kMaxOpenFiles;
+  options.max_open_files = memory->shared ? kMaxOpenFilesShared : kMaxOpenFiles;
   options.max_background_jobs = 2;
   options.keep_log_file_num = 2;
   options.max_log_file_size = 4 << 20;
@@ -74,14 +75,14 @@ rocksdb::Options MakeOptions(const RocksOptions& wanted) {
   options.avoid_flush_during_shutdown = true;
 
   options.write_buffer_size = std::max(memory->bytes / 8, kMinWriteBuffer);
-  if (memory->of_many) {
-    options.write_buffer_size = std::min<uint64_t>(options.write_buffer_size, kMaxWriteBufferOfMany);
-    options.arena_block_size = kArenaBlockOfMany;
+  if (memory->shared) {
+    options.write_buffer_size = std::min<uint64_t>(options.write_buffer_size, kMaxWriteBufferShared);
+    options.arena_block_size = kArenaBlockShared;
   }
-  // Flushes wait for a log that cannot be written. There must be room in memtables for as much as it holds in
-  // memory, or changes would hang instead of being refused.
+  // Flushes stall while the journal cannot be written. The memtables must be able to hold as much as the
+  // journal buffers, or mutations would hang instead of failing.
   options.max_write_buffer_number =
-      memory->of_many ? 3 : 3 + static_cast<int>(kJournalBufferBytes / options.write_buffer_size);
+      memory->shared ? 3 : 3 + static_cast<int>(kJournalBufferBytes / options.write_buffer_size);
   options.write_buffer_manager = memory->write_buffers;
 
   rocksdb::BlockBasedTableOptions table;
@@ -94,8 +95,8 @@ rocksdb::Options MakeOptions(const RocksOptions& wanted) {
   table.format_version = 5;
   options.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
 
-  // Scans pass what was deleted until it is compacted: orphans and freed objects, a directory that was
-  // emptied.
+  // Scans have to skip tombstones until they are compacted. Purged orphans, freed objects and emptied
+  // directories leave long runs of them.
   options.table_properties_collector_factories.push_back(
       rocksdb::NewCompactOnDeletionCollectorFactory(/*sliding_window_size=*/8192, /*deletion_trigger=*/4096));
 
@@ -106,12 +107,12 @@ rocksdb::Options MakeOptions(const RocksOptions& wanted) {
   return options;
 }
 
-// Runs the store's barrier before each flush, RocksDB's own included.
+// Runs the store's barrier before every flush, including automatic ones, and tracks background errors.
 class FlushGate final : public rocksdb::EventListener {
  public:
   explicit FlushGate(std::function<Status()> barrier) : barrier_(std::move(barrier)) {}
 
-  // A flush cannot be refused here, only held up; it goes on once the barrier succeeds.
+  // A listener cannot cancel a flush, so block it until the barrier succeeds.
   void OnFlushBegin(rocksdb::DB*, const rocksdb::FlushJobInfo&) override {
     RelockableMutexLock lock(mu_);
     while (!closing_) {
@@ -123,15 +124,16 @@ class FlushGate final : public rocksdb::EventListener {
       }
     }
   }
-  // Errors of the disk. From a hard one on RocksDB takes nothing more; it goes on after Resume, which Save
-  // calls. When the disk is full it would look for space by itself, and refuse Resume meanwhile.
+  // After a hard I/O error, RocksDB rejects writes until Save calls Resume. Automatic recovery from a full
+  // disk is disabled below, because RocksDB rejects Resume while it is running.
   void OnBackgroundError(rocksdb::BackgroundErrorReason, rocksdb::Status* error) override {
     if (error->severity() >= rocksdb::Status::Severity::kHardError)
       stopped_ = error->IsNoSpace() ? Code::kNoSpace : Code::kIo;
     resume_ = true;
   }
-  void OnErrorRecoveryBegin(rocksdb::BackgroundErrorReason, rocksdb::Status error, bool* by_itself) override {
-    if (error.IsNoSpace()) *by_itself = false;
+  void OnErrorRecoveryBegin(rocksdb::BackgroundErrorReason, rocksdb::Status error,
+                            bool* auto_recovery) override {
+    if (error.IsNoSpace()) *auto_recovery = false;
   }
   void OnErrorRecoveryEnd(const rocksdb::BackgroundErrorRecoveryInfo& info) override {
     if (info.new_bg_error.ok()) stopped_ = Code::kOk;
@@ -139,7 +141,7 @@ class FlushGate final : public rocksdb::EventListener {
   Code stopped() const { return stopped_; }
   rocksdb::Status Resume(rocksdb::DB* db) {
     if (!resume_.exchange(false)) return {};
-    rocksdb::Status resumed = db->Resume();  // flushes first: until then nothing can be written
+    rocksdb::Status resumed = db->Resume();  // Flushes first. Writes fail until that succeeds.
     if (resumed.ok()) {
       stopped_ = Code::kOk;
     } else {
@@ -147,7 +149,7 @@ class FlushGate final : public rocksdb::EventListener {
     }
     return resumed;
   }
-  // Flushes held up go on; the database must have been told before to drop their results.
+  // Releases blocked flushes. Call CancelAllBackgroundWork first, so that RocksDB discards their results.
   void Close() {
     MutexLock lock(mu_);
     closing_ = true;
@@ -164,35 +166,36 @@ class FlushGate final : public rocksdb::EventListener {
   std::atomic<bool> resume_{false};
 };
 
-// RocksDB has no code for a LOCK that somebody holds: another process, or this one.
-bool IsOfLock(const std::string& text) {
+// RocksDB has no status code for a LOCK file that is held by this or another process.
+bool IsLockError(const std::string& text) {
   return text.find("While lock file") != std::string::npos ||
          text.find("lock hold by current process") != std::string::npos;
 }
 
-Status Convert(const rocksdb::Status& status, const std::string& what) {
+// `what` is the action that failed, and `dir` is the store's directory.
+Status FromRocksStatus(const rocksdb::Status& status, std::string_view what, const std::string& dir) {
   if (status.ok()) return {};
   Code code = Code::kIo;
   if (status.IsNoSpace()) {
     code = Code::kNoSpace;
   } else if (status.IsCorruption()) {
     code = Code::kCorrupt;
-  } else if (status.IsBusy() || IsOfLock(status.ToString())) {
+  } else if (status.IsBusy() || IsLockError(status.ToString())) {
     code = Code::kBusy;
   }
-  return {code, what + ": " + status.ToString()};
+  return {code, fmt::format("failed to {} the RocksDB store in {}: {}", what, dir, status.ToString())};
 }
 
-// What is in the database.
-class Pairs final : public View {
+// A view of the database that hides kAppliedKey.
+class DatabaseView final : public View {
  public:
-  Pairs(rocksdb::DB* const& db, const std::string& dir) : db_(db), dir_(dir) {}
+  DatabaseView(rocksdb::DB* const& db, const std::string& dir) : db_(db), dir_(dir) {}
 
   Status Get(std::string_view key, std::string* value) const override {
     if (db_ == nullptr || key == kAppliedKey) return Code::kNotFound;
     rocksdb::Status read = db_->Get({}, ToSlice(key), value);
     if (read.IsNotFound()) return Code::kNotFound;
-    return read.ok() ? Status() : Convert(read, "read from " + dir_);
+    return read.ok() ? Status() : FromRocksStatus(read, "read", dir_);
   }
 
   Status Scan(std::string_view begin, std::string_view end, const Visitor& visit) const override {
@@ -206,11 +209,11 @@ class Pairs final : public View {
       if (key == kAppliedKey) continue;
       if (!visit(key, ToView(it->value()))) break;
     }
-    return it->status().ok() ? Status() : Convert(it->status(), "scan " + dir_);
+    return it->status().ok() ? Status() : FromRocksStatus(it->status(), "scan", dir_);
   }
 
  private:
-  rocksdb::DB* const& db_;  // null: there is none, to be read only
+  rocksdb::DB* const& db_;  // Null if a read-only store has no database on disk.
   const std::string& dir_;
 };
 
@@ -224,7 +227,7 @@ class RocksStore final : public KVStore {
     options_.listeners.push_back(gate_);
   }
 
-  // What was not saved is dropped, not flushed: the log has it.
+  // Discards the memtables without flushing. Their batches are replayed from the log.
   ~RocksStore() override {
     if (db_ == nullptr) return;
     rocksdb::CancelAllBackgroundWork(db_, /*wait=*/false);
@@ -239,20 +242,18 @@ class RocksStore final : public KVStore {
                                         : rocksdb::DB::Open(options_, dir_, &db_);
     if (!opened.ok()) {
       db_ = nullptr;
-      return Convert(opened, "open the RocksDB store in " + dir_);
+      return FromRocksStatus(opened, "open", dir_);
     }
     std::string value;
     rocksdb::Status read = db_->Get({}, ToSlice(kAppliedKey), &value);
     if (read.IsNotFound()) {
       std::unique_ptr<rocksdb::Iterator> it(db_->NewIterator({}));
       it->SeekToFirst();
-      if (it->Valid())
-        return {Code::kCorrupt, "the RocksDB store in " + dir_ + " does not say where it stands"};
-      return Convert(it->status(), "read " + dir_);
+      if (it->Valid()) return MissingAppliedSeq();
+      return FromRocksStatus(it->status(), "read", dir_);
     }
-    if (!read.ok()) return Convert(read, "read " + dir_);
-    if (value.size() != sizeof(Seq))
-      return {Code::kCorrupt, "the RocksDB store in " + dir_ + " does not say where it stands"};
+    if (!read.ok()) return FromRocksStatus(read, "read", dir_);
+    if (value.size() != sizeof(Seq)) return MissingAppliedSeq();
     applied_ = applying_ = GetLe<Seq>(value.data());
     return {};
   }
@@ -260,7 +261,7 @@ class RocksStore final : public KVStore {
   Status Apply(std::string_view encoded, Seq seq) override {
     CURVEFS_CHECK(seq > applied());
     if (read_only_) {
-      applied_over_.Add(encoded, seq);
+      replayed_.Add(encoded, seq);
       applied_.store(seq, std::memory_order_release);
       return {};
     }
@@ -278,7 +279,7 @@ class RocksStore final : public KVStore {
     options.disableWAL = true;
     applying_.store(seq);
     rocksdb::Status written = db_->Write(options, &batch);
-    if (!written.ok()) return Convert(written, "write to " + dir_);
+    if (!written.ok()) return FromRocksStatus(written, "write to", dir_);
     applied_.store(seq, std::memory_order_release);
     return {};
   }
@@ -286,36 +287,39 @@ class RocksStore final : public KVStore {
   Status Writable() const override {
     const Code stopped = gate_->stopped();
     if (stopped == Code::kOk) return {};
-    return {stopped, "the RocksDB store in " + dir_ + " cannot be written; it is tried again"};
+    return {stopped, fmt::format("the RocksDB store in {} cannot be written after a disk error; writes "
+                                 "resume automatically once the disk works and has free space",
+                                 dir_)};
   }
 
   Seq applied() const override { return applied_.load(std::memory_order_acquire); }
 
   Result<Seq> Save() override {
     if (read_only_)
-      return Fail(Code::kReadOnly, "the RocksDB store in " + dir_ + " is open for reading only");
+      return Fail(Code::kReadOnly,
+                  fmt::format("cannot save the RocksDB store in {}: it is open read-only", dir_));
     if (rocksdb::Status resumed = gate_->Resume(db_); !resumed.ok())
-      return Fail(Convert(resumed, "go on after an error in " + dir_));
-    Seq seq = applied();               // at least all up to here is in the flush that begins now
-    RETURN_IF_ERROR(RunBarrier(seq));  // FlushGate runs it again, but cannot fail
+      return Fail(FromRocksStatus(resumed, "resume writing to", dir_));
+    Seq seq = applied();               // The flush below includes at least the batches up to seq.
+    RETURN_IF_ERROR(RunBarrier(seq));  // FlushGate runs it again, but cannot report an error.
     rocksdb::FlushOptions options;
     options.wait = true;
     if (rocksdb::Status flushed = db_->Flush(options); !flushed.ok())
-      return Fail(Convert(flushed, "flush " + dir_));
+      return Fail(FromRocksStatus(flushed, "flush", dir_));
     return seq;
   }
 
   Status Checkpoint(const std::string& dir) override {
-    rocksdb::Checkpoint* made = nullptr;
+    rocksdb::Checkpoint* created = nullptr;
     rocksdb::Status status = gate_->Resume(db_);
-    if (status.ok()) status = rocksdb::Checkpoint::Create(db_, &made);
-    const std::unique_ptr<rocksdb::Checkpoint> checkpoint(made);
+    if (status.ok()) status = rocksdb::Checkpoint::Create(db_, &created);
+    const std::unique_ptr<rocksdb::Checkpoint> checkpoint(created);
     if (status.ok())
-      status = checkpoint->CreateCheckpoint(dir);  // flushes first: there is no log of RocksDB's
-    return Convert(status, "copy " + dir_ + " to " + dir);
+      status = checkpoint->CreateCheckpoint(dir);  // Flushes first, because the write-ahead log is off.
+    return FromRocksStatus(status, fmt::format("create checkpoint {} of", dir), dir_);
   }
 
-  Status Verify() override { return Convert(db_->VerifyChecksum(), "verify " + dir_); }
+  Status Verify() override { return FromRocksStatus(db_->VerifyChecksum(), "verify", dir_); }
 
   StoreStats stats() const override {
     StoreStats stats;
@@ -327,30 +331,36 @@ class RocksStore final : public KVStore {
     db_->GetIntProperty(rocksdb::DB::Properties::kCurSizeAllMemTables, &memtables);
     stats.key_value_bytes = tables + memtables;
     uint64_t cached = 0, readers = 0;
-    db_->GetIntProperty(rocksdb::DB::Properties::kBlockCacheUsage, &cached);  // memtables are charged to it
+    db_->GetIntProperty(rocksdb::DB::Properties::kBlockCacheUsage, &cached);  // Includes the memtables.
     db_->GetIntProperty(rocksdb::DB::Properties::kEstimateTableReadersMem, &readers);
     stats.memory_bytes = cached + readers;
     return stats;
   }
 
   Status Get(std::string_view key, std::string* value) const override {
-    return read_only_ ? applied_over_.Get(key, value) : pairs_.Get(key, value);
+    return read_only_ ? replayed_.Get(key, value) : pairs_.Get(key, value);
   }
 
   Status Scan(std::string_view begin, std::string_view end, const Visitor& visit) const override {
-    return read_only_ ? applied_over_.Scan(begin, end, visit) : pairs_.Scan(begin, end, visit);
+    return read_only_ ? replayed_.Scan(begin, end, visit) : pairs_.Scan(begin, end, visit);
   }
 
  private:
+  Status MissingAppliedSeq() const {
+    return {Code::kCorrupt, fmt::format("the RocksDB store in {} has no valid applied sequence number; "
+                                        "restore it from a backup or another replica",
+                                        dir_)};
+  }
+
   const std::string dir_;
   rocksdb::Options options_;
   const bool read_only_;
   const std::shared_ptr<FlushGate> gate_;
   rocksdb::DB* db_ = nullptr;
-  const Pairs pairs_{db_, dir_};
-  Overlay applied_over_{pairs_};  // of a store that is only read: what its log adds
+  const DatabaseView pairs_{db_, dir_};
+  Overlay replayed_{pairs_};  // In read-only mode, holds the batches replayed from the log.
   std::atomic<Seq> applied_{0};
-  std::atomic<Seq> applying_{0};  // the last one handed to RocksDB: what a flush may contain
+  std::atomic<Seq> applying_{0};  // The last batch passed to RocksDB. A flush contains no later one.
 };
 
 }  // namespace

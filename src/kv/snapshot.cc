@@ -4,13 +4,14 @@
 #include <cstring>
 
 #include "base/bytes.h"
+#include "base/format.h"
 #include "base/hash.h"
 #include "base/limits.h"
 
 namespace curvefs::kv {
 namespace {
 
-constexpr size_t kWindow = 1 << 20;  // bytes read or written at a time
+constexpr size_t kWindow = 1 << 20;  // Bytes per read or write.
 constexpr uint64_t kWindowsPerSync = 4;
 constexpr char kEndMark = '\xff';
 
@@ -35,7 +36,7 @@ class FileSnapshotWriter final : public SnapshotWriter {
     (void)disk_.Remove(path_ + ".tmp");
   }
 
-  Status Start() { return file_->Truncate(0); }  // a crash may have left a temporary
+  Status Start() { return file_->Truncate(0); }  // A crash may have left a temporary file.
 
   Status Add(std::string_view key, std::string_view value) override {
     CURVEFS_CHECK(left_ > 0);
@@ -47,7 +48,7 @@ class FileSnapshotWriter final : public SnapshotWriter {
     buffer_.append(value);
     if (buffer_.size() < kWindow) return {};
     RETURN_IF_ERROR(WriteOut());
-    // In steps: a commit waits for whatever the disk was given before it.
+    // Sync in small steps, because a concurrent commit has to wait for all earlier writes to the disk.
     return ++windows_ % kWindowsPerSync == 0 ? file_->Sync() : Status();
   }
 
@@ -84,13 +85,13 @@ class FileSnapshotWriter final : public SnapshotWriter {
   bool finished_ = false;
 };
 
-// Reads a file forward through a window, hashing what goes by.
+// A buffered sequential reader that hashes the bytes it returns.
 class HashingReader {
  public:
   HashingReader(File& file, uint64_t file_size) : file_(file), file_size_(file_size) {}
 
-  // The next n bytes, valid until the next call; fewer only at the end of the file.
-  Result<std::string_view> Take(size_t n) {
+  // Returns the next n bytes, or fewer at the end of the file. The view is valid until the next call.
+  Result<std::string_view> Consume(size_t n) {
     if (window_.size() - begin_ < n) {
       hash_.Update(std::string_view(window_).substr(hashed_, begin_ - hashed_));
       window_.erase(0, begin_);
@@ -110,7 +111,7 @@ class HashingReader {
   }
 
   uint64_t position() const { return read_ - (window_.size() - begin_); }
-  uint64_t HashOfTaken() {
+  uint64_t ConsumedHash() {
     hash_.Update(std::string_view(window_).substr(hashed_, begin_ - hashed_));
     hashed_ = begin_;
     return hash_.Digest();
@@ -120,70 +121,72 @@ class HashingReader {
   File& file_;
   const uint64_t file_size_;
   std::string window_;
-  size_t begin_ = 0;   // of what was not taken yet, in window_
-  size_t hashed_ = 0;  // bytes of window_ that the hash has seen
-  uint64_t read_ = 0;  // bytes of the file in or before window_
+  size_t begin_ = 0;   // Offset in window_ of the first unconsumed byte.
+  size_t hashed_ = 0;  // Bytes of window_ that have been hashed.
+  uint64_t read_ = 0;  // The file offset of the end of window_.
   Xxh3Stream hash_;
 };
 
 using PairVisitor = std::function<void(std::string_view key, std::string_view value)>;
 
-// Goes through the whole file once, checking everything; calls *visit, if given, for each pair.
-class SnapshotWalk {
+// Validates a snapshot file in one pass, calling *visit for each pair unless `visit` is null.
+class SnapshotParser {
  public:
-  SnapshotWalk(File& file, uint64_t file_size, const std::string& path, const PairVisitor* visit)
+  SnapshotParser(File& file, uint64_t file_size, const std::string& path, const PairVisitor* visit)
       : in_(file, file_size), path_(path), visit_(visit) {}
 
   Status Run() {
-    ASSIGN_OR_RETURN(std::string_view magic, in_.Take(kSnapshotMagic.size()));
+    ASSIGN_OR_RETURN(std::string_view magic, in_.Consume(kSnapshotMagic.size()));
     if (magic != kSnapshotMagic)
-      return Corrupt("is no snapshot: it does not begin with " + std::string(kSnapshotMagic));
-    ASSIGN_OR_RETURN(auto version, Number<uint32_t>());
+      return Corrupt(fmt::format("not a snapshot file: it does not start with {}", kSnapshotMagic));
+    ASSIGN_OR_RETURN(auto version, ReadNumber<uint32_t>());
     if (version > kSnapshotVersion) {
-      return {Code::kUnsupportedVersion,
-              path_ + " has version " + std::to_string(version) + ", this program reads up to " +
-                  std::to_string(kSnapshotVersion) + ": use the newer program that wrote it"};
+      return {
+          Code::kUnsupportedVersion,
+          fmt::format("{} has format version {}, but this program reads up to version {}; upgrade CurveFS",
+                      path_, version, kSnapshotVersion)};
     }
-    if (version == 0) return Corrupt("version 0");
-    ASSIGN_OR_RETURN(auto pairs, Number<uint64_t>());
-    for (uint64_t i = 0; i < pairs; ++i) RETURN_IF_ERROR(Pair());
-    ASSIGN_OR_RETURN(auto mark, Number<char>());
-    if (mark != kEndMark) return Corrupt("no end mark after " + std::to_string(pairs) + " pairs");
-    uint64_t expected = in_.HashOfTaken();
-    ASSIGN_OR_RETURN(auto checksum, Number<uint64_t>());
-    if (checksum != expected) return Corrupt("checksum differs");
-    ASSIGN_OR_RETURN(auto rest, in_.Take(1));
-    if (!rest.empty()) return Corrupt("bytes after the checksum");
+    if (version == 0) return Corrupt("invalid format version 0");
+    ASSIGN_OR_RETURN(auto pairs, ReadNumber<uint64_t>());
+    for (uint64_t i = 0; i < pairs; ++i) RETURN_IF_ERROR(ReadPair());
+    ASSIGN_OR_RETURN(auto mark, ReadNumber<char>());
+    if (mark != kEndMark) return Corrupt(fmt::format("missing end marker after {} pairs", pairs));
+    uint64_t expected = in_.ConsumedHash();
+    ASSIGN_OR_RETURN(auto checksum, ReadNumber<uint64_t>());
+    if (checksum != expected) return Corrupt("checksum mismatch");
+    ASSIGN_OR_RETURN(auto rest, in_.Consume(1));
+    if (!rest.empty()) return Corrupt("unexpected data after the checksum");
     return {};
   }
 
  private:
   Status Corrupt(const std::string& what) const {
-    return {Code::kCorrupt, path_ + " at byte " + std::to_string(in_.position()) + ": " + what +
-                                "; restore it from a backup or another replica"};
+    return {Code::kCorrupt,
+            fmt::format("{} at byte {}: {}; restore the file from a backup or another replica", path_,
+                        in_.position(), what)};
   }
 
   template <typename T>
-  Result<T> Number() {
-    ASSIGN_OR_RETURN(std::string_view bytes, in_.Take(sizeof(T)));
-    if (bytes.size() < sizeof(T)) return Fail(Corrupt("the file ends here, too early"));
+  Result<T> ReadNumber() {
+    ASSIGN_OR_RETURN(std::string_view bytes, in_.Consume(sizeof(T)));
+    if (bytes.size() < sizeof(T)) return Fail(Corrupt("unexpected end of file"));
     return GetLe<T>(bytes.data());
   }
 
-  Status Pair() {
-    ASSIGN_OR_RETURN(auto key_length, Number<uint32_t>());
+  Status ReadPair() {
+    ASSIGN_OR_RETURN(auto key_length, ReadNumber<uint32_t>());
     if (key_length == 0 || key_length > kMaxKey)
-      return Corrupt("key of " + std::to_string(key_length) + " bytes");
-    // The key and the length after it in one piece; the key is copied as the window may move below it.
-    ASSIGN_OR_RETURN(std::string_view bytes, in_.Take(key_length + 4));
-    if (bytes.size() < key_length + 4) return Corrupt("the file ends here, too early");
+      return Corrupt(fmt::format("invalid key length {}", key_length));
+    // Read the key and the value length together. The key is copied, because the next read invalidates it.
+    ASSIGN_OR_RETURN(std::string_view bytes, in_.Consume(key_length + 4));
+    if (bytes.size() < key_length + 4) return Corrupt("unexpected end of file");
     std::string_view key = bytes.substr(0, key_length);
     auto value_length = GetLe<uint32_t>(bytes.data() + key_length);
-    if (value_length > kMaxValue) return Corrupt("value of " + std::to_string(value_length) + " bytes");
+    if (value_length > kMaxValue) return Corrupt(fmt::format("invalid value length {}", value_length));
     if (key <= std::string_view(key_)) return Corrupt("keys are out of order");
     key_.assign(key);
-    ASSIGN_OR_RETURN(std::string_view value, in_.Take(value_length));
-    if (value.size() < value_length) return Corrupt("the file ends here, too early");
+    ASSIGN_OR_RETURN(std::string_view value, in_.Consume(value_length));
+    if (value.size() < value_length) return Corrupt("unexpected end of file");
     if (visit_ != nullptr) (*visit_)(key_, value);
     return {};
   }
@@ -191,7 +194,7 @@ class SnapshotWalk {
   HashingReader in_;
   const std::string& path_;
   const PairVisitor* visit_;
-  std::string key_;  // the last one
+  std::string key_;  // The most recently read key.
 };
 
 }  // namespace
@@ -208,9 +211,9 @@ Status ReadSnapshot(Disk& disk, const std::string& path, const PairVisitor& visi
   auto file = disk.Open(path, Disk::Mode::kRead);
   if (!file) return file.error();
   ASSIGN_OR_RETURN(uint64_t size, (*file)->Size());
-  RETURN_IF_ERROR(SnapshotWalk(**file, size, path, nullptr).Run());
-  // Checked again while visiting: the bytes are read anew.
-  return SnapshotWalk(**file, size, path, &visit).Run();
+  RETURN_IF_ERROR(SnapshotParser(**file, size, path, nullptr).Run());
+  // The second pass reads the file again, so it validates again.
+  return SnapshotParser(**file, size, path, &visit).Run();
 }
 
 }  // namespace curvefs::kv

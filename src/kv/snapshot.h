@@ -1,8 +1,8 @@
-// The snapshot file, SPEC P2 (docs/FORMATS.md "Snapshot file"): magic CURVEFS, version, number of pairs, the
-// pairs in key order, an end mark, a checksum over all before it.
+// The snapshot file, which holds a checkpoint of the memory engine. It is unrelated to file system snapshots.
+// The file consists of the magic "CURVEFS", a version, the number of pairs, the pairs in key order, an end
+// marker, and a checksum of all preceding bytes. See docs/reference/formats.md.
 //
-// The sequence number that the state stands at is itself a pair, under a key that is no key of a file system
-// (kAppliedKey), at its place in the order, so the format needs no field of its own for it.
+// The applied sequence number is stored as an ordinary pair under the reserved key kAppliedKey.
 #pragma once
 
 #include <cstdint>
@@ -18,21 +18,24 @@ namespace curvefs::kv {
 
 inline constexpr std::string_view kSnapshotMagic = "CURVEFS";
 inline constexpr uint32_t kSnapshotVersion = 1;
-inline constexpr std::string_view kAppliedKey{"\0applied", 8};  // value: 8 bytes little-endian
+inline constexpr std::string_view kAppliedKey{"\0applied", 8};  // The value is 8 bytes, little-endian.
 
-// Writes a snapshot to `path` as a stream; nothing is visible there before Finish, which syncs and renames.
+// Streams a snapshot to a temporary file, which Finish syncs and renames to `path`. Not thread-safe.
 class SnapshotWriter {
  public:
-  // `pairs` is the exact number of Add calls to come.
+  // `pairs` is the exact number of Add calls that will follow.
   static Result<std::unique_ptr<SnapshotWriter>> Create(Disk& disk, const std::string& path, uint64_t pairs);
-  virtual ~SnapshotWriter() = default;  // without Finish: removes the temporary file
+  // Removes the temporary file unless Finish has renamed it.
+  virtual ~SnapshotWriter() = default;
+  // Keys must be added in strictly ascending order.
   virtual Status Add(std::string_view key, std::string_view value) = 0;
-  virtual Status Finish() = 0;  // once; CHECKs that the announced number of pairs has been added
+  // Call once. Aborts if fewer pairs were added than were announced to Create.
+  virtual Status Finish() = 0;
 };
 
-// Calls visit for every pair. Verifies structure, strictly ascending keys and checksum of the whole file
-// *before* the first call, in bounded memory. kNotFound if there is no file; kCorrupt naming path and offset;
-// kUnsupportedVersion.
+// Calls `visit` for every pair. Before the first call, verifies the structure, key order and checksum of the
+// whole file, using bounded memory. Returns kNotFound if the file does not exist, kCorrupt with the path and
+// offset if it is damaged, and kUnsupportedVersion if its format is newer.
 Status ReadSnapshot(Disk& disk, const std::string& path,
                     const std::function<void(std::string_view key, std::string_view value)>& visit);
 

@@ -18,13 +18,13 @@ using Pairs = std::vector<std::pair<std::string, std::string>>;
 
 constexpr const char* kPath = "/snapshot";
 
-Status Write(Disk& disk, const Pairs& pairs) {
+Status WritePairs(Disk& disk, const Pairs& pairs) {
   ASSIGN_OR_RETURN(auto writer, SnapshotWriter::Create(disk, kPath, pairs.size()));
   for (const auto& [key, value] : pairs) RETURN_IF_ERROR(writer->Add(key, value));
   return writer->Finish();
 }
 
-Status Read(Disk& disk, Pairs* pairs) {
+Status ReadPairs(Disk& disk, Pairs* pairs) {
   pairs->clear();
   return ReadSnapshot(disk, kPath,
                       [&](std::string_view key, std::string_view value) { pairs->emplace_back(key, value); });
@@ -34,10 +34,10 @@ Pairs SomePairs() {
   return {{std::string("\0\x01", 2), "binary"}, {"a", ""}, {"b", "2"}, {"b\xff", std::string(300, 'x')}};
 }
 
-// SPEC P2, byte by byte, written down by hand.
-TEST(SnapshotTest, TheFileIsAsTheSpecificationSays) {
+// The expected bytes are written by hand from docs/reference/formats.md.
+TEST(SnapshotTest, MatchesDocumentedFormat) {
   SimDisk disk;
-  ASSERT_TRUE(Write(disk, {{"k1", "abc"}, {"k2", ""}}).ok());
+  ASSERT_TRUE(WritePairs(disk, {{"k1", "abc"}, {"k2", ""}}).ok());
   std::string expected(
       "CURVEFS"
       "\x01\0\0\0"
@@ -55,69 +55,68 @@ TEST(SnapshotTest, TheFileIsAsTheSpecificationSays) {
   EXPECT_EQ(disk.Files().at(kPath), expected);
 }
 
-TEST(SnapshotTest, Golden) {
+TEST(SnapshotTest, MatchesGoldenFile) {
   SimDisk disk;
-  ASSERT_TRUE(Write(disk, SomePairs()).ok());
+  ASSERT_TRUE(WritePairs(disk, SomePairs()).ok());
   EXPECT_TRUE(test::MatchesGolden("snapshot-v1.bin", disk.Files().at(kPath)));
   disk.SetContent(kPath, test::ReadGolden("snapshot-v1.bin"));
   Pairs pairs;
-  ASSERT_TRUE(Read(disk, &pairs).ok());
+  ASSERT_TRUE(ReadPairs(disk, &pairs).ok());
   EXPECT_EQ(pairs, SomePairs());
 }
 
-TEST(SnapshotTest, NoPairsAndNoFile) {
+TEST(SnapshotTest, HandlesEmptySnapshotAndMissingFile) {
   SimDisk disk;
   Pairs pairs;
-  EXPECT_EQ(Read(disk, &pairs).code(), Code::kNotFound);
-  ASSERT_TRUE(Write(disk, {}).ok());
+  EXPECT_EQ(ReadPairs(disk, &pairs).code(), Code::kNotFound);
+  ASSERT_TRUE(WritePairs(disk, {}).ok());
   EXPECT_EQ(disk.Files().at(kPath).size(), 7u + 4 + 8 + 1 + 8);
-  ASSERT_TRUE(Read(disk, &pairs).ok());
+  ASSERT_TRUE(ReadPairs(disk, &pairs).ok());
   EXPECT_TRUE(pairs.empty());
 }
 
-TEST(SnapshotTest, MoreThanAWindow) {
+TEST(SnapshotTest, RoundTripsFileLargerThanBuffer) {
   SimDisk disk;
   Pairs pairs, read;
   for (int i = 0; i < 20'000; ++i)
     pairs.emplace_back("key" + std::to_string(100'000 + i), std::string(i % 400, 'v'));
   pairs.emplace_back(std::string(kMaxKey, 'x'), std::string(kMaxValue, 'y'));
   pairs.emplace_back("y", std::string(kMaxValue, 'z'));
-  ASSERT_TRUE(Write(disk, pairs).ok());
-  ASSERT_TRUE(Read(disk, &read).ok());
+  ASSERT_TRUE(WritePairs(disk, pairs).ok());
+  ASSERT_TRUE(ReadPairs(disk, &read).ok());
   EXPECT_EQ(read, pairs);
 }
 
-TEST(SnapshotTest, EveryCutAndEveryFlippedBitIsRefused) {
+TEST(SnapshotTest, RejectsEveryTruncationAndBitFlip) {
   SimDisk disk;
-  ASSERT_TRUE(Write(disk, SomePairs()).ok());
+  ASSERT_TRUE(WritePairs(disk, SomePairs()).ok());
   const std::string good = disk.Files().at(kPath);
   Pairs pairs;
   for (size_t n = 0; n < good.size(); ++n) {
     disk.SetContent(kPath, good.substr(0, n));
-    Status s = Read(disk, &pairs);
+    Status s = ReadPairs(disk, &pairs);
     ASSERT_EQ(s.code(), Code::kCorrupt) << n;
     ASSERT_NE(s.message().find(std::string(kPath) + " at byte "), std::string::npos) << s.message();
-    ASSERT_TRUE(pairs.empty()) << "pairs of a damaged file were handed out";
+    ASSERT_TRUE(pairs.empty()) << "the visitor was called for a damaged file";
   }
   for (size_t at = 0; at < good.size(); ++at) {
     for (int bit = 0; bit < 8; ++bit) {
       std::string bad = good;
       bad[at] = static_cast<char>(bad[at] ^ (1 << bit));
       disk.SetContent(kPath, bad);
-      Status s = Read(disk, &pairs);
+      Status s = ReadPairs(disk, &pairs);
       bool version = at >= 7 && at < 11 && s.code() == Code::kUnsupportedVersion;
       ASSERT_TRUE(version || s.code() == Code::kCorrupt) << "byte " << at << " " << s.ToString();
       ASSERT_TRUE(pairs.empty());
     }
   }
   disk.SetContent(kPath, good + "x");
-  EXPECT_EQ(Read(disk, &pairs).code(), Code::kCorrupt);
-  disk.SetContent(kPath, good);  // canary: the loop above could fail
-  EXPECT_TRUE(Read(disk, &pairs).ok());
+  EXPECT_EQ(ReadPairs(disk, &pairs).code(), Code::kCorrupt);
+  disk.SetContent(kPath, good);  // Control case: the undamaged file is accepted.
+  EXPECT_TRUE(ReadPairs(disk, &pairs).ok());
 }
 
-// What a checksum does not catch, because it is right.
-TEST(SnapshotTest, StructureIsChecked) {
+TEST(SnapshotTest, RejectsMalformedFileWithValidChecksum) {
   auto file = [](uint32_t version, uint64_t count, const Pairs& pairs, std::string_view end) {
     std::string bytes(kSnapshotMagic);
     PutLe<uint32_t>(&bytes, version);
@@ -136,7 +135,7 @@ TEST(SnapshotTest, StructureIsChecked) {
   Pairs pairs;
   auto read = [&](const std::string& bytes) {
     disk.SetContent(kPath, bytes);
-    return Read(disk, &pairs).code();
+    return ReadPairs(disk, &pairs).code();
   };
   EXPECT_EQ(read(file(1, 2, {{"a", "1"}, {"b", "2"}}, "\xff")), Code::kOk);
   EXPECT_EQ(read(file(2, 2, {{"a", "1"}, {"b", "2"}}, "\xff")), Code::kUnsupportedVersion);
@@ -152,40 +151,40 @@ TEST(SnapshotTest, StructureIsChecked) {
   EXPECT_EQ(read(file(1, 1, {{"k", std::string(kMaxValue + 1, 'v')}}, "\xff")), Code::kCorrupt);
 }
 
-TEST(SnapshotTest, TheOldOneStaysUntilTheNewOneIsDurable) {
+TEST(SnapshotTest, OldSnapshotRemainsUntilNewOneIsDurable) {
   const Pairs first = {{"a", "old"}}, second = SomePairs();
   for (SimDisk::Op op : {SimDisk::Op::kOpen, SimDisk::Op::kTruncate, SimDisk::Op::kWrite, SimDisk::Op::kSync,
                          SimDisk::Op::kRename, SimDisk::Op::kSyncDir}) {
     SimDisk disk;
-    ASSERT_TRUE(Write(disk, first).ok());
+    ASSERT_TRUE(WritePairs(disk, first).ok());
     disk.FailNth(op, 1, Code::kIo);
-    EXPECT_EQ(Write(disk, second).code(), Code::kIo);
+    EXPECT_EQ(WritePairs(disk, second).code(), Code::kIo);
     if (op != SimDisk::Op::kSyncDir) {
-      EXPECT_EQ(disk.Files().size(), 1u) << "a temporary file stays";
+      EXPECT_EQ(disk.Files().size(), 1u) << "a temporary file was left behind";
     }
     disk.Crash(1, SimDisk::Keep::kNothing);
     Pairs pairs;
-    ASSERT_TRUE(Read(disk, &pairs).ok());
+    ASSERT_TRUE(ReadPairs(disk, &pairs).ok());
     EXPECT_EQ(pairs, first);
-    ASSERT_TRUE(Write(disk, second).ok());
+    ASSERT_TRUE(WritePairs(disk, second).ok());
     disk.Crash(1, SimDisk::Keep::kNothing);
-    ASSERT_TRUE(Read(disk, &pairs).ok());
+    ASSERT_TRUE(ReadPairs(disk, &pairs).ok());
     EXPECT_EQ(pairs, second);
   }
-  // A crash at any moment leaves one or the other.
+  // A crash at any point leaves either the old or the new snapshot.
   for (uint64_t seed = 1; seed <= 200; ++seed) {
     SimDisk disk;
-    ASSERT_TRUE(Write(disk, first).ok());
+    ASSERT_TRUE(WritePairs(disk, first).ok());
     disk.FailNth(static_cast<SimDisk::Op>(seed % 9), 1, Code::kIo);
-    bool written = Write(disk, second).ok();
+    bool written = WritePairs(disk, second).ok();
     disk.Crash(seed);
     Pairs pairs;
-    ASSERT_TRUE(Read(disk, &pairs).ok()) << seed;
+    ASSERT_TRUE(ReadPairs(disk, &pairs).ok()) << seed;
     EXPECT_TRUE(pairs == second || (!written && pairs == first)) << seed;
   }
 }
 
-TEST(SnapshotTest, AnAbandonedWriterLeavesNothing) {
+TEST(SnapshotTest, UnfinishedWriterLeavesNoFile) {
   SimDisk disk;
   {
     auto writer = SnapshotWriter::Create(disk, kPath, 2);

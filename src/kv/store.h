@@ -1,16 +1,15 @@
-// KVStore: the state of one copyset, an ordered map from key to value.
+// KVStore: the state of one copyset, an ordered map from keys to values.
 //
-// Changes come only as batches, in the order of the log ("log, then apply", SPEC P4): the log
-// (src/kv/journal.h, later Raft) gives each batch its sequence number, and the store remembers the last one
-// applied, durably together with the state, so that after a crash exactly the rest of the log is replayed.
+// The store is modified only by applying batches in log order. The log (a Journal or Raft) assigns each batch
+// a sequence number. The store persists the last applied number atomically with its state, so after Load the
+// caller replays the log from applied() + 1.
 //
-// What the store keeps durable, and when:
-//   memory engine    everything in memory; durable is the snapshot written by the last Save. Load reads it.
-//   rocksdb engine   on disk, bounded memory; its own write-ahead log is off. Save flushes. Load opens.
-// After Load, applied() says from where the log must be replayed (applied() + 1).
+// The memory engine holds all pairs in memory. Save writes them to a snapshot file, which Load reads. The
+// RocksDB engine holds them on disk and uses bounded memory. Its write-ahead log is disabled, and Save
+// flushes the memtables.
 //
-// Threads: Apply is called by one thread at a time (the copyset's strand); Get and Scan by any thread at any
-// time, each seeing whole batches only; Save by one background thread while all the others go on.
+// Thread safety: calls to Apply must be serialized. Get and Scan may be called from any thread at any time
+// and never see part of a batch. One background thread may run Save concurrently with all of these.
 #pragma once
 
 #include <cstdint>
@@ -33,46 +32,49 @@ class Env;
 namespace curvefs::kv {
 
 struct StoreStats {
-  uint64_t pairs = 0;  // exact for memory, an estimate for rocksdb
+  uint64_t pairs = 0;  // Exact for the memory engine, an estimate for RocksDB.
   uint64_t key_value_bytes = 0;
-  uint64_t memory_bytes = 0;  // what the engine holds in memory
+  uint64_t memory_bytes = 0;  // An estimate of the engine's memory use.
 };
 
 class KVStore : public View {
  public:
-  // Reads the durable state from the store's directory. Called once, before anything else. An empty directory
-  // is an empty store. kCorrupt (naming file and offset) or kUnsupportedVersion if it cannot be trusted.
+  // Loads the durable state from the store's directory. Call once, before using the store. An empty directory
+  // is an empty store. Returns kCorrupt if the state is damaged and kUnsupportedVersion if its format is
+  // newer.
   virtual Status Load() = 0;
 
-  // Applies `encoded` (WriteBatch::encoded) as one change and sets applied() to `seq`, which is greater than
-  // before. An error (rocksdb: the disk) leaves the store unchanged.
+  // Atomically applies `encoded` (see WriteBatch::encoded) and sets applied() to `seq`. Requires seq >
+  // applied(). On a disk error, which only RocksDB can return, the store is unchanged.
   virtual Status Apply(std::string_view encoded, Seq seq) = 0;
 
-  // Why Apply would fail now; what is refused before it is in the log has not happened. Save tries to go on.
+  // Returns the error with which Apply would fail now, so that the caller can reject a mutation before it is
+  // logged. Save attempts to recover from the error.
   virtual Status Writable() const { return {}; }
 
-  // The sequence number of the last batch in the state.
+  // Returns the sequence number of the last applied batch.
   virtual Seq applied() const = 0;
 
-  // Makes the state as of some moment during the call durable, the batches after it going on unhindered, and
-  // returns the sequence number of that moment: the log up to it is no longer needed. On failure the previous
-  // durable state is untouched. Blocks for the time of the I/O.
+  // Makes the state durable as of some point during the call and returns that point's sequence number. The
+  // log up to that number is no longer needed. Blocks for the I/O, but Apply may run meanwhile. On failure,
+  // the previous durable state is intact.
   virtual Result<Seq> Save() = 0;
 
-  // Makes a copy of the state, as of some moment during the call, in the directory `dir`, which must not be
-  // there yet: durable, and free of changes from then on; a store of the same engine can be loaded from it.
-  // Files are shared with the store (hard links), so `dir` is on the same disk. Blocks for the time of a
-  // Save. Beside Apply, as Save. kNotSupported: the memory engine, whose saved file is such a copy.
+  // Creates a durable, immutable copy of the state as of some point during the call. A store of the same
+  // engine can load the copy. `dir` must not exist, and must be on the store's file system because the files
+  // are hard-linked. Blocks like Save, and Apply may run meanwhile. The memory engine returns kNotSupported;
+  // its snapshot file serves as a checkpoint.
   virtual Status Checkpoint(const std::string& dir);
-  // Reads everything that is durable and checks its checksums: kCorrupt. Blocks. The memory engine does it at
-  // Load.
+  // Reads all durable state and returns kCorrupt on a checksum mismatch. Blocks for the I/O. The memory
+  // engine does nothing here, because Load has verified its file.
   virtual Status Verify() { return {}; }
 
   virtual StoreStats stats() const = 0;
 
-  // Called with a sequence number before state that contains that batch becomes durable, at Save or on the
-  // engine's own account: makes durable what must be so first (the journal, the objects). An error ends a
-  // Save; an engine that cannot stop its own write tries again until it succeeds. Set once, before Load.
+  // Sets a function that runs before a state containing batch `upto` becomes durable, whether through Save or
+  // an automatic flush. It persists what that state depends on: the journal and the objects. If it fails,
+  // Save fails. An automatic flush cannot be canceled, so it retries until the barrier succeeds. Call
+  // SetBarrier at most once, before Load.
   using Barrier = std::function<Status(Seq upto)>;
   void SetBarrier(Barrier barrier) { barrier_ = std::move(barrier); }
 
@@ -83,21 +85,24 @@ class KVStore : public View {
   Barrier barrier_;
 };
 
-// `dir` exists and belongs to the store. `disk` must outlive it.
+// Creates a store with the memory engine. `dir` must exist, and `disk` must outlive the store.
 std::unique_ptr<KVStore> MakeMemoryStore(Disk& disk, std::string dir);
 
-// Block cache and write buffers of any number of stores in a process: at most `bytes` together.
+// A memory budget that RocksDB stores can share. Their block cache and memtables total at most `bytes`.
 class RocksMemory;
 std::shared_ptr<RocksMemory> MakeRocksMemory(uint64_t bytes);
 
 struct RocksOptions {
-  uint64_t memory_bytes = 128 << 20;    // block cache and write buffers together
-  std::shared_ptr<RocksMemory> memory;  // shared with other stores; memory_bytes says nothing then
-  // No file is changed: what is applied stays in memory, and is applied before anybody else reads; Save
-  // fails.
+  uint64_t memory_bytes = 128 << 20;    // The limit on the block cache and memtables together.
+  std::shared_ptr<RocksMemory> memory;  // A budget shared with other stores. Overrides memory_bytes.
+  // Modifies no files. Applied batches stay in memory, Apply must not run concurrently with reads, and Save
+  // fails with kReadOnly.
   bool read_only = false;
-  rocksdb::Env* env = nullptr;  // for tests: whose files it uses, outlives the store. Null: the machine's
+  // Replaces the file system in tests. Must outlive the store. Null selects the default environment.
+  rocksdb::Env* env = nullptr;
 };
+
+// Creates a store with the RocksDB engine. Load returns kBusy if another store has `dir` open for writing.
 std::unique_ptr<KVStore> MakeRocksStore(std::string dir, RocksOptions options);
 
 }  // namespace curvefs::kv

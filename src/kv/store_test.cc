@@ -1,4 +1,4 @@
-// One suite for every engine behind KVStore.
+// Tests that run against every KVStore engine, followed by engine-specific tests.
 #include "kv/store.h"
 
 #include <gtest/gtest.h>
@@ -44,7 +44,7 @@ void ApplyTo(Model* model, std::string_view encoded) {
   });
 }
 
-// A batch of random changes among `keys` keys.
+// Returns a batch of random writes to a space of `keys` keys.
 WriteBatch RandomBatch(std::mt19937_64& random, uint64_t keys, size_t value_bytes) {
   WriteBatch batch;
   for (uint64_t n = 1 + random() % 5; n > 0; --n) {
@@ -113,14 +113,14 @@ class StoreTest : public testing::TestWithParam<std::string> {
 };
 
 #ifdef __SANITIZE_THREAD__
-// The packaged RocksDB is not instrumented: the sanitizer cannot see how it synchronises.
+// The packaged RocksDB is not instrumented, so ThreadSanitizer cannot see its synchronization.
 const auto kEngines = testing::Values("memory");
 #else
 const auto kEngines = testing::Values("memory", "rocksdb");
 #endif
 INSTANTIATE_TEST_SUITE_P(Engines, StoreTest, kEngines, [](const auto& info) { return info.param; });
 
-TEST_P(StoreTest, AnEmptyDirectoryIsAnEmptyStore) {
+TEST_P(StoreTest, EmptyDirectoryIsEmptyStore) {
   EXPECT_EQ(store_->applied(), 0u);
   EXPECT_TRUE(Dump(*store_).empty());
   std::string value;
@@ -132,11 +132,11 @@ TEST_P(StoreTest, AnEmptyDirectoryIsAnEmptyStore) {
   EXPECT_TRUE(Dump(*store_).empty());
 }
 
-TEST_P(StoreTest, SetGetDelete) {
+TEST_P(StoreTest, SetsGetsAndDeletes) {
   Set("a", "1");
   Set("b", "2");
   EXPECT_EQ(Get("a").value(), "1");
-  Set("a", "3");  // in place
+  Set("a", "3");  // Overwritten in place.
   EXPECT_EQ(Get("a").value(), "3");
   Set("a", "longer");
   EXPECT_EQ(Get("a").value(), "longer");
@@ -174,10 +174,10 @@ TEST_P(StoreTest, ScanIsInByteOrderAndHalfOpen) {
   EXPECT_EQ(seen, 3);
 }
 
-TEST_P(StoreTest, AVisitorMayRead) {
+TEST_P(StoreTest, VisitorCanReadStore) {
   for (int i = 0; i < 10; ++i) Set("k" + std::to_string(i), std::to_string(i));
   std::atomic<bool> stop = false;
-  std::jthread writer([&] {  // a waiting writer must not come between the two reads of one thread
+  std::jthread writer([&] {  // A waiting writer must not block a nested read.
     while (!stop) Set("w", "w");
   });
   for (int round = 0; round < 200; ++round) {
@@ -196,7 +196,7 @@ TEST_P(StoreTest, AVisitorMayRead) {
   stop = true;
 }
 
-TEST_P(StoreTest, LimitsFit) {
+TEST_P(StoreTest, StoresLargestKeyAndValue) {
   const std::string key(kMaxKey, '\xff'), value(kMaxValue, '\0');
   Set(key, value);
   EXPECT_EQ(Get(key).value(), value);
@@ -205,21 +205,21 @@ TEST_P(StoreTest, LimitsFit) {
   EXPECT_EQ(Get(key).value(), value);
 }
 
-TEST_P(StoreTest, WhereItStandsIsNoPair) {
+TEST_P(StoreTest, AppliedKeyIsHiddenAndReserved) {
   Set("a", "1");
   ASSERT_TRUE(store_->Save().has_value());
   Open();
   EXPECT_EQ(Get(std::string(kAppliedKey)).error().code(), Code::kNotFound);
   EXPECT_EQ(Dump(*store_), (Model{{"a", "1"}}));
-  if (!memory()) return;  // RocksDB's threads and the fork of a death test do not go together
+  if (!memory()) return;  // Death tests fork, which is unsafe with RocksDB's threads.
   GTEST_FLAG_SET(death_test_style, "threadsafe");
   WriteBatch batch;
   batch.Set(kAppliedKey, "x");
   EXPECT_DEATH((void)store_->Apply(batch.encoded(), 9), "check failed");
-  EXPECT_DEATH((void)store_->Apply({}, 1), "check failed");  // not greater than before
+  EXPECT_DEATH((void)store_->Apply({}, 1), "check failed");  // The sequence number does not increase.
 }
 
-TEST_P(StoreTest, SaveKeepsStateAndNumberTogether) {
+TEST_P(StoreTest, SavePersistsStateWithSequenceNumber) {
   std::mt19937_64 random(1);
   Model model;
   for (int round = 0; round < 5; ++round) {
@@ -245,7 +245,7 @@ TEST_P(StoreTest, SaveKeepsStateAndNumberTogether) {
   }
 }
 
-// Each batch gives ten keys one value: a reader must never see two.
+// Each batch sets ten keys to the same value, so a scan must never see two different values.
 TEST_P(StoreTest, ReadersSeeWholeBatches) {
   auto batch_of = [](uint64_t i) {
     WriteBatch batch;
@@ -264,7 +264,7 @@ TEST_P(StoreTest, ReadersSeeWholeBatches) {
         Seq applied = store_->applied();
         std::string value;
         ASSERT_TRUE(store_->Get("k5", &value).ok());
-        ASSERT_GE(std::stoull(value) + 1, applied);  // what applied() says is there
+        ASSERT_GE(std::stoull(value) + 1, applied);  // Batches up to applied() are visible.
         (void)store_->stats();
       }
     });
@@ -276,9 +276,9 @@ TEST_P(StoreTest, ReadersSeeWholeBatches) {
   stop = true;
 }
 
-// Saves while another thread writes: what comes back is exactly the state of a number, not earlier than the
-// one returned.
-TEST_P(StoreTest, SaveUnderWritesIsAMomentThatExisted) {
+// Saves while another thread writes. The reloaded store must hold exactly the state at some sequence number,
+// no earlier than the one that Save returned.
+TEST_P(StoreTest, SaveIsConsistentDuringWrites) {
   std::mt19937_64 random(7);
   std::vector<std::string> batches;
   Model model;
@@ -309,7 +309,7 @@ TEST_P(StoreTest, SaveUnderWritesIsAMomentThatExisted) {
   }
 }
 
-TEST_P(StoreTest, BarrierComesBeforeDurableState) {
+TEST_P(StoreTest, BarrierRunsBeforeStateBecomesDurable) {
   std::atomic<int> calls = 0;
   std::atomic<Seq> asked = 0;
   std::atomic<bool> fail = false;
@@ -331,12 +331,12 @@ TEST_P(StoreTest, BarrierComesBeforeDurableState) {
   auto refused = store_->Save();
   ASSERT_FALSE(refused.has_value());
   EXPECT_EQ(refused.error().message(), "not durable");
-  Open();  // the state before
+  Open();  // Loads the previously saved state.
   EXPECT_EQ(store_->applied(), 2u);
   EXPECT_EQ(Dump(*store_).size(), 2u);
 }
 
-// ---- RocksDB alone: it writes on its own account when its buffers are full
+// ---- RocksDB engine, which flushes automatically when its memtables are full
 
 using RocksStoreTest = StoreTest;
 #ifndef __SANITIZE_THREAD__
@@ -344,7 +344,7 @@ INSTANTIATE_TEST_SUITE_P(Rocks, RocksStoreTest, testing::Values("rocksdb"));
 #endif
 GTEST_ALLOW_UNINSTANTIATED_PARAMETERIZED_TEST(RocksStoreTest);
 
-TEST_P(RocksStoreTest, ItsOwnFlushesWaitForTheBarrierToo) {
+TEST_P(RocksStoreTest, AutomaticFlushWaitsForBarrier) {
   std::promise<void> refused;
   std::atomic<int> refusals = 0;
   std::atomic<bool> fail = true;
@@ -356,13 +356,14 @@ TEST_P(RocksStoreTest, ItsOwnFlushesWaitForTheBarrierToo) {
     return Status(Code::kIo, "not durable");
   });
   ASSERT_TRUE(store_->Load().ok());
-  for (int i = 0; i < 20; ++i) Set("k" + std::to_string(i), std::string(100'000, 'v'));  // two buffers
+  for (int i = 0; i < 20; ++i)
+    Set("k" + std::to_string(i), std::string(100'000, 'v'));  // Fills two memtables.
   refused.get_future().wait();
-  Open();  // the flush is held up, and ends without effect when the store is closed
+  Open();  // Closing the store discards the blocked flush.
   EXPECT_EQ(store_->applied(), 0u);
   EXPECT_TRUE(Dump(*store_).empty());
 
-  // Once the barrier succeeds the flush goes on; what it leaves is a state that existed.
+  // If the barrier succeeds, the flush proceeds and leaves a consistent state.
   store_.reset();
   store_ = Make();
   fail = false;
@@ -381,9 +382,9 @@ TEST_P(RocksStoreTest, ItsOwnFlushesWaitForTheBarrierToo) {
 }
 
 #ifndef __SANITIZE_THREAD__
-TEST_P(RocksStoreTest, OnlyALockedStoreIsBusy) {
+TEST_P(RocksStoreTest, ReturnsBusyOnlyWhenLocked) {
   EXPECT_EQ(MakeRocksStore(dir_, {})->Load().code(), Code::kBusy);
-  // Not one whose path, or what is wrong with it, has to do with blocks and clocks.
+  // An error is not a lock error merely because its text contains "lock", as "block" does.
   const std::string path = dir_ + "/block";
   ASSERT_TRUE(Disk::Posix().WriteFileAtomically(path, "in the way").ok());
   const Status s = MakeRocksStore(path, {})->Load();
@@ -391,7 +392,7 @@ TEST_P(RocksStoreTest, OnlyALockedStoreIsBusy) {
 }
 #endif
 
-// ---- The memory engine alone
+// ---- Memory engine
 
 class MemoryStoreTest : public testing::Test {
  protected:
@@ -399,8 +400,8 @@ class MemoryStoreTest : public testing::Test {
   SimDisk disk_;
 };
 
-// Changes arrive exactly between the slices of a Save: behind the scan, before it, at its edge.
-TEST_F(MemoryStoreTest, SaveIsExactWhateverHappensBetweenItsSlices) {
+// Applies writes between the slices of a Save, to keys before, at and after its cursor.
+TEST_F(MemoryStoreTest, SaveIgnoresWritesBetweenSlices) {
   for (uint64_t seed = 1; seed <= 4; ++seed) {
     std::mt19937_64 random(seed);
     auto store = MakeMemoryStore(disk_, "/s");
@@ -413,7 +414,7 @@ TEST_F(MemoryStoreTest, SaveIsExactWhateverHappensBetweenItsSlices) {
     }
     int writes = 0;
     Model now = model;
-    disk_.SetHook([&](SimDisk::Op op, const std::string&) {  // on Save's thread, no lock held
+    disk_.SetHook([&](SimDisk::Op op, const std::string&) {  // Runs on Save's thread, without the store lock.
       if (op != SimDisk::Op::kWrite) return;
       ++writes;
       for (int i = 0; i < 300; ++i) {
@@ -430,13 +431,13 @@ TEST_F(MemoryStoreTest, SaveIsExactWhateverHappensBetweenItsSlices) {
     ASSERT_TRUE(loaded->Load().ok());
     EXPECT_EQ(loaded->applied(), 4000u);
     EXPECT_TRUE(Dump(*loaded) == model) << "seed " << seed;
-    EXPECT_FALSE(Dump(*loaded) == now) << "canary: the writes between the slices were seen to matter";
+    EXPECT_FALSE(Dump(*loaded) == now) << "the concurrent writes had no effect, so the test proves nothing";
     EXPECT_EQ(store->Save().value(), store->applied());
     disk_.RemoveDurably("/s/snapshot");
   }
 }
 
-TEST_F(MemoryStoreTest, AFailedSaveChangesNothingDurable) {
+TEST_F(MemoryStoreTest, FailedSavePreservesDurableState) {
   auto store = MakeMemoryStore(disk_, "/s");
   WriteBatch batch;
   batch.Set("a", "1");
@@ -451,7 +452,7 @@ TEST_F(MemoryStoreTest, AFailedSaveChangesNothingDurable) {
   EXPECT_EQ(store->applied(), 1u);
 }
 
-TEST_F(MemoryStoreTest, ADamagedSnapshotIsRefused) {
+TEST_F(MemoryStoreTest, LoadRejectsDamagedSnapshot) {
   auto store = MakeMemoryStore(disk_, "/s");
   WriteBatch batch;
   batch.Set("a", "1");

@@ -3,6 +3,7 @@
 #include <cstring>
 
 #include "base/bytes.h"
+#include "base/format.h"
 #include "base/hash.h"
 #include "base/limits.h"
 
@@ -16,11 +17,11 @@ constexpr size_t kDelOverhead = 1 + 4 + 8;
 char* PutBytes(char* p, std::string_view bytes) {
   auto n = static_cast<uint32_t>(bytes.size());
   std::memcpy(p, &n, sizeof n);
-  if (n > 0) std::memcpy(p + sizeof n, bytes.data(), n);  // data() of nothing may be null
+  if (n > 0) std::memcpy(p + sizeof n, bytes.data(), n);  // An empty view's data() may be null.
   return p + sizeof n + n;
 }
 
-// Appends `size` bytes which `fill(p)` writes, without clearing them first.
+// Appends `size` uninitialized bytes and calls fill(p) to write them.
 template <typename Fill>
 void AppendBytes(std::string* out, size_t size, Fill&& fill) {
   size_t start = out->size();
@@ -37,7 +38,7 @@ void AppendChecksum(char* start, char* end) {
 
 Status Malformed(size_t offset, std::string_view what) {
   return {Code::kCorrupt,
-          "operation log record at byte " + std::to_string(offset) + " of its batch: " + std::string(what)};
+          fmt::format("invalid operation log record at byte {} of its batch: {}", offset, what)};
 }
 
 struct Record {
@@ -45,7 +46,7 @@ struct Record {
   std::string_view key, value;
 };
 
-// Takes the record at *offset apart and moves *offset behind it.
+// Parses the record at *offset and advances *offset past it.
 template <bool kCheckHash>
 Status Parse(std::string_view encoded, size_t* offset, Record* record) {
   const size_t start = *offset;
@@ -53,23 +54,23 @@ Status Parse(std::string_view encoded, size_t* offset, Record* record) {
   auto type = in.Le<uint8_t>();
   record->type = static_cast<RecordType>(type);
   if (record->type != RecordType::kSet && record->type != RecordType::kDel)
-    return Malformed(start, "unknown type " + std::to_string(type));
+    return Malformed(start, fmt::format("unknown record type {}", type));
   auto key_length = in.Le<uint32_t>();
   if (in.ok() && (key_length == 0 || key_length > kMaxKey))
-    return Malformed(start, "key of " + std::to_string(key_length) + " bytes");
+    return Malformed(start, fmt::format("invalid key length {}", key_length));
   record->key = in.Bytes(key_length);
   record->value = {};
   if (record->type == RecordType::kSet) {
     auto value_length = in.Le<uint32_t>();
     if (in.ok() && value_length > kMaxValue)
-      return Malformed(start, "value of " + std::to_string(value_length) + " bytes");
+      return Malformed(start, fmt::format("invalid value length {}", value_length));
     record->value = in.Bytes(value_length);
   }
   size_t checked = in.position();
   auto checksum = in.Le<uint64_t>();
-  if (!in.ok()) return Malformed(start, "cut short");
+  if (!in.ok()) return Malformed(start, "the record is truncated");
   if (kCheckHash && Xxh3(encoded.substr(start, checked)) != checksum)
-    return Malformed(start, "checksum differs");
+    return Malformed(start, "checksum mismatch");
   *offset = start + in.position();
   return {};
 }
@@ -122,14 +123,16 @@ void WriteBatch::ForEachTrusted(std::string_view encoded, const Visitor& visit) 
 
 Result<uint32_t> WriteBatch::Verify(std::string_view encoded) {
   if (encoded.size() > kMaxBatchBytes)
-    return Fail(Code::kCorrupt, "batch of " + std::to_string(encoded.size()) + " bytes is over the limit");
+    return Fail(Code::kCorrupt,
+                fmt::format("a batch of {} bytes exceeds the limit of {}", encoded.size(), kMaxBatchBytes));
   uint32_t count = 0;
   for (size_t offset = 0; offset < encoded.size(); ++count) {
     Record record;
     RETURN_IF_ERROR(Parse<true>(encoded, &offset, &record));
   }
   if (count > kMaxBatchRecords)
-    return Fail(Code::kCorrupt, "batch of " + std::to_string(count) + " records is over the limit");
+    return Fail(Code::kCorrupt,
+                fmt::format("a batch of {} records exceeds the limit of {}", count, kMaxBatchRecords));
   return count;
 }
 

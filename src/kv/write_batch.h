@@ -1,7 +1,7 @@
-// WriteBatch: the SET and DEL records of one operation, in order, applied whole or not at all.
+// WriteBatch: the ordered SET and DEL records of one operation, which are applied atomically.
 //
-// Kept encoded, exactly as the journal stores it: a sequence of operation log records of SPEC P1
-// (docs/FORMATS.md "Operation log record"), each with its own XXH3-64 checksum.
+// A batch is held in the encoding that the journal stores: a sequence of operation log records, each with an
+// XXH3-64 checksum. See docs/reference/formats.md. Not thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -17,6 +17,7 @@ enum class RecordType : uint8_t { kSet = 0x01, kDel = 0x02 };
 
 class WriteBatch {
  public:
+  // Both abort unless the key has 1 to kMaxKey bytes and the value at most kMaxValue bytes.
   void Set(std::string_view key, std::string_view value);
   void Del(std::string_view key);
 
@@ -24,18 +25,20 @@ class WriteBatch {
   uint32_t count() const { return count_; }
   std::string_view encoded() const { return encoded_; }
   void Clear();
-  // Room for records that are so long together, as SizeOf says of each.
+  // Reserves space for `bytes` of encoded records.
   void Reserve(size_t bytes) { encoded_.reserve(bytes); }
-  static size_t SizeOf(std::string_view key, std::string_view value);  // of a SET; of a DEL at least
+  // Returns the encoded size of a SET record, which is also an upper bound for a DEL of the same key.
+  static size_t SizeOf(std::string_view key, std::string_view value);
 
-  // Calls visit(type, key, value) for each record of an encoded batch. kCorrupt, naming the offset, if a
-  // record is malformed, over its limit or fails its checksum; records before it have been visited by then,
-  // so pass untrusted bytes through Verify first.
+  // Calls visit(type, key, value) for each record of an encoded batch. Returns kCorrupt, with the offset, if
+  // a record is malformed, exceeds a limit or fails its checksum. Earlier records have been visited by then,
+  // so pass untrusted bytes to Verify first.
   using Visitor = std::function<void(RecordType, std::string_view key, std::string_view value)>;
   static Status ForEach(std::string_view encoded, const Visitor& visit);
-  // As ForEach but does not check the checksums: for bytes that this process encoded or has verified.
+  // Like ForEach, but skips the checksums and aborts on a malformed record. Use it only for bytes that this
+  // process has encoded or verified.
   static void ForEachTrusted(std::string_view encoded, const Visitor& visit);
-  // Checks every record; returns their number.
+  // Validates every record and the batch limits. Returns the number of records, or kCorrupt.
   static Result<uint32_t> Verify(std::string_view encoded);
 
  private:

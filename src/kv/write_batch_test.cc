@@ -11,10 +11,10 @@
 namespace curvefs::kv {
 namespace {
 
-using Op = std::tuple<RecordType, std::string, std::string>;
+using DecodedRecord = std::tuple<RecordType, std::string, std::string>;
 
-std::vector<Op> Read(std::string_view encoded) {
-  std::vector<Op> ops;
+std::vector<DecodedRecord> DecodeRecords(std::string_view encoded) {
+  std::vector<DecodedRecord> ops;
   Status s = WriteBatch::ForEach(encoded, [&](RecordType type, std::string_view key, std::string_view value) {
     ops.emplace_back(type, key, value);
   });
@@ -22,8 +22,8 @@ std::vector<Op> Read(std::string_view encoded) {
   return ops;
 }
 
-// SPEC P1, byte by byte, written down by hand.
-TEST(WriteBatchTest, RecordsAreAsTheSpecificationSays) {
+// The expected bytes are written by hand from docs/reference/formats.md.
+TEST(WriteBatchTest, MatchesDocumentedFormat) {
   WriteBatch batch;
   batch.Set("ab", "xyz");
   std::string set(
@@ -49,23 +49,24 @@ TEST(WriteBatchTest, RecordsAreAsTheSpecificationSays) {
   EXPECT_EQ(batch.encoded(), del);
 }
 
-TEST(WriteBatchTest, RoundTrip) {
+TEST(WriteBatchTest, RoundTripsRecords) {
   WriteBatch batch;
   const std::string binary("\0\xff\0", 3), big(kMaxValue, 'v'), long_key(kMaxKey, 'k');
   batch.Set(binary, "");
   batch.Del("gone");
   batch.Set(long_key, big);
-  batch.Set("from nothing", std::string_view());  // whose data() is null
+  batch.Set("from nothing", std::string_view());  // Its data() is null.
   EXPECT_EQ(batch.count(), 4u);
-  EXPECT_EQ(Read(batch.encoded()), (std::vector<Op>{{RecordType::kSet, binary, ""},
-                                                    {RecordType::kDel, "gone", ""},
-                                                    {RecordType::kSet, long_key, big},
-                                                    {RecordType::kSet, "from nothing", ""}}));
+  EXPECT_EQ(DecodeRecords(batch.encoded()),
+            (std::vector<DecodedRecord>{{RecordType::kSet, binary, ""},
+                                        {RecordType::kDel, "gone", ""},
+                                        {RecordType::kSet, long_key, big},
+                                        {RecordType::kSet, "from nothing", ""}}));
   EXPECT_EQ(WriteBatch::Verify(batch.encoded()).value(), 4u);
   EXPECT_EQ(WriteBatch::Verify("").value(), 0u);
 }
 
-TEST(WriteBatchTest, EveryFlippedBitAndEveryCutIsSeen) {
+TEST(WriteBatchTest, VerifyDetectsEveryBitFlipAndTruncation) {
   WriteBatch batch;
   batch.Set("key1", "value1");
   batch.Del("key2");
@@ -88,7 +89,7 @@ TEST(WriteBatchTest, EveryFlippedBitAndEveryCutIsSeen) {
   }
 }
 
-TEST(WriteBatchTest, LimitsAreChecked) {
+TEST(WriteBatchTest, EnforcesLimits) {
   auto record = [](uint32_t key_length, uint32_t value_length) {
     std::string bytes("\x01", 1);
     PutLe<uint32_t>(&bytes, key_length);

@@ -1,4 +1,4 @@
-// The inside of AsioLoop, for the sockets of this folder; the only header with asio in it.
+// The internals of AsioLoop and socket helpers, for use within src/net. Public headers must not include asio.
 #pragma once
 
 #include <asio.hpp>
@@ -24,45 +24,47 @@ struct AsioLoop::Core {
   WorkGuard work{asio::make_work_guard(io)};
   std::atomic<std::thread::id> runner{};
 
-  // Thread-safe part. Tasks without a delay keep their order and take no map node.
-  Mutex mu;  // a leaf
+  // State shared between threads. Tasks without a delay run in FIFO order and bypass the timer map.
+  Mutex mu;  // A leaf lock.
   std::vector<std::pair<SteadyTime, Task>> posted CURVEFS_GUARDED_BY(mu);
   std::vector<std::pair<SteadyTime, Task>> delayed CURVEFS_GUARDED_BY(mu);
-  bool sleeping CURVEFS_GUARDED_BY(mu) = false;  // a task that comes must wake the loop
+  bool sleeping CURVEFS_GUARDED_BY(mu) = false;  // Posting a task must wake the loop.
   bool stop CURVEFS_GUARDED_BY(mu) = false;
-  bool gone CURVEFS_GUARDED_BY(mu) = false;  // tasks are dropped
+  bool destroyed CURVEFS_GUARDED_BY(mu) = false;  // New tasks are dropped.
 
-  // On the loop.
+  // State that belongs to the loop thread.
   std::multimap<SteadyTime, Task> timers;
   struct Hook {
     const void* owner;
     std::function<void()> run;
   };
   std::vector<std::shared_ptr<Hook>> hooks;
-  std::vector<Task> ends;
-  // What to do to those who hold a socket when the loop goes.
+  std::vector<Task> round_end_tasks;
+  // For each socket owner, a function that closes its socket when the loop is destroyed.
   std::unordered_map<const void*, std::function<void()>> sockets;
 
-  // What is not thread-safe may be called: on the thread that runs the loop, or while none does.
-  bool Mine() const {
+  // Returns true if the caller is the loop thread or the loop is not running.
+  bool IsOnLoop() const {
     const std::thread::id id = runner.load(std::memory_order_relaxed);
     return id == std::thread::id() || id == std::this_thread::get_id();
   }
   void After(SteadyTime due, bool later, Task task);
   void Wake();
-  void Work();  // tasks, hooks, ends
+  void RunRound();  // Runs due tasks, then hooks, then end-of-round tasks.
   void RunTasks();
-  void RunEnds();
-  // Sleeps until a handler has run, a task is due or comes, or `until`. False: there was no need to.
+  void RunRoundEndTasks();
+  // Sleeps until a handler has run, a task is posted or due, or `until`. Returns false if it did not sleep.
   bool Sleep(SteadyTime until);
 };
 
-std::string RemoteOf(const asio::ip::tcp::socket& socket);  // "host:port"; empty: it has gone
+// Returns the peer's "host:port", or an empty string if the socket is no longer connected.
+std::string RemoteAddress(const asio::ip::tcp::socket& socket);
 
-// Opens `acceptor` on `host` (empty: all) and `port` (0: any); which port it is. kUnavailable: not to be had.
+// Binds `acceptor` and listens. An empty host means all interfaces, and port 0 means any free port. Returns
+// the bound port, or kUnavailable.
 Result<uint16_t> Listen(asio::ip::tcp::acceptor& acceptor, const std::string& host, uint16_t port);
 
-// What became of the network, as a Status: kUnavailable, with a text for people.
+// Converts a network error to kUnavailable, with `what` as the prefix of the message.
 Status FromAsio(const asio::error_code& error, const std::string& what);
 
 }  // namespace curvefs::net

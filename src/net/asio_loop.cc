@@ -2,18 +2,19 @@
 
 #include <algorithm>
 
+#include "base/format.h"
 #include "net/asio_core.h"
 
 namespace curvefs::net {
 namespace {
 
-// asio's own waits are in milliseconds and end by themselves after a while.
+// Bounds each sleep, so that the deadline passed to asio is finite.
 constexpr Duration kLongestSleep = std::chrono::seconds(60);
-// Of what the sockets bring, before tasks and timers have their turn again.
-constexpr int kMostHandlers = 256;
+// The number of socket handlers per round, limited so that tasks and timers do not starve.
+constexpr int kMaxHandlersPerRound = 256;
 
 void Poll(asio::io_context& io) {
-  for (int i = 0; i < kMostHandlers && io.poll_one() > 0; ++i) {
+  for (int i = 0; i < kMaxHandlersPerRound && io.poll_one() > 0; ++i) {
   }
 }
 
@@ -21,7 +22,8 @@ void Poll(asio::io_context& io) {
 
 Status FromAsio(const asio::error_code& error, const std::string& what) {
   const bool ended = error == asio::error::eof || error == asio::error::connection_reset;
-  return {Code::kUnavailable, what + ": " + (ended ? "the other end has closed" : error.message())};
+  return {Code::kUnavailable,
+          fmt::format("{}: {}", what, ended ? "connection closed by peer" : error.message())};
 }
 
 // ---- Core
@@ -34,14 +36,14 @@ void AsioLoop::Core::After(SteadyTime due, bool later, Task task) {
   bool wake = false;
   {
     MutexLock lock(mu);
-    if (gone) return;
+    if (destroyed) return;
     (later ? delayed : posted).emplace_back(due, std::move(task));
     wake = std::exchange(sleeping, false);
   }
   if (wake) Wake();
 }
 
-// Posted tasks and timers, merged by due time.
+// Runs posted tasks and expired timers in order of their due times.
 void AsioLoop::Core::RunTasks() {
   std::vector<std::pair<SteadyTime, Task>> tasks, later;
   {
@@ -62,28 +64,28 @@ void AsioLoop::Core::RunTasks() {
   for (auto& [due, task] : tasks) {
     run_timers(std::min(due, now));
     task();
-    task = nullptr;  // what it holds goes before the next one runs
+    task = nullptr;  // Release its captures before the next task runs.
   }
   run_timers(now);
 }
 
-void AsioLoop::Core::RunEnds() {
-  while (!ends.empty()) {
-    for (Task& end : std::exchange(ends, {})) end();
+void AsioLoop::Core::RunRoundEndTasks() {
+  while (!round_end_tasks.empty()) {
+    for (Task& end : std::exchange(round_end_tasks, {})) end();
   }
 }
 
-void AsioLoop::Core::Work() {
+void AsioLoop::Core::RunRound() {
   RunTasks();
   for (size_t i = 0; i < hooks.size(); ++i) {
-    std::shared_ptr<Hook> hook = hooks[i];  // it may remove itself
+    std::shared_ptr<Hook> hook = hooks[i];  // A copy, because the hook may remove itself.
     hook->run();
   }
-  RunEnds();
+  RunRoundEndTasks();
 }
 
 bool AsioLoop::Core::Sleep(SteadyTime until) {
-  if (!ends.empty()) return false;  // from the condition of a RunUntil
+  if (!round_end_tasks.empty()) return false;  // Queued by the condition of RunUntil.
   {
     MutexLock lock(mu);
     if (!posted.empty() || !delayed.empty() || stop) return false;
@@ -108,14 +110,14 @@ AsioLoop::~AsioLoop() {
   for (auto& [owner, end] : std::exchange(core_->sockets, {})) end();
   {
     MutexLock lock(core_->mu);
-    core_->gone = true;
+    core_->destroyed = true;
   }
-  // Handlers hold what they belong to, and that the core: they must run before it can go.
+  // Pending handlers own connections, which own the core. Run them to break the reference cycle.
   core_->work.reset();
   core_->hooks.clear();
   while (core_->io.poll() > 0) {
   }
-  core_->ends.clear();
+  core_->round_end_tasks.clear();
   core_->timers.clear();
   MutexLock lock(core_->mu);
   core_->posted.clear();
@@ -130,7 +132,7 @@ void AsioLoop::After(Duration delay, Task task) {
 void AsioLoop::Run() {
   CURVEFS_CHECK(core_->runner.exchange(std::this_thread::get_id()) == std::thread::id());
   for (;;) {
-    core_->Work();
+    core_->RunRound();
     {
       MutexLock lock(core_->mu);
       if (std::exchange(core_->stop, false)) break;
@@ -156,11 +158,11 @@ bool AsioLoop::RunUntil(const std::function<bool()>& done, Duration limit) {
   const SteadyTime end = clock().Steady() + limit;
   bool holds = false;
   for (;;) {
-    core_->Work();
+    core_->RunRound();
     if ((holds = done()) || clock().Steady() >= end) break;
-    // What the one handler queued must not stay behind, or nobody writes it until the next run.
+    // Flush what the waking handler queued, or it would stay unsent until the loop runs again.
     if (core_->Sleep(end) && done()) {
-      core_->RunEnds();
+      core_->RunRoundEndTasks();
       holds = true;
       break;
     }
@@ -183,7 +185,7 @@ void AsioLoop::RemoveHook(const void* owner) {
 }
 
 void AsioLoop::AtRoundEnd(Task task) {
-  core_->ends.push_back(std::move(task));
+  core_->round_end_tasks.push_back(std::move(task));
 }
 
 }  // namespace curvefs::net

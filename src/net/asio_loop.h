@@ -1,7 +1,8 @@
-// AsioLoop: the loop of a server, with the sockets that live on it.
+// AsioLoop: an event loop for tasks, timers and sockets.
 //
-// It owns no thread: whoever calls Run is the loop's thread until Run returns. (The metaserver's loops run on
-// threads that the Go runtime started, a test drives several things by one loop.)
+// The loop owns no thread. The caller of Run is the loop thread until Run returns. This lets the metaserver
+// run its loops on threads that the Go runtime started, and lets a test drive several components with one
+// loop.
 //
 //   AsioLoop loop;
 //   loop.AddHook(this, [&] { host.Pump(); });
@@ -9,9 +10,12 @@
 //   …
 //   loop.Stop(); t.join();
 //
-// A round: all handlers of sockets that are ready and all tasks that are due, then the hooks, then what was
-// asked for by AtRoundEnd (connections write what was queued in the round, in one go), and then, if nothing
-// new has come, sleep. So inputs that come together are worked on together.
+// Each round runs the handlers of ready sockets and the tasks that are due, then the hooks, then the
+// AtRoundEnd tasks. The loop then sleeps unless new work has arrived. Inputs that arrive together are thus
+// processed as a batch; for example, a connection writes all frames of a round at once.
+//
+// Throughout src/net, "on the loop" means on the loop thread, or on any one thread while the loop is not
+// running.
 #pragma once
 
 #include <functional>
@@ -24,32 +28,32 @@ namespace curvefs::net {
 class AsioLoop final : public Loop {
  public:
   AsioLoop();
-  // Not while it runs. Closes the connections that are left, and drops the tasks.
+  // The loop must not be running. Closes the remaining connections and drops pending tasks.
   ~AsioLoop() override;
 
-  // Thread-safe. Times are kept to a millisecond, or later if the loop is busy.
+  // Thread-safe. Timers have millisecond resolution and fire late if the loop is busy.
   void After(Duration delay, Task task) override;
   const Clock& clock() const override { return Clock::System(); }
 
-  void Run();   // until Stop
-  void Stop();  // thread-safe; Run returns after the round, and may be called again
-  // Runs on this thread until `done` holds, at most for `limit`; returns what it holds then. `done` is asked
-  // after every round, and after every handler that ended a sleep.
+  void Run();   // Runs until Stop is called.
+  void Stop();  // Thread-safe. Run returns after the current round and may be called again.
+  // Runs the loop on this thread until done() returns true or `limit` has passed, and returns the last result
+  // of done(). The condition is checked after every round and after every handler that wakes the loop.
   bool RunUntil(const std::function<bool()>& done, Duration limit);
 
-  // True on the thread that runs it.
+  // Returns true if the calling thread is running the loop.
   bool InLoop() const;
 
-  // ---- On the loop: on the thread that runs it, or while none does. So it is for all that is said to be
-  // called "on the loop".
-  // Runs `hook` in each round, in the order of being added. `owner` is a name for RemoveHook, which may be
-  // called from a hook.
+  // ---- The following must be called on the loop.
+
+  // Runs `hook` in every round, after the hooks that were added earlier. `owner` identifies it for
+  // RemoveHook, which may be called from a hook.
   void AddHook(const void* owner, std::function<void()> hook);
   void RemoveHook(const void* owner);
-  // Once, at the end of this round (or of the next, outside of one).
+  // Runs `task` once, at the end of the current round, or of the next one if no round is in progress.
   void AtRoundEnd(Task task);
 
-  struct Core;  // what the sockets need; asio_core.h
+  struct Core;  // Internal to src/net. See asio_core.h.
   const std::shared_ptr<Core>& core() { return core_; }
 
  private:

@@ -13,7 +13,7 @@ namespace {
 
 using namespace std::chrono_literals;
 
-TEST(AsioLoop, TasksRunInOrderOfTheirTimes) {
+TEST(AsioLoop, RunsTasksInDueOrder) {
   AsioLoop loop;
   std::string order;
   const SteadyTime begin = Clock::System().Steady();
@@ -28,7 +28,7 @@ TEST(AsioLoop, TasksRunInOrderOfTheirTimes) {
   EXPECT_GE(Clock::System().Steady() - begin, 20ms);
 }
 
-TEST(AsioLoop, ATaskDueEarlierRunsBeforeOneThatIsPostedLater) {
+TEST(AsioLoop, RunsExpiredTimerBeforeLaterPost) {
   AsioLoop loop;
   std::string order;
   loop.After(1ms, [&] { order += 'a'; });
@@ -40,7 +40,7 @@ TEST(AsioLoop, ATaskDueEarlierRunsBeforeOneThatIsPostedLater) {
   EXPECT_EQ(order, "ab");
 }
 
-TEST(AsioLoop, HooksRunOncePerRoundAndEndsAfterThem) {
+TEST(AsioLoop, RunsTasksThenHooksThenRoundEndTasks) {
   AsioLoop loop;
   std::string order;
   int hook = 0;
@@ -63,7 +63,7 @@ TEST(AsioLoop, HooksRunOncePerRoundAndEndsAfterThem) {
   EXPECT_EQ(order, "x");
 }
 
-TEST(AsioLoop, AHookMayRemoveItself) {
+TEST(AsioLoop, HookCanRemoveItself) {
   AsioLoop loop;
   int a = 0, b = 0;
   loop.AddHook(&a, [&] {
@@ -76,7 +76,7 @@ TEST(AsioLoop, AHookMayRemoveItself) {
   EXPECT_GE(b, 1);
 }
 
-TEST(AsioLoop, TasksFromOtherThreadsWakeIt) {
+TEST(AsioLoop, WakesForTasksFromOtherThreads) {
   AsioLoop loop;
   std::thread thread([&] { loop.Run(); });
   std::atomic<int> ran = 0;
@@ -99,8 +99,8 @@ TEST(AsioLoop, TasksFromOtherThreadsWakeIt) {
   thread.join();
 }
 
-// A condition may send something, which is written at the end of the round: it must not sleep before.
-TEST(AsioLoop, WhatAConditionQueuesIsNotLeftForTheNextEvent) {
+// A condition may queue a write for the end of the round. The loop must not sleep before running it.
+TEST(AsioLoop, DoesNotSleepWhenConditionQueuesWork) {
   AsioLoop loop;
   bool queued = false, ran = false;
   const SteadyTime begin = Clock::System().Steady();
@@ -126,7 +126,7 @@ TEST(AsioLoop, StopsAndRunsAgainOnAnotherThread) {
   }
 }
 
-TEST(AsioLoop, TasksOfALoopThatGoesAreDropped) {
+TEST(AsioLoop, DestructorDropsPendingTasks) {
   auto held = std::make_shared<int>();
   {
     AsioLoop loop;

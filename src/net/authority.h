@@ -1,6 +1,5 @@
-// Authority: a certificate authority of one's own, for a cluster on one machine and for tests: it issues
-// certificates for both ends of a connection. Elliptic keys (P-256); key files can be read by their owner
-// alone.
+// Authority: a self-signed certificate authority (CA) for development clusters and tests. It issues client
+// and server certificates with P-256 keys. Key files are readable only by their owner. Not thread-safe.
 #pragma once
 
 #include <chrono>
@@ -15,16 +14,18 @@ namespace curvefs::net {
 
 class Authority {
  public:
-  // Writes STEM-ca.pem and STEM-ca.key. Its directory exists. kIo.
+  // Creates a CA with the common name `name` and writes <stem>-ca.pem and <stem>-ca.key. The directory must
+  // exist. Returns kIo on failure.
   static Result<std::unique_ptr<Authority>> Make(std::string stem, const std::string& name,
                                                  std::chrono::seconds valid);
   ~Authority();
   Authority(const Authority&) = delete;
   Authority& operator=(const Authority&) = delete;
 
-  enum class Use { kAny, kClient };
-  // A new key and a certificate: FILE.pem and FILE.key. `hosts`: the names and addresses that it is for, at
-  // least one. Valid from an hour ago until `valid` from now, which may be over. kIo.
+  enum class Use { kAny, kClient };  // The extended key usage: server and client, or client only.
+  // Issues a certificate with a new key and writes <file>.pem and <file>.key. `hosts` lists the DNS names and
+  // IP addresses that it covers and must not be empty. The certificate is valid from one hour ago until
+  // `valid` from now; a negative duration gives an expired certificate. Returns kIo on failure.
   Result<TlsFiles> Issue(const std::string& file, const std::vector<std::string>& hosts,
                          std::chrono::seconds valid, Use use = Use::kAny);
 

@@ -13,84 +13,87 @@
 namespace curvefs::net {
 namespace {
 
-constexpr Duration kNap = std::chrono::milliseconds(1);  // no call for so long: the keeper takes over
-constexpr Duration kForEver = std::chrono::hours(24 * 365);
+constexpr Duration kIdleDelay =
+    std::chrono::milliseconds(1);  // Idle time before the background thread drives.
+constexpr Duration kForever = std::chrono::hours(24 * 365);
 
-// A call that waits; all of it under the mutex of its client.
+// A blocked call. All fields are guarded by the client's mutex.
 struct Waiter {
   CondVar wake;
   bool done = false;
-  bool drive = false;  // its turn to drive
-  Result<std::string> outcome;
+  bool drive = false;  // This caller must take over the loop.
+  Result<std::string> result;
 };
 
 }  // namespace
 
 struct BlockingClient::Rep {
-  Rep(ClientOptions options, Client::Events events, Shape s)
-      : shape(s), client(std::in_place, loop, std::move(options), std::move(events)) {}
+  Rep(ClientOptions options, Client::Events events, Mode s)
+      : mode(s), client(std::in_place, loop, std::move(options), std::move(events)) {}
 
-  const Shape shape;
-  AsioLoop loop;  // run by whoever drives
+  const Mode mode;
+  AsioLoop loop;  // Run by the driving thread.
   std::optional<Client> client;
 
-  Mutex mu;  // taken by handlers of the loop; before the loop's own
-  CondVar keeper_wake;
-  bool driven CURVEFS_GUARDED_BY(mu) = false;  // somebody drives
-  bool keeper_drives CURVEFS_GUARDED_BY(mu) = false;
-  bool give_way CURVEFS_GUARDED_BY(mu) = false;  // the keeper shall stop driving
+  Mutex mu;  // Acquired by loop handlers. Ordered before the loop's mutex.
+  CondVar background_wake;
+  bool driven CURVEFS_GUARDED_BY(mu) = false;  // Some thread is driving the loop.
+  bool background_drives CURVEFS_GUARDED_BY(mu) = false;
+  bool yield_requested CURVEFS_GUARDED_BY(mu) = false;  // Asks the background thread to stop driving.
   bool stop CURVEFS_GUARDED_BY(mu) = false;
   uint64_t calls CURVEFS_GUARDED_BY(mu) = 0;
-  std::list<Waiter*> waiters CURVEFS_GUARDED_BY(mu);  // without a reply, and not driving
-  std::thread keeper;
+  std::list<Waiter*> waiters CURVEFS_GUARDED_BY(mu);  // Blocked callers that are not driving.
+  std::thread background;
 
-  void Keep();
+  void RunBackgroundThread();
   void Drive(Waiter& waiter);
-  void HandOver() CURVEFS_REQUIRES(mu);  // who calls drives no more
-  void Kick();
+  void HandOver()
+      CURVEFS_REQUIRES(mu);  // Passes the loop from the calling thread to the next waiter, if any.
+  void FlushIfIdle();
 };
 
-BlockingClient::BlockingClient(ClientOptions options, Client::Events events, Shape shape)
-    : rep_(std::make_unique<Rep>(std::move(options), std::move(events), shape)) {
-  rep_->keeper = std::thread([rep = rep_.get()] { rep->Keep(); });
-  pthread_setname_np(rep_->keeper.native_handle(), "net-client");
+BlockingClient::BlockingClient(ClientOptions options, Client::Events events, Mode mode)
+    : rep_(std::make_unique<Rep>(std::move(options), std::move(events), mode)) {
+  rep_->background = std::thread([rep = rep_.get()] { rep->RunBackgroundThread(); });
+  pthread_setname_np(rep_->background.native_handle(), "net-client");
 }
 
 BlockingClient::~BlockingClient() {
   {
     MutexLock lock(rep_->mu);
     rep_->stop = true;
-    rep_->keeper_wake.NotifyOne();
+    rep_->background_wake.NotifyOne();
   }
   rep_->loop.Post([] {});
-  rep_->keeper.join();
+  rep_->background.join();
   rep_->client.reset();
 }
 
-// Runs the loop while nobody else does.
-void BlockingClient::Rep::Keep() {
+// The background thread, which drives the loop while no caller does.
+void BlockingClient::Rep::RunBackgroundThread() {
   RelockableMutexLock lock(mu);
   while (!stop) {
     const uint64_t seen = calls;
-    if (shape == Shape::kCallerRuns || driven) keeper_wake.WaitUntil(mu, Clock::System().Steady() + kNap);
+    if (mode == Mode::kCallerRuns || driven)
+      background_wake.WaitUntil(mu, Clock::System().Steady() + kIdleDelay);
     if (stop) return;
-    if (driven || (seen != calls && shape == Shape::kCallerRuns)) continue;
-    driven = keeper_drives = true;
-    give_way = false;
+    if (driven || (seen != calls && mode == Mode::kCallerRuns)) continue;
+    driven = background_drives = true;
+    yield_requested = false;
     lock.Unlock();
-    auto enough = [this] {
+    auto should_stop = [this] {
       MutexLock again(mu);
-      return stop || give_way;
+      return stop || yield_requested;
     };
-    loop.RunUntil(enough, kForEver);
+    loop.RunUntil(should_stop, kForever);
     lock.Lock();
-    keeper_drives = false;
+    background_drives = false;
     HandOver();
   }
 }
 
 void BlockingClient::Rep::HandOver() {
-  driven = !waiters.empty() && shape == Shape::kCallerRuns;
+  driven = !waiters.empty() && mode == Mode::kCallerRuns;
   if (!driven) return;
   Waiter* next = waiters.front();
   waiters.pop_front();
@@ -99,21 +102,21 @@ void BlockingClient::Rep::HandOver() {
 }
 
 void BlockingClient::Rep::Drive(Waiter& waiter) {
-  // Set by a handler that this thread runs, so it may look without the mutex.
+  // Only a handler on this thread sets the flag, so reading it needs no lock.
   auto done = [&] { return waiter.done; };
-  if (!loop.RunUntil(done, kMoment)) {
+  if (!loop.RunUntil(done, kBriefWait)) {
     AboutToBlock();
-    loop.RunUntil(done, kForEver);
+    loop.RunUntil(done, kForever);
   }
   MutexLock lock(mu);
   HandOver();
 }
 
-// What was given to the loop goes out now, if nobody drives.
-void BlockingClient::Rep::Kick() {
+// Sends queued messages now, by running one round if no thread is driving the loop.
+void BlockingClient::Rep::FlushIfIdle() {
   RelockableMutexLock lock(mu);
   ++calls;
-  if (driven) return;  // whoever drives was woken
+  if (driven) return;  // Posting the message has woken the driving thread.
   driven = true;
   lock.Unlock();
   loop.RunUntil([] { return true; }, Duration::zero());
@@ -126,31 +129,30 @@ Result<std::string> BlockingClient::Call(FrameType type, std::string bytes, Dura
   Waiter waiter;
   RelockableMutexLock lock(rep.mu);
   ++rep.calls;
-  bool drives = !rep.driven && rep.shape == Shape::kCallerRuns;
-  std::list<Waiter*>::iterator place;
+  bool drives = !rep.driven && rep.mode == Mode::kCallerRuns;
   if (drives) {
     rep.driven = true;
   } else {
     rep.waiters.push_back(&waiter);
-    rep.give_way |= rep.keeper_drives && rep.shape == Shape::kCallerRuns;
+    rep.yield_requested |= rep.background_drives && rep.mode == Mode::kCallerRuns;
   }
   lock.Unlock();
-  rep.client->Call(type, std::move(bytes), deadline, [&rep, &waiter](Result<std::string> outcome) {
+  rep.client->Call(type, std::move(bytes), deadline, [&rep, &waiter](Result<std::string> result) {
     MutexLock in(rep.mu);
-    waiter.outcome = std::move(outcome);
+    waiter.result = std::move(result);
     waiter.done = true;
-    if (waiter.drive) return;  // it is us who run this
+    if (waiter.drive) return;  // The waiter's own thread is running this callback.
     rep.waiters.remove(&waiter);
     waiter.wake.NotifyOne();
   });
   if (drives) {
     rep.Drive(waiter);
-    return std::move(waiter.outcome);
+    return std::move(waiter.result);
   }
   lock.Lock();
-  const SteadyTime moment = Clock::System().Steady() + kMoment;
-  while (!waiter.done && !waiter.drive && Clock::System().Steady() < moment)
-    waiter.wake.WaitUntil(rep.mu, moment);
+  const SteadyTime brief_deadline = Clock::System().Steady() + kBriefWait;
+  while (!waiter.done && !waiter.drive && Clock::System().Steady() < brief_deadline)
+    waiter.wake.WaitUntil(rep.mu, brief_deadline);
   if (!waiter.done && !waiter.drive) {
     lock.Unlock();
     AboutToBlock();
@@ -161,17 +163,17 @@ Result<std::string> BlockingClient::Call(FrameType type, std::string bytes, Dura
     lock.Unlock();
     rep.Drive(waiter);
   }
-  return std::move(waiter.outcome);
+  return std::move(waiter.result);
 }
 
 void BlockingClient::Notify(FrameType type, std::string bytes) {
   rep_->client->Notify(type, std::move(bytes));
-  rep_->Kick();
+  rep_->FlushIfIdle();
 }
 
 void BlockingClient::Start(FrameType type, std::string bytes, Duration deadline, Client::Done done) {
   rep_->client->Call(type, std::move(bytes), deadline, std::move(done));
-  rep_->Kick();
+  rep_->FlushIfIdle();
 }
 
 bool BlockingClient::connected() const {

@@ -1,9 +1,10 @@
-// BlockingClient: a Client for plain blocking code, from any thread.
+// BlockingClient: a thread-safe wrapper that makes Client usable from blocking code.
 //
-// Who drives the socket: with kCallerRuns the thread that waits for a reply does it itself, which saves two
-// thread switches (some 40 µs of a call); when several wait, one drives for all, and passes it on when its
-// own reply has come. When nobody calls, a thread of its own takes over within a millisecond or so, for
-// keep-alive and for what the server says. With kOwnThread that thread always drives.
+// One thread at a time drives the event loop. With kCallerRuns, a thread that waits for a reply drives it,
+// which saves two context switches (about 40 µs per call). If several threads wait, one drives for all and
+// hands over when its own reply arrives. After about a millisecond without calls, a background thread takes
+// over to handle keepalives and server pushes. With kOwnThread, callers leave the driving to the background
+// thread.
 #pragma once
 
 #include <functional>
@@ -16,18 +17,18 @@ namespace curvefs::net {
 
 class BlockingClient {
  public:
-  enum class Shape : uint8_t { kCallerRuns, kOwnThread };
+  enum class Mode : uint8_t { kCallerRuns, kOwnThread };
 
-  // `events` run on whichever thread drives, one at a time; they must not call Call.
-  explicit BlockingClient(ClientOptions options, Client::Events events = {},
-                          Shape shape = Shape::kCallerRuns);
-  // Calls that wait get kTimedOut; no thread may come any more.
+  // `events` run on the driving thread, one at a time, and must not call Call.
+  explicit BlockingClient(ClientOptions options, Client::Events events = {}, Mode mode = Mode::kCallerRuns);
+  // Pending calls fail with kTimedOut. No other thread may use the client from here on.
   ~BlockingClient();
 
-  // Outcomes are those of Client::Call.
+  // Sends a request and blocks until it completes. See Client for the possible results.
   Result<std::string> Call(FrameType type, std::string bytes, Duration deadline);
+  // Sends a one-way message, like Client::Notify.
   void Notify(FrameType type, std::string bytes);
-  // The same without waiting; `done` runs on whichever thread drives, and must not call Call.
+  // Like Call, but does not block. `done` runs on the driving thread and must not call Call.
   void Start(FrameType type, std::string bytes, Duration deadline, Client::Done done);
   bool connected() const;
 

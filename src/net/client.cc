@@ -7,15 +7,17 @@
 #include <utility>
 #include <vector>
 
+#include "base/format.h"
+
 namespace curvefs::net {
 
 struct Client::Rep : std::enable_shared_from_this<Client::Rep> {
-  struct Waiting {
+  struct PendingCall {
     Done done;
     SteadyTime deadline;
     bool sent = false;
     FrameType type = 0;
-    std::string bytes;  // until it is sent
+    std::string bytes;  // The request, until it is sent.
   };
 
   Rep(AsioLoop& l, ClientOptions o, Events e) : loop(l), options(std::move(o)), events(std::move(e)) {}
@@ -28,21 +30,21 @@ struct Client::Rep : std::enable_shared_from_this<Client::Rep> {
   std::atomic<bool> connected = false;
   bool closed = false;
   uint64_t next_id = 1;
-  std::unordered_map<uint64_t, Waiting> calls;
-  std::deque<uint64_t> unsent;  // may name calls that are over
-  Status last_failure;          // not ok: the last attempt to connect failed
+  std::unordered_map<uint64_t, PendingCall> calls;
+  std::deque<uint64_t> unsent;  // May include calls that have already completed.
+  Status last_failure;          // The error of the last connection attempt, or ok.
   SteadyTime next_sweep = SteadyTime::max();
 
   void Open();
-  void Begin(FrameType type, std::string bytes, SteadyTime deadline, Done done);
-  void Refuse(Done done, Status why);
-  void SendWaiting();
+  void StartCall(FrameType type, std::string bytes, SteadyTime deadline, Done done);
+  void FailLater(Done done, Status why);
+  void SendQueued();
   void OnConnected(ConnectionPtr c);
   void OnClosed(const Status& why);
   void OnFailed(const Status& why);
   void OnFrame(const Frame& frame);
   void Sweep();
-  void PlanSweep(SteadyTime due);
+  void ScheduleSweep(SteadyTime due);
   void FailAll(bool unsent_too, const Status& sent, const Status& not_sent);
 };
 
@@ -59,42 +61,42 @@ void Client::Rep::Open() {
                                     }});
 }
 
-void Client::Rep::Refuse(Done done, Status why) {
+void Client::Rep::FailLater(Done done, Status why) {
   loop.Post([done = std::move(done), why = std::move(why)] { done(Fail(why)); });
 }
 
-void Client::Rep::Begin(FrameType type, std::string bytes, SteadyTime deadline, Done done) {
-  if (closed) return Refuse(std::move(done), {Code::kUnavailable, "the session is closed"});
+void Client::Rep::StartCall(FrameType type, std::string bytes, SteadyTime deadline, Done done) {
+  if (closed) return FailLater(std::move(done), {Code::kUnavailable, "the RPC client is closed"});
   if (calls.size() >= options.max_outstanding)
-    return Refuse(std::move(done), {Code::kUnavailable, "too many requests wait for this server"});
+    return FailLater(std::move(done), {Code::kUnavailable, "too many requests are pending for this server"});
   if (!connection && !last_failure.ok()) {
-    dialer->FlushNow();
-    if (!dialer->dialing()) return Refuse(std::move(done), last_failure);
+    dialer->SkipBackoff();
+    if (!dialer->dialing()) return FailLater(std::move(done), last_failure);
   }
   const uint64_t id = next_id++;
-  Waiting& call = calls[id];
+  PendingCall& call = calls[id];
   call = {.done = std::move(done), .deadline = deadline, .type = type};
-  PlanSweep(deadline);
+  ScheduleSweep(deadline);
   call.bytes = std::move(bytes);
   unsent.push_back(id);
-  SendWaiting();
+  SendQueued();
 }
 
-// In the order of the calls.
-void Client::Rep::SendWaiting() {
+// Sends queued requests in call order.
+void Client::Rep::SendQueued() {
   while (connection && !unsent.empty()) {
     const uint64_t id = unsent.front();
     auto it = calls.find(id);
     if (it != calls.end()) {
-      Waiting& call = it->second;
-      if (!connection->open()) return;  // `closed` comes, and the next connection gets it
-      if (connection->full()) return;   // `drained` goes on
+      PendingCall& call = it->second;
+      if (!connection->open()) return;  // The next connection will send the request.
+      if (connection->full()) return;   // The `drained` event resumes sending.
       Status s = connection->SendAnyway(call.type, 0, id, std::move(call.bytes));
       if (s.code() == Code::kTooBig) {
-        Refuse(std::move(call.done), s);
+        FailLater(std::move(call.done), s);
         calls.erase(it);
       } else if (!s.ok()) {
-        return;  // `closed` says the rest; the bytes went with the connection
+        return;  // The connection has closed, and the payload was consumed. The `closed` event follows.
       } else {
         call.sent = true;
       }
@@ -113,22 +115,23 @@ void Client::Rep::OnConnected(ConnectionPtr c) {
                          },
                      .drained =
                          [weak](Connection&) {
-                           if (auto rep = weak.lock()) rep->SendWaiting();
+                           if (auto rep = weak.lock()) rep->SendQueued();
                          },
                      .closed =
                          [weak](Connection&, const Status& why) {
                            if (auto rep = weak.lock()) rep->OnClosed(why);
                          }});
   connected = true;
-  if (events.up) events.up(connection->theirs());
-  SendWaiting();
+  if (events.up) events.up(connection->peer_hello());
+  SendQueued();
 }
 
 void Client::Rep::OnClosed(const Status& why) {
   connection = nullptr;
   connected = false;
   dialer->Redial();
-  FailAll(false, {Code::kTimedOut, "the connection was lost before the reply: " + why.ToString()}, why);
+  FailAll(false, {Code::kTimedOut, fmt::format("the connection was lost before the reply arrived: {}", why)},
+          why);
   if (events.down) events.down(why);
 }
 
@@ -138,7 +141,7 @@ void Client::Rep::OnFailed(const Status& why) {
   if (events.down) events.down(why);
 }
 
-// Those that were sent get `sent`; the others wait on unless `unsent_too`.
+// Fails the calls that were sent with `sent`. If `unsent_too` is set, fails the others with `not_sent`.
 void Client::Rep::FailAll(bool unsent_too, const Status& sent, const Status& not_sent) {
   std::vector<std::pair<Done, Status>> failed;
   for (auto it = calls.begin(); it != calls.end();) {
@@ -159,14 +162,14 @@ void Client::Rep::OnFrame(const Frame& frame) {
     return;
   }
   auto it = calls.find(frame.id);
-  if (it == calls.end() || !it->second.sent) return;  // too late
+  if (it == calls.end() || !it->second.sent) return;  // The call has already timed out.
   Done done = std::move(it->second.done);
   calls.erase(it);
   if ((frame.flags & kError) != 0) return done(Fail(DecodeStatus(frame.payload)));
   done(std::string(frame.payload));
 }
 
-void Client::Rep::PlanSweep(SteadyTime due) {
+void Client::Rep::ScheduleSweep(SteadyTime due) {
   if (due >= next_sweep) return;
   next_sweep = due;
   loop.After(due - loop.clock().Steady(), [weak = weak_from_this(), due] {
@@ -175,7 +178,7 @@ void Client::Rep::PlanSweep(SteadyTime due) {
   });
 }
 
-// One timer for all calls: at the earliest deadline there was, it looks for the next.
+// Fails the expired calls and schedules the next sweep. All calls share one timer.
 void Client::Rep::Sweep() {
   next_sweep = SteadyTime::max();
   const SteadyTime now = loop.clock().Steady();
@@ -191,7 +194,7 @@ void Client::Rep::Sweep() {
     late.push_back(std::move(it->second.done));
     it = calls.erase(it);
   }
-  if (next != SteadyTime::max()) PlanSweep(next);
+  if (next != SteadyTime::max()) ScheduleSweep(next);
   for (Done& done : late) done(Fail(Code::kTimedOut, "no reply within the deadline"));
 }
 
@@ -216,9 +219,9 @@ Client::~Client() {
 void Client::Call(FrameType type, std::string bytes, Duration deadline, Done done) {
   Rep& rep = *rep_;
   const SteadyTime due = rep.loop.clock().Steady() + deadline;
-  if (rep.loop.InLoop()) return rep.Begin(type, std::move(bytes), due, std::move(done));
+  if (rep.loop.InLoop()) return rep.StartCall(type, std::move(bytes), due, std::move(done));
   rep.loop.Post([rep = rep_, type, bytes = std::move(bytes), due, done = std::move(done)]() mutable {
-    rep->Begin(type, std::move(bytes), due, std::move(done));
+    rep->StartCall(type, std::move(bytes), due, std::move(done));
   });
 }
 

@@ -1,4 +1,5 @@
-// Client: a session with one server: many requests at a time, and what the server says by itself.
+// Client: an asynchronous RPC client for one server. It multiplexes concurrent calls over one connection,
+// receives server pushes, and reconnects automatically.
 #pragma once
 
 #include <cstdint>
@@ -12,36 +13,40 @@ namespace curvefs::net {
 
 struct ClientOptions {
   DialerOptions dialer;
-  size_t max_outstanding = 10'000;  // calls; more are refused
+  size_t max_outstanding = 10'000;  // The limit on pending calls. Further calls fail with kUnavailable.
 };
 
-// A call ends in one of these ways: the server's reply; the server's own error; kUnavailable: it was not
-// sent, there is no connection or too much waits; kTimedOut: the deadline passed, or the connection was lost,
-// and it may have been carried out or not. Only the last is unknown.
+// A call completes with one of these results:
+//   - The server's reply or error.
+//   - kUnavailable: the request was not sent, because there is no connection or too many calls are pending.
+//   - kTooBig: the request was not sent, because it exceeds the server's payload limit.
+//   - kTimedOut: the deadline passed or the connection was lost. The server may have executed the request.
 //
-// All functions are thread-safe but the constructor and destructor, which are on the loop. Callbacks run on
-// the loop.
+// The constructor, the destructor and counters() must be called on the loop. The other functions are
+// thread-safe. Callbacks run on the loop.
 class Client {
  public:
   using Done = std::function<void(Result<std::string>)>;
   struct Events {
-    // The payload is valid during the call.
+    // The server sent a message that is not a reply. `bytes` is valid only during the call.
     std::function<void(FrameType type, std::string_view bytes)> push;
+    // A connection was established.
     std::function<void(const Hello& server)> up;
-    std::function<void(const Status& why)> down;  // after `up`: the session is over. Else: cannot connect
+    // The connection was lost, or an attempt to connect failed.
+    std::function<void(const Status& why)> down;
   };
 
   Client(AsioLoop& loop, ClientOptions options, Events events = {});
-  ~Client();  // calls that wait get kTimedOut
+  ~Client();  // Pending calls fail with kTimedOut.
 
-  // `done` runs exactly once, on the loop, never from within Call. While a connection is being made, the call
-  // waits for it.
+  // Sends a request, first waiting for any connection attempt in progress. `deadline` is relative to now.
+  // `done` runs exactly once, on the loop, and never from within Call.
   void Call(FrameType type, std::string bytes, Duration deadline, Done done);
-  // Says something that has no reply. Dropped if there is no connection.
+  // Sends a one-way message. It is dropped if there is no connection or the send queue is full.
   void Notify(FrameType type, std::string bytes);
 
   bool connected() const;
-  ConnectionCounters counters() const;  // of the connection there is; on the loop
+  ConnectionCounters counters() const;  // Of the current connection; all zeros if there is none.
 
  private:
   struct Rep;

@@ -3,20 +3,22 @@
 #include <algorithm>
 #include <array>
 
+#include "base/format.h"
 #include "net/connection_rep.h"
 
 namespace curvefs::net {
 namespace {
 
-constexpr size_t kReadBytes = 64 << 10;  // of one read, and of a buffer at rest
-constexpr size_t kMaxHello = 64 << 10;   // the payload of a frame before the connection is open
-constexpr size_t kSmall = 8 << 10;       // payloads up to here are copied behind one another …
-constexpr size_t kPiece = 64 << 10;      // … in pieces of this size; larger ones are sent from where they are
-constexpr size_t kEncryptAhead = 256 << 10;  // what TLS may hold beyond the queue's limit
-constexpr size_t kMaxGather = 64;            // pieces of one write; the most that asio passes on
-constexpr Duration kAskForRoomAfter = std::chrono::milliseconds(200);
+constexpr size_t kReadBytes = 64 << 10;  // The size of one read, and of an idle receive buffer.
+constexpr size_t kMaxHello = 64 << 10;   // The payload limit during the handshake.
+constexpr size_t kMaxCopiedPayload =
+    8 << 10;  // Payloads up to this size are copied and coalesced; larger ones are moved.
+constexpr size_t kPieceBytes = 64 << 10;     // The size at which a coalescing buffer is full.
+constexpr size_t kEncryptAhead = 256 << 10;  // Ciphertext that may be buffered beyond the queue limit.
+constexpr size_t kMaxGather = 64;            // Buffers per write. asio passes no more to the kernel.
+constexpr Duration kReserveRetryDelay = std::chrono::milliseconds(200);
 
-// A sequence of buffers as asio wants it.
+// A fixed-capacity buffer sequence for asio.
 struct Gather {
   std::array<asio::const_buffer, kMaxGather> buffers;
   size_t count = 0;
@@ -28,58 +30,60 @@ struct Gather {
 
 using Rep = Connection::Rep;
 
-// ---- Begin
+// ---- Setup
 
 Connection::Connection(std::unique_ptr<Rep> rep) : rep_(std::move(rep)) {}
 
-// The last one to hold a connection that has ended may be on any thread.
+// A closed connection may be destroyed on any thread, so it must not touch the loop's state.
 Connection::~Connection() {
   if (rep_->state != Rep::State::kClosed) rep_->core->sockets.erase(this);
 }
 
 namespace {
 
-ConnectionPtr Make(AsioLoop& loop, Rep::Socket socket, const ConnectionOptions& options, Hello mine) {
+ConnectionPtr NewConnection(AsioLoop& loop, Rep::Socket socket, const ConnectionOptions& options,
+                            Hello local_hello) {
   auto rep = std::make_unique<Rep>(loop, std::move(socket), options);
   asio::error_code error;
   rep->socket.non_blocking(true, error);
   rep->socket.set_option(asio::ip::tcp::no_delay(true), error);
-  rep->remote = RemoteOf(rep->socket);
-  rep->mine = std::move(mine);
-  rep->mine.max_payload = static_cast<uint32_t>(options.max_payload);
+  rep->remote = RemoteAddress(rep->socket);
+  rep->local_hello = std::move(local_hello);
+  rep->local_hello.max_payload = static_cast<uint32_t>(options.max_payload);
   return std::make_shared<Connection>(std::move(rep));
 }
 
 }  // namespace
 
-ConnectionPtr Rep::Dialled(AsioLoop& loop, Socket socket, const ConnectionOptions& options, Hello mine,
-                           const std::string& tls_name, Ready ready) {
-  ConnectionPtr self = Make(loop, std::move(socket), options, std::move(mine));
+ConnectionPtr Rep::Dialed(AsioLoop& loop, Socket socket, const ConnectionOptions& options, Hello local_hello,
+                          const std::string& tls_name, Ready ready) {
+  ConnectionPtr self = NewConnection(loop, std::move(socket), options, std::move(local_hello));
   Rep& rep = self->rep();
   rep.dials = true;
   rep.ready = std::move(ready);
   if (options.tls) rep.tls = std::make_unique<TlsStream>(*options.tls, true, tls_name);
-  rep.Begin(self);
+  rep.StartHandshake(self);
   return self;
 }
 
-ConnectionPtr Rep::Accepted(AsioLoop& loop, Socket socket, const ConnectionOptions& options, Hello mine,
-                            Admit admit, Ready ready) {
-  ConnectionPtr self = Make(loop, std::move(socket), options, std::move(mine));
+ConnectionPtr Rep::Accepted(AsioLoop& loop, Socket socket, const ConnectionOptions& options,
+                            Hello local_hello, Admit admit, Ready ready) {
+  ConnectionPtr self = NewConnection(loop, std::move(socket), options, std::move(local_hello));
   Rep& rep = self->rep();
   rep.admit = std::move(admit);
   rep.ready = std::move(ready);
   if (options.tls) rep.tls = std::make_unique<TlsStream>(*options.tls, false, "");
-  rep.Begin(self);
+  rep.StartHandshake(self);
   return self;
 }
 
-void Rep::Begin(const ConnectionPtr& self) {
-  Watch(self);
-  loop->After(options.handshake_limit, [weak = std::weak_ptr(self)] {
+void Rep::StartHandshake(const ConnectionPtr& self) {
+  RegisterWithLoop(self);
+  loop->After(options.handshake_timeout, [weak = std::weak_ptr(self)] {
     ConnectionPtr c = weak.lock();
     if (c && c->rep().state != State::kOpen)
-      c->rep().End(c, {Code::kTimedOut, c->rep().remote + " did not shake hands in time"}, false);
+      c->rep().Shutdown(c, {Code::kTimedOut, fmt::format("the handshake with {} timed out", c->rep().remote)},
+                        false);
   });
   if (tls) {
     state = State::kTls;
@@ -88,18 +92,19 @@ void Rep::Begin(const ConnectionPtr& self) {
       QueueFlush(self);
     }
   } else if (dials) {
-    SayHello(self);
+    SendHello(self);
   }
   Read(self);
 }
 
-void Rep::Watch(const ConnectionPtr& self) {
+void Rep::RegisterWithLoop(const ConnectionPtr& self) {
   core->sockets[self.get()] = [weak = std::weak_ptr(self)] {
-    if (ConnectionPtr c = weak.lock()) c->rep().End(c, {Code::kUnavailable, "the loop has ended"}, false);
+    if (ConnectionPtr c = weak.lock())
+      c->rep().Shutdown(c, {Code::kUnavailable, "the event loop was shut down"}, false);
   };
 }
 
-// The socket goes over to a new Connection; the old one is over, without anybody having known it.
+// Transfers the socket to a new Connection. The old one was never started, so it closes without an event.
 void Rep::Move(ConnectionPtr c, AsioLoop& to, std::function<void(ConnectionPtr)> then) {
   Rep& old = c->rep();
   CURVEFS_CHECK(!old.started && !old.parsing && !old.reading);
@@ -111,12 +116,12 @@ void Rep::Move(ConnectionPtr c, AsioLoop& to, std::function<void(ConnectionPtr)>
   const auto handle = old.socket.release(error);
   if (!error) socket.assign(protocol, handle, error);
   if (!error) socket.non_blocking(true, error);
-  if (error) return old.End(c, FromAsio(error, old.remote), false);
+  if (error) return old.Shutdown(c, FromAsio(error, old.remote), false);
   auto rep = std::make_unique<Rep>(to, std::move(socket), old.options);
   rep->dials = old.dials;
   rep->state = std::exchange(old.state, State::kClosed);
-  rep->mine = old.mine;
-  rep->theirs = old.theirs;
+  rep->local_hello = old.local_hello;
+  rep->peer_hello = old.peer_hello;
   rep->remote = old.remote;
   rep->counted = std::move(old.counted);
   rep->counters = old.counters;
@@ -130,7 +135,7 @@ void Rep::Move(ConnectionPtr c, AsioLoop& to, std::function<void(ConnectionPtr)>
   rep->cipher = std::exchange(old.cipher, {});
   rep->cipher_sent = std::exchange(old.cipher_sent, 0);
   to.Post([moved = std::make_shared<Connection>(std::move(rep)), then = std::move(then)] {
-    moved->rep().Watch(moved);
+    moved->rep().RegisterWithLoop(moved);
     moved->rep().QueueFlush(moved);
     then(moved);
   });
@@ -145,27 +150,27 @@ void Connection::Start(Events events) {
   if (rep.state == Rep::State::kClosed) {
     rep.loop->Post([self] {
       if (auto closed = std::move(self->rep().events.closed))
-        closed(*self, {Code::kUnavailable, "the connection has ended"});
+        closed(*self, {Code::kUnavailable, "the connection is closed"});
     });
     return;
   }
   const Duration interval =
-      std::min({rep.options.ping_after, rep.options.dead_after, rep.options.stall_limit}) / 2;
-  rep.heard = true;
-  rep.Look(self, interval);
-  // Not from within Start: what came with the handshake.
+      std::min({rep.options.ping_after, rep.options.idle_timeout, rep.options.stall_timeout}) / 2;
+  rep.received = true;
+  rep.ScheduleLivenessCheck(self, interval);
+  // Frames may have arrived with the handshake. Post the work, so that no event runs within Start.
   rep.loop->Post([self] {
     self->rep().Parse(self);
     self->rep().Read(self);
   });
 }
 
-// ---- In
+// ---- Receiving
 
 void Rep::Read(const ConnectionPtr& self) {
   if (reading || state == State::kClosed) return;
   const size_t have = in_end - in_begin;
-  if (in.size() > 4 * kReadBytes + 2 * std::max(in_wanted, have)) {  // a large one was here
+  if (in.size() > 4 * kReadBytes + 2 * std::max(in_wanted, have)) {  // Shrink the buffer after a large frame.
     in.erase(0, std::exchange(in_begin, 0));
     in.resize(in_end = have);
     in.shrink_to_fit();
@@ -175,12 +180,12 @@ void Rep::Read(const ConnectionPtr& self) {
     in.erase(0, std::exchange(in_begin, 0));
     in_end = have;
   }
-  // Between the handshake and Start nobody takes frames.
-  if (pauses > 0 || (state == State::kOpen && !started) || !HasRoomToRead(self)) return;
+  // There is no frame handler between the handshake and Start.
+  if (pauses > 0 || (state == State::kOpen && !started) || !ReserveIncoming(self)) return;
   reading = true;
-  // A large frame gets room as it comes, so a head that promises much costs nothing.
-  const size_t room = std::max(kReadBytes, std::min(in_wanted > have ? in_wanted - have : 0, have));
-  if (in.size() < in_end + room) in.resize(in_end + room);
+  // Grow the buffer as data arrives, so that a header alone cannot force a large allocation.
+  const size_t space = std::max(kReadBytes, std::min(in_wanted > have ? in_wanted - have : 0, have));
+  if (in.size() < in_end + space) in.resize(in_end + space);
   auto done = [self](const asio::error_code& error, size_t n) { self->rep().OnRead(self, error, n); };
   if (tls) {
     raw.resize(kReadBytes);
@@ -190,12 +195,12 @@ void Rep::Read(const ConnectionPtr& self) {
   }
 }
 
-// For the whole frame at once: then none waits for another that waits too.
-bool Rep::HasRoomToRead(const ConnectionPtr& self) {
+// Reserves memory for the whole frame at once, so that partly received frames cannot deadlock each other.
+bool Rep::ReserveIncoming(const ConnectionPtr& self) {
   if (!options.incoming || state != State::kOpen || in_wanted <= kReadBytes || in_share) return true;
-  if ((in_share = options.incoming->Take(Account(), in_wanted))) return true;
+  if ((in_share = options.incoming->TryAcquire(LimitKey(), in_wanted))) return true;
   self->PauseReading();
-  loop->After(kAskForRoomAfter, [self] { self->ResumeReading(); });
+  loop->After(kReserveRetryDelay, [self] { self->ResumeReading(); });
   return false;
 }
 
@@ -203,13 +208,12 @@ void Rep::OnRead(const ConnectionPtr& self, const asio::error_code& error, size_
   reading = false;
   if (state == State::kClosed || (state == State::kOpen && !started && error)) return;
   if (error && state == State::kHello && dials && !tls && counters.bytes_in == 0) {
-    // A server with TLS takes our greeting for nonsense.
-    return End(self,
-               FromAsio(error, remote + ", before it shook hands (with TLS, perhaps, and we are without)"),
-               false);
+    // A server that requires TLS drops the connection when it receives a plaintext hello.
+    const std::string what = fmt::format("the handshake with {} failed (the server may require TLS)", remote);
+    return Shutdown(self, FromAsio(error, what), false);
   }
-  if (error) return End(self, FromAsio(error, remote), false);
-  heard = true;
+  if (error) return Shutdown(self, FromAsio(error, remote), false);
+  received = true;
   ++counters.reads;
   counters.bytes_in += n;
   if (!tls) {
@@ -224,22 +228,23 @@ void Rep::OnRead(const ConnectionPtr& self, const asio::error_code& error, size_
 
 bool Rep::Decrypt(const ConnectionPtr& self) {
   if (state == State::kTls) {
-    auto over = tls->Handshake();
+    auto complete = tls->Handshake();
     QueueFlush(self);
-    if (!over) {
-      Flush(self);  // the other end is told
-      End(self, {over.error().code(), remote + ": " + over.error().message()}, false);
+    if (!complete) {
+      Flush(self);  // Send the TLS alert to the peer.
+      Shutdown(self, {complete.error().code(), fmt::format("{}: {}", remote, complete.error().message())},
+               false);
       return false;
     }
-    if (!*over) return true;
+    if (!*complete) return true;
     state = State::kHello;
-    if (dials) SayHello(self);
+    if (dials) SendHello(self);
   }
   for (;;) {
     if (in.size() - in_end < kReadBytes / 4) in.resize(in_end + kReadBytes);
     auto n = tls->Read(in.data() + in_end, in.size() - in_end);
     if (!n) {
-      End(self, {n.error().code(), remote + ": " + n.error().message()}, false);
+      Shutdown(self, {n.error().code(), fmt::format("{}: {}", remote, n.error().message())}, false);
       return false;
     }
     if (*n == 0) return true;
@@ -256,7 +261,11 @@ void Rep::Parse(const ConnectionPtr& self) {
     if (!preface_seen) {
       const size_t n = std::min(bytes.size(), kPreface.size());
       if (bytes.substr(0, n) != kPreface.substr(0, n)) {
-        End(self, {Code::kCorrupt, remote + " does not speak our protocol"}, false);
+        Shutdown(self,
+                 {Code::kCorrupt,
+                  fmt::format("{} does not speak the CurveFS protocol; check the port and the TLS options",
+                              remote)},
+                 false);
         break;
       }
       if (n < kPreface.size()) break;
@@ -265,17 +274,17 @@ void Rep::Parse(const ConnectionPtr& self) {
       continue;
     }
     Frame frame;
-    // Who has not said who he is gets no memory.
-    const size_t most =
+    // Limit the memory that a peer can use before it has completed the handshake.
+    const size_t max_payload =
         state == State::kOpen ? options.max_payload : std::min(options.max_payload, kMaxHello);
-    auto size = ParseFrame(bytes, most, &frame, &in_wanted);
+    auto size = ParseFrame(bytes, max_payload, &frame, &in_wanted);
     if (!size) {
-      End(self, {size.error().code(), remote + ": " + size.error().message()}, true);
+      Shutdown(self, {size.error().code(), fmt::format("{}: {}", remote, size.error().message())}, true);
       break;
     }
     if (*size == 0) break;
     in_begin += *size;
-    in_wanted = kFrameHead;
+    in_wanted = kFrameHeaderSize;
     ++counters.frames_in;
     OnFrame(self, frame);
     in_share.reset();
@@ -287,33 +296,40 @@ void Rep::OnFrame(const ConnectionPtr& self, const Frame& frame) {
   if (state == State::kHello) return OnHello(self, frame);
   switch (frame.type) {
     case kPing:
-      // Not to one who asks and does not read.
+      // Do not let a peer that pings without reading grow the queue.
       if (out_bytes < options.max_queue) (void)Queue(self, {.type = kPong, .id = frame.id}, nullptr);
       return;
     case kPong:
       return;
     case kGoodbye:
-      return End(self, DecodeStatus(frame.payload), false);
+      return Shutdown(self, DecodeStatus(frame.payload), false);
     default:
       break;
   }
   if ((frame.type < kFirstUserType && frame.type != kCancel) || (frame.flags & ~kKnownFlags) != 0) {
-    return End(self, {Code::kCorrupt, remote + " sent a frame that means nothing"}, true);
+    return Shutdown(self,
+                    {Code::kCorrupt, fmt::format("{} sent an unexpected frame (type {}, flags {:#x})", remote,
+                                                 frame.type, frame.flags)},
+                    true);
   }
   if (events.frame) events.frame(*self, frame);
 }
 
 void Rep::OnHello(const ConnectionPtr& self, const Frame& frame) {
-  if (frame.type == kGoodbye) return End(self, DecodeStatus(frame.payload), false);
-  if (frame.type != kHello) return End(self, {Code::kCorrupt, remote + " did not shake hands"}, true);
+  if (frame.type == kGoodbye) return Shutdown(self, DecodeStatus(frame.payload), false);
+  if (frame.type != kHello)
+    return Shutdown(self, {Code::kCorrupt, fmt::format("{} sent a frame before the handshake", remote)},
+                    true);
   auto hello = DecodeHello(frame.payload);
-  Status s = hello ? CheckHello(mine, *hello) : hello.error();
-  if (s.ok()) theirs = *std::move(hello);
-  if (s.ok() && !dials && tls && theirs.role != Role::kSession && !tls->PeerMayServe())
-    s = {Code::kNotPermitted, "a certificate for clients alone cannot speak for a server"};
-  if (s.ok() && !dials && admit) s = admit(theirs, &mine);
-  if (!s.ok()) return End(self, s, true);
-  if (!dials) SayHello(self);
+  Status s = hello ? CheckHello(local_hello, *hello) : hello.error();
+  if (s.ok()) peer_hello = *std::move(hello);
+  if (s.ok() && !dials && tls && peer_hello.role != Role::kSession && !tls->PeerMayServe())
+    s = {Code::kNotPermitted,
+         "a client-only certificate cannot be used to connect as a server; use one whose extended key usage "
+         "includes serverAuth"};
+  if (s.ok() && !dials && admit) s = admit(peer_hello, &local_hello);
+  if (!s.ok()) return Shutdown(self, s, true);
+  if (!dials) SendHello(self);
   state = State::kOpen;
   admit = nullptr;
   if (auto call = std::move(ready)) {
@@ -322,9 +338,9 @@ void Rep::OnHello(const ConnectionPtr& self, const Frame& frame) {
   }
 }
 
-void Rep::SayHello(const ConnectionPtr& self) {
+void Rep::SendHello(const ConnectionPtr& self) {
   std::string bytes(kPreface);
-  const std::string hello = EncodeHello(mine);
+  const std::string hello = EncodeHello(local_hello);
   AppendFrame({.type = kHello, .payload = hello}, &bytes);
   out_bytes += bytes.size();
   out.push_back({.bytes = std::move(bytes)});
@@ -344,10 +360,10 @@ void Connection::ResumeReading() {
   });
 }
 
-// ---- Out
+// ---- Sending
 
 Status Connection::Send(FrameType type, uint16_t flags, uint64_t id, std::string payload) {
-  if (rep_->out_bytes > 0 && rep_->out_bytes + payload.size() + kFrameHead > rep_->options.max_queue) {
+  if (rep_->out_bytes > 0 && rep_->out_bytes + payload.size() + kFrameHeaderSize > rep_->options.max_queue) {
     rep_->was_full = true;
     return Code::kWouldBlock;
   }
@@ -356,9 +372,10 @@ Status Connection::Send(FrameType type, uint16_t flags, uint64_t id, std::string
 }
 
 Status Connection::SendAnyway(FrameType type, uint16_t flags, uint64_t id, std::string payload) {
-  if (rep_->out_bytes + payload.size() + kFrameHead > rep_->options.hard_max_queue) {
-    Status why(Code::kUnavailable, rep_->remote + " does not take what is sent to it");
-    rep_->End(shared_from_this(), why, false);
+  if (rep_->out_bytes + payload.size() + kFrameHeaderSize > rep_->options.hard_max_queue) {
+    Status why(Code::kUnavailable,
+               fmt::format("the send queue for {} overflowed: the peer is not reading", rep_->remote));
+    rep_->Shutdown(shared_from_this(), why, false);
     return why;
   }
   Status s =
@@ -367,26 +384,28 @@ Status Connection::SendAnyway(FrameType type, uint16_t flags, uint64_t id, std::
   return s;
 }
 
-// `payload` is what frame.payload points to, if it may be taken.
+// If `payload` is not null, it is the string behind frame.payload and may be moved from.
 Status Rep::Queue(const ConnectionPtr& self, const Frame& frame, std::string* payload) {
-  CURVEFS_CHECK(core->Mine());
-  if (state != State::kOpen) return {Code::kUnavailable, "the connection has ended"};
-  if (frame.payload.size() > theirs.max_payload) {
-    return {Code::kTooBig, "a frame of " + std::to_string(frame.payload.size()) +
-                               " bytes, the other end takes " + std::to_string(theirs.max_payload)};
+  CURVEFS_CHECK(core->IsOnLoop());
+  if (state != State::kOpen) return {Code::kUnavailable, "the connection is closed"};
+  if (frame.payload.size() > peer_hello.max_payload) {
+    return {Code::kTooBig, fmt::format("a frame of {} bytes exceeds the peer's limit of {} bytes",
+                                       frame.payload.size(), peer_hello.max_payload)};
   }
-  if (!HasRoomToQueue(out_bytes + kFrameHead + frame.payload.size())) {
-    Status why(Code::kUnavailable, "the machine of " + remote + " does not take what is sent to it");
-    End(self, why, false);
+  if (!ReserveOutgoing(out_bytes + kFrameHeaderSize + frame.payload.size())) {
+    Status why(Code::kUnavailable,
+               fmt::format("the send queues for the host of {} overflowed: the host is not reading", remote));
+    Shutdown(self, why, false);
     return why;
   }
-  if (out.empty() || !out.back().joins || out.back().bytes.size() >= kPiece) out.push_back({.joins = true});
-  char head[kFrameHead];
-  EncodeFrameHead(frame, head);
-  out_bytes += kFrameHead + frame.payload.size();
+  if (out.empty() || !out.back().coalescing || out.back().bytes.size() >= kPieceBytes)
+    out.push_back({.coalescing = true});
+  char header[kFrameHeaderSize];
+  EncodeFrameHeader(frame, header);
+  out_bytes += kFrameHeaderSize + frame.payload.size();
   std::string& tail = out.back().bytes;
-  tail.append(head, kFrameHead);
-  if (frame.payload.size() <= kSmall || payload == nullptr) {
+  tail.append(header, kFrameHeaderSize);
+  if (frame.payload.size() <= kMaxCopiedPayload || payload == nullptr) {
     tail.append(frame.payload);
   } else {
     out.push_back({.bytes = std::move(*payload)});
@@ -396,10 +415,10 @@ Status Rep::Queue(const ConnectionPtr& self, const Frame& frame, std::string* pa
   return {};
 }
 
-bool Rep::HasRoomToQueue(size_t bytes) {
-  if (!options.outgoing || bytes <= kPiece + out_shared) return true;
+bool Rep::ReserveOutgoing(size_t bytes) {
+  if (!options.outgoing || bytes <= kPieceBytes + out_shared) return true;
   out_share.reset();
-  out_share = options.outgoing->Take(Account(), out_shared = bytes);
+  out_share = options.outgoing->TryAcquire(LimitKey(), out_shared = bytes);
   return out_share != nullptr;
 }
 
@@ -429,27 +448,27 @@ void Rep::Flush(const ConnectionPtr& self) {
   }
 }
 
-// Some of `out` becomes `cipher`.
+// Encrypts queued pieces from `out` into `cipher`. Returns false if the connection has closed.
 bool Rep::Encrypt(const ConnectionPtr& self) {
   if (cipher_sent == cipher.size()) {
     cipher.clear();
     cipher_sent = 0;
   }
-  tls->TakeWire(&cipher);
+  tls->DrainOutput(&cipher);
   while (state != State::kTls && !out.empty() && cipher.size() < kEncryptAhead) {
     Piece& piece = out.front();
     if (Status s = tls->Write(piece.bytes); !s.ok()) {
-      End(self, s, false);
+      Shutdown(self, s, false);
       return false;
     }
     out_bytes -= piece.bytes.size();
     out.pop_front();
-    tls->TakeWire(&cipher);
+    tls->DrainOutput(&cipher);
   }
   return true;
 }
 
-// One write of what there is. False: the socket takes nothing more now, or the connection has ended.
+// Performs one write. Returns false if the socket is full or the connection has closed.
 bool Rep::WriteSome(const ConnectionPtr& self, bool* more) {
   Gather gather;
   size_t total = 0;
@@ -468,7 +487,7 @@ bool Rep::WriteSome(const ConnectionPtr& self, bool* more) {
   asio::error_code error;
   size_t n = socket.write_some(gather, error);
   if (error && error != asio::error::would_block && error != asio::error::try_again) {
-    End(self, FromAsio(error, remote), false);
+    Shutdown(self, FromAsio(error, remote), false);
     return false;
   }
   ++counters.writes;
@@ -493,53 +512,62 @@ bool Rep::WriteSome(const ConnectionPtr& self, bool* more) {
     Rep& rep = self->rep();
     rep.blocked = false;
     if (rep.state == State::kClosed) return;
-    if (waited) return rep.End(self, FromAsio(waited, rep.remote), false);
+    if (waited) return rep.Shutdown(self, FromAsio(waited, rep.remote), false);
     rep.Flush(self);
   });
   return false;
 }
 
-// ---- Watching
+// ---- Liveness
 
-void Rep::Look(const ConnectionPtr& self, Duration interval) {
+void Rep::ScheduleLivenessCheck(const ConnectionPtr& self, Duration interval) {
   loop->After(interval, [weak = std::weak_ptr(self), interval] {
     ConnectionPtr c = weak.lock();
     if (!c || c->rep().state == State::kClosed) return;
     Rep& rep = c->rep();
-    // Who is not listened to cannot show that it lives.
-    rep.silent = std::exchange(rep.heard, false) || rep.pauses > 0 ? Duration::zero() : rep.silent + interval;
-    const bool waits = rep.blocked && rep.counters.bytes_out == rep.written_at_look;
+    // While reading is paused, the peer's silence proves nothing.
+    rep.silent =
+        std::exchange(rep.received, false) || rep.pauses > 0 ? Duration::zero() : rep.silent + interval;
+    const bool waits = rep.blocked && rep.counters.bytes_out == rep.bytes_out_at_last_check;
     rep.stalled = waits ? rep.stalled + interval : Duration::zero();
-    rep.written_at_look = rep.counters.bytes_out;
-    if (rep.silent >= rep.options.dead_after)
-      return rep.End(c, {Code::kTimedOut, rep.remote + " is silent"}, false);
-    if (rep.stalled >= rep.options.stall_limit)
-      return rep.End(c, {Code::kTimedOut, rep.remote + " does not take what is sent to it"}, false);
+    rep.bytes_out_at_last_check = rep.counters.bytes_out;
+    if (rep.silent >= rep.options.idle_timeout) {
+      return rep.Shutdown(c,
+                          {Code::kTimedOut,
+                           fmt::format("{} has sent nothing for {}", rep.remote, FormatDuration(rep.silent))},
+                          false);
+    }
+    if (rep.stalled >= rep.options.stall_timeout) {
+      return rep.Shutdown(c,
+                          {Code::kTimedOut, fmt::format("{} has read nothing for {}", rep.remote,
+                                                        FormatDuration(rep.stalled))},
+                          false);
+    }
     if (rep.silent >= rep.options.ping_after && !rep.blocked) (void)rep.Queue(c, {.type = kPing}, nullptr);
-    rep.Look(c, interval);
+    rep.ScheduleLivenessCheck(c, interval);
   });
 }
 
-// ---- The end
+// ---- Closing
 
 void Connection::Close(Status why) {
-  if (why.ok()) why = {Code::kUnavailable, "closed"};
-  rep_->End(shared_from_this(), why, true);
+  if (why.ok()) why = {Code::kUnavailable, "the connection was closed"};
+  rep_->Shutdown(shared_from_this(), why, true);
 }
 
 void Connection::Abandon() {
   rep_->started = true;
   rep_->events = {};
   rep_->ready = nullptr;
-  rep_->End(shared_from_this(), {Code::kUnavailable, "closed"}, true);
+  rep_->Shutdown(shared_from_this(), {Code::kUnavailable, "the connection was closed"}, true);
 }
 
-void Rep::End(const ConnectionPtr& self, const Status& why, bool tell) {
+void Rep::Shutdown(const ConnectionPtr& self, const Status& why, bool notify_peer) {
   if (state == State::kClosed) return;
-  if (tell && state != State::kTls && !blocked) {
+  if (notify_peer && state != State::kTls && !blocked) {
     const std::string status = EncodeStatus(why);
     std::string bytes;
-    // A goodbye in place of a handshake needs the preface too.
+    // The acceptor has not sent its hello, so the preface is still missing.
     if (state == State::kHello && !dials) bytes.append(kPreface);
     AppendFrame({.type = kGoodbye, .payload = status}, &bytes);
     out_bytes += bytes.size();
@@ -557,7 +585,8 @@ void Rep::End(const ConnectionPtr& self, const Status& why, bool tell) {
   in_share.reset();
   out_share.reset();
   admit = nullptr;
-  // The callbacks go into the task, so that they do not keep their owner, and that us, if it never runs.
+  // Move the callbacks into the task. They may own this connection's owner, and that reference cycle must be
+  // broken even if the task never runs.
   auto call = std::exchange(ready, nullptr);
   if (!started && !call) return;
   loop->Post([self, why, call = std::move(call), closed = std::exchange(events, {}).closed] {
@@ -578,11 +607,11 @@ bool Connection::full() const {
 size_t Connection::queued_bytes() const {
   return rep_->out_bytes;
 }
-const Hello& Connection::mine() const {
-  return rep_->mine;
+const Hello& Connection::local_hello() const {
+  return rep_->local_hello;
 }
-const Hello& Connection::theirs() const {
-  return rep_->theirs;
+const Hello& Connection::peer_hello() const {
+  return rep_->peer_hello;
 }
 const std::string& Connection::remote() const {
   return rep_->remote;
@@ -590,8 +619,8 @@ const std::string& Connection::remote() const {
 bool Connection::PeerMayServe() const {
   return !rep_->tls || rep_->tls->PeerMayServe();
 }
-bool Connection::PeerIsFor(const std::string& host) const {
-  return !rep_->tls || rep_->tls->PeerIsFor(host);
+bool Connection::PeerMatchesHost(const std::string& host) const {
+  return !rep_->tls || rep_->tls->PeerMatchesHost(host);
 }
 AsioLoop& Connection::loop() const {
   return *rep_->loop;

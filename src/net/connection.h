@@ -1,11 +1,11 @@
-// Connection: frames between two processes, in order, over TCP or TLS.
+// Connection: an ordered stream of frames between two processes, over TCP or TLS.
 //
-// Listener and Dialer make connections and shake hands; whoever gets one calls Start. All functions are
-// called, and all callbacks run, on the connection's loop.
+// Listener and Dialer create connections and perform the handshake. The new owner then calls Start. All
+// functions must be called on the connection's loop, and all callbacks run there.
 //
-// What is sent is queued and written at the end of the loop's round, all frames of the round by one system
-// call. The queue is bounded: a sender that fills it is refused, and told when it has drained. A reader that
-// takes nothing for too long is cut off.
+// Outgoing frames are queued and written together at the end of the loop's round. The queue is bounded: Send
+// fails while it is full, and an event reports when it has drained. The connection is closed if the peer
+// stops reading for too long.
 #pragma once
 
 #include <cstdint>
@@ -23,16 +23,17 @@
 namespace curvefs::net {
 
 struct ConnectionOptions {
-  std::shared_ptr<TlsContext> tls;  // none: plain
-  Duration handshake_limit = std::chrono::seconds(5);
-  Duration ping_after = std::chrono::seconds(3);    // nothing has come for so long: ask whether it lives …
-  Duration dead_after = std::chrono::seconds(10);   // … and if still nothing comes, it does not
-  Duration stall_limit = std::chrono::seconds(10);  // a reader that takes nothing for so long is cut off
-  size_t max_payload = kMaxPayload;                 // of a frame that is taken; told to the other end
-  size_t max_queue = 8 << 20;                       // bytes; Send refuses to go beyond …
-  size_t hard_max_queue = 40 << 20;                 // … and SendAnyway ends the connection there
-  // Bytes of all connections of a machine, beyond 64 KiB each; a Listener has them, 256 MiB by default. A
-  // frame without room is not read until there is; a connection whose queue has none ends.
+  std::shared_ptr<TlsContext> tls;  // Null for plain TCP.
+  Duration handshake_timeout = std::chrono::seconds(5);
+  Duration ping_after = std::chrono::seconds(3);      // Send a ping after receiving nothing for this long.
+  Duration idle_timeout = std::chrono::seconds(10);   // Close after receiving nothing for this long.
+  Duration stall_timeout = std::chrono::seconds(10);  // Close after the peer has read nothing for this long.
+  size_t max_payload = kMaxPayload;                   // Bytes per incoming frame. Announced to the peer.
+  size_t max_queue = 8 << 20;                         // Queued bytes beyond which Send fails.
+  size_t hard_max_queue = 40 << 20;                   // Queued bytes beyond which SendAnyway disconnects.
+  // Limits on the buffered bytes of all connections from one host. Frames and queues of up to 64 KiB are
+  // exempt. A Listener defaults both limits to 256 MiB. At the incoming limit, reading pauses until there is
+  // space. At the outgoing limit, the connection is closed.
   std::optional<HostLimit> incoming, outgoing;
 };
 static_assert(kMaxPayload < (40 << 20));
@@ -44,53 +45,55 @@ struct ConnectionCounters {
 class Connection final : public std::enable_shared_from_this<Connection> {
  public:
   struct Events {
-    // The payload is valid during the call.
+    // A frame has arrived. Its payload is valid only during the call.
     std::function<void(Connection&, const Frame&)> frame;
-    // A queue that refused is half empty again.
+    // The send queue was full and is now at most half full.
     std::function<void(Connection&)> drained;
-    // Once, and nothing after it; never from within Send or Close. `why` is what ended it.
+    // The connection has closed because of `why`. This is the last event. It runs once, and never from within
+    // Send or Close.
     std::function<void(Connection&, const Status& why)> closed;
   };
 
   ~Connection();
 
-  // Begins to read. Once.
+  // Starts reading and delivering events. Call once.
   void Start(Events events);
 
-  // Queues a frame. kWouldBlock: the queue is full, the frame is nowhere, and `drained` will tell; a frame
-  // alone always fits. kTooBig: over what the other end takes. kUnavailable: closed. The payload is copied
-  // only if it is small.
+  // Queues a frame. Only small payloads are copied. Returns kWouldBlock and drops the frame if the queue is
+  // full; wait for `drained` before retrying. An empty queue accepts a frame of any permitted size. Returns
+  // kTooBig if the payload exceeds the peer's limit, and kUnavailable if the connection is closed.
   Status Send(FrameType type, uint16_t flags, uint64_t id, std::string payload);
-  // The same for what must not be refused, a reply for example: the queue grows up to the hard limit, where
-  // the connection ends.
+  // Like Send, but for frames that must not be dropped, such as replies. The queue may grow to
+  // hard_max_queue, at which point the connection is closed.
   Status SendAnyway(FrameType type, uint16_t flags, uint64_t id, std::string payload);
 
-  // Stops and goes on reading: frames that are not taken fill the other end's queue. Pauses add up. Frames
-  // that have been read already may still come, but none from within Pause on.
+  // Applies backpressure to the peer. No frames are delivered while reading is paused. Calls nest: each
+  // PauseReading needs its own ResumeReading.
   void PauseReading();
   void ResumeReading();
 
-  // Tells the other end why, as far as that is possible without waiting, and ends. Idempotent.
+  // Closes the connection, first sending `why` to the peer if that is possible without blocking. Idempotent.
   void Close(Status why);
-  // Close, and no event any more: for an owner that goes.
+  // Like Close, but delivers no further events. For an owner that is being destroyed.
   void Abandon();
 
-  // During Events::frame: as long as this is kept, the frame counts for `incoming`.
+  // Call during Events::frame. The frame counts against the `incoming` limit while the caller holds the
+  // result.
   HostLimit::Share frame_share() const;
 
   bool open() const;
-  bool full() const;  // Send would refuse
+  bool full() const;  // True if the send queue has reached max_queue.
   size_t queued_bytes() const;
-  const Hello& mine() const;
-  const Hello& theirs() const;
-  const std::string& remote() const;  // "host:port", for people
-  // Of the other end's certificate (tls.h). Without TLS everybody may do everything.
+  const Hello& local_hello() const;   // The handshake message that this side sent.
+  const Hello& peer_hello() const;    // The handshake message that the peer sent.
+  const std::string& remote() const;  // The peer's "host:port".
+  // Check the peer's certificate, like the TlsStream methods of the same names. Both return true without TLS.
   bool PeerMayServe() const;
-  bool PeerIsFor(const std::string& host) const;
+  bool PeerMatchesHost(const std::string& host) const;
   AsioLoop& loop() const;
   const ConnectionCounters& counters() const;
 
-  struct Rep;  // connection_rep.h
+  struct Rep;  // Internal to src/net. See connection_rep.h.
   explicit Connection(std::unique_ptr<Rep> rep);
   Rep& rep() { return *rep_; }
 

@@ -1,4 +1,4 @@
-// The inside of Connection, for those who make one: Listener and Dialer.
+// The internals of Connection, for Listener and Dialer.
 #pragma once
 
 #include <cstdint>
@@ -14,18 +14,18 @@ namespace curvefs::net {
 
 struct Connection::Rep {
   using Socket = asio::ip::tcp::socket;
-  // What the two ends agree on. Ok, and `connection` open; or not, and then it has ended. The acceptor's
-  // `admit` may refuse.
+  // Receives the result of the handshake: ok and an open connection, or an error and null.
   using Ready = std::function<void(const Status&, ConnectionPtr)>;
-  using Admit = std::function<Status(const Hello& theirs, Hello* reply)>;
+  // Lets the accepting side reject the peer or modify its own hello.
+  using Admit = std::function<Status(const Hello& peer_hello, Hello* reply)>;
 
-  // The socket is connected. Shakes hands and calls `ready` once.
-  static ConnectionPtr Dialled(AsioLoop& loop, Socket socket, const ConnectionOptions& options, Hello mine,
-                               const std::string& tls_name, Ready ready);
-  static ConnectionPtr Accepted(AsioLoop& loop, Socket socket, const ConnectionOptions& options, Hello mine,
-                                Admit admit, Ready ready);
-  // An open connection that nobody has started goes to another loop, where `then` gets it. On its own loop,
-  // not from a callback of its own.
+  // Both start the handshake on a connected socket and call `ready` once when it ends.
+  static ConnectionPtr Dialed(AsioLoop& loop, Socket socket, const ConnectionOptions& options,
+                              Hello local_hello, const std::string& tls_name, Ready ready);
+  static ConnectionPtr Accepted(AsioLoop& loop, Socket socket, const ConnectionOptions& options,
+                                Hello local_hello, Admit admit, Ready ready);
+  // Moves an open connection that has not been started to the loop `to`, and calls `then` there. Must be
+  // called on the connection's current loop, but not from one of its callbacks.
   static void Move(ConnectionPtr connection, AsioLoop& to, std::function<void(ConnectionPtr)> then);
 
   Rep(AsioLoop& l, Socket s, const ConnectionOptions& o)
@@ -35,69 +35,70 @@ struct Connection::Rep {
   struct Piece {
     std::string bytes;
     size_t sent = 0;
-    bool joins = false;  // small frames: more may be appended
+    bool coalescing = false;  // More small frames may be appended to this piece.
   };
 
   AsioLoop* loop;
   std::shared_ptr<AsioLoop::Core> core;
   Socket socket;
   const ConnectionOptions options;
-  bool dials = false;
+  bool dials = false;  // This side initiated the connection.
   State state = State::kHello;
-  Hello mine, theirs;
+  Hello local_hello, peer_hello;
   std::string remote;
   Admit admit;
   Ready ready;
   Connection::Events events;
-  HostLimit::Share counted;  // one of the listener's
+  HostLimit::Share counted;  // Counts against the listener's connection limit.
   bool started = false;
   ConnectionCounters counters;
 
-  // In.
+  // Receiving.
   std::unique_ptr<TlsStream> tls;
-  std::string raw;  // of the wire, under TLS
-  std::string in;   // [in_begin, in_end) is not parsed yet
-  size_t in_begin = 0, in_end = 0, in_wanted = kFrameHead;
-  HostLimit::Share in_share;  // of the frame that is coming
+  std::string raw;  // Ciphertext read from the socket.
+  std::string in;   // Plaintext. The range [in_begin, in_end) has not been parsed yet.
+  size_t in_begin = 0, in_end = 0, in_wanted = kFrameHeaderSize;
+  HostLimit::Share in_share;  // The memory reservation for the frame being received.
   bool reading = false;
   bool preface_seen = false;
   int pauses = 0;
   bool parsing = false;
-  bool heard = true;  // since the last look
+  bool received = true;  // Data has arrived since the last liveness check.
   Duration silent{}, stalled{};
 
-  // Out.
+  // Sending.
   std::deque<Piece> out;
   size_t out_bytes = 0;
   HostLimit::Share out_share;
-  size_t out_shared = 0;  // bytes of that
-  std::string cipher;     // under TLS: what comes out before `out`
+  size_t out_shared = 0;  // The size of out_share in bytes.
+  std::string cipher;     // With TLS, ciphertext that precedes the data in `out`.
   size_t cipher_sent = 0;
   bool flush_queued = false, blocked = false, was_full = false;
-  uint64_t written_at_look = 0;
+  uint64_t bytes_out_at_last_check = 0;
 
-  // Servers count apart from the mounts on their machine, whose requests wait for what those have to say.
-  std::string Account() const { return theirs.role == Role::kSession ? remote : "server " + remote; }
+  // The key for HostLimit. Servers are accounted separately from mounts on the same host, because a mount's
+  // requests wait for messages between servers and must not starve them.
+  std::string LimitKey() const { return peer_hello.role == Role::kSession ? remote : "server " + remote; }
 
-  // Steps; `self` keeps the connection alive.
-  void Begin(const ConnectionPtr& self);
-  void Watch(const ConnectionPtr& self);
-  void Look(const ConnectionPtr& self, Duration interval);
+  // In all of these, `self` keeps the connection alive.
+  void StartHandshake(const ConnectionPtr& self);
+  void RegisterWithLoop(const ConnectionPtr& self);
+  void ScheduleLivenessCheck(const ConnectionPtr& self, Duration interval);
   void Read(const ConnectionPtr& self);
-  bool HasRoomToRead(const ConnectionPtr& self);
+  bool ReserveIncoming(const ConnectionPtr& self);
   void OnRead(const ConnectionPtr& self, const asio::error_code& error, size_t n);
   bool Decrypt(const ConnectionPtr& self);
   void Parse(const ConnectionPtr& self);
   void OnFrame(const ConnectionPtr& self, const Frame& frame);
   void OnHello(const ConnectionPtr& self, const Frame& frame);
-  void SayHello(const ConnectionPtr& self);
+  void SendHello(const ConnectionPtr& self);
   Status Queue(const ConnectionPtr& self, const Frame& frame, std::string* payload);
-  bool HasRoomToQueue(size_t bytes);
+  bool ReserveOutgoing(size_t bytes);
   void QueueFlush(const ConnectionPtr& self);
   void Flush(const ConnectionPtr& self);
   bool Encrypt(const ConnectionPtr& self);
   bool WriteSome(const ConnectionPtr& self, bool* more);
-  void End(const ConnectionPtr& self, const Status& why, bool tell);
+  void Shutdown(const ConnectionPtr& self, const Status& why, bool notify_peer);
 };
 
 }  // namespace curvefs::net

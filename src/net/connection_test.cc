@@ -1,4 +1,4 @@
-// Connections: what they carry, and what becomes of those who do not behave.
+// Tests of frame delivery, flow control, TLS and misbehaving peers.
 #include "net/connection.h"
 
 #include <arpa/inet.h>
@@ -8,6 +8,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <filesystem>
 #include <random>
 
@@ -19,17 +20,17 @@ namespace curvefs::net {
 namespace {
 
 using namespace std::chrono_literals;
-constexpr Duration kLong = 20s;
+constexpr Duration kTestTimeout = 20s;
 constexpr FrameType kData = 256;
 
-// One end: what came, and how it ended.
-struct End {
+// One end of a connection. Records the events that it receives.
+struct Endpoint {
   ConnectionPtr connection;
   std::vector<std::string> frames;
   int drained = 0;
   std::optional<Status> closed;
 
-  void Take(ConnectionPtr c) {
+  void Attach(ConnectionPtr c) {
     connection = std::move(c);
     connection->Start({.frame = [this](Connection&, const Frame& f) { frames.emplace_back(f.payload); },
                        .drained = [this](Connection&) { ++drained; },
@@ -41,52 +42,53 @@ struct End {
   }
 };
 
-ConnectionOptions Options(std::shared_ptr<TlsContext> tls = nullptr) {
+ConnectionOptions OptionsWithTls(std::shared_ptr<TlsContext> tls = nullptr) {
   ConnectionOptions options;
   options.tls = std::move(tls);
   return options;
 }
 
-// A listener and whom it has let in.
-struct Server {
-  explicit Server(AsioLoop& loop, ConnectionOptions options = Options(), size_t max_connections = 100) {
+// A listener and the connections that it has accepted.
+struct TestServer {
+  explicit TestServer(AsioLoop& loop, ConnectionOptions options = OptionsWithTls(),
+                      size_t max_connections = 100) {
     ListenerOptions listen{.address = {"127.0.0.1", 0}, .connection = std::move(options)};
     listen.max_connections = max_connections;
     listener = *Listener::Open(loop, std::move(listen), {.connected = [this](ConnectionPtr c) {
-                                 ends.push_back(std::make_unique<End>());
-                                 ends.back()->Take(std::move(c));
+                                 ends.push_back(std::make_unique<Endpoint>());
+                                 ends.back()->Attach(std::move(c));
                                }});
   }
-  ~Server() {
+  ~TestServer() {
     for (auto& end : ends) end->connection->Abandon();
   }
   std::unique_ptr<Listener> listener;
-  std::vector<std::unique_ptr<End>> ends;
+  std::vector<std::unique_ptr<Endpoint>> ends;
 };
 
-struct Client {
-  Client(AsioLoop& loop, const Address& address, ConnectionOptions options = Options(), Hello hello = Hello(),
-         std::string name = "") {
+struct TestClient {
+  TestClient(AsioLoop& loop, const Address& address, ConnectionOptions options = OptionsWithTls(),
+             Hello hello = Hello(), std::string name = "") {
     DialerOptions dial{.address = address, .connection = std::move(options), .hello = std::move(hello)};
     dial.tls_name = std::move(name);
     dial.min_pause = 1ms;
     dial.max_pause = 5ms;
     dialer.emplace(loop, std::move(dial),
-                   Dialer::Events{.connected = [this](ConnectionPtr c) { end.Take(std::move(c)); },
+                   Dialer::Events{.connected = [this](ConnectionPtr c) { end.Attach(std::move(c)); },
                                   .failed = [this](const Status& why) { failures.push_back(why); }});
   }
-  ~Client() {
+  ~TestClient() {
     if (end.connection) end.connection->Abandon();
   }
-  End end;
+  Endpoint end;
   std::vector<Status> failures;
   std::optional<Dialer> dialer;
 };
 
-// A socket that does what no connection of ours would do.
-class Raw {
+// A plain socket, for simulating a peer that violates the protocol.
+class RawPeer {
  public:
-  explicit Raw(const Address& to) : fd_(socket(AF_INET, SOCK_STREAM, 0)) {
+  explicit RawPeer(const Address& to) : fd_(socket(AF_INET, SOCK_STREAM, 0)) {
     sockaddr_in a{};
     a.sin_family = AF_INET;
     a.sin_port = htons(to.port);
@@ -94,22 +96,22 @@ class Raw {
     EXPECT_EQ(connect(fd_, reinterpret_cast<sockaddr*>(&a), sizeof a), 0);
     fcntl(fd_, F_SETFL, O_NONBLOCK);
   }
-  ~Raw() { close(fd_); }
+  ~RawPeer() { close(fd_); }
   void Write(std::string_view bytes) { (void)!send(fd_, bytes.data(), bytes.size(), MSG_NOSIGNAL); }
   void SmallBuffer() {
     int n = 4096;
     setsockopt(fd_, SOL_SOCKET, SO_RCVBUF, &n, sizeof n);
   }
   void EndWriting() { shutdown(fd_, SHUT_WR); }
-  void Hands(Hello hello = Hello()) {
+  void SendHello(Hello hello = Hello()) {
     if (hello.max_payload == 0) hello.max_payload = 1 << 20;
     std::string bytes(kPreface);
     const std::string payload = EncodeHello(hello);
     AppendFrame({.type = kHello, .payload = payload}, &bytes);
     Write(bytes);
   }
-  // True once the other end has closed; what it sent before is in read().
-  bool Ended() {
+  // Returns true once the peer has closed. The data received so far is in read().
+  bool IsClosed() {
     char buffer[4096];
     for (;;) {
       const ssize_t n = recv(fd_, buffer, sizeof buffer, 0);
@@ -119,7 +121,7 @@ class Raw {
     }
   }
   const std::string& read() const { return read_; }
-  // What the other end said when it ended.
+  // Returns the status in the peer's goodbye frame, or ok if there is none.
   Status Goodbye() const {
     std::string_view rest = read_;
     if (!rest.starts_with(kPreface)) return Code::kOk;
@@ -139,9 +141,9 @@ class Raw {
   std::string read_;
 };
 
-bool Ends(AsioLoop& loop, Raw& raw, Duration limit = kLong) {
+bool WaitForClose(AsioLoop& loop, RawPeer& raw, Duration limit = kTestTimeout) {
   const SteadyTime end = Clock::System().Steady() + limit;
-  while (!raw.Ended()) {
+  while (!raw.IsClosed()) {
     if (Clock::System().Steady() > end) return false;
     loop.RunUntil([] { return false; }, 1ms);
   }
@@ -150,53 +152,54 @@ bool Ends(AsioLoop& loop, Raw& raw, Duration limit = kLong) {
 
 TEST(Connection, CarriesFramesBothWays) {
   AsioLoop loop;
-  Server server(loop);
-  Client client(loop, server.listener->address(), Options(), {.sender = 5, .info = "hi"});
-  ASSERT_TRUE(loop.RunUntil([&] { return client.end.connection && server.ends.size() == 1; }, kLong));
-  End& end = *server.ends[0];
-  EXPECT_EQ(end.connection->theirs().sender, 5u);
-  EXPECT_EQ(end.connection->theirs().info, "hi");
+  TestServer server(loop);
+  TestClient client(loop, server.listener->address(), OptionsWithTls(), {.sender = 5, .info = "hi"});
+  ASSERT_TRUE(loop.RunUntil([&] { return client.end.connection && server.ends.size() == 1; }, kTestTimeout));
+  Endpoint& end = *server.ends[0];
+  EXPECT_EQ(end.connection->peer_hello().sender, 5u);
+  EXPECT_EQ(end.connection->peer_hello().info, "hi");
   for (int i = 0; i < 100; ++i) {
     EXPECT_TRUE(client.end.connection->Send(kData, 0, 0, std::string(i * 501, 'a')).ok());
     EXPECT_TRUE(end.connection->Send(kData, 0, 0, std::string(i * 502, 'b')).ok());
   }
-  ASSERT_TRUE(
-      loop.RunUntil([&] { return client.end.frames.size() == 100 && end.frames.size() == 100; }, kLong));
+  ASSERT_TRUE(loop.RunUntil([&] { return client.end.frames.size() == 100 && end.frames.size() == 100; },
+                            kTestTimeout));
   for (size_t i = 0; i < 100; ++i) {
     EXPECT_EQ(end.frames[i], std::string(i * 501, 'a'));
     EXPECT_EQ(client.end.frames[i], std::string(i * 502, 'b'));
   }
   client.end.connection->Close({Code::kBusy, "enough"});
-  ASSERT_TRUE(loop.RunUntil([&] { return end.closed && client.end.closed; }, kLong));
+  ASSERT_TRUE(loop.RunUntil([&] { return end.closed && client.end.closed; }, kTestTimeout));
   EXPECT_EQ(end.closed->code(), Code::kBusy);
   EXPECT_EQ(end.closed->message(), "enough");
   EXPECT_EQ(end.connection->Send(kData, 0, 0, "x").code(), Code::kUnavailable);
 }
 
-TEST(Connection, AFullQueueRefusesAndTellsWhenItHasDrained) {
+TEST(Connection, FullQueueRejectsSendAndReportsDrain) {
   AsioLoop loop;
-  Server server(loop);
-  ConnectionOptions options = Options();
+  TestServer server(loop);
+  ConnectionOptions options = OptionsWithTls();
   options.max_queue = 1 << 20;
-  Client client(loop, server.listener->address(), options);
-  ASSERT_TRUE(loop.RunUntil([&] { return client.end.connection != nullptr; }, kLong));
+  TestClient client(loop, server.listener->address(), options);
+  ASSERT_TRUE(loop.RunUntil([&] { return client.end.connection != nullptr; }, kTestTimeout));
   size_t sent = 0;
   Status s;
   while ((s = client.end.connection->Send(kData, 0, 0, std::string(100'000, 'x'))).ok()) ++sent;
   EXPECT_EQ(s.code(), Code::kWouldBlock);
   EXPECT_EQ(sent, 10u);
   EXPECT_LE(client.end.connection->queued_bytes(), options.max_queue);
-  ASSERT_TRUE(loop.RunUntil([&] { return client.end.drained == 1; }, kLong));
-  EXPECT_TRUE(client.end.connection->Send(kData, 0, 0, std::string(2 << 20, 'x')).ok());  // alone it fits
-  ASSERT_TRUE(loop.RunUntil([&] { return server.ends[0]->frames.size() == sent + 1; }, kLong));
+  ASSERT_TRUE(loop.RunUntil([&] { return client.end.drained == 1; }, kTestTimeout));
+  EXPECT_TRUE(client.end.connection->Send(kData, 0, 0, std::string(2 << 20, 'x'))
+                  .ok());  // An empty queue accepts it.
+  ASSERT_TRUE(loop.RunUntil([&] { return server.ends[0]->frames.size() == sent + 1; }, kTestTimeout));
 }
 
-TEST(Connection, APausedReaderHoldsTheSenderBack) {
+TEST(Connection, PausedReaderAppliesBackpressure) {
   AsioLoop loop;
-  Server server(loop);
-  Client client(loop, server.listener->address());
-  ASSERT_TRUE(loop.RunUntil([&] { return client.end.connection && !server.ends.empty(); }, kLong));
-  End& end = *server.ends[0];
+  TestServer server(loop);
+  TestClient client(loop, server.listener->address());
+  ASSERT_TRUE(loop.RunUntil([&] { return client.end.connection && !server.ends.empty(); }, kTestTimeout));
+  Endpoint& end = *server.ends[0];
   end.connection->PauseReading();
   size_t sent = 0;
   loop.RunUntil(
@@ -208,20 +211,20 @@ TEST(Connection, APausedReaderHoldsTheSenderBack) {
   EXPECT_LE(end.frames.size(), 1u);
   EXPECT_LT(sent, 1000u);
   end.connection->ResumeReading();
-  EXPECT_TRUE(loop.RunUntil([&] { return end.frames.size() == sent; }, kLong));
+  EXPECT_TRUE(loop.RunUntil([&] { return end.frames.size() == sent; }, kTestTimeout));
 }
 
-TEST(Connection, AReaderThatTakesNothingIsCutOff) {
+TEST(Connection, ClosesWhenPeerStopsReading) {
   AsioLoop loop;
-  ConnectionOptions options = Options();
-  options.stall_limit = 100ms;
+  ConnectionOptions options = OptionsWithTls();
+  options.stall_timeout = 100ms;
   options.max_queue = 1 << 20;
-  Server server(loop, options);
-  Raw raw(server.listener->address());
+  TestServer server(loop, options);
+  RawPeer raw(server.listener->address());
   raw.SmallBuffer();
-  raw.Hands();
-  ASSERT_TRUE(loop.RunUntil([&] { return server.ends.size() == 1; }, kLong));
-  End& end = *server.ends[0];
+  raw.SendHello();
+  ASSERT_TRUE(loop.RunUntil([&] { return server.ends.size() == 1; }, kTestTimeout));
+  Endpoint& end = *server.ends[0];
   size_t most = 0;
   auto push = [&] {
     while (end.connection->Send(kData, 0, 0, std::string(10'000, 'x')).ok()) {
@@ -229,40 +232,40 @@ TEST(Connection, AReaderThatTakesNothingIsCutOff) {
     most = std::max(most, end.connection->queued_bytes());
     return end.closed.has_value();
   };
-  ASSERT_TRUE(loop.RunUntil(push, kLong));
+  ASSERT_TRUE(loop.RunUntil(push, kTestTimeout));
   EXPECT_EQ(end.closed->code(), Code::kTimedOut);
   EXPECT_LE(most, options.max_queue);
 }
 
-TEST(Connection, RepliesToAReaderThatTakesNothingAreBoundedToo) {
+TEST(Connection, SendAnywayClosesAtHardLimit) {
   AsioLoop loop;
-  ConnectionOptions options = Options();
+  ConnectionOptions options = OptionsWithTls();
   options.max_queue = 1 << 20;
   options.hard_max_queue = 2 << 20;
-  Server server(loop, options);
-  Raw raw(server.listener->address());
-  raw.Hands();
-  ASSERT_TRUE(loop.RunUntil([&] { return server.ends.size() == 1; }, kLong));
-  End& end = *server.ends[0];
+  TestServer server(loop, options);
+  RawPeer raw(server.listener->address());
+  raw.SendHello();
+  ASSERT_TRUE(loop.RunUntil([&] { return server.ends.size() == 1; }, kTestTimeout));
+  Endpoint& end = *server.ends[0];
   Status s;
   size_t sent = 0;
   while ((s = end.connection->SendAnyway(kData, 0, 0, std::string(100'000, 'x'))).ok()) ++sent;
   EXPECT_LE(sent, 21u);
-  ASSERT_TRUE(loop.RunUntil([&] { return end.closed.has_value(); }, kLong));
+  ASSERT_TRUE(loop.RunUntil([&] { return end.closed.has_value(); }, kTestTimeout));
   EXPECT_FALSE(end.connection->open());
 }
 
-TEST(Connection, WhoIsSilentIsAskedAndThenGivenUp) {
+TEST(Connection, PingsThenClosesSilentPeer) {
   AsioLoop loop;
-  ConnectionOptions options = Options();
+  ConnectionOptions options = OptionsWithTls();
   options.ping_after = 20ms;
-  options.dead_after = 60ms;
-  Server server(loop, options);
-  Client alive(loop, server.listener->address());
-  Raw dead(server.listener->address());
-  dead.Hands();
-  ASSERT_TRUE(loop.RunUntil([&] { return server.ends.size() == 2; }, kLong));
-  ASSERT_TRUE(Ends(loop, dead));
+  options.idle_timeout = 60ms;
+  TestServer server(loop, options);
+  TestClient alive(loop, server.listener->address());
+  RawPeer dead(server.listener->address());
+  dead.SendHello();
+  ASSERT_TRUE(loop.RunUntil([&] { return server.ends.size() == 2; }, kTestTimeout));
+  ASSERT_TRUE(WaitForClose(loop, dead));
   loop.RunUntil([] { return false; }, 150ms);
   EXPECT_FALSE(alive.end.closed.has_value());
   const bool first = server.ends[0]->closed.has_value();
@@ -270,104 +273,105 @@ TEST(Connection, WhoIsSilentIsAskedAndThenGivenUp) {
   EXPECT_EQ((first ? server.ends[0] : server.ends[1])->closed->code(), Code::kTimedOut);
 }
 
-TEST(Connection, WhoDoesNotShakeHandsIsCutOff) {
+TEST(Connection, ClosesWhenHandshakeTimesOut) {
   AsioLoop loop;
-  ConnectionOptions options = Options();
-  options.handshake_limit = 30ms;
-  Server server(loop, options);
-  Raw raw(server.listener->address());
+  ConnectionOptions options = OptionsWithTls();
+  options.handshake_timeout = 30ms;
+  TestServer server(loop, options);
+  RawPeer raw(server.listener->address());
   raw.Write(kPreface.substr(0, 3));
-  EXPECT_TRUE(Ends(loop, raw));
+  EXPECT_TRUE(WaitForClose(loop, raw));
   EXPECT_TRUE(server.ends.empty());
 }
 
-TEST(Connection, GarbageEndsTheConnectionAndNothingElse) {
+TEST(Connection, GarbageClosesOnlyThatConnection) {
   AsioLoop loop;
-  Server server(loop);
+  TestServer server(loop);
   std::mt19937 random(7);
   for (int round = 0; round < 30; ++round) {
-    Raw raw(server.listener->address());
+    RawPeer raw(server.listener->address());
     std::string bytes(1 + random() % 3000, '\0');
     for (char& c : bytes) c = static_cast<char>(random());
-    if (round % 3 == 1) raw.Hands();
+    if (round % 3 == 1) raw.SendHello();
     if (round % 3 == 2) bytes.insert(0, kPreface);
     raw.Write(bytes);
     raw.EndWriting();
-    EXPECT_TRUE(Ends(loop, raw)) << round;
+    EXPECT_TRUE(WaitForClose(loop, raw)) << round;
   }
   for (auto& end : server.ends) EXPECT_TRUE(end->closed.has_value() && end->frames.empty());
-  Client client(loop, server.listener->address());
-  EXPECT_TRUE(loop.RunUntil([&] { return client.end.connection != nullptr; }, kLong));
+  TestClient client(loop, server.listener->address());
+  EXPECT_TRUE(loop.RunUntil([&] { return client.end.connection != nullptr; }, kTestTimeout));
 }
 
-TEST(Connection, FramesThatMeanNothingEndIt) {
+TEST(Connection, ClosesOnUnexpectedFrame) {
   AsioLoop loop;
-  Server server(loop);
+  TestServer server(loop);
   for (Frame bad : {Frame{.type = 77}, Frame{.type = kHello}, Frame{.type = kData, .flags = 8}}) {
-    Raw raw(server.listener->address());
-    raw.Hands();
+    RawPeer raw(server.listener->address());
+    raw.SendHello();
     std::string bytes;
     AppendFrame(bad, &bytes);
     raw.Write(bytes);
-    EXPECT_TRUE(Ends(loop, raw));
+    EXPECT_TRUE(WaitForClose(loop, raw));
     EXPECT_EQ(raw.Goodbye().code(), Code::kCorrupt);
   }
 }
 
-TEST(Connection, ACutFrameIsNotDelivered) {
+TEST(Connection, DoesNotDeliverTruncatedFrame) {
   AsioLoop loop;
-  Server server(loop);
-  Raw raw(server.listener->address());
-  raw.Hands();
+  TestServer server(loop);
+  RawPeer raw(server.listener->address());
+  raw.SendHello();
   std::string bytes;
   AppendFrame({.type = kData, .payload = "whole"}, &bytes);
   AppendFrame({.type = kData, .payload = "cut"}, &bytes);
   raw.Write(bytes.substr(0, bytes.size() - 1));
   raw.EndWriting();
-  ASSERT_TRUE(Ends(loop, raw));
-  loop.RunUntil([&] { return server.ends[0]->closed.has_value(); }, kLong);
+  ASSERT_TRUE(WaitForClose(loop, raw));
+  loop.RunUntil([&] { return server.ends[0]->closed.has_value(); }, kTestTimeout);
   EXPECT_EQ(server.ends[0]->frames, std::vector<std::string>{"whole"});
 }
 
-TEST(Connection, AHeadThatPromisesMuchCostsNothing) {
+TEST(Connection, RejectsOversizedFrameByHeader) {
   AsioLoop loop;
-  ConnectionOptions options = Options();
+  ConnectionOptions options = OptionsWithTls();
   options.max_payload = 1 << 20;
-  Server server(loop, options);
-  Raw raw(server.listener->address());
-  raw.Hands();
+  TestServer server(loop, options);
+  RawPeer raw(server.listener->address());
+  raw.SendHello();
   std::string bytes;
   AppendFrame({.type = kData, .payload = std::string((1 << 20) + 1, 'x')}, &bytes);
-  raw.Write(bytes.substr(0, kFrameHead));
-  EXPECT_TRUE(Ends(loop, raw));
+  raw.Write(bytes.substr(0, kFrameHeaderSize));
+  EXPECT_TRUE(WaitForClose(loop, raw));
   EXPECT_EQ(raw.Goodbye().code(), Code::kTooBig);
 }
 
-TEST(Connection, AnotherVersionIsToldSo) {
+TEST(Connection, ReportsVersionMismatchToPeer) {
   AsioLoop loop;
-  Server server(loop);
-  Raw raw(server.listener->address());
-  raw.Hands({.version = 9, .oldest = 9});
-  EXPECT_TRUE(Ends(loop, raw));
+  TestServer server(loop);
+  RawPeer raw(server.listener->address());
+  raw.SendHello({.version = 9, .oldest = 9});
+  EXPECT_TRUE(WaitForClose(loop, raw));
   EXPECT_EQ(raw.Goodbye().code(), Code::kUnsupportedVersion);
-  Client client(loop, server.listener->address(), Options(), {.version = 9, .oldest = 9});
-  ASSERT_TRUE(loop.RunUntil([&] { return client.failures.size() >= 2; }, kLong));  // and it tries again
+  TestClient client(loop, server.listener->address(), OptionsWithTls(), {.version = 9, .oldest = 9});
+  ASSERT_TRUE(
+      loop.RunUntil([&] { return client.failures.size() >= 2; }, kTestTimeout));  // The dialer retries.
   EXPECT_EQ(client.failures[0].code(), Code::kUnsupportedVersion);
   EXPECT_TRUE(server.ends.empty());
 }
 
-TEST(Connection, ADialThatHasComeAboutIsOver) {
+TEST(Connection, ConnectTimeoutIsIgnoredAfterSuccess) {
   AsioLoop loop;
-  Server server(loop);
+  TestServer server(loop);
   DialerOptions options{.address = server.listener->address()};
-  options.connect_limit = 20ms;
+  options.connect_timeout = 20ms;
   int connected = 0, failed = 0;
-  End end;
+  Endpoint end;
   Dialer dialer(loop, std::move(options),
                 {.connected =
                      [&](ConnectionPtr c) {
                        ++connected;
-                       end.Take(std::move(c));
+                       end.Attach(std::move(c));
                      },
                  .failed = [&](const Status&) { ++failed; }});
   loop.RunUntil([] { return false; }, 100ms);
@@ -377,74 +381,75 @@ TEST(Connection, ADialThatHasComeAboutIsOver) {
   end.connection->Abandon();
 }
 
-TEST(Connection, BeyondTheLimitNobodyIsLetIn) {
+TEST(Connection, RejectsConnectionsOverHostLimit) {
   AsioLoop loop;
-  Server server(loop, Options(), 4);  // two of them for this machine
-  Client a(loop, server.listener->address()), b(loop, server.listener->address());
-  ASSERT_TRUE(loop.RunUntil([&] { return server.ends.size() == 2; }, kLong));
+  TestServer server(loop, OptionsWithTls(), 4);  // One host may have two connections.
+  TestClient a(loop, server.listener->address()), b(loop, server.listener->address());
+  ASSERT_TRUE(loop.RunUntil([&] { return server.ends.size() == 2; }, kTestTimeout));
   {
-    Client c(loop, server.listener->address());
-    ASSERT_TRUE(loop.RunUntil([&] { return c.failures.size() >= 2; }, kLong));
+    TestClient c(loop, server.listener->address());
+    ASSERT_TRUE(loop.RunUntil([&] { return c.failures.size() >= 2; }, kTestTimeout));
     a.dialer.reset();
     server.ends[0]->connection->Abandon();
     server.ends[1]->connection->Abandon();
     server.ends.clear();
-    EXPECT_TRUE(loop.RunUntil([&] { return c.end.connection != nullptr; }, kLong));
+    EXPECT_TRUE(loop.RunUntil([&] { return c.end.connection != nullptr; }, kTestTimeout));
   }
 }
 
-TEST(Connection, AFrameWaitsWhileUnfinishedOnesOfItsMachineHaveAllItsRoom) {
+TEST(Connection, LargeFrameWaitsForHostIncomingLimit) {
   AsioLoop loop;
   ConnectionOptions options;
   options.incoming.emplace(300'000);
-  Server server(loop, options);
+  TestServer server(loop, options);
   const std::string large(200'000, 'x');
   std::string frame;
   AppendFrame({.type = kData, .payload = large}, &frame);
-  std::optional<Raw> slow(std::in_place, server.listener->address());
-  slow->Hands();
+  std::optional<RawPeer> slow(std::in_place, server.listener->address());
+  slow->SendHello();
   slow->Write(frame.substr(0, 1000));
-  ASSERT_TRUE(loop.RunUntil([&] { return !options.incoming->Take("127.0.0.1:1", 200'000); }, kLong));
-  Client waits(loop, server.listener->address()), small(loop, server.listener->address());
-  ASSERT_TRUE(loop.RunUntil([&] { return waits.end.connection && small.end.connection; }, kLong));
+  ASSERT_TRUE(
+      loop.RunUntil([&] { return !options.incoming->TryAcquire("127.0.0.1:1", 200'000); }, kTestTimeout));
+  TestClient waits(loop, server.listener->address()), small(loop, server.listener->address());
+  ASSERT_TRUE(loop.RunUntil([&] { return waits.end.connection && small.end.connection; }, kTestTimeout));
   ASSERT_TRUE(waits.end.connection->Send(kData, 0, 0, large).ok());
   ASSERT_TRUE(small.end.connection->Send(kData, 0, 0, "small").ok());
-  const auto came = [&](const std::string& payload) {
+  const auto received = [&](const std::string& payload) {
     return std::ranges::any_of(server.ends, [&](auto& end) { return end->frames == std::vector{payload}; });
   };
-  EXPECT_TRUE(loop.RunUntil([&] { return came("small"); }, kLong));
-  Client peer(loop, server.listener->address(), Options(), {.role = Role::kPeer});
-  ASSERT_TRUE(loop.RunUntil([&] { return peer.end.connection != nullptr; }, kLong));
+  EXPECT_TRUE(loop.RunUntil([&] { return received("small"); }, kTestTimeout));
+  TestClient peer(loop, server.listener->address(), OptionsWithTls(), {.role = Role::kPeer});
+  ASSERT_TRUE(loop.RunUntil([&] { return peer.end.connection != nullptr; }, kTestTimeout));
   ASSERT_TRUE(peer.end.connection->Send(kData, 0, 0, large + "of a server").ok());
-  EXPECT_TRUE(loop.RunUntil([&] { return came(large + "of a server"); }, kLong));
-  EXPECT_FALSE(came(large));
+  EXPECT_TRUE(loop.RunUntil([&] { return received(large + "of a server"); }, kTestTimeout));
+  EXPECT_FALSE(received(large));
   slow.reset();
-  EXPECT_TRUE(loop.RunUntil([&] { return came(large); }, kLong));
+  EXPECT_TRUE(loop.RunUntil([&] { return received(large); }, kTestTimeout));
 }
 
-TEST(Connection, WhatAMachineLeavesUnreadIsBoundedOverAllItsConnections) {
+TEST(Connection, OutgoingLimitCoversAllConnectionsOfHost) {
   AsioLoop loop;
   ConnectionOptions options;
   options.outgoing.emplace(1'000'000);
-  Server server(loop, options);
-  Client a(loop, server.listener->address()), b(loop, server.listener->address());
-  ASSERT_TRUE(loop.RunUntil([&] { return server.ends.size() == 2; }, kLong));
+  TestServer server(loop, options);
+  TestClient a(loop, server.listener->address()), b(loop, server.listener->address());
+  ASSERT_TRUE(loop.RunUntil([&] { return server.ends.size() == 2; }, kTestTimeout));
   const std::string large(600'000, 'x');
   EXPECT_TRUE(server.ends[0]->connection->Send(kData, 0, 0, large).ok());
   EXPECT_EQ(server.ends[1]->connection->Send(kData, 0, 0, large).code(), Code::kUnavailable);
-  EXPECT_TRUE(
-      loop.RunUntil([&] { return options.outgoing->Take("127.0.0.1:1", 1'000'000) != nullptr; }, kLong))
-      << "what has left counts no more";
+  EXPECT_TRUE(loop.RunUntil([&] { return options.outgoing->TryAcquire("127.0.0.1:1", 1'000'000) != nullptr; },
+                            kTestTimeout))
+      << "bytes that were sent still count against the limit";
 }
 
-TEST(Connection, ALoopThatGoesClosesWhatIsLeft) {
-  End end;
+TEST(Connection, ClosesWhenLoopIsDestroyed) {
+  Endpoint end;
   {
     AsioLoop loop;
-    Server server(loop);
+    TestServer server(loop);
     Dialer dialer(loop, {.address = server.listener->address()},
-                  {.connected = [&](ConnectionPtr c) { end.Take(std::move(c)); }});
-    ASSERT_TRUE(loop.RunUntil([&] { return end.connection != nullptr; }, kLong));
+                  {.connected = [&](ConnectionPtr c) { end.Attach(std::move(c)); }});
+    ASSERT_TRUE(loop.RunUntil([&] { return end.connection != nullptr; }, kTestTimeout));
     EXPECT_TRUE(end.connection->open());
   }
   EXPECT_FALSE(end.connection->open());
@@ -474,88 +479,91 @@ class Tls : public testing::Test {
 
 TEST_F(Tls, CarriesFramesBothWays) {
   AsioLoop loop;
-  Server server(loop, Options(Load(authority_->Issue("127.0.0.1"))));
-  Client client(loop, server.listener->address(), Options(Load(authority_->Issue("client"))));
-  ASSERT_TRUE(loop.RunUntil([&] { return client.end.connection && server.ends.size() == 1; }, kLong));
-  End& end = *server.ends[0];
+  TestServer server(loop, OptionsWithTls(Load(authority_->Issue("127.0.0.1"))));
+  TestClient client(loop, server.listener->address(), OptionsWithTls(Load(authority_->Issue("client"))));
+  ASSERT_TRUE(loop.RunUntil([&] { return client.end.connection && server.ends.size() == 1; }, kTestTimeout));
+  Endpoint& end = *server.ends[0];
   size_t bytes = 0;
   for (size_t size : {1, 100, 16'384, 100'000, 5'000'000, 3}) {
     EXPECT_TRUE(client.end.connection->Send(kData, 0, 0, std::string(size, 'a')).ok());
     EXPECT_TRUE(end.connection->Send(kData, 0, 0, std::string(size, 'b')).ok());
     bytes += size;
   }
-  ASSERT_TRUE(loop.RunUntil([&] { return client.end.frames.size() == 6 && end.frames.size() == 6; }, kLong));
+  ASSERT_TRUE(
+      loop.RunUntil([&] { return client.end.frames.size() == 6 && end.frames.size() == 6; }, kTestTimeout));
   EXPECT_EQ(end.frames[4], std::string(5'000'000, 'a'));
   EXPECT_EQ(client.end.frames[4], std::string(5'000'000, 'b'));
   EXPECT_GT(client.end.connection->counters().bytes_out, bytes);
   end.connection->Close({Code::kBusy, "bye"});
-  ASSERT_TRUE(loop.RunUntil([&] { return client.end.closed.has_value(); }, kLong));
+  ASSERT_TRUE(loop.RunUntil([&] { return client.end.closed.has_value(); }, kTestTimeout));
   EXPECT_EQ(client.end.closed->code(), Code::kBusy);
 }
 
-TEST_F(Tls, WhatNobodyWouldAcceptIsNotLoaded) {
+TEST_F(Tls, RejectsExpiredCertificateAndIncompleteOptions) {
   const auto expired = TlsContext::Load(authority_->Issue("127.0.0.1", /*expired=*/true));
   ASSERT_FALSE(expired.has_value());
   EXPECT_EQ(expired.error().code(), Code::kInvalid);
   EXPECT_NE(expired.error().message().find("has expired"), std::string::npos) << expired.error().ToString();
-  EXPECT_EQ(*LoadTls({}), nullptr) << "no files: no TLS";
+  EXPECT_EQ(*LoadTls({}), nullptr) << "TLS must be off when no files are given";
   EXPECT_EQ(LoadTls({.ca = authority_->Issue("x").ca}).error().code(), Code::kInvalid);
 }
 
-TEST_F(Tls, ANameIsChecked) {
+TEST_F(Tls, VerifiesServerName) {
   AsioLoop loop;
-  Server server(loop, Options(Load(authority_->Issue("server.example"))));
-  auto ours = Options(Load(authority_->Issue("client")));
-  Client wrong(loop, server.listener->address(), ours);
-  Client right(loop, server.listener->address(), ours, Hello(), "server.example");
-  ASSERT_TRUE(loop.RunUntil([&] { return right.end.connection && !wrong.failures.empty(); }, kLong));
+  TestServer server(loop, OptionsWithTls(Load(authority_->Issue("server.example"))));
+  auto ours = OptionsWithTls(Load(authority_->Issue("client")));
+  TestClient wrong(loop, server.listener->address(), ours);
+  TestClient right(loop, server.listener->address(), ours, Hello(), "server.example");
+  ASSERT_TRUE(loop.RunUntil([&] { return right.end.connection && !wrong.failures.empty(); }, kTestTimeout));
   EXPECT_EQ(wrong.failures[0].code(), Code::kAccessDenied);
 }
 
-TEST_F(Tls, AStrangerIsRefusedByEitherSide) {
+TEST_F(Tls, BothSidesRejectUnknownAuthority) {
   AsioLoop loop;
-  Server server(loop, Options(Load(authority_->Issue("127.0.0.1"))));
-  // It trusts nobody but its own authority.
-  Client doubts(loop, server.listener->address(), Options(Load(stranger_->Issue("client"))));
-  // It trusts us, but we do not know who signed for it.
+  TestServer server(loop, OptionsWithTls(Load(authority_->Issue("127.0.0.1"))));
+  // This client does not trust the server's CA.
+  TestClient distrustful(loop, server.listener->address(), OptionsWithTls(Load(stranger_->Issue("client"))));
+  // This client trusts the server's CA, but the server does not trust the client's.
   TlsFiles mixed = stranger_->Issue("client");
   mixed.ca = authority_->Issue("x").ca;
-  Client unknown(loop, server.listener->address(), Options(Load(mixed)));
-  ASSERT_TRUE(loop.RunUntil([&] { return !doubts.failures.empty() && !unknown.failures.empty(); }, kLong));
-  EXPECT_EQ(doubts.failures[0].code(), Code::kAccessDenied);
+  TestClient unknown(loop, server.listener->address(), OptionsWithTls(Load(mixed)));
+  ASSERT_TRUE(loop.RunUntil([&] { return !distrustful.failures.empty() && !unknown.failures.empty(); },
+                            kTestTimeout));
+  EXPECT_EQ(distrustful.failures[0].code(), Code::kAccessDenied);
   EXPECT_TRUE(server.ends.empty());
 }
 
-TEST_F(Tls, AClientsCertificateDoesNotSpeakForAServer) {
+TEST_F(Tls, ClientCertificateCannotConnectAsServer) {
   AsioLoop loop;
-  Server server(loop, Options(Load(authority_->Issue("127.0.0.1"))));
-  const auto client = Options(Load(authority_->Issue("client", false, Authority::Use::kClient)));
-  Client session(loop, server.listener->address(), client);
-  ASSERT_TRUE(loop.RunUntil([&] { return session.end.connection != nullptr; }, kLong));
-  Client peer(loop, server.listener->address(), client, {.role = Role::kPeer, .sender = 2});
-  ASSERT_TRUE(loop.RunUntil([&] { return !peer.failures.empty(); }, kLong));
+  TestServer server(loop, OptionsWithTls(Load(authority_->Issue("127.0.0.1"))));
+  const auto client = OptionsWithTls(Load(authority_->Issue("client", false, Authority::Use::kClient)));
+  TestClient session(loop, server.listener->address(), client);
+  ASSERT_TRUE(loop.RunUntil([&] { return session.end.connection != nullptr; }, kTestTimeout));
+  TestClient peer(loop, server.listener->address(), client, {.role = Role::kPeer, .sender = 2});
+  ASSERT_TRUE(loop.RunUntil([&] { return !peer.failures.empty(); }, kTestTimeout));
   EXPECT_EQ(peer.failures[0].code(), Code::kNotPermitted) << peer.failures[0].ToString();
-  Client metaserver(loop, server.listener->address(), Options(Load(authority_->Issue("127.0.0.1"))),
-                    {.role = Role::kPeer, .sender = 2});
-  EXPECT_TRUE(loop.RunUntil([&] { return metaserver.end.connection != nullptr; }, kLong));
+  TestClient metaserver(loop, server.listener->address(),
+                        OptionsWithTls(Load(authority_->Issue("127.0.0.1"))),
+                        {.role = Role::kPeer, .sender = 2});
+  EXPECT_TRUE(loop.RunUntil([&] { return metaserver.end.connection != nullptr; }, kTestTimeout));
 }
 
-TEST_F(Tls, PlainAndTlsDoNotMeet) {
+TEST_F(Tls, HandshakeFailsBetweenPlaintextAndTls) {
   AsioLoop loop;
-  ConnectionOptions secure = Options(Load(authority_->Issue("127.0.0.1")));
-  secure.handshake_limit = 100ms;
-  ConnectionOptions plain = Options();
-  plain.handshake_limit = 100ms;
-  Server tls_server(loop, secure), plain_server(loop, plain);
-  Client plain_client(loop, tls_server.listener->address(), plain);
-  Client tls_client(loop, plain_server.listener->address(), secure);
-  ASSERT_TRUE(
-      loop.RunUntil([&] { return !plain_client.failures.empty() && !tls_client.failures.empty(); }, kLong));
+  ConnectionOptions secure = OptionsWithTls(Load(authority_->Issue("127.0.0.1")));
+  secure.handshake_timeout = 100ms;
+  ConnectionOptions plain = OptionsWithTls();
+  plain.handshake_timeout = 100ms;
+  TestServer tls_server(loop, secure), plain_server(loop, plain);
+  TestClient plain_client(loop, tls_server.listener->address(), plain);
+  TestClient tls_client(loop, plain_server.listener->address(), secure);
+  ASSERT_TRUE(loop.RunUntil([&] { return !plain_client.failures.empty() && !tls_client.failures.empty(); },
+                            kTestTimeout));
   EXPECT_TRUE(tls_server.ends.empty());
   EXPECT_TRUE(plain_server.ends.empty());
 }
 
-TEST_F(Tls, FilesThatAreNoGoodAreRefused) {
+TEST_F(Tls, RejectsInvalidFiles) {
   TlsFiles good = authority_->Issue("a"), other = authority_->Issue("b");
   EXPECT_TRUE(TlsContext::Load(good).has_value());
   for (auto break_it : {+[](TlsFiles& f) { f.ca = "/nowhere"; }, +[](TlsFiles& f) { f.cert = f.key; },

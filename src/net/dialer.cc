@@ -4,6 +4,7 @@
 #include <random>
 #include <utility>
 
+#include "base/format.h"
 #include "net/connection_rep.h"
 
 namespace curvefs::net {
@@ -21,7 +22,7 @@ struct Dialer::Rep : std::enable_shared_from_this<Dialer::Rep> {
         events(std::move(e)),
         resolver(core->io),
         socket(core->io),
-        chance(std::random_device()()) {
+        random(std::random_device()()) {
     if (options.tls_name.empty()) options.tls_name = options.address.host;
   }
 
@@ -31,30 +32,31 @@ struct Dialer::Rep : std::enable_shared_from_this<Dialer::Rep> {
   Events events;
   tcp::resolver resolver;
   tcp::socket socket;
-  std::minstd_rand chance;
-  ConnectionPtr shaking;
+  std::minstd_rand random;
+  ConnectionPtr handshaking;
   Duration pause{};
-  uint64_t attempt = 0;  // numbers attempts and pauses: what belongs to an older one is ignored
+  uint64_t attempt = 0;  // Advances with each attempt and backoff, so that stale callbacks can be ignored.
   bool dialing = false, closed = false;
   SteadyTime last_dial{};
 
   void Dial();
   void Connect(uint64_t number, std::vector<tcp::endpoint> endpoints, size_t next);
-  void Shake(uint64_t number);
-  void Failed(uint64_t number, const Status& why);
-  void Pause();
+  void StartHandshake(uint64_t number);
+  void OnAttemptFailed(uint64_t number, const Status& why);
+  void ScheduleRetry();
   void Close();
-  bool Stale(uint64_t number) const { return closed || number != attempt; }
+  bool IsStale(uint64_t number) const { return closed || number != attempt; }
 };
 
 void Dialer::Rep::Dial() {
   const uint64_t number = ++attempt;
   dialing = true;
   last_dial = loop.clock().Steady();
-  loop.After(options.connect_limit, [weak = weak_from_this(), number] {
+  loop.After(options.connect_timeout, [weak = weak_from_this(), number] {
     auto rep = weak.lock();
-    if (!rep || rep->Stale(number) || rep->shaking) return;  // the handshake has its own limit
-    rep->Failed(number, {Code::kTimedOut, rep->options.address.ToString() + " does not answer"});
+    if (!rep || rep->IsStale(number) || rep->handshaking) return;  // The handshake has its own timeout.
+    rep->OnAttemptFailed(number, {Code::kTimedOut, fmt::format("timed out connecting to {}",
+                                                               rep->options.address.ToString())});
   });
   asio::error_code error;
   auto ip = asio::ip::make_address(options.address.host, error);
@@ -62,9 +64,10 @@ void Dialer::Rep::Dial() {
   resolver.async_resolve(
       options.address.host, std::to_string(options.address.port),
       [rep = shared_from_this(), number](const asio::error_code& failure, tcp::resolver::results_type found) {
-        if (rep->Stale(number)) return;
+        if (rep->IsStale(number)) return;
         if (failure) {
-          return rep->Failed(number, FromAsio(failure, "the address '" + rep->options.address.host + "'"));
+          return rep->OnAttemptFailed(
+              number, FromAsio(failure, fmt::format("cannot resolve host '{}'", rep->options.address.host)));
         }
         std::vector<tcp::endpoint> endpoints;
         for (const auto& entry : found) endpoints.push_back(entry.endpoint());
@@ -79,54 +82,55 @@ void Dialer::Rep::Connect(uint64_t number, std::vector<tcp::endpoint> endpoints,
   const tcp::endpoint endpoint = endpoints[next];
   socket.async_connect(endpoint, [rep = shared_from_this(), number, endpoints = std::move(endpoints),
                                   next](const asio::error_code& failure) mutable {
-    if (rep->Stale(number)) return;
-    if (!failure) return rep->Shake(number);
+    if (rep->IsStale(number)) return;
+    if (!failure) return rep->StartHandshake(number);
     if (next + 1 < endpoints.size()) return rep->Connect(number, std::move(endpoints), next + 1);
-    rep->Failed(number, FromAsio(failure, rep->options.address.ToString()));
+    rep->OnAttemptFailed(
+        number, FromAsio(failure, fmt::format("cannot connect to {}", rep->options.address.ToString())));
   });
 }
 
-void Dialer::Rep::Shake(uint64_t number) {
-  shaking =
-      Connection::Rep::Dialled(loop, std::move(socket), options.connection, options.hello, options.tls_name,
-                               [weak = weak_from_this(), number](const Status& s, ConnectionPtr connection) {
-                                 auto rep = weak.lock();
-                                 if (!rep || rep->Stale(number)) {
-                                   if (connection) connection->Abandon();
-                                   return;
-                                 }
-                                 rep->shaking = nullptr;
-                                 if (!s.ok()) return rep->Failed(number, s);
-                                 ++rep->attempt;  // nothing that still waits is about it
-                                 rep->dialing = false;
-                                 rep->pause = {};
-                                 if (auto connected = rep->events.connected) connected(std::move(connection));
-                               });
+void Dialer::Rep::StartHandshake(uint64_t number) {
+  handshaking =
+      Connection::Rep::Dialed(loop, std::move(socket), options.connection, options.hello, options.tls_name,
+                              [weak = weak_from_this(), number](const Status& s, ConnectionPtr connection) {
+                                auto rep = weak.lock();
+                                if (!rep || rep->IsStale(number)) {
+                                  if (connection) connection->Abandon();
+                                  return;
+                                }
+                                rep->handshaking = nullptr;
+                                if (!s.ok()) return rep->OnAttemptFailed(number, s);
+                                ++rep->attempt;  // Invalidates the connect timeout.
+                                rep->dialing = false;
+                                rep->pause = {};
+                                if (auto connected = rep->events.connected) connected(std::move(connection));
+                              });
   socket = tcp::socket(core->io);
 }
 
-void Dialer::Rep::Failed(uint64_t number, const Status& why) {
-  if (Stale(number)) return;
+void Dialer::Rep::OnAttemptFailed(uint64_t number, const Status& why) {
+  if (IsStale(number)) return;
   ++attempt;
   asio::error_code ignored;
   socket.close(ignored);
   resolver.cancel();
   dialing = false;
-  Pause();
+  ScheduleRetry();
   if (auto failed = events.failed) failed(why);
 }
 
-// The next pause is twice the last, give or take half of it, so that those who lost a server together do not
-// come back together.
-void Dialer::Rep::Pause() {
+// Doubles the backoff and waits for a random 50% to 100% of it, so that clients that lost a server at the
+// same time do not all reconnect at the same time.
+void Dialer::Rep::ScheduleRetry() {
   const uint64_t number = ++attempt;
   const Duration base = std::clamp(pause * 2, options.min_pause, options.max_pause);
   std::uniform_real_distribution<double> spread(0.5, 1.0);
   pause = base;
-  loop.After(Duration(static_cast<int64_t>(static_cast<double>(base.count()) * spread(chance))),
+  loop.After(Duration(static_cast<int64_t>(static_cast<double>(base.count()) * spread(random))),
              [weak = weak_from_this(), number] {
                auto rep = weak.lock();
-               if (rep && !rep->Stale(number)) rep->Dial();
+               if (rep && !rep->IsStale(number)) rep->Dial();
              });
 }
 
@@ -137,7 +141,7 @@ void Dialer::Rep::Close() {
   asio::error_code ignored;
   socket.close(ignored);
   resolver.cancel();
-  if (auto connection = std::exchange(shaking, nullptr)) connection->Abandon();
+  if (auto connection = std::exchange(handshaking, nullptr)) connection->Abandon();
 }
 
 Dialer::Dialer(AsioLoop& loop, DialerOptions options, Events events)
@@ -157,10 +161,10 @@ Dialer::~Dialer() {
 }
 
 void Dialer::Redial() {
-  if (!rep_->dialing && !rep_->closed) rep_->Pause();
+  if (!rep_->dialing && !rep_->closed) rep_->ScheduleRetry();
 }
 
-void Dialer::FlushNow() {
+void Dialer::SkipBackoff() {
   if (rep_->dialing || rep_->closed) return;
   if (rep_->loop.clock().Steady() - rep_->last_dial < rep_->options.min_pause) return;
   rep_->Dial();

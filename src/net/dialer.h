@@ -1,5 +1,5 @@
-// Dialer: makes a connection to an address, and makes it anew when it is lost, with pauses that grow and
-// differ by chance.
+// Dialer: connects to an address, and retries with exponential backoff and jitter. All functions must be
+// called on the loop, and all callbacks run there.
 #pragma once
 
 #include <functional>
@@ -13,30 +13,30 @@ struct DialerOptions {
   Address address;
   ConnectionOptions connection;
   Hello hello;
-  std::string tls_name;  // whom the certificate must be for; empty: address.host
-  Duration connect_limit = std::chrono::seconds(3);
-  Duration min_pause = std::chrono::milliseconds(50);
-  Duration max_pause = std::chrono::seconds(2);
+  std::string tls_name;  // The name that the server's certificate must cover. Defaults to address.host.
+  Duration connect_timeout = std::chrono::seconds(3);  // For name resolution and the TCP connect.
+  Duration min_pause = std::chrono::milliseconds(50);  // The first backoff.
+  Duration max_pause = std::chrono::seconds(2);        // The longest backoff.
 };
 
 class Dialer {
  public:
   struct Events {
-    // Call Start on it, now. The dialer watches it and dials again when it has closed.
+    // The handshake succeeded. The callee must call Start now, and Redial when the connection closes.
     std::function<void(ConnectionPtr)> connected;
-    // An attempt failed; the next one follows by itself.
+    // An attempt failed. The dialer retries automatically.
     std::function<void(const Status&)> failed;
   };
 
-  // On the loop, which outlives it. Begins at once.
+  // Starts connecting immediately. The loop must outlive the dialer.
   Dialer(AsioLoop& loop, DialerOptions options, Events events);
-  ~Dialer();  // on the loop; ends attempts, and leaves the connection
+  ~Dialer();  // Cancels any attempt in progress. An established connection stays open.
 
-  // The connection has ended (its owner's `closed` says so): dial again.
+  // Reconnects after a backoff. Call this when the connection has closed.
   void Redial();
-  // Not in a pause longer than the shortest: for when there is something to send.
-  void FlushNow();
-  bool dialing() const;  // an attempt is under way
+  // Dials now, unless the last attempt began less than min_pause ago. Call this when there is data to send.
+  void SkipBackoff();
+  bool dialing() const;  // True while an attempt is in progress.
   const Address& address() const;
 
  private:

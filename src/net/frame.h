@@ -1,4 +1,5 @@
-// Frames: what goes over a connection (docs/FORMATS.md, "Wire"). A head of 24 bytes and a payload.
+// Frames, the unit of transfer on a connection: a 24-byte header and a payload. See
+// docs/reference/formats.md.
 #pragma once
 
 #include <cstddef>
@@ -12,35 +13,37 @@
 namespace curvefs::net {
 
 using FrameType = uint16_t;
-// Below kFirstUserType: the wire's own. From there on: the application's.
-inline constexpr FrameType kHello = 1;    // the first in each direction
-inline constexpr FrameType kGoodbye = 2;  // the last: why
-inline constexpr FrameType kPing = 3;     // asks for a kPong
+// Types below kFirstUserType belong to the transport. The application defines the others.
+inline constexpr FrameType kHello = 1;    // The first frame in each direction.
+inline constexpr FrameType kGoodbye = 2;  // The last frame. Its payload is the reason for closing.
+inline constexpr FrameType kPing = 3;     // Requests a kPong.
 inline constexpr FrameType kPong = 4;
-inline constexpr FrameType kCancel = 5;  // nobody waits for the reply to this id any more
+inline constexpr FrameType kCancel = 5;  // The client no longer waits for the reply with this id.
 inline constexpr FrameType kFirstUserType = 256;
 
-inline constexpr uint16_t kReply = 1;  // flags: answers the request with this id
-inline constexpr uint16_t kError = 2;  // with kReply: the payload is an encoded Status (hello.h)
+// Frame flags.
+inline constexpr uint16_t kReply = 1;  // The frame is the reply to the request with the same id.
+inline constexpr uint16_t kError = 2;  // With kReply: the payload is an encoded Status (see hello.h).
 inline constexpr uint16_t kKnownFlags = kReply | kError;
 
-inline constexpr size_t kFrameHead = 24;
-// A Raft entry at its limit fits, with room for its head.
+inline constexpr size_t kFrameHeaderSize = 24;
+// Large enough for the largest Raft entry and its envelope.
 inline constexpr size_t kMaxPayload = kMaxBatchBytes + (1 << 20);
 
 struct Frame {
   FrameType type = 0;
   uint16_t flags = 0;
-  uint64_t id = 0;  // of a request and its reply; 0: neither
-  std::string_view payload;
+  uint64_t id = 0;           // Matches a reply to its request. 0 for a one-way message.
+  std::string_view payload;  // Not owned.
 };
 
-void EncodeFrameHead(const Frame& frame, char out[kFrameHead]);
+void EncodeFrameHeader(const Frame& frame, char out[kFrameHeaderSize]);
 void AppendFrame(const Frame& frame, std::string* out);
 
-// The frame at the begin of `bytes`. Returns its size, and `frame` with its payload in `bytes`; or 0 if it is
-// not whole yet, and in `*size` how many bytes it has, head included (kFrameHead as long as that is not
-// known). kCorrupt: damaged, or not a frame at all. kTooBig: a payload over `max_payload`.
+// Parses the frame at the start of `bytes` and returns its size. frame->payload points into `bytes`. Returns
+// 0 if the frame is incomplete; *size is then the total number of bytes needed, or kFrameHeaderSize if the
+// header is incomplete. Returns kCorrupt on a checksum mismatch and kTooBig if the payload exceeds
+// `max_payload`.
 Result<size_t> ParseFrame(std::string_view bytes, size_t max_payload, Frame* frame, size_t* size);
 
 }  // namespace curvefs::net

@@ -24,7 +24,7 @@ Hello Sample() {
           .info = "more"};
 }
 
-TEST(Frame, GoldenBytes) {
+TEST(Frame, MatchesGoldenFile) {
   std::string bytes(kPreface);
   const std::string hello = EncodeHello(Sample());
   AppendFrame({.type = kHello, .payload = hello}, &bytes);
@@ -36,7 +36,7 @@ TEST(Frame, GoldenBytes) {
   EXPECT_TRUE(test::MatchesGolden("wire-v1.bin", bytes));
 }
 
-TEST(Frame, ComesInAnyPieces) {
+TEST(Frame, ReportsNeededSizeWhenIncomplete) {
   std::string bytes;
   AppendFrame({.type = 256, .id = 9, .payload = "abc"}, &bytes);
   Frame frame;
@@ -45,7 +45,7 @@ TEST(Frame, ComesInAnyPieces) {
     auto r = ParseFrame(bytes.substr(0, n), 100, &frame, &size);
     ASSERT_TRUE(r.has_value());
     EXPECT_EQ(*r, 0u);
-    EXPECT_EQ(size, n < kFrameHead ? kFrameHead : bytes.size());
+    EXPECT_EQ(size, n < kFrameHeaderSize ? kFrameHeaderSize : bytes.size());
   }
   auto r = ParseFrame(bytes, 100, &frame, &size);
   ASSERT_TRUE(r.has_value());
@@ -55,7 +55,7 @@ TEST(Frame, ComesInAnyPieces) {
   EXPECT_EQ(frame.payload, "abc");
 }
 
-TEST(Frame, EveryFlippedBitIsSeen) {
+TEST(Frame, DetectsEveryBitFlip) {
   std::string bytes;
   AppendFrame({.type = 256, .flags = kReply, .id = 9, .payload = "some payload"}, &bytes);
   for (size_t bit = 0; bit < bytes.size() * 8; ++bit) {
@@ -69,24 +69,24 @@ TEST(Frame, EveryFlippedBitIsSeen) {
   }
 }
 
-TEST(Frame, OverTheLimitIsRefusedByItsHead) {
+TEST(Frame, RejectsOversizedPayloadByHeader) {
   std::string bytes;
   AppendFrame({.type = 256, .payload = std::string(101, 'x')}, &bytes);
   Frame frame;
   size_t size;
-  auto r = ParseFrame(std::string_view(bytes).substr(0, kFrameHead), 100, &frame, &size);
+  auto r = ParseFrame(std::string_view(bytes).substr(0, kFrameHeaderSize), 100, &frame, &size);
   ASSERT_FALSE(r.has_value());
   EXPECT_EQ(r.error().code(), Code::kTooBig);
 }
 
-TEST(Hello, RoundTrip) {
+TEST(Hello, RoundTrips) {
   auto hello = DecodeHello(EncodeHello(Sample()));
   ASSERT_TRUE(hello.has_value());
   EXPECT_EQ(EncodeHello(*hello), EncodeHello(Sample()));
   EXPECT_EQ(hello->info, "more");
 }
 
-TEST(Hello, MalformedOnesAreRefused) {
+TEST(Hello, RejectsMalformedMessages) {
   Hello hello = Sample();
   EXPECT_FALSE(DecodeHello(""));
   EXPECT_FALSE(DecodeHello(EncodeHello(hello).substr(0, 30)));
@@ -100,12 +100,12 @@ TEST(Hello, MalformedOnesAreRefused) {
   EXPECT_FALSE(DecodeHello(EncodeHello(hello)));
 }
 
-TEST(Hello, WhoMaySpeakWithWhom) {
+TEST(Hello, ChecksVersionFeaturesClusterAndIdentity) {
   Hello a{.sender = 1}, b{.sender = 2};
   EXPECT_TRUE(CheckHello(a, b).ok());
   b.version = b.oldest = 2;
   EXPECT_EQ(CheckHello(a, b).code(), Code::kUnsupportedVersion);
-  b.oldest = 1;  // newer, and understands the old
+  b.oldest = 1;  // A newer peer that still supports version 1.
   EXPECT_TRUE(CheckHello(a, b).ok());
   b.needs = 4;
   EXPECT_EQ(CheckHello(a, b).code(), Code::kUnsupportedVersion);
@@ -123,14 +123,14 @@ TEST(Hello, WhoMaySpeakWithWhom) {
   EXPECT_TRUE(CheckHello(a, b).ok());
 }
 
-TEST(Status, GoesOverTheWire) {
+TEST(Status, RoundTripsThroughWireEncoding) {
   Status s = DecodeStatus(EncodeStatus({Code::kNotFound, "no such thing"}));
   EXPECT_EQ(s.code(), Code::kNotFound);
   EXPECT_EQ(s.message(), "no such thing");
-  EXPECT_EQ(DecodeStatus("").code(), Code::kCorrupt);  // ok is no error
+  EXPECT_EQ(DecodeStatus("").code(), Code::kCorrupt);  // An ok status is never sent.
 }
 
-TEST(Address, Texts) {
+TEST(Address, ParsesAndFormatsHostPort) {
   auto check = [](std::string_view text, const char* host, uint16_t port) {
     auto a = ParseAddress(text);
     ASSERT_TRUE(a.has_value()) << text;

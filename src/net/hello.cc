@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <charconv>
 
+#include "base/format.h"
 #include "base/protowire.h"
 
 namespace curvefs::net {
@@ -82,29 +83,36 @@ Result<Hello> DecodeHello(std::string_view bytes) {
   }
   good &= in.ok() && hello.version > 0 && hello.oldest > 0 && hello.oldest <= hello.version;
   good &= role >= 1 && role <= 255 && hello.cluster.size() <= kMaxCluster && hello.info.size() <= kMaxInfo;
-  if (!good) return Fail(Code::kCorrupt, "a malformed handshake");
+  if (!good) return Fail(Code::kCorrupt, "received a malformed handshake message");
   hello.role = static_cast<Role>(role);
   return hello;
 }
 
-Status CheckHello(const Hello& mine, const Hello& theirs) {
-  const uint32_t version = std::min(mine.version, theirs.version);
-  if (version < std::max(mine.oldest, theirs.oldest)) {
-    auto range = [](const Hello& h) { return std::to_string(h.oldest) + " to " + std::to_string(h.version); };
+Status CheckHello(const Hello& local_hello, const Hello& peer_hello) {
+  const uint32_t version = std::min(local_hello.version, peer_hello.version);
+  if (version < std::max(local_hello.oldest, peer_hello.oldest)) {
     return {Code::kUnsupportedVersion,
-            "one end of the wire speaks versions " + range(mine) + ", the other " + range(theirs)};
+            fmt::format("incompatible protocol versions: one side supports {} to {}, the other {} to {}; "
+                        "upgrade the older side",
+                        local_hello.oldest, local_hello.version, peer_hello.oldest, peer_hello.version)};
   }
-  if ((mine.needs & ~theirs.features) != 0 || (theirs.needs & ~mine.features) != 0)
-    return {Code::kUnsupportedVersion, "one end of the wire needs what the other cannot do"};
-  if (!mine.cluster.empty() && !theirs.cluster.empty() && mine.cluster != theirs.cluster) {
-    return {Code::kInvalid, "of another cluster: '" + theirs.cluster + "', not '" + mine.cluster + "'"};
+  if ((local_hello.needs & ~peer_hello.features) != 0 || (peer_hello.needs & ~local_hello.features) != 0)
+    return {Code::kUnsupportedVersion,
+            "one side of the connection requires a protocol feature that the other lacks; upgrade the older "
+            "side"};
+  if (!local_hello.cluster.empty() && !peer_hello.cluster.empty() &&
+      local_hello.cluster != peer_hello.cluster) {
+    return {Code::kInvalid, fmt::format("the two sides of the connection belong to different clusters, '{}' "
+                                        "and '{}'; check the address",
+                                        peer_hello.cluster, local_hello.cluster)};
   }
-  auto meant = [](const Hello& from, const Hello& to) {
+  auto is_addressed_to = [](const Hello& from, const Hello& to) {
     return from.receiver == 0 || from.receiver == to.sender;
   };
-  if (!meant(mine, theirs) || !meant(theirs, mine)) {
-    return {Code::kInvalid, "another process is at this address: " +
-                                std::to_string(meant(mine, theirs) ? mine.sender : theirs.sender)};
+  if (!is_addressed_to(local_hello, peer_hello) || !is_addressed_to(peer_hello, local_hello)) {
+    return {Code::kInvalid,
+            fmt::format("another process (id {}) is at this address, not the expected one",
+                        is_addressed_to(local_hello, peer_hello) ? local_hello.sender : peer_hello.sender)};
   }
   return {};
 }
@@ -125,8 +133,8 @@ Status DecodeStatus(std::string_view bytes) {
     if (in.field() == 1) code = in.number();
     if (in.field() == 2) message = in.bytes();
   }
-  if (!in.ok() || code == 0 || code > 255) return {Code::kCorrupt, "a malformed status"};
-  // A code of a newer program means to us that it cannot be done now.
+  if (!in.ok() || code == 0 || code > 255) return {Code::kCorrupt, "received a malformed error status"};
+  // Treat an unknown code as a generic I/O error.
   if (code > static_cast<uint8_t>(kLastCode)) code = static_cast<uint8_t>(Code::kIo);
   return {static_cast<Code>(code), std::move(message)};
 }
@@ -140,7 +148,7 @@ Result<Address> ParseAddress(std::string_view text) {
   Address address;
   const size_t colon = text.rfind(':');
   auto bad = [&] {
-    return Fail(Code::kInvalid, "'" + std::string(text) + "' is no address: HOST:PORT is expected");
+    return Fail(Code::kInvalid, fmt::format("invalid address '{}': expected HOST:PORT", text));
   };
   if (colon == std::string_view::npos) return bad();
   std::string_view host = text.substr(0, colon), port = text.substr(colon + 1);

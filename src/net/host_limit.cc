@@ -11,25 +11,25 @@
 namespace curvefs::net {
 
 struct HostLimit::Rep {
-  const size_t each, all;
-  Mutex mu;  // a leaf
-  size_t taken CURVEFS_GUARDED_BY(mu) = 0;
-  std::map<std::string, size_t> hosts CURVEFS_GUARDED_BY(mu);  // none has 0
+  const size_t per_host, total;
+  Mutex mu;  // A leaf lock.
+  size_t used CURVEFS_GUARDED_BY(mu) = 0;
+  std::map<std::string, size_t> hosts CURVEFS_GUARDED_BY(mu);  // Usage by host. Entries are erased at 0.
 };
 
-HostLimit::HostLimit(size_t each, size_t all) : rep_(std::make_shared<Rep>(each, all)) {}
+HostLimit::HostLimit(size_t per_host, size_t total) : rep_(std::make_shared<Rep>(per_host, total)) {}
 
-HostLimit::Share HostLimit::Take(std::string_view peer, size_t amount, bool overdraw) const {
+HostLimit::Share HostLimit::TryAcquire(std::string_view peer, size_t amount, bool overdraw) const {
   amount = std::max<size_t>(amount, 1);
   const MutexLock lock(rep_->mu);
-  if (amount > rep_->all - rep_->taken) return nullptr;
+  if (amount > rep_->total - rep_->used) return nullptr;
   const auto [host, first] = rep_->hosts.try_emplace(std::string(HostOf(peer)));
-  if (!first && !overdraw && host->second + amount > rep_->each) return nullptr;
+  if (!first && !overdraw && host->second + amount > rep_->per_host) return nullptr;
   host->second += amount;
-  rep_->taken += amount;
+  rep_->used += amount;
   return {rep_.get(), [rep = rep_, host = host, amount](void*) {
-            const MutexLock giving_back(rep->mu);
-            rep->taken -= amount;
+            const MutexLock release_lock(rep->mu);
+            rep->used -= amount;
             if ((host->second -= amount) == 0) rep->hosts.erase(host);
           }};
 }
@@ -38,10 +38,10 @@ std::string_view HostOf(std::string_view peer) {
   return peer.substr(0, peer.rfind(':'));
 }
 
-size_t MostConnections() {
-  constexpr rlim_t kMost = 10'000;
+size_t DefaultMaxConnections() {
+  constexpr rlim_t kMaxDefault = 10'000;
   rlimit files{};
-  return ::getrlimit(RLIMIT_NOFILE, &files) == 0 ? std::min(kMost, files.rlim_cur / 3) : kMost;
+  return ::getrlimit(RLIMIT_NOFILE, &files) == 0 ? std::min(kMaxDefault, files.rlim_cur / 3) : kMaxDefault;
 }
 
 }  // namespace curvefs::net

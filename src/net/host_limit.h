@@ -1,5 +1,7 @@
-// HostLimit: how much of something one machine may have at a server, over however many connections, so that
-// there is room for the others (docs/adr/0031-shares-of-machines.md). Thread-safe; copies are the same limit.
+// HostLimit: limits how much of a server resource, such as connections or buffer memory, one remote host can
+// hold across all of its connections, so that it cannot starve other hosts. See ADR 0031.
+//
+// Thread-safe. Copies of a HostLimit share their state.
 #pragma once
 
 #include <cstddef>
@@ -11,27 +13,29 @@ namespace curvefs::net {
 
 class HostLimit {
  public:
-  using Share = std::shared_ptr<void>;  // is given back when its last copy goes, on any thread
+  // A reservation. It is released when its last copy is destroyed, on any thread.
+  using Share = std::shared_ptr<void>;
 
-  explicit HostLimit(size_t each, size_t all = SIZE_MAX);
+  explicit HostLimit(size_t per_host, size_t total = SIZE_MAX);
 
-  // `peer`: anything, a colon and a port. Null: that machine, or all together, would have too much. A
-  // machine's only share may be larger than `each`.
-  Share Take(std::string_view peer, size_t amount) const { return Take(peer, amount, false); }
-  // Also beyond `each`: for what is there already.
-  Share Overdraw(std::string_view peer, size_t amount) const { return Take(peer, amount, true); }
+  // Reserves `amount` (at least 1) for the host of `peer`, which has the form "host:port". Returns null if
+  // that would exceed the per-host or the total limit. A host without other reservations may exceed the
+  // per-host limit.
+  Share TryAcquire(std::string_view peer, size_t amount) const { return TryAcquire(peer, amount, false); }
+  // Like TryAcquire, but ignores the per-host limit. Use it to account for memory that is already allocated.
+  Share Overdraw(std::string_view peer, size_t amount) const { return TryAcquire(peer, amount, true); }
 
  private:
-  Share Take(std::string_view peer, size_t amount, bool overdraw) const;
+  Share TryAcquire(std::string_view peer, size_t amount, bool overdraw) const;
 
   struct Rep;
   std::shared_ptr<Rep> rep_;
 };
 
-std::string_view HostOf(std::string_view peer);  // without its port
+std::string_view HostOf(std::string_view peer);  // Returns `peer` without its port.
 
-// For one port of a server: 10,000, or a third of the files that the process may have open, so that some are
-// left for its log.
-size_t MostConnections();
+// Returns the default connection limit for one listening port: 10,000, or a third of RLIMIT_NOFILE if that is
+// less, so that descriptors remain for the server's own files.
+size_t DefaultMaxConnections();
 
 }  // namespace curvefs::net

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/format.h"
 #include "base/log.h"
 #include "net/connection_rep.h"
 
@@ -11,23 +12,23 @@ namespace {
 
 using asio::ip::tcp;
 
-constexpr size_t kBytesOfMachine = 256 << 20;
-constexpr Duration kPauseAfterFailure = std::chrono::milliseconds(100);  // no file handles left, for example
+constexpr size_t kBufferBytesPerHost = 256 << 20;
+constexpr Duration kPauseAfterFailure = std::chrono::milliseconds(100);  // After EMFILE, for example.
 
-Result<tcp::endpoint> EndpointOf(const tcp::acceptor::executor_type& io, const Address& address) {
+Result<tcp::endpoint> ResolveEndpoint(const tcp::acceptor::executor_type& io, const Address& address) {
   asio::error_code error;
   if (address.host.empty()) return tcp::endpoint(tcp::v6(), address.port);
   auto ip = asio::ip::make_address(address.host, error);
   if (!error) return tcp::endpoint(ip, address.port);
-  tcp::resolver resolver(io);  // at start-up, so it may wait
+  tcp::resolver resolver(io);  // Blocking is acceptable during startup.
   auto found = resolver.resolve(address.host, std::to_string(address.port), tcp::resolver::passive, error);
-  if (error) return Fail(FromAsio(error, "the address '" + address.host + "'"));
+  if (error) return Fail(FromAsio(error, fmt::format("cannot resolve host '{}'", address.host)));
   return found.begin()->endpoint();
 }
 
 }  // namespace
 
-std::string RemoteOf(const tcp::socket& socket) {
+std::string RemoteAddress(const tcp::socket& socket) {
   asio::error_code error;
   const tcp::endpoint remote = socket.remote_endpoint(error);
   return error ? "" : Address{remote.address().to_string(), remote.port()}.ToString();
@@ -36,9 +37,9 @@ std::string RemoteOf(const tcp::socket& socket) {
 Result<uint16_t> Listen(tcp::acceptor& acceptor, const std::string& host, uint16_t port) {
   const Address address{host, port};
   asio::error_code error;
-  ASSIGN_OR_RETURN(tcp::endpoint endpoint, EndpointOf(acceptor.get_executor(), address));
+  ASSIGN_OR_RETURN(tcp::endpoint endpoint, ResolveEndpoint(acceptor.get_executor(), address));
   acceptor.open(endpoint.protocol(), error);
-  if (error && host.empty()) {  // a machine without IPv6
+  if (error && host.empty()) {  // The machine has no IPv6.
     endpoint = tcp::endpoint(tcp::v4(), port);
     acceptor.open(endpoint.protocol(), error);
   }
@@ -47,7 +48,7 @@ Result<uint16_t> Listen(tcp::acceptor& acceptor, const std::string& host, uint16
     acceptor.set_option(asio::ip::v6_only(false), error);
   if (!error) acceptor.bind(endpoint, error);
   if (!error) acceptor.listen(asio::socket_base::max_listen_connections, error);
-  if (error) return Fail(FromAsio(error, "cannot listen on " + address.ToString()));
+  if (error) return Fail(FromAsio(error, fmt::format("cannot listen on {}", address.ToString())));
   return acceptor.local_endpoint(error).port();
 }
 
@@ -68,22 +69,22 @@ struct Listener::Rep : std::enable_shared_from_this<Listener::Rep> {
   Address address;
   tcp::acceptor acceptor;
   bool closed = false;
-  std::unordered_map<const Connection*, ConnectionPtr> shaking;  // hands
-  // Connections that live; they outlive the listener.
+  std::unordered_map<const Connection*, ConnectionPtr> handshaking;
+  // Counts open connections, which may outlive the listener.
   const HostLimit live{options.max_connections / 2, options.max_connections};
 
   Status Open();
   void Accept();
-  void Take(tcp::socket socket);
-  void PassOn(ConnectionPtr connection);
+  void OnAccepted(tcp::socket socket);
+  void HandOver(ConnectionPtr connection);
   void Close();
 };
 
 Status Listener::Rep::Open() {
   address.host = options.address.host;
   ASSIGN_OR_RETURN(address.port, Listen(acceptor, address.host, options.address.port));
-  if (!options.connection.incoming) options.connection.incoming.emplace(kBytesOfMachine);
-  if (!options.connection.outgoing) options.connection.outgoing.emplace(kBytesOfMachine);
+  if (!options.connection.incoming) options.connection.incoming.emplace(kBufferBytesPerHost);
+  if (!options.connection.outgoing) options.connection.outgoing.emplace(kBufferBytesPerHost);
   options.hello.lanes = static_cast<uint32_t>(std::max<size_t>(1, lanes.size()));
   core->sockets[this] = [weak = weak_from_this()] {
     if (auto rep = weak.lock()) rep->Close();
@@ -95,26 +96,27 @@ void Listener::Rep::Accept() {
   acceptor.async_accept([rep = shared_from_this()](const asio::error_code& error, tcp::socket socket) {
     if (rep->closed) return;
     if (error) {
-      Log(LogLevel::kWarning, FromAsio(error, "a connection cannot be taken").ToString());
+      LogWarning("failed to accept a connection",
+                 {{"address", rep->address.ToString()}, {"error", error.message()}});
       rep->loop.After(kPauseAfterFailure, [weak = std::weak_ptr(rep)] {
         if (auto r = weak.lock(); r && !r->closed) r->Accept();
       });
       return;
     }
-    rep->Take(std::move(socket));
+    rep->OnAccepted(std::move(socket));
     rep->Accept();
   });
 }
 
-void Listener::Rep::Take(tcp::socket socket) {
-  // Beyond the limit the socket is closed at once: whoever floods us does not deserve a word.
-  HostLimit::Share counted = live.Take(RemoteOf(socket), 1);
+void Listener::Rep::OnAccepted(tcp::socket socket) {
+  // Over the limit, close the socket without a reply, so that a flood costs as little as possible.
+  HostLimit::Share counted = live.TryAcquire(RemoteAddress(socket), 1);
   if (!counted) return;
   auto slot = std::make_shared<const Connection*>(nullptr);
-  auto admit = [weak = weak_from_this()](const Hello& theirs, Hello* reply) -> Status {
+  auto admit = [weak = weak_from_this()](const Hello& peer_hello, Hello* reply) -> Status {
     auto rep = weak.lock();
-    if (!rep || rep->closed) return {Code::kUnavailable, "the server stops"};
-    return rep->events.admit ? rep->events.admit(theirs, reply) : Status();
+    if (!rep || rep->closed) return {Code::kUnavailable, "the server is shutting down"};
+    return rep->events.admit ? rep->events.admit(peer_hello, reply) : Status();
   };
   auto ready = [weak = weak_from_this(), slot](const Status& s, ConnectionPtr connection) {
     auto rep = weak.lock();
@@ -122,25 +124,25 @@ void Listener::Rep::Take(tcp::socket socket) {
       if (connection) connection->Abandon();
       return;
     }
-    rep->shaking.erase(*slot);
+    rep->handshaking.erase(*slot);
     if (!s.ok()) {
-      Log(LogLevel::kInfo, "a connection was refused: " + s.ToString());
+      LogInfo("rejected an incoming connection", {{"error", s}});
       return;
     }
-    rep->PassOn(std::move(connection));
+    rep->HandOver(std::move(connection));
   };
   ConnectionPtr c = Connection::Rep::Accepted(loop, std::move(socket), options.connection, options.hello,
                                               std::move(admit), std::move(ready));
   *slot = c.get();
-  shaking[c.get()] = c;
+  handshaking[c.get()] = c;
   c->rep().counted = std::move(counted);
 }
 
-void Listener::Rep::PassOn(ConnectionPtr connection) {
+void Listener::Rep::HandOver(ConnectionPtr connection) {
   AsioLoop* lane = &loop;
-  if (!lanes.empty()) lane = lanes[connection->theirs().lane % lanes.size()];
+  if (!lanes.empty()) lane = lanes[connection->peer_hello().lane % lanes.size()];
   if (lane == &loop) return events.connected(std::move(connection));
-  // Not from within the connection's own callback.
+  // Post the move, because it must not run within the connection's own callback.
   loop.Post([lane, connection = std::move(connection), connected = events.connected] {
     Connection::Rep::Move(connection, *lane, connected);
   });
@@ -151,7 +153,7 @@ void Listener::Rep::Close() {
   core->sockets.erase(this);
   asio::error_code ignored;
   acceptor.close(ignored);
-  for (auto& [key, connection] : std::exchange(shaking, {})) connection->Abandon();
+  for (auto& [key, connection] : std::exchange(handshaking, {})) connection->Abandon();
 }
 
 Result<std::unique_ptr<Listener>> Listener::Open(AsioLoop& loop, ListenerOptions options, Events events,

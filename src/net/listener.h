@@ -1,4 +1,5 @@
-// Listener: takes connections, shakes hands, and passes on who has come, on the loop that it wants.
+// Listener: accepts connections, performs the handshake, and hands each connection to the event loop ("lane")
+// that the peer requested.
 #pragma once
 
 #include <functional>
@@ -11,32 +12,32 @@
 namespace curvefs::net {
 
 struct ListenerOptions {
-  Address address;  // port 0: any; an empty host: all
+  Address address;  // Port 0 means any free port. An empty host means all interfaces.
   ConnectionOptions connection;
-  Hello hello;  // what is said to those who come; `lanes` is filled in
-  // Those that have been passed on and live included; more are refused. One machine may have half of them.
-  size_t max_connections = MostConnections();
+  Hello hello;  // Sent to each peer. The listener fills in `lanes`.
+  // The limit on open connections, including those already handed over. One host may use half of it.
+  size_t max_connections = DefaultMaxConnections();
 };
 
 class Listener {
  public:
   struct Events {
-    // May refuse by a Status, which the other end is told; may fill in `reply` (its `info`, for example). On
-    // the listener's loop. None: all who fit are taken.
-    std::function<Status(const Hello& theirs, Hello* reply)> admit;
-    // Hands are shaken. On the loop of the lane that was asked for, which is the connection's from now on;
-    // call Start there, now.
+    // Optional. Runs on the listener's loop for each compatible peer. It may modify `reply`, or reject the
+    // peer by returning an error, which is sent to the peer.
+    std::function<Status(const Hello& peer_hello, Hello* reply)> admit;
+    // The handshake succeeded. Runs on the requested lane, which is now the connection's loop. The callee
+    // must call Start before it returns.
     std::function<void(ConnectionPtr)> connected;
   };
 
-  // Listens on the loop; `lanes` are the loops to which connections are passed, the listener's alone if
-  // empty. On the loop, which like the lanes outlives the listener. kUnavailable: the address is not to be
-  // had.
+  // Starts listening. Must be called on `loop`. Connections are handed to `lanes`, or stay on `loop` if
+  // `lanes` is empty. All loops must outlive the listener. Returns kUnavailable if the address cannot be
+  // resolved or bound.
   static Result<std::unique_ptr<Listener>> Open(AsioLoop& loop, ListenerOptions options, Events events,
                                                 std::vector<AsioLoop*> lanes = {});
-  ~Listener();  // on the loop; connections that were passed on live on
+  ~Listener();  // Must be called on the loop. Connections that were handed over stay open.
 
-  const Address& address() const;  // with the port that it got
+  const Address& address() const;  // Includes the port that was actually bound.
 
  private:
   struct Rep;

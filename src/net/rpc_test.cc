@@ -1,6 +1,7 @@
 // Server, Client and BlockingClient over real sockets on the loopback device.
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <atomic>
 #include <thread>
 #include <vector>
@@ -17,7 +18,7 @@ using namespace std::chrono_literals;
 constexpr FrameType kEcho = 256, kHold = 257, kFail = 258, kBig = 259;
 constexpr Duration kLong = 20s;
 
-// A server on a loop, which answers kEcho, keeps kHold, refuses kFail.
+// A server that echoes kEcho, holds kHold without replying, and fails kFail.
 struct Fixture {
   explicit Fixture(AsioLoop& l, ServerOptions options = {}, ConnectionOptions connection = {},
                    std::vector<AsioLoop*> lanes = {})
@@ -58,7 +59,7 @@ struct Fixture {
   int closed = 0;
 };
 
-// The same with a thread.
+// Runs the fixture on its own thread.
 struct ThreadedFixture {
   ThreadedFixture() : fixture(loop), thread([this] { loop.Run(); }) {}
   ~ThreadedFixture() {
@@ -70,7 +71,7 @@ struct ThreadedFixture {
   std::thread thread;
 };
 
-struct Outcome {
+struct CallResult {
   bool done = false;
   Result<std::string> result;
   Client::Done Set() {
@@ -82,15 +83,15 @@ struct Outcome {
   }
 };
 
-TEST(Rpc, RepliesAndErrors) {
+TEST(Rpc, DeliversRepliesAndErrors) {
   AsioLoop loop;
   Fixture f(loop);
   Client client(loop, f.Options());
-  Outcome echo, fail, empty;
+  CallResult echo, fail, empty;
   client.Call(kEcho, "hello", kLong, echo.Set());
   client.Call(kFail, "thing", kLong, fail.Set());
   client.Call(kEcho, "", kLong, empty.Set());
-  EXPECT_FALSE(echo.done);  // never from within Call
+  EXPECT_FALSE(echo.done);  // The callback never runs within Call.
   ASSERT_TRUE(loop.RunUntil([&] { return echo.done && fail.done && empty.done; }, kLong));
   EXPECT_EQ(echo.result.value(), "hello");
   EXPECT_EQ(empty.result.value(), "");
@@ -98,42 +99,42 @@ TEST(Rpc, RepliesAndErrors) {
   EXPECT_EQ(fail.result.error().message(), "thing");
 }
 
-TEST(Rpc, ManyOutstandingGoInOneWrite) {
+TEST(Rpc, BatchesConcurrentCallsIntoOneWrite) {
   AsioLoop loop;
   Fixture f(loop);
   Client client(loop, f.Options());
   ASSERT_TRUE(loop.RunUntil([&] { return client.connected(); }, kLong));
   const uint64_t before = client.counters().writes;
-  std::vector<Outcome> outcomes(100);
+  std::vector<CallResult> outcomes(100);
   loop.Post([&] {
     for (size_t i = 0; i < outcomes.size(); ++i)
       client.Call(kEcho, std::to_string(i), kLong, outcomes[i].Set());
   });
   auto all = [&] {
-    return std::all_of(outcomes.begin(), outcomes.end(), [](const Outcome& o) { return o.done; });
+    return std::all_of(outcomes.begin(), outcomes.end(), [](const CallResult& o) { return o.done; });
   };
   ASSERT_TRUE(loop.RunUntil(all, kLong));
   for (size_t i = 0; i < outcomes.size(); ++i) EXPECT_EQ(outcomes[i].result.value(), std::to_string(i));
   EXPECT_EQ(client.counters().writes - before, 1u);
 }
 
-// Nobody is refused for it, only kept waiting; a client beside it is not.
-TEST(Rpc, WhoAsksTooFastWaits) {
+// Requests over the rate limit are delayed rather than rejected, and other clients are unaffected.
+TEST(Rpc, RateLimitDelaysOnlyFastClient) {
   AsioLoop loop;
-  Fixture f(loop, {.max_rate = 100});  // ten at once
+  Fixture f(loop, {.max_rate = 100});  // Allows a burst of ten.
   Client fast(loop, f.Options()), slow(loop, f.Options());
   ASSERT_TRUE(loop.RunUntil([&] { return fast.connected() && slow.connected(); }, kLong));
   const SteadyTime begin = Clock::System().Steady();
-  std::vector<Outcome> outcomes(40);
-  for (Outcome& o : outcomes) fast.Call(kEcho, "", kLong, o.Set());
+  std::vector<CallResult> outcomes(40);
+  for (CallResult& o : outcomes) fast.Call(kEcho, "", kLong, o.Set());
   ASSERT_TRUE(loop.RunUntil([&] { return f.requests >= 10; }, kLong));
-  Outcome one;
+  CallResult one;
   slow.Call(kEcho, "", kLong, one.Set());
   ASSERT_TRUE(loop.RunUntil([&] { return one.done; }, kLong));
   EXPECT_FALSE(outcomes.back().done);
   ASSERT_TRUE(loop.RunUntil([&] { return outcomes.back().done; }, kLong));
   EXPECT_GE(Clock::System().Steady() - begin, 299ms);
-  for (const Outcome& o : outcomes) EXPECT_TRUE(o.done && o.result.has_value());
+  for (const CallResult& o : outcomes) EXPECT_TRUE(o.done && o.result.has_value());
 }
 
 TEST(Rpc, LargePayloadsArriveWhole) {
@@ -143,23 +144,23 @@ TEST(Rpc, LargePayloadsArriveWhole) {
   for (size_t size : {size_t{1} << 13, (size_t{1} << 13) + 1, size_t{1} << 20, kMaxPayload}) {
     std::string bytes(size, 'x');
     for (size_t i = 0; i < size; i += 997) bytes[i] = static_cast<char>(i);
-    Outcome o;
+    CallResult o;
     client.Call(kEcho, bytes, kLong, o.Set());
     ASSERT_TRUE(loop.RunUntil([&] { return o.done; }, kLong));
     ASSERT_TRUE(o.result.has_value()) << o.result.error().ToString();
     EXPECT_TRUE(*o.result == bytes) << size;
   }
-  Outcome over;
+  CallResult over;
   client.Call(kEcho, std::string(kMaxPayload + 1, 'x'), kLong, over.Set());
   ASSERT_TRUE(loop.RunUntil([&] { return over.done; }, kLong));
   EXPECT_EQ(over.result.error().code(), Code::kTooBig);
 }
 
-TEST(Rpc, DeadlinePassesAndTheServerIsTold) {
+TEST(Rpc, ExpiredDeadlineCancelsRequestOnServer) {
   AsioLoop loop;
   Fixture f(loop);
   Client client(loop, f.Options());
-  Outcome o, later;
+  CallResult o, later;
   client.Call(kHold, "", 10ms, o.Set());
   ASSERT_TRUE(loop.RunUntil([&] { return o.done && !f.cancelled.empty(); }, kLong));
   EXPECT_EQ(o.result.error().code(), Code::kTimedOut);
@@ -174,7 +175,7 @@ TEST(Rpc, RepliesFromOtherThreads) {
   ThreadedFixture t;
   AsioLoop loop;
   Client client(loop, t.fixture.Options());
-  Outcome o;
+  CallResult o;
   client.Call(kHold, "", kLong, o.Set());
   ASSERT_TRUE(loop.RunUntil([&] { return client.connected(); }, kLong));
   while (t.fixture.requests == 0) std::this_thread::yield();
@@ -186,7 +187,7 @@ TEST(Rpc, RepliesFromOtherThreads) {
   EXPECT_EQ(o.result.value(), "from afar");
 }
 
-TEST(Rpc, ServerSpeaksFirst) {
+TEST(Rpc, DeliversPushesAndNotifications) {
   AsioLoop loop;
   Fixture f(loop);
   std::string pushed;
@@ -202,11 +203,11 @@ TEST(Rpc, ServerSpeaksFirst) {
   EXPECT_FALSE(f.held[0].wanted());
 }
 
-TEST(Rpc, LostConnectionEndsCallsAsUnknownAndComesBack) {
+TEST(Rpc, LostConnectionTimesOutCallsAndReconnects) {
   AsioLoop loop;
   Fixture f(loop);
   Client client(loop, f.Options());
-  Outcome lost, after;
+  CallResult lost, after;
   client.Call(kHold, "", kLong, lost.Set());
   ASSERT_TRUE(loop.RunUntil([&] { return f.requests == 1; }, kLong));
   f.last.lock()->Close({Code::kUnavailable, "bye"});
@@ -217,7 +218,7 @@ TEST(Rpc, LostConnectionEndsCallsAsUnknownAndComesBack) {
   EXPECT_EQ(after.result.value(), "again");
 }
 
-TEST(Rpc, NobodyThereIsUnavailableAndASoonerStartedServerIsFound) {
+TEST(Rpc, IsUnavailableUntilServerStarts) {
   AsioLoop loop;
   Address address;
   {
@@ -225,7 +226,7 @@ TEST(Rpc, NobodyThereIsUnavailableAndASoonerStartedServerIsFound) {
     address = f.listener->address();
   }
   Client client(loop, {.dialer = {.address = address, .min_pause = 1ms, .max_pause = 20ms}});
-  Outcome o;
+  CallResult o;
   client.Call(kEcho, "", kLong, o.Set());
   ASSERT_TRUE(loop.RunUntil([&] { return o.done; }, kLong));
   EXPECT_EQ(o.result.error().code(), Code::kUnavailable);
@@ -236,15 +237,15 @@ TEST(Rpc, NobodyThereIsUnavailableAndASoonerStartedServerIsFound) {
   ASSERT_TRUE(loop.RunUntil([&] { return client.connected(); }, kLong));
 }
 
-TEST(Rpc, AServerAnswersNoFasterThanItIsRead) {
+TEST(Rpc, ServerPausesReadingAtOutstandingLimit) {
   AsioLoop loop;
   Fixture f(loop, {.max_outstanding = 8});
   Client client(loop, f.Options());
-  std::vector<Outcome> outcomes(100);
-  for (Outcome& o : outcomes) client.Call(kHold, "", kLong, o.Set());
+  std::vector<CallResult> outcomes(100);
+  for (CallResult& o : outcomes) client.Call(kHold, "", kLong, o.Set());
   ASSERT_TRUE(loop.RunUntil([&] { return f.requests == 8; }, kLong));
   loop.RunUntil([] { return false; }, 20ms);
-  EXPECT_EQ(f.requests, 8);  // the rest waits
+  EXPECT_EQ(f.requests, 8);  // The other requests have not been read.
   size_t answered = 0;
   auto answer = [&] {
     while (answered < f.held.size()) f.held[answered++](std::string());
@@ -253,7 +254,7 @@ TEST(Rpc, AServerAnswersNoFasterThanItIsRead) {
   EXPECT_TRUE(loop.RunUntil(answer, kLong));
 }
 
-TEST(Rpc, LanesAreLoops) {
+TEST(Rpc, SessionRunsOnRequestedLane) {
   AsioLoop first, second;
   AsioLoop client_loop;
   Fixture f(first, {}, {}, {&first, &second});
@@ -273,7 +274,7 @@ TEST(Rpc, LanesAreLoops) {
     b.dialer.hello.lane = 1;
     Client to_first(client_loop, a, {.up = [&](const Hello& h) { lanes = h.lanes; }});
     Client to_second(client_loop, b);
-    Outcome x, y;
+    CallResult x, y;
     to_first.Call(kEcho, "", kLong, x.Set());
     to_second.Call(kEcho, "", kLong, y.Set());
     EXPECT_TRUE(client_loop.RunUntil([&] { return x.done && y.done; }, kLong));
@@ -288,9 +289,9 @@ TEST(Rpc, LanesAreLoops) {
   two.join();
 }
 
-class Blocking : public testing::TestWithParam<BlockingClient::Shape> {};
+class Blocking : public testing::TestWithParam<BlockingClient::Mode> {};
 
-TEST_P(Blocking, ManyThreads) {
+TEST_P(Blocking, SupportsConcurrentCallers) {
   ThreadedFixture t;
   BlockingClient client(t.fixture.Options(), {}, GetParam());
   std::vector<std::thread> threads;
@@ -308,7 +309,7 @@ TEST_P(Blocking, ManyThreads) {
   EXPECT_EQ(good, 800);
 }
 
-TEST_P(Blocking, DeadlinesAndPushesWithNobodyCalling) {
+TEST_P(Blocking, HandlesDeadlinesAndPushesWhileIdle) {
   ThreadedFixture t;
   std::atomic<bool> pushed = false;
   BlockingClient client(t.fixture.Options(), {.push = [&](FrameType, std::string_view) { pushed = true; }},
@@ -321,9 +322,9 @@ TEST_P(Blocking, DeadlinesAndPushesWithNobodyCalling) {
   while (!pushed || !started || t.fixture.requests < 3) std::this_thread::yield();
 }
 
-INSTANTIATE_TEST_SUITE_P(Shapes, Blocking,
-                         testing::Values(BlockingClient::Shape::kCallerRuns,
-                                         BlockingClient::Shape::kOwnThread));
+INSTANTIATE_TEST_SUITE_P(Modes, Blocking,
+                         testing::Values(BlockingClient::Mode::kCallerRuns,
+                                         BlockingClient::Mode::kOwnThread));
 
 }  // namespace
 }  // namespace curvefs::net

@@ -3,13 +3,14 @@
 #include <algorithm>
 #include <unordered_map>
 #include <utility>
+#include <vector>
 
 #include "base/mutex.h"
 
 namespace curvefs::net {
 namespace {
 
-constexpr double kBurst = 0.1;  // seconds' worth of requests at once
+constexpr double kBurstSeconds = 0.1;  // The token bucket's capacity, in seconds at max_rate.
 
 }  // namespace
 
@@ -17,7 +18,7 @@ struct Server::Rep {
   ServerEvents events;
   ServerOptions options;
   std::atomic<uint64_t> next_number{1};
-  mutable Mutex mu;  // a leaf
+  mutable Mutex mu;  // A leaf lock.
   std::unordered_map<uint64_t, std::weak_ptr<Session>> sessions CURVEFS_GUARDED_BY(mu);
 
   std::vector<std::shared_ptr<Session>> Live() {
@@ -88,14 +89,14 @@ void Session::OnFrame(const Frame& frame) {
     if (events.cancelled) events.cancelled(*this, frame.id);
     return;
   }
-  if (frame.flags != 0) return Close({Code::kCorrupt, "a reply to what nobody has asked"});
+  if (frame.flags != 0) return Close({Code::kCorrupt, "the client sent a reply frame instead of a request"});
   Reply reply;
   reply.type_ = frame.type;
   reply.id_ = frame.id;
   reply.session_ = weak_from_this();
   reply.request_ = connection_->frame_share();
   ++outstanding_;
-  // Whoever asks faster than is answered, or does not take the answers, waits.
+  // Apply backpressure to a client that sends faster than the server replies, or does not read its replies.
   if (!paused_ && (outstanding_ >= server_->options.max_outstanding || connection_->full())) {
     paused_ = true;
     connection_->PauseReading();
@@ -113,27 +114,27 @@ void Session::MaybeResume() {
 void Session::CountRequest() {
   const auto rate = static_cast<double>(server_->options.max_rate);
   const SteadyTime now = connection_->loop().clock().Steady();
-  const double most = std::max(1.0, rate * kBurst);
+  const double capacity = std::max(1.0, rate * kBurstSeconds);
   const double since = std::chrono::duration<double>(now - counted_at_).count();
-  allowance_ = std::min(most, allowance_ + since * rate) - 1;
+  allowance_ = std::min(capacity, allowance_ + since * rate) - 1;
   counted_at_ = now;
-  if (allowance_ >= 1 || slowed_) return;
-  slowed_ = true;
+  if (allowance_ >= 1 || throttled_) return;
+  throttled_ = true;
   connection_->PauseReading();
-  const auto wait = std::chrono::duration<double>((std::max(1.0, most / 2) - allowance_) / rate);
+  const auto wait = std::chrono::duration<double>((std::max(1.0, capacity / 2) - allowance_) / rate);
   connection_->loop().After(std::chrono::duration_cast<Duration>(wait), [self = shared_from_this()] {
-    self->slowed_ = false;
+    self->throttled_ = false;
     self->connection_->ResumeReading();
   });
 }
 
-void Session::Answer(FrameType type, uint64_t id, Result<std::string> outcome) {
+void Session::SendReply(FrameType type, uint64_t id, Result<std::string> result) {
   CURVEFS_CHECK(outstanding_ > 0);
   --outstanding_;
   if (id == 0) return MaybeResume();
   Status s;
-  if (outcome) s = connection_->SendAnyway(type, kReply, id, *std::move(outcome));
-  if (!outcome) s = outcome.error();
+  if (result) s = connection_->SendAnyway(type, kReply, id, *std::move(result));
+  if (!result) s = result.error();
   if (!s.ok() && connection_->open())
     (void)connection_->SendAnyway(type, kReply | kError, id, EncodeStatus(s));
   MaybeResume();
@@ -149,13 +150,13 @@ void Session::Close(Status why) {
 
 // ---- Reply
 
-void Reply::operator()(Result<std::string> outcome) const {
+void Reply::operator()(Result<std::string> result) const {
   auto session = session_.lock();
   if (!session) return;
   AsioLoop& loop = session->connection_->loop();
-  if (loop.InLoop()) return session->Answer(type_, id_, std::move(outcome));
-  loop.Post([session = std::move(session), type = type_, id = id_, outcome = std::move(outcome)]() mutable {
-    session->Answer(type, id, std::move(outcome));
+  if (loop.InLoop()) return session->SendReply(type_, id_, std::move(result));
+  loop.Post([session = std::move(session), type = type_, id = id_, result = std::move(result)]() mutable {
+    session->SendReply(type, id, std::move(result));
   });
 }
 

@@ -1,11 +1,12 @@
-// Server: answers the requests of sessions. Beside replies it can speak first.
+// Server: an RPC server. Each connection is a Session, on which the server replies to requests and can push
+// messages of its own.
 //
 //   Server server({.request = [](Session& s, const Request& r, Reply reply) { reply(Handle(r)); }});
-//   auto listener = Listener::Open(loop, {.address = …}, {.connected = [&](ConnectionPtr c) {
-//   server.Adopt(c);
-//   }});
+//   auto adopt = [&](ConnectionPtr c) { server.Adopt(c); };
+//   auto listener = Listener::Open(loop, {.address = address}, {.connected = adopt});
 //
-// A session lives on the loop of its connection; a server may have sessions on several loops.
+// A session belongs to the loop of its connection, and its events run there. One server can have sessions on
+// several loops.
 #pragma once
 
 #include <atomic>
@@ -23,54 +24,57 @@ class Session;
 
 struct Request {
   FrameType type = 0;
-  uint64_t id = 0;         // 0: no reply is wanted
-  std::string_view bytes;  // valid during the call
+  uint64_t id = 0;         // 0 for a one-way message.
+  std::string_view bytes;  // Valid only during the request callback.
 };
 
-// The way back of one request. Copyable; to be called once, from any thread, also if no reply is wanted: then
-// it says that the request is done. If the session is gone, or gave up on this request, nothing happens.
+// Completes a request. Copyable. It must be called exactly once, from any thread, even for a one-way message,
+// because the request counts as outstanding until then. The reply is discarded if the session has closed or
+// the client has canceled the request.
 class Reply {
  public:
-  void operator()(Result<std::string> outcome) const;
-  bool wanted() const { return id_ != 0; }
+  void operator()(Result<std::string> result) const;
+  bool wanted() const { return id_ != 0; }  // False for a one-way message.
 
  private:
   friend class Session;
   std::weak_ptr<Session> session_;
-  HostLimit::Share request_;  // which is in memory, as a rule, while it waits
+  HostLimit::Share request_;  // Charges the request's memory to its host until the Reply is destroyed.
   FrameType type_ = 0;
   uint64_t id_ = 0;
 };
 
 struct ServerEvents {
   std::function<void(Session&)> opened;
-  // On the session's loop. `reply` may be kept.
+  // A request has arrived. The handler may store the Reply and call it later.
   std::function<void(Session&, const Request&, Reply)> request;
-  // Nobody waits for the reply to this request any more.
+  // The client no longer waits for the reply to this request.
   std::function<void(Session&, uint64_t id)> cancelled;
-  // The session is at the server's push limit no more.
+  // The session's send queue has drained, so Push may be retried.
   std::function<void(Session&)> drained;
   std::function<void(Session&, const Status& why)> closed;
 };
 
 struct ServerOptions {
-  size_t max_outstanding = 1024;  // requests of one session without a reply; then nothing is read from it
-  // Requests of one session per second, with as many as a tenth of a second allows at once; then nothing is
-  // read from it until it may again. 0: no limit.
+  // The server stops reading from a session that has this many outstanding requests, until half of them
+  // complete.
+  size_t max_outstanding = 1024;
+  // Requests per second and session, with a burst of 100 ms worth. The server enforces the rate by pausing
+  // reads. 0 means no limit.
   uint64_t max_rate = 0;
 };
 
 class Server {
  public:
   Server(ServerEvents events, ServerOptions options = {});
-  // Sessions end. Not while a loop with sessions runs on another thread.
+  // Closes all sessions. No other thread may be running a loop that has sessions of this server.
   ~Server();
 
-  // On the connection's loop: makes a session of it.
+  // Starts a session on the connection. Must be called on the connection's loop.
   void Adopt(ConnectionPtr connection);
-  // Ends all sessions, each on its loop, soon. Thread-safe.
+  // Closes all sessions asynchronously, each on its own loop. Thread-safe.
   void CloseAll(Status why);
-  size_t sessions() const;  // thread-safe
+  size_t sessions() const;  // The number of open sessions. Thread-safe.
 
  private:
   friend class Session;
@@ -78,17 +82,18 @@ class Server {
   std::shared_ptr<Rep> rep_;
 };
 
+// The server's side of one client connection. Must be used on the connection's loop.
 class Session final : public std::enable_shared_from_this<Session> {
  public:
-  // Sends what was not asked for. As Connection::Send.
+  // Sends a one-way message to the client. Errors are those of Connection::Send.
   Status Push(FrameType type, std::string bytes);
   void Close(Status why);
 
-  uint64_t number() const { return number_; }  // unique in this process
-  const Hello& hello() const { return connection_->theirs(); }
+  uint64_t number() const { return number_; }  // Unique within the server.
+  const Hello& hello() const { return connection_->peer_hello(); }
   Connection& connection() { return *connection_; }
   size_t outstanding() const { return outstanding_; }
-  std::shared_ptr<void> context;  // the application's
+  std::shared_ptr<void> context;  // For the application's use.
 
   Session(std::shared_ptr<Server::Rep> server, ConnectionPtr connection, uint64_t number);
 
@@ -96,7 +101,7 @@ class Session final : public std::enable_shared_from_this<Session> {
   friend class Server;
   friend class Reply;
   void OnFrame(const Frame& frame);
-  void Answer(FrameType type, uint64_t id, Result<std::string> outcome);
+  void SendReply(FrameType type, uint64_t id, Result<std::string> result);
   void MaybeResume();
   void CountRequest();
 
@@ -105,10 +110,10 @@ class Session final : public std::enable_shared_from_this<Session> {
   const uint64_t number_;
   size_t outstanding_ = 0;
   bool paused_ = false;
-  // Of the rate: how many more might come at `counted_at_`; below 1 nothing is read.
+  // The token bucket for max_rate: the balance at counted_at_. Reading pauses when it drops below 1.
   double allowance_ = 0;
   SteadyTime counted_at_{};
-  bool slowed_ = false;
+  bool throttled_ = false;
 };
 
 }  // namespace curvefs::net

@@ -7,29 +7,31 @@
 
 #include <algorithm>
 
+#include "base/format.h"
+
 namespace curvefs::net {
 namespace {
 
-SSL* Of(void* ssl) {
+SSL* AsSsl(void* ssl) {
   return static_cast<SSL*>(ssl);
 }
 
-// What OpenSSL has to say, and an empty queue of its errors.
-std::string Reason() {
-  const unsigned long error = ERR_get_error();  // NOLINT: its type
+// Describes the oldest error in OpenSSL's error queue and clears the queue.
+std::string PopOpenSslError() {
+  const unsigned long error = ERR_get_error();  // NOLINT: OpenSSL's type.
   ERR_clear_error();
-  if (error == 0) return "unknown";
+  if (error == 0) return "unknown OpenSSL error";
   const char* reason = ERR_reason_error_string(error);
-  std::string text = reason ? reason : "error " + std::to_string(error);
+  std::string text = reason ? reason : fmt::format("OpenSSL error {}", error);
   switch (ERR_GET_REASON(error)) {
     case SSL_R_TLSV1_ALERT_UNKNOWN_CA:
     case SSL_R_SSLV3_ALERT_BAD_CERTIFICATE:
     case SSL_R_SSLV3_ALERT_CERTIFICATE_EXPIRED:
     case SSL_R_SSLV3_ALERT_CERTIFICATE_UNKNOWN:
-      return text + " (the other end does not accept our certificate)";
+      return text + " (the peer rejected this process's certificate; check --tls-cert)";
     case SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE:
     case SSL_R_TLSV13_ALERT_CERTIFICATE_REQUIRED:
-      return text + " (both ends must show a certificate)";
+      return text + " (both sides must present a certificate)";
     default:
       return text;
   }
@@ -39,13 +41,13 @@ std::string TimeText(const ASN1_TIME* time) {
   BIO* bio = BIO_new(BIO_s_mem());
   char* data = nullptr;
   ASN1_TIME_print(bio, time);
-  const long n = BIO_get_mem_data(bio, &data);  // NOLINT: its type
+  const long n = BIO_get_mem_data(bio, &data);  // NOLINT: OpenSSL returns long.
   std::string text(data, n > 0 ? static_cast<size_t>(n) : 0);
   BIO_free(bio);
   return text;
 }
 
-bool IsForServers(X509* certificate) {
+bool AllowsServerAuth(X509* certificate) {
   return certificate != nullptr && (X509_get_extended_key_usage(certificate) & XKU_SSL_SERVER) != 0;
 }
 
@@ -59,14 +61,15 @@ Result<std::shared_ptr<TlsContext>> TlsContext::Load(const TlsFiles& files) {
   SSL_CTX_set_min_proto_version(context, TLS1_3_VERSION);
   SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, nullptr);
   SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS);
-  // Connections live long; tickets would only be bytes that a peer must read.
+  // Connections are long-lived, so session resumption is not worth its tickets.
   SSL_CTX_set_num_tickets(context, 0);
   SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
   auto bad = [](const char* what, const std::string& file) {
-    return Fail(Code::kInvalid, std::string("the TLS ") + what + " '" + file + "': " + Reason());
+    return Fail(Code::kInvalid,
+                fmt::format("cannot load the TLS {} '{}': {}", what, file, PopOpenSslError()));
   };
   if (SSL_CTX_load_verify_locations(context, files.ca.c_str(), nullptr) != 1)
-    return bad("authority", files.ca);
+    return bad("certificate authority file", files.ca);
   if (SSL_CTX_use_certificate_chain_file(context, files.cert.c_str()) != 1)
     return bad("certificate", files.cert);
   if (SSL_CTX_use_PrivateKey_file(context, files.key.c_str(), SSL_FILETYPE_PEM) != 1)
@@ -74,8 +77,9 @@ Result<std::shared_ptr<TlsContext>> TlsContext::Load(const TlsFiles& files) {
   if (SSL_CTX_check_private_key(context) != 1) return bad("key", files.key);
   const ASN1_TIME* end = X509_get0_notAfter(SSL_CTX_get0_certificate(context));
   if (X509_cmp_current_time(end) < 0) {
-    return Fail(Code::kInvalid, "the TLS certificate '" + files.cert + "' has expired, on " + TimeText(end) +
-                                    ": nobody would accept it; let the cluster's authority issue a new one");
+    return Fail(Code::kInvalid, fmt::format("the TLS certificate '{}' has expired (valid until {}); issue a "
+                                            "new one from the cluster's CA",
+                                            files.cert, TimeText(end)));
   }
   return tls;
 }
@@ -84,7 +88,8 @@ Result<std::shared_ptr<TlsContext>> LoadTls(const TlsFiles& files) {
   if (!files.given()) return nullptr;
   if (files.ca.empty() || files.cert.empty() || files.key.empty()) {
     return Fail(Code::kInvalid,
-                "--tls-ca, --tls-cert and --tls-key go together: both ends show a certificate");
+                "--tls-ca, --tls-cert and --tls-key must be given together, because both sides of a "
+                "connection present a certificate");
   }
   return TlsContext::Load(files);
 }
@@ -95,7 +100,7 @@ TlsContext::~TlsContext() {
 
 TlsStream::TlsStream(const TlsContext& context, bool dials, const std::string& name)
     : ssl_(SSL_new(static_cast<SSL_CTX*>(context.context_))) {
-  SSL* ssl = Of(ssl_);
+  SSL* ssl = AsSsl(ssl_);
   CURVEFS_CHECK(ssl != nullptr);
   SSL_set_bio(ssl, BIO_new(BIO_s_mem()), BIO_new(BIO_s_mem()));
   if (!dials) {
@@ -112,33 +117,33 @@ TlsStream::TlsStream(const TlsContext& context, bool dials, const std::string& n
 }
 
 TlsStream::~TlsStream() {
-  SSL_free(Of(ssl_));
+  SSL_free(AsSsl(ssl_));
 }
 
 void TlsStream::Feed(std::string_view bytes) {
-  const int n = BIO_write(SSL_get_rbio(Of(ssl_)), bytes.data(), static_cast<int>(bytes.size()));
-  CURVEFS_CHECK(n == static_cast<int>(bytes.size()));  // into memory
+  const int n = BIO_write(SSL_get_rbio(AsSsl(ssl_)), bytes.data(), static_cast<int>(bytes.size()));
+  CURVEFS_CHECK(n == static_cast<int>(bytes.size()));  // A write to a memory BIO is never short.
 }
 
 Result<bool> TlsStream::Handshake() {
-  const int r = SSL_do_handshake(Of(ssl_));
+  const int r = SSL_do_handshake(AsSsl(ssl_));
   if (r == 1) return true;
-  if (SSL_get_error(Of(ssl_), r) == SSL_ERROR_WANT_READ) return false;
-  std::string why = Reason();
-  if (long verify = SSL_get_verify_result(Of(ssl_)); verify != X509_V_OK)  // NOLINT: its type
+  if (SSL_get_error(AsSsl(ssl_), r) == SSL_ERROR_WANT_READ) return false;
+  std::string why = PopOpenSslError();
+  if (long verify = SSL_get_verify_result(AsSsl(ssl_)); verify != X509_V_OK)  // NOLINT: OpenSSL returns long.
     why += std::string(", ") + X509_verify_cert_error_string(verify);
-  return Fail(Code::kAccessDenied, "TLS: " + why);
+  return Fail(Code::kAccessDenied, fmt::format("TLS handshake failed: {}", why));
 }
 
 bool TlsStream::PeerMayServe() const {
-  X509* peer = SSL_get1_peer_certificate(Of(ssl_));
-  const bool may = IsForServers(peer);
+  X509* peer = SSL_get1_peer_certificate(AsSsl(ssl_));
+  const bool may = AllowsServerAuth(peer);
   X509_free(peer);
   return may;
 }
 
-bool TlsStream::PeerIsFor(const std::string& host) const {
-  X509* peer = SSL_get1_peer_certificate(Of(ssl_));
+bool TlsStream::PeerMatchesHost(const std::string& host) const {
+  X509* peer = SSL_get1_peer_certificate(AsSsl(ssl_));
   const bool is = peer != nullptr && (X509_check_ip_asc(peer, host.c_str(), 0) == 1 ||
                                       X509_check_host(peer, host.data(), host.size(), 0, nullptr) == 1);
   X509_free(peer);
@@ -148,40 +153,40 @@ bool TlsStream::PeerIsFor(const std::string& host) const {
 bool MayServe(const std::string& pem) {
   BIO* bytes = BIO_new_mem_buf(pem.data(), static_cast<int>(pem.size()));
   X509* certificate = PEM_read_bio_X509(bytes, nullptr, nullptr, nullptr);
-  const bool may = IsForServers(certificate);
+  const bool may = AllowsServerAuth(certificate);
   X509_free(certificate);
   BIO_free(bytes);
   return may;
 }
 
 Result<size_t> TlsStream::Read(char* out, size_t n) {
-  const int r = SSL_read(Of(ssl_), out, static_cast<int>(std::min<size_t>(n, 1 << 30)));
+  const int r = SSL_read(AsSsl(ssl_), out, static_cast<int>(std::min<size_t>(n, 1 << 30)));
   if (r > 0) return static_cast<size_t>(r);
-  switch (SSL_get_error(Of(ssl_), r)) {
+  switch (SSL_get_error(AsSsl(ssl_), r)) {
     case SSL_ERROR_WANT_READ:
       return 0;
     case SSL_ERROR_ZERO_RETURN:
-      return Fail(Code::kUnavailable, "the other end has closed");
+      return Fail(Code::kUnavailable, "connection closed by peer");
     default:
-      // In TLS 1.3 a refused certificate shows here, on the side whose it is.
-      return Fail(Code::kAccessDenied, "TLS: " + Reason());
+      // In TLS 1.3, a client learns only at its first read that the server rejected its certificate.
+      return Fail(Code::kAccessDenied, fmt::format("TLS read failed: {}", PopOpenSslError()));
   }
 }
 
 Status TlsStream::Write(std::string_view bytes) {
   while (!bytes.empty()) {
     const int r =
-        SSL_write(Of(ssl_), bytes.data(), static_cast<int>(std::min<size_t>(bytes.size(), 1 << 20)));
-    if (r <= 0) return {Code::kIo, "TLS: " + Reason()};
+        SSL_write(AsSsl(ssl_), bytes.data(), static_cast<int>(std::min<size_t>(bytes.size(), 1 << 20)));
+    if (r <= 0) return {Code::kIo, fmt::format("TLS write failed: {}", PopOpenSslError())};
     bytes.remove_prefix(static_cast<size_t>(r));
   }
   return {};
 }
 
-void TlsStream::TakeWire(std::string* out) {
-  BIO* bio = SSL_get_wbio(Of(ssl_));
+void TlsStream::DrainOutput(std::string* out) {
+  BIO* bio = SSL_get_wbio(AsSsl(ssl_));
   char* data = nullptr;
-  const long n = BIO_get_mem_data(bio, &data);  // NOLINT: its type
+  const long n = BIO_get_mem_data(bio, &data);  // NOLINT: OpenSSL returns long.
   if (n > 0) out->append(data, static_cast<size_t>(n));
   (void)BIO_reset(bio);
 }

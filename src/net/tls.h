@@ -1,4 +1,5 @@
-// TLS for connections: version 1.3, both ends with a certificate of the cluster's own authority.
+// Mutual TLS 1.3 for connections. Both sides present a certificate from the cluster's certificate authority
+// (CA).
 #pragma once
 
 #include <memory>
@@ -9,17 +10,19 @@
 
 namespace curvefs::net {
 
+// Paths of PEM files.
 struct TlsFiles {
-  std::string ca;    // PEM: the authorities whose certificates are trusted; nobody else's are
-  std::string cert;  // PEM: ours, with what lies between it and the authority
-  std::string key;   // PEM
+  std::string ca;    // The trusted CA certificates. The system's trust store is not used.
+  std::string cert;  // This process's certificate, followed by any intermediate certificates.
+  std::string key;   // The certificate's private key.
   bool given() const { return !ca.empty() || !cert.empty() || !key.empty(); }
 };
 
-// What is loaded of them; shared by all connections. Thread-safe.
+// The loaded certificates and key, shared by all connections. Thread-safe.
 class TlsContext {
  public:
-  // kInvalid: a file is not there, not PEM, or key and certificate do not fit, or it has expired.
+  // Returns kInvalid if a file is missing or not PEM, the key does not match the certificate, or the
+  // certificate has expired.
   static Result<std::shared_ptr<TlsContext>> Load(const TlsFiles& files);
   ~TlsContext();
 
@@ -29,35 +32,40 @@ class TlsContext {
   void* context_ = nullptr;  // SSL_CTX
 };
 
-// Null without any file: no TLS. kInvalid: as Load, or one or two of the three are missing.
+// Like TlsContext::Load, but returns null (no TLS) if no file is given, and kInvalid if only some are.
 Result<std::shared_ptr<TlsContext>> LoadTls(const TlsFiles& files);
 
-// What a certificate (PEM) is for by its extended key usage. One for clients alone is a mount's: it neither
-// speaks for a server nor administers the cluster. True: for servers, too, or it does not say.
+// Returns true if the PEM certificate's extended key usage includes serverAuth or is absent. Client-only
+// certificates are for mounts: their holders can neither act as servers nor administer the cluster.
 bool MayServe(const std::string& pem);
-inline constexpr char kForMountsAlone[] =
-    "the certificate shown is for mounts alone (extended key usage clientAuth); administering the "
-    "cluster needs one for serverAuth, too";
 
-// One connection's TLS, without its socket: bytes of the wire go in by Feed and come out by wire(). Not
-// thread-safe.
+// The error message for an administrative request that was made with a client-only certificate.
+inline constexpr char kClientOnlyCertificateError[] =
+    "the certificate is valid only for mounts (extended key usage clientAuth); administering the "
+    "cluster requires a certificate that also has serverAuth";
+
+// The TLS state of one connection. It does no I/O: the caller passes received bytes to Feed and sends the
+// bytes from DrainOutput. Not thread-safe.
 class TlsStream {
  public:
-  // A dialling side names whom it expects: a host name or address that the certificate must be for.
+  // On the dialing side, `name` is the host name or IP address that the server's certificate must cover.
   TlsStream(const TlsContext& context, bool dials, const std::string& name);
   ~TlsStream();
 
   void Feed(std::string_view bytes);
-  // True once the handshake is over; Read and Write only then. After a failure wire() tells the other end.
+  // Advances the handshake and returns true once it is complete, after which Read and Write may be called. On
+  // failure, returns kAccessDenied, and DrainOutput yields an alert for the peer.
   Result<bool> Handshake();
-  // After it, about the other end's certificate.
-  bool PeerMayServe() const;                      // MayServe
-  bool PeerIsFor(const std::string& host) const;  // a name or an address
-  // How much was put to `out`; 0: more must be fed. kUnavailable: the other end has closed in order.
+  // After the handshake: whether the peer's certificate may be used by a server. See MayServe.
+  bool PeerMayServe() const;
+  // After the handshake: whether the peer's certificate covers the given host name or IP address.
+  bool PeerMatchesHost(const std::string& host) const;
+  // Decrypts up to n bytes into `out` and returns their number, or 0 if more input is needed. Returns
+  // kUnavailable if the peer has shut down cleanly.
   Result<size_t> Read(char* out, size_t n);
   Status Write(std::string_view bytes);
-  // What is to be sent is appended.
-  void TakeWire(std::string* out);
+  // Appends the pending ciphertext to `out`.
+  void DrainOutput(std::string* out);
 
  private:
   void* ssl_;  // SSL

@@ -1,5 +1,5 @@
-// Tokens: secrets by which a file system of a cluster is mounted. Whoever checks them keeps their hashes
-// only: they are 256 random bits, so a hash of them needs no salt and no stretching.
+// Access tokens: secrets that authorize mounting a file system of a cluster. Servers store only their hashes.
+// A token has 256 random bits, so the hash needs neither a salt nor key stretching.
 #pragma once
 
 #include <string>
@@ -11,10 +11,15 @@ namespace curvefs::net {
 
 inline constexpr size_t kTokenHashBytes = 32;
 
-// "cfs_" and 64 hexadecimal digits.
-Result<std::string> NewToken();  // kIo: the system has no random bytes
-// Without white space around it. kInvalid: it is no token; the message does not repeat it.
+// Returns a new token: "cfs_" followed by 64 hexadecimal digits. Returns kIo if the random number generator
+// fails.
+Result<std::string> NewToken();
+
+// Returns the token in `text` without surrounding white space. Returns kInvalid if it is malformed. The error
+// message never includes `text`, which may be a secret.
 Result<std::string> ParseToken(std::string_view text);
-std::string TokenHash(std::string_view token);  // SHA-256, binary
+
+// Returns the binary SHA-256 hash of the token, kTokenHashBytes long.
+std::string TokenHash(std::string_view token);
 
 }  // namespace curvefs::net

@@ -5,17 +5,17 @@
 namespace curvefs::net {
 namespace {
 
-TEST(TokenTest, IsReadAsMadeAndNoTwoAreAlike) {
+TEST(TokenTest, NewTokensAreDistinctAndParse) {
   const auto one = NewToken(), two = NewToken();
   ASSERT_TRUE(one.has_value() && two.has_value());
   EXPECT_NE(*one, *two);
   EXPECT_EQ(*ParseToken(*one), *one);
-  EXPECT_EQ(*ParseToken("  " + *one + "\n"), *one) << "a file ends with a newline";
+  EXPECT_EQ(*ParseToken("  " + *one + "\n"), *one) << "token files usually end with a newline";
   EXPECT_EQ(TokenHash(*one).size(), kTokenHashBytes);
   EXPECT_NE(TokenHash(*one), TokenHash(*two));
 }
 
-TEST(TokenTest, WhatIsNoneIsNotRepeated) {
+TEST(TokenTest, RejectsInvalidTextWithoutEchoingIt) {
   const std::string token = *NewToken();
   for (const std::string& bad : {std::string(), std::string(" \n"), std::string("hunter2"), token + "0",
                                  token.substr(1), "cfs_" + std::string(64, 'g'), token + " " + token}) {

@@ -10,16 +10,18 @@
 #include <fstream>
 #include <iterator>
 
+#include "base/format.h"
+
 namespace curvefs::net {
 namespace {
 
-Result<std::string> Contents(const std::string& path) {
+Result<std::string> ReadTlsFile(const std::string& path) {
   std::ifstream in(path, std::ios::binary);
-  if (!in) return Fail(Code::kInvalid, "cannot read the TLS file '" + path + "'");
+  if (!in) return Fail(Code::kInvalid, fmt::format("cannot read the TLS file '{}'", path));
   return std::string(std::istreambuf_iterator<char>(in), {});
 }
 
-// gRPC says only at the first handshake, and in its own log, that a file is no good.
+// Validates the files up front. gRPC would report a bad file only at the first handshake, in its own log.
 Status Check(const TlsFiles& tls) {
   auto loaded = LoadTls(tls);
   return loaded ? Status() : loaded.error();
@@ -27,27 +29,28 @@ Status Check(const TlsFiles& tls) {
 
 }  // namespace
 
-Result<std::shared_ptr<grpc::ChannelCredentials>> ChannelCredentialsOf(const TlsFiles& tls, bool anonymous) {
+Result<std::shared_ptr<grpc::ChannelCredentials>> MakeChannelCredentials(const TlsFiles& tls,
+                                                                         bool anonymous) {
   if (!tls.given()) return grpc::InsecureChannelCredentials();
-  const bool shows = !anonymous || !tls.cert.empty() || !tls.key.empty();
-  if (shows) RETURN_IF_ERROR(Check(tls));
+  const bool has_certificate = !anonymous || !tls.cert.empty() || !tls.key.empty();
+  if (has_certificate) RETURN_IF_ERROR(Check(tls));
   grpc::SslCredentialsOptions options;
-  ASSIGN_OR_RETURN(options.pem_root_certs, Contents(tls.ca));
-  if (shows) {
-    ASSIGN_OR_RETURN(options.pem_cert_chain, Contents(tls.cert));
-    ASSIGN_OR_RETURN(options.pem_private_key, Contents(tls.key));
+  ASSIGN_OR_RETURN(options.pem_root_certs, ReadTlsFile(tls.ca));
+  if (has_certificate) {
+    ASSIGN_OR_RETURN(options.pem_cert_chain, ReadTlsFile(tls.cert));
+    ASSIGN_OR_RETURN(options.pem_private_key, ReadTlsFile(tls.key));
   }
   return grpc::SslCredentials(options);
 }
 
-Result<std::shared_ptr<grpc::ServerCredentials>> ServerCredentialsOf(const TlsFiles& tls) {
+Result<std::shared_ptr<grpc::ServerCredentials>> MakeServerCredentials(const TlsFiles& tls) {
   if (!tls.given()) return grpc::InsecureServerCredentials();
   RETURN_IF_ERROR(Check(tls));
   grpc::SslServerCredentialsOptions options(GRPC_SSL_REQUEST_AND_REQUIRE_CLIENT_CERTIFICATE_AND_VERIFY);
-  ASSIGN_OR_RETURN(options.pem_root_certs, Contents(tls.ca));
+  ASSIGN_OR_RETURN(options.pem_root_certs, ReadTlsFile(tls.ca));
   grpc::SslServerCredentialsOptions::PemKeyCertPair pair;
-  ASSIGN_OR_RETURN(pair.cert_chain, Contents(tls.cert));
-  ASSIGN_OR_RETURN(pair.private_key, Contents(tls.key));
+  ASSIGN_OR_RETURN(pair.cert_chain, ReadTlsFile(tls.cert));
+  ASSIGN_OR_RETURN(pair.private_key, ReadTlsFile(tls.key));
   options.pem_key_cert_pairs.push_back(std::move(pair));
   return grpc::SslServerCredentials(options);
 }
@@ -63,33 +66,37 @@ void SilenceGrpc() {
   if (std::getenv("GRPC_VERBOSITY") == nullptr) gpr_set_log_verbosity(static_cast<gpr_log_severity>(3));
 }
 
-std::string WhyUnanswered(const grpc::Status& status, bool tls) {
+std::string DescribeGrpcFailure(const grpc::Status& status, bool tls) {
   std::string text = status.error_message(), low = text;
   std::ranges::transform(low, low.begin(),
                          [](unsigned char c) { return static_cast<char>(std::tolower(c)); });
   for (char& c : low)
     if (c == '_') c = ' ';
-  auto says = [&](const char* what) { return low.find(what) != low.npos; };
-  if (says("connection refused") || says("no route") || says("timeout") || says("deadline")) return text;
+  auto mentions = [&](const char* what) { return low.find(what) != low.npos; };
+  if (mentions("connection refused") || mentions("no route") || mentions("timeout") || mentions("deadline"))
+    return text;
   if (tls) {
-    if (says("certificate verify failed")) {
+    if (mentions("certificate verify failed")) {
       text +=
-          " (its certificate is not by the authority of our --tls-ca, or is expired: give the cluster's own "
-          "authority, or issue it a new one)";
-    } else if (says("wrong version number") || says("wrong ssl version")) {
-      text += " (it speaks no TLS: leave --tls-ca, --tls-cert and --tls-key out, or give it them, too)";
-    } else if (says("peer name") || says("hostname verification")) {
+          " (the server's certificate has expired or was not issued by the CA in --tls-ca; pass the "
+          "cluster's CA, or issue the server a new certificate)";
+    } else if (mentions("wrong version number") || mentions("wrong ssl version")) {
       text +=
-          " (its certificate is for another name or address than the one that it is asked at: issue it one "
-          "that has this one as well)";
-    } else if (says("socket closed") || says("connection reset") || says("broken pipe") || says("alert")) {
+          " (the server does not use TLS; omit --tls-ca, --tls-cert and --tls-key, or enable TLS on the "
+          "server)";
+    } else if (mentions("peer name") || mentions("hostname verification")) {
       text +=
-          " (it closed the connection: it may not accept our certificate; --tls-cert must be by the "
-          "cluster's authority, and not expired)";
+          " (the server's certificate does not cover the name or address used to reach it; issue the "
+          "server a certificate that includes it)";
+    } else if (mentions("socket closed") || mentions("connection reset") || mentions("broken pipe") ||
+               mentions("alert")) {
+      text +=
+          " (the server closed the connection and may have rejected this process's certificate; check that "
+          "--tls-cert was issued by the cluster's CA and has not expired)";
     }
-  } else if (says("socket closed") || says("connection reset") || says("broken pipe") ||
-             says("server preface")) {
-    text += " (does it want TLS? Then give --tls-ca, --tls-cert and --tls-key)";
+  } else if (mentions("socket closed") || mentions("connection reset") || mentions("broken pipe") ||
+             mentions("server preface")) {
+    text += " (the server may require TLS; if so, pass --tls-ca, --tls-cert and --tls-key)";
   }
   return text;
 }

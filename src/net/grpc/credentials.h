@@ -1,5 +1,5 @@
-// TLS for gRPC, with the files and rules of the hot wire (net/tls.h). For .cc files alone: it shows gRPC. A
-// library of its own, so that curvefs_net does not link gRPC.
+// TLS credentials for gRPC, with the same files and rules as the RPC transport (see net/tls.h). This header
+// exposes gRPC, so include it only from .cc files.
 #pragma once
 
 #include <grpcpp/grpcpp.h>
@@ -12,22 +12,25 @@
 
 namespace curvefs::net {
 
-// What calls are made with: TLS that shows our certificate and believes the authority alone; plain without
-// any file. `anonymous`: cert and key may be missing, for servers that want none (etcd). kInvalid.
-Result<std::shared_ptr<grpc::ChannelCredentials>> ChannelCredentialsOf(const TlsFiles& tls,
-                                                                       bool anonymous = false);
-// What calls are served with: only who shows a certificate of the authority is served; plain without any
-// file. kInvalid.
-Result<std::shared_ptr<grpc::ServerCredentials>> ServerCredentialsOf(const TlsFiles& tls);
+// Returns client credentials that present tls.cert and trust only tls.ca, or plaintext credentials if no file
+// is given. With `anonymous`, the certificate and key may be omitted, for servers that do not require them
+// (etcd). Returns kInvalid if the files are unusable.
+Result<std::shared_ptr<grpc::ChannelCredentials>> MakeChannelCredentials(const TlsFiles& tls,
+                                                                         bool anonymous = false);
 
-// The caller's certificate is not for mounts alone (net::MayServe); without TLS everybody may.
+// Returns server credentials that require a client certificate from tls.ca, or plaintext credentials if no
+// file is given. Returns kInvalid if the files are unusable.
+Result<std::shared_ptr<grpc::ServerCredentials>> MakeServerCredentials(const TlsFiles& tls);
+
+// Returns true if the caller's certificate may be used by a server (see net::MayServe), or if TLS is off.
 bool PeerMayServe(const grpc::ServerContextBase& context);
 
-// gRPC says nothing on standard error any more, unless GRPC_VERBOSITY asks for it: for programs that say
-// themselves what was wrong.
+// Turns off gRPC's logging to standard error unless GRPC_VERBOSITY is set. For programs that report errors
+// themselves.
 void SilenceGrpc();
 
-// Why a call was not answered, and what to do if it is a matter of TLS. `tls`: we speak it.
-std::string WhyUnanswered(const grpc::Status& status, bool tls);
+// Returns the message of a call that got no reply, with a hint appended if it suggests a TLS
+// misconfiguration. `tls` is whether this process uses TLS.
+std::string DescribeGrpcFailure(const grpc::Status& status, bool tls);
 
 }  // namespace curvefs::net

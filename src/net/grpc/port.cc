@@ -7,6 +7,7 @@
 
 #include <thread>
 
+#include "base/format.h"
 #include "net/asio_core.h"
 #include "net/grpc/credentials.h"
 #include "net/hello.h"
@@ -16,14 +17,14 @@ namespace {
 
 using asio::ip::tcp;
 
-constexpr size_t kReceivingBytes = 256 << 20;  // of all; beyond that gRPC cancels calls
-constexpr int kMostStreams = 2'048;            // of a connection
-constexpr int kMostThreads = 32;               // each open stream of reflection has one
-constexpr size_t kSmallAnswer = 64 << 10;      // always sent: it may say that a change is done
+constexpr size_t kReceivingBytes = 256 << 20;  // For all connections. Beyond it, gRPC cancels calls.
+constexpr int kMaxStreams = 2'048;             // Per connection.
+constexpr int kMaxThreads = 32;                // Each open reflection stream occupies a thread.
+constexpr size_t kSmallReply = 64 << 10;       // Always sent, because it may acknowledge a mutation.
 constexpr Duration kPause = std::chrono::milliseconds(100);
 
-// Tells a socket from any other that has its number later. 0: there is none.
-uint64_t CookieOf(int fd) {
+// Returns an id that distinguishes the socket from later ones with the same descriptor, or 0 if it is closed.
+uint64_t SocketCookie(int fd) {
   uint64_t cookie = 0;
   socklen_t size = sizeof cookie;
   return ::getsockopt(fd, SOL_SOCKET, SO_COOKIE, &cookie, &size) == 0 ? cookie : 0;
@@ -31,24 +32,25 @@ uint64_t CookieOf(int fd) {
 
 }  // namespace
 
-// gRPC 1.51 itself takes any number of connections, and none ever again after it has once had no file for
-// one.
+// This class accepts connections itself, because gRPC 1.51 has no connection limit and stops accepting
+// permanently once it has run out of file descriptors.
 struct GrpcPort::Rep {
   explicit Rep(const GrpcPortOptions& options)
-      : end_limit(options.end_limit), limit(options.max_connections / 2, options.max_connections) {}
+      : shutdown_timeout(options.shutdown_timeout),
+        limit(options.max_connections / 2, options.max_connections) {}
   void Accept();
   void HandOver(tcp::socket socket);
 
-  const Duration end_limit;
+  const Duration shutdown_timeout;
   const HostLimit limit;
   std::unique_ptr<grpc::Server> server;
-  std::unique_ptr<grpc::experimental::ExternalConnectionAcceptor> taker;
+  std::unique_ptr<grpc::experimental::ExternalConnectionAcceptor> grpc_acceptor;
   int port = 0;
   AsioLoop loop;
   tcp::acceptor acceptor{loop.core()->io};
-  // By file: its cookie and its share. gRPC does not say when it closes one.
+  // The cookie and reservation for each descriptor passed to gRPC, which does not report when it closes one.
   std::map<int, std::pair<uint64_t, HostLimit::Share>> given;
-  SteadyTime next_look{};
+  SteadyTime next_scan{};
   std::thread thread;
 };
 
@@ -62,13 +64,13 @@ void GrpcPort::Rep::Accept() {
 }
 
 void GrpcPort::Rep::HandOver(tcp::socket socket) {
-  const std::string peer = RemoteOf(socket);
-  if (peer.empty()) return;  // gRPC would not close it
-  HostLimit::Share share = limit.Take(peer, 1);
-  if (const SteadyTime now = loop.clock().Steady(); !share && now >= next_look) {
-    std::erase_if(given, [](const auto& one) { return CookieOf(one.first) != one.second.first; });
-    share = limit.Take(peer, 1);
-    if (!share) next_look = now + kPause;
+  const std::string peer = RemoteAddress(socket);
+  if (peer.empty()) return;  // gRPC would leak a socket that is already disconnected.
+  HostLimit::Share share = limit.TryAcquire(peer, 1);
+  if (const SteadyTime now = loop.clock().Steady(); !share && now >= next_scan) {
+    std::erase_if(given, [](const auto& one) { return SocketCookie(one.first) != one.second.first; });
+    share = limit.TryAcquire(peer, 1);
+    if (!share) next_scan = now + kPause;
   }
   if (!share) return;
   asio::error_code error;
@@ -76,42 +78,44 @@ void GrpcPort::Rep::HandOver(tcp::socket socket) {
   socket.non_blocking(true, error);
   const int fd = socket.release(error);
   if (error) return;
-  given[fd] = {CookieOf(fd), std::move(share)};
+  given[fd] = {SocketCookie(fd), std::move(share)};
   grpc::experimental::ExternalConnectionAcceptor::NewConnectionParameters connection;
   connection.listener_fd = acceptor.native_handle();
   connection.fd = fd;
-  taker->HandleNewConnection(&connection);
+  grpc_acceptor->HandleNewConnection(&connection);
 }
 
 GrpcPort::GrpcPort(std::unique_ptr<Rep> rep) : rep_(std::move(rep)) {}
 
 Result<std::unique_ptr<GrpcPort>> GrpcPort::Open(const GrpcPortOptions& options,
                                                  const std::vector<grpc::Service*>& services) {
-  ASSIGN_OR_RETURN(auto credentials, ServerCredentialsOf(options.tls));
+  ASSIGN_OR_RETURN(auto credentials, MakeServerCredentials(options.tls));
   ASSIGN_OR_RETURN(const Address address, ParseAddress(options.address));
   auto rep = std::make_unique<Rep>(options);
-  // To gRPC both of these are all addresses, of either family.
+  // By gRPC's convention, both mean all IPv4 and IPv6 addresses.
   const bool all = address.host == "0.0.0.0" || address.host == "::";
   const auto bound = Listen(rep->acceptor, all ? "" : address.host, address.port);
-  if (!bound) return Fail(bound.error().code(), "gRPC: " + bound.error().message());
+  if (!bound)
+    return Fail(bound.error().code(),
+                fmt::format("cannot start the gRPC server: {}", bound.error().message()));
   rep->port = *bound;
 
   grpc::EnableDefaultHealthCheckService(true);
   grpc::reflection::InitProtoReflectionServerBuilderPlugin();
   grpc::ServerBuilder builder;
   builder.SetMaxReceiveMessageSize(options.max_request);
-  builder.SetMaxSendMessageSize(options.max_answer);
-  builder.SetResourceQuota(grpc::ResourceQuota().Resize(kReceivingBytes).SetMaxThreads(kMostThreads));
-  // A request would be unpacked, to a thousand times its size, before anybody looks at that.
+  builder.SetMaxSendMessageSize(options.max_reply);
+  builder.SetResourceQuota(grpc::ResourceQuota().Resize(kReceivingBytes).SetMaxThreads(kMaxThreads));
+  // gRPC would decompress a request, to as much as 1,000 times its size, before checking the size limit.
   builder.SetCompressionAlgorithmSupportStatus(GRPC_COMPRESS_GZIP, false);
   builder.SetCompressionAlgorithmSupportStatus(GRPC_COMPRESS_DEFLATE, false);
-  builder.AddChannelArgument(GRPC_ARG_MAX_CONCURRENT_STREAMS, kMostStreams);
-  rep->taker = builder.experimental().AddExternalConnectionAcceptor(
+  builder.AddChannelArgument(GRPC_ARG_MAX_CONCURRENT_STREAMS, kMaxStreams);
+  rep->grpc_acceptor = builder.experimental().AddExternalConnectionAcceptor(
       grpc::ServerBuilder::experimental_type::ExternalConnectionType::FROM_FD, std::move(credentials));
   for (grpc::Service* service : services) builder.RegisterService(service);
   rep->server = builder.BuildAndStart();
   if (!rep->server)
-    return Fail(Code::kUnavailable, "gRPC does not start; GRPC_VERBOSITY=INFO has it say why");
+    return Fail(Code::kUnavailable, "cannot start the gRPC server; set GRPC_VERBOSITY=INFO to see the cause");
 
   rep->Accept();
   rep->thread = std::thread([&loop = rep->loop] { loop.Run(); });
@@ -126,8 +130,8 @@ GrpcPort::~GrpcPort() {
     rep_->loop.Stop();
   });
   rep_->thread.join();
-  rep_->loop.core()->io.poll();  // the handler ends while all that it uses is there
-  rep_->server->Shutdown(std::chrono::system_clock::now() + rep_->end_limit);
+  rep_->loop.core()->io.poll();  // Run the canceled accept handler while the state that it uses still exists.
+  rep_->server->Shutdown(std::chrono::system_clock::now() + rep_->shutdown_timeout);
 }
 
 int GrpcPort::port() const {
@@ -139,14 +143,15 @@ grpc::HealthCheckServiceInterface& GrpcPort::health() const {
 }
 
 Status LimitedCall::Begin(size_t request_bytes) {
-  if ((call_ = limits_.calls.Take(peer_, 1)) && (request_ = limits_.requests.Take(peer_, request_bytes)))
+  if ((call_ = limits_.calls.TryAcquire(peer_, 1)) &&
+      (request_ = limits_.requests.TryAcquire(peer_, request_bytes)))
     return {};
-  return {Code::kUnavailable, "too many requests of that machine wait already; try again"};
+  return {Code::kUnavailable, "too many requests from this host are in flight; try again later"};
 }
 
-Status LimitedCall::MayAnswer(size_t bytes) {
-  if (bytes <= kSmallAnswer || (answer_ = limits_.answers.Take(peer_, bytes))) return {};
-  return {Code::kUnavailable, "that machine has not taken its earlier answers; try again"};
+Status LimitedCall::ReserveReply(size_t bytes) {
+  if (bytes <= kSmallReply || (reply_ = limits_.replies.TryAcquire(peer_, bytes))) return {};
+  return {Code::kUnavailable, "this host has too many unread replies; try again later"};
 }
 
 }  // namespace curvefs::net

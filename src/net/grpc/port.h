@@ -1,5 +1,5 @@
-// GrpcPort: serves gRPC with health and reflection, within bounds (docs/adr/0031-shares-of-machines.md). For
-// .cc files alone: it shows gRPC.
+// GrpcPort: a gRPC server with the health and reflection services and per-host resource limits. See ADR 0031.
+// This header exposes gRPC, so include it only from .cc files.
 #pragma once
 
 #include <grpcpp/grpcpp.h>
@@ -17,16 +17,17 @@
 namespace curvefs::net {
 
 struct GrpcPortOptions {
-  std::string address;  // "HOST:PORT", port 0: any
+  std::string address;  // "HOST:PORT". Port 0 means any free port.
   TlsFiles tls;
-  int max_request = 0, max_answer = 0;         // bytes
-  Duration end_limit{};                        // that answers under way are waited for at the end
-  size_t max_connections = MostConnections();  // half of them of one machine
+  int max_request = 0, max_reply = 0;                // Message size limits in bytes.
+  Duration shutdown_timeout{};                       // How long the destructor waits for calls in flight.
+  size_t max_connections = DefaultMaxConnections();  // One host may use half of them.
 };
 
 class GrpcPort {
  public:
-  // `services` outlive it. kUnavailable: the address is not to be had; kInvalid: it is none, or as LoadTls.
+  // Starts serving. `services` must outlive the port. Returns kUnavailable if the address cannot be bound,
+  // and kInvalid if it is malformed or the TLS files are unusable.
   static Result<std::unique_ptr<GrpcPort>> Open(const GrpcPortOptions& options,
                                                 const std::vector<grpc::Service*>& services);
   ~GrpcPort();
@@ -40,21 +41,22 @@ class GrpcPort {
   std::unique_ptr<Rep> rep_;
 };
 
-// What the calls of one machine may hold.
+// Per-host limits on calls in flight.
 struct CallLimits {
   HostLimit calls{1'024};
-  HostLimit requests{128 << 20}, answers{128 << 20};  // bytes
+  HostLimit requests{128 << 20}, replies{128 << 20};  // In bytes.
 };
 
-// A call, which counts for its machine until its answer has left. It deletes itself then.
+// A unary call that counts against its host's limits until its reply has been sent. It then deletes itself.
 class LimitedCall final : public grpc::ServerUnaryReactor {
  public:
   LimitedCall(const CallLimits& limits, const grpc::ServerContextBase& context)
       : limits_(limits), peer_(context.peer()) {}
 
-  // kUnavailable: not now; say so in its place, and Finish.
+  // Reserve the call and its request, and later its reply. Both return kUnavailable if the host is over a
+  // limit. The handler must then reply with that error instead and call Finish.
   Status Begin(size_t request_bytes);
-  Status MayAnswer(size_t bytes);
+  Status ReserveReply(size_t bytes);
   const std::string& peer() const { return peer_; }
 
  private:
@@ -62,7 +64,7 @@ class LimitedCall final : public grpc::ServerUnaryReactor {
 
   const CallLimits& limits_;
   const std::string peer_;
-  HostLimit::Share call_, request_, answer_;
+  HostLimit::Share call_, request_, reply_;
 };
 
 }  // namespace curvefs::net

@@ -19,7 +19,7 @@ class GrpcPortTest : public testing::Test {
     socket.connect({asio::ip::address_v4::loopback(), static_cast<uint16_t>(port_->port())});
     return socket;
   }
-  // A server of HTTP/2 begins with its settings.
+  // An HTTP/2 server sends its SETTINGS frame first.
   static bool Served(tcp::socket& socket) {
     char first;
     asio::error_code closed;
@@ -32,12 +32,12 @@ class GrpcPortTest : public testing::Test {
 
   asio::io_context io_;
   std::unique_ptr<GrpcPort> port_ =
-      GrpcPort::Open(
-          {.address = "127.0.0.1:0", .max_request = 1024, .max_answer = 1024, .max_connections = 8}, {})
+      GrpcPort::Open({.address = "127.0.0.1:0", .max_request = 1024, .max_reply = 1024, .max_connections = 8},
+                     {})
           .value();
 };
 
-TEST_F(GrpcPortTest, OneMachineGetsHalfOfTheConnections) {
+TEST_F(GrpcPortTest, LimitsHostToHalfOfConnections) {
   std::vector<tcp::socket> held;
   for (int i = 0; i < 4; ++i) EXPECT_TRUE(Served(held.emplace_back(Connected(Socket("127.0.0.2")))));
   EXPECT_FALSE(Serves("127.0.0.2"));
@@ -46,7 +46,7 @@ TEST_F(GrpcPortTest, OneMachineGetsHalfOfTheConnections) {
   for (int i = 0; i < 10; ++i) EXPECT_TRUE(test::Eventually([&] { return Serves("127.0.0.2"); }));
 }
 
-TEST_F(GrpcPortTest, GoesOnAfterThereWasNoFileLeft) {
+TEST_F(GrpcPortTest, ResumesAcceptingAfterDescriptorExhaustion) {
   tcp::socket socket = Socket("127.0.0.1");
   rlimit before{};
   ASSERT_EQ(getrlimit(RLIMIT_NOFILE, &before), 0);

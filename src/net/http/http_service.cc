@@ -10,6 +10,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/format.h"
 #include "net/asio_core.h"
 
 namespace curvefs::net {
@@ -17,12 +18,12 @@ namespace {
 
 using asio::ip::tcp;
 
-constexpr size_t kMaxWire = 64 << 10;  // bytes that a peer may send, its certificates included
+constexpr size_t kMaxReceivedBytes = 64 << 10;  // Bytes that a client may send, including the TLS handshake.
 constexpr size_t kMaxConnections = 64;
 constexpr Duration kConnectionTime = std::chrono::seconds(30);
 constexpr Duration kPauseAfterFailure = std::chrono::milliseconds(100);
 
-// One connection: a request, its answer, the end. It lives while something waits for its socket.
+// One connection, which carries one request and its response. Its pending operations keep it alive.
 struct Exchange {
   explicit Exchange(tcp::socket s) : socket(std::move(s)), deadline(socket.get_executor(), kConnectionTime) {}
 
@@ -31,16 +32,16 @@ struct Exchange {
     socket.close(ignored);
   }
 
-  // Adds what `bytes` of the wire hold to the request; what TLS has to say to them goes to `out`.
-  Status Take(std::string_view bytes) {
-    if ((received += bytes.size()) > kMaxWire) return Code::kTooBig;
+  // Adds received bytes to `request`, decrypting them if necessary. Any TLS output is appended to `out`.
+  Status Receive(std::string_view bytes) {
+    if ((received += bytes.size()) > kMaxReceivedBytes) return Code::kTooBig;
     if (!tls) {
       request += bytes;
       return {};
     }
     tls->Feed(bytes);
     Status s = Decrypt();
-    tls->TakeWire(&out);
+    tls->DrainOutput(&out);
     return s;
   }
 
@@ -74,26 +75,27 @@ void Send(const ExchangePtr& x, std::function<void()> then) {
                     });
 }
 
-void Answer(const ExchangePtr& x, const std::string& status, const std::string& body,
-            const std::string& type = "text/plain") {
-  std::string text = "HTTP/1.1 " + status + "\r\nContent-Type: " + type +
-                     "\r\nContent-Length: " + std::to_string(body.size()) +
-                     "\r\nAllow: GET, HEAD\r\nConnection: close\r\n\r\n";
+void Respond(const ExchangePtr& x, const std::string& status, const std::string& body,
+             const std::string& type = "text/plain") {
+  std::string text = fmt::format(
+      "HTTP/1.1 {}\r\nContent-Type: {}\r\nContent-Length: {}\r\nAllow: GET, HEAD\r\nConnection: "
+      "close\r\n\r\n",
+      status, type, body.size());
   if (!x->request.starts_with("HEAD ")) text += body;
   if (!x->tls) {
     x->out = std::move(text);
   } else if (x->tls->Write(text).ok()) {
-    x->tls->TakeWire(&x->out);
+    x->tls->DrainOutput(&x->out);
   }
   Send(x, nullptr);
 }
 
 }  // namespace
 
-// All but `metrics` is for the thread of `loop`.
+// `metrics` runs on the collector thread. Everything else belongs to the loop.
 struct HttpService::Rep {
   void Accept();
-  void MakeRoom();
+  void EvictIfFull();
   void Read(const ExchangePtr& x);
   void Serve(const ExchangePtr& x);
   void Collect();
@@ -103,10 +105,10 @@ struct HttpService::Rep {
   AsioLoop loop;
   tcp::acceptor acceptor{loop.core()->io};
   int port = 0;
-  std::list<std::weak_ptr<Exchange>> exchanges;  // the oldest first
-  std::vector<ExchangePtr> waiting;              // for metrics
+  std::list<std::weak_ptr<Exchange>> exchanges;  // Oldest first.
+  std::vector<ExchangePtr> waiting;              // Requests that wait for the metrics page.
   bool collecting = false;
-  ThreadLoop collector{"http-metrics"};  // they may take long, and /health does not wait for that
+  ThreadLoop collector{"http-metrics"};  // Collection can be slow and must not delay /health.
   std::thread thread;
 };
 
@@ -114,7 +116,7 @@ void HttpService::Rep::Accept() {
   acceptor.async_accept([this](asio::error_code error, tcp::socket socket) {
     if (!acceptor.is_open()) return;
     if (error) return loop.After(kPauseAfterFailure, [this] { Accept(); });
-    MakeRoom();
+    EvictIfFull();
     const auto x = std::make_shared<Exchange>(std::move(socket));
     x->peer = x->socket.remote_endpoint(error).address();
     if (tls) x->tls.emplace(*tls, /*dials=*/false, "");
@@ -127,8 +129,8 @@ void HttpService::Rep::Accept() {
   });
 }
 
-// The oldest connection of the peer that has most makes way.
-void HttpService::Rep::MakeRoom() {
+// At the connection limit, closes the oldest connection of the host that has the most.
+void HttpService::Rep::EvictIfFull() {
   std::erase_if(waiting, [](const ExchangePtr& x) { return !x->socket.is_open(); });
   std::erase_if(exchanges, [](const auto& x) { return x.expired() || !x.lock()->socket.is_open(); });
   if (exchanges.size() < kMaxConnections) return;
@@ -142,7 +144,7 @@ void HttpService::Rep::MakeRoom() {
 void HttpService::Rep::Read(const ExchangePtr& x) {
   x->socket.async_read_some(asio::buffer(x->in), [this, x](const asio::error_code& error, size_t n) {
     if (error || !x->socket.is_open()) return;
-    if (!x->Take({x->in.data(), n}).ok()) return Send(x, nullptr);
+    if (!x->Receive({x->in.data(), n}).ok()) return Send(x, nullptr);
     Send(x, [this, x] { x->complete() ? Serve(x) : Read(x); });
   });
 }
@@ -151,23 +153,23 @@ void HttpService::Rep::Serve(const ExchangePtr& x) {
   if (!x->socket.is_open()) return;
   std::string_view path = x->request;
   if (!path.starts_with("GET ") && !path.starts_with("HEAD "))
-    return Answer(x, "405 Method Not Allowed", "there is only GET\n");
+    return Respond(x, "405 Method Not Allowed", "only GET and HEAD are supported\n");
   path.remove_prefix(path.find(' ') + 1);
   path = path.substr(0, path.find_first_of(" ?"));
-  if (path == "/health") return Answer(x, "200 OK", health());
-  if (path != "/metrics") return Answer(x, "404 Not Found", "there are /metrics and /health\n");
+  if (path == "/health") return Respond(x, "200 OK", health());
+  if (path != "/metrics") return Respond(x, "404 Not Found", "not found; try /metrics or /health\n");
   waiting.push_back(x);
   Collect();
 }
 
-// Once for all who wait by the time it is done.
+// Collects the metrics once and sends them to all requests that are waiting when the collection ends.
 void HttpService::Rep::Collect() {
   if (std::exchange(collecting, true)) return;
   collector.Post([this] {
     loop.Post([this, text = metrics()] {
       collecting = false;
       for (const ExchangePtr& x : std::exchange(waiting, {}))
-        Answer(x, "200 OK", text, "text/plain; version=0.0.4");
+        Respond(x, "200 OK", text, "text/plain; version=0.0.4");
     });
   });
 }
@@ -181,7 +183,9 @@ Result<std::unique_ptr<HttpService>> HttpService::Start(const std::string& host,
   rep->health = std::move(health);
   ASSIGN_OR_RETURN(rep->tls, LoadTls(tls));
   const auto bound = Listen(rep->acceptor, host, static_cast<uint16_t>(port));
-  if (!bound) return Fail(bound.error().code(), "HTTP: " + bound.error().message());
+  if (!bound)
+    return Fail(bound.error().code(),
+                fmt::format("cannot start the HTTP server: {}", bound.error().message()));
   rep->port = *bound;
   rep->Accept();
   rep->thread = std::thread([&loop = rep->loop] { loop.Run(); });
@@ -198,7 +202,8 @@ HttpService::~HttpService() {
   for (const auto& weak : rep_->exchanges) {
     if (const auto x = weak.lock()) x->Close();
   }
-  while (rep_->loop.core()->io.poll() > 0) {  // the handlers end while all that they use is there
+  while (rep_->loop.core()->io.poll() >
+         0) {  // Run the canceled handlers while the state that they use still exists.
   }
 }
 

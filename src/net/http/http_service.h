@@ -1,7 +1,8 @@
-// What a browser, Prometheus and a load balancer ask: GET /metrics and GET /health, by HTTP or HTTPS.
+// HttpService: serves GET /metrics and GET /health over HTTP or HTTPS.
 //
-// Anybody may reach this port, so all is bounded: 64 connections, 30 s and 64 KiB of request each. Hence no
-// library: Debian's cpp-httplib keeps a line of any length, and has a thread wait for each slow peer.
+// The port may be exposed to untrusted clients, so it allows at most 64 connections, each limited to 30
+// seconds and 64 KiB of input. That rules out Debian's cpp-httplib, which buffers lines of any length and
+// ties up a thread for each slow client.
 #pragma once
 
 #include <functional>
@@ -15,14 +16,15 @@ namespace curvefs::net {
 
 class HttpService {
  public:
-  // Called on threads of its own, each one at a time. That of health must not block.
+  // Returns the body of a page. Each page is generated on its own thread, one call at a time. The health page
+  // must not block.
   using Page = std::function<std::string()>;
 
-  // Serves on "HOST:PORT", port 0: any. kUnavailable: the address is not to be had.
-  // With `tls` only to those who show a certificate of its authority; kInvalid: as LoadTls.
+  // Starts serving. Port 0 means any free port. With `tls`, clients must present a certificate from its CA.
+  // Returns kUnavailable if the address cannot be bound, and kInvalid if the TLS files are unusable.
   static Result<std::unique_ptr<HttpService>> Start(const std::string& host, int port, Page metrics,
                                                     Page health, const TlsFiles& tls = {});
-  ~HttpService();  // waits for a page that is being made; requests under way are dropped
+  ~HttpService();  // Waits for running Page calls and drops the requests in flight.
 
   int port() const;
 

@@ -45,7 +45,7 @@ class HttpServiceTest : public testing::Test {
   std::unique_ptr<HttpService> http_;
 };
 
-TEST_F(HttpServiceTest, HasTwoPages) {
+TEST_F(HttpServiceTest, ServesOnlyHealthAndMetrics) {
   Start();
   EXPECT_EQ(Get("/health"), "200 serving\n");
   EXPECT_EQ(Get("/metrics?x=y"), "200 n 1\n");
@@ -55,7 +55,7 @@ TEST_F(HttpServiceTest, HasTwoPages) {
     EXPECT_TRUE(Rest(Connect(bad)).starts_with("HTTP/1.1 40")) << bad;
 }
 
-TEST_F(HttpServiceTest, ARequestWithoutEndIsNotKept) {
+TEST_F(HttpServiceTest, ClosesConnectionOnOversizedRequest) {
   Start();
   tcp::socket socket = Connect("GET /");
   const std::string more(1 << 20, 'a');
@@ -64,12 +64,12 @@ TEST_F(HttpServiceTest, ARequestWithoutEndIsNotKept) {
   EXPECT_TRUE(refused);
 }
 
-TEST_F(HttpServiceTest, SlowPeersKeepNobodyWaitingNorItFromEnding) {
+TEST_F(HttpServiceTest, SlowClientsBlockNeitherRequestsNorShutdown) {
   Start();
   std::vector<tcp::socket> slow;
   for (int i = 0; i < 200; ++i) slow.push_back(Connect("GET /health HT"));
   EXPECT_EQ(Get("/health"), "200 serving\n");
-  EXPECT_EQ(Rest(std::move(slow.front())), "") << "it has made way";
+  EXPECT_EQ(Rest(std::move(slow.front())), "") << "the oldest connection should have been evicted";
   http_.reset();
 }
 
@@ -89,10 +89,10 @@ TEST_F(HttpServiceTest, SlowMetricsAreCollectedOnceAndHealthDoesNotWait) {
   http_.reset();
 }
 
-TEST_F(HttpServiceTest, WithTlsOnlyForCertificatesOfItsAuthority) {
+TEST_F(HttpServiceTest, TlsRequiresClientCertificateFromSameAuthority) {
   std::string dir = testing::TempDir() + "http-XXXXXX";
   ASSERT_NE(mkdtemp(dir.data()), nullptr);
-  test::Authority ours(dir, "ours"), theirs(dir, "theirs");
+  test::Authority ours(dir, "ours"), peer_hello(dir, "theirs");
   const TlsFiles server = ours.Issue("127.0.0.1");
   const std::string large(3 << 20, 'm');
   metrics_ = [&] { return large; };
@@ -103,9 +103,9 @@ TEST_F(HttpServiceTest, WithTlsOnlyForCertificatesOfItsAuthority) {
     const auto got = client.Get("/metrics");
     return got && got->body == large;
   };
-  std::signal(SIGPIPE, SIG_IGN);  // of the client
+  std::signal(SIGPIPE, SIG_IGN);  // httplib's client can raise it.
   EXPECT_TRUE(served(ours.Issue("scraper")));
-  EXPECT_FALSE(served(theirs.Issue("scraper")));
+  EXPECT_FALSE(served(peer_hello.Issue("scraper")));
   EXPECT_FALSE(served({}));
   EXPECT_EQ(Get("/health"), "no answer");
   std::filesystem::remove_all(dir);
