@@ -1,19 +1,19 @@
-// Engine: Raft itself, as a machine without I/O, clock or threads. The only thing that knows which
-// implementation it is (docs/adr/0005-raft-engine.md); nothing above includes more than this header.
+// Engine is the Raft algorithm as a pure state machine, without I/O, clocks or threads. This interface hides
+// which library implements it. See ADR 0005.
 //
-// An Engine holds any number of groups, all used by one thread. Inputs are queued and carried out, in their
-// order, by Run, which hands back one Output per group that was touched:
+// An engine holds any number of groups and is used by one thread. Inputs are queued. Run executes them in
+// order and returns one Output for each group that had an input:
 //
-//   engine->Tick(g); engine->Step(g, message, handles); engine->Propose(g, handle, size);
-//   engine->Run([&](GroupId g, Output& out) { … out.ready … });
+//   engine->Tick(g);
+//   engine->Propose(g, handle, size);
+//   engine->Run([&](GroupId g, Output& out) { if (out.ready) Process(*out.ready); });
 //
-// A Ready is what the group must have done to it before it can go on: made durable, sent, applied, in that
-// order (rule 1). Then Advance(g) says that it is done, and only then comes the next. Inputs may be given
-// meanwhile, except Step of a snapshot (rule 2).
+// A Ready is a batch of work for the caller, who must persist its state, send its messages, apply its
+// committed entries, and then call Advance. A group produces no further Ready until then. All inputs are
+// allowed in the meantime, except Step with a snapshot.
 //
-// The engine never sees what entries carry. A new entry goes in under a handle that the caller chose, and the
-// engine gives the handle back in Ready::entries, or in a message that carries the entry before it is
-// durable; afterwards the entry is known by (index, term). So payloads stay where they are (rule 6).
+// The engine never sees payloads. The caller gives each new entry a handle, which the engine returns in
+// Ready::entries and in messages. Once the entry is durable, the engine identifies it by index and term.
 #pragma once
 
 #include <cstdint>
@@ -29,14 +29,14 @@
 
 namespace curvefs::raft {
 
-using Handle = uint64_t;  // never 0, never used twice by one caller
+using Handle = uint64_t;  // Identifies a payload. Never 0, and never reused.
 
 struct EngineEntry {
   Term term = 0;
   Index index = 0;
   EntryKind kind = EntryKind::kData;
-  Handle handle = 0;  // 0: by (index, term), or empty
-  uint32_t size = 0;  // of the payload
+  Handle handle = 0;  // 0 if the entry is empty or must be read from the log.
+  uint32_t size = 0;  // The payload size in bytes.
 };
 
 struct EngineMessage : MessageHead {
@@ -47,91 +47,101 @@ enum class Role : uint8_t { kFollower = 0, kCandidate = 1, kLeader = 2, kPreCand
 
 struct EngineStatus {
   HardState hard;
-  ReplicaId leader;  // none if not known
+  ReplicaId leader;  // Zero if the leader is unknown.
   Role role = Role::kFollower;
-  ReplicaId transfer_to;  // a transfer of leadership is under way
+  ReplicaId transfer_to;  // Nonzero while a leadership transfer is in progress.
 };
 
+// The result of a ReadIndex request.
 struct ReadState {
-  std::string context;
-  Index index = 0;  // a state that has applied this much may answer the reads
+  std::string context;  // As passed to ReadIndex.
+  Index index = 0;      // The reads may be served once this index is applied.
 };
 
 struct Ready {
-  bool must_sync = false;                // hard state and entries must be durable before the messages go
-  std::optional<HardState> hard;         // changed
-  std::optional<SnapshotMeta> snapshot;  // replaces state and log
-  std::vector<EngineEntry> entries;      // to be made durable; they replace what the log has from there on
-  std::vector<EngineEntry> committed;    // to be applied, after `snapshot`
+  bool must_sync = false;                // `hard` and `entries` must be durable before messages are sent.
+  std::optional<HardState> hard;         // Set if it has changed.
+  std::optional<SnapshotMeta> snapshot;  // Replaces the state machine's state and the log.
+  std::vector<EngineEntry> entries;      // To append, after truncating the log at their first index.
+  std::vector<EngineEntry> committed;    // To apply, after `snapshot`.
   std::vector<EngineMessage> messages;
   std::vector<ReadState> reads;
 };
 
+// The leader's view of one replica.
 struct Progress {
   ReplicaId replica;
-  Index match = 0;      // the replica has the log up to here
-  bool active = false;  // was heard of lately
+  Index match = 0;      // The replica's log matches the leader's up to this index.
+  bool active = false;  // The replica has replied within the current election timeout.
 };
 
 struct Output {
-  std::string
-      panic;  // not empty: the engine found its state broken, and the group is dead; nothing else is set
+  // If not empty, the engine found a broken invariant and has stopped the group. No other field is set.
+  std::string panic;
   EngineStatus status;
-  std::vector<Handle> dropped;     // proposals that were not taken, and are nowhere
-  std::optional<Members> members;  // after ApplyChange
-  std::optional<std::vector<Progress>> progress;
-  bool wants_snapshot = false;  // a replica needs a snapshot newer than the last SnapshotMade
+  std::vector<Handle> dropped;                    // Proposals that were rejected and will never be committed.
+  std::optional<Members> members;                 // Set after ApplyChange.
+  std::optional<std::vector<Progress>> progress;  // Set after RequestProgress.
+  bool wants_snapshot = false;  // A follower needs a newer snapshot than the last one reported.
   std::optional<Ready> ready;
 };
 
-// A group as it comes from its log and state machine.
+// The initial state of a group, recovered from its log and state machine.
 struct EngineGroup {
   ReplicaId self;
-  uint32_t election_ticks =
-      10;  // a follower that hears nothing for so long (to twice that, by chance) stands
+  // See GroupOptions for the meaning of these four fields.
+  uint32_t election_ticks = 10;
   uint32_t heartbeat_ticks = 1;
-  uint64_t max_append_bytes = 1 << 20;  // of the entries of one message, and of `committed` of one Ready
-  uint32_t max_inflight = 256;          // messages with entries to one replica without an answer
+  uint64_t max_append_bytes = 1 << 20;  // Also limits Ready::committed.
+  uint32_t max_inflight = 256;
   HardState hard;
-  Index applied = 0;      // by the state machine; at most hard.commit
-  Members members;        // as of `applied`
-  SnapshotMeta snapshot;  // the newest of the state machine
-  Index newest_replica =
-      0;              // index of the last change up to `applied` that added a replica, 0 if before `base`
-  SnapshotMeta base;  // what the log follows; its members do not matter
-  std::vector<EngineEntry> log;  // from base.index + 1 on, without gaps; handles do not matter
+  Index applied = 0;      // At most hard.commit.
+  Members members;        // As of `applied`.
+  SnapshotMeta snapshot;  // The state machine's newest snapshot.
+  // The index of the last applied change after `snapshot` that added or promoted a replica, or 0.
+  Index newest_replica = 0;
+  SnapshotMeta base;             // The entry before the first one in `log`. Its members are ignored.
+  std::vector<EngineEntry> log;  // Consecutive entries. Their handles are ignored.
 };
 
 class Engine {
  public:
   virtual ~Engine() = default;
 
-  // ---- Inputs: queued until Run. Unknown groups are ignored.
-  virtual void AddGroup(GroupId group, const EngineGroup& state) = 0;  // not there yet
+  // ---- Inputs. They are queued until Run, which ignores those for unknown groups.
+
+  // The group must not exist yet.
+  virtual void AddGroup(GroupId group, const EngineGroup& state) = 0;
   virtual void RemoveGroup(GroupId group) = 0;
   virtual void Tick(GroupId group) = 0;
-  // `handles` are those of the message's entries, one each.
+  // Delivers a message from a peer. `handles` has one element for each of its entries.
   virtual void Step(GroupId group, const Message& message, std::span<const Handle> handles) = 0;
-  // Once a proposal is dropped, so are all that were queued before the Output which says so.
+  // If the engine drops a proposal, it also drops all later ones of the same Run.
   virtual void Propose(GroupId group, Handle handle, uint32_t size) = 0;
-  // `size` of the encoded change. A change while another one is not applied is replaced by an empty entry:
-  // its handle does not turn up in Ready::entries.
+  // `size` is that of the encoded change. While an earlier change is unapplied, the engine appends an empty
+  // entry instead, and `handle` never appears in Ready::entries.
   virtual void ProposeChange(GroupId group, Handle handle, uint32_t size, const MemberChange& change) = 0;
-  // A ReadState with this context follows, unless leadership is lost or was not there.
+  // Starts a ReadIndex round. A ReadState with this context follows if a quorum confirms the leadership.
   virtual void ReadIndex(GroupId group, const std::string& context) = 0;
   virtual void Campaign(GroupId group) = 0;
   virtual void TransferLeader(GroupId group, ReplicaId to) = 0;
   virtual void ReportUnreachable(GroupId group, ReplicaId peer) = 0;
-  virtual void ReportSnapshot(GroupId group, ReplicaId peer, bool arrived) = 0;
-  // A committed change takes effect; only one for which raft::ApplyChange says so.
+  // Reports whether the snapshot that a kSnapshot message asked for was delivered.
+  virtual void ReportSnapshot(GroupId group, ReplicaId peer, bool delivered) = 0;
+  // Applies a committed membership change. Pass only changes that raft::ApplyChange accepted.
   virtual void ApplyChange(GroupId group, Index index, const MemberChange& change) = 0;
-  virtual void SnapshotMade(GroupId group, const SnapshotMeta& meta) = 0;
-  virtual void Compact(GroupId group, Index upto) = 0;  // the log forgets these entries
+  // Reports a new durable snapshot of the state machine.
+  virtual void OnSnapshotCreated(GroupId group, const SnapshotMeta& meta) = 0;
+  // Reports that the log has discarded the entries up to and including `upto`.
+  virtual void Compact(GroupId group, Index upto) = 0;
+  // Reports that the outstanding Ready has been processed. Only now does the engine count this replica's own
+  // vote and its own copy of the Ready's entries.
   virtual void Advance(GroupId group) = 0;
-  virtual void AskProgress(GroupId group) = 0;  // Output::progress: empty unless leader
+  // Requests Output::progress, which is meaningful only on a leader.
+  virtual void RequestProgress(GroupId group) = 0;
 
-  // Carries out what is queued, and calls `sink` once for each group that had an input, in the order of their
-  // first. `sink` may queue, but not Run. False if nothing was queued.
+  // Executes the queued inputs and calls `sink` once for each group that had any, in the order of their first
+  // inputs. `sink` may queue inputs but must not call Run. Returns false if nothing was queued.
   using Sink = std::function<void(GroupId, Output&)>;
   virtual bool Run(const Sink& sink) = 0;
 };

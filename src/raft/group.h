@@ -1,305 +1,147 @@
-// Group: the driver of one replica of one Raft group: what comes out of the engine is made durable, sent and
-// applied, in that order, and what comes from the peers and from the users goes in.
+// Group is the interface through which a state machine uses its replica of a Raft group: it proposes entries,
+// performs linearizable reads, and changes the membership.
 //
-// Groups live in a Host (host.h), all on one loop; nothing here is thread-safe, and callbacks run on the
-// loop.
-//
-// The rules of DESIGN §6 are kept here, each where a comment names it. A leader's appends go out while it
-// syncs its own entries (rule 1 with the reason at SendEarly); what they commit is applied and acknowledged
-// after.
+// A Host (host.h) creates and owns the groups. Nothing here is thread-safe. All calls must be made on the
+// host's event loop, and all callbacks run there.
 #pragma once
 
 #include <cstdint>
-#include <deque>
 #include <functional>
-#include <map>
-#include <memory>
-#include <optional>
-#include <span>
-#include <string>
-#include <vector>
 
 #include "base/clock.h"
+#include "base/injected_bug.h"
 #include "base/status.h"
-#include "raft/engine.h"
-#include "raft/log_store.h"
-#include "raft/seams.h"
-#include "raft/snapshot_transfer.h"
+#include "raft/types.h"
 
 namespace curvefs::raft {
 
-// Ways to do it wrong, for tests that prove that the simulator sees it. None in a real program.
-enum class Canary : uint8_t {
+// Bugs that mutation tests inject to prove that the simulator detects them.
+enum class Bug : uint8_t {
   kNone,
-  kSendBeforePersist,   // rule 1 broken
-  kForgetVote,          // the vote is not in the log
-  kAnswerBeforeCommit,  // a proposal is done when it is in the leader's own log
-  kReadWithoutQuorum,   // a leader answers reads from what it has, without asking
-  kCountUnsyncedOwn,    // a leader counts its own entries before they are durable
-  kLeaseOverTransfer,   // reads by lease go on after another was told to stand at once
-  kVoteAfterRestart,    // a replica that was restarted votes at once, lease or not
-  kSleepOn,             // a replica that sleeps does not care whether its leader lives
+  kSendBeforePersist,  // Messages are sent before the state that they depend on is durable.
+  kForgetVote,         // The vote is not written to the log.
+  kReplyBeforeCommit,  // A proposal succeeds as soon as the leader has assigned it an index.
+  kReadWithoutQuorum,  // The leader serves reads without confirming its leadership.
+  kCountUnsyncedOwn,   // The leader counts its own copy of an entry before the copy is durable.
+  kLeaseOverTransfer,  // The leader lease stays valid after a leadership transfer has started.
+  kVoteAfterRestart,   // A restarted replica votes without waiting for the leader lease to expire.
+  kIgnoreDeadLeader,   // A quiescent replica does not check that its leader is alive.
 };
 
-// Reads by lease: the timing argument is in docs/adr/0009-leader-lease.md. All replicas of a group must have
-// the same.
+// Configures the leader lease, which lets the leader serve reads without contacting a quorum. All replicas of
+// a group must use the same values. See ADR 0009.
 struct LeaseOptions {
-  const Clock* clock = nullptr;  // steady time. Null: no leases, every read asks a quorum
-  Duration tick{};               // Host::Tick is never called twice within less, by that clock
-  double max_drift = 0.05;       // no clock is faster or slower than true time by more than this share
+  const Clock* clock = nullptr;  // Null disables the lease, so that every read needs a quorum.
+  Duration tick{};               // The minimum interval between calls of Host::Tick, by `clock`.
+  double max_drift = 0.05;       // The largest relative error in the rate of any replica's clock.
 };
 
+// Configures how the leader sends a Raft snapshot to a replica.
+struct TransferOptions {
+  size_t chunk_bytes = 256 << 10;   // At most kMaxChunk.
+  uint32_t retry_ticks = 5;         // A chunk without a reply is resent after this long.
+  uint32_t timeout_ticks = 100;     // A transfer without progress fails after this long.
+  uint32_t backoff_ticks = 100;     // The delay before the next attempt if the receiver refused.
+  uint32_t install_ticks = 10'000;  // How long the log is retained for a replica that is installing.
+};
+
+// Options for all groups of a host. A tick is one call of Host::Tick.
 struct GroupOptions {
-  uint32_t election_ticks = 10;
+  uint32_t election_ticks = 10;  // The election timeout is between this and twice this.
   uint32_t heartbeat_ticks = 1;
-  uint64_t max_append_bytes = 512 << 10;
-  uint32_t max_inflight = 32;
-  size_t max_proposed_bytes = 16 << 20;  // of proposals without an outcome; more are refused
-  size_t max_reads = 10'000;             // that wait; more are refused
-  size_t max_pending_bytes = 32 << 20;   // of entries that came and are not in the log; more are dropped
-  uint64_t snapshot_entries = 100'000;   // a log so much longer than the last snapshot starts the next …
-  uint64_t snapshot_bytes = 64 << 20;    // … and one of so many bytes
-  uint64_t keep_entries = 1'000;         // stay in the log behind a snapshot, for replicas that lag a little
-  uint64_t promote_lag = 1'000;          // a learner may be so many entries behind when it becomes a voter
+  uint64_t max_append_bytes = 512 << 10;  // Limits the entries in one append message.
+  uint32_t max_inflight = 32;             // Limits the unacknowledged appends to one follower.
+  size_t max_proposed_bytes = 16 << 20;   // Limits the proposals in flight. More are rejected.
+  size_t max_reads = 10'000;              // Limits the waiting reads. More are rejected.
+  size_t max_pending_bytes = 32 << 20;    // Limits received entries that are not durable yet.
+  // A new Raft snapshot is taken once this many entries or bytes were applied since the last one.
+  uint64_t snapshot_entries = 100'000;
+  uint64_t snapshot_bytes = 64 << 20;
+  uint64_t keep_entries = 1'000;  // Entries retained before a snapshot, for followers that lag.
+  uint64_t promote_lag = 1'000;   // A learner that lags by more entries cannot be promoted.
   TransferOptions transfer;
   LeaseOptions lease;
-  Canary canary = Canary::kNone;
+  InjectedBug<Bug> bug;
 };
 
 struct GroupStatus {
-  ReplicaId self, leader;
-  bool leads = false;  // and has applied everything that was committed before its term
+  ReplicaId self, leader;  // `leader` is zero if the leader is unknown.
+  bool leads = false;      // See Group::leads.
   Term term = 0;
+  // The log holds the entries [first, last]. `snapshot` is the index of the newest Raft snapshot.
   Index commit = 0, applied = 0, first = 0, last = 0, snapshot = 0;
-  Members members;
-  bool removed = false;  // is no member any more, and does nothing
-  Status failure;        // not ok: the group has stopped
-  size_t proposals = 0, reads = 0, sending_snapshots = 0;
-  // Since the start: reads answered by lease, and rounds of messages in which a quorum confirmed others.
+  Members members;       // As of `applied`.
+  bool removed = false;  // The replica is no longer a member and is inactive.
+  Status failure;        // If not ok, the replica has stopped for this reason.
+  size_t proposals = 0, reads = 0, sending_snapshots = 0;  // Currently in flight.
+  // Totals since the group was opened: reads served under the lease, and ReadIndex rounds started.
   uint64_t lease_reads = 0, read_rounds = 0;
-  bool asleep = false;  // see group_sleep.cc
+  bool quiescent = false;  // See quiescence.h.
 };
 
-class Host;
+// The longest lease that a leader may grant to a client. No other replica can become the leader before it
+// ends, even if this one crashes or the membership changes. Both fields are zero if no lease can be granted.
+struct LeaseGrant {
+  SteadyTime until{};  // The end of the lease on the leader's clock.
+  // The length on the client's clock, allowing for drift, counted from any moment before the grant.
+  Duration duration{};
+};
 
 class Group {
  public:
-  // The outcome of a proposal. Ok: committed, applied here, at this index. kNotLeader: it is nowhere, try the
-  // leader. kTimedOut: leadership was lost, it may or may not be committed.
+  // Receives the result of a proposal:
+  //   an index    The entry is committed at this index and applied on this replica.
+  //   kNotLeader  The entry will never be committed. The caller may retry at the leader.
+  //   kTimedOut   Leadership was lost, and the entry may or may not be committed.
   using Proposed = std::function<void(Result<Index>)>;
 
-  // Proposes `payload`, not empty. Ok: `done` runs exactly once, later, from Host::Pump. kNotLeader,
-  // kUnavailable (too much waits already), kTooBig (over kMaxEntryBytes): it is nowhere, and `done` never
-  // runs. A proposal that is refused later takes all with it that were made before `done` said so: each may
-  // have been made in the belief that those before it will be.
-  // `patient`: nobody waits for the outcome yet. It goes with the next one that is not, or at FlushNow, so
-  // that many are one round of messages and syncs.
-  Status Propose(Payload payload, Proposed done, bool patient = false);
-  // Somebody waits now.
-  void FlushNow();
-  // `done` runs when this replica has applied everything that was committed when Read was called: reads of
-  // its state are linearizable then, within the callback. kNotLeader: nothing was read.
-  void Read(std::function<void(Status)> done);
-  // One change at a time (kBusy), only such that mean something (kInvalid), and a learner only becomes a
-  // voter when it has caught up (kBusy). A leader does not remove itself: transfer first (kInvalid).
-  void ChangeMembers(const MemberChange& change, Proposed done);
-  // Starts it, behind what was promised; whether it has come about shows in status(). kNotLeader, kInvalid.
-  Status TransferLeadership(ReplicaId to);
-  // What may be promised to clients: that no other replica leads before `until`, by this one's clock, and
-  // within `time`, by theirs, from any moment before now; whatever becomes of this one, and whichever members
-  // come and go. A promise keeps transfers waiting. Nothing without a lease, or while the leadership is being
-  // transferred. docs/adr/0013-read-leases.md.
-  struct Promise {
-    SteadyTime until{};
-    Duration time{};
-  };
-  Promise Promisable() const;
-  // Whether anything may be promised; a lease that is wanted is asked for.
-  bool HoldLease();
-  void NotePromise(SteadyTime until) { promised_until_ = std::max(promised_until_, until); }
-  // Stands for election now; with leases, not while the leader it knows may hold one.
-  void Campaign();
-  // Ends the replica's sleep, if it sleeps (group_sleep.cc). What it is asked to do does so by itself; this
-  // is for whoever sees that somebody looks for the leader here, in case nobody leads any more.
-  void Stir();
-  // Takes a snapshot now unless one is being taken.
-  void SnapshotNow();
+  virtual ~Group() = default;
 
-  GroupStatus status() const;
-  GroupId id() const { return id_; }
-  const Members& members() const { return members_; }
-  bool leads() const { return leads_; }
+  // Proposes `payload`, which must not be empty. On success, `done` runs exactly once, after this call has
+  // returned. On failure nothing is proposed and `done` never runs. The errors are kNotLeader, kUnavailable
+  // (max_proposed_bytes is reached) and kTooBig (larger than kMaxEntryBytes).
+  //
+  // A proposal may depend on earlier ones. Therefore, if `done` reports that a proposal was dropped, all
+  // proposals made between that proposal and the report are dropped too.
+  virtual Status Propose(Payload payload, Proposed done) = 0;
 
- private:
-  friend class Host;
-  struct Proposal {
-    Proposed done;
-    Term term = 0;
-    size_t bytes = 0;
-    bool change = false;
-  };
-  enum class Phase : uint8_t {
-    kIdle,        // no Ready outstanding
-    kRestoring,   // the state machine takes a snapshot over
-    kBlocked,     // the log did not take it; tried again at the next tick
-    kPersisting,  // waits for the sync that covers it
-  };
+  // Calls `done` once this replica has applied every entry that was committed before this call. Reads of the
+  // state machine inside the callback are linearizable. `done` gets kNotLeader, or kUnavailable if max_reads
+  // are already waiting.
+  virtual void Read(std::function<void(Status)> done) = 0;
 
-  Group(Host& host, GroupId id, ReplicaId self, StateMachine& machine);
+  // Proposes a membership change. Besides the results of Propose, `done` can get:
+  //   kBusy     Another change is in progress, or the learner to promote has not caught up.
+  //   kInvalid  The change does not apply to the current members, or it removes the leader.
+  virtual void ChangeMembers(const MemberChange& change, Proposed done) = 0;
 
-  // ---- From the host
-  Status Start(bool create);
-  void Tick();
-  bool Believable(const Message& m) const;
-  void Receive(Message message);
-  void Receive(SnapshotChunk chunk);
-  void Receive(SnapshotReply reply);
-  void OnOutput(Output& out, Handle watermark);
-  void OnUnreachable(ReplicaId peer);
-  void BeforeRun();                          // queues what waits for the engine
-  void OnSynced(Status s, uint64_t ticket);  // a sync is over, see Host::WantSync
-  void FailAll(Code code, const std::string& message);
+  // Starts a leadership transfer, which first waits for all granted leases to expire. The result is visible
+  // in status(). Returns kNotLeader, or kInvalid if `to` is not a voter.
+  virtual Status TransferLeadership(ReplicaId to) = 0;
 
-  // ---- The steps of a Ready
-  void Persist();
-  void Append();
-  bool CommitsChange() const;
-  Result<Payload> PayloadOf(const EngineEntry& e);
-  void SendEarly(const HardState& durable);
-  void Finish();
-  void SendMessages(std::vector<EngineMessage> messages);
-  bool MayWait(const EngineMessage& m) const;
-  void NotePrompt(const Message& reply);
-  bool FillEntries(const std::vector<EngineEntry>& from, std::vector<Entry>* to);
-  void StartSending(const EngineMessage& m);
-  bool Apply(Index end);
-  void ApplyMembers(const Entry& entry);
-  void AskReadIndex();
-  void OnReadStates();
-  void AnswerReads();
-  Duration lease_time() const;
-  bool LeaseHolds() const;
-  bool Promised() const;
-  void GoOnWithTransfer();
-  void EndLease() { lease_until_ = {}; }
-  void AnswerProposals(std::span<const Entry> entries);
+  // Returns the longest lease that may be granted to a client now. None may be granted without a valid leader
+  // lease or during a leadership transfer. See ADR 0013.
+  virtual LeaseGrant GrantableLease() const = 0;
+  // Records that a client holds a lease until `until`. Leadership is not transferred before then.
+  virtual void RecordGrant(SteadyTime until) = 0;
 
-  // ---- Sleep
-  bool SleepsOn();  // asked at every tick
-  bool Quiet() const;
-  void AskForSleep();
-  void FallAsleep(const std::vector<Progress>& progress);
-  bool MayFollowAsleep(const Message& beat) const;
-  void SendBeats(bool sleep);
+  // Starts an election now, unless the current leader may still hold its lease.
+  virtual void Campaign() = 0;
 
-  void TakeHandles(const std::vector<EngineEntry>& entries);
+  // Ends quiescence. Requests do this automatically. Call it when a client is searching for the leader,
+  // because the group may have lost its leader without noticing.
+  virtual void Wake() = 0;
 
-  void OnStatus(const EngineStatus& status);
-  void ForgetFollowers();
-  void LoseLeadership();
-  void OnProgress(const std::vector<Progress>& progress);
-  Status ProposeNow(Payload payload, const MemberChange* change, Proposed done);
-  Status TakeOn(size_t bytes);
-  void Give(Payload payload, const MemberChange* change, Proposed done);
-  void ProposeChange(const MemberChange& change, Proposed done);
-  void StepReceivedSnapshot();
-  void DropReceived();
-  void SnapshotTaken(Result<SnapshotMeta> meta);
-  bool LogIsLong() const;
-  bool SnapshotIsDue() const;
-  void MaybeSnapshot();
-  void HandOver();
-  void Remove();
-  void Stop(Status why);
-  // From when the engine is given a snapshot until the log begins behind it.
-  bool installing() const {
-    return stepped_snapshot_ || (phase_ != Phase::kIdle && ready_.snapshot.has_value());
-  }
-  bool dead() const { return removed_ || !failure_.ok(); }
+  // Takes a Raft snapshot as soon as possible, unless nothing was applied since the last one.
+  virtual void SnapshotNow() = 0;
 
-  Host& host_;
-  const GroupId id_;
-  const ReplicaId self_;
-  StateMachine& machine_;
-
-  EngineStatus engine_;  // as of the last Output
-  bool leads_ = false;   // and has applied an entry of its term
-  bool was_leader_ = false;
-  Term leader_term_ = 0;
-  Members members_;  // as of applied_
-  Index applied_ = 0, commit_ = 0;
-  SnapshotMeta snapshot_;  // the newest of the state machine
-  bool removed_ = false;
-  uint32_t handing_over_ = 0;  // ticks since this leader applied its own removal
-  Status failure_;
-
-  Phase phase_ = Phase::kIdle;
-  uint64_t sync_ticket_ = 0;  // of the sync that it waits for
-  bool sync_failed_ = false;  // to be repeated
-  Ready ready_;
-  Handle ready_watermark_ = 0;
-
-  std::map<Handle, Payload> pending_;     // payloads the engine knows by handle
-  size_t pending_bytes_ = 0;              // of those that peers sent
-  std::map<Handle, Proposal> proposals_;  // not in the log yet
-  std::map<Index, Proposal> waiting_;     // in the log, not applied
-  struct Patient {
-    Payload payload;
-    Proposed done;
-  };
-  std::vector<Patient> patient_;  // not given to the engine yet
-  size_t proposed_bytes_ = 0;
-  struct Promotion {
-    MemberChange change;
-    Proposed done;
-  };
-  std::optional<Promotion> promotion_;  // waits for the learner's progress
-
-  struct Reads {
-    std::string context;
-    Index index = 0;  // 0: not known yet
-    uint32_t ticks = 0;
-    SteadyTime begun{};    // with leases: when it was asked, last
-    uint64_t changes = 0;  // member_changes_ then
-    std::vector<std::function<void(Status)>> waiting;
-  };
-  std::vector<std::function<void(Status)>> new_reads_;  // wait for the next round
-  std::optional<Reads> asking_;                         // one round at a time
-  std::deque<Reads> confirmed_;                         // wait for applied_ to reach index
-  size_t reads_ = 0;
-  SteadyTime lease_until_{};  // reads need no quorum before that
-  bool lease_used_ = false;   // since it was asked for
-  bool lease_off_ = false;    // for the rest of the term of office
-  uint64_t lease_reads_ = 0, read_rounds_ = 0;
-  struct Transfer {
-    ReplicaId to;
-    bool begun = false;
-    uint32_t ticks = 0;  // since then
-  };
-  std::optional<Transfer> transfer_;
-  SteadyTime promised_until_{};
-  bool asleep_ = false, asks_for_sleep_ = false;
-  uint64_t busy_at_ = 0;               // in ticks: when something happened last
-  uint64_t member_changes_ = 0;        // applied
-  uint64_t ticks_ = 0, heard_at_ = 0;  // since the start; when a leader was last heard of
-
-  bool snapshotting_ = false;
-  bool snapshot_wanted_ = false;
-  bool snapshot_awaited_ = false;      // by a peer
-  uint64_t snapshot_stays_until_ = 0;  // tick; or until that peer is sent it
-  uint64_t applied_bytes_ = 0;         // since the last snapshot
-  std::vector<ReplicaId> prompt_;      // of a leader: whose answers committed what came last, see MayWait
-  uint32_t overtaken_ = 0;             // times by others, in a row
-  std::map<ReplicaId, SnapshotSender> senders_;
-  // Who has got a snapshot and does not go on from there yet: it is being installed. The log stays meanwhile.
-  struct Install {
-    Index index;
-    uint64_t since;  // in ticks
-  };
-  std::map<ReplicaId, Install> installs_;
-  std::map<ReplicaId, uint64_t> refused_;  // until then, in ticks, they get none
-  SnapshotReceiver receiver_;
-  bool stepped_snapshot_ = false;  // the engine was told of what receiver_ has
+  virtual GroupStatus status() const = 0;
+  virtual GroupId id() const = 0;
+  // The membership as of the applied index.
+  virtual const Members& members() const = 0;
+  // True if this replica is the leader and has applied all entries of earlier terms, so that it can serve
+  // requests.
+  virtual bool leads() const = 0;
 };
 
 }  // namespace curvefs::raft

@@ -2,105 +2,99 @@
 
 #include <utility>
 
+#include "base/format.h"
+#include "raft/driver.h"
+#include "raft/recovery.h"
+
 namespace curvefs::raft {
 
 Host::Host(GroupOptions options, Engine& engine, LogStore& log, Transport& transport, LogSyncer& syncer)
-    : options_(options), engine_(engine), log_(log), transport_(transport), syncer_(syncer) {}
+    : context_(options, engine, log, transport), syncer_(syncer) {}
 
 Host::~Host() {
   *alive_ = false;
-  for (auto& [id, entry] : groups_) {
-    *entry.alive = false;
-    engine_.RemoveGroup(id);
-  }
+  for (const auto& [group, driver] : drivers_) context_.engine.RemoveGroup(group);
 }
 
 Result<Group*> Host::Create(GroupId group, ReplicaId self, StateMachine& machine) {
-  return Add(group, self, machine, true);
-}
-Result<Group*> Host::Open(GroupId group, ReplicaId self, StateMachine& machine) {
-  return Add(group, self, machine, false);
+  return Add(group, self, machine, /*create=*/true);
 }
 
-Result<Group*> Host::Add(GroupId id, ReplicaId self, StateMachine& machine, bool create) {
-  if (groups_.contains(id))
-    return Fail(Code::kExists, "Raft group " + std::to_string(id.value) + " is open already");
-  auto alive = std::make_shared<bool>(true);
-  Entry& entry = groups_[id];
-  entry = {.group = std::unique_ptr<Group>(new Group(*this, id, self, machine)), .alive = std::move(alive)};
-  if (Status s = entry.group->Start(create); !s.ok()) {
-    groups_.erase(id);
-    return Fail(s);
-  }
-  return entry.group.get();
+Result<Group*> Host::Open(GroupId group, ReplicaId self, StateMachine& machine) {
+  return Add(group, self, machine, /*create=*/false);
+}
+
+Result<Group*> Host::Add(GroupId group, ReplicaId self, StateMachine& machine, bool create) {
+  if (drivers_.contains(group))
+    return Fail(Code::kExists, fmt::format("Raft group {} is already open", group));
+  ASSIGN_OR_RETURN(const EngineGroup start, RecoverReplica(context_, group, self, machine, create));
+  std::unique_ptr<Driver>& driver = drivers_[group];
+  driver = std::make_unique<Driver>(context_, group, start, machine, [this] { Pump(); });
+  return driver.get();
+}
+
+Driver* Host::FindDriver(GroupId group) {
+  auto it = drivers_.find(group);
+  return it == drivers_.end() ? nullptr : it->second.get();
 }
 
 Group* Host::Find(GroupId group) {
-  auto it = groups_.find(group);
-  return it == groups_.end() ? nullptr : it->second.group.get();
+  return FindDriver(group);
 }
 
 void Host::Close(GroupId group) {
-  auto it = groups_.find(group);
-  if (it == groups_.end()) return;
-  *it->second.alive = false;
-  if (it->second.group->was_leader_) it->second.group->SendBeats(false);
-  engine_.RemoveGroup(group);
-  it->second.group->FailAll(Code::kTimedOut, "the group was closed");
-  groups_.erase(it);
+  auto it = drivers_.find(group);
+  if (it == drivers_.end()) return;
+  it->second->Close();
+  drivers_.erase(it);
 }
 
 Status Host::Destroy(GroupId group) {
   Close(group);
-  return log_.Remove(group);
+  return context_.log.Remove(group);
 }
 
-void Host::Stop(GroupId id, Status why) {
-  if (Group* group = Find(id); group != nullptr && !group->dead()) group->Stop(std::move(why));
+void Host::Stop(GroupId group, Status why) {
+  if (Driver* driver = FindDriver(group); driver && !driver->stopped()) driver->Stop(std::move(why));
 }
 
 void Host::Tick() {
-  for (auto& [id, entry] : groups_) entry.group->Tick();
+  for (auto& [group, driver] : drivers_) driver->Tick();
 }
 
 void Host::Receive(Message message) {
-  if (Group* group = Find(message.group)) group->Receive(std::move(message));
-}
-void Host::Receive(SnapshotChunk chunk) {
-  if (Group* group = Find(chunk.group)) group->Receive(std::move(chunk));
-}
-void Host::Receive(SnapshotReply reply) {
-  if (Group* group = Find(reply.group)) group->Receive(std::move(reply));
-}
-void Host::ReportUnreachable(GroupId group, ReplicaId peer) {
-  Group* g = Find(group);
-  if (!g || g->dead()) return;
-  g->OnUnreachable(peer);
-  engine_.ReportUnreachable(group, peer);
+  if (Driver* driver = FindDriver(message.group)) driver->Receive(std::move(message));
 }
 
-void Host::FlushNow() {
-  for (GroupId id : std::exchange(patient_, {})) {
-    if (Group* group = Find(id)) group->FlushNow();
-  }
+void Host::Receive(SnapshotChunk chunk) {
+  if (Driver* driver = FindDriver(chunk.group)) driver->Receive(std::move(chunk));
+}
+
+void Host::Receive(SnapshotReply reply) {
+  if (Driver* driver = FindDriver(reply.group)) driver->Receive(std::move(reply));
+}
+
+void Host::ReportUnreachable(GroupId group, ReplicaId peer) {
+  if (Driver* driver = FindDriver(group)) driver->OnUnreachable(peer);
 }
 
 void Host::Pump() {
-  if (pumping_) return;  // a callback; whoever pumps goes on until nothing is left
+  if (pumping_) return;  // Called from a callback. The outer call continues until no work is left.
   pumping_ = true;
   for (bool more = true; more;) {
     more = false;
-    std::vector<std::function<void()>> deferred = std::exchange(deferred_, {});
-    for (auto& call : deferred) call();
-    more |= !deferred.empty();
-    for (GroupId id : std::exchange(touched_, {})) {
-      if (Group* group = Find(id)) group->BeforeRun();
+    for (auto& call : context_.DrainDeferred()) {
+      call();
       more = true;
     }
-    // Handles given out from here on are of inputs that this run does not see.
-    const Handle watermark = next_handle_;
-    more |= engine_.Run([&](GroupId id, Output& out) {
-      if (Group* group = Find(id)) group->OnOutput(out, watermark);
+    for (GroupId group : context_.DrainReaders()) {
+      if (Driver* driver = FindDriver(group)) driver->ProcessReads();
+      more = true;
+    }
+    // Handles issued from here on belong to inputs that this run does not see.
+    const Handle watermark = context_.next_handle();
+    more |= context_.engine.Run([&](GroupId group, Output& out) {
+      if (Driver* driver = FindDriver(group)) driver->OnOutput(out, watermark);
     });
     runs_ += more;
   }
@@ -108,25 +102,19 @@ void Host::Pump() {
   StartSync();
 }
 
-// All that wants the log durable gets it by one sync; what comes while it runs waits for the next.
+// Group commit: one sync serves all waiting groups. Requests that arrive while it runs wait for the next one.
 void Host::StartSync() {
-  if (sync_running_ || unsynced_.empty()) return;
-  sync_running_ = true;
+  if (!context_.CanStartSync()) return;
   ++syncs_;
-  syncer_.Sync([this, alive = alive_, groups = std::exchange(unsynced_, {})](Status s) {
+  syncer_.Sync([this, alive = alive_, requests = context_.BeginSync()](Status s) {
     if (!*alive) return;
-    sync_running_ = false;
-    for (auto [id, ticket] : groups) {
-      if (Group* group = Find(id)) group->OnSynced(s, ticket);
+    context_.EndSync();
+    for (auto [group, ticket] : requests) {
+      if (Driver* driver = FindDriver(group)) driver->OnSynced(s, ticket);
     }
     Pump();
     StartSync();
   });
-}
-
-uint64_t Host::WantSync(GroupId group) {
-  unsynced_.emplace_back(group, ++sync_tickets_);
-  return sync_tickets_;
 }
 
 }  // namespace curvefs::raft

@@ -1,22 +1,20 @@
-// Host: the Raft groups of one loop. It carries inputs to the engine and runs it once for all of them,
-// gathers what must be durable into one sync of the log store, and lets the groups go on when that is done.
+// Host runs all Raft groups of one event loop. It batches their inputs into one run of the engine, and their
+// log writes into one sync.
 //
 //   Host host(options, *engine, log, transport, syncer);
-//   host.Open(group, self, machine);
-//   … on the loop: host.Tick() by the clock, host.Receive(message) from the net, group.Propose(…) …
-//   host.Pump();   // after a batch of such inputs: does all that can be done now
+//   Group* group = *host.Open(id, self, machine);
+//   // On the loop: host.Tick(), host.Receive(message), group->Propose(payload, done), ...
+//   host.Pump();  // After each batch of such calls.
 //
-// Not thread-safe: everything on the loop.
+// Not thread-safe. All calls must be made on the loop.
 #pragma once
 
 #include <cstdint>
-#include <functional>
 #include <map>
 #include <memory>
-#include <utility>
-#include <vector>
 
 #include "base/status.h"
+#include "raft/context.h"
 #include "raft/engine.h"
 #include "raft/group.h"
 #include "raft/log_store.h"
@@ -24,80 +22,60 @@
 
 namespace curvefs::raft {
 
+class Driver;
+
 class Host {
  public:
-  // All outlive the host. `log` may be shared with other hosts.
+  // All references must outlive the host. `log` may be shared with other hosts.
   Host(GroupOptions options, Engine& engine, LogStore& log, Transport& transport, LogSyncer& syncer);
   ~Host();
 
-  // A group that is new on this disk. `machine` holds its first state: snapshot() is the same on all replicas
-  // that the group begins with, its members are these. A replica that joins has an empty one (index 0, no
-  // members), and gets everything from the leader. Durable when it returns. kExists if the log knows the
-  // group.
+  // Durably creates a replica on this disk. For the founding replicas of a group, machine.snapshot() must be
+  // identical and list them as the members. A replica that joins later has an empty snapshot (index 0, no
+  // members) and receives its state from the leader. Returns kExists if the log already has the group.
+  //
+  // The host owns the returned group, which is valid until Close or Destroy. `machine` must live that long.
   Result<Group*> Create(GroupId group, ReplicaId self, StateMachine& machine);
-  // A group that this disk has: goes on from log and state. kNotFound; kCorrupt if the two do not fit.
+  // Like Create, but resumes an existing replica. Returns kNotFound if the log does not have the group, and
+  // kCorrupt if the log does not match the state machine.
   Result<Group*> Open(GroupId group, ReplicaId self, StateMachine& machine);
+  // Returns null if the group is not open.
   Group* Find(GroupId group);
-  // The replica is not driven any more, what waits fails; its log stays …
+  // Closes the replica and fails its waiting requests. Its log is retained.
   void Close(GroupId group);
-  // … or goes too, at the next sync.
+  // Closes the replica and deletes its log. The deletion becomes durable with the next sync.
   Status Destroy(GroupId group);
   // Stops the replica as if it had failed: it stays open, takes no part in its group, and reports `why` in
   // its status. Does nothing if it is not here, has already stopped, or was removed.
   void Stop(GroupId group, Status why);
 
-  // By the clock. After a pause the ticks that were missed are not made up for: leases rest on an interval
-  // being at least that long (group.h LeaseOptions).
+  // Advances the logical clock of all groups. Never make up for missed ticks after a pause, because the
+  // leader lease relies on ticks being at least LeaseOptions::tick apart.
   void Tick();
-  // For groups that are not here, or replicas that are not meant: dropped.
+  // Input for a group that is not open, or for a different replica, is dropped.
   void Receive(Message message);
   void Receive(SnapshotChunk chunk);
   void Receive(SnapshotReply reply);
+  // Reports that messages to `peer` may have been lost, or that its process has restarted.
   void ReportUnreachable(GroupId group, ReplicaId peer);
+  // Processes all queued input, runs the resulting callbacks, and starts a sync if one is needed.
   void Pump();
-  // Proposals wait for others to go with them (Group::Propose). Call FlushNow within a few milliseconds.
-  bool patient() const { return !patient_.empty(); }
-  void FlushNow();
 
-  uint64_t runs() const { return runs_; }    // of the engine
-  uint64_t syncs() const { return syncs_; }  // asked for
+  // Totals since construction: runs of the engine, and syncs started.
+  uint64_t runs() const { return runs_; }
+  uint64_t syncs() const { return syncs_; }
 
  private:
-  friend class Group;
-  struct Entry {
-    std::unique_ptr<Group> group;
-    std::shared_ptr<bool> alive;  // false once the group is closed: callbacks may come later
-  };
   Result<Group*> Add(GroupId group, ReplicaId self, StateMachine& machine, bool create);
+  Driver* FindDriver(GroupId group);
   void StartSync();
 
-  // ---- For the groups
-  // Runs `call` in the next Pump, outside of whatever runs now.
-  void Defer(std::function<void()> call) { deferred_.push_back(std::move(call)); }
-  // Group::BeforeRun before the engine runs next.
-  void Touch(GroupId group) { touched_.push_back(group); }
-  // The group waits for a sync that begins after this; its OnSynced gets the number.
-  uint64_t WantSync(GroupId group);
-  std::shared_ptr<bool> Watch(GroupId group) { return groups_.at(group).alive; }
-
-  const GroupOptions options_;
-  Engine& engine_;
-  LogStore& log_;
-  Transport& transport_;
+  HostContext context_;
   LogSyncer& syncer_;
-  std::map<GroupId, Entry> groups_;
-  Handle next_handle_ = 1;
-  uint64_t next_read_ = 1;
-
-  std::vector<std::function<void()>> deferred_;
-  std::vector<GroupId> touched_;
-  std::vector<GroupId> patient_;
-  std::vector<std::pair<GroupId, uint64_t>> unsynced_;
-  uint64_t sync_tickets_ = 0;
-  bool sync_running_ = false;
+  std::map<GroupId, std::unique_ptr<Driver>> drivers_;
   bool pumping_ = false;
   uint64_t runs_ = 0, syncs_ = 0;
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);  // A sync can finish after destruction.
 };
 
 }  // namespace curvefs::raft

@@ -1,17 +1,18 @@
 #include "raft/log_record.h"
 
 #include "base/bytes.h"
+#include "base/format.h"
 #include "raft/message.h"
 
 namespace curvefs::raft {
 namespace {
 
-// kind (1), flags (1), group (8), then what the flags say, in this order.
+// A record starts with its kind (1 byte), flags (1) and group (8). The flagged parts follow in this order.
 constexpr uint8_t kHasHard = 1, kHasBase = 2, kHasEntries = 4;
 constexpr size_t kEntryHead = sizeof(Term) + 1 + sizeof(uint32_t);
 
-std::unexpected<Status> Malformed(const char* what) {
-  return Fail(Code::kCorrupt, std::string("a record of the Raft log makes no sense: ") + what);
+std::unexpected<Status> MalformedRecord(const char* what) {
+  return Fail(Code::kCorrupt, fmt::format("malformed Raft log record: invalid {}", what));
 }
 
 uint32_t CountRecord(std::string_view) {
@@ -24,7 +25,7 @@ Result<uint32_t> VerifyRecord(std::string_view bytes) {
 
 }  // namespace
 
-const kv::JournalContent kRaftLogContent{.number = 1, .count = &CountRecord, .verify = &VerifyRecord};
+const kv::PayloadFormat kRaftLogContent{.number = 1, .count = &CountRecord, .verify = &VerifyRecord};
 
 std::string EncodeRecord(RecordKind kind, GroupId group, const HardState* hard, const SnapshotMeta* base,
                          std::span<const Entry> entries) {
@@ -73,7 +74,8 @@ Result<LogRecord> DecodeRecord(std::string_view bytes, bool payloads, std::vecto
   auto kind = in.Le<uint8_t>();
   auto flags = in.Le<uint8_t>();
   auto group = in.Le<uint64_t>();
-  if (!in.ok() || kind < 1 || kind > static_cast<uint8_t>(RecordKind::kRewrite)) return Malformed("its kind");
+  if (!in.ok() || kind < 1 || kind > static_cast<uint8_t>(RecordKind::kRewrite))
+    return MalformedRecord("kind");
   record.kind = static_cast<RecordKind>(kind);
   uint8_t allowed = 0, needed = 0;
   switch (record.kind) {
@@ -94,8 +96,8 @@ Result<LogRecord> DecodeRecord(std::string_view bytes, bool payloads, std::vecto
     case RecordKind::kTrim:
       break;
   }
-  if ((flags & ~allowed) != 0 || (flags & needed) != needed) return Malformed("its flags");
-  if (group == 0) return Malformed("group 0");
+  if ((flags & ~allowed) != 0 || (flags & needed) != needed) return MalformedRecord("flags");
+  if (group == 0) return MalformedRecord("group id");
   if (record.kind == RecordKind::kTrim) {
     record.trimmed = group;
   } else {
@@ -114,7 +116,7 @@ Result<LogRecord> DecodeRecord(std::string_view bytes, bool payloads, std::vecto
     auto n = in.Le<uint32_t>();
     auto first = in.Le<uint64_t>();
     if (n == 0 || first == 0 || n > in.remaining() / kEntryHead || first > UINT64_MAX - n)
-      return Malformed("its number of entries");
+      return MalformedRecord("entry count");
     ByteReader heads(in.Bytes(n * kEntryHead));
     record.entries.resize(n);
     if (sizes) sizes->clear();
@@ -126,14 +128,15 @@ Result<LogRecord> DecodeRecord(std::string_view bytes, bool payloads, std::vecto
       auto entry_kind = heads.Le<uint8_t>();
       auto size = heads.Le<uint32_t>();
       std::string_view payload = in.Bytes(size);
-      if (entry_kind > 1 || size > kMaxEntryBytes || e.term < term || !in.ok()) return Malformed("an entry");
+      if (entry_kind > 1 || size > kMaxEntryBytes || e.term < term || !in.ok())
+        return MalformedRecord("entry");
       e.kind = static_cast<EntryKind>(entry_kind);
       term = e.term;
       if (payloads) e.payload = MakePayload(payload);
       if (sizes) sizes->push_back(size);
     }
   }
-  if (!in.ok() || in.remaining() != 0) return Malformed("its length");
+  if (!in.ok() || in.remaining() != 0) return MalformedRecord("length");
   return record;
 }
 

@@ -1,4 +1,4 @@
-// The records of the log store, each the payload of one journal frame (docs/FORMATS.md "Raft log").
+// The records of the Raft log store. Each is the payload of one journal frame. See docs/reference/formats.md.
 #pragma once
 
 #include <cstdint>
@@ -15,13 +15,12 @@
 namespace curvefs::raft {
 
 enum class RecordKind : uint8_t {
-  kAppend = 1,   // entries that replace the log from the first one's index on; perhaps a hard state
-  kReset = 2,    // the log begins anew behind `base`; with a hard state
-  kCompact = 3,  // entries up to base.index are gone
-  kRemove = 4,   // the group is gone
-  kTrim = 5,     // frames up to `trimmed` may be missing
-  kRewrite =
-      6,  // the group's base and hard state, and entries, as they are: a copy, so that older frames can go
+  kAppend = 1,   // Entries that replace the log from their first index on, a hard state, or both.
+  kReset = 2,    // Replaces the log with an empty one that follows `base`, and sets the hard state.
+  kCompact = 3,  // Discards the entries up to and including base.index.
+  kRemove = 4,   // Deletes the group.
+  kTrim = 5,     // States that the frames up to `trimmed` may have been deleted on purpose.
+  kRewrite = 6,  // A copy of live state (base, hard state, entries) that makes older frames obsolete.
 };
 
 struct LogRecord {
@@ -30,17 +29,19 @@ struct LogRecord {
   std::optional<HardState> hard;
   std::optional<SnapshotMeta> base;
   Seq trimmed = 0;
-  std::vector<Entry> entries;  // consecutive
+  std::vector<Entry> entries;  // Consecutive.
 };
 
+// `hard` and `base` may be null if the kind of record does not need them.
 std::string EncodeRecord(RecordKind kind, GroupId group, const HardState* hard, const SnapshotMeta* base,
                          std::span<const Entry> entries);
 std::string EncodeTrim(Seq upto);
 
-// `payloads` false leaves the entries' payloads null, and `sizes`, if given, gets their sizes. kCorrupt if
-// malformed.
+// Decodes a record, or returns kCorrupt. If `payloads` is false, the entries' payloads are left null. If
+// `sizes` is not null, it receives the payload sizes.
 Result<LogRecord> DecodeRecord(std::string_view bytes, bool payloads, std::vector<uint32_t>* sizes);
 
-extern const kv::JournalContent kRaftLogContent;
+// Identifies a journal as a Raft log and tells it how to verify the records.
+extern const kv::PayloadFormat kRaftLogContent;
 
 }  // namespace curvefs::raft

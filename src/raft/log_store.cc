@@ -2,22 +2,22 @@
 
 #include <algorithm>
 
+#include "base/format.h"
 #include "raft/log_record.h"
 
 namespace curvefs::raft {
 namespace {
 
-// A record of entries is closed when it holds so much, so that reading an entry back reads little else.
+// Limits the size of a record, because reading one entry from disk reads its entire record.
 constexpr size_t kRecordBytes = 256 << 10;
-constexpr size_t kEntryOnDisk = 16;      // about, beside its payload
-constexpr size_t kMaxStaleNames = 1024;  // in cached_, of payloads that are gone
+constexpr size_t kEntryOnDisk = 16;          // The approximate overhead of an entry, in bytes.
+constexpr size_t kMaxStaleCacheRefs = 1024;  // Elements of cached_ whose payload is no longer cached.
 
-std::unexpected<Status> WrittenWrong(Seq seq, const std::string& what) {
-  return Fail(Code::kCorrupt,
-              "record " + std::to_string(seq) + " of the Raft log was written wrong: " + what);
+std::unexpected<Status> InconsistentRecord(Seq seq, const std::string& what) {
+  return Fail(Code::kCorrupt, fmt::format("record {} of the Raft log is inconsistent: {}", seq, what));
 }
 
-// How many of the entries go into one record.
+// Returns how many of the entries fit into one record.
 size_t RecordPart(std::span<const Entry> entries) {
   size_t bytes = 0;
   for (size_t i = 0; i < entries.size(); ++i) {
@@ -33,9 +33,9 @@ Result<std::unique_ptr<LogStore>> LogStore::Open(Disk& disk, std::string dir, Lo
                                                  kv::JournalRecovery* recovery) {
   std::unique_ptr<LogStore> store(new LogStore);
   LogStore* self = store.get();
-  options.journal.content = &kRaftLogContent;
+  options.journal.payload_format = &kRaftLogContent;
   options.journal.from_oldest = true;
-  options.journal.placed = [self](Seq seq, kv::FramePlace place) { self->Placed(seq, place); };
+  options.journal.on_located = [self](Seq seq, kv::FrameLocation place) { self->RecordPlace(seq, place); };
   self->options_ = options;
   kv::JournalRecovery report;
   ASSIGN_OR_RETURN(
@@ -45,32 +45,31 @@ Result<std::unique_ptr<LogStore>> LogStore::Open(Disk& disk, std::string dir, Lo
           options.journal, &report));
   if (recovery) *recovery = report;
   MutexLock lock(self->mu_);
-  // The record of a trim is durable before a segment goes, and is behind what it lets go.
+  // Trim makes its record durable before it deletes a segment, so any other gap means lost files.
   if (report.first > self->trimmed_ + 1) {
     return Fail(Code::kCorrupt,
-                dir + ": the oldest segments of the Raft log are missing: it begins with record " +
-                    std::to_string(report.first) + ", and only those up to " +
-                    std::to_string(self->trimmed_) +
-                    " were removed on purpose. Put the files back; if they are lost, remove this "
-                    "replica from its groups and add a new one");
+                fmt::format("the oldest segments of the Raft log in {} are missing: it starts at record {}, "
+                            "but only the records up to {} were trimmed. Restore the files, or remove this "
+                            "metaserver's replicas from their copysets and add new ones",
+                            dir, report.first, self->trimmed_));
   }
   RETURN_IF_ERROR(self->CheckReplayed());
   return store;
 }
 
-// ---- Recovery: one thread.
+// ---- Recovery
 //
-// The oldest segments may be gone, and with them the beginning of a group's story. What is alive of a group
-// is all there (see Trim), so its state is right in the end; but in between there may be entries that follow
-// nothing, and a base far from them: dead parts. Until a record says the whole state of a group (Reset, or
-// Rewrite with its entries), such gaps are no damage.
+// Trimmed segments may have held the start of a group's history. Trim retains all live state, so the final
+// result is correct, but replay can meet dead entries that follow nothing and bases that do not match them.
+// Such gaps count as corruption only once a Reset record has established the group's entire state
+// (GroupLog::complete).
 
 Status LogStore::Replay(Seq seq, std::string_view bytes) {
   std::vector<uint32_t> sizes;
   ASSIGN_OR_RETURN(LogRecord record, DecodeRecord(bytes, false, &sizes));
   MutexLock lock(mu_);
   if (record.kind == RecordKind::kTrim) {
-    if (record.trimmed >= seq) return WrittenWrong(seq, "it trims what comes after it").error();
+    if (record.trimmed >= seq) return InconsistentRecord(seq, "it trims later records").error();
     trimmed_ = std::max(trimmed_, record.trimmed);
     return {};
   }
@@ -79,7 +78,7 @@ Status LogStore::Replay(Seq seq, std::string_view bytes) {
     return {};
   }
   GroupLog& log = groups_[record.group];
-  if (record.kind == RecordKind::kReset) log = {.whole = true};
+  if (record.kind == RecordKind::kReset) log = {.complete = true};
   if (record.hard) {
     log.hard = *record.hard;
     log.hard_seq = seq;
@@ -97,13 +96,13 @@ Status LogStore::ReplayBase(Seq seq, const LogRecord& record, GroupLog* log) {
   log->stated_seq = seq;
   if (base.index >= log->base.index && base.index <= log->last()) {
     CompactMemory(log, base);
-  } else if (record.kind == RecordKind::kReset || (!log->whole && base.index > log->last())) {
-    Cut(log, log->base.index + 1);
+  } else if (record.kind == RecordKind::kReset || (!log->complete && base.index > log->last())) {
+    TruncateFrom(log, log->base.index + 1);
     log->base = base;
-  } else if (log->whole) {
-    return WrittenWrong(seq, "its base").error();
+  } else if (log->complete) {
+    return InconsistentRecord(seq, "its base is outside the log").error();
   } else {
-    return {};  // of entries that are gone
+    return {};  // The base refers to dead entries.
   }
   log->base_seq = seq;
   return {};
@@ -114,20 +113,20 @@ Status LogStore::ReplayEntries(Seq seq, const LogRecord& record, std::span<const
   for (size_t i = 0; i < record.entries.size(); ++i) {
     const Entry& e = record.entries[i];
     const bool fits = e.index > log->base.index && e.index <= log->last() + 1;
-    if (!fits && log->whole) return WrittenWrong(seq, "its entries are not where the log is").error();
+    if (!fits && log->complete) return InconsistentRecord(seq, "its entries do not continue the log").error();
     if (!fits) {
-      Cut(log, log->base.index + 1);
+      TruncateFrom(log, log->base.index + 1);
       const bool stated = log->stated.index == e.index - 1;
       log->base = stated ? log->stated : SnapshotMeta{.index = e.index - 1};
-      log->base_seq = stated ? log->stated_seq : 0;  // 0: not known
+      log->base_seq = stated ? log->stated_seq : 0;  // 0 means that the base is unknown.
     }
     if (e.index <= log->last()) {
       Slot& old = log->slots[e.index - log->base.index - 1];
       if (record.kind == RecordKind::kRewrite && old.term == e.term) {
-        old.seq = seq;  // a copy replaces one entry, not what follows
+        old.seq = seq;  // A copy relocates one entry and does not truncate the log.
         continue;
       }
-      Cut(log, e.index);
+      TruncateFrom(log, e.index);
     }
     Push(record.group, log, {.term = e.term, .seq = seq, .size = sizes[i], .kind = e.kind});
   }
@@ -137,31 +136,31 @@ Status LogStore::ReplayEntries(Seq seq, const LogRecord& record, std::span<const
 Status LogStore::CheckReplayed() {
   for (auto& [group, log] : groups_) {
     if (log.base_seq == 0 || log.hard_seq == 0) {
-      return {Code::kCorrupt, "the Raft log holds entries of group " + std::to_string(group.value) +
-                                  " but not its base and hard state"};
+      return {Code::kCorrupt,
+              fmt::format("the Raft log has entries of group {} but lacks its base or hard state", group)};
     }
-    log.whole = true;
+    log.complete = true;
     log.stated = {};
   }
   return {};
 }
 
-// ---- Places of frames
+// ---- Frame positions
 
-void LogStore::Placed(Seq seq, kv::FramePlace place) {
+void LogStore::RecordPlace(Seq seq, kv::FrameLocation place) {
   MutexLock lock(places_mu_);
   if (places_.empty()) first_place_ = seq;
   CURVEFS_CHECK(seq == first_place_ + places_.size());
   places_.push_back(place);
 }
 
-std::optional<kv::FramePlace> LogStore::PlaceOf(Seq seq) const {
+std::optional<kv::FrameLocation> LogStore::PlaceOf(Seq seq) const {
   MutexLock lock(places_mu_);
   if (seq < first_place_ || seq - first_place_ >= places_.size()) return std::nullopt;
   return places_[seq - first_place_];
 }
 
-// ---- Looking
+// ---- Reading
 
 std::vector<GroupId> LogStore::Groups() const {
   MutexLock lock(mu_);
@@ -170,16 +169,16 @@ std::vector<GroupId> LogStore::Groups() const {
   return ids;
 }
 
-std::optional<LogInfo> LogStore::Info(GroupId group) const {
+std::optional<GroupLogInfo> LogStore::Info(GroupId group) const {
   MutexLock lock(mu_);
   auto it = groups_.find(group);
   if (it == groups_.end()) return std::nullopt;
   const GroupLog& log = it->second;
-  return LogInfo{.hard = log.hard,
-                 .base = log.base,
-                 .last = log.last(),
-                 .bytes = log.bytes,
-                 .in_the_way = log.trims_waited > 0};
+  return GroupLogInfo{.hard = log.hard,
+                      .base = log.base,
+                      .last = log.last(),
+                      .bytes = log.bytes,
+                      .blocks_trim = log.trims_waited > 0};
 }
 
 std::optional<Term> LogStore::TermOf(GroupId group, Index index) const {
@@ -209,11 +208,11 @@ Result<std::vector<Entry>> LogStore::Read(GroupId group, Index begin, Index end,
   }
 }
 
-// *moved: Trim has copied an entry meanwhile, and removed the frame that held it.
+// Sets *moved if it failed because a concurrent Trim relocated an entry and deleted its old frame.
 Result<std::vector<Entry>> LogStore::ReadOnce(GroupId group, Index begin, Index end, uint64_t max_bytes,
                                               bool* moved) const {
   std::vector<Entry> entries;
-  std::vector<Seq> frames;  // of entries whose payload is on the disk only, else 0
+  std::vector<Seq> frames;  // For each entry, the frame to read its payload from, or 0.
   {
     MutexLock lock(mu_);
     auto it = groups_.find(group);
@@ -246,7 +245,7 @@ Result<std::vector<Entry>> LogStore::ReadOnce(GroupId group, Index begin, Index 
     }
     const Index at = entries[i].index - (record.entries.empty() ? 0 : record.entries[0].index);
     if (at >= record.entries.size() || record.entries[at].term != entries[i].term) {
-      return WrittenWrong(loaded, "it does not hold entry " + std::to_string(entries[i].index));
+      return InconsistentRecord(loaded, fmt::format("it does not contain entry {}", entries[i].index));
     }
     entries[i].payload = record.entries[at].payload;
   }
@@ -265,8 +264,8 @@ Status LogStore::Reset(GroupId group, const SnapshotMeta& base, const HardState&
   Seq seq = 0;
   RETURN_IF_ERROR(AppendRecord(RecordKind::kReset, group, &hard, &base, {}, &seq));
   GroupLog& log = groups_[group];
-  Cut(&log, log.base.index + 1);
-  log = {.hard = hard, .base = base, .hard_seq = seq, .base_seq = seq, .whole = true};
+  TruncateFrom(&log, log.base.index + 1);
+  log = {.hard = hard, .base = base, .hard_seq = seq, .base_seq = seq, .complete = true};
   return {};
 }
 
@@ -288,7 +287,7 @@ Status LogStore::Append(GroupId group, const HardState* hard, std::span<const En
       log.hard_seq = seq;
     }
     for (const Entry& e : part) {
-      if (e.index <= log.last()) Cut(&log, e.index);
+      if (e.index <= log.last()) TruncateFrom(&log, e.index);
       CURVEFS_CHECK(e.index == log.last() + 1);
       Push(group, &log,
            {.term = e.term,
@@ -315,7 +314,7 @@ Status LogStore::Compact(GroupId group, const SnapshotMeta& base) {
   RETURN_IF_ERROR(AppendRecord(RecordKind::kCompact, group, nullptr, &base, {}, &seq));
   CompactMemory(&log, base);
   log.base_seq = seq;
-  // Snapshots are written one after another: the others' turn is coming.
+  // Groups write their snapshots one at a time, so give the other waiting groups more time.
   if (std::exchange(log.trims_waited, 0) > 0) {
     for (auto& [id, other] : groups_) other.trims_waited = std::min(other.trims_waited, 1u);
   }
@@ -328,7 +327,7 @@ Status LogStore::Remove(GroupId group) {
   if (it == groups_.end()) return {};
   Seq seq = 0;
   RETURN_IF_ERROR(AppendRecord(RecordKind::kRemove, group, nullptr, nullptr, {}, &seq));
-  Cut(&it->second, it->second.base.index + 1);
+  TruncateFrom(&it->second, it->second.base.index + 1);
   groups_.erase(it);
   return {};
 }
@@ -337,25 +336,25 @@ Status LogStore::Sync() {
   return journal_->Sync(journal_->last());
 }
 
-// ---- Space
+// ---- Trimming
 
 Seq LogStore::GroupLog::OldestFrame() const {
   Seq oldest = std::min(hard_seq, base_seq);
-  // All are looked at: a copy that failed half-way leaves newer frames before older ones.
+  // Check every slot, because an interrupted copy leaves earlier entries in newer frames.
   for (const Slot& slot : slots) oldest = std::min(oldest, slot.seq);
   return oldest;
 }
 
 Status LogStore::Trim() {
   MutexLock trimming(trimming_mu_);
-  // The first frame of the second segment, if what is before it should go even though it is alive.
+  // If nonzero, live records before this frame are copied so that the oldest segment can be deleted.
   Seq keep_from = 0;
   uint64_t total = 0;
   {
     MutexLock lock(places_mu_);
     size_t segments = 0;
     Seq segment = 0, second = 0;
-    for (const kv::FramePlace& place : places_) {
+    for (const kv::FrameLocation& place : places_) {
       if (place.segment == segment) continue;
       segment = place.segment;
       if (++segments == 2) second = segment;
@@ -365,9 +364,9 @@ Status LogStore::Trim() {
   }
   {
     MutexLock lock(mu_);
-    uint64_t alive = 0;
-    for (const auto& [group, log] : groups_) alive += log.bytes + log.slots.size() * kEntryOnDisk;
-    if (2 * alive > total) keep_from = 0;
+    uint64_t live_bytes = 0;
+    for (const auto& [group, log] : groups_) live_bytes += log.bytes + log.slots.size() * kEntryOnDisk;
+    if (2 * live_bytes > total) keep_from = 0;
   }
   RETURN_IF_ERROR(CopyOld(keep_from));
   Seq upto = 0;
@@ -377,12 +376,12 @@ Status LogStore::Trim() {
     for (const auto& [group, log] : groups_) oldest = std::min(oldest, log.OldestFrame());
     upto = oldest - 1;
     MutexLock places(places_mu_);
-    // Nothing to do unless the oldest segment goes.
+    // There is nothing to do unless the entire oldest segment is dead.
     size_t n = 0;
     while (n < places_.size() && places_[n].segment == places_[0].segment) ++n;
     if (n == places_.size() || first_place_ + n > upto + 1) return {};
   }
-  // The record must be durable before a file goes: else its absence would look like damage.
+  // The trim record must be durable first. Otherwise recovery would report the deleted files as lost.
   {
     MutexLock lock(mu_);
     ASSIGN_OR_RETURN(Seq seq, journal_->Append(EncodeTrim(upto)));
@@ -391,7 +390,7 @@ Status LogStore::Trim() {
   }
   RETURN_IF_ERROR(Sync());
   {
-    // Only whole segments go: the journal keeps the one that holds upto + 1.
+    // The journal deletes only entire segments, so it retains the one that holds upto + 1.
     MutexLock lock(places_mu_);
     while (!places_.empty() && first_place_ <= upto) {
       places_.pop_front();
@@ -401,7 +400,7 @@ Status LogStore::Trim() {
   return journal_->TrimTo(upto);
 }
 
-// Group by group, so that others get at the log in between.
+// Releases the lock between groups, so that other threads can use the log.
 Status LogStore::CopyOld(Seq keep_from) {
   for (const GroupId group : Groups()) {
     MutexLock lock(mu_);
@@ -409,8 +408,8 @@ Status LogStore::CopyOld(Seq keep_from) {
     if (it == groups_.end()) continue;
     GroupLog& log = it->second;
     const bool old = keep_from > 0 && log.OldestFrame() < keep_from;
-    if (old && !log.half_copied && log.bytes > options_.copied_at_once_bytes &&
-        ++log.trims_waited <= options_.patient_trims)
+    if (old && !log.half_copied && log.bytes > options_.eager_copy_bytes &&
+        ++log.trims_waited <= options_.max_deferred_trims)
       continue;
     log.trims_waited = 0;
     if (!old && !log.half_copied) continue;
@@ -420,8 +419,8 @@ Status LogStore::CopyOld(Seq keep_from) {
   return {};
 }
 
-// Copies the whole log of the group to the end of the stream. Not only what is in old frames: when those are
-// gone, the copy is what the log begins with when it is read again.
+// Copies the group's entire log to the end of the stream, including the entries in newer frames. Once the old
+// frames are deleted, recovery starts the group's log from this copy.
 Status LogStore::Copy(GroupId group, GroupLog* log) {
   log->half_copied = true;
   Seq seq = 0;
@@ -449,7 +448,7 @@ Status LogStore::Copy(GroupId group, GroupLog* log) {
   return {};
 }
 
-// One record, of consecutive entries.
+// Writes consecutive entries as one record and clears `part`.
 Status LogStore::CopyPart(GroupId group, GroupLog* log, std::vector<Entry>* part) {
   Seq seq = 0;
   RETURN_IF_ERROR(AppendRecord(RecordKind::kRewrite, group, &log->hard, &log->base, *part, &seq));
@@ -458,7 +457,7 @@ Status LogStore::CopyPart(GroupId group, GroupLog* log, std::vector<Entry>* part
     rewritten_bytes_ += slot.size + sizeof(Entry);
     slot.seq = seq;
     if (slot.size == 0) continue;
-    if (!slot.payload) {  // not on the disk at its new place yet
+    if (!slot.payload) {  // The new frame is not on disk yet, so the payload must be cached.
       slot.payload = std::move(copied.payload);
       cached_bytes_ += slot.size;
       ++cached_payloads_;
@@ -469,7 +468,7 @@ Status LogStore::CopyPart(GroupId group, GroupLog* log, std::vector<Entry>* part
   return {};
 }
 
-// The payload of an entry that is on the disk only. `frame`: what was read before, and is now.
+// Reads an entry's payload from disk. `frame` caches the last frame between calls.
 Result<Payload> LogStore::Load(Index index, const Slot& slot, Frame* frame) const {
   if (frame->seq != slot.seq) {
     auto place = PlaceOf(slot.seq);
@@ -480,7 +479,7 @@ Result<Payload> LogStore::Load(Index index, const Slot& slot, Frame* frame) cons
   }
   const Index at = index - (frame->entries.empty() ? 0 : frame->entries[0].index);
   if (at >= frame->entries.size() || frame->entries[at].term != slot.term) {
-    return WrittenWrong(slot.seq, "it does not hold entry " + std::to_string(index));
+    return InconsistentRecord(slot.seq, fmt::format("it does not contain entry {}", index));
   }
   return frame->entries[at].payload;
 }
@@ -491,7 +490,7 @@ Status LogStore::AppendRecord(RecordKind kind, GroupId group, const HardState* h
   return {};
 }
 
-void LogStore::Cut(GroupLog* log, Index from) {
+void LogStore::TruncateFrom(GroupLog* log, Index from) {
   while (log->last() >= from && !log->slots.empty()) {
     Slot& slot = log->slots.back();
     log->bytes -= slot.size;
@@ -528,7 +527,7 @@ void LogStore::Uncache(Slot* slot) {
   --cached_payloads_;
 }
 
-// The slot whose payload this names, if it is still there.
+// Returns the slot that `cached` refers to, or null if its payload is no longer cached.
 LogStore::Slot* LogStore::Find(const Cached& cached) {
   auto it = groups_.find(cached.group);
   if (it == groups_.end()) return nullptr;
@@ -538,16 +537,16 @@ LogStore::Slot* LogStore::Find(const Cached& cached) {
   return slot.seq == cached.seq && slot.payload ? &slot : nullptr;
 }
 
-// Forgets the oldest payloads that are on the disk.
+// Evicts the oldest payloads until the cache is within its limit.
 void LogStore::Evict() {
   while (cached_bytes_ > options_.cache_bytes && !cached_.empty()) {
     if (Slot* slot = Find(cached_.front())) {
-      if (!PlaceOf(slot->seq)) break;  // the journal's buffer bounds these
+      if (!PlaceOf(slot->seq)) break;  // Not on disk yet. The journal's buffer limits these.
       Uncache(slot);
     }
     cached_.pop_front();
   }
-  if (cached_.size() > 2 * cached_payloads_ + kMaxStaleNames) {
+  if (cached_.size() > 2 * cached_payloads_ + kMaxStaleCacheRefs) {
     std::erase_if(cached_,
                   [&](const Cached& cached) CURVEFS_REQUIRES(mu_) { return Find(cached) == nullptr; });
   }

@@ -1,20 +1,17 @@
-// LogStore: the logs of all Raft groups that have their replica on one disk, in one stream of records.
+// LogStore stores the Raft logs of all replicas on one disk in a single stream of records.
 //
-// Each group has a hard state (term, vote, commit), a base (what its log follows) and the entries after it.
-// Changes go into memory at once, and become durable together: Sync makes everything durable that was
-// appended before it, by one write and one fdatasync for all groups and all callers that wait meanwhile
-// (group commit).
+// Each group has a hard state (term, vote, commit index), a base (the last entry before its log) and the
+// entries after the base. A change is visible immediately and becomes durable with the next Sync. One write
+// and one fdatasync serve all groups and all concurrent callers (group commit).
 //
-// The stream is a kv::Journal: its segments, checksums, torn-tail rule and handling of failed writes are the
-// same (kv/journal.h); its frames hold log_record.h. In memory is an index of every live entry (40 bytes
-// each), and the payloads that are not on the disk yet or were appended lately (bounded by `cache_bytes`);
-// others are read back, and checked.
+// The stream is a kv::Journal, which provides segments, checksums and recovery from torn or failed writes.
+// Each frame holds one record (log_record.h). Memory holds an index of all live entries, 40 bytes each, and
+// the payloads that are recent or not yet written. Other payloads are read from disk and verified.
 //
-// Space: Trim removes segments that no group needs. When there are more than `max_segments`, it first copies
-// what is still alive of the oldest to the end, so that a quiet group does not hold back the log of a busy
-// one.
+// Trim deletes the segments that no group needs. If there are too many segments, it first copies the live
+// records of the oldest one to the end of the stream, so that an idle group cannot pin the log of a busy one.
 //
-// Threads: all functions may be called by any thread. Changes of one group are ordered by its owner.
+// All functions are thread-safe. The caller must serialize the changes to each group.
 #pragma once
 
 #include <cstdint>
@@ -39,42 +36,43 @@ struct LogRecord;
 enum class RecordKind : uint8_t;
 
 struct LogOptions {
-  kv::JournalOptions journal{.segment_bytes =
-                                 64 << 20};  // `content`, `placed`, `from_oldest` are the store's own
-  size_t cache_bytes = 64 << 20;
-  // More of them, and half of them dead: Trim copies live records. (Groups take snapshots, which makes old
-  // ones dead: copying what is alive anyhow would never end.)
+  // The store overrides `payload_format`, `on_located` and `from_oldest`.
+  kv::JournalOptions journal{.segment_bytes = 64 << 20};
+  size_t cache_bytes = 64 << 20;  // Limits the cached payloads.
+  // Trim copies live records if there are more segments than this and at least half of their bytes are dead.
+  // With fewer dead bytes, it would copy the same records repeatedly and free little.
   size_t max_segments = 4;
-  // All groups wait while a log is copied. One of more bytes is first said to be in the way, for so many
-  // Trims: its group may take a snapshot instead.
-  uint64_t copied_at_once_bytes = 64 << 20;
-  uint32_t patient_trims = 12;
+  // Copying a log blocks all groups. A log larger than eager_copy_bytes is therefore first reported as
+  // GroupLogInfo::blocks_trim for max_deferred_trims calls of Trim, so that its group can take a snapshot
+  // instead.
+  uint64_t eager_copy_bytes = 64 << 20;
+  uint32_t max_deferred_trims = 12;
 };
 
-struct LogInfo {
+struct GroupLogInfo {
   HardState hard;
   SnapshotMeta base;
-  Index last = 0;           // base.index if there are no entries
-  uint64_t bytes = 0;       // of the entries' payloads
-  bool in_the_way = false;  // of Trim, which will copy it unless it is compacted
+  Index last = 0;            // Equal to base.index if there are no entries.
+  uint64_t bytes = 0;        // The total size of the payloads.
+  bool blocks_trim = false;  // Trim will copy this log unless it is compacted soon.
 };
 
 class LogStore {
  public:
-  // Reads the logs in `dir`, which exists. `disk` outlives the store. kCorrupt, naming file and offset, if a
-  // record that was durable is damaged; `recovery` may be null.
+  // Recovers the logs in the existing directory `dir`. `disk` must outlive the store. `recovery` may be null.
+  // If a durable record is damaged, returns kCorrupt with the file name and offset.
   static Result<std::unique_ptr<LogStore>> Open(Disk& disk, std::string dir, LogOptions options,
                                                 kv::JournalRecovery* recovery);
 
-  // Where to find what, of one group or all.
   std::vector<GroupId> Groups() const;
-  std::optional<LogInfo> Info(GroupId group) const;
-  // Of an entry, or of the base; nothing for one that is not in the log.
+  // Returns nullopt if the group has no log.
+  std::optional<GroupLogInfo> Info(GroupId group) const;
+  // Returns the term of an entry or of the base, or nullopt for any other index.
   std::optional<Term> TermOf(GroupId group, Index index) const;
-  // Entries [begin, end), at least one, then as many as fit into max_bytes. kNotFound if `begin` is not in
-  // the log.
+  // Returns the longest prefix of the entries [begin, end) whose payloads fit into `max_bytes`, but at least
+  // one entry. Returns kNotFound if `begin` is not in the log.
   Result<std::vector<Entry>> Read(GroupId group, Index begin, Index end, uint64_t max_bytes) const;
-  // Term, kind and payload size of every entry, for the start of the engine.
+  // An entry without its payload. Heads returns one for each entry of a group's log.
   struct EntryHead {
     Term term = 0;
     EntryKind kind = EntryKind::kData;
@@ -82,47 +80,49 @@ class LogStore {
   };
   std::vector<EntryHead> Heads(GroupId group) const;
 
-  // Changes. They fail with kNoSpace when the journal's buffer is full and cannot be written, and have done
-  // nothing then, but for Append of many bytes, which may have kept a first part of the entries.
+  // The next four functions return kNoSpace if the journal's buffer is full and cannot be written. They then
+  // have no effect, except that a large Append may have stored a prefix of its entries.
 
-  // The log is empty and follows `base`; the group is made if it is not there.
+  // Replaces the group's log with an empty one that follows `base`. Creates the group if necessary.
   Status Reset(GroupId group, const SnapshotMeta& base, const HardState& hard);
-  // Either may be absent. Entries are consecutive, begin in the log or directly behind it, and replace what
-  // is there from their first index on.
+  // Stores a hard state (unless null) and entries (unless empty). The entries must be consecutive and start
+  // in (base.index, last + 1]. They replace the log from their first index on.
   Status Append(GroupId group, const HardState* hard, std::span<const Entry> entries);
-  // Entries up to base.index, which is in the log, are gone.
+  // Discards the entries up to and including base.index, which must not exceed the last index.
   Status Compact(GroupId group, const SnapshotMeta& base);
   Status Remove(GroupId group);
 
-  // Everything appended before the call is durable when it returns ok. Blocks for the I/O.
+  // Makes all earlier changes durable. Blocks on I/O.
   Status Sync();
-  // Writes what is copied, and syncs: blocks for the I/O. Call it now and then, after compactions.
+  // Frees disk space as described above. Blocks on I/O. Call it periodically.
   Status Trim();
 
   kv::JournalStats stats() const { return journal_->stats(); }
+  // The total size of the entries that Trim has copied.
   uint64_t rewritten_bytes() const;
 
  private:
-  struct Slot {  // an entry
+  struct Slot {  // One log entry.
     Term term = 0;
-    Seq seq = 0;  // of the frame that holds it
+    Seq seq = 0;  // The frame that holds the entry.
     uint32_t size = 0;
     EntryKind kind = EntryKind::kData;
-    Payload payload;  // null also when it is only on the disk
+    Payload payload;  // Null if the payload is empty or not cached.
   };
   struct GroupLog {
     HardState hard;
     SnapshotMeta base;
-    Seq hard_seq = 0, base_seq = 0;  // frames that hold them
-    std::deque<Slot> slots;          // of base.index + 1 and up
+    Seq hard_seq = 0, base_seq = 0;  // The frames that hold `hard` and `base`.
+    std::deque<Slot> slots;          // slots[i] has index base.index + 1 + i.
     uint64_t bytes = 0;
-    // A copy of it has begun and not ended. With the oldest frames gone it would take the place of what it
-    // does not hold, so the whole log is copied before any segment goes.
+    // A copy of the log was interrupted. It must be redone before any segment is deleted, because recovery
+    // would otherwise take the partial copy for the entire log.
     bool half_copied = false;
-    uint32_t trims_waited = 0;  // in a row, for it to be compacted
-    // While the log is read:
-    bool whole = false;   // known from its beginning
-    SnapshotMeta stated;  // the last base that a record named
+    uint32_t trims_waited = 0;  // Consecutive calls of Trim that waited for a compaction.
+
+    // Used only during recovery:
+    bool complete = false;  // All records since the group's last reset have been seen.
+    SnapshotMeta stated;    // The base in the most recent record that had one.
     Seq stated_seq = 0;
     Index last() const { return base.index + slots.size(); }
     Seq OldestFrame() const;
@@ -139,17 +139,17 @@ class LogStore {
   Status CheckReplayed() CURVEFS_REQUIRES(mu_);
   Status ReplayEntries(Seq seq, const LogRecord& record, std::span<const uint32_t> sizes, GroupLog* log)
       CURVEFS_REQUIRES(mu_);
-  void Placed(Seq seq, kv::FramePlace place);
-  std::optional<kv::FramePlace> PlaceOf(Seq seq) const;
+  void RecordPlace(Seq seq, kv::FrameLocation place);
+  std::optional<kv::FrameLocation> PlaceOf(Seq seq) const;
   Status AppendRecord(RecordKind kind, GroupId group, const HardState* hard, const SnapshotMeta* base,
                       std::span<const Entry> entries, Seq* seq) CURVEFS_REQUIRES(mu_);
-  void Cut(GroupLog* log, Index from) CURVEFS_REQUIRES(mu_);
+  void TruncateFrom(GroupLog* log, Index from) CURVEFS_REQUIRES(mu_);
   void Push(GroupId group, GroupLog* log, Slot slot) CURVEFS_REQUIRES(mu_);
   void CompactMemory(GroupLog* log, const SnapshotMeta& base) CURVEFS_REQUIRES(mu_);
   void Evict() CURVEFS_REQUIRES(mu_);
   void Uncache(Slot* slot) CURVEFS_REQUIRES(mu_);
   Slot* Find(const Cached& cached) CURVEFS_REQUIRES(mu_);
-  struct Frame {  // that was read last
+  struct Frame {  // The most recently decoded frame.
     Seq seq = 0;
     std::vector<Entry> entries;
   };
@@ -163,19 +163,19 @@ class LogStore {
   LogOptions options_;
   std::unique_ptr<kv::Journal> journal_;
 
-  Mutex trimming_mu_ CURVEFS_ACQUIRED_BEFORE(mu_);  // one trimmer at a time, with its I/O
+  Mutex trimming_mu_ CURVEFS_ACQUIRED_BEFORE(mu_);  // Serializes Trim. Held during I/O.
 
-  // Not held during I/O, but when the journal's buffer is full, and by Trim when it copies.
+  // Held during I/O only when the journal's buffer is full or Trim copies a log.
   mutable Mutex mu_ CURVEFS_ACQUIRED_BEFORE(places_mu_);
   std::map<GroupId, GroupLog> groups_ CURVEFS_GUARDED_BY(mu_);
-  std::deque<Cached> cached_ CURVEFS_GUARDED_BY(mu_);  // oldest first; may name entries that are gone
-  size_t cached_bytes_ CURVEFS_GUARDED_BY(mu_) = 0, cached_payloads_ CURVEFS_GUARDED_BY(mu_) = 0;  // of slots
+  std::deque<Cached> cached_ CURVEFS_GUARDED_BY(mu_);  // In eviction order. May refer to deleted entries.
+  size_t cached_bytes_ CURVEFS_GUARDED_BY(mu_) = 0, cached_payloads_ CURVEFS_GUARDED_BY(mu_) = 0;
   Seq trimmed_ CURVEFS_GUARDED_BY(mu_) = 0;
   uint64_t rewritten_bytes_ CURVEFS_GUARDED_BY(mu_) = 0;
 
   mutable Mutex places_mu_;
-  std::deque<kv::FramePlace> places_
-      CURVEFS_GUARDED_BY(places_mu_);  // of frames first_place_, first_place_ + 1, …
+  // places_[i] is the position on disk of frame first_place_ + i.
+  std::deque<kv::FrameLocation> places_ CURVEFS_GUARDED_BY(places_mu_);
   Seq first_place_ CURVEFS_GUARDED_BY(places_mu_) = 0;
 };
 

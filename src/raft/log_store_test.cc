@@ -52,7 +52,7 @@ HardState Hard(Term term, uint64_t vote = 0, Index commit = 0) {
   return {.term = term, .vote = ReplicaId(vote), .commit = commit};
 }
 
-// The whole log of a group in words.
+// Formats a group's entire log as text.
 std::string Show(const LogStore& store, GroupId group) {
   auto info = store.Info(group);
   if (!info) return "none";
@@ -68,7 +68,7 @@ std::string Show(const LogStore& store, GroupId group) {
   return text;
 }
 
-TEST(LogStore, KeepsWhatWasSyncedAndInMemoryWhatWasNot) {
+TEST(LogStore, OnlySyncedChangesSurviveCrash) {
   auto disk = NewDisk();
   auto store = Open(*disk);
   EXPECT_TRUE(store->Groups().empty());
@@ -84,7 +84,7 @@ TEST(LogStore, KeepsWhatWasSyncedAndInMemoryWhatWasNot) {
   EXPECT_EQ(store->Info(kA)->base, Base(1, 1));
 }
 
-TEST(LogStore, LaterEntriesReplaceAndGroupsDoNotMix) {
+TEST(LogStore, AppendTruncatesOnlyItsOwnGroup) {
   auto disk = NewDisk();
   auto store = Open(*disk);
   ASSERT_TRUE(store->Reset(kA, Base(1, 1), Hard(1)).ok());
@@ -125,7 +125,7 @@ TEST(LogStore, CompactResetRemove) {
   EXPECT_EQ(store->Groups(), std::vector{kB});
 }
 
-TEST(LogStore, ReadsBackFromDiskWhatTheCacheHasForgotten) {
+TEST(LogStore, ReadsEvictedPayloadsFromDisk) {
   auto disk = NewDisk();
   LogOptions options = Small(1 << 20);
   options.cache_bytes = 1000;
@@ -142,10 +142,10 @@ TEST(LogStore, ReadsBackFromDiskWhatTheCacheHasForgotten) {
   EXPECT_GT(disk->count(SimDisk::Op::kRead), reads);
   ASSERT_EQ(entries->size(), 100u);
   for (size_t i = 0; i < all.size(); ++i) EXPECT_EQ(*entries->at(i).payload, *all[i].payload);
-  // Limited in bytes, and never less than one.
+  // The result is limited by size but has at least one entry.
   EXPECT_EQ(store->Read(kA, 2, 102, 1000)->size(), 3u);
   EXPECT_EQ(store->Read(kA, 2, 102, 0)->size(), 1u);
-  // Damage in what is read back is named.
+  // The error for a damaged record names the file and offset.
   auto files = disk->Files();
   std::string bytes = files.begin()->second;
   bytes[4096 + 4000] ^= 1;
@@ -156,7 +156,7 @@ TEST(LogStore, ReadsBackFromDiskWhatTheCacheHasForgotten) {
   EXPECT_NE(damaged.error().message().find(".log at byte "), std::string::npos);
 }
 
-TEST(LogStore, OneSyncForAllWhoWait) {
+TEST(LogStore, OneSyncServesAllGroups) {
   auto disk = NewDisk();
   auto store = Open(*disk, Small(1 << 20));
   for (uint64_t g = 1; g <= 50; ++g) ASSERT_TRUE(store->Reset(GroupId(g), Base(1, 1), Hard(1)).ok());
@@ -167,7 +167,7 @@ TEST(LogStore, OneSyncForAllWhoWait) {
   EXPECT_EQ(disk->count(SimDisk::Op::kSync), syncs + 1);
 }
 
-TEST(LogStore, SegmentsGoWhenNoGroupNeedsThem) {
+TEST(LogStore, TrimDeletesDeadSegments) {
   auto disk = NewDisk();
   LogOptions options = Small();
   options.max_segments = 1000;
@@ -188,7 +188,7 @@ TEST(LogStore, SegmentsGoWhenNoGroupNeedsThem) {
   EXPECT_EQ(Show(*store, kA), before);
 }
 
-TEST(LogStore, AQuietGroupDoesNotHoldBackABusyOne) {
+TEST(LogStore, IdleGroupDoesNotPinSegments) {
   auto disk = NewDisk();
   LogOptions options = Small();
   options.cache_bytes = 0;
@@ -218,9 +218,9 @@ TEST(LogStore, AQuietGroupDoesNotHoldBackABusyOne) {
   EXPECT_EQ(Show(*store, kB), b);
 }
 
-// A quiet group over two segments, with a busy one behind it, most of which is dead.
+// Creates an idle group that spans two segments, followed by a busy group whose entries are mostly dead.
 std::unique_ptr<LogStore> QuietAndBusy(Disk& disk, const LogOptions& options) {
-  constexpr size_t kPayload = 100'000;  // three fill a record of a copy
+  constexpr size_t kPayload = 100'000;  // Three payloads exceed the size of one record.
   auto store = Open(disk, options);
   EXPECT_TRUE(store->Reset(kA, Base(1, 1), Hard(1)).ok() && store->Reset(kB, Base(1, 1), Hard(1)).ok());
   for (Index i = 2; i <= 21; ++i)
@@ -231,21 +231,21 @@ std::unique_ptr<LogStore> QuietAndBusy(Disk& disk, const LogOptions& options) {
   return store;
 }
 
-TEST(LogStore, ALongLogIsCopiedOnlyIfItIsNotCompactedInTime) {
+TEST(LogStore, LongLogIsCopiedOnlyIfNotCompactedInTime) {
   auto disk = NewDisk();
   LogOptions options = Small(1 << 20);
-  options.copied_at_once_bytes = 1 << 20;
+  options.eager_copy_bytes = 1 << 20;
   auto store = QuietAndBusy(*disk, options);
-  for (uint32_t i = 0; i < options.patient_trims; ++i) ASSERT_TRUE(store->Trim().ok());
-  EXPECT_TRUE(store->Info(kA)->in_the_way);
-  EXPECT_LT(store->rewritten_bytes(), 200'000u) << "the one entry that the other group has left";
+  for (uint32_t i = 0; i < options.max_deferred_trims; ++i) ASSERT_TRUE(store->Trim().ok());
+  EXPECT_TRUE(store->Info(kA)->blocks_trim);
+  EXPECT_LT(store->rewritten_bytes(), 200'000u) << "only the busy group's last entry should be copied";
   ASSERT_TRUE(store->Trim().ok());
-  EXPECT_FALSE(store->Info(kA)->in_the_way);
+  EXPECT_FALSE(store->Info(kA)->blocks_trim);
   EXPECT_GT(store->rewritten_bytes(), 2'000'000u);
 }
 
-// Of which a part is durable. What comes next must not take it for the whole.
-TEST(LogStoreCrash, ACopyThatIsCutOffLosesNothing) {
+// Part of the copy is durable. Neither recovery nor the next Trim may take it for the entire log.
+TEST(LogStoreCrash, InterruptedCopyLosesNothing) {
   LogOptions options = Small(1 << 20);
   options.cache_bytes = 0;
   options.max_segments = 3;
@@ -284,7 +284,7 @@ TEST(LogStoreCrash, ACopyThatIsCutOffLosesNothing) {
   EXPECT_GT(cut_off, 10);
 }
 
-TEST(LogStore, ReadsWhatIsBeingMoved) {
+TEST(LogStore, ReadSucceedsDuringConcurrentTrim) {
   auto disk = NewDisk();
   LogOptions options = Small(1 << 20);
   options.cache_bytes = 0;
@@ -301,8 +301,8 @@ TEST(LogStore, ReadsWhatIsBeingMoved) {
   EXPECT_EQ(entries->size(), 20u);
 }
 
-// Half of all is alive: copying it would give nothing back, and begin anew each time.
-TEST(LogStore, WhatIsAliveIsNotCopiedForEver) {
+// Most of the log is live, so copying would free nothing and would repeat on every Trim.
+TEST(LogStore, MostlyLiveLogIsNotCopied) {
   auto disk = NewDisk();
   LogOptions options = Small();
   options.max_segments = 3;
@@ -316,7 +316,7 @@ TEST(LogStore, WhatIsAliveIsNotCopiedForEver) {
   EXPECT_EQ(store->rewritten_bytes(), 0u);
 }
 
-TEST(LogStore, MissingOldSegmentsAreRefused) {
+TEST(LogStore, OpenFailsWhenOldSegmentsAreMissing) {
   auto disk = NewDisk();
   auto store = Open(*disk);
   ASSERT_TRUE(store->Reset(kA, Base(1, 1), Hard(1)).ok());
@@ -330,7 +330,7 @@ TEST(LogStore, MissingOldSegmentsAreRefused) {
   EXPECT_NE(refused.error().message().find("oldest segments"), std::string::npos);
 }
 
-TEST(LogStore, AJournalOfBatchesIsNotARaftLog) {
+TEST(LogStore, OpenRejectsKvJournal) {
   auto disk = NewDisk();
   {
     auto journal = kv::Journal::Open(
@@ -343,7 +343,7 @@ TEST(LogStore, AJournalOfBatchesIsNotARaftLog) {
   EXPECT_EQ(LogStore::Open(*disk, "/log", Small(), nullptr).error().code(), Code::kInvalid);
 }
 
-TEST(LogStore, AFailedSyncLosesNothing) {
+TEST(LogStore, RetriedSyncLosesNothing) {
   auto disk = NewDisk();
   auto store = Open(*disk);
   ASSERT_TRUE(store->Reset(kA, Base(1, 1), Hard(1)).ok() && store->Sync().ok());
@@ -357,8 +357,7 @@ TEST(LogStore, AFailedSyncLosesNothing) {
 
 // ---- Crashes
 
-// A run of changes by seed. `durable[i]` is what the store shows after change i, for those followed by a
-// sync.
+// Generates a reproducible sequence of random changes.
 struct Script {
   explicit Script(uint64_t seed) : random(seed) {}
   std::mt19937_64 random;
@@ -380,7 +379,7 @@ struct Script {
         return store.Trim();
       case 3:
         return Pick(10) == 0 ? store.Remove(group) : Status();
-      case 4: {  // a new term cuts the log
+      case 4: {  // A new term truncates the log.
         HardState hard = Hard(term + 1, Pick(4), info->base.index);
         Index from = info->base.index + 1 + Pick(info->last - info->base.index + 1);
         return store.Append(group, &hard, Range(from, from + Pick(3), term + 1, Pick(300)));
@@ -397,8 +396,8 @@ std::string ShowAll(const LogStore& store) {
   return text;
 }
 
-// Every prefix of changes is a state; a crash must leave one that is not before the last sync that returned.
-TEST(LogStoreCrash, LeavesAStateNotBeforeTheLastSync) {
+// A crash must leave the state after some prefix of the changes, including all that were synced.
+TEST(LogStoreCrash, RecoversAtLeastLastSyncedState) {
   for (uint64_t seed = 1; seed <= 60; ++seed) {
     auto disk = NewDisk();
     LogOptions options = Small();
@@ -411,7 +410,6 @@ TEST(LogStoreCrash, LeavesAStateNotBeforeTheLastSync) {
       std::vector<std::string> states{ShowAll(*store)};
       size_t synced = 0;
       for (int i = 0; i < 60; ++i) {
-        // What a change does in more than one record is seen in parts: entries one by one.
         ASSERT_TRUE(script.Step(*store).ok()) << "seed " << seed;
         states.push_back(ShowAll(*store));
         if (script.Pick(3) == 0) {
@@ -419,7 +417,7 @@ TEST(LogStoreCrash, LeavesAStateNotBeforeTheLastSync) {
           synced = states.size() - 1;
         }
       }
-      if (script.Pick(2) == 0) {  // die inside a sync: some of it is on the disk
+      if (script.Pick(2) == 0) {  // Crash during a sync, with part of the data on disk.
         disk->FailNth(SimDisk::Op::kSync, 1, Code::kIo);
         disk->SetFailedSyncKeeps(SimDisk::Keep::kSome);
         (void)store->Sync();
@@ -437,7 +435,7 @@ TEST(LogStoreCrash, LeavesAStateNotBeforeTheLastSync) {
   }
 }
 
-TEST(LogStoreCrash, CutAtEveryByteLeavesAPrefix) {
+TEST(LogStoreCrash, TruncationAtAnyByteLeavesPrefix) {
   auto disk = NewDisk();
   std::vector<std::string> states;
   {
@@ -455,7 +453,7 @@ TEST(LogStoreCrash, CutAtEveryByteLeavesAPrefix) {
   const auto& [path, bytes] = *files.begin();
   size_t end = bytes.find_last_not_of('\0') + 9;
   size_t seen = 0;
-  for (size_t cut = kv::kSegmentHeader; cut <= end; ++cut) {
+  for (size_t cut = kv::kSegmentHeaderBytes; cut <= end; ++cut) {
     auto other = NewDisk();
     std::string torn = bytes.substr(0, cut);
     torn.resize(bytes.size());
@@ -471,18 +469,18 @@ TEST(LogStoreCrash, CutAtEveryByteLeavesAPrefix) {
   EXPECT_EQ(states[seen], states.back());
 }
 
-TEST(LogStoreCrash, CanaryADiskThatLiesIsFoundOut) {
+TEST(LogStoreCrash, DetectsDiskThatIgnoresSyncs) {
   auto disk = NewDisk();
   auto store = Open(*disk);
   ASSERT_TRUE(store->Reset(kA, Base(1, 1), Hard(1)).ok() && store->Sync().ok());
-  disk->SetSyncsAreLies(true);
+  disk->SetIgnoreSyncs(true);
   ASSERT_TRUE(store->Append(kA, nullptr, Range(2, 4, 1)).ok() && store->Sync().ok());
   std::string promised = ShowAll(*store);
   disk->Crash(1, SimDisk::Keep::kNothing);
   EXPECT_NE(ShowAll(*Open(*disk)), promised);
 }
 
-TEST(LogStoreCrash, DamageInWhatWasDurableIsRefusedWithFileAndOffset) {
+TEST(LogStoreCrash, CorruptionIsReportedWithFileAndOffset) {
   auto disk = NewDisk();
   {
     auto store = Open(*disk);
@@ -532,7 +530,7 @@ TEST(LogStore, GoldenFile) {
   EXPECT_EQ(change.context, "host:1");
 }
 
-// For the thread sanitizer: groups of several threads, a syncing one, a trimming one.
+// For ThreadSanitizer: several threads append, sync, trim and read concurrently.
 TEST(LogStore, ManyThreads) {
   auto disk = NewDisk();
   LogOptions options = Small(64 << 10);

@@ -3,17 +3,18 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/format.h"
 #include "base/hash.h"
 #include "base/protowire.h"
 
 namespace curvefs::raft {
 namespace {
 
-std::unexpected<Status> Malformed(const char* what) {
-  return Fail(Code::kCorrupt, std::string("malformed ") + what + " of a Raft peer");
+std::unexpected<Status> MalformedInput(const char* what) {
+  return Fail(Code::kCorrupt, fmt::format("malformed Raft {}", what));
 }
 
-// At most kMaxMembers, ascending.
+// Returns false unless the ids stay nonzero, ascending and at most kMaxMembers.
 bool AddId(uint64_t id, std::vector<ReplicaId>* ids) {
   if (id == 0 || ids->size() >= kMaxMembers || (!ids->empty() && ids->back().value >= id)) return false;
   ids->push_back(ReplicaId(id));
@@ -53,7 +54,7 @@ void EncodeMeta(const SnapshotMeta& meta, std::string* out) {
   ProtoWriter w(out);
   w.Varint(1, meta.index);
   w.Varint(2, meta.term);
-  // Not packed: there are few, and zero is no id, so none is left out.
+  // The ids are not packed. The writer omits zeros, but an id is never zero.
   for (ReplicaId id : meta.members.voters) w.Varint(3, id.value);
   for (ReplicaId id : meta.members.learners) w.Varint(4, id.value);
 }
@@ -80,7 +81,7 @@ Result<SnapshotMeta> DecodeMeta(std::string_view bytes) {
         break;
     }
   }
-  if (!in.ok() || !good || !Disjoint(meta.members)) return Malformed("snapshot description");
+  if (!in.ok() || !good || !Disjoint(meta.members)) return MalformedInput("snapshot metadata");
   return meta;
 }
 
@@ -110,7 +111,7 @@ void EncodeMessage(const Message& m, std::string* out) {
     if (e.payload) inner.Bytes(3, *e.payload);
     w.Bytes(13, part);
   }
-  w.Varint(14, m.sleep ? 1 : 0);
+  w.Varint(14, m.quiesce ? 1 : 0);
 }
 
 Result<Message> DecodeMessage(std::string_view bytes) {
@@ -150,7 +151,7 @@ Result<Message> DecodeMessage(std::string_view bytes) {
         m.reject_hint = in.number();
         break;
       case 11:
-        if (in.bytes().size() > kMaxContext) return Malformed("message");
+        if (in.bytes().size() > kMaxContext) return MalformedInput("message");
         m.context = in.bytes();
         break;
       case 12: {
@@ -158,35 +159,36 @@ Result<Message> DecodeMessage(std::string_view bytes) {
         break;
       }
       case 13: {
-        if (m.entries.size() >= kMaxMessageEntries) return Malformed("message");
+        if (m.entries.size() >= kMaxMessageEntries) return MalformedInput("message");
         Entry& e = m.entries.emplace_back();
-        if (!ReadEntry(in.bytes(), &e)) return Malformed("entry");
+        if (!ReadEntry(in.bytes(), &e)) return MalformedInput("entry");
         break;
       }
       case 14:
-        m.sleep = in.number() != 0;
+        m.quiesce = in.number() != 0;
         break;
       default:
         break;
     }
   }
-  if (!in.ok() || type > 255 || !IsMessageType(static_cast<uint8_t>(type))) return Malformed("message");
+  if (!in.ok() || type > 255 || !IsMessageType(static_cast<uint8_t>(type))) return MalformedInput("message");
   m.type = static_cast<MessageType>(type);
-  if (!m.group || !m.to || !m.from || m.term == 0 || m.term > kMaxTerm) return Malformed("message");
-  // Entries travel in appends only, numbered from index + 1 on, with terms that do not fall or pass the
-  // sender's.
-  if (!m.entries.empty() && m.type != MessageType::kAppend) return Malformed("message");
-  if (m.index > kMaxIndex || (m.sleep && m.type != MessageType::kHeartbeat)) return Malformed("message");
-  // The engine takes term 0 for "no such entry", which would fit wherever the log has none.
-  if (m.type == MessageType::kAppend && (m.index == 0) != (m.log_term == 0)) return Malformed("message");
+  if (!m.group || !m.to || !m.from || m.term == 0 || m.term > kMaxTerm) return MalformedInput("message");
+  // Only appends carry entries. Their indexes start at index + 1, and their terms never decrease or exceed
+  // the sender's.
+  if (!m.entries.empty() && m.type != MessageType::kAppend) return MalformedInput("message");
+  if (m.index > kMaxIndex || (m.quiesce && m.type != MessageType::kHeartbeat))
+    return MalformedInput("message");
+  // Term 0 means "no such entry" and is valid only before the first entry.
+  if (m.type == MessageType::kAppend && (m.index == 0) != (m.log_term == 0)) return MalformedInput("message");
   Term term = m.log_term;
   Index index = m.index;
   for (Entry& e : m.entries) {
     e.index = ++index;
-    if (e.term < term || e.term == 0 || e.term > m.term) return Malformed("message");
+    if (e.term < term || e.term == 0 || e.term > m.term) return MalformedInput("message");
     term = e.term;
   }
-  if ((m.type == MessageType::kSnapshot) != (m.snapshot.index != 0)) return Malformed("message");
+  if ((m.type == MessageType::kSnapshot) != (m.snapshot.index != 0)) return MalformedInput("message");
   return m;
 }
 
@@ -246,11 +248,11 @@ Result<SnapshotChunk> DecodeChunk(std::string_view bytes) {
       chunk.meta.index == 0 || chunk.meta.index > kMaxIndex || chunk.meta.term == 0 ||
       chunk.meta.term > chunk.term || chunk.meta.members.voters.empty() || chunk.data.size() > kMaxChunk ||
       chunk.offset > (uint64_t{1} << 62)) {
-    return Malformed("piece of a snapshot");
+    return MalformedInput("snapshot chunk");
   }
   if (chunk.checksum != Xxh3(chunk.data)) {
     return Fail(Code::kCorrupt,
-                "a piece of a snapshot came damaged, at byte " + std::to_string(chunk.offset));
+                fmt::format("checksum mismatch in the Raft snapshot chunk at offset {}", chunk.offset));
   }
   return chunk;
 }
@@ -297,7 +299,7 @@ Result<SnapshotReply> DecodeReply(std::string_view bytes) {
     }
   }
   if (!in.ok() || !reply.group || !reply.to || !reply.from || reply.index == 0) {
-    return Malformed("answer to a snapshot");
+    return MalformedInput("snapshot reply");
   }
   return reply;
 }

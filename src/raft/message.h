@@ -1,5 +1,7 @@
-// What peers send one another, as bytes: src/proto/raft.proto, by the small codec of base/protowire.h; a test
-// holds it against the generated classes.
+// The wire format of messages between Raft peers. It is defined by src/proto/raft.proto and implemented by
+// hand with base/protowire.h. A test checks the implementation against the generated classes.
+//
+// The Encode functions append to `out`. The Decode functions return kCorrupt for malformed input.
 #pragma once
 
 #include <string>
@@ -11,29 +13,30 @@
 namespace curvefs::raft {
 
 void EncodeMessage(const Message& message, std::string* out);
-// kCorrupt if malformed, over a limit, or of a type that peers do not send.
+// Also rejects a message that exceeds a limit in types.h or has a type that peers never send.
 Result<Message> DecodeMessage(std::string_view bytes);
 
-// A piece of a snapshot on its way to a replica, and the answer, which says how far the receiver has got.
+// A part of a Raft snapshot that the leader sends to a follower.
 struct SnapshotChunk {
   GroupId group;
   ReplicaId to, from;
-  Term term = 0;      // the leader's
-  SnapshotMeta meta;  // which snapshot
+  Term term = 0;      // The sender's current term.
+  SnapshotMeta meta;  // Identifies the snapshot.
   uint64_t offset = 0;
-  std::string data;       // at most kMaxChunk bytes
-  bool last = false;      // nothing follows
-  uint64_t checksum = 0;  // XXH3-64 of `data`; set by the encoder, checked by the decoder
+  std::string data;       // At most kMaxChunk bytes.
+  bool last = false;      // This is the final chunk.
+  uint64_t checksum = 0;  // XXH3-64 of `data`. The encoder computes it and the decoder verifies it.
 };
 inline constexpr size_t kMaxChunk = 1 << 20;
 
+// The follower's reply to a SnapshotChunk.
 struct SnapshotReply {
   GroupId group;
   ReplicaId to, from;
-  Index index = 0;      // of the snapshot
-  uint64_t offset = 0;  // the receiver wants the bytes from here on
-  bool done = false;    // it has all and will install it, or does not need it
-  bool failed = false;  // it cannot take it now
+  Index index = 0;      // Identifies the snapshot.
+  uint64_t offset = 0;  // The offset of the next byte that the receiver expects.
+  bool done = false;    // The receiver has the entire snapshot or does not need it.
+  bool failed = false;  // The receiver cannot store the snapshot now.
 };
 
 void EncodeChunk(const SnapshotChunk& chunk, std::string* out);
@@ -41,7 +44,7 @@ Result<SnapshotChunk> DecodeChunk(std::string_view bytes);
 void EncodeReply(const SnapshotReply& reply, std::string* out);
 Result<SnapshotReply> DecodeReply(std::string_view bytes);
 
-// Also used for the base of a log.
+// The log store also uses this encoding for the base of a log.
 void EncodeMeta(const SnapshotMeta& meta, std::string* out);
 Result<SnapshotMeta> DecodeMeta(std::string_view bytes);
 

@@ -23,7 +23,7 @@ Message Sample() {
   return m;
 }
 
-TEST(RaftMessage, TheCodecAndTheGeneratedClassesAgree) {
+TEST(RaftMessage, CodecMatchesGeneratedClasses) {
   std::string bytes;
   EncodeMessage(Sample(), &bytes);
   proto::RaftMessage proto;
@@ -38,17 +38,17 @@ TEST(RaftMessage, TheCodecAndTheGeneratedClassesAgree) {
   EncodeMessage(*back, &again);
   EXPECT_EQ(again, bytes);
   EXPECT_EQ(back->entries[2].index, 1'000'003u);
-  EXPECT_FALSE(back->sleep);
+  EXPECT_FALSE(back->quiesce);
 
   Message beat = Sample();
   beat.type = MessageType::kHeartbeat;
   beat.entries.clear();
-  beat.sleep = true;
+  beat.quiesce = true;
   bytes.clear();
   EncodeMessage(beat, &bytes);
   ASSERT_TRUE(proto.ParseFromString(bytes));
   EXPECT_TRUE(proto.sleep());
-  EXPECT_TRUE(DecodeMessage(proto.SerializeAsString())->sleep);
+  EXPECT_TRUE(DecodeMessage(proto.SerializeAsString())->quiesce);
 
   SnapshotChunk chunk{
       .group = GroupId(1),
@@ -82,7 +82,7 @@ TEST(RaftMessage, TheCodecAndTheGeneratedClassesAgree) {
   EXPECT_EQ(DecodeReply(bytes)->offset, 5u);
 }
 
-TEST(RaftMessage, RefusesWhatNoPeerSends) {
+TEST(RaftMessage, DecodeRejectsInvalidMessages) {
   auto refused = [](auto&& change) {
     Message m = Sample();
     change(m);
@@ -94,9 +94,9 @@ TEST(RaftMessage, RefusesWhatNoPeerSends) {
   EXPECT_TRUE(refused([](Message& m) { m.type = static_cast<MessageType>(2); }));  // a proposal
   EXPECT_TRUE(refused([](Message& m) { m.type = MessageType::kVote; }));           // with entries
   EXPECT_TRUE(refused([](Message& m) { m.from = {}; }));
-  EXPECT_TRUE(refused([](Message& m) { m.sleep = true; }));  // with entries
-  EXPECT_TRUE(refused([](Message& m) { m.term = 8; }));      // entries of a later term than the sender's
-  EXPECT_TRUE(refused([](Message& m) { m.entries[1].term = 7; }));  // terms that fall
+  EXPECT_TRUE(refused([](Message& m) { m.quiesce = true; }));  // with entries
+  EXPECT_TRUE(refused([](Message& m) { m.term = 8; }));        // entries of a later term than the sender's
+  EXPECT_TRUE(refused([](Message& m) { m.entries[1].term = 7; }));  // decreasing terms
   EXPECT_TRUE(refused([](Message& m) { m.index = UINT64_MAX - 2; }));
   EXPECT_TRUE(refused([](Message& m) { m.context.assign(kMaxContext + 1, 'x'); }));
   EXPECT_TRUE(refused([](Message& m) { m.snapshot = {.index = 1, .term = 1}; }));
@@ -107,14 +107,14 @@ TEST(RaftMessage, RefusesWhatNoPeerSends) {
   EXPECT_FALSE(DecodeMeta(bytes).has_value());
 }
 
-TEST(MemberChange, OnlyWhatHasAMeaning) {
+TEST(MemberChange, AppliesOnlyValidChanges) {
   Members members{.voters = {ReplicaId(1)}, .learners = {}};
   auto apply = [&](MemberChange::Kind kind, uint64_t id) {
     return ApplyChange({.kind = kind, .replica = ReplicaId(id)}, &members);
   };
   using enum MemberChange::Kind;
   EXPECT_FALSE(apply(kRemove, 1));   // the last voter
-  EXPECT_FALSE(apply(kPromote, 2));  // not there
+  EXPECT_FALSE(apply(kPromote, 2));  // not a member
   EXPECT_TRUE(apply(kAddLearner, 2));
   EXPECT_FALSE(apply(kAddLearner, 2));
   EXPECT_FALSE(apply(kAddLearner, 1));  // would demote a voter

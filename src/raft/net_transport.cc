@@ -8,18 +8,18 @@
 #include <unordered_map>
 #include <variant>
 
+#include "base/format.h"
 #include "base/log.h"
 #include "raft/peer_queue.h"
 
 namespace curvefs::raft {
 namespace {
 
-constexpr Duration kPatience = std::chrono::milliseconds(5);         // of messages that nobody waits for
-constexpr Duration kOverflowPause = std::chrono::milliseconds(100);  // between reports of messages dropped
-constexpr Duration kPiecesIdle =
-    std::chrono::seconds(60);                   // a connection for snapshots without use is closed
-constexpr size_t kPiecesQueue = 2 << 20;        // bytes of pieces in a connection's queue
-constexpr size_t kMaxRoutes = 2 * kMaxMembers;  // of one group that are learnt
+constexpr Duration kBatchDelay = std::chrono::milliseconds(5);  // See Message::allow_batching.
+constexpr Duration kOverflowReportDelay = std::chrono::milliseconds(100);
+constexpr Duration kChunkIdleTimeout = std::chrono::seconds(60);  // Closes an unused snapshot connection.
+constexpr size_t kChunkQueueBytes = 2 << 20;                      // The send queue of that connection.
+constexpr size_t kMaxRoutes = 2 * kMaxMembers;                    // For each group.
 
 using net::ConnectionPtr;
 using Item = std::variant<Message, SnapshotReply, SnapshotChunk>;
@@ -28,25 +28,25 @@ struct Peer {
   Peer(ProcessId i, PeerQueue::Limits limits) : id(i), queue(limits) {}
   const ProcessId id;
   PeerQueue queue;
-  std::atomic<bool> overflowed = false;  // a report is on its way
-  std::atomic<int64_t> heard_at = 0;  // by the loop's clock, of this connection's other end; 0: no connection
+  std::atomic<bool> overflowed = false;    // A report of dropped messages is scheduled.
+  std::atomic<int64_t> last_frame_at = 0;  // On the loop's steady clock. 0 while there is no connection.
 
-  // On the loop.
+  // The remaining fields belong to the loop.
   std::optional<net::Address> address;
   bool removed = false;
   std::unique_ptr<net::Dialer> dialer;
   ConnectionPtr link;
-  std::string info_sent;         // on this link
-  bool spoken = false;           // since the last Beat
-  std::optional<Code> reported;  // why it cannot be reached: once for each cause is enough
-  std::unique_ptr<net::Dialer> piece_dialer;
-  ConnectionPtr pieces_out, pieces_in;
-  SteadyTime last_piece{};
+  std::string info_sent;         // The last info sent on `link`.
+  bool sent_recently = false;    // A pack was sent since the last SendKeepalives.
+  std::optional<Code> reported;  // The last dial error that was logged.
+  std::unique_ptr<net::Dialer> chunk_dialer;
+  ConnectionPtr chunks_out_link, chunks_in_link;
+  SteadyTime last_chunk_at{};
 };
 using PeerPtr = std::shared_ptr<Peer>;
 
-std::string Name(const Peer& peer) {
-  return "metaserver " + std::to_string(peer.id) + (peer.address ? " at " + peer.address->ToString() : "");
+std::string AddressText(const Peer& peer) {
+  return peer.address ? peer.address->ToString() : "unknown";
 }
 
 }  // namespace
@@ -54,8 +54,8 @@ std::string Name(const Peer& peer) {
 struct NetTransport::Rep : std::enable_shared_from_this<NetTransport::Rep> {
   Rep(net::AsioLoop& l, ProcessId s, NetTransportOptions o) : loop(l), self(s), options(std::move(o)) {
     if (options.incarnation == 0) {
-      std::random_device chance;
-      options.incarnation = (uint64_t{chance()} << 32 | chance()) | 1;
+      std::random_device entropy;
+      options.incarnation = (uint64_t{entropy()} << 32 | entropy()) | 1;
     }
   }
 
@@ -65,7 +65,7 @@ struct NetTransport::Rep : std::enable_shared_from_this<NetTransport::Rep> {
   Receiver* receiver = nullptr;
   bool closed = false;
 
-  mutable SharedMutex mu;  // before those of the queues
+  mutable SharedMutex mu;  // Acquired before the mutex of any PeerQueue.
   std::unordered_map<ProcessId, PeerPtr> peers CURVEFS_GUARDED_BY(mu);
   std::unordered_map<GroupId, std::vector<std::pair<ReplicaId, ProcessId>>> routes CURVEFS_GUARDED_BY(mu);
 
@@ -74,21 +74,21 @@ struct NetTransport::Rep : std::enable_shared_from_this<NetTransport::Rep> {
         malformed, chunks_out, chunks_dropped;
   } counters{};
 
-  // The bucket of the snapshots' rate: bytes, may be in debt.
+  // The token bucket that limits snapshot traffic, in bytes. It can become negative.
   double tokens = 0;
   SteadyTime filled{};
-  bool pump_planned = false;
-  std::atomic<bool> flush_planned = false;
+  bool pump_scheduled = false;
+  std::atomic<bool> flush_scheduled = false;
 
   PeerPtr FindPeer(ProcessId id, bool make);
   PeerPtr PeerOf(GroupId group, ReplicaId replica) const;
   std::vector<PeerPtr> Peers() const;
-  void Learn(GroupId group, ReplicaId replica, ProcessId process);
+  void LearnRoute(GroupId group, ReplicaId replica, ProcessId process);
   void OnLoop(std::function<void()> call);
 
   net::DialerOptions DialOptions(const Peer& peer, net::Role role) const;
   void SetAddress(const PeerPtr& peer, std::optional<net::Address> address);
-  void Consider(const PeerPtr& peer);
+  void MaybeDial(const PeerPtr& peer);
   void Dial(const PeerPtr& peer);
   void UseLink(const PeerPtr& peer, ConnectionPtr connection);
   void OnLinkClosed(const PeerPtr& peer, const Status& why);
@@ -96,27 +96,27 @@ struct NetTransport::Rep : std::enable_shared_from_this<NetTransport::Rep> {
   void Flush(const PeerPtr& peer);
   void FlushSoon();
   void SendInfo(Peer& peer);
-  void Beat();
-  void NoteHeard(Peer& peer) { peer.heard_at = loop.clock().Steady().time_since_epoch().count(); }
+  void SendKeepalives();
+  void MarkAlive(Peer& peer) { peer.last_frame_at = loop.clock().Steady().time_since_epoch().count(); }
   void ReportLost(const PeerPtr& peer);
-  void Overflow(const PeerPtr& peer);
+  void ReportOverflow(const PeerPtr& peer);
 
-  void UsePieces(const PeerPtr& peer, ConnectionPtr connection);
-  void DialPieces(const PeerPtr& peer);
-  void PlanIdleCheck(const PeerPtr& peer, Duration after);
-  void PumpPieces();
-  bool SendPiece(Peer& peer);
+  void UseChunkLink(const PeerPtr& peer, ConnectionPtr connection);
+  void DialChunkLink(const PeerPtr& peer);
+  void ScheduleIdleCheck(const PeerPtr& peer, Duration after);
+  void PumpChunks();
+  bool SendChunk(Peer& peer);
 
   Status CheckSender(const Peer& peer, ReplicaId from) const;
   void OnPack(const PeerPtr& peer, net::Connection& c, const net::Frame& frame);
-  void OnPiece(const PeerPtr& peer, net::Connection& c, const net::Frame& frame);
-  void HandOver(std::vector<std::pair<Loop*, std::vector<Item>>> batches);
+  void OnChunk(const PeerPtr& peer, net::Connection& c, const net::Frame& frame);
+  void DeliverBatches(std::vector<std::pair<Loop*, std::vector<Item>>> batches);
   void Close();
 };
 
 using Rep = NetTransport::Rep;
 
-// ---- Who is where
+// ---- Peers and routes
 
 PeerPtr Rep::FindPeer(ProcessId id, bool make) {
   {
@@ -154,8 +154,8 @@ std::vector<PeerPtr> Rep::Peers() const {
   return all;
 }
 
-// Whoever has sent something for a replica is where that replica is.
-void Rep::Learn(GroupId group, ReplicaId replica, ProcessId process) {
+// Records that `process` hosts the replica.
+void Rep::LearnRoute(GroupId group, ReplicaId replica, ProcessId process) {
   {
     ReaderLock lock(mu);
     auto it = routes.find(group);
@@ -174,13 +174,13 @@ void Rep::Learn(GroupId group, ReplicaId replica, ProcessId process) {
   }
 }
 
-// In this round if we are on the loop, else in one of its next.
+// Runs `call` on the loop, at the end of the current round if the caller is on the loop.
 void Rep::OnLoop(std::function<void()> call) {
   if (loop.InLoop()) return loop.AtRoundEnd(std::move(call));
   loop.Post(std::move(call));
 }
 
-// ---- The connection for messages
+// ---- The message connection
 
 net::DialerOptions Rep::DialOptions(const Peer& peer, net::Role role) const {
   net::DialerOptions dial{.address = *peer.address,
@@ -192,7 +192,7 @@ net::DialerOptions Rep::DialOptions(const Peer& peer, net::Role role) const {
                                     .cluster = options.cluster},
                           .min_pause = options.min_pause,
                           .max_pause = options.max_pause};
-  if (role == net::Role::kPeerSnapshots) dial.connection.max_queue = kPiecesQueue;
+  if (role == net::Role::kPeerSnapshots) dial.connection.max_queue = kChunkQueueBytes;
   return dial;
 }
 
@@ -201,12 +201,12 @@ void Rep::SetAddress(const PeerPtr& peer, std::optional<net::Address> address) {
   if (peer->address || !address) DropLinks(peer);
   peer->removed = !address;
   peer->address = std::move(address);
-  Consider(peer);
+  MaybeDial(peer);
 }
 
-// Of two processes the one with the smaller id dials. The other one does it too when nobody has come for so
-// long: perhaps its own address is not known there.
-void Rep::Consider(const PeerPtr& peer) {
+// The process with the smaller id dials. The other one dials after a grace period, because its peer may not
+// know its address.
+void Rep::MaybeDial(const PeerPtr& peer) {
   if (closed || !peer->address || peer->link || peer->dialer) return;
   if (self < peer->id) return Dial(peer);
   loop.After(options.dial_grace, [weak = weak_from_this(), peer] {
@@ -218,23 +218,24 @@ void Rep::Consider(const PeerPtr& peer) {
 void Rep::Dial(const PeerPtr& peer) {
   peer->dialer = std::make_unique<net::Dialer>(
       loop, DialOptions(*peer, net::Role::kPeer),
-      net::Dialer::Events{.connected =
-                              [weak = weak_from_this(), peer](ConnectionPtr c) {
-                                if (auto rep = weak.lock()) rep->UseLink(peer, std::move(c));
-                              },
-                          .failed =
-                              [weak = weak_from_this(), peer](const Status& why) {
-                                auto rep = weak.lock();
-                                if (!rep || peer->reported == why.code()) return;
-                                peer->reported = why.code();
-                                Log(LogLevel::kWarning,
-                                    Name(*peer) + " cannot be reached: " + why.ToString());
-                                rep->ReportLost(peer);
-                              }});
+      net::Dialer::Events{
+          .connected =
+              [weak = weak_from_this(), peer](ConnectionPtr c) {
+                if (auto rep = weak.lock()) rep->UseLink(peer, std::move(c));
+              },
+          .failed =
+              [weak = weak_from_this(), peer](const Status& why) {
+                auto rep = weak.lock();
+                if (!rep || peer->reported == why.code()) return;
+                peer->reported = why.code();
+                LogWarning("failed to connect to Raft peer",
+                           {{"metaserver", peer->id}, {"address", AddressText(*peer)}, {"error", why}});
+                rep->ReportLost(peer);
+              }});
 }
 
-// The newest connection counts: whoever made it knows that the one before is of no use. So both ends come to
-// use the same one, and what was sent on one is never mixed with what is sent on the next.
+// The newest connection replaces the previous one, because its dialer must have given up on that one. Both
+// ends therefore converge on the same connection, and messages of two connections never interleave.
 void Rep::UseLink(const PeerPtr& peer, ConnectionPtr connection) {
   if (closed || peer->removed) return connection->Abandon();
   if (peer->link) {
@@ -257,55 +258,56 @@ void Rep::UseLink(const PeerPtr& peer, ConnectionPtr connection) {
                            auto rep = weak.lock();
                            if (rep && peer->link.get() == &c) rep->OnLinkClosed(peer, why);
                          }});
-  NoteHeard(*peer);
+  MarkAlive(*peer);
   peer->info_sent.clear();
   SendInfo(*peer);
   peer->queue.Open();
-  Log(LogLevel::kInfo, Name(*peer) + " is connected");
+  LogInfo("connected to Raft peer", {{"metaserver", peer->id}, {"address", AddressText(*peer)}});
 }
 
 void Rep::OnLinkClosed(const PeerPtr& peer, const Status& why) {
-  Log(LogLevel::kWarning, "the connection with " + Name(*peer) + " is lost: " + why.ToString());
+  LogWarning("lost the connection to Raft peer",
+             {{"metaserver", peer->id}, {"address", AddressText(*peer)}, {"error", why}});
   peer->link = nullptr;
-  peer->heard_at = 0;
+  peer->last_frame_at = 0;
   peer->queue.Close();
   ReportLost(peer);
   if (peer->dialer) return peer->dialer->Redial();
-  Consider(peer);
+  MaybeDial(peer);
 }
 
 void Rep::DropLinks(const PeerPtr& peer) {
   peer->dialer.reset();
-  peer->piece_dialer.reset();
-  for (ConnectionPtr* c : {&peer->link, &peer->pieces_out, &peer->pieces_in}) {
+  peer->chunk_dialer.reset();
+  for (ConnectionPtr* c : {&peer->link, &peer->chunks_out_link, &peer->chunks_in_link}) {
     if (*c) std::exchange(*c, nullptr)->Abandon();
   }
-  peer->heard_at = 0;
+  peer->last_frame_at = 0;
   peer->queue.Close();
-  peer->queue.ForgetChunks();
+  peer->queue.DropChunks();
 }
 
 void Rep::Flush(const PeerPtr& peer) {
-  // A full connection calls `drained`.
+  // If the connection is full, its `drained` event calls this function again.
   while (peer->link && peer->link->open() && !peer->link->full()) {
     auto pack = peer->queue.TakePack();
     if (!pack) return;
     SendInfo(*peer);
     if (!peer->link) return;
-    peer->spoken = true;
+    peer->sent_recently = true;
     ++counters.frames_out;
-    counters.bytes_out += pack->size() + net::kFrameHead;
+    counters.bytes_out += pack->size() + net::kFrameHeaderSize;
     (void)peer->link->SendAnyway(kPack, 0, 0, *std::move(pack));
   }
 }
 
-// From any thread.
+// Flushes all peers after kBatchDelay. Thread-safe.
 void Rep::FlushSoon() {
-  if (flush_planned.exchange(true)) return;
-  loop.After(kPatience, [weak = weak_from_this()] {
+  if (flush_scheduled.exchange(true)) return;
+  loop.After(kBatchDelay, [weak = weak_from_this()] {
     auto rep = weak.lock();
     if (!rep || rep->closed) return;
-    rep->flush_planned = false;
+    rep->flush_scheduled = false;
     for (const PeerPtr& peer : rep->Peers()) rep->Flush(peer);
   });
 }
@@ -318,19 +320,19 @@ void Rep::SendInfo(Peer& peer) {
   (void)peer.link->SendAnyway(kInfo, 0, 0, std::move(info));
 }
 
-// Whoever gets nothing else gets a pack with nothing in it.
-void Rep::Beat() {
+// Sends an empty pack to each peer that got no pack during the last interval.
+void Rep::SendKeepalives() {
   for (const PeerPtr& peer : Peers()) {
     SendInfo(*peer);
-    if (!std::exchange(peer->spoken, false) && peer->link && peer->link->open() && !peer->link->full())
+    if (!std::exchange(peer->sent_recently, false) && peer->link && peer->link->open() && !peer->link->full())
       (void)peer->link->SendAnyway(kPack, 0, 0, {});
   }
-  loop.After(options.alive_every, [weak = weak_from_this()] {
-    if (auto rep = weak.lock(); rep && !rep->closed) rep->Beat();
+  loop.After(options.keepalive_interval, [weak = weak_from_this()] {
+    if (auto rep = weak.lock(); rep && !rep->closed) rep->SendKeepalives();
   });
 }
 
-// All groups with a replica there learn that something may be lost.
+// Notifies every group with a replica on the peer that messages may have been lost.
 void Rep::ReportLost(const PeerPtr& peer) {
   if (receiver == nullptr) return;
   std::map<Loop*, std::vector<std::pair<GroupId, ReplicaId>>> lost;
@@ -348,15 +350,15 @@ void Rep::ReportLost(const PeerPtr& peer) {
   }
   for (auto& [owner, replicas] : lost) {
     owner->Post([to = receiver, replicas = std::move(replicas)] {
-      for (const auto& [group, replica] : replicas) to->Unreachable(group, replica);
+      for (const auto& [group, replica] : replicas) to->OnUnreachable(group, replica);
     });
   }
 }
 
-// From any thread.
-void Rep::Overflow(const PeerPtr& peer) {
+// Schedules ReportLost after the peer's queue has overflowed. Thread-safe.
+void Rep::ReportOverflow(const PeerPtr& peer) {
   if (peer->overflowed.exchange(true)) return;
-  loop.After(kOverflowPause, [weak = weak_from_this(), peer] {
+  loop.After(kOverflowReportDelay, [weak = weak_from_this(), peer] {
     auto rep = weak.lock();
     if (!rep || rep->closed) return;
     peer->overflowed = false;
@@ -364,61 +366,62 @@ void Rep::Overflow(const PeerPtr& peer) {
   });
 }
 
-// ---- The connection for snapshots: only the side that sends them dials
+// ---- The snapshot connection, which the sender of the snapshots dials
 
-void Rep::DialPieces(const PeerPtr& peer) {
-  if (closed || peer->piece_dialer || peer->pieces_out) return;
-  peer->last_piece = loop.clock().Steady();
-  if (!peer->address) return peer->queue.ForgetChunks();
-  peer->piece_dialer =
+void Rep::DialChunkLink(const PeerPtr& peer) {
+  if (closed || peer->chunk_dialer || peer->chunks_out_link) return;
+  peer->last_chunk_at = loop.clock().Steady();
+  if (!peer->address) return peer->queue.DropChunks();
+  peer->chunk_dialer =
       std::make_unique<net::Dialer>(loop, DialOptions(*peer, net::Role::kPeerSnapshots),
                                     net::Dialer::Events{.connected =
                                                             [weak = weak_from_this(), peer](ConnectionPtr c) {
                                                               if (auto rep = weak.lock())
-                                                                rep->UsePieces(peer, std::move(c));
+                                                                rep->UseChunkLink(peer, std::move(c));
                                                             },
                                                         .failed =
                                                             [weak = weak_from_this(), peer](const Status&) {
-                                                              // Whoever sends the snapshot repeats the piece.
-                                                              peer->queue.ForgetChunks();
-                                                              peer->piece_dialer.reset();
+                                                              // The SnapshotSender will resend the chunk.
+                                                              peer->queue.DropChunks();
+                                                              peer->chunk_dialer.reset();
                                                             }});
 }
 
-void Rep::UsePieces(const PeerPtr& peer, ConnectionPtr connection) {
-  peer->piece_dialer.reset();
-  peer->pieces_out = connection;
-  connection->Start(
-      {.frame = [](net::Connection& c,
-                   const net::Frame&) { c.Close({Code::kCorrupt, "nothing is expected here"}); },
-       .drained =
-           [weak = weak_from_this()](net::Connection&) {
-             if (auto rep = weak.lock()) rep->PumpPieces();
-           },
-       .closed =
-           [peer](net::Connection& c, const Status&) {
-             if (peer->pieces_out.get() != &c) return;
-             peer->pieces_out = nullptr;
-             peer->queue.ForgetChunks();
-           }});
-  PlanIdleCheck(peer, kPiecesIdle);
-  PumpPieces();
+void Rep::UseChunkLink(const PeerPtr& peer, ConnectionPtr connection) {
+  peer->chunk_dialer.reset();
+  peer->chunks_out_link = connection;
+  connection->Start({.frame =
+                         [](net::Connection& c, const net::Frame&) {
+                           c.Close({Code::kCorrupt, "unexpected frame from a snapshot receiver"});
+                         },
+                     .drained =
+                         [weak = weak_from_this()](net::Connection&) {
+                           if (auto rep = weak.lock()) rep->PumpChunks();
+                         },
+                     .closed =
+                         [peer](net::Connection& c, const Status&) {
+                           if (peer->chunks_out_link.get() != &c) return;
+                           peer->chunks_out_link = nullptr;
+                           peer->queue.DropChunks();
+                         }});
+  ScheduleIdleCheck(peer, kChunkIdleTimeout);
+  PumpChunks();
 }
 
-void Rep::PlanIdleCheck(const PeerPtr& peer, Duration after) {
-  loop.After(after, [weak = weak_from_this(), peer, c = std::weak_ptr(peer->pieces_out)] {
+void Rep::ScheduleIdleCheck(const PeerPtr& peer, Duration after) {
+  loop.After(after, [weak = weak_from_this(), peer, c = std::weak_ptr(peer->chunks_out_link)] {
     auto rep = weak.lock();
     auto connection = c.lock();
-    if (!rep || !connection || connection != peer->pieces_out) return;
-    const Duration idle = rep->loop.clock().Steady() - peer->last_piece;
-    if (idle < kPiecesIdle) return rep->PlanIdleCheck(peer, kPiecesIdle - idle);
-    peer->pieces_out = nullptr;
+    if (!rep || !connection || connection != peer->chunks_out_link) return;
+    const Duration idle = rep->loop.clock().Steady() - peer->last_chunk_at;
+    if (idle < kChunkIdleTimeout) return rep->ScheduleIdleCheck(peer, kChunkIdleTimeout - idle);
+    peer->chunks_out_link = nullptr;
     connection->Abandon();
   });
 }
 
-// One piece for each peer in turn, as far as the rate allows.
-void Rep::PumpPieces() {
+// Sends chunks round-robin across the peers, as fast as the rate limit allows.
+void Rep::PumpChunks() {
   if (closed) return;
   const auto rate = static_cast<double>(options.snapshot_bytes_per_second);
   const SteadyTime now = loop.clock().Steady();
@@ -431,60 +434,63 @@ void Rep::PumpPieces() {
   for (bool sent = true; sent;) {
     sent = false;
     for (const PeerPtr& peer : all) {
-      if (!peer->pieces_out || !peer->pieces_out->open() || peer->pieces_out->full()) continue;
+      if (!peer->chunks_out_link || !peer->chunks_out_link->open() || peer->chunks_out_link->full()) continue;
       if (rate == 0 || tokens > 0) {
-        sent |= SendPiece(*peer);
+        sent |= SendChunk(*peer);
         continue;
       }
-      if (std::exchange(pump_planned, true)) return;
+      if (std::exchange(pump_scheduled, true)) return;
       const auto wait = static_cast<int64_t>((1 - tokens) / rate * 1e9);
       loop.After(std::max<Duration>(Duration(wait), std::chrono::milliseconds(1)), [weak = weak_from_this()] {
         auto rep = weak.lock();
         if (!rep) return;
-        rep->pump_planned = false;
-        rep->PumpPieces();
+        rep->pump_scheduled = false;
+        rep->PumpChunks();
       });
       return;
     }
   }
 }
 
-bool Rep::SendPiece(Peer& peer) {
+bool Rep::SendChunk(Peer& peer) {
   auto chunk = peer.queue.TakeChunk();
   if (!chunk) return false;
   std::string bytes;
   bytes.reserve(chunk->data.size() + 256);
   EncodeChunk(*chunk, &bytes);
   tokens -= static_cast<double>(bytes.size());
-  peer.last_piece = loop.clock().Steady();
+  peer.last_chunk_at = loop.clock().Steady();
   ++counters.chunks_out;
-  (void)peer.pieces_out->SendAnyway(kPiece, 0, 0, std::move(bytes));
+  (void)peer.chunks_out_link->SendAnyway(kChunkFrame, 0, 0, std::move(bytes));
   return true;
 }
 
-// ---- What comes
+// ---- Receiving
 
-// Else a message could turn the way to a replica to somebody who has none.
+// Without this check, a forged sender id would redirect the route to that replica.
 Status Rep::CheckSender(const Peer& peer, ReplicaId from) const {
   if (!options.process_of || options.process_of(from) == peer.id) return {};
-  return {Code::kCorrupt, "a message of replica " + std::to_string(from.value) + ", which is not there"};
+  return {Code::kCorrupt,
+          fmt::format("metaserver {} sent a message from replica {}, which it does not host", peer.id, from)};
 }
 
 void Rep::OnPack(const PeerPtr& peer, net::Connection& c, const net::Frame& frame) {
-  NoteHeard(*peer);
+  MarkAlive(*peer);
   ++counters.frames_in;
-  counters.bytes_in += frame.payload.size() + net::kFrameHead;
+  counters.bytes_in += frame.payload.size() + net::kFrameHeaderSize;
   std::vector<std::pair<Loop*, std::vector<Item>>> batches;
   auto add = [&](GroupId group, ReplicaId from, Item item) {
     ++counters.messages_in;
     Loop* owner = receiver->LoopOf(group);
     if (owner == nullptr) return;
-    Learn(group, from, peer->id);
+    LearnRoute(group, from, peer->id);
     auto it = std::find_if(batches.begin(), batches.end(), [&](auto& b) { return b.first == owner; });
     if (it == batches.end()) it = batches.insert(batches.end(), {owner, {}});
     it->second.push_back(std::move(item));
   };
-  Status s = frame.type == kPack && frame.flags == 0 ? Status() : Status(Code::kCorrupt, "not a pack");
+  Status s = frame.type == kPack && frame.flags == 0
+                 ? Status()
+                 : Status(Code::kCorrupt, "unexpected frame on a Raft connection");
   if (frame.type == kInfo && frame.flags == 0 && options.on_info) {
     s = options.on_info(peer->id, frame.payload);
   } else if (s.ok()) {
@@ -501,16 +507,17 @@ void Rep::OnPack(const PeerPtr& peer, net::Connection& c, const net::Frame& fram
       return {};
     });
   }
-  HandOver(std::move(batches));
+  DeliverBatches(std::move(batches));
   if (s.ok()) return;
   ++counters.malformed;
-  Log(LogLevel::kWarning, Name(*peer) + " sent what is not understood: " + s.ToString());
+  LogWarning("closing the connection to a Raft peer that sent an invalid frame",
+             {{"metaserver", peer->id}, {"address", AddressText(*peer)}, {"error", s}});
   c.Close(s);
 }
 
-void Rep::OnPiece(const PeerPtr& peer, net::Connection& c, const net::Frame& frame) {
-  Result<SnapshotChunk> chunk = Fail(Code::kCorrupt, "not a piece of a snapshot");
-  if (frame.type == kPiece && frame.flags == 0) chunk = DecodeChunk(frame.payload);
+void Rep::OnChunk(const PeerPtr& peer, net::Connection& c, const net::Frame& frame) {
+  Result<SnapshotChunk> chunk = Fail(Code::kCorrupt, "unexpected frame on a snapshot connection");
+  if (frame.type == kChunkFrame && frame.flags == 0) chunk = DecodeChunk(frame.payload);
   Status s = chunk ? CheckSender(*peer, chunk->from) : chunk.error();
   if (!s.ok()) {
     ++counters.malformed;
@@ -518,14 +525,14 @@ void Rep::OnPiece(const PeerPtr& peer, net::Connection& c, const net::Frame& fra
   }
   Loop* owner = receiver->LoopOf(chunk->group);
   if (owner == nullptr) return;
-  Learn(chunk->group, chunk->from, peer->id);
+  LearnRoute(chunk->group, chunk->from, peer->id);
   std::vector<std::pair<Loop*, std::vector<Item>>> batches(1);
   batches[0].first = owner;
   batches[0].second.push_back(*std::move(chunk));
-  HandOver(std::move(batches));
+  DeliverBatches(std::move(batches));
 }
 
-void Rep::HandOver(std::vector<std::pair<Loop*, std::vector<Item>>> batches) {
+void Rep::DeliverBatches(std::vector<std::pair<Loop*, std::vector<Item>>> batches) {
   for (auto& [owner, items] : batches) {
     auto receive = [to = receiver, items = std::move(items)]() mutable {
       for (Item& item : items) std::visit([&](auto& i) { to->Receive(std::move(i)); }, item);
@@ -557,16 +564,19 @@ NetTransport::~NetTransport() {
 void NetTransport::Start(Receiver& receiver) {
   CURVEFS_CHECK(rep_->receiver == nullptr);
   rep_->receiver = &receiver;
-  for (const PeerPtr& peer : rep_->Peers()) rep_->Consider(peer);
-  if (rep_->options.alive_every > Duration()) rep_->Beat();
+  for (const PeerPtr& peer : rep_->Peers()) rep_->MaybeDial(peer);
+  if (rep_->options.keepalive_interval > Duration()) rep_->SendKeepalives();
 }
 
 Status NetTransport::Admit(const net::Hello& theirs, net::Hello* reply) {
   if (theirs.sender == 0 || theirs.sender == rep_->self)
-    return {Code::kInvalid, "a peer with the id " + std::to_string(theirs.sender)};
-  if (rep_->receiver == nullptr) return {Code::kUnavailable, "not ready yet"};
+    return {Code::kInvalid,
+            fmt::format("the connecting peer has the invalid or duplicate metaserver id {}", theirs.sender)};
+  if (rep_->receiver == nullptr) return {Code::kUnavailable, "the metaserver is still starting"};
   PeerPtr peer = rep_->FindPeer(theirs.sender, false);
-  if (peer && peer->removed) return {Code::kInvalid, "this metaserver was removed from the cluster"};
+  if (peer && peer->removed) {
+    return {Code::kInvalid, fmt::format("metaserver {} was removed from the cluster", theirs.sender)};
+  }
   reply->sender = rep_->self;
   reply->incarnation = rep_->options.incarnation;
   return {};
@@ -574,14 +584,16 @@ Status NetTransport::Admit(const net::Hello& theirs, net::Hello* reply) {
 
 void NetTransport::Adopt(net::ConnectionPtr connection) {
   Rep& rep = *rep_;
-  const net::Hello& theirs = connection->theirs();
+  const net::Hello& theirs = connection->peer_hello();
   net::Hello reply;
   if (rep.closed || !Admit(theirs, &reply).ok()) return connection->Abandon();
   PeerPtr peer = rep.FindPeer(theirs.sender, true);
-  // Nobody would reach it there with that certificate, either.
-  if (peer->address && !connection->PeerIsFor(peer->address->host)) {
-    const Status why(Code::kNotPermitted, "the certificate shown is not for " + Name(*peer));
-    Log(LogLevel::kWarning, connection->remote() + ": " + why.message());
+  // Apply the same host name check as when we dial this peer.
+  if (peer->address && !connection->PeerMatchesHost(peer->address->host)) {
+    const Status why(Code::kNotPermitted,
+                     fmt::format("the TLS certificate is not valid for metaserver {} at {}", peer->id,
+                                 AddressText(*peer)));
+    LogWarning("rejected a connection from a Raft peer", {{"address", connection->remote()}, {"error", why}});
     connection->Start({});
     return connection->Close(why);
   }
@@ -590,15 +602,15 @@ void NetTransport::Adopt(net::ConnectionPtr connection) {
     return rep.UseLink(peer, std::move(connection));
   }
   if (theirs.role != net::Role::kPeerSnapshots || peer->removed) return connection->Abandon();
-  if (peer->pieces_in) peer->pieces_in->Abandon();
-  peer->pieces_in = connection;
+  if (peer->chunks_in_link) peer->chunks_in_link->Abandon();
+  peer->chunks_in_link = connection;
   connection->Start({.frame =
                          [weak = rep.weak_from_this(), peer](net::Connection& c, const net::Frame& frame) {
-                           if (auto r = weak.lock()) r->OnPiece(peer, c, frame);
+                           if (auto r = weak.lock()) r->OnChunk(peer, c, frame);
                          },
                      .closed =
                          [peer](net::Connection& c, const Status&) {
-                           if (peer->pieces_in.get() == &c) peer->pieces_in = nullptr;
+                           if (peer->chunks_in_link.get() == &c) peer->chunks_in_link = nullptr;
                          }});
 }
 
@@ -615,7 +627,7 @@ void NetTransport::RemovePeer(ProcessId id) {
 }
 
 void NetTransport::SetRoute(GroupId group, ReplicaId replica, ProcessId process) {
-  rep_->Learn(group, replica, process);
+  rep_->LearnRoute(group, replica, process);
 }
 
 void NetTransport::RemoveRoutes(GroupId group) {
@@ -634,13 +646,13 @@ static void SendTo(const std::shared_ptr<Rep>& rep, const T& what) {
   Status s = peer->queue.Add(what, &first);
   if (!s.ok()) {
     ++rep->counters.dropped;
-    if (s.code() != Code::kUnavailable) rep->Overflow(peer);  // without a connection they know already
+    if (s.code() != Code::kUnavailable) rep->ReportOverflow(peer);  // A lost connection was already reported.
     return;
   }
   ++rep->counters.messages_out;
   if (!first) return;
   if constexpr (std::is_same_v<T, Message>) {
-    if (what.patient) return rep->FlushSoon();
+    if (what.allow_batching) return rep->FlushSoon();
   }
   rep->OnLoop([rep, peer] { rep->Flush(peer); });
 }
@@ -663,16 +675,16 @@ void NetTransport::Send(SnapshotChunk chunk) {
   if (!first) return;
   rep_->OnLoop([rep = rep_, peer] {
     if (rep->closed) return;
-    rep->DialPieces(peer);
-    rep->PumpPieces();
+    rep->DialChunkLink(peer);
+    rep->PumpChunks();
   });
 }
 
-bool NetTransport::Hears(GroupId group, ReplicaId replica) const {
+bool NetTransport::IsPeerAlive(GroupId group, ReplicaId replica) const {
   PeerPtr peer = rep_->PeerOf(group, replica);
-  if (!peer || rep_->options.alive_every == Duration()) return false;
-  const int64_t at = peer->heard_at;
-  return at != 0 && rep_->loop.clock().Steady() - SteadyTime(Duration(at)) < rep_->options.heard_for;
+  if (!peer || rep_->options.keepalive_interval == Duration()) return false;
+  const int64_t at = peer->last_frame_at;
+  return at != 0 && rep_->loop.clock().Steady() - SteadyTime(Duration(at)) < rep_->options.liveness_timeout;
 }
 
 bool NetTransport::connected(ProcessId id) const {

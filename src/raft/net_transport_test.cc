@@ -1,4 +1,4 @@
-// NetTransport over real sockets: several processes of a cluster in one test program.
+// Tests NetTransport over real sockets, with several simulated processes in one program.
 #include "raft/net_transport.h"
 
 #include <gtest/gtest.h>
@@ -22,7 +22,7 @@ using net::ConnectionPtr;
 
 constexpr Duration kLong = 60s;
 
-// One process: a listener, a transport, and all that it receives.
+// A listener and a transport that record everything they receive.
 struct Process final : NetTransport::Receiver {
   Process(AsioLoop& l, ProcessId i, NetTransportOptions options = NetTransportOptions(),
           net::Address address = {"127.0.0.1", 0})
@@ -39,15 +39,15 @@ struct Process final : NetTransport::Receiver {
     listener = *std::move(opened);
     transport->Start(*this);
   }
-  void Knows(const Process& other) { transport->SetPeer(other.id, other.listener->address()); }
+  void AddPeer(const Process& other) { transport->SetPeer(other.id, other.listener->address()); }
 
   Loop* LoopOf(GroupId group) override { return group.value <= 1000 ? owner : nullptr; }
   void Receive(Message m) override { messages.push_back(std::move(m)); }
   void Receive(SnapshotChunk c) override { chunks.push_back(std::move(c)); }
   void Receive(SnapshotReply r) override { replies.push_back(r); }
-  void Unreachable(GroupId group, ReplicaId replica) override { lost.emplace_back(group, replica); }
+  void OnUnreachable(GroupId group, ReplicaId replica) override { lost.emplace_back(group, replica); }
 
-  // The last message of the group, by its index: 0 if none.
+  // Returns the index field of the group's last message, or 0 if there is none.
   Index Last(GroupId group) const {
     Index last = 0;
     for (const Message& m : messages) {
@@ -67,7 +67,7 @@ struct Process final : NetTransport::Receiver {
   std::vector<std::pair<GroupId, ReplicaId>> lost;
 };
 
-// Where group g has its replica on process p, in these tests.
+// Returns the id of the group's replica on a process.
 ReplicaId ReplicaOf(ProcessId process, uint64_t group) {
   return ReplicaId(process * 1000 + group);
 }
@@ -100,8 +100,8 @@ SnapshotChunk MakeChunk(ProcessId from, ProcessId to, uint64_t group, uint64_t o
 struct Pair {
   explicit Pair(NetTransportOptions options = NetTransportOptions())
       : a(loop, 1, options), b(loop, 2, options) {
-    a.Knows(b);
-    b.Knows(a);
+    a.AddPeer(b);
+    b.AddPeer(a);
     for (uint64_t g = 1; g <= 300; ++g) {
       a.transport->SetRoute(GroupId(g), ReplicaOf(2, g), 2);
       b.transport->SetRoute(GroupId(g), ReplicaOf(1, g), 1);
@@ -115,7 +115,7 @@ struct Pair {
   Process a, b;
 };
 
-TEST(NetTransport, MessagesOfARoundAreOneFrame) {
+TEST(NetTransport, PacksMessagesOfOneRoundIntoOneFrame) {
   Pair p;
   ASSERT_TRUE(p.Connect());
   p.loop.Post([&] {
@@ -130,16 +130,16 @@ TEST(NetTransport, MessagesOfARoundAreOneFrame) {
   EXPECT_EQ(p.b.transport->counters().frames_in, 1u);
 }
 
-TEST(NetTransport, WhatNobodyWaitsForGoesWithTheNextOrALittleLater) {
+TEST(NetTransport, BatchableMessageIsSentWithNextOrAfterDelay) {
   Pair p;
   ASSERT_TRUE(p.Connect());
-  auto send = [&](Index index, bool patient) {
+  auto send = [&](Index index, bool allow_batching) {
     Message m = Make(1, 2, 1, index);
-    m.patient = patient;
+    m.allow_batching = allow_batching;
     p.loop.Post([&p, m] { p.a.transport->Send(m); });
   };
   send(1, true);
-  ASSERT_TRUE(p.Run([&] { return p.b.messages.size() == 1; })) << "it goes alone, too";
+  ASSERT_TRUE(p.Run([&] { return p.b.messages.size() == 1; })) << "a single message must be sent eventually";
   EXPECT_EQ(p.a.transport->counters().frames_out, 1u);
   send(2, true);
   send(3, false);
@@ -149,41 +149,41 @@ TEST(NetTransport, WhatNobodyWaitsForGoesWithTheNextOrALittleLater) {
   EXPECT_EQ(p.a.transport->counters().frames_out, 2u);
 }
 
-TEST(NetTransport, HearsWhoLivesThoughNothingIsSaid) {
+TEST(NetTransport, KeepalivesShowThatIdlePeerIsAlive) {
   NetTransportOptions options;
-  options.alive_every = 10ms;
-  options.heard_for = 300ms;
+  options.keepalive_interval = 10ms;
+  options.liveness_timeout = 300ms;
   auto p = std::make_unique<Pair>(options);
-  const auto heard = [&] { return p->a.transport->Hears(GroupId(7), ReplicaOf(2, 7)); };
-  EXPECT_FALSE(heard());
+  const auto alive = [&] { return p->a.transport->IsPeerAlive(GroupId(7), ReplicaOf(2, 7)); };
+  EXPECT_FALSE(alive());
   ASSERT_TRUE(p->Connect());
-  ASSERT_TRUE(p->Run(heard));
-  EXPECT_FALSE(p->a.transport->Hears(GroupId(7), ReplicaOf(3, 7))) << "a replica that is nowhere";
+  ASSERT_TRUE(p->Run(alive));
+  EXPECT_FALSE(p->a.transport->IsPeerAlive(GroupId(7), ReplicaOf(3, 7))) << "the replica has no route";
   const SteadyTime later = p->loop.clock().Steady() + 600ms;
   p->Run([&] {
-    EXPECT_TRUE(heard() || p->loop.clock().Steady() > later);
+    EXPECT_TRUE(alive() || p->loop.clock().Steady() > later);
     return p->loop.clock().Steady() > later;
   });
   EXPECT_TRUE(p->a.messages.empty());
-  // A process that stands still is not heard for long, and one that ends, at once.
+  // A stalled peer counts as dead after the timeout, and one that exits does so immediately.
   for (const SteadyTime begin = p->loop.clock().Steady(); p->loop.clock().Steady() - begin < 400ms;) continue;
-  EXPECT_FALSE(heard());
-  ASSERT_TRUE(p->Run(heard)) << "it goes on";
+  EXPECT_FALSE(alive());
+  ASSERT_TRUE(p->Run(alive)) << "the peer has resumed";
   p->b.transport.reset();
   ASSERT_TRUE(p->Run([&] { return !p->a.transport->connected(2); }));
-  EXPECT_FALSE(heard());
+  EXPECT_FALSE(alive());
 }
 
-TEST(NetTransport, HearsNobodyUnlessTold) {
+TEST(NetTransport, NoPeerIsAliveWithoutKeepalives) {
   Pair p;
   ASSERT_TRUE(p.Connect());
-  EXPECT_FALSE(p.a.transport->Hears(GroupId(7), ReplicaOf(2, 7)));
+  EXPECT_FALSE(p.a.transport->IsPeerAlive(GroupId(7), ReplicaOf(2, 7)));
 }
 
-TEST(NetTransport, OneConnectionForBothDirectionsAndRoutesAreLearnt) {
+TEST(NetTransport, RepliesUseSameConnectionAndLearnedRoute) {
   AsioLoop loop;
   Process a(loop, 1), b(loop, 2);
-  a.Knows(b);  // b knows nothing
+  a.AddPeer(b);  // b has neither an address nor a route for a.
   a.transport->SetRoute(GroupId(7), ReplicaOf(2, 7), 2);
   ASSERT_TRUE(loop.RunUntil([&] { return a.transport->connected(2) && b.transport->connected(1); }, kLong));
   a.transport->Send(Make(1, 2, 7, 1));
@@ -192,14 +192,14 @@ TEST(NetTransport, OneConnectionForBothDirectionsAndRoutesAreLearnt) {
   EXPECT_TRUE(loop.RunUntil([&] { return a.Last(GroupId(7)) == 2; }, kLong));
 }
 
-TEST(NetTransport, TheLargerIdDialsIfNobodyComes) {
+TEST(NetTransport, LargerIdDialsAfterGracePeriod) {
   AsioLoop loop;
   Process a(loop, 1), b(loop, 2);
-  b.Knows(a);
+  b.AddPeer(a);
   EXPECT_TRUE(loop.RunUntil([&] { return a.transport->connected(2) && b.transport->connected(1); }, kLong));
 }
 
-TEST(NetTransport, OrderIsKeptWhateverTheSizes) {
+TEST(NetTransport, PreservesOrderOfMixedSizes) {
   Pair p;
   ASSERT_TRUE(p.Connect());
   Index sent = 0;
@@ -213,7 +213,7 @@ TEST(NetTransport, OrderIsKeptWhateverTheSizes) {
   EXPECT_EQ(p.a.transport->counters().dropped, 0u);
 }
 
-TEST(NetTransport, AnEntryAtItsLimitFits) {
+TEST(NetTransport, DeliversLargestEntry) {
   Pair p;
   ASSERT_TRUE(p.Connect());
   p.a.transport->Send(Make(1, 2, 1, 1, kMaxEntryBytes));
@@ -222,7 +222,7 @@ TEST(NetTransport, AnEntryAtItsLimitFits) {
   EXPECT_EQ(BytesOf(p.b.messages[0].entries[0].payload).size(), kMaxEntryBytes);
 }
 
-TEST(NetTransport, ALostPeerIsReportedAndComesBack) {
+TEST(NetTransport, ReportsLostPeerAndReconnects) {
   Pair p;
   ASSERT_TRUE(p.Connect());
   const net::Address address = p.b.listener->address();
@@ -230,7 +230,7 @@ TEST(NetTransport, ALostPeerIsReportedAndComesBack) {
   p.b.listener.reset();
   ASSERT_TRUE(p.Run([&] { return p.a.lost.size() >= 300; }));
   EXPECT_FALSE(p.a.transport->connected(2));
-  p.a.transport->Send(Make(1, 2, 1, 1));  // goes nowhere
+  p.a.transport->Send(Make(1, 2, 1, 1));  // Dropped.
   EXPECT_EQ(p.a.transport->counters().dropped, 1u);
   Process again(p.loop, 2, NetTransportOptions(), address);
   ASSERT_TRUE(p.Run([&] { return p.a.transport->connected(2); }));
@@ -238,28 +238,28 @@ TEST(NetTransport, ALostPeerIsReportedAndComesBack) {
   EXPECT_TRUE(p.Run([&] { return again.Last(GroupId(1)) == 2; }));
 }
 
-TEST(NetTransport, AnAddressMayChange) {
+TEST(NetTransport, FollowsAddressChange) {
   Pair p;
   ASSERT_TRUE(p.Connect());
   Process moved(p.loop, 2);
   p.b.transport.reset();
-  p.a.Knows(moved);
+  p.a.AddPeer(moved);
   ASSERT_TRUE(p.Run([&] { return moved.transport->connected(1) && p.a.transport->connected(2); }));
   p.a.transport->Send(Make(1, 2, 3, 4));
   EXPECT_TRUE(p.Run([&] { return moved.Last(GroupId(3)) == 4; }));
 }
 
-TEST(NetTransport, ARemovedPeerIsNotSpokenTo) {
+TEST(NetTransport, RejectsRemovedPeer) {
   Pair p;
   ASSERT_TRUE(p.Connect());
   p.a.transport->RemovePeer(2);
   ASSERT_TRUE(p.Run([&] { return !p.a.transport->connected(2) && !p.b.transport->connected(1); }));
-  // It dials, and is refused.
+  // The removed peer dials and is rejected.
   p.Run([] { return false; }, 150ms);
   EXPECT_FALSE(p.b.transport->connected(1));
 }
 
-TEST(NetTransport, GroupsOfOtherLoopsGetTheirsThere) {
+TEST(NetTransport, DeliversOnLoopThatOwnsGroup) {
   AsioLoop other;
   Pair p;
   p.b.owner = &other;
@@ -269,7 +269,7 @@ TEST(NetTransport, GroupsOfOtherLoopsGetTheirsThere) {
   ASSERT_TRUE(p.Run([&] { return p.b.transport->counters().messages_in == 100; }));
   other.Stop();
   thread.join();
-  other.RunUntil([] { return true; }, 0s);  // what came behind the stop
+  other.RunUntil([] { return true; }, 0s);  // Runs the tasks that were posted after the stop.
   EXPECT_EQ(p.b.messages.size(), 100u);
   EXPECT_EQ(p.b.Last(GroupId(1)), 100u);
 }
@@ -292,29 +292,30 @@ TEST(NetTransport, ManyThreadsSend) {
   }
 }
 
-TEST(NetTransport, AFloodIsBoundedAndReported) {
+TEST(NetTransport, QueueOverflowDropsMessagesAndIsReported) {
   NetTransportOptions options;
   options.max_peer_bytes = 4 << 20;
   Pair p(options);
   ASSERT_TRUE(p.Connect());
   p.Run([&] { return !p.a.lost.empty() || !p.b.lost.empty(); }, 10ms);
   p.a.lost.clear();
-  for (Index i = 1; i <= 1000; ++i) p.a.transport->Send(Make(1, 2, 1, i, 100'000));  // 100 MB, and no round
+  for (Index i = 1; i <= 1000; ++i)
+    p.a.transport->Send(Make(1, 2, 1, i, 100'000));  // 100 MB while the loop is not running.
   const uint64_t dropped = p.a.transport->counters().dropped;
   EXPECT_GT(dropped, 900u);
   ASSERT_TRUE(p.Run([&] { return p.b.messages.size() == 1000 - dropped && !p.a.lost.empty(); }));
-  // What came is the begin, without gaps.
+  // The delivered messages are a prefix of those sent.
   for (size_t i = 0; i < p.b.messages.size(); ++i) EXPECT_EQ(p.b.messages[i].index, i + 1);
 }
 
-TEST(NetTransport, SnapshotsGoBesideAtTheirRate) {
+TEST(NetTransport, SnapshotChunksAreRateLimited) {
   NetTransportOptions options;
   options.snapshot_bytes_per_second = 20 << 20;
   Pair p(options);
   ASSERT_TRUE(p.Connect());
   const SteadyTime begin = Clock::System().Steady();
   uint64_t next = 0;
-  auto more = [&] {  // four senders, one piece each at a time
+  auto more = [&] {  // Four senders, each with one chunk in flight.
     if (p.b.chunks.size() == next && next < 16) {
       for (uint64_t g = 1; g <= 4; ++g, ++next)
         p.a.transport->Send(MakeChunk(1, 2, g, next << 20, kMaxChunk));
@@ -324,12 +325,12 @@ TEST(NetTransport, SnapshotsGoBesideAtTheirRate) {
   p.a.transport->Send(Make(1, 2, 1, 1));
   ASSERT_TRUE(p.Run(more));
   const double seconds = std::chrono::duration<double>(Clock::System().Steady() - begin).count();
-  EXPECT_GT(seconds, 15.0 / 20 - 0.15);  // the bucket begins with a twentieth of a second, and may be in debt
+  EXPECT_GT(seconds, 15.0 / 20 - 0.15);  // The bucket starts with 50 ms of tokens and can become negative.
   EXPECT_EQ(p.b.Last(GroupId(1)), 1u);
   EXPECT_EQ(p.b.chunks[15].data.size(), kMaxChunk);
 }
 
-TEST(NetTransport, ARepeatedPieceTakesThePlaceOfTheFirst) {
+TEST(NetTransport, ResentChunkReplacesQueuedOne) {
   Pair p;
   ASSERT_TRUE(p.Connect());
   for (int i = 0; i < 100; ++i) p.a.transport->Send(MakeChunk(1, 2, 1, 4096, kMaxChunk));
@@ -338,26 +339,26 @@ TEST(NetTransport, ARepeatedPieceTakesThePlaceOfTheFirst) {
   EXPECT_EQ(p.b.chunks.size(), 1u);
 }
 
-TEST(NetTransport, AnotherClusterIsRefused) {
+TEST(NetTransport, RejectsPeerOfAnotherCluster) {
   AsioLoop loop;
   NetTransportOptions one, two;
   one.cluster = "one";
   two.cluster = "two";
   Process a(loop, 1, one), b(loop, 2, one), c(loop, 3, two);
-  // The listener of `a` must know its cluster to refuse.
+  // The listener performs this check, so it needs the cluster id.
   a.listener = *net::Listener::Open(
       loop, {.address = {"127.0.0.1", 0}, .hello = {.sender = 1, .cluster = "one"}},
       {.admit = [&](const net::Hello& h, net::Hello* r) { return a.transport->Admit(h, r); },
        .connected = [&](ConnectionPtr x) { a.transport->Adopt(std::move(x)); }});
-  b.Knows(a);
-  c.Knows(a);
+  b.AddPeer(a);
+  c.AddPeer(a);
   ASSERT_TRUE(loop.RunUntil([&] { return b.transport->connected(1); }, kLong));
   EXPECT_FALSE(c.transport->connected(1));
   EXPECT_FALSE(a.transport->connected(3));
 }
 
-// It has a certificate of the cluster, but not that of the metaserver that it says it is.
-TEST(NetTransport, ACertificateIsForWhomItSays) {
+// The cluster's CA signed the certificate of `c`, but for a different host.
+TEST(NetTransport, RejectsCertificateOfAnotherHost) {
   const std::string root = testing::TempDir() + "/curvefs-certificates-" + std::to_string(::getpid());
   std::filesystem::create_directories(root);
   test::Authority authority(root, "own");
@@ -366,21 +367,21 @@ TEST(NetTransport, ACertificateIsForWhomItSays) {
   wrong.connection.tls = *net::LoadTls(authority.Issue("127.0.0.2"));
   AsioLoop loop;
   Process a(loop, 1, right), b(loop, 2, right), c(loop, 3, wrong);
-  // The larger ids dial: they are not to be had where `a` looks for them.
+  // Give `a` unusable addresses, so that the peers with the larger ids dial.
   a.transport->SetPeer(2, {"127.0.0.1", 1});
   a.transport->SetPeer(3, {"127.0.0.1", 1});
-  b.Knows(a);
-  c.Knows(a);
+  b.AddPeer(a);
+  c.AddPeer(a);
   c.transport->SetRoute(GroupId(7), ReplicaOf(1, 7), 1);
   ASSERT_TRUE(loop.RunUntil([&] { return a.transport->connected(2); }, kLong));
   ASSERT_TRUE(
-      loop.RunUntil([&] { return !c.lost.empty(); }, kLong));  // it was connected, and is not any more
+      loop.RunUntil([&] { return !c.lost.empty(); }, kLong));  // `c` connected and was then disconnected.
   EXPECT_FALSE(a.transport->connected(3));
   std::filesystem::remove_all(root);
 }
 
-// In the name of a replica that lives elsewhere, so that what is for it would go astray.
-TEST(NetTransport, NobodySpeaksForTheReplicaOfAnother) {
+// Accepting such a message would redirect the route to the impersonated replica.
+TEST(NetTransport, RejectsMessageFromReplicaOfAnotherProcess) {
   NetTransportOptions options;
   options.process_of = [](ReplicaId replica) { return replica.value / 1000; };
   Pair p(options);
@@ -395,7 +396,7 @@ TEST(NetTransport, NobodySpeaksForTheReplicaOfAnother) {
   piece.from = ReplicaOf(3, 7);
   p.a.transport->Send(piece);
   ASSERT_TRUE(p.Run([&] { return p.b.transport->counters().malformed == 2; }));
-  // The connection is made anew, and what is right comes through.
+  // The peers reconnect, and valid messages arrive again.
   ASSERT_TRUE(p.Run([&] {
     p.a.transport->Send(Make(1, 2, 7, 3));
     return p.b.Last(GroupId(7)) == 3;
@@ -414,7 +415,7 @@ TEST(PeerQueue, PacksAndLimits) {
   EXPECT_TRUE(first);
   EXPECT_TRUE(queue.Add(Make(1, 2, 1, 2), &first).ok());
   EXPECT_FALSE(first);
-  EXPECT_TRUE(queue.Add(Make(1, 2, 1, 3, 900), &first).ok());  // a pack of its own
+  EXPECT_TRUE(queue.Add(Make(1, 2, 1, 3, 900), &first).ok());  // Starts a new pack.
   size_t taken = 0;
   std::vector<Index> seen;
   while (auto pack = queue.TakePack()) {
@@ -429,7 +430,7 @@ TEST(PeerQueue, PacksAndLimits) {
   EXPECT_EQ(taken, 2u);
   EXPECT_EQ(seen, (std::vector<Index>{1, 2, 3}));
   EXPECT_EQ(queue.bytes(), 0u);
-  EXPECT_TRUE(queue.Add(Make(1, 2, 1, 1, 5000), &first).ok());  // alone it fits
+  EXPECT_TRUE(queue.Add(Make(1, 2, 1, 1, 5000), &first).ok());  // An empty queue accepts any size.
   EXPECT_TRUE(first);
   EXPECT_EQ(queue.Add(Make(1, 2, 1, 2), &first).code(), Code::kWouldBlock);
   EXPECT_TRUE(queue.Add(MakeChunk(1, 2, 1, 0, 2000), &first).ok());

@@ -6,29 +6,29 @@
 
 namespace curvefs::raft {
 
-Status Unpack(std::string_view pack, const std::function<Status(PackItem, std::string_view)>& take) {
+Status Unpack(std::string_view pack, const std::function<Status(PackItem, std::string_view)>& visit) {
   ByteReader in(pack);
   while (in.remaining() > 0) {
     const size_t length = in.Le<uint32_t>();
     std::string_view item = in.Bytes(length);
-    if (!in.ok() || item.empty()) return {Code::kCorrupt, "a malformed pack of Raft messages"};
+    if (!in.ok() || item.empty()) return {Code::kCorrupt, "malformed batch of Raft messages"};
     const auto kind = static_cast<uint8_t>(item.front());
     if (kind != static_cast<uint8_t>(PackItem::kMessage) &&
         kind != static_cast<uint8_t>(PackItem::kSnapshotReply)) {
-      return {Code::kCorrupt, "an unknown item in a pack of Raft messages"};
+      return {Code::kCorrupt, "unknown item type in a batch of Raft messages"};
     }
-    RETURN_IF_ERROR(take(static_cast<PackItem>(kind), item.substr(1)));
+    RETURN_IF_ERROR(visit(static_cast<PackItem>(kind), item.substr(1)));
   }
   return {};
 }
 
-Status PeerQueue::Append(PackItem kind, size_t about, const std::function<void(std::string*)>& encode,
-                         bool patient, bool* first) {
-  *first = false;
+Status PeerQueue::Append(PackItem kind, size_t estimated_bytes,
+                         const std::function<void(std::string*)>& encode, bool allow_batching, bool* notify) {
+  *notify = false;
   if (!open_) return Code::kUnavailable;
-  // A message alone always fits, whatever its size.
-  if (bytes_ > 0 && bytes_ + about > limits_.bytes) return Code::kWouldBlock;
-  if (!growing_ || packs_.back().size() + about > limits_.pack) packs_.emplace_back();
+  // An empty queue accepts a message of any size.
+  if (bytes_ > 0 && bytes_ + estimated_bytes > limits_.bytes) return Code::kWouldBlock;
+  if (!growing_ || packs_.back().size() + estimated_bytes > limits_.pack) packs_.emplace_back();
   growing_ = true;
   std::string& pack = packs_.back();
   const size_t begin = pack.size();
@@ -37,35 +37,35 @@ Status PeerQueue::Append(PackItem kind, size_t about, const std::function<void(s
   encode(&pack);
   const auto length = static_cast<uint32_t>(pack.size() - begin - sizeof(uint32_t));
   std::memcpy(pack.data() + begin, &length, sizeof length);
-  if (pack.size() > net::kMaxPayload) {  // nothing that a sane group sends
+  if (pack.size() > net::kMaxPayload) {  // The limits on entries normally rule this out.
     bytes_ -= begin;
     packs_.pop_back();
     growing_ = false;
     return Code::kTooBig;
   }
   bytes_ += pack.size() - begin;
-  *first = !told_;
-  told_ |= !patient;
+  *notify = !notified_;
+  notified_ |= !allow_batching;
   return {};
 }
 
-Status PeerQueue::Add(const Message& message, bool* first) {
-  size_t about = 128;
-  for (const Entry& e : message.entries) about += BytesOf(e.payload).size() + 32;
+Status PeerQueue::Add(const Message& message, bool* notify) {
+  size_t estimated_bytes = 128;
+  for (const Entry& e : message.entries) estimated_bytes += BytesOf(e.payload).size() + 32;
   auto encode = [&](std::string* out) { EncodeMessage(message, out); };
   MutexLock lock(mu_);
-  return Append(PackItem::kMessage, about, encode, message.patient, first);
+  return Append(PackItem::kMessage, estimated_bytes, encode, message.allow_batching, notify);
 }
 
-Status PeerQueue::Add(const SnapshotReply& reply, bool* first) {
+Status PeerQueue::Add(const SnapshotReply& reply, bool* notify) {
   auto encode = [&](std::string* out) { EncodeReply(reply, out); };
   MutexLock lock(mu_);
-  return Append(PackItem::kSnapshotReply, 64, encode, /*patient=*/false, first);
+  return Append(PackItem::kSnapshotReply, 64, encode, /*patient=*/false, notify);
 }
 
-Status PeerQueue::Add(SnapshotChunk chunk, bool* first) {
+Status PeerQueue::Add(SnapshotChunk chunk, bool* notify) {
   MutexLock lock(mu_);
-  *first = false;
+  *notify = false;
   auto same = std::find_if(chunks_.begin(), chunks_.end(), [&](const SnapshotChunk& c) {
     return c.group == chunk.group && c.to == chunk.to;
   });
@@ -76,14 +76,14 @@ Status PeerQueue::Add(SnapshotChunk chunk, bool* first) {
   if (!chunks_.empty() && chunk_bytes_ + chunk.data.size() > limits_.snapshot_bytes) return Code::kWouldBlock;
   chunk_bytes_ += chunk.data.size();
   chunks_.push_back(std::move(chunk));
-  *first = !std::exchange(chunks_told_, true);
+  *notify = !std::exchange(chunks_notified_, true);
   return {};
 }
 
 std::optional<std::string> PeerQueue::TakePack() {
   MutexLock lock(mu_);
   if (packs_.empty()) {
-    told_ = false;
+    notified_ = false;
     return std::nullopt;
   }
   std::string pack = std::move(packs_.front());
@@ -103,7 +103,7 @@ void PeerQueue::PutBack(std::string pack) {
 std::optional<SnapshotChunk> PeerQueue::TakeChunk() {
   MutexLock lock(mu_);
   if (chunks_.empty()) {
-    chunks_told_ = false;
+    chunks_notified_ = false;
     return std::nullopt;
   }
   SnapshotChunk chunk = std::move(chunks_.front());
@@ -122,7 +122,7 @@ void PeerQueue::Close() {
   open_ = false;
   packs_.clear();
   bytes_ = 0;
-  growing_ = told_ = false;
+  growing_ = notified_ = false;
 }
 
 bool PeerQueue::open() const {
@@ -130,11 +130,11 @@ bool PeerQueue::open() const {
   return open_;
 }
 
-void PeerQueue::ForgetChunks() {
+void PeerQueue::DropChunks() {
   MutexLock lock(mu_);
   chunks_.clear();
   chunk_bytes_ = 0;
-  chunks_told_ = false;
+  chunks_notified_ = false;
 }
 
 size_t PeerQueue::bytes() const {

@@ -1,7 +1,8 @@
-// What waits for one peer process: messages, packed into frames as they come, and pieces of snapshots.
+// PeerQueue holds the outgoing messages and snapshot chunks for one peer process. It encodes messages into
+// packs as they are added.
 //
-// A pack is a sequence of items: length (4 bytes, little-endian, of what follows), kind (1 byte), and the
-// message as of message.h.
+// A pack is a sequence of items. Each item consists of the length of the rest (4 bytes, little-endian), its
+// kind (1 byte), and a message encoded as in message.h.
 #pragma once
 
 #include <cstdint>
@@ -20,60 +21,61 @@
 
 namespace curvefs::raft {
 
-// On the connections of peers.
-inline constexpr net::FrameType kPack = net::kFirstUserType;       // role kPeer
-inline constexpr net::FrameType kPiece = net::kFirstUserType + 1;  // role kPeerSnapshots: an encoded chunk
-inline constexpr net::FrameType kInfo =
-    net::kFirstUserType + 2;  // role kPeer: NetTransportOptions::make_info
+// The frame types on connections between Raft peers.
+inline constexpr net::FrameType kPack = net::kFirstUserType;            // Role kPeer.
+inline constexpr net::FrameType kChunkFrame = net::kFirstUserType + 1;  // Role kPeerSnapshots.
+inline constexpr net::FrameType kInfo = net::kFirstUserType + 2;        // See NetTransportOptions::make_info.
 
 enum class PackItem : uint8_t { kMessage = 1, kSnapshotReply = 2 };
 
-// Calls `take` with each item of a pack, in order; kCorrupt if it is malformed, or `take` says so.
-Status Unpack(std::string_view pack, const std::function<Status(PackItem, std::string_view)>& take);
+// Calls `visit` for each item of a pack in order. Returns its first error, or kCorrupt if the pack is
+// malformed.
+Status Unpack(std::string_view pack, const std::function<Status(PackItem, std::string_view)>& visit);
 
 // Thread-safe.
 class PeerQueue {
  public:
   struct Limits {
-    size_t bytes = 32 << 20;  // of messages; more are refused
-    size_t pack = 256 << 10;  // a pack that is so large is closed
-    size_t snapshot_bytes = 8 << 20;
+    size_t bytes = 32 << 20;          // Limits the queued messages.
+    size_t pack = 256 << 10;          // No further messages are added to a pack of this size.
+    size_t snapshot_bytes = 8 << 20;  // Limits the queued chunks.
   };
   explicit PeerQueue(Limits limits) : limits_(limits) {}
 
-  // kUnavailable: no connection. kWouldBlock: no room. Either way it is not in the queue. `*first`: whoever
-  // takes from it must be told that there is something; of a patient message, in a moment.
-  Status Add(const Message& message, bool* first);
-  Status Add(const SnapshotReply& reply, bool* first);
-  // A piece that waits already for the same replica of the same group is replaced: it is being repeated.
-  Status Add(SnapshotChunk chunk, bool* first);
+  // Queues a message. Returns kUnavailable if the queue is closed and kWouldBlock if it is full. Sets
+  // `*notify` if the caller must wake the consumer, which it may delay if the message allows batching.
+  Status Add(const Message& message, bool* notify);
+  Status Add(const SnapshotReply& reply, bool* notify);
+  // Replaces a queued chunk for the same replica, because the new chunk is a retry.
+  Status Add(SnapshotChunk chunk, bool* notify);
 
-  // The oldest pack, or none. A closed queue has none.
+  // Removes and returns the oldest pack, if there is one.
   std::optional<std::string> TakePack();
   void PutBack(std::string pack);
   std::optional<SnapshotChunk> TakeChunk();
 
-  // Messages are taken in while there is a connection. Closing forgets what waits.
+  // The queue is open while there is a connection. Closing it discards the queued messages.
   void Open();
   void Close();
   bool open() const;
-  void ForgetChunks();
+  void DropChunks();
   size_t bytes() const;
 
  private:
-  Status Append(PackItem kind, size_t about, const std::function<void(std::string*)>& encode, bool patient,
-                bool* first) CURVEFS_REQUIRES(mu_);
+  Status Append(PackItem kind, size_t estimated_bytes, const std::function<void(std::string*)>& encode,
+                bool allow_batching, bool* notify) CURVEFS_REQUIRES(mu_);
 
   const Limits limits_;
-  mutable Mutex mu_;  // a leaf
+  mutable Mutex mu_;  // No other lock is acquired while this one is held.
   bool open_ CURVEFS_GUARDED_BY(mu_) = false;
-  bool told_ CURVEFS_GUARDED_BY(mu_) = false;  // the taker knows that there is something
+  // The consumer has been woken and has not drained the packs yet.
+  bool notified_ CURVEFS_GUARDED_BY(mu_) = false;
   std::deque<std::string> packs_ CURVEFS_GUARDED_BY(mu_);
-  bool growing_ CURVEFS_GUARDED_BY(mu_) = false;  // the last pack may be added to
+  bool growing_ CURVEFS_GUARDED_BY(mu_) = false;  // The last pack accepts more messages.
   size_t bytes_ CURVEFS_GUARDED_BY(mu_) = 0;
   std::deque<SnapshotChunk> chunks_ CURVEFS_GUARDED_BY(mu_);
   size_t chunk_bytes_ CURVEFS_GUARDED_BY(mu_) = 0;
-  bool chunks_told_ CURVEFS_GUARDED_BY(mu_) = false;
+  bool chunks_notified_ CURVEFS_GUARDED_BY(mu_) = false;
 };
 
 }  // namespace curvefs::raft

@@ -1,5 +1,5 @@
-// What a Raft group stands between: the state that it replicates, the peers, the disk's flush. Interfaces, so
-// that a simulator can own them.
+// The interfaces through which a Raft group reaches the outside world: the replicated state machine, the
+// network, and the syncing of the log. The simulator provides its own implementations.
 #pragma once
 
 #include <cstdint>
@@ -14,76 +14,77 @@
 
 namespace curvefs::raft {
 
-// A snapshot to be read in pieces, as it was when it was opened.
+// Reads a Raft snapshot. The contents do not change after it is opened.
 class SnapshotReader {
  public:
   virtual ~SnapshotReader() = default;
   virtual const SnapshotMeta& meta() const = 0;
-  // Up to n bytes at `offset`; fewer only at the end.
+  // Returns `n` bytes at `offset`, or fewer at the end of the snapshot.
   virtual Result<std::string> Read(uint64_t offset, size_t n) = 0;
 };
 
-// A snapshot that arrives in pieces. Destroyed without StateMachine::Restore: forgotten.
+// Stores an incoming Raft snapshot. Destroying the sink without passing it to StateMachine::Restore discards
+// the data.
 class SnapshotSink {
  public:
   virtual ~SnapshotSink() = default;
   virtual Status Append(std::string_view bytes) = 0;
 };
 
-// The replicated state of one group. All functions are called on the loop of the group, and none waits for
-// I/O longer than a local file takes to open.
+// The state that one Raft group replicates. All functions are called on the group's event loop, and they must
+// not block for longer than it takes to open a local file. All callbacks must run later on that loop.
 class StateMachine {
  public:
   virtual ~StateMachine() = default;
 
-  // The newest state that is durable, and how far the state in memory is, which is not less. Between the two,
-  // the log is applied again after a start.
+  // The newest durable snapshot, and the last entry applied in memory. snapshot().index <= applied(). After a
+  // restart, the driver applies the log from applied() + 1.
   virtual SnapshotMeta snapshot() const = 0;
   virtual Index applied() const = 0;
 
-  // Committed entries, in order, without gaps, from applied() + 1 on. Empty ones, and changes of the members,
-  // count too. An error stops the group.
+  // Applies consecutive committed entries, starting at applied() + 1. They include empty entries and
+  // membership changes. An error stops the group.
   virtual Status Apply(std::span<const Entry> entries) = 0;
-  // A change of the members took effect with the entry just applied.
+  // Reports that the entry just applied has changed the membership.
   virtual void MembersChanged(const Members& members, const MemberChange& change) = 0;
-  // This replica leads from now on and has applied all that was committed before; or it leads no more: what
-  // waits has been failed by then.
+  // Reports a change of Group::leads. When leadership is lost, all waiting proposals and reads have already
+  // failed.
   virtual void LeadershipChanged(bool leads, Term term) = 0;
 
-  // Makes a state durable, as it is now or becomes soon, and calls `done` later, on the loop, with where that
-  // state stands. The state in memory goes on changing. At most one of TakeSnapshot and Restore is under way.
+  // Durably saves the current state, or a slightly later one, and passes its metadata to `done`. Entries
+  // continue to be applied meanwhile. At most one TakeSnapshot or Restore is in progress at a time.
   using SnapshotDone = std::function<void(Result<SnapshotMeta>)>;
   virtual void TakeSnapshot(SnapshotDone done) = 0;
-  // About how many bytes TakeSnapshot would write however little has changed.
+  // Estimates how many bytes TakeSnapshot would write even if little has changed.
   virtual uint64_t snapshot_cost_bytes() const { return 0; }
-  virtual Result<std::unique_ptr<SnapshotReader>> OpenSnapshot() = 0;  // the newest
+  // Opens the newest snapshot. May return kBusy while a new one is being written.
+  virtual Result<std::unique_ptr<SnapshotReader>> OpenSnapshot() = 0;
   virtual Result<std::unique_ptr<SnapshotSink>> ReceiveSnapshot(const SnapshotMeta& meta) = 0;
   using Done = std::function<void(Status)>;
-  // Replaces the state by what `sink` holds, durably, and calls `done` later, on the loop: then snapshot() is
-  // `meta`, and applied() its index. A crash before that leaves the old or the new state.
+  // Durably replaces the state with the snapshot in `sink` and calls `done`. After a success, snapshot() is
+  // `meta` and applied() is meta.index. A crash leaves either the old state or the new one.
   virtual void Restore(std::unique_ptr<SnapshotSink> sink, const SnapshotMeta& meta, Done done) = 0;
 };
 
-// The way to the peers. What is sent may be lost, doubled, late or out of order; nothing here waits. Bounded:
-// what does not fit is dropped.
+// Sends messages to other replicas without blocking. Messages may be lost, duplicated, delayed or reordered.
+// An implementation drops messages when its queues are full.
 class Transport {
  public:
   virtual ~Transport() = default;
-  virtual void Send(Message message) = 0;      // one that is patient within a few milliseconds
-  virtual void Send(SnapshotChunk chunk) = 0;  // beside the messages, which it must not delay
+  virtual void Send(Message message) = 0;  // May wait a few milliseconds if message.allow_batching is set.
+  virtual void Send(SnapshotChunk chunk) = 0;  // Must not delay other messages.
   virtual void Send(SnapshotReply reply) = 0;
-  // Something came lately (within half an election timeout) from the process that this replica is on. Groups
-  // sleep among processes that hear each other (group_sleep.cc). That such a process has ended, or that
-  // another one is in its place, is told by Host::ReportUnreachable; that nothing comes any more shows here
-  // only.
-  virtual bool Hears(GroupId group, ReplicaId replica) const = 0;
+  // True if the process that hosts the replica has sent any frame within half an election timeout. Quiescent
+  // groups rely on this to detect a silent peer. Host::ReportUnreachable reports a peer that has exited or
+  // restarted.
+  virtual bool IsPeerAlive(GroupId group, ReplicaId replica) const = 0;
 };
 
-// Makes the log store durable on behalf of a loop, which goes on meanwhile.
+// Syncs the log store without blocking the event loop.
 class LogSyncer {
  public:
   virtual ~LogSyncer() = default;
-  // Calls LogStore::Sync and then `done`, later, on the loop. One at a time.
+  // Calls LogStore::Sync and later passes its result to `done` on the loop. Calls never overlap.
   virtual void Sync(std::function<void(Status)> done) = 0;
 };
 

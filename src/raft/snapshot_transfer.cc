@@ -18,10 +18,11 @@ SnapshotSender::SnapshotSender(const MessageHead& head, GroupId group, std::uniq
 }
 
 SnapshotSender::State SnapshotSender::Send(Transport& transport) {
-  // One byte more than fits tells whether this is the last piece.
+  // Reading one extra byte shows whether this is the last chunk.
   auto bytes = reader_->Read(offset_, options_.chunk_bytes + 1);
   if (!bytes) {
-    Log(LogLevel::kWarning, "a snapshot for a replica cannot be read: " + bytes.error().ToString());
+    LogWarning("failed to read the Raft snapshot for a follower",
+               {{"copyset", chunk_.group}, {"replica", chunk_.to}, {"error", bytes.error()}});
     return State::kFailed;
   }
   SnapshotChunk chunk = chunk_;
@@ -31,19 +32,19 @@ SnapshotSender::State SnapshotSender::Send(Transport& transport) {
   chunk.data = *std::move(bytes);
   transport.Send(std::move(chunk));
   ticks_ = 0;
-  return State::kGoesOn;
+  return State::kInProgress;
 }
 
 SnapshotSender::State SnapshotSender::Tick(Transport& transport) {
-  if (++ticks_without_progress_ >= options_.give_up_ticks) return State::kFailed;
-  return ++ticks_ >= options_.retry_ticks ? Send(transport) : State::kGoesOn;
+  if (++ticks_without_progress_ >= options_.timeout_ticks) return State::kFailed;
+  return ++ticks_ >= options_.retry_ticks ? Send(transport) : State::kInProgress;
 }
 
 SnapshotSender::State SnapshotSender::OnReply(const SnapshotReply& reply, Transport& transport) {
-  if (reply.index != index()) return State::kGoesOn;  // of an earlier one
-  if (reply.done) return State::kArrived;
+  if (reply.index != index()) return State::kInProgress;  // A reply about an earlier snapshot.
+  if (reply.done) return State::kDelivered;
   if (reply.failed) return State::kFailed;
-  if (reply.offset == offset_) return State::kGoesOn;  // of a piece that was sent twice
+  if (reply.offset == offset_) return State::kInProgress;  // A duplicate reply.
   if (reply.offset > offset_) ticks_without_progress_ = 0;
   offset_ = reply.offset;
   return Send(transport);
@@ -58,27 +59,27 @@ bool SnapshotReceiver::OnChunk(const SnapshotChunk& chunk, Index applied, StateM
     transport.Send(reply);
     return false;
   }
-  if (complete_) return false;  // another one waits to be installed; the sender tries again
+  if (complete_) return false;  // Another snapshot awaits installation. The sender will retry.
   if (!same) {
-    // That of a leader of the past; or an older one of the same leader, late. A later leader's may be older
-    // than what came from the one before it.
+    // Ignore a deposed leader, and a delayed chunk of the same leader's older snapshot. A newer leader's
+    // snapshot is accepted even if its index is lower.
     if (sink_ &&
         (chunk.term < head_.term || (chunk.term == head_.term && chunk.meta.index < head_.meta.index)))
       return false;
-    Forget();
+    Reset();
     auto sink = machine.ReceiveSnapshot(chunk.meta);
     if (!sink) {
-      Log(LogLevel::kWarning, "a snapshot cannot be received: " + sink.error().ToString());
+      LogWarning("failed to start receiving a Raft snapshot",
+                 {{"copyset", chunk.group}, {"error", sink.error()}});
       reply.failed = true;
       transport.Send(reply);
       return false;
     }
     sink_ = *std::move(sink);
   }
-  // Whoever sends it now: it is the same state, but perhaps not the same bytes, so another sender begins
-  // anew.
+  // Two replicas can encode the same state differently, so start over when the sender changes.
   if (same && head_.from != chunk.from) {
-    Forget();
+    Reset();
     auto sink = machine.ReceiveSnapshot(chunk.meta);
     if (!sink) return false;
     sink_ = *std::move(sink);
@@ -87,9 +88,10 @@ bool SnapshotReceiver::OnChunk(const SnapshotChunk& chunk, Index applied, StateM
   head_.data.clear();
   if (chunk.offset == received_) {
     if (Status s = sink_->Append(chunk.data); !s.ok()) {
-      if (std::exchange(told_, s.ToString()) != told_)
-        Log(LogLevel::kWarning, "a snapshot cannot be stored, and is asked for again: " + told_);
-      Forget();
+      if (std::exchange(last_error_, s.ToString()) != last_error_)
+        LogWarning("failed to store an incoming Raft snapshot; the leader will resend it",
+                   {{"copyset", chunk.group}, {"error", s}});
+      Reset();
       reply.failed = true;
       transport.Send(reply);
       return false;
@@ -103,13 +105,13 @@ bool SnapshotReceiver::OnChunk(const SnapshotChunk& chunk, Index applied, StateM
   return complete_;
 }
 
-std::unique_ptr<SnapshotSink> SnapshotReceiver::Take() {
+std::unique_ptr<SnapshotSink> SnapshotReceiver::ReleaseSink() {
   std::unique_ptr<SnapshotSink> sink = std::move(sink_);
-  Forget();
+  Reset();
   return sink;
 }
 
-void SnapshotReceiver::Forget() {
+void SnapshotReceiver::Reset() {
   sink_.reset();
   head_ = {};
   received_ = 0;

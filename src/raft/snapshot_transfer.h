@@ -1,9 +1,9 @@
-// Snapshots on their way, in pieces, beside the messages: a sender per replica that needs one, a receiver per
-// group.
+// The protocol that transfers a Raft snapshot in chunks. The leader has a SnapshotSender for each follower
+// that needs one, and each replica has one SnapshotReceiver. Neither class is thread-safe.
 //
-// One piece is under way at a time; the receiver's answer says where it has got to, and the next piece goes
-// out. Lost pieces and answers are repeated by ticks; a receiver that was restarted asks for the beginning
-// again; one that had a part of the same snapshot goes on there.
+// One chunk is in flight at a time. The receiver replies with the offset that it expects next, and the sender
+// continues there. A receiver that already has part of the snapshot therefore resumes, and one that has
+// restarted starts over. The sender resends a chunk that gets no reply.
 #pragma once
 
 #include <cstdint>
@@ -11,36 +11,29 @@
 #include <optional>
 #include <string>
 
+#include "raft/group.h"
 #include "raft/message.h"
 #include "raft/seams.h"
 
 namespace curvefs::raft {
 
-struct TransferOptions {
-  size_t chunk_bytes = 256 << 10;  // at most kMaxChunk
-  uint32_t retry_ticks = 5;        // without an answer: the piece goes out again
-  uint32_t give_up_ticks = 100;    // without progress: failed
-  uint32_t refused_ticks =
-      100;  // who could not take one, for want of space perhaps, gets the next so much later
-  uint32_t install_ticks = 10'000;  // the log waits so long for a replica that installs what it got
-};
-static_assert((256 << 10) <= kMaxChunk);
+static_assert(TransferOptions().chunk_bytes <= kMaxChunk);
 
 class SnapshotSender {
  public:
-  enum class State { kGoesOn, kArrived, kFailed };
+  enum class State { kInProgress, kDelivered, kFailed };
 
-  // `to`, `from`, `group` and `term` are those of the message that the engine wanted to send.
+  // `head` is the engine's kSnapshot message, which supplies the sender, the receiver and the term.
   SnapshotSender(const MessageHead& head, GroupId group, std::unique_ptr<SnapshotReader> reader,
                  TransferOptions options);
 
-  State Send(Transport& transport);  // the first piece
+  State Send(Transport& transport);  // Sends the chunk at the current offset. Call it once to start.
   State Tick(Transport& transport);
   State OnReply(const SnapshotReply& reply, Transport& transport);
-  Index index() const { return reader_->meta().index; }
+  Index index() const { return reader_->meta().index; }  // The snapshot's index.
 
  private:
-  SnapshotChunk chunk_;  // without data: what all have in common
+  SnapshotChunk chunk_;  // The fields that all chunks have in common.
   std::unique_ptr<SnapshotReader> reader_;
   TransferOptions options_;
   uint64_t offset_ = 0;
@@ -49,21 +42,24 @@ class SnapshotSender {
 
 class SnapshotReceiver {
  public:
-  // A piece has come for a group that has applied up to `applied`. Sends the answer. True when the snapshot
-  // is whole: Take it.
+  // Stores a chunk and sends the reply. `applied` is the replica's applied index. Returns true if the chunk
+  // completed the snapshot.
   bool OnChunk(const SnapshotChunk& chunk, Index applied, StateMachine& machine, Transport& transport);
 
   bool complete() const { return complete_; }
-  const SnapshotChunk& head() const { return head_; }  // of a complete one: who sent it, which it is
-  std::unique_ptr<SnapshotSink> Take();                // and is ready for another
-  void Forget();
+  // The sender, term and metadata of the snapshot.
+  const SnapshotChunk& head() const { return head_; }
+  // Returns the complete snapshot and resets the receiver.
+  std::unique_ptr<SnapshotSink> ReleaseSink();
+  // Discards what has been received.
+  void Reset();
 
  private:
-  SnapshotChunk head_;  // of the snapshot that is coming, without data
+  SnapshotChunk head_;  // The latest chunk, without its data.
   std::unique_ptr<SnapshotSink> sink_;
   uint64_t received_ = 0;
   bool complete_ = false;
-  std::string told_;  // to the log: why it cannot be stored
+  std::string last_error_;  // The last write error that was logged.
 };
 
 }  // namespace curvefs::raft

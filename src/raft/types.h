@@ -1,4 +1,4 @@
-// The words of Raft: entries, hard state, members, messages. Plain values; nothing here knows the engine.
+// The value types of Raft: entries, hard state, membership and messages.
 #pragma once
 
 #include <cstdint>
@@ -13,16 +13,17 @@
 namespace curvefs::raft {
 
 using GroupId = StrongId<struct RaftGroupTag, uint64_t>;
-// One replica of one group, for ever: a replica that lost its disk comes back under another id.
+// A replica id is never reused. A replica that has lost its disk rejoins with a new id.
 using ReplicaId = StrongId<struct ReplicaTag, uint64_t>;
 using Term = uint64_t;
-using Index = uint64_t;  // of an entry: 1, 2, 3 … without gaps
-// Of what peers send: the engine counts on from there.
+using Index = uint64_t;  // The position of an entry in the log, starting at 1.
+// Limits on values from peers, which keep the engine's arithmetic from overflowing.
 inline constexpr uint64_t kMaxTerm = uint64_t{1} << 62, kMaxIndex = uint64_t{1} << 62;
 
-// What an entry carries: shared, never changed, null when empty.
+// The immutable, shared contents of an entry. Null if the entry is empty.
 using Payload = std::shared_ptr<const std::string>;
-inline constexpr size_t kMaxEntryBytes = kMaxBatchBytes - 4096;  // a record of the log holds it with its head
+inline constexpr size_t kMaxEntryBytes =
+    kMaxBatchBytes - 4096;  // Leaves space for the header of the log record.
 inline std::string_view BytesOf(const Payload& p) {
   return p ? std::string_view(*p) : std::string_view();
 }
@@ -31,8 +32,8 @@ inline Payload MakePayload(std::string_view bytes) {
 }
 
 enum class EntryKind : uint8_t {
-  kData = 0,    // for the state machine; empty ones are the engine's own, at the begin of a term
-  kChange = 1,  // of the members: an encoded MemberChange
+  kData = 0,    // For the state machine. The engine also creates empty ones, such as the first of a term.
+  kChange = 1,  // An encoded MemberChange.
 };
 
 struct Entry {
@@ -42,7 +43,7 @@ struct Entry {
   Payload payload;
 };
 
-// What a replica must not forget (Raft's persistent state, and how far it knows the log committed).
+// The state that a replica persists besides its log: Raft's term and vote, and the commit index.
 struct HardState {
   Term term = 0;
   ReplicaId vote;
@@ -50,46 +51,46 @@ struct HardState {
   friend bool operator==(const HardState&, const HardState&) = default;
 };
 
-// Sorted, without repetition; no replica is in both.
+// The membership of a group. Both lists are sorted and have no duplicates, and they are disjoint.
 struct Members {
   std::vector<ReplicaId> voters;
-  std::vector<ReplicaId> learners;  // receive the log, neither vote nor count
+  std::vector<ReplicaId> learners;  // They receive the log but do not vote or count toward a quorum.
   bool Contains(ReplicaId id) const;
   bool IsVoter(ReplicaId id) const;
   bool IsLearner(ReplicaId id) const;
   friend bool operator==(const Members&, const Members&) = default;
 };
 
-// A state of the group: everything up to `index` applied, and who the members were then.
+// Describes a Raft snapshot: the state and the membership after applying all entries up to `index`.
 struct SnapshotMeta {
   Index index = 0;
-  Term term = 0;  // of the entry at `index`
+  Term term = 0;  // The term of the entry at `index`.
   Members members;
   friend bool operator==(const SnapshotMeta&, const SnapshotMeta&) = default;
 };
 
-// Rule 3 of DESIGN §6: one replica at a time, and a new one begins as a learner.
+// A membership change. It affects one replica, and a new replica starts as a learner.
 struct MemberChange {
   enum class Kind : uint8_t { kAddLearner = 1, kPromote = 2, kRemove = 3 };
   Kind kind = Kind::kAddLearner;
   ReplicaId replica;
-  std::string context;  // for whoever routes messages: where the replica is; at most kMaxName bytes
+  std::string context;  // Opaque to Raft; typically the replica's address. At most kMaxName bytes.
 };
 
-// Changes `members`. False, and nothing done, if the change has no meaning for them: adding what is there,
-// promoting what is no learner, removing what is not there or the last voter. Every replica decides alike, so
-// such a change is ignored by all of them.
+// Applies `change` to `members`. Returns false and leaves them unchanged if it would add an existing member,
+// exceed kMaxMembers, promote a replica that is not a learner, or remove a non-member or the last voter.
 bool ApplyChange(const MemberChange& change, Members* members);
 
 std::string EncodeChange(const MemberChange& change);
+// Returns false if `bytes` is malformed.
 bool DecodeChange(std::string_view bytes, MemberChange* change);
 
-enum class MessageType : uint8_t {  // the engine's numbers, which go over the wire
+enum class MessageType : uint8_t {  // The values are etcd's and are part of the wire format.
   kAppend = 3,
   kAppendReply = 4,
   kVote = 5,
   kVoteReply = 6,
-  kSnapshot = 7,  // never sent as a message: the state is streamed, see group.h
+  kSnapshot = 7,  // Never sent over the network. See snapshot_transfer.h.
   kHeartbeat = 8,
   kHeartbeatReply = 9,
   kTimeoutNow = 14,
@@ -98,7 +99,7 @@ enum class MessageType : uint8_t {  // the engine's numbers, which go over the w
 };
 bool IsMessageType(uint8_t type);
 
-// What one replica tells another; what each field means depends on the type, and is the engine's business.
+// The fields of a message other than its entries. They mean the same as in etcd's raftpb.Message.
 struct MessageHead {
   MessageType type = MessageType::kHeartbeat;
   ReplicaId to, from;
@@ -106,18 +107,18 @@ struct MessageHead {
   Index index = 0, commit = 0;
   bool reject = false;
   Index reject_hint = 0;
-  std::string context;    // at most kMaxContext bytes
-  SnapshotMeta snapshot;  // of kSnapshot
+  std::string context;    // At most kMaxContext bytes.
+  SnapshotMeta snapshot;  // Only for kSnapshot.
 };
 inline constexpr size_t kMaxContext = 64;
 inline constexpr size_t kMaxMessageEntries = 100'000;
-inline constexpr size_t kMaxMembers = 64;  // of one group, learners included
+inline constexpr size_t kMaxMembers = 64;  // In one group, including learners.
 
 struct Message : MessageHead {
   GroupId group;
-  bool sleep = false;          // of kHeartbeat: it is the last one for now (group_sleep.cc)
-  bool patient = false;        // nobody waits for it: it may go with the next one. Not told to the peer
-  std::vector<Entry> entries;  // consecutive, from index + 1 on
+  bool quiesce = false;         // Marks the last heartbeat before the leader quiesces (quiescence.h).
+  bool allow_batching = false;  // The transport may briefly delay the message. Not sent to the peer.
+  std::vector<Entry> entries;   // Consecutive, starting at index + 1.
 };
 
 }  // namespace curvefs::raft

@@ -1,5 +1,5 @@
-# The simulator: whole groups of replicas in one process, with the real driver, log store and engine over simulated disks,
-# network and clocks, by seed. See docs/TESTING.md.
+# The deterministic simulator. It runs entire Raft groups in one thread, with the real driver, log store and engine on
+# simulated disks, networks and clocks. See docs/testing.md.
 if(NOT CURVEFS_RAFT)
   return()
 endif()
@@ -10,10 +10,13 @@ target_link_libraries(sim_test PRIVATE curvefs_raft_etcd curvefs_metaserver_proc
 add_test(NAME sim COMMAND sim_test)
 add_test(NAME sim_full COMMAND sim_test --gtest_filter=Random.*)
 add_test(NAME sim_cluster_full COMMAND sim_test --gtest_filter=RandomCluster.*)
+if(CURVEFS_INJECTED_BUGS)
+  add_test(NAME sim_mutation COMMAND sim_test --gtest_filter=RaftMutation.*:*/*)
+endif()
 set_tests_properties(sim PROPERTIES TIMEOUT 600)
 set_tests_properties(sim_full PROPERTIES TIMEOUT 3600 LABELS full ENVIRONMENT CURVEFS_SIM_SEEDS=1500)
 set_tests_properties(sim_cluster_full PROPERTIES TIMEOUT 3600 LABELS full ENVIRONMENT CURVEFS_SIM_SEEDS=200)
-# Rule of docs/adr/0005: the client, the tools and the standalone mount have no Go runtime in them; the canary has.
+# curvefs must not contain a Go runtime (ADR 0005). The check of sim_test shows that the search would find one.
 foreach(name curvefs sim_test)
   add_test(NAME go_in_${name} COMMAND sh -c "nm '$<TARGET_FILE:${name}>' | grep -q 'runtime\\.gopanic'")
 endforeach()

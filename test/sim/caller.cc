@@ -5,8 +5,8 @@
 namespace curvefs::sim {
 namespace {
 
-constexpr Time kAttemptLimit = 150 * kMillisecond;  // less than a message may be late
-constexpr Time kCallLimit = 3 * kSecond;
+constexpr Time kAttemptTimeout = 150 * kMillisecond;  // Shorter than the longest message delay.
+constexpr Time kCallTimeout = 3 * kSecond;
 
 // The address of a replica is the number of its machine.
 metaserver::MetaTarget TargetAt(World& world, GroupId group, size_t machine) {
@@ -24,7 +24,7 @@ metaserver::MetaTarget TargetAt(World& world, GroupId group, size_t machine) {
 
 }  // namespace
 
-Caller::Caller(Cluster& cluster, std::function<void()> life) : cluster_(cluster), fiber_(std::move(life)) {
+Caller::Caller(Cluster& cluster, std::function<void()> body) : cluster_(cluster), fiber_(std::move(body)) {
   cluster_.world.At(0, [this] { Wake(0); });
 }
 
@@ -39,18 +39,18 @@ void Caller::Wake(uint64_t wait) {
   fiber_.Resume();
 }
 
-bool Caller::Revive() {
+bool Caller::RestartIfCrashed() {
   if (ending_) return false;
   if (std::exchange(dead_, false)) {
-    ++cluster_.tally["clients died"];
+    ++cluster_.counts["clients died"];
     sessions_.clear();
   }
   return true;
 }
 
-Result<std::string> Caller::Call(PartitionId partition, bool changes, const Serve& serve,
+Result<std::string> Caller::Call(PartitionId partition, bool mutates, const Serve& serve,
                                  meta::LockedBy* by) {
-  if (Random& random = cluster_.world.random(); cluster_.troubles && changes && !dead_) {
+  if (Random& random = cluster_.world.random(); cluster_.faults_enabled && mutates && !dead_) {
     if (random.Percent(0.3)) Wait(random.Between(kSecond, 3 * kSecond));
     dead_ |= random.Percent(0.5);
   }
@@ -62,23 +62,24 @@ Result<std::string> Caller::Call(PartitionId partition, bool changes, const Serv
     header.set_partition_id(partition.value);
     header.set_session_id(session.id);
     header.set_acknowledged(session.sequence + 1);
-    if (changes) header.set_sequence(++session.sequence);
+    if (mutates) header.set_sequence(++session.sequence);
     bool unknown = false;
-    ASSIGN_OR_RETURN(Reply reply, Ask(group, header, serve, &unknown));
-    const bool put_off = reply.header.status() == proto::LOCKED || reply.header.status() == proto::ELSEWHERE;
-    if (changes && unknown && put_off) {
+    ASSIGN_OR_RETURN(Reply reply, CallLeader(group, header, serve, &unknown));
+    const bool deferred =
+        reply.header.status() == proto::LOCKED || reply.header.status() == proto::WRONG_PARTITION;
+    if (mutates && unknown && deferred) {
       header.set_withdraw(true);
-      ASSIGN_OR_RETURN(const Reply last, Ask(group, header, serve, &unknown));
-      ++cluster_.tally[last.header.status() == proto::WOULD_BLOCK ? "changes withdrawn"
-                                                                  : "changes done before their withdrawal"];
+      ASSIGN_OR_RETURN(const Reply last, CallLeader(group, header, serve, &unknown));
+      ++cluster_.counts[last.header.status() == proto::WOULD_BLOCK ? "mutations withdrawn"
+                                                                   : "mutations done before withdrawal"];
       if (last.header.status() != proto::WOULD_BLOCK) reply = last;
     }
     const Status s = StatusOf(reply.header);
-    cluster_.tally["changes sent again"] += changes && unknown;
+    cluster_.counts["mutations retried"] += mutates && unknown;
     if (s.ok()) return reply.bytes;
     if (s.code() == Code::kLocked && by != nullptr) *by = FromWire(reply.header.locked_by());
     if (s.code() != Code::kFenced) return Fail(s);
-    ++cluster_.tally["sessions fenced"];
+    ++cluster_.counts["sessions fenced"];
     session.id = session.sequence = 0;
     if (unknown) return Fail(Code::kIo);
   }
@@ -87,41 +88,41 @@ Result<std::string> Caller::Call(PartitionId partition, bool changes, const Serv
 Status Caller::Open(GroupId group) {
   const Serve open = Handler(*metaserver::FindMetaMethod("OpenSession"), proto::OpenSessionRequest());
   bool unknown = false;
-  ASSIGN_OR_RETURN(const Reply reply, Ask(group, {}, open, &unknown));
+  ASSIGN_OR_RETURN(const Reply reply, CallLeader(group, {}, open, &unknown));
   proto::OpenSessionResponse opened;
   CURVEFS_CHECK(opened.ParseFromString(reply.bytes));
   sessions_[group].id = opened.session_id();
   return StatusOf(reply.header);
 }
 
-Result<Caller::Reply> Caller::Ask(GroupId group, proto::RequestHeader header, const Serve& serve,
-                                  bool* unknown) {
+Result<Caller::Reply> Caller::CallLeader(GroupId group, proto::RequestHeader header, const Serve& serve,
+                                         bool* unknown) {
   World& world = cluster_.world;
   Session& session = sessions_[group];
   header.set_fs_id(kFs.fs.value);
   header.set_copyset_id(group.value);
-  for (const Time end = world.now() + kCallLimit; world.now() < end && !dead_; Wait(20 * kMillisecond)) {
+  for (const Time end = world.now() + kCallTimeout; world.now() < end && !dead_; Wait(20 * kMillisecond)) {
     Reply reply = Attempt(group, session.machine, header, serve);
     const Code code = StatusOf(reply.header).code();
     if (code != Code::kNotLeader && !IsNoReply(code)) return reply;
     *unknown |= code == Code::kTimedOut;
     const std::string& hint = reply.header.leader().address();
     session.machine = hint.empty() ? world.random().Below(world.options().machines) : std::stoul(hint);
-    if (cluster_.canary == ClusterCanary::kNewSequence && header.sequence() != 0)
+    if (cluster_.bug == ClusterBug::kNewSequence && header.sequence() != 0)
       header.set_sequence(++session.sequence);
   }
   return Fail(Code::kIo);
 }
 
-// Over a connection, which doubles nothing: a request comes twice when it was sent twice. Cuts are between
-// machines only, so a leader that is cut off is asked, too.
+// Models a TCP connection, so the network never duplicates a request. Partitions separate only machines from
+// each other, so clients can still reach an isolated leader.
 Caller::Reply Caller::Attempt(GroupId group, size_t machine, const proto::RequestHeader& header,
                               const Serve& serve) {
   World& world = cluster_.world;
-  auto answer = [this, &world, group, wait = wait_](Term term, const std::string& bytes) {
+  auto send_reply = [this, &world, group, wait = wait_](Term term, const std::string& bytes) {
     world.Transmit([=, this] {
       if (wait != wait_) return;
-      answer_ = bytes;
+      reply_ = bytes;
       sessions_[group].term = term;
       Wake(wait);
     });
@@ -129,26 +130,25 @@ Caller::Reply Caller::Attempt(GroupId group, size_t machine, const proto::Reques
   auto arrive = [=, &world, arrived = std::make_shared<bool>()] {
     if (std::exchange(*arrived, true)) return;
     const raft::Group* replica = world.replica(group, machine);
-    if (replica == nullptr) return answer(0, EncodeFailure(Code::kUnavailable, 0, ""));
-    serve(TargetAt(world, group, machine), header, std::bind_front(answer, replica->status().term));
+    if (replica == nullptr) return send_reply(0, EncodeFailure(Code::kUnavailable, 0, ""));
+    serve(TargetAt(world, group, machine), header, std::bind_front(send_reply, replica->status().term));
     world.Pump(machine);
   };
-  // Not with canaries, which need clients that meet often.
-  if (cluster_.troubles && cluster_.canary == ClusterCanary::kNone && header.sequence() != 0 &&
+  // Delay some mutations until just after their retry. Runs with an injected bug skip this, because they need
+  // frequent conflicts.
+  if (cluster_.faults_enabled && cluster_.bug == ClusterBug::kNone && header.sequence() != 0 &&
       world.random().Percent(5)) {
-    world.At(kAttemptLimit + world.random().Between(20, 80) * kMillisecond,
-             arrive);  // just behind the next attempt
+    world.At(kAttemptTimeout + world.random().Between(20, 80) * kMillisecond, arrive);
   } else {
     world.Transmit(arrive);
   }
-  answer_ = EncodeFailure(Code::kTimedOut, 0, "");
-  Wait(kAttemptLimit);
-  proto::CloseSessionResponse any;  // has a header and nothing else
-  CURVEFS_CHECK(any.ParseFromString(answer_));
-  world.Trace("group " + std::to_string(group.value) + " session " + std::to_string(header.session_id()) +
-              " request " + std::to_string(header.sequence()) + " at " + std::to_string(machine) + ": " +
-              StatusOf(any.header()).ToString());
-  return {answer_, any.header()};
+  reply_ = EncodeFailure(Code::kTimedOut, 0, "");
+  Wait(kAttemptTimeout);
+  proto::CloseSessionResponse any;  // Any reply parses as this type, which has only a header.
+  CURVEFS_CHECK(any.ParseFromString(reply_));
+  world.Trace(fmt::format("group {} session {} request {} at {}: {}", group, header.session_id(),
+                          header.sequence(), machine, StatusOf(any.header())));
+  return {reply_, any.header()};
 }
 
 }  // namespace curvefs::sim

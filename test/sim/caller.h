@@ -1,12 +1,13 @@
-// Caller: blocking calls on the copysets of a simulated cluster, by the rules of client::CopysetClient: it
-// looks for the leader, numbers changes within a session, sends them again, and gives up in the end. While
-// there are troubles it stands still or dies, now and then, before a call.
+// Caller makes blocking RPCs to the copysets of a simulated cluster, from a fiber. Like
+// client::CopysetClient, it finds the leader, numbers mutations within a session, retries them, and
+// eventually gives up. While faults are enabled, it occasionally pauses or crashes before a call.
 #pragma once
 
 #include <functional>
 #include <map>
 #include <string>
 
+#include "base/format.h"
 #include "metaserver/handlers/handlers.h"
 #include "proto/meta_wire.h"
 #include "test/sim/cluster.h"
@@ -16,38 +17,38 @@ namespace curvefs::sim {
 
 class Caller {
  public:
-  // `life` begins when the world runs. The world does not run any more once this is gone.
-  Caller(Cluster& cluster, std::function<void()> life);
+  // `body` starts when the world next runs. The world must not run after the Caller is destroyed.
+  Caller(Cluster& cluster, std::function<void()> body);
   ~Caller() { ending_ = dead_ = true; }
   bool finished() const { return fiber_.finished(); }
 
-  // ---- From `life` alone
+  // ---- These functions may be called only from `body`.
 
-  // What a request does at a replica; perhaps several times, and after the call has ended.
-  using Serve =
-      std::function<void(const metaserver::MetaTarget&, const proto::RequestHeader&, metaserver::Answer)>;
-  // The encoded response, or its failure. kUnavailable: nothing was sent. kIo: it may have been done.
-  Result<std::string> Call(PartitionId partition, bool changes, const Serve& serve, meta::LockedBy* by);
-  // A method of MetaServerService, by its handler.
+  // Executes a request on a replica. It may run several times, and even after the call has returned.
+  using Serve = std::function<void(const metaserver::MetaTarget&, const proto::RequestHeader&,
+                                   metaserver::ReplyCallback)>;
+  // Returns the encoded reply. kUnavailable means that nothing was sent, and kIo that the result is unknown.
+  Result<std::string> Call(PartitionId partition, bool mutates, const Serve& serve, meta::LockedBy* by);
+  // Calls the real handler of a MetaServerService method.
   template <typename Request, typename Response = proto::CloseSessionResponse>
   Status Call(PartitionId partition, std::string_view name, const Request& request,
               meta::LockedBy* by = nullptr, Response* response = nullptr) {
     const metaserver::MetaMethod& method = *metaserver::FindMetaMethod(name);
-    cluster_.world.Trace(std::string(name) + " at partition " + std::to_string(partition.value));
-    ASSIGN_OR_RETURN(const std::string bytes, Call(partition, method.changes, Handler(method, request), by));
+    cluster_.world.Trace(fmt::format("{} at partition {}", name, partition));
+    ASSIGN_OR_RETURN(const std::string bytes, Call(partition, method.mutates, Handler(method, request), by));
     CURVEFS_CHECK(response == nullptr || response->ParseFromString(bytes));
     return {};
   }
-  // Of the replica that has answered last there.
+  // The term of the replica that last replied for this partition.
   Term term(PartitionId partition) { return sessions_[cluster_.routes.at(partition)].term; }
   void Wait(Time time);
-  // If it has died, another client takes its place. False: `life` is to end.
-  bool Revive();
+  // Replaces a crashed client with a new one. Returns false if `body` must return.
+  bool RestartIfCrashed();
 
  private:
   struct Session {
     uint64_t id = 0, sequence = 0;
-    size_t machine = 0;  // that is asked next
+    size_t machine = 0;  // The target of the next attempt.
     Term term = 0;
   };
   struct Reply {
@@ -57,23 +58,23 @@ class Caller {
 
   template <typename Request>
   static Serve Handler(const metaserver::MetaMethod& method, Request request) {
-    return [&method, request](const auto& target, const auto& header, auto answer) mutable {
+    return [&method, request](const auto& target, const auto& header, auto send_reply) mutable {
       *request.mutable_header() = header;
-      method.run(target, request.SerializeAsString(), std::move(answer));
+      method.run(target, request.SerializeAsString(), std::move(send_reply));
     };
   }
   Status Open(GroupId group);
-  // Until a leader answers. `unknown` is set if an attempt had no outcome.
-  Result<Reply> Ask(GroupId group, proto::RequestHeader header, const Serve& serve, bool* unknown);
+  // Retries until a leader replies. Sets `*unknown` if an attempt timed out.
+  Result<Reply> CallLeader(GroupId group, proto::RequestHeader header, const Serve& serve, bool* unknown);
   Reply Attempt(GroupId group, size_t machine, const proto::RequestHeader& header, const Serve& serve);
   void Wake(uint64_t wait);
 
   Cluster& cluster_;
   std::map<GroupId, Session> sessions_;
   bool dead_ = false, ending_ = false;
-  uint64_t wait_ = 0;  // counts those that have ended
-  std::string answer_;
-  test::Fiber fiber_;  // the last: it runs to its end while the others are there
+  uint64_t wait_ = 0;  // The number of completed waits, which identifies the current one.
+  std::string reply_;
+  test::Fiber fiber_;  // Declared last, because its destructor finishes `body`.
 };
 
 }  // namespace curvefs::sim

@@ -1,4 +1,4 @@
-// What the parts of a simulated cluster share (cluster_run.h).
+// The state that the parts of a simulated cluster share. See cluster_run.h.
 #pragma once
 
 #include <cstdint>
@@ -9,28 +9,29 @@
 
 namespace curvefs::sim {
 
-// What is broken on purpose.
-enum class ClusterCanary {
+// Bugs in the simulated clients and metaservers, which the checkers must detect. Production code is not
+// affected.
+enum class ClusterBug {
   kNone,
-  kNoResolve,     // who meets an old lock gives its transaction up without asking the coordinator
-  kNewSequence,   // what is sent again is another request
-  kNoRenameLock,  // directories move without it
-  kNeverOffline,  // the MDS waits for a silent metaserver for ever
-  kWrongZones,    // metaservers say that each is in a zone of its own
-  kLearnersVote,  // heartbeats say so
+  kNoResolve,     // A client aborts the transaction behind an old lock without asking its coordinator.
+  kNewSequence,   // A retry gets a new sequence number.
+  kNoRenameLock,  // Directories are moved without the rename lock.
+  kNeverOffline,  // The MDS never declares a silent metaserver offline.
+  kWrongZones,    // Each metaserver claims to be in a zone of its own.
+  kLearnersVote,  // Heartbeats report learners as voters.
 };
 
-// How often what has happened, by its name.
-using Tally = std::map<std::string, uint64_t>;
+// The number of times that each named event occurred.
+using EventCounts = std::map<std::string, uint64_t>;
 
 struct Cluster {
-  static constexpr uint32_t kCopysets = 3, kPartitions = 4;  // so two partitions share a copyset
+  static constexpr uint32_t kCopysets = 3, kPartitions = 4;  // Two partitions share a copyset.
 
   World world;
-  ClusterCanary canary = ClusterCanary::kNone;
-  bool troubles = false;
-  std::map<PartitionId, GroupId> routes;  // of those that are formatted
-  Tally tally;
+  ClusterBug bug = ClusterBug::kNone;
+  bool faults_enabled = false;
+  std::map<PartitionId, GroupId> routes;  // Only formatted partitions.
+  EventCounts counts;
 };
 
 }  // namespace curvefs::sim

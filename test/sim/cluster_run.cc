@@ -6,15 +6,15 @@
 
 #include "test/sim/control_plane.h"
 #include "test/sim/copyset_machine.h"
+#include "test/sim/faults.h"
 #include "test/sim/transaction_client.h"
-#include "test/sim/trouble.h"
 
 namespace curvefs::sim {
 namespace {
 
-constexpr Time kTroubles = 20 * kSecond;  // so long things go wrong
-constexpr Time kPatience = 60 * kSecond;  // so long each step of healing may take
-constexpr size_t kClients = 4;
+constexpr Time kClusterFaultPeriod = 20 * kSecond;
+constexpr Time kRepairTimeout = 60 * kSecond;  // For each step of the recovery.
+constexpr size_t kTransactionClients = 4;
 
 WorldOptions WorldOf(const ClusterOptions& run) {
   WorldOptions options{.seed = run.seed,
@@ -22,36 +22,36 @@ WorldOptions WorldOf(const ClusterOptions& run) {
                        .lease = run.seed % 2 == 0,
                        .trace = run.trace,
                        .make = MakeClusterMachine};
-  options.raft.transfer = {.chunk_bytes = 2000, .retry_ticks = 3, .give_up_ticks = 40};
+  options.raft.transfer = {.chunk_bytes = 2000, .retry_ticks = 3, .timeout_ticks = 40};
   if (run.mds) options.machines = ControlPlane::kMachines, options.groups = 0;
   return options;
 }
 
-class ClusterLife {
+class ClusterRun {
  public:
-  explicit ClusterLife(const ClusterOptions& options)
-      : cluster_{.world = World(WorldOf(options)), .canary = options.canary},
+  explicit ClusterRun(const ClusterOptions& options)
+      : cluster_{.world = World(WorldOf(options)), .bug = options.bug},
         load_(kFs, {.seed = options.seed,
                     .partitions = Cluster::kPartitions,
                     .moves = options.moves,
-                    .canary_no_rename_lock = options.canary == ClusterCanary::kNoRenameLock}) {
+                    .skip_rename_lock = options.bug == ClusterBug::kNoRenameLock}) {
     if (options.mds) control_.emplace(cluster_);
   }
 
   ClusterResult Run() {
-    if (Await("the file system is not made", [this] { return MakeFs(); })) {
+    if (Await("the file system was not created", [this] { return MakeFs(); })) {
       Work();
       if (Heal()) Check();
     }
-    cluster_.tally["operations acknowledged"] = load_.acknowledged();
-    cluster_.tally["crashes"] = world_.crashes();
-    cluster_.tally["snapshots installed"] = world_.snapshots_installed();
-    return {world_.failure(), world_.trace_hash(), cluster_.tally};
+    cluster_.counts["operations acknowledged"] = load_.acknowledged();
+    cluster_.counts["crashes"] = world_.crashes();
+    cluster_.counts["snapshots installed"] = world_.snapshots_installed();
+    return {world_.failure(), world_.trace_hash(), cluster_.counts};
   }
 
  private:
   bool Await(const std::string& otherwise, const std::function<bool()>& condition) {
-    if (!world_.RunUntil(condition, kPatience)) world_.Fail(otherwise);
+    if (!world_.RunUntil(condition, kRepairTimeout)) world_.Fail(otherwise);
     return world_.failure().empty();
   }
   Machine* Leader(GroupId group) {
@@ -59,7 +59,7 @@ class ClusterLife {
     return machine < 0 ? nullptr : world_.state(group, static_cast<size_t>(machine));
   }
 
-  // Again and again, until it returns true.
+  // Call repeatedly until it returns true.
   bool MakeFs() {
     if (control_) return control_->MakeFs();
     for (uint32_t p = 0; p < Cluster::kPartitions; ++p) {
@@ -73,42 +73,45 @@ class ClusterLife {
   }
 
   void Work() {
-    cluster_.troubles = true;
-    for (size_t i = 0; i < kClients; ++i) {
+    cluster_.faults_enabled = true;
+    for (size_t i = 0; i < kTransactionClients; ++i) {
       clients_.emplace_back(cluster_, [this](TransactionClient& client) {
         load_.Operate(client);
-        return cluster_.troubles;
+        return cluster_.faults_enabled;
       });
     }
     Random& random = world_.random();
-    if (control_) world_.At(random.Between(kSecond, kTroubles / 3), [this] { control_->LoseMachine(); });
-    for (const Time end = world_.now() + kTroubles; world_.now() < end && world_.failure().empty();) {
+    if (control_)
+      world_.At(random.Between(kSecond, kClusterFaultPeriod / 3), [this] { control_->LoseMachine(); });
+    for (const Time end = world_.now() + kClusterFaultPeriod;
+         world_.now() < end && world_.failure().empty();) {
       world_.Run(random.Between(10 * kMillisecond, 800 * kMillisecond));
       const size_t machine = random.Below(world_.options().machines),
                    other = random.Below(world_.options().machines);
       const GroupId group = world_.group(random.Below(Cluster::kCopysets));
-      MakeTrouble(world_, random.Below(kSortsOfTrouble), group, machine, other);
-      if (control_) control_->MakeTrouble();
-      // A transaction is dozens of messages in a row: without calm spells few would come to their end.
-      if (random.Percent(20)) world_.SetCalm();
+      InjectFault(world_, random.Below(kFaultKinds), group, machine, other);
+      if (control_) control_->InjectFault();
+      // A transaction takes dozens of consecutive messages, so few would finish without fault-free periods.
+      if (random.Percent(20)) world_.StopRandomFaults();
     }
-    cluster_.troubles = false;
+    cluster_.faults_enabled = false;
   }
 
   bool Heal() {
-    world_.SetCalm();
+    world_.StopRandomFaults();
     world_.HealNetwork();
     auto idle = [this] { return std::ranges::all_of(clients_, &TransactionClient::finished); };
-    if (!Await("a client gets no answer after all is well again", idle)) return false;
-    world_.Run(3 * kSecond);  // machines start, and what is on its way arrives
-    if (control_) control_->AwaitOrder(kPatience);
-    // Intents first, then the decisions, when they are old enough.
+    if (!Await("a client got no reply after the faults ended", idle)) return false;
+    world_.Run(3 * kSecond);  // Lets machines restart and in-flight messages arrive.
+    if (control_) control_->AwaitRepair(kRepairTimeout);
+    // The first round resolves intents. The second deletes the decisions, which have expired by then.
     for (int round = 0; round < 2; ++round) {
-      clients_.emplace_back(cluster_, [](TransactionClient& client) { return !client.FinishLeft().ok(); });
-      if (!Await("what clients have left cannot be finished", idle)) return false;
-      world_.AdvanceWallClocks(2 * meta::kDecisionIsKept);
+      clients_.emplace_back(cluster_,
+                            [](TransactionClient& client) { return !client.FinishAbandoned().ok(); });
+      if (!Await("abandoned transactions could not be resolved", idle)) return false;
+      world_.AdvanceWallClocks(2 * meta::kAbortRetention);
     }
-    world_.options().housekeeping = false;
+    world_.options().maintenance = false;
     world_.Run(3 * kSecond);
     return true;
   }
@@ -116,9 +119,9 @@ class ClusterLife {
   void Check() {
     meta::TreeCheck tree;
     for (size_t g = 0; g < Cluster::kCopysets; ++g) {
-      world_.CheckSettled(world_.group(g));
+      world_.CheckConverged(world_.group(g));
       if (!world_.failure().empty()) return;
-      tree.Add(Leader(world_.group(g))->copyset()->store(), metaserver::ReplicatedCopyset::kMembersKey);
+      tree.Add(Leader(world_.group(g))->copyset()->store(), metaserver::CopysetStateMachine::kMembersKey);
     }
     if (const std::string wrong = tree.Findings(load_.changes()); !wrong.empty()) world_.Fail(wrong);
   }
@@ -133,7 +136,7 @@ class ClusterLife {
 }  // namespace
 
 ClusterResult RunSeed(const ClusterOptions& options) {
-  return ClusterLife(options).Run();
+  return ClusterRun(options).Run();
 }
 
 }  // namespace curvefs::sim

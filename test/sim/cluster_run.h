@@ -1,5 +1,5 @@
-// A life of a cluster by one seed: a file system in several replicated copysets, clients whose operations are
-// transactions between them, and everything that can go wrong.
+// One simulation run of a cluster: a file system spans several replicated copysets, and clients run
+// transactions across them while random faults are injected.
 #pragma once
 
 #include <cstdint>
@@ -11,16 +11,16 @@ namespace curvefs::sim {
 
 struct ClusterOptions {
   uint64_t seed = 1;
-  bool moves = false;  // directories that move into one another, hardly anything else
-  bool mds = false;    // MDS make the copysets and look after them, and a machine is lost for good
-  ClusterCanary canary = ClusterCanary::kNone;
+  bool moves = false;  // The workload mostly moves directories into each other.
+  bool mds = false;    // MDS instances create and repair the copysets, and one machine fails permanently.
+  ClusterBug bug = ClusterBug::kNone;
   bool trace = false;
 };
 
 struct ClusterResult {
-  std::string failure;  // empty: all is well
+  std::string failure;  // Empty if all checks passed.
   uint64_t trace_hash = 0;
-  Tally tally;
+  EventCounts counts;
 };
 
 ClusterResult RunSeed(const ClusterOptions& options);

@@ -1,4 +1,4 @@
-// Lives of a whole cluster, and their canaries.
+// Randomized simulation runs of a cluster, and tests that the checkers detect injected bugs.
 #include <gtest/gtest.h>
 
 #include <iostream>
@@ -9,11 +9,12 @@
 namespace curvefs::sim {
 namespace {
 
-// A life in which nothing happens proves nothing: `least` must have happened in ten, on average.
-void RunMany(const ClusterOptions& options, uint64_t seeds, const Tally& least) {
-  Tally sum;
+// Runs many seeds. To show that the runs exercise something, each event in `least` must occur that often per
+// ten seeds.
+void RunMany(const ClusterOptions& options, uint64_t seeds, const EventCounts& least) {
+  EventCounts sum;
   const uint64_t count = RunSeeds(options, seeds, [&](const ClusterResult& result) {
-    for (const auto& [what, times] : result.tally) sum[what] += times;
+    for (const auto& [what, times] : result.counts) sum[what] += times;
   });
   std::cout << count << " seeds";
   for (const auto& [what, times] : sum) std::cout << ", " << times << " " << what;
@@ -22,15 +23,15 @@ void RunMany(const ClusterOptions& options, uint64_t seeds, const Tally& least) 
   for (const auto& [what, times] : least) EXPECT_GE(sum[what] * 10, times * count) << what;
 }
 
-// Whether one of the first seeds fails, and says so.
-bool IsNoticed(ClusterOptions options, std::string_view finding) {
+// Returns true if one of the first 100 seeds fails with a message that contains `finding`.
+bool IsDetected(ClusterOptions options, std::string_view finding) {
   for (options.seed = 1; options.seed <= 100; ++options.seed) {
     if (RunSeed(options).failure.contains(finding)) return true;
   }
   return false;
 }
 
-void ExpectTheSameTwice(const ClusterOptions& options) {
+void ExpectDeterministic(const ClusterOptions& options) {
   EXPECT_EQ(RunSeed(options).trace_hash, RunSeed(options).trace_hash);
 }
 
@@ -39,48 +40,47 @@ void ExpectTheSameTwice(const ClusterOptions& options) {
 TEST(RandomCluster, Transactions) {
   RunMany({}, 6,
           {{"commits", 200},
-           {"commits answered by a later leader", 5},
+           {"commits acknowledged by a later leader", 5},
            {"commits finished by a later leader", 5},
            {"resolved as committed", 2},
-           {"resolved as given up", 5},
-           {"changes sent again", 50},
-           {"changes withdrawn", 5},
+           {"resolved as aborted", 5},
+           {"mutations retried", 50},
+           {"mutations withdrawn", 5},
            {"clients died", 10}});
 }
-TEST(RandomCluster, DirectoriesThatMove) {
+TEST(RandomCluster, DirectoryMoves) {
   RunMany({.moves = true}, 3, {{"commits", 100}});
 }
-TEST(Simulator, TheSameSeedGivesTheSameTransactions) {
-  ExpectTheSameTwice({.seed = 3});
+TEST(Simulator, TransactionRunIsDeterministic) {
+  ExpectDeterministic({.seed = 3});
 }
-TEST(ClusterCanary, GivingUpWithoutAskingTheCoordinator) {
-  EXPECT_TRUE(IsNoticed({.canary = ClusterCanary::kNoResolve}, "parent and link records"));
+TEST(ClusterChecker, DetectsAbortWithoutCoordinator) {
+  EXPECT_TRUE(IsDetected({.bug = ClusterBug::kNoResolve}, "parent and link records"));
 }
-TEST(ClusterCanary, SendingAgainAsAnotherRequest) {
-  EXPECT_TRUE(IsNoticed({.canary = ClusterCanary::kNewSequence}, "names acknowledged"));
+TEST(ClusterChecker, DetectsRetryWithNewSequenceNumber) {
+  EXPECT_TRUE(IsDetected({.bug = ClusterBug::kNewSequence}, "names acknowledged"));
 }
-TEST(ClusterCanary, MovingDirectoriesWithoutTheirLock) {
-  EXPECT_TRUE(IsNoticed({.moves = true, .canary = ClusterCanary::kNoRenameLock}, "not below the root"));
+TEST(ClusterChecker, DetectsDirectoryMoveWithoutLock) {
+  EXPECT_TRUE(IsDetected({.moves = true, .bug = ClusterBug::kNoRenameLock}, "not below the root"));
 }
 
 // ---- The MDS
 
-TEST(RandomCluster, TheMdsReplacesAMachine) {
-  RunMany(
-      {.mds = true}, 6,
-      {{"commits", 100}, {"promotions under load", 8}, {"changes of office", 15}, {"replicas destroyed", 2}});
+TEST(RandomCluster, MdsReplacesFailedMachine) {
+  RunMany({.mds = true}, 6,
+          {{"commits", 100}, {"promotions under load", 8}, {"MDS failovers", 15}, {"replicas destroyed", 2}});
 }
-TEST(Simulator, TheSameSeedGivesTheSameMds) {
-  ExpectTheSameTwice({.seed = 4, .mds = true});
+TEST(Simulator, MdsRunIsDeterministic) {
+  ExpectDeterministic({.seed = 4, .mds = true});
 }
-TEST(ClusterCanary, AnMdsThatWaitsForEver) {
-  EXPECT_TRUE(IsNoticed({.mds = true, .canary = ClusterCanary::kNeverOffline}, "a member that is gone"));
+TEST(ClusterChecker, DetectsMdsThatNeverReplacesMachine) {
+  EXPECT_TRUE(IsDetected({.mds = true, .bug = ClusterBug::kNeverOffline}, "a member that is down"));
 }
-TEST(ClusterCanary, AnMdsThatIsToldWrongZones) {
-  EXPECT_TRUE(IsNoticed({.mds = true, .canary = ClusterCanary::kWrongZones}, "three zones"));
+TEST(ClusterChecker, DetectsWrongZones) {
+  EXPECT_TRUE(IsDetected({.mds = true, .bug = ClusterBug::kWrongZones}, "three zones"));
 }
-TEST(ClusterCanary, AnMdsThatTakesLearnersForVoters) {
-  EXPECT_TRUE(IsNoticed({.mds = true, .canary = ClusterCanary::kLearnersVote}, "too few voters"));
+TEST(ClusterChecker, DetectsLearnersCountedAsVoters) {
+  EXPECT_TRUE(IsDetected({.mds = true, .bug = ClusterBug::kLearnersVote}, "too few voters"));
 }
 
 }  // namespace

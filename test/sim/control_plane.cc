@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <set>
 
+#include "base/format.h"
 #include "base/log.h"
 
 namespace curvefs::sim {
@@ -10,27 +11,27 @@ namespace {
 
 using namespace std::chrono_literals;
 
-// Minutes of a real cluster are seconds here: machines that will be back are replaced, too.
+// Timeouts are scaled down from minutes to seconds, so the MDS also replaces machines that will restart.
 constexpr Time kInterval = 200 * kMillisecond;
-constexpr Time kBeatLimit = 2 * kInterval;  // as a metaserver's
-constexpr Time kAllAreHeard = 2 * kSecond;  // before that a copyset may be placed anew, with another id
-constexpr Time kOrderLasts = 2 * kSecond;
+constexpr Time kHeartbeatTimeout = 2 * kInterval;  // As in a real metaserver.
+constexpr Time kRegistrationPeriod = 2 * kSecond;  // Earlier, the MDS might recreate a copyset with a new id.
+constexpr Time kStablePeriod = 2 * kSecond;
 
 std::string NameOf(size_t n) {
   return "mds" + std::to_string(n);
 }
 
-mds::MdsOptions OptionsOf(size_t n, ClusterCanary canary) {
+mds::MdsOptions OptionsOf(size_t n, ClusterBug bug) {
   return {.election = {.name = NameOf(n),
                        .election_timeout = 500ms,
                        .lease_time = 1s,
                        .periodic_get_time = 300ms,
                        .get_timeout = 1s},
-          .dispatcher = {.fleet = {.interval = std::chrono::microseconds(kInterval),
-                                   .unstable_after = 800ms,
-                                   .offline_after = canary == ClusterCanary::kNeverOffline ? 1h : 1500ms,
-                                   .settle_after = 500ms},
-                         .schedule = {.operator_limit = 5s, .retry_after = 1s}}};
+          .heartbeat = {.interval = std::chrono::microseconds(kInterval),
+                        .unstable_after = 800ms,
+                        .offline_after = bug == ClusterBug::kNeverOffline ? 1h : 1500ms,
+                        .stable_after = 500ms},
+          .schedule = {.operator_timeout = 5s, .retry_after = 1s}};
 }
 
 }  // namespace
@@ -38,15 +39,15 @@ mds::MdsOptions OptionsOf(size_t n, ClusterCanary canary) {
 ControlPlane::ControlPlane(Cluster& cluster) : cluster_(cluster), world_(cluster.world), store_(*this) {
   if (world_.options().trace) SetLogSink([this](LogLevel, const std::string& text) { world_.Trace(text); });
   store_.OnCommit([this](const std::string&, const mds::Transaction&) {
-    const uint64_t luck = world_.random().Below(20);
-    if (!cluster_.troubles) return mds::MemoryStore::Fault();
+    const uint64_t roll = world_.random().Below(20);
+    if (!cluster_.faults_enabled) return mds::MemoryStore::Fault();
     return mds::MemoryStore::Fault{
-        .lose_reply = luck == 0, .lose_request = luck == 1, .late = luck == 2 ? 1s : 0s};
+        .lose_reply = roll == 0, .lose_request = roll == 1, .late = roll == 2 ? 1s : 0s};
   });
   for (size_t n = 0; n < candidates_.size(); ++n) Start(n);
   for (size_t machine = 0; machine < kMachines; ++machine) {
     nodes_.push_back({.metaserver = Metaserver(cluster, machine)});
-    BeatAfter(machine, world_.random().Below(kInterval));
+    ScheduleHeartbeat(machine, world_.random().Below(kInterval));
   }
 }
 
@@ -62,11 +63,11 @@ void ControlPlane::After(Duration delay, Task task) {
 // ---- The MDS
 
 void ControlPlane::Start(size_t n) {
-  mds::MdsOptions options = OptionsOf(n, cluster_.canary);
+  mds::MdsOptions options = OptionsOf(n, cluster_.bug);
   options.random = [this] { return world_.random().Next(); };
   options.serves = [this, n](bool serves) {
-    world_.Trace(NameOf(n) + (serves ? " serves" : " serves no more"));
-    cluster_.tally["changes of office"] += serves && cluster_.troubles;
+    world_.Trace(NameOf(n) + (serves ? " starts serving" : " stops serving"));
+    cluster_.counts["MDS failovers"] += serves && cluster_.faults_enabled;
   };
   auto& [coordinator, mds] = candidates_[n];
   coordinator = store_.Connect(NameOf(n));
@@ -75,7 +76,7 @@ void ControlPlane::Start(size_t n) {
   mds->Start();
 }
 
-size_t ControlPlane::AnyThatServes() {
+size_t ControlPlane::PickServingMds() {
   const size_t first = world_.random().Below(candidates_.size());
   for (size_t i = 0; i < candidates_.size(); ++i) {
     const size_t n = (first + i) % candidates_.size();
@@ -85,12 +86,12 @@ size_t ControlPlane::AnyThatServes() {
 }
 
 mds::Mds* ControlPlane::Leader() {
-  mds::Mds* mds = candidates_[AnyThatServes()].mds.get();
+  mds::Mds* mds = candidates_[PickServingMds()].mds.get();
   return mds != nullptr && mds->serves() ? mds : nullptr;
 }
 
-void ControlPlane::MakeTrouble() {
-  const size_t n = AnyThatServes();
+void ControlPlane::InjectFault() {
+  const size_t n = PickServingMds();
   if (!candidates_[n].mds) return;
   const Time time = world_.random().Below(2 * kSecond);
   switch (world_.random().Below(36)) {
@@ -101,10 +102,10 @@ void ControlPlane::MakeTrouble() {
     case 1:
       store_.Cut(NameOf(n), true);
       return world_.At(time, [this, n] { store_.Cut(NameOf(n), false); });
-    case 2:  // it is the last to know: two serve for a moment
-      store_.Deafen(NameOf(n), true);
-      store_.LapseAll();
-      return world_.At(time, [this, n] { store_.Deafen(NameOf(n), false); });
+    case 2:  // The leader misses the loss of its lease, so two instances serve briefly.
+      store_.PauseWatches(NameOf(n), true);
+      store_.ExpireAllLeases();
+      return world_.At(time, [this, n] { store_.PauseWatches(NameOf(n), false); });
     default:
       return;
   }
@@ -114,13 +115,13 @@ void ControlPlane::LoseMachine() {
   size_t machine = world_.random().Below(kMachines);
   const GroupId group = world_.group(world_.random().Below(Cluster::kCopysets));
   while (!world_.replica_on(group, machine)) machine = (machine + 1) % kMachines;
-  world_.Trace("machine " + std::to_string(machine) + " is lost for good");
+  world_.Trace(fmt::format("machine {} fails permanently", machine));
   world_.Lose(machine);
 }
 
-// ---- The beginning
+// ---- Setup
 
-// Its address for commands is its number.
+// A machine's gRPC address is its number.
 void ControlPlane::Register(size_t machine) {
   mds::Mds* mds = Leader();
   if (mds == nullptr) return;
@@ -129,13 +130,13 @@ void ControlPlane::Register(size_t machine) {
   request.set_uuid("uuid" + number);
   request.set_token("the token of machine " + number);
   request.set_pool("pool");
-  request.set_zone(
-      "zone" + std::to_string(cluster_.canary == ClusterCanary::kWrongZones ? machine : machine % kZones));
+  request.set_zone("zone" +
+                   std::to_string(cluster_.bug == ClusterBug::kWrongZones ? machine : machine % kZones));
   request.set_host_name("host" + number);
   request.set_address("10.0.0." + number + ":8200");
   request.set_grpc_address(number);
   auto response = std::make_shared<proto::RegisterMetaserverResponse>();
-  mds->Change([=](mds::StateTxn& d, mds::OpContext& v) { return JoinCluster(d, v, request, response.get()); },
+  mds->Mutate([=](mds::StateTxn& d, mds::OpContext& v) { return JoinCluster(d, v, request, response.get()); },
               [=, &identity = nodes_[machine].identity](const Status& s) {
                 if (!s.ok()) return;
                 identity.set_metaserver_id(response->metaserver().metaserver_id());
@@ -146,7 +147,7 @@ void ControlPlane::Register(size_t machine) {
 
 bool ControlPlane::MakeFs() {
   mds::Mds* mds = Leader();
-  if (mds == nullptr || world_.now() < kAllAreHeard) return false;
+  if (mds == nullptr || world_.now() < kRegistrationPeriod) return false;
   auto create = [](mds::StateTxn& d, mds::OpContext& v) {
     proto::CreateFsRequest request;
     request.set_fs_name("fs");
@@ -155,13 +156,13 @@ bool ControlPlane::MakeFs() {
     proto::CreateFsResponse response;
     return CreateFs(d, v, request, &response);
   };
-  if (mds->state().All<proto::FsInfo>().empty()) mds->Change(create, [](const Status&) {});
+  if (mds->state().All<proto::FsInfo>().empty()) mds->Mutate(create, [](const Status&) {});
   for (const auto& [key, p] : mds->state().All<proto::Partition>()) {
     CURVEFS_CHECK(p.copyset_id() <= Cluster::kCopysets);
     if (p.formatted()) cluster_.routes[PartitionId(p.partition_id())] = GroupId(p.copyset_id());
   }
   if (cluster_.routes.size() < Cluster::kPartitions) return false;
-  Watch();
+  CheckVoterCount();
   return true;
 }
 
@@ -177,71 +178,74 @@ void ControlPlane::RequestHeartbeat(const std::string&, Done done) {
   Post([done = std::move(done)] { done(Code::kTimedOut); });
 }
 
-// ---- Heartbeats: one at a time, as metaserver/process/heartbeats.cc has them. An answer counts, as often as
-// it comes, until the next is sent; a heartbeat that was given up may still arrive.
+// ---- Heartbeats
+//
+// A machine has one heartbeat in flight, like a real metaserver. It executes every copy of the reply that
+// arrives before the next heartbeat is sent. A heartbeat that timed out may still reach the MDS.
 
 void ControlPlane::Send(size_t from, size_t to, std::function<void()> arrive) {
-  const bool slow = cluster_.troubles && world_.random().Percent(10);
-  world_.At(slow ? world_.random().Below(2 * kBeatLimit) : 0, [=, this] {
+  const bool slow = cluster_.faults_enabled && world_.random().Percent(10);
+  world_.At(slow ? world_.random().Below(2 * kHeartbeatTimeout) : 0, [=, this] {
     if (!world_.cut(from, to)) world_.Transmit(arrive);
   });
 }
 
-void ControlPlane::BeatAfter(size_t machine, Time delay) {
+void ControlPlane::ScheduleHeartbeat(size_t machine, Time delay) {
   world_.At(delay, [this, machine, beat = nodes_[machine].beats] {
-    if (nodes_[machine].beats == beat) Beat(machine);
+    if (nodes_[machine].beats == beat) SendHeartbeat(machine);
   });
 }
 
-void ControlPlane::Beat(size_t machine) {
+void ControlPlane::SendHeartbeat(size_t machine) {
   Node& node = nodes_[machine];
   const uint64_t beat = ++node.beats;
-  BeatAfter(machine, kBeatLimit + kInterval);
+  ScheduleHeartbeat(machine, kHeartbeatTimeout + kInterval);
   if (!world_.up(machine)) return;
   if (node.identity.token().empty()) return Register(machine);
   proto::HeartbeatRequest request = node.identity;
   node.metaserver.Describe(&request);
-  const size_t n = AnyThatServes();
-  Send(machine, n, [=, this] { Hear(n, machine, beat, request); });
+  const size_t n = PickServingMds();
+  Send(machine, n, [=, this] { DeliverHeartbeat(n, machine, beat, request); });
 }
 
-void ControlPlane::Hear(size_t n, size_t machine, uint64_t beat, const proto::HeartbeatRequest& request) {
+void ControlPlane::DeliverHeartbeat(size_t n, size_t machine, uint64_t beat,
+                                    const proto::HeartbeatRequest& request) {
   if (!candidates_[n].mds) return;
   auto response = std::make_shared<proto::HeartbeatResponse>();
-  auto obey = [=, this] {
+  auto apply_reply = [=, this] {
     if (nodes_[machine].beats != beat || !world_.up(machine)) return;
     nodes_[machine].identity.set_access_digest(response->access_digest());
-    for (const auto& command : response->command()) nodes_[machine].metaserver.Carry(command);
-    BeatAfter(machine, kInterval);
+    for (const auto& command : response->command()) nodes_[machine].metaserver.Execute(command);
+    ScheduleHeartbeat(machine, kInterval);
   };
   candidates_[n].mds->Dispatch([&](mds::HeartbeatHandler& d) { return d.Heartbeat(request, response.get()); },
                                [=, this](const Status& s) {
-                                 if (s.ok()) Send(n, machine, obey);
+                                 if (s.ok()) Send(n, machine, apply_reply);
                                });
 }
 
-// ---- What must hold
+// ---- Invariants
 
-void ControlPlane::Watch() {
+void ControlPlane::CheckVoterCount() {
   for (const auto& [partition, group] : cluster_.routes) {
     if (world_.newest_members(group).voters.size() < mds::kReplicas)
-      world_.Fail("copyset " + std::to_string(group.value) + " is left with too few voters");
+      world_.Fail(fmt::format("copyset {} has too few voters", group));
   }
-  world_.At(kInterval / 4, [this] { Watch(); });
+  world_.At(kInterval / 4, [this] { CheckVoterCount(); });
 }
 
-std::string ControlPlane::Disorder(GroupId group) {
+std::string ControlPlane::FindPlacementProblem(GroupId group) {
   const Members& members = world_.newest_members(group);
   std::set<size_t> zones;
   size_t alive = 0;
   for (size_t machine = 0; machine < kMachines; ++machine) {
     if (world_.replica(group, machine) == nullptr) continue;
-    if (!members.IsVoter(world_.replica_on(group, machine))) return "has a replica that is no voter";
+    if (!members.IsVoter(world_.replica_on(group, machine))) return "has a replica that is not a voter";
     zones.insert(machine % kZones);
     ++alive;
   }
-  if (alive != members.voters.size() + members.learners.size()) return "has a member that is gone";
-  if (alive != mds::kReplicas || zones.size() != kZones) return "has not three voters in three zones";
+  if (alive != members.voters.size() + members.learners.size()) return "has a member that is down";
+  if (alive != mds::kReplicas || zones.size() != kZones) return "does not have three voters in three zones";
   const mds::Mds* mds = Leader();
   if (mds == nullptr) return "has no MDS";
   Members recorded;
@@ -249,20 +253,20 @@ std::string ControlPlane::Disorder(GroupId group) {
        mds->state().Find<proto::Copyset>(mds::CopysetKey(static_cast<uint32_t>(group.value)))->peer())
     (peer.learner() ? recorded.learners : recorded.voters).emplace_back(peer.replica_id());
   std::ranges::sort(recorded.voters);
-  return recorded == members ? "" : "has other members than the MDS has recorded";
+  return recorded == members ? "" : "has members that differ from the MDS's records";
 }
 
-void ControlPlane::AwaitOrder(Time limit) {
+void ControlPlane::AwaitRepair(Time limit) {
   std::string last;
   Time since = world_.now();
   auto lasts = [&] {
     for (const auto& [partition, group] : cluster_.routes) {
-      const std::string wrong = Disorder(group);
+      const std::string wrong = FindPlacementProblem(group);
       if (wrong.empty()) continue;
-      last = "copyset " + std::to_string(group.value) + " " + wrong;
+      last = fmt::format("copyset {} {}", group, wrong);
       since = world_.now();
     }
-    return world_.now() - since > kOrderLasts;
+    return world_.now() - since > kStablePeriod;
   };
   if (!world_.RunUntil(lasts, limit)) world_.Fail(last);
 }

@@ -18,10 +18,10 @@ std::string FileOf(uint64_t key) {
   return "register" + std::to_string(key);
 }
 
-// Every reading another second: what two replicas make of the same operation must not matter.
-class StrangeClock final : public Clock {
+// A wall clock that advances by a second on every reading.
+class JumpingClock final : public Clock {
  public:
-  explicit StrangeClock(const Clock& steady) : steady_(steady) {}
+  explicit JumpingClock(const Clock& steady) : steady_(steady) {}
   Timestamp Wall() const override { return {now_ += 1'000'000'007}; }
   SteadyTime Steady() const override { return steady_.Steady(); }
 
@@ -33,16 +33,16 @@ class StrangeClock final : public Clock {
 class CopysetMachine final : public Machine, public metaserver::Background {
  public:
   CopysetMachine(Disk& disk, const Clock& clock, const std::string& dir, const raft::Members& first,
-                 Watcher watcher, const metaserver::ReplicatedOptions& options, bool strange_clock)
+                 Watcher watcher, const metaserver::ReplicatedOptions& options, bool jumping_clock)
       : watcher_(std::move(watcher)), clock_(clock) {
-    auto copyset = metaserver::ReplicatedCopyset::Open(disk, dir, first, kFs, strange_clock ? clock_ : clock,
+    auto copyset = metaserver::ReplicatedCopyset::Open(disk, dir, first, kFs, jumping_clock ? clock_ : clock,
                                                        *this, options);
     if (!copyset) CheckFailed(__FILE__, __LINE__, "the copyset opens", copyset.error().ToString());
     copyset_ = *std::move(copyset);
   }
 
   void Write(uint64_t key, uint64_t value, size_t padding, Written done) override {
-    copyset_->Change(
+    copyset_->Mutate(
         [&](meta::Txn& txn) { return WriteRegister(txn, key, value, padding); },
         [done = std::move(done)](const Status& s) { done(s.ok() ? Result<raft::Index>(0) : Fail(s)); });
   }
@@ -72,51 +72,52 @@ class CopysetMachine final : public Machine, public metaserver::Background {
     });
   }
 
-  raft::SnapshotMeta snapshot() const override { return copyset_->snapshot(); }
-  raft::Index applied() const override { return copyset_->applied(); }
+  raft::SnapshotMeta snapshot() const override { return copyset_->state_machine().snapshot(); }
+  raft::Index applied() const override { return copyset_->state_machine().applied(); }
   Status Apply(std::span<const raft::Entry> entries) override {
     for (const raft::Entry& e : entries) {
-      RETURN_IF_ERROR(copyset_->Apply(std::span(&e, 1)));
+      RETURN_IF_ERROR(copyset_->state_machine().Apply(std::span(&e, 1)));
       watcher_.applied({.term = e.term, .index = e.index, .kind = EntryKindForWatcher()},
                        Xxh3(raft::BytesOf(e.payload), e.term));
     }
     return {};
   }
   void MembersChanged(const raft::Members& members, const raft::MemberChange& change) override {
-    copyset_->MembersChanged(members, change);
+    copyset_->state_machine().MembersChanged(members, change);
     watcher_.members(members);
   }
   void LeadershipChanged(bool leads, raft::Term term) override {
-    copyset_->LeadershipChanged(leads, term);
+    copyset_->state_machine().LeadershipChanged(leads, term);
     watcher_.leads(leads, term);
   }
-  void TakeSnapshot(SnapshotDone done) override { copyset_->TakeSnapshot(std::move(done)); }
-  Result<std::unique_ptr<raft::SnapshotReader>> OpenSnapshot() override { return copyset_->OpenSnapshot(); }
+  void TakeSnapshot(SnapshotDone done) override { copyset_->state_machine().TakeSnapshot(std::move(done)); }
+  Result<std::unique_ptr<raft::SnapshotReader>> OpenSnapshot() override {
+    return copyset_->state_machine().OpenSnapshot();
+  }
   Result<std::unique_ptr<raft::SnapshotSink>> ReceiveSnapshot(const raft::SnapshotMeta& meta) override {
-    return copyset_->ReceiveSnapshot(meta);
+    return copyset_->state_machine().ReceiveSnapshot(meta);
   }
   void Restore(std::unique_ptr<raft::SnapshotSink> sink, const raft::SnapshotMeta& meta, Done done) override {
-    copyset_->Restore(std::move(sink), meta, [this, done = std::move(done)](Status s) {
+    copyset_->state_machine().Restore(std::move(sink), meta, [this, done = std::move(done)](Status s) {
       if (s.ok()) watcher_.restored(applied(), 0);
       done(s);
     });
   }
 
  private:
-  // The watcher would look for a register's write in the payload, which here is a batch.
+  // The watcher decodes kData entries as register writes, but these payloads are write batches.
   static raft::EntryKind EntryKindForWatcher() { return raft::EntryKind::kChange; }
 
   Watcher watcher_;
-  StrangeClock clock_;
+  JumpingClock clock_;
   std::unique_ptr<metaserver::ReplicatedCopyset> copyset_;
 };
 
 }  // namespace
 
 std::unique_ptr<Machine> MakeCopysetMachine(Disk& disk, const Clock& clock, const std::string& dir,
-                                            const raft::Members& first, Watcher watcher,
-                                            metaserver::ReplicatedOptions::Canary canary) {
-  const metaserver::ReplicatedOptions options{.session_timeout = std::chrono::seconds(1), .canary = canary};
+                                            const raft::Members& first, Watcher watcher) {
+  const metaserver::ReplicatedOptions options{.session_timeout = std::chrono::seconds(1)};
   return std::make_unique<CopysetMachine>(disk, clock, dir, first, std::move(watcher), options, true);
 }
 

@@ -1,5 +1,5 @@
-// CopysetMachine: the registers of the simulator as files of a real copyset: a write is a metadata operation
-// on the leader, a read a lookup.
+// Machines that store the simulator's registers as files in a real ReplicatedCopyset. A write is a metadata
+// mutation, and a read is a lookup.
 #pragma once
 
 #include <memory>
@@ -13,23 +13,18 @@ namespace curvefs::sim {
 
 inline const meta::FsContext kFs{.fs = FsId(1), .hash_seed = 7};
 
+// The copyset's wall clock jumps by a second on every reading, which exposes any dependence of a replica's
+// state on its own clock.
 std::unique_ptr<Machine> MakeCopysetMachine(Disk& disk, const Clock& clock, const std::string& dir,
-                                            const raft::Members& first, Watcher watcher,
-                                            metaserver::ReplicatedOptions::Canary canary);
-inline std::unique_ptr<Machine> MakePlainCopysetMachine(Disk& disk, const Clock& clock,
-                                                        const std::string& dir, const raft::Members& first,
-                                                        Watcher watcher) {
-  return MakeCopysetMachine(disk, clock, dir, first, std::move(watcher),
-                            metaserver::ReplicatedOptions::Canary::kNone);
-}
+                                            const raft::Members& first, Watcher watcher);
 
-// With the machine's own time of day, by which the locks of transactions grow old.
+// Uses the machine's wall clock, which transaction locks need in order to expire.
 std::unique_ptr<Machine> MakeClusterMachine(Disk& disk, const Clock& clock, const std::string& dir,
                                             const raft::Members& first, Watcher watcher);
-// Gives the copyset these partitions of kFs. Idempotent.
+// Creates these partitions of kFs in the copyset. Idempotent.
 void Format(Machine& machine, const std::vector<PartitionId>& partitions, std::function<void(Status)> done);
 
-// A new file that takes the place of the old one, or a change of the one that is there.
+// Depending on `value`, either updates the register's file or renames a new file over it.
 Status WriteRegister(meta::Txn& txn, uint64_t key, uint64_t value, size_t padding);
 Result<uint64_t> ReadRegister(const meta::Reader& reader, uint64_t key);
 

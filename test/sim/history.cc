@@ -3,33 +3,34 @@
 #include <algorithm>
 #include <map>
 
+#include "base/format.h"
+
 namespace curvefs::sim {
 namespace {
 
 struct Zone {
   uint64_t first_end = Operation::kNever, last_begin = 0;
   const Operation* write = nullptr;
-  const Operation* last = nullptr;  // that begins last
-  bool seen = false;                // a read returned it
+  const Operation* last = nullptr;  // The operation that starts last.
+  bool seen = false;                // A read returned the value.
   bool forward() const { return first_end < last_begin; }
   uint64_t low() const { return std::min(first_end, last_begin); }
   uint64_t high() const { return std::max(first_end, last_begin); }
 };
 
 std::string Name(const Zone& zone, uint64_t value) {
-  std::string text = "value " + std::to_string(value);
-  if (zone.write && zone.write->id) text += " (operation " + std::to_string(zone.write->id) + ")";
-  return text + " from " + std::to_string(zone.low()) + " to " + std::to_string(zone.high());
+  std::string text = fmt::format("value {}", value);
+  if (zone.write && zone.write->id) text += fmt::format(" (operation {})", zone.write->id);
+  return fmt::format("{} from {} to {}", text, zone.low(), zone.high());
 }
 
 std::string CheckKey(uint64_t key, std::map<uint64_t, Zone>& zones) {
-  const std::string where = "key " + std::to_string(key) + ": ";
   std::vector<std::pair<uint64_t, const Zone*>> forward, backward;
   for (auto& [value, zone] : zones) {
-    if (!zone.write) return where + "value " + std::to_string(value) + " was read and never written";
+    if (!zone.write) return fmt::format("key {}: value {} was read but never written", key, value);
     if (zone.first_end < zone.write->begin)
-      return where + Name(zone, value) + " was read before it was written";
-    // A write without an outcome that nobody saw may not have happened.
+      return fmt::format("key {}: {} was read before it was written", key, Name(zone, value));
+    // A write with an unknown result may never have happened, unless a read returned its value.
     if (!zone.seen && zone.write->end == Operation::kNever) continue;
     (zone.forward() ? forward : backward).emplace_back(value, &zone);
   }
@@ -37,18 +38,20 @@ std::string CheckKey(uint64_t key, std::map<uint64_t, Zone>& zones) {
             [](const auto& a, const auto& b) { return a.second->low() < b.second->low(); });
   for (size_t i = 1; i < forward.size(); ++i) {
     if (forward[i].second->low() < forward[i - 1].second->high()) {
-      return where + Name(*forward[i - 1].second, forward[i - 1].first) + " and " +
-             Name(*forward[i].second, forward[i].first) + " were both there, one after the other and again";
+      return fmt::format("key {}: the register must hold both {} and {}", key,
+                         Name(*forward[i - 1].second, forward[i - 1].first),
+                         Name(*forward[i].second, forward[i].first));
     }
   }
   for (const auto& [value, zone] : backward) {
-    // The last forward zone that begins before this one: the others end before it.
+    // Only the last forward zone that starts before this zone can contain it.
     auto it = std::upper_bound(forward.begin(), forward.end(), zone->low(),
                                [](uint64_t low, const auto& f) { return low < f.second->low(); });
     if (it == forward.begin()) continue;
     --it;
     if (it->second->low() < zone->low() && zone->high() < it->second->high()) {
-      return where + Name(*zone, value) + " happened while " + Name(*it->second, it->first) + " had to stand";
+      return fmt::format("key {}: {} took effect while the register must hold {}", key, Name(*zone, value),
+                         Name(*it->second, it->first));
     }
   }
   return {};
@@ -64,7 +67,7 @@ std::string FindViolation(const std::vector<Operation>& history) {
     if (zones.empty()) zones[0] = {.first_end = 0, .last_begin = 0, .write = &kInitial, .last = &kInitial};
     Zone& zone = zones[op.value];
     if (op.write) {
-      if (zone.write) return "value " + std::to_string(op.value) + " was written twice";
+      if (zone.write) return fmt::format("value {} was written twice", op.value);
       zone.write = &op;
     } else {
       zone.seen = true;

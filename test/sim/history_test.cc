@@ -16,30 +16,31 @@ Operation W(uint64_t value, uint64_t begin, uint64_t end) {
 Operation R(uint64_t value, uint64_t begin, uint64_t end) {
   return {.key = 1, .value = value, .begin = begin, .end = end};
 }
-bool Good(const std::vector<Operation>& history) {
+bool IsLinearizable(const std::vector<Operation>& history) {
   return FindViolation(history).empty();
 }
 
-TEST(History, TellsGoodFromBad) {
-  EXPECT_TRUE(Good({}));
-  EXPECT_TRUE(Good({R(0, 1, 2), W(5, 3, 4), R(5, 5, 6)}));
-  EXPECT_FALSE(Good({W(5, 3, 4), R(0, 5, 6)}));                              // a stale read
-  EXPECT_TRUE(Good({W(5, 3, 6), R(0, 4, 5), R(5, 5, 7)}));                   // while it is being written
-  EXPECT_FALSE(Good({W(5, 3, 9), R(5, 4, 5), R(0, 6, 7)}));                  // seen, then gone
-  EXPECT_FALSE(Good({W(5, 1, 2), W(6, 3, 4), R(5, 5, 6)}));                  // a lost write
-  EXPECT_TRUE(Good({W(5, 1, 2), W(6, 3, kNever), R(5, 5, 6), R(6, 7, 8)}));  // of unknown outcome: late
-  EXPECT_TRUE(Good({W(5, 1, 2), W(6, 3, kNever), R(5, 5, 6)}));              // … or never
-  EXPECT_FALSE(Good({W(5, 1, 2), W(6, 3, kNever), R(6, 5, 6), R(5, 7, 8)}));
-  EXPECT_FALSE(Good({R(7, 1, 2)}));                            // from nowhere
-  EXPECT_FALSE(Good({R(7, 1, 2), W(7, 3, 4)}));                // before it was written
-  EXPECT_FALSE(Good({W(5, 1, 2), R(5, 10, 11), W(6, 3, 4)}));  // 6 between two sights of 5
+TEST(History, ClassifiesKnownHistories) {
+  EXPECT_TRUE(IsLinearizable({}));
+  EXPECT_TRUE(IsLinearizable({R(0, 1, 2), W(5, 3, 4), R(5, 5, 6)}));
+  EXPECT_FALSE(IsLinearizable({W(5, 3, 4), R(0, 5, 6)}));              // a stale read
+  EXPECT_TRUE(IsLinearizable({W(5, 3, 6), R(0, 4, 5), R(5, 5, 7)}));   // reads during a write
+  EXPECT_FALSE(IsLinearizable({W(5, 3, 9), R(5, 4, 5), R(0, 6, 7)}));  // a value that reverts
+  EXPECT_FALSE(IsLinearizable({W(5, 1, 2), W(6, 3, 4), R(5, 5, 6)}));  // a lost write
+  EXPECT_TRUE(IsLinearizable(
+      {W(5, 1, 2), W(6, 3, kNever), R(5, 5, 6), R(6, 7, 8)}));  // an unknown write may take effect late
+  EXPECT_TRUE(IsLinearizable({W(5, 1, 2), W(6, 3, kNever), R(5, 5, 6)}));  // or never
+  EXPECT_FALSE(IsLinearizable({W(5, 1, 2), W(6, 3, kNever), R(6, 5, 6), R(5, 7, 8)}));
+  EXPECT_FALSE(IsLinearizable({R(7, 1, 2)}));                            // never written
+  EXPECT_FALSE(IsLinearizable({R(7, 1, 2), W(7, 3, 4)}));                // before it was written
+  EXPECT_FALSE(IsLinearizable({W(5, 1, 2), R(5, 10, 11), W(6, 3, 4)}));  // 5 is read after 6 overwrote it
   Operation other = W(6, 3, 4);
   other.key = 2;
-  EXPECT_TRUE(Good({W(5, 1, 2), R(5, 10, 11), other}));
+  EXPECT_TRUE(IsLinearizable({W(5, 1, 2), R(5, 10, 11), other}));
 }
 
-// By trying all orders: slow, and right by its simplicity.
-bool GoodByForce(std::vector<Operation> ops) {
+// A slow but obviously correct checker that tries every order.
+bool IsLinearizableByBruteForce(std::vector<Operation> ops) {
   std::erase_if(ops, [](const Operation& op) { return op.write && op.end == kNever && op.id == 0; });
   std::sort(ops.begin(), ops.end(), [](const auto& a, const auto& b) { return a.value < b.value; });
   std::vector<size_t> order(ops.size());
@@ -58,7 +59,7 @@ bool GoodByForce(std::vector<Operation> ops) {
   return false;
 }
 
-TEST(History, AgreesWithTryingAllOrders) {
+TEST(History, AgreesWithBruteForce) {
   std::mt19937_64 random(1);
   int good = 0, bad = 0;
   for (int round = 0; round < 4000; ++round) {
@@ -77,9 +78,9 @@ TEST(History, AgreesWithTryingAllOrders) {
       }
     }
     if (std::any_of(ops.begin(), ops.end(), [&](const auto& op) { return op.value > written; })) continue;
-    bool expected = GoodByForce(ops);
+    bool expected = IsLinearizableByBruteForce(ops);
     (expected ? good : bad)++;
-    ASSERT_EQ(Good(ops), expected) << "round " << round;
+    ASSERT_EQ(IsLinearizable(ops), expected) << "round " << round;
   }
   EXPECT_GT(good, 200);
   EXPECT_GT(bad, 200);

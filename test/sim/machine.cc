@@ -146,7 +146,7 @@ void RegisterMachine::Restore(std::unique_ptr<raft::SnapshotSink> sink, const ra
   watcher_.later([this, meta, bytes = static_cast<StringSink&>(*sink).bytes_, done = std::move(done)] {
     Status s = disk_.WriteFileAtomically(path_, bytes);
     if (s.ok()) s = Decode(bytes);
-    if (s.ok() && snapshot_ != meta) s = {Code::kCorrupt, "another snapshot than announced"};
+    if (s.ok() && snapshot_ != meta) s = {Code::kCorrupt, "the snapshot does not match its metadata"};
     if (s.ok()) watcher_.restored(applied_, hash_);
     done(s);
   });

@@ -1,8 +1,4 @@
-// What the simulator replicates: registers, with one value each, in one way or another.
-//
-// RegisterMachine: the simplest replicated state: registers by number, one value each. It knows the hash of
-// all that was ever applied, so that replicas can be compared by index, and keeps its snapshot as a file on a
-// simulated disk.
+// The state machines that the simulator replicates. Each one holds numbered registers with one value each.
 #pragma once
 
 #include <cstdint>
@@ -18,36 +14,39 @@
 
 namespace curvefs::sim {
 
-// A proposal: a write of `value` (unique) to register `key`.
+// The payload that writes the unique `value` to the register `key`.
 std::string EncodeWrite(uint64_t key, uint64_t value, size_t padding);
 bool DecodeWrite(std::string_view bytes, uint64_t* key, uint64_t* value);
 
+// Callbacks through which a state machine reports to the simulator.
 struct Watcher {
-  // The entry was applied; `hash` is of this and perhaps all before it.
+  // An entry was applied. `hash` covers the entry and possibly all earlier ones.
   std::function<void(const raft::Entry&, uint64_t hash)> applied;
-  std::function<void(raft::Index, uint64_t hash)> restored;  // hash 0: not known
+  std::function<void(raft::Index, uint64_t hash)> restored;  // `hash` is 0 if unknown.
   std::function<void(bool leads, raft::Term)> leads;
   std::function<void(const raft::Members&)> members;
-  // Runs `call` later, unless the machine is gone by then.
+  // Runs a function later, unless the state machine has been destroyed by then.
   std::function<void(std::function<void()>)> later;
 };
 
 class Machine : public raft::StateMachine {
  public:
-  // `done` gets the index of the entry, or 0 if the machine does not say.
+  // Receives the index of the entry, or 0 if the implementation does not report it.
   using Written = std::function<void(Result<raft::Index>)>;
   virtual void Write(uint64_t key, uint64_t value, size_t padding, Written done) = 0;
   virtual void Read(uint64_t key, std::function<void(Result<uint64_t>)> done) = 0;
-  // All of the state: equal texts, equal states.
+  // Serializes the state, so that replicas can be compared.
   virtual std::string Dump() const = 0;
   virtual void Attach(raft::Group* group) = 0;
-  // The real thing, if it is that.
+  // Null unless the state machine is a real copyset.
   virtual metaserver::ReplicatedCopyset* copyset() { return nullptr; }
 };
 
+// The simplest Machine. It maintains a hash of all applied entries, so that replicas can be compared at every
+// index, and it stores its snapshot in one file.
 class RegisterMachine final : public Machine {
  public:
-  // Loads the snapshot at `path`; with none, begins as `first`.
+  // Loads the snapshot at `path`. If there is none, the initial state is `first`.
   RegisterMachine(Disk& disk, std::string path, raft::SnapshotMeta first, Watcher watcher);
 
   void Write(uint64_t key, uint64_t value, size_t padding, Written done) override;
@@ -75,7 +74,7 @@ class RegisterMachine final : public Machine {
   raft::Group* group_ = nullptr;
   const raft::SnapshotMeta snapshot_at_zero_;
   raft::SnapshotMeta snapshot_;
-  raft::Term term_ = 0;  // as of applied_
+  raft::Term term_ = 0;  // The term of the entry at applied_.
   raft::Members members_;
   raft::Index applied_ = 0;
   uint64_t hash_ = 0;

@@ -2,12 +2,13 @@
 
 #include <algorithm>
 
+#include "base/format.h"
 #include "test/sim/copyset_machine.h"
 
 namespace curvefs::sim {
 
 void Metaserver::Describe(proto::HeartbeatRequest* heartbeat) const {
-  heartbeat->set_office_term(office_term_);
+  heartbeat->set_mds_epoch(mds_epoch_);
   for (size_t g = 0; g < Cluster::kCopysets; ++g) {
     const raft::Group* replica = world_.replica(world_.group(g), machine_);
     if (replica == nullptr) continue;
@@ -22,33 +23,33 @@ void Metaserver::Describe(proto::HeartbeatRequest* heartbeat) const {
     for (const ReplicaId learner : status.members.learners) {
       proto::CopysetPeer* peer = out->add_peer();
       peer->set_replica_id(learner.value);
-      peer->set_learner(cluster_.canary != ClusterCanary::kLearnersVote);
+      peer->set_learner(cluster_.bug != ClusterBug::kLearnersVote);
     }
   }
 }
 
-bool Metaserver::InOffice(const proto::CopysetRequestHeader& header) {
-  office_term_ = std::max(office_term_, header.office_term());
-  return header.office_term() == office_term_;
+bool Metaserver::AcceptEpoch(const proto::CopysetRequestHeader& header) {
+  mds_epoch_ = std::max(mds_epoch_, header.mds_epoch());
+  return header.mds_epoch() == mds_epoch_;
 }
 
 raft::Group* Metaserver::Target(const proto::CopysetRequestHeader& header) {
-  return InOffice(header) ? world_.replica(GroupId(header.copyset_id()), machine_) : nullptr;
+  return AcceptEpoch(header) ? world_.replica(GroupId(header.copyset_id()), machine_) : nullptr;
 }
 
-void Metaserver::Carry(const proto::HeartbeatCommand& command) {
-  world_.Trace("machine " + std::to_string(machine_) + " is told: " + command.ShortDebugString());
+void Metaserver::Execute(const proto::HeartbeatCommand& command) {
+  world_.Trace(fmt::format("machine {} executes {}", machine_, command.ShortDebugString()));
   if (command.has_create()) (void)Create(command.create());
   if (command.has_change()) Change(command.change());
   if (command.has_destroy()) Destroy(command.destroy());
   if (raft::Group* replica = command.has_transfer() ? Target(command.transfer().header()) : nullptr)
-    cluster_.tally["transfers begun"] +=
+    cluster_.counts["transfers begun"] +=
         replica->TransferLeadership(ReplicaId(command.transfer().replica_id())).ok();
   world_.Pump(machine_);
 }
 
 Status Metaserver::Create(const proto::CreateCopysetRequest& request) {
-  if (!InOffice(request.header())) return Code::kNotPermitted;
+  if (!AcceptEpoch(request.header())) return Code::kNotPermitted;
   const GroupId group(request.header().copyset_id());
   const ReplicaId id(request.replica_id());
   if (const ReplicaId there = world_.replica_on(group, machine_)) return there == id ? Status() : Code::kBusy;
@@ -70,7 +71,7 @@ void Metaserver::Change(const proto::ChangePeersRequest& request) {
   raft::Group* replica = Target(request.header());
   if (replica == nullptr) return;
   const Members members = replica->status().members;
-  const size_t mistaken = cluster_.canary == ClusterCanary::kLearnersVote ? members.learners.size() : 0;
+  const size_t mistaken = cluster_.bug == ClusterBug::kLearnersVote ? members.learners.size() : 0;
   if (request.voters() != members.voters.size() + mistaken) return;
   using enum raft::MemberChange::Kind;
   const auto kind = request.change() == proto::ADD_LEARNER ? kAddLearner
@@ -78,8 +79,8 @@ void Metaserver::Change(const proto::ChangePeersRequest& request) {
                                                            : kRemove;
   replica->ChangeMembers({.kind = kind, .replica = ReplicaId(request.peer().replica_id())},
                          [this, kind](const Result<Index>& index) {
-                           cluster_.tally["promotions under load"] +=
-                               index && kind == kPromote && cluster_.troubles;
+                           cluster_.counts["promotions under load"] +=
+                               index && kind == kPromote && cluster_.faults_enabled;
                          });
 }
 
@@ -87,8 +88,8 @@ void Metaserver::Destroy(const proto::DestroyCopysetRequest& request) {
   if (Target(request.header()) == nullptr) return;
   const GroupId group(request.header().copyset_id());
   if (world_.newest_members(group).IsVoter(world_.replica_on(group, machine_)))
-    return world_.Fail("the MDS has a voter destroyed");
-  ++cluster_.tally["replicas destroyed"];
+    return world_.Fail("the MDS ordered the destruction of a voter");
+  ++cluster_.counts["replicas destroyed"];
   world_.Leave(group, machine_);
 }
 

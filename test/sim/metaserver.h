@@ -1,6 +1,6 @@
-// Metaserver: a simulated machine as the MDS sees it. It says what its replicas say and carries out commands
-// on them, by the rules of metaserver/process/admin_calls.cc. What it knows itself outlives crashes. Calls
-// only while the machine is up.
+// Metaserver is a simulated machine as the MDS sees it. It reports the status of its replicas and executes
+// the MDS's commands with the same checks as a real metaserver. Its own state survives crashes. Call it only
+// while the machine is up.
 #pragma once
 
 #include <functional>
@@ -16,20 +16,20 @@ class Metaserver {
       : cluster_(cluster), world_(cluster.world), machine_(machine) {}
 
   void Describe(proto::HeartbeatRequest* heartbeat) const;
-  void Carry(const proto::HeartbeatCommand& command);
+  void Execute(const proto::HeartbeatCommand& command);
   Status Create(const proto::CreateCopysetRequest& request);
   void Format(const proto::FormatCopysetRequest& request, std::function<void(Status)> done);
 
  private:
-  bool InOffice(const proto::CopysetRequestHeader& header);
-  raft::Group* Target(const proto::CopysetRequestHeader& header);  // null: the command is refused
+  bool AcceptEpoch(const proto::CopysetRequestHeader& header);
+  raft::Group* Target(const proto::CopysetRequestHeader& header);  // Null if the command is rejected.
   void Change(const proto::ChangePeersRequest& request);
   void Destroy(const proto::DestroyCopysetRequest& request);
 
   Cluster& cluster_;
   World& world_;
   const size_t machine_;
-  uint64_t office_term_ = 0;
+  uint64_t mds_epoch_ = 0;
 };
 
 }  // namespace curvefs::sim

@@ -3,37 +3,36 @@
 #include <algorithm>
 
 #include "test/sim/copyset_machine.h"
+#include "test/sim/faults.h"
 #include "test/sim/session_client.h"
-#include "test/sim/trouble.h"
 
 namespace curvefs::sim {
 namespace {
 
-constexpr Time kTroubles = 8 * kSecond;   // so long things go wrong
-constexpr Time kPatience = 60 * kSecond;  // so long healing may take
+constexpr Time kFaultPeriod = 8 * kSecond;
+constexpr Time kRecoveryTimeout = 60 * kSecond;
 constexpr size_t kClients = 4, kKeys = 5;
 
-class Life {
+class RandomRun {
  public:
-  explicit Life(const RunOptions& options)
+  explicit RandomRun(const RunOptions& options)
       : options_(options), world_(Options(options)), random_(world_.random()) {}
 
   RunResult Run() {
     for (size_t i = 0; i < kClients; ++i) NextOperation(i);
     if (options_.sessions) {
-      // Early answers are for who changes things alone.
-      for (size_t i = 0; i < (options_.early ? 1 : 2) * world_.options().groups; ++i) {
+      for (size_t i = 0; i < 2 * world_.options().groups; ++i) {
         GroupId group = world_.group(i % world_.options().groups);
-        sessions_.push_back(std::make_unique<SessionClient>(world_, group, i, kKeys, options_.early));
+        sessions_.push_back(std::make_unique<SessionClient>(world_, group, i, kKeys));
         sessions_.back()->Start();
       }
     }
-    Trouble();
-    if (options_.sleep) Lulls();
-    world_.Run(kTroubles);
-    troubles_ = false;
-    world_.SetLull(false);
-    result_.asleep = world_.asleep();
+    InjectNextFault();
+    if (options_.quiesce) ScheduleIdlePeriods();
+    world_.Run(kFaultPeriod);
+    faults_enabled_ = false;
+    world_.SetIdlePeriod(false);
+    result_.quiescent = world_.quiescent();
     Heal();
     result_.failure = world_.failure();
     result_.trace_hash = world_.trace_hash();
@@ -45,9 +44,6 @@ class Life {
     for (const auto& client : sessions_) {
       result_.repeated += client->repeated();
       result_.fenced += client->fenced();
-      result_.early += client->early();
-      result_.replayed += client->replayed();
-      result_.redone += client->redone();
     }
     return result_;
   }
@@ -58,30 +54,25 @@ class Life {
     WorldOptions options{.seed = run.seed,
                          .machines = run.change_members ? 5u : (random.Percent(25) ? 5u : 3u),
                          .groups = random.Between(1, 2),
-                         .syncs_are_lies = run.syncs_are_lies,
+                         .syncs_are_noops = run.syncs_are_noops,
                          .trace = run.trace};
     options.voters = run.change_members ? 3 : options.machines;
-    if (run.copyset) {
-      options.make = [canary = run.early_canary](Disk& disk, const Clock& clock, const std::string& dir,
-                                                 const Members& first, Watcher watcher) {
-        return MakeCopysetMachine(disk, clock, dir, first, std::move(watcher), canary);
-      };
-    }
-    options.raft.canary = run.canary;
+    if (run.copyset) options.make = MakeCopysetMachine;
+    options.raft.bug = run.bug;
     options.lease = run.lease;
-    options.sleep = run.sleep;
+    options.quiesce = run.quiesce;
     options.raft.transfer = {.chunk_bytes = random.Between(20, 200) * (run.copyset ? 50 : 1),
                              .retry_ticks = 3,
-                             .give_up_ticks = 40};
+                             .timeout_ticks = 40};
     return options;
   }
   GroupId AnyGroup() { return world_.group(random_.Below(world_.options().groups)); }
   size_t AnyMachine() { return random_.Below(world_.options().machines); }
 
-  // ---- Clients: one operation at a time each; without an answer in time they go on to the next.
+  // Each client has one operation in flight, which it abandons after a second.
   void NextOperation(size_t client) {
-    if (!clients_go_on_) return;
-    if (world_.lull()) return world_.At(100 * kMillisecond, [this, client] { NextOperation(client); });
+    if (!clients_running_) return;
+    if (world_.idle_period()) return world_.At(100 * kMillisecond, [this, client] { NextOperation(client); });
     const uint64_t number = ++operation_[client];
     GroupId group = AnyGroup();
     int leader = world_.leader(group);
@@ -94,8 +85,8 @@ class Life {
     auto done = [this, next](const Status&) { next(random_.Between(100, 30 * kMillisecond)); };
     next(kSecond);
     uint64_t key = random_.Below(kKeys);
-    const bool write = random_.Percent(options_.early ? 4 : 60);
-    // Whoever still believes that it leads is asked, too: there the stale reads would be.
+    const bool write = random_.Percent(60);
+    // Read from a deposed leader if there is one, because that is where a stale read could occur.
     for (size_t i = 0; i < world_.options().machines && !write; ++i) {
       raft::Group* replica = world_.replica(group, i);
       if (static_cast<int>(i) != leader && replica && replica->leads()) machine = i;
@@ -108,41 +99,41 @@ class Life {
     }
   }
 
-  // ---- What goes wrong
-  void Trouble() {
-    if (!troubles_) return;
-    if (options_.restless) return Election();
+  // ---- Faults
+  void InjectNextFault() {
+    if (!faults_enabled_) return;
+    if (options_.frequent_elections) return ForceElections();
     if (options_.cut_leaders) return CutLeader();
-    world_.At(random_.Between(10 * kMillisecond, 400 * kMillisecond), [this] { Trouble(); });
+    world_.At(random_.Between(10 * kMillisecond, 400 * kMillisecond), [this] { InjectNextFault(); });
     const size_t machine = AnyMachine(), other = AnyMachine();
     const GroupId group = AnyGroup();
-    const uint64_t sort = random_.Below(kSortsOfTrouble + (options_.change_members ? 5 : 0));
-    if (sort >= kSortsOfTrouble) return ChangeMembers(group, machine);
-    MakeTrouble(world_, sort, group, machine, other);
+    const uint64_t kind = random_.Below(kFaultKinds + (options_.change_members ? 5 : 0));
+    if (kind >= kFaultKinds) return ChangeMembers(group, machine);
+    InjectFault(world_, kind, group, machine, other);
   }
 
-  void Lulls() {
+  void ScheduleIdlePeriods() {
     world_.At(random_.Between(200 * kMillisecond, 2 * kSecond), [this] {
-      if (!troubles_) return;
-      world_.SetLull(true);
+      if (!faults_enabled_) return;
+      world_.SetIdlePeriod(true);
       world_.At(random_.Between(kSecond, 3 * kSecond), [this] {
-        world_.SetLull(false);
-        if (troubles_) Lulls();
+        world_.SetIdlePeriod(false);
+        if (faults_enabled_) ScheduleIdlePeriods();
       });
     });
   }
 
   void CutLeader() {
-    world_.At(random_.Between(kSecond, 2500 * kMillisecond), [this] { Trouble(); });
+    world_.At(random_.Between(kSecond, 2500 * kMillisecond), [this] { InjectNextFault(); });
     world_.HealNetwork();
     const int leader = world_.leader(AnyGroup());
     if (leader >= 0) world_.Isolate(static_cast<size_t>(leader), true);
     if (random_.Percent(30)) world_.CrashFor(AnyMachine(), random_.Between(kMillisecond, 100 * kMillisecond));
   }
 
-  // All begin anew, two stand at once, and a third falls over while it votes.
-  void Election() {
-    world_.At(random_.Between(300 * kMillisecond, 900 * kMillisecond), [this] { Trouble(); });
+  // Restarts all machines. Two of them campaign at once, and a third crashes repeatedly while it votes.
+  void ForceElections() {
+    world_.At(random_.Between(300 * kMillisecond, 900 * kMillisecond), [this] { InjectNextFault(); });
     world_.options().late_percent = 40;
     for (size_t i = 0; i < world_.options().machines; ++i) world_.CrashFor(i, kMillisecond);
     const size_t one = AnyMachine();
@@ -182,31 +173,31 @@ class Life {
     leader->ChangeMembers(change, [this](Result<Index> index) { result_.changes += index.has_value(); });
   }
 
-  // ---- Then all is well again, and must become so.
+  // Ends the faults and checks that all groups recover.
   void Heal() {
-    world_.SetCalm();
+    world_.StopRandomFaults();
     world_.HealNetwork();
     for (size_t i = 0; i < world_.options().machines; ++i) world_.Start(i);
     for (size_t g = 0; g < world_.options().groups; ++g) HealGroup(world_.group(g));
-    clients_go_on_ = false;
+    clients_running_ = false;
     for (const auto& client : sessions_) client->Stop();
     const bool idle = world_.RunUntil([&] {
       return std::all_of(sessions_.begin(), sessions_.end(), [](const auto& c) { return c->idle(); });
     });
-    if (!idle && world_.failure().empty()) world_.Fail("a client gets no answer after all is well again");
-    world_.options().housekeeping = false;
-    world_.Run(5 * kSecond);  // every operation gets its outcome
+    if (!idle && world_.failure().empty()) world_.Fail("a client got no reply after the faults ended");
+    world_.options().maintenance = false;
+    world_.Run(5 * kSecond);  // Lets all operations finish.
     for (size_t g = 0; g < world_.options().groups && world_.failure().empty(); ++g) {
       GroupId group = world_.group(g);
-      size_t answered = 0;
+      size_t replied = 0;
       for (uint64_t key = 0; key < kKeys; ++key) {
         int leader = world_.leader(group);
         if (leader < 0) break;
-        world_.Read(group, static_cast<size_t>(leader), key, [&](const Status& s) { answered += s.ok(); });
+        world_.Read(group, static_cast<size_t>(leader), key, [&](const Status& s) { replied += s.ok(); });
       }
-      world_.RunUntil([&] { return answered == kKeys; }, 5 * kSecond);
-      if (answered != kKeys) world_.Fail("the last reads have no answer");
-      world_.CheckSettled(group);
+      world_.RunUntil([&] { return replied == kKeys; }, 5 * kSecond);
+      if (replied != kKeys) world_.Fail("the final reads got no reply");
+      world_.CheckConverged(group);
       world_.CheckHistory(group);
     }
   }
@@ -226,20 +217,21 @@ class Life {
           }
           return written;
         },
-        kPatience);
-    if (!good && world_.failure().empty()) world_.Fail("no progress after all is well again");
-    // A change that is under way ends; who lags catches up.
+        kRecoveryTimeout);
+    if (!good && world_.failure().empty()) world_.Fail("no write succeeded after the faults ended");
+    // Wait for membership changes to finish and for followers to catch up.
     good = world_.RunUntil(
         [&] {
           raft::Group* leader = Leader(group);
-          return leader && Equal(group, leader->status().members);
+          return leader && IsCaughtUp(group, leader->status().members);
         },
-        kPatience);
-    if (!good && world_.failure().empty()) world_.Fail("the replicas do not become equal");
+        kRecoveryTimeout);
+    if (!good && world_.failure().empty()) world_.Fail("the replicas did not converge");
   }
 
-  // Clients go on, so equal means: not far behind, and of one mind about the members.
-  bool Equal(GroupId group, const Members& members) {
+  // Clients are still writing, so the replicas only have to agree on the members and have similar applied
+  // indexes.
+  bool IsCaughtUp(GroupId group, const Members& members) {
     Index low = ~Index{0}, high = 0;
     size_t seen = 0;
     for (size_t i = 0; i < world_.options().machines; ++i) {
@@ -259,14 +251,14 @@ class Life {
   Random& random_;
   RunResult result_;
   std::vector<std::unique_ptr<SessionClient>> sessions_;
-  bool troubles_ = true, clients_go_on_ = true;
+  bool faults_enabled_ = true, clients_running_ = true;
   uint64_t operation_[kClients] = {};
 };
 
 }  // namespace
 
 RunResult RunSeed(const RunOptions& options) {
-  return Life(options).Run();
+  return RandomRun(options).Run();
 }
 
 }  // namespace curvefs::sim

@@ -1,10 +1,9 @@
-// A whole life of a few machines by one seed: clients that read and write, and everything that can go wrong.
+// One simulation run of a few Raft groups: clients read and write while random faults are injected.
 #pragma once
 
 #include <cstdint>
 #include <string>
 
-#include "metaserver/replica/replicated_copyset.h"
 #include "raft/group.h"
 #include "test/sim/world.h"
 
@@ -13,25 +12,22 @@ namespace curvefs::sim {
 struct RunOptions {
   uint64_t seed = 1;
   bool change_members = false;
-  bool copyset = false;  // the real thing: metadata operations on a ReplicatedCopyset
-  raft::Canary canary = raft::Canary::kNone;
-  bool syncs_are_lies = false;
-  bool sessions = false;  // of a copyset: clients that send again, besides those that give up
-  bool early = false;     // … that take early answers; with leases
-  metaserver::ReplicatedOptions::Canary early_canary = metaserver::ReplicatedOptions::Canary::kNone;
-  bool lease = false;        // reads by lease
-  bool cut_leaders = false;  // one after the other, so that they are the last to know
-  bool restless = false;     // elections and little else, and crashes in the middle of them
-  bool sleep = true;         // idle groups sleep, and there are lulls in which they do
+  bool copyset = false;  // Replicate a real ReplicatedCopyset instead of a RegisterMachine.
+  InjectedBug<raft::Bug> bug;
+  bool syncs_are_noops = false;
+  bool sessions = false;            // Add clients that retry within a session. Requires `copyset`.
+  bool lease = false;               // Enable the leader lease.
+  bool cut_leaders = false;         // Instead of random faults, isolate one leader after another.
+  bool frequent_elections = false;  // Instead of random faults, crash replicas during elections.
+  bool quiesce = true;              // Enable quiescence, and add idle periods that trigger it.
   bool trace = false;
 };
 
 struct RunResult {
-  std::string failure;  // empty: all is well
+  std::string failure;  // Empty if all checks passed.
   uint64_t trace_hash = 0, events = 0, acknowledged = 0, reads = 0, crashes = 0, snapshots = 0, changes = 0;
-  uint64_t repeated = 0, fenced = 0;
-  uint64_t early = 0, replayed = 0, redone = 0;  // early answers; sent again; and done anew then
-  uint64_t asleep = 0;                           // ticks that replicas slept through while there was trouble
+  uint64_t repeated = 0, fenced = 0;  // Retried requests and fenced sessions.
+  uint64_t quiescent = 0;             // Ticks that replicas skipped while faults were enabled.
   Time end = 0;
 };
 

@@ -1,8 +1,9 @@
-// Lives by the hundred, fixed and changing members, and canaries: mistakes that the simulator must notice.
+// Randomized simulation runs of Raft groups, and mutation tests that show that the simulator detects bugs.
 #include <gtest/gtest.h>
 
 #include <string>
 
+#include "base/format.h"
 #include "test/sim/random_run.h"
 #include "test/sim/seeds.h"
 
@@ -12,7 +13,7 @@ namespace {
 void RunMany(RunOptions options) {
   const bool change_members = options.change_members;
   RunResult sum;
-  const uint64_t count = RunSeeds(options, options.early ? 200 : 50, [&](const RunResult& result) {
+  const uint64_t count = RunSeeds(options, 50, [&](const RunResult& result) {
     sum.events += result.events;
     sum.acknowledged += result.acknowledged;
     sum.reads += result.reads;
@@ -21,38 +22,16 @@ void RunMany(RunOptions options) {
     sum.changes += result.changes;
     sum.repeated += result.repeated;
     sum.fenced += result.fenced;
-    sum.early += result.early;
-    sum.replayed += result.replayed;
-    sum.redone += result.redone;
-    sum.asleep += result.asleep;
+    sum.quiescent += result.quiescent;
   });
-  std::printf(
-      "%llu seeds: %llu events, %llu writes acknowledged, %llu reads, %llu crashes, %llu snapshots "
-      "installed, %llu changes of members, %llu ticks asleep\n",
-      static_cast<unsigned long long>(count), static_cast<unsigned long long>(sum.events),
-      static_cast<unsigned long long>(sum.acknowledged), static_cast<unsigned long long>(sum.reads),
-      static_cast<unsigned long long>(sum.crashes), static_cast<unsigned long long>(sum.snapshots),
-      static_cast<unsigned long long>(sum.changes), static_cast<unsigned long long>(sum.asleep));
-  if (options.sessions) {
-    std::printf("%llu requests sent again, %llu sessions fenced\n",
-                static_cast<unsigned long long>(sum.repeated), static_cast<unsigned long long>(sum.fenced));
-  }
-  if (options.early) {
-    std::printf("%llu early answers, %llu sent again to another leader, %llu of them done anew\n",
-                static_cast<unsigned long long>(sum.early), static_cast<unsigned long long>(sum.replayed),
-                static_cast<unsigned long long>(sum.redone));
-  }
-  // A life in which nothing happens proves nothing.
+  fmt::print(
+      "{} seeds: {} events, {} writes acknowledged, {} reads, {} crashes, {} snapshots installed, "
+      "{} membership changes, {} quiescent ticks\n",
+      count, sum.events, sum.acknowledged, sum.reads, sum.crashes, sum.snapshots, sum.changes, sum.quiescent);
+  if (options.sessions) fmt::print("{} requests retried, {} sessions fenced\n", sum.repeated, sum.fenced);
+  // Check that the runs exercised what they are meant to.
   if (count < 10) return;
-  if (options.early) {
-    EXPECT_GT(sum.early, 20 * count);
-    // A leader that dies has told the others by then, mostly; the fewer, the more of them change.
-    if (!change_members) {
-      EXPECT_GT(sum.redone, options.cut_leaders ? count : count / 20);
-    }
-  } else {
-    EXPECT_GT(sum.acknowledged, 50 * count);
-  }
+  EXPECT_GT(sum.acknowledged, 50 * count);
   if (options.sessions) {
     EXPECT_GT(sum.repeated, 5 * count);
   }
@@ -60,7 +39,7 @@ void RunMany(RunOptions options) {
     EXPECT_GT(sum.crashes, 2 * count);
   }
   EXPECT_GT(sum.snapshots, count / 10);
-  EXPECT_GT(sum.asleep, 10 * count);
+  EXPECT_GT(sum.quiescent, 10 * count);
   if (change_members) {
     EXPECT_GT(sum.changes, count);
   }
@@ -82,7 +61,7 @@ TEST(Random, LeasesAndChangingMembers) {
 TEST(Random, Copysets) {
   RunMany({.change_members = true, .copyset = true});
 }
-// Requests of sessions, sent again and again.
+// Clients retry their requests within sessions.
 TEST(Random, Sessions) {
   RunMany({.copyset = true, .sessions = true});
 }
@@ -90,102 +69,83 @@ TEST(Random, SessionsLeasesAndChangingMembers) {
   RunMany({.change_members = true, .copyset = true, .sessions = true, .lease = true});
 }
 
-// Answers before the commit: what a leader takes with it is sent again to the next.
-TEST(Random, EarlyAnswers) {
-  RunMany({.copyset = true, .sessions = true, .early = true, .lease = true});
-}
-TEST(Random, EarlyAnswersAndChangingMembers) {
-  RunMany({.change_members = true, .copyset = true, .sessions = true, .early = true, .lease = true});
-}
-
-// Leaders that nobody hears, but their clients: they answer as long as nobody else can lead.
-TEST(Random, EarlyAnswersOfLeadersThatAreCutOff) {
-  RunMany({.copyset = true, .sessions = true, .early = true, .lease = true, .cut_leaders = true});
-}
-
-// Lives that ended badly once.
-TEST(Simulator, SeedsThatFoundSomething) {
-  // Reads that waited while the members changed under the leader were forgotten by the engine.
-  EXPECT_EQ(RunSeed({.seed = 31, .change_members = true, .sleep = false}).failure, "");
-  // A leader that was removed went before the next one knew, which could not commit the removal alone.
-  EXPECT_EQ(RunSeed({.seed = 33, .change_members = true, .copyset = true, .sleep = false}).failure, "");
-  // What waited for a proposal that the engine had dropped was never answered.
-  EXPECT_EQ(RunSeed({.seed = 429, .change_members = true, .copyset = true, .sleep = false}).failure, "");
+// These seeds once exposed the bugs below. A change of the engine or of any timing changes what a seed does.
+TEST(Simulator, RegressionSeeds) {
+  // The engine lost waiting reads during a membership change.
+  EXPECT_EQ(RunSeed(RunOptions{.seed = 31, .change_members = true, .quiesce = false}).failure, "");
+  // A removed leader stopped before its successor could commit the removal.
+  EXPECT_EQ(
+      RunSeed(RunOptions{.seed = 33, .change_members = true, .copyset = true, .quiesce = false}).failure, "");
+  // Requests that waited for a dropped proposal never got a reply.
+  EXPECT_EQ(
+      RunSeed(RunOptions{.seed = 429, .change_members = true, .copyset = true, .quiesce = false}).failure,
+      "");
 }
 
-// And one that began as well with the seed of that day: see HostTest.AnOlderSnapshotOfALaterLeaderIsTaken.
-TEST(Simulator, TheLeaderThatSentANewerSnapshotIsGone) {
-  EXPECT_EQ(RunSeed({.seed = 806, .change_members = true, .copyset = true, .sessions = true, .lease = true})
-                .failure,
-            "");
+// HostTest.AcceptsOlderSnapshotFromNewerLeader reproduces this bug directly.
+TEST(Simulator, RegressionSeedForOlderSnapshot) {
+  EXPECT_EQ(
+      RunSeed(
+          RunOptions{.seed = 806, .change_members = true, .copyset = true, .sessions = true, .lease = true})
+          .failure,
+      "");
 }
 
-TEST(Simulator, TheSameSeedGivesTheSameLife) {
+TEST(Simulator, RandomRunIsDeterministic) {
   for (uint64_t seed : {3, 4}) {
-    RunResult first = RunSeed({.seed = seed, .change_members = seed == 4});
-    RunResult second = RunSeed({.seed = seed, .change_members = seed == 4});
+    RunResult first = RunSeed(RunOptions{.seed = seed, .change_members = seed == 4});
+    RunResult second = RunSeed(RunOptions{.seed = seed, .change_members = seed == 4});
     EXPECT_EQ(first.trace_hash, second.trace_hash);
     EXPECT_EQ(first.events, second.events);
   }
-  EXPECT_NE(RunSeed({.seed = 3}).trace_hash, RunSeed({.seed = 5}).trace_hash);
+  EXPECT_NE(RunSeed(RunOptions{.seed = 3}).trace_hash, RunSeed(RunOptions{.seed = 5}).trace_hash);
 }
 
-// The number of the first seed that notices, or 0.
-uint64_t NoticedBy(RunOptions options, uint64_t limit) {
+// Returns the first seed up to `limit` whose run fails, or 0.
+uint64_t FirstFailingSeed(RunOptions options, uint64_t limit) {
   for (uint64_t seed = 1; seed <= limit; ++seed) {
     options.seed = seed;
     if (std::string failure = RunSeed(options).failure; !failure.empty()) {
-      std::printf("seed %llu: %s\n", static_cast<unsigned long long>(seed), failure.c_str());
+      fmt::print("seed {}: {}\n", seed, failure);
       return seed;
     }
   }
   return 0;
 }
 
-// Rule 1 of DESIGN §6.
-TEST(Canary, SendingBeforePersisting) {
-  EXPECT_GT(NoticedBy({.canary = raft::Canary::kSendBeforePersist}, 60), 0u);
+// The mutation tests below use these two fault patterns, which must not fail without a bug.
+TEST(Simulator, PassesWithFrequentElections) {
+  EXPECT_EQ(FirstFailingSeed({.frequent_elections = true}, 20), 0u);
 }
-TEST(Canary, ForgettingTheVote) {
-  EXPECT_GT(NoticedBy({.canary = raft::Canary::kForgetVote, .restless = true}, 200), 0u);
+TEST(Simulator, PassesWithIsolatedLeaseHolders) {
+  EXPECT_EQ(FirstFailingSeed({.lease = true, .cut_leaders = true}, 20), 0u);
 }
-TEST(Canary, RestlessnessAloneIsNoMistake) {
-  EXPECT_EQ(NoticedBy({.restless = true}, 20), 0u);
+TEST(Simulator, DetectsDisksThatIgnoreSyncs) {
+  EXPECT_GT(FirstFailingSeed({.syncs_are_noops = true}, 20), 0u);
 }
-TEST(Canary, AnsweringBeforeCommit) {
-  EXPECT_GT(NoticedBy({.canary = raft::Canary::kAnswerBeforeCommit}, 20), 0u);
+
+#if CURVEFS_INJECTED_BUGS
+bool DetectsRaftBug(raft::Bug bug, RunOptions options, uint64_t seeds) {
+  options.bug.Inject(bug);
+  return FirstFailingSeed(options, seeds) != 0;
 }
-TEST(Canary, ReadingWithoutAQuorum) {
-  EXPECT_GT(NoticedBy({.canary = raft::Canary::kReadWithoutQuorum, .cut_leaders = true}, 100), 0u);
+
+TEST(RaftMutation, SendBeforePersist) {
+  EXPECT_TRUE(DetectsRaftBug(raft::Bug::kSendBeforePersist, {}, 60));
 }
-TEST(Canary, CountingWhatTheLeaderHasNotSynced) {
-  EXPECT_GT(NoticedBy({.canary = raft::Canary::kCountUnsyncedOwn}, 300), 0u);
+TEST(RaftMutation, ForgetVote) {
+  EXPECT_TRUE(DetectsRaftBug(raft::Bug::kForgetVote, {.frequent_elections = true}, 200));
 }
-TEST(Canary, CutOffLeadersWithLeasesAreNoMistake) {
-  EXPECT_EQ(NoticedBy({.lease = true, .cut_leaders = true}, 20), 0u);
+TEST(RaftMutation, ReplyBeforeCommit) {
+  EXPECT_TRUE(DetectsRaftBug(raft::Bug::kReplyBeforeCommit, {}, 20));
 }
-TEST(Canary, ANewLeaderThatDoesNotWaitForWhatIsSentAgain) {
-  EXPECT_GT(NoticedBy({.copyset = true,
-                       .sessions = true,
-                       .early = true,
-                       .early_canary = metaserver::ReplicatedOptions::Canary::kNoReclaim,
-                       .lease = true,
-                       .cut_leaders = true},
-                      60),
-            0u);
+TEST(RaftMutation, ReadWithoutQuorum) {
+  EXPECT_TRUE(DetectsRaftBug(raft::Bug::kReadWithoutQuorum, {.cut_leaders = true}, 100));
 }
-TEST(Canary, ReadsThatDoNotWaitForEarlyAnswers) {
-  EXPECT_GT(NoticedBy({.copyset = true,
-                       .sessions = true,
-                       .early = true,
-                       .early_canary = metaserver::ReplicatedOptions::Canary::kReadCommitted,
-                       .lease = true},
-                      60),
-            0u);
+TEST(RaftMutation, CountUnsyncedOwnEntries) {
+  EXPECT_TRUE(DetectsRaftBug(raft::Bug::kCountUnsyncedOwn, {}, 300));
 }
-TEST(Canary, DisksThatLie) {
-  EXPECT_GT(NoticedBy({.syncs_are_lies = true}, 20), 0u);
-}
+#endif
 
 }  // namespace
 }  // namespace curvefs::sim

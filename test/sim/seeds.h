@@ -1,7 +1,8 @@
-// Which lives a test runs.
+// Selects the seeds that a randomized test runs, through environment variables:
 //
-//   CURVEFS_SIM_SEEDS=5000       how many seeds of each sort
-//   CURVEFS_SIM_SEED=17          only this one, with CURVEFS_SIM_TRACE=1 in all detail
+//   CURVEFS_SIM_SEEDS=5000   Runs this many seeds in each test.
+//   CURVEFS_SIM_SEED=17      Runs only this seed.
+//   CURVEFS_SIM_TRACE=1      Prints every event.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -16,7 +17,8 @@ inline uint64_t FromEnvironment(const char* name, uint64_t otherwise) {
   return value ? std::strtoull(value, nullptr, 10) : otherwise;
 }
 
-// Gives `take` the result of RunSeed(options) for each seed; a failure is the test's. Returns how many ran.
+// Calls RunSeed for each seed and passes the result to `take`. A failed run fails the test. Returns the
+// number of runs.
 template <typename Options, typename Take>
 uint64_t RunSeeds(Options options, uint64_t by_default, Take take) {
   uint64_t first = 1, count = FromEnvironment("CURVEFS_SIM_SEEDS", by_default);

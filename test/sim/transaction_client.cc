@@ -16,7 +16,7 @@ Request About(const meta::TransactionId& id) {
 
 TransactionClient::TransactionClient(Cluster& cluster, std::function<bool(TransactionClient&)> step)
     : cluster_(cluster), caller_(cluster, [this, step = std::move(step)] {
-        while (caller_.Revive() && step(*this)) Pause(4);
+        while (caller_.RestartIfCrashed() && step(*this)) Pause(4);
       }) {}
 
 void TransactionClient::Pause(int round) {
@@ -32,7 +32,7 @@ Result<InodeId> TransactionClient::Local(PartitionId at, const Operation& operat
     return response.SerializeAsString();
   };
   auto serve = [evaluate](const metaserver::MetaTarget& target, const proto::RequestHeader& in,
-                          metaserver::Answer answer) {
+                          metaserver::ReplyCallback answer) {
     target.copyset->MutateOnce({.session = in.session_id(),
                                 .sequence = in.sequence(),
                                 .acknowledged = in.acknowledged(),
@@ -79,11 +79,11 @@ Status TransactionClient::Prepare(PartitionId at, const Id& id, PartitionId coor
   return {};
 }
 
-// Now and then its leader crashes within the time that a call takes: chance alone seldom hits that.
-void TransactionClient::Topple(PartitionId partition) {
+// Occasionally crashes the partition's leader during the next call. Random crashes rarely hit that window.
+void TransactionClient::MaybeCrashLeader(PartitionId partition) {
   World& world = cluster_.world;
   const int leader = world.leader(cluster_.routes.at(partition));
-  if (!cluster_.troubles || leader < 0 || !world.random().Percent(4)) return;
+  if (!cluster_.faults_enabled || leader < 0 || !world.random().Percent(4)) return;
   world.At(world.random().Below(8 * kMillisecond),
            [&world, leader] { world.CrashFor(static_cast<size_t>(leader), 200 * kMillisecond); });
 }
@@ -94,13 +94,13 @@ Status TransactionClient::Commit(PartitionId at, const Id& id, const Part& part,
   ToWire(part, request.mutable_part());
   for (const PartitionId p : participants) {
     request.add_participant(p.value);
-    Topple(p);
+    MaybeCrashLeader(p);
   }
-  Topple(at);
+  MaybeCrashLeader(at);
   const Term before = caller_.term(at);
   RETURN_IF_ERROR(caller_.Call(at, "CommitTransaction", request, by));
-  ++cluster_.tally["commits"];
-  cluster_.tally["commits answered by a later leader"] += caller_.term(at) > before;
+  ++cluster_.counts["commits"];
+  cluster_.counts["commits acknowledged by a later leader"] += caller_.term(at) > before;
   return {};
 }
 
@@ -109,16 +109,16 @@ Status TransactionClient::Finish(PartitionId at, const Id& id, bool committed) {
   request.set_committed(committed);
   RETURN_IF_ERROR(caller_.Call(at, "FinishTransaction", request));
   const auto& [own, term] = prepared_[at];
-  cluster_.tally["commits finished by a later leader"] += committed && own == id && caller_.term(at) > term;
+  cluster_.counts["commits finished by a later leader"] += committed && own == id && caller_.term(at) > term;
   return {};
 }
 
 Result<meta::Decision> TransactionClient::Resolve(PartitionId at, const Id& id) {
-  if (cluster_.canary == ClusterCanary::kNoResolve) return meta::Decision();
+  if (cluster_.bug == ClusterBug::kNoResolve) return meta::Decision();
   proto::ResolveTransactionResponse response;
   RETURN_IF_ERROR(caller_.Call(at, "ResolveTransaction", About<proto::ResolveTransactionRequest>(id), nullptr,
                                &response));
-  ++cluster_.tally[response.committed() ? "resolved as committed" : "resolved as given up"];
+  ++cluster_.counts[response.committed() ? "resolved as committed" : "resolved as aborted"];
   return meta::Decision{.committed = response.committed()};
 }
 
@@ -126,13 +126,13 @@ Status TransactionClient::Forget(PartitionId at, const Id& id) {
   return caller_.Call(at, "ForgetTransaction", About<proto::ForgetTransactionRequest>(id));
 }
 
-Status TransactionClient::FinishLeft() {
+Status TransactionClient::FinishAbandoned() {
   for (const auto& [at, group] : cluster_.routes) {
     proto::ListTransactionsResponse left;
     RETURN_IF_ERROR(caller_.Call(at, "ListTransactions", proto::ListTransactionsRequest(), nullptr, &left));
     for (const auto& intent : left.intent()) {
       const meta::LockedBy old{*TransactionIdOf(intent.transaction()), PartitionId(intent.coordinator()), at,
-                               meta::kLockIsOld};
+                               meta::kLockResolveAge};
       RETURN_IF_ERROR(meta::WaitForLock(*this, old, 0));
     }
     for (const auto& decision : left.decision()) {

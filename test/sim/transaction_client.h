@@ -1,5 +1,5 @@
-// TransactionClient: the calls of transactions between partitions, on the handlers of simulated copysets;
-// what client::ClusterCalls is to a mount. While there are troubles, leaders fall around its commits.
+// TransactionClient makes the RPCs of cross-partition transactions against the real handlers of simulated
+// copysets. While faults are enabled, it crashes leaders around its commits.
 #pragma once
 
 #include <functional>
@@ -15,7 +15,7 @@ class TransactionClient final : public meta::TreeClient {
   using Id = meta::TransactionId;
   using Part = meta::TransactionPart;
 
-  // Runs `step`, from which alone calls are made, until it returns false.
+  // Calls `step` repeatedly until it returns false. RPCs may be made only from `step`.
   TransactionClient(Cluster& cluster, std::function<bool(TransactionClient&)> step);
   bool finished() const { return caller_.finished(); }
 
@@ -34,14 +34,15 @@ class TransactionClient final : public meta::TreeClient {
   Timestamp Now() override { return {static_cast<int64_t>(cluster_.world.now()) * 1000}; }
   void Pause(int round) override;
 
-  // As the upkeep of a mount, in all partitions.
-  Status FinishLeft();
+  // Resolves abandoned transactions in all partitions, like a mount's background job.
+  Status FinishAbandoned();
 
  private:
-  void Topple(PartitionId partition);
+  void MaybeCrashLeader(PartitionId partition);
 
   Cluster& cluster_;
-  std::map<PartitionId, std::pair<Id, Term>> prepared_;  // the last there, and under which leader
+  std::map<PartitionId, std::pair<Id, Term>>
+      prepared_;  // The last prepared transaction, and the leader's term.
   Caller caller_;
 };
 

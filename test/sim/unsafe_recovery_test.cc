@@ -1,4 +1,5 @@
-// The majority is lost for good: the survivor goes on alone, and others join it.
+// Tests unsafe recovery: after a majority is permanently lost, the survivor continues alone and new replicas
+// join it.
 #include "metaserver/process/unsafe_recovery.h"
 
 #include <gtest/gtest.h>
@@ -10,15 +11,13 @@
 namespace curvefs::sim {
 namespace {
 
-using enum raft::MemberChange::Kind;
-
-class LastResort : public testing::Test {
+class UnsafeRecoveryTest : public testing::Test {
  protected:
   void SetUp() override {
     world = std::make_unique<World>(
         WorldOptions{.machines = 5,
                      .raft = {.snapshot_entries = 30, .keep_entries = 5, .promote_lag = 5},
-                     .make = MakePlainCopysetMachine});
+                     .make = MakeCopysetMachine});
     group = world->group(0);
     ASSERT_TRUE(world->RunUntil([&] { return world->leader(group) >= 0; }));
   }
@@ -49,30 +48,30 @@ class LastResort : public testing::Test {
       return done;
     }));
   }
-  Result<metaserver::LastResort> Survive(size_t machine, ReplicaId id, ReplicaId state) {
+  Result<metaserver::UnsafeRecoveryReport> Survive(size_t machine, ReplicaId id, ReplicaId state) {
     Disk& disk = world->disk(machine);
     ASSIGN_OR_RETURN(
         auto log,
         raft::LogStore::Open(disk, "/log", {.journal = {.segment_bytes = 32 << 10, .prepare_ahead = false}},
                              nullptr));
-    return metaserver::SurviveAlone(disk, *log, "/state/1-" + std::to_string(state.value), group, id);
+    return metaserver::ForceSingleReplica(disk, *log, "/state/1-" + std::to_string(state.value), group, id);
   }
 
   std::unique_ptr<World> world;
   GroupId group;
 };
 
-TEST_F(LastResort, TheSurvivorServesAndOthersJoin) {
+TEST_F(UnsafeRecoveryTest, SurvivorServesAndOthersJoin) {
   for (uint64_t i = 0; i < 50; ++i) Write(i % 5);
   const size_t survivor = (Leader() + 1) % 3;
   const ReplicaId id = world->replica_on(group, survivor);
   const uint64_t wanted = Read(3);
-  world->Run(kSecond);  // so that the survivor has everything
+  world->Run(kSecond);  // Lets the survivor catch up.
   for (size_t i = 0; i < 3; ++i) world->Crash(i);
   auto done = Survive(survivor, id, id);
   ASSERT_TRUE(done.has_value()) << done.error().ToString();
   EXPECT_EQ(done->before.voters.size(), 3u);
-  EXPECT_EQ(Survive(survivor, id, id).error().code(), Code::kInvalid) << "once is enough";
+  EXPECT_EQ(Survive(survivor, id, id).error().code(), Code::kInvalid) << "it is already the only voter";
   EXPECT_EQ(Survive(survivor, ReplicaId(77), id).error().code(), Code::kInvalid);
 
   world->Start(survivor);
@@ -84,11 +83,11 @@ TEST_F(LastResort, TheSurvivorServesAndOthersJoin) {
 
   for (size_t machine : {3, 4}) {
     const ReplicaId fresh = world->Join(group, machine);
-    Change(kAddLearner, fresh);
-    Change(kPromote, fresh);
+    Change(raft::MemberChange::Kind::kAddLearner, fresh);
+    Change(raft::MemberChange::Kind::kPromote, fresh);
   }
   EXPECT_EQ(world->replica(group, survivor)->status().members.voters.size(), 3u);
-  // They count: the survivor may fail now.
+  // The new replicas form a quorum, so the survivor may fail.
   const uint64_t newest = Read(3);
   world->Run(kSecond);
   world->Crash(survivor);
@@ -96,8 +95,8 @@ TEST_F(LastResort, TheSurvivorServesAndOthersJoin) {
   EXPECT_EQ(Read(3), newest);
 }
 
-// The directory of a metaserver: locked while the process runs, and the operator has to mean it.
-TEST(RecoverCopyset, Refuses) {
+// Recovery requires a stopped metaserver, an existing replica and the operator's confirmation.
+TEST(RecoverCopyset, ChecksPreconditions) {
   test::SimDisk disk;
   ASSERT_TRUE(disk.MakeDir("/server").ok());
   auto recover = [&](uint64_t group, uint64_t replica, bool yes) {
@@ -108,7 +107,7 @@ TEST(RecoverCopyset, Refuses) {
   EXPECT_EQ(recover(5, 7, true).code(), Code::kNotFound) << "not the directory of a metaserver";
   auto running = metaserver::ServerDir::Open(disk, "/server", 7);
   ASSERT_TRUE(running.has_value()) << running.error().ToString();
-  ASSERT_TRUE((*running)->Describe({.id = GroupId(5), .self = ReplicaId(7), .fs = FsId(1)}).ok());
+  ASSERT_TRUE((*running)->WriteDescription({.id = GroupId(5), .self = ReplicaId(7), .fs = FsId(1)}).ok());
   EXPECT_EQ(recover(5, 7, true).code(), Code::kBusy);
   running->reset();
   EXPECT_EQ(recover(5, 7, false).code(), Code::kInvalid);
@@ -117,14 +116,14 @@ TEST(RecoverCopyset, Refuses) {
   EXPECT_EQ(recover(5, 8, true).code(), Code::kInvalid);
 }
 
-// The power fails between the two steps.
-TEST_F(LastResort, InterruptedItIsDoneOrNotDone) {
+// The power fails between saving the state and resetting the log.
+TEST_F(UnsafeRecoveryTest, CanBeRepeatedAfterCrash) {
   for (uint64_t i = 0; i < 20; ++i) Write(i % 5);
   const size_t survivor = (Leader() + 1) % 3;
   const ReplicaId id = world->replica_on(group, survivor);
   world->Run(kSecond);
   for (size_t i = 0; i < 3; ++i) world->Crash(i);
-  // The state is saved; the log's own sync fails, and what it wrote is gone.
+  // Fail each sync in turn until one interrupts the recovery.
   test::SimDisk& disk = world->disk(survivor);
   bool interrupted = false;
   for (uint64_t nth = 1; nth < 20 && !interrupted; ++nth) {

@@ -4,6 +4,7 @@
 #include <cstdio>
 
 #include "base/bytes.h"
+#include "base/format.h"
 #include "base/hash.h"
 #include "base/log.h"
 #include "raft/etcd/etcd_engine.h"
@@ -12,8 +13,8 @@ namespace curvefs::sim {
 namespace {
 
 constexpr int kMessage = 0, kChunk = 1, kReply = 2;
-constexpr Time kPatience = 5 * kMillisecond;  // of messages that nobody waits for
-constexpr uint64_t kRefused = ~uint64_t{0};   // key of a write that is nowhere: nobody may ever see it
+constexpr Time kMaxBatchDelay = 5 * kMillisecond;  // See raft::Message::allow_batching.
+constexpr uint64_t kRefused = ~uint64_t{0};  // The key of a rejected write, whose value must never appear.
 const char* const kKinds[] = {"message", "snapshot", "snapshot reply"};
 
 }  // namespace
@@ -31,7 +32,7 @@ class World::Net final : public raft::Transport {
   void Send(raft::Message m) override {
     std::string bytes;
     EncodeMessage(m, &bytes);
-    world_.Deliver(machine_, m.to, m.group, std::move(bytes), kMessage, m.patient);
+    world_.Deliver(machine_, m.to, m.group, std::move(bytes), kMessage, m.allow_batching);
   }
   void Send(raft::SnapshotChunk chunk) override {
     std::string bytes;
@@ -43,8 +44,8 @@ class World::Net final : public raft::Transport {
     EncodeReply(reply, &bytes);
     world_.Deliver(machine_, reply.to, reply.group, std::move(bytes), kReply);
   }
-  bool Hears(GroupId group, ReplicaId replica) const override {
-    return world_.Hears(machine_, group, replica);
+  bool IsPeerAlive(GroupId group, ReplicaId replica) const override {
+    return world_.IsPeerAlive(machine_, group, replica);
   }
 
  private:
@@ -77,13 +78,13 @@ class World::Syncer final : public raft::LogSyncer {
 };
 
 World::World(WorldOptions options) : options_(options), random_(options.seed), machines_(options.machines) {
-  SetLogSink([](LogLevel, const std::string&) {});  // failures are the order of the day here
+  SetLogSink([](LogLevel, const std::string&) {});  // Errors are expected.
   raft::SeedEtcdEngines(static_cast<int64_t>(options.seed));
   for (Server& m : machines_) {
     m.disk = std::make_unique<test::SimDisk>();
     CURVEFS_CHECK(m.disk->MakeDir("/log").ok() && m.disk->MakeDir("/state").ok() &&
                   m.disk->SyncDir("/").ok());
-    m.disk->SetSyncsAreLies(options.syncs_are_lies);
+    m.disk->SetIgnoreSyncs(options.syncs_are_noops);
     const auto drift = static_cast<uint64_t>(options.clock_drift_percent * 100);
     m.tick = options.tick * (10'000 - drift + random_.Below(2 * drift + 1)) / 10'000;
     m.clock = std::make_unique<MachineClock>(*this);
@@ -136,16 +137,8 @@ bool World::RunUntil(const std::function<bool()>& condition, Time limit) {
   return failure_.empty() && condition();
 }
 
-// As a metaserver's loop does.
 void World::Pump(size_t machine) {
-  Server& m = machines_[machine];
-  m.host->Pump();
-  if (!m.host->patient() || std::exchange(m.hurries, true)) return;
-  WithMachine(machine, 2 * kMillisecond, [this, machine] {
-    machines_[machine].hurries = false;
-    machines_[machine].host->FlushNow();
-    Pump(machine);
-  });
+  machines_[machine].host->Pump();
 }
 
 void World::Tick(size_t machine, uint64_t epoch) {
@@ -154,30 +147,30 @@ void World::Tick(size_t machine, uint64_t epoch) {
   Pump(machine);
   for (const auto& [group, replica] : machines_[machine].replicas) {
     raft::Group* g = machines_[machine].host->Find(group);
-    if (!g) continue;  // it did not open, which has been noticed
+    if (!g) continue;  // Opening it failed, which was already reported.
     raft::GroupStatus status = g->status();
-    if (!status.failure.ok()) Fail("machine " + std::to_string(machine) + ": " + status.failure.ToString());
+    if (!status.failure.ok()) Fail(fmt::format("machine {}: {}", machine, status.failure));
     if (status.leader) OnLeader(group, status.term, status.leader);
-    asleep_ += status.asleep;
+    quiescent_ticks_ += status.quiescent;
     auto* copyset = replica.machine ? replica.machine->copyset() : nullptr;
-    if (copyset) copyset->TickLeases();
+    if (copyset) copyset->Tick();
   }
   Pump(machine);
-  SayAlive(machine);
+  SendKeepalives(machine);
   At(machines_[machine].tick, [this, machine, epoch] { Tick(machine, epoch); });
 }
 
-// Over one-way ways that lose as they lose messages. A machine that was started anew is one that the others
-// have a new connection with.
-void World::SayAlive(size_t from) {
-  if (!options_.sleep) return;
+// Keepalives are lost and delayed like messages. The first one after a restart makes the receiver report the
+// sender's replicas as unreachable, as a new connection would.
+void World::SendKeepalives(size_t from) {
+  if (!options_.quiesce) return;
   for (size_t to = 0; to < machines_.size(); ++to) {
     if (to == from || random_.Percent(options_.loss_percent)) continue;
     Time delay = random_.Between(options_.min_delay, options_.max_delay);
     if (random_.Percent(options_.late_percent)) delay = random_.Below(300 * kMillisecond);
     At(delay, [this, from, to, epoch = machines_[from].epoch] {
       if (!up(to) || cuts_.contains({from, to})) return;
-      Heard& heard = machines_[to].heard[from];
+      LastKeepalive& heard = machines_[to].heard[from];
       if (epoch < heard.epoch) return;
       if (std::exchange(heard.epoch, epoch) != epoch) {
         for (const auto& [group, replica] : machines_[from].replicas)
@@ -189,13 +182,13 @@ void World::SayAlive(size_t from) {
   }
 }
 
-bool World::Hears(size_t machine, GroupId group, ReplicaId replica) const {
+bool World::IsPeerAlive(size_t machine, GroupId group, ReplicaId replica) const {
   auto routes = routes_.find(group);
   if (routes == routes_.end()) return false;
   auto route = routes->second.find(replica);
   if (route == routes->second.end()) return false;
   auto heard = machines_[machine].heard.find(route->second);
-  return options_.sleep && heard != machines_[machine].heard.end() &&
+  return options_.quiesce && heard != machines_[machine].heard.end() &&
          now_ - heard->second.at < options_.tick * options_.raft.election_ticks / 2;
 }
 
@@ -211,8 +204,8 @@ void World::Trace(const std::string& what) {
 }
 
 void World::Fail(const std::string& what) {
-  Trace("WRONG: " + what);
-  if (failure_.empty()) failure_ = what + ", at " + std::to_string(now_) + " µs";
+  Trace("FAILURE: " + what);
+  if (failure_.empty()) failure_ = fmt::format("{}, at {} µs", what, now_);
 }
 
 // ---- Machines
@@ -231,7 +224,7 @@ void World::Start(size_t machine) {
       .cache_bytes = 4 << 10,
       .max_segments = 3};
   auto log = raft::LogStore::Open(*m.disk, "/log", log_options, nullptr);
-  if (!log) return Fail("machine " + std::to_string(machine) + " does not start: " + log.error().ToString());
+  if (!log) return Fail(fmt::format("machine {} failed to start: {}", machine, log.error()));
   m.log = *std::move(log);
   m.engine = raft::MakeEtcdEngine();
   m.net = std::make_unique<Net>(*this, machine);
@@ -247,19 +240,19 @@ void World::Start(size_t machine) {
   Pump(machine);
   At(random_.Below(m.tick), [this, machine, epoch = m.epoch] { Tick(machine, epoch); });
   WithMachine(machine, kSecond, [this, machine] { Trim(machine); });
-  WithMachine(machine, kSecond, [this, machine] { Housekeep(machine); });
+  WithMachine(machine, kSecond, [this, machine] { RunMaintenance(machine); });
 }
 
-void World::Housekeep(size_t machine) {
+void World::RunMaintenance(size_t machine) {
   for (auto& [group, replica] : machines_[machine].replicas) {
     auto* copyset = replica.machine ? replica.machine->copyset() : nullptr;
-    if (copyset && options_.housekeeping) copyset->Housekeep();
+    if (copyset && options_.maintenance) copyset->RunMaintenance();
   }
   Pump(machine);
-  WithMachine(machine, kSecond, [this, machine] { Housekeep(machine); });
+  WithMachine(machine, kSecond, [this, machine] { RunMaintenance(machine); });
 }
 
-// What a server does on its disk's thread, now and then.
+// A real metaserver does this periodically on its sync thread.
 void World::Trim(size_t machine) {
   (void)machines_[machine].log->Trim();
   WithMachine(machine, kSecond, [this, machine] { Trim(machine); });
@@ -282,8 +275,7 @@ void World::OpenReplica(size_t machine, GroupId group, bool create) {
   auto opened = create ? m.host->Create(group, replica.id, *replica.machine)
                        : m.host->Open(group, replica.id, *replica.machine);
   if (!opened) {
-    return Fail("replica on machine " + std::to_string(machine) +
-                " does not open: " + opened.error().ToString());
+    return Fail(fmt::format("the replica on machine {} failed to open: {}", machine, opened.error()));
   }
   replica.machine->Attach(*opened);
 }
@@ -293,7 +285,7 @@ void World::Crash(size_t machine) {
   if (!m.host) return;
   ++crashes_;
   Trace("crash " + std::to_string(machine));
-  if (random_.Percent(30)) {  // in the middle of a sync
+  if (random_.Percent(30)) {  // Crash in the middle of a sync.
     m.disk->SetFailedSyncKeeps(test::SimDisk::Keep::kSome);
     m.disk->FailNth(test::SimDisk::Op::kSync, 1, Code::kIo);
     (void)m.log->Sync();
@@ -321,7 +313,7 @@ void World::Lose(size_t machine) {
 }
 
 void World::Cut(size_t from, size_t to, bool cut) {
-  Trace((cut ? "cut " : "mend ") + std::to_string(from) + ">" + std::to_string(to));
+  Trace(fmt::format("{} {}>{}", cut ? "block" : "unblock", from, to));
   if (cut) {
     cuts_.emplace(from, to);
   } else {
@@ -338,7 +330,7 @@ void World::Isolate(size_t machine, bool cut) {
 }
 
 void World::HealNetwork() {
-  Trace("mend all");
+  Trace("unblock all");
   cuts_.clear();
 }
 
@@ -347,14 +339,15 @@ void World::SetClockRate(size_t machine, double rate) {
   machines_[machine].clock->SetRate(rate);
 }
 
-void World::SetCalm() {
+void World::StopRandomFaults() {
   options_.loss_percent = options_.duplicate_percent = options_.late_percent = 0;
   options_.slow_sync_percent = options_.failed_sync_percent = 0;
 }
 
 // ---- Network
 
-void World::Deliver(size_t from, ReplicaId to, GroupId group, std::string bytes, int kind, bool patient) {
+void World::Deliver(size_t from, ReplicaId to, GroupId group, std::string bytes, int kind,
+                    bool allow_batching) {
   auto route = routes_[group].find(to);
   if (route == routes_[group].end()) return;
   const size_t machine = route->second;
@@ -364,25 +357,26 @@ void World::Deliver(size_t from, ReplicaId to, GroupId group, std::string bytes,
   if (options_.trace) {
     Result<raft::Message> m = curvefs::Fail(Code::kNotFound);
     if (kind == kMessage) m = raft::DecodeMessage(bytes);
-    Trace(std::to_string(from) + ">" + std::to_string(machine) + " " + kKinds[kind] +
-          (m ? " " + std::to_string(static_cast<int>(m->type)) + " term " + std::to_string(m->term) +
-                   " index " + std::to_string(m->index) + " entries " + std::to_string(m->entries.size()) +
-                   " commit " + std::to_string(m->commit)
-             : ""));
+    std::string text = fmt::format("{}>{} {}", from, machine, kKinds[kind]);
+    if (m) {
+      text += fmt::format(" {} term {} index {} entries {} commit {}", static_cast<int>(m->type), m->term,
+                          m->index, m->entries.size(), m->commit);
+    }
+    Trace(text);
   }
   auto arrive = [this, from, machine, bytes = std::move(bytes), kind] {
     if (up(machine) && !cut(from, machine)) Arrive(machine, bytes, kind);
   };
-  Transmit(std::move(arrive), patient);
+  Transmit(std::move(arrive), allow_batching);
 }
 
-void World::Transmit(const std::function<void()>& arrive, bool patient) {
+void World::Transmit(const std::function<void()>& arrive, bool allow_batching) {
   for (int copy = 0; copy < 2; ++copy) {
     if (copy == 1 && !random_.Percent(options_.duplicate_percent)) break;
     if (random_.Percent(options_.loss_percent)) continue;
     Time delay = random_.Between(options_.min_delay, options_.max_delay);
     if (random_.Percent(options_.late_percent)) delay = random_.Below(300 * kMillisecond);
-    if (patient) delay += random_.Below(kPatience);
+    if (allow_batching) delay += random_.Below(kMaxBatchDelay);
     At(delay, arrive);
   }
 }
@@ -390,7 +384,7 @@ void World::Transmit(const std::function<void()>& arrive, bool patient) {
 void World::Arrive(size_t to, const std::string& bytes, int kind) {
   raft::Host& host = *machines_[to].host;
   auto receive = [&](auto decoded) {
-    if (!decoded) return Fail("a message cannot be read: " + decoded.error().ToString());
+    if (!decoded) return Fail(fmt::format("failed to decode a message: {}", decoded.error()));
     host.Receive(*std::move(decoded));
   };
   switch (kind) {
@@ -476,7 +470,7 @@ void World::Leave(GroupId group, size_t machine) {
   routes_[group].erase(m.replicas.at(group).id);
   (void)m.disk->Remove(Path(group, m.replicas.at(group).id));
   m.replicas.erase(group);
-  // A replica that is gone must not come back with an old log under the id of another.
+  // Make the removal durable, so that a later replica on this machine cannot inherit the old log.
   (void)m.log->Sync();
 }
 
@@ -495,8 +489,8 @@ Watcher World::WatcherFor(size_t machine, GroupId group) {
           },
       .leads =
           [this, machine, group, id](bool leads, Term term) {
-            Trace("machine " + std::to_string(machine) + (leads ? " leads" : " leads no more,") + " group " +
-                  std::to_string(group.value) + " term " + std::to_string(term));
+            Trace(fmt::format("machine {} {} group {} term {}", machine, leads ? "leads" : "stops leading",
+                              group, term));
             if (leads) OnLeader(group, term, id);
           },
       .members =
@@ -530,8 +524,7 @@ void World::OnApplied(GroupId group, size_t machine, const raft::Entry& entry, u
   if (entry.kind == raft::EntryKind::kData) (void)DecodeWrite(raft::BytesOf(entry.payload), &key, &value);
   auto [it, first] = committed_[group].try_emplace(entry.index, Committed{hash, value});
   if (!first && it->second.hash != hash) {
-    return Fail("machine " + std::to_string(machine) + " applied something else at index " +
-                std::to_string(entry.index));
+    return Fail(fmt::format("machine {} applied a different entry at index {}", machine, entry.index));
   }
   if (!first || value == 0) return;
   Mix(hash);
@@ -552,23 +545,23 @@ void World::Write(GroupId group, size_t machine, uint64_t key, Done done) {
   const size_t at = history.size();
   history.push_back({.key = key, .write = true, .value = value, .begin = now_, .id = at + 1});
   state(group, machine)
-      ->Write(key, value, random_.Below(200),
-              [this, group, at, value, done = std::move(done)](Result<Index> index) {
-                Operation& op = histories_.at(group)[at];
-                if (index) {
-                  op.end = now_;
-                  ++acknowledged_;
-                  auto& places = index_of_value_[group];
-                  auto it = places.find(value);
-                  if (*index != 0 && (it == places.end() || it->second != *index)) {
-                    Fail("write of " + std::to_string(value) + " was acknowledged and is not at index " +
-                         std::to_string(*index));
-                  }
-                } else if (index.error().code() != Code::kTimedOut) {
-                  op.key = kRefused;
-                }
-                if (done) done(index ? Status() : index.error());
-              });
+      ->Write(
+          key, value, random_.Below(200),
+          [this, group, at, value, done = std::move(done)](Result<Index> index) {
+            Operation& op = histories_.at(group)[at];
+            if (index) {
+              op.end = now_;
+              ++acknowledged_;
+              auto& places = index_of_value_[group];
+              auto it = places.find(value);
+              if (*index != 0 && (it == places.end() || it->second != *index)) {
+                Fail(fmt::format("the write of {} was acknowledged but is not at index {}", value, *index));
+              }
+            } else if (index.error().code() != Code::kTimedOut) {
+              op.key = kRefused;
+            }
+            if (done) done(index ? Status() : index.error());
+          });
   Pump(machine);
 }
 
@@ -590,21 +583,21 @@ void World::Read(GroupId group, size_t machine, uint64_t key, Done done) {
   Pump(machine);
 }
 
-// ---- Outcome
+// ---- Results
 
 void World::CheckHistory(GroupId group) {
   std::vector<Operation> history = histories_.at(group);
   std::erase_if(history, [&](const Operation& op) {
     if (op.key != kRefused) return false;
-    if (index_of_value_[group].contains(op.value)) Fail("a refused write was applied");
+    if (index_of_value_[group].contains(op.value)) Fail("a rejected write was applied");
     return true;
   });
   if (std::string what = FindViolation(history); !what.empty()) Fail("not linearizable: " + what);
 }
 
-void World::CheckSettled(GroupId group) {
+void World::CheckConverged(GroupId group) {
   const int first = leader(group);
-  if (first < 0) return Fail("nobody leads after all is well again");
+  if (first < 0) return Fail("there is no leader after the faults ended");
   raft::GroupStatus wanted = replica(group, static_cast<size_t>(first))->status();
   for (size_t i = 0; i < machines_.size(); ++i) {
     raft::Group* g = replica(group, i);
@@ -613,15 +606,15 @@ void World::CheckSettled(GroupId group) {
     if (!status.failure.ok()) return Fail("a replica has stopped: " + status.failure.ToString());
     if (status.applied != wanted.applied || status.members != wanted.members ||
         state(group, i)->Dump() != state(group, static_cast<size_t>(first))->Dump()) {
-      return Fail("machine " + std::to_string(i) + " has applied " + std::to_string(status.applied) +
-                  ", the leader on " + std::to_string(first) + " " + std::to_string(wanted.applied));
+      return Fail(fmt::format("machine {} at index {} differs from the leader on machine {} at index {}", i,
+                              status.applied, first, wanted.applied));
     }
   }
-  // What was acknowledged is in the log of the leader's state: the same hash chain, so being in it once is
-  // enough.
+  // All replicas applied the same entries, so it is enough that each acknowledged write was applied
+  // somewhere.
   for (const Operation& op : histories_.at(group)) {
     if (!op.write || op.end == Operation::kNever) continue;
-    if (options_.make) break;  // its entries do not tell; the history does
+    if (options_.make) break;  // A copyset's entries are opaque, so CheckHistory covers this.
     auto it = index_of_value_[group].find(op.value);
     if (it == index_of_value_[group].end() || it->second > wanted.applied) {
       return Fail("acknowledged write " + std::to_string(op.value) + " is lost");

@@ -1,9 +1,8 @@
-// The engine under etcd, Kubernetes and CockroachDB: go.etcd.io/etcd/raft 3.4.23, unmodified, behind a shim
-// in Go (src/raft/shim). Who includes this links a Go runtime: curvefs-metaserver and the tests of raft,
-// nobody else.
+// Implements Engine with etcd's Raft library, go.etcd.io/raft/v3, through the Go shim in src/raft/shim. See
+// ADR 0005.
 //
-// Rule 7 of DESIGN §6: the runtime does not survive fork. A process that links this must not fork after its
-// start.
+// Using this header links a Go runtime, so only curvefs-metaserver and tests may do so. Such a process must
+// not fork, because the runtime does not survive it.
 #pragma once
 
 #include <cstdint>
@@ -16,14 +15,14 @@ namespace curvefs::raft {
 
 std::unique_ptr<Engine> MakeEtcdEngine();
 
-// From now on elections of all groups of the process draw their times from this seed (rule 4). For
-// simulations.
+// Makes the election timeouts of all engines in the process reproducible, for simulations. No other thread
+// may be using an engine during the call.
 void SeedEtcdEngines(int64_t seed);
 
-// Runs `main` on a new thread on which Engine::Run is cheap (rule 6); otherwise a thread like any other.
+// Runs `main` on a new detached thread that the Go runtime owns. Engine::Run is cheaper on such a thread.
 void StartEngineThread(std::function<void()> main);
 
-// Makes the engine panic in this group at the next Run: for the test that this stops the group and no more.
+// Makes the group panic during the next Run. `engine` must come from MakeEtcdEngine.
 void PanicForTest(Engine& engine, GroupId group);
 
 }  // namespace curvefs::raft

@@ -6,10 +6,10 @@
 #include <map>
 #include <mutex>
 
+#include "raft/etcd/host_fixture_test.h"
+
 namespace curvefs::raft {
 namespace {
-
-const ReplicaId k1{1}, k2{2}, k3{3};
 
 EngineGroup Fresh(ReplicaId self, Members members) {
   SnapshotMeta base{.index = 1, .term = 1, .members = members};
@@ -29,8 +29,8 @@ Output RunOne(Engine& engine, GroupId group) {
   return out;
 }
 
-// Acknowledges Ready after Ready until the group is quiet; returns all that were seen.
-std::vector<Ready> Settle(Engine& engine, GroupId group, Output first) {
+// Advances until the group produces no more Readys, and returns all of them.
+std::vector<Ready> Drain(Engine& engine, GroupId group, Output first) {
   std::vector<Ready> seen;
   Output out = std::move(first);
   while (out.ready) {
@@ -41,23 +41,36 @@ std::vector<Ready> Settle(Engine& engine, GroupId group, Output first) {
   return seen;
 }
 
-TEST(EtcdEngine, ASingleVoterElectsItselfAndCommits) {
+// Wins the pre-vote and the vote as the only voter. Each of them needs one Advance, at which the engine
+// counts its own vote. Returns the first Output as the leader.
+Output WinElection(Engine& engine, GroupId group) {
+  engine.Campaign(group);
+  Output out = RunOne(engine, group);
+  while (out.ready && out.status.role != Role::kLeader) {
+    engine.Advance(group);
+    out = RunOne(engine, group);
+  }
+  return out;
+}
+
+TEST(EtcdEngine, SingleVoterElectsItselfAndCommits) {
   auto engine = MakeEtcdEngine();
   GroupId g(7);
   engine->AddGroup(g, Fresh(k1, {.voters = {k1}}));
   engine->Propose(g, 50, 3);
   Output out = RunOne(*engine, g);
-  EXPECT_EQ(out.dropped, std::vector<Handle>{50});  // nobody leads yet
-  engine->Campaign(g);
-  out = RunOne(*engine, g);
+  EXPECT_EQ(out.dropped, std::vector<Handle>{50});  // There is no leader yet.
+  out = WinElection(*engine, g);
   EXPECT_EQ(out.status.role, Role::kLeader);
   EXPECT_EQ(out.status.hard.term, 2u);
-  auto ready = Settle(*engine, g, std::move(out));
-  ASSERT_EQ(ready.size(), 1u);
+  auto ready = Drain(*engine, g, std::move(out));
+  ASSERT_EQ(ready.size(), 2u);
   EXPECT_TRUE(ready[0].must_sync);
   ASSERT_EQ(ready[0].entries.size(), 1u);
   EXPECT_EQ(ready[0].entries[0].index, 2u);
   EXPECT_EQ(ready[0].entries[0].handle, 0u);
+  ASSERT_EQ(ready[1].committed.size(), 1u);
+  EXPECT_FALSE(ready[1].must_sync);
 
   engine->Propose(g, 51, 1000);
   engine->Propose(g, 52, 2000);
@@ -65,25 +78,25 @@ TEST(EtcdEngine, ASingleVoterElectsItselfAndCommits) {
   ASSERT_EQ(out.ready->entries.size(), 2u);
   EXPECT_EQ(out.ready->entries[1].handle, 52u);
   EXPECT_EQ(out.ready->entries[1].size, 2000u);
-  EXPECT_EQ(out.ready->committed.size(), 2u);
+  EXPECT_TRUE(out.ready->committed.empty()) << "the leader's own copy counts only after Advance";
   // No second Ready while one is outstanding.
   engine->Propose(g, 53, 1);
   EXPECT_FALSE(RunOne(*engine, g).ready.has_value());
   engine->Advance(g);
   out = RunOne(*engine, g);
   ASSERT_TRUE(out.ready.has_value());
+  EXPECT_EQ(out.ready->committed.size(), 2u);
   EXPECT_EQ(out.ready->entries.at(0).handle, 53u);
 }
 
-TEST(EtcdEngine, MembersChangeOneAtATimeAsV1) {
+TEST(EtcdEngine, AllowsOneMembershipChangeAtATime) {
   auto engine = MakeEtcdEngine();
   GroupId g(7);
   engine->AddGroup(g, Fresh(k1, {.voters = {k1}}));
-  engine->Campaign(g);
-  Settle(*engine, g, RunOne(*engine, g));
+  Drain(*engine, g, WinElection(*engine, g));
   MemberChange change{.kind = MemberChange::Kind::kAddLearner, .replica = k2};
   engine->ProposeChange(g, 60, 9, change);
-  engine->ProposeChange(g, 61, 9, change);  // one at a time: this one becomes an empty entry
+  engine->ProposeChange(g, 61, 9, change);  // Becomes an empty entry.
   Output out = RunOne(*engine, g);
   ASSERT_EQ(out.ready->entries.size(), 2u);
   EXPECT_EQ(out.ready->entries[0].kind, EntryKind::kChange);
@@ -91,12 +104,16 @@ TEST(EtcdEngine, MembersChangeOneAtATimeAsV1) {
   EXPECT_EQ(out.ready->entries[0].size, 9u);
   EXPECT_EQ(out.ready->entries[1].kind, EntryKind::kData);
   EXPECT_EQ(out.ready->entries[1].handle, 0u);
-  engine->ApplyChange(g, out.ready->entries[0].index, change);
+  engine->Advance(g);
+  out = RunOne(*engine, g);
+  ASSERT_TRUE(out.ready.has_value());
+  ASSERT_EQ(out.ready->committed.size(), 2u);
+  engine->ApplyChange(g, out.ready->committed[0].index, change);
   engine->Advance(g);
   out = RunOne(*engine, g);
   EXPECT_EQ(out.members, (Members{.voters = {k1}, .learners = {k2}}));
-  // The new replica has nothing, and the log begins at 2: it needs a snapshot, but the one there is does not
-  // know it (rule 3).
+  // The log starts at index 2, so the empty learner needs a snapshot. The existing one does not list it as a
+  // member.
   auto find_snapshot = [&](std::vector<Ready> all) {
     for (Ready& r : all) {
       for (EngineMessage& m : r.messages) {
@@ -105,14 +122,13 @@ TEST(EtcdEngine, MembersChangeOneAtATimeAsV1) {
     }
     return Index{0};
   };
-  Settle(*engine, g, std::move(out));
+  Drain(*engine, g, std::move(out));
   Message reject;
   reject.type = MessageType::kAppendReply;
   reject.group = g;
   reject.from = k2;
   reject.to = k1;
   reject.term = 2;
-  reject.index = 2;  // where the leader probes: the last index when the learner was added, less one
   reject.reject = true;
   bool wanted = false;
   for (Index probe : {3, 2, 1}) {
@@ -120,20 +136,20 @@ TEST(EtcdEngine, MembersChangeOneAtATimeAsV1) {
     engine->Step(g, reject, {});
     out = RunOne(*engine, g);
     wanted |= out.wants_snapshot;
-    EXPECT_EQ(find_snapshot(Settle(*engine, g, std::move(out))), 0u);
+    EXPECT_EQ(find_snapshot(Drain(*engine, g, std::move(out))), 0u);
   }
   EXPECT_TRUE(wanted);
-  engine->SnapshotMade(g, {.index = 4, .term = 2, .members = {.voters = {k1}, .learners = {k2}}});
+  engine->OnSnapshotCreated(g, {.index = 4, .term = 2, .members = {.voters = {k1}, .learners = {k2}}});
   engine->Compact(g, 4);
   for (int i = 0; i < 3; ++i) engine->Tick(g);
   reject.type = MessageType::kHeartbeatReply;
   reject.reject = false;
   engine->Step(g, reject, {});
   out = RunOne(*engine, g);
-  EXPECT_EQ(find_snapshot(Settle(*engine, g, std::move(out))), 4u);
+  EXPECT_EQ(find_snapshot(Drain(*engine, g, std::move(out))), 4u);
 }
 
-TEST(EtcdEngine, AFollowerTakesEntriesByHandleAndGivesThemByIndex) {
+TEST(EtcdEngine, FollowerIdentifiesEntriesByHandleUntilDurable) {
   auto engine = MakeEtcdEngine();
   GroupId g(7);
   engine->AddGroup(g, Fresh(k1, {.voters = {k1, k2, k3}}));
@@ -160,7 +176,7 @@ TEST(EtcdEngine, AFollowerTakesEntriesByHandleAndGivesThemByIndex) {
   EXPECT_EQ(out.ready->messages[0].type, MessageType::kAppendReply);
   EXPECT_EQ(out.ready->messages[0].index, 3u);
   engine->Advance(g);
-  Settle(*engine, g, RunOne(*engine, g));
+  Drain(*engine, g, RunOne(*engine, g));
   append.commit = 3;
   append.index = 3;
   append.log_term = 2;
@@ -169,13 +185,11 @@ TEST(EtcdEngine, AFollowerTakesEntriesByHandleAndGivesThemByIndex) {
   out = RunOne(*engine, g);
   ASSERT_EQ(out.ready->committed.size(), 2u);
   EXPECT_EQ(out.ready->committed[0].handle, 0u);
-  EXPECT_FALSE(out.ready->must_sync);  // how far it is committed need not be durable
+  EXPECT_FALSE(out.ready->must_sync);  // The commit index does not have to be durable.
 }
 
-// What only a leader may be asked, asked of one that has just been deposed: the engine would pass it on to
-// the new leader in a message of a kind that we do not send, the question with its context in place of a
-// payload.
-TEST(EtcdEngine, AFollowerPassesNothingOn) {
+// The library would forward these requests to the leader, using message types that we do not support.
+TEST(EtcdEngine, FollowerDoesNotForwardLeaderRequests) {
   auto engine = MakeEtcdEngine();
   GroupId g(7);
   engine->AddGroup(g, Fresh(k1, {.voters = {k1, k2, k3}}));
@@ -191,7 +205,7 @@ TEST(EtcdEngine, AFollowerPassesNothingOn) {
   Output out = RunOne(*engine, g);
   EXPECT_EQ(out.panic, "");
   EXPECT_EQ(out.status.leader, k2);
-  for (const Ready& ready : Settle(*engine, g, std::move(out))) {
+  for (const Ready& ready : Drain(*engine, g, std::move(out))) {
     EXPECT_TRUE(ready.reads.empty());
     for (const EngineMessage& m : ready.messages) EXPECT_EQ(m.type, MessageType::kHeartbeatReply);
   }
@@ -213,8 +227,7 @@ TEST(EtcdEngine, RestartsFromItsLog) {
   EXPECT_EQ(out.status.hard, state.hard);
 }
 
-// Rule 2, at the last place that can keep it.
-TEST(EtcdEngine, ASnapshotDuringAReadyIsRefused) {
+TEST(EtcdEngine, SnapshotDuringOutstandingReadyStopsGroup) {
   auto engine = MakeEtcdEngine();
   GroupId g(7);
   engine->AddGroup(g, Fresh(k1, {.voters = {k1, k2, k3}}));
@@ -231,8 +244,7 @@ TEST(EtcdEngine, ASnapshotDuringAReadyIsRefused) {
   EXPECT_NE(RunOne(*engine, g).panic.find("outstanding"), std::string::npos);
 }
 
-// Rule 8.
-TEST(EtcdEngine, APanicStopsItsGroupAndNoOther) {
+TEST(EtcdEngine, PanicStopsOnlyItsOwnGroup) {
   auto engine = MakeEtcdEngine();
   engine->AddGroup(GroupId(1), Fresh(k1, {.voters = {k1}}));
   engine->AddGroup(GroupId(2), Fresh(k1, {.voters = {k1}}));
@@ -241,25 +253,26 @@ TEST(EtcdEngine, APanicStopsItsGroupAndNoOther) {
   engine->Campaign(GroupId(2));
   std::map<GroupId, Output> outs;
   engine->Run([&](GroupId g, Output& out) { outs[g] = std::move(out); });
-  EXPECT_EQ(outs[GroupId(1)].panic, "asked to");
+  EXPECT_EQ(outs[GroupId(1)].panic, "requested by a test");
   EXPECT_EQ(outs[GroupId(2)].panic, "");
-  EXPECT_EQ(outs[GroupId(2)].status.role, Role::kLeader);
+  EXPECT_EQ(outs[GroupId(2)].status.role, Role::kPreCandidate);
+  Drain(*engine, GroupId(2), std::move(outs[GroupId(2)]));
+  engine->Tick(GroupId(2));
+  EXPECT_EQ(RunOne(*engine, GroupId(2)).status.role, Role::kLeader);
   engine->Tick(GroupId(1));
   EXPECT_FALSE(RunOne(*engine, GroupId(1)).panic.empty());
-  // A state that makes no sense is a panic too.
+  // An inconsistent initial state also causes a panic.
   EngineGroup broken = Fresh(k1, {.voters = {k1}});
   broken.applied = 99;
   engine->AddGroup(GroupId(3), broken);
   EXPECT_NE(RunOne(*engine, GroupId(3)).panic.find("out of range"), std::string::npos);
   engine->RemoveGroup(GroupId(1));
   engine->AddGroup(GroupId(1), Fresh(k1, {.voters = {k1}}));
-  engine->Campaign(GroupId(1));
-  EXPECT_EQ(RunOne(*engine, GroupId(1)).status.role, Role::kLeader);
+  EXPECT_EQ(WinElection(*engine, GroupId(1)).status.role, Role::kLeader);
 }
 
-// Rule 4: which tick starts an election depends on the seed alone.
-TEST(EtcdEngine, ElectionsFollowTheSeed) {
-  auto ticks_to_stand = [](int64_t seed) {
+TEST(EtcdEngine, ElectionTimeoutsFollowSeed) {
+  auto ticks_to_campaign = [](int64_t seed) {
     SeedEtcdEngines(seed);
     std::vector<int> ticks;
     auto engine = MakeEtcdEngine();
@@ -269,7 +282,7 @@ TEST(EtcdEngine, ElectionsFollowTheSeed) {
       for (int n = 1;; ++n) {
         engine->Tick(g);
         Output out = RunOne(*engine, g);
-        if (out.status.role != Role::kPreCandidate) continue;  // rule 4: pre-vote is on
+        if (out.status.role != Role::kPreCandidate) continue;  // Pre-vote is enabled.
         EXPECT_EQ(out.ready->messages.at(0).type, MessageType::kPreVote);
         ticks.push_back(n);
         break;
@@ -277,19 +290,18 @@ TEST(EtcdEngine, ElectionsFollowTheSeed) {
     }
     return ticks;
   };
-  auto first = ticks_to_stand(1);
-  EXPECT_EQ(first, ticks_to_stand(1));
-  EXPECT_NE(first, ticks_to_stand(2));
+  auto first = ticks_to_campaign(1);
+  EXPECT_EQ(first, ticks_to_campaign(1));
+  EXPECT_NE(first, ticks_to_campaign(2));
   for (int n : first) EXPECT_TRUE(n >= 10 && n < 20) << n;
 }
 
-// Rule 4: check-quorum is on.
-TEST(EtcdEngine, ALeaderWithoutAQuorumStepsDown) {
+TEST(EtcdEngine, LeaderWithoutQuorumStepsDown) {
   auto engine = MakeEtcdEngine();
   GroupId g(7);
   engine->AddGroup(g, Fresh(k1, {.voters = {k1, k2}}));
   engine->Campaign(g);
-  Settle(*engine, g, RunOne(*engine, g));
+  Drain(*engine, g, RunOne(*engine, g));
   Message vote;
   vote.group = g;
   vote.from = k2;
@@ -297,36 +309,34 @@ TEST(EtcdEngine, ALeaderWithoutAQuorumStepsDown) {
   vote.term = 2;
   vote.type = MessageType::kPreVoteReply;
   engine->Step(g, vote, {});
-  Settle(*engine, g, RunOne(*engine, g));
+  Drain(*engine, g, RunOne(*engine, g));
   vote.type = MessageType::kVoteReply;
   engine->Step(g, vote, {});
   Output out = RunOne(*engine, g);
   EXPECT_EQ(out.status.role, Role::kLeader);
-  Settle(*engine, g, std::move(out));
+  Drain(*engine, g, std::move(out));
   Role role = Role::kLeader;
   for (int i = 0; i < 40 && role == Role::kLeader; ++i) {
     engine->Tick(g);
     out = RunOne(*engine, g);
     role = out.status.role;
-    Settle(*engine, g, std::move(out));
+    Drain(*engine, g, std::move(out));
   }
   EXPECT_NE(role, Role::kLeader);
 }
 
-TEST(EtcdEngine, ResultsLargerThanTheBuffer) {
+TEST(EtcdEngine, ReturnsResultsLargerThanBuffer) {
   auto engine = MakeEtcdEngine();
   GroupId g(7);
   engine->AddGroup(g, Fresh(k1, {.voters = {k1}}));
-  engine->Campaign(g);
-  Settle(*engine, g, RunOne(*engine, g));
+  Drain(*engine, g, WinElection(*engine, g));
   for (Handle h = 100; h < 20100; ++h) engine->Propose(g, h, 1);
   Output out = RunOne(*engine, g);
   ASSERT_EQ(out.ready->entries.size(), 20000u);
   EXPECT_EQ(out.ready->entries.back().handle, 20099u);
 }
 
-// Rule 6.
-TEST(EtcdEngine, RunsOnAThreadOfTheRuntime) {
+TEST(EtcdEngine, RunsOnGoRuntimeThread) {
   std::mutex mu;
   std::condition_variable changed;
   bool done = false;
@@ -334,8 +344,7 @@ TEST(EtcdEngine, RunsOnAThreadOfTheRuntime) {
   StartEngineThread([&] {
     auto engine = MakeEtcdEngine();
     engine->AddGroup(GroupId(1), Fresh(k1, {.voters = {k1}}));
-    engine->Campaign(GroupId(1));
-    Role now = RunOne(*engine, GroupId(1)).status.role;
+    Role now = WinElection(*engine, GroupId(1)).status.role;
     std::lock_guard lock(mu);
     role = now;
     done = true;

@@ -1,5 +1,5 @@
-// The driver under a magnifying glass: one replica, with disk, transport, clock and state machine in the
-// test's hands. Whole groups are in test/sim.
+// A fixture that runs a single replica with the real engine. The test controls its disk, transport, clock and
+// state machine. Tests of entire groups are in test/sim.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -24,13 +24,13 @@ struct FakeTransport final : Transport {
   void Send(Message m) override { messages.push_back(std::move(m)); }
   void Send(SnapshotChunk c) override { chunks.push_back(std::move(c)); }
   void Send(SnapshotReply r) override { replies.push_back(std::move(r)); }
-  bool Hears(GroupId, ReplicaId replica) const override { return heard.contains(replica); }
+  bool IsPeerAlive(GroupId, ReplicaId replica) const override { return alive.contains(replica); }
   size_t Count(MessageType type) const {
     size_t n = 0;
     for (const Message& m : messages) n += m.type == type;
     return n;
   }
-  std::set<ReplicaId> heard;
+  std::set<ReplicaId> alive;
   std::vector<Message> messages;
   std::vector<SnapshotChunk> chunks;
   std::vector<SnapshotReply> replies;
@@ -39,7 +39,7 @@ struct FakeTransport final : Transport {
 struct FakeSyncer final : LogSyncer {
   explicit FakeSyncer(LogStore*& log) : log_(log) {}
   void Sync(std::function<void(Status)> done) override { waiting.push_back(std::move(done)); }
-  bool Finish(bool succeed = true) {  // one of them
+  bool Finish(bool succeed = true) {  // Completes the oldest waiting sync.
     if (waiting.empty()) return false;
     auto done = std::move(waiting.front());
     waiting.pop_front();
@@ -132,8 +132,7 @@ class HostTest : public testing::Test {
   void OpenLog() {
     auto opened = LogStore::Open(
         disk, "/log",
-        {.journal = {.segment_bytes = 64 << 10, .prepare_ahead = false}, .copied_at_once_bytes = 1000},
-        nullptr);
+        {.journal = {.segment_bytes = 64 << 10, .prepare_ahead = false}, .eager_copy_bytes = 1000}, nullptr);
     ASSERT_TRUE(opened.has_value()) << opened.error().ToString();
     log = *std::move(opened);
     log_pointer = log.get();
@@ -148,8 +147,8 @@ class HostTest : public testing::Test {
     host->Pump();
     return made ? *made : nullptr;
   }
-  // Pump and sync until nothing moves.
-  void Settle() {
+  // Pumps and syncs until no work is left.
+  void Drain() {
     do host->Pump();
     while (syncer.Finish());
   }
@@ -162,20 +161,20 @@ class HostTest : public testing::Test {
     m.term = term;
     return m;
   }
-  // Replica 1 of three becomes the leader of term 2.
-  Group* Lead(FakeMachine& machine, int ticks_before = 0) {
+  // Makes replica 1 the leader of term 2.
+  Group* BecomeLeader(FakeMachine& machine, int ticks_before = 0) {
     Group* group = Create(kGroup, machine);
     for (int i = 0; i < ticks_before; ++i) host->Tick();
     group->Campaign();
-    Settle();
+    Drain();
     host->Receive(From(k2, MessageType::kPreVoteReply, 2));
-    Settle();
+    Drain();
     host->Receive(From(k2, MessageType::kVoteReply, 2));
-    Settle();
+    Drain();
     Message reply = From(k2, MessageType::kAppendReply, 2);
     reply.index = 2;
     host->Receive(reply);
-    Settle();
+    Drain();
     EXPECT_TRUE(group->leads());
     transport.messages.clear();
     return group;
@@ -184,7 +183,7 @@ class HostTest : public testing::Test {
     Message reply = From(from, MessageType::kAppendReply, term);
     reply.index = index;
     host->Receive(reply);
-    Settle();
+    Drain();
   }
   SnapshotChunk Chunk(Index index, std::string data, uint64_t offset, bool last) {
     return {.group = kGroup,

@@ -3,17 +3,16 @@
 namespace curvefs::raft {
 namespace {
 
-// Rule 1: hard state and entries are durable before a message that depends on them goes out.
-TEST_F(HostTest, NothingIsSentBeforeItIsDurable) {
+TEST_F(HostTest, MessagesWaitUntilStateIsDurable) {
   FakeMachine machine(First({k1, k2, k3}));
   Group* group = Create(kGroup, machine);
   group->Campaign();
   host->Pump();
-  EXPECT_EQ(transport.Count(MessageType::kPreVote), 2u);  // depends on nothing new
+  EXPECT_EQ(transport.Count(MessageType::kPreVote), 2u);  // A pre-vote changes no persistent state.
   host->Receive(From(k2, MessageType::kPreVoteReply, 2));
   host->Pump();
-  EXPECT_EQ(transport.Count(MessageType::kVote), 0u);  // the vote for itself is not durable
-  ASSERT_TRUE(syncer.Finish(false));                   // and a failed sync does not make it so
+  EXPECT_EQ(transport.Count(MessageType::kVote), 0u);  // Its own vote is not durable yet.
+  ASSERT_TRUE(syncer.Finish(false));                   // A failed sync does not change that.
   host->Pump();
   EXPECT_EQ(transport.Count(MessageType::kVote), 0u);
   host->Tick();
@@ -22,9 +21,9 @@ TEST_F(HostTest, NothingIsSentBeforeItIsDurable) {
   EXPECT_EQ(transport.Count(MessageType::kVote), 2u);
   host->Receive(From(k2, MessageType::kVoteReply, 2));
   host->Pump();
-  EXPECT_EQ(transport.Count(MessageType::kAppend), 2u);  // does not depend on the leader's own copy
+  EXPECT_EQ(transport.Count(MessageType::kAppend), 2u);  // Appends do not wait for the leader's sync.
   ASSERT_TRUE(syncer.Finish());
-  // What was sent is there after a crash.
+  // The state behind those messages survives a crash.
   host.reset();
   log.reset();
   disk.Crash(1, SimDisk::Keep::kNothing);
@@ -34,18 +33,18 @@ TEST_F(HostTest, NothingIsSentBeforeItIsDurable) {
   EXPECT_EQ(log->Info(kGroup)->last, 2u);
 }
 
-// Rule 1, the fine print: a leader's appends go out while it syncs, but what its own copy helps to commit is
-// neither applied nor acknowledged nor told to anybody before that copy is durable.
-TEST_F(HostTest, AppendsGoOutWhileTheLeaderSyncs) {
+// An entry whose quorum includes the leader is not applied, acknowledged or announced as committed until the
+// leader's copy is durable.
+TEST_F(HostTest, LeaderSendsAppendsDuringItsSync) {
   FakeMachine machine(First({k1, k2, k3}));
-  Group* group = Lead(machine);
+  Group* group = BecomeLeader(machine);
   Index first = 0, second = 0;
   ASSERT_TRUE(group->Propose(MakePayload("x"), [&](Result<Index> r) { first = r.value_or(0); }).ok());
   host->Pump();
-  ASSERT_EQ(transport.Count(MessageType::kAppend), 1u);  // to k2; of k3 the engine knows nothing yet
+  ASSERT_EQ(transport.Count(MessageType::kAppend), 1u);  // Only to k2. The probe of k3 is still unanswered.
   EXPECT_EQ(transport.messages[0].entries.size(), 1u);
   EXPECT_LT(transport.messages[0].commit, 3u);
-  // A follower has it; this replica counts as another one only when it is durable here too.
+  // One follower has the entry, but the leader's copy does not count yet.
   Message reply = From(k2, MessageType::kAppendReply, 2);
   reply.index = 3;
   host->Receive(reply);
@@ -55,7 +54,7 @@ TEST_F(HostTest, AppendsGoOutWhileTheLeaderSyncs) {
   EXPECT_EQ(machine.text, "");
   for (const Message& m : transport.messages) EXPECT_LT(m.commit, 3u);
   ASSERT_TRUE(syncer.Finish());
-  // And it does not wait for the next entry's sync.
+  // The entry does not wait for the sync of the next one.
   EXPECT_EQ(first, 3u);
   EXPECT_EQ(machine.text, "x");
   EXPECT_EQ(second, 0u);
@@ -63,107 +62,70 @@ TEST_F(HostTest, AppendsGoOutWhileTheLeaderSyncs) {
   EXPECT_EQ(second, 4u);
 }
 
-// What nobody waits for goes out with the next that somebody does, or at FlushNow; in its order, in one
-// round.
-TEST_F(HostTest, PatientProposalsGoTogether) {
+// An entry is sent immediately to the follower that acknowledges first, and may be delayed for the other.
+TEST_F(HostTest, OnlyPreferredFollowerGetsEntriesImmediately) {
   FakeMachine machine(First({k1, k2, k3}));
-  Group* group = Lead(machine);
-  std::string done;
-  auto propose = [&](const char* text, bool patient) {
-    auto note = [&done, text](Result<Index> r) { done += r ? text : "!"; };
-    ASSERT_TRUE(group->Propose(MakePayload(text), note, patient).ok());
-    host->Pump();
-  };
-  propose("a", true);
-  propose("b", true);
-  EXPECT_TRUE(host->patient());
-  EXPECT_EQ(group->status().proposals, 2u);
-  EXPECT_EQ(transport.Count(MessageType::kAppend), 0u);
-  propose("c", false);
-  ASSERT_EQ(transport.Count(MessageType::kAppend), 1u);
-  EXPECT_EQ(transport.messages[0].entries.size(), 3u);
-  ASSERT_TRUE(syncer.Finish());
-  Ack(k2, 5);
-  EXPECT_EQ(done, "abc");
-  EXPECT_EQ(machine.text, "abc");
-
-  propose("d", true);
-  host->FlushNow();
-  host->Pump();
-  EXPECT_FALSE(host->patient());
-  ASSERT_TRUE(syncer.Finish());
-  Ack(k2, 6);
-  EXPECT_EQ(done, "abcd");
-
-  // Whose leader is gone has an outcome like any other.
-  propose("e", true);
-  host->Close(kGroup);
-  EXPECT_EQ(done, "abcd!");
-}
-
-// An entry is sent at once to the follower that answers first, and to the other one a moment later.
-TEST_F(HostTest, OneOfTwoFollowersIsEnoughForACommit) {
-  FakeMachine machine(First({k1, k2, k3}));
-  Group* group = Lead(machine);
+  Group* group = BecomeLeader(machine);
   Index last = 2;
-  auto patient = [&](ReplicaId to) {  // of a new entry
+  // Proposes an entry and returns whether its message to `to` may be delayed.
+  auto allow_batching = [&](ReplicaId to) {
     transport.messages.clear();
     EXPECT_TRUE(group->Propose(MakePayload("x"), [](Result<Index>) {}).ok());
     host->Pump();
     ++last;
     std::optional<bool> waits;
     for (const Message& m : transport.messages) {
-      if (m.to == to && !m.entries.empty()) waits = m.patient;
+      if (m.to == to && !m.entries.empty()) waits = m.allow_batching;
     }
-    Settle();
+    Drain();
     return waits;
   };
   Ack(k3, last);
-  EXPECT_EQ(patient(k2), false);  // it has answered first so far
+  EXPECT_EQ(allow_batching(k2), false);  // k2 has been first so far.
   Ack(k2, last);
-  EXPECT_EQ(patient(k3), true);
-  // What has been committed nobody waits for.
+  EXPECT_EQ(allow_batching(k3), true);
+  // Messages that only announce a commit may be delayed.
   transport.messages.clear();
   Ack(k2, last);
   ASSERT_GT(transport.Count(MessageType::kAppend), 0u);
-  for (const Message& m : transport.messages) EXPECT_TRUE(m.patient || m.type != MessageType::kAppend);
+  for (const Message& m : transport.messages) EXPECT_TRUE(m.allow_batching || m.type != MessageType::kAppend);
 
-  // The other one was first by chance, once: that changes nothing. If it goes on so, they change places.
-  EXPECT_EQ(patient(k3), true);
+  // Being first once changes nothing. Being first repeatedly makes k3 the preferred follower.
+  EXPECT_EQ(allow_batching(k3), true);
   Ack(k3, last);
-  EXPECT_EQ(patient(k2), false);
+  EXPECT_EQ(allow_batching(k2), false);
   Ack(k2, last);
   for (int i = 0; i < 4; ++i) {
-    EXPECT_EQ(patient(k3), true);
+    EXPECT_EQ(allow_batching(k3), true);
     Ack(k3, last);
   }
-  EXPECT_EQ(patient(k3), false);
+  EXPECT_EQ(allow_batching(k3), false);
   Ack(k3, last);
-  EXPECT_EQ(patient(k2), true);
+  EXPECT_EQ(allow_batching(k2), true);
   Ack(k3, last);
 
-  // Nobody is known to be prompt when the one that was is gone.
+  // No follower is preferred after the preferred one becomes unreachable.
   host->ReportUnreachable(kGroup, k3);
-  EXPECT_EQ(patient(k2), false);
+  EXPECT_EQ(allow_batching(k2), false);
   Ack(k2, last);
   Ack(k3, last);
-  EXPECT_EQ(patient(k3), true);
+  EXPECT_EQ(allow_batching(k3), true);
   Ack(k2, last);
 
-  // While the disk is busy for another group the faster one of two is wanted.
+  // While another group's sync is running, all followers get the entry immediately.
   FakeMachine other(First({k1}));
   ASSERT_TRUE(host->Create(kOther, k1, other).has_value());
   host->Find(kOther)->Campaign();
   host->Pump();
   ASSERT_FALSE(syncer.waiting.empty());
-  EXPECT_EQ(patient(k3), false);
+  EXPECT_EQ(allow_batching(k3), false);
 }
 
-TEST_F(HostTest, AnOnlyVoterTellsALearnerNothingThatIsNotDurable) {
+TEST_F(HostTest, SingleVoterAnnouncesOnlyDurableCommits) {
   FakeMachine machine({.index = 1, .term = 1, .members = {.voters = {k1}, .learners = {k2}}});
   Group* group = Create(kGroup, machine);
   group->Campaign();
-  Settle();
+  Drain();
   ASSERT_TRUE(group->leads());
   Ack(k2, 2);
   transport.messages.clear();
@@ -172,7 +134,7 @@ TEST_F(HostTest, AnOnlyVoterTellsALearnerNothingThatIsNotDurable) {
   host->Pump();
   for (const Message& m : transport.messages) EXPECT_LT(m.commit, 3u);
   EXPECT_FALSE(done);
-  Settle();
+  Drain();
   EXPECT_TRUE(done);
 }
 
@@ -188,9 +150,9 @@ class LeaseTest : public HostTest {
     options.lease = {.clock = &clock, .tick = std::chrono::milliseconds(100), .max_drift = 0.1};
     host = std::make_unique<Host>(options, *engine, *log, transport, syncer);
   }
-  // A round in which k3 confirms that this is the leader.
-  void Confirm() {
-    Settle();
+  // Completes a ReadIndex round with an acknowledgment from k3.
+  void ConfirmLeadership() {
+    Drain();
     Message reply = From(k3, MessageType::kHeartbeatReply, 2);
     for (const Message& m : transport.messages) {
       if (m.type == MessageType::kHeartbeat && !m.context.empty()) reply.context = m.context;
@@ -198,91 +160,91 @@ class LeaseTest : public HostTest {
     ASSERT_FALSE(reply.context.empty());
     transport.messages.clear();
     host->Receive(reply);
-    Settle();
+    Drain();
   }
-  // Whether a read is answered without asking anybody.
-  bool AtOnce(Group* group) {
+  // Returns whether a read completes without a reply from any follower.
+  bool ReadsLocally(Group* group) {
     auto answered = std::make_shared<bool>(false);
     group->Read([answered](Status s) { *answered = s.ok(); });
-    Settle();
+    Drain();
     return *answered;
   }
-  void Lead(FakeMachine& machine, Group** group) { *group = HostTest::Lead(machine, 10); }
+  void BecomeLeader(FakeMachine& machine, Group** group) { *group = HostTest::BecomeLeader(machine, 10); }
   TestClock clock;
 };
 
-TEST_F(LeaseTest, LastsAsLongAsTheClocksAllow) {
+TEST_F(LeaseTest, LengthAllowsForClockDrift) {
   FakeMachine machine(First({k1, k2, k3}));
   Group* group;
-  Lead(machine, &group);
-  EXPECT_FALSE(AtOnce(group));
-  clock.now += std::chrono::milliseconds(50);  // the lease counts from the question
-  Confirm();
-  EXPECT_TRUE(AtOnce(group));
+  BecomeLeader(machine, &group);
+  EXPECT_FALSE(ReadsLocally(group));
+  clock.now += std::chrono::milliseconds(50);  // The lease counts from the start of the round.
+  ConfirmLeadership();
+  EXPECT_TRUE(ReadsLocally(group));
   clock.now += std::chrono::milliseconds(650);
-  EXPECT_TRUE(AtOnce(group));
-  // 9 ticks of 100 ms, ours slow and theirs fast by a tenth: 736 ms. It has been used: it is asked for again.
+  EXPECT_TRUE(ReadsLocally(group));
+  // With 10% drift either way, 9 ticks of 100 ms give 736 ms. The lease is in use, so it is renewed.
   EXPECT_GT(transport.Count(MessageType::kHeartbeat), 0u);
   clock.now += std::chrono::milliseconds(40);
-  EXPECT_FALSE(AtOnce(group));
+  EXPECT_FALSE(ReadsLocally(group));
 }
 
-TEST_F(LeaseTest, EndsWhenMembersChangeAndWhenLeadershipIsGivenAway) {
+TEST_F(LeaseTest, EndsOnMembershipChangeAndLeadershipTransfer) {
   FakeMachine machine(First({k1, k2, k3}));
   Group* group;
-  Lead(machine, &group);
-  (void)AtOnce(group);
-  Confirm();
-  ASSERT_TRUE(AtOnce(group));
+  BecomeLeader(machine, &group);
+  (void)ReadsLocally(group);
+  ConfirmLeadership();
+  ASSERT_TRUE(ReadsLocally(group));
   group->ChangeMembers({.kind = MemberChange::Kind::kAddLearner, .replica = ReplicaId(4)},
                        [](Result<Index>) {});
-  Settle();
+  Drain();
   Ack(k2, 3);
-  EXPECT_FALSE(AtOnce(group));
-  Confirm();
-  ASSERT_TRUE(AtOnce(group));
+  EXPECT_FALSE(ReadsLocally(group));
+  ConfirmLeadership();
+  ASSERT_TRUE(ReadsLocally(group));
   Ack(k3, 3);
   ASSERT_TRUE(group->TransferLeadership(k3).ok());
-  Settle();
+  Drain();
   ASSERT_EQ(transport.Count(MessageType::kTimeoutNow), 1u);
-  EXPECT_FALSE(AtOnce(group));
-  // It came to nothing; but the message may still be on its way.
+  EXPECT_FALSE(ReadsLocally(group));
+  // The transfer has timed out, but its message could still be in flight.
   for (int i = 0; i < 10; ++i) host->Tick();
-  Confirm();
-  EXPECT_FALSE(AtOnce(group));
+  ConfirmLeadership();
+  EXPECT_FALSE(ReadsLocally(group));
 }
 
-// What clients rely on keeps the leadership here, and they are given no more of it.
-TEST_F(LeaseTest, ATransferWaitsForWhatWasPromised) {
+// The leader grants no further leases while it waits.
+TEST_F(LeaseTest, TransferWaitsForGrantedLeases) {
   FakeMachine machine(First({k1, k2, k3}));
   Group* group;
-  Lead(machine, &group);
-  EXPECT_EQ(group->Promisable().until, SteadyTime());
-  (void)AtOnce(group);
-  Confirm();
-  const Group::Promise promise = group->Promisable();
-  EXPECT_EQ(promise.until, SteadyTime(clock.now + Duration(736'363'636)));
-  // A client's clock may be slow by a tenth, and this one fast.
-  EXPECT_EQ(promise.time, Duration(602'479'338));
-  group->NotePromise(promise.until);
+  BecomeLeader(machine, &group);
+  EXPECT_EQ(group->GrantableLease().until, SteadyTime());
+  (void)ReadsLocally(group);
+  ConfirmLeadership();
+  const LeaseGrant grant = group->GrantableLease();
+  EXPECT_EQ(grant.until, SteadyTime(clock.now + Duration(736'363'636)));
+  // The client's clock may be 10% slow and the leader's 10% fast.
+  EXPECT_EQ(grant.duration, Duration(602'479'338));
+  group->RecordGrant(grant.until);
   Ack(k3, 2);
   ASSERT_TRUE(group->TransferLeadership(k3).ok());
   for (int i = 0; i < 7; ++i) {
     clock.now += std::chrono::milliseconds(100);
     host->Tick();
-    Settle();
+    Drain();
     EXPECT_EQ(transport.Count(MessageType::kTimeoutNow), 0u);
-    EXPECT_EQ(group->Promisable().until, SteadyTime());
+    EXPECT_EQ(group->GrantableLease().until, SteadyTime());
   }
   Ack(k2, 2);
   clock.now += std::chrono::milliseconds(100);
   host->Tick();
-  Settle();
+  Drain();
   EXPECT_EQ(transport.Count(MessageType::kTimeoutNow), 1u);
-  EXPECT_EQ(group->Promisable().until, SteadyTime());
+  EXPECT_EQ(group->GrantableLease().until, SteadyTime());
 }
 
-TEST_F(LeaseTest, WhoWasRestartedVotesLater) {
+TEST_F(LeaseTest, RestartedReplicaWaitsBeforeVoting) {
   FakeMachine machine(First({k1, k2, k3}));
   Create(kGroup, machine);
   Message vote = From(k2, MessageType::kVote, 5);
@@ -291,29 +253,29 @@ TEST_F(LeaseTest, WhoWasRestartedVotesLater) {
   for (int i = 0; i < 9; ++i) {
     host->Tick();
     host->Receive(vote);
-    Settle();
+    Drain();
   }
   EXPECT_EQ(transport.Count(MessageType::kVoteReply), 0u);
   host->Tick();
   host->Receive(vote);
-  Settle();
+  Drain();
   EXPECT_EQ(transport.Count(MessageType::kVoteReply), 1u);
 }
 
-TEST_F(LeaseTest, WhoHearsALeaderDoesNotStand) {
+TEST_F(LeaseTest, FollowerWithLiveLeaderDoesNotCampaign) {
   FakeMachine machine(First({k1, k2, k3}));
   Group* group = Create(kGroup, machine);
   for (int i = 0; i < 10; ++i) host->Tick();
   Message heartbeat = From(k2, MessageType::kHeartbeat, 2);
   host->Receive(heartbeat);
-  Settle();
+  Drain();
   transport.messages.clear();
   group->Campaign();
-  Settle();
+  Drain();
   EXPECT_EQ(transport.Count(MessageType::kPreVote), 0u);
 }
 
-TEST_F(HostTest, AFollowerAnswersWhenItsEntriesAreDurable) {
+TEST_F(HostTest, FollowerRepliesAfterEntriesAreDurable) {
   FakeMachine machine(First({k1, k2, k3}));
   Create(kGroup, machine);
   Message append = From(k2, MessageType::kAppend, 3);
@@ -331,9 +293,7 @@ TEST_F(HostTest, AFollowerAnswersWhenItsEntriesAreDurable) {
   EXPECT_EQ(machine.text, "ab");
 }
 
-// The engine counts what a Ready had as stable only if its last entry still stands; otherwise it lists all of
-// it again, with the handles of before.
-TEST_F(HostTest, EntriesThatTheEngineListsAgainAreInTheLog) {
+TEST_F(HostTest, NewLeaderReplacesEntriesDuringSync) {
   FakeMachine machine(First({k1, k2, k3}));
   Group* group = Create(kGroup, machine);
   Message append = From(k2, MessageType::kAppend, 3);
@@ -344,14 +304,14 @@ TEST_F(HostTest, EntriesThatTheEngineListsAgainAreInTheLog) {
                     {.term = 3, .index = 4, .payload = MakePayload("c")}};
   host->Receive(append);
   host->Pump();
-  Message other = From(k3, MessageType::kAppend, 4);  // before that is durable
+  Message other = From(k3, MessageType::kAppend, 4);  // Arrives before the sync finishes.
   other.log_term = 3;
   other.index = 3;
   other.commit = 5;
   other.entries = {{.term = 4, .index = 4, .payload = MakePayload("d")},
                    {.term = 4, .index = 5, .payload = MakePayload("e")}};
   host->Receive(other);
-  Settle();
+  Drain();
   EXPECT_TRUE(group->status().failure.ok());
   EXPECT_EQ(machine.text, "abde");
   auto entries = log->Read(kGroup, 2, 6, UINT64_MAX);
@@ -361,7 +321,7 @@ TEST_F(HostTest, EntriesThatTheEngineListsAgainAreInTheLog) {
   EXPECT_EQ(BytesOf((*entries)[2].payload), "d");
 }
 
-TEST_F(HostTest, OneSyncForAllGroups) {
+TEST_F(HostTest, OneSyncServesAllGroups) {
   std::vector<std::unique_ptr<FakeMachine>> machines;
   std::vector<Group*> groups;
   for (uint64_t i = 1; i <= 40; ++i) {
@@ -369,19 +329,18 @@ TEST_F(HostTest, OneSyncForAllGroups) {
     groups.push_back(Create(GroupId(i), *machines.back()));
     groups.back()->Campaign();
   }
-  Settle();
+  Drain();
   uint64_t syncs = host->syncs(), runs = host->runs();
   size_t done = 0;
   for (Group* g : groups)
     EXPECT_TRUE(g->Propose(MakePayload("x"), [&](Result<Index> index) { done += index.has_value(); }).ok());
-  Settle();
+  Drain();
   EXPECT_EQ(done, 40u);
   EXPECT_EQ(host->syncs(), syncs + 1);
-  EXPECT_LE(host->runs(), runs + 3);  // rule 6: one crossing for all
+  EXPECT_LE(host->runs(), runs + 3);  // The groups share the runs of the engine.
 }
 
-// Rule 2.
-TEST_F(HostTest, ASnapshotWaitsForTheReadyBeforeIt) {
+TEST_F(HostTest, SnapshotWaitsForOutstandingReady) {
   FakeMachine machine(First({k1, k2, k3}));
   Group* group = Create(kGroup, machine);
   Message append = From(k2, MessageType::kAppend, 4);
@@ -400,44 +359,44 @@ TEST_F(HostTest, ASnapshotWaitsForTheReadyBeforeIt) {
   EXPECT_TRUE(group->status().failure.ok());
   ASSERT_TRUE(syncer.Finish());
   host->Pump();
-  EXPECT_TRUE(machine.pending);  // now it is being installed
-  // … during which this replica does not stand for election, however long it takes.
+  EXPECT_TRUE(machine.pending);  // The installation has started.
+  // The replica does not campaign during the installation, however long it takes.
   transport.messages.clear();
   for (int i = 0; i < 100; ++i) {
     host->Tick();
-    Settle();
+    Drain();
   }
   EXPECT_EQ(transport.Count(MessageType::kPreVote), 0u);
   ASSERT_TRUE(machine.FinishPending());
-  Settle();
+  Drain();
   EXPECT_EQ(machine.text, "state");
   EXPECT_EQ(group->status().applied, 20u);
   EXPECT_EQ(log->Info(kGroup)->base.index, 20u);
   EXPECT_EQ(transport.Count(MessageType::kAppendReply), 1u);
 }
 
-TEST_F(HostTest, PiecesOfASnapshotThatAreLostOrDoubled) {
+TEST_F(HostTest, ToleratesLostAndDuplicateSnapshotChunks) {
   FakeMachine machine(First({k1, k2, k3}));
   Create(kGroup, machine);
-  host->Receive(Chunk(20, "te", 3, true));  // the first was lost
+  host->Receive(Chunk(20, "te", 3, true));  // The first chunk was lost.
   EXPECT_EQ(transport.replies.back().offset, 0u);
   host->Receive(Chunk(20, "sta", 0, false));
   host->Receive(Chunk(20, "sta", 0, false));
   EXPECT_EQ(transport.replies.back().offset, 3u);
   EXPECT_FALSE(transport.replies.back().done);
-  host->Receive(Chunk(10, "old", 0, true));  // an older one is not begun
+  host->Receive(Chunk(10, "old", 0, true));  // An older snapshot is ignored.
   host->Receive(Chunk(20, "te", 3, true));
   EXPECT_TRUE(transport.replies.back().done);
   host->Pump();
   ASSERT_TRUE(machine.FinishPending());
-  Settle();
+  Drain();
   EXPECT_EQ(machine.text, "state");
-  host->Receive(Chunk(20, "sta", 0, false));  // it has that
+  host->Receive(Chunk(20, "sta", 0, false));  // This snapshot is already installed.
   EXPECT_TRUE(transport.replies.back().done);
 }
 
-// The leader that began to send a newer one is gone, and the next one's is older: it is all there is.
-TEST_F(HostTest, AnOlderSnapshotOfALaterLeaderIsTaken) {
+// The leader fails during a transfer, and its successor has only an older snapshot.
+TEST_F(HostTest, AcceptsOlderSnapshotFromNewerLeader) {
   FakeMachine machine(First({k1, k2, k3}));
   Create(kGroup, machine);
   host->Receive(Chunk(20, "sta", 0, false));
@@ -449,12 +408,12 @@ TEST_F(HostTest, AnOlderSnapshotOfALaterLeaderIsTaken) {
   EXPECT_EQ(transport.replies[1].to, k3);
   EXPECT_EQ(transport.replies[1].index, 10u);
   EXPECT_EQ(transport.replies[1].offset, 3u);
-  host->Receive(Chunk(20, "te", 3, true));  // now that one is of a leader of the past
+  host->Receive(Chunk(20, "te", 3, true));  // This chunk now comes from a deposed leader.
   EXPECT_EQ(transport.replies.size(), 2u);
 }
 
-// The end came after the state was replaced, and before the log was.
-TEST_F(HostTest, AnInstalledSnapshotMendsTheLogAtTheStart) {
+// The replica crashed after its state was replaced and before its log was reset.
+TEST_F(HostTest, OpenRepairsLogAfterInterruptedInstall) {
   FakeMachine machine(First({k1, k2, k3}));
   Create(kGroup, machine);
   Message append = From(k2, MessageType::kAppend, 3);
@@ -462,7 +421,7 @@ TEST_F(HostTest, AnInstalledSnapshotMendsTheLogAtTheStart) {
   append.index = 1;
   append.entries = {{.term = 3, .index = 2, .payload = MakePayload("not committed")}};
   host->Receive(append);
-  Settle();
+  Drain();
   host.reset();
   log.reset();
   disk.Crash(1);
@@ -474,7 +433,7 @@ TEST_F(HostTest, AnInstalledSnapshotMendsTheLogAtTheStart) {
   EXPECT_EQ((*group)->status().last, 9u);
   EXPECT_EQ((*group)->status().term, 5u);
   EXPECT_EQ(log->Info(kGroup)->base.index, 9u);
-  // A state older than the log's begin cannot be mended.
+  // A snapshot that ends before the log starts cannot be repaired.
   host->Close(kGroup);
   FakeMachine older(First({k1, k2, k3}));
   auto refused = host->Open(kGroup, k1, older);
@@ -483,57 +442,57 @@ TEST_F(HostTest, AnInstalledSnapshotMendsTheLogAtTheStart) {
   EXPECT_NE(refused.error().message().find("Remove this replica"), std::string::npos);
 }
 
-TEST_F(HostTest, OutcomesOfProposals) {
+TEST_F(HostTest, ReportsProposalResults) {
   FakeMachine machine(First({k1, k2, k3}));
-  Group* group = Lead(machine);
+  Group* group = BecomeLeader(machine);
   std::vector<Code> outcomes;
   auto note = [&](Result<Index> index) { outcomes.push_back(index ? Code::kOk : index.error().code()); };
   EXPECT_TRUE(group->Propose(MakePayload("one"), note).ok());
-  Settle();
-  EXPECT_TRUE(outcomes.empty());  // a majority does not have it
+  Drain();
+  EXPECT_TRUE(outcomes.empty());  // No quorum has the entry yet.
   Ack(k3, 3);
   EXPECT_EQ(outcomes, std::vector{Code::kOk});
   EXPECT_EQ(machine.text, "one");
-  // Bounded.
+  // The size of proposals is limited.
   EXPECT_TRUE(group->Propose(MakePayload(std::string(900, 'x')), note).ok());
   EXPECT_EQ(group->Propose(MakePayload(std::string(200, 'y')), note).code(), Code::kUnavailable);
   EXPECT_EQ(group->Propose(MakePayload(std::string(kMaxEntryBytes + 1, 'y')), note).code(), Code::kTooBig);
   host->Pump();
-  // Lost leadership: unknown, never "done" or "not done".
+  // After leadership is lost, the result is unknown.
   host->Receive(From(k2, MessageType::kHeartbeat, 3));
-  Settle();
+  Drain();
   EXPECT_EQ(outcomes, (std::vector{Code::kOk, Code::kTimedOut}));
   EXPECT_FALSE(machine.leads_);
   EXPECT_EQ(group->Propose(MakePayload("two"), note).code(), Code::kNotLeader);
 }
 
-// A change that was evaluated on top of another must not be done without it.
-TEST_F(HostTest, AProposalThatIsDroppedTakesThoseAfterItAlong) {
+// A proposal may depend on the previous one and must not be committed without it.
+TEST_F(HostTest, DroppedProposalDropsLaterOnes) {
   FakeMachine machine(First({k1, k2, k3}));
-  Group* group = Lead(machine);
+  Group* group = BecomeLeader(machine);
   std::vector<Code> outcomes;
   auto note = [&](Result<Index> index) { outcomes.push_back(index ? Code::kOk : index.error().code()); };
-  ASSERT_TRUE(group->TransferLeadership(k3).ok());  // does not answer
-  Settle();
+  ASSERT_TRUE(group->TransferLeadership(k3).ok());  // k3 never replies.
+  Drain();
   EXPECT_TRUE(group->Propose(MakePayload("one"), note).ok());
-  for (int i = 0; i < 10; ++i) {  // meanwhile the transfer is given up
+  for (int i = 0; i < 10; ++i) {  // The transfer times out.
     host->Receive(From(k2, MessageType::kHeartbeatReply, 2));
     host->Tick();
   }
   EXPECT_TRUE(group->Propose(MakePayload("two"), note).ok());
-  Settle();
+  Drain();
   EXPECT_EQ(outcomes, (std::vector{Code::kNotLeader, Code::kNotLeader}));
   EXPECT_TRUE(group->leads());
   EXPECT_TRUE(group->Propose(MakePayload("three"), note).ok());
-  Settle();
+  Drain();
   Ack(k2, 3);
   EXPECT_EQ(outcomes.back(), Code::kOk);
   EXPECT_EQ(machine.text, "three");
 }
 
-TEST_F(HostTest, ADiskThatFailsDoesNotLead) {
+TEST_F(HostTest, LeaderWithFailingDiskStepsDown) {
   FakeMachine machine(First({k1, k2, k3}));
-  Group* group = Lead(machine);
+  Group* group = BecomeLeader(machine);
   bool answered = false;
   EXPECT_TRUE(group->Propose(MakePayload("x"), [&](Result<Index>) { answered = true; }).ok());
   host->Pump();
@@ -543,23 +502,22 @@ TEST_F(HostTest, ADiskThatFailsDoesNotLead) {
     while (syncer.Finish(false)) {
     }
   }
-  // Not even heartbeats: the others will elect someone whose disk works.
+  // The leader sends no heartbeats either, so the others will elect a replica with a working disk.
   EXPECT_EQ(transport.Count(MessageType::kHeartbeat), 0u);
-  EXPECT_EQ(transport.Count(MessageType::kAppend), 1u);  // that of the proposal itself
-  EXPECT_TRUE(answered);                                 // check-quorum: unknown
+  EXPECT_EQ(transport.Count(MessageType::kAppend), 1u);  // Sent in parallel with the first sync.
+  EXPECT_TRUE(answered);                                 // Check-quorum failed the proposal.
   EXPECT_FALSE(group->leads());
 }
 
-// Rule 3.
-TEST_F(HostTest, ChangesOfMembersThatAreRefused) {
+TEST_F(HostTest, RejectsInvalidMembershipChanges) {
   FakeMachine machine(First({k1, k2, k3}));
-  Group* group = Lead(machine);
+  Group* group = BecomeLeader(machine);
   std::map<std::string, Code> outcomes;
   auto change = [&](const char* name, MemberChange::Kind kind, uint64_t id) {
     group->ChangeMembers({.kind = kind, .replica = ReplicaId(id)}, [&outcomes, name](Result<Index> index) {
       outcomes[name] = index ? Code::kOk : index.error().code();
     });
-    Settle();
+    Drain();
   };
   using enum MemberChange::Kind;
   change("no-op", kAddLearner, 2);
@@ -575,10 +533,10 @@ TEST_F(HostTest, ChangesOfMembersThatAreRefused) {
   EXPECT_EQ(outcomes["add"], Code::kOk);
   EXPECT_EQ(machine.members_.learners, std::vector{ReplicaId(4)});
   change("promote", kPromote, 4);
-  EXPECT_EQ(outcomes["promote"], Code::kBusy);  // it has nothing yet
+  EXPECT_EQ(outcomes["promote"], Code::kBusy);  // The learner has no entries yet.
 }
 
-TEST_F(HostTest, AChangeThatMeansNothingIsIgnoredWhenItIsMet) {
+TEST_F(HostTest, IgnoresInvalidCommittedMembershipChange) {
   FakeMachine machine(First({k1, k2, k3}));
   Group* group = Create(kGroup, machine);
   Message append = From(k2, MessageType::kAppend, 3);
@@ -595,23 +553,22 @@ TEST_F(HostTest, AChangeThatMeansNothingIsIgnoredWhenItIsMet) {
                     entry(3, MemberChange::Kind::kRemove, 77),
                     {.term = 3, .index = 4, .kind = EntryKind::kChange, .payload = MakePayload("nonsense")}};
   host->Receive(append);
-  Settle();
+  Drain();
   EXPECT_TRUE(group->status().failure.ok()) << group->status().failure.ToString();
   EXPECT_EQ(group->status().applied, 4u);
   EXPECT_EQ(group->status().members, First({k1, k2, k3}).members);
 }
 
-// Rule 5: many reads, one round.
-TEST_F(HostTest, ReadsAreBatched) {
+TEST_F(HostTest, ReadsShareOneRound) {
   FakeMachine machine(First({k1, k2, k3}));
-  Group* group = Lead(machine);
+  Group* group = BecomeLeader(machine);
   size_t answered = 0, refused = 0;
   for (int i = 0; i < 60; ++i) {
     group->Read([&](Status s) { (s.ok() ? answered : refused)++; });
   }
-  Settle();
-  EXPECT_EQ(refused, 10u);  // the queue is bounded
-  EXPECT_EQ(answered, 0u);  // nobody has said yet that this is the leader still
+  Drain();
+  EXPECT_EQ(refused, 10u);  // max_reads is 50.
+  EXPECT_EQ(answered, 0u);  // No quorum has confirmed the leadership yet.
   ASSERT_EQ(transport.Count(MessageType::kHeartbeat), 2u);
   Message reply = From(k3, MessageType::kHeartbeatReply, 2);
   for (const Message& m : transport.messages) {
@@ -619,34 +576,33 @@ TEST_F(HostTest, ReadsAreBatched) {
   }
   EXPECT_EQ(reply.context.size(), 8u);
   host->Receive(reply);
-  Settle();
+  Drain();
   EXPECT_EQ(answered, 50u);
-  // Without a majority: never.
+  // Without a quorum, the read fails.
   Code outcome = Code::kOk;
   group->Read([&](Status s) { outcome = s.code(); });
   for (int i = 0; i < 30; ++i) {
     host->Tick();
-    Settle();
+    Drain();
   }
   EXPECT_EQ(outcome, Code::kNotLeader);
 }
 
-// Rule 8.
-// The last of two voters: when the other one is told that it was removed, it may be destroyed. After a crash
-// this one must still know that it is alone.
-TEST_F(HostTest, AChangeOfMembersTakesEffectWhenItsCommitIsDurable) {
+// One of two voters is removed and may be destroyed as soon as it learns that. After a crash, the other one
+// must still know that it is the only voter.
+TEST_F(HostTest, MembershipChangeWaitsForDurableCommit) {
   auto machine = std::make_unique<FakeMachine>(First({k1, k2}));
-  Group* group = Lead(*machine);
+  Group* group = BecomeLeader(*machine);
   bool done = false;
   group->ChangeMembers({.kind = MemberChange::Kind::kRemove, .replica = k2},
                        [&](Result<Index> r) { done = r.has_value(); });
-  Settle();
+  Drain();
   transport.messages.clear();
   Message reply = From(k2, MessageType::kAppendReply, 2);
   reply.index = 3;
   host->Receive(reply);
   host->Pump();
-  EXPECT_FALSE(done) << "it is committed, and a crash would forget that";
+  EXPECT_FALSE(done) << "a crash would lose the commit index";
   for (const Message& m : transport.messages) EXPECT_LT(m.commit, 3u);
   ASSERT_TRUE(syncer.Finish());
   EXPECT_TRUE(done);
@@ -659,70 +615,70 @@ TEST_F(HostTest, AChangeOfMembersTakesEffectWhenItsCommitIsDurable) {
   ASSERT_TRUE(opened.has_value());
   for (int i = 0; i < 50; ++i) {
     host->Tick();
-    Settle();
+    Drain();
   }
   EXPECT_TRUE((*opened)->leads());
 }
 
-TEST_F(HostTest, APanicOfTheEngineStopsOneGroupLoudly) {
-  std::string said;
+TEST_F(HostTest, EnginePanicStopsOneGroupAndIsLogged) {
+  std::string logged;
   SetLogSink([&](LogLevel level, const std::string& text) {
-    if (level == LogLevel::kError) said = text;
+    if (level == LogLevel::kError) logged = text;
   });
   FakeMachine one(First({k1})), two(First({k1}));
   Group* broken = Create(kGroup, one);
   Group* good = Create(kOther, two);
   broken->Campaign();
   good->Campaign();
-  Settle();
+  Drain();
   Code outcome = Code::kOk;
   EXPECT_TRUE(broken
                   ->Propose(MakePayload("x"),
                             [&](Result<Index> index) { outcome = index ? Code::kOk : index.error().code(); })
                   .ok());
   PanicForTest(*engine, kGroup);
-  Settle();
+  Drain();
   EXPECT_EQ(outcome, Code::kTimedOut);
   EXPECT_EQ(broken->status().failure.code(), Code::kCorrupt);
   EXPECT_FALSE(one.leads_);
-  EXPECT_NE(said.find("Raft group 5 has stopped"), std::string::npos);
+  EXPECT_NE(logged.find("Raft replica stopped copyset=5"), std::string::npos);
   bool done = false;
   EXPECT_TRUE(good->Propose(MakePayload("y"), [&](Result<Index> index) { done = index.has_value(); }).ok());
-  Settle();
+  Drain();
   EXPECT_TRUE(done);
 }
 
-TEST_F(HostTest, AStateMachineThatFailsStopsItsGroup) {
+TEST_F(HostTest, ApplyErrorStopsGroup) {
   FakeMachine machine(First({k1}));
   Group* group = Create(kGroup, machine);
   group->Campaign();
-  Settle();
+  Drain();
   machine.fail = {Code::kIo, "no more"};
   Code outcome = Code::kOk;
   EXPECT_TRUE(group
                   ->Propose(MakePayload("x"),
                             [&](Result<Index> index) { outcome = index ? Code::kOk : index.error().code(); })
                   .ok());
-  Settle();
+  Drain();
   EXPECT_EQ(outcome, Code::kTimedOut);
   EXPECT_EQ(group->status().failure.code(), Code::kIo);
-  EXPECT_EQ(group->status().leader, ReplicaId()) << "whoever asks it must not be sent to it again";
+  EXPECT_EQ(group->status().leader, ReplicaId()) << "clients must not be redirected to a stopped replica";
 }
 
-TEST_F(HostTest, SnapshotsFollowTheirLimitsAndTrimTheLog) {
+TEST_F(HostTest, SnapshotsAtEntryLimitAndCompactsLog) {
   options.snapshot_entries = 20;
   options.keep_entries = 5;
   OpenLog();
   FakeMachine machine(First({k1}));
   Group* group = Create(kGroup, machine);
   group->Campaign();
-  Settle();
+  Drain();
   for (int i = 0; i < 30; ++i) {
     EXPECT_TRUE(group->Propose(MakePayload("x"), [](Result<Index>) {}).ok());
-    Settle();
+    Drain();
   }
   ASSERT_TRUE(machine.FinishPending());
-  Settle();
+  Drain();
   EXPECT_EQ(group->status().snapshot, 21u);
   EXPECT_EQ(group->status().first, 17u);
   EXPECT_EQ(group->status().applied, 32u);
@@ -733,11 +689,11 @@ TEST_F(HostTest, SnapshotsFollowTheirLimitsAndTrimTheLog) {
   ASSERT_TRUE(reopened.has_value()) << reopened.error().ToString();
   host->Pump();
   (*reopened)->Campaign();
-  Settle();
+  Drain();
   EXPECT_EQ((*reopened)->status().applied, 33u);
 }
 
-TEST_F(HostTest, ALargeStateWaitsForALongLogUnlessThatIsInTheWay) {
+TEST_F(HostTest, LargeStateDelaysSnapshotUnlessLogBlocksTrim) {
   options.snapshot_bytes = 1000;
   options.keep_entries = 0;
   OpenLog();
@@ -746,7 +702,7 @@ TEST_F(HostTest, ALargeStateWaitsForALongLogUnlessThatIsInTheWay) {
   Group *group = Create(kGroup, large), *other = Create(kOther, busy);
   for (Group* g : {group, other}) g->Campaign();
   const auto write = [&](Group* g, int entries) {
-    for (Settle(); entries > 0; --entries, Settle())
+    for (Drain(); entries > 0; --entries, Drain())
       EXPECT_TRUE(g->Propose(MakePayload(std::string(500, 'x')), [](Result<Index>) {}).ok());
   };
   write(group, 19);
@@ -769,7 +725,7 @@ TEST_F(HostTest, ALargeStateWaitsForALongLogUnlessThatIsInTheWay) {
   EXPECT_LE(disk.Files().size(), 2u);
 }
 
-TEST_F(HostTest, CreateAndOpenKnowWhatIsThere) {
+TEST_F(HostTest, CreateAndOpenCheckWhetherLogExists) {
   FakeMachine machine(First({k1}));
   EXPECT_EQ(host->Open(kGroup, k1, machine).error().code(), Code::kNotFound);
   Create(kGroup, machine);

@@ -1,5 +1,5 @@
-// What a peer may send that is wrong: of another incarnation of the group, of a leader of the past, or of a
-// program with a bug. None of it ends the process, and what can be seen to be wrong does not stop the group.
+// Tests with invalid messages, such as an earlier incarnation of the group, a deposed leader or a buggy peer
+// could send. No message may terminate the process, and an evidently wrong one must not stop the group.
 #include <random>
 
 #include "raft/etcd/host_fixture_test.h"
@@ -9,8 +9,8 @@ namespace {
 
 class HostilePeer : public HostTest {
  protected:
-  void Give(Message m) {
-    // As it would come from the wire.
+  void Deliver(Message m) {
+    // Pass the message through the codec, as the transport would.
     std::string bytes;
     EncodeMessage(m, &bytes);
     auto decoded = DecodeMessage(bytes);
@@ -20,23 +20,23 @@ class HostilePeer : public HostTest {
   size_t refused = 0;
 };
 
-TEST_F(HostilePeer, ATermOrAnIndexWithoutEndIsRefused) {
+TEST_F(HostilePeer, HugeTermOrIndexIsRejected) {
   FakeMachine machine(First({k1, k2, k3}));
   Group* group = Create(kGroup, machine);
-  Give(From(k2, MessageType::kHeartbeat, ~Term{0}));
+  Deliver(From(k2, MessageType::kHeartbeat, ~Term{0}));
   EXPECT_EQ(refused, 1u);
   Message append = From(k2, MessageType::kAppend, 5);
   append.index = ~Index{0} - 5;
-  Give(append);
+  Deliver(append);
   EXPECT_EQ(refused, 2u);
-  Settle();
+  Drain();
   EXPECT_LT(group->status().term, 5u);
   for (int i = 0; i < 50; ++i) host->Tick();
-  Settle();
+  Drain();
   EXPECT_TRUE(group->status().failure.ok());
 }
 
-TEST_F(HostilePeer, ASecondLeaderOfTheTermIsNotHeard) {
+TEST_F(HostilePeer, SecondLeaderOfTermIsIgnored) {
   FakeMachine machine(First({k1, k2, k3}));
   Group* group = Create(kGroup, machine);
   Message append = From(k2, MessageType::kAppend, 3);
@@ -44,79 +44,79 @@ TEST_F(HostilePeer, ASecondLeaderOfTheTermIsNotHeard) {
   append.index = 1;
   append.commit = 2;
   append.entries = {{.term = 3, .index = 2, .payload = MakePayload("a")}};
-  Give(append);
-  Settle();
+  Deliver(append);
+  Drain();
   EXPECT_EQ(machine.text, "a");
   transport.messages.clear();
-  // Over an entry that is committed here, and a commit that is not here: the engine would stop the group.
+  // The engine would stop the group for a conflict with a committed entry or a commit index beyond the log.
   append.from = k3;
   append.entries[0] = {.term = 2, .index = 2, .payload = MakePayload("b")};
   append.log_term = 1;
   append.commit = 9;
-  Give(append);
+  Deliver(append);
   Message heartbeat = From(k3, MessageType::kHeartbeat, 3);
   heartbeat.commit = 9;
-  Give(heartbeat);
-  Give(From(k3, MessageType::kTimeoutNow, 3));
-  Settle();
+  Deliver(heartbeat);
+  Deliver(From(k3, MessageType::kTimeoutNow, 3));
+  Drain();
   EXPECT_TRUE(group->status().failure.ok()) << group->status().failure.ToString();
   EXPECT_EQ(machine.text, "a");
   EXPECT_EQ(group->status().leader, k2);
   EXPECT_TRUE(transport.messages.empty());
 }
 
-// From a copy of our own directory on another machine, say.
-TEST_F(HostilePeer, NobodySpeaksInOurName) {
+// Such messages could come from a copy of our data directory on another machine.
+TEST_F(HostilePeer, MessageWithOwnIdIsIgnored) {
   FakeMachine machine(First({k1, k2, k3}));
   Group* group = Create(kGroup, machine);
   group->Campaign();
-  Settle();
-  Give(From(k1, MessageType::kPreVoteReply, 2));
-  Give(From(k1, MessageType::kHeartbeat, 7));
-  Settle();
+  Drain();
+  Deliver(From(k1, MessageType::kPreVoteReply, 2));
+  Deliver(From(k1, MessageType::kHeartbeat, 7));
+  Drain();
   EXPECT_LT(group->status().term, 7u);
   EXPECT_FALSE(group->status().leader);
 }
 
-// Entries that were never sent are not replicated: counted, they would be committed on one of three.
-TEST_F(HostilePeer, AnAnswerToWhatWasNeverSentDoesNotCount) {
+// Counting it would commit entries that only one of three replicas has.
+TEST_F(HostilePeer, AckOfUnsentEntriesIsIgnored) {
   FakeMachine machine(First({k1, k2, k3}));
-  Group* group = Lead(machine);
+  Group* group = BecomeLeader(machine);
   Message reply = From(k2, MessageType::kAppendReply, 2);
   reply.index = 1000;
-  Give(reply);
-  Settle();
+  Deliver(reply);
+  Drain();
   bool done = false;
   ASSERT_TRUE(group->Propose(MakePayload("x"), [&](Result<Index> r) { done = r.has_value(); }).ok());
-  Settle();
+  Drain();
   EXPECT_FALSE(done);
   EXPECT_GT(transport.Count(MessageType::kAppend), 0u) << "the replica still gets entries";
   Ack(k2, 3);
   EXPECT_TRUE(done);
 }
 
-TEST_F(HostilePeer, ASnapshotOfOthersIsRefusedAtOnce) {
+TEST_F(HostilePeer, SnapshotWithoutReceiverAsMemberIsIgnored) {
   FakeMachine machine(First({k1, k2, k3}));
   Group* group = Create(kGroup, machine);
   SnapshotChunk chunk = Chunk(20, "bytes", 0, true);
   chunk.meta.members = {.voters = {k2, k3}};
   host->Receive(chunk);
-  Settle();
+  Drain();
   EXPECT_TRUE(transport.replies.empty());
   EXPECT_EQ(group->status().snapshot, 1u);
-  // Members without a voter: malformed for whoever it is.
+  // A membership without voters is malformed.
   chunk.meta.members = {.learners = {k1}};
   std::string bytes;
   EncodeChunk(chunk, &bytes);
   EXPECT_FALSE(DecodeChunk(bytes).has_value());
   chunk = Chunk(20, "bytes", 0, true);
   host->Receive(chunk);
-  Settle();
+  Drain();
   EXPECT_EQ(transport.replies.size(), 1u);
 }
 
-// A snapshot that is given to the engine is the one that is installed, whatever comes meanwhile.
-TEST_F(HostilePeer, ASecondSnapshotDoesNotTakeThePlaceOfTheFirst) {
+// Once the engine has a snapshot, that one is installed.
+TEST_F(HostilePeer, SecondSnapshotDoesNotReplaceFirst) {
   FakeMachine machine(First({k1, k2, k3}));
   Group* group = Create(kGroup, machine);
   host->Receive(Chunk(20, "first", 0, true));
@@ -124,21 +124,20 @@ TEST_F(HostilePeer, ASecondSnapshotDoesNotTakeThePlaceOfTheFirst) {
   other.from = k3;
   other.term = 9;
   host->Receive(other);
-  Settle();
+  Drain();
   ASSERT_TRUE(machine.FinishPending());
-  Settle();
+  Drain();
   EXPECT_EQ(machine.text, "first");
   EXPECT_TRUE(group->status().failure.ok());
 }
 
-// A replica that was removed, and started again, stays silent whatever it hears.
-TEST_F(HostilePeer, ARemovedReplicaThatWasRestartedIsSilent) {
+TEST_F(HostilePeer, RestartedRemovedReplicaStaysSilent) {
   FakeMachine machine(First({k2, k3}));
   Group* group = Create(kGroup, machine);
   ASSERT_TRUE(group->status().removed);
   for (auto type : {MessageType::kAppend, MessageType::kHeartbeat, MessageType::kVote, MessageType::kPreVote,
                     MessageType::kTimeoutNow, MessageType::kAppendReply})
-    Give(From(k2, type, 9));
+    Deliver(From(k2, type, 9));
   host->Receive(Chunk(20, "state", 0, true));
   group->Campaign();
   group->SnapshotNow();
@@ -147,58 +146,58 @@ TEST_F(HostilePeer, ARemovedReplicaThatWasRestartedIsSilent) {
   Code read = Code::kOk;
   group->Read([&](const Status& s) { read = s.code(); });
   for (int i = 0; i < 30; ++i) host->Tick();
-  Settle();
+  Drain();
   EXPECT_EQ(read, Code::kNotLeader);
   EXPECT_TRUE(transport.messages.empty() && transport.replies.empty());
   EXPECT_TRUE(group->status().failure.ok());
 }
 
-// The engine takes the term 0 for "no entry here", so such an append would fit anywhere.
-TEST_F(HostilePeer, AnAppendBehindAnEntryOfNoTermIsRefused) {
+// Term 0 means "no such entry", so it could match any index that the log lacks.
+TEST_F(HostilePeer, AppendAfterTermZeroIsRejected) {
   FakeMachine machine(First({k1, k2, k3}));
   Group* group = Create(kGroup, machine);
   Message append = From(k2, MessageType::kAppend, 3);
   append.index = 5;
   append.entries = {{.term = 3, .index = 6, .payload = MakePayload("x")}};
-  Give(append);
-  Settle();
+  Deliver(append);
+  Drain();
   EXPECT_EQ(refused, 1u);
   EXPECT_TRUE(group->status().failure.ok()) << group->status().failure.ToString();
 }
 
-// Rule 2: until the log begins behind an installed snapshot, however long the disk takes, nobody stands.
-TEST_F(HostilePeer, NobodyStandsWhileASnapshotIsMadeDurable) {
+// The replica does not campaign until its log has been durably reset, however long the disk takes.
+TEST_F(HostilePeer, NoCampaignWhileSnapshotIsPersisted) {
   FakeMachine machine(First({k1, k2, k3}));
   Group* group = Create(kGroup, machine);
   host->Receive(Chunk(20, "state", 0, true));
   group->Campaign();
   host->Pump();
-  ASSERT_TRUE(machine.FinishPending());  // restored; the log waits for its sync
+  ASSERT_TRUE(machine.FinishPending());  // The state is restored, and the log waits for its sync.
   auto wait = [&] {
     for (int i = 0; i < 50; ++i) {
       host->Tick();
       host->Pump();
     }
     group->Campaign();
-    Give(From(k2, MessageType::kTimeoutNow, 4));
+    Deliver(From(k2, MessageType::kTimeoutNow, 4));
     host->Pump();
     EXPECT_TRUE(group->status().failure.ok()) << group->status().failure.ToString();
   };
   wait();
-  ASSERT_TRUE(syncer.Finish(false));  // it fails, and is tried again
+  ASSERT_TRUE(syncer.Finish(false));  // The sync fails and is retried.
   wait();
   transport.messages.clear();
-  Settle();
+  Drain();
   EXPECT_EQ(group->status().applied, 20u);
   for (int i = 0; i < 30; ++i) {
     host->Tick();
-    Settle();
+    Drain();
   }
   EXPECT_GT(transport.Count(MessageType::kPreVote), 0u);
 }
 
-// Anything in any order. A group may stop, where two histories meet; the process may not.
-TEST_F(HostilePeer, WhateverComesEndsNoProcess) {
+// Diverging histories may stop a group, but they must not terminate the process.
+TEST_F(HostilePeer, RandomMessagesNeverCrashProcess) {
   std::mt19937_64 random(5);
   auto below = [&](uint64_t n) { return random() % n; };
   size_t stopped = 0;
@@ -254,12 +253,12 @@ TEST_F(HostilePeer, WhateverComesEndsNoProcess) {
       }
       for (const Message& sent : transport.messages)
         if (below(3) == 0 && !sent.context.empty()) m.context = sent.context;
-      Give(m);
-      if (below(3) == 0) Settle();
+      Deliver(m);
+      if (below(3) == 0) Drain();
       if (below(6) == 0) (void)machine.FinishPending();
       transport.messages.clear();
     }
-    Settle();
+    Drain();
     const Status failure = group->status().failure;
     stopped += !failure.ok();
     const std::string why = failure.ToString();

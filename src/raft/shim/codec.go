@@ -3,12 +3,12 @@ package main
 import (
 	"encoding/binary"
 
-	pb "go.etcd.io/etcd/raft/raftpb"
+	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// The bytes between C++ and Go: fixed-width little-endian integers, byte strings with a length in front. The other
-// side is src/raft/etcd/etcd_engine.cc. Both sides are always built together, so there is no version. Input that
-// is cut short panics, which stops the group.
+// The encoding between C++ and Go uses fixed-width little-endian integers and length-prefixed byte strings. The other
+// side is src/raft/etcd/etcd_engine.cc. Both sides are always built together, so the encoding has no version. Truncated
+// input causes a panic, which stops the group.
 
 type reader struct {
 	b  []byte
@@ -29,7 +29,7 @@ func (r *reader) u64() uint64 {
 	return binary.LittleEndian.Uint64(r.b[r.at-8:])
 }
 
-// bytes copies: the input is the caller's buffer, and the engine keeps what it is given.
+// bytes returns a copy, because the input is the caller's buffer and the library retains its arguments.
 func (r *reader) bytes() []byte {
 	n := int(r.u32())
 	if n == 0 {
@@ -95,9 +95,9 @@ func (w *writer) hard(h pb.HardState) {
 	w.u64(h.Commit)
 }
 
-// An entry that is not durable yet carries, in place of its payload, the handle under which the C++ side keeps it, and
-// the payload's size (rule 6). A change of membership must be a real ConfChange, because the engine looks inside when
-// it is proposed; there the handle is its ID and the size its context.
+// makeData returns the Data field of an entry that is not durable yet. Instead of the payload, it holds the payload's
+// size and the handle under which the C++ side stores it. The library parses a proposed membership change, so that must
+// be a real ConfChange: its ID holds the handle and its Context the size.
 func makeData(kind pb.EntryType, handle uint64, size uint32, change pb.ConfChange) []byte {
 	if kind == pb.EntryNormal {
 		if handle == 0 {
@@ -117,7 +117,7 @@ func makeData(kind pb.EntryType, handle uint64, size uint32, change pb.ConfChang
 	return data
 }
 
-// payloadOf returns handle and size; zeros for an entry without payload, and for one that comes from storage.
+// payloadOf is the inverse of makeData. It returns zeros for an empty entry and for one that was read from storage.
 func payloadOf(e *pb.Entry) (handle uint64, size uint32) {
 	if len(e.Data) == 0 {
 		return 0, 0
@@ -132,7 +132,7 @@ func payloadOf(e *pb.Entry) (handle uint64, size uint32) {
 	return change.ID, binary.LittleEndian.Uint32(change.Context)
 }
 
-// Consecutive entries: the first one's index, their number, then each.
+// entries writes consecutive entries: their count, the first index, and then each entry.
 func (w *writer) entries(ents []pb.Entry) {
 	w.u32(uint32(len(ents)))
 	if len(ents) == 0 {
@@ -162,8 +162,8 @@ func (r *reader) entries() []pb.Entry {
 	return out
 }
 
-// The kinds of messages that go to peers (raft::IsMessageType). Of others, which pass on what only a leader may be asked,
-// the C++ side knows nothing; the shim asks nobody but a leader.
+// isSent reports whether replicas exchange messages of this type (raft::IsMessageType in C++). The remaining types
+// forward requests from a follower to the leader, which the shim never lets happen.
 func isSent(t pb.MessageType) bool {
 	switch t {
 	case pb.MsgApp, pb.MsgAppResp, pb.MsgVote, pb.MsgVoteResp, pb.MsgSnap, pb.MsgHeartbeat, pb.MsgHeartbeatResp,
@@ -175,7 +175,7 @@ func isSent(t pb.MessageType) bool {
 
 func (w *writer) message(m *pb.Message) {
 	if !isSent(m.Type) {
-		panic("the engine wants to send a " + m.Type.String()) // rule 8: it stops the group
+		panic("unsupported outgoing message type " + m.Type.String())
 	}
 	w.u8(uint8(m.Type))
 	w.u64(m.To)
@@ -187,14 +187,20 @@ func (w *writer) message(m *pb.Message) {
 	w.bool(m.Reject)
 	w.u64(m.RejectHint)
 	w.bytes(m.Context)
-	w.meta(m.Snapshot.Metadata)
+	if m.Snapshot != nil {
+		w.meta(m.Snapshot.Metadata)
+	} else {
+		w.meta(pb.SnapshotMetadata{})
+	}
 	w.entries(m.Entries)
 }
 func (r *reader) message() pb.Message {
 	m := pb.Message{Type: pb.MessageType(r.u8()), To: r.u64(), From: r.u64(), Term: r.u64(), LogTerm: r.u64()}
 	m.Index, m.Commit, m.Reject, m.RejectHint = r.u64(), r.u64(), r.u8() != 0, r.u64()
 	m.Context = r.bytes()
-	m.Snapshot.Metadata = r.meta()
+	if meta := r.meta(); m.Type == pb.MsgSnap {
+		m.Snapshot = &pb.Snapshot{Metadata: meta}
+	}
 	m.Entries = r.entries()
 	return m
 }

@@ -1,27 +1,22 @@
 package main
 
-import (
-	"fmt"
+import "fmt"
 
-	"go.etcd.io/etcd/raft/tracker"
-)
+// panicLogger is the library's logger. It discards ordinary messages, because Ready and the status carry the same
+// information. The library reports a broken invariant through Panic or Fatal. Both become panics, which the shim
+// recovers so that only the affected group stops.
+type panicLogger struct{}
 
-type progress = tracker.Progress
+func (panicLogger) Debug(...any)            {}
+func (panicLogger) Debugf(string, ...any)   {}
+func (panicLogger) Info(...any)             {}
+func (panicLogger) Infof(string, ...any)    {}
+func (panicLogger) Warning(...any)          {}
+func (panicLogger) Warningf(string, ...any) {}
+func (panicLogger) Error(...any)            {}
+func (panicLogger) Errorf(string, ...any)   {}
 
-// quiet is the engine's logger: what it tells is in Ready and status too, but for the broken invariants, which it
-// reports by Panic and Fatal. Both become panics, which the shim catches (rule 8).
-type quiet struct{}
-
-func (quiet) Debug(...interface{})            {}
-func (quiet) Debugf(string, ...interface{})   {}
-func (quiet) Info(...interface{})             {}
-func (quiet) Infof(string, ...interface{})    {}
-func (quiet) Warning(...interface{})          {}
-func (quiet) Warningf(string, ...interface{}) {}
-func (quiet) Error(...interface{})            {}
-func (quiet) Errorf(string, ...interface{})   {}
-
-func (quiet) Fatal(v ...interface{})                 { panic(fmt.Sprint(v...)) }
-func (quiet) Fatalf(format string, v ...interface{}) { panic(fmt.Sprintf(format, v...)) }
-func (quiet) Panic(v ...interface{})                 { panic(fmt.Sprint(v...)) }
-func (quiet) Panicf(format string, v ...interface{}) { panic(fmt.Sprintf(format, v...)) }
+func (panicLogger) Fatal(v ...any)                 { panic(fmt.Sprint(v...)) }
+func (panicLogger) Fatalf(format string, v ...any) { panic(fmt.Sprintf(format, v...)) }
+func (panicLogger) Panic(v ...any)                 { panic(fmt.Sprint(v...)) }
+func (panicLogger) Panicf(format string, v ...any) { panic(fmt.Sprintf(format, v...)) }

@@ -1,12 +1,11 @@
-// The shim between CurveFS and etcd's Raft: a C ABI of five functions, over which a thread of C++ drives any number of
-// Raft groups. It decides nothing: it carries inputs to the engine and what comes out of it back. It starts no
-// goroutine (but for StartThread), does no I/O, reads no clock.
+// Package main is the shim between CurveFS and etcd's Raft library. It exports a small C interface through which a C++
+// thread drives any number of Raft groups. The shim only passes inputs to the library and returns its outputs. It does
+// no I/O, reads no clock, and starts no goroutine except in CurvefsRaftStartThread.
 //
-// One call, Run, carries a list of commands for many groups in, and one result for each group that was touched out: a
-// crossing from a C++ thread costs microseconds, so there is one per round of the loop, not one per message (rule 6). The
-// buffers are the caller's; no pointer of either side outlives a call.
+// A call from C++ into Go costs microseconds, so CurvefsRaftRun takes the commands of all groups in one buffer and
+// returns the results in another. The caller owns both buffers, and neither side retains a pointer after a call.
 //
-// The commands and results are described at the other end, in src/raft/etcd/etcd_engine.cc.
+// The other end is src/raft/etcd/etcd_engine.cc. See ADR 0005.
 package main
 
 /*
@@ -17,14 +16,16 @@ static inline void curvefs_raft_call(curvefs_raft_main f, void* arg) { f(arg); }
 import "C"
 
 import (
+	cryptorand "crypto/rand"
 	"fmt"
 	"math/rand"
 	"runtime"
 	"sync"
 	"unsafe"
 
-	"go.etcd.io/etcd/raft"
-	pb "go.etcd.io/etcd/raft/raftpb"
+	"go.etcd.io/raft/v3"
+	pb "go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
 )
 
 const (
@@ -44,7 +45,7 @@ const (
 	opCompact
 	opAdvance
 	opProgress
-	opPanic // for the test of rule 8
+	opPanic // for tests
 )
 
 const (
@@ -60,17 +61,17 @@ type group struct {
 	id       uint64
 	node     *raft.RawNode
 	store    storage
-	ready    *raft.Ready // handed out and not advanced
-	broken   string      // why the engine panicked; the group takes no more input
+	ready    *raft.Ready // returned to the caller and not yet advanced
+	broken   string      // the panic message; if set, the group ignores all commands
 	touched  bool
-	proposed []pb.Entry // given to the engine together: each time it has something to say to every peer
-	handles  []uint64   // of them
-	dropped  []uint64   // handles of proposals that the engine did not take; the rest of this Run follows them
+	proposed []pb.Entry // batched, because the library sends a message to every peer for each MsgProp
+	handles  []uint64   // of the entries in proposed
+	dropped  []uint64   // handles of rejected proposals; later proposals of the same Run are rejected too
 	conf     *pb.ConfState
 	progress bool
 }
 
-// engine is the groups of one thread. Not safe for concurrent use; engines are independent of one another.
+// engine holds the groups of one thread. It is not safe for concurrent use. Engines are independent of each other.
 type engine struct {
 	groups  map[uint64]*group
 	touched []*group
@@ -95,18 +96,18 @@ func CurvefsRaftOpen() C.uint64_t {
 //export CurvefsRaftClose
 func CurvefsRaftClose(number C.uint64_t) { engines.Delete(uint64(number)) }
 
-// CurvefsRaftRun carries out the n bytes of commands at in, and puts the results at out. It returns their length; if that
-// is more than room, nothing was put, and Fetch gets them.
+// CurvefsRaftRun executes the n bytes of commands at in, writes the results to out, and returns their length. If the
+// length exceeds capacity, the contents of out are undefined and the caller must call CurvefsRaftFetch.
 //
 //export CurvefsRaftRun
-func CurvefsRaftRun(number C.uint64_t, in *C.char, n C.int64_t, out *C.char, room C.int64_t) C.int64_t {
+func CurvefsRaftRun(number C.uint64_t, in *C.char, n C.int64_t, out *C.char, capacity C.int64_t) C.int64_t {
 	found, _ := engines.Load(uint64(number))
 	e := found.(*engine)
 	r := reader{b: unsafe.Slice((*byte)(unsafe.Pointer(in)), int(n))}
 	for r.more() {
 		e.command(&r)
 	}
-	w := writer{b: unsafe.Slice((*byte)(unsafe.Pointer(out)), int(room))[:0]}
+	w := writer{b: unsafe.Slice((*byte)(unsafe.Pointer(out)), int(capacity))[:0]}
 	for _, g := range e.touched {
 		g.touched = false
 		if e.groups[g.id] == g {
@@ -114,43 +115,33 @@ func CurvefsRaftRun(number C.uint64_t, in *C.char, n C.int64_t, out *C.char, roo
 		}
 	}
 	e.touched = e.touched[:0]
-	if len(w.b) > int(room) {
+	if len(w.b) > int(capacity) {
 		e.pending = w.b // append moved it to Go's memory
 	}
 	return C.int64_t(len(w.b))
 }
 
-// CurvefsRaftFetch copies the results that did not fit; room is their length.
+// CurvefsRaftFetch copies the results that did not fit. capacity must be their length.
 //
 //export CurvefsRaftFetch
-func CurvefsRaftFetch(number C.uint64_t, out *C.char, room C.int64_t) {
+func CurvefsRaftFetch(number C.uint64_t, out *C.char, capacity C.int64_t) {
 	found, _ := engines.Load(uint64(number))
 	e := found.(*engine)
-	copy(unsafe.Slice((*byte)(unsafe.Pointer(out)), int(room)), e.pending)
+	copy(unsafe.Slice((*byte)(unsafe.Pointer(out)), int(capacity)), e.pending)
 	e.pending = nil
 }
 
-// The engine draws its election timeouts from a generator of its own that it seeds by the time of day. A simulation must
-// own it (rule 4).
+// CurvefsRaftSeed makes the election timeouts of all groups reproducible, for simulations. The library draws them from
+// crypto/rand.Reader, which nothing else in this process uses. No other thread may be inside the shim during the call.
 //
-//go:linkname globalRand go.etcd.io/etcd/raft.globalRand
-var globalRand unsafe.Pointer // to a lockedRand
-
-type lockedRand struct { // as in the engine
-	mu   sync.Mutex
-	rand *rand.Rand
-}
-
 //export CurvefsRaftSeed
 func CurvefsRaftSeed(seed C.int64_t) {
-	r := (*lockedRand)(globalRand)
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.rand = rand.New(rand.NewSource(int64(seed)))
+	// The library serializes its reads, so the generator needs no lock.
+	cryptorand.Reader = rand.New(rand.NewSource(int64(seed)))
 }
 
-// CurvefsRaftStartThread runs f(arg) on a new thread that Go owns: Run costs a tenth there of what it costs on a thread
-// that C++ started (rule 6).
+// CurvefsRaftStartThread runs f(arg) on a new thread that the Go runtime owns. A call into Go from such a thread is
+// cheaper than one from a thread that C++ started.
 //
 //export CurvefsRaftStartThread
 func CurvefsRaftStartThread(f C.curvefs_raft_main, arg unsafe.Pointer) {
@@ -184,7 +175,7 @@ func (e *engine) command(r *reader) {
 	if g.broken != "" {
 		return
 	}
-	// Rule 8: a panic of the engine stops its group, not the process.
+	// A panic in the library stops this group, not the process.
 	defer func() {
 		if cause := recover(); cause != nil {
 			g.broken = fmt.Sprint(cause)
@@ -193,14 +184,14 @@ func (e *engine) command(r *reader) {
 	g.command(op, &args)
 }
 
-// propose gives the engine what was proposed since the last command of another kind.
+// propose passes the batched proposals to the library.
 func (g *group) propose() {
 	if len(g.proposed) == 0 {
 		return
 	}
 	entries := g.proposed
-	g.proposed = nil // the engine keeps them
-	// A later proposal may rest on one that was dropped. C++ learns of it with this Run's result.
+	g.proposed = nil // the library retains the slice
+	// A later proposal may depend on one that was dropped, and the caller learns of the drop only from this Run's result.
 	if len(g.dropped) > 0 || g.node.Step(pb.Message{Type: pb.MsgProp, Entries: entries}) != nil {
 		g.dropped = append(g.dropped, g.handles...)
 	}
@@ -219,7 +210,7 @@ func (g *group) command(op uint8, r *reader) {
 	case opStep:
 		m := r.message()
 		if m.Type == pb.MsgSnap && g.ready != nil {
-			panic("a snapshot was stepped while a Ready is outstanding") // rule 2
+			panic("a snapshot was stepped while a Ready is outstanding")
 		}
 		_ = g.node.Step(m) // an error means that the message was ignored
 	case opPropose:
@@ -228,7 +219,7 @@ func (g *group) command(op uint8, r *reader) {
 		g.handles = append(g.handles, handle)
 	case opProposeChange:
 		handle, size := r.u64(), r.u32()
-		// Rule 3: always V1. A V2 change may go through a joint configuration, which 3.4.23 cannot leave safely.
+		// A V1 change affects one replica, so the group never enters a joint configuration.
 		change := pb.ConfChange{Type: pb.ConfChangeType(r.u8()), NodeID: r.u64()}
 		err := g.node.Step(pb.Message{Type: pb.MsgProp, Entries: []pb.Entry{
 			{Type: pb.EntryConfChange, Data: makeData(pb.EntryConfChange, handle, size, change)}}})
@@ -236,8 +227,8 @@ func (g *group) command(op uint8, r *reader) {
 			g.dropped = append(g.dropped, handle)
 		}
 	case opReadIndex:
-		// A follower would pass the question on to its leader, in a message of a kind that we do not send. The C++ side
-		// asks only a leader, but that may have been deposed by a message before this command in the same Run.
+		// A follower would forward the request to its leader, using a message type that we do not support. The caller
+		// only sends this command to a leader, but an earlier message in the same Run may have deposed it.
 		if context := r.bytes(); g.leads() {
 			g.node.ReadIndex(context)
 		}
@@ -259,7 +250,7 @@ func (g *group) command(op uint8, r *reader) {
 		index := r.u64()
 		change := pb.ConfChange{Type: pb.ConfChangeType(r.u8()), NodeID: r.u64()}
 		if change.Type == pb.ConfChangeAddLearnerNode || change.Type == pb.ConfChangeAddNode {
-			g.store.minSnap = index // rule 3
+			g.store.minSnap = index
 		}
 		g.conf = g.node.ApplyConfChange(change)
 	case opSnapshotMade:
@@ -273,7 +264,7 @@ func (g *group) command(op uint8, r *reader) {
 	case opProgress:
 		g.progress = true
 	case opPanic:
-		panic("asked to")
+		panic("requested by a test")
 	}
 }
 
@@ -288,14 +279,15 @@ func (g *group) create(r *reader) {
 		MaxInflightMsgs: int(r.u32()),
 		Storage:         &g.store,
 		Applied:         r.u64(),
-		// Rule 4.
-		CheckQuorum: true,
-		PreVote:     true,
-		// Rule 5.
+		CheckQuorum:     true,
+		PreVote:         true,
+		// The driver implements its own leader lease. See ADR 0009.
 		ReadOnlyOption: raft.ReadOnlySafe,
-		// A proposal is evaluated against the leader's state, so it is worth nothing elsewhere.
+		// A proposal was evaluated against this leader's state, so it is not valid on another leader.
 		DisableProposalForwarding: true,
-		Logger:                    quiet{},
+		// The driver makes a removed leader transfer its leadership, which is faster than an election.
+		StepDownOnRemoval: false,
+		Logger:            panicLogger{},
 	}
 	s := &g.store
 	s.hard = pb.HardState{Term: r.u64(), Vote: r.u64(), Commit: r.u64()}
@@ -315,7 +307,8 @@ func (g *group) create(r *reader) {
 	g.node = node
 }
 
-// advance: the Ready that was handed out is durable, sent and applied.
+// advance reports that the outstanding Ready is durable, sent and applied. Only then does the library count this
+// replica's own vote and its own copy of new entries.
 func (g *group) advance() {
 	if g.ready == nil {
 		panic("advance without a Ready")
@@ -331,11 +324,11 @@ func (g *group) advance() {
 	g.node.Advance(rd)
 }
 
-// result writes what the group has to say, and takes the next Ready if the last one is done with.
+// result writes the group's output, including the next Ready if the previous one was advanced.
 func (g *group) result(w *writer) {
 	start := len(w.b)
 	if g.broken == "" {
-		g.tell(w)
+		g.writeOutput(w)
 	}
 	if g.broken != "" {
 		w.b = w.b[:start]
@@ -345,8 +338,8 @@ func (g *group) result(w *writer) {
 	}
 }
 
-func (g *group) tell(w *writer) {
-	defer func() { // rule 8
+func (g *group) writeOutput(w *writer) {
+	defer func() {
 		if cause := recover(); cause != nil {
 			g.broken = fmt.Sprint(cause)
 		}
@@ -399,7 +392,7 @@ func (g *group) writeProgress(w *writer) {
 	at := len(w.b)
 	w.u32(0)
 	n := uint32(0)
-	g.node.WithProgress(func(id uint64, _ raft.ProgressType, pr progress) {
+	g.node.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
 		n++
 		w.u64(id)
 		w.u64(pr.Match)

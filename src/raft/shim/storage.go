@@ -1,33 +1,33 @@
 package main
 
 import (
-	"go.etcd.io/etcd/raft"
-	pb "go.etcd.io/etcd/raft/raftpb"
+	"go.etcd.io/raft/v3"
+	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// entry is all that the engine needs to know of a durable log entry. Its payload, and the entry itself, are in the
-// log store of the C++ side. No pointers, so the garbage collector has nothing to look at (rule 6).
+// entry is what the library needs to know about a durable log entry. The payload is in the C++ log store. The struct has
+// no pointers, so the garbage collector does not scan the log.
 type entry struct {
 	term uint64
 	size uint32
 	kind uint8 // pb.EntryType
 }
 
-// entryOverhead is what an entry costs on the wire beside its payload, for limits in bytes.
+// entryOverhead approximates an entry's encoded size without its payload, in bytes.
 const entryOverhead = 24
 
-// storage is the engine's view of the durable log: what the C++ side has made durable and reported by "advance".
+// storage implements raft.Storage. It mirrors the durable log and is updated when the C++ side advances a Ready.
 type storage struct {
-	base     uint64 // entries up to here are gone; entries[i] is the entry base+1+i
+	base     uint64 // the last compacted index; entries[i] has index base+1+i
 	baseTerm uint64
 	entries  []entry
 
-	hard pb.HardState // as of the start; the engine asks once
-	conf pb.ConfState // as of the applied index at the start
+	hard pb.HardState // at startup; the library reads it once
+	conf pb.ConfState // as of the applied index at startup
 
 	snap    pb.SnapshotMetadata // the newest snapshot of the state machine
-	minSnap uint64              // an older snapshot does not know the newest replica (rule 3)
-	wanted  bool                // the engine asked for a snapshot newer than there is
+	minSnap uint64              // a snapshot before this index does not list the newest replica
+	wanted  bool                // the library needs a newer snapshot than snap
 }
 
 func (s *storage) InitialState() (pb.HardState, pb.ConfState, error) { return s.hard, s.conf, nil }
@@ -46,7 +46,7 @@ func (s *storage) Term(i uint64) (uint64, error) {
 	return s.entries[i-s.base-1].term, nil
 }
 
-// Entries limits by the true size of the payloads, which the engine does not see.
+// Entries applies maxSize to the real payload sizes, which the library does not see.
 func (s *storage) Entries(lo, hi, maxSize uint64) ([]pb.Entry, error) {
 	if lo <= s.base {
 		return nil, raft.ErrCompacted
@@ -70,8 +70,8 @@ func (s *storage) Entries(lo, hi, maxSize uint64) ([]pb.Entry, error) {
 	return out, nil
 }
 
-// Snapshot hands out the metadata only; the C++ side streams the state itself. Rule 3: a replica that was added after
-// the snapshot was taken would refuse it, so a newer one is asked for instead.
+// Snapshot returns only the metadata; the C++ side streams the state. A replica rejects a snapshot that was taken before
+// it joined the group, so in that case Snapshot requests a newer one.
 func (s *storage) Snapshot() (pb.Snapshot, error) {
 	if s.snap.Index == 0 || s.snap.Index < s.minSnap || s.snap.Index < s.base {
 		s.wanted = true
@@ -80,7 +80,7 @@ func (s *storage) Snapshot() (pb.Snapshot, error) {
 	return pb.Snapshot{Metadata: s.snap}, nil
 }
 
-// append takes over entries that are durable now; they replace what is there from their first index on.
+// append adds durable entries. It first truncates the log at their first index.
 func (s *storage) append(ents []pb.Entry) {
 	for i := range ents {
 		at := ents[i].Index - s.base - 1
@@ -92,12 +92,12 @@ func (s *storage) append(ents []pb.Entry) {
 	}
 }
 
-// reset: an installed snapshot replaces the log.
+// reset replaces the log with an installed snapshot.
 func (s *storage) reset(meta pb.SnapshotMetadata) {
 	s.base, s.baseTerm, s.entries, s.snap = meta.Index, meta.Term, nil, meta
 }
 
-// compact forgets the entries up to index, which is at most the newest snapshot's.
+// compact discards the entries up to and including index, which must not exceed the newest snapshot's index.
 func (s *storage) compact(index uint64) {
 	if index <= s.base || index > s.base+uint64(len(s.entries)) {
 		return

@@ -1,4 +1,4 @@
-# Raft groups on three processes (threads) over the real wire.
+# Tests Raft groups on three simulated processes (threads) that communicate over real sockets.
 if(NOT CURVEFS_RAFT)
   return()
 endif()
@@ -9,7 +9,7 @@ add_executable(wire_test wire_test.cc)
 target_link_libraries(wire_test PRIVATE curvefs_test_wire GTest::gtest_main)
 add_test(NAME wire COMMAND wire_test)
 set_tests_properties(wire PROPERTIES TIMEOUT 600)
-# What idle groups cost; a program to measure with, no test.
+# A benchmark that measures the cost of idle groups.
 add_executable(wire_idle idle_main.cc)
 target_link_libraries(wire_idle PRIVATE curvefs_test_wire)
 set_target_properties(wire_idle PROPERTIES EXCLUDE_FROM_ALL TRUE)

@@ -1,5 +1,6 @@
-// What groups cost that do nothing: messages, bytes and CPU of three processes (threads) with so many groups.
-//   wire_idle [groups] [seconds] [tick in ms] [ticks from heartbeat to heartbeat]
+// Measures the messages, bytes and CPU time that idle Raft groups cost on three simulated processes.
+//
+//   wire_idle [GROUPS] [SECONDS] [TICK_MS] [HEARTBEAT_TICKS]
 #include <sys/resource.h>
 
 #include <cstdio>
@@ -24,7 +25,7 @@ double Cpu() {
 }
 
 void Wait(double seconds) {
-  std::this_thread::sleep_for(std::chrono::duration<double>(seconds));  // a measurement, not a test
+  std::this_thread::sleep_for(std::chrono::duration<double>(seconds));
 }
 
 }  // namespace
@@ -42,7 +43,7 @@ int main(int argc, char** argv) {
   for (size_t i = 0; i < 3; ++i) p[i].emplace(i + 1, options, disks[i]);
   for (size_t i = 0; i < 3; ++i) {
     for (size_t j = 0; j < 3; ++j) {
-      if (i != j) p[i]->Knows(j + 1, p[j]->address());
+      if (i != j) p[i]->AddPeer(j + 1, p[j]->address());
     }
   }
   for (auto& process : p) process->Run();
@@ -51,8 +52,8 @@ int main(int argc, char** argv) {
     Wait(0.1);
     led = p[0]->Leads() + p[1]->Leads() + p[2]->Leads();
   }
-  std::printf("%zu groups, all with leaders (%zu %zu %zu): %.2f s CPU\n", options.groups, p[0]->Leads(),
-              p[1]->Leads(), p[2]->Leads(), Cpu() - begin);
+  std::printf("elected leaders for %zu groups (%zu %zu %zu) in %.2f s of CPU time\n", options.groups,
+              p[0]->Leads(), p[1]->Leads(), p[2]->Leads(), Cpu() - begin);
   Wait(2);
   auto sum = [&](auto of) {
     uint64_t total = 0;
@@ -73,9 +74,8 @@ int main(int argc, char** argv) {
   measure(after);
   auto rate = [&](int i) { return (after[i] - before[i]) / seconds; };
   std::printf(
-      "all three together, per second: %.0f messages in %.0f frames, %.0f KiB; %.0f rounds, %.0f runs of the "
-      "engine; "
-      "CPU %.2f %% of a core\n",
+      "total per second: %.0f messages in %.0f frames, %.0f KiB, %.0f loop rounds, %.0f engine runs, "
+      "%.2f%% of a CPU\n",
       rate(0), rate(1), rate(2) / 1024, rate(3), rate(4), rate(5) * 100);
   return 0;
 }

@@ -1,5 +1,5 @@
-// A process of a cluster, as a thread: a loop, an engine, a log on a simulated disk, a host with groups of
-// registers (test/sim/machine.h), and the real wire to the others.
+// Process simulates a metaserver process with a thread. It has an event loop, an engine, a log on a simulated
+// disk, a host whose groups replicate RegisterMachines, and a real NetTransport.
 #pragma once
 
 #include <atomic>
@@ -23,7 +23,7 @@ using raft::ProcessId;
 using raft::ReplicaId;
 
 struct ProcessOptions {
-  size_t processes = 3;  // each group has a replica on every one of them
+  size_t processes = 3;  // Every group has a replica on each process.
   size_t groups = 1;
   Duration tick = std::chrono::milliseconds(100);
   raft::GroupOptions raft;
@@ -32,27 +32,27 @@ struct ProcessOptions {
 
 class Process final : public raft::NetTransport::Receiver, public raft::LogSyncer {
  public:
-  // Goes on from what `disk` has; it outlives the process. The port is free for one that comes back.
+  // Recovers from `disk`, which must outlive the process. A restarted process passes its previous port.
   Process(ProcessId id, const ProcessOptions& options, SimDisk& disk, uint16_t port = 0);
-  ~Process() override;  // ends at once, without a word to the others
+  ~Process() override;  // Stops abruptly, without notifying the peers.
 
   const net::Address& address() const { return listener_->address(); }
-  void Knows(ProcessId other, const net::Address& address) { transport_->SetPeer(other, address); }
-  void Run();  // begins
+  void AddPeer(ProcessId other, const net::Address& address) { transport_->SetPeer(other, address); }
+  void Run();  // Starts the thread.
 
   // Runs `call` on the loop and waits for it.
   void On(const std::function<void()>& call);
-  // How many groups this process leads.
+  // Returns the number of groups that this process leads.
   size_t Leads();
-  // Proposes; 0 if it is not the leader or the outcome is another one, else the index.
+  // Returns the index of the committed write, or 0 on any failure.
   Index Write(GroupId group, uint64_t key, uint64_t value);
-  // What a linearizable read says; empty if it is not the leader.
+  // Performs a linearizable read. Fails if this process is not the leader.
   Result<uint64_t> Read(GroupId group, uint64_t key);
   Index Applied(GroupId group);
   std::string Dump(GroupId group);
   raft::NetTransport& transport() { return *transport_; }
   uint64_t rounds() const { return rounds_; }
-  uint64_t runs();  // of the engine
+  uint64_t runs();  // See raft::Host::runs.
 
   static ReplicaId ReplicaOf(ProcessId process, GroupId group) {
     return ReplicaId(group.value * 10 + process);
@@ -63,7 +63,7 @@ class Process final : public raft::NetTransport::Receiver, public raft::LogSynce
   void Receive(raft::Message message) override { host_->Receive(std::move(message)); }
   void Receive(raft::SnapshotChunk chunk) override { host_->Receive(std::move(chunk)); }
   void Receive(raft::SnapshotReply reply) override { host_->Receive(reply); }
-  void Unreachable(GroupId group, ReplicaId replica) override { host_->ReportUnreachable(group, replica); }
+  void OnUnreachable(GroupId group, ReplicaId replica) override { host_->ReportUnreachable(group, replica); }
   void Sync(std::function<void(Status)> done) override;
 
  private:

@@ -1,4 +1,4 @@
-// Raft groups on three processes over real sockets: they elect, replicate, lose a process and take it back.
+// Tests election, replication and recovery of Raft groups on three simulated processes over real sockets.
 #include <gtest/gtest.h>
 
 #include <optional>
@@ -20,7 +20,7 @@ struct Cluster {
     SetLogSink([](LogLevel, const std::string&) {});
     for (auto& disk : disks) disk = std::make_unique<SimDisk>();
     for (ProcessId p = 1; p <= options.processes; ++p) Make(p);
-    for (auto& process : processes) Introduce(*process);
+    for (auto& process : processes) AddPeers(*process);
     for (auto& process : processes) process->Run();
   }
   ~Cluster() {
@@ -32,9 +32,9 @@ struct Cluster {
     processes[p - 1] = std::make_unique<Process>(p, options, *disks[p - 1], ports[p - 1]);
     ports[p - 1] = processes[p - 1]->address().port;
   }
-  void Introduce(Process& process) {
+  void AddPeers(Process& process) {
     for (ProcessId p = 1; p <= options.processes; ++p) {
-      if (&*processes[p - 1] != &process) process.Knows(p, {"127.0.0.1", ports[p - 1]});
+      if (&*processes[p - 1] != &process) process.AddPeer(p, {"127.0.0.1", ports[p - 1]});
     }
   }
   bool Wait(const std::function<bool()>& condition) {
@@ -45,7 +45,7 @@ struct Cluster {
     }
     return true;
   }
-  // Writes to whoever leads, until it is done.
+  // Tries all processes until the write succeeds.
   Index Write(GroupId group, uint64_t key, uint64_t value) {
     Index index = 0;
     Wait([&] {
@@ -56,7 +56,7 @@ struct Cluster {
     });
     return index;
   }
-  // The value by whoever leads.
+  // Tries all processes until the read succeeds.
   uint64_t Read(GroupId group, uint64_t key) {
     std::optional<uint64_t> found;
     Wait([&] {
@@ -76,7 +76,7 @@ struct Cluster {
   std::vector<std::unique_ptr<Process>> processes;
 };
 
-void LoseEachInTurn(ProcessOptions options) {
+void RestartEachProcess(ProcessOptions options) {
   options.groups = 5;
   options.tick = 20ms;
   options.wire.min_pause = 5ms;
@@ -97,12 +97,12 @@ void LoseEachInTurn(ProcessOptions options) {
     c.processes[lost - 1].reset();
     write_all();
     c.Make(lost);
-    c.Introduce(*c.processes[lost - 1]);
+    c.AddPeers(*c.processes[lost - 1]);
     c.processes[lost - 1]->Run();
     write_all();
     for (uint64_t g = 1; g <= options.groups; ++g) {
       EXPECT_EQ(c.Read(GroupId(g), 2), last[g]);
-      // Everybody gets there, to the same state.
+      // All replicas converge to the same state.
       EXPECT_TRUE(c.Wait([&] {
         const std::string dump = c.processes[0]->Dump(GroupId(g));
         return dump == c.processes[1]->Dump(GroupId(g)) && dump == c.processes[2]->Dump(GroupId(g));
@@ -112,15 +112,15 @@ void LoseEachInTurn(ProcessOptions options) {
   }
 }
 
-TEST(Wire, GroupsSurviveTheLossOfEachProcess) {
-  LoseEachInTurn({});
+TEST(Wire, GroupsSurviveRestartOfEachProcess) {
+  RestartEachProcess({});
 }
 
-TEST(Wire, TheSameWithSnapshots) {
+TEST(Wire, GroupsSurviveRestartsWithSnapshots) {
   ProcessOptions options;
   options.raft.snapshot_entries = 10;
   options.raft.keep_entries = 2;
-  LoseEachInTurn(options);
+  RestartEachProcess(options);
 }
 
 }  // namespace

@@ -1,15 +1,15 @@
-#include "test/sim/trouble.h"
+#include "test/sim/faults.h"
 
 namespace curvefs::sim {
 
-void MakeTrouble(World& world, uint64_t sort, GroupId group, size_t machine, size_t other) {
+void InjectFault(World& world, uint64_t kind, GroupId group, size_t machine, size_t other) {
   Random& random = world.random();
   WorldOptions& options = world.options();
-  switch (sort) {
+  switch (kind) {
     case 0:
     case 1:
       return world.CrashFor(machine, random.Between(10 * kMillisecond, 2 * kSecond));
-    case 2: {  // the whole room, now and then
+    case 2: {  // A power failure of all machines.
       if (!random.Percent(30)) return;
       for (size_t i = 0; i < options.machines; ++i)
         world.CrashFor(i, random.Between(10 * kMillisecond, kSecond));

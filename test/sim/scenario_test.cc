@@ -1,4 +1,5 @@
-// Stories of whole groups, each told on purpose: elections, changes of members, snapshots, transfers.
+// Scripted scenarios with entire Raft groups: elections, membership changes, snapshots, leases and
+// quiescence.
 #include <gtest/gtest.h>
 
 #include "test/sim/copyset_machine.h"
@@ -9,7 +10,7 @@ namespace {
 
 using enum raft::MemberChange::Kind;
 
-class Story : public testing::Test {
+class Scenario : public testing::Test {
  protected:
   void Begin(WorldOptions options) {
     world = std::make_unique<World>(options);
@@ -22,7 +23,7 @@ class Story : public testing::Test {
   }
   size_t Leader() { return static_cast<size_t>(world->leader(group)); }
   raft::Group* LeaderGroup() { return world->replica(group, Leader()); }
-  // Writes through the leader until one succeeds.
+  // Performs `n` writes through the leader, retrying each until it succeeds.
   void WriteSome(int n) {
     for (int i = 0; i < n; ++i) {
       bool done = false, waiting = false;
@@ -45,11 +46,11 @@ class Story : public testing::Test {
     EXPECT_TRUE(world->RunUntil([&] { return result.has_value(); }));
     return result.value_or(std::unexpected(Status(Code::kTimedOut)));
   }
-  // Until it has worked: promotion waits for the learner.
+  // Retries the change, because a promotion fails until the learner has caught up.
   void ChangeUntilDone(raft::MemberChange::Kind kind, ReplicaId replica) {
     ASSERT_TRUE(world->RunUntil([&] { return Change(kind, replica).has_value(); }));
   }
-  bool Settled() {
+  bool AwaitConvergence() {
     return world->RunUntil([&] {
       int leader = world->leader(group);
       if (leader < 0) return false;
@@ -67,8 +68,8 @@ class Story : public testing::Test {
   GroupId group;
 };
 
-// Rule 4: pre-vote.
-TEST_F(Story, AReplicaThatWasAwayDoesNotDisturb) {
+// Tests pre-vote.
+TEST_F(Scenario, RejoiningReplicaDoesNotDisruptLeader) {
   Begin({});
   WriteSome(5);
   const size_t leader = Leader();
@@ -82,8 +83,8 @@ TEST_F(Story, AReplicaThatWasAwayDoesNotDisturb) {
   WriteSome(1);
 }
 
-// Rule 4: check-quorum. What waits gets "unknown", reads "elsewhere"; the others go on.
-TEST_F(Story, ALeaderThatIsCutOffStepsDown) {
+// Tests check-quorum.
+TEST_F(Scenario, IsolatedLeaderStepsDown) {
   Begin({});
   WriteSome(5);
   const size_t old = Leader();
@@ -97,12 +98,12 @@ TEST_F(Story, ALeaderThatIsCutOffStepsDown) {
   WriteSome(5);
   EXPECT_NE(Leader(), old);
   world->HealNetwork();
-  ASSERT_TRUE(Settled());
-  world->CheckSettled(group);
+  ASSERT_TRUE(AwaitConvergence());
+  world->CheckConverged(group);
   world->CheckHistory(group);
 }
 
-TEST_F(Story, AnotherLeadsWithinTwoSeconds) {
+TEST_F(Scenario, FailoverTakesUnderTwoSeconds) {
   Begin({});
   WriteSome(5);
   Time before = world->now();
@@ -111,52 +112,52 @@ TEST_F(Story, AnotherLeadsWithinTwoSeconds) {
   EXPECT_LT(world->now() - before, 2 * kSecond);
 }
 
-TEST_F(Story, EverythingIsThereAfterAllFell) {
+TEST_F(Scenario, StateSurvivesCrashOfAllReplicas) {
   Begin({});
-  WriteSome(100);  // with snapshots in between
+  WriteSome(100);  // Enough to trigger snapshots.
   for (size_t i = 0; i < 3; ++i) world->Crash(i);
   for (size_t i = 0; i < 3; ++i) world->Start(i);
   WriteSome(1);
-  ASSERT_TRUE(Settled());
-  world->CheckSettled(group);
+  ASSERT_TRUE(AwaitConvergence());
+  world->CheckConverged(group);
 }
 
-TEST_F(Story, WhoLagsFarBehindGetsASnapshot) {
+TEST_F(Scenario, LaggingReplicaGetsSnapshot) {
   Begin({.raft = {.snapshot_entries = 30, .keep_entries = 5, .transfer = {.chunk_bytes = 16}}});
-  const size_t away = (Leader() + 1) % 3;
-  world->Crash(away);
+  const size_t lagging = (Leader() + 1) % 3;
+  world->Crash(lagging);
   WriteSome(100);
-  world->Start(away);
-  ASSERT_TRUE(Settled());
+  world->Start(lagging);
+  ASSERT_TRUE(AwaitConvergence());
   EXPECT_GE(world->snapshots_installed(), 1u);
-  EXPECT_GE(world->snapshot_chunks(), 4u);  // in pieces
-  world->CheckSettled(group);
+  EXPECT_GE(world->snapshot_chunks(), 4u);
+  world->CheckConverged(group);
 }
 
-// The log stays from the snapshot on until its receiver goes on from there; or the next one would be needed,
-// for ever.
-TEST_F(Story, SnapshotsThatTakeLongAreSentUnderSteadyLoad) {
+TEST_F(Scenario, SlowSnapshotIsSentUnderSteadyLoad) {
   Begin({.tick = 200 * kMillisecond,
          .max_sync = kMillisecond,
          .min_background = 300 * kMillisecond,
-         .make = MakePlainCopysetMachine});
-  const size_t away = (Leader() + 1) % 3;
-  world->Crash(away);
+         .make = MakeCopysetMachine});
+  const size_t lagging = (Leader() + 1) % 3;
+  world->Crash(lagging);
   std::function<void()> write = [&] {
     if (world->leader(group) >= 0) world->Write(group, Leader(), 1, [](const Status&) {});
     world->At(2 * kMillisecond, write);
   };
   write();
   world->Run(2 * kSecond);
-  world->Start(away);
+  world->Start(lagging);
   world->Run(4 * kSecond);
   EXPECT_GE(world->snapshots_installed(), 1u);
 }
 
-TEST_F(Story, OneSnapshotIsEnoughUnderSteadyLoad) {
+// The leader retains the log after a snapshot until its receiver continues from there. Otherwise the receiver
+// would need one snapshot after another.
+TEST_F(Scenario, OneSnapshotIsEnoughUnderSteadyLoad) {
   Begin({.raft = {.snapshot_entries = 10, .keep_entries = 25, .transfer = {.chunk_bytes = 64}}});
-  const size_t away = (Leader() + 1) % 3;
-  world->Crash(away);
+  const size_t lagging = (Leader() + 1) % 3;
+  world->Crash(lagging);
   WriteSome(100);
   std::function<void(uint64_t)> write = [&](uint64_t key) {
     const int leader = world->leader(group);
@@ -165,36 +166,36 @@ TEST_F(Story, OneSnapshotIsEnoughUnderSteadyLoad) {
                  [&, key](const Status&) { world->At(100, [&, key] { write(key); }); });
   };
   for (uint64_t key = 0; key < 16; ++key) write(key);
-  world->Start(away);
+  world->Start(lagging);
   world->Run(10 * kSecond);
   EXPECT_EQ(world->snapshots_installed(), 1u);
   const raft::GroupStatus leads = LeaderGroup()->status();
-  EXPECT_LT(leads.applied - world->replica(group, away)->status().applied, 200u);
-  EXPECT_LT(leads.last - leads.first, 200u);  // and then the log goes
+  EXPECT_LT(leads.applied - world->replica(group, lagging)->status().applied, 200u);
+  EXPECT_LT(leads.last - leads.first, 200u);  // Afterwards the log is compacted again.
 }
 
-TEST_F(Story, ASnapshotArrivesOverABadNetwork) {
+TEST_F(Scenario, SnapshotArrivesOverLossyNetwork) {
   Begin({.raft = {
              .snapshot_entries = 30, .keep_entries = 5, .transfer = {.chunk_bytes = 8, .retry_ticks = 2}}});
-  const size_t away = (Leader() + 1) % 3;
-  world->Crash(away);
+  const size_t lagging = (Leader() + 1) % 3;
+  world->Crash(lagging);
   WriteSome(100);
   world->options().loss_percent = 20;
   world->options().duplicate_percent = 20;
-  world->Start(away);
+  world->Start(lagging);
   ASSERT_TRUE(world->RunUntil([&] { return world->snapshots_installed() > 0; }));
-  world->SetCalm();
-  ASSERT_TRUE(Settled());
+  world->StopRandomFaults();
+  ASSERT_TRUE(AwaitConvergence());
 }
 
-// Rule 3: learner first; a fresh snapshot for it, since the old one does not know it.
-TEST_F(Story, AReplicaIsReplaced) {
+// The new replica joins as a learner and needs a new snapshot, because the old one does not list it.
+TEST_F(Scenario, ReplicaIsReplaced) {
   Begin({.machines = 4, .raft = {.snapshot_entries = 30, .keep_entries = 5, .promote_lag = 5}});
   WriteSome(80);
   const Index old_snapshot = LeaderGroup()->status().snapshot;
   const size_t leaving = (Leader() + 1) % 3;
   ReplicaId fresh = world->Join(group, 3);
-  EXPECT_EQ(Change(kPromote, fresh).error().code(), Code::kInvalid);  // not before it is a learner
+  EXPECT_EQ(Change(kPromote, fresh).error().code(), Code::kInvalid);  // It is not a learner yet.
   auto added = Change(kAddLearner, fresh);
   ASSERT_TRUE(added.has_value());
   ASSERT_TRUE(world->RunUntil([&] { return world->snapshots_installed() == 1; }));
@@ -205,16 +206,16 @@ TEST_F(Story, AReplicaIsReplaced) {
   ASSERT_TRUE(world->RunUntil([&] { return world->WasRemoved(group, leaving); }));
   world->Leave(group, leaving);
   WriteSome(10);
-  ASSERT_TRUE(Settled());
-  world->CheckSettled(group);
+  ASSERT_TRUE(AwaitConvergence());
+  world->CheckConverged(group);
   EXPECT_TRUE(LeaderGroup()->status().members.IsVoter(fresh));
   EXPECT_EQ(LeaderGroup()->status().members.voters.size(), 3u);
-  // The new one counts: with it, one of the old may fail.
+  // The new replica counts toward the quorum, so an old one may fail.
   world->Crash(Leader() == 3 ? (leaving + 1) % 3 : Leader());
   WriteSome(3);
 }
 
-TEST_F(Story, LeadershipIsTransferred) {
+TEST_F(Scenario, LeadershipIsTransferred) {
   Begin({});
   WriteSome(5);
   const size_t target = (Leader() + 1) % 3;
@@ -225,12 +226,12 @@ TEST_F(Story, LeadershipIsTransferred) {
   WriteSome(5);
 }
 
-// Rule 3: the leader before it proposed to remove it; it commits that itself, hands over, and ends.
-TEST_F(Story, ALeaderThatWasRemovedHandsOver) {
+// The previous leader proposed the removal. The new one commits it, transfers its leadership and stops.
+TEST_F(Scenario, RemovedLeaderTransfersLeadership) {
   Begin({});
   WriteSome(5);
   const size_t first = Leader(), second = (first + 1) % 3, third = (first + 2) % 3;
-  // The first leader's proposal reaches only the second, and no answer comes back.
+  // The first leader's proposal reaches only the second replica, whose reply is lost.
   world->Cut(first, third, true);
   world->Cut(second, first, true);
   LeaderGroup()->ChangeMembers({.kind = kRemove, .replica = world->replica_on(group, second)},
@@ -241,33 +242,52 @@ TEST_F(Story, ALeaderThatWasRemovedHandsOver) {
   world->Crash(first);
   world->HealNetwork();
   ASSERT_TRUE(world->RunUntil([&] { return world->replica(group, second)->status().removed; }))
-      << "the second, whose log is longer, leads, commits its own removal and goes";
+      << "the second replica has the longer log, so it should be elected and commit its own removal";
   world->Start(first);
   WriteSome(5);
   EXPECT_NE(Leader(), second);
   EXPECT_EQ(LeaderGroup()->status().members.voters.size(), 2u);
 }
 
-// ---- Leases (docs/adr/0009): each story ends with a read at the old leader while another leads already.
+// Scenarios with a boolean parameter run once without a bug and, where injected bugs are compiled in, once
+// with one.
+auto WithAndWithoutBug() {
+#if CURVEFS_INJECTED_BUGS
+  return testing::Bool();
+#else
+  return testing::Values(false);
+#endif
+}
 
-class LeaseStory : public Story {
+InjectedBug<raft::Bug> BugIf([[maybe_unused]] bool broken, [[maybe_unused]] raft::Bug kind) {
+  InjectedBug<raft::Bug> bug;
+#if CURVEFS_INJECTED_BUGS
+  if (broken) bug.Inject(kind);
+#endif
+  return bug;
+}
+
+// ---- The leader lease (ADR 0009). Each scenario ends with a read at the old leader after a new one may have
+// been elected.
+
+class LeaseScenario : public Scenario {
  protected:
-  void Begin(raft::Canary canary) {
-    Story::Begin({.seed = 3, .raft = {.canary = canary}, .clock_drift_percent = 0, .lease = true});
-    world->Run(2 * kSecond);  // so that all have been up for long
+  void Begin(InjectedBug<raft::Bug> bug) {
+    Scenario::Begin({.seed = 3, .raft = {.bug = bug}, .clock_drift_percent = 0, .lease = true});
+    world->Run(2 * kSecond);  // Lets the no-vote period after startup pass.
     old = Leader();
     a = (old + 1) % 3;
     b = (old + 2) % 3;
     WriteSome(5);
   }
-  // The old leader gets its lease; from a quorum without b, if b is cut off.
+  // Makes the old leader acquire its lease.
   void GetLease() {
     for (int i = 0; i < 2; ++i) {
       world->Read(group, old, 0);
       world->Run(10 * kMillisecond);
     }
   }
-  // Once another leads, and has written: what does the old one say?
+  // Writes through `next` if it gets elected, reads from the old leader, and returns any violation.
   std::string StaleRead(size_t next) {
     const bool led =
         world->RunUntil([&] { return world->replica(group, next) && world->replica(group, next)->leads(); },
@@ -284,27 +304,28 @@ class LeaseStory : public Story {
   size_t old = 0, a = 0, b = 0;
 };
 
-class LeaseTransfer : public LeaseStory, public testing::WithParamInterface<bool> {};
-TEST_P(LeaseTransfer, EndsTheLease) {
+class LeaseTransfer : public LeaseScenario, public testing::WithParamInterface<bool> {};
+TEST_P(LeaseTransfer, EndsLease) {
   const bool broken = GetParam();
-  Begin(broken ? raft::Canary::kLeaseOverTransfer : raft::Canary::kNone);
+  Begin(BugIf(broken, raft::Bug::kLeaseOverTransfer));
   GetLease();
   ASSERT_TRUE(LeaderGroup()->TransferLeadership(world->replica_on(group, a)).ok());
   world->Pump(old);
-  // The old leader hears nothing any more.
+  // The old leader receives no more messages.
   world->Cut(a, old, true);
   world->Cut(b, old, true);
   const std::string wrong = StaleRead(a);
   EXPECT_TRUE(world->replica(group, a)->leads());
   EXPECT_EQ(!wrong.empty(), broken) << wrong;
 }
-INSTANTIATE_TEST_SUITE_P(AndItsCanary, LeaseTransfer, testing::Bool());
+INSTANTIATE_TEST_SUITE_P(Mutation, LeaseTransfer, WithAndWithoutBug());
 
-// Within the bound of drift, and beyond it.
-class LeaseDrift : public LeaseStory, public testing::WithParamInterface<bool> {};
-TEST_P(LeaseDrift, IsReckonedWith) {
+// Reads are linearizable if the drift is within the configured bound. Beyond it, the checker detects a stale
+// read.
+class LeaseDrift : public LeaseScenario, public testing::WithParamInterface<bool> {};
+TEST_P(LeaseDrift, IsSafeOnlyWithinBound) {
   const bool beyond = GetParam();
-  Begin(raft::Canary::kNone);
+  Begin({});
   world->SetClockRate(old, beyond ? 0.5 : 0.9);
   world->SetClockRate(a, beyond ? 2 : 1.1);
   world->SetClockRate(b, beyond ? 2 : 1.1);
@@ -316,15 +337,15 @@ TEST_P(LeaseDrift, IsReckonedWith) {
   const std::string wrong = StaleRead(Leader());
   EXPECT_EQ(!wrong.empty(), beyond) << wrong;
 }
-INSTANTIATE_TEST_SUITE_P(AndItsCanary, LeaseDrift, testing::Bool());
+INSTANTIATE_TEST_SUITE_P(BeyondBound, LeaseDrift, testing::Bool());
 
-class LeaseRestart : public LeaseStory, public testing::WithParamInterface<bool> {};
-TEST_P(LeaseRestart, IsRemembered) {
+class LeaseRestart : public LeaseScenario, public testing::WithParamInterface<bool> {};
+TEST_P(LeaseRestart, VoterWaitsForLeaseToExpire) {
   const bool broken = GetParam();
-  Begin(broken ? raft::Canary::kVoteAfterRestart : raft::Canary::kNone);
+  Begin(BugIf(broken, raft::Bug::kVoteAfterRestart));
   world->Cut(old, b, true);
   world->Cut(b, old, true);
-  world->Run(kSecond);  // b would like to lead, a does not let it
+  world->Run(kSecond);  // b campaigns, but a rejects it.
   GetLease();
   world->Crash(a);
   world->Start(a);
@@ -336,26 +357,26 @@ TEST_P(LeaseRestart, IsRemembered) {
   const std::string wrong = StaleRead(b);
   EXPECT_EQ(!wrong.empty(), broken) << wrong;
 }
-INSTANTIATE_TEST_SUITE_P(AndItsCanary, LeaseRestart, testing::Bool());
+INSTANTIATE_TEST_SUITE_P(Mutation, LeaseRestart, WithAndWithoutBug());
 
-// Idle groups: what is lost, cut off or powered down, somebody leads again.
-class SleepStory : public Story, public testing::WithParamInterface<bool> {
+// A quiescent group must elect a new leader after any failure of the old one.
+class QuiescenceScenario : public Scenario, public testing::WithParamInterface<bool> {
  protected:
-  // All replicas are asleep, and nothing is on its way.
-  void BeginAsleep(WorldOptions options) {
+  // Starts a group and waits until all replicas are quiescent.
+  void BeginQuiescent(WorldOptions options) {
     Begin(options);
     WriteSome(3);
-    ASSERT_TRUE(world->RunUntil([&] { return AsleepNow() == 3; }));
+    ASSERT_TRUE(world->RunUntil([&] { return CountQuiescent() == 3; }));
   }
-  size_t AsleepNow() {
+  size_t CountQuiescent() {
     size_t n = 0;
     for (size_t i = 0; i < 3; ++i) {
       raft::Group* g = world->replica(group, i);
-      n += g && g->status().asleep;
+      n += g && g->status().quiescent;
     }
     return n;
   }
-  bool AnotherLeads(size_t than, Time limit) {
+  bool AwaitNewLeader(size_t than, Time limit) {
     return world->RunUntil(
         [&] {
           for (size_t i = 0; i < 3; ++i) {
@@ -368,29 +389,29 @@ class SleepStory : public Story, public testing::WithParamInterface<bool> {
   }
 };
 
-TEST_P(SleepStory, ALeaderThatIsCutOffIsMissed) {
+TEST_P(QuiescenceScenario, IsolatedLeaderIsReplaced) {
   const bool broken = GetParam();
   WorldOptions options;
-  if (broken) options.raft.canary = raft::Canary::kSleepOn;
-  BeginAsleep(options);
+  options.raft.bug = BugIf(broken, raft::Bug::kIgnoreDeadLeader);
+  BeginQuiescent(options);
   const size_t old = Leader();
   world->Isolate(old, true);
-  EXPECT_EQ(AnotherLeads(old, 2 * kSecond), !broken);
+  EXPECT_EQ(AwaitNewLeader(old, 2 * kSecond), !broken);
 }
-INSTANTIATE_TEST_SUITE_P(AndItsCanary, SleepStory, testing::Bool());
+INSTANTIATE_TEST_SUITE_P(Mutation, QuiescenceScenario, WithAndWithoutBug());
 
-TEST_F(SleepStory, ALeaderThatFellIsMissed) {
+TEST_F(QuiescenceScenario, CrashedLeaderIsReplaced) {
   for (uint64_t seed = 1; seed <= 20; ++seed) {
-    BeginAsleep({.seed = seed});
+    BeginQuiescent({.seed = seed});
     const size_t old = Leader();
     world->Crash(old);
-    EXPECT_TRUE(AnotherLeads(old, 2 * kSecond)) << seed;
+    EXPECT_TRUE(AwaitNewLeader(old, 2 * kSecond)) << seed;
   }
 }
 
-TEST_F(SleepStory, ALeaderThatFellAndRoseUnnoticedIsFollowedByAnother) {
+TEST_F(QuiescenceScenario, QuickLeaderRestartTriggersElection) {
   for (uint64_t seed = 1; seed <= 20; ++seed) {
-    BeginAsleep({.seed = seed});
+    BeginQuiescent({.seed = seed});
     world->Crash(Leader());
     world->Run(kMillisecond);
     for (size_t i = 0; i < 3; ++i) world->Start(i);
@@ -398,48 +419,47 @@ TEST_F(SleepStory, ALeaderThatFellAndRoseUnnoticedIsFollowedByAnother) {
   }
 }
 
-TEST_F(SleepStory, WhoDidNotHearThatAllSleepDisturbsNobodyForLong) {
+TEST_F(QuiescenceScenario, GroupQuiescesDespiteLostAnnouncements) {
   for (uint64_t seed = 1; seed <= 20; ++seed) {
     Begin({.seed = seed, .loss_percent = 50});
     const Time limit = 60 * kSecond;
-    ASSERT_TRUE(world->RunUntil([&] { return AsleepNow() > 0; }, limit)) << seed;
-    world->SetCalm();
-    ASSERT_TRUE(world->RunUntil([&] { return AsleepNow() == 3; }, limit)) << seed;
+    ASSERT_TRUE(world->RunUntil([&] { return CountQuiescent() > 0; }, limit)) << seed;
+    world->StopRandomFaults();
+    ASSERT_TRUE(world->RunUntil([&] { return CountQuiescent() == 3; }, limit)) << seed;
     const Term term = LeaderGroup()->status().term;
     world->Run(10 * kSecond);
-    EXPECT_EQ(AsleepNow(), 3u);
+    EXPECT_EQ(CountQuiescent(), 3u);
     EXPECT_EQ(LeaderGroup()->status().term, term);
   }
 }
 
-TEST_F(SleepStory, WhatIsWrittenWakesAll) {
-  BeginAsleep({});
+TEST_F(QuiescenceScenario, WriteWakesAllReplicas) {
+  BeginQuiescent({});
   for (int i = 0; i < 5; ++i) {
     WriteSome(1);
-    EXPECT_TRUE(Settled());
-    ASSERT_TRUE(world->RunUntil([&] { return AsleepNow() == 3; }));
+    EXPECT_TRUE(AwaitConvergence());
+    ASSERT_TRUE(world->RunUntil([&] { return CountQuiescent() == 3; }));
   }
-  world->CheckSettled(group);
+  world->CheckConverged(group);
 }
 
-// Followers that sleep are nothing without their leader's process, and a leader that slept is none that was
-// cut off.
-TEST_F(SleepStory, AReadAfterSleepIsNotStale) {
+// A quiescent leader that was isolated and replaced must not serve reads.
+TEST_F(QuiescenceScenario, ReadAfterQuiescenceIsNotStale) {
   WorldOptions options;
   options.lease = true;
-  BeginAsleep(options);
+  BeginQuiescent(options);
   const size_t old = Leader();
   world->Isolate(old, true);
-  ASSERT_TRUE(AnotherLeads(old, 2 * kSecond));
+  ASSERT_TRUE(AwaitNewLeader(old, 2 * kSecond));
   WriteSome(3);
   std::optional<Status> answer;
   world->Read(group, old, 0, [&](const Status& s) { answer = s; });
   world->Run(5 * kSecond);
-  EXPECT_TRUE(!answer || !answer->ok()) << "it leads no more";
+  EXPECT_TRUE(!answer || !answer->ok()) << "the old leader was deposed";
   world->CheckHistory(group);
 }
 
-TEST_F(Story, IdleGroupsSayNothing) {
+TEST_F(Scenario, IdleGroupsSendNoMessages) {
   Begin({.groups = 10});
   world->Run(5 * kSecond);
   const uint64_t before = world->messages();
@@ -447,12 +467,12 @@ TEST_F(Story, IdleGroupsSayNothing) {
   EXPECT_EQ(world->messages() - before, 0u);
 }
 
-TEST_F(Story, IdleGroupsThatDoNotSleepSayLittle) {
-  Begin({.groups = 10, .raft = {.election_ticks = 10, .heartbeat_ticks = 5}, .sleep = false});
+TEST_F(Scenario, IdleGroupsWithoutQuiescenceSendOnlyHeartbeats) {
+  Begin({.groups = 10, .raft = {.election_ticks = 10, .heartbeat_ticks = 5}, .quiesce = false});
   world->Run(3 * kSecond);
   uint64_t before = world->messages();
   world->Run(10 * kSecond);
-  // Heartbeats and their answers: 2 followers, 4 per second.
+  // Each group sends 4 heartbeats a second to 2 followers, which reply.
   EXPECT_LE(world->messages() - before, 10u * 2 * 2 * 4 * 10 * 12 / 10);
 }
 

@@ -1,0 +1,713 @@
+#include "raft/driver.h"
+
+#include <algorithm>
+#include <span>
+#include <utility>
+
+#include "base/format.h"
+#include "base/log.h"
+
+namespace curvefs::raft {
+namespace {
+
+constexpr uint64_t kApplyBatchBytes = 4 << 20;
+constexpr char kRemovedReason[] = "this replica was removed from its Raft group";
+
+}  // namespace
+
+Driver::Driver(HostContext& host, GroupId group, const EngineGroup& start, StateMachine& machine,
+               std::function<void()> pump)
+    : host_(host),
+      machine_(machine),
+      pump_(std::move(pump)),
+      state_{.group = group,
+             .self = start.self,
+             .members = start.members,
+             .applied = start.applied,
+             .commit = start.hard.commit,
+             .snapshot = start.snapshot} {
+  removed_ = WasRemoved();
+  if (!removed_) host_.engine.AddGroup(group, start);
+}
+
+// ---- Requests
+
+Status Driver::Propose(Payload payload, Proposed done) {
+  CURVEFS_CHECK(!BytesOf(payload).empty());
+  if (payload->size() > kMaxEntryBytes) {
+    return {Code::kTooBig, fmt::format("a Raft log entry of {} bytes exceeds the limit of {} bytes",
+                                       payload->size(), kMaxEntryBytes)};
+  }
+  return Submit(std::move(payload), nullptr, std::move(done));
+}
+
+Status Driver::Submit(Payload payload, const MemberChange* change, Proposed done) {
+  Wake();
+  if (stopped() || !state_.leads) return Code::kNotLeader;
+  const size_t bytes = payload->size();
+  if (!proposals_.CanAdd(bytes)) return Code::kUnavailable;
+  const Handle handle = host_.NewHandle();
+  if (change) {
+    host_.engine.ProposeChange(id(), handle, static_cast<uint32_t>(bytes), *change);
+  } else {
+    host_.engine.Propose(id(), handle, static_cast<uint32_t>(bytes));
+  }
+  payloads_[handle] = std::move(payload);
+  proposals_.Add(handle, bytes, change != nullptr, std::move(done));
+  return {};
+}
+
+void Driver::Read(std::function<void(Status)> done) {
+  if (!state_.leads) Wake();
+  const bool serving = !stopped() && state_.leads;
+  if (serving && reads_.size() < host_.options.max_reads) return reads_.Add(std::move(done));
+  const Code code = serving ? Code::kUnavailable : Code::kNotLeader;
+  host_.Defer([done = std::move(done), code] { done(code); });
+}
+
+void Driver::ProcessReads() {
+  if (!stopped()) reads_.Process();
+}
+
+void Driver::ChangeMembers(const MemberChange& change, Proposed done) {
+  auto reject = [&](Status error) {
+    host_.Defer([done = std::move(done), error = std::move(error)] { done(Fail(error)); });
+  };
+  if (stopped() || !state_.leads) return reject(Code::kNotLeader);
+  if (change.context.size() > kMaxName) {
+    return reject({Code::kInvalid, fmt::format("the address of replica {} is longer than {} bytes",
+                                               change.replica, kMaxName)});
+  }
+  if (Members after = state_.members; !ApplyChange(change, &after)) {
+    const char* reason =
+        change.kind == MemberChange::Kind::kAddLearner ? "it is already a member, or the group is full"
+        : change.kind == MemberChange::Kind::kPromote  ? "it is not a learner"
+                                                       : "it is not a member, or it is the only voter";
+    return reject(
+        {Code::kInvalid, fmt::format("cannot change the membership of replica {} in Raft group {}: {}",
+                                     change.replica, id(), reason)});
+  }
+  if (change.kind == MemberChange::Kind::kRemove && change.replica == state_.self) {
+    return reject({Code::kInvalid,
+                   fmt::format("cannot remove replica {} because it is the leader; transfer leadership first",
+                               change.replica)});
+  }
+  if (promotion_) return reject(ChangeInProgressError());
+  Wake();
+  if (change.kind != MemberChange::Kind::kPromote) return SubmitChange(change, std::move(done));
+  promotion_ = {.change = change, .done = std::move(done)};
+  host_.engine.RequestProgress(id());
+}
+
+void Driver::SubmitChange(const MemberChange& change, Proposed done) {
+  Status s = Submit(MakePayload(EncodeChange(change)), &change, done);
+  if (!s.ok()) host_.Defer([done = std::move(done), s] { done(Fail(s)); });
+}
+
+// A learner becomes a voter only when it has caught up. Otherwise it would enlarge the quorum without being
+// able to acknowledge new entries.
+void Driver::FinishPromotion(const std::vector<Progress>& progress) {
+  Promotion promotion = *std::exchange(promotion_, std::nullopt);
+  const auto it = std::ranges::find(progress, promotion.change.replica, &Progress::replica);
+  const Progress learner = it == progress.end() ? Progress() : *it;
+  const Index last = host_.log.Info(id())->last;
+  if (!learner.active || learner.match == 0 || learner.match + host_.options.promote_lag < last) {
+    return promotion.done(
+        Fail(Code::kBusy, fmt::format("learner {} has not caught up: it has {} of {} log entries; "
+                                      "try again later",
+                                      promotion.change.replica, learner.match, last)));
+  }
+  SubmitChange(promotion.change, std::move(promotion.done));
+}
+
+Status Driver::TransferLeadership(ReplicaId to) {
+  if (stopped() || !state_.leads) return Code::kNotLeader;
+  if (!state_.members.IsVoter(to)) {
+    return {Code::kInvalid,
+            fmt::format("cannot transfer leadership to replica {}: it is not a voter of Raft group {}", to,
+                        id())};
+  }
+  if (to == state_.self) return {};
+  Wake();
+  transfer_ = LeaderTransfer{.to = to};
+  ContinueLeaderTransfer();
+  return {};
+}
+
+// The transfer starts when all granted leases have expired. The engine abandons it after an election timeout.
+void Driver::ContinueLeaderTransfer() {
+  if (!transfer_->started && !lease_.HasActiveGrants()) {
+    transfer_->started = true;
+    host_.engine.TransferLeader(id(), transfer_->to);
+  } else if (transfer_->started && ++transfer_->ticks > host_.options.election_ticks) {
+    transfer_.reset();
+  }
+}
+
+void Driver::Campaign() {
+  Wake();
+  if (!stopped() && !LeaderMayHoldLease() && !installing()) host_.engine.Campaign(id());
+}
+
+void Driver::SnapshotNow() {
+  snapshot_policy_.Request();
+  MaybeSnapshot();
+}
+
+GroupStatus Driver::status() const {
+  GroupStatus s{.self = state_.self,
+                .leader = state_.engine.leader,
+                .leads = state_.leads,
+                .term = state_.engine.hard.term,
+                .commit = state_.commit,
+                .applied = state_.applied,
+                .snapshot = state_.snapshot.index,
+                .members = state_.members,
+                .removed = removed_,
+                .failure = failure_,
+                .proposals = proposals_.size(),
+                .reads = reads_.size(),
+                .sending_snapshots = outgoing_.size(),
+                .lease_reads = reads_.lease_reads(),
+                .read_rounds = reads_.rounds(),
+                .quiescent = quiescence_.quiescent()};
+  if (auto info = host_.log.Info(id())) {
+    s.first = info->base.index + 1;
+    s.last = info->last;
+  }
+  return s;
+}
+
+// Proposals fail with kTimedOut, because a later leader may still commit them. All requests are removed
+// before the first callback runs, because callbacks can make new requests.
+void Driver::FailRequests(const std::string& reason) {
+  std::vector<Proposed> proposals = proposals_.RemoveAll();
+  std::vector<ReadQueue::Done> reads = reads_.RemoveAll();
+  std::optional<Promotion> promotion = std::exchange(promotion_, std::nullopt);
+  for (Proposed& done : proposals) done(Fail(Code::kTimedOut, reason));
+  if (promotion) promotion->done(Fail(Code::kNotLeader));
+  for (ReadQueue::Done& done : reads) done(Code::kNotLeader);
+}
+
+// ---- Ticks and incoming messages
+
+void Driver::Tick() {
+  if (stopped() || phase_ == Phase::kRestoring) return;
+  if (phase_ == Phase::kBlocked) Persist();
+  if (phase_ == Phase::kPersisting && sync_failed_) {
+    sync_failed_ = false;
+    sync_ticket_ = host_.RequestSync(id());
+  }
+  outgoing_.Tick();
+  reads_.Tick();
+  if (transfer_) ContinueLeaderTransfer();
+  if (resigning_ticks_ > 0) ResignAfterRemoval();
+  if (!stopped() && snapshot_policy_.IsLogLong() && host_.log.Info(id())->blocks_trim) MaybeSnapshot();
+  // A replica must not start an election while it installs a snapshot, however long that takes.
+  if (stopped() || installing()) return;
+  quiescence_.CheckPeers();
+  if (quiescence_.quiescent()) return;
+  ++state_.ticks;
+  preferred_.Tick();
+  host_.engine.Tick(id());
+  if (state_.leads && quiescence_.IsCheckDue() && IsIdle()) quiescence_.RequestProgress();
+}
+
+// True if no work is in progress that depends on ticks or heartbeats.
+bool Driver::IsIdle() const {
+  return reads_.idle() && proposals_.size() == 0 && !promotion_ && !transfer_ && resigning_ticks_ == 0 &&
+         outgoing_.size() == 0 && phase_ == Phase::kIdle && state_.applied == state_.commit &&
+         host_.log.Info(id())->last == state_.commit;
+}
+
+// Raft trusts its peers, but a message can come from an earlier incarnation of the group, from a copied data
+// directory, or from a buggy peer. A message that is evidently wrong is dropped as if it were lost. The
+// engine detects the remaining cases, such as a commit index beyond our log. They mean that two histories
+// have diverged or that this replica lost data, so the group stops.
+bool Driver::IsPlausible(const Message& m) const {
+  if (m.from == state_.self) return false;
+  const bool current_term = m.term == state_.engine.hard.term;
+  switch (m.type) {
+    case MessageType::kTimeoutNow:
+      if (installing()) return false;  // The leader will retry.
+      [[fallthrough]];
+    case MessageType::kAppend:
+    case MessageType::kHeartbeat:
+      // A term has only one leader.
+      return !current_term || !state_.engine.leader || m.from == state_.engine.leader;
+    case MessageType::kAppendReply:
+      // A follower cannot acknowledge entries that its leader does not have.
+      return !state_.is_leader || !current_term || m.reject || m.index <= host_.log.Info(id())->last;
+    default:
+      return true;
+  }
+}
+
+bool Driver::LeaderMayHoldLease() const {
+  return lease_.enabled() && state_.ticks - leader_seen_tick_ < host_.options.election_ticks;
+}
+
+// A leader's lease relies on its followers not voting for an election timeout. See ADR 0009.
+bool Driver::WouldBreakLease(const Message& m) const {
+  // A restarted replica does not remember its last heartbeat, so it waits a full timeout before it votes.
+  const bool vote_request = m.type == MessageType::kVote || m.type == MessageType::kPreVote;
+  if (vote_request && lease_.enabled() && state_.ticks < host_.options.election_ticks &&
+      !host_.options.bug.Is(Bug::kVoteAfterRestart)) {
+    return true;
+  }
+  // A rejection with a higher term would make the engine forget its leader and become free to vote. If that
+  // term has a leader, the leader will contact us.
+  return m.reject && m.term > state_.engine.hard.term && !state_.is_leader && state_.engine.leader &&
+         LeaderMayHoldLease();
+}
+
+void Driver::Receive(Message message) {
+  if (stopped() || message.to != state_.self || message.type == MessageType::kSnapshot) return;
+  if (!IsPlausible(message)) return;
+  if (message.type == MessageType::kAppend || message.type == MessageType::kHeartbeat) {
+    leader_seen_tick_ = state_.ticks;
+  }
+  quiescence_.OnMessage(message);
+  if (WouldBreakLease(message)) return;
+  if (message.type == MessageType::kAppendReply) {
+    outgoing_.OnAppendReply(message);
+    preferred_.OnAppendReply(message);
+  }
+  size_t bytes = 0;
+  for (const Entry& e : message.entries) bytes += BytesOf(e.payload).size();
+  // Drop the message instead of letting a slow disk exhaust memory. The leader will resend it.
+  if (bytes > 0 && payload_bytes_ > host_.options.max_pending_bytes) return;
+  std::vector<Handle> handles;
+  for (Entry& e : message.entries) {
+    handles.push_back(e.payload ? host_.NewHandle() : 0);
+    if (!e.payload) continue;
+    payload_bytes_ += e.payload->size();
+    payloads_[handles.back()] = e.payload;
+  }
+  host_.engine.Step(id(), message, handles);
+}
+
+void Driver::Receive(SnapshotChunk chunk) {
+  if (stopped() || chunk.to != state_.self || chunk.term < state_.engine.hard.term) return;
+  if (phase_ == Phase::kRestoring) return;
+  if (!chunk.meta.members.Contains(state_.self)) return;  // The engine would reject the snapshot.
+  Wake();
+  if (incoming_.OnChunk(chunk, state_.applied, machine_, host_.transport)) StepReceivedSnapshot();
+}
+
+void Driver::Receive(SnapshotReply reply) {
+  if (!stopped() && reply.to == state_.self) outgoing_.OnReply(reply);
+}
+
+void Driver::OnUnreachable(ReplicaId peer) {
+  if (stopped()) return;
+  preferred_.Remove(peer);
+  quiescence_.OnUnreachable(peer);
+  host_.engine.ReportUnreachable(id(), peer);
+}
+
+// ---- The engine's output
+
+void Driver::OnOutput(Output& out, Handle watermark) {
+  if (stopped()) return;
+  if (!out.panic.empty()) {
+    return Stop({Code::kCorrupt, fmt::format("the Raft engine detected an inconsistency: {}", out.panic)});
+  }
+  for (Handle handle : out.dropped) {
+    payloads_.erase(handle);
+    proposals_.OnDropped(handle);
+  }
+  UpdateRole(out.status);
+  if (out.members && *out.members != state_.members) {
+    return Stop({Code::kCorrupt, "the Raft engine and its driver disagree about the membership"});
+  }
+  if (out.progress) {
+    quiescence_.OnProgress(*out.progress, IsIdle());
+    if (promotion_) FinishPromotion(*out.progress);
+  }
+  if (out.wants_snapshot) {
+    snapshot_policy_.OnFollowerWaiting();
+    // A snapshot in progress may be new enough. If it is not, the engine asks again.
+    if (!snapshot_policy_.in_progress()) snapshot_policy_.Request();
+  }
+  if (!out.ready) {
+    // An accepted snapshot would have produced a Ready.
+    if (stepped_snapshot_ && phase_ == Phase::kIdle) DropReceivedSnapshot();
+    if (snapshot_policy_.requested()) MaybeSnapshot();
+    return;
+  }
+  ready_ = std::move(*out.ready);
+  ready_watermark_ = watermark;
+  if (stepped_snapshot_ && !ready_.snapshot) DropReceivedSnapshot();
+  proposals_.OnAppended(ready_.entries, watermark);
+  if (ready_.snapshot) return RestoreSnapshot();
+  Persist();
+}
+
+void Driver::UpdateRole(const EngineStatus& status) {
+  state_.engine = status;
+  state_.commit = std::max(state_.commit, status.hard.commit);
+  const bool leader = status.role == Role::kLeader;
+  if (state_.is_leader && (!leader || status.hard.term != leader_term_)) {
+    state_.is_leader = false;
+    const bool led = std::exchange(state_.leads, false);
+    lease_.Revoke();
+    Wake();
+    transfer_.reset();
+    preferred_.Clear();
+    outgoing_.CancelAll();
+    FailRequests("leadership was lost before the result of the request was known");
+    if (led) machine_.LeadershipChanged(false, status.hard.term);
+  }
+  if (leader && !state_.is_leader) {
+    state_.is_leader = true;
+    leader_term_ = status.hard.term;
+    lease_.StartTerm();
+  }
+}
+
+void Driver::RestoreSnapshot() {
+  if (!incoming_.complete() || incoming_.head().meta != *ready_.snapshot) {
+    return Stop({Code::kCorrupt, "the Raft engine requested a snapshot that was not received"});
+  }
+  phase_ = Phase::kRestoring;
+  stepped_snapshot_ = false;
+  machine_.Restore(incoming_.ReleaseSink(), *ready_.snapshot, [this, alive = alive_](Status s) {
+    if (!*alive) return;
+    if (!s.ok()) return Stop(s);
+    // The new state is durable but the log is still the old one. RecoverReplica repairs that after a crash.
+    state_.snapshot = *ready_.snapshot;
+    state_.applied = state_.snapshot.index;
+    state_.members = state_.snapshot.members;
+    snapshot_policy_.OnRestored();
+    Persist();
+    pump_();
+  });
+}
+
+// Writes the Ready's hard state and entries to the log, and requests a sync if the Ready needs one.
+void Driver::Persist() {
+  LogStore& log = host_.log;
+  const InjectedBug<Bug>& bug = host_.options.bug;
+  phase_ = Phase::kBlocked;
+  std::optional<HardState> hard = ready_.hard;
+  if (hard && bug.Is(Bug::kForgetVote)) hard->vote = {};
+  const HardState durable = state_.is_leader ? log.Info(id())->hard : HardState();
+  Status s;
+  if (ready_.snapshot) {
+    HardState after_reset = hard ? *hard : log.Info(id())->hard;
+    after_reset.commit = std::max(after_reset.commit, ready_.snapshot->index);
+    s = log.Reset(id(), *ready_.snapshot, after_reset);
+  }
+  std::vector<Entry> entries;
+  // The engine lists an entry in only one Ready, so its payload is still in payloads_.
+  for (const EngineEntry& e : ready_.entries) {
+    Payload payload;
+    if (e.handle != 0) {
+      auto it = payloads_.find(e.handle);
+      if (it == payloads_.end()) {
+        return Stop({Code::kCorrupt, fmt::format("the Raft engine returned the unknown entry {}", e.index)});
+      }
+      payload = it->second;
+    }
+    entries.push_back({.term = e.term, .index = e.index, .kind = e.kind, .payload = std::move(payload)});
+  }
+  if (s.ok() && (hard || !entries.empty())) s = log.Append(id(), hard ? &*hard : nullptr, entries);
+  if (!s.ok()) {
+    LogWarning("failed to append to the Raft log; will retry", {{"copyset", id()}, {"error", s}});
+    return;
+  }
+  if (!ready_.must_sync && !ready_.snapshot && !ReadyCommitsChange()) return FinishReady();
+  phase_ = Phase::kPersisting;
+  sync_ticket_ = host_.RequestSync(id());
+  if (bug.Is(Bug::kSendBeforePersist)) SendMessages(std::exchange(ready_.messages, {}));
+  SendBeforeSync(durable);
+  if (stopped()) return;
+  if (state_.is_leader && bug.Is(Bug::kCountUnsyncedOwn)) return FinishReady();
+  // Committed entries that were already in the log need not wait for the sync of the new ones.
+  if (!ready_.snapshot && !ready_.entries.empty() && !ReadyCommitsChange()) {
+    (void)ApplyCommitted(ready_.entries.front().index);
+  }
+}
+
+// A membership change takes effect only after its commit index is durable. Once the change is visible, a
+// removed replica may be destroyed. A replica that then forgot the commit in a crash would need that
+// replica's vote forever.
+bool Driver::ReadyCommitsChange() const {
+  return std::ranges::any_of(ready_.committed,
+                             [](const EngineEntry& e) { return e.kind == EntryKind::kChange; });
+}
+
+// The leader sends appends and heartbeats in parallel with its own sync (Ongaro's thesis, section 10.2.1).
+// This is safe because the engine counts the leader's copy of an entry only at Advance, which follows the
+// sync. A message still waits if its commit index covers an entry of this Ready.
+void Driver::SendBeforeSync(const HardState& durable) {
+  if (!state_.is_leader || ready_.snapshot || ready_.entries.empty() || ReadyCommitsChange()) return;
+  // A new term or vote must be durable before any message is sent.
+  if (ready_.hard && (ready_.hard->term != durable.term || ready_.hard->vote != durable.vote)) return;
+  const Index first = ready_.entries.front().index;
+  std::vector<EngineMessage> now, after_sync;
+  for (EngineMessage& m : ready_.messages) {
+    const bool safe = (m.type == MessageType::kAppend || m.type == MessageType::kHeartbeat) &&
+                      m.commit < first && m.term == durable.term;
+    (safe ? now : after_sync).push_back(std::move(m));
+  }
+  ready_.messages = std::move(after_sync);
+  SendMessages(std::move(now));
+}
+
+void Driver::OnSynced(Status status, uint64_t ticket) {
+  if (stopped() || phase_ != Phase::kPersisting || ticket != sync_ticket_) return;
+  if (status.ok()) return FinishReady();
+  LogWarning("failed to sync the Raft log; will retry", {{"copyset", id()}, {"error", status}});
+  // The replica sends nothing until a sync succeeds, so the others elect a new leader if necessary.
+  sync_failed_ = true;
+}
+
+// Runs when everything that the Ready's messages depend on is durable.
+void Driver::FinishReady() {
+  SendMessages(std::exchange(ready_.messages, {}));
+  if (stopped() || !ApplyCommitted(~Index{0})) return;
+  reads_.OnConfirmed(ready_.reads);
+  payloads_.erase(payloads_.begin(), payloads_.lower_bound(ready_watermark_));
+  payload_bytes_ = 0;
+  for (const auto& [handle, payload] : payloads_) payload_bytes_ += payload->size();
+  ready_ = {};
+  phase_ = Phase::kIdle;
+  if (WasRemoved()) {
+    if (state_.is_leader && resigning_ticks_ == 0) ResignAfterRemoval();
+    if (resigning_ticks_ == 0) return FinishRemoval();
+  }
+  host_.engine.Advance(id());
+  StepReceivedSnapshot();
+  MaybeSnapshot();
+}
+
+void Driver::SendMessages(std::vector<EngineMessage> messages) {
+  for (EngineMessage& m : messages) {
+    if (m.type == MessageType::kSnapshot) {
+      outgoing_.Start(m);
+      continue;
+    }
+    if (m.type == MessageType::kTimeoutNow) {
+      // The receiver campaigns immediately and gets votes despite our lease, so this message must wait until
+      // no client relies on the lease. A removed leader, which does not wait for that, retries.
+      if (lease_.HasActiveGrants()) continue;
+      // The message can be delayed arbitrarily, so no lease is safe for the rest of the term.
+      if (!host_.options.bug.Is(Bug::kLeaseOverTransfer)) lease_.DisableForTerm();
+    }
+    if (quiescence_.quiescent()) {
+      // A plain heartbeat from the tick in which the leader quiesced would wake the followers again.
+      if (state_.is_leader && m.type == MessageType::kHeartbeat && m.context.empty()) continue;
+      if (m.type != MessageType::kHeartbeatReply) Wake();
+    }
+    Message out;
+    out.allow_batching = CanDelay(m);
+    static_cast<MessageHead&>(out) = std::move(m);
+    out.group = id();
+    if (LoadEntries(m.entries, &out.entries)) host_.transport.Send(std::move(out));
+  }
+}
+
+// True if no commit waits for the message: it carries no entries, or the preferred followers form a quorum
+// without its receiver. While other groups keep the disks busy, sync times vary so much that it is faster to
+// send entries to all followers at once.
+bool Driver::CanDelay(const EngineMessage& m) const {
+  if (!state_.is_leader || m.type != MessageType::kAppend || transfer_ || resigning_ticks_ > 0) return false;
+  return m.entries.empty() || (!host_.sync_running() && preferred_.CanCommitWithout(m.to));
+}
+
+// Attaches the payloads to a message's entries, from memory or from the log. Returns false if an entry has
+// been replaced or compacted since the engine created the message, which makes the message obsolete.
+bool Driver::LoadEntries(const std::vector<EngineEntry>& from, std::vector<Entry>* to) {
+  to->reserve(from.size());
+  while (to->size() < from.size()) {
+    const EngineEntry& e = from[to->size()];
+    auto it = e.handle == 0 ? payloads_.end() : payloads_.find(e.handle);
+    if (it != payloads_.end()) {
+      to->push_back({.term = e.term, .index = e.index, .kind = e.kind, .payload = it->second});
+      continue;
+    }
+    auto entries = host_.log.Read(id(), e.index, from.back().index + 1, UINT64_MAX);
+    if (!entries) {
+      if (entries.error().code() != Code::kNotFound) Stop(entries.error());
+      return false;
+    }
+    for (Entry& entry : *entries) {
+      if (entry.term != from[to->size()].term) return false;
+      to->push_back(std::move(entry));
+    }
+  }
+  return true;
+}
+
+// Applies the Ready's committed entries with indexes below `limit`. Returns false if that stopped the group.
+bool Driver::ApplyCommitted(Index limit) {
+  if (ready_.committed.empty()) return true;
+  const Index end = std::min(ready_.committed.back().index + 1, limit);
+  if (ready_.committed.front().index > state_.applied + 1) {
+    Stop({Code::kCorrupt, fmt::format("the Raft engine skipped from applied entry {} to committed entry {}",
+                                      state_.applied, ready_.committed.front().index)});
+    return false;
+  }
+  while (state_.applied + 1 < end) {
+    auto entries = host_.log.Read(id(), state_.applied + 1, end, kApplyBatchBytes);
+    if (!entries) {
+      Stop(entries.error());
+      return false;
+    }
+    std::span<const Entry> rest = *entries;
+    while (!rest.empty()) {
+      // A batch ends with a membership change, which must take effect before the next entry is applied.
+      size_t n = 0;
+      while (n < rest.size() && rest[n++].kind != EntryKind::kChange) {
+      }
+      const std::span<const Entry> batch = rest.first(n);
+      rest = rest.subspan(n);
+      if (Status s = machine_.Apply(batch); !s.ok()) {
+        Stop(s);
+        return false;
+      }
+      state_.applied = batch.back().index;
+      for (const Entry& e : batch) snapshot_policy_.OnApplied(BytesOf(e.payload).size());
+      if (batch.back().kind == EntryKind::kChange) ApplyMemberChange(batch.back());
+      // Once a leader has applied an entry of its own term, its state includes all earlier terms.
+      if (state_.is_leader && !state_.leads && resigning_ticks_ == 0 && batch.back().term == leader_term_) {
+        state_.leads = true;
+        machine_.LeadershipChanged(true, leader_term_);
+      }
+      proposals_.OnApplied(batch);
+    }
+  }
+  state_.commit = std::max(state_.commit, state_.applied);
+  return true;
+}
+
+void Driver::ApplyMemberChange(const Entry& entry) {
+  MemberChange change;
+  // All replicas ignore the same invalid changes, so they still agree on the membership.
+  if (!DecodeChange(BytesOf(entry.payload), &change) || !ApplyChange(change, &state_.members)) return;
+  host_.engine.ApplyChange(id(), entry.index, change);
+  reads_.OnMembersChanged();
+  preferred_.Clear();
+  if (change.kind == MemberChange::Kind::kRemove) outgoing_.Cancel(change.replica);
+  machine_.MembersChanged(state_.members, change);
+}
+
+// ---- Snapshots
+
+void Driver::MaybeSnapshot() {
+  if (stopped() || phase_ != Phase::kIdle || incoming_.complete() || !snapshot_policy_.TryStart()) return;
+  machine_.TakeSnapshot([this, alive = alive_](Result<SnapshotMeta> meta) {
+    if (*alive) OnSnapshotTaken(std::move(meta));
+  });
+}
+
+void Driver::OnSnapshotTaken(Result<SnapshotMeta> taken) {
+  snapshot_policy_.OnFinished(taken.has_value());
+  if (stopped()) return;
+  if (!taken) {
+    LogWarning("failed to take a Raft snapshot", {{"copyset", id()}, {"error", taken.error()}});
+  } else {
+    state_.snapshot = *taken;
+    host_.engine.OnSnapshotCreated(id(), *taken);
+    const Index keep = host_.options.keep_entries;
+    const Index upto = outgoing_.LimitCompaction(taken->index > keep ? taken->index - keep : 0);
+    const std::optional<Term> term = host_.log.TermOf(id(), upto);
+    // If compaction fails, the log only stays longer than necessary.
+    if (upto > host_.log.Info(id())->base.index && term &&
+        host_.log.Compact(id(), {.index = upto, .term = *term, .members = {}}).ok()) {
+      host_.engine.Compact(id(), upto);
+    }
+  }
+  StepReceivedSnapshot();
+  pump_();
+}
+
+// Gives a completely received snapshot to the engine. That has to wait while a Ready is outstanding or the
+// state machine is taking a snapshot, so FinishReady and OnSnapshotTaken call this function again.
+void Driver::StepReceivedSnapshot() {
+  if (!incoming_.complete() || phase_ != Phase::kIdle || snapshot_policy_.in_progress() ||
+      stepped_snapshot_) {
+    return;
+  }
+  Message m;
+  m.type = MessageType::kSnapshot;
+  m.group = id();
+  m.to = state_.self;
+  m.from = incoming_.head().from;
+  m.term = incoming_.head().term;
+  m.snapshot = incoming_.head().meta;
+  host_.engine.Step(id(), m, {});
+  stepped_snapshot_ = true;
+}
+
+void Driver::DropReceivedSnapshot() {
+  stepped_snapshot_ = false;
+  incoming_.Reset();
+}
+
+// ---- Removal and shutdown
+
+// A joining replica has no members until it receives its first snapshot.
+bool Driver::WasRemoved() const {
+  return !state_.members.voters.empty() && !state_.members.Contains(state_.self);
+}
+
+// Runs on every tick after this leader has applied its own removal, which a previous leader proposed. The
+// engine would remain the leader indefinitely, so this function offers the leadership to each voter in turn.
+void Driver::ResignAfterRemoval() {
+  if (state_.leads) {
+    state_.leads = false;
+    FailRequests(kRemovedReason);
+    machine_.LeadershipChanged(false, state_.engine.hard.term);
+  }
+  const uint32_t timeout = host_.options.election_ticks;
+  if (!state_.is_leader) {
+    // The next leader may not know yet that the removal is committed, and in a group of two it needs this
+    // replica's acknowledgments to find out. It stops sending to this replica once it knows.
+    if (state_.ticks - leader_seen_tick_ > 2 * timeout) FinishRemoval();
+    return;
+  }
+  leader_seen_tick_ = state_.ticks;
+  if (resigning_ticks_ > 2 * timeout) return FinishRemoval();
+  if (resigning_ticks_ % timeout == 0) {
+    const std::vector<ReplicaId>& voters = state_.members.voters;
+    host_.engine.TransferLeader(id(), voters[resigning_ticks_ / timeout % voters.size()]);
+  }
+  ++resigning_ticks_;
+}
+
+void Driver::LeaveEngine() {
+  host_.engine.RemoveGroup(id());
+  state_.engine.leader = {};  // It would become a stale redirect for clients.
+  preferred_.Clear();
+  outgoing_.CancelAll();
+  incoming_.Reset();
+}
+
+void Driver::FinishRemoval() {
+  removed_ = true;
+  LeaveEngine();
+  FailRequests(kRemovedReason);
+}
+
+void Driver::Stop(Status reason) {
+  LogError("Raft replica stopped", {{"copyset", id()}, {"replica", state_.self}, {"error", reason}});
+  failure_ = std::move(reason);
+  if (state_.is_leader) quiescence_.WakeFollowers();
+  LeaveEngine();
+  const bool led = std::exchange(state_.leads, false);
+  state_.is_leader = false;
+  FailRequests("the Raft replica stopped before the result of the request was known");
+  if (led) machine_.LeadershipChanged(false, state_.engine.hard.term);
+}
+
+void Driver::Close() {
+  *alive_ = false;
+  if (state_.is_leader) quiescence_.WakeFollowers();
+  host_.engine.RemoveGroup(id());
+  FailRequests("the Raft group was closed before the result of the request was known");
+}
+
+}  // namespace curvefs::raft

@@ -1,0 +1,170 @@
+// Driver runs one replica of a Raft group. It passes requests and peer messages to the engine, and it
+// processes each Ready that the engine produces in this order: persist, send, apply, advance. ADR 0005 lists
+// the rules that it follows.
+//
+// It delegates to ProposalTracker, ReadQueue, LeaderLease, Quiescence, PreferredFollowers, SnapshotPolicy,
+// OutgoingSnapshots and SnapshotReceiver. Only Host uses this class directly; other code sees it as a Group.
+// Not thread-safe.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "raft/context.h"
+#include "raft/group.h"
+#include "raft/leader_lease.h"
+#include "raft/outgoing_snapshots.h"
+#include "raft/preferred_followers.h"
+#include "raft/proposal_tracker.h"
+#include "raft/quiescence.h"
+#include "raft/read_queue.h"
+#include "raft/snapshot_policy.h"
+#include "raft/snapshot_transfer.h"
+
+namespace curvefs::raft {
+
+class Driver final : public Group {
+ public:
+  // Adds the group to the engine, in the state that RecoverReplica returned. `host` and `machine` must
+  // outlive the driver. The driver calls `pump` when a callback of the state machine has produced work for
+  // Host::Pump.
+  Driver(HostContext& host, GroupId group, const EngineGroup& start, StateMachine& machine,
+         std::function<void()> pump);
+  ~Driver() override { *alive_ = false; }
+
+  // ---- Group
+
+  Status Propose(Payload payload, Proposed done) override;
+  void Read(std::function<void(Status)> done) override;
+  void ChangeMembers(const MemberChange& change, Proposed done) override;
+  Status TransferLeadership(ReplicaId to) override;
+  LeaseGrant GrantableLease() const override { return transfer_ ? LeaseGrant() : lease_.Grantable(); }
+  void RecordGrant(SteadyTime until) override { lease_.RecordGrant(until); }
+  void Campaign() override;
+  void Wake() override { quiescence_.Wake(); }
+  void SnapshotNow() override;
+  GroupStatus status() const override;
+  GroupId id() const override { return state_.group; }
+  const Members& members() const override { return state_.members; }
+  bool leads() const override { return state_.leads; }
+
+  // ---- Events from the Host
+
+  void Tick();
+  void Receive(Message message);
+  void Receive(SnapshotChunk chunk);
+  void Receive(SnapshotReply reply);
+  void OnUnreachable(ReplicaId peer);
+  // The engine had seen all handles below `watermark` when it produced `out`.
+  void OnOutput(Output& out, Handle watermark);
+  // See HostContext::RequestSync and HostContext::ScheduleReads.
+  void OnSynced(Status status, uint64_t ticket);
+  void ProcessReads();
+  // Stops the replica permanently and fails all waiting requests. status() then reports `reason`.
+  void Stop(Status reason);
+  // Fails all waiting requests, in preparation for destroying the driver.
+  void Close();
+  // True if the replica was stopped or removed from its group. It then ignores all events.
+  bool stopped() const { return removed_ || !failure_.ok(); }
+
+ private:
+  // How far the outstanding Ready has been processed.
+  enum class Phase : uint8_t {
+    kIdle,        // No Ready is outstanding.
+    kRestoring,   // The state machine is installing the Ready's snapshot.
+    kBlocked,     // The log rejected the write. The next tick retries it.
+    kPersisting,  // The write is waiting for a sync.
+  };
+  // A promotion that is waiting for the engine to report the learner's progress.
+  struct Promotion {
+    MemberChange change;
+    Proposed done;
+  };
+  struct LeaderTransfer {
+    ReplicaId to;
+    bool started = false;  // False while it waits for granted leases to expire.
+    uint32_t ticks = 0;    // Since it started.
+  };
+
+  // Requests. `change` is null for a data entry.
+  Status Submit(Payload payload, const MemberChange* change, Proposed done);
+  void SubmitChange(const MemberChange& change, Proposed done);
+  void FinishPromotion(const std::vector<Progress>& progress);
+  void ContinueLeaderTransfer();
+  void FailRequests(const std::string& reason);
+
+  // Incoming messages.
+  bool IsPlausible(const Message& message) const;
+  bool WouldBreakLease(const Message& message) const;
+  bool LeaderMayHoldLease() const;
+
+  // Processing a Ready.
+  void RestoreSnapshot();
+  void Persist();
+  bool ReadyCommitsChange() const;
+  void SendBeforeSync(const HardState& durable);
+  void FinishReady();
+  void SendMessages(std::vector<EngineMessage> messages);
+  bool CanDelay(const EngineMessage& message) const;
+  bool LoadEntries(const std::vector<EngineEntry>& from, std::vector<Entry>* to);
+  bool ApplyCommitted(Index limit);
+  void ApplyMemberChange(const Entry& entry);
+
+  // Snapshots.
+  void MaybeSnapshot();
+  void OnSnapshotTaken(Result<SnapshotMeta> taken);
+  void StepReceivedSnapshot();
+  void DropReceivedSnapshot();
+  // True from when the engine is given a snapshot until the log has been durably reset to follow it.
+  bool installing() const {
+    return stepped_snapshot_ || (phase_ != Phase::kIdle && ready_.snapshot.has_value());
+  }
+
+  // Role changes.
+  void UpdateRole(const EngineStatus& status);
+  bool IsIdle() const;
+  bool WasRemoved() const;
+  void ResignAfterRemoval();
+  void FinishRemoval();
+  void LeaveEngine();
+
+  HostContext& host_;
+  StateMachine& machine_;
+  const std::function<void()> pump_;
+  // Becomes false on Close or destruction. Callbacks of the state machine can run after that.
+  const std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+
+  ReplicaState state_;
+  Term leader_term_ = 0;           // The last term in which this replica was the leader.
+  uint64_t leader_seen_tick_ = 0;  // When the last append or heartbeat arrived.
+  uint32_t resigning_ticks_ = 0;   // Nonzero once this leader has applied its own removal.
+  bool removed_ = false;
+  Status failure_;
+  std::optional<Promotion> promotion_;
+  std::optional<LeaderTransfer> transfer_;
+
+  Phase phase_ = Phase::kIdle;
+  Ready ready_;
+  Handle ready_watermark_ = 0;
+  uint64_t sync_ticket_ = 0;  // Identifies the sync that kPersisting waits for.
+  bool sync_failed_ = false;
+  std::map<Handle, Payload> payloads_;  // The payloads of the entries that are not durable yet.
+  size_t payload_bytes_ = 0;            // Their size, without proposals made since the last Ready.
+  bool stepped_snapshot_ = false;       // The engine was given the snapshot in incoming_.
+
+  ProposalTracker proposals_{host_.options};
+  Quiescence quiescence_{host_, state_};
+  LeaderLease lease_{host_.options, state_};
+  ReadQueue reads_{host_, state_, lease_, quiescence_};
+  PreferredFollowers preferred_{state_};
+  SnapshotPolicy snapshot_policy_{host_, state_, machine_};
+  OutgoingSnapshots outgoing_{host_, state_, machine_, snapshot_policy_};
+  SnapshotReceiver incoming_;
+};
+
+}  // namespace curvefs::raft
