@@ -8,7 +8,7 @@ namespace {
 constexpr uint32_t kVersion = 2;
 constexpr uint32_t kNoId = ~uint32_t{0};
 
-AclEntry* Find(Acl* acl, uint16_t tag) {
+AclEntry* FindEntry(Acl* acl, uint16_t tag) {
   for (auto& e : *acl) {
     if (e.tag == tag) return &e;
   }
@@ -21,8 +21,8 @@ Result<Acl> ParseAcl(std::string_view value) {
   ByteReader r(value);
   if (r.Le<uint32_t>() != kVersion || !r.ok() || r.remaining() % 8 != 0) return Fail(Code::kInvalid);
   Acl acl;
-  // The entries come in the order of their tags, users and groups by id; exactly one each of owner, group,
-  // other; a mask if there is any named entry.
+  // Entries must be ordered by tag. There must be exactly one owner, group and other entry, and a mask if
+  // there is a named user or group.
   int user_obj = 0, group_obj = 0, other = 0, mask = 0, named = 0;
   while (r.remaining() > 0) {
     AclEntry e;
@@ -90,18 +90,18 @@ uint32_t ModeOf(const Acl& acl) {
 }
 
 void ApplyMode(Acl* acl, uint32_t mode) {
-  AclEntry* group = Find(acl, AclEntry::kMask);
-  if (group == nullptr) group = Find(acl, AclEntry::kGroupObj);
-  if (AclEntry* e = Find(acl, AclEntry::kUserObj)) e->perm = mode >> 6 & 7;
+  AclEntry* group = FindEntry(acl, AclEntry::kMask);
+  if (group == nullptr) group = FindEntry(acl, AclEntry::kGroupObj);
+  if (AclEntry* e = FindEntry(acl, AclEntry::kUserObj)) e->perm = mode >> 6 & 7;
   if (group != nullptr) group->perm = mode >> 3 & 7;
-  if (AclEntry* e = Find(acl, AclEntry::kOther)) e->perm = mode & 7;
+  if (AclEntry* e = FindEntry(acl, AclEntry::kOther)) e->perm = mode & 7;
 }
 
 void Inherit(Acl* acl, uint32_t* mode) {
-  AclEntry* group = Find(acl, AclEntry::kMask);
-  if (group == nullptr) group = Find(acl, AclEntry::kGroupObj);
-  AclEntry* user = Find(acl, AclEntry::kUserObj);
-  AclEntry* other = Find(acl, AclEntry::kOther);
+  AclEntry* group = FindEntry(acl, AclEntry::kMask);
+  if (group == nullptr) group = FindEntry(acl, AclEntry::kGroupObj);
+  AclEntry* user = FindEntry(acl, AclEntry::kUserObj);
+  AclEntry* other = FindEntry(acl, AclEntry::kOther);
   user->perm &= *mode >> 6 & 7;
   group->perm &= *mode >> 3 & 7;
   other->perm &= *mode & 7;

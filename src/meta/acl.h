@@ -1,9 +1,9 @@
 // POSIX access control lists as Linux stores them in extended attributes: system.posix_acl_access and
 // system.posix_acl_default.
 //
-// The kernel evaluates them; we keep them and the mode bits in step, and inherit them, by the rules of acl(5)
-// (POSIX 1003.1e draft 17). Value: u32 version 2, then entries of {u16 tag, u16 permissions, u32 id}, all
-// little-endian (linux/posix_acl_xattr.h).
+// The kernel enforces them. CurveFS keeps them consistent with the mode bits and implements inheritance,
+// following acl(5) (POSIX 1003.1e draft 17). The value is a u32 version (2) followed by entries of {u16 tag,
+// u16 permissions, u32 id}, all little-endian (linux/posix_acl_xattr.h).
 #pragma once
 
 #include <cstdint>
@@ -21,22 +21,22 @@ inline constexpr std::string_view kAclDefault = "system.posix_acl_default";
 struct AclEntry {
   enum Tag : uint16_t { kUserObj = 1, kUser = 2, kGroupObj = 4, kGroup = 8, kMask = 16, kOther = 32 };
   uint16_t tag = 0;
-  uint16_t perm = 0;  // rwx, 0 to 7
-  uint32_t id = 0;    // of kUser and kGroup; else ~0
+  uint16_t perm = 0;  // The rwx bits, 0 to 7.
+  uint32_t id = 0;    // The uid or gid for kUser and kGroup, and otherwise ~0.
 };
 using Acl = std::vector<AclEntry>;
 
-Result<Acl> ParseAcl(std::string_view value);  // kInvalid if malformed or not a valid ACL
+Result<Acl> ParseAcl(std::string_view value);  // kInvalid if it is not a valid ACL.
 std::string FormatAcl(const Acl& acl);
 
-// Whether the ACL says no more than nine mode bits can.
+// Returns whether the nine permission bits can express the ACL.
 bool IsMinimal(const Acl& acl);
-// The permission bits that stand for the ACL: owner, mask (or group) and other.
+// Returns the permission bits that correspond to the owner, mask (or group) and other entries.
 uint32_t ModeOf(const Acl& acl);
-// chmod: puts the permission bits into the owner, mask (or group) and other entries.
+// Implements chmod: copies the permission bits into the owner, mask (or group) and other entries.
 void ApplyMode(Acl* acl, uint32_t mode);
-// A new file below a directory with this default ACL: cuts `mode`'s permissions to what the ACL allows and
-// the ACL to what `mode` asks, in place.
+// Derives the access ACL of a new inode from its parent's default ACL. Restricts `*acl` and the permission
+// bits of `*mode` to their intersection.
 void Inherit(Acl* acl, uint32_t* mode);
 
 }  // namespace curvefs::meta

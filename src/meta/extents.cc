@@ -21,9 +21,9 @@ void Emit(std::vector<Piece>* pieces, uint64_t offset, uint64_t end, int record)
 
 }  // namespace
 
-// Sweeps from left to right over the records sorted by offset, with the ones that have begun in a heap,
-// newest on top. The position in `records` is the age: within a chunk it follows the sequence, and records of
-// different chunks never overlap.
+// Sweeps over the records in offset order, with the active ones in a heap that has the newest on top. The
+// index in `records` serves as the age: it follows the sequence within a chunk, and records of different
+// chunks never overlap.
 std::vector<Piece> Resolve(const std::vector<ChunkRecord>& records, uint64_t offset, uint64_t len) {
   std::vector<Piece> pieces;
   const uint64_t stop = len > ~uint64_t{0} - offset ? ~uint64_t{0} : offset + len;
@@ -100,7 +100,7 @@ std::optional<std::vector<ChunkRecord>> Join(std::vector<ChunkRecord> left, std:
   return left;
 }
 
-ChunkRecord PartOf(ChunkRecord record, uint64_t from, uint64_t to) {
+ChunkRecord SliceRecord(ChunkRecord record, uint64_t from, uint64_t to) {
   const uint64_t skip = from - record.offset;
   record.offset = from;
   record.len = to - from;

@@ -29,7 +29,7 @@ const FileLock* FileLocks::Conflict(const FileLock& wanted) const {
 }
 
 void FileLocks::Apply(const FileLock& lock) {
-  std::vector<FileLock> pieces;  // what is left of those that are cut
+  std::vector<FileLock> pieces;  // The remainders of locks that are partly replaced.
   std::erase_if(locks_, [&](const FileLock& held) {
     if (!SameOwner(held, lock) || !held.Overlaps(lock)) return false;
     if (held.begin < lock.begin) {
@@ -55,7 +55,8 @@ void FileLocks::Apply(const FileLock& lock) {
 }
 
 std::vector<size_t> FileLocks::AddAll(const std::vector<FileLock>& locks) {
-  // Of each sort: for each beginning the last byte of all that begin there or before.
+  // For each kind and type, maps a start offset to the highest last byte of the locks that start at or before
+  // it.
   std::map<std::pair<LockKind, LockType>, std::map<uint64_t, uint64_t>> reach;
   for (const FileLock& held : locks_) {
     uint64_t& last = reach[{held.kind, held.type}][held.begin];

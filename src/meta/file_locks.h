@@ -1,8 +1,8 @@
-// FileLocks: the advisory locks of one file, as fcntl(2) and flock(2) mean them. Pure; used by the copyset's
-// leader for the locks of all sessions, and by a client for its own.
+// FileLocks: the advisory locks on one file, with the semantics of fcntl(2) and flock(2). The leader of a
+// copyset uses it for the locks of all sessions, and a client for its own. Not thread-safe.
 //
-// Locks of different kinds do not see one another. An owner never conflicts with itself: what it asks for
-// replaces what it has in the same range.
+// Locks of different kinds never conflict. An owner never conflicts with itself: a new lock replaces the
+// owner's existing locks in that range.
 #pragma once
 
 #include <cstddef>
@@ -13,21 +13,21 @@
 namespace curvefs::meta {
 
 enum class LockKind : uint8_t {
-  kRange = 1,   // fcntl, POSIX and OFD: of bytes
-  kWhole = 2,   // flock: of the file
-  kAppend = 3,  // our own: held by a mount while it appends, or (on its directory) empties the trash
+  kRange = 1,   // A byte range: POSIX and open file description locks of fcntl(2).
+  kWhole = 2,   // The whole file: flock(2).
+  kAppend = 3,  // Internal: a mount holds it on a file while appending, or on the trash while emptying it.
 };
 enum class LockType : uint8_t { kUnlock = 0, kRead = 1, kWrite = 2 };
 
 struct FileLock {
   LockKind kind = LockKind::kRange;
   LockType type = LockType::kWrite;
-  uint64_t session = 0;  // on the leader: whose; on a client: under which it was got
-  uint64_t owner = 0;    // within the session
+  uint64_t session = 0;  // The session that holds the lock.
+  uint64_t owner = 0;    // Unique within the session.
   uint64_t begin = 0;
-  uint64_t last = ~uint64_t{0};  // the last byte, itself locked; begin <= last
-  uint32_t pid = 0;              // for F_GETLK
-  uint64_t handle = 0;           // on a client: the open file that it was got through
+  uint64_t last = ~uint64_t{0};  // The last locked byte, inclusive. begin <= last.
+  uint32_t pid = 0;              // Reported by F_GETLK.
+  uint64_t handle = 0;           // On a client: the file handle through which the lock was acquired.
 
   bool Overlaps(const FileLock& o) const { return begin <= o.last && o.begin <= last; }
   friend bool operator==(const FileLock&, const FileLock&) = default;
@@ -35,14 +35,15 @@ struct FileLock {
 
 class FileLocks {
  public:
-  // A lock of somebody else that is in the way; null if there is none. Valid until the next change.
+  // Returns a conflicting lock of another owner, or null. The pointer is valid until the next modification.
   const FileLock* Conflict(const FileLock& wanted) const;
-  // Sets, changes or (kUnlock) takes away what `lock` says of its owner's, whatever others have.
+  // Sets, converts or (with kUnlock) releases the owner's locks in the range, without checking for conflicts.
   void Apply(const FileLock& lock);
-  // All that one session holds, of which nothing is here: they are taken to fit together. Returns, by index,
-  // those that conflict with what is here, and are left out. O(n log n).
+  // Adds the locks that a session replays after a failover. They must not conflict with each other, and the
+  // session must have no locks here yet. Skips those that conflict with existing locks and returns their
+  // indexes. Takes O(n log n) time.
   std::vector<size_t> AddAll(const std::vector<FileLock>& locks);
-  // Returns whether there was any.
+  // Removes the locks that match `which`. Returns whether there were any.
   bool Drop(const std::function<bool(const FileLock&)>& which);
 
   const std::vector<FileLock>& all() const { return locks_; }
@@ -50,7 +51,7 @@ class FileLocks {
   size_t size() const { return locks_.size(); }
 
  private:
-  std::vector<FileLock> locks_;  // those of one owner and kind do not overlap
+  std::vector<FileLock> locks_;  // Locks of the same owner and kind do not overlap.
 };
 
 }  // namespace curvefs::meta

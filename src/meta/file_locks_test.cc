@@ -13,7 +13,7 @@ FileLock Range(uint64_t owner, LockType type, uint64_t begin, uint64_t last) {
   return {.type = type, .owner = owner, .begin = begin, .last = last};
 }
 
-TEST(FileLocksTest, AllAtOnceConflictAsEachAlone) {
+TEST(FileLocksTest, AddAllReportsTheSameConflictsAsConflict) {
   std::mt19937 random(1);
   const auto any = [&](uint64_t session) {
     const uint64_t begin = random() % 300;
@@ -25,16 +25,16 @@ TEST(FileLocksTest, AllAtOnceConflictAsEachAlone) {
   for (int round = 0; round < 300; ++round) {
     FileLocks locks;
     for (int i = 0; i < 20; ++i) locks.Apply(any(1 + random() % 2));
-    std::vector<FileLock> said, after = locks.all();
+    std::vector<FileLock> replayed, after = locks.all();
     std::vector<size_t> conflicts;
     for (size_t i = 0; i < 20; ++i) {
-      const FileLock& lock = said.emplace_back(any(3));
+      const FileLock& lock = replayed.emplace_back(any(3));
       if (locks.Conflict(lock) != nullptr)
         conflicts.push_back(i);
       else if (lock.type != LockType::kUnlock)
         after.push_back(lock);
     }
-    ASSERT_EQ(locks.AddAll(said), conflicts);
+    ASSERT_EQ(locks.AddAll(replayed), conflicts);
     ASSERT_EQ(locks.all(), after);
   }
 }
@@ -46,15 +46,15 @@ TEST(FileLocksTest, WritersExcludeAndReadersShare) {
   ASSERT_NE(locks.Conflict(Range(2, LockType::kWrite, 9, 20)), nullptr);
   EXPECT_EQ(locks.Conflict(Range(2, LockType::kWrite, 9, 20))->owner, 1u);
   EXPECT_EQ(locks.Conflict(Range(2, LockType::kWrite, 10, 20)), nullptr);
-  EXPECT_EQ(locks.Conflict(Range(1, LockType::kWrite, 0, 9)), nullptr) << "its own";
+  EXPECT_EQ(locks.Conflict(Range(1, LockType::kWrite, 0, 9)), nullptr) << "the owner's own lock";
   FileLock same_number = Range(1, LockType::kWrite, 0, 9);
   same_number.session = 7;
-  EXPECT_NE(locks.Conflict(same_number), nullptr) << "another session's owner of the same number";
+  EXPECT_NE(locks.Conflict(same_number), nullptr) << "the same owner id in another session";
   same_number.kind = LockKind::kWhole;
   EXPECT_EQ(locks.Conflict(same_number), nullptr) << "another kind";
 }
 
-TEST(FileLocksTest, TheLastByteOfAllIsAByte) {
+TEST(FileLocksTest, HandlesRangesThatEndAtTheMaximumOffset) {
   FileLocks locks;
   locks.Apply(Range(1, LockType::kWrite, 100, ~uint64_t{0}));
   locks.Apply(Range(1, LockType::kWrite, 0, 99));
@@ -67,8 +67,7 @@ TEST(FileLocksTest, TheLastByteOfAllIsAByte) {
   EXPECT_NE(locks.Conflict(Range(2, LockType::kWrite, ~uint64_t{0}, ~uint64_t{0})), nullptr);
 }
 
-// Against an array of bytes.
-TEST(FileLocksTest, RandomLocksAreThoseOfEachByte) {
+TEST(FileLocksTest, MatchesAPerByteModel) {
   constexpr uint64_t kBytes = 24;
   constexpr uint64_t kOwners = 3;
   for (uint32_t seed = 1; seed <= 300; ++seed) {
@@ -94,7 +93,7 @@ TEST(FileLocksTest, RandomLocksAreThoseOfEachByte) {
       std::array<std::array<LockType, kBytes>, kOwners> held{};
       for (const FileLock& l : locks.all()) {
         for (uint64_t i = l.begin; i <= l.last; ++i) {
-          ASSERT_EQ(held[l.owner][i], LockType::kUnlock) << "twice, seed " << seed << " step " << step;
+          ASSERT_EQ(held[l.owner][i], LockType::kUnlock) << "locked twice, seed " << seed << " step " << step;
           held[l.owner][i] = l.type;
         }
       }

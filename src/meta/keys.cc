@@ -52,15 +52,15 @@ std::string ChunkKey(FsId fs, InodeId inode, uint32_t chunk_index, uint64_t sequ
   return k;
 }
 
-std::string FreeKey(FsId fs, PartitionId partition, ObjectId chunk) {
+std::string FreeKey(FsId fs, PartitionId partition, ObjectId object_id) {
   std::string k = KindPrefix(fs, partition, KeyKind::kFree);
-  PutBe(&k, chunk.value, 8);
+  PutBe(&k, object_id.value, 8);
   return k;
 }
 
-std::string RefsKey(FsId fs, PartitionId partition, ObjectId chunk) {
+std::string RefsKey(FsId fs, PartitionId partition, ObjectId object_id) {
   std::string k = KindPrefix(fs, partition, KeyKind::kRefs);
-  PutBe(&k, chunk.value, 8);
+  PutBe(&k, object_id.value, 8);
   return k;
 }
 
@@ -71,9 +71,9 @@ std::string LinkKey(FsId fs, InodeId inode, InodeId parent, std::string_view nam
   return k;
 }
 
-std::string SharedKey(FsId fs, PartitionId partition, ObjectId chunk) {
+std::string SharedKey(FsId fs, PartitionId partition, ObjectId object_id) {
   std::string k = KindPrefix(fs, partition, KeyKind::kShared);
-  PutBe(&k, chunk.value, 8);
+  PutBe(&k, object_id.value, 8);
   return k;
 }
 
@@ -89,13 +89,13 @@ std::string SessionKey(uint64_t session) {
   PutBe(&k, session, 8);
   return k;
 }
-std::string OutcomePrefix(uint64_t session) {
-  std::string k = KindPrefix(FsId(0), PartitionId(0), KeyKind::kOutcome);
+std::string ReplyCachePrefix(uint64_t session) {
+  std::string k = KindPrefix(FsId(0), PartitionId(0), KeyKind::kReplyCache);
   PutBe(&k, session, 8);
   return k;
 }
-std::string OutcomeKey(uint64_t session, uint64_t sequence) {
-  std::string k = OutcomePrefix(session);
+std::string ReplyCacheKey(uint64_t session, uint64_t sequence) {
+  std::string k = ReplyCachePrefix(session);
   PutBe(&k, sequence, 8);
   return k;
 }
@@ -159,16 +159,16 @@ bool ParseKey(std::string_view key, ParsedKey* out) {
     case KeyKind::kFree:
     case KeyKind::kRefs:
     case KeyKind::kShared:
-      out->chunk = ObjectId(r.Be(8));
+      out->object_id = ObjectId(r.Be(8));
       break;
     case KeyKind::kSession:
-    case KeyKind::kOutcome:
+    case KeyKind::kReplyCache:
       out->session = r.Be(8);
-      if (out->kind == KeyKind::kOutcome) out->sequence = r.Be(8);
+      if (out->kind == KeyKind::kReplyCache) out->sequence = r.Be(8);
       break;
     case KeyKind::kGrant:
-      r.Be(4);  // the file system that the ids belong to
-      out->chunk = ObjectId(r.Be(8));
+      r.Be(4);  // The file system that the ids belong to.
+      out->object_id = ObjectId(r.Be(8));
       break;
     case KeyKind::kPartition:
     case KeyKind::kSuperBlock:

@@ -4,7 +4,7 @@
 
 namespace curvefs::meta {
 
-Status CheckHere(const kv::View& view, FsId fs, PartitionId partition) {
+Status CheckPartitionPresent(const kv::View& view, FsId fs, PartitionId partition) {
   std::string value;
   Status s = view.Get(PartitionKey(fs, partition), &value);
   if (s.code() != Code::kNotFound) return s;
@@ -16,26 +16,26 @@ Status CheckHere(const kv::View& view, FsId fs, PartitionId partition) {
   return s.code() == Code::kNotFound ? Status() : s;
 }
 
-bool LockGuard::OfFs(std::string_view key) const {
+bool LockGuard::BelongsToFs(std::string_view key) const {
   return key.size() >= kKeyHeader && GetBe(key.data(), 4) == fs_.fs.value;
 }
 
-Status LockGuard::Here(std::string_view key) const {
-  if (partitions_ == Partitions::kAll || !OfFs(key) ||
+Status LockGuard::CheckPartitionOf(std::string_view key) const {
+  if (partitions_ == Partitions::kAll || !BelongsToFs(key) ||
       static_cast<KeyKind>(key[kKeyHeader - 1]) == KeyKind::kSuperBlock)
     return {};
   const PartitionId partition = PartitionOfKey(key);
-  for (const PartitionId known : here_) {
+  for (const PartitionId known : present_) {
     if (known == partition) return {};
   }
-  RETURN_IF_ERROR(CheckHere(view_, fs_.fs, partition));
-  here_.push_back(partition);
+  RETURN_IF_ERROR(CheckPartitionPresent(view_, fs_.fs, partition));
+  present_.push_back(partition);
   return {};
 }
 
-// Sessions, and the records of transactions themselves, are nobody's to lock.
-bool LockGuard::Guarded(std::string_view key) const {
-  if (!OfFs(key)) return false;
+// Sessions, counters and the records of transactions themselves are never locked.
+bool LockGuard::IsLockable(std::string_view key) const {
+  if (!BelongsToFs(key)) return false;
   switch (static_cast<KeyKind>(key[kKeyHeader - 1])) {
     case KeyKind::kLock:
     case KeyKind::kIntent:
@@ -48,14 +48,14 @@ bool LockGuard::Guarded(std::string_view key) const {
   }
 }
 
-bool LockGuard::AnyLocks(std::string_view key) const {
+bool LockGuard::PartitionHasLocks(std::string_view key) const {
   const PartitionId partition = PartitionOfKey(key);
   for (const Known& known : known_) {
     if (known.partition == partition) return known.locks;
   }
   bool any = false;
   const std::string begin = KindPrefix(fs_.fs, partition, KeyKind::kLock);
-  // What cannot be read may be locked: the look at the lock itself then fails as this one did.
+  // If the scan fails, assume that there are locks. Reading the specific lock then reports the error.
   Status s = view_.Scan(begin, kv::PrefixEnd(begin), [&](std::string_view, std::string_view) {
     any = true;
     return false;
@@ -65,7 +65,7 @@ bool LockGuard::AnyLocks(std::string_view key) const {
   return any;
 }
 
-Status LockGuard::Judge(std::string_view key, const std::string& value, bool writing) const {
+Status LockGuard::CheckLock(std::string_view key, const std::string& value, bool writing) const {
   auto lock = DecodeLock(value);
   if (!lock) return lock.error();
   if (self_ == lock->txn || (!writing && !lock->writes)) return {};
@@ -74,29 +74,29 @@ Status LockGuard::Judge(std::string_view key, const std::string& value, bool wri
 }
 
 Status LockGuard::CheckKey(std::string_view key, bool writing) const {
-  if (!Guarded(key) || !AnyLocks(key)) return {};
+  if (!IsLockable(key) || !PartitionHasLocks(key)) return {};
   std::string value;
   Status s = view_.Get(LockKey(key), &value);
-  if (s.ok()) RETURN_IF_ERROR(Judge(key, value, writing));
+  if (s.ok()) RETURN_IF_ERROR(CheckLock(key, value, writing));
   if (!s.ok() && s.code() != Code::kNotFound) return s;
-  // An entry of a directory that a transaction needs empty.
+  // A transaction that needs a directory to stay empty locks the prefix of its dentries.
   if (!writing || static_cast<KeyKind>(key[kKeyHeader - 1]) != KeyKind::kDentry || key.size() <= kInodePrefix)
     return {};
   s = view_.Get(LockKey(key.substr(0, kInodePrefix)), &value);
-  if (s.ok()) return Judge(key, value, writing);
+  if (s.ok()) return CheckLock(key, value, writing);
   return s.code() == Code::kNotFound ? Status() : s;
 }
 
 Status LockGuard::Get(std::string_view key, std::string* value) const {
-  RETURN_IF_ERROR(Here(key));
+  RETURN_IF_ERROR(CheckPartitionOf(key));
   RETURN_IF_ERROR(CheckKey(key, false));
   return view_.Get(key, value);
 }
 
 Status LockGuard::Scan(std::string_view begin, std::string_view end, const Visitor& visit) const {
-  RETURN_IF_ERROR(Here(begin));
-  if (!Guarded(begin) || !AnyLocks(begin)) return view_.Scan(begin, end, visit);
-  // Up to where the caller has looked; an entry that a lock announces may not be there yet.
+  RETURN_IF_ERROR(CheckPartitionOf(begin));
+  if (!IsLockable(begin) || !PartitionHasLocks(begin)) return view_.Scan(begin, end, visit);
+  // Check all locks in the range that the caller has seen, because a locked key may not exist yet.
   std::string last;
   bool stopped = false;
   RETURN_IF_ERROR(view_.Scan(begin, end, [&](std::string_view key, std::string_view value) {
@@ -114,7 +114,7 @@ Status LockGuard::Scan(std::string_view begin, std::string_view end, const Visit
                                   ? LockKey(end)
                                   : locks_end;
   RETURN_IF_ERROR(view_.Scan(LockKey(begin), bounded, [&](std::string_view, std::string_view lock) {
-    conflict = Judge(begin, std::string(lock), false);
+    conflict = CheckLock(begin, std::string(lock), false);
     return conflict.ok();
   }));
   return conflict;
@@ -131,7 +131,7 @@ Status LockGuard::CheckWrites(const kv::WriteBatch& batch) const {
   Status conflict;
   kv::WriteBatch::ForEachTrusted(batch.encoded(),
                                  [&](kv::RecordType, std::string_view key, std::string_view) {
-                                   if (conflict.ok()) conflict = Here(key);
+                                   if (conflict.ok()) conflict = CheckPartitionOf(key);
                                    if (conflict.ok()) conflict = CheckKey(key, true);
                                  });
   return conflict;

@@ -1,18 +1,17 @@
-// LockGuard: the view of a copyset for an operation, which must not pass the locks of transactions between
-// partitions (meta/transaction.h).
+// LockGuard: a view that makes an operation respect the locks of cross-partition transactions
+// (meta/transaction.h).
 //
-// A read of what a transaction will write, and a write of what one has read, fail with kLocked; by() then
-// says whose lock it is. So nobody sees half of a transaction, and nothing that one relies on changes.
+// Reading a key that a transaction will write, or writing a key that it has locked, fails with kLocked, and
+// by() then describes the lock. No operation can therefore see half a transaction or invalidate its reads.
 //
 //   LockGuard guard(view, fs, now);
 //   Txn txn(guard, fs, now);
 //   ... the operation ...
 //   RETURN_IF_ERROR(guard.CheckWrites(batch));
 //
-// With Partitions::kSome it also refuses, by kWrongPartition, keys of partitions that are not in the view at
-// all.
+// With Partitions::kSome, it also returns kWrongPartition for keys of partitions that the view does not hold.
 //
-// Where there is no lock it costs one look per partition, or two. Not thread-safe.
+// If a partition has no locks, the overhead is one or two lookups per partition. Not thread-safe.
 #pragma once
 
 #include <optional>
@@ -25,38 +24,39 @@
 
 namespace curvefs::meta {
 
-// Whether the view has the partition: its record, or, of partition 0, the root directory, which may be there
-// without; a view without any file system has it, too. kWrongPartition: it has not.
-Status CheckHere(const kv::View& view, FsId fs, PartitionId partition);
+// Returns kWrongPartition unless the view holds the partition, that is, has its partition record. Partition 0
+// is also present if the view has the root directory or has no super block at all.
+Status CheckPartitionPresent(const kv::View& view, FsId fs, PartitionId partition);
 
 class LockGuard final : public kv::View {
  public:
   enum class Partitions { kAll, kSome };
-  // `self`: whose own locks are no obstacle.
+  // The locks of the transaction `self` are ignored. `view` and `fs` must outlive the guard.
   LockGuard(const kv::View& view, const FsContext& fs, Timestamp now,
             std::optional<TransactionId> self = std::nullopt, Partitions partitions = Partitions::kAll)
       : view_(view), fs_(fs), now_(now), self_(self), partitions_(partitions) {}
 
   Status Get(std::string_view key, std::string* value) const override;
-  // kLocked comes after the visits: what they saw is worthless then.
+  // May return kLocked after visiting pairs. The caller must then discard what it saw.
   Status Scan(std::string_view begin, std::string_view end, const Visitor& visit) const override;
 
   Status CheckWrites(const kv::WriteBatch& batch) const;
-  // For a move of a directory into another directory of this copyset. kLocked: somebody moves one across
-  // partitions. kWrongPartition: this copyset has not the root, beside which that would be seen.
+  // Checks that a directory may move to another parent within this copyset. Returns kLocked while a
+  // transaction is moving a directory, and kWrongPartition if the copyset lacks partition 0, which holds that
+  // lock.
   Status CheckDirectoryRename() const;
-  // Whether the key itself is locked. `writing`: what was only read is an obstacle, too.
+  // Returns kLocked if the key is locked against reading or, with `writing`, against writing.
   Status CheckKey(std::string_view key, bool writing) const;
 
-  // Of the last kLocked.
+  // The lock that caused the last kLocked.
   const LockedBy& by() const { return by_; }
 
  private:
-  bool OfFs(std::string_view key) const;
-  bool Guarded(std::string_view key) const;
-  bool AnyLocks(std::string_view key) const;
-  Status Here(std::string_view key) const;
-  Status Judge(std::string_view key, const std::string& lock, bool writing) const;
+  bool BelongsToFs(std::string_view key) const;
+  bool IsLockable(std::string_view key) const;
+  bool PartitionHasLocks(std::string_view key) const;
+  Status CheckPartitionOf(std::string_view key) const;
+  Status CheckLock(std::string_view key, const std::string& lock, bool writing) const;
 
   const kv::View& view_;
   const FsContext& fs_;
@@ -68,7 +68,7 @@ class LockGuard final : public kv::View {
     bool locks = false;
   };
   mutable std::vector<Known> known_;
-  mutable std::vector<PartitionId> here_;
+  mutable std::vector<PartitionId> present_;
   mutable LockedBy by_;
 };
 

@@ -3,6 +3,7 @@
 #include <string>
 #include <vector>
 
+#include "base/format.h"
 #include "base/protowire.h"
 #include "meta/keys.h"
 
@@ -39,7 +40,7 @@ Result<Grant> DecodeGrant(std::string_view key, std::string_view value) {
   }
   ParsedKey parsed;
   if (!r.ok() || !ParseKey(key, &parsed)) return Fail(Code::kCorrupt, "malformed object grant record");
-  grant.last = parsed.chunk.value;
+  grant.last = parsed.object_id.value;
   return grant;
 }
 
@@ -65,9 +66,10 @@ Result<std::vector<Grant>> ListGrants(const Txn& txn, ObjectId from, size_t limi
 Status ConsumeId(Txn& txn, uint64_t principal, ObjectId id) {
   ASSIGN_OR_RETURN(const std::vector<Grant> found, ListGrants(txn, id, 1));
   if (found.empty() || found.front().first > id.value || found.front().principal != principal) {
-    return {Code::kAccessDenied, "object id " + std::to_string(id.value) +
-                                     " was not issued to this token, has expired or is already committed; "
-                                     "store the data under a new id from NewChunks"};
+    return {Code::kAccessDenied,
+            fmt::format("object id {} was not issued to this token, has expired or is already committed; "
+                        "store the data under a new id from AllocateObjectIds",
+                        id)};
   }
   Grant below = found.front(), above = found.front();
   below.last = id.value - 1;
@@ -96,7 +98,8 @@ Status GrantObjectIds(Txn& txn, uint64_t principal, ObjectId first, uint32_t cou
 }
 
 Status ConsumeObjectGrants(Txn& txn, uint64_t principal) {
-  for (const ObjectRef& object : txn.new_objects()) RETURN_IF_ERROR(ConsumeId(txn, principal, object.chunk));
+  for (const ObjectRef& object : txn.new_objects())
+    RETURN_IF_ERROR(ConsumeId(txn, principal, object.object_id));
   return {};
 }
 

@@ -1,5 +1,4 @@
-// Object grants: the object ids that a subtree token may commit
-// (docs/adr/0039-object-grants-and-handle-owners.md).
+// Object grants: the object ids that a subtree token may commit. See ADR 0039.
 //
 // A grant is a range of ids that was issued to a principal, that is, to the holders of one token. Committing
 // an object removes its id from the grant, so an id is committed at most once. A principal therefore cannot
@@ -23,7 +22,7 @@ namespace curvefs::meta {
 inline constexpr Duration kGrantLifetime = std::chrono::hours(24);
 
 // Grants the newly allocated ids [first, first + count) to `principal`, and deletes a few expired grants.
-// `now` must be the leader's time: Txn::now() is chosen by the client when a request is replayed.
+// `now` is the leader's time.
 // Requires count > 0.
 Status GrantObjectIds(Txn& txn, uint64_t principal, ObjectId first, uint32_t count, Timestamp now);
 

@@ -34,7 +34,7 @@ std::string EncodeInode(const Inode& i) {
   w.Varint(12, i.version);
   w.Varint(13, i.flags);
   w.Varint(15, i.bytes);
-  w.Varint(16, i.former_home.value);
+  w.Varint(16, i.former_parent.value);
   return out;
 }
 
@@ -87,7 +87,7 @@ Result<Inode> DecodeInode(InodeId id, std::string_view value) {
         i.bytes = r.number();
         break;
       case 16:
-        i.former_home = InodeId(r.number());
+        i.former_parent = InodeId(r.number());
         break;
       default:
         break;
@@ -122,7 +122,7 @@ std::string EncodeChunk(InodeId inode, const ChunkRecord& c) {
   ProtoWriter w(&out);
   w.Varint(1, c.offset);
   w.Varint(2, c.len);
-  w.Varint(3, c.chunk_id.value);
+  w.Varint(3, c.object_id.value);
   w.Varint(4, c.block);
   w.Varint(5, c.compaction);
   w.Varint(6, c.object_inode == inode ? 0 : c.object_inode.value);
@@ -147,7 +147,7 @@ Result<ChunkRecord> DecodeChunk(InodeId inode, uint64_t sequence, std::string_vi
         c.len = r.number();
         break;
       case 3:
-        c.chunk_id = ObjectId(r.number());
+        c.object_id = ObjectId(r.number());
         break;
       case 4:
         c.block = U32(r.number());
@@ -189,15 +189,15 @@ Result<ChunkRecord> DecodeChunk(InodeId inode, uint64_t sequence, std::string_vi
   return c;
 }
 
-uint64_t MarkOf(const std::vector<ChunkRecord>& records) {
-  uint64_t mark = 0;
+uint64_t FingerprintOf(const std::vector<ChunkRecord>& records) {
+  uint64_t fingerprint = 0;
   for (const ChunkRecord& r : records) {
     std::string bytes;
-    for (const uint64_t value : {mark, r.sequence, r.offset, r.len, uint64_t{r.inline_crc}})
+    for (const uint64_t value : {fingerprint, r.sequence, r.offset, r.len, uint64_t{r.inline_crc}})
       PutBe(&bytes, value, 8);
-    mark = Xxh3(bytes);
+    fingerprint = Xxh3(bytes);
   }
-  return mark;
+  return fingerprint;
 }
 
 Result<ChunkExtent> PeekChunk(uint64_t sequence, std::string_view value) {
@@ -217,7 +217,7 @@ std::string EncodePartition(const PartitionRecord& p) {
   std::string out;
   ProtoWriter w(&out);
   w.Varint(1, p.next_inode);
-  w.Varint(2, p.next_chunk);
+  w.Varint(2, p.next_object_id);
   w.Varint(3, p.inodes);
   w.Varint(4, p.bytes);
   w.Varint(5, p.sweep_from);
@@ -229,7 +229,7 @@ Result<PartitionRecord> DecodePartition(std::string_view value) {
   ProtoReader r(value);
   while (r.Next()) {
     if (r.field() == 1) p.next_inode = r.number();
-    if (r.field() == 2) p.next_chunk = r.number();
+    if (r.field() == 2) p.next_object_id = r.number();
     if (r.field() == 3) p.inodes = r.number();
     if (r.field() == 4) p.bytes = r.number();
     if (r.field() == 5) p.sweep_from = r.number();
@@ -251,7 +251,6 @@ std::string EncodeSuperBlock(const SuperBlock& s) {
   w.Varint(8, s.hash_seed);
   w.Varint(9, s.capacity_bytes);
   w.Varint(10, s.capacity_inodes);
-  w.Varint(11, s.homes);
   w.Varint(12, s.encrypted);
   w.Varint(13, s.store_generation);
   return out;
@@ -292,9 +291,6 @@ Result<SuperBlock> DecodeSuperBlock(std::string_view value) {
       case 10:
         s.capacity_inodes = r.number();
         break;
-      case 11:
-        s.homes = r.number() != 0;
-        break;
       case 12:
         s.encrypted = r.number() != 0;
         break;
@@ -318,9 +314,9 @@ std::string EncodeFreeObject(const FreeObject& f) {
   return out;
 }
 
-Result<FreeObject> DecodeFreeObject(ObjectId chunk, std::string_view value) {
+Result<FreeObject> DecodeFreeObject(ObjectId object_id, std::string_view value) {
   FreeObject f;
-  f.chunk = chunk;
+  f.object_id = object_id;
   ProtoReader r(value);
   while (r.Next()) {
     if (r.field() == 1) f.block = U32(r.number());
@@ -377,14 +373,14 @@ std::string EncodeShared(const SharedObject& object) {
   }
   ProtoWriter w(&out);
   w.Varint(1, object.size);
-  w.Bytes(2, inodes);  // packed
+  w.Bytes(2, inodes);  // A packed repeated field.
   w.Bytes(3, chunks);
   return out;
 }
 
-Result<SharedObject> DecodeShared(ObjectId chunk, std::string_view value) {
+Result<SharedObject> DecodeShared(ObjectId object_id, std::string_view value) {
   SharedObject object;
-  object.chunk = chunk;
+  object.object_id = object_id;
   std::vector<uint64_t> inodes, chunks;
   bool ok = true;
   auto unpack = [&ok](std::string_view packed, std::vector<uint64_t>* out) {

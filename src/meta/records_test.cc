@@ -1,4 +1,4 @@
-// The hand-written codec against the generated classes, both ways.
+// Checks the hand-written codecs against the generated protobuf classes, in both directions.
 #include "meta/records.h"
 
 #include <gtest/gtest.h>
@@ -14,7 +14,7 @@ namespace {
 class Random {
  public:
   explicit Random(uint64_t seed) : rng_(seed) {}
-  // Small, large and zero numbers alike.
+  // Returns numbers of all magnitudes, including zero.
   uint64_t Number() { return rng_() >> (rng_() % 65 == 64 ? 63 : rng_() % 64); }
   uint32_t Number32() { return static_cast<uint32_t>(Number()); }
   std::string Bytes(size_t max) {
@@ -27,7 +27,7 @@ class Random {
   std::mt19937_64 rng_;
 };
 
-TEST(Records, InodesAreTheProtobufMessage) {
+TEST(Records, InodeCodecMatchesProtobuf) {
   for (uint64_t seed = 0; seed < 2000; ++seed) {
     Random r(seed);
     Inode i;
@@ -61,7 +61,7 @@ TEST(Records, InodesAreTheProtobufMessage) {
   }
 }
 
-TEST(Records, ChunksAreTheProtobufMessage) {
+TEST(Records, ChunkCodecMatchesProtobuf) {
   for (uint64_t seed = 0; seed < 2000; ++seed) {
     Random r(seed);
     ChunkRecord c;
@@ -69,7 +69,7 @@ TEST(Records, ChunksAreTheProtobufMessage) {
     c.len = 1 + r.Number() % (1 << 20);
     InodeId inode(1 + (r.Number() >> 1));
     if (seed % 2 == 0) {
-      c.chunk_id = ObjectId(1 + (r.Number() >> 1));
+      c.object_id = ObjectId(1 + (r.Number() >> 1));
       c.block = r.Number32();
       c.compaction = r.Number32();
       c.object_inode = seed % 4 == 0 ? inode : InodeId(inode.value + 1);
@@ -94,11 +94,11 @@ TEST(Records, ChunksAreTheProtobufMessage) {
   }
 }
 
-TEST(Records, SmallOnesAreTheProtobufMessages) {
+TEST(Records, OtherCodecsMatchProtobuf) {
   PartitionRecord p{7, 1ull << 40, 3, 0, 9};
   curvefs::PartitionRecord pm;
   ASSERT_TRUE(pm.ParseFromString(EncodePartition(p)));
-  EXPECT_EQ(pm.next_chunk(), 1ull << 40);
+  EXPECT_EQ(pm.next_object_id(), 1ull << 40);
   EXPECT_EQ(pm.inodes(), 3u);
   EXPECT_EQ(pm.sweep_from(), 9u);
   EXPECT_EQ(DecodePartition(EncodePartition(p))->sweep_from, 9u);
@@ -130,22 +130,23 @@ TEST(Records, SmallOnesAreTheProtobufMessages) {
   EXPECT_EQ(back->size, 4096u);
 }
 
-TEST(Records, RefusesWhatIsNotOne) {
-  EXPECT_EQ(DecodeInode(InodeId(1), "").error().code(), Code::kCorrupt);  // no type
+TEST(Records, RejectsMalformedValues) {
+  EXPECT_EQ(DecodeInode(InodeId(1), "").error().code(), Code::kCorrupt);  // No file type.
   EXPECT_EQ(DecodeInode(InodeId(1), "\xff").error().code(), Code::kCorrupt);
   EXPECT_EQ(DecodeDentry("").error().code(), Code::kCorrupt);
-  EXPECT_EQ(DecodeShared(ObjectId(1), "\x08\x05\x12\x01\x07").error().code(), Code::kCorrupt);  // no chunk
+  EXPECT_EQ(DecodeShared(ObjectId(1), "\x08\x05\x12\x01\x07").error().code(),
+            Code::kCorrupt);  // No chunk index.
   EXPECT_EQ(DecodeShared(ObjectId(1), "\x08\x05\x12\x01\xff").error().code(), Code::kCorrupt);
   ChunkRecord beyond{.offset = 0,
                      .len = 10,
-                     .chunk_id = ObjectId(1),
+                     .object_id = ObjectId(1),
                      .object_inode = InodeId(1),
                      .object_offset = 5,
                      .object_size = 10};
   EXPECT_EQ(DecodeChunk(InodeId(1), 1, EncodeChunk(InodeId(1), beyond)).error().code(), Code::kCorrupt);
 }
 
-TEST(Keys, SortAsTheyAreListedAndParseBack) {
+TEST(Keys, SortInListingOrderAndRoundTrip) {
   FsId fs(1);
   InodeId a(5), b(6);
   EXPECT_LT(DentryKey(fs, a, kNameHashMask, "zzz"), DentryKey(fs, b, 0, "a"));
@@ -153,7 +154,7 @@ TEST(Keys, SortAsTheyAreListedAndParseBack) {
   EXPECT_LT(ChunkKey(fs, a, 1, 9), ChunkKey(fs, a, 1, 10));
   ParsedKey k;
   InodeId far = MakeInodeId(PartitionId(3), 42);
-  const std::string dentry = DentryKey(fs, far, 99, "name");  // k.name points into it
+  const std::string dentry = DentryKey(fs, far, 99, "name");  // k.name points into it.
   ASSERT_TRUE(ParseKey(dentry, &k));
   EXPECT_EQ(k.inode, far);
   EXPECT_EQ(k.name_hash, 99u);
@@ -162,19 +163,19 @@ TEST(Keys, SortAsTheyAreListedAndParseBack) {
   EXPECT_EQ(k.chunk_index, 7u);
   EXPECT_EQ(k.sequence, 8u);
   ASSERT_TRUE(ParseKey(FreeKey(fs, PartitionId(0), ObjectId(11)), &k));
-  EXPECT_EQ(k.chunk, ObjectId(11));
+  EXPECT_EQ(k.object_id, ObjectId(11));
   for (std::string bad :
        {std::string(), std::string(8, 'I'), InodeKey(fs, a) + "x", DentryHashPrefix(fs, a, 1)}) {
     EXPECT_FALSE(ParseKey(bad, &k));
   }
 }
 
-// Sequences begin anew in a file that was emptied.
-TEST(Records, OtherBytesAtTheSamePlaceHaveAnotherMark) {
+// Sequences restart after a file is emptied, so they alone do not identify a record.
+TEST(Records, FingerprintDependsOnInlineData) {
   ChunkRecord before, after;
   before.inline_crc = 1;
   after.inline_crc = 2;
-  EXPECT_NE(MarkOf({before}), MarkOf({after}));
+  EXPECT_NE(FingerprintOf({before}), FingerprintOf({after}));
 }
 
 }  // namespace

@@ -10,15 +10,15 @@ namespace {
 
 using Records = std::vector<ChunkRecord>;
 
-const ChunkRecord* Find(const Records& records, uint64_t sequence) {
+const ChunkRecord* FindBySequence(const Records& records, uint64_t sequence) {
   const auto it = std::ranges::lower_bound(records, sequence, {}, &ChunkRecord::sequence);
   return it != records.end() && it->sequence == sequence ? &*it : nullptr;
 }
 
-// The sequence alone does not tell: that of a record which is gone may be used again.
+// Compares the contents, because the sequence of a removed record can be reused.
 bool IsPartOf(const ChunkRecord& part, const ChunkRecord& whole) {
   if (part.offset < whole.offset || part.end() > whole.end()) return false;
-  return EncodeChunk(InodeId(), part) == EncodeChunk(InodeId(), PartOf(whole, part.offset, part.end()));
+  return EncodeChunk(InodeId(), part) == EncodeChunk(InodeId(), SliceRecord(whole, part.offset, part.end()));
 }
 
 bool IsCovered(uint64_t from, uint64_t to, const Ranges& by) {
@@ -31,13 +31,13 @@ Replacement::Added Placed(ChunkRecord record, uint64_t sequence, std::pair<uint6
   return {std::move(record), needed.first, needed.second};
 }
 
-// What is left of a record; an empty range at its beginning if nothing.
-std::pair<uint64_t, uint64_t> LeftOf(const ChunkRecord& record, const Records& now) {
-  const ChunkRecord* left = Find(now, record.sequence);
+// Returns the current range of `record`, or an empty range at its start if it was removed.
+std::pair<uint64_t, uint64_t> RemainingRange(const ChunkRecord& record, const Records& now) {
+  const ChunkRecord* left = FindBySequence(now, record.sequence);
   return left != nullptr ? std::pair(left->offset, left->end()) : std::pair(record.offset, record.offset);
 }
 
-// The new records go below all that have been written over `before`.
+// The new records must get lower sequences than every record that has since overwritten `before`.
 Status PlaceMerged(const Records& now, const Records& before, const Records& after, Replacement* plan) {
   const uint64_t newest = before.back().sequence;
   if (newest > now.back().sequence) return Code::kBusy;
@@ -47,17 +47,18 @@ Status PlaceMerged(const Records& now, const Records& before, const Records& aft
   }
   const Ranges ranges = Union(concerned);
   for (const auto& r : now) {
-    if (Overlaps(r.offset, r.end(), ranges) && Find(before, r.sequence) == nullptr) newer.push_back(&r);
+    if (Overlaps(r.offset, r.end(), ranges) && FindBySequence(before, r.sequence) == nullptr)
+      newer.push_back(&r);
   }
   std::vector<uint64_t> sequences;
   for (const auto& r : before) sequences.push_back(r.sequence);
   for (uint64_t next = newest + 1; sequences.size() < after.size(); ++next) {
-    if (Find(now, next) == nullptr) sequences.push_back(next);
+    if (FindBySequence(now, next) == nullptr) sequences.push_back(next);
   }
   if (!newer.empty() && newer.front()->sequence < sequences.back()) return Code::kBusy;
   const Ranges overwritten = Union(newer);
   for (const auto& r : before) {
-    const auto [from, to] = LeftOf(r, now);
+    const auto [from, to] = RemainingRange(r, now);
     if (!IsCovered(r.offset, from, overwritten) || !IsCovered(to, r.end(), overwritten)) return Code::kBusy;
   }
   for (size_t i = 0; i < after.size(); ++i) {
@@ -71,10 +72,10 @@ Status PlaceMerged(const Records& now, const Records& before, const Records& aft
 
 Result<Replacement> PlanReplacement(const Records& now, const Records& before, const Records& after) {
   if (std::ranges::adjacent_find(before, std::greater_equal(), &ChunkRecord::sequence) != before.end())
-    return Fail(Code::kInvalid, "the records to be replaced are not in the order of their sequences");
+    return Fail(Code::kInvalid, "the records to replace are not ordered by sequence");
   Replacement plan;
   for (const auto& r : before) {
-    const ChunkRecord* left = Find(now, r.sequence);
+    const ChunkRecord* left = FindBySequence(now, r.sequence);
     if (left == nullptr) continue;
     if (!IsPartOf(*left, r)) return Fail(Code::kBusy);
     plan.removed.push_back(*left);
@@ -83,7 +84,7 @@ Result<Replacement> PlanReplacement(const Records& now, const Records& before, c
   const auto range = [](const ChunkRecord& r) { return std::tie(r.offset, r.len); };
   if (std::ranges::equal(before, after, {}, range, range)) {
     for (size_t i = 0; i < after.size(); ++i)
-      plan.added.push_back(Placed(after[i], before[i].sequence, LeftOf(before[i], now)));
+      plan.added.push_back(Placed(after[i], before[i].sequence, RemainingRange(before[i], now)));
   } else {
     RETURN_IF_ERROR(PlaceMerged(now, before, after, &plan));
   }

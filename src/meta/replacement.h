@@ -1,5 +1,5 @@
-// How the records that a compaction has made take the place of those that it read, in a chunk that may have
-// changed since (docs/adr/0029-compaction-by-blocks.md). Pure.
+// Plans how the output of a compaction replaces its input in a chunk that may have been modified since the
+// input was read. See ADR 0029.
 #pragma once
 
 #include <cstdint>
@@ -12,19 +12,21 @@ namespace curvefs::meta {
 
 struct Replacement {
   struct Added {
-    ChunkRecord record;         // with a sequence that is free once `removed` are gone
-    uint64_t from = 0, to = 0;  // the bytes of the file for which it is still needed; perhaps none
+    ChunkRecord record;         // Its sequence is unused once `removed` has been applied.
+    uint64_t from = 0, to = 0;  // The file bytes for which the record is still needed. May be empty.
   };
-  std::vector<ChunkRecord> removed;  // as they are now
-  std::vector<Added> added;          // one for each of `after`
+  std::vector<ChunkRecord> removed;  // In their current form.
+  std::vector<Added> added;          // One per record of `after`.
 };
 
-// `now` are all records of a chunk, `before` some of them as they were read earlier; all well-formed, and
-// ordered by sequence. `after` hold the same content as `before`, in one of two ways:
-//  - moved: one for one, in the same ranges. Each takes the place of what is left of its predecessor.
-//  - merged: they do not overlap one another. Then `before` must be all older records in their ranges, and
-//    what these have lost since must have been overwritten, not cut off.
-// The chunk reads the same afterwards. kBusy: it would not, or nothing of `before` is left. kInvalid: order.
+// `now` is the current list of a chunk's records, and `before` is the subset that the compaction read. Both
+// must be well-formed and ordered by sequence. `after` holds the same data as `before`, in one of two forms:
+//  - Moved: the same ranges, one for one. Each record replaces what is left of its predecessor.
+//  - Merged: ranges that do not overlap. `before` must then include every older record in those ranges, and
+//    any bytes that it has lost since must have been overwritten rather than truncated.
+//
+// Applying the plan does not change what the chunk reads as. Returns kBusy if no such plan exists or nothing
+// of `before` is left, and kInvalid if `before` is not ordered.
 Result<Replacement> PlanReplacement(const std::vector<ChunkRecord>& now,
                                     const std::vector<ChunkRecord>& before,
                                     const std::vector<ChunkRecord>& after);

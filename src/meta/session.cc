@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <vector>
 
+#include "base/format.h"
 #include "base/protowire.h"
 #include "meta/keys.h"
 
@@ -15,7 +16,6 @@ std::string EncodeSession(const Session& s) {
   w.Fixed64(2, static_cast<uint64_t>(s.opened.ns));
   w.Varint(3, s.acknowledged);
   w.Varint(4, s.last);
-  w.Varint(5, s.ahead ? 1 : 0);
   w.Varint(6, s.write_lease.value);
   w.Fixed64(7, s.principal);
   return out;
@@ -29,7 +29,6 @@ Result<Session> DecodeSession(std::string_view value) {
     if (r.field() == 2) s.opened.ns = static_cast<int64_t>(r.number());
     if (r.field() == 3) s.acknowledged = r.number();
     if (r.field() == 4) s.last = r.number();
-    if (r.field() == 5) s.ahead = r.number() != 0;
     if (r.field() == 6) s.write_lease = FsId(static_cast<uint32_t>(r.number()));
     if (r.field() == 7) s.principal = r.number();
   }
@@ -37,7 +36,7 @@ Result<Session> DecodeSession(std::string_view value) {
   return s;
 }
 
-std::string EncodeOutcome(const Outcome& o) {
+std::string EncodeReplyCacheEntry(const ReplyCacheEntry& o) {
   std::string out;
   ProtoWriter w(&out);
   w.Varint(1, static_cast<uint64_t>(o.status.code()));
@@ -47,8 +46,8 @@ std::string EncodeOutcome(const Outcome& o) {
   return out;
 }
 
-Result<Outcome> DecodeOutcome(std::string_view value) {
-  Outcome o;
+Result<ReplyCacheEntry> DecodeReplyCacheEntry(std::string_view value) {
+  ReplyCacheEntry o;
   Code code = Code::kOk;
   std::string message;
   ProtoReader r(value);
@@ -58,13 +57,14 @@ Result<Outcome> DecodeOutcome(std::string_view value) {
     if (r.field() == 3) o.reply = r.bytes();
     if (r.field() == 4) o.acknowledged = r.number();
   }
-  if (!r.ok()) return Fail(Code::kCorrupt, "malformed outcome record");
+  if (!r.ok()) return Fail(Code::kCorrupt, "malformed reply cache record");
   o.status = Status(code, std::move(message));
   return o;
 }
 
 Result<uint64_t> OpenSession(Txn& txn, std::string_view owner, uint64_t salt, uint64_t principal) {
-  if (owner.size() > kMaxSessionOwner) return Fail(Code::kInvalid, "the owner's name is too long");
+  if (owner.size() > kMaxSessionOwner)
+    return Fail(Code::kInvalid, fmt::format("the session's owner exceeds {} bytes", kMaxSessionOwner));
   Session counter;
   std::string value;
   Status s = txn.view().Get(SessionKey(0), &value);
@@ -76,7 +76,7 @@ Result<uint64_t> OpenSession(Txn& txn, std::string_view owner, uint64_t salt, ui
   ++counter.last;
   txn.Set(SessionKey(0), EncodeSession(counter));
   const uint64_t id = salt + counter.last;
-  s = txn.view().Get(SessionKey(id), &value);  // also finds the counter, which is session 0
+  s = txn.view().Get(SessionKey(id), &value);  // This also rejects id 0, which is the counter.
   if (s.ok()) return Fail(Code::kUnavailable, "the new session id is already in use; retry");
   if (s.code() != Code::kNotFound) return Fail(s);
   txn.Set(SessionKey(id),
@@ -86,18 +86,18 @@ Result<uint64_t> OpenSession(Txn& txn, std::string_view owner, uint64_t salt, ui
 
 namespace {
 
-Result<Session> Find(const Txn& txn, uint64_t session) {
+Result<Session> GetSession(const Txn& txn, uint64_t session) {
   std::string value;
   Status s = session == 0 ? Status(Code::kNotFound) : txn.view().Get(SessionKey(session), &value);
   if (s.code() == Code::kNotFound)
-    return Fail(Code::kFenced, "session " + std::to_string(session) + " is over");
+    return Fail(Code::kFenced, fmt::format("session {} does not exist or has expired", session));
   RETURN_IF_ERROR(s);
   return DecodeSession(value);
 }
 
-Status DeleteOutcomes(Txn& txn, uint64_t session, uint64_t below) {
+Status DeleteCachedReplies(Txn& txn, uint64_t session, uint64_t below) {
   std::vector<std::string> keys;
-  RETURN_IF_ERROR(txn.view().Scan(OutcomeKey(session, 0), OutcomeKey(session, below),
+  RETURN_IF_ERROR(txn.view().Scan(ReplyCacheKey(session, 0), ReplyCacheKey(session, below),
                                   [&](std::string_view key, std::string_view) {
                                     keys.emplace_back(key);
                                     return true;
@@ -109,27 +109,20 @@ Status DeleteOutcomes(Txn& txn, uint64_t session, uint64_t below) {
 }  // namespace
 
 Status EndSession(Txn& txn, uint64_t session) {
-  ASSIGN_OR_RETURN(Session found, Find(txn, session));
+  ASSIGN_OR_RETURN(Session found, GetSession(txn, session));
   txn.Del(SessionKey(session));
-  return DeleteOutcomes(txn, session, ~uint64_t{0});
+  return DeleteCachedReplies(txn, session, ~uint64_t{0});
 }
 
 Status Acknowledge(Txn& txn, uint64_t session, uint64_t acknowledged) {
-  ASSIGN_OR_RETURN(Session found, Find(txn, session));
+  ASSIGN_OR_RETURN(Session found, GetSession(txn, session));
   found.acknowledged = std::max(found.acknowledged, acknowledged);
   txn.Set(SessionKey(session), EncodeSession(found));
-  return DeleteOutcomes(txn, session, acknowledged);
-}
-
-Status SetAhead(Txn& txn, uint64_t session, bool ahead) {
-  ASSIGN_OR_RETURN(Session found, Find(txn, session));
-  found.ahead = ahead;
-  txn.Set(SessionKey(session), EncodeSession(found));
-  return {};
+  return DeleteCachedReplies(txn, session, acknowledged);
 }
 
 Status SetWriteLease(Txn& txn, uint64_t session, FsId fs) {
-  ASSIGN_OR_RETURN(Session found, Find(txn, session));
+  ASSIGN_OR_RETURN(Session found, GetSession(txn, session));
   found.write_lease = fs;
   txn.Set(SessionKey(session), EncodeSession(found));
   return {};

@@ -40,7 +40,7 @@ class SessionRecords : public testing::Test {
   Seq seq_ = 0;
 };
 
-TEST_F(SessionRecords, AreTheProtobufMessages) {
+TEST_F(SessionRecords, CodecsMatchProtobuf) {
   std::string bytes = EncodeSession({.owner = "me", .opened = {-5}, .acknowledged = 7, .last = 9});
   SessionRecord session;
   ASSERT_TRUE(session.ParseFromString(bytes));
@@ -50,50 +50,50 @@ TEST_F(SessionRecords, AreTheProtobufMessages) {
   EXPECT_EQ(session.last(), 9u);
   EXPECT_EQ(EncodeSession(*DecodeSession(session.SerializeAsString())), bytes);
 
-  bytes = EncodeOutcome({.status = {Code::kExists, "there"}, .reply = "r", .acknowledged = 3});
-  OutcomeRecord outcome;
-  ASSERT_TRUE(outcome.ParseFromString(bytes));
-  EXPECT_EQ(outcome.code(), static_cast<uint32_t>(Code::kExists));
-  EXPECT_EQ(outcome.message(), "there");
-  EXPECT_EQ(outcome.reply(), "r");
-  EXPECT_EQ(outcome.acknowledged(), 3u);
-  EXPECT_EQ(EncodeOutcome(*DecodeOutcome(outcome.SerializeAsString())), bytes);
+  bytes = EncodeReplyCacheEntry({.status = {Code::kExists, "there"}, .reply = "r", .acknowledged = 3});
+  ReplyCacheRecord entry;
+  ASSERT_TRUE(entry.ParseFromString(bytes));
+  EXPECT_EQ(entry.code(), static_cast<uint32_t>(Code::kExists));
+  EXPECT_EQ(entry.message(), "there");
+  EXPECT_EQ(entry.reply(), "r");
+  EXPECT_EQ(entry.acknowledged(), 3u);
+  EXPECT_EQ(EncodeReplyCacheEntry(*DecodeReplyCacheEntry(entry.SerializeAsString())), bytes);
 
-  for (std::string cut = bytes; !cut.empty(); cut.pop_back()) (void)DecodeOutcome(cut);
-  EXPECT_EQ(DecodeOutcome("\x0a\xff").error().code(), Code::kCorrupt);
+  for (std::string cut = bytes; !cut.empty(); cut.pop_back()) (void)DecodeReplyCacheEntry(cut);
+  EXPECT_EQ(DecodeReplyCacheEntry("\x0a\xff").error().code(), Code::kCorrupt);
   EXPECT_EQ(DecodeSession("\x0a\xff").error().code(), Code::kCorrupt);
 }
 
-TEST_F(SessionRecords, KeysAreOfTheCopysetItself) {
+TEST_F(SessionRecords, KeysBelongToFileSystemZero) {
   ParsedKey parsed;
   ASSERT_TRUE(ParseKey(SessionKey(5), &parsed));
   EXPECT_EQ(parsed.fs, FsId(0));
   EXPECT_EQ(parsed.kind, KeyKind::kSession);
   EXPECT_EQ(parsed.session, 5u);
-  ASSERT_TRUE(ParseKey(OutcomeKey(5, 6), &parsed));
-  EXPECT_EQ(parsed.kind, KeyKind::kOutcome);
+  ASSERT_TRUE(ParseKey(ReplyCacheKey(5, 6), &parsed));
+  EXPECT_EQ(parsed.kind, KeyKind::kReplyCache);
   EXPECT_EQ(parsed.session, 5u);
   EXPECT_EQ(parsed.sequence, 6u);
-  EXPECT_LT(OutcomeKey(5, 255), OutcomeKey(5, 256));
+  EXPECT_LT(ReplyCacheKey(5, 255), ReplyCacheKey(5, 256));
 }
 
-TEST_F(SessionRecords, OpenAcknowledgeEnd) {
+TEST_F(SessionRecords, OpenAcknowledgeAndEndUpdateTheRecords) {
   EXPECT_EQ(*Do([](Txn& txn) { return OpenSession(txn, "a"); }), 1u);
   EXPECT_EQ(*Do([](Txn& txn) { return OpenSession(txn, "b"); }), 2u);
   ASSERT_TRUE(Do([](Txn& txn) -> Status {
-    for (uint64_t i = 1; i <= 5; ++i) txn.Set(OutcomeKey(1, i), EncodeOutcome({.reply = "x"}));
-    txn.Set(OutcomeKey(2, 1), EncodeOutcome({.reply = "y"}));
+    for (uint64_t i = 1; i <= 5; ++i) txn.Set(ReplyCacheKey(1, i), EncodeReplyCacheEntry({.reply = "x"}));
+    txn.Set(ReplyCacheKey(2, 1), EncodeReplyCacheEntry({.reply = "y"}));
     return {};
   }));
   ASSERT_TRUE(Do([](Txn& txn) { return Acknowledge(txn, 1, 4); }));
-  EXPECT_EQ(Records(KeyKind::kOutcome), 3u);
+  EXPECT_EQ(Records(KeyKind::kReplyCache), 3u);
   ASSERT_TRUE(Do([](Txn& txn) { return EndSession(txn, 1); }));
-  EXPECT_EQ(Records(KeyKind::kOutcome), 1u);
+  EXPECT_EQ(Records(KeyKind::kReplyCache), 1u);
   EXPECT_EQ(Do([](Txn& txn) { return EndSession(txn, 1); }).code(), Code::kFenced);
   EXPECT_EQ(Do([](Txn& txn) { return EndSession(txn, 0); }).code(), Code::kFenced)
-      << "the counter is no session";
+      << "the counter is not a session";
   EXPECT_EQ(Do([](Txn& txn) { return Acknowledge(txn, 1, 9); }).code(), Code::kFenced);
-  EXPECT_EQ(*Do([](Txn& txn) { return OpenSession(txn, "c"); }), 3u) << "an id is never given twice";
+  EXPECT_EQ(*Do([](Txn& txn) { return OpenSession(txn, "c"); }), 3u) << "ids are never reused";
   EXPECT_EQ(*Do([](Txn& txn) { return OpenSession(txn, "d", uint64_t{5} << 32); }), (uint64_t{5} << 32) + 4);
   EXPECT_EQ(Do([](Txn& txn) { return OpenSession(txn, "e", uint64_t{0} - 2); }).error().code(),
             Code::kUnavailable)

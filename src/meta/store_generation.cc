@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <string>
 
+#include "base/format.h"
 #include "meta/keys.h"
 #include "meta/lock_guard.h"
 #include "meta/records.h"
@@ -10,9 +11,9 @@
 namespace curvefs::meta {
 namespace {
 
-constexpr int kEpochShift = 40;          // in a generation
-constexpr int kObjectIdEpochShift = 44;  // in an object id
-constexpr uint64_t kEpochs = 4096;       // keeps object ids below 2^56
+constexpr int kEpochShift = 40;          // In a generation.
+constexpr int kObjectIdEpochShift = 44;  // In an object id.
+constexpr uint64_t kEpochs = 4096;       // Keeps object ids below 2^56.
 
 Result<SuperBlock> ReadSuperBlock(const Txn& txn) {
   std::string value;
@@ -25,8 +26,9 @@ Result<SuperBlock> ReadSuperBlock(const Txn& txn) {
 Result<uint64_t> NextStoreEpoch(uint64_t metadata_generation, uint64_t store_generation) {
   const uint64_t epoch = StoreEpoch(std::max(metadata_generation, store_generation)) + 1;
   if (epoch >= kEpochs) {
-    return Fail(Code::kInvalid, "the data store has reached the limit of " + std::to_string(kEpochs - 1) +
-                                    " takeovers; copy the files into a new file system");
+    return Fail(Code::kInvalid, fmt::format("the data store has reached the limit of {} takeovers; copy the "
+                                            "files into a new file system",
+                                            kEpochs - 1));
   }
   return epoch << kEpochShift;
 }
@@ -38,8 +40,8 @@ uint64_t StoreEpoch(uint64_t generation) {
 Status SkipObjectIdsToEpoch(Txn& txn, uint64_t generation) {
   const uint64_t first = StoreEpoch(generation) << kObjectIdEpochShift;
   ASSIGN_OR_RETURN(PartitionRecord counters, txn.GetPartition(PartitionId(0)));
-  if (counters.next_chunk >= first) return {};
-  counters.next_chunk = first;
+  if (counters.next_object_id >= first) return {};
+  counters.next_object_id = first;
   txn.Set(PartitionKey(txn.fs().fs, PartitionId(0)), EncodePartition(counters));
   return {};
 }
@@ -54,7 +56,7 @@ Result<uint64_t> AdvanceStoreGeneration(Txn& txn, uint64_t store_generation, uin
 
 Result<uint64_t> TakeOverStore(Txn& txn, uint64_t store_generation) {
   ASSIGN_OR_RETURN(SuperBlock super, ReadSuperBlock(txn));
-  RETURN_IF_ERROR(CheckHere(txn.view(), super.fs, PartitionId(0)));
+  RETURN_IF_ERROR(CheckPartitionPresent(txn.view(), super.fs, PartitionId(0)));
   ASSIGN_OR_RETURN(super.store_generation, NextStoreEpoch(super.store_generation, store_generation));
   RETURN_IF_ERROR(SkipObjectIdsToEpoch(txn, super.store_generation));
   txn.Set(SuperBlockKey(super.fs), EncodeSuperBlock(super));

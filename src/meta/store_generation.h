@@ -1,5 +1,4 @@
-// The store generation decides which copy of a file system's metadata owns the data store
-// (docs/adr/0038-store-ownership.md).
+// The store generation decides which copy of a file system's metadata owns the data store. See ADR 0038.
 //
 // The metadata and the store each record a generation. The owner advances it in the metadata first and in the
 // store second, so metadata_generation >= store_generation holds for the owner at all times. The upper bits

@@ -9,17 +9,17 @@
 namespace curvefs::meta {
 namespace {
 
-// Of one request, which holds up all others: enough for all locks of a session. It ends loops, too.
-constexpr size_t kMostReads = 2 * kMaxSessionLocks;
-constexpr int64_t kClocksDiffer = 86'400;  // seconds
+// Bounds the time for which one request blocks the event loop, and ends cycles. It suffices to replay all
+// locks of a session.
+constexpr size_t kMaxSubtreeReads = 2 * kMaxSessionLocks;
+constexpr int64_t kMaxClockSkewSeconds = 86'400;  // seconds
 
-Status Verdict(const Result<bool>& inside) {
+Status DenyUnless(const Result<bool>& inside) {
   if (!inside) return inside.error();
   return *inside ? Status()
-                 : Status(Code::kAccessDenied, "it is outside the directory that the token is for");
+                 : Status(Code::kAccessDenied, "the inode is outside the directory that the token is for");
 }
 
-// What is not there is no reason to fail.
 Result<bool> FalseIfMissing(const Status& s) {
   if (s.code() == Code::kNotFound) return false;
   return Fail(s);
@@ -33,7 +33,7 @@ Result<Subtree> Subtree::At(const Reader& reader, std::string_view path) {
   for (size_t begin = 1; at && begin < path.size();) {
     const std::string_view name = path.substr(begin, path.find('/', begin) - begin);
     begin += name.size() + 1;
-    tree.way_.push_back({at, name});
+    tree.path_.push_back({at, name});
     const auto entry = reader.GetDentry(at, name);
     if (!entry && entry.error().code() != Code::kNotFound) return Fail(entry.error());
     at = entry && S_ISDIR(entry->type << 12) ? entry->inode : InodeId();
@@ -43,7 +43,8 @@ Result<Subtree> Subtree::At(const Reader& reader, std::string_view path) {
 }
 
 Result<Inode> Subtree::Get(InodeId id) const {
-  if (++reads_ > kMostReads) return Fail(Code::kTooBig, "too many inodes and directories in one request");
+  if (++reads_ > kMaxSubtreeReads)
+    return Fail(Code::kTooBig, "too many inodes and directories in one request");
   return reader_.GetInode(id);
 }
 
@@ -53,9 +54,9 @@ Result<bool> Subtree::IsTrash(InodeId dir) const {
 }
 
 Result<bool> Subtree::IsDeleted(const Inode& inode) const {
-  if (!inode.former_home) return false;
+  if (!inode.former_parent) return false;
   if (!inode.parent) return true;
-  // The directory of its hour may have been brought back as a whole.
+  // The whole hourly directory may have been moved out of the trash.
   ASSIGN_OR_RETURN(const Inode hour, Get(inode.parent));
   return IsTrash(hour.parent);
 }
@@ -73,18 +74,18 @@ Result<bool> Subtree::IsInside(InodeId dir) const {
   return inside;
 }
 
-// The directories that it was in may have been deleted after it.
+// Follows former parents, because the inode's ancestors may have been deleted after it.
 Result<bool> Subtree::WasInside(Inode deleted) const {
   for (;;) {
-    auto home = Get(deleted.former_home);
-    if (!home) return FalseIfMissing(home.error());
-    ASSIGN_OR_RETURN(const bool too, IsDeleted(*home));
-    if (!too) return IsInside(home->id);
-    deleted = *std::move(home);
+    auto ancestor = Get(deleted.former_parent);
+    if (!ancestor) return FalseIfMissing(ancestor.error());
+    ASSIGN_OR_RETURN(const bool also_deleted, IsDeleted(*ancestor));
+    if (!also_deleted) return IsInside(ancestor->id);
+    deleted = *std::move(ancestor);
   }
 }
 
-// Link records are sorted by directory: one of each is looked at.
+// Link records are ordered by parent, so one record per parent is enough.
 Result<bool> Subtree::HasLinkInside(InodeId file) const {
   std::string from = InodePrefix(reader_.fs().fs, KeyKind::kLink, file);
   const std::string end = kv::PrefixEnd(from);
@@ -103,34 +104,35 @@ Status Subtree::CheckInode(InodeId id, std::optional<Timestamp> trashed_since) c
   ASSIGN_OR_RETURN(const Inode inode, Get(id));
   ASSIGN_OR_RETURN(const bool deleted, IsDeleted(inode));
   if (deleted)
-    return Verdict(!inode.parent || (trashed_since && inode.ctime >= *trashed_since) ? WasInside(inode)
-                                                                                     : false);
-  ASSIGN_OR_RETURN(const bool at_home, IsInside(id == top_ ? id : inode.parent));
-  return Verdict(at_home || (inode.flags & kHasLinks) == 0 ? at_home : HasLinkInside(id));
+    return DenyUnless(!inode.parent || (trashed_since && inode.ctime >= *trashed_since) ? WasInside(inode)
+                                                                                        : false);
+  ASSIGN_OR_RETURN(const bool primary_inside, IsInside(id == top_ ? id : inode.parent));
+  return DenyUnless(primary_inside || (inode.flags & kHasLinks) == 0 ? primary_inside : HasLinkInside(id));
 }
 
 Status Subtree::CheckDirectory(InodeId id) const {
   ASSIGN_OR_RETURN(const Inode inode, Get(id));
   ASSIGN_OR_RETURN(const bool deleted, IsDeleted(inode));
-  return deleted ? Status(Code::kNotFound) : Verdict(IsInside(id == top_ ? id : inode.parent));
+  return deleted ? Status(Code::kNotFound) : DenyUnless(IsInside(id == top_ ? id : inode.parent));
 }
 
-bool Subtree::IsOnTheWay(InodeId id) const {
-  return std::ranges::find(way_, id, &Step::parent) != way_.end();
+bool Subtree::IsAncestorOfTop(InodeId id) const {
+  return std::ranges::find(path_, id, &Step::parent) != path_.end();
 }
 
-Result<bool> Subtree::IsWayToTrash(InodeId parent, std::string_view name, Timestamp now) const {
+Result<bool> Subtree::IsTrashPath(InodeId parent, std::string_view name, Timestamp now) const {
   if (parent == kRootInode) return name == kTrashName;
   const auto hour = ParseHourName(name);
-  if (!hour || name != HourName(*hour) || std::abs(hour->sec() - now.sec()) > kClocksDiffer) return false;
+  if (!hour || name != HourName(*hour) || std::abs(hour->sec() - now.sec()) > kMaxClockSkewSeconds)
+    return false;
   return IsTrash(parent);
 }
 
 Status Subtree::CheckLookup(InodeId parent, std::string_view name, Timestamp now) const {
-  if (std::ranges::any_of(way_, [&](const Step& s) { return s.parent == parent && s.name == name; }))
+  if (std::ranges::any_of(path_, [&](const Step& s) { return s.parent == parent && s.name == name; }))
     return {};
   const Status inside = CheckDirectory(parent);
-  return inside.code() == Code::kAccessDenied ? Verdict(IsWayToTrash(parent, name, now)) : inside;
+  return inside.code() == Code::kAccessDenied ? DenyUnless(IsTrashPath(parent, name, now)) : inside;
 }
 
 Status Subtree::CheckCreate(InodeId parent, std::string_view name, uint32_t mode, uint32_t uid,
@@ -138,13 +140,13 @@ Status Subtree::CheckCreate(InodeId parent, std::string_view name, uint32_t mode
   const Status inside = CheckDirectory(parent);
   if (inside.code() != Code::kAccessDenied || mode != (S_IFDIR | 0700)) return inside;
   ASSIGN_OR_RETURN(const Inode root, reader_.GetInode(kRootInode));
-  return uid == root.uid ? Verdict(IsWayToTrash(parent, name, now)) : inside;
+  return uid == root.uid ? DenyUnless(IsTrashPath(parent, name, now)) : inside;
 }
 
-Status KeepOrphansInside(Txn& txn, InodeId top) {
+Status AnchorOrphans(Txn& txn, InodeId top) {
   for (const InodeId id : txn.new_orphans()) {
     ASSIGN_OR_RETURN(Inode orphan, txn.GetInode(id));
-    orphan.former_home = top;
+    orphan.former_parent = top;
     txn.PutInode(orphan);
   }
   return {};

@@ -1,10 +1,9 @@
-// Subtree: a directory and all that is below it, as far as a token for that directory reaches
-// (docs/adr/0026-tokens-for-directories.md).
+// Subtree: decides which inodes a token for one directory may access. See ADR 0026.
 //
-// Pure, and good for one evaluation: the path is followed anew each time, and whether an inode is inside is
-// found by walking up from it. All that is on the way must be in this copyset. Each check gives kAccessDenied
-// for what is outside, kNotFound for what is not there, kTooBig when all checks together have read too many
-// records, or an error of the view.
+// An instance serves a single request. It resolves the path when it is created, and tests an inode by walking
+// up its parents, all of which must be in this copyset. The Check methods return kAccessDenied for an inode
+// outside the subtree, kNotFound for one that does not exist, and kTooBig once the instance has read too many
+// records. Not thread-safe.
 #pragma once
 
 #include <map>
@@ -18,22 +17,28 @@ namespace curvefs::meta {
 
 class Subtree {
  public:
-  // `path`: "/a/b"; it and `reader` outlive the subtree. If it leads to no directory, nothing is inside.
+  // `path` is absolute, such as "/a/b". It and `reader` must outlive the result. If the path does not lead to
+  // a directory, the subtree is empty.
   static Result<Subtree> At(const Reader& reader, std::string_view path);
 
-  InodeId top() const { return top_; }  // 0: there is none
+  InodeId top() const { return top_; }  // The root of the subtree, or 0 if it is empty.
 
-  // It has a name inside, or was deleted there: it may be open yet. What lies in the trash counts if it was
-  // changed at `trashed_since` or later; without that, never.
+  // Accepts an inode that has a name inside the subtree, or an orphan that was deleted there and may still be
+  // open. An inode that moved from the subtree into the trash is accepted only if its ctime is at least
+  // `trashed_since`.
   Status CheckInode(InodeId id, std::optional<Timestamp> trashed_since) const;
-  // Names may be changed in it: it is inside now.
+  // Accepts a directory that is currently inside the subtree, so that its entries may be modified.
   Status CheckDirectory(InodeId id) const;
 
-  // What a mount needs of the outside. The attributes of the directories on the way to the top:
-  bool IsOnTheWay(InodeId id) const;
-  // that way itself, and the directories that deleted names go to at about `now`; not what is in those:
+  // A mount also needs limited access outside its subtree.
+
+  // Returns whether `id` is a directory on the path to the subtree. A mount may read its attributes.
+  bool IsAncestorOfTop(InodeId id) const;
+  // Like CheckDirectory(parent), but also allows looking up the components of the path, the trash, and the
+  // hourly trash directories within a day of `now`.
   Status CheckLookup(InodeId parent, std::string_view name, Timestamp now) const;
-  // and to make these, for the owner of the root alone.
+  // Like CheckDirectory(parent), but also allows creating those trash directories, with mode 0700 and the
+  // same owner as the root.
   Status CheckCreate(InodeId parent, std::string_view name, uint32_t mode, uint32_t uid, Timestamp now) const;
 
  private:
@@ -48,17 +53,17 @@ class Subtree {
   Result<bool> HasLinkInside(InodeId file) const;
   Result<bool> IsDeleted(const Inode& inode) const;
   Result<bool> IsTrash(InodeId dir) const;
-  Result<bool> IsWayToTrash(InodeId parent, std::string_view name, Timestamp now) const;
+  Result<bool> IsTrashPath(InodeId parent, std::string_view name, Timestamp now) const;
 
   const Reader& reader_;
-  std::vector<Step> way_;
+  std::vector<Step> path_;
   InodeId top_;
-  mutable std::map<InodeId, bool> inside_;  // directories that have been walked through
+  mutable std::map<InodeId, bool> inside_;  // Memoizes IsInside.
   mutable size_t reads_ = 0;
 };
 
-// What `txn` has left without a name stays inside the subtree at `top`, also when the directory that it was
-// in is gone.
-Status KeepOrphansInside(Txn& txn, InodeId top);
+// Sets the former parent of every orphan that `txn` created to `top`, so that it stays accessible from that
+// subtree even after its real parent is removed.
+Status AnchorOrphans(Txn& txn, InodeId top);
 
 }  // namespace curvefs::meta

@@ -2,8 +2,8 @@
 
 #include <gtest/gtest.h>
 
-#include "meta/ops/content.h"
 #include "meta/ops/create.h"
+#include "meta/ops/file_data.h"
 #include "meta/ops/names.h"
 #include "meta/ops/rename.h"
 #include "meta/ops/trash.h"
@@ -40,17 +40,17 @@ class SubtreeTest : public testing::Test {
   const InodeId trash = Make(root, kTrashName), hour = Make(trash, HourName(kNow));
 };
 
-TEST_F(SubtreeTest, OfTheOutsideOnlyTheWayIsSeen) {
+TEST_F(SubtreeTest, OnlyThePathIsVisibleOutsideTheSubtree) {
   for (const InodeId inode : {ann, dir, hers}) EXPECT_EQ(Where(inode), kInside);
   for (const InodeId inode : {root, home, bob, his, trash, hour}) EXPECT_EQ(Where(inode), kOutside);
-  EXPECT_TRUE(Tree().IsOnTheWay(home));
-  EXPECT_FALSE(Tree().IsOnTheWay(bob));
+  EXPECT_TRUE(Tree().IsAncestorOfTop(home));
+  EXPECT_FALSE(Tree().IsAncestorOfTop(bob));
   EXPECT_EQ(Tree().CheckLookup(home, "ann", kNow).code(), kInside);
-  for (const char* name : {"bob", "nobody", "home"})
+  for (const char* name : {"bob", "missing", "home"})
     EXPECT_EQ(Tree().CheckLookup(home, name, kNow).code(), kOutside);
 }
 
-TEST_F(SubtreeTest, ItFollowsMovesAndLinks) {
+TEST_F(SubtreeTest, FollowsRenamesAndHardLinks) {
   for (const InodeId in : {root, bob, dir}) ASSERT_TRUE(Link(txn, his, in, "link").has_value());
   EXPECT_EQ(Where(his), kInside);
   ASSERT_TRUE(Move(ann, "dir", bob));
@@ -59,16 +59,16 @@ TEST_F(SubtreeTest, ItFollowsMovesAndLinks) {
   EXPECT_EQ(Where(ann), kOutside);
 }
 
-TEST_F(SubtreeTest, WhatIsDeletedStaysWhereItWas) {
+TEST_F(SubtreeTest, OrphansBelongToTheirFormerSubtree) {
   ASSERT_TRUE(Unlink(txn, dir, "hers", InodeId()) && RemoveDirectory(txn, ann, "dir", InodeId()));
   EXPECT_EQ(Where(hers), kInside);
-  ASSERT_TRUE(KeepOrphansInside(txn, ann).ok() && Reclaim(txn, dir, 10).value());
+  ASSERT_TRUE(AnchorOrphans(txn, ann).ok() && PurgeOrphan(txn, dir, 10).value());
   EXPECT_EQ(Where(hers), kInside);
   ASSERT_TRUE(Unlink(txn, bob, "his", InodeId()).has_value());
   EXPECT_EQ(Where(his), kOutside);
 }
 
-TEST_F(SubtreeTest, TheTrashIsNoWayOut) {
+TEST_F(SubtreeTest, TrashGivesNoAccessToOtherSubtrees) {
   ASSERT_TRUE(Unlink(txn, dir, "hers", hour) && RemoveDirectory(txn, ann, "dir", hour) &&
               Unlink(txn, bob, "his", hour));
   EXPECT_EQ(Where(hers), kInside);
@@ -84,7 +84,7 @@ TEST_F(SubtreeTest, TheTrashIsNoWayOut) {
   EXPECT_EQ(Where(hers), kOutside);
 }
 
-TEST_F(SubtreeTest, OneRequestMakesOnlySoMuchWork) {
+TEST_F(SubtreeTest, BoundsTheWorkPerRequest) {
   InodeId deep = dir;
   for (int i = 0; i < 5'000; ++i) deep = Make(deep, "d");
   const Subtree tree = Tree();

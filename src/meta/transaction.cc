@@ -12,10 +12,14 @@ namespace curvefs::meta {
 namespace {
 
 Status Invalid(const char* what) {
-  return {Code::kInvalid, std::string("a transaction between partitions with ") + what};
+  return {Code::kInvalid, std::string("invalid cross-partition transaction: ") + what};
 }
 
-Result<std::optional<std::string>> Find(const kv::View& view, std::string_view key) {
+Status TransactionTooBig() {
+  return {Code::kTooBig, "the cross-partition transaction has too many keys or bytes"};
+}
+
+Result<std::optional<std::string>> GetOptional(const kv::View& view, std::string_view key) {
   std::string value;
   Status s = view.Get(key, &value);
   if (s.ok()) return value;
@@ -24,20 +28,20 @@ Result<std::optional<std::string>> Find(const kv::View& view, std::string_view k
 }
 
 Result<std::optional<Intent>> FindIntent(const Txn& txn, PartitionId partition, const TransactionId& id) {
-  ASSIGN_OR_RETURN(const auto value, Find(txn.view(), IntentKey(txn.fs().fs, partition, id)));
+  ASSIGN_OR_RETURN(const auto value, GetOptional(txn.view(), IntentKey(txn.fs().fs, partition, id)));
   if (!value) return std::nullopt;
   return DecodeIntent(*value);
 }
 
 Result<std::optional<Decision>> FindDecision(const Txn& txn, PartitionId partition, const TransactionId& id) {
-  ASSIGN_OR_RETURN(const auto value, Find(txn.view(), DecisionKey(txn.fs().fs, partition, id)));
+  ASSIGN_OR_RETURN(const auto value, GetOptional(txn.view(), DecisionKey(txn.fs().fs, partition, id)));
   if (!value) return std::nullopt;
   return DecodeDecision(*value);
 }
 
-// ---- What comes from clients
+// ---- Validation of client input
 
-bool IsOfNames(KeyKind kind) {
+bool IsNamespaceKind(KeyKind kind) {
   switch (kind) {
     case KeyKind::kInode:
     case KeyKind::kDentry:
@@ -51,7 +55,7 @@ bool IsOfNames(KeyKind kind) {
   }
 }
 
-struct Checker {
+struct KeyChecker {
   FsId fs;
   PartitionId partition;
   size_t keys = 0, bytes = 0;
@@ -61,8 +65,8 @@ struct Checker {
     bytes += key.size() + value_bytes;
     if (!ParseKey(key, parsed)) return Invalid("a malformed key");
     if (parsed->fs != fs || parsed->partition != partition) return Invalid("a key of another partition");
-    if (IsOfNames(parsed->kind)) return {};
-    if (parsed->kind != KeyKind::kMutex) return Invalid("a key of a kind that names are not made of");
+    if (IsNamespaceKind(parsed->kind)) return {};
+    if (parsed->kind != KeyKind::kMutex) return Invalid("a key that is not part of the namespace");
     return partition == PartitionId(0) ? Status() : Invalid("a mutex outside partition 0");
   }
 };
@@ -72,13 +76,13 @@ bool IsDirectoryPrefix(std::string_view prefix, FsId fs, PartitionId partition) 
 }
 
 Status CheckPart(FsId fs, PartitionId partition, const TransactionPart& part) {
-  Checker check{.fs = fs, .partition = partition};
+  KeyChecker check{.fs = fs, .partition = partition};
   ParsedKey parsed;
   for (const Expectation& e : part.expected)
     RETURN_IF_ERROR(check.Key(e.key, e.value ? e.value->size() : 0, &parsed));
   for (const std::string& key : part.locked) RETURN_IF_ERROR(check.Key(key, 0, &parsed));
   for (const std::string& prefix : part.empty) {
-    if (!IsDirectoryPrefix(prefix, fs, partition)) return Invalid("a malformed directory");
+    if (!IsDirectoryPrefix(prefix, fs, partition)) return Invalid("a malformed directory prefix");
   }
   Status failure;
   RETURN_IF_ERROR(kv::WriteBatch::ForEach(
@@ -92,18 +96,18 @@ Status CheckPart(FsId fs, PartitionId partition, const TransactionPart& part) {
       }));
   RETURN_IF_ERROR(failure);
   if (check.keys + part.empty.size() > kMaxTransactionKeys || check.bytes > kMaxTransactionBytes)
-    return {Code::kTooBig, "a transaction between partitions is over its limits"};
+    return TransactionTooBig();
   return {};
 }
 
 // ---- Steps
 
-struct Keys {
+struct PartKeys {
   std::set<std::string> locked, written;
 };
 
-Keys KeysOf(const TransactionPart& part) {
-  Keys keys;
+PartKeys KeysOf(const TransactionPart& part) {
+  PartKeys keys;
   for (const Expectation& e : part.expected) keys.locked.insert(e.key);
   keys.locked.insert(part.empty.begin(), part.empty.end());
   keys.locked.insert(part.locked.begin(), part.locked.end());
@@ -115,9 +119,9 @@ Keys KeysOf(const TransactionPart& part) {
   return keys;
 }
 
-// Everything is as the transaction found it, and nobody else's.
+// Checks that the transaction's reads are still valid and that no other transaction has locked its keys.
 Status CheckState(const Txn& txn, PartitionId partition, const TransactionId& id, const TransactionPart& part,
-                  const Keys& keys, LockedBy* by) {
+                  const PartKeys& keys, LockedBy* by) {
   const LockGuard guard(txn.view(), txn.fs(), txn.now(), id);
   auto refused = [&](Status s) {
     if (s.code() == Code::kLocked) {
@@ -130,12 +134,12 @@ Status CheckState(const Txn& txn, PartitionId partition, const TransactionId& id
     if (Status s = guard.CheckKey(key, true); !s.ok()) return refused(std::move(s));
   }
   for (const Expectation& e : part.expected) {
-    ASSIGN_OR_RETURN(const auto value, Find(txn.view(), e.key));
+    ASSIGN_OR_RETURN(const auto value, GetOptional(txn.view(), e.key));
     if (value != e.value) return Code::kStale;
   }
   for (const std::string& prefix : part.empty) {
     bool any = false;
-    // The guard: an entry that another transaction announces is one.
+    // Scan through the guard, so that an entry that another transaction is about to add is a conflict.
     Status s = guard.Scan(prefix, kv::PrefixEnd(prefix), [&](std::string_view, std::string_view) {
       any = true;
       return false;
@@ -146,8 +150,9 @@ Status CheckState(const Txn& txn, PartitionId partition, const TransactionId& id
   return {};
 }
 
-// So that what counts of an inode, and who may have it open yet, is noted as if an operation had put it.
-bool ApplyNoted(Txn& txn, std::string_view key, std::string_view value) {
+// Writes inodes and orphan marks through Txn, so that usage and new orphans are tracked. Returns false if the
+// caller must write the record itself.
+bool ApplyTracked(Txn& txn, std::string_view key, std::string_view value) {
   ParsedKey parsed;
   if (!ParseKey(key, &parsed)) return false;
   if (parsed.kind == KeyKind::kOrphan) {
@@ -167,16 +172,16 @@ void Apply(Txn& txn, std::string_view encoded) {
                                  [&](kv::RecordType type, std::string_view key, std::string_view value) {
                                    if (type == kv::RecordType::kDel) {
                                      txn.Del(key);
-                                   } else if (!ApplyNoted(txn, key, value)) {
+                                   } else if (!ApplyTracked(txn, key, value)) {
                                      txn.Set(key, std::string(value));
                                    }
                                  });
 }
 
-// Takes the intent and its locks away; a lock that is another's by now stays.
+// Deletes the intent and its locks, except for locks that another transaction has taken since.
 Status Release(Txn& txn, PartitionId partition, const TransactionId& id, const Intent& intent) {
   for (const std::string& key : intent.locked) {
-    ASSIGN_OR_RETURN(const auto value, Find(txn.view(), LockKey(key)));
+    ASSIGN_OR_RETURN(const auto value, GetOptional(txn.view(), LockKey(key)));
     if (!value) continue;
     ASSIGN_OR_RETURN(const Lock lock, DecodeLock(*value));
     if (lock.txn == id) txn.Del(LockKey(key));
@@ -189,23 +194,24 @@ Status Release(Txn& txn, PartitionId partition, const TransactionId& id, const I
 
 Result<PartitionId> CheckReadable(FsId fs, std::string_view key) {
   ParsedKey parsed;
-  if (!ParseKey(key, &parsed) || parsed.fs != fs || !IsOfNames(parsed.kind))
-    return Fail(Invalid("a read of what names are not made of"));
+  if (!ParseKey(key, &parsed) || parsed.fs != fs || !IsNamespaceKind(parsed.kind))
+    return Fail(Invalid("a read of a key that is not part of the namespace"));
   return parsed.partition;
 }
 
 Result<PartitionId> CheckReadable(FsId fs, std::string_view begin, std::string_view end) {
   const std::string_view prefix = begin.substr(0, std::min(begin.size(), kInodePrefix));
   if (prefix.size() < kInodePrefix || GetBe(begin.data(), 4) != fs.value || begin.size() > kMaxKey ||
-      !IsOfNames(static_cast<KeyKind>(begin[kKeyHeader - 1])) || end <= begin || end > kv::PrefixEnd(prefix))
-    return Fail(Invalid("a read of a range that is not of one inode"));
+      !IsNamespaceKind(static_cast<KeyKind>(begin[kKeyHeader - 1])) || end <= begin ||
+      end > kv::PrefixEnd(prefix))
+    return Fail(Invalid("a read of a range that does not belong to one inode"));
   return PartitionOfKey(begin);
 }
 
 Status Prepare(Txn& txn, PartitionId partition, const TransactionId& id, PartitionId coordinator,
                const TransactionPart& part, LockedBy* by) {
   RETURN_IF_ERROR(CheckPart(txn.fs().fs, partition, part));
-  Keys keys = KeysOf(part);
+  PartKeys keys = KeysOf(part);
   RETURN_IF_ERROR(CheckState(txn, partition, id, part, keys, by));
   ASSIGN_OR_RETURN(auto before, FindIntent(txn, partition, id));
   Intent intent = before ? *std::move(before) : Intent{.coordinator = coordinator, .since = txn.now()};
@@ -215,8 +221,7 @@ Status Prepare(Txn& txn, PartitionId partition, const TransactionId& id, Partiti
     keys.written.emplace(key);
   });
   keys.locked.insert(intent.locked.begin(), intent.locked.end());
-  if (keys.locked.size() > 2 * kMaxTransactionKeys)
-    return {Code::kTooBig, "a transaction between partitions is over its limits"};
+  if (keys.locked.size() > 2 * kMaxTransactionKeys) return TransactionTooBig();
   intent.locked.assign(keys.locked.begin(), keys.locked.end());
   for (const std::string& key : intent.locked) {
     txn.Set(LockKey(key), EncodeLock({id, coordinator, intent.since, keys.written.contains(key)}));
@@ -231,7 +236,7 @@ Status Commit(Txn& txn, PartitionId coordinator, const TransactionId& id, const 
   if (participants.size() > kMaxParticipants) return Invalid("too many participants");
   ASSIGN_OR_RETURN(const auto decision, FindDecision(txn, coordinator, id));
   if (decision && decision->committed) return {};
-  if (decision) return {Code::kStale, "the transaction has been given up"};
+  if (decision) return {Code::kStale, "the transaction was aborted"};
   RETURN_IF_ERROR(CheckState(txn, coordinator, id, part, KeysOf(part), by));
   ASSIGN_OR_RETURN(const auto intent, FindIntent(txn, coordinator, id));
   if (intent) {
@@ -256,7 +261,7 @@ Result<Decision> Resolve(Txn& txn, PartitionId coordinator, const TransactionId&
   if (decision) return *std::move(decision);
   const Decision aborted{.committed = false, .made = txn.now(), .participants = {}};
   txn.Set(DecisionKey(txn.fs().fs, coordinator, id), EncodeDecision(aborted));
-  // Its intent at the coordinator itself has nothing to wait for.
+  // The outcome is known here, so release the coordinator's own intent at once.
   RETURN_IF_ERROR(Finish(txn, coordinator, id, false));
   return aborted;
 }
@@ -264,12 +269,12 @@ Result<Decision> Resolve(Txn& txn, PartitionId coordinator, const TransactionId&
 Status Forget(Txn& txn, PartitionId coordinator, const TransactionId& id) {
   ASSIGN_OR_RETURN(const auto decision, FindDecision(txn, coordinator, id));
   if (!decision) return {};
-  if (decision->committed || txn.now().ns - decision->made.ns >= kDecisionIsKept.count())
+  if (decision->committed || txn.now().ns - decision->made.ns >= kAbortRetention.count())
     txn.Del(DecisionKey(txn.fs().fs, coordinator, id));
   return {};
 }
 
-// ---- Upkeep
+// ---- Cleanup
 
 namespace {
 
@@ -284,7 +289,7 @@ Status ForEachOf(const Reader& reader, PartitionId partition, KeyKind kind,
         ParsedKey parsed;
         auto record = decode(value);
         if (!record || !ParseKey(key, &parsed)) {
-          failure = record ? Status(Code::kCorrupt, "malformed key of a transaction") : record.error();
+          failure = record ? Status(Code::kCorrupt, "malformed key of a transaction record") : record.error();
           return false;
         }
         return visit(parsed.transaction, *record);

@@ -1,20 +1,18 @@
-// Transactions between partitions: two-phase commit, driven by the client (docs/adr/0011-transactions.md).
+// Cross-partition transactions: a two-phase commit that the client drives. See ADR 0011.
 //
-// An operation that needs records of several partitions is evaluated by the client, over records that it
-// fetched. What it read and what it writes, partition by partition, are its *parts*. Then
+// The client evaluates an operation over records that it has fetched, and splits the reads and writes into
+// one part per partition. One partition is the coordinator. The steps are:
 //
-//   Prepare   in every partition but the coordinator's: what was read is still so; locks, and an intent that
-//             holds the writes
-//   Commit    in the coordinator's: the same for its own part, its writes at once, and the decision: from
-//             here on the operation has happened
-//   Finish    in the others: the writes of the intent, or none if it was given up; the locks go
-//   Forget    in the coordinator's: nobody will ask any more
+//   Prepare  In the other partitions: validates the reads, locks the keys and stores the writes in an intent.
+//   Commit   In the coordinator: validates and applies its own part, and stores the decision (commit point).
+//   Finish   In the other partitions: applies or discards the intent and releases the locks.
+//   Forget   In the coordinator: deletes the decision.
 //
-// Who meets a lock that is old asks the coordinator (Resolve), which gives the transaction up if it has not
-// been committed, and finishes it. Each of these is one change of one copyset. All but Commit of the same
-// transaction may come again at any time; Commit, too, until Forget.
+// A client that meets an old lock calls Resolve at the coordinator, which aborts the transaction unless it
+// has committed, and then calls Finish. Each step is one mutation of one copyset. Every step can be retried
+// at any time, except that Commit can be retried only until Forget.
 //
-// Pure, as the operations are. What keeps ordinary operations from passing a lock is meta/lock_guard.h.
+// meta/lock_guard.h makes ordinary operations respect the locks.
 #pragma once
 
 #include <functional>
@@ -31,7 +29,7 @@ namespace curvefs::meta {
 
 // ---- Records
 
-// Held by one transaction alone. Nobody else may write what is locked; nor read it, if it will be written.
+// An exclusive lock on a key. It blocks other writers and, if `writes` is set, also readers.
 struct Lock {
   TransactionId txn;
   PartitionId coordinator;
@@ -42,11 +40,12 @@ struct Lock {
 std::string EncodeLock(const Lock& lock);
 Result<Lock> DecodeLock(std::string_view value);
 
+// A prepared transaction's state in one partition.
 struct Intent {
   PartitionId coordinator;
-  Timestamp since;                  // of the first Prepare
-  std::vector<std::string> locked;  // keys and prefixes, ascending
-  std::string writes;               // an encoded kv::WriteBatch
+  Timestamp since;                  // The time of the first Prepare.
+  std::vector<std::string> locked;  // Keys and key prefixes, ascending.
+  std::string writes;               // An encoded kv::WriteBatch.
 };
 std::string EncodeIntent(const Intent& intent);
 Result<Intent> DecodeIntent(std::string_view value);
@@ -54,78 +53,80 @@ Result<Intent> DecodeIntent(std::string_view value);
 struct Decision {
   bool committed = false;
   Timestamp made;
-  std::vector<PartitionId> participants;  // of what was committed, without the coordinator
+  std::vector<PartitionId> participants;  // If committed: the partitions other than the coordinator.
 };
 std::string EncodeDecision(const Decision& decision);
 Result<Decision> DecodeDecision(std::string_view value);
 
 // ---- The protocol
 
+// A value that the transaction read. It must be unchanged when the transaction prepares or commits.
 struct Expectation {
   std::string key;
-  std::optional<std::string> value;  // nullopt: absent
+  std::optional<std::string> value;  // nullopt: the key does not exist.
   friend bool operator==(const Expectation&, const Expectation&) = default;
 };
 
-// What a transaction is about in one partition. All keys are of that partition and of the kinds that names
-// and attributes are made of (I, D, X, O, L, Q); the mutex may be locked.
+// A transaction's reads and writes in one partition. All keys must be in that partition and of the kinds I,
+// D, X, O, L or Q. The mutex may be locked too.
 struct TransactionPart {
   std::vector<Expectation> expected;
-  std::vector<std::string> empty;   // directories (prefixes of their dentries) that have no entry
-  std::vector<std::string> locked;  // keys to be locked whatever they hold
+  std::vector<std::string> empty;   // The dentry prefixes of directories that must be empty.
+  std::vector<std::string> locked;  // Keys to lock regardless of their values.
   kv::WriteBatch writes;
 };
 
-inline constexpr size_t kMaxTransactionKeys = 200;         // of a part: expected, empty, locked, written
-inline constexpr size_t kMaxTransactionBytes = 512 << 10;  // of a part: keys and values
-inline constexpr size_t kMaxParticipants = 64;             // partitions
-// An intent is one value: the writes, and twice as many keys (two preparations may differ).
+inline constexpr size_t kMaxTransactionKeys = 200;         // Per part, over all four fields.
+inline constexpr size_t kMaxTransactionBytes = 512 << 10;  // Per part: keys and values.
+inline constexpr size_t kMaxParticipants = 64;
+// An intent must fit into one value. It holds the writes and the keys of up to two Prepare calls.
 static_assert(kMaxTransactionBytes + 2 * kMaxTransactionKeys * kMaxKey < kMaxValue);
-// A transaction whose locks are older may have been left behind: others ask what has become of it.
-inline constexpr Duration kLockIsOld = Duration(1'000'000'000);
-// Of a lock or an intent. One from far in the future was made by a clock that has been set back since, or is
-// another leader's: it is old.
+// A lock of this age may belong to a crashed client, so other clients resolve its transaction.
+inline constexpr Duration kLockResolveAge = Duration(1'000'000'000);
+// Returns the age of a lock or an intent. A timestamp far in the future means that the clock was set back or
+// the leader changed; such a lock counts as old.
 inline Duration AgeOf(Timestamp since, Timestamp now) {
   const Duration age(now.ns - since.ns);
-  return age < -kLockIsOld ? Duration::max() : age;
+  return age < -kLockResolveAge ? Duration::max() : age;
 }
-inline constexpr Duration kDecisionIsKept = Duration(3600'000'000'000);  // an hour
+// How long the decision to abort is retained, so that a delayed Commit is still rejected.
+inline constexpr Duration kAbortRetention = Duration(3600'000'000'000);  // One hour.
 
-// Whether a client may read the key, or the range, for a transaction: of the kinds that names are made of,
-// and of this file system; its partition then. kInvalid.
+// Returns the partition of a key or range that a transaction wants to read. Returns kInvalid unless it
+// belongs to `fs` and is of a kind that TransactionPart allows. A range must lie within one inode's records.
 Result<PartitionId> CheckReadable(FsId fs, std::string_view key);
 Result<PartitionId> CheckReadable(FsId fs, std::string_view begin, std::string_view end);
 
-// The lock that is in the way, for whoever waits for it.
+// Describes the lock that blocked an operation.
 struct LockedBy {
   TransactionId txn;
   PartitionId coordinator;
-  PartitionId partition;  // where it was met
+  PartitionId partition;  // The partition that holds the lock.
   Duration age{};
 };
 
-// kStale: something is not as expected (evaluate again). kLocked: `by` says who. kInvalid: a part that no
-// client of ours makes. Comes again with more to lock, or with the writes, as often as need be: what it wrote
-// for the transaction before is replaced by `part.writes` unless those are empty.
+// Returns kStale if a read is outdated, in which case the client must evaluate again; kLocked, with `*by`
+// set; kInvalid or kTooBig for an unacceptable part. It may be called repeatedly to add locks. A non-empty
+// `part.writes` replaces the writes of earlier calls.
 Status Prepare(Txn& txn, PartitionId partition, const TransactionId& id, PartitionId coordinator,
                const TransactionPart& part, LockedBy* by);
 
-// As Prepare, and kStale also if the transaction has been given up. Ok if it is committed already. An intent
-// that it has at the coordinator itself is finished with it.
+// Returns the same errors as Prepare, and kStale if the transaction was aborted. Succeeds if it has already
+// committed. Also finishes the transaction's intent in the coordinator, if there is one.
 Status Commit(Txn& txn, PartitionId coordinator, const TransactionId& id, const TransactionPart& part,
               std::vector<PartitionId> participants, LockedBy* by);
 
-// Ok also if there is nothing (more) of it.
+// Succeeds without effect if the partition has no intent of the transaction.
 Status Finish(Txn& txn, PartitionId partition, const TransactionId& id, bool committed);
 
-// What became of it; if nothing did, it is given up, which is remembered for kDecisionIsKept.
+// Returns the decision. If there is none yet, aborts the transaction.
 Result<Decision> Resolve(Txn& txn, PartitionId coordinator, const TransactionId& id);
 
-// Of a committed transaction, after Finish everywhere; of one that was given up, only once it is old enough
-// (before that nothing happens).
+// Deletes the decision. For a committed transaction, call it only after Finish has succeeded everywhere. An
+// abort is deleted only if it is older than kAbortRetention.
 Status Forget(Txn& txn, PartitionId coordinator, const TransactionId& id);
 
-// What is left in a partition, for upkeep; in the order of ids, until `visit` returns false.
+// Visit the partition's intents or decisions in id order, until `visit` returns false. Used for cleanup.
 Status ForEachIntent(const Reader& reader, PartitionId partition,
                      const std::function<bool(const TransactionId&, const Intent&)>& visit);
 Status ForEachDecision(const Reader& reader, PartitionId coordinator,

@@ -1,4 +1,4 @@
-// The records of transactions between partitions (src/proto/records.proto).
+// The codecs of the records of cross-partition transactions (src/proto/records.proto).
 #include "base/bytes.h"
 #include "base/protowire.h"
 #include "meta/transaction.h"
@@ -6,7 +6,7 @@
 namespace curvefs::meta {
 namespace {
 
-Status Malformed(const char* what) {
+Status MalformedTransactionRecord(const char* what) {
   return {Code::kCorrupt, std::string("malformed ") + what + " record of a transaction"};
 }
 PartitionId Partition(uint64_t v) {
@@ -33,7 +33,7 @@ Result<Lock> DecodeLock(std::string_view value) {
   ProtoReader r(value);
   while (r.Next()) {
     if (r.field() == 1) {
-      if (r.bytes().size() != 16) return Fail(Malformed("lock"));
+      if (r.bytes().size() != 16) return Fail(MalformedTransactionRecord("lock"));
       lock.txn = {GetBe(r.bytes().data(), 8), GetBe(r.bytes().data() + 8, 8)};
       named = true;
     }
@@ -41,7 +41,7 @@ Result<Lock> DecodeLock(std::string_view value) {
     if (r.field() == 3) lock.since.ns = static_cast<int64_t>(r.number());
     if (r.field() == 4) lock.writes = r.number() != 0;
   }
-  if (!r.ok() || !named) return Fail(Malformed("lock"));
+  if (!r.ok() || !named) return Fail(MalformedTransactionRecord("lock"));
   return lock;
 }
 
@@ -64,11 +64,11 @@ Result<Intent> DecodeIntent(std::string_view value) {
     if (r.field() == 3) intent.locked.emplace_back(r.bytes());
     if (r.field() == 4) intent.writes = r.bytes();
   }
-  if (!r.ok()) return Fail(Malformed("intent"));
+  if (!r.ok()) return Fail(MalformedTransactionRecord("intent"));
   for (const std::string& key : intent.locked) {
-    if (key.size() < kKeyHeader) return Fail(Malformed("intent"));
+    if (key.size() < kKeyHeader) return Fail(MalformedTransactionRecord("intent"));
   }
-  if (!kv::WriteBatch::Verify(intent.writes)) return Fail(Malformed("intent"));
+  if (!kv::WriteBatch::Verify(intent.writes)) return Fail(MalformedTransactionRecord("intent"));
   return intent;
 }
 
@@ -78,7 +78,7 @@ std::string EncodeDecision(const Decision& decision) {
   ProtoWriter w(&out);
   w.Varint(1, decision.committed);
   w.Fixed64(2, static_cast<uint64_t>(decision.made.ns));
-  w.Bytes(3, participants);  // packed
+  w.Bytes(3, participants);  // A packed repeated field.
   return out;
 }
 
@@ -96,7 +96,7 @@ Result<Decision> DecodeDecision(std::string_view value) {
       decision.participants.push_back(Partition(v));
     }
   }
-  if (!ok || !r.ok()) return Fail(Malformed("decision"));
+  if (!ok || !r.ok()) return Fail(MalformedTransactionRecord("decision"));
   return decision;
 }
 

@@ -10,7 +10,7 @@ namespace {
 constexpr int kOptimisticRounds = 2;
 constexpr int kMaxRounds = 200;
 
-// What a transaction reads, each key once.
+// A view that fetches records from the copysets and remembers them as the transaction's read set.
 class FetchedView final : public kv::View {
  public:
   FetchedView(PartitionCalls& calls, const TransactionId& id) : calls_(calls), id_(id) {}
@@ -19,7 +19,7 @@ class FetchedView final : public kv::View {
     auto known = read_.find(std::string(key));
     if (known == read_.end()) {
       if (static_cast<KeyKind>(key[kKeyHeader - 1]) == KeyKind::kPartition)
-        return {Code::kNotSupported, "a transaction between partitions cannot hand out ids"};
+        return {Code::kNotSupported, "a cross-partition transaction cannot allocate ids"};
       Status s = calls_.Get(id_, key, value, &by_);
       if (!s.ok() && s.code() != Code::kNotFound) return s;
       known = read_.emplace(key, s.ok() ? std::optional(*value) : std::nullopt).first;
@@ -29,7 +29,7 @@ class FetchedView final : public kv::View {
     return {};
   }
 
-  // Pair by pair: operations look for the first or second.
+  // Fetches one pair per request, because operations need only the first one or two.
   Status Scan(std::string_view begin, std::string_view end, const Visitor& visit) const override {
     std::string at(begin);
     for (bool first = true;; first = false) {
@@ -43,7 +43,7 @@ class FetchedView final : public kv::View {
       }
       auto& [key, value] = **pair;
       auto known = read_.emplace(key, value).first;
-      if (known->second != value) return Code::kStale;  // it was otherwise a moment ago
+      if (known->second != value) return Code::kStale;  // The key changed since an earlier read.
       if (!visit(key, value)) return {};
       at = key + '\0';
     }
@@ -82,8 +82,8 @@ Parts Split(const FetchedView& view, const kv::WriteBatch& batch) {
                                    }
                                  });
   for (const auto& [key, value] : view.read()) {
-    // An inode that was read but does not change is that of an ancestor: busy, and what matters of it, where
-    // it is, changes only under the directory rename lock.
+    // An inode that is read but not written is an ancestor. Do not validate it: it changes often, and only
+    // its parent matters, which the directory rename lock protects.
     if (static_cast<KeyKind>(key[kKeyHeader - 1]) == KeyKind::kInode && !written.contains(key)) continue;
     parts[PartitionOfKey(key)].expected.push_back({key, value});
   }
@@ -91,7 +91,7 @@ Parts Split(const FetchedView& view, const kv::WriteBatch& batch) {
   return parts;
 }
 
-// The keys alone, to be locked before they are read again.
+// Returns a part that only locks the keys of `part`, so that they can be read again without conflicts.
 TransactionPart LocksOf(const TransactionPart& part) {
   TransactionPart locks;
   for (const Expectation& e : part.expected) locks.locked.push_back(e.key);
@@ -102,7 +102,7 @@ TransactionPart LocksOf(const TransactionPart& part) {
 }
 
 // Whether the call may have taken effect although it failed.
-bool IsUnknown(Code code) {
+bool IsOutcomeUnknownCode(Code code) {
   return code == Code::kNotLeader || IsNoReply(code);
 }
 
@@ -118,7 +118,7 @@ class Runner {
       done_ = confirm_ = false;
       Status s = Round(round >= kOptimisticRounds);
       if (done_) return s;
-      GiveUp();
+      Abort();
       if (s.code() == Code::kLocked) {
         RETURN_IF_ERROR(WaitForLock(calls_, by_, round));
       } else if (s.code() == Code::kStale) {
@@ -127,14 +127,16 @@ class Runner {
         return s;
       }
     }
-    return {Code::kBusy, "others change the same directories all the time"};
+    return {
+        Code::kBusy,
+        "the cross-partition operation kept conflicting with other clients in the same directories; retry"};
   }
 
  private:
-  // Ok, or a definite answer: done_ is set. Else nothing has happened.
+  // Sets done_ if the result is final. Otherwise the round has had no effect beyond its prepared intents.
   Status Round(bool lock_first) {
     FetchedView view(calls_, id_);
-    std::set<std::string> held;  // keys that were locked to be read again
+    std::set<std::string> held;  // Keys that were locked before they were read.
     bool mutex = false, locked = false;
     for (;;) {
       Txn txn(view, fs_, calls_.Now());
@@ -142,16 +144,16 @@ class Runner {
       if (!moves) {
         by_ = view.by();
         const Code code = moves.error().code();
-        if (code == Code::kLocked || code == Code::kStale || IsUnknown(code)) return moves.error();
+        if (code == Code::kLocked || code == Code::kStale || IsOutcomeUnknownCode(code)) return moves.error();
         if (lock_first && !locked && view.read().size() <= kMaxTransactionKeys) {
           RETURN_IF_ERROR(LockAll(view.read(), &held));
           locked = true;
           view.Clear();
           continue;
         }
-        const bool stood_still =
+        const bool was_locked =
             std::ranges::all_of(view.read(), [&](const auto& read) { return held.contains(read.first); });
-        return Confirm(view, moves.error(), stood_still);
+        return Confirm(view, moves.error(), was_locked);
       }
       if (*moves && !mutex) {
         TransactionPart part;
@@ -170,11 +172,11 @@ class Runner {
         view.Clear();
         continue;
       }
-      return CarryThrough(parts);
+      return PrepareAndCommit(parts);
     }
   }
 
-  // For an answer about what others change all the time.
+  // Locks the read set, so that a failed evaluation can be confirmed even under contention.
   Status LockAll(const FetchedView::Read& read, std::set<std::string>* held) {
     Parts parts;
     for (const auto& [key, value] : read) {
@@ -185,25 +187,26 @@ class Runner {
     return {};
   }
 
-  // What was read was read at different times. If twice the same was read, it was so at the moment between.
-  Status Confirm(const FetchedView& view, const Status& answer, bool stood_still = false) {
-    if (stood_still || (seen_ && *seen_ == view.read() && seen_answer_ == answer)) {
+  // The reads happened at different times, so a result without writes may not match any real state. It is
+  // final if the keys were locked, or if two consecutive rounds read the same values.
+  Status Confirm(const FetchedView& view, const Status& result, bool was_locked = false) {
+    if (was_locked || (seen_ && *seen_ == view.read() && seen_result_ == result)) {
       done_ = true;
-      GiveUp();
-      return answer;
+      Abort();
+      return result;
     }
     seen_ = view.read();
-    seen_answer_ = answer;
+    seen_result_ = result;
     confirm_ = true;
-    return answer;
+    return result;
   }
 
   Status Prepare(PartitionId partition, const TransactionPart& part) {
-    prepared_.insert(partition);  // also if we never hear what came of it
+    prepared_.insert(partition);  // Recorded first, because the reply may be lost.
     return calls_.Prepare(partition, id_, coordinator_, part, &by_);
   }
 
-  Status CarryThrough(const Parts& parts) {
+  Status PrepareAndCommit(const Parts& parts) {
     TransactionPart own;
     for (const auto& [partition, part] : parts) {
       if (partition == coordinator_) {
@@ -218,17 +221,17 @@ class Runner {
     }
     const Timestamp begun = calls_.Now();
     Status s = calls_.Commit(coordinator_, id_, own, participants, &by_);
-    // kLocked is no outcome that a session remembers: another copy of the request may commit all the same.
+    // The reply cache does not store kLocked, so a duplicate of the request could still commit.
     const bool locked = s.code() == Code::kLocked;
-    if (locked || IsUnknown(s.code())) {
+    if (locked || IsOutcomeUnknownCode(s.code())) {
       auto decision = calls_.Resolve(coordinator_, id_);
-      // After so long it may be forgotten that it was committed.
-      if (decision && !decision->committed && calls_.Now().ns - begun.ns > kDecisionIsKept.count() / 2)
-        decision = Fail(Code::kTimedOut, "this client has slept for too long");
+      // After this long, a commit decision may have been forgotten, so an abort cannot be trusted.
+      if (decision && !decision->committed && calls_.Now().ns - begun.ns > kAbortRetention.count() / 2)
+        decision = Fail(Code::kTimedOut, "the client stalled for too long to learn the decision");
       if (!decision) {
-        // Whoever meets the intents will find out.
+        // The next client that meets the intents resolves them.
         done_ = true;
-        return {Code::kTimedOut, "whether a change of several partitions has happened is not known yet: " +
+        return {Code::kTimedOut, "the outcome of a cross-partition operation is not known yet: " +
                                      decision.error().ToString()};
       }
       s = decision->committed ? Status() : Status(locked ? Code::kLocked : Code::kStale);
@@ -237,12 +240,12 @@ class Runner {
     done_ = true;
     bool finished = true;
     for (PartitionId p : participants) finished = calls_.Finish(p, id_, true).ok() && finished;
-    if (finished) (void)calls_.Forget(coordinator_, id_);  // else the upkeep of a mount does
+    if (finished) (void)calls_.Forget(coordinator_, id_);  // Otherwise a mount's maintenance does it.
     return {};
   }
 
-  // It is not committed, and nobody but us would.
-  void GiveUp() {
+  // Discards the intents. This is safe because only this client can commit the transaction.
+  void Abort() {
     for (PartitionId p : prepared_) (void)calls_.Finish(p, id_, false);
     prepared_.clear();
   }
@@ -256,7 +259,7 @@ class Runner {
   LockedBy by_;
   bool done_ = false, confirm_ = false;
   std::optional<FetchedView::Read> seen_;
-  Status seen_answer_;
+  Status seen_result_;
 };
 
 }  // namespace
@@ -267,7 +270,7 @@ Status RunTransaction(PartitionCalls& calls, const FsContext& fs, PartitionId co
 }
 
 Status WaitForLock(PartitionCalls& calls, const LockedBy& by, int round) {
-  if (by.age < kLockIsOld) {
+  if (by.age < kLockResolveAge) {
     calls.Pause(round);
     return {};
   }

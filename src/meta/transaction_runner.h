@@ -1,13 +1,13 @@
-// The client's side of a transaction between partitions (meta/transaction.h): evaluates an operation over
-// records that it fetches, and carries it through.
+// The client side of a cross-partition transaction (meta/transaction.h). It evaluates an operation over
+// records that it fetches, and commits the result.
 //
 //   Status s = RunTransaction(calls, fs, PartitionOf(parent), [&](Txn& txn) -> Result<bool> {
 //     ASSIGN_OR_RETURN(reply, Rename(txn, request));
 //     return reply.moved.is_dir() && request.parent != request.new_parent;
 //   });
 //
-// Two rounds are optimistic; then it locks what the operation touches before it reads it, so that others
-// who change the same directories all the time cannot starve it.
+// The first two rounds are optimistic. Later rounds lock the keys before reading them, so that clients that
+// keep modifying the same directories cannot starve the transaction.
 #pragma once
 
 #include <functional>
@@ -19,17 +19,17 @@
 
 namespace curvefs::meta {
 
-// Calls of the copysets that have the partitions (of a key: the one that it names). Each takes effect once at
-// most; kLocked fills *by. kTimedOut, kUnavailable, kNotLeader, kIo: no answer in spite of trying again, it
-// may have taken effect.
+// The requests that a transaction sends to the copysets. Each takes effect at most once. kLocked sets `*by`.
+// kTimedOut, kUnavailable, kNotLeader and kIo mean that there was no reply despite retries, so the request
+// may or may not have taken effect.
 class PartitionCalls {
  public:
   using KeyValue = std::pair<std::string, std::string>;
   virtual ~PartitionCalls() = default;
 
-  // Reads pass the locks of the transaction `id` itself.
+  // Reads ignore the locks of the transaction `id`.
   virtual Status Get(const TransactionId& id, std::string_view key, std::string* value, LockedBy* by) = 0;
-  // The first pair of [begin, end), if there is one.
+  // Returns the first pair in [begin, end), if there is one.
   virtual Result<std::optional<KeyValue>> First(const TransactionId& id, std::string_view begin,
                                                 std::string_view end, LockedBy* by) = 0;
 
@@ -43,22 +43,22 @@ class PartitionCalls {
 
   virtual TransactionId NewId() = 0;
   virtual Timestamp Now() = 0;
-  // A short while, longer and jittered as `round` grows.
+  // Sleeps with a jittered backoff that grows with `round`.
   virtual void Pause(int round) = 0;
 };
 
-// May be called several times, each on a Txn of its own. True: a directory moves into another directory, so
-// no other may do so meanwhile.
+// Evaluates the operation. It may be called several times, each time with a new Txn. Returns true if the
+// operation moves a directory to another parent, which requires the directory rename lock.
 using Evaluation = std::function<Result<bool>(Txn&)>;
 
-// Ok: it has happened, and everybody sees it. kTimedOut: it may have happened or may yet be given up. kBusy:
-// others were in the way all the time. kNotSupported: the operation needs new ids. Else what the evaluation
-// said, at one moment, and nothing has happened.
+// Runs the transaction. On success, its effect is visible to all clients. Returns kTimedOut if the outcome is
+// unknown, kBusy after too many conflicts, and kNotSupported if the operation allocates ids. Any other error
+// leaves the state unchanged; an error from `evaluate` reflects a consistent state.
 Status RunTransaction(PartitionCalls& calls, const FsContext& fs, PartitionId coordinator,
                       const Evaluation& evaluate);
 
-// What to do about a lock that is in the way before trying again: waits, or finishes the transaction if the
-// lock is so old that its client is probably gone.
+// Call before retrying a request that failed with kLocked. Backs off or, if the lock is older than
+// kLockResolveAge, resolves and finishes its transaction.
 Status WaitForLock(PartitionCalls& calls, const LockedBy& by, int round);
 
 }  // namespace curvefs::meta

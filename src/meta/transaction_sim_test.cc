@@ -1,8 +1,8 @@
-// Several clients over several stores: their calls interleave at random, clients die between any two of
-// them, answers get lost, calls come again late. At the end, when what they left is finished, the tree must
-// be whole and hold what was acknowledged.
+// Simulates several clients that run transactions over several stores. Calls interleave at random, clients
+// crash between any two calls, replies are lost and duplicates arrive late. After the leftover transactions
+// are resolved, the tree must be consistent and contain every acknowledged operation.
 //
-// Deterministic by seed. The same load on replicated copysets: test/sim/cluster_test.cc.
+// Runs are deterministic by seed. test/sim runs the same load on replicated copysets.
 #include <gtest/gtest.h>
 
 #include <deque>
@@ -19,14 +19,14 @@
 namespace curvefs::meta {
 namespace {
 
-// What is broken on purpose, so that we know that it would be seen.
-enum class Canary { kNone, kResolveForgets, kOperationsPassLocks, kNoRenameLock };
-// kMoves: directories that move into one another, hardly anything else.
+// Faults that the test itself introduces, to show that the checker detects them.
+enum class Sabotage { kNone, kResolveForgets, kOperationsIgnoreLocks, kNoRenameLock };
+// kMoves mostly moves directories into one another.
 enum class Load { kAll, kMoves };
 
 class Sim;
 
-// A client's calls: each waits for its turn.
+// A simulated client. It yields to the scheduler before each call.
 class Client final : public TreeClient {
  public:
   Client(Sim& sim, int number, uint64_t seed) : sim_(sim), number_(number), random_(seed) {}
@@ -43,27 +43,27 @@ class Client final : public TreeClient {
   Status Forget(PartitionId coordinator, const TransactionId& id) override;
   TransactionId NewId() override { return {static_cast<uint64_t>(number_) + 1, ++last_id_}; }
   Timestamp Now() override;
-  void Pause(int) override { (void)Turn(); }
+  void Pause(int) override { (void)YieldTurn(); }
   Result<InodeId> Local(PartitionId at, const Operation& operation, LockedBy* by) override;
 
   test::Fiber& fiber() { return fiber_; }
 
  private:
-  void Live();
-  bool Turn();  // false: dead
+  void RunOperations();
+  bool YieldTurn();  // Returns false if the client has crashed.
   uint64_t Random(uint64_t n) { return random_() % n; }
   template <typename F>
-  Status Change(PartitionId at, F&& f);
+  Status Mutate(PartitionId at, F&& f);
 
   Sim& sim_;
   const int number_;
   std::mt19937_64 random_;
   uint64_t last_id_ = 0;
   bool dead_ = false;
-  test::Fiber fiber_{[this] { Live(); }};
+  test::Fiber fiber_{[this] { RunOperations(); }};
 };
 
-// A partition that the store does not have: as a metaserver says it.
+// Returns kWrongPartition for partitions of other stores, as a metaserver does.
 class LocalView final : public kv::View {
  public:
   LocalView(const kv::View& view, StoreInMemory& store, Partitions& all)
@@ -85,13 +85,13 @@ class LocalView final : public kv::View {
 
 class Sim {
  public:
-  Sim(uint64_t seed, Load l, Canary c)
-      : canary(c),
+  Sim(uint64_t seed, Load l, Sabotage c)
+      : sabotage(c),
         partitions(fs),
         load(fs, {.seed = ~seed,
                   .partitions = Partitions::kCount,
                   .moves = l == Load::kMoves,
-                  .canary_no_rename_lock = c == Canary::kNoRenameLock}),
+                  .skip_rename_lock = c == Sabotage::kNoRenameLock}),
         random(seed) {
     for (int i = 0; i < 3; ++i) clients_.push_back(std::make_unique<Client>(*this, i, seed * 10 + i));
   }
@@ -116,7 +116,7 @@ class Sim {
     CleanUp();
   }
 
-  // As the upkeep of a mount.
+  // Resolves the leftover transactions, as a mount's maintenance does.
   void CleanUp() {
     for (uint32_t p = 0; p < Partitions::kCount; ++p) {
       std::vector<std::pair<TransactionId, PartitionId>> intents;
@@ -127,13 +127,13 @@ class Sim {
                   }).ok());
       left_behind += intents.size();
       for (const auto& [id, coordinator] : intents) {
-        auto decision = partitions.Change(coordinator, [&](Txn& t) { return Resolve(t, coordinator, id); });
+        auto decision = partitions.Mutate(coordinator, [&](Txn& t) { return Resolve(t, coordinator, id); });
         ASSERT_TRUE(decision);
-        ASSERT_TRUE(partitions.Change(
+        ASSERT_TRUE(partitions.Mutate(
             PartitionId(p), [&](Txn& t) { return Finish(t, PartitionId(p), id, decision->committed); }));
       }
     }
-    partitions.now += kDecisionIsKept.count();
+    partitions.now += kAbortRetention.count();
     for (uint32_t p = 0; p < Partitions::kCount; ++p) {
       std::vector<TransactionId> decisions;
       Reader reader(partitions.Of(PartitionId(p)), fs);
@@ -142,24 +142,24 @@ class Sim {
                     return true;
                   }).ok());
       for (const TransactionId& id : decisions)
-        ASSERT_TRUE(partitions.Change(PartitionId(p), [&](Txn& t) { return Forget(t, PartitionId(p), id); }));
+        ASSERT_TRUE(partitions.Mutate(PartitionId(p), [&](Txn& t) { return Forget(t, PartitionId(p), id); }));
     }
   }
 
-  // Empty: all is well.
+  // Returns the inconsistencies, if any.
   std::string Check() {
     TreeCheck check;
     for (uint32_t store : {0u, 1u, 2u}) check.Add(partitions.Of(PartitionId(store)));
     return check.Findings(load.changes());
   }
 
-  const Canary canary;
+  const Sabotage sabotage;
   FsContext fs;
   Partitions partitions;
   TreeLoad load;
   std::mt19937_64 random;
   std::deque<std::function<void()>> late;
-  uint64_t transactions = 0, left_behind = 0, settled = 0;
+  uint64_t transactions = 0, left_behind = 0, resolved = 0;
 
  private:
   std::vector<std::unique_ptr<Client>> clients_;
@@ -167,7 +167,7 @@ class Sim {
 
 // ---- Calls
 
-bool Client::Turn() {
+bool Client::YieldTurn() {
   if (!dead_) {
     fiber_.Yield();
     dead_ = Random(400) == 0;
@@ -180,7 +180,7 @@ Timestamp Client::Now() {
 }
 
 Status Client::Get(const TransactionId& id, std::string_view key, std::string* value, LockedBy* by) {
-  if (!Turn()) return Code::kUnavailable;
+  if (!YieldTurn()) return Code::kUnavailable;
   LockGuard guard(sim_.partitions.OfKey(key), sim_.fs, Now(), id);
   Status s = guard.Get(key, value);
   *by = guard.by();
@@ -189,7 +189,7 @@ Status Client::Get(const TransactionId& id, std::string_view key, std::string* v
 
 Result<std::optional<Client::KeyValue>> Client::First(const TransactionId& id, std::string_view begin,
                                                       std::string_view end, LockedBy* by) {
-  if (!Turn()) return Fail(Code::kUnavailable);
+  if (!YieldTurn()) return Fail(Code::kUnavailable);
   LockGuard guard(sim_.partitions.OfKey(begin), sim_.fs, Now(), id);
   std::optional<KeyValue> found;
   Status s = guard.Scan(begin, end, [&](std::string_view key, std::string_view value) {
@@ -201,31 +201,31 @@ Result<std::optional<Client::KeyValue>> Client::First(const TransactionId& id, s
   return found;
 }
 
-// The call may get lost, and its answer too.
+// The request or its reply may be lost.
 template <typename F>
-Status Client::Change(PartitionId at, F&& f) {
-  if (!Turn()) return Code::kUnavailable;
+Status Client::Mutate(PartitionId at, F&& f) {
+  if (!YieldTurn()) return Code::kUnavailable;
   if (Random(100) == 0) return Code::kTimedOut;
-  Status s = sim_.partitions.Change(at, f);
+  Status s = sim_.partitions.Mutate(at, f);
   if (Random(100) == 0) return Code::kTimedOut;
   return s;
 }
 
 Status Client::Prepare(PartitionId partition, const TransactionId& id, PartitionId coordinator,
                        const TransactionPart& part, LockedBy* by) {
-  return Change(partition, [&](Txn& t) { return meta::Prepare(t, partition, id, coordinator, part, by); });
+  return Mutate(partition, [&](Txn& t) { return meta::Prepare(t, partition, id, coordinator, part, by); });
 }
 
 Status Client::Commit(PartitionId coordinator, const TransactionId& id, const TransactionPart& part,
                       const std::vector<PartitionId>& participants, LockedBy* by) {
   ++sim_.transactions;
   const Status s =
-      Change(coordinator, [&](Txn& t) { return meta::Commit(t, coordinator, id, part, participants, by); });
-  // No session remembers that answer, so a copy that was sent before and comes late is evaluated anew.
+      Mutate(coordinator, [&](Txn& t) { return meta::Commit(t, coordinator, id, part, participants, by); });
+  // The reply cache does not store kLocked, so a delayed duplicate is evaluated again.
   if (s.code() == Code::kLocked) {
     sim_.late.push_back([=, sim = &sim_] {
       LockedBy other;
-      (void)sim->partitions.Change(
+      (void)sim->partitions.Mutate(
           coordinator, [&](Txn& t) { return meta::Commit(t, coordinator, id, part, participants, &other); });
     });
   }
@@ -235,18 +235,18 @@ Status Client::Commit(PartitionId coordinator, const TransactionId& id, const Tr
 Status Client::Finish(PartitionId partition, const TransactionId& id, bool committed) {
   auto call = [partition, id, committed](Txn& t) { return meta::Finish(t, partition, id, committed); };
   if (Random(10) == 0)
-    sim_.late.push_back([sim = &sim_, partition, call] { (void)sim->partitions.Change(partition, call); });
-  return Change(partition, call);
+    sim_.late.push_back([sim = &sim_, partition, call] { (void)sim->partitions.Mutate(partition, call); });
+  return Mutate(partition, call);
 }
 
 Result<Decision> Client::Resolve(PartitionId coordinator, const TransactionId& id) {
   Result<Decision> decision = Fail(Code::kTimedOut);
-  ++sim_.settled;
-  Status s = Change(coordinator, [&](Txn& t) -> Status {
+  ++sim_.resolved;
+  Status s = Mutate(coordinator, [&](Txn& t) -> Status {
     decision = meta::Resolve(t, coordinator, id);
     return decision ? Status() : decision.error();
   });
-  if (sim_.canary == Canary::kResolveForgets && decision && !decision->committed)
+  if (sim_.sabotage == Sabotage::kResolveForgets && decision && !decision->committed)
     sim_.partitions.Of(coordinator).map.erase(DecisionKey(sim_.fs.fs, coordinator, id));
   if (!s.ok()) return Fail(s);
   return decision;
@@ -256,28 +256,28 @@ Status Client::Forget(PartitionId coordinator, const TransactionId& id) {
   auto call = [coordinator, id](Txn& t) { return meta::Forget(t, coordinator, id); };
   if (Random(10) == 0)
     sim_.late.push_back(
-        [sim = &sim_, coordinator, call] { (void)sim->partitions.Change(coordinator, call); });
-  return Change(coordinator, call);
+        [sim = &sim_, coordinator, call] { (void)sim->partitions.Mutate(coordinator, call); });
+  return Mutate(coordinator, call);
 }
 
 // ---- Operations
 
-void Client::Live() {
+void Client::RunOperations() {
   for (int i = 0; i < 40 && !dead_; ++i) sim_.load.Operate(*this);
 }
 
 Result<InodeId> Client::Local(PartitionId at, const Operation& operation, LockedBy* by) {
-  if (!Turn()) return Fail(Code::kUnavailable);
+  if (!YieldTurn()) return Fail(Code::kUnavailable);
   StoreInMemory& store = sim_.partitions.Of(at);
   LockGuard guard(store, sim_.fs, Now());
-  const bool pass = sim_.canary == Canary::kOperationsPassLocks;
-  LocalView view(pass ? static_cast<const kv::View&>(store) : guard, store, sim_.partitions);
+  const bool ignore_locks = sim_.sabotage == Sabotage::kOperationsIgnoreLocks;
+  LocalView view(ignore_locks ? static_cast<const kv::View&>(store) : guard, store, sim_.partitions);
   Txn txn(view, sim_.fs, Now());
   const auto inode = operation(txn);
   Status s = inode ? Status() : inode.error();
-  if (s.ok() && txn.moves_directory() && !pass) s = guard.CheckDirectoryRename();
+  if (s.ok() && txn.moves_directory() && !ignore_locks) s = guard.CheckDirectoryRename();
   const kv::WriteBatch batch = txn.ToBatch().value();
-  if (s.ok() && !pass) s = guard.CheckWrites(batch);
+  if (s.ok() && !ignore_locks) s = guard.CheckWrites(batch);
   kv::WriteBatch::ForEachTrusted(batch.encoded(), [&](kv::RecordType, std::string_view key, auto) {
     if (s.ok() && &sim_.partitions.OfKey(key) != &store) s = Code::kWrongPartition;
   });
@@ -288,16 +288,16 @@ Result<InodeId> Client::Local(PartitionId at, const Operation& operation, Locked
 }
 
 struct Work {
-  uint64_t transactions = 0, left_behind = 0, acknowledged = 0, settled = 0;
+  uint64_t transactions = 0, left_behind = 0, acknowledged = 0, resolved = 0;
 };
 
-// Runs seeds, until one fails; whether one did.
-bool Fails(Load load, Canary canary, uint64_t seeds, Work* work = nullptr) {
+// Runs up to `seeds` seeds, and returns whether one of them failed.
+bool Fails(Load load, Sabotage sabotage, uint64_t seeds, Work* work = nullptr) {
   for (uint64_t seed = 1; seed <= seeds; ++seed) {
-    Sim sim(seed, load, canary);
+    Sim sim(seed, load, sabotage);
     sim.Run();
     const std::string wrong = sim.Check();
-    if (canary == Canary::kNone) {
+    if (sabotage == Sabotage::kNone) {
       EXPECT_EQ(wrong, "") << "seed " << seed;
     }
     if (!wrong.empty()) return true;
@@ -305,12 +305,12 @@ bool Fails(Load load, Canary canary, uint64_t seeds, Work* work = nullptr) {
     work->transactions += sim.transactions;
     work->left_behind += sim.left_behind;
     work->acknowledged += sim.load.acknowledged();
-    work->settled += sim.settled;
+    work->resolved += sim.resolved;
   }
   return false;
 }
 
-// Of a directory in which others make names between any two looks at it, unless it is locked.
+// Simulates another client that creates a file in the directory before every read, unless it is locked.
 class BusyCalls final : public PartitionCalls {
  public:
   BusyCalls(Partitions& partitions, InodeId busy) : partitions_(partitions), busy_(busy) {}
@@ -337,7 +337,7 @@ class BusyCalls final : public PartitionCalls {
   }
   Status Prepare(PartitionId partition, const TransactionId& id, PartitionId coordinator,
                  const TransactionPart& part, LockedBy* by) override {
-    return partitions_.Change(partition,
+    return partitions_.Mutate(partition,
                               [&](Txn& t) { return meta::Prepare(t, partition, id, coordinator, part, by); });
   }
   Status Commit(PartitionId, const TransactionId&, const TransactionPart&, const std::vector<PartitionId>&,
@@ -345,7 +345,7 @@ class BusyCalls final : public PartitionCalls {
     return Code::kNotSupported;
   }
   Status Finish(PartitionId partition, const TransactionId& id, bool committed) override {
-    return partitions_.Change(partition, [&](Txn& t) { return meta::Finish(t, partition, id, committed); });
+    return partitions_.Mutate(partition, [&](Txn& t) { return meta::Finish(t, partition, id, committed); });
   }
   Result<Decision> Resolve(PartitionId, const TransactionId&) override { return Fail(Code::kNotSupported); }
   Status Forget(PartitionId, const TransactionId&) override { return Code::kNotSupported; }
@@ -360,10 +360,10 @@ class BusyCalls final : public PartitionCalls {
   uint64_t made_ = 0;
 };
 
-TEST(Transaction, ADirectoryThatChangesAllTheTimeIsSaidNotToBeEmpty) {
+TEST(Transaction, RmdirOfABusyDirectoryFailsWithNotEmpty) {
   const FsContext fs{.fs = FsId(1)};
   Partitions partitions(fs);
-  const auto dir = partitions.Change(PartitionId(0), [](Txn& t) {
+  const auto dir = partitions.Mutate(PartitionId(0), [](Txn& t) {
     return Create(t, {.parent = kRootInode, .name = "busy", .mode = S_IFDIR | 0755});
   });
   ASSERT_TRUE(dir);
@@ -377,30 +377,30 @@ TEST(Transaction, ADirectoryThatChangesAllTheTimeIsSaidNotToBeEmpty) {
   EXPECT_LE(calls.rounds, 5u);
 }
 
-TEST(TransactionSim, TheTreeIsWholeWhateverHappens) {
+TEST(TransactionSim, TreeStaysConsistentUnderFaults) {
   Work work;
-  EXPECT_FALSE(Fails(Load::kAll, Canary::kNone, 700, &work));
-  // It did what it is for.
+  EXPECT_FALSE(Fails(Load::kAll, Sabotage::kNone, 700, &work));
+  // The runs must have exercised the protocol.
   EXPECT_GT(work.transactions, 1000u);
   EXPECT_GT(work.left_behind, 20u);
   EXPECT_GT(work.acknowledged, 1000u);
-  EXPECT_GT(work.settled, 100u);
+  EXPECT_GT(work.resolved, 100u);
 }
 
-TEST(TransactionSim, DirectoriesMakeNoLoop) {
+TEST(TransactionSim, ConcurrentMovesCreateNoCycle) {
   Work work;
-  EXPECT_FALSE(Fails(Load::kMoves, Canary::kNone, 300, &work));
+  EXPECT_FALSE(Fails(Load::kMoves, Sabotage::kNone, 300, &work));
   EXPECT_GT(work.acknowledged, 3000u);
 }
 
-TEST(TransactionSim, SeesACommitOfWhatWasGivenUp) {
-  EXPECT_TRUE(Fails(Load::kAll, Canary::kResolveForgets, 3000));
+TEST(TransactionSim, DetectsACommitAfterAnAbort) {
+  EXPECT_TRUE(Fails(Load::kAll, Sabotage::kResolveForgets, 3000));
 }
-TEST(TransactionSim, SeesOperationsThatPassLocks) {
-  EXPECT_TRUE(Fails(Load::kAll, Canary::kOperationsPassLocks, 3000));
+TEST(TransactionSim, DetectsOperationsThatIgnoreLocks) {
+  EXPECT_TRUE(Fails(Load::kAll, Sabotage::kOperationsIgnoreLocks, 3000));
 }
-TEST(TransactionSim, SeesLoopsWithoutTheRenameLock) {
-  EXPECT_TRUE(Fails(Load::kMoves, Canary::kNoRenameLock, 3000));
+TEST(TransactionSim, DetectsCyclesWithoutTheRenameLock) {
+  EXPECT_TRUE(Fails(Load::kMoves, Sabotage::kNoRenameLock, 3000));
 }
 
 }  // namespace

@@ -1,4 +1,4 @@
-// Partitions in memory, in several stores as copysets have them, for tests of transactions between them.
+// In-memory partitions, spread over several stores like copysets, for tests of cross-partition transactions.
 #pragma once
 
 #include <map>
@@ -41,11 +41,11 @@ class StoreInMemory final : public kv::View {
 
 class Partitions {
  public:
-  // Partitions 0 and 1 have stores of their own, 2 and 3 share one.
+  // Partitions 0 and 1 have a store each; 2 and 3 share one.
   static constexpr uint32_t kCount = 4;
 
   explicit Partitions(const FsContext& context) : fs(context) {
-    (void)Change(PartitionId(0), [](Txn& t) -> Status {
+    (void)Mutate(PartitionId(0), [](Txn& t) -> Status {
       MakeRoot(t, 0755, 0, 0);
       return {};
     });
@@ -54,16 +54,16 @@ class Partitions {
   StoreInMemory& Of(PartitionId partition) { return stores_[std::min(partition.value, 2u)]; }
   StoreInMemory& OfKey(std::string_view key) { return Of(PartitionOfKey(key)); }
 
-  // One change of one copyset that passes no lock check.
+  // Runs one mutation of one copyset without checking transaction locks.
   template <typename F>
-  auto Change(PartitionId partition, F&& f) -> decltype(f(std::declval<Txn&>())) {
+  auto Mutate(PartitionId partition, F&& f) -> decltype(f(std::declval<Txn&>())) {
     Txn txn(Of(partition), fs, Timestamp{now});
     auto r = f(txn);
     if (r) Of(partition).Apply(txn.ToBatch().value());
     return r;
   }
 
-  // An ordinary operation: does pass it.
+  // Runs an ordinary operation, which respects transaction locks.
   template <typename F>
   auto Operate(PartitionId partition, LockedBy* by, F&& f)
       -> decltype(f(std::declval<Txn&>(), std::declval<LockGuard&>())) {

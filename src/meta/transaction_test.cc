@@ -1,4 +1,4 @@
-// Each rule of transactions between partitions, one by one.
+// Tests the rules of cross-partition transactions one at a time.
 #include "meta/transaction.h"
 
 #include <gtest/gtest.h>
@@ -11,19 +11,20 @@ namespace curvefs::meta {
 namespace {
 
 constexpr TransactionId kA{1, 2}, kB{3, 4};
-const PartitionId kHome(0), kAway(1);
+const PartitionId kCoordinator(0), kParticipant(1);
 
 class Transactions : public testing::Test {
  protected:
   Transactions() {
-    const auto dir = partitions.Change(kAway, [](Txn& t) { return ReserveInode(t, kAway, S_IFDIR); });
-    away = *dir;
-    away.nlink = 2;
-    partitions.Of(kAway).map[InodeKey(fs.fs, away.id)] = EncodeInode(away);
-    partitions.Of(kAway).map.erase(OrphanKey(fs.fs, away.id));
-    key = InodeKey(fs.fs, away.id);
-    old_value = partitions.Of(kAway).map[key];
-    Inode changed = away;
+    const auto dir =
+        partitions.Mutate(kParticipant, [](Txn& t) { return ReserveInode(t, kParticipant, S_IFDIR); });
+    remote_dir = *dir;
+    remote_dir.nlink = 2;
+    partitions.Of(kParticipant).map[InodeKey(fs.fs, remote_dir.id)] = EncodeInode(remote_dir);
+    partitions.Of(kParticipant).map.erase(OrphanKey(fs.fs, remote_dir.id));
+    key = InodeKey(fs.fs, remote_dir.id);
+    old_value = partitions.Of(kParticipant).map[key];
+    Inode changed = remote_dir;
     changed.uid = 77;
     new_value = EncodeInode(changed);
     part.expected.push_back({key, old_value});
@@ -31,65 +32,69 @@ class Transactions : public testing::Test {
   }
 
   Status Prepare(const TransactionId& id, const TransactionPart& p) {
-    return Call(kAway, [&](Txn& t) { return meta::Prepare(t, kAway, id, kHome, p, &by); });
+    return Call(kParticipant,
+                [&](Txn& t) { return meta::Prepare(t, kParticipant, id, kCoordinator, p, &by); });
   }
   Status Commit(const TransactionId& id, const TransactionPart& p = {}) {
-    return Call(kHome, [&](Txn& t) { return meta::Commit(t, kHome, id, p, {kAway}, &by); });
+    return Call(kCoordinator,
+                [&](Txn& t) { return meta::Commit(t, kCoordinator, id, p, {kParticipant}, &by); });
   }
   Status Finish(const TransactionId& id, bool committed) {
-    return Call(kAway, [&](Txn& t) { return meta::Finish(t, kAway, id, committed); });
+    return Call(kParticipant, [&](Txn& t) { return meta::Finish(t, kParticipant, id, committed); });
   }
   bool Resolve(const TransactionId& id) {
-    return partitions.Change(kHome, [&](Txn& t) { return meta::Resolve(t, kHome, id); })->committed;
+    return partitions.Mutate(kCoordinator, [&](Txn& t) { return meta::Resolve(t, kCoordinator, id); })
+        ->committed;
   }
   Status Forget(const TransactionId& id) {
-    return Call(kHome, [&](Txn& t) { return meta::Forget(t, kHome, id); });
+    return Call(kCoordinator, [&](Txn& t) { return meta::Forget(t, kCoordinator, id); });
   }
   template <typename F>
   Status Call(PartitionId p, F&& f) {
-    return partitions.Change(p, std::forward<F>(f));
+    return partitions.Mutate(p, std::forward<F>(f));
   }
   Status Read() {
-    LockGuard guard(partitions.Of(kAway), fs, Timestamp{partitions.now});
+    LockGuard guard(partitions.Of(kParticipant), fs, Timestamp{partitions.now});
     std::string value;
     Status s = guard.Get(key, &value);
     by = guard.by();
     return s;
   }
   Status Write(const std::string& k) {
-    LockGuard guard(partitions.Of(kAway), fs, Timestamp{partitions.now});
+    LockGuard guard(partitions.Of(kParticipant), fs, Timestamp{partitions.now});
     kv::WriteBatch batch;
     batch.Set(k, "x");
     return guard.CheckWrites(batch);
   }
-  size_t Left(KeyKind kind) {
+  size_t CountRecords(KeyKind kind) {
     size_t n = 0;
-    for (PartitionId p : {kHome, kAway}) {
+    for (PartitionId p : {kCoordinator, kParticipant}) {
       for (const auto& [k, v] : partitions.Of(p).map) n += k[kKeyHeader - 1] == static_cast<char>(kind);
     }
     return n;
   }
-  std::string Value() { return partitions.Of(kAway).map[key]; }
+  std::string Value() { return partitions.Of(kParticipant).map[key]; }
 
   FsContext fs;
   Partitions partitions{fs};
-  Inode away;
+  Inode remote_dir;
   std::string key, old_value, new_value;
   TransactionPart part;
   LockedBy by;
 };
 
-TEST_F(Transactions, ChangesEverywhereOrNowhere) {
+TEST_F(Transactions, AppliesAllWritesOrNone) {
   ASSERT_TRUE(Prepare(kA, part).ok());
   EXPECT_EQ(Value(), old_value);
   ASSERT_TRUE(Commit(kA).ok());
   EXPECT_EQ(Value(), old_value);
-  EXPECT_EQ(Read().code(), Code::kLocked);  // not the value that is no longer true
+  EXPECT_EQ(Read().code(), Code::kLocked);  // The outdated value must not be visible.
   ASSERT_TRUE(Finish(kA, true).ok());
   EXPECT_EQ(Value(), new_value);
   EXPECT_TRUE(Read().ok());
   ASSERT_TRUE(Forget(kA).ok());
-  for (KeyKind kind : {KeyKind::kLock, KeyKind::kIntent, KeyKind::kDecision}) EXPECT_EQ(Left(kind), 0u);
+  for (KeyKind kind : {KeyKind::kLock, KeyKind::kIntent, KeyKind::kDecision})
+    EXPECT_EQ(CountRecords(kind), 0u);
 
   part.expected = {{key, new_value}};
   part.writes.Clear();
@@ -97,10 +102,10 @@ TEST_F(Transactions, ChangesEverywhereOrNowhere) {
   ASSERT_TRUE(Prepare(kB, part).ok());
   ASSERT_TRUE(Finish(kB, false).ok());
   EXPECT_EQ(Value(), new_value);
-  EXPECT_EQ(Left(KeyKind::kLock) + Left(KeyKind::kIntent), 0u);
+  EXPECT_EQ(CountRecords(KeyKind::kLock) + CountRecords(KeyKind::kIntent), 0u);
 }
 
-TEST_F(Transactions, WhatIsOtherwiseIsStaleAndLeavesNothing) {
+TEST_F(Transactions, OutdatedReadFailsWithStaleAndLeavesNoRecords) {
   part.expected = {{key, new_value}};
   EXPECT_EQ(Prepare(kA, part).code(), Code::kStale);
   part.expected = {{key, std::nullopt}};
@@ -108,35 +113,36 @@ TEST_F(Transactions, WhatIsOtherwiseIsStaleAndLeavesNothing) {
   TransactionPart own;
   own.expected.push_back({InodeKey(fs.fs, kRootInode), std::nullopt});
   EXPECT_EQ(Commit(kA, own).code(), Code::kStale);
-  EXPECT_EQ(Left(KeyKind::kLock) + Left(KeyKind::kIntent) + Left(KeyKind::kDecision), 0u);
+  EXPECT_EQ(CountRecords(KeyKind::kLock) + CountRecords(KeyKind::kIntent) + CountRecords(KeyKind::kDecision),
+            0u);
 }
 
-TEST_F(Transactions, NobodyPassesALock) {
+TEST_F(Transactions, LockBlocksOtherReadersAndWriters) {
   ASSERT_TRUE(Prepare(kA, part).ok());
   partitions.now += 500;
   EXPECT_EQ(Prepare(kB, part).code(), Code::kLocked);
   EXPECT_EQ(by.txn, kA);
-  EXPECT_EQ(by.coordinator, kHome);
-  EXPECT_EQ(by.partition, kAway);
+  EXPECT_EQ(by.coordinator, kCoordinator);
+  EXPECT_EQ(by.partition, kParticipant);
   EXPECT_EQ(by.age.count(), 500);
   by = {};
   EXPECT_EQ(Read().code(), Code::kLocked);
   EXPECT_EQ(by.txn, kA);
   EXPECT_EQ(Write(key).code(), Code::kLocked);
-  EXPECT_TRUE(Write(OrphanKey(fs.fs, away.id)).ok());
-  EXPECT_TRUE(Prepare(kA, part).ok());  // its own
+  EXPECT_TRUE(Write(OrphanKey(fs.fs, remote_dir.id)).ok());
+  EXPECT_TRUE(Prepare(kA, part).ok());  // A transaction ignores its own locks.
 }
 
-TEST_F(Transactions, WhatIsOnlyReadMayBeReadByOthersButNotWritten) {
+TEST_F(Transactions, ReadLockBlocksOnlyWriters) {
   part.writes.Clear();
   ASSERT_TRUE(Prepare(kA, part).ok());
   EXPECT_TRUE(Read().ok());
   EXPECT_EQ(Write(key).code(), Code::kLocked);
 }
 
-TEST_F(Transactions, ADirectoryThatMustBeEmptyStaysEmpty) {
-  const std::string prefix = InodePrefix(fs.fs, KeyKind::kDentry, away.id),
-                    entry = DentryKey(fs.fs, away.id, 5, "name");
+TEST_F(Transactions, DirectoryThatMustBeEmptyStaysEmpty) {
+  const std::string prefix = InodePrefix(fs.fs, KeyKind::kDentry, remote_dir.id),
+                    entry = DentryKey(fs.fs, remote_dir.id, 5, "name");
   TransactionPart empty;
   empty.empty.push_back(prefix);
   ASSERT_TRUE(Prepare(kA, empty).ok());
@@ -146,26 +152,27 @@ TEST_F(Transactions, ADirectoryThatMustBeEmptyStaysEmpty) {
   EXPECT_EQ(Prepare(kB, adds).code(), Code::kLocked);
   ASSERT_TRUE(Finish(kA, false).ok());
   ASSERT_TRUE(Prepare(kB, adds).ok());
-  EXPECT_EQ(Prepare(kA, empty).code(), Code::kLocked);  // an entry that is announced
-  // Nor does a listing miss it.
-  LockGuard guard(partitions.Of(kAway), fs, Timestamp{partitions.now});
+  EXPECT_EQ(Prepare(kA, empty).code(), Code::kLocked);  // The other transaction is about to add an entry.
+
+  // A listing must not miss that entry either.
+  LockGuard guard(partitions.Of(kParticipant), fs, Timestamp{partitions.now});
   EXPECT_EQ(guard.Scan(prefix, kv::PrefixEnd(prefix), [](auto, auto) { return true; }).code(), Code::kLocked);
   ASSERT_TRUE(Finish(kB, true).ok());
   EXPECT_EQ(Prepare(kA, empty).code(), Code::kStale);
 }
 
-TEST_F(Transactions, AListingThatStopsBeforeALockedEntryIsNotDisturbed) {
-  partitions.Of(kAway).map[DentryKey(fs.fs, away.id, 1, "a")] = EncodeDentry({InodeId(9), 8});
+TEST_F(Transactions, ListingThatStopsBeforeALockedEntrySucceeds) {
+  partitions.Of(kParticipant).map[DentryKey(fs.fs, remote_dir.id, 1, "a")] = EncodeDentry({InodeId(9), 8});
   TransactionPart adds;
-  adds.writes.Set(DentryKey(fs.fs, away.id, 5, "b"), EncodeDentry({InodeId(9), 8}));
+  adds.writes.Set(DentryKey(fs.fs, remote_dir.id, 5, "b"), EncodeDentry({InodeId(9), 8}));
   ASSERT_TRUE(Prepare(kA, adds).ok());
-  LockGuard guard(partitions.Of(kAway), fs, Timestamp{partitions.now});
-  const std::string prefix = InodePrefix(fs.fs, KeyKind::kDentry, away.id);
+  LockGuard guard(partitions.Of(kParticipant), fs, Timestamp{partitions.now});
+  const std::string prefix = InodePrefix(fs.fs, KeyKind::kDentry, remote_dir.id);
   EXPECT_TRUE(guard.Scan(prefix, kv::PrefixEnd(prefix), [](auto, auto) { return false; }).ok());
   EXPECT_EQ(guard.Scan(prefix, kv::PrefixEnd(prefix), [](auto, auto) { return true; }).code(), Code::kLocked);
 }
 
-TEST_F(Transactions, LocksFirstWritesLater) {
+TEST_F(Transactions, PrepareCanLockFirstAndAddWritesLater) {
   TransactionPart locks;
   locks.locked.push_back(key);
   ASSERT_TRUE(Prepare(kA, locks).ok());
@@ -173,42 +180,42 @@ TEST_F(Transactions, LocksFirstWritesLater) {
   EXPECT_EQ(Write(key).code(), Code::kLocked);
   ASSERT_TRUE(Prepare(kA, part).ok());
   EXPECT_EQ(Read().code(), Code::kLocked);
-  ASSERT_TRUE(Prepare(kA, locks).ok());  // takes no write back
+  ASSERT_TRUE(Prepare(kA, locks).ok());  // This does not remove the writes.
   ASSERT_TRUE(Commit(kA).ok());
   ASSERT_TRUE(Finish(kA, true).ok());
   EXPECT_EQ(Value(), new_value);
 }
 
-TEST_F(Transactions, WhatIsGivenUpIsNotCommittedLater) {
+TEST_F(Transactions, CommitFailsAfterAnAbort) {
   ASSERT_TRUE(Prepare(kA, part).ok());
   EXPECT_FALSE(Resolve(kA));
   EXPECT_EQ(Commit(kA).code(), Code::kStale);
-  partitions.now += kDecisionIsKept.count() - 1;
+  partitions.now += kAbortRetention.count() - 1;
   ASSERT_TRUE(Forget(kA).ok());
   EXPECT_EQ(Commit(kA).code(), Code::kStale);
   EXPECT_FALSE(Resolve(kA));
   ++partitions.now;
   ASSERT_TRUE(Forget(kA).ok());
-  EXPECT_EQ(Left(KeyKind::kDecision), 0u);
+  EXPECT_EQ(CountRecords(KeyKind::kDecision), 0u);
 }
 
-TEST_F(Transactions, WhatIsCommittedIsNotGivenUp) {
+TEST_F(Transactions, ResolveDoesNotAbortACommittedTransaction) {
   ASSERT_TRUE(Prepare(kA, part).ok());
   ASSERT_TRUE(Commit(kA).ok());
   EXPECT_TRUE(Resolve(kA));
   EXPECT_TRUE(Commit(kA).ok());
   std::vector<PartitionId> participants;
-  ASSERT_TRUE(ForEachDecision(Reader(partitions.Of(kHome), fs), kHome,
+  ASSERT_TRUE(ForEachDecision(Reader(partitions.Of(kCoordinator), fs), kCoordinator,
                               [&](const TransactionId& id, const Decision& d) {
                                 EXPECT_EQ(id, kA);
                                 participants = d.participants;
                                 return true;
                               })
                   .ok());
-  EXPECT_EQ(participants, std::vector<PartitionId>{kAway});
+  EXPECT_EQ(participants, std::vector<PartitionId>{kParticipant});
 }
 
-TEST_F(Transactions, FinishComesTwiceAndLate) {
+TEST_F(Transactions, LateDuplicateFinishHasNoEffect) {
   ASSERT_TRUE(Prepare(kA, part).ok());
   ASSERT_TRUE(Commit(kA).ok());
   ASSERT_TRUE(Finish(kA, true).ok());
@@ -218,92 +225,99 @@ TEST_F(Transactions, FinishComesTwiceAndLate) {
   ASSERT_TRUE(Prepare(kB, part).ok());
   ASSERT_TRUE(Finish(kA, true).ok());
   EXPECT_EQ(Value(), new_value);
-  EXPECT_EQ(Read().code(), Code::kLocked);  // B's
+  EXPECT_EQ(Read().code(), Code::kLocked);  // Locked by kB.
   size_t intents = 0;
-  ASSERT_TRUE(
-      ForEachIntent(Reader(partitions.Of(kAway), fs), kAway, [&](const TransactionId& id, const Intent& i) {
-        EXPECT_EQ(id, kB);
-        EXPECT_EQ(i.coordinator, kHome);
-        ++intents;
-        return true;
-      }).ok());
+  ASSERT_TRUE(ForEachIntent(Reader(partitions.Of(kParticipant), fs), kParticipant,
+                            [&](const TransactionId& id, const Intent& i) {
+                              EXPECT_EQ(id, kB);
+                              EXPECT_EQ(i.coordinator, kCoordinator);
+                              ++intents;
+                              return true;
+                            })
+                  .ok());
   EXPECT_EQ(intents, 1u);
 }
 
-TEST_F(Transactions, TheCoordinatorFinishesItsOwnIntentWithTheCommit) {
+TEST_F(Transactions, CommitFinishesTheCoordinatorsOwnIntent) {
   const std::string root = InodeKey(fs.fs, kRootInode);
   TransactionPart locks;
   locks.locked.push_back(root);
-  ASSERT_TRUE(Call(kHome, [&](Txn& t) { return meta::Prepare(t, kHome, kA, kHome, locks, &by); }).ok());
-  EXPECT_EQ(Left(KeyKind::kLock), 1u);
+  ASSERT_TRUE(Call(kCoordinator, [&](Txn& t) {
+                return meta::Prepare(t, kCoordinator, kA, kCoordinator, locks, &by);
+              }).ok());
+  EXPECT_EQ(CountRecords(KeyKind::kLock), 1u);
   ASSERT_TRUE(Commit(kA).ok());
-  EXPECT_EQ(Left(KeyKind::kLock) + Left(KeyKind::kIntent), 0u);
+  EXPECT_EQ(CountRecords(KeyKind::kLock) + CountRecords(KeyKind::kIntent), 0u);
 }
 
-TEST_F(Transactions, AMoveOfADirectoryAsksWhereTheRootIs) {
-  LockGuard away_guard(partitions.Of(kAway), fs, Timestamp{partitions.now});
-  EXPECT_EQ(away_guard.CheckDirectoryRename().code(), Code::kWrongPartition);
-  auto at_home = [&] {
-    return LockGuard(partitions.Of(kHome), fs, Timestamp{partitions.now}).CheckDirectoryRename();
+TEST_F(Transactions, DirectoryMoveChecksTheRenameLockInPartitionZero) {
+  LockGuard participant_guard(partitions.Of(kParticipant), fs, Timestamp{partitions.now});
+  EXPECT_EQ(participant_guard.CheckDirectoryRename().code(), Code::kWrongPartition);
+  auto at_root = [&] {
+    return LockGuard(partitions.Of(kCoordinator), fs, Timestamp{partitions.now}).CheckDirectoryRename();
   };
-  EXPECT_TRUE(at_home().ok());
+  EXPECT_TRUE(at_root().ok());
   TransactionPart mutex;
   mutex.locked.push_back(DirectoryRenameKey(fs.fs));
-  ASSERT_TRUE(Call(kHome, [&](Txn& t) { return meta::Prepare(t, kHome, kA, kAway, mutex, &by); }).ok());
-  EXPECT_EQ(at_home().code(), Code::kLocked);
-  EXPECT_EQ(Call(kHome, [&](Txn& t) { return meta::Prepare(t, kHome, kB, kAway, mutex, &by); }).code(),
-            Code::kLocked);
-  ASSERT_TRUE(Call(kHome, [&](Txn& t) { return meta::Finish(t, kHome, kA, false); }).ok());
-  EXPECT_TRUE(at_home().ok());
+  ASSERT_TRUE(Call(kCoordinator, [&](Txn& t) {
+                return meta::Prepare(t, kCoordinator, kA, kParticipant, mutex, &by);
+              }).ok());
+  EXPECT_EQ(at_root().code(), Code::kLocked);
+  EXPECT_EQ(
+      Call(kCoordinator, [&](Txn& t) { return meta::Prepare(t, kCoordinator, kB, kParticipant, mutex, &by); })
+          .code(),
+      Code::kLocked);
+  ASSERT_TRUE(Call(kCoordinator, [&](Txn& t) { return meta::Finish(t, kCoordinator, kA, false); }).ok());
+  EXPECT_TRUE(at_root().ok());
 }
 
-TEST_F(Transactions, RefusesWhatNoClientOfOursSends) {
+TEST_F(Transactions, RejectsInvalidParts) {
   auto refused = [&](const std::string& k, const std::string& value) {
     TransactionPart p;
     p.writes.Set(k, value);
     return Prepare(kA, p).code();
   };
-  EXPECT_EQ(refused(InodeKey(fs.fs, kRootInode), new_value), Code::kInvalid);  // another partition's
-  EXPECT_EQ(refused(InodeKey(FsId(9), away.id), new_value), Code::kInvalid);
+  EXPECT_EQ(refused(InodeKey(fs.fs, kRootInode), new_value), Code::kInvalid);  // A key of another partition.
+  EXPECT_EQ(refused(InodeKey(FsId(9), remote_dir.id), new_value), Code::kInvalid);
   EXPECT_EQ(refused(key, "no inode"), Code::kInvalid);
   EXPECT_EQ(refused(key + "x", new_value), Code::kInvalid);
-  EXPECT_EQ(refused(PartitionKey(fs.fs, kAway), ""), Code::kInvalid);
+  EXPECT_EQ(refused(PartitionKey(fs.fs, kParticipant), ""), Code::kInvalid);
   EXPECT_EQ(refused(LockKey(key), "x"), Code::kInvalid);
   EXPECT_EQ(refused(SessionKey(1), "x"), Code::kInvalid);
   EXPECT_EQ(refused(DirectoryRenameKey(fs.fs), "x"), Code::kInvalid);
-  TransactionPart longest;  // the key of its lock would be longer than a key can be
-  longest.locked.push_back(XattrKey(fs.fs, away.id, std::string(kMaxKey - kInodePrefix, 'x')));
+  TransactionPart longest;  // The key of its lock would exceed kMaxKey.
+  longest.locked.push_back(XattrKey(fs.fs, remote_dir.id, std::string(kMaxKey - kInodePrefix, 'x')));
   EXPECT_EQ(Prepare(kA, longest).code(), Code::kInvalid);
   TransactionPart many;
   for (size_t i = 0; i <= kMaxTransactionKeys; ++i)
-    many.locked.push_back(InodeKey(fs.fs, InodeId(away.id.value + i)));
+    many.locked.push_back(InodeKey(fs.fs, InodeId(remote_dir.id.value + i)));
   EXPECT_EQ(Prepare(kA, many).code(), Code::kTooBig);
   TransactionPart odd;
   odd.empty.emplace_back("x");
   EXPECT_EQ(Prepare(kA, odd).code(), Code::kInvalid);
-  EXPECT_EQ(Left(KeyKind::kLock) + Left(KeyKind::kIntent), 0u);
+  EXPECT_EQ(CountRecords(KeyKind::kLock) + CountRecords(KeyKind::kIntent), 0u);
 }
 
-TEST_F(Transactions, AReservedDirectoryIsAnOrphanUntilItHasItsName) {
-  auto made = partitions.Change(kAway, [](Txn& t) { return ReserveInode(t, kAway, S_IFDIR); });
+TEST_F(Transactions, ReservedDirectoryIsAnOrphanUntilItIsNamed) {
+  auto made = partitions.Mutate(kParticipant, [](Txn& t) { return ReserveInode(t, kParticipant, S_IFDIR); });
   ASSERT_TRUE(made);
-  EXPECT_TRUE(*Reader(partitions.Of(kAway), fs).IsOrphan(made->id));
-  auto linked = partitions.Change(kAway, [&](Txn& t) {
-    return Create(t, {.parent = away.id, .name = "d", .mode = S_IFDIR | 0750, .reserved = made->id});
+  EXPECT_TRUE(*Reader(partitions.Of(kParticipant), fs).IsOrphan(made->id));
+  auto linked = partitions.Mutate(kParticipant, [&](Txn& t) {
+    return Create(t, {.parent = remote_dir.id, .name = "d", .mode = S_IFDIR | 0750, .reserved = made->id});
   });
   ASSERT_TRUE(linked);
   EXPECT_EQ(linked->id, made->id);
   EXPECT_EQ(linked->nlink, 2u);
-  EXPECT_EQ(linked->parent, away.id);
-  EXPECT_FALSE(*Reader(partitions.Of(kAway), fs).IsOrphan(made->id));
-  auto again = partitions.Change(kAway, [&](Txn& t) {
-    return Create(t, {.parent = away.id, .name = "e", .mode = S_IFDIR | 0750, .reserved = made->id});
+  EXPECT_EQ(linked->parent, remote_dir.id);
+  EXPECT_FALSE(*Reader(partitions.Of(kParticipant), fs).IsOrphan(made->id));
+  auto again = partitions.Mutate(kParticipant, [&](Txn& t) {
+    return Create(t, {.parent = remote_dir.id, .name = "e", .mode = S_IFDIR | 0750, .reserved = made->id});
   });
   EXPECT_EQ(again.error().code(), Code::kInvalid);
 }
 
-// The bytes are on disks.
-TEST(TransactionRecords, AreTheMessagesOfTheProto) {
+// These bytes are an on-disk format.
+TEST(TransactionRecords, CodecsMatchProtobuf) {
   const Lock lock{kA, PartitionId(3), {99}, true};
   curvefs::TransactionLock lm;
   ASSERT_TRUE(lm.ParseFromString(EncodeLock(lock)));
@@ -333,7 +347,7 @@ TEST(TransactionRecords, AreTheMessagesOfTheProto) {
   EXPECT_EQ(EncodeDecision(decision), std::string("\x08\x01\x11\x63\0\0\0\0\0\0\0\x1a\x03\0\xac\x02", 16));
 }
 
-TEST(TransactionRecords, RefuseWhatIsNotOne) {
+TEST(TransactionRecords, RejectMalformedValues) {
   EXPECT_EQ(DecodeLock("").error().code(), Code::kCorrupt);
   EXPECT_EQ(DecodeLock(std::string("\x0a\x01x", 3)).error().code(), Code::kCorrupt);
   EXPECT_EQ(DecodeIntent(std::string("\x1a\x01x", 3)).error().code(), Code::kCorrupt);
@@ -341,7 +355,7 @@ TEST(TransactionRecords, RefuseWhatIsNotOne) {
   EXPECT_EQ(DecodeDecision(std::string("\x1a\x01\xff", 3)).error().code(), Code::kCorrupt);
 }
 
-TEST(TransactionKeys, ParseBackAndSortAsWhatTheyLock) {
+TEST(TransactionKeys, RoundTripAndSortLikeTheLockedKeys) {
   const FsId fs(7);
   const InodeId far = MakeInodeId(PartitionId(3), 42);
   ParsedKey k;

@@ -1,4 +1,4 @@
-// Whether the records of all partitions make one whole tree, which holds what clients were told.
+// Checks that the records of all partitions form one consistent tree that matches the replies to the clients.
 #pragma once
 
 #include <sys/stat.h>
@@ -14,18 +14,18 @@
 
 namespace curvefs::meta {
 
-// An operation, as its client knows it.
+// An operation as its client observed it.
 struct LinkChange {
-  int links = 0;                // 1: an inode gets a name; -1: loses one
-  std::set<InodeId> evaluated;  // which, by any evaluation, also one after the client has given up
-  InodeId acknowledged;         // which, by the answer; none if it was refused
-  bool unknown = false;         // there was no answer
+  int links = 0;                // 1 if an inode gains a name, -1 if it loses one.
+  std::set<InodeId> evaluated;  // The inodes affected in any evaluation, even after the client timed out.
+  InodeId acknowledged;         // The inode in the reply, or 0 if the operation failed.
+  bool unknown = false;         // There was no reply.
 };
 
 class TreeCheck {
  public:
-  // Each store once, when all transactions are finished and forgotten. `own`: a key that is of no file
-  // system.
+  // Call once per store, after all transactions are finished and forgotten. `own` is a key of the copyset
+  // itself, which is ignored.
   void Add(const kv::View& store, std::string_view own = {}) {
     const Status s = store.Scan("", "", [&](std::string_view key, std::string_view value) {
       if (ParsedKey k; ParseKey(key, &k)) {
@@ -38,7 +38,7 @@ class TreeCheck {
     CURVEFS_CHECK(s.ok());
   }
 
-  // A line for each; empty: all is well.
+  // Returns one line per inconsistency.
   std::string Findings(const std::deque<LinkChange>& changes) {
     for (const LinkChange& change : changes) Expect(change);
     nodes_.erase(InodeId());
@@ -48,21 +48,21 @@ class TreeCheck {
 
  private:
   struct Node {
-    Inode inode;  // without an id: there is none
+    Inode inode;  // Its id is 0 if there is no inode record.
     bool orphan = false;
-    std::multiset<InodeId> named_in, homes;
+    std::multiset<InodeId> named_in, parents;
     uint64_t entries = 0, subdirectories = 0;
-    int least = 0, most = 0;  // names, by what clients were told
+    int least = 0, most = 0;  // Bounds on the number of names, according to the replies.
   };
 
-  void Say(InodeId id, const std::string& what) {
+  void Report(InodeId id, const std::string& what) {
     findings_ += "inode " + std::to_string(id.value) + ": " + what + "\n";
   }
 
   void Add(const ParsedKey& k, std::string_view value) {
     if (k.kind == KeyKind::kInode) nodes_[k.inode].inode = *DecodeInode(k.inode, value);
     if (k.kind == KeyKind::kOrphan) nodes_[k.inode].orphan = true;
-    if (k.kind == KeyKind::kLink) nodes_[k.inode].homes.insert(k.parent);
+    if (k.kind == KeyKind::kLink) nodes_[k.inode].parents.insert(k.parent);
     if (k.kind == KeyKind::kLock || k.kind == KeyKind::kIntent || k.kind == KeyKind::kDecision)
       findings_ += "a record of a transaction is left\n";
     if (k.kind != KeyKind::kDentry) return;
@@ -84,26 +84,26 @@ class TreeCheck {
     const Inode& inode = node.inode;
     const auto names = static_cast<int>(node.named_in.size());
     if (names < node.least || names > node.most) {
-      Say(id, std::to_string(node.least) + " to " + std::to_string(node.most) + " names acknowledged, has " +
-                  std::to_string(names));
+      Report(id, std::to_string(node.least) + " to " + std::to_string(node.most) +
+                     " names acknowledged, has " + std::to_string(names));
     }
-    if (node.orphan != (inode.id && inode.nlink == 0)) Say(id, "links and orphan differ");
+    if (node.orphan != (inode.id && inode.nlink == 0)) Report(id, "links and orphan differ");
     if (!inode.id || inode.nlink == 0) {
-      if (names != 0 || !node.homes.empty()) Say(id, "removed, with a name");
-      if (node.entries != 0) Say(id, "removed, with entries");
+      if (names != 0 || !node.parents.empty()) Report(id, "removed, with a name");
+      if (node.entries != 0) Report(id, "removed, with entries");
       return;
     }
-    auto homes = node.homes;
-    if (id != kRootInode) homes.insert(inode.parent);
-    if (homes != node.named_in) Say(id, "parent and link records");
+    auto parents = node.parents;
+    if (id != kRootInode) parents.insert(inode.parent);
+    if (parents != node.named_in) Report(id, "parent and link records");
     if (inode.nlink != (inode.is_dir() ? 2 + node.subdirectories : node.named_in.size()))
-      Say(id, "link count");
+      Report(id, "link count");
     if (!inode.is_dir()) return;
-    if (inode.length != node.entries) Say(id, "number of entries");
+    if (inode.length != node.entries) Report(id, "number of entries");
     InodeId at = id;
     for (size_t depth = 0; at != kRootInode && nodes_.contains(at) && depth < nodes_.size(); ++depth)
       at = nodes_.at(at).inode.parent;
-    if (at != kRootInode) Say(id, "not below the root");
+    if (at != kRootInode) Report(id, "not below the root");
   }
 
   std::map<InodeId, Node> nodes_;

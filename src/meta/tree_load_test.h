@@ -1,5 +1,5 @@
-// TreeLoad: random operations on the names of a small tree in several partitions, by clients of which one
-// runs at a time. It keeps what they were told, for TreeCheck.
+// TreeLoad: random namespace operations on a small tree that spans several partitions. Only one client runs
+// at a time. It records the replies for TreeCheck.
 #pragma once
 
 #include <deque>
@@ -19,9 +19,9 @@ namespace curvefs::meta {
 
 class TreeClient : public PartitionCalls {
  public:
-  // Returns the inode that gets or loses a name, if one does. A copy may run as long as the load lives.
+  // Returns the inode that gains or loses a name, if any. A copy may run at any time while the load exists.
   using Operation = std::function<Result<InodeId>(Txn&)>;
-  // In the copyset of that partition alone, or kWrongPartition.
+  // Runs the operation in the copyset of partition `at`. Returns kWrongPartition if it needs another.
   virtual Result<InodeId> Local(PartitionId at, const Operation& operation, LockedBy* by) = 0;
 };
 
@@ -30,8 +30,8 @@ class TreeLoad {
   struct Options {
     uint64_t seed = 1;
     uint32_t partitions = 1;
-    bool moves = false;  // directories that move into one another, hardly anything else
-    bool canary_no_rename_lock = false;
+    bool moves = false;  // Mostly move directories into one another.
+    bool skip_rename_lock = false;
   };
   TreeLoad(const FsContext& fs, Options options) : fs_(fs), options_(options), random_(options.seed) {}
 
@@ -75,7 +75,7 @@ class TreeLoad {
     return inode->id;
   }
 
-  // In one copyset if it has all, else as a transaction; as a mount does.
+  // Like a mount: tries a single copyset first and falls back to a transaction.
   Result<InodeId> Run(TreeClient& client, PartitionId at, const TreeClient::Operation& operation) {
     LockedBy by;
     Result<InodeId> result = client.Local(at, operation, &by);
@@ -87,12 +87,12 @@ class TreeLoad {
     RETURN_IF_ERROR(RunTransaction(client, fs_, at, [&](Txn& t) -> Result<bool> {
       result = operation(t);
       if (!result) return Fail(result.error());
-      return t.moves_directory() && !options_.canary_no_rename_lock;
+      return t.moves_directory() && !options_.skip_rename_lock;
     }));
     return result;
   }
 
-  // The name comes (`links` is 1) or goes (-1).
+  // Runs an operation that adds the name `at` (`links` is 1) or removes it (-1).
   Result<InodeId> Change(TreeClient& client, const Name& at, int links, TreeClient::Operation operation) {
     LinkChange& change = changes_.emplace_back(LinkChange{.links = links});
     const auto result = Run(client, PartitionOf(at.parent), [&change, operation](Txn& t) {
@@ -147,8 +147,8 @@ class TreeLoad {
                  [at, file = AnyOf(files_)](Txn& t) { return IdOf(Link(t, file, at.parent, at.name)); });
   }
 
-  // With the last move, if that is still under way, it would make a loop, and write none of its records: what
-  // is above its target goes below what it moves.
+  // Picks a move that would form a cycle with the previous move if that is still in flight, without writing
+  // any of its records: an ancestor of its target moves below the directory that it moves.
   void Counter(Name* from, Name* to) const {
     InodeId above;
     for (const auto& [name, inode] : names_) {
@@ -183,10 +183,10 @@ class TreeLoad {
   const FsContext fs_;
   const Options options_;
   std::mt19937_64 random_;
-  // What is probably there, so that many operations succeed.
+  // The probable state of the tree, so that most operations succeed.
   std::set<InodeId> directories_{kRootInode}, files_;
   std::map<Name, InodeId> names_;
-  InodeId last_moved_, last_target_;  // of the move that was begun last
+  InodeId last_moved_, last_target_;  // Of the most recently started move.
   std::deque<LinkChange> changes_;
   uint64_t acknowledged_ = 0;
 };

@@ -86,9 +86,9 @@ UsageShare ShareOf(const Inode& inode) {
   return {inode.parent, inode.is_dir(), inode.is_file() ? inode.length : 0};
 }
 
-UsageChange& Txn::Noted(InodeId id, const UsageShare& before) const {
-  constexpr size_t kFew = 16;  // are searched
-  if (shares_.size() < kFew) {
+UsageChange& Txn::TrackUsageOf(InodeId id, const UsageShare& before) const {
+  constexpr size_t kLinearSearchLimit = 16;  // Below this size, a linear search beats the index.
+  if (shares_.size() < kLinearSearchLimit) {
     if (auto c = std::ranges::find(shares_, id, &UsageChange::inode); c != shares_.end()) return *c;
     shares_.reserve(4);
   } else {
@@ -109,7 +109,7 @@ std::vector<UsageChange> Txn::usage_changes() const {
 
 Result<Inode> Txn::GetInode(InodeId id) const {
   auto inode = Reader::GetInode(id);
-  if (inode && fs().track_usage) Noted(id, ShareOf(*inode));
+  if (inode && fs().track_usage) TrackUsageOf(id, ShareOf(*inode));
   return inode;
 }
 
@@ -120,13 +120,13 @@ Result<Inode> Txn::GetDirectory(InodeId id) const {
 }
 
 void Txn::PutInode(const Inode& inode) {
-  // One that was not read before is new.
-  if (fs().track_usage) Noted(inode.id, {}).after = ShareOf(inode);
+  // An inode that was not read before is new, so its initial share is empty.
+  if (fs().track_usage) TrackUsageOf(inode.id, {}).after = ShareOf(inode);
   Set(InodeKey(fs().fs, inode.id), EncodeInode(inode));
 }
 
 void Txn::DeleteInode(const Inode& inode) {
-  if (fs().track_usage) Noted(inode.id, {}).after = {};
+  if (fs().track_usage) TrackUsageOf(inode.id, {}).after = {};
   Del(InodeKey(fs().fs, inode.id));
   auto counters = Counters(PartitionOf(inode.id));
   if (!counters) return;
@@ -142,7 +142,7 @@ void Txn::AddDentry(Inode* parent, std::string_view name, Inode* child) {
     Set(LinkKey(fs().fs, child->id, parent->id, name), {});
     child->flags |= kHasLinks;
   }
-  child->former_home = InodeId();
+  child->former_parent = InodeId();
   ++parent->length;
   if (child->is_dir()) ++parent->nlink;
   parent->mtime = parent->ctime = now_;
@@ -156,7 +156,7 @@ Status Txn::RemoveDentry(Inode* parent, std::string_view name, Inode* child) {
   } else {
     RETURN_IF_ERROR(RemoveLinkRecord(parent->id, name, child));
   }
-  if (!child->parent) child->former_home = parent->id;
+  if (!child->parent) child->former_parent = parent->id;
   if (parent->length > 0) --parent->length;
   if (child->is_dir() && parent->nlink > 2) --parent->nlink;
   parent->mtime = parent->ctime = now_;
@@ -164,7 +164,7 @@ Status Txn::RemoveDentry(Inode* parent, std::string_view name, Inode* child) {
   return {};
 }
 
-// A name without a link record is the one at home: another takes its place.
+// A name without a link record is the primary one. If it is removed, another name is promoted.
 Status Txn::RemoveLinkRecord(InodeId parent, std::string_view name, Inode* child) {
   const std::string key = LinkKey(fs().fs, child->id, parent, name),
                     prefix = InodePrefix(fs().fs, KeyKind::kLink, child->id);
@@ -221,23 +221,22 @@ Result<PartitionRecord*> Txn::Counters(PartitionId partition) {
 Result<InodeId> Txn::NewInode(PartitionId partition) {
   ASSIGN_OR_RETURN(PartitionRecord * p, Counters(partition));
   uint64_t counter = std::max<uint64_t>(p->next_inode, kRootInode.value + 1);
-  if (counter > kInodeCounterMask)
-    return Fail(Code::kNoSpace, "the partition has handed out all its inode ids");
+  if (counter > kInodeCounterMask) return Fail(Code::kNoSpace, "the partition has run out of inode ids");
   p->next_inode = counter + 1;
   ++p->inodes;
   return MakeInodeId(partition, counter);
 }
 
-Result<ObjectId> Txn::NewChunks(PartitionId partition, uint32_t n) {
+Result<ObjectId> Txn::AllocateObjectIds(PartitionId partition, uint32_t n) {
   ASSIGN_OR_RETURN(PartitionRecord * p, Counters(partition));
-  uint64_t first = std::max<uint64_t>(p->next_chunk, 1);
-  p->next_chunk = first + n;
+  uint64_t first = std::max<uint64_t>(p->next_object_id, 1);
+  p->next_object_id = first + n;
   return ObjectId(first);
 }
 
-Status Txn::SetSweepFrom(PartitionId partition, uint64_t chunk) {
+Status Txn::SetSweepFrom(PartitionId partition, uint64_t object_id) {
   ASSIGN_OR_RETURN(PartitionRecord * p, Counters(partition));
-  p->sweep_from = chunk;
+  p->sweep_from = object_id;
   return {};
 }
 
@@ -266,7 +265,7 @@ Status Txn::RemoveChunk(Inode* inode, const ChunkRecord& record) {
 }
 
 Status Txn::ShrinkChunk(Inode* inode, const ChunkRecord& old, uint64_t offset, uint64_t len) {
-  const ChunkRecord r = PartOf(old, offset, offset + len);
+  const ChunkRecord r = SliceRecord(old, offset, offset + len);
   auto chunk_index = static_cast<uint32_t>(offset / fs().chunk_size);
   Set(ChunkKey(fs().fs, inode->id, chunk_index, r.sequence), EncodeChunk(inode->id, r));
   if (!r.is_zeros()) CountBytes(inode, static_cast<int64_t>(len) - static_cast<int64_t>(old.len));
@@ -281,17 +280,17 @@ Status Txn::ShrinkChunk(Inode* inode, const ChunkRecord& old, uint64_t offset, u
 
 Result<ObjectRefs> Txn::Refs(const ChunkRecord& record, bool* stored) const {
   std::string value;
-  Status s = view().Get(RefsKey(fs().fs, PartitionOf(record.object_inode), record.chunk_id), &value);
+  Status s = view().Get(RefsKey(fs().fs, PartitionOf(record.object_inode), record.object_id), &value);
   *stored = s.ok();
   if (s.ok()) return DecodeRefs(value);
   if (s.code() != Code::kNotFound) return Fail(std::move(s));
   return ObjectRefs{.count = 1};
 }
 
-// Of an object that is used, and more than once or shared.
+// Only for an object that has several references or is a pack in use.
 void Txn::PutRefs(const ChunkRecord& record, const ObjectRefs& refs) {
-  Set(RefsKey(fs().fs, PartitionOf(record.object_inode), record.chunk_id), EncodeRefs(refs));
-  if (refs.live > 0 && refs.live < record.object_size / 2) sparse_objects_.push_back(record.chunk_id);
+  Set(RefsKey(fs().fs, PartitionOf(record.object_inode), record.object_id), EncodeRefs(refs));
+  if (refs.live > 0 && refs.live < record.object_size / 2) underused_packs_.push_back(record.object_id);
 }
 
 Status Txn::ChangeRefs(const ChunkRecord& record, int64_t delta) {
@@ -306,16 +305,16 @@ Status Txn::ChangeRefs(const ChunkRecord& record, int64_t delta) {
     return {};
   }
   const PartitionId partition = PartitionOf(record.object_inode);
-  if (stored) Del(RefsKey(fs().fs, partition, record.chunk_id));
+  if (stored) Del(RefsKey(fs().fs, partition, record.object_id));
   if (refs.count > 0) return {};
-  if (shared) Del(SharedKey(fs().fs, partition, record.chunk_id));
-  PutFreed({record.chunk_id, record.block, record.compaction, record.object_inode});
+  if (shared) Del(SharedKey(fs().fs, partition, record.object_id));
+  PutFreed({record.object_id, record.block, record.compaction, record.object_inode});
   return {};
 }
 
 void Txn::PutFreed(const ObjectRef& o) {
-  Set(FreeKey(fs().fs, PartitionOf(o.inode), o.chunk),
-      EncodeFreeObject({o.chunk, o.block, o.compaction, o.inode}));
+  Set(FreeKey(fs().fs, PartitionOf(o.inode), o.object_id),
+      EncodeFreeObject({o.object_id, o.block, o.compaction, o.inode}));
   freed_objects_.push_back(o);
 }
 
@@ -324,12 +323,12 @@ void Txn::AddNewObject(const ChunkRecord& record, uint64_t uses, uint64_t bytes,
   const PartitionId partition = PartitionOf(record.object_inode);
   const bool shared = !users.empty() && users.front().inode != users.back().inode;
   if (shared) {
-    Set(SharedKey(fs().fs, partition, record.chunk_id),
-        EncodeShared({record.chunk_id, record.object_size, std::move(users)}));
+    Set(SharedKey(fs().fs, partition, record.object_id),
+        EncodeShared({record.object_id, record.object_size, std::move(users)}));
   }
   if (shared || uses > 1)
-    Set(RefsKey(fs().fs, partition, record.chunk_id), EncodeRefs({uses, shared ? bytes : 0}));
-  new_objects_.push_back({record.chunk_id, record.block, record.compaction, record.object_inode});
+    Set(RefsKey(fs().fs, partition, record.object_id), EncodeRefs({uses, shared ? bytes : 0}));
+  new_objects_.push_back({record.object_id, record.block, record.compaction, record.object_inode});
 }
 
 Result<kv::WriteBatch> Txn::ToBatch() {

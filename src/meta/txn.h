@@ -1,9 +1,9 @@
-// Txn: the evaluation of one metadata operation (DESIGN §4, "evaluate, then replicate").
+// Txn: the context in which one metadata operation is evaluated. The leader evaluates an operation first and
+// then replicates the resulting writes.
 //
-// An operation (src/meta/ops) reads through the transaction, which shows it its own writes over the state of
-// the copyset, and leaves its changes in it. If it succeeds, the changes become one batch of the log; if it
-// fails, the transaction is thrown away. Pure: no I/O but the View's reads, no clock (the time is an
-// argument), no threads.
+// An operation (src/meta/ops) reads through the transaction, which overlays its own writes on the copyset's
+// state. If it succeeds, the writes become one batch in the log. If it fails, the transaction is discarded.
+// Evaluation is deterministic: it reads only the view and gets the time as an argument. Not thread-safe.
 #pragma once
 
 #include <functional>
@@ -26,17 +26,17 @@
 
 namespace curvefs::meta {
 
-// What an operation needs to know of the file system; constant while it is mounted.
+// The parameters of a file system that operations depend on.
 struct FsContext {
   FsId fs{1};
   uint64_t hash_seed = 0;
   uint64_t chunk_size = kChunkSize;
-  bool track_usage = false;  // transactions note how usage changes
-  bool encrypted = false;    // file data is stored in encrypted objects only, so inline records are rejected
+  bool track_usage = false;  // Transactions record their effect on directory usage.
+  bool encrypted = false;    // File data is stored only in encrypted objects, so inline records are rejected.
   uint64_t max_file_size() const { return MaxFileSize(chunk_size); }
 };
 
-// Reads of single records; for operations that change nothing, and the base of Txn.
+// Typed read access to the metadata, for read-only operations. `view` and `fs` must outlive it.
 class Reader {
  public:
   Reader(const kv::View& view, const FsContext& fs) : view_(view), fs_(fs) {}
@@ -44,14 +44,14 @@ class Reader {
   Result<Inode> GetInode(InodeId id) const;                               // kNotFound
   Result<Inode> GetDirectory(InodeId id) const;                           // kNotFound, kNotDirectory
   Result<Dentry> GetDentry(InodeId parent, std::string_view name) const;  // kNotFound
-  Result<PartitionRecord> GetPartition(PartitionId partition) const;      // zeros if there is none yet
+  Result<PartitionRecord> GetPartition(PartitionId partition) const;  // All zeros if there is no record yet.
   Result<bool> IsOrphan(InodeId id) const;
   Result<bool> HasEntries(InodeId dir) const;
   // Visits the chunk records under the keys [begin, end) that overlap [from, to), in key order, until `visit`
   // returns false.
   Status ScanChunks(InodeId inode, std::string_view begin, std::string_view end, uint64_t from, uint64_t to,
                     const std::function<bool(ChunkRecord&&)>& visit) const;
-  // The records of one chunk, by sequence.
+  // Returns the records of one chunk, ordered by sequence.
   Result<std::vector<ChunkRecord>> ChunkRecords(InodeId inode, uint32_t chunk_index) const;
 
   const kv::View& view() const { return view_; }
@@ -62,19 +62,19 @@ class Reader {
   const FsContext& fs_;
 };
 
-// The name of a stored object, as ObjectStore knows it.
+// The name of an object in the data store.
 struct ObjectRef {
-  ObjectId chunk;
+  ObjectId object_id;
   uint32_t block = 0;
   uint32_t compaction = 0;
   InodeId inode;
 };
 
-// What an inode counts for in the usage of the directory that is its home.
+// What an inode contributes to the usage of its primary parent.
 struct UsageShare {
-  InodeId home;  // 0: nowhere; it has no name
+  InodeId primary_parent;  // 0 if the inode has no name.
   bool is_dir = false;
-  uint64_t bytes = 0;  // the length of a file, 0 of anything else
+  uint64_t bytes = 0;  // The length of a regular file, and otherwise 0.
   friend bool operator==(const UsageShare&, const UsageShare&) = default;
 };
 UsageShare ShareOf(const Inode& inode);
@@ -91,84 +91,84 @@ class Txn : public Reader {
 
   Timestamp now() const { return now_; }
 
-  // As Reader's; what is read for the first time is remembered, so that its change can be counted.
+  // Like those of Reader, but they also record the inode's initial usage share. Read an existing inode
+  // through them before PutInode.
   Result<Inode> GetInode(InodeId id) const;
   Result<Inode> GetDirectory(InodeId id) const;
 
   void PutInode(const Inode& inode);
   void DeleteInode(const Inode& inode);
-  // Adds an entry and counts it in `parent` (times, length, link count). A file's first name makes `parent`
-  // its home, where it counts; every further one is noted as a link record, and when the name at home goes
-  // the file moves to another. The caller puts parent and child.
+  // Adds or removes a dentry and updates the parent's times, length and link count. The directory with a
+  // file's first name becomes its primary parent, and each additional name gets a link record. When the
+  // primary name is removed, another takes its place. The caller must store both inodes with PutInode.
   void AddDentry(Inode* parent, std::string_view name, Inode* child);
   Status RemoveDentry(Inode* parent, std::string_view name, Inode* child);
-  // The directory is being removed, and its quota with it. The caller puts it.
+  // Deletes the quota of a directory that is being removed. The caller stores the inode.
   void DropQuota(Inode* dir);
-  // Nothing names the object any more: it is to be deleted once this is committed.
+  // Records that nothing refers to the object any more. It is deleted after this transaction commits.
   void PutFreed(const ObjectRef& object);
-  // Marks a file without links for reclaiming, or takes the mark away.
+  // Marks an inode without links to be purged, or clears the mark.
   void PutOrphan(InodeId id);
   void DeleteOrphan(InodeId id);
 
-  // A new inode id of the partition; counts the inode. kNoSpace: it has handed out all.
+  // Allocates an inode id and counts the inode. Returns kNoSpace if the partition has no ids left.
   Result<InodeId> NewInode(PartitionId partition);
-  Result<ObjectId> NewChunks(PartitionId partition, uint32_t n);
-  Status SetSweepFrom(PartitionId partition, uint64_t chunk);  // see PartitionRecord
+  // Allocates `n` consecutive object ids and returns the first.
+  Result<ObjectId> AllocateObjectIds(PartitionId partition, uint32_t n);
+  Status SetSweepFrom(PartitionId partition, uint64_t object_id);  // See PartitionRecord::sweep_from.
 
-  // Chunk records. Remove and Shrink keep the inode's and the partition's byte counts, the object reference
-  // counts and the list of objects to delete; Add keeps the byte counts only: for its object call
-  // AddNewObject or ChangeRefs. The caller puts the inode. The record gets the place `sequence`, not its own.
+  // The next three methods maintain the byte counts of the inode and the partition; the caller stores the
+  // inode. RemoveChunk and ShrinkChunk also maintain the object's references. After AddChunk, the caller must
+  // do that with AddNewObject or ChangeRefs. AddChunk uses `sequence` instead of record.sequence.
   void AddChunk(Inode* inode, const ChunkRecord& record, uint64_t sequence);
   Status RemoveChunk(Inode* inode, const ChunkRecord& record);
-  // The record now covers less of the same object or inline data: [offset, offset + len) within the old
-  // range. Keeps its sequence.
+  // Restricts a record to [offset, offset + len), which must lie within it. Its sequence does not change.
   Status ShrinkChunk(Inode* inode, const ChunkRecord& old, uint64_t offset, uint64_t len);
 
-  // Changes the number of records that use the record's object; at zero the object is freed.
+  // Adds `delta` to the reference count of the record's object, and frees the object at zero.
   Status ChangeRefs(const ChunkRecord& record, int64_t delta);
-  // The record's object is new and used by `uses` records of this transaction, which hold `bytes` of it.
-  // `users`, sorted, says which chunks they are in.
+  // Registers the record's object as new. `uses` records of this transaction refer to `bytes` bytes of it.
+  // `users` is the sorted list of their chunks.
   void AddNewObject(const ChunkRecord& record, uint64_t uses, uint64_t bytes,
                     std::vector<SharedObject::User> users);
 
   void Set(std::string_view key, std::string value) { overlay_.Set(key, std::move(value)); }
   void Del(std::string_view key) { overlay_.Del(key); }
 
-  // The operation takes nothing that was not promised before (or gives space back): no quota refuses it.
-  void PassQuotas() { pass_quotas_ = true; }
-  bool passes_quotas() const { return pass_quotas_; }
+  // Exempts the operation from quota checks, because its space was charged earlier or it releases space.
+  void BypassQuotas() { bypass_quotas_ = true; }
+  bool bypasses_quotas() const { return bypass_quotas_; }
 
-  // A directory moves into another directory: no other may do so at the same time (meta/lock_guard.h).
+  // Records that a directory moves to another parent. Such moves must be serialized to prevent cycles
+  // (meta/lock_guard.h).
   void NoteDirectoryMove() { moves_directory_ = true; }
   bool moves_directory() const { return moves_directory_; }
 
-  // What the operation did.
+  // The results of the evaluation.
   bool empty() const { return overlay_.empty() && counters_.empty(); }
-  Result<kv::WriteBatch> ToBatch();  // kTooBig
-  // How it changed what inodes count for; empty unless FsContext::track_usage.
+  Result<kv::WriteBatch> ToBatch();  // kTooBig if it exceeds the batch limits.
+  // The inodes whose usage share changed. Empty unless FsContext::track_usage is set.
   std::vector<UsageChange> usage_changes() const;
-  const std::vector<ObjectRef>& new_objects() const {
-    return new_objects_;
-  }  // must be durable before the batch
+  // These objects must be durable before the batch is.
+  const std::vector<ObjectRef>& new_objects() const { return new_objects_; }
   const std::vector<InodeId>& new_orphans() const { return new_orphans_; }
-  const std::vector<ObjectRef>& freed_objects() const {
-    return freed_objects_;
-  }  // may be deleted once the batch is durable
-  // Objects shared by files, of which less than half is still in use.
-  const std::vector<ObjectId>& sparse_objects() const { return sparse_objects_; }
+  // These objects may be deleted once the batch is durable.
+  const std::vector<ObjectRef>& freed_objects() const { return freed_objects_; }
+  // Packs that the operation left less than half in use.
+  const std::vector<ObjectId>& underused_packs() const { return underused_packs_; }
 
  private:
-  Result<PartitionRecord*> Counters(
-      PartitionId partition);  // to be changed at once; valid until the next call
+  // Returns the partition's counters for modification. The pointer is valid until the next call.
+  Result<PartitionRecord*> Counters(PartitionId partition);
   void CountBytes(Inode* inode, int64_t delta);
   Status RemoveLinkRecord(InodeId parent, std::string_view name, Inode* child);
-  UsageChange& Noted(InodeId id, const UsageShare& before) const;
+  UsageChange& TrackUsageOf(InodeId id, const UsageShare& before) const;
   Result<ObjectRefs> Refs(const ChunkRecord& record, bool* stored) const;
   void PutRefs(const ChunkRecord& record, const ObjectRefs& refs);
 
   kv::Overlay overlay_;
   Timestamp now_;
-  // The counters of the partitions that the operation touches: nearly always one.
+  // The counters of the partitions that the operation touches. There is almost always just one.
   struct Counted {
     PartitionId partition;
     PartitionRecord record;
@@ -176,11 +176,11 @@ class Txn : public Reader {
   std::vector<Counted> counters_;
   std::vector<InodeId> new_orphans_;
   std::vector<ObjectRef> new_objects_, freed_objects_;
-  mutable std::vector<UsageChange> shares_;     // of each inode looked at, in the order of looking
-  mutable std::map<InodeId, size_t> share_of_;  // where they are, if they are many
-  bool pass_quotas_ = false;
+  mutable std::vector<UsageChange> shares_;     // One per inode, in the order of first access.
+  mutable std::map<InodeId, size_t> share_of_;  // An index into shares_, built only when that is long.
+  bool bypass_quotas_ = false;
   bool moves_directory_ = false;
-  std::vector<ObjectId> sparse_objects_;
+  std::vector<ObjectId> underused_packs_;
 };
 
 }  // namespace curvefs::meta

@@ -1,12 +1,13 @@
 #include "meta/well_formed.h"
 
+#include "base/format.h"
 #include "base/limits.h"
 #include "meta/records.h"
 
 namespace curvefs::meta {
 
 bool IsWellFormed(const ParsedKey& key, std::string_view value) {
-  if (value.size() > kMaxValue / 4) return false;  // none is as long; it has room to grow
+  if (value.size() > kMaxValue / 4) return false;  // Valid records are shorter. The margin lets them grow.
   switch (key.kind) {
     case KeyKind::kInode: {
       const auto inode = DecodeInode(key.inode, value);
@@ -25,11 +26,11 @@ bool IsWellFormed(const ParsedKey& key, std::string_view value) {
     case KeyKind::kQuota:
       return DecodeQuota(value).has_value();
     case KeyKind::kFree:
-      return DecodeFreeObject(key.chunk, value).has_value();
+      return DecodeFreeObject(key.object_id, value).has_value();
     case KeyKind::kRefs:
       return DecodeRefs(value).has_value();
     case KeyKind::kShared:
-      return DecodeShared(key.chunk, value).has_value();
+      return DecodeShared(key.object_id, value).has_value();
     case KeyKind::kPartition:
       return DecodePartition(value).has_value();
     default:
@@ -40,8 +41,9 @@ bool IsWellFormed(const ParsedKey& key, std::string_view value) {
 Status CheckNoPlaintext(const FsContext& fs, const ChunkRecord& record) {
   if (!fs.encrypted || !record.is_inline()) return {};
   return {Code::kInvalid,
-          "file system " + std::to_string(fs.fs.value) +
-              " is encrypted and does not accept inline data; store it in an encrypted object"};
+          fmt::format("file system {} is encrypted and does not accept inline data; store it in an encrypted "
+                      "object",
+                      fs.fs)};
 }
 
 }  // namespace curvefs::meta

@@ -1,5 +1,5 @@
-// Records that a client has made by itself (transactions between partitions, write leases), and that a
-// metaserver is to store as they are.
+// Validation of records that a client encodes itself, in a cross-partition transaction or under a write
+// lease, and that the metaserver stores unchanged.
 #pragma once
 
 #include <string_view>
@@ -9,8 +9,8 @@
 
 namespace curvefs::meta {
 
-// Whether whoever reads that record can decode it, and write it again. Says nothing of whether it agrees with
-// others: that is for fsck. False for kinds that no client writes.
+// Returns whether the record can be decoded and rewritten safely. Consistency with other records is left to
+// fsck. Returns false for the kinds that clients never write.
 bool IsWellFormed(const ParsedKey& key, std::string_view value);
 
 // Returns kInvalid if `record` contains file data and the file system is encrypted. Such a record would let a

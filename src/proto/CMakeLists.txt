@@ -1,6 +1,5 @@
-# curvefs_proto: the generated classes of what goes over the wire, and their conversion to the structs of meta. The other .proto
-# files here describe formats that small codecs of our own read and write; their tests generate the classes.
-find_package(Protobuf REQUIRED)
+# curvefs_proto: the generated classes of the wire protocols, and their conversion to the structs of src/meta.
+# The other .proto files document formats with hand-written codecs; only their tests generate classes.
 set(generated_dir ${CMAKE_BINARY_DIR}/generated)
 set(generated)
 foreach(name metaserver copyset etcd heartbeat mds topology)
@@ -14,12 +13,6 @@ foreach(name metaserver copyset etcd heartbeat mds topology)
     VERBATIM)
   list(APPEND generated ${out}.cc ${out}.h)
 endforeach()
-add_library(curvefs_proto STATIC meta_wire.cc request_size.cc ${generated})
-target_include_directories(curvefs_proto PUBLIC ${CMAKE_SOURCE_DIR}/src)
+curvefs_folder(proto USES curvefs_meta protobuf::libprotobuf)
+target_sources(curvefs_proto PRIVATE ${generated})
 target_include_directories(curvefs_proto SYSTEM PUBLIC ${generated_dir})
-target_link_libraries(curvefs_proto PUBLIC curvefs_meta protobuf::libprotobuf)
-
-add_executable(proto_test meta_wire_test.cc request_size_test.cc)
-target_include_directories(proto_test PRIVATE ${CMAKE_SOURCE_DIR})
-target_link_libraries(proto_test PRIVATE curvefs_proto GTest::gtest_main)
-add_test(NAME proto COMMAND proto_test)

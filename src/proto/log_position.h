@@ -1,5 +1,5 @@
 // The rule by which a witness (the MDS or a peer) updates its record of a metaserver's log position.
-// See docs/adr/0037-rollback-detection.md.
+// See ADR 0037.
 #pragma once
 
 #include "proto/topology.pb.h"

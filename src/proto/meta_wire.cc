@@ -19,7 +19,7 @@ Status StatusOf(const proto::ResponseHeader& header) {
 }
 
 std::string EncodeFailure(const Status& status, uint64_t leader, const std::string& leader_address) {
-  // Any response will do: the header is field 1 of all of them.
+  // Any response type will do, because the header is field 1 of all of them.
   proto::CloseSessionResponse response;
   proto::ResponseHeader& header = *response.mutable_header();
   header.set_status(ToWire(status.code()));
@@ -51,7 +51,7 @@ std::string ToWire(const meta::TransactionId& id) {
 }
 
 Result<meta::TransactionId> TransactionIdOf(std::string_view bytes) {
-  if (bytes.size() != 16) return Fail(Code::kInvalid, "a transaction's id has 16 bytes");
+  if (bytes.size() != 16) return Fail(Code::kInvalid, "invalid transaction id: it must have 16 bytes");
   return meta::TransactionId{GetBe(bytes.data(), 8), GetBe(bytes.data() + 8, 8)};
 }
 
@@ -81,7 +81,7 @@ Result<meta::TransactionPart> FromWire(const proto::TransactionPart& in) {
   part.empty.assign(in.empty().begin(), in.empty().end());
   part.locked.assign(in.locked().begin(), in.locked().end());
   if (auto verified = kv::WriteBatch::Verify(in.writes()); !verified)
-    return Fail(Code::kInvalid, "writes of a transaction that are none: " + verified.error().message());
+    return Fail(Code::kInvalid, "malformed write batch in a transaction: " + verified.error().message());
   kv::WriteBatch::ForEachTrusted(in.writes(),
                                  [&](kv::RecordType type, std::string_view key, std::string_view value) {
                                    if (type == kv::RecordType::kSet) {
@@ -136,7 +136,7 @@ void ToWire(InodeId file, const meta::ChunkRecord& record, proto::S3ChunkInfo* o
   out->set_sequence(record.sequence);
   out->set_offset(record.offset);
   out->set_len(record.len);
-  out->set_chunk_id(record.chunk_id.value);
+  out->set_chunk_id(record.object_id.value);
   out->set_block(record.block);
   out->set_compaction(record.compaction);
   if (record.object_inode != file) out->set_object_inode(record.object_inode.value);
@@ -147,7 +147,7 @@ void ToWire(InodeId file, const meta::ChunkRecord& record, proto::S3ChunkInfo* o
   out->set_inline_crc(record.inline_crc);
 }
 
-void ToWire(const meta::SetAttrRequest& request, proto::UpdateInodeRequest* out) {
+void ToWire(const meta::SetAttrOp& request, proto::UpdateInodeRequest* out) {
   out->set_inode_id(request.inode.value);
   if (request.mode) out->set_mode(*request.mode);
   if (request.uid) out->set_uid(*request.uid);
@@ -161,11 +161,11 @@ void ToWire(const meta::SetAttrRequest& request, proto::UpdateInodeRequest* out)
   out->set_touch_atime(request.touch_atime);
 }
 
-meta::SetAttrRequest FromWire(const proto::UpdateInodeRequest& in) {
-  meta::SetAttrRequest request{.inode = InodeId(in.inode_id()),
-                               .kill_suid_gid = in.kill_suid_gid(),
-                               .caller_in_group = !in.caller_not_in_group(),
-                               .touch_atime = in.touch_atime()};
+meta::SetAttrOp FromWire(const proto::UpdateInodeRequest& in) {
+  meta::SetAttrOp request{.inode = InodeId(in.inode_id()),
+                          .kill_suid_gid = in.kill_suid_gid(),
+                          .caller_in_group = !in.caller_not_in_group(),
+                          .touch_atime = in.touch_atime()};
   if (in.has_mode()) request.mode = in.mode();
   if (in.has_uid()) request.uid = in.uid();
   if (in.has_gid()) request.gid = in.gid();
@@ -181,17 +181,17 @@ Result<meta::ChunkRecord> FromWire(InodeId file, const proto::S3ChunkInfo& in) {
   record.sequence = in.sequence();
   record.offset = in.offset();
   record.len = in.len();
-  record.chunk_id = ObjectId(in.chunk_id());
+  record.object_id = ObjectId(in.chunk_id());
   record.block = in.block();
   record.compaction = in.compaction();
-  // As meta::DecodeChunk has it: only an object has an inode in its name.
-  if (record.chunk_id) record.object_inode = in.object_inode() != 0 ? InodeId(in.object_inode()) : file;
+  // Like meta::DecodeChunk, set object_inode only for a record that refers to an object.
+  if (record.object_id) record.object_inode = in.object_inode() != 0 ? InodeId(in.object_inode()) : file;
   record.object_offset = in.object_offset();
   record.object_size = in.size();
   record.digest = in.digest();
   record.inline_data = in.inline_data();
   record.inline_crc = in.inline_crc();
-  // What meta::DecodeChunk would refuse later must not get into the state.
+  // A record that meta::DecodeChunk would reject must never be stored.
   bool ok = record.len > 0 && record.offset + record.len > record.offset;
   if (record.in_object()) {
     ok = ok && !record.is_inline() && record.object_offset <= record.object_size &&
@@ -199,7 +199,7 @@ Result<meta::ChunkRecord> FromWire(InodeId file, const proto::S3ChunkInfo& in) {
   } else {
     ok = ok && (!record.is_inline() || record.inline_data.size() == record.len);
   }
-  if (!ok) return Fail(Code::kInvalid, "a chunk record that makes no sense");
+  if (!ok) return Fail(Code::kInvalid, "invalid chunk record: its range is empty or does not match its data");
   return record;
 }
 

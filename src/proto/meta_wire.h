@@ -1,5 +1,4 @@
-// The records of the metadata and the messages of metaserver.proto, converted into one another: the
-// metaserver and the client both need it.
+// Conversions between the structs of src/meta and the messages of metaserver.proto.
 #pragma once
 
 #include <string>
@@ -13,33 +12,35 @@
 
 namespace curvefs {
 
-// Codes and MetaStatusCode have the same numbers. One that this program does not know is kIo.
+// Code and MetaStatusCode have the same numbers. An unknown number converts to kIo.
 proto::MetaStatusCode ToWire(Code code);
 Code FromWire(proto::MetaStatusCode code);
-// The status that a response's header states.
+// Returns the status in a response header.
 Status StatusOf(const proto::ResponseHeader& header);
-// An encoded response, of whatever call, that has a header and nothing else.
+// Encodes a response that has only a header, so it parses as the response of any method. The leader hint is
+// included only for kNotLeader.
 std::string EncodeFailure(const Status& status, uint64_t leader, const std::string& leader_address);
 
-// The same, of a call that met a lock (kLocked).
+// Like EncodeFailure, for kLocked.
 std::string EncodeLocked(const Status& status, const meta::LockedBy& by);
 
-// 16 bytes. kInvalid: another number of them.
+// A transaction id is 16 bytes on the wire. TransactionIdOf returns kInvalid for any other size.
 std::string ToWire(const meta::TransactionId& id);
 Result<meta::TransactionId> TransactionIdOf(std::string_view bytes);
 meta::LockedBy FromWire(const proto::LockedBy& by);
 void ToWire(const meta::TransactionPart& part, proto::TransactionPart* out);
-Result<meta::TransactionPart> FromWire(const proto::TransactionPart& part);  // kInvalid
+Result<meta::TransactionPart> FromWire(const proto::TransactionPart& part);  // kInvalid if malformed.
 
 void ToWire(FsId fs, const meta::Inode& inode, proto::Inode* out);
 meta::Inode FromWire(const proto::Inode& in);
 
-// `file`: whose content it is.
+// `file` is the inode that the record belongs to.
 void ToWire(InodeId file, const meta::ChunkRecord& record, proto::S3ChunkInfo* out);
-void ToWire(const meta::SetAttrRequest& request, proto::UpdateInodeRequest* out);
-meta::SetAttrRequest FromWire(const proto::UpdateInodeRequest& in);
+void ToWire(const meta::SetAttrOp& request, proto::UpdateInodeRequest* out);
+meta::SetAttrOp FromWire(const proto::UpdateInodeRequest& in);
 
-Result<meta::ChunkRecord> FromWire(InodeId file, const proto::S3ChunkInfo& in);  // kInvalid
+// These return kInvalid for a record whose fields contradict each other.
+Result<meta::ChunkRecord> FromWire(InodeId file, const proto::S3ChunkInfo& in);
 Result<std::vector<meta::ChunkRecord>> FromWire(
     InodeId file, const google::protobuf::RepeatedPtrField<proto::S3ChunkInfo>& in);
 

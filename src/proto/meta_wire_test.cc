@@ -3,13 +3,13 @@
 #include <gtest/gtest.h>
 
 #include "proto/copyset.pb.h"
+#include "proto/meta_methods.h"
 
 namespace curvefs {
 namespace {
 
-// "NOT_FOUND" for kNotFound, "not found": the numbers are the same, and so are the names.
-TEST(MetaWire, CodesHaveTheSameNumbers) {
-  EXPECT_EQ(proto::MetaStatusCode_ARRAYSIZE, static_cast<int>(Code::kLocked) + 1);
+TEST(MetaWire, StatusCodesHaveTheSameNumbers) {
+  EXPECT_EQ(proto::MetaStatusCode_ARRAYSIZE, static_cast<int>(kLastCode) + 1);
   for (int code = 0; code < proto::MetaStatusCode_ARRAYSIZE; ++code) {
     ASSERT_TRUE(proto::MetaStatusCode_IsValid(code)) << code;
     EXPECT_EQ(FromWire(ToWire(static_cast<Code>(code))), static_cast<Code>(code));
@@ -27,12 +27,13 @@ TEST(MetaWire, CodesHaveTheSameNumbers) {
       {proto::NO_MEMORY, Code::kNoMemory},
       {proto::CROSS_DEVICE, Code::kCrossDevice},
       {proto::UNSUPPORTED_VERSION, Code::kUnsupportedVersion},
-      {proto::FENCED, Code::kFenced}};
+      {proto::FENCED, Code::kFenced},
+      {proto::NOT_OWNER, Code::kNotOwner}};
   for (auto [wire, code] : pairs) EXPECT_EQ(ToWire(code), wire) << CodeName(code);
-  EXPECT_EQ(FromWire(static_cast<proto::MetaStatusCode>(200)), Code::kIo) << "of a newer program";
+  EXPECT_EQ(FromWire(static_cast<proto::MetaStatusCode>(200)), Code::kIo) << "an unknown code";
 }
 
-TEST(MetaWire, InodesAndChunksComeBack) {
+TEST(MetaWire, InodesAndChunksRoundTrip) {
   meta::Inode inode{.id = InodeId(7),
                     .mode = 0100644,
                     .uid = 1,
@@ -58,7 +59,7 @@ TEST(MetaWire, InodesAndChunksComeBack) {
   meta::ChunkRecord chunk{.sequence = 1,
                           .offset = 2,
                           .len = 3,
-                          .chunk_id = ObjectId(4),
+                          .object_id = ObjectId(4),
                           .block = 5,
                           .compaction = 6,
                           .object_inode = InodeId(7),
@@ -75,8 +76,8 @@ TEST(MetaWire, InodesAndChunksComeBack) {
   }
 }
 
-// Whatever meta would call corrupt when it reads it back.
-TEST(MetaWire, ChunksThatMakeNoSenseAreRefused) {
+// These are the records that DecodeChunk would later report as corrupt.
+TEST(MetaWire, RejectsInvalidChunkRecords) {
   proto::S3ChunkInfo good;
   good.set_offset(10);
   good.set_len(4);
@@ -105,14 +106,14 @@ TEST(MetaWire, ChunksThatMakeNoSenseAreRefused) {
   EXPECT_FALSE(refused(bad));
 }
 
-TEST(MetaWire, AFailureIsAResponseOfAnyCall) {
+TEST(MetaWire, EncodedFailureParsesAsAnyResponse) {
   const std::string bytes = EncodeFailure({Code::kNotLeader, "elsewhere"}, 5, "host:1");
   proto::GetInodeResponse inode;
   ASSERT_TRUE(inode.ParseFromString(bytes));
   EXPECT_EQ(StatusOf(inode.header()).code(), Code::kNotLeader);
   EXPECT_EQ(inode.header().leader().address(), "host:1");
   EXPECT_EQ(inode.header().leader().replica_id(), 5u);
-  // All have the header where EncodeFailure puts it, and all requests where servers look for it.
+  // Every request and response must have its header as field 1.
   for (const auto* file :
        {proto::GetInodeRequest::descriptor()->file(), proto::CreateCopysetRequest::descriptor()->file()}) {
     for (int s = 0; s < file->service_count(); ++s) {
@@ -126,6 +127,47 @@ TEST(MetaWire, AFailureIsAResponseOfAnyCall) {
       }
     }
   }
+}
+
+TEST(OpRpc, NamesAndMessagesMatchTheService) {
+  const auto* service = proto::GetInodeRequest::descriptor()->file()->FindServiceByName("MetaServerService");
+  ASSERT_NE(service, nullptr);
+  meta::ForEachOpType([&]<typename Op>() {
+    if constexpr (proto::HasRpc<Op>) {
+      using Rpc = proto::OpRpc<Op>;
+      const auto* method = service->FindMethodByName(std::string(Rpc::kName));
+      ASSERT_NE(method, nullptr) << Rpc::kName;
+      EXPECT_EQ(method->input_type(), Rpc::Request::descriptor()) << Rpc::kName;
+      EXPECT_EQ(method->output_type(), Rpc::Response::descriptor()) << Rpc::kName;
+    }
+  });
+}
+
+// Gives every scalar field of the request a distinct value, and expects all of them back after decoding and
+// encoding. This catches a field that either direction forgets.
+TEST(OpRpc, RequestsRoundTripThroughDescriptors) {
+  using Field = google::protobuf::FieldDescriptor;
+  meta::ForEachOpType([]<typename Op>() {
+    if constexpr (proto::HasRpc<Op>) {
+      using Rpc = proto::OpRpc<Op>;
+      typename Rpc::Request in, out;
+      const auto* reflection = in.GetReflection();
+      for (int i = 0; i < in.GetDescriptor()->field_count(); ++i) {
+        const Field* field = in.GetDescriptor()->field(i);
+        // The hand-written Create handler reads these two from the message.
+        if (field->name() == "open_existing" || field->name() == "open_order") continue;
+        const auto type = field->cpp_type();
+        if (type == Field::CPPTYPE_UINT32) reflection->SetUInt32(&in, field, static_cast<uint32_t>(i + 1));
+        if (type == Field::CPPTYPE_UINT64) reflection->SetUInt64(&in, field, static_cast<uint64_t>(i + 1));
+        if (type == Field::CPPTYPE_INT64) reflection->SetInt64(&in, field, i + 1);
+        if (type == Field::CPPTYPE_BOOL) reflection->SetBool(&in, field, true);
+        if (type == Field::CPPTYPE_ENUM) reflection->SetEnumValue(&in, field, 1);
+        if (type == Field::CPPTYPE_STRING) reflection->SetString(&in, field, field->name());
+      }
+      Rpc::EncodeRequest(Rpc::DecodeRequest(in), &out);
+      EXPECT_EQ(out.DebugString(), in.DebugString()) << Rpc::kName;
+    }
+  });
 }
 
 }  // namespace

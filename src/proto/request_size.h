@@ -1,4 +1,5 @@
-// What a message would be once it is parsed: two bytes of the wire can be a part of some hundred in memory.
+// Parses untrusted requests with a bound on memory. Two bytes on the wire can expand to a submessage of
+// hundreds of bytes.
 #pragma once
 
 #include <google/protobuf/message.h>
@@ -9,8 +10,8 @@
 
 namespace curvefs::proto {
 
-// kTooBig: it has more fields than the largest request of a client has, and is not parsed. kInvalid: it is no
-// message of that kind.
+// Returns kTooBig, without parsing, if the request has more fields than any valid request. Returns kInvalid
+// if it is not a valid message of that type.
 Status ParseRequest(std::string_view bytes, google::protobuf::Message* request);
 
 }  // namespace curvefs::proto

@@ -8,8 +8,8 @@
 namespace curvefs::proto {
 namespace {
 
-TEST(RequestSize, AllLocksOfASessionFit) {
-  SayLocksRequest request;
+TEST(RequestSize, AcceptsAllLocksOfASession) {
+  ReplayLocksRequest request;
   for (size_t i = 1; i <= kMaxSessionLocks + 2; ++i) {
     auto* held = request.add_held();
     held->set_inode_id(i);
@@ -24,7 +24,7 @@ TEST(RequestSize, AllLocksOfASessionFit) {
   EXPECT_TRUE(ParseRequest(request.SerializeAsString(), &request).ok());
 }
 
-TEST(RequestSize, EmptyPartsCountAlsoWithinOthers) {
+TEST(RequestSize, CountsEmptyAndNestedSubmessages) {
   std::string parts;
   for (int i = 0; i < 1'000'000; ++i) parts.append("\x12\x00", 2);
   AppendChunksRequest request;

@@ -1,4 +1,4 @@
-// Numbers on which processes of different kinds agree.
+// Constants that clients, metaservers and the MDS must agree on.
 #pragma once
 
 #include <cstddef>
@@ -6,16 +6,16 @@
 
 namespace curvefs::proto {
 
-// Ids of chunks: the partition 0 of a file system hands out those below this to its mounts; the MDS, by
-// AllocateS3Chunk, those from here on to other clients. So no two objects get one name.
-inline constexpr uint64_t kFirstChunkOfMds = uint64_t{1} << 62;
+// Partition 0 of a file system allocates the object ids below this value, and the MDS (AllocateS3Chunk) those
+// from it upwards, so the two never collide.
+inline constexpr uint64_t kFirstMdsObjectId = uint64_t{1} << 62;
 
-// Terms of office of an MDS are counted from 1. Whoever says one from here on is mistaken, and must not make
-// others refuse every MDS that comes.
-inline constexpr uint64_t kMostPlausibleOffice = uint64_t{1} << 62;
+// MDS leadership epochs start at 1. An epoch at or above this value is rejected as bogus, because accepting
+// it would fence every future MDS.
+inline constexpr uint64_t kMaxMdsEpoch = uint64_t{1} << 62;
 
-// Cache directories of a mount: it tells the MDS of all in one request (SetWaitingCaches).
-inline constexpr size_t kMostCacheDirs = 64;
+// The maximum number of cache directories per mount. All of them fit into one SetWritebackCaches request.
+inline constexpr size_t kMaxCacheDirs = 64;
 inline constexpr size_t kMaxCacheIdBytes = 64;
 
 }  // namespace curvefs::proto

@@ -1,22 +1,22 @@
 #include "meta/ops/attributes.h"
 
 #include "meta/acl.h"
-#include "meta/ops/content_cut.h"
 #include "meta/ops/privileges.h"
+#include "meta/ops/truncate.h"
 
 namespace curvefs::meta {
 namespace {
 
-// Records that one truncation may remove; a longer one takes several transactions (the reply's length tells).
-constexpr uint32_t kMaxCut = 20'000;
+// The number of records that one truncation may remove. A larger truncation takes several transactions.
+constexpr uint32_t kMaxTruncatedRecords = 20'000;
 
 Status SetSize(Txn& txn, Inode* inode, uint64_t size) {
   if (inode->is_dir()) return Code::kIsDirectory;
   if (!inode->is_file()) return Code::kInvalid;
   if (size > txn.fs().max_file_size()) return Code::kFileTooBig;
   if (size < inode->length) {
-    ASSIGN_OR_RETURN(bool all, CutTail(txn, inode, size, kMaxCut));
-    static_cast<void>(all);  // inode->length says how far it got
+    ASSIGN_OR_RETURN(bool all, TruncateRecords(txn, inode, size, kMaxTruncatedRecords));
+    static_cast<void>(all);  // The caller sees from inode->length whether it must repeat the call.
   } else {
     inode->length = size;
   }
@@ -25,7 +25,7 @@ Status SetSize(Txn& txn, Inode* inode, uint64_t size) {
   return Status();
 }
 
-// chmod of a file with an access ACL changes the ACL's entries that the mode stands for.
+// On an inode with an access ACL, chmod also updates the entries that correspond to the mode.
 Status SetMode(Txn& txn, Inode* inode, uint32_t mode) {
   inode->mode = (inode->mode & S_IFMT) | (mode & 07777);
   if ((inode->flags & kHasAccessAcl) == 0) return Status();
@@ -37,17 +37,17 @@ Status SetMode(Txn& txn, Inode* inode, uint32_t mode) {
   return Status();
 }
 
-Status CheckXattrRequest(const SetXattrRequest& request) {
+Status CheckXattrRequest(const SetXattrOp& request) {
   if (request.name.empty() || request.name.size() > kMaxXattrName)
-    return Code::kBufferTooSmall;  // as the kernel has it
+    return Code::kBufferTooSmall;  // ERANGE, as in Linux.
   if (request.value.size() > kMaxXattrValue) return Code::kTooBig;
   return Status();
 }
 
-// An access ACL that the mode bits can express is not stored; `*store` is then false.
-Status ApplyAcl(Inode* inode, const SetXattrRequest& request, bool* store) {
+// Updates the inode for a new ACL. Clears `*store` for an access ACL that the mode bits can express.
+Status ApplyAcl(Inode* inode, const SetXattrOp& request, bool* store) {
   ASSIGN_OR_RETURN(Acl acl, ParseAcl(request.value));
-  if (request.name == kAclDefault) {
+  if (request.name.view() == kAclDefault) {
     if (!inode->is_dir()) return Code::kAccessDenied;
     inode->flags |= kHasDefaultAcl;
     return Status();
@@ -71,7 +71,7 @@ void DropPrivileges(Txn& txn, Inode* inode, bool group_member) {
   }
 }
 
-Result<Inode> SetAttributes(Txn& txn, const SetAttrRequest& request) {
+Result<Inode> SetAttributes(Txn& txn, const SetAttrOp& request) {
   ASSIGN_OR_RETURN(Inode inode, txn.GetInode(request.inode));
   if (request.touch_atime) {
     if (request.atime) inode.atime = *request.atime;
@@ -93,7 +93,7 @@ Result<Inode> SetAttributes(Txn& txn, const SetAttrRequest& request) {
   return inode;
 }
 
-Status Touch(Txn& txn, InodeId id, Timestamp time) {
+Status RaiseAccessTime(Txn& txn, InodeId id, Timestamp time) {
   Result<Inode> inode = txn.GetInode(id);
   if (!inode) return inode.error().code() == Code::kNotFound ? Status() : inode.error();
   if (inode->atime >= time) return {};
@@ -102,11 +102,11 @@ Status Touch(Txn& txn, InodeId id, Timestamp time) {
   return {};
 }
 
-Result<Inode> SetXattr(Txn& txn, const SetXattrRequest& request) {
+Result<Inode> SetXattr(Txn& txn, const SetXattrOp& request) {
   RETURN_IF_ERROR(CheckXattrRequest(request));
   ASSIGN_OR_RETURN(Inode inode, txn.GetInode(request.inode));
   bool store = true;
-  if (request.name == kAclAccess || request.name == kAclDefault)
+  if (request.name.view() == kAclAccess || request.name.view() == kAclDefault)
     RETURN_IF_ERROR(ApplyAcl(&inode, request, &store));
   std::string key = XattrKey(txn.fs().fs, inode.id, request.name), old;
   Status found = txn.view().Get(key, &old);
@@ -135,13 +135,13 @@ Result<Inode> RemoveXattr(Txn& txn, InodeId id, std::string_view name) {
   std::string key = XattrKey(txn.fs().fs, id, name), old;
   Status found = txn.view().Get(key, &old);
   if (found.code() == Code::kNotFound && (name == kAclDefault || name == kAclAccess))
-    return inode;  // as there
+    return inode;  // Removing a missing ACL succeeds, as on local file systems.
   if (found.code() == Code::kNotFound) return Fail(Code::kNoAttribute);
   RETURN_IF_ERROR(found);
   txn.Del(key);
   if (name == kAclDefault) inode.flags &= ~uint32_t{kHasDefaultAcl};
   if (name == kAclAccess)
-    inode.flags &= ~uint32_t{kHasAccessAcl};  // the mode stays, as on local file systems
+    inode.flags &= ~uint32_t{kHasAccessAcl};  // The mode is unchanged, as on local file systems.
   inode.ctime = txn.now();
   txn.PutInode(inode);
   return inode;

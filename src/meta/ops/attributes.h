@@ -1,46 +1,122 @@
-// Attributes, extended attributes and POSIX ACLs (stored as the extended attributes that acl(5) names).
+// Operations on attributes and extended attributes. POSIX ACLs are stored as the extended attributes that
+// acl(5) names. Every function returns kNotFound if the inode does not exist.
 #pragma once
 
 #include <optional>
 #include <string>
 #include <string_view>
 
+#include "meta/ops/descriptor.h"
 #include "meta/txn.h"
 
 namespace curvefs::meta {
 
-struct SetAttrRequest {
+// Reads the attributes of an inode.
+struct GetInodeOp {
   InodeId inode;
-  std::optional<uint32_t> mode;  // permission bits
+
+  using Reply = Inode;
+  OpFlags flags() const { return {}; }
+  InodeId routing_inode() const { return inode; }
+  Operands<1> operands() const { return {{{inode, Role::kInodeOrAncestor}}}; }
+  Result<Reply> Evaluate(const Reader& reader) const { return reader.GetInode(inode); }
+};
+
+struct SetAttrOp;
+
+// Sets the attributes that are present in `request`. Unless ctime is among them, it becomes txn.now().
+// Changing the owner clears the set-id bits of a file, and changing the mode updates the access ACL.
+//
+// One call removes a bounded number of chunk records. If the returned length exceeds the requested size, the
+// caller must repeat the truncation. Setting a size fails with kIsDirectory or kInvalid for anything but a
+// regular file, and with kFileTooBig beyond the maximum file size.
+Result<Inode> SetAttributes(Txn& txn, const SetAttrOp& request);
+
+struct SetAttrOp {
+  InodeId inode;
+  std::optional<uint32_t> mode;  // Permission bits only.
   std::optional<uint32_t> uid, gid;
   std::optional<uint64_t> size;
   std::optional<Timestamp> atime, mtime, ctime;
-  bool kill_suid_gid = false;  // the content changes, by one who may not keep set-id bits
-  bool caller_in_group =
-      true;  // with uid/gid: false clears setgid also from files that are not group-executable
-  bool touch_atime = false;  // an access, not a change: atime alone, ctime stays
-  bool operator==(const SetAttrRequest&) const = default;
+  // A caller without CAP_FSETID modifies the file data, which clears the set-id bits.
+  bool kill_suid_gid = false;
+  // If false, a change of uid or gid clears the set-group-id bit even if the file is not group-executable.
+  bool caller_in_group = true;
+  // Records an access: sets only atime and leaves ctime unchanged.
+  bool touch_atime = false;
+  bool operator==(const SetAttrOp&) const = default;
+
+  using Reply = Inode;
+  OpFlags flags() const { return {.needs_intact_locks = size.has_value()}; }
+  InodeId routing_inode() const { return inode; }
+  Operands<1> operands() const { return {{{inode}}}; }
+  Result<Reply> Evaluate(Txn& txn) const { return SetAttributes(txn, *this); }
 };
 
-// Sets what is given; ctime becomes the transaction's time unless given. Truncation drops and cuts chunk
-// records. A change of owner clears set-id bits of files; a change of mode changes the ACL's mask. kInvalid:
-// size of something not a file. kFileTooBig.
-Result<Inode> SetAttributes(Txn& txn, const SetAttrRequest& request);
+// Raises the access time to at least `time`. As an exception, it succeeds if the inode does not exist.
+Status RaiseAccessTime(Txn& txn, InodeId inode, Timestamp time);
 
-// It was read: its atime becomes at least `time`. Of one that is gone nothing is said.
-Status Touch(Txn& txn, InodeId inode, Timestamp time);
+struct SetXattrOp;
 
-struct SetXattrRequest {
+// Creates or replaces an extended attribute. Setting an access ACL also updates the mode. Returns
+// kBufferTooSmall for an empty or overlong name, kTooBig for an overlong value, kNoSpace if the list of names
+// would exceed kMaxXattrList, and kInvalid for a malformed ACL.
+Result<Inode> SetXattr(Txn& txn, const SetXattrOp& request);
+
+struct SetXattrOp {
   InodeId inode;
-  std::string_view name;
-  std::string_view value;
-  bool create = false;     // kExists if there
-  bool replace = false;    // kNoAttribute if not there
-  bool kill_sgid = false;  // setting an access ACL by one who is not in the group
+  InlineString name;
+  InlineString value;
+  bool create = false;     // Fail with kExists if the attribute exists.
+  bool replace = false;    // Fail with kNoAttribute if it does not exist.
+  bool kill_sgid = false;  // The caller sets an access ACL and is not in the file's group.
+
+  using Reply = Inode;
+  OpFlags flags() const { return {}; }
+  InodeId routing_inode() const { return inode; }
+  Operands<1> operands() const { return {{{inode}}}; }
+  Result<Reply> Evaluate(Txn& txn) const { return SetXattr(txn, *this); }
 };
-Result<Inode> SetXattr(Txn& txn, const SetXattrRequest& request);
-Result<Inode> RemoveXattr(Txn& txn, InodeId inode, std::string_view name);  // kNoAttribute
+
+// Removes an extended attribute. Returns kNoAttribute if it does not exist, unless it is an ACL.
+Result<Inode> RemoveXattr(Txn& txn, InodeId inode, std::string_view name);
+
+struct RemoveXattrOp {
+  InodeId inode;
+  InlineString name;
+
+  using Reply = Inode;
+  OpFlags flags() const { return {}; }
+  InodeId routing_inode() const { return inode; }
+  Operands<1> operands() const { return {{{inode}}}; }
+  Result<Reply> Evaluate(Txn& txn) const { return RemoveXattr(txn, inode, name); }
+};
+
+// Returns the value of an extended attribute, or kNoAttribute.
 Result<std::string> GetXattr(const Reader& reader, InodeId inode, std::string_view name);
-Result<std::string> ListXattrs(const Reader& reader, InodeId inode);  // names, each followed by a zero byte
+
+struct GetXattrOp {
+  InodeId inode;
+  InlineString name;
+
+  using Reply = std::string;
+  OpFlags flags() const { return {}; }
+  InodeId routing_inode() const { return inode; }
+  Operands<1> operands() const { return {{{inode}}}; }
+  Result<Reply> Evaluate(const Reader& reader) const { return GetXattr(reader, inode, name); }
+};
+
+// Returns the names of all extended attributes, each followed by a NUL byte, as listxattr(2) does.
+Result<std::string> ListXattrs(const Reader& reader, InodeId inode);
+
+struct ListXattrsOp {
+  InodeId inode;
+
+  using Reply = std::string;
+  OpFlags flags() const { return {}; }
+  InodeId routing_inode() const { return inode; }
+  Operands<1> operands() const { return {{{inode}}}; }
+  Result<Reply> Evaluate(const Reader& reader) const { return ListXattrs(reader, inode); }
+};
 
 }  // namespace curvefs::meta

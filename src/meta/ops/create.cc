@@ -5,8 +5,8 @@
 namespace curvefs::meta {
 namespace {
 
-// Permissions, owner and ACLs of a new inode below `parent`.
-Status Inherit(Txn& txn, const Inode& parent, const CreateRequest& request, Inode* inode) {
+// Sets the mode, owner and ACLs of a new inode in `parent`.
+Status Inherit(Txn& txn, const Inode& parent, const CreateOp& request, Inode* inode) {
   inode->mode = request.mode;
   inode->uid = request.uid;
   inode->gid = request.gid;
@@ -34,17 +34,17 @@ Status Inherit(Txn& txn, const Inode& parent, const CreateRequest& request, Inod
   return Status();
 }
 
-// What does not depend on where it is.
-void FillNew(const Txn& txn, const CreateRequest& request, Inode* inode) {
+// Sets the attributes that do not depend on the parent.
+void FillNew(const Txn& txn, const CreateOp& request, Inode* inode) {
   inode->atime = inode->mtime = inode->ctime = txn.now();
   if (inode->is_symlink()) {
-    inode->symlink = request.symlink;
+    inode->symlink = request.symlink.view();
     inode->length = request.symlink.size();
   }
   if (S_ISBLK(inode->mode) || S_ISCHR(inode->mode)) inode->rdev = request.rdev;
 }
 
-Result<Inode> MakeInode(Txn& txn, const Inode& parent, const CreateRequest& request) {
+Result<Inode> MakeInode(Txn& txn, const Inode& parent, const CreateOp& request) {
   Inode inode;
   if (request.reserved) {
     ASSIGN_OR_RETURN(inode, txn.GetInode(request.reserved));
@@ -59,7 +59,7 @@ Result<Inode> MakeInode(Txn& txn, const Inode& parent, const CreateRequest& requ
   return inode;
 }
 
-Status CheckRequest(const CreateRequest& request) {
+Status CheckRequest(const CreateOp& request) {
   if ((request.mode & ~uint32_t{S_IFMT | 07777}) != 0) return Code::kInvalid;
   switch (request.mode & S_IFMT) {
     case S_IFREG:
@@ -70,8 +70,7 @@ Status CheckRequest(const CreateRequest& request) {
     case S_IFSOCK:
       return Status();
     case S_IFLNK:
-      if (request.symlink.empty() || request.symlink.find('\0') != request.symlink.npos)
-        return Code::kInvalid;
+      if (request.symlink.empty() || request.symlink.view().contains('\0')) return Code::kInvalid;
       if (request.symlink.size() > kMaxSymlink) return Code::kNameTooLong;
       return Status();
     default:
@@ -90,18 +89,18 @@ Status CheckName(std::string_view name) {
   return Status();
 }
 
-Status CheckFree(const Reader& reader, InodeId parent, std::string_view name) {
+Status CheckNameUnused(const Reader& reader, InodeId parent, std::string_view name) {
   auto existing = reader.GetDentry(parent, name);
   if (existing) return Code::kExists;
   return existing.error().code() == Code::kNotFound ? Status() : existing.error();
 }
 
-Result<Inode> Create(Txn& txn, const CreateRequest& request) {
+Result<Inode> Create(Txn& txn, const CreateOp& request) {
   RETURN_IF_ERROR(CheckName(request.name));
   RETURN_IF_ERROR(CheckRequest(request));
   ASSIGN_OR_RETURN(Inode parent, txn.GetDirectory(request.parent));
-  if (parent.nlink == 0) return Fail(Code::kNotFound);  // removed, but still somebody's working directory
-  RETURN_IF_ERROR(CheckFree(txn, parent.id, request.name));
+  if (parent.nlink == 0) return Fail(Code::kNotFound);  // Removed, but still open as a working directory.
+  RETURN_IF_ERROR(CheckNameUnused(txn, parent.id, request.name));
   if (S_ISDIR(request.mode) && parent.nlink >= kMaxLinks) return Fail(Code::kTooManyLinks);
   ASSIGN_OR_RETURN(Inode inode, MakeInode(txn, parent, request));
   txn.AddDentry(&parent, request.name, &inode);
@@ -110,7 +109,7 @@ Result<Inode> Create(Txn& txn, const CreateRequest& request) {
   return inode;
 }
 
-Result<Inode> CreateUnnamed(Txn& txn, const CreateRequest& request) {
+Result<Inode> CreateUnnamed(Txn& txn, const CreateOp& request) {
   RETURN_IF_ERROR(CheckRequest(request));
   if (!S_ISREG(request.mode)) return Fail(Code::kInvalid);
   ASSIGN_OR_RETURN(Inode parent, txn.GetDirectory(request.parent));
@@ -122,7 +121,7 @@ Result<Inode> CreateUnnamed(Txn& txn, const CreateRequest& request) {
   return inode;
 }
 
-Result<Inode> CreateLoose(Txn& txn, PartitionId partition, const CreateRequest& request) {
+Result<Inode> CreateDetached(Txn& txn, PartitionId partition, const CreateOp& request) {
   RETURN_IF_ERROR(CheckRequest(request));
   Inode inode;
   ASSIGN_OR_RETURN(inode.id, txn.NewInode(partition));
@@ -137,7 +136,7 @@ Result<Inode> CreateLoose(Txn& txn, PartitionId partition, const CreateRequest& 
 
 Result<Inode> ReserveInode(Txn& txn, PartitionId partition, uint32_t mode) {
   if (!S_ISDIR(mode) && !S_ISCHR(mode)) return Fail(Code::kInvalid);
-  return CreateLoose(txn, partition, {.mode = mode & S_IFMT});
+  return CreateDetached(txn, partition, {.mode = mode & S_IFMT});
 }
 
 Inode MakeRoot(Txn& txn, uint32_t mode, uint32_t uid, uint32_t gid) {

@@ -1,46 +1,58 @@
-// Making new inodes: files, directories, symbolic links, device nodes, fifos, sockets.
+// Operations that create inodes: files, directories, symbolic links, device nodes, FIFOs and sockets.
 #pragma once
 
 #include <string_view>
 
+#include "meta/ops/descriptor.h"
 #include "meta/txn.h"
 
 namespace curvefs::meta {
 
-struct CreateRequest {
+struct CreateOp;
+
+// Creates an inode and its dentry. A set-group-id parent passes on its group, and to a directory also the
+// bit. Returns kExists, kNotFound (the parent was removed), kNotDirectory, kNameTooLong, kInvalid, kNoSpace
+// or kTooManyLinks.
+Result<Inode> Create(Txn& txn, const CreateOp& request);
+
+struct CreateOp {
   InodeId parent;
-  std::string_view name;
-  uint32_t mode = 0;  // type and permissions as asked for, the umask not applied
+  InlineString name;
+  uint32_t mode = 0;  // Type and permissions, before the umask is applied.
   uint32_t uid = 0;
   uint32_t gid = 0;
-  uint32_t umask = 0;  // applied unless the parent has a default ACL, which then decides (acl(5))
+  uint32_t umask = 0;  // Ignored if the parent has a default ACL; see acl(5).
   uint32_t rdev = 0;
-  std::string_view symlink;  // the target, for a symbolic link
-  InodeId reserved;          // by ReserveInode, to be used instead of a new one; 0: none
+  InlineString symlink;  // The target of a symbolic link.
+  InodeId reserved;      // An inode from ReserveInode to use instead of a new one, or 0.
+
+  using Reply = Inode;
+  OpFlags flags() const { return {}; }
+  InodeId routing_inode() const { return parent; }
+  Operands<1> operands() const { return {{{parent, Role::kDirectory}}}; }
+  Result<Reply> Evaluate(Txn& txn) const { return Create(txn, *this); }
 };
 
-// The group of a setgid directory is inherited, and the bit itself by directories. kExists, kNotFound (the
-// parent is gone), kNotDirectory, kNameTooLong, kNoSpace, kTooManyLinks.
-Result<Inode> Create(Txn& txn, const CreateRequest& request);
+// Creates a regular file without a name, as O_TMPFILE does. It is an orphan until it is linked. It inherits
+// the group and the default ACL from `request.parent`.
+Result<Inode> CreateUnnamed(Txn& txn, const CreateOp& request);
 
-// O_TMPFILE: a file without a name, an orphan until it is linked. `parent` gives group and default ACL.
-Result<Inode> CreateUnnamed(Txn& txn, const CreateRequest& request);
+// Creates an orphan of any type in `partition`, without inheriting anything. It gets its name from Link or,
+// if it is a directory, from Create with `reserved` set.
+Result<Inode> CreateDetached(Txn& txn, PartitionId partition, const CreateOp& request);
 
-// An inode of any type that belongs nowhere: an orphan until Link, or Create with it as the `reserved` one of a
-// directory, gives it its name.
-Result<Inode> CreateLoose(Txn& txn, PartitionId partition, const CreateRequest& request);
-
-// An inode of type `mode` that is to get its name in a transaction between partitions: an orphan until then.
-// kInvalid: neither a directory nor a character device (a whiteout).
+// Creates an orphan of type `mode` for a cross-partition transaction to name, because a transaction cannot
+// allocate ids. Returns kInvalid unless the type is a directory or a character device (for a whiteout).
 Result<Inode> ReserveInode(Txn& txn, PartitionId partition, uint32_t mode);
 
-// The root directory of a new file system.
+// Creates the root directory of a new file system.
 Inode MakeRoot(Txn& txn, uint32_t mode, uint32_t uid, uint32_t gid);
 
-// A name is 1 to 255 bytes, not "." or "..", without '/' and zero bytes.
+// A valid name has 1 to 255 bytes, contains neither '/' nor NUL, and is not "." or "..". Returns kNameTooLong
+// or kInvalid otherwise.
 Status CheckName(std::string_view name);
 
-// kExists if the directory has the name.
-Status CheckFree(const Reader& reader, InodeId parent, std::string_view name);
+// Returns kExists if `parent` has an entry called `name`.
+Status CheckNameUnused(const Reader& reader, InodeId parent, std::string_view name);
 
 }  // namespace curvefs::meta

@@ -7,13 +7,13 @@
 namespace curvefs::meta {
 namespace {
 
-// A cookie is (hash of the name) * 128 + ordinal, where the ordinal is the entry's place among those of the
-// same hash, from 1. With 56 bits of hash more than one is rare, and 127 does not happen; entries past that
-// would share the last ordinal and be listed again after a seek, never skipped.
+// A cookie is hash * 128 + ordinal, where the ordinal numbers the entries with the same hash from 1. With a
+// 56-bit hash, even two such entries are rare. Entries beyond the 127th would share the last ordinal, so a
+// seek could repeat them but never skip them.
 constexpr int kOrdinalBits = 7;
 constexpr uint64_t kMaxOrdinal = (1 << kOrdinalBits) - 1;
 
-// The hash 0 of a name would give cookies that collide with the reserved ones.
+// The offset prevents collisions with the reserved cookies when the hash is 0.
 uint64_t CookieOf(uint64_t hash, uint64_t ordinal) {
   return (hash << kOrdinalBits | std::min(ordinal, kMaxOrdinal)) + kMaxReservedCookie;
 }
@@ -32,7 +32,7 @@ Status ListDirectory(const Reader& reader, InodeId dir, uint64_t cookie,
   if (cookie > kMaxReservedCookie) {
     from_hash = (cookie - kMaxReservedCookie) >> kOrdinalBits;
     skip = (cookie - kMaxReservedCookie) & kMaxOrdinal;
-    if (skip == kMaxOrdinal) --skip;  // the last ordinal may be shared
+    if (skip == kMaxOrdinal) --skip;  // The last ordinal may be shared.
   }
   FsId fs = reader.fs().fs;
   std::string end = kv::PrefixEnd(InodePrefix(fs, KeyKind::kDentry, dir));
@@ -64,13 +64,27 @@ Status ListDirectoryAfter(const Reader& reader, InodeId dir, std::string_view la
   });
 }
 
+Result<std::vector<DirEntry>> ReadDirOp::Evaluate(const Reader& reader) const {
+  std::vector<DirEntry> page;
+  if (max_entries == 0) return page;
+  RETURN_IF_ERROR(ListDirectory(reader, dir, cookie, [&](const ListedEntry& entry) {
+    page.push_back({std::string(entry.name), entry.dentry, entry.cookie, {}});
+    return page.size() < max_entries;
+  }));
+  if (!with_inodes) return page;
+  for (DirEntry& entry : page) {
+    ASSIGN_OR_RETURN(entry.inode, reader.GetInode(entry.dentry.inode));
+  }
+  return page;
+}
+
 Result<Inode> Link(Txn& txn, InodeId id, InodeId parent_id, std::string_view name) {
   RETURN_IF_ERROR(CheckName(name));
   ASSIGN_OR_RETURN(Inode parent, txn.GetDirectory(parent_id));
   if (parent.nlink == 0) return Fail(Code::kNotFound);
   ASSIGN_OR_RETURN(Inode inode, txn.GetInode(id));
   if (inode.is_dir()) return Fail(Code::kNotPermitted);
-  RETURN_IF_ERROR(CheckFree(txn, parent_id, name));
+  RETURN_IF_ERROR(CheckNameUnused(txn, parent_id, name));
   if (inode.nlink >= kMaxLinks) return Fail(Code::kTooManyLinks);
   if (inode.nlink == 0) txn.DeleteOrphan(id);
   ++inode.nlink;
@@ -86,9 +100,9 @@ Result<Inode> Unlink(Txn& txn, InodeId parent_id, std::string_view name, InodeId
   ASSIGN_OR_RETURN(Dentry dentry, txn.GetDentry(parent_id, name));
   ASSIGN_OR_RETURN(Inode inode, txn.GetInode(dentry.inode));
   if (inode.is_dir()) return Fail(Code::kIsDirectory);
-  txn.PassQuotas();
-  ASSIGN_OR_RETURN(bool kept, MoveToTrash(txn, &parent, name, &inode, trash));
-  if (kept) return inode;
+  txn.BypassQuotas();
+  ASSIGN_OR_RETURN(bool trashed, MoveToTrash(txn, &parent, name, &inode, trash));
+  if (trashed) return inode;
   RETURN_IF_ERROR(txn.RemoveDentry(&parent, name, &inode));
   if (inode.nlink > 0) --inode.nlink;
   inode.ctime = txn.now();
@@ -105,9 +119,9 @@ Result<Inode> RemoveDirectory(Txn& txn, InodeId parent_id, std::string_view name
   if (!inode.is_dir()) return Fail(Code::kNotDirectory);
   ASSIGN_OR_RETURN(bool has_entries, txn.HasEntries(inode.id));
   if (has_entries) return Fail(Code::kNotEmpty);
-  txn.PassQuotas();
-  ASSIGN_OR_RETURN(bool kept, MoveToTrash(txn, &parent, name, &inode, trash));
-  if (kept) return inode;
+  txn.BypassQuotas();
+  ASSIGN_OR_RETURN(bool trashed, MoveToTrash(txn, &parent, name, &inode, trash));
+  if (trashed) return inode;
   RETURN_IF_ERROR(txn.RemoveDentry(&parent, name, &inode));
   txn.DropQuota(&inode);
   inode.nlink = 0;

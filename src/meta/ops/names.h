@@ -1,39 +1,116 @@
-// Names of existing inodes: lookup, listing, link, unlink, rmdir.
+// Namespace operations on existing inodes: lookup, readdir, link, unlink and rmdir.
 #pragma once
 
 #include <functional>
+#include <string>
 #include <string_view>
+#include <vector>
 
+#include "meta/ops/descriptor.h"
 #include "meta/txn.h"
 
 namespace curvefs::meta {
 
+// Returns the inode that `name` refers to in `parent`, or kNotFound or kNameTooLong.
 Result<Inode> Lookup(const Reader& reader, InodeId parent, std::string_view name);
 
-// Lists a directory in the order of (hash of name, name). A cookie is the place after an entry: 56 bits of
-// hash and the entry's number among those of the same hash, so it belongs to the entry and survives other
-// changes of the directory. 0 is the start; cookies up to kMaxReservedCookie are the caller's ("." and "..").
-// `visit` returning false ends the listing. Inodes are not read.
+struct LookupOp {
+  InodeId parent;
+  InlineString name;
+
+  using Reply = Inode;
+  OpFlags flags() const { return {}; }
+  InodeId routing_inode() const { return parent; }
+  Operands<1> operands() const { return {{{parent, Role::kDirectory}}}; }
+  Result<Reply> Evaluate(const Reader& reader) const { return Lookup(reader, parent, name); }
+};
+
+// A cookie is the position after a directory entry. It consists of the 56-bit hash of the name and the
+// entry's ordinal among those with the same hash, so it stays valid when other entries come and go. Cookie 0
+// is the start. Cookies up to kMaxReservedCookie are left to the caller, for "." and "..".
 inline constexpr uint64_t kMaxReservedCookie = 2;
+
 struct ListedEntry {
-  std::string_view name;
+  std::string_view name;  // Valid only during the visit.
   Dentry dentry;
   uint64_t cookie = 0;
 };
+
+// Visits the entries after `cookie`, ordered by (hash of the name, name), until `visit` returns false. Does
+// not read their inodes.
 Status ListDirectory(const Reader& reader, InodeId dir, uint64_t cookie,
                      const std::function<bool(const ListedEntry&)>& visit);
-// The same, but it goes on behind a name, which need not be there (any more). An empty one is the begin.
+// Like ListDirectory, but resumes after the name `last`, which need not exist. An empty name is the start.
 Status ListDirectoryAfter(const Reader& reader, InodeId dir, std::string_view last,
                           const std::function<bool(const ListedEntry&)>& visit);
 
-// A further name for an inode that is not a directory. An orphan made by CreateUnnamed becomes an ordinary
-// file. kExists, kNotPermitted (a directory), kTooManyLinks, kNotFound (also: unlinked meanwhile).
+struct DirEntry {
+  std::string name;
+  Dentry dentry;
+  uint64_t cookie = 0;
+  Inode inode;  // Set only if ReadDirOp::with_inodes is.
+};
+
+// Reads up to `max_entries` directory entries after `cookie`. A shorter page is the last one.
+struct ReadDirOp {
+  InodeId dir;
+  uint64_t cookie = 0;
+  uint32_t max_entries = 0;
+  bool with_inodes = false;
+
+  using Reply = std::vector<DirEntry>;
+  OpFlags flags() const { return {}; }
+  InodeId routing_inode() const { return dir; }
+  Operands<1> operands() const { return {{{dir, Role::kDirectory}}}; }
+  Result<Reply> Evaluate(const Reader& reader) const;
+};
+
+// Adds a hard link. An orphan, such as one from CreateUnnamed, becomes an ordinary file. Returns kExists,
+// kNotPermitted for a directory, kTooManyLinks, or kNotFound if the inode or the parent is gone.
 Result<Inode> Link(Txn& txn, InodeId inode, InodeId parent, std::string_view name);
 
-// Removes a name; returns the inode as it is afterwards. With nlink 0 it has become an orphan, to be
-// reclaimed by Reclaim once nobody has it open.
-// With `trash` the last name goes there instead (trash.h).
+struct LinkOp {
+  InodeId inode;
+  InodeId parent;
+  InlineString name;
+
+  using Reply = Inode;
+  OpFlags flags() const { return {.may_span_partitions = true}; }
+  InodeId routing_inode() const { return parent; }
+  Operands<2> operands() const { return {{{inode, Role::kLinkSource}, {parent, Role::kDirectory}}}; }
+  Result<Reply> Evaluate(Txn& txn) const { return Link(txn, inode, parent, name); }
+};
+
+// Removes a dentry and returns the updated inode. If its link count is 0, the inode has become an orphan,
+// which is purged once no client has it open. If `trash` is given, the last name moves into that directory
+// instead (see trash.h). Returns kNotFound, or kIsDirectory.
 Result<Inode> Unlink(Txn& txn, InodeId parent, std::string_view name, InodeId trash = InodeId());
+
+struct UnlinkOp {
+  InodeId parent;
+  InlineString name;
+  InodeId trash;
+
+  using Reply = Inode;
+  OpFlags flags() const { return {.may_span_partitions = true}; }
+  InodeId routing_inode() const { return parent; }
+  Operands<2> operands() const { return {{{parent, Role::kDirectory, name}, {trash, Role::kTrash}}}; }
+  Result<Reply> Evaluate(Txn& txn) const { return Unlink(txn, parent, name, trash); }
+};
+
+// Like Unlink, for an empty directory. Returns kNotFound, kNotDirectory or kNotEmpty.
 Result<Inode> RemoveDirectory(Txn& txn, InodeId parent, std::string_view name, InodeId trash = InodeId());
+
+struct RemoveDirectoryOp {
+  InodeId parent;
+  InlineString name;
+  InodeId trash;
+
+  using Reply = Inode;
+  OpFlags flags() const { return {.may_span_partitions = true}; }
+  InodeId routing_inode() const { return parent; }
+  Operands<2> operands() const { return {{{parent, Role::kDirectory, name}, {trash, Role::kTrash}}}; }
+  Result<Reply> Evaluate(Txn& txn) const { return RemoveDirectory(txn, parent, name, trash); }
+};
 
 }  // namespace curvefs::meta

@@ -1,13 +1,13 @@
-// Set-id bits and file capabilities, which a file loses when its content or owner changes.
+// Clears set-id bits and file capabilities when a file's data or owner changes.
 #pragma once
 
 #include "meta/txn.h"
 
 namespace curvefs::meta {
 
-// As Linux does for chown, and for write and truncate by those without CAP_FSETID: the set-user-id bit goes;
-// the set-group-id bit goes if the group may execute the file, or if the caller is not in its group;
-// security.capability goes. Directories keep all. The caller puts the inode.
+// Does what Linux does on chown, and on a write or truncate without CAP_FSETID. Clears the set-user-id bit
+// and removes security.capability. Clears the set-group-id bit if the file is group-executable or the caller
+// is not a `group_member`. Has no effect on directories. The caller stores the inode.
 void DropPrivileges(Txn& txn, Inode* inode, bool group_member);
 
 }  // namespace curvefs::meta

@@ -8,7 +8,7 @@
 namespace curvefs::meta {
 namespace {
 
-// A rename works on two directories that may be one. Both names of it must then be the same copy.
+// The two parents of a rename. If they are the same directory, both accessors return the same copy.
 struct Parents {
   Inode from_copy, to_copy;
   bool same = false;
@@ -16,8 +16,7 @@ struct Parents {
   Inode& to() { return same ? from_copy : to_copy; }
 };
 
-// Counts the target's name as gone, as unlink or rmdir would. The caller removes the entry and puts the
-// inode.
+// Drops the target's link, as unlink or rmdir would. The caller removes the dentry and stores the inode.
 void RemoveTarget(Txn& txn, Inode* target) {
   if (target->is_dir()) {
     target->nlink = 0;
@@ -29,13 +28,13 @@ void RemoveTarget(Txn& txn, Inode* target) {
   if (target->nlink == 0) txn.PutOrphan(target->id);
 }
 
-Status AddWhiteout(Txn& txn, const RenameRequest& request, Inode* parent) {
-  CreateRequest whiteout{.parent = parent->id,
-                         .name = request.name,
-                         .mode = S_IFCHR,
-                         .uid = request.uid,
-                         .gid = request.gid,
-                         .reserved = request.whiteout};
+Status AddWhiteout(Txn& txn, const RenameOp& request, Inode* parent) {
+  CreateOp whiteout{.parent = parent->id,
+                    .name = request.name,
+                    .mode = S_IFCHR,
+                    .uid = request.uid,
+                    .gid = request.gid,
+                    .reserved = request.whiteout};
   txn.PutInode(*parent);
   ASSIGN_OR_RETURN(Inode made, Create(txn, whiteout));
   ASSIGN_OR_RETURN(*parent, txn.GetInode(parent->id));
@@ -44,7 +43,7 @@ Status AddWhiteout(Txn& txn, const RenameRequest& request, Inode* parent) {
 
 }  // namespace
 
-Result<RenameReply> Rename(Txn& txn, const RenameRequest& request) {
+Result<RenameReply> Rename(Txn& txn, const RenameOp& request) {
   RETURN_IF_ERROR(CheckName(request.name));
   RETURN_IF_ERROR(CheckName(request.new_name));
   Parents parents;
@@ -71,8 +70,9 @@ Result<RenameReply> Rename(Txn& txn, const RenameRequest& request) {
   }
   if (target && target->id == moved.id) return RenameReply{moved, std::nullopt};
 
-  std::optional<Inode> replaced;  // to the trash
-  // No loops: neither may end up below itself.
+  std::optional<Inode> replaced;  // Set here if the target moves to the trash.
+
+  // Prevent cycles: neither directory may end up below itself.
   if (!parents.same) {
     if (moved.is_dir() || (exchange && target->is_dir())) txn.NoteDirectoryMove();
     if (moved.is_dir()) {
@@ -91,9 +91,10 @@ Result<RenameReply> Rename(Txn& txn, const RenameRequest& request) {
       ASSIGN_OR_RETURN(bool has_entries, txn.HasEntries(target->id));
       if (has_entries) return Fail(Code::kNotEmpty);
     }
-    ASSIGN_OR_RETURN(bool kept, MoveToTrash(txn, &parents.to(), request.new_name, &*target, request.trash));
-    if (kept) {
-      // The trash may be one of the parents, or what moves.
+    ASSIGN_OR_RETURN(bool trashed,
+                     MoveToTrash(txn, &parents.to(), request.new_name, &*target, request.trash));
+    if (trashed) {
+      // MoveToTrash modified the trash directory, which may be a parent or the moved inode. Reload them.
       ASSIGN_OR_RETURN(moved, txn.GetInode(moved.id));
       ASSIGN_OR_RETURN(parents.from_copy, txn.GetDirectory(request.parent));
       if (!parents.same) {
@@ -108,7 +109,7 @@ Result<RenameReply> Rename(Txn& txn, const RenameRequest& request) {
     return Fail(Code::kTooManyLinks);
   }
 
-  // A directory's "..", and the link that this is in its parent, follow its entry.
+  // These calls also update a moved directory's ".." and the link counts of its parents.
   RETURN_IF_ERROR(txn.RemoveDentry(&parents.from(), request.name, &moved));
   if (target) RETURN_IF_ERROR(txn.RemoveDentry(&parents.to(), request.new_name, &*target));
   txn.AddDentry(&parents.to(), request.new_name, &moved);

@@ -2,34 +2,47 @@
 #pragma once
 
 #include <optional>
-#include <string_view>
 
+#include "meta/ops/descriptor.h"
 #include "meta/txn.h"
 
 namespace curvefs::meta {
 
+// The valid combinations of the flags of renameat2(2).
 enum class RenameKind { kReplace, kNoReplace, kExchange, kWhiteout, kWhiteoutNoReplace };
-
-struct RenameRequest {
-  InodeId parent;
-  std::string_view name;
-  InodeId new_parent;
-  std::string_view new_name;
-  RenameKind kind = RenameKind::kReplace;
-  uint32_t uid = 0, gid = 0;  // owner of the whiteout
-  InodeId trash;              // where what is replaced goes; 0: it is removed
-  InodeId whiteout;           // reserved for it by ReserveInode; 0: a new one
-};
 
 struct RenameReply {
   Inode moved;
-  std::optional<Inode>
-      replaced;  // as it is afterwards; nlink 0 (or a removed directory): an orphan to be reclaimed
+  // The inode that the new name referred to before, after the update. With nlink 0 it is an orphan.
+  std::optional<Inode> replaced;
 };
 
-// Atomic: the new name shows the old or the new inode at any moment. Two names of one inode: nothing happens.
-// kInvalid: a directory into itself. kNotEmpty, kIsDirectory, kNotDirectory: what is replaced does not suit.
-// kExists: kNoReplace. kNotFound.
-Result<RenameReply> Rename(Txn& txn, const RenameRequest& request);
+struct RenameOp;
+
+// Renames atomically: the new name refers to either the old or the new inode at all times. Does nothing if
+// both names refer to the same inode. Returns kNotFound; kExists if the kind forbids replacing; kInvalid if a
+// directory would move below itself; kNotEmpty, kIsDirectory or kNotDirectory if the target cannot be
+// replaced.
+Result<RenameReply> Rename(Txn& txn, const RenameOp& request);
+
+struct RenameOp {
+  InodeId parent;
+  InlineString name;
+  InodeId new_parent;
+  InlineString new_name;
+  RenameKind kind = RenameKind::kReplace;
+  uint32_t uid = 0, gid = 0;  // The owner of the whiteout.
+  InodeId trash;              // The directory that receives a replaced inode, or 0 to delete it.
+  InodeId whiteout;           // An inode from ReserveInode to use for the whiteout, or 0 for a new one.
+
+  using Reply = RenameReply;
+  OpFlags flags() const { return {.may_span_partitions = true}; }
+  InodeId routing_inode() const { return parent; }
+  Operands<3> operands() const {
+    return {
+        {{parent, Role::kDirectory, name}, {new_parent, Role::kDirectory, new_name}, {trash, Role::kTrash}}};
+  }
+  Result<Reply> Evaluate(Txn& txn) const { return Rename(txn, *this); }
+};
 
 }  // namespace curvefs::meta

@@ -5,6 +5,7 @@
 #include <charconv>
 #include <cstdio>
 
+#include "base/format.h"
 #include "meta/ops/create.h"
 
 namespace curvefs::meta {
@@ -36,25 +37,25 @@ std::optional<Timestamp> ParseHourName(std::string_view name) {
 }
 
 std::string TrashName(InodeId parent, InodeId inode, std::string_view name) {
-  std::string out = std::to_string(parent.value) + "-" + std::to_string(inode.value) + "-";
+  std::string out = fmt::format("{}-{}-", parent, inode);
   return out.append(name.substr(0, kMaxName - out.size()));
 }
 
 Result<bool> IsBelow(Txn& txn, InodeId dir, InodeId ancestor) {
-  // In a damaged tree a directory may be below itself: one seen before, marked at ever longer intervals,
-  // comes again.
+  // A corrupt tree may contain a cycle. Detect it with Brent's algorithm.
   InodeId mark;
   uint64_t steps = 0, next_mark = 1;
   for (InodeId at = dir;;) {
     if (at == ancestor) return true;
     if (at == kRootInode || !at) return false;
     if (at == mark)
-      return Fail(Code::kCorrupt, "directory " + std::to_string(at.value) + " is below itself; run fsck");
+      return Fail(Code::kCorrupt, fmt::format("directory {} is its own ancestor; run `curvefs fsck`", at));
     if (++steps == next_mark) {
       mark = at;
       next_mark *= 2;
     }
-    ASSIGN_OR_RETURN(Inode inode, txn.Reader::GetInode(at));  // not noted for usage: that is a search each
+    ASSIGN_OR_RETURN(Inode inode,
+                     txn.Reader::GetInode(at));  // Bypasses usage tracking, which costs a search per inode.
     at = inode.parent;
   }
 }
@@ -64,25 +65,25 @@ Result<bool> MoveToTrash(Txn& txn, Inode* parent, std::string_view name, Inode* 
   auto hour = txn.GetDirectory(trash);
   const Code code = hour ? Code::kOk : hour.error().code();
   if (code == Code::kNotFound || code == Code::kNotDirectory || (hour && hour->nlink == 0))
-    return Fail(Code::kBadHandle, "the directory of the trash is gone");
+    return Fail(Code::kBadHandle, "the hourly trash directory no longer exists");
   if (!hour) return Fail(hour.error());
-  // Somebody may have moved it out, to have back what is there. (Of other partitions the client looks: they
-  // have nothing to do with the root.)
+  // A user may have moved the hourly directory out of the trash to restore its files. In other partitions,
+  // which cannot read the root, the client checks this.
   if (PartitionOf(trash) == PartitionOf(kRootInode)) {
     auto top = txn.GetDentry(kRootInode, kTrashName);
     if (!top && top.error().code() != Code::kNotFound) return Fail(top.error());
     if (!top || top->inode != hour->parent)
-      return Fail(Code::kBadHandle, "the directory of the trash is in another place");
+      return Fail(Code::kBadHandle, "the hourly trash directory was moved out of the trash");
   }
-  auto there_already = IsBelow(txn, parent->id, hour->parent);
-  if (!there_already && there_already.error().code() == Code::kWrongPartition) there_already = false;
-  if (!there_already) return there_already;
-  if (*there_already || (child->is_dir() && hour->nlink >= kMaxLinks)) return false;
-  const std::string kept = TrashName(parent->id, child->id, name);
-  RETURN_IF_ERROR(CheckFree(txn, trash, kept));
+  auto already_in_trash = IsBelow(txn, parent->id, hour->parent);
+  if (!already_in_trash && already_in_trash.error().code() == Code::kWrongPartition) already_in_trash = false;
+  if (!already_in_trash) return already_in_trash;
+  if (*already_in_trash || (child->is_dir() && hour->nlink >= kMaxLinks)) return false;
+  const std::string trash_name = TrashName(parent->id, child->id, name);
+  RETURN_IF_ERROR(CheckNameUnused(txn, trash, trash_name));
   RETURN_IF_ERROR(txn.RemoveDentry(parent, name, child));
-  txn.AddDentry(&*hour, kept, child);
-  child->former_home = parent->id;
+  txn.AddDentry(&*hour, trash_name, child);
+  child->former_parent = parent->id;
   child->ctime = txn.now();
   txn.PutInode(*child);
   txn.PutInode(*parent);

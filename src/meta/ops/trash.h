@@ -1,5 +1,6 @@
-// Trash: deleted names that are kept for a while. Unlink, RemoveDirectory and Rename take the directory of
-// the hour, which lies in the trash directory, and move there what they would have removed.
+// The trash retains deleted files for a while. It is a directory in the root with one subdirectory per hour.
+// Unlink, RemoveDirectory and Rename take such an hourly directory and move an inode there instead of
+// deleting it.
 #pragma once
 
 #include <optional>
@@ -10,23 +11,25 @@
 
 namespace curvefs::meta {
 
-inline constexpr std::string_view kTrashName = ".trash";  // in the root directory
+inline constexpr std::string_view kTrashName = ".trash";  // In the root directory.
 
-// "YYYY-MM-DD-HH" in UTC, and ".PARTITION" but for the first: a directory of the trash.
+// Returns the name of an hourly directory: "YYYY-MM-DD-HH" in UTC, plus ".PARTITION" except for partition 0.
 std::string HourName(Timestamp time, PartitionId partition = PartitionId(0));
-// When the hour begins, whichever partition's it is.
+// Returns the start of the hour, or nullopt if HourName cannot produce `name`.
 std::optional<Timestamp> ParseHourName(std::string_view name);
 
-// "<inode of the directory>-<inode>-<name>": what a name is called in the trash; a long name is cut.
+// Returns an entry's name in the trash, "<parent inode>-<inode>-<name>", truncated to kMaxName.
 std::string TrashName(InodeId parent, InodeId inode, std::string_view name);
 
-// Moves the only name of `child` (an empty directory, or anything else) to `trash`, puts all three inodes,
-// and returns true. False, with nothing done: `trash` is none, the file has other names, or it lies in the
-// trash already, as far as that can be seen here: not where a directory above lies in another copyset.
-// kBadHandle: `trash` is no directory that can take it, or is not in the trash directory any more.
+// Moves the last name of `child` into the hourly directory `trash`, stores all three inodes and returns true.
+// A directory must be empty.
+//
+// Returns false without any change if `trash` is 0, the file has other names, or it is in the trash already.
+// The last case is not detected if an ancestor is in another copyset. Returns kBadHandle if `trash` no longer
+// exists or was moved out of the trash.
 Result<bool> MoveToTrash(Txn& txn, Inode* parent, std::string_view name, Inode* child, InodeId trash);
 
-// Whether `dir` is `ancestor` or below it.
+// Returns whether `dir` is `ancestor` or one of its descendants. Returns kCorrupt if it finds a cycle.
 Result<bool> IsBelow(Txn& txn, InodeId dir, InodeId ancestor);
 
 }  // namespace curvefs::meta

@@ -7,11 +7,11 @@
 namespace curvefs::metaserver {
 namespace {
 
-constexpr uint64_t kSize = 4096;  // of every object and record
+constexpr uint64_t kSize = 4096;  // Of every object and record.
 
 struct Client {
   std::string token;
-  std::string subdir{};  // empty: the whole file system
+  std::string subdir{};  // Empty: the whole file system.
   bool read_only = false;
   uint64_t session = 0, sequence = 0;
 };
@@ -55,9 +55,9 @@ class AccessTest : public HandlersTest {
     ASSERT_NE(client.session, 0u);
   }
   uint64_t NewIds(Client& client, uint32_t count = 1) {
-    proto::NewChunksRequest request;
+    proto::AllocateObjectIdsRequest request;
     request.set_count(count);
-    const auto response = As<proto::NewChunksResponse>(client, "NewChunks", request);
+    const auto response = As<proto::AllocateObjectIdsResponse>(client, "AllocateObjectIds", request);
     EXPECT_EQ(CodeOf(response), Code::kOk);
     return response.chunk_id();
   }
@@ -112,13 +112,13 @@ class AccessTest : public HandlersTest {
     request.set_length(0);
     ASSERT_EQ(Try(client, "UpdateInode", request), Code::kOk);
   }
-  // The chunk ids in the committed keys that begin with `prefix`.
+  // Returns the object ids in the committed keys that begin with `prefix`.
   std::vector<uint64_t> IdsUnder(const std::string& prefix) {
     std::vector<uint64_t> ids;
     const auto add = [&](std::string_view key, std::string_view) {
       meta::ParsedKey parsed;
       EXPECT_TRUE(meta::ParseKey(key, &parsed));
-      ids.push_back(parsed.chunk.value);
+      ids.push_back(parsed.object_id.value);
       return true;
     };
     EXPECT_TRUE(copyset->store().Scan(prefix, kv::PrefixEnd(prefix), add).ok());

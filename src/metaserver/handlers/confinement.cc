@@ -4,6 +4,7 @@
 #include <map>
 
 #include "meta/subtree.h"
+#include "proto/meta_methods.h"
 #include "proto/metaserver.pb.h"
 
 namespace curvefs::metaserver {
@@ -13,8 +14,8 @@ using google::protobuf::Descriptor;
 using google::protobuf::Message;
 using namespace proto;  // NOLINT: the table names most of its messages
 
-// A mount says a moment later what it has opened, and may have deleted it by then.
-constexpr Duration kSaidWithin = std::chrono::seconds(10);
+// A mount reports an open file with a delay of up to this long, and may have deleted the file by then.
+constexpr Duration kOpenReportDelay = std::chrono::seconds(10);
 constexpr Timestamp kAlways{INT64_MIN};
 
 struct Scope {
@@ -23,17 +24,37 @@ struct Scope {
   uint64_t session;
   Timestamp now;
 
-  // What the session has opened stays its own wherever its names go. A new leader does not know that yet.
+  // A session retains access to its open files wherever they move. A new leader does not know them during its
+  // grace period, so it accepts any file that was deleted inside the subtree.
   Status Has(uint64_t inode) const {
-    const Timestamp lately = target.copyset->settling() ? kAlways : Timestamp{now.ns - kSaidWithin.count()};
-    const Status s = tree.CheckInode(InodeId(inode), lately);
-    return s.code() == Code::kAccessDenied && target.copyset->HasOpen(session, {target.fs, InodeId(inode)})
+    const Timestamp trashed_since =
+        target.copyset->sessions().in_grace_period() ? kAlways : Timestamp{now.ns - kOpenReportDelay.count()};
+    const Status s = tree.CheckInode(InodeId(inode), trashed_since);
+    return s.code() == Code::kAccessDenied &&
+                   target.copyset->session_table().HasOpen(session, {target.fs, InodeId(inode)})
                ? Status()
                : s;
   }
   Status HasDirectory(uint64_t dir) const { return tree.CheckDirectory(InodeId(dir)); }
 
-  // One that is not there may be somebody else's tomorrow: what outlasts the request must not name it.
+  Status Check(const meta::Operand& operand) const {
+    switch (operand.role) {
+      case meta::Role::kInode:
+        return Has(operand.inode.value);
+      case meta::Role::kInodeOrAncestor:
+        return tree.IsAncestorOfTop(operand.inode) ? Status() : Has(operand.inode.value);
+      case meta::Role::kLinkSource:
+        return tree.CheckInode(operand.inode, std::nullopt);
+      case meta::Role::kDirectory:
+        return tree.CheckDirectory(operand.inode);
+      case meta::Role::kTrash:
+        return {};
+    }
+    return Code::kAccessDenied;
+  }
+
+  // What to do with the id of an inode that does not exist. The id may later belong to an inode outside the
+  // subtree, so it must be hidden from requests whose effect outlasts them.
   enum class Missing { kHide, kPass };
   Result<uint64_t> Hide(uint64_t inode, Missing missing) const {
     const Status s = Has(inode);
@@ -59,6 +80,7 @@ struct Scope {
 
 using Rules = std::map<const Descriptor*, std::function<Status(const Scope&, Message&)>>;
 
+// Adds a rule for the request types that do not have one yet.
 template <typename... Request, typename Rule>
 void Allow(Rules& rules, Rule rule) {
   (rules.emplace(Request::descriptor(),
@@ -66,8 +88,9 @@ void Allow(Rules& rules, Rule rule) {
    ...);
 }
 
-Status NeedsAll() {
-  return {Code::kAccessDenied, "the token is for a directory, and this needs one for the whole file system"};
+Status NeedsFullTokenError() {
+  return {Code::kAccessDenied,
+          "the token is confined to a directory; this operation needs a token for the whole file system"};
 }
 
 void AllowNames(Rules& rules) {
@@ -80,47 +103,45 @@ void AllowNames(Rules& rules) {
     if (in.umask() != 0 || in.gid() != 0 || in.open_order() != 0) return s.HasDirectory(in.parent_inode_id());
     return s.tree.CheckCreate(InodeId(in.parent_inode_id()), in.name(), in.mode(), in.uid(), s.now);
   });
-  // That trash_inode_id is in the trash the operations see themselves.
-  Allow<UnlinkRequest, RemoveDirectoryRequest, DeleteDentryRequest, CreateInodeRequest>(
+  Allow<DeleteDentryRequest, CreateInodeRequest>(
       rules, [](const Scope& s, auto& in) { return s.HasDirectory(in.parent_inode_id()); });
   const auto link = [](const Scope& s, const auto& in) -> Status {
     RETURN_IF_ERROR(s.tree.CheckInode(InodeId(in.inode_id()), std::nullopt));
     return s.HasDirectory(in.parent_inode_id());
   };
-  Allow<LinkRequest>(rules, link);
   Allow<CreateDentryRequest, UpdateDentryRequest>(
       rules, [link](const Scope& s, auto& in) { return link(s, in.dentry()); });
-  Allow<RenameRequest>(rules, [](const Scope& s, auto& in) -> Status {
-    RETURN_IF_ERROR(s.HasDirectory(in.parent_inode_id()));
-    return s.HasDirectory(in.new_parent_inode_id());
-  });
 }
 
 void AllowInodes(Rules& rules) {
-  Allow<GetInodeRequest>(rules, [](const Scope& s, auto& in) {
-    return s.tree.IsOnTheWay(InodeId(in.inode_id())) ? Status() : s.Has(in.inode_id());
-  });
-  Allow<UpdateInodeRequest, DeleteInodeRequest, SetXattrRequest, RemoveXattrRequest, GetXattrRequest,
-        ListXattrRequest, ListChunksRequest, ZeroRangeRequest, AllocateRequest, GetLockRequest,
-        GetDirUsageRequest>(rules, [](const Scope& s, auto& in) { return s.Has(in.inode_id()); });
-  Allow<CloneRangeRequest>(rules, [](const Scope& s, auto& in) -> Status {
-    RETURN_IF_ERROR(s.Has(in.from_inode_id()));
-    return s.Has(in.to_inode_id());
-  });
+  Allow<DeleteInodeRequest, ListChunksRequest, GetLockRequest, GetDirUsageRequest>(
+      rules, [](const Scope& s, auto& in) { return s.Has(in.inode_id()); });
   Allow<AppendChunksRequest, ReplaceChunksRequest>(
       rules, [](const Scope& s, auto& in) { return s.HideEach(in.mutable_file(), Scope::Missing::kPass); });
   Allow<SetLockRequest>(rules, [](const Scope& s, auto& in) {
     return in.lock().type() == UNLOCK ? Status() : s.Has(in.inode_id());
   });
   Allow<SetQuotaRequest>(rules, [](const Scope& s, auto& in) {
-    return InodeId(in.inode_id()) == s.tree.top() ? NeedsAll() : s.HasDirectory(in.inode_id());
+    return InodeId(in.inode_id()) == s.tree.top() ? NeedsFullTokenError() : s.HasDirectory(in.inode_id());
   });
   Allow<GetInodesRequest, OpenInodeRequest>(
       rules, [](const Scope& s, auto& in) { return s.HideEach(in.mutable_inode_id()); });
   Allow<DropLeasesRequest>(rules,
                            [](const Scope& s, auto& in) { return s.HideEach(in.mutable_open_inode_id()); });
   Allow<TouchInodesRequest>(rules, [](const Scope& s, auto& in) { return s.HideEach(in.mutable_touched()); });
-  Allow<SayLocksRequest>(rules, [](const Scope& s, auto& in) { return s.HideEach(in.mutable_held()); });
+  Allow<ReplayLocksRequest>(rules, [](const Scope& s, auto& in) { return s.HideEach(in.mutable_held()); });
+}
+
+void AllowDescribedOps(Rules& rules) {
+  meta::ForEachOpType([&rules]<typename Op>() {
+    if constexpr (HasRpc<Op>) {
+      Allow<typename OpRpc<Op>::Request>(rules, [](const Scope& s, auto& in) -> Status {
+        const Op op = OpRpc<Op>::DecodeRequest(in);
+        for (const meta::Operand& operand : op.operands()) RETURN_IF_ERROR(s.Check(operand));
+        return {};
+      });
+    }
+  });
 }
 
 const Rules& AllRules() {
@@ -128,9 +149,10 @@ const Rules& AllRules() {
     Rules rules;
     AllowNames(rules);
     AllowInodes(rules);
-    // These show and change no file; ListQuotas leaves out what is outside.
-    Allow<OpenSessionRequest, RenewSessionRequest, CloseSessionRequest, CloseInodeRequest, NewChunksRequest,
-          GetUsageRequest, ListFreedRequest, DropFreedRequest, ListQuotasRequest,
+    AllowDescribedOps(rules);  // After the hand-written rules, which take precedence.
+    // These neither reveal nor modify a file. ListQuotas filters its own result.
+    Allow<OpenSessionRequest, RenewSessionRequest, CloseSessionRequest, CloseInodeRequest,
+          AllocateObjectIdsRequest, GetUsageRequest, ListFreedRequest, DropFreedRequest, ListQuotasRequest,
           AdvanceStoreGenerationRequest>(rules, [](const Scope&, auto&) { return Status(); });
     return rules;
   }();
@@ -140,7 +162,7 @@ const Rules& AllRules() {
 }  // namespace
 
 Status CheckConfinedCall(const Message& request) {
-  return AllRules().contains(request.GetDescriptor()) ? Status() : NeedsAll();
+  return AllRules().contains(request.GetDescriptor()) ? Status() : NeedsFullTokenError();
 }
 
 Result<InodeId> Confine(const MetaTarget& target, const meta::Reader& reader, uint64_t session,

@@ -1,5 +1,6 @@
-// What a client may ask whose token is for one directory: one table of calls, each with the inodes that it
-// names. A call that is not in it is refused, so a new one is closed until somebody opens it.
+// Confines a client with a subdirectory token to its subtree (ADR 0026). An operation with a descriptor is
+// checked according to its operands, and other methods have hand-written rules. A method without a rule is
+// refused, so a new one is safe by default.
 #pragma once
 
 #include <google/protobuf/message.h>
@@ -9,17 +10,19 @@
 
 namespace curvefs::metaserver {
 
-// Before anything is done. kAccessDenied: this is not for such a token, whatever it names.
+// Returns kAccessDenied if a subdirectory token may never call this method. Needs no state.
 Status CheckConfinedCall(const google::protobuf::Message& request);
 
-// With the state that the request, of that session, is evaluated over. Gives the token's directory, or 0 if
-// it is for all; errors as of meta::Subtree. Where a call has an outcome for each inode, those out of reach
-// become 0 in `request`, which no inode is.
+// Checks the inodes that `request` names against the token's subtree in the state `reader`. Returns the root
+// of the subtree, or 0 if the token is not confined. Errors are those of meta::Subtree. If the method reports
+// a status per inode, an inode outside the subtree does not fail the request: its id in `request` is replaced
+// by 0, which is never valid.
 Result<InodeId> Confine(const MetaTarget& target, const meta::Reader& reader, uint64_t session,
                         google::protobuf::Message* request);
 
+// Like Confine, for callers that do not need the root of the subtree.
 template <typename Request>
-Status CheckReach(const MetaTarget& target, const meta::Reader& reader, Request* request) {
+Status CheckInSubtree(const MetaTarget& target, const meta::Reader& reader, Request* request) {
   const auto top = Confine(target, reader, request->header().session_id(), request);
   return top ? Status() : top.error();
 }

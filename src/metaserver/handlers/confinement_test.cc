@@ -1,4 +1,5 @@
-// What a session with a token for /ann may keep of what has left it. test/fuzz tries every call on the rest.
+// Tests the access of a token for /ann to inodes that have left that directory. test/fuzz tries every method
+// on inodes that were never inside.
 #include "metaserver/handlers/handlers_fixture_test.h"
 
 namespace curvefs::metaserver {
@@ -31,7 +32,7 @@ class ConfinementTest : public HandlersTest {
   uint64_t ann = 0, hers = 0, his = 0, session = 0, sequence = 0;
 };
 
-TEST_F(ConfinementTest, OnlyWhatWasOpenedInsideIsKept) {
+TEST_F(ConfinementTest, SessionRetainsAccessOnlyToFilesOpenedInside) {
   proto::DropLeasesRequest opened;
   for (const uint64_t inode : {hers, his, his + 1}) opened.add_open_inode_id(inode);
   opened.set_open_order(1);
@@ -56,7 +57,7 @@ TEST_F(ConfinementTest, OnlyWhatWasOpenedInsideIsKept) {
 
 TEST_F(ConfinementTest, OneFileOutsideDoesNotFailTheOthers) {
   proto::AppendChunksRequest append;
-  proto::SayLocksRequest locks;
+  proto::ReplayLocksRequest locks;
   locks.set_order(1);
   for (const uint64_t inode : {his, hers, his + 1}) {
     append.add_file()->set_inode_id(inode);
@@ -70,12 +71,12 @@ TEST_F(ConfinementTest, OneFileOutsideDoesNotFailTheOthers) {
   EXPECT_EQ(appended.file(0).status(), proto::ACCESS_DENIED);
   EXPECT_EQ(appended.file(1).status(), proto::OK);
   EXPECT_EQ(appended.file(2).status(), proto::NOT_FOUND);
-  const auto said = AsAnn<proto::SayLocksResponse>("SayLocks", locks);
-  EXPECT_EQ(std::vector(said.lost().begin(), said.lost().end()), (std::vector<uint32_t>{0, 2}));
+  const auto replayed = AsAnn<proto::ReplayLocksResponse>("ReplayLocks", locks);
+  EXPECT_EQ(std::vector(replayed.lost().begin(), replayed.lost().end()), (std::vector<uint32_t>{0, 2}));
 }
 
-// Read as the answer to Create, that to AppendChunks for no file names the root.
-TEST_F(ConfinementTest, ARememberedAnswerOpensNothing) {
+// Parsed as a CreateResponse, the cached reply to this AppendChunks names the root inode.
+TEST_F(ConfinementTest, CachedReplyOfAnotherMethodOpensNoInode) {
   proto::AppendChunksRequest append;
   append.add_file()->set_inode_id(999);
   ASSERT_EQ(CodeOf(AsAnn<proto::AppendChunksResponse>("AppendChunks", append)), Code::kOk);
@@ -83,10 +84,10 @@ TEST_F(ConfinementTest, ARememberedAnswerOpensNothing) {
   proto::CreateRequest create;
   create.set_open_order(1);
   EXPECT_EQ(CodeOf(AsAnn<proto::CreateResponse>("Create", create)), Code::kAccessDenied);
-  EXPECT_FALSE(copyset->IsOpen({fs.fs, kRootInode}));
+  EXPECT_FALSE(copyset->session_table().IsOpen({fs.fs, kRootInode}));
 }
 
-TEST_F(ConfinementTest, NothingComesBackFromTheTrashWhateverItsTimes) {
+TEST_F(ConfinementTest, TrashedFileCannotBeLinkedBackWhateverItsCtime) {
   const uint64_t trash = Make(1, ".trash", S_IFDIR | 0700).inode().inode_id();
   proto::UnlinkRequest unlink;
   unlink.set_parent_inode_id(ann);

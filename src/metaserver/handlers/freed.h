@@ -1,14 +1,14 @@
-// Calls about objects that wait for deletion, or of which most is unused: rows of handlers.cc.
+// Handlers that let clients delete freed objects and repack underused packs.
 #pragma once
 
 #include "metaserver/handlers/handlers.h"
 
 namespace curvefs::metaserver::calls {
 
-void ListFreed(const MetaTarget& target, std::string_view request, Answer answer);
-void DropFreed(const MetaTarget& target, std::string_view request, Answer answer);
-void ListSparse(const MetaTarget& target, std::string_view request, Answer answer);
+void ListFreed(const MetaTarget& target, std::string_view request, ReplyCallback reply);
+void DropFreed(const MetaTarget& target, std::string_view request, ReplyCallback reply);
+void ListUnderusedPacks(const MetaTarget& target, std::string_view request, ReplyCallback reply);
 // Clients call this to verify that they may write and delete objects.
-void AdvanceStoreGeneration(const MetaTarget& target, std::string_view request, Answer answer);
+void AdvanceStoreGeneration(const MetaTarget& target, std::string_view request, ReplyCallback reply);
 
 }  // namespace curvefs::metaserver::calls

@@ -2,9 +2,12 @@
 
 #include <algorithm>
 #include <array>
+#include <type_traits>
 #include <utility>
+#include <vector>
 
 #include "base/bytes.h"
+#include "base/format.h"
 #include "metaserver/handlers/freed.h"
 #include "metaserver/handlers/handler_call.h"
 #include "metaserver/handlers/inodes.h"
@@ -25,34 +28,23 @@ namespace {
 using proto::MetaCall;
 using std::to_underlying;
 
-constexpr auto kMethods = std::to_array<MetaMethod>({
+// The methods with hand-written handlers. Lookup, ReadDir and Create are among them although they have
+// descriptors, because their RPCs have additional features.
+constexpr auto kHandWrittenMethods = std::to_array<MetaMethod>({
     {to_underlying(MetaCall::kGetDentry), "GetDentry", false, &Run<&calls::GetDentry>},
     {to_underlying(MetaCall::kListDentry), "ListDentry", false, &Run<&calls::ListDentry>},
     {to_underlying(MetaCall::kCreateDentry), "CreateDentry", true, &Run<&calls::CreateDentry>},
     {to_underlying(MetaCall::kUpdateDentry), "UpdateDentry", true, &Run<&calls::UpdateDentry>},
     {to_underlying(MetaCall::kDeleteDentry), "DeleteDentry", true, &Run<&calls::DeleteDentry>},
-    {to_underlying(MetaCall::kGetInode), "GetInode", false, &Run<&calls::GetInode>},
-    {to_underlying(MetaCall::kCreateInode), "CreateInode", true, &calls::MakeInode},
-    {to_underlying(MetaCall::kUpdateInode), "UpdateInode", true, &Run<&calls::UpdateInode>},
+    {to_underlying(MetaCall::kCreateInode), "CreateInode", true, &calls::CreateInode},
     {to_underlying(MetaCall::kDeleteInode), "DeleteInode", true, &calls::DeleteInode},
     {to_underlying(MetaCall::kLookup), "Lookup", false, &Run<&calls::Lookup>},
     {to_underlying(MetaCall::kReadDir), "ReadDir", false, &Run<&calls::ReadDir>},
     {to_underlying(MetaCall::kCreate), "Create", true, &Run<&calls::Create>},
-    {to_underlying(MetaCall::kLink), "Link", true, &Run<&calls::Link>},
-    {to_underlying(MetaCall::kUnlink), "Unlink", true, &Run<&calls::Unlink>},
-    {to_underlying(MetaCall::kRemoveDirectory), "RemoveDirectory", true, &Run<&calls::RemoveDirectory>},
-    {to_underlying(MetaCall::kRename), "Rename", true, &Run<&calls::Rename>},
-    {to_underlying(MetaCall::kSetXattr), "SetXattr", true, &Run<&calls::SetXattr>},
-    {to_underlying(MetaCall::kRemoveXattr), "RemoveXattr", true, &Run<&calls::RemoveXattr>},
-    {to_underlying(MetaCall::kGetXattr), "GetXattr", false, &Run<&calls::GetXattr>},
-    {to_underlying(MetaCall::kListXattr), "ListXattr", false, &Run<&calls::ListXattr>},
     {to_underlying(MetaCall::kListChunks), "ListChunks", false, &Run<&calls::ListChunks>},
     {to_underlying(MetaCall::kAppendChunks), "AppendChunks", true, &Run<&calls::AppendChunks>},
     {to_underlying(MetaCall::kReplaceChunks), "ReplaceChunks", true, &Run<&calls::ReplaceChunks>},
-    {to_underlying(MetaCall::kZeroRange), "ZeroRange", true, &Run<&calls::ZeroRange>},
-    {to_underlying(MetaCall::kAllocate), "Allocate", true, &Run<&calls::Allocate>},
-    {to_underlying(MetaCall::kCloneRange), "CloneRange", true, &Run<&calls::CloneRange>},
-    {to_underlying(MetaCall::kNewChunks), "NewChunks", true, &calls::NewChunks},
+    {to_underlying(MetaCall::kAllocateObjectIds), "AllocateObjectIds", true, &calls::AllocateObjectIds},
     {to_underlying(MetaCall::kGetUsage), "GetUsage", false, &Run<&calls::GetUsage>},
     {to_underlying(MetaCall::kOpenSession), "OpenSession", true, &calls::OpenSession},
     {to_underlying(MetaCall::kRenewSession), "RenewSession", true, &calls::RenewSession},
@@ -61,7 +53,7 @@ constexpr auto kMethods = std::to_array<MetaMethod>({
     {to_underlying(MetaCall::kCloseInode), "CloseInode", false, &calls::CloseInode},
     {to_underlying(MetaCall::kSetLock), "SetLock", false, &calls::SetLock},
     {to_underlying(MetaCall::kGetLock), "GetLock", false, &calls::GetLock},
-    {to_underlying(MetaCall::kSayLocks), "SayLocks", false, &calls::SayLocks},
+    {to_underlying(MetaCall::kReplayLocks), "ReplayLocks", false, &calls::ReplayLocks},
     {to_underlying(MetaCall::kListFreed), "ListFreed", false, &calls::ListFreed},
     {to_underlying(MetaCall::kDropFreed), "DropFreed", true, &calls::DropFreed},
     {to_underlying(MetaCall::kTouchInodes), "TouchInodes", true, &Run<&calls::TouchInodes>},
@@ -85,33 +77,65 @@ constexpr auto kMethods = std::to_array<MetaMethod>({
     {to_underlying(MetaCall::kResumeChanges), "ResumeChanges", false, &calls::ResumeChanges},
     {to_underlying(MetaCall::kReadState), "ReadState", false, &calls::ReadState},
     {to_underlying(MetaCall::kUnpinState), "UnpinState", false, &calls::UnpinState},
-    {to_underlying(MetaCall::kListSparse), "ListSparse", false, &calls::ListSparse},
+    {to_underlying(MetaCall::kListUnderusedPacks), "ListUnderusedPacks", false, &calls::ListUnderusedPacks},
     {to_underlying(MetaCall::kAdvanceStoreGeneration), "AdvanceStoreGeneration", true,
      &calls::AdvanceStoreGeneration},
 });
 
+// The handler of an operation that has a descriptor.
+template <typename Op, typename Rpc = proto::OpRpc<Op>>
+Status ServeOp(std::conditional_t<meta::kIsMutation<Op>, meta::Txn, const meta::Reader>& state,
+               const typename Rpc::Request& in, typename Rpc::Response* out) {
+  RETURN_IF_ERROR(Rpc::Validate(in));
+  ASSIGN_OR_RETURN(auto reply, Rpc::DecodeRequest(in).Evaluate(state));
+  Rpc::EncodeReply(state.fs().fs, std::move(reply), out);
+  return {};
+}
+
+constexpr uint16_t kFirstMethodNumber = to_underlying(MetaCall::kGetDentry);
+
+// Returns the table, indexed by number - kFirstMethodNumber. A hand-written row overrides a generated one.
+std::vector<MetaMethod> BuildMethodTable() {
+  std::vector<MetaMethod> table;
+  const auto add = [&table](const MetaMethod& method) {
+    const size_t index = method.number - kFirstMethodNumber;
+    table.resize(std::max(table.size(), index + 1));
+    table[index] = method;
+  };
+  meta::ForEachOpType([&add]<typename Op>() {
+    if constexpr (proto::HasRpc<Op>) {
+      using Rpc = proto::OpRpc<Op>;
+      add({to_underlying(Rpc::kCall), Rpc::kName, meta::kIsMutation<Op>, &Run<&ServeOp<Op>>});
+    }
+  });
+  for (const MetaMethod& method : kHandWrittenMethods) add(method);
+  for (const MetaMethod& method : table) CURVEFS_CHECK(method.run != nullptr);
+  return table;
+}
+
 }  // namespace
 
 std::span<const MetaMethod> MetaMethods() {
-  return kMethods;
+  static const std::vector<MetaMethod> table = BuildMethodTable();
+  return table;
 }
 
 const MetaMethod* FindMetaMethod(uint16_t number) {
-  static_assert(std::ranges::is_sorted(kMethods, {}, &MetaMethod::number));
-  static_assert(kMethods.back().number - kMethods.front().number + size_t{1} == kMethods.size());
-  const auto at = static_cast<size_t>(number - kMethods.front().number);
-  return number >= kMethods.front().number && at < kMethods.size() ? &kMethods[at] : nullptr;
+  const auto methods = MetaMethods();
+  const auto index = static_cast<size_t>(number - kFirstMethodNumber);
+  return number >= kFirstMethodNumber && index < methods.size() ? &methods[index] : nullptr;
 }
 
 const MetaMethod* FindMetaMethod(std::string_view name) {
-  auto it = std::ranges::find(kMethods, name, &MetaMethod::name);
-  return it == kMethods.end() ? nullptr : &*it;
+  const auto methods = MetaMethods();
+  const auto it = std::ranges::find(methods, name, &MetaMethod::name);
+  return it == methods.end() ? nullptr : &*it;
 }
 
 std::string FailureOf(const MetaTarget& target, const Status& status) {
   if (status.code() == Code::kLocked) return EncodeLocked(status, target.copyset->locked_by());
   if (status.code() != Code::kNotLeader) return EncodeFailure(status, 0, "");
-  target.group->Stir();
+  target.group->Wake();
   const raft::ReplicaId leader = target.group->status().leader;
   return EncodeFailure(status, leader.value, leader ? target.address_of(leader) : std::string());
 }
@@ -121,18 +145,30 @@ uint64_t PrincipalOf(const proto::RequestHeader& header) {
 }
 
 Status CheckSessionOwner(const MetaTarget& target, const proto::RequestHeader& header) {
-  if (!target.copyset->SessionBelongsToOther(header.session_id(), target.principal)) return {};
-  return {Code::kNotPermitted, "session " + std::to_string(header.session_id()) +
-                                   " was opened with another token; open a session with this token"};
+  if (!target.copyset->session_table().BelongsToOther(header.session_id(), target.principal)) return {};
+  return {Code::kNotPermitted,
+          fmt::format("session {} was opened with another token; open a session with this token",
+                      header.session_id())};
+}
+
+Status TouchSession(const MetaTarget& target, const proto::RequestHeader& header) {
+  if (target.copyset->sessions().KeepAlive(header.session_id(), header.acknowledged())) return {};
+  return {Code::kFenced,
+          fmt::format("session {} does not exist or has expired; open a new session", header.session_id())};
+}
+
+Status TooManyItems(std::string_view items, size_t limit) {
+  return {Code::kTooBig, fmt::format("too many {} in one request; the limit is {}", items, limit)};
 }
 
 Status CheckHeader(const MetaTarget& target, const proto::RequestHeader& header) {
-  // Only who leads knows for sure; others say who that is.
   const FsId fs(header.fs_id());
-  if (target.let_in && *target.let_in != fs) return {Code::kInvalid, "a request with more than one header"};
-  if (fs != target.fs && target.group->status().leads && !target.copyset->Holds(fs)) {
-    return {Code::kNotFound, "copyset " + std::to_string(header.copyset_id()) +
-                                 " holds nothing of file system " + std::to_string(header.fs_id())};
+  if (target.authorized_fs && *target.authorized_fs != fs)
+    return {Code::kInvalid, "malformed request: it has more than one header"};
+  // A follower's state may lag, so only the leader checks this. A follower redirects the client later.
+  if (fs != target.fs && target.group->status().leads && !target.copyset->file_systems().Contains(fs)) {
+    return {Code::kNotFound, fmt::format("copyset {} holds no partition of file system {}",
+                                         header.copyset_id(), header.fs_id())};
   }
   return {};
 }

@@ -1,10 +1,11 @@
-// Handlers: the metadata service of a copyset, request bytes in, response bytes out. It knows no transport:
-// gRPC and the hot wire both end here.
+// The dispatch table of MetaServerService. A handler decodes a request, checks it, evaluates it in the
+// copyset and encodes the response. Handlers know nothing about the transport, so gRPC and the RPC transport
+// share them.
 //
-// One row of MetaMethods is one call of MetaServerService: decoded, checked, evaluated in the copyset,
-// encoded. A new operation is one more row.
+// An operation with a descriptor gets its row automatically (ADR 0040). The other methods have hand-written
+// handlers, which handlers.cc lists.
 //
-// Everything on the loop of the copyset.
+// Handlers run on the copyset's event loop.
 #pragma once
 
 #include <cstdint>
@@ -21,42 +22,47 @@
 
 namespace curvefs::metaserver {
 
-// What a handler works on.
+// The copyset that a request is addressed to, and what its sender may do there. Cheap to copy. The copyset
+// and the group outlive every request.
 struct MetaTarget {
   ReplicatedCopyset* copyset = nullptr;
   raft::Group* group = nullptr;
-  FsId fs;  // whom the copyset was made for; it may hold others too
-  // Where a replica is to be found; empty if it is not known.
+  // The file system that the copyset was created for. Decoding replaces it with the one in the request,
+  // because a copyset can hold several.
+  FsId fs;
+  // Returns the address of a replica, or an empty string if it is unknown.
   std::function<std::string(raft::ReplicaId)> address_of;
-  // If it is not empty, the request must be for that one: the one of which its token was looked at.
-  std::optional<FsId> let_in;
-  // The directory that this token is for, "/a/b" (confinement.h). Null: all.
+  // The file system for which the token was verified. If set, the request must name the same one.
+  std::optional<FsId> authorized_fs;
+  // The directory to which the token is confined, such as "/a/b" (see confinement.h), or null.
   std::shared_ptr<const std::string> subdir;
-  bool read_only = false;            // the token is
-  std::shared_ptr<ClientLink> link;  // of the client that asks; null: it cannot be told anything later
+  bool read_only = false;            // The token is read-only.
+  std::shared_ptr<ClientLink> link;  // Sends lease recalls to the client. Null if the transport cannot.
   // Identifies the token of the request; 0: it has none. Sessions, pins and object grants belong to a
   // principal. Set when the request is decoded.
   uint64_t principal = 0;
 };
 
-// Called exactly once, perhaps before the call returns, with an encoded response.
-using Answer = std::function<void(std::string)>;
+// Receives the encoded response. Called exactly once, possibly before the handler returns.
+using ReplyCallback = std::function<void(std::string)>;
 
 struct MetaMethod {
-  uint16_t number;        // on the hot wire; never reused
-  std::string_view name;  // in MetaServerService
-  bool changes;
-  void (*run)(const MetaTarget& target, std::string_view request, Answer answer);
+  uint16_t number;        // A proto::MetaCall.
+  std::string_view name;  // The name in MetaServerService.
+  bool mutates;           // The method may modify replicated state.
+  void (*run)(const MetaTarget& target, std::string_view request, ReplyCallback reply);
 };
+// Returns all methods, ordered by number.
 std::span<const MetaMethod> MetaMethods();
+// These return null for an unknown method.
 const MetaMethod* FindMetaMethod(uint16_t number);
 const MetaMethod* FindMetaMethod(std::string_view name);
 
-// The bounds of an answer that lists: a client asks again for what is behind.
+// The limits of one page of a listing. The client requests the rest with another call.
 inline constexpr size_t kMaxListed = 10'000;
 inline constexpr size_t kMaxListedBytes = 1 << 20;
 
-// The encoded failure of a call that came to this target.
+// Encodes an error response, with the leader hint for kNotLeader or the lock holder for kLocked.
 std::string FailureOf(const MetaTarget& target, const Status& status);
 
 }  // namespace curvefs::metaserver

@@ -1,4 +1,4 @@
-// A copyset with one replica, and its calls, for tests of handlers.
+// A fixture that runs handlers against a copyset on a simulated disk.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -25,7 +25,7 @@ struct NoTransport final : raft::Transport {
   void Send(raft::Message) override {}
   void Send(raft::SnapshotChunk) override {}
   void Send(raft::SnapshotReply) override {}
-  bool Hears(raft::GroupId, raft::ReplicaId) const override { return false; }
+  bool IsPeerAlive(raft::GroupId, raft::ReplicaId) const override { return false; }
 };
 struct Syncer final : raft::LogSyncer {
   explicit Syncer(ManualLoop& on, raft::LogStore& of) : loop(on), log(of) {}
@@ -43,7 +43,7 @@ struct Inline final : Background {
   ManualLoop& loop;
 };
 
-// A server of one copyset, whose replica is one of `voters`.
+// Serves replica 1 of one copyset.
 class HandlersTest : public testing::Test {
  protected:
   HandlersTest() {
@@ -55,24 +55,25 @@ class HandlersTest : public testing::Test {
     engine = raft::MakeEtcdEngine();
     host = std::make_unique<raft::Host>(raft::GroupOptions(), *engine, *log, transport, *syncer);
   }
-  // With no voters: again, from the disk.
+  // Creates the copyset or, without `voters`, restarts it from the disk.
   void Start(std::vector<raft::ReplicaId> voters = {}) {
     const raft::GroupId id(5);
-    const bool again = voters.empty();
+    const bool restart = voters.empty();
     host->Close(id);
     auto opened =
         ReplicatedCopyset::Open(disk, "/copyset", {.voters = std::move(voters)}, fs, loop, background);
     ASSERT_TRUE(opened.has_value()) << opened.error().ToString();
     copyset = *std::move(opened);
-    auto group =
-        again ? host->Open(id, raft::ReplicaId(1), *copyset) : host->Create(id, raft::ReplicaId(1), *copyset);
+    auto group = restart ? host->Open(id, raft::ReplicaId(1), copyset->state_machine())
+                         : host->Create(id, raft::ReplicaId(1), copyset->state_machine());
     ASSERT_TRUE(group.has_value());
     copyset->Attach(*group);
     target = {.copyset = copyset.get(), .group = *group, .fs = fs.fs, .address_of = [](raft::ReplicaId of) {
                 return "host" + std::to_string(of.value);
               }};
     if ((*group)->status().members.voters.size() > 1) return;
-    // One that has just begun may have promised its vote to a leader before.
+    // A restarted replica may still be bound by a promise to the previous leader, so the election can take a
+    // while.
     for (int i = 0; i < 10'000 && !(*group)->leads(); ++i) {
       if (i % 100 == 0) host->Tick();
       if (i % 1'000 == 0) (*group)->Campaign();
@@ -84,7 +85,7 @@ class HandlersTest : public testing::Test {
     ASSERT_NO_FATAL_FAILURE(Start(voters));
     if (voters.size() > 1) return;
     std::optional<Status> formatted;
-    copyset->Change(
+    copyset->Mutate(
         [](meta::Txn& txn) -> Status {
           meta::MakeRoot(txn, 0755, 0, 0);
           return {};
@@ -96,7 +97,6 @@ class HandlersTest : public testing::Test {
   void Turn() {
     host->Pump();
     loop.Advance(std::chrono::milliseconds(1));
-    host->FlushNow();
   }
   std::string Raw(std::string_view name, std::string_view request) {
     const MetaMethod* method = FindMetaMethod(name);
@@ -104,14 +104,14 @@ class HandlersTest : public testing::Test {
       ADD_FAILURE() << name;
       return {};
     }
-    std::optional<std::string> answer;
+    std::optional<std::string> reply;
     method->run(target, request, [&](std::string bytes) {
-      EXPECT_FALSE(answer.has_value()) << "answered twice";
-      answer = std::move(bytes);
+      EXPECT_FALSE(reply.has_value()) << "the handler replied twice";
+      reply = std::move(bytes);
     });
-    for (int i = 0; i < 1000 && !answer; ++i) Turn();
-    EXPECT_TRUE(answer.has_value()) << name;
-    return answer.value_or("");
+    for (int i = 0; i < 1000 && !reply; ++i) Turn();
+    EXPECT_TRUE(reply.has_value()) << name;
+    return reply.value_or("");
   }
   template <typename Response, typename Request>
   Response Call(std::string_view name, Request request) {
@@ -133,7 +133,7 @@ class HandlersTest : public testing::Test {
     return StatusOf(response.header()).code();
   }
 
-  // Another file system in the copyset.
+  // Adds another file system to the copyset.
   Status Format(uint32_t id, const std::string& uuid,
                 std::vector<PartitionId> partitions = {PartitionId(0)}) {
     std::optional<Status> formatted;
@@ -148,7 +148,7 @@ class HandlersTest : public testing::Test {
     return formatted.value_or(Status(Code::kTimedOut));
   }
 
-  uint32_t now = 1;  // the file system that calls are for
+  uint32_t now = 1;  // The file system that Call addresses.
   ManualLoop loop;
   SimDisk disk;
   NoTransport transport;

@@ -1,4 +1,4 @@
-// Every call of MetaServerService over a copyset with one replica, and with a leader that is none.
+// Tests the methods of MetaServerService against a single-replica copyset and against a follower.
 #include "metaserver/handlers/handlers.h"
 
 #include <gtest/gtest.h>
@@ -6,14 +6,14 @@
 #include <deque>
 #include <set>
 
-#include "meta/ops/content.h"
+#include "meta/ops/file_data.h"
 #include "metaserver/handlers/handlers_fixture_test.h"
 #include "metaserver/space.h"
 
 namespace curvefs::metaserver {
 namespace {
 
-TEST_F(HandlersTest, EveryCallOfTheServiceHasOneRow) {
+TEST_F(HandlersTest, EveryMethodOfTheServiceHasOneRow) {
   const auto* service = proto::GetInodeRequest::descriptor()->file()->FindServiceByName("MetaServerService");
   ASSERT_NE(service, nullptr);
   std::set<std::string_view> rows;
@@ -29,7 +29,7 @@ TEST_F(HandlersTest, EveryCallOfTheServiceHasOneRow) {
   EXPECT_EQ(FindMetaMethod(uint16_t{60'000}), nullptr);
 }
 
-TEST_F(HandlersTest, NamesAndAttributes) {
+TEST_F(HandlersTest, ServesNamespaceAndAttributeOperations) {
   Open({raft::ReplicaId(1)});
   const auto dir = Make(1, "d", S_IFDIR | 0755);
   ASSERT_EQ(CodeOf(dir), Code::kOk);
@@ -57,7 +57,7 @@ TEST_F(HandlersTest, NamesAndAttributes) {
   const auto changed = Call<proto::UpdateInodeResponse>("UpdateInode", set);
   EXPECT_EQ(changed.inode().mode(), S_IFREG | 0600u);
   EXPECT_EQ(changed.inode().length(), 100u);
-  EXPECT_EQ(changed.inode().uid(), 10u) << "not given: as it was";
+  EXPECT_EQ(changed.inode().uid(), 10u) << "an absent attribute is unchanged";
 
   proto::LookupRequest lookup;
   lookup.set_parent_inode_id(d);
@@ -100,12 +100,12 @@ TEST_F(HandlersTest, NamesAndAttributes) {
   EXPECT_EQ(CodeOf(Call<proto::RemoveDirectoryResponse>("RemoveDirectory", rmdir)), Code::kOk);
 }
 
-TEST_F(HandlersTest, PlainCalls) {
+TEST_F(HandlersTest, ServesBasicDentryAndInodeMethods) {
   Open({raft::ReplicaId(1)});
   proto::CreateInodeRequest make;
   proto::CreateDentryRequest name;
   name.mutable_dentry()->set_parent_inode_id(1);
-  // With the fields of the specification alone: of every type, a directory too.
+  // CreateInode followed by CreateDentry works for every file type, including directories.
   make.set_symlink("target");
   for (const uint32_t type : {S_IFDIR, S_IFREG, S_IFLNK, S_IFIFO}) {
     make.set_mode(type | 0755);
@@ -141,7 +141,7 @@ TEST_F(HandlersTest, PlainCalls) {
   EXPECT_EQ(found.dentry().inode_id(), inode.inode_id());
   EXPECT_EQ(found.dentry().type(), static_cast<uint32_t>(S_IFREG >> 12));
 
-  // The name comes to stand for another file.
+  // Point the name at another file.
   const auto other = Make(1, "b").inode();
   proto::UpdateDentryRequest update;
   *update.mutable_dentry() = name.dentry();
@@ -151,7 +151,7 @@ TEST_F(HandlersTest, PlainCalls) {
   EXPECT_EQ(updated.replaced().inode_id(), inode.inode_id());
   EXPECT_EQ(updated.replaced().nlink(), 0u);
   EXPECT_EQ(Call<proto::GetDentryResponse>("GetDentry", get).dentry().inode_id(), other.inode_id());
-  EXPECT_EQ(CodeOf(Call<proto::UpdateDentryResponse>("UpdateDentry", update)), Code::kOk) << "as it is";
+  EXPECT_EQ(CodeOf(Call<proto::UpdateDentryResponse>("UpdateDentry", update)), Code::kOk) << "idempotent";
 
   proto::DeleteInodeRequest gone;
   gone.set_inode_id(other.inode_id());
@@ -160,7 +160,7 @@ TEST_F(HandlersTest, PlainCalls) {
   EXPECT_TRUE(Call<proto::DeleteInodeResponse>("DeleteInode", gone).gone());
   EXPECT_EQ(CodeOf(Call<proto::DeleteInodeResponse>("DeleteInode", gone)), Code::kNotFound);
 
-  // Directories too.
+  // DeleteDentry also removes directories.
   Make(1, "dir", S_IFDIR | 0755);
   proto::DeleteDentryRequest remove;
   remove.set_parent_inode_id(1);
@@ -168,8 +168,8 @@ TEST_F(HandlersTest, PlainCalls) {
   EXPECT_EQ(Call<proto::DeleteDentryResponse>("DeleteDentry", remove).inode().nlink(), 0u);
 }
 
-// Both ways to go through a directory show each entry once, also while others come and go.
-TEST_F(HandlersTest, Listings) {
+// ListDentry resumes by name and ReadDir by cookie.
+TEST_F(HandlersTest, ListingsReturnEachEntryOnce) {
   Open({raft::ReplicaId(1)});
   std::set<std::string> names;
   for (int i = 0; i < 50; ++i) {
@@ -188,7 +188,7 @@ TEST_F(HandlersTest, Listings) {
     if (page.dentry_size() == 0) break;
     for (const auto& dentry : page.dentry()) by_name.insert(dentry.name());
     list.set_last(page.dentry().rbegin()->name());
-    unlink.set_name(list.last());  // the place is there without the name
+    unlink.set_name(list.last());  // Remove and recreate the name that the next page resumes after.
     EXPECT_EQ(CodeOf(Call<proto::UnlinkResponse>("Unlink", unlink)), Code::kOk);
     Make(1, list.last());
   }
@@ -212,7 +212,7 @@ TEST_F(HandlersTest, Listings) {
   EXPECT_EQ(CodeOf(Call<proto::ListDentryResponse>("ListDentry", list)), Code::kNotFound);
 }
 
-TEST_F(HandlersTest, ContentAndExtendedAttributes) {
+TEST_F(HandlersTest, ServesFileDataAndXattrOperations) {
   Open({raft::ReplicaId(1)});
   const uint64_t f = Make(1, "f").inode().inode_id(), g = Make(1, "g").inode().inode_id();
   proto::SetXattrRequest xattr;
@@ -233,11 +233,11 @@ TEST_F(HandlersTest, ContentAndExtendedAttributes) {
   EXPECT_EQ(CodeOf(Call<proto::RemoveXattrResponse>("RemoveXattr", remove)), Code::kOk);
   EXPECT_EQ(CodeOf(Call<proto::GetXattrResponse>("GetXattr", get)), Code::kNoAttribute);
 
-  proto::NewChunksRequest chunks;
-  EXPECT_EQ(CodeOf(Call<proto::NewChunksResponse>("NewChunks", chunks)), Code::kInvalid);
+  proto::AllocateObjectIdsRequest chunks;
+  EXPECT_EQ(CodeOf(Call<proto::AllocateObjectIdsResponse>("AllocateObjectIds", chunks)), Code::kInvalid);
   chunks.set_count(3);
-  const uint64_t chunk = Call<proto::NewChunksResponse>("NewChunks", chunks).chunk_id();
-  EXPECT_EQ(Call<proto::NewChunksResponse>("NewChunks", chunks).chunk_id(), chunk + 3);
+  const uint64_t chunk = Call<proto::AllocateObjectIdsResponse>("AllocateObjectIds", chunks).chunk_id();
+  EXPECT_EQ(Call<proto::AllocateObjectIdsResponse>("AllocateObjectIds", chunks).chunk_id(), chunk + 3);
 
   proto::AppendChunksRequest append;
   for (uint64_t file : {f, uint64_t{77}}) {
@@ -254,7 +254,6 @@ TEST_F(HandlersTest, ContentAndExtendedAttributes) {
   ASSERT_EQ(appended.file_size(), 2);
   EXPECT_EQ(appended.file(0).inode().length(), 1000u);
   EXPECT_EQ(appended.file(0).chunk(0).records(), 1u);
-  EXPECT_TRUE(appended.file(0).has_attributes());
   EXPECT_EQ(appended.file(0).inode().mtime_ns(), 1234);
   EXPECT_EQ(appended.file(1).status(), proto::NOT_FOUND);
   append.mutable_file(0)->mutable_chunk(0)->set_size(10);
@@ -299,22 +298,22 @@ TEST_F(HandlersTest, ContentAndExtendedAttributes) {
   EXPECT_EQ(Call<proto::ListChunksResponse>("ListChunks", records).chunk(0).chunk_id(), chunk + 2);
 
   EXPECT_EQ(Call<proto::GetUsageResponse>("GetUsage", proto::GetUsageRequest()).inodes(), 2u)
-      << "all but the root";
+      << "the root is not counted";
 }
 
-// ---- What sessions have open
+// ---- Open files, orphans, locks and freed objects
 
 class OpenFilesTest : public HandlersTest {
  protected:
   uint64_t OpenSession() {
     return Call<proto::OpenSessionResponse>("OpenSession", proto::OpenSessionRequest()).session_id();
   }
-  Code OpenInode(uint64_t session, uint64_t inode, uint64_t order, bool again = false) {
+  Code OpenInode(uint64_t session, uint64_t inode, uint64_t order, bool replay = false) {
     proto::OpenInodeRequest request;
     request.mutable_header()->set_session_id(session);
     request.add_inode_id(inode);
     request.set_order(order);
-    request.set_again(again);
+    request.set_replay(replay);
     const auto response = Call<proto::OpenInodeResponse>("OpenInode", request);
     if (CodeOf(response) != Code::kOk) return CodeOf(response);
     EXPECT_EQ(response.term(), target.group->status().term);
@@ -343,9 +342,9 @@ class OpenFilesTest : public HandlersTest {
     request.set_inode_id(inode);
     return CodeOf(Call<proto::GetInodeResponse>("GetInode", request)) == Code::kOk;
   }
-  void Housekeep(int times = 1) {
+  void RunMaintenance(int times = 1) {
     for (; times > 0; --times) {
-      copyset->Housekeep();
+      copyset->RunMaintenance();
       for (int i = 0; i < 10; ++i) Turn();
     }
   }
@@ -356,7 +355,7 @@ class OpenFilesTest : public HandlersTest {
   }
 };
 
-TEST_F(OpenFilesTest, GetLaterAccessTimesManyAtOnce) {
+TEST_F(OpenFilesTest, TouchInodesOnlyRaisesAccessTimes) {
   Open({raft::ReplicaId(1)});
   const proto::Inode made = Make(1, "f").inode();
   auto touch = [&](uint64_t inode, int64_t atime, int times) {
@@ -376,12 +375,12 @@ TEST_F(OpenFilesTest, GetLaterAccessTimesManyAtOnce) {
   EXPECT_EQ(get().atime_ns(), made.atime_ns() + 5);
   EXPECT_EQ(get().ctime_ns(), made.ctime_ns());
   EXPECT_EQ(touch(made.inode_id(), made.atime_ns() + 3, 1), Code::kOk);
-  EXPECT_EQ(get().atime_ns(), made.atime_ns() + 5) << "what comes late changes nothing";
-  EXPECT_EQ(touch(99, 5, 1), Code::kOk) << "gone";
+  EXPECT_EQ(get().atime_ns(), made.atime_ns() + 5) << "an older time is ignored";
+  EXPECT_EQ(touch(99, 5, 1), Code::kOk) << "a missing inode is skipped";
   EXPECT_EQ(touch(99, 5, 2'001), Code::kTooBig);
 }
 
-TEST_F(OpenFilesTest, AreOpenedWithTheirAttributesIfAskedFor) {
+TEST_F(OpenFilesTest, OpenReturnsAttributesOnRequest) {
   Open({raft::ReplicaId(1)});
   const uint64_t session = OpenSession(), f = Make(1, "f").inode().inode_id();
   proto::OpenInodeRequest request;
@@ -393,11 +392,11 @@ TEST_F(OpenFilesTest, AreOpenedWithTheirAttributesIfAskedFor) {
   const auto response = Call<proto::OpenInodeResponse>("OpenInode", request);
   ASSERT_EQ(response.status_size(), 2);
   EXPECT_EQ(response.status(1), proto::NOT_FOUND);
-  ASSERT_EQ(response.inode_size(), 1) << "only of those that are there";
+  ASSERT_EQ(response.inode_size(), 1) << "only for inodes that exist";
   EXPECT_EQ(response.inode(0).inode_id(), f);
 }
 
-TEST_F(OpenFilesTest, StayWithoutANameUntilTheyAreClosed) {
+TEST_F(OpenFilesTest, UnlinkedFileSurvivesUntilClosed) {
   Open({raft::ReplicaId(1)});
   const uint64_t one = OpenSession(), two = OpenSession(), f = Make(1, "f").inode().inode_id();
   EXPECT_EQ(OpenInode(one, f, 1), Code::kOk);
@@ -405,90 +404,90 @@ TEST_F(OpenFilesTest, StayWithoutANameUntilTheyAreClosed) {
   EXPECT_EQ(OpenInode(one, 99, 2), Code::kNotFound);
   EXPECT_EQ(OpenInode(77, f, 1), Code::kFenced);
   Unlink("f");
-  Housekeep(2);
+  RunMaintenance(2);
   EXPECT_TRUE(Exists(f));
   EXPECT_EQ(Delete(f), Code::kBusy);
   EXPECT_EQ(CloseInode(one, f, 3), Code::kOk);
-  Housekeep(2);
-  EXPECT_TRUE(Exists(f)) << "the other one has it";
-  // Who has it open can be asked for it; a late copy of an open or close changes nothing.
+  RunMaintenance(2);
+  EXPECT_TRUE(Exists(f)) << "the other session has it open";
+  // An orphan that is open can be opened again. A delayed duplicate of a close has no effect.
   EXPECT_EQ(OpenInode(one, f, 4), Code::kOk);
   EXPECT_EQ(CloseInode(one, f, 3), Code::kOk);
   EXPECT_EQ(CloseInode(two, f, 2), Code::kOk);
-  Housekeep(2);
+  RunMaintenance(2);
   EXPECT_TRUE(Exists(f));
   EXPECT_EQ(CloseInode(one, f, 5), Code::kOk);
-  // It was looked up before its name went, perhaps.
+  // An intact orphan can be opened, because the client may have looked it up before the unlink.
   EXPECT_EQ(OpenInode(two, f, 6), Code::kOk);
-  Housekeep(2);
+  RunMaintenance(2);
   EXPECT_TRUE(Exists(f));
   EXPECT_EQ(CloseInode(two, f, 7), Code::kOk);
-  Housekeep(2);
+  RunMaintenance(2);
   EXPECT_FALSE(Exists(f));
   EXPECT_EQ(OpenInode(two, f, 8), Code::kNotFound);
 }
 
-// Not once its content is going.
-TEST_F(OpenFilesTest, ReclaimingKeepsUpWithDeleting) {
+TEST_F(OpenFilesTest, PurgingKeepsUpWithUnlinks) {
   Open({raft::ReplicaId(1)});
   uint64_t last = 0;
   for (int i = 0; i < 1000; ++i) {
     last = Make(1, "f").inode().inode_id();
     Unlink("f");
   }
-  Housekeep(2);
+  RunMaintenance(2);
   for (int i = 0; i < 100; ++i) Turn();
   EXPECT_FALSE(Exists(last));
 }
 
-TEST_F(OpenFilesTest, LargeFilesAreReclaimedInSmallTurnsWithoutPause) {
+TEST_F(OpenFilesTest, LargeFilesArePurgedInConsecutiveSmallBatches) {
   Open({raft::ReplicaId(1)});
   std::vector<uint64_t> files;
   for (int i = 0; i < 10; ++i) {
     meta::AppendRequest request{.inode = InodeId(files.emplace_back(Make(1, "f").inode().inode_id()))};
-    for (uint64_t at = 0; at < kReclaimSlice; ++at)
+    for (uint64_t at = 0; at < OrphanPurger::kBatchRecords; ++at)
       request.records.push_back({.offset = at * kBlockSize, .len = 1});
-    copyset->Change([&](meta::Txn& txn) { return meta::AppendChunks(txn, request); }, [](const auto&) {});
+    copyset->Mutate([&](meta::Txn& txn) { return meta::AppendChunks(txn, request); }, [](const auto&) {});
     Unlink("f");
   }
-  Housekeep(1);
+  RunMaintenance(1);
   const uint64_t syncs = host->syncs();
-  Housekeep(1);
+  RunMaintenance(1);
   EXPECT_GE(host->syncs() - syncs, files.size());
   for (const uint64_t file : files) EXPECT_FALSE(Exists(file));
 }
 
-TEST_F(OpenFilesTest, AChangeThatNoReplicaCouldApplyIsRefused) {
+TEST_F(OpenFilesTest, OversizedMutationIsRejected) {
   Open({raft::ReplicaId(1)});
   Status outcome;
-  copyset->Change(
+  copyset->Mutate(
       [&](meta::Txn& txn) {
         for (uint64_t i = 0; i <= kMaxBatchRecords; ++i)
           txn.Set(meta::ChunkKey(target.fs, InodeId(99), 0, i), "x");
         return Status();
       },
       [&](const Status& s) { outcome = s; });
-  EXPECT_EQ(CodeOf(Make(1, "it goes on")), Code::kOk);
+  EXPECT_EQ(CodeOf(Make(1, "next")), Code::kOk);
   EXPECT_EQ(outcome.code(), Code::kTooBig);
 }
 
-TEST_F(OpenFilesTest, OneMachineDoesNotGetAllSessions) {
+TEST_F(OpenFilesTest, SessionsPerMachineAreLimited) {
   Open({raft::ReplicaId(1)});
   for (size_t i = 0; i < kMaxMachineSessions; ++i) ASSERT_NE(OpenSession(), 0u);
   EXPECT_EQ(OpenSession(), 0u);
   std::optional<Result<uint64_t>> other;
-  copyset->OpenSession("", "another", 0, [&](Result<uint64_t> session) { other = std::move(session); });
+  copyset->sessions().OpenSession("", "another", 0,
+                                  [&](Result<uint64_t> session) { other = std::move(session); });
   Make(1, "commits");
   EXPECT_TRUE(other && other->has_value());
 }
 
-TEST_F(OpenFilesTest, ADamagedOrphanDoesNotKeepOthersFromBeingReclaimed) {
+TEST_F(OpenFilesTest, CorruptOrphanDoesNotBlockThePurgeOfOthers) {
   Open({raft::ReplicaId(1)});
   const InodeId damaged(Make(1, "damaged").inode().inode_id());
   const uint64_t behind = Make(1, "behind").inode().inode_id();
   const meta::AppendRequest large{.inode = damaged, .records = {{.offset = 10 * kBlockSize, .len = 1}}};
-  copyset->Change([&](meta::Txn& txn) { return meta::AppendChunks(txn, large); }, [](const auto&) {});
-  copyset->Change(
+  copyset->Mutate([&](meta::Txn& txn) { return meta::AppendChunks(txn, large); }, [](const auto&) {});
+  copyset->Mutate(
       [&](meta::Txn& txn) {
         txn.Set(meta::ChunkKey(target.fs, damaged, 0, 99), "garbage");
         return Status();
@@ -496,35 +495,35 @@ TEST_F(OpenFilesTest, ADamagedOrphanDoesNotKeepOthersFromBeingReclaimed) {
       [](const auto&) {});
   Unlink("damaged");
   Unlink("behind");
-  for (int look = 0; look < 3; ++look) Housekeep(1);
+  for (int look = 0; look < 3; ++look) RunMaintenance(1);
   EXPECT_TRUE(Exists(damaged.value));
   EXPECT_FALSE(Exists(behind));
 }
 
-TEST_F(OpenFilesTest, AnOrphanThatGetsANameIsForgotten) {
+TEST_F(OpenFilesTest, LinkedOrphanIsNoLongerTracked) {
   Open({raft::ReplicaId(1)});
   const OpenFile named{target.fs, InodeId(Make(1, "f").inode().inode_id())};
-  copyset->AwaitName(named);
-  Housekeep(62);
-  EXPECT_FALSE(copyset->IsWhole(named));
+  copyset->orphans().WaitForLink(named);
+  RunMaintenance(62);
+  EXPECT_FALSE(copyset->orphans().IsIntact(named));
 }
 
-TEST_F(OpenFilesTest, WhatIsBeingReclaimedCannotBeOpened) {
+TEST_F(OpenFilesTest, OpenFailsOnceThePurgeHasStarted) {
   Open({raft::ReplicaId(1)});
   const uint64_t one = OpenSession(), f = Make(1, "f").inode().inode_id();
   EXPECT_EQ(OpenInode(one, f, 1), Code::kOk);
   Unlink("f");
   EXPECT_EQ(CloseInode(one, f, 2), Code::kOk);
-  Housekeep(1);  // whoever relied on it may say yet that it is open
+  RunMaintenance(1);  // The first pass leaves time for a delayed report that the file is open.
   EXPECT_EQ(OpenInode(one, f, 3), Code::kOk);
   EXPECT_EQ(CloseInode(one, f, 4), Code::kOk);
-  copyset->Housekeep();  // begins
+  copyset->RunMaintenance();  // Starts the purge.
   EXPECT_EQ(OpenInode(one, f, 5), Code::kNotFound);
-  Housekeep(2);
+  RunMaintenance(2);
   EXPECT_FALSE(Exists(f));
 }
 
-TEST_F(OpenFilesTest, AreClosedWithTheirSession) {
+TEST_F(OpenFilesTest, FilesAreClosedWhenTheirSessionEnds) {
   Open({raft::ReplicaId(1)});
   const uint64_t closed = OpenSession(), fenced = OpenSession(), alive = OpenSession();
   std::vector<uint64_t> files;
@@ -536,20 +535,20 @@ TEST_F(OpenFilesTest, AreClosedWithTheirSession) {
   proto::CloseSessionRequest close;
   close.mutable_header()->set_session_id(closed);
   EXPECT_EQ(CodeOf(Call<proto::CloseSessionResponse>("CloseSession", close)), Code::kOk);
-  Housekeep(2);
+  RunMaintenance(2);
   EXPECT_FALSE(Exists(files[0]));
   EXPECT_TRUE(Exists(files[1]));
   for (int i = 0; i < 4; ++i) {
     loop.Advance(std::chrono::seconds(10));
     EXPECT_EQ(Renew(alive), Code::kOk);
-    Housekeep(2);
+    RunMaintenance(2);
   }
   EXPECT_EQ(Renew(fenced), Code::kFenced);
   EXPECT_FALSE(Exists(files[1]));
   EXPECT_TRUE(Exists(files[2]));
 }
 
-TEST_F(OpenFilesTest, CanBeMadeOpen) {
+TEST_F(OpenFilesTest, CreateCanAlsoOpenTheFile) {
   Open({raft::ReplicaId(1)});
   const uint64_t session = OpenSession();
   proto::CreateInodeRequest unnamed;
@@ -557,11 +556,11 @@ TEST_F(OpenFilesTest, CanBeMadeOpen) {
   unnamed.set_mode(S_IFREG | 0600);
   const uint64_t lost = Call<proto::CreateInodeResponse>("CreateInode", unnamed).inode().inode_id();
   unnamed.set_open_order(1);
-  EXPECT_EQ(CodeOf(Call<proto::CreateInodeResponse>("CreateInode", unnamed)), Code::kInvalid) << "by nobody";
+  EXPECT_EQ(CodeOf(Call<proto::CreateInodeResponse>("CreateInode", unnamed)), Code::kInvalid) << "no session";
   unnamed.mutable_header()->set_session_id(session);
   unnamed.mutable_header()->set_sequence(1);
   const uint64_t kept = Call<proto::CreateInodeResponse>("CreateInode", unnamed).inode().inode_id();
-  EXPECT_EQ(Call<proto::CreateInodeResponse>("CreateInode", unnamed).inode().inode_id(), kept) << "again";
+  EXPECT_EQ(Call<proto::CreateInodeResponse>("CreateInode", unnamed).inode().inode_id(), kept) << "a retry";
   proto::CreateRequest named;
   named.set_parent_inode_id(1);
   named.set_name("f");
@@ -571,21 +570,20 @@ TEST_F(OpenFilesTest, CanBeMadeOpen) {
   named.mutable_header()->set_sequence(2);
   const uint64_t f = Call<proto::CreateResponse>("Create", named).inode().inode_id();
   Unlink("f");
-  Housekeep(20);
-  EXPECT_TRUE(Exists(lost)) << "its name may be on the way";
-  Housekeep(42);
+  RunMaintenance(20);
+  EXPECT_TRUE(Exists(lost)) << "the client may still link it";
+  RunMaintenance(42);
   EXPECT_FALSE(Exists(lost));
   EXPECT_TRUE(Exists(kept));
   EXPECT_TRUE(Exists(f));
   EXPECT_EQ(CloseInode(session, f, 3), Code::kOk);
   EXPECT_EQ(CloseInode(session, kept, 3), Code::kOk);
-  Housekeep(2);
+  RunMaintenance(2);
   EXPECT_FALSE(Exists(kept));
   EXPECT_FALSE(Exists(f));
 }
 
-// However many are held, those behind them go.
-TEST_F(OpenFilesTest, HideNoneThatCanGo) {
+TEST_F(OpenFilesTest, OpenOrphansDoNotBlockThePurgeOfOthers) {
   Open({raft::ReplicaId(1)});
   const uint64_t session = OpenSession();
   uint64_t last = 0;
@@ -596,12 +594,12 @@ TEST_F(OpenFilesTest, HideNoneThatCanGo) {
     }
     Unlink("f");
   }
-  Housekeep(2);
+  RunMaintenance(2);
   EXPECT_FALSE(Exists(last));
   EXPECT_TRUE(Exists(last - 1));
 }
 
-TEST_F(OpenFilesTest, LocksAreOfTheSessionAndGoWithIt) {
+TEST_F(OpenFilesTest, LocksAreReleasedWhenTheirSessionEnds) {
   Open({raft::ReplicaId(1)});
   const uint64_t one = OpenSession(), two = OpenSession(), f = Make(1, "f").inode().inode_id();
   auto set = [&](uint64_t session, uint64_t inode, uint64_t order, proto::LockType type) {
@@ -622,7 +620,7 @@ TEST_F(OpenFilesTest, LocksAreOfTheSessionAndGoWithIt) {
   proto::GetLockRequest get;
   get.mutable_header()->set_session_id(two);
   get.set_inode_id(f);
-  EXPECT_EQ(CodeOf(Call<proto::GetLockResponse>("GetLock", get)), Code::kInvalid) << "a lock of no kind";
+  EXPECT_EQ(CodeOf(Call<proto::GetLockResponse>("GetLock", get)), Code::kInvalid) << "the lock has no kind";
   get.mutable_lock()->set_kind(proto::LOCK_RANGE);
   get.mutable_lock()->set_type(proto::WRITE_LOCK);
   get.mutable_lock()->set_last(100);
@@ -630,20 +628,20 @@ TEST_F(OpenFilesTest, LocksAreOfTheSessionAndGoWithIt) {
   EXPECT_EQ(found.lock().type(), proto::WRITE_LOCK);
   EXPECT_EQ(found.lock().last(), 9u);
   EXPECT_EQ(found.lock().pid(), 33u);
-  EXPECT_FALSE(found.of_session());
+  EXPECT_FALSE(found.same_session());
   proto::CloseSessionRequest close;
   close.mutable_header()->set_session_id(one);
   EXPECT_EQ(CodeOf(Call<proto::CloseSessionResponse>("CloseSession", close)), Code::kOk);
   EXPECT_EQ(Call<proto::GetLockResponse>("GetLock", get).lock().kind(), proto::LOCK_NONE);
   EXPECT_EQ(set(two, f, 3, proto::WRITE_LOCK), Code::kOk);
-  proto::SayLocksRequest say;
-  say.mutable_header()->set_session_id(two);
-  say.set_order(4);
-  EXPECT_EQ(CodeOf(Call<proto::SayLocksResponse>("SayLocks", say)), Code::kOk) << "none";
-  EXPECT_EQ(copyset->locks().size(), 0u);
+  proto::ReplayLocksRequest replay;
+  replay.mutable_header()->set_session_id(two);
+  replay.set_order(4);
+  EXPECT_EQ(CodeOf(Call<proto::ReplayLocksResponse>("ReplayLocks", replay)), Code::kOk) << "none";
+  EXPECT_EQ(copyset->sessions().locks().size(), 0u);
 }
 
-TEST_F(OpenFilesTest, WhoMayOnlyReadGetsNoLockOfAWriter) {
+TEST_F(OpenFilesTest, ReadOnlyTokenCannotTakeWriterLocks) {
   Open({raft::ReplicaId(1)});
   const uint64_t session = OpenSession(), f = Make(1, "f").inode().inode_id();
   target.read_only = true;
@@ -661,13 +659,13 @@ TEST_F(OpenFilesTest, WhoMayOnlyReadGetsNoLockOfAWriter) {
   EXPECT_EQ(take(proto::LOCK_RANGE, proto::WRITE_LOCK), Code::kNotPermitted);
   EXPECT_EQ(take(proto::LOCK_APPEND, proto::READ_LOCK), Code::kNotPermitted);
   EXPECT_EQ(take(proto::LOCK_APPEND, proto::WRITE_LOCK), Code::kNotPermitted);
-  proto::SayLocksRequest say;
-  say.mutable_header()->set_session_id(session);
-  say.set_order(set.order() + 1);
-  say.add_held()->set_inode_id(f);
-  *say.mutable_held(0)->mutable_lock() = set.lock();
-  EXPECT_EQ(Call<proto::SayLocksResponse>("SayLocks", say).lost_size(), 1);
-  EXPECT_EQ(copyset->locks().size(), 0u);
+  proto::ReplayLocksRequest replay;
+  replay.mutable_header()->set_session_id(session);
+  replay.set_order(set.order() + 1);
+  replay.add_held()->set_inode_id(f);
+  *replay.mutable_held(0)->mutable_lock() = set.lock();
+  EXPECT_EQ(Call<proto::ReplayLocksResponse>("ReplayLocks", replay).lost_size(), 1);
+  EXPECT_EQ(copyset->sessions().locks().size(), 0u);
 }
 
 TEST_F(OpenFilesTest, FreedObjectsAreDeletedByOneClientAtATime) {
@@ -688,26 +686,26 @@ TEST_F(OpenFilesTest, FreedObjectsAreDeletedByOneClientAtATime) {
   };
   EXPECT_EQ(list(one).object_size(), 0) << "it is in use";
   Unlink("f");
-  Housekeep(2);
+  RunMaintenance(2);
   ASSERT_EQ(list(one).object_size(), 1);
   EXPECT_EQ(list(one).object(0).chunk_id(), 7u);
   EXPECT_EQ(list(one).object(0).inode_id(), f);
-  EXPECT_EQ(list(two).object_size(), 0) << "the other is at it";
+  EXPECT_EQ(list(two).object_size(), 0) << "the job is assigned to the other session";
   EXPECT_EQ(CodeOf(list(99)), Code::kFenced);
   loop.Advance(std::chrono::seconds(25));
   EXPECT_EQ(Renew(one), Code::kOk);
   EXPECT_EQ(Renew(two), Code::kOk);
   loop.Advance(std::chrono::seconds(10));
-  ASSERT_EQ(list(two).object_size(), 1) << "the other has not come back";
+  ASSERT_EQ(list(two).object_size(), 1) << "the other session's assignment has expired";
   proto::DropFreedRequest drop;
   *drop.add_object() = list(two).object(0);
   EXPECT_EQ(CodeOf(Call<proto::DropFreedResponse>("DropFreed", drop)), Code::kOk);
   EXPECT_EQ(list(two).object_size(), 0);
-  EXPECT_TRUE(copyset->FreedFor(two, FsId(now), 1)->empty());
+  EXPECT_TRUE(copyset->object_jobs().ListFreed(two, FsId(now), 1)->empty());
 }
 
-// Two files share an object; when the larger one is gone, what is left is named, to one client at a time.
-TEST_F(OpenFilesTest, SharedObjectsThatAreMostlyUnusedAreNamed) {
+// Two files share a pack. After the larger one is purged, the pack is underused.
+TEST_F(OpenFilesTest, UnderusedPacksAreListedToOneClientAtATime) {
   Open({raft::ReplicaId(1)});
   const uint64_t one = OpenSession(), two = OpenSession();
   const uint64_t small = Make(1, "small").inode().inode_id(), large = Make(1, "large").inode().inode_id();
@@ -726,34 +724,34 @@ TEST_F(OpenFilesTest, SharedObjectsThatAreMostlyUnusedAreNamed) {
   }
   ASSERT_EQ(CodeOf(Call<proto::AppendChunksResponse>("AppendChunks", append)), Code::kOk);
   auto list = [&](uint64_t session) {
-    proto::ListSparseRequest request;
+    proto::ListUnderusedPacksRequest request;
     request.mutable_header()->set_session_id(session);
-    return Call<proto::ListSparseResponse>("ListSparse", request);
+    return Call<proto::ListUnderusedPacksResponse>("ListUnderusedPacks", request);
   };
   EXPECT_EQ(list(one).object_size(), 0) << "all of it is in use";
   Unlink("large");
-  Housekeep(2);
-  EXPECT_EQ(list(two).object_size(), 0) << "the other is at it";
-  const auto sparse = list(one);
-  ASSERT_EQ(sparse.object_size(), 1);
-  EXPECT_EQ(sparse.object(0).chunk_id(), 7u);
-  EXPECT_EQ(sparse.object(0).size(), 6000u);
-  EXPECT_EQ(sparse.object(0).inode_id_size(), 2);
-  EXPECT_EQ(sparse.last(), "");
-  proto::ListSparseRequest elsewhere;
+  RunMaintenance(2);
+  EXPECT_EQ(list(two).object_size(), 0) << "the job is assigned to the other session";
+  const auto underused = list(one);
+  ASSERT_EQ(underused.object_size(), 1);
+  EXPECT_EQ(underused.object(0).chunk_id(), 7u);
+  EXPECT_EQ(underused.object(0).size(), 6000u);
+  EXPECT_EQ(underused.object(0).inode_id_size(), 2);
+  EXPECT_EQ(underused.last(), "");
+  proto::ListUnderusedPacksRequest elsewhere;
   elsewhere.mutable_header()->set_session_id(one);
   elsewhere.set_after("somewhere else");
-  EXPECT_EQ(CodeOf(Call<proto::ListSparseResponse>("ListSparse", elsewhere)), Code::kInvalid);
+  EXPECT_EQ(CodeOf(Call<proto::ListUnderusedPacksResponse>("ListUnderusedPacks", elsewhere)), Code::kInvalid);
   EXPECT_EQ(CodeOf(list(99)), Code::kFenced);
 }
 
-TEST_F(HandlersTest, WhatIsNoRequestIsRefused) {
+TEST_F(HandlersTest, MalformedOrMisaddressedRequestsAreRejected) {
   Open({raft::ReplicaId(1)});
   for (const MetaMethod& method : MetaMethods()) {
     proto::CloseSessionResponse response;
     ASSERT_TRUE(response.ParseFromString(Raw(method.name, "\xff\xff\xff")));
     EXPECT_EQ(CodeOf(response), Code::kInvalid) << method.name;
-    // Another file system.
+    // A file system that the copyset does not hold.
     proto::CloseSessionRequest request;
     request.mutable_header()->set_fs_id(9);
     ASSERT_TRUE(response.ParseFromString(Raw(method.name, request.SerializeAsString())));
@@ -761,27 +759,27 @@ TEST_F(HandlersTest, WhatIsNoRequestIsRefused) {
   }
 }
 
-// Names, ids, usage, open files and limits of one are nothing to the other.
-TEST_F(OpenFilesTest, FileSystemsInOneCopysetKeepApart) {
+// Each file system has its own names, ids, usage, open files and quotas.
+TEST_F(OpenFilesTest, FileSystemsInOneCopysetAreIsolated) {
   Open({raft::ReplicaId(1)});
   const uint64_t mine = Make(1, "f").inode().inode_id();
   now = 2;
-  EXPECT_EQ(CodeOf(Make(1, "f")), Code::kNotFound) << "not here yet";
+  EXPECT_EQ(CodeOf(Make(1, "f")), Code::kNotFound) << "not formatted yet";
   const Status made = Format(2, "two");
   ASSERT_TRUE(made.ok()) << made.ToString();
-  EXPECT_TRUE(Format(2, "two").ok()) << "the same again";
+  EXPECT_TRUE(Format(2, "two").ok()) << "idempotent";
   EXPECT_EQ(Format(2, "another").code(), Code::kExists);
   const auto theirs = Make(1, "f");
   ASSERT_EQ(CodeOf(theirs), Code::kOk);
   EXPECT_EQ(theirs.inode().fs_id(), 2u);
-  EXPECT_EQ(theirs.inode().inode_id(), mine) << "each counts for itself";
+  EXPECT_EQ(theirs.inode().inode_id(), mine) << "each has its own inode counter";
   EXPECT_EQ(CodeOf(Make(1, "f")), Code::kExists);
   EXPECT_EQ(CodeOf(Make(1, "g")), Code::kOk);
   EXPECT_EQ(Call<proto::GetUsageResponse>("GetUsage", proto::GetUsageRequest()).inodes(), 2u);
   now = 1;
   EXPECT_EQ(Call<proto::GetUsageResponse>("GetUsage", proto::GetUsageRequest()).inodes(), 1u);
 
-  // Open in the one, it goes in the other.
+  // An open inode in one file system does not protect the same id in the other.
   now = 2;
   const uint64_t session = OpenSession();
   EXPECT_EQ(OpenInode(session, mine, 1), Code::kOk);
@@ -790,17 +788,17 @@ TEST_F(OpenFilesTest, FileSystemsInOneCopysetKeepApart) {
   now = 1;
   EXPECT_TRUE(Exists(mine));
   Unlink("f");
-  Housekeep(2);
+  RunMaintenance(2);
   EXPECT_FALSE(Exists(mine));
   now = 2;
   EXPECT_TRUE(Exists(mine)) << "it is open here";
 
-  // A limit of the one refuses nothing to the other.
+  // A quota of one file system does not limit the other.
   std::optional<Status> limited;
   copyset->SetQuota(FsId(2), kRootInode, {.bytes = 0, .inodes = 3}, [&](Status s) { limited = s; });
   for (int i = 0; i < 100 && !limited; ++i) Turn();
   ASSERT_TRUE(limited && limited->ok()) << (limited ? limited->ToString() : "");
-  Housekeep(2);
+  RunMaintenance(2);
   Code code = Code::kOk;
   for (int i = 0; i < 5 && code == Code::kOk; ++i) code = CodeOf(Make(1, "n" + std::to_string(i)));
   EXPECT_EQ(code, Code::kNoSpace);
@@ -810,7 +808,7 @@ TEST_F(OpenFilesTest, FileSystemsInOneCopysetKeepApart) {
   EXPECT_EQ(CodeOf(Make(1, "f")), Code::kNotFound);
 }
 
-TEST_F(HandlersTest, ReplicasThatDoNotLeadSayWhoDoes) {
+TEST_F(HandlersTest, FollowerRedirectsToTheLeader) {
   Open({raft::ReplicaId(1), raft::ReplicaId(2), raft::ReplicaId(3)});
   raft::Message heartbeat;
   heartbeat.type = raft::MessageType::kHeartbeat;

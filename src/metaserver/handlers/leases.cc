@@ -7,7 +7,7 @@
 namespace curvefs::metaserver {
 namespace {
 
-std::pair<InodeId, uint8_t> Itself(const proto::Inode& inode) {
+std::pair<InodeId, uint8_t> LeaseOnInode(const proto::Inode& inode) {
   const bool is_dir = S_ISDIR(inode.mode());
   return {InodeId(inode.inode_id()),
           is_dir ? LeaseTable::kAttributes | LeaseTable::kDentry : LeaseTable::kAttributes};
@@ -15,46 +15,46 @@ std::pair<InodeId, uint8_t> Itself(const proto::Inode& inode) {
 
 }  // namespace
 
-KeptParts PartsOf(const proto::LookupRequest& in, const proto::LookupResponse& out) {
-  KeptParts parts{{InodeId(in.parent_inode_id()), LeaseTable::kNames}};
-  if (out.has_inode()) parts.push_back(Itself(out.inode()));
+LeasedParts LeasedPartsOf(const proto::LookupRequest& in, const proto::LookupResponse& out) {
+  LeasedParts parts{{InodeId(in.parent_inode_id()), LeaseTable::kNames}};
+  if (out.has_inode()) parts.push_back(LeaseOnInode(out.inode()));
   return parts;
 }
 
-KeptParts PartsOf(const proto::GetInodeRequest&, const proto::GetInodeResponse& out) {
-  return {Itself(out.inode())};
+LeasedParts LeasedPartsOf(const proto::GetInodeRequest&, const proto::GetInodeResponse& out) {
+  return {LeaseOnInode(out.inode())};
 }
 
-KeptParts PartsOf(const proto::GetInodesRequest&, const proto::GetInodesResponse& out) {
-  KeptParts parts;
+LeasedParts LeasedPartsOf(const proto::GetInodesRequest&, const proto::GetInodesResponse& out) {
+  LeasedParts parts;
   for (const proto::Inode& inode : out.inode()) {
-    if (inode.inode_id() != 0) parts.push_back(Itself(inode));
+    if (inode.inode_id() != 0) parts.push_back(LeaseOnInode(inode));
   }
   return parts;
 }
 
-KeptParts PartsOf(const proto::ReadDirRequest& in, const proto::ReadDirResponse& out) {
+LeasedParts LeasedPartsOf(const proto::ReadDirRequest& in, const proto::ReadDirResponse& out) {
   if (!in.with_inodes()) return {};
-  KeptParts parts{{InodeId(in.dir_inode_id()), LeaseTable::kNames}};
+  LeasedParts parts{{InodeId(in.dir_inode_id()), LeaseTable::kNames}};
   for (const proto::Inode& inode : out.inode()) {
-    if (inode.inode_id() != 0) parts.push_back(Itself(inode));
+    if (inode.inode_id() != 0) parts.push_back(LeaseOnInode(inode));
   }
   return parts;
 }
 
-KeptParts PartsOf(const proto::OpenInodeRequest&, const proto::OpenInodeResponse& out) {
-  KeptParts parts;
-  for (const proto::Inode& inode : out.inode()) parts.push_back(Itself(inode));
+LeasedParts LeasedPartsOf(const proto::OpenInodeRequest&, const proto::OpenInodeResponse& out) {
+  LeasedParts parts;
+  for (const proto::Inode& inode : out.inode()) parts.push_back(LeaseOnInode(inode));
   return parts;
 }
 
-KeptParts PartsOf(const proto::ListChunksRequest& in, const proto::ListChunksResponse&) {
+LeasedParts LeasedPartsOf(const proto::ListChunksRequest& in, const proto::ListChunksResponse&) {
   return {{InodeId(in.inode_id()), LeaseTable::kAttributes}};
 }
 
-void GiveLeases(const MetaTarget& target, const proto::RequestHeader& in, const KeptParts& parts,
-                proto::ResponseHeader* out) {
-  const auto grant = target.copyset->KeepLeases(target.fs, in.session_id(), target.link, parts);
+void GrantLeases(const MetaTarget& target, const proto::RequestHeader& in, const LeasedParts& parts,
+                 proto::ResponseHeader* out) {
+  const auto grant = target.copyset->read_leases().Grant(target.fs, in.session_id(), target.link, parts);
   if (grant.epoch == 0) return;
   out->set_lease_epoch(grant.epoch);
   out->set_lease_us(
@@ -64,24 +64,29 @@ void GiveLeases(const MetaTarget& target, const proto::RequestHeader& in, const 
 
 namespace calls {
 
-void DropLeases(const MetaTarget& at, std::string_view bytes, Answer answer) {
+void DropLeases(const MetaTarget& at, std::string_view bytes, ReplyCallback reply) {
   MetaTarget target = at;
-  auto request = Decode<proto::DropLeasesRequest>(target, bytes, answer);
+  auto request = Decode<proto::DropLeasesRequest>(target, bytes, reply);
   if (!request) return;
-  if (!target.group->leads()) return answer(FailureOf(target, Code::kNotLeader));
-  // No more than it may keep can it have opened without asking.
-  constexpr int kMost = LeaseTable::Bounds().of_session;
-  if (request->open_inode_id_size() > kMost) request->mutable_open_inode_id()->Truncate(kMost);
-  if (!CheckReach(target, target.copyset->Proposed(target.fs), request.get()).ok())
+  if (!target.group->leads()) return reply(FailureOf(target, Code::kNotLeader));
+  // A client opens an inode without a request only if it has a lease on it, so the lease limit bounds this
+  // list.
+  constexpr int kLimit = LeaseTable::Bounds().items_per_session;
+  if (request->open_inode_id_size() > kLimit) request->mutable_open_inode_id()->Truncate(kLimit);
+  if (!CheckInSubtree(target, target.copyset->ProposedState(target.fs), request.get()).ok())
     request->clear_open_inode_id();
   const uint64_t session = request->header().session_id();
   for (const uint64_t id : request->open_inode_id()) {
     if (id == 0) continue;
-    // Of a session that has ended nothing is open.
-    if (!target.copyset->NoteOpen(session, {target.fs, InodeId(id)}, request->open_order()).ok()) break;
+    // This fails if the session has expired, and then it has nothing open.
+    if (!target.copyset->session_table()
+             .RecordOpen(session, {target.fs, InodeId(id)}, request->open_order())
+             .ok())
+      break;
   }
-  target.copyset->LeasesDropped(session, request->number(), std::chrono::microseconds(request->places_us()));
-  answer(proto::DropLeasesResponse().SerializeAsString());
+  target.copyset->read_leases().AcknowledgeRecall(session, request->number(),
+                                                  std::chrono::microseconds(request->dentry_ttl_us()));
+  reply(proto::DropLeasesResponse().SerializeAsString());
 }
 
 }  // namespace calls

@@ -1,4 +1,4 @@
-// DropLeases of MetaServerService, and which parts of inodes the answers to other calls say.
+// Read leases: the DropLeases handler, and the leases that each kind of response carries.
 #pragma once
 
 #include <cstdint>
@@ -11,24 +11,24 @@
 
 namespace curvefs::metaserver::calls {
 
-void DropLeases(const MetaTarget& target, std::string_view request, Answer answer);
+void DropLeases(const MetaTarget& target, std::string_view request, ReplyCallback reply);
 
 }  // namespace curvefs::metaserver::calls
 
 namespace curvefs::metaserver {
 
-using KeptParts = std::vector<std::pair<InodeId, uint8_t>>;
+using LeasedParts = std::vector<std::pair<InodeId, uint8_t>>;
 
-// What a client keeps of an answer (LeaseTable::Part).
-KeptParts PartsOf(const proto::LookupRequest& in, const proto::LookupResponse& out);
-KeptParts PartsOf(const proto::GetInodeRequest& in, const proto::GetInodeResponse& out);
-KeptParts PartsOf(const proto::GetInodesRequest& in, const proto::GetInodesResponse& out);
-KeptParts PartsOf(const proto::ReadDirRequest& in, const proto::ReadDirResponse& out);
-KeptParts PartsOf(const proto::OpenInodeRequest& in, const proto::OpenInodeResponse& out);
-KeptParts PartsOf(const proto::ListChunksRequest& in, const proto::ListChunksResponse& out);
+// Return the inodes that a client may cache from a response, each with a mask of LeaseTable::Part.
+LeasedParts LeasedPartsOf(const proto::LookupRequest& in, const proto::LookupResponse& out);
+LeasedParts LeasedPartsOf(const proto::GetInodeRequest& in, const proto::GetInodeResponse& out);
+LeasedParts LeasedPartsOf(const proto::GetInodesRequest& in, const proto::GetInodesResponse& out);
+LeasedParts LeasedPartsOf(const proto::ReadDirRequest& in, const proto::ReadDirResponse& out);
+LeasedParts LeasedPartsOf(const proto::OpenInodeRequest& in, const proto::OpenInodeResponse& out);
+LeasedParts LeasedPartsOf(const proto::ListChunksRequest& in, const proto::ListChunksResponse& out);
 
-// Within the callback of the read: says it in the header, if the client keeps leases.
-void GiveLeases(const MetaTarget& target, const proto::RequestHeader& in, const KeptParts& parts,
-                proto::ResponseHeader* out);
+// Grants the leases and describes the grant in `out`. Must be called while the read is being evaluated.
+void GrantLeases(const MetaTarget& target, const proto::RequestHeader& in, const LeasedParts& parts,
+                 proto::ResponseHeader* out);
 
 }  // namespace curvefs::metaserver

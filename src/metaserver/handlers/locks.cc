@@ -6,20 +6,15 @@
 namespace curvefs::metaserver::calls {
 namespace {
 
-Status Heard(const MetaTarget& target, const proto::RequestHeader& header) {
-  if (target.copyset->KeepAlive(header.session_id(), header.acknowledged())) return {};
-  return {Code::kFenced, "there is no such session, or it has ended"};
+Status CheckLocksKnown(const MetaTarget& target) {
+  if (target.copyset->sessions().locks_known()) return {};
+  return {Code::kUnavailable, "the new leader is waiting for clients to replay their locks; retry"};
 }
 
-Status Known(const MetaTarget& target) {
-  if (target.copyset->locks_known()) return {};
-  return {Code::kUnavailable, "sessions have time yet to say what they have locked"};
-}
-
-Result<meta::FileLock> FromWire(uint64_t session, const proto::FileLock& in) {
+Result<meta::FileLock> DecodeFileLock(uint64_t session, const proto::FileLock& in) {
   if (in.kind() < proto::LOCK_RANGE || in.kind() > proto::LOCK_APPEND || in.type() < proto::UNLOCK ||
       in.type() > proto::WRITE_LOCK || in.last() < in.begin())
-    return Fail(Code::kInvalid, "a lock that makes no sense");
+    return Fail(Code::kInvalid, "invalid file lock: unknown kind or type, or an empty range");
   return meta::FileLock{.kind = static_cast<meta::LockKind>(in.kind()),
                         .type = static_cast<meta::LockType>(in.type()),
                         .session = session,
@@ -29,31 +24,34 @@ Result<meta::FileLock> FromWire(uint64_t session, const proto::FileLock& in) {
                         .pid = in.pid()};
 }
 
-// As with a descriptor that is open for reading: fcntl(2) gives it no write lock, flock(2) does.
-bool MayTake(const MetaTarget& target, const meta::FileLock& lock) {
+// A read-only token acts like a descriptor opened for reading: flock(2) allows it a write lock, fcntl(2) does
+// not.
+bool MayAcquire(const MetaTarget& target, const meta::FileLock& lock) {
   if (!target.read_only || lock.type == meta::LockType::kUnlock) return true;
   return lock.kind != meta::LockKind::kAppend &&
          (lock.kind != meta::LockKind::kRange || lock.type == meta::LockType::kRead);
 }
 
-Status Setting(const MetaTarget& target, const meta::Reader& reader, const proto::SetLockRequest& in,
-               proto::SetLockResponse*) {
-  RETURN_IF_ERROR(Heard(target, in.header()));
-  ASSIGN_OR_RETURN(const meta::FileLock lock, FromWire(in.header().session_id(), in.lock()));
-  if (!MayTake(target, lock)) return {Code::kNotPermitted, "the token allows to read only"};
+Status ServeSetLock(const MetaTarget& target, const meta::Reader& reader, const proto::SetLockRequest& in,
+                    proto::SetLockResponse*) {
+  RETURN_IF_ERROR(TouchSession(target, in.header()));
+  ASSIGN_OR_RETURN(const meta::FileLock lock, DecodeFileLock(in.header().session_id(), in.lock()));
+  if (!MayAcquire(target, lock))
+    return {Code::kNotPermitted, "cannot take a write lock with a read-only token; use a read-write token"};
   if (lock.type != meta::LockType::kUnlock) {
-    RETURN_IF_ERROR(Known(target));
+    RETURN_IF_ERROR(CheckLocksKnown(target));
     if (auto found = reader.GetInode(InodeId(in.inode_id())); !found) return found.error();
   }
-  return target.copyset->SetLock(in.order(), {target.fs, InodeId(in.inode_id())}, lock);
+  return target.copyset->sessions().SetLock(in.order(), {target.fs, InodeId(in.inode_id())}, lock);
 }
 
-Status Getting(const MetaTarget& target, const meta::Reader&, const proto::GetLockRequest& in,
-               proto::GetLockResponse* out) {
-  RETURN_IF_ERROR(Heard(target, in.header()));
-  ASSIGN_OR_RETURN(const meta::FileLock lock, FromWire(in.header().session_id(), in.lock()));
-  RETURN_IF_ERROR(Known(target));
-  const meta::FileLock* held = target.copyset->locks().Conflict({target.fs, InodeId(in.inode_id())}, lock);
+Status ServeGetLock(const MetaTarget& target, const meta::Reader&, const proto::GetLockRequest& in,
+                    proto::GetLockResponse* out) {
+  RETURN_IF_ERROR(TouchSession(target, in.header()));
+  ASSIGN_OR_RETURN(const meta::FileLock lock, DecodeFileLock(in.header().session_id(), in.lock()));
+  RETURN_IF_ERROR(CheckLocksKnown(target));
+  const meta::FileLock* held =
+      target.copyset->sessions().locks().Conflict({target.fs, InodeId(in.inode_id())}, lock);
   if (held == nullptr) return {};
   proto::FileLock* lock_out = out->mutable_lock();
   lock_out->set_kind(static_cast<proto::LockKind>(held->kind));
@@ -62,43 +60,43 @@ Status Getting(const MetaTarget& target, const meta::Reader&, const proto::GetLo
   lock_out->set_begin(held->begin);
   lock_out->set_last(held->last);
   lock_out->set_pid(held->pid);
-  out->set_of_session(held->session == lock.session);
+  out->set_same_session(held->session == lock.session);
   return {};
 }
 
-Status Saying(const MetaTarget& target, const meta::Reader&, const proto::SayLocksRequest& in,
-              proto::SayLocksResponse* out) {
-  RETURN_IF_ERROR(Heard(target, in.header()));
-  // One more: a lock that was changed in its middle.
-  if (in.held_size() > static_cast<int>(kMaxSessionLocks) + 2)
-    return {Code::kTooBig, "too many locks in one request"};
+Status ServeReplayLocks(const MetaTarget& target, const meta::Reader&, const proto::ReplayLocksRequest& in,
+                        proto::ReplayLocksResponse* out) {
+  RETURN_IF_ERROR(TouchSession(target, in.header()));
+  // Modifying the middle of a locked range splits it, so a session can exceed the limit by two.
+  if (in.held_size() > static_cast<int>(kMaxSessionLocks) + 2) return TooManyItems("locks", kMaxSessionLocks);
   std::vector<std::pair<OpenFile, meta::FileLock>> held;
-  std::vector<uint32_t> places;  // of those, in the request
-  for (uint32_t place = 0; const auto& said : in.held()) {
-    ASSIGN_OR_RETURN(const meta::FileLock lock, FromWire(in.header().session_id(), said.lock()));
-    if (said.inode_id() == 0 || !MayTake(target, lock)) {  // 0: out of its token's reach by now
-      out->add_lost(place++);
+  std::vector<uint32_t> indexes;  // The index in the request of each element of `held`.
+  for (uint32_t index = 0; const auto& replayed : in.held()) {
+    ASSIGN_OR_RETURN(const meta::FileLock lock, DecodeFileLock(in.header().session_id(), replayed.lock()));
+    if (replayed.inode_id() == 0 ||
+        !MayAcquire(target, lock)) {  // Inode 0: the file has left the token's subtree.
+      out->add_lost(index++);
       continue;
     }
-    held.push_back({{target.fs, InodeId(said.inode_id())}, lock});
-    places.push_back(place++);
+    held.push_back({{target.fs, InodeId(replayed.inode_id())}, lock});
+    indexes.push_back(index++);
   }
   ASSIGN_OR_RETURN(const auto lost,
-                   target.copyset->locks().SayAgain(in.header().session_id(), in.order(), held));
-  for (const size_t i : lost) out->add_lost(places[i]);
+                   target.copyset->sessions().locks().Replay(in.header().session_id(), in.order(), held));
+  for (const size_t i : lost) out->add_lost(indexes[i]);
   return {};
 }
 
 }  // namespace
 
-void SetLock(const MetaTarget& target, std::string_view bytes, Answer answer) {
-  AtLeader(&Setting, target, bytes, std::move(answer));
+void SetLock(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+  RunAtLeader(&ServeSetLock, target, bytes, std::move(reply));
 }
-void GetLock(const MetaTarget& target, std::string_view bytes, Answer answer) {
-  AtLeader(&Getting, target, bytes, std::move(answer));
+void GetLock(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+  RunAtLeader(&ServeGetLock, target, bytes, std::move(reply));
 }
-void SayLocks(const MetaTarget& target, std::string_view bytes, Answer answer) {
-  AtLeader(&Saying, target, bytes, std::move(answer), Locks::kNone);
+void ReplayLocks(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+  RunAtLeader(&ServeReplayLocks, target, bytes, std::move(reply), kControlRequest);
 }
 
 }  // namespace curvefs::metaserver::calls

@@ -4,8 +4,8 @@
 
 #include "meta/ops/create.h"
 #include "meta/ops/names.h"
-#include "meta/ops/rename.h"
 #include "metaserver/handlers/handlers.h"
+#include "proto/meta_methods.h"
 #include "proto/meta_wire.h"
 
 namespace curvefs::metaserver::calls {
@@ -20,12 +20,12 @@ void PutDentry(const Reader& reader, InodeId parent, std::string_view name, cons
   out->set_type(dentry.type);
 }
 
-size_t CountOf(uint32_t asked) {
-  return asked == 0 ? kMaxListed : std::min<size_t>(asked, kMaxListed);
+size_t PageSize(uint32_t requested) {
+  return requested == 0 ? kMaxListed : std::min<size_t>(requested, kMaxListed);
 }
 
-// Removes the name, whatever it stands for.
-Result<meta::Inode> Remove(Txn& txn, InodeId parent, std::string_view name) {
+// Removes a dentry of any type: rmdir for a directory, unlink otherwise.
+Result<meta::Inode> RemoveEntry(Txn& txn, InodeId parent, std::string_view name) {
   ASSIGN_OR_RETURN(const meta::Inode inode, meta::Lookup(txn, parent, name));
   return inode.is_dir() ? meta::RemoveDirectory(txn, parent, name) : meta::Unlink(txn, parent, name);
 }
@@ -44,7 +44,7 @@ Status ListDentry(const Reader& reader, const proto::ListDentryRequest& in, prot
   const InodeId dir(in.dir_inode_id());
   if (in.last().size() > kMaxName) return Code::kNameTooLong;
   if (auto found = reader.GetDirectory(dir); !found) return found.error();
-  const size_t count = CountOf(in.count());
+  const size_t count = PageSize(in.count());
   size_t bytes = 0;
   return meta::ListDirectoryAfter(reader, dir, in.last(), [&](const meta::ListedEntry& entry) {
     proto::Dentry* dentry = out->add_dentry();
@@ -58,7 +58,7 @@ Status ListDentry(const Reader& reader, const proto::ListDentryRequest& in, prot
 Status CreateDentry(Txn& txn, const proto::CreateDentryRequest& in, proto::CreateDentryResponse* out) {
   const proto::Dentry& d = in.dentry();
   if (d.fs_id() != 0 && d.fs_id() != txn.fs().fs.value)
-    return {Code::kInvalid, "the dentry is of another file system than the request"};
+    return {Code::kInvalid, "the dentry's fs_id differs from the one in the request header"};
   const InodeId id(d.inode_id()), parent(d.parent_inode_id());
   ASSIGN_OR_RETURN(meta::Inode inode, txn.GetInode(id));
   if (inode.is_dir() && inode.nlink == 0) {
@@ -85,7 +85,7 @@ Status UpdateDentry(Txn& txn, const proto::UpdateDentryRequest& in, proto::Updat
     ToWire(txn.fs().fs, same, out->mutable_replaced());
     return {};
   }
-  ASSIGN_OR_RETURN(const meta::Inode replaced, Remove(txn, parent, d.name()));
+  ASSIGN_OR_RETURN(const meta::Inode replaced, RemoveEntry(txn, parent, d.name()));
   ASSIGN_OR_RETURN(const meta::Inode inode, meta::Link(txn, InodeId(d.inode_id()), parent, d.name()));
   ToWire(txn.fs().fs, inode, out->mutable_inode());
   ToWire(txn.fs().fs, replaced, out->mutable_replaced());
@@ -93,7 +93,7 @@ Status UpdateDentry(Txn& txn, const proto::UpdateDentryRequest& in, proto::Updat
 }
 
 Status DeleteDentry(Txn& txn, const proto::DeleteDentryRequest& in, proto::DeleteDentryResponse* out) {
-  ASSIGN_OR_RETURN(const meta::Inode inode, Remove(txn, InodeId(in.parent_inode_id()), in.name()));
+  ASSIGN_OR_RETURN(const meta::Inode inode, RemoveEntry(txn, InodeId(in.parent_inode_id()), in.name()));
   ToWire(txn.fs().fs, inode, out->mutable_inode());
   return {};
 }
@@ -105,7 +105,7 @@ Status Lookup(const Reader& reader, const proto::LookupRequest& in, proto::Looku
   if (inode) {
     ToWire(reader.fs().fs, *inode, out->mutable_inode());
   } else if (inode.error().code() == Code::kWrongPartition) {
-    out->set_elsewhere_inode_id(dentry.inode.value);
+    out->set_remote_inode_id(dentry.inode.value);
   } else {
     return inode.error();
   }
@@ -115,7 +115,7 @@ Status Lookup(const Reader& reader, const proto::LookupRequest& in, proto::Looku
 Status ReadDir(const Reader& reader, const proto::ReadDirRequest& in, proto::ReadDirResponse* out) {
   const InodeId dir(in.dir_inode_id());
   if (auto found = reader.GetDirectory(dir); !found) return found.error();
-  const size_t count = CountOf(in.count());
+  const size_t count = PageSize(in.count());
   size_t bytes = 0;
   RETURN_IF_ERROR(meta::ListDirectory(reader, dir, in.cookie(), [&](const meta::ListedEntry& entry) {
     proto::Dentry* dentry = out->add_dentry();
@@ -126,73 +126,26 @@ Status ReadDir(const Reader& reader, const proto::ReadDirRequest& in, proto::Rea
   }));
   if (!in.with_inodes()) return {};
   for (int i = 0; i < out->dentry_size() && bytes < kMaxListedBytes; ++i) {
-    proto::Inode* answer = out->add_inode();
+    proto::Inode* encoded = out->add_inode();
     auto inode = reader.GetInode(InodeId(out->dentry(i).inode_id()));
     if (!inode && inode.error().code() != Code::kWrongPartition) return inode.error();
-    if (inode) ToWire(reader.fs().fs, *inode, answer);
-    bytes += answer->ByteSizeLong();
+    if (inode) ToWire(reader.fs().fs, *inode, encoded);
+    bytes += encoded->ByteSizeLong();
   }
-  // What is cut short is so for its size, and has it (metaserver.proto).
+  // Drop the dentries whose inodes did not fit. The page is then large enough for the client to ask for more.
   out->mutable_dentry()->DeleteSubrange(out->inode_size(), out->dentry_size() - out->inode_size());
   return {};
 }
 
 Status Create(Txn& txn, const proto::CreateRequest& in, proto::CreateResponse* out) {
-  const InodeId parent(in.parent_inode_id());
-  auto made = meta::Create(txn, {.parent = parent,
-                                 .name = in.name(),
-                                 .mode = in.mode(),
-                                 .uid = in.uid(),
-                                 .gid = in.gid(),
-                                 .umask = in.umask(),
-                                 .rdev = in.rdev(),
-                                 .symlink = in.symlink()});
-  if (!made && made.error().code() == Code::kExists && in.open_existing()) {
-    made = meta::Lookup(txn, parent, in.name());
+  const meta::CreateOp op = proto::OpRpc<meta::CreateOp>::DecodeRequest(in);
+  auto created = op.Evaluate(txn);
+  if (!created && created.error().code() == Code::kExists && in.open_existing()) {
+    created = meta::Lookup(txn, op.parent, op.name);
     out->set_existed(true);
   }
-  ASSIGN_OR_RETURN(const meta::Inode inode, std::move(made));
+  ASSIGN_OR_RETURN(const meta::Inode inode, std::move(created));
   ToWire(txn.fs().fs, inode, out->mutable_inode());
-  return {};
-}
-
-Status Link(Txn& txn, const proto::LinkRequest& in, proto::LinkResponse* out) {
-  ASSIGN_OR_RETURN(const meta::Inode inode,
-                   meta::Link(txn, InodeId(in.inode_id()), InodeId(in.parent_inode_id()), in.name()));
-  ToWire(txn.fs().fs, inode, out->mutable_inode());
-  return {};
-}
-
-Status Unlink(Txn& txn, const proto::UnlinkRequest& in, proto::UnlinkResponse* out) {
-  ASSIGN_OR_RETURN(const meta::Inode inode,
-                   meta::Unlink(txn, InodeId(in.parent_inode_id()), in.name(), InodeId(in.trash_inode_id())));
-  ToWire(txn.fs().fs, inode, out->mutable_inode());
-  return {};
-}
-
-Status RemoveDirectory(Txn& txn, const proto::RemoveDirectoryRequest& in,
-                       proto::RemoveDirectoryResponse* out) {
-  ASSIGN_OR_RETURN(const meta::Inode inode, meta::RemoveDirectory(txn, InodeId(in.parent_inode_id()),
-                                                                  in.name(), InodeId(in.trash_inode_id())));
-  ToWire(txn.fs().fs, inode, out->mutable_inode());
-  return {};
-}
-
-Status Rename(Txn& txn, const proto::RenameRequest& in, proto::RenameResponse* out) {
-  if (!proto::RenameKind_IsValid(in.kind()))
-    return {Code::kNotSupported, "a kind of rename of a newer program"};
-  static_assert(proto::WHITEOUT_NO_REPLACE == static_cast<int>(meta::RenameKind::kWhiteoutNoReplace));
-  ASSIGN_OR_RETURN(const meta::RenameReply reply,
-                   meta::Rename(txn, {.parent = InodeId(in.parent_inode_id()),
-                                      .name = in.name(),
-                                      .new_parent = InodeId(in.new_parent_inode_id()),
-                                      .new_name = in.new_name(),
-                                      .kind = static_cast<meta::RenameKind>(in.kind()),
-                                      .uid = in.uid(),
-                                      .gid = in.gid(),
-                                      .trash = InodeId(in.trash_inode_id())}));
-  ToWire(txn.fs().fs, reply.moved, out->mutable_moved());
-  if (reply.replaced) ToWire(txn.fs().fs, *reply.replaced, out->mutable_replaced());
   return {};
 }
 

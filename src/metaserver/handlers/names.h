@@ -1,4 +1,4 @@
-// Calls about names: the functions behind the rows of handlers.cc.
+// Hand-written handlers for namespace methods. metaserver.proto documents each method.
 #pragma once
 
 #include "meta/txn.h"
@@ -17,9 +17,5 @@ Status DeleteDentry(Txn&, const proto::DeleteDentryRequest&, proto::DeleteDentry
 Status Lookup(const Reader&, const proto::LookupRequest&, proto::LookupResponse*);
 Status ReadDir(const Reader&, const proto::ReadDirRequest&, proto::ReadDirResponse*);
 Status Create(Txn&, const proto::CreateRequest&, proto::CreateResponse*);
-Status Link(Txn&, const proto::LinkRequest&, proto::LinkResponse*);
-Status Unlink(Txn&, const proto::UnlinkRequest&, proto::UnlinkResponse*);
-Status RemoveDirectory(Txn&, const proto::RemoveDirectoryRequest&, proto::RemoveDirectoryResponse*);
-Status Rename(Txn&, const proto::RenameRequest&, proto::RenameResponse*);
 
 }  // namespace curvefs::metaserver::calls

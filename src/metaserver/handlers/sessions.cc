@@ -2,57 +2,54 @@
 
 #include <algorithm>
 
-#include "meta/ops/content.h"
+#include "meta/ops/file_data.h"
 #include "metaserver/handlers/handler_call.h"
 
 namespace curvefs::metaserver::calls {
 namespace {
 
-constexpr int kMaxInodes = 10'000;  // of one OpenInode or CloseInode
-constexpr uint32_t kMaxReclaim = 2'000;
+constexpr int kMaxOpenInodes = 10'000;        // Per OpenInode or CloseInode request.
+constexpr uint32_t kMaxPurgeRecords = 2'000;  // Per DeleteInode request.
 
-uint32_t LeaseOf(const MetaTarget& target) {
+uint32_t SessionLeaseMs(const MetaTarget& target) {
   return static_cast<uint32_t>(
       std::chrono::duration_cast<std::chrono::milliseconds>(target.copyset->options().session_timeout)
           .count());
 }
 
-Status Renew(const MetaTarget& target, const meta::Reader&, const proto::RenewSessionRequest& in,
-             proto::RenewSessionResponse* out) {
-  if (!target.copyset->KeepAlive(in.header().session_id(), in.header().acknowledged()))
-    return {Code::kFenced, "there is no such session, or it has ended"};
+Status ServeRenewSession(const MetaTarget& target, const meta::Reader&, const proto::RenewSessionRequest& in,
+                         proto::RenewSessionResponse* out) {
+  RETURN_IF_ERROR(TouchSession(target, in.header()));
   const raft::Term term = target.group->status().term;
-  if (in.reclaimed_term() != 0 && in.reclaimed_term() == target.copyset->office())
-    target.copyset->Reclaimed(in.header().session_id());
-  out->set_lease_ms(LeaseOf(target));
+  out->set_lease_ms(SessionLeaseMs(target));
   out->set_term(term);
   return {};
 }
 
-// Whether the session may have it open from now on. What is proposed does not count yet: a file whose last
-// name is going stays, then, until it is closed.
-Result<meta::Inode> MayOpen(const MetaTarget& target, const meta::Reader& reader, InodeId id, bool again) {
+// Returns the inode if the session may open it. This looks at committed state only, so a file whose unlink is
+// still in flight can be opened and then survives until it is closed.
+Result<meta::Inode> MayOpen(const MetaTarget& target, const meta::Reader& reader, InodeId id, bool replay) {
   ASSIGN_OR_RETURN(meta::Inode inode, reader.GetInode(id));
   ASSIGN_OR_RETURN(const bool orphan, reader.IsOrphan(id));
-  // An orphan that nobody has open is perhaps being reclaimed; not before all have said what they had open.
-  if (!orphan || target.copyset->IsOpen({target.fs, id}) || target.copyset->IsWhole({target.fs, id}))
+  // The purge of an orphan that is not open may have started, but never during the grace period.
+  if (!orphan || target.copyset->session_table().IsOpen({target.fs, id}) ||
+      target.copyset->orphans().IsIntact({target.fs, id}))
     return inode;
-  if (again && target.copyset->settling()) return inode;
+  if (replay && target.copyset->sessions().in_grace_period()) return inode;
   return Fail(Code::kNotFound);
 }
 
-Status Opening(const MetaTarget& target, const meta::Reader& reader, const proto::OpenInodeRequest& in,
-               proto::OpenInodeResponse* out) {
-  if (in.inode_id_size() > kMaxInodes) return {Code::kTooBig, "too many inodes in one request"};
+Status ServeOpenInode(const MetaTarget& target, const meta::Reader& reader, const proto::OpenInodeRequest& in,
+                      proto::OpenInodeResponse* out) {
+  if (in.inode_id_size() > kMaxOpenInodes) return TooManyItems("inodes", kMaxOpenInodes);
   const uint64_t session = in.header().session_id();
-  if (!target.copyset->KeepAlive(session, in.header().acknowledged()))
-    return {Code::kFenced, "there is no such session, or it has ended"};
+  RETURN_IF_ERROR(TouchSession(target, in.header()));
   for (const uint64_t id : in.inode_id()) {
-    const Result<meta::Inode> inode = MayOpen(target, reader, InodeId(id), in.again());
+    const Result<meta::Inode> inode = MayOpen(target, reader, InodeId(id), in.replay());
     Status s = inode ? Status() : inode.error();
-    // Saying again what is open must not wait for a transaction whose coordinator may be away for long.
-    if (in.again() && s.code() == Code::kLocked) s = {};
-    if (s.ok()) s = target.copyset->NoteOpen(session, {target.fs, InodeId(id)}, in.order());
+    // A replay must not wait for a transaction whose coordinator may be unreachable for a long time.
+    if (in.replay() && s.code() == Code::kLocked) s = {};
+    if (s.ok()) s = target.copyset->session_table().RecordOpen(session, {target.fs, InodeId(id)}, in.order());
     if (!s.ok() && s.code() != Code::kNotFound) return s;
     out->add_status(ToWire(s.code()));
     if (s.ok() && inode && in.with_inodes()) ToWire(target.fs, *inode, out->add_inode());
@@ -61,70 +58,73 @@ Status Opening(const MetaTarget& target, const meta::Reader& reader, const proto
   return {};
 }
 
-Status Closing(const MetaTarget& target, const meta::Reader&, const proto::CloseInodeRequest& in,
-               proto::CloseInodeResponse*) {
-  if (in.inode_id_size() > kMaxInodes) return {Code::kTooBig, "too many inodes in one request"};
+Status ServeCloseInode(const MetaTarget& target, const meta::Reader&, const proto::CloseInodeRequest& in,
+                       proto::CloseInodeResponse*) {
+  if (in.inode_id_size() > kMaxOpenInodes) return TooManyItems("inodes", kMaxOpenInodes);
   for (const uint64_t id : in.inode_id())
-    RETURN_IF_ERROR(
-        target.copyset->NoteClosed(in.header().session_id(), {target.fs, InodeId(id)}, in.order()));
+    RETURN_IF_ERROR(target.copyset->session_table().RecordClose(in.header().session_id(),
+                                                                {target.fs, InodeId(id)}, in.order()));
   return {};
 }
 
 }  // namespace
 
-void OpenSession(const MetaTarget& at, std::string_view bytes, Answer answer) {
+void OpenSession(const MetaTarget& at, std::string_view bytes, ReplyCallback reply) {
   MetaTarget target = at;
-  auto request = Decode<proto::OpenSessionRequest>(target, bytes, answer);
+  auto request = Decode<proto::OpenSessionRequest>(target, bytes, reply);
   if (!request) return;
-  target.copyset->OpenSession(request->owner(), target.link ? target.link->machine() : "", target.principal,
-                              [target, answer = std::move(answer)](Result<uint64_t> session) {
-                                if (!session) return answer(FailureOf(target, session.error()));
-                                proto::OpenSessionResponse response;
-                                response.set_session_id(*session);
-                                response.set_lease_ms(LeaseOf(target));
-                                response.set_term(target.group->status().term);
-                                answer(response.SerializeAsString());
-                              });
+  target.copyset->sessions().OpenSession(request->owner(), target.link ? target.link->machine() : "",
+                                         target.principal,
+                                         [target, reply = std::move(reply)](Result<uint64_t> session) {
+                                           if (!session) return reply(FailureOf(target, session.error()));
+                                           proto::OpenSessionResponse response;
+                                           response.set_session_id(*session);
+                                           response.set_lease_ms(SessionLeaseMs(target));
+                                           response.set_term(target.group->status().term);
+                                           reply(response.SerializeAsString());
+                                         });
 }
 
-void CloseSession(const MetaTarget& at, std::string_view bytes, Answer answer) {
+void CloseSession(const MetaTarget& at, std::string_view bytes, ReplyCallback reply) {
   MetaTarget target = at;
-  auto request = Decode<proto::CloseSessionRequest>(target, bytes, answer);
+  auto request = Decode<proto::CloseSessionRequest>(target, bytes, reply);
   if (!request) return;
-  target.copyset->EndSession(
-      request->header().session_id(), [target, answer = std::move(answer)](const Status& s) {
-        answer(s.ok() ? proto::CloseSessionResponse().SerializeAsString() : FailureOf(target, s));
+  target.copyset->sessions().EndSession(
+      request->header().session_id(), [target, reply = std::move(reply)](const Status& s) {
+        reply(s.ok() ? proto::CloseSessionResponse().SerializeAsString() : FailureOf(target, s));
       });
 }
 
-void RenewSession(const MetaTarget& target, std::string_view bytes, Answer answer) {
-  AtLeader(&Renew, target, bytes, std::move(answer), Locks::kNone, true);
+void RenewSession(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+  RunAtLeader(&ServeRenewSession, target, bytes, std::move(reply), kControlRequest);
 }
-void OpenInode(const MetaTarget& target, std::string_view bytes, Answer answer) {
-  AtLeader(&Opening, target, bytes, std::move(answer));
+void OpenInode(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+  RunAtLeader(&ServeOpenInode, target, bytes, std::move(reply));
 }
-void CloseInode(const MetaTarget& target, std::string_view bytes, Answer answer) {
-  AtLeader(&Closing, target, bytes, std::move(answer), Locks::kNone);
+void CloseInode(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+  RunAtLeader(&ServeCloseInode, target, bytes, std::move(reply), kControlRequest);
 }
 
-void DeleteInode(const MetaTarget& target, std::string_view bytes, Answer answer) {
+void DeleteInode(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
   auto evaluate = [target](meta::Txn& txn, const proto::DeleteInodeRequest& in,
                            proto::DeleteInodeResponse* out) -> Status {
     const InodeId id(in.inode_id());
     if (auto found = txn.GetInode(id); !found) return found.error();
     ASSIGN_OR_RETURN(const bool orphan, txn.IsOrphan(id));
-    if (!orphan) return {Code::kBusy, "the inode has names"};
-    if (target.copyset->IsOpen({txn.fs().fs, id})) return {Code::kBusy, "a session has the inode open"};
-    if (target.copyset->settling())
-      return {Code::kUnavailable, "sessions have time yet to say what they have open"};
-    target.copyset->Reclaims({txn.fs().fs, id});
-    const uint32_t most = in.max_records() == 0 ? kMaxReclaim : std::min(in.max_records(), kMaxReclaim);
-    ASSIGN_OR_RETURN(const bool gone, meta::Reclaim(txn, id, most));
+    if (!orphan) return {Code::kBusy, "cannot delete the inode: it still has a name"};
+    if (target.copyset->session_table().IsOpen({txn.fs().fs, id}))
+      return {Code::kBusy, "cannot delete the inode: a session has it open"};
+    if (target.copyset->sessions().in_grace_period())
+      return {Code::kUnavailable, "the new leader is waiting for clients to replay their open files; retry"};
+    target.copyset->orphans().MarkPurgeStarted({txn.fs().fs, id});
+    const uint32_t limit =
+        in.max_records() == 0 ? kMaxPurgeRecords : std::min(in.max_records(), kMaxPurgeRecords);
+    ASSIGN_OR_RETURN(const bool gone, meta::PurgeOrphan(txn, id, limit));
     out->set_gone(gone);
     return {};
   };
-  RunChange<proto::DeleteInodeRequest, proto::DeleteInodeResponse>(evaluate, target, bytes,
-                                                                   std::move(answer));
+  RunMutation<proto::DeleteInodeRequest, proto::DeleteInodeResponse>(evaluate, target, bytes,
+                                                                     std::move(reply));
 }
 
 }  // namespace curvefs::metaserver::calls

@@ -1,16 +1,16 @@
-// Calls about sessions and what they have open: rows of handlers.cc.
+// Handlers for sessions and their open inodes. metaserver.proto documents each method.
 #pragma once
 
 #include "metaserver/handlers/handlers.h"
 
 namespace curvefs::metaserver::calls {
 
-void OpenSession(const MetaTarget& target, std::string_view request, Answer answer);
-void RenewSession(const MetaTarget& target, std::string_view request, Answer answer);
-void CloseSession(const MetaTarget& target, std::string_view request, Answer answer);
-void OpenInode(const MetaTarget& target, std::string_view request, Answer answer);
-void CloseInode(const MetaTarget& target, std::string_view request, Answer answer);
-// kBusy: it has names, or a session has it open. kUnavailable: a new leader does not know yet who has.
-void DeleteInode(const MetaTarget& target, std::string_view request, Answer answer);
+void OpenSession(const MetaTarget& target, std::string_view request, ReplyCallback reply);
+void RenewSession(const MetaTarget& target, std::string_view request, ReplyCallback reply);
+void CloseSession(const MetaTarget& target, std::string_view request, ReplyCallback reply);
+void OpenInode(const MetaTarget& target, std::string_view request, ReplyCallback reply);
+void CloseInode(const MetaTarget& target, std::string_view request, ReplyCallback reply);
+// Returns kBusy if the inode has a name or is open, and kUnavailable during a new leader's grace period.
+void DeleteInode(const MetaTarget& target, std::string_view request, ReplyCallback reply);
 
 }  // namespace curvefs::metaserver::calls

@@ -10,28 +10,27 @@ PinOwner OwnerOf(const MetaTarget& target) {
   return {.fs = target.fs, .principal = target.principal};
 }
 
-Status Gone() {
-  return {
-      Code::kNotFound,
-      "what was to be read is not kept any more: the leader has changed, nobody has read for a minute, or "
-      "too much has changed meanwhile"};
+Status PinExpiredError() {
+  return {Code::kNotFound,
+          "the pinned metadata view no longer exists: the leader changed, the view was idle for a minute, "
+          "or too much was modified since; run the command again"};
 }
 
-// By way of a read, so that nobody else has led since the pin was made.
-Status Resuming(const MetaTarget& target, const meta::Reader&, const proto::ResumeChangesRequest& in,
-                proto::ResumeChangesResponse*) {
+// Runs as a linearizable read, which proves that no other replica has led since the pin was created.
+Status ServeResumeChanges(const MetaTarget& target, const meta::Reader&,
+                          const proto::ResumeChangesRequest& in, proto::ResumeChangesResponse*) {
   Status s = target.copyset->pins().Resume(in.pin(), OwnerOf(target));
-  return s.code() == Code::kNotFound ? Gone() : s;
+  return s.code() == Code::kNotFound ? PinExpiredError() : s;
 }
 
-Status Reading(const MetaTarget& target, const meta::Reader&, const proto::ReadStateRequest& in,
-               proto::ReadStateResponse* out) {
-  const kv::View* state = target.copyset->Pinned(in.pin(), OwnerOf(target));
-  if (state == nullptr) return Gone();
+Status ServeReadState(const MetaTarget& target, const meta::Reader&, const proto::ReadStateRequest& in,
+                      proto::ReadStateResponse* out) {
+  const kv::View* state = target.copyset->FindPinnedState(in.pin(), OwnerOf(target));
+  if (state == nullptr) return PinExpiredError();
   const PartitionId partition(in.header().partition_id());
   const std::string prefix = meta::KindPrefix(target.fs, partition, {}).substr(0, meta::kKeyHeader - 1);
   if (!in.after().empty() && !in.after().starts_with(prefix))
-    return {Code::kInvalid, "a key of another partition"};
+    return {Code::kInvalid, "the resume key is not in the requested partition"};
   kv::WriteBatch page;
   std::string last;
   bool more = false;
@@ -48,38 +47,39 @@ Status Reading(const MetaTarget& target, const meta::Reader&, const proto::ReadS
   return {};
 }
 
-Status Unpinning(const MetaTarget& target, const meta::Reader&, const proto::UnpinStateRequest& in,
-                 proto::UnpinStateResponse*) {
+Status ServeUnpinState(const MetaTarget& target, const meta::Reader&, const proto::UnpinStateRequest& in,
+                       proto::UnpinStateResponse*) {
   target.copyset->pins().Drop(in.pin(), OwnerOf(target));
   return {};
 }
 
 }  // namespace
 
-void PinState(const MetaTarget& at, std::string_view bytes, Answer answer) {
+void PinState(const MetaTarget& at, std::string_view bytes, ReplyCallback reply) {
   MetaTarget target = at;
-  auto request = Decode<proto::PinStateRequest>(target, bytes, answer);
+  auto request = Decode<proto::PinStateRequest>(target, bytes, reply);
   if (!request) return;
   target.copyset->PinState(
       OwnerOf(target), std::chrono::milliseconds(request->hold_ms()),
-      [target, answer = std::move(answer)](const Result<uint64_t>& pin) {
-        if (!pin) return answer(FailureOf(target, pin.error()));
+      [target, reply = std::move(reply)](const Result<uint64_t>& pin) {
+        if (!pin) return reply(FailureOf(target, pin.error()));
         proto::PinStateResponse response;
         response.set_pin(*pin);
-        response.set_leads_ms(static_cast<uint64_t>(
-            std::chrono::duration_cast<std::chrono::milliseconds>(target.copyset->leads_for()).count()));
-        answer(response.SerializeAsString());
+        response.set_leader_for_ms(static_cast<uint64_t>(
+            std::chrono::duration_cast<std::chrono::milliseconds>(target.copyset->sessions().time_as_leader())
+                .count()));
+        reply(response.SerializeAsString());
       });
 }
 
-void ResumeChanges(const MetaTarget& target, std::string_view bytes, Answer answer) {
-  AtLeader(&Resuming, target, bytes, std::move(answer), Locks::kOwn);
+void ResumeChanges(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+  RunAtLeader(&ServeResumeChanges, target, bytes, std::move(reply), kUncheckedRequest);
 }
-void ReadState(const MetaTarget& target, std::string_view bytes, Answer answer) {
-  AtLeader(&Reading, target, bytes, std::move(answer), Locks::kOwn);
+void ReadState(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+  RunAtLeader(&ServeReadState, target, bytes, std::move(reply), kUncheckedRequest);
 }
-void UnpinState(const MetaTarget& target, std::string_view bytes, Answer answer) {
-  AtLeader(&Unpinning, target, bytes, std::move(answer), Locks::kOwn);
+void UnpinState(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+  RunAtLeader(&ServeUnpinState, target, bytes, std::move(reply), kUncheckedRequest);
 }
 
 }  // namespace curvefs::metaserver::calls

@@ -1,13 +1,13 @@
-// Calls of who reads the whole state of a file system (pinned_states.h): rows of handlers.cc.
+// Handlers that let tools such as fsck read a consistent view of a whole file system. See ADR 0016.
 #pragma once
 
 #include "metaserver/handlers/handlers.h"
 
 namespace curvefs::metaserver::calls {
 
-void PinState(const MetaTarget& target, std::string_view request, Answer answer);
-void ResumeChanges(const MetaTarget& target, std::string_view request, Answer answer);
-void ReadState(const MetaTarget& target, std::string_view request, Answer answer);
-void UnpinState(const MetaTarget& target, std::string_view request, Answer answer);
+void PinState(const MetaTarget& target, std::string_view request, ReplyCallback reply);
+void ResumeChanges(const MetaTarget& target, std::string_view request, ReplyCallback reply);
+void ReadState(const MetaTarget& target, std::string_view request, ReplyCallback reply);
+void UnpinState(const MetaTarget& target, std::string_view request, ReplyCallback reply);
 
 }  // namespace curvefs::metaserver::calls

@@ -1,4 +1,4 @@
-// The whole state of a file system, read while it changes.
+// Tests reading a pinned view of a file system while it is being modified.
 #include <set>
 
 #include "kv/write_batch.h"
@@ -29,7 +29,7 @@ class StateTest : public HandlersTest {
     request.mutable_header()->set_partition_id(partition);
     return Call<proto::ReadStateResponse>("ReadState", request);
   }
-  // The names of all entries.
+  // Returns the names of all dentries in the view.
   std::set<std::string> Names(uint64_t pin, int* pages) {
     std::set<std::string> names;
     std::string after;
@@ -53,7 +53,7 @@ class StateTest : public HandlersTest {
   }
 };
 
-TEST_F(StateTest, IsReadAsItWasThen) {
+TEST_F(StateTest, PinnedViewIgnoresLaterMutations) {
   Open({raft::ReplicaId(1)});
   std::set<std::string> names;
   for (int i = 0; i < 20; ++i) {
@@ -61,7 +61,7 @@ TEST_F(StateTest, IsReadAsItWasThen) {
     const auto made = Make(1, name);
     ASSERT_EQ(CodeOf(made), Code::kOk);
     names.insert(name);
-    proto::SetXattrRequest large;  // more than one page
+    proto::SetXattrRequest large;  // Fills more than one page.
     large.set_inode_id(made.inode().inode_id());
     large.set_name("user.x");
     large.set_value(std::string(60'000, 'x'));
@@ -83,11 +83,11 @@ TEST_F(StateTest, IsReadAsItWasThen) {
   EXPECT_EQ(Names(pin, &pages), names);
   EXPECT_GE(pages, 2);
 
-  EXPECT_EQ(CodeOf(Page(pin, "another's key")), Code::kInvalid);
+  EXPECT_EQ(CodeOf(Page(pin, "a foreign key")), Code::kInvalid);
   EXPECT_EQ(CodeOf(Page(pin + 1)), Code::kNotFound);
   ASSERT_TRUE(Format(2, "second").ok());
   now = 2;
-  EXPECT_EQ(CodeOf(Page(pin)), Code::kNotFound) << "it is another file system's";
+  EXPECT_EQ(CodeOf(Page(pin)), Code::kNotFound) << "the pin belongs to another file system";
   now = 1;
   proto::UnpinStateRequest unpin;
   unpin.set_pin(pin);
@@ -95,7 +95,7 @@ TEST_F(StateTest, IsReadAsItWasThen) {
   EXPECT_EQ(CodeOf(Page(pin)), Code::kNotFound);
 }
 
-TEST_F(StateTest, ChangesWaitUntilTheyMayGoOn) {
+TEST_F(StateTest, MutationsWaitUntilResumed) {
   Open({raft::ReplicaId(1)});
   const uint64_t session =
       Call<proto::OpenSessionResponse>("OpenSession", proto::OpenSessionRequest()).session_id();
@@ -125,10 +125,10 @@ TEST_F(StateTest, ChangesWaitUntilTheyMayGoOn) {
     EXPECT_EQ(CodeOf(response), Code::kOk);
     EXPECT_EQ(Names(pin, &pages).size(), names++);
   }
-  // Who never comes back.
+  // If the client never resumes, the pause times out.
   const uint64_t lost = Pin(10);
   for (int i = 0; i < 20; ++i) Turn();
-  copyset->TickLeases();
+  copyset->Tick();
   EXPECT_EQ(Resume(lost), Code::kStale);
   EXPECT_EQ(CodeOf(Make(1, "next")), Code::kOk);
 }

@@ -9,17 +9,17 @@
 namespace curvefs::metaserver::calls {
 namespace {
 
-constexpr int kMaxLeft = 1'000;  // of one ListTransactions
+constexpr int kMaxListedTransactions = 1'000;  // Per ListTransactions reply.
 
 // ---- Reads
 
-// Each partition once; requests speak of few.
-class Here {
+// Checks that partitions are in this copyset, each only once. A request names few, so a vector is enough.
+class PartitionChecker {
  public:
-  explicit Here(const meta::Reader& reader) : reader_(reader) {}
+  explicit PartitionChecker(const meta::Reader& reader) : reader_(reader) {}
   Status Check(PartitionId partition) {
     if (std::ranges::find(known_, partition) != known_.end()) return {};
-    RETURN_IF_ERROR(meta::CheckHere(reader_.view(), reader_.fs().fs, partition));
+    RETURN_IF_ERROR(meta::CheckPartitionPresent(reader_.view(), reader_.fs().fs, partition));
     known_.push_back(partition);
     return {};
   }
@@ -29,13 +29,13 @@ class Here {
   std::vector<PartitionId> known_;
 };
 
-Status Fetch(const meta::LockGuard& view, const meta::Reader& reader, const proto::GetRecordsRequest& in,
-             proto::GetRecordsResponse* out) {
-  Here here(reader);
+Status FetchRecords(const meta::LockGuard& view, const meta::Reader& reader,
+                    const proto::GetRecordsRequest& in, proto::GetRecordsResponse* out) {
+  PartitionChecker partitions(reader);
   const FsId fs = reader.fs().fs;
   for (const std::string& key : in.key()) {
     ASSIGN_OR_RETURN(const PartitionId partition, meta::CheckReadable(fs, key));
-    RETURN_IF_ERROR(here.Check(partition));
+    RETURN_IF_ERROR(partitions.Check(partition));
     auto* record = out->add_record();
     Status s = view.Get(key, record->mutable_value());
     if (!s.ok() && s.code() != Code::kNotFound) return s;
@@ -43,7 +43,7 @@ Status Fetch(const meta::LockGuard& view, const meta::Reader& reader, const prot
   }
   if (in.begin().empty()) return {};
   ASSIGN_OR_RETURN(const PartitionId partition, meta::CheckReadable(fs, in.begin(), in.end()));
-  RETURN_IF_ERROR(here.Check(partition));
+  RETURN_IF_ERROR(partitions.Check(partition));
   return view.Scan(in.begin(), in.end(), [&](std::string_view key, std::string_view value) {
     out->mutable_first()->set_key(key.data(), key.size());
     out->mutable_first()->set_value(value.data(), value.size());
@@ -52,69 +52,69 @@ Status Fetch(const meta::LockGuard& view, const meta::Reader& reader, const prot
   });
 }
 
-Status Fetching(const MetaTarget& target, const meta::Reader& reader, const proto::GetRecordsRequest& in,
-                proto::GetRecordsResponse* out) {
+Status ServeGetRecords(const MetaTarget& target, const meta::Reader& reader,
+                       const proto::GetRecordsRequest& in, proto::GetRecordsResponse* out) {
   if (in.key_size() > static_cast<int>(meta::kMaxTransactionKeys))
-    return {Code::kTooBig, "too many keys in one request"};
+    return TooManyItems("keys", meta::kMaxTransactionKeys);
   ASSIGN_OR_RETURN(const meta::TransactionId id, TransactionIdOf(in.transaction()));
   const meta::LockGuard view(reader.view(), reader.fs(), target.copyset->now(), id);
-  Status s = Fetch(view, reader, in, out);
-  if (s.code() == Code::kLocked) target.copyset->NoteLockedBy(view.by());
+  Status s = FetchRecords(view, reader, in, out);
+  if (s.code() == Code::kLocked) target.copyset->set_locked_by(view.by());
   return s;
 }
 
-Status Listing(const MetaTarget& target, const meta::Reader& reader, const proto::ListTransactionsRequest& in,
-               proto::ListTransactionsResponse* out) {
+Status ServeListTransactions(const MetaTarget& target, const meta::Reader& reader,
+                             const proto::ListTransactionsRequest& in, proto::ListTransactionsResponse* out) {
   const PartitionId partition(in.header().partition_id());
-  RETURN_IF_ERROR(meta::CheckHere(reader.view(), reader.fs().fs, partition));
+  RETURN_IF_ERROR(meta::CheckPartitionPresent(reader.view(), reader.fs().fs, partition));
   const Duration old = std::chrono::milliseconds(in.older_than_ms());
   RETURN_IF_ERROR(
       meta::ForEachIntent(reader, partition, [&](const meta::TransactionId& id, const meta::Intent& intent) {
         if (meta::AgeOf(intent.since, target.copyset->now()) < old) return true;
-        auto* left = out->add_intent();
-        left->set_transaction(ToWire(id));
-        left->set_coordinator(intent.coordinator.value);
-        return out->intent_size() < kMaxLeft;
+        auto* listed = out->add_intent();
+        listed->set_transaction(ToWire(id));
+        listed->set_coordinator(intent.coordinator.value);
+        return out->intent_size() < kMaxListedTransactions;
       }));
   return meta::ForEachDecision(
       reader, partition, [&](const meta::TransactionId& id, const meta::Decision& decision) {
-        // It is remembered for longer than anybody asks for it: who was cut off after it had committed would
-        // take one that is unknown for given up, and do it once more.
-        if (target.copyset->now().ns - decision.made.ns < meta::kDecisionIsKept.count()) return true;
-        auto* left = out->add_decision();
-        left->set_transaction(ToWire(id));
-        left->set_committed(decision.committed);
-        for (const PartitionId p : decision.participants) left->add_participant(p.value);
-        return out->decision_size() < kMaxLeft;
+        // Do not list a decision while its client may still ask for it. If it were forgotten, a client that
+        // missed the reply to its commit would assume an abort and run the operation again.
+        if (target.copyset->now().ns - decision.made.ns < meta::kAbortRetention.count()) return true;
+        auto* listed = out->add_decision();
+        listed->set_transaction(ToWire(id));
+        listed->set_committed(decision.committed);
+        for (const PartitionId p : decision.participants) listed->add_participant(p.value);
+        return out->decision_size() < kMaxListedTransactions;
       });
 }
 
-// ---- Changes: they look after locks themselves.
+// ---- Mutations. These check transaction locks themselves.
 
 template <typename Request, typename Response, typename F>
-void RunOnTransaction(F f, const MetaTarget& target, std::string_view bytes, Answer answer) {
+void RunOnTransaction(F f, const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
   auto evaluate = [f, target](meta::Txn& txn, const Request& in, Response* out) -> Status {
     const PartitionId partition(in.header().partition_id());
     ASSIGN_OR_RETURN(const meta::TransactionId id, TransactionIdOf(in.transaction()));
-    RETURN_IF_ERROR(meta::CheckHere(txn.view(), txn.fs().fs, partition));
+    RETURN_IF_ERROR(meta::CheckPartitionPresent(txn.view(), txn.fs().fs, partition));
     meta::LockedBy by;
     Status s = f(txn, partition, id, in, out, &by);
-    if (s.code() == Code::kLocked) target.copyset->NoteLockedBy(by);
+    if (s.code() == Code::kLocked) target.copyset->set_locked_by(by);
     return s;
   };
-  RunChange<Request, Response>(evaluate, target, bytes, std::move(answer), Locks::kOwn);
+  RunMutation<Request, Response>(evaluate, target, bytes, std::move(reply), kUncheckedRequest);
 }
 
 }  // namespace
 
-void GetRecords(const MetaTarget& target, std::string_view bytes, Answer answer) {
-  AtLeader(&Fetching, target, bytes, std::move(answer), Locks::kOwn);
+void GetRecords(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+  RunAtLeader(&ServeGetRecords, target, bytes, std::move(reply), kUncheckedRequest);
 }
-void ListTransactions(const MetaTarget& target, std::string_view bytes, Answer answer) {
-  AtLeader(&Listing, target, bytes, std::move(answer), Locks::kOwn);
+void ListTransactions(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+  RunAtLeader(&ServeListTransactions, target, bytes, std::move(reply), kUncheckedRequest);
 }
 
-void PrepareTransaction(const MetaTarget& target, std::string_view bytes, Answer answer) {
+void PrepareTransaction(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
   auto prepare = [](meta::Txn& txn, PartitionId partition, const meta::TransactionId& id,
                     const proto::PrepareTransactionRequest& in, proto::PrepareTransactionResponse*,
                     meta::LockedBy* by) -> Status {
@@ -122,10 +122,10 @@ void PrepareTransaction(const MetaTarget& target, std::string_view bytes, Answer
     return meta::Prepare(txn, partition, id, PartitionId(in.coordinator()), part, by);
   };
   RunOnTransaction<proto::PrepareTransactionRequest, proto::PrepareTransactionResponse>(
-      prepare, target, bytes, std::move(answer));
+      prepare, target, bytes, std::move(reply));
 }
 
-void CommitTransaction(const MetaTarget& target, std::string_view bytes, Answer answer) {
+void CommitTransaction(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
   auto commit = [](meta::Txn& txn, PartitionId coordinator, const meta::TransactionId& id,
                    const proto::CommitTransactionRequest& in, proto::CommitTransactionResponse*,
                    meta::LockedBy* by) -> Status {
@@ -135,21 +135,21 @@ void CommitTransaction(const MetaTarget& target, std::string_view bytes, Answer 
     return meta::Commit(txn, coordinator, id, part, std::move(participants), by);
   };
   RunOnTransaction<proto::CommitTransactionRequest, proto::CommitTransactionResponse>(commit, target, bytes,
-                                                                                      std::move(answer));
+                                                                                      std::move(reply));
 }
 
-void FinishTransaction(const MetaTarget& target, std::string_view bytes, Answer answer) {
+void FinishTransaction(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
   auto finish = [](meta::Txn& txn, PartitionId partition, const meta::TransactionId& id,
                    const proto::FinishTransactionRequest& in, proto::FinishTransactionResponse*,
                    meta::LockedBy*) -> Status {
-    txn.PassQuotas();  // it has happened already
+    txn.BypassQuotas();  // The transaction has already been decided.
     return meta::Finish(txn, partition, id, in.committed());
   };
   RunOnTransaction<proto::FinishTransactionRequest, proto::FinishTransactionResponse>(finish, target, bytes,
-                                                                                      std::move(answer));
+                                                                                      std::move(reply));
 }
 
-void ResolveTransaction(const MetaTarget& target, std::string_view bytes, Answer answer) {
+void ResolveTransaction(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
   auto resolve = [](meta::Txn& txn, PartitionId coordinator, const meta::TransactionId& id,
                     const proto::ResolveTransactionRequest&, proto::ResolveTransactionResponse* out,
                     meta::LockedBy*) -> Status {
@@ -159,15 +159,15 @@ void ResolveTransaction(const MetaTarget& target, std::string_view bytes, Answer
     return {};
   };
   RunOnTransaction<proto::ResolveTransactionRequest, proto::ResolveTransactionResponse>(
-      resolve, target, bytes, std::move(answer));
+      resolve, target, bytes, std::move(reply));
 }
 
-void ForgetTransaction(const MetaTarget& target, std::string_view bytes, Answer answer) {
+void ForgetTransaction(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
   auto forget = [](meta::Txn& txn, PartitionId coordinator, const meta::TransactionId& id,
                    const proto::ForgetTransactionRequest&, proto::ForgetTransactionResponse*,
                    meta::LockedBy*) -> Status { return meta::Forget(txn, coordinator, id); };
   RunOnTransaction<proto::ForgetTransactionRequest, proto::ForgetTransactionResponse>(forget, target, bytes,
-                                                                                      std::move(answer));
+                                                                                      std::move(reply));
 }
 
 }  // namespace curvefs::metaserver::calls

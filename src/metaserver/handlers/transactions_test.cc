@@ -1,4 +1,4 @@
-// Calls of transactions between partitions, and what they mean for the others.
+// Tests the methods of cross-partition transactions and their effect on ordinary requests.
 #include "meta/keys.h"
 #include "meta/ops/trash.h"
 #include "meta/transaction.h"
@@ -7,7 +7,7 @@
 namespace curvefs::metaserver {
 namespace {
 
-// File system 2, of which partitions 0 and 4 are here and 3 is not.
+// The copyset holds partitions 0 and 4 of file system 2, but not partition 3.
 class TransactionCallsTest : public HandlersTest {
  protected:
   void SetUp() override {
@@ -37,7 +37,7 @@ class TransactionCallsTest : public HandlersTest {
     for (const auto& key : keys) request.add_key(key);
     return Call<proto::GetRecordsResponse>("GetRecords", request);
   }
-  // As of a transaction that renames the inode's owner, found as it is now.
+  // Returns a part that changes the inode's owner and expects its current value.
   proto::TransactionPart ChangeOf(uint64_t inode) {
     const auto found = Get({Key(inode)}, 'z');
     EXPECT_EQ(CodeOf(found), Code::kOk);
@@ -68,12 +68,12 @@ class TransactionCallsTest : public HandlersTest {
   }
 };
 
-// Deleting stays a change of one partition though the directory has moved into another partition's.
-TEST_F(TransactionCallsTest, TheTrashOfAPartitionTakesWhatItsDirectoriesLose) {
+// The unlink needs no transaction, even though the directory's parent is in another copyset.
+TEST_F(TransactionCallsTest, UnlinkMovesToTheTrashOfTheSamePartition) {
   const InodeId dir = MakeInodeId(PartitionId(4), 100), hour = MakeInodeId(PartitionId(4), 101);
   const InodeId away = MakeInodeId(PartitionId(3), 7), top(50);
   std::optional<Status> put;
-  copyset->Change(
+  copyset->Mutate(
       FsId(2),
       [&](meta::Txn& txn) -> Status {
         for (const auto& [id, parent] :
@@ -111,27 +111,28 @@ TEST_F(TransactionCallsTest, TheTrashOfAPartitionTakesWhatItsDirectoriesLose) {
   EXPECT_EQ(kept.inode().parent(), hour.value);
 }
 
-TEST_F(TransactionCallsTest, PartitionsThatAreNotHereAreElsewhere) {
+TEST_F(TransactionCallsTest, MissingPartitionFailsWithWrongPartition) {
   EXPECT_EQ(CodeOf(Inode(MakeInodeId(PartitionId(3), 1).value)), Code::kWrongPartition);
   EXPECT_EQ(CodeOf(Inode(MakeInodeId(PartitionId(4), 1).value)), Code::kNotFound);
   EXPECT_EQ(CodeOf(Make(MakeInodeId(PartitionId(3), 1).value, "f")), Code::kWrongPartition);
-  proto::NewChunksRequest chunks;
+  proto::AllocateObjectIdsRequest chunks;
   chunks.set_count(1);
   chunks.mutable_header()->set_partition_id(3);
-  EXPECT_EQ(CodeOf(Call<proto::NewChunksResponse>("NewChunks", chunks)), Code::kWrongPartition);
+  EXPECT_EQ(CodeOf(Call<proto::AllocateObjectIdsResponse>("AllocateObjectIds", chunks)),
+            Code::kWrongPartition);
   chunks.mutable_header()->set_partition_id(4);
-  EXPECT_EQ(CodeOf(Call<proto::NewChunksResponse>("NewChunks", chunks)), Code::kOk);
+  EXPECT_EQ(CodeOf(Call<proto::AllocateObjectIdsResponse>("AllocateObjectIds", chunks)), Code::kOk);
   EXPECT_EQ(CodeOf(Get({Key(MakeInodeId(PartitionId(3), 1).value)})), Code::kWrongPartition);
   EXPECT_EQ(Prepare(3, {}), Code::kWrongPartition);
-  // More of them.
+  // Add partition 3.
   EXPECT_TRUE(Format(2, "two", {PartitionId(3), PartitionId(4)}).ok());
   EXPECT_EQ(CodeOf(Inode(MakeInodeId(PartitionId(3), 1).value)), Code::kNotFound);
   EXPECT_EQ(Format(2, "other", {PartitionId(3)}).code(), Code::kExists);
 }
 
-TEST_F(TransactionCallsTest, NamesOfWhatIsElsewhere) {
+TEST_F(TransactionCallsTest, DentryCanReferToAnInodeInAnotherCopyset) {
   const uint64_t away = MakeInodeId(PartitionId(3), 9).value, here = Make(1, "here").inode().inode_id();
-  // As a transaction would have written it.
+  // Write the dentry as a transaction would.
   meta::TransactionPart part;
   meta::Dentry dentry{InodeId(away), S_IFDIR >> 12};
   part.writes.Set(meta::DentryKey(FsId(2), kRootInode, meta::NameHash(2, "away"), "away"),
@@ -144,7 +145,7 @@ TEST_F(TransactionCallsTest, NamesOfWhatIsElsewhere) {
   lookup.set_name("away");
   const auto found = Call<proto::LookupResponse>("Lookup", lookup);
   EXPECT_EQ(CodeOf(found), Code::kOk);
-  EXPECT_EQ(found.elsewhere_inode_id(), away);
+  EXPECT_EQ(found.remote_inode_id(), away);
   EXPECT_FALSE(found.has_inode());
   proto::ReadDirRequest list;
   list.set_dir_inode_id(1);
@@ -162,14 +163,14 @@ TEST_F(TransactionCallsTest, NamesOfWhatIsElsewhere) {
   EXPECT_EQ(inodes.inode(1).inode_id(), 0u);
   for (int i = 0; i < 1000; ++i) get.add_inode_id(here);
   EXPECT_EQ(CodeOf(Call<proto::GetInodesResponse>("GetInodes", get)), Code::kTooBig);
-  // What needs it is not done here.
+  // An operation that needs the remote inode is rejected.
   proto::UnlinkRequest unlink;
   unlink.set_parent_inode_id(1);
   unlink.set_name("away");
   EXPECT_EQ(CodeOf(Call<proto::UnlinkResponse>("Unlink", unlink)), Code::kWrongPartition);
 }
 
-TEST_F(TransactionCallsTest, WhatIsLockedWaits) {
+TEST_F(TransactionCallsTest, LockedRecordsFailWithLocked) {
   const uint64_t dir = Reserve(4);
   ASSERT_EQ(Prepare(4, ChangeOf(dir)), Code::kOk);
   loop.Advance(std::chrono::milliseconds(200));
@@ -185,7 +186,7 @@ TEST_F(TransactionCallsTest, WhatIsLockedWaits) {
   set.set_mode(0700);
   EXPECT_EQ(CodeOf(Call<proto::UpdateInodeResponse>("UpdateInode", set)), Code::kLocked);
   EXPECT_EQ(CodeOf(Get({Key(dir)}, 'b')), Code::kLocked);
-  EXPECT_EQ(CodeOf(Get({Key(dir)}, 'a')), Code::kOk) << "its own";
+  EXPECT_EQ(CodeOf(Get({Key(dir)}, 'a')), Code::kOk) << "the transaction's own lock";
   EXPECT_EQ(Prepare(
                 4,
                 [&] {
@@ -195,7 +196,7 @@ TEST_F(TransactionCallsTest, WhatIsLockedWaits) {
                 }(),
                 'b'),
             Code::kLocked);
-  EXPECT_EQ(CodeOf(Make(1, "f")), Code::kOk) << "what others do not touch goes on";
+  EXPECT_EQ(CodeOf(Make(1, "f")), Code::kOk) << "other records are not blocked";
 
   proto::ListTransactionsRequest left;
   left.mutable_header()->set_partition_id(4);
@@ -210,12 +211,12 @@ TEST_F(TransactionCallsTest, WhatIsLockedWaits) {
   EXPECT_FALSE(resolved.committed());
   EXPECT_EQ(Finish(4, false), Code::kOk);
   EXPECT_EQ(CodeOf(Inode(dir)), Code::kOk);
-  EXPECT_EQ(Inode(dir).inode().uid(), 0u) << "given up";
+  EXPECT_EQ(Inode(dir).inode().uid(), 0u) << "aborted";
   auto late = Of<proto::CommitTransactionRequest>(0);
   EXPECT_EQ(CodeOf(Call<proto::CommitTransactionResponse>("CommitTransaction", late)), Code::kStale);
 }
 
-TEST_F(TransactionCallsTest, IsCarriedThrough) {
+TEST_F(TransactionCallsTest, CommittedWritesAppearAfterFinish) {
   const uint64_t dir = Reserve(4);
   ASSERT_EQ(Prepare(4, ChangeOf(dir)), Code::kOk);
   auto commit = Of<proto::CommitTransactionRequest>(0);
@@ -224,10 +225,10 @@ TEST_F(TransactionCallsTest, IsCarriedThrough) {
   EXPECT_EQ(CodeOf(Inode(dir)), Code::kLocked) << "not before it is finished";
   EXPECT_EQ(Finish(4, true), Code::kOk);
   EXPECT_EQ(Inode(dir).inode().uid(), 77u);
-  // It is remembered for whoever was cut off after it had committed.
+  // The decision is not listed for cleanup while a disconnected client may still ask for it.
   proto::ListTransactionsRequest left;
   EXPECT_EQ(Call<proto::ListTransactionsResponse>("ListTransactions", left).decision_size(), 0);
-  loop.Advance(meta::kDecisionIsKept);
+  loop.Advance(meta::kAbortRetention);
   ASSERT_EQ(Call<proto::ListTransactionsResponse>("ListTransactions", left).decision_size(), 1);
   EXPECT_EQ(Call<proto::ListTransactionsResponse>("ListTransactions", left).decision(0).participant(0), 4u);
   EXPECT_EQ(CodeOf(Call<proto::ForgetTransactionResponse>("ForgetTransaction",
@@ -236,7 +237,7 @@ TEST_F(TransactionCallsTest, IsCarriedThrough) {
   EXPECT_EQ(Call<proto::ListTransactionsResponse>("ListTransactions", left).decision_size(), 0);
 }
 
-TEST_F(TransactionCallsTest, DirectoriesDoNotMoveWhileOthersDo) {
+TEST_F(TransactionCallsTest, DirectoryMoveWaitsForTheRenameLock) {
   const uint64_t a = Make(1, "a", S_IFDIR | 0755).inode().inode_id();
   ASSERT_EQ(CodeOf(Make(1, "b", S_IFDIR | 0755)), Code::kOk);
   proto::TransactionPart part;
@@ -252,8 +253,7 @@ TEST_F(TransactionCallsTest, DirectoriesDoNotMoveWhileOthersDo) {
   EXPECT_EQ(CodeOf(Call<proto::RenameResponse>("Rename", rename)), Code::kOk);
 }
 
-// What clients of ours never send.
-TEST_F(TransactionCallsTest, NothingElseIsReadOrWritten) {
+TEST_F(TransactionCallsTest, RejectsKeysAndValuesOutsideTheProtocol) {
   const uint64_t file = Make(1, "f").inode().inode_id();
   using meta::KeyKind;
   const std::string key = Key(file);
@@ -279,7 +279,7 @@ TEST_F(TransactionCallsTest, NothingElseIsReadOrWritten) {
       EXPECT_EQ(CodeOf(Call<proto::GetRecordsResponse>("GetRecords", range)), Code::kInvalid);
     }
   }
-  // A range past what is of one inode.
+  // A range that extends past one inode's records.
   auto range = Of<proto::GetRecordsRequest>(0);
   const std::string entries = meta::InodePrefix(FsId(2), KeyKind::kDentry, kRootInode);
   range.set_begin(entries);
@@ -289,7 +289,7 @@ TEST_F(TransactionCallsTest, NothingElseIsReadOrWritten) {
   EXPECT_TRUE(first.first().found());
   range.set_end(kv::PrefixEnd(entries) + "x");
   EXPECT_EQ(CodeOf(Call<proto::GetRecordsResponse>("GetRecords", range)), Code::kInvalid);
-  // Values that do not decode, of the partition of another, damaged, and too many.
+  // An undecodable value, a key of another partition, a corrupt batch, and too many keys.
   auto writes = [&](uint32_t partition, const std::string& at, const std::string& value) {
     meta::TransactionPart part;
     part.writes.Set(at, value);

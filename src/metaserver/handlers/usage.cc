@@ -5,96 +5,95 @@
 namespace curvefs::metaserver::calls {
 namespace {
 
-void ToWire(const Usage& usage, proto::DirUsage* out) {
+void EncodeUsage(const Usage& usage, proto::DirUsage* out) {
   out->set_files(usage.files);
   out->set_subdirs(usage.subdirs);
   out->set_bytes(usage.bytes);
 }
 
-void ToWire(const QuotaUsage& limit, proto::DirLimit* out) {
+void EncodeUsage(const QuotaUsage& limit, proto::DirLimit* out) {
   out->set_inode_id(limit.dir.value);
   out->set_bytes(limit.quota.bytes);
   out->set_inodes(limit.quota.inodes);
-  ToWire(limit.used, out->mutable_used());
+  EncodeUsage(limit.used, out->mutable_used());
 }
 
-// The figures are of what is proposed, so an answer waits until that is committed: as that of a change which
-// has nothing to do.
+// The usage counters include mutations that are proposed but not committed. Running the query as an empty
+// mutation delays the reply until those are committed.
 template <typename Request, typename Response>
-void OfFigures(Status (*f)(const MetaTarget&, const meta::Reader&, const Request&, Response*),
-               MetaTarget target, std::string_view bytes, Answer answer) {
-  auto request = Decode<Request>(target, bytes, answer);
+void RunUsageQuery(Status (*f)(const MetaTarget&, const meta::Reader&, const Request&, Response*),
+                   MetaTarget target, std::string_view bytes, ReplyCallback reply) {
+  auto request = Decode<Request>(target, bytes, reply);
   if (!request) return;
-  target.copyset->Change(
+  target.copyset->Mutate(
       target.fs,
       [f, target, request](meta::Txn& txn) -> Result<std::string> {
         Response response;
-        RETURN_IF_ERROR(CheckReach(target, txn, request.get()));
+        RETURN_IF_ERROR(CheckInSubtree(target, txn, request.get()));
         RETURN_IF_ERROR(f(target, txn, *request, &response));
         return response.SerializeAsString();
       },
-      Deliver(target, request, std::move(answer)));
+      ReplySender(target, std::move(reply)));
 }
 
-Status Below(const MetaTarget& target, const meta::Reader& reader, const proto::GetDirUsageRequest& in,
-             proto::GetDirUsageResponse* out) {
+Status ServeGetDirUsage(const MetaTarget& target, const meta::Reader& reader,
+                        const proto::GetDirUsageRequest& in, proto::GetDirUsageResponse* out) {
   ASSIGN_OR_RETURN(const meta::Inode inode, reader.GetInode(InodeId(in.inode_id())));
-  ASSIGN_OR_RETURN(const UsageTree* usage, target.copyset->CountedUsage(reader.fs().fs));
-  if (inode.is_dir()) ToWire(usage->Below(inode.id), out->mutable_usage());
+  ASSIGN_OR_RETURN(const UsageTree* usage, target.copyset->file_systems().GetUsage(reader.fs().fs));
+  if (inode.is_dir()) EncodeUsage(usage->Below(inode.id), out->mutable_usage());
   for (const QuotaUsage& limit : usage->QuotasAbove(inode.is_dir() ? inode.id : inode.parent))
-    ToWire(limit, out->add_limit());
+    EncodeUsage(limit, out->add_limit());
   return {};
 }
 
-Status Limits(const MetaTarget& target, const meta::Reader& reader, const proto::ListQuotasRequest& in,
-              proto::ListQuotasResponse* out) {
-  ASSIGN_OR_RETURN(const UsageTree* usage, target.copyset->CountedUsage(reader.fs().fs));
+Status ServeListQuotas(const MetaTarget& target, const meta::Reader& reader,
+                       const proto::ListQuotasRequest& in, proto::ListQuotasResponse* out) {
+  ASSIGN_OR_RETURN(const UsageTree* usage, target.copyset->file_systems().GetUsage(reader.fs().fs));
   ASSIGN_OR_RETURN(const meta::Subtree tree,
                    meta::Subtree::At(reader, target.subdir ? std::string_view(*target.subdir) : "/"));
   for (const QuotaUsage& limit : usage->AllQuotas()) {
     if (limit.dir.value <= in.after_inode_id()) continue;
     if (target.subdir && !tree.CheckDirectory(limit.dir).ok()) continue;
-    ToWire(limit, out->add_limit());
+    EncodeUsage(limit, out->add_limit());
     if (static_cast<size_t>(out->limit_size()) == kMaxListed) break;
   }
   return {};
 }
 
-Status Checked(const MetaTarget& target, const meta::Reader& reader, const proto::CheckUsageRequest& in,
-               proto::CheckUsageResponse* out) {
+Status ServeCheckUsage(const MetaTarget& target, const meta::Reader& reader,
+                       const proto::CheckUsageRequest& in, proto::CheckUsageResponse* out) {
   if (in.repair() && target.read_only)
     return {Code::kNotPermitted,
             "cannot repair usage counters with a read-only token; use a read-write token"};
-  ASSIGN_OR_RETURN(const auto wrong, target.copyset->CheckUsage(reader.fs().fs, in.repair()));
+  ASSIGN_OR_RETURN(const auto wrong, target.copyset->file_systems().CheckUsage(reader.fs().fs, in.repair()));
   for (const InodeId dir : wrong) out->add_wrong_inode_id(dir.value);
   return {};
 }
 
 }  // namespace
 
-void GetDirUsage(const MetaTarget& target, std::string_view bytes, Answer answer) {
-  OfFigures(&Below, target, bytes, std::move(answer));
+void GetDirUsage(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+  RunUsageQuery(&ServeGetDirUsage, target, bytes, std::move(reply));
 }
 
-void ListQuotas(const MetaTarget& target, std::string_view bytes, Answer answer) {
-  OfFigures(&Limits, target, bytes, std::move(answer));
+void ListQuotas(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+  RunUsageQuery(&ServeListQuotas, target, bytes, std::move(reply));
 }
 
-void CheckUsage(const MetaTarget& target, std::string_view bytes, Answer answer) {
-  OfFigures(&Checked, target, bytes, std::move(answer));
+void CheckUsage(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+  RunUsageQuery(&ServeCheckUsage, target, bytes, std::move(reply));
 }
 
-void SetQuota(const MetaTarget& at, std::string_view bytes, Answer answer) {
+void SetQuota(const MetaTarget& at, std::string_view bytes, ReplyCallback reply) {
   MetaTarget target = at;
-  auto request = Decode<proto::SetQuotaRequest>(target, bytes, answer);
+  auto request = Decode<proto::SetQuotaRequest>(target, bytes, reply);
   if (!request) return;
   const InodeId dir(request->inode_id());
   if (dir == kRootInode)
-    return answer(
-        FailureOf(target, {Code::kInvalid, "the limits of a whole file system are set by SetLimits"}));
-  auto set = [target, request, dir,
-              deliver = Deliver(target, request, std::move(answer))](const Status& may) {
-    if (!may.ok()) return deliver(Fail(may));
+    return reply(
+        FailureOf(target, {Code::kInvalid, "cannot set a quota on the root directory; use SetLimits"}));
+  auto set = [target, request, dir, deliver = ReplySender(target, std::move(reply))](const Status& allowed) {
+    if (!allowed.ok()) return deliver(Fail(allowed));
     target.copyset->SetQuota(target.fs, dir, {request->bytes(), request->inodes()},
                              [deliver](const Status& s) {
                                if (!s.ok()) return deliver(Fail(s));
@@ -102,8 +101,9 @@ void SetQuota(const MetaTarget& at, std::string_view bytes, Answer answer) {
                              });
   };
   if (!target.subdir) return set({});
-  target.copyset->Change(
-      target.fs, [target, request](meta::Txn& txn) { return CheckReach(target, txn, request.get()); }, set);
+  target.copyset->Mutate(
+      target.fs, [target, request](meta::Txn& txn) { return CheckInSubtree(target, txn, request.get()); },
+      set);
 }
 
 }  // namespace curvefs::metaserver::calls

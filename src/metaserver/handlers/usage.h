@@ -1,13 +1,13 @@
-// Calls about usage of directories and limits on it: rows of handlers.cc.
+// Handlers for directory usage and quotas. metaserver.proto documents each method.
 #pragma once
 
 #include "metaserver/handlers/handlers.h"
 
 namespace curvefs::metaserver::calls {
 
-void GetDirUsage(const MetaTarget& target, std::string_view request, Answer answer);
-void SetQuota(const MetaTarget& target, std::string_view request, Answer answer);
-void ListQuotas(const MetaTarget& target, std::string_view request, Answer answer);
-void CheckUsage(const MetaTarget& target, std::string_view request, Answer answer);
+void GetDirUsage(const MetaTarget& target, std::string_view request, ReplyCallback reply);
+void SetQuota(const MetaTarget& target, std::string_view request, ReplyCallback reply);
+void ListQuotas(const MetaTarget& target, std::string_view request, ReplyCallback reply);
+void CheckUsage(const MetaTarget& target, std::string_view request, ReplyCallback reply);
 
 }  // namespace curvefs::metaserver::calls

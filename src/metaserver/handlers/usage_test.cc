@@ -1,4 +1,4 @@
-// Usage of directories and quotas, as mounts of a cluster ask for them.
+// Tests the methods for directory usage and quotas.
 #include "metaserver/handlers/handlers_fixture_test.h"
 
 namespace curvefs::metaserver {
@@ -16,14 +16,14 @@ class UsageCallsTest : public HandlersTest {
     EXPECT_EQ(CodeOf(made), Code::kOk);
     return made.inode().inode_id();
   }
-  // Of a call that says that it must count first.
+  // Retries the call while the leader is still counting.
   template <typename Response, typename Request>
   Response Counted(std::string_view name, const Request& request) {
     for (int i = 0; i < 100; ++i) {
       const auto response = Call<Response>(name, request);
       if (CodeOf(response) != Code::kUnavailable) return response;
     }
-    ADD_FAILURE() << name << " does not come to an end";
+    ADD_FAILURE() << name << " never completed";
     return {};
   }
   proto::GetDirUsageResponse Below(uint64_t inode) {
@@ -42,13 +42,13 @@ class UsageCallsTest : public HandlersTest {
     proto::AppendChunksRequest request;
     auto* of = request.add_file();
     of->set_inode_id(file);
-    auto* chunk = of->add_chunk();  // zeros
+    auto* chunk = of->add_chunk();  // An extent of zeros.
     chunk->set_len(length);
     return CodeOf(Call<proto::AppendChunksResponse>("AppendChunks", request));
   }
 };
 
-TEST_F(UsageCallsTest, AreCountedWhenSomebodyAsksAndThenKept) {
+TEST_F(UsageCallsTest, UsageIsCountedOnFirstRequestAndThenMaintained) {
   const uint64_t a = MkDir(1, "a"), b = MkDir(a, "b");
   const uint64_t file = Make(b, "f").inode().inode_id();
   ASSERT_EQ(Append(file, 1000), Code::kOk);
@@ -67,7 +67,7 @@ TEST_F(UsageCallsTest, AreCountedWhenSomebodyAsksAndThenKept) {
   EXPECT_EQ(CodeOf(Below(99)), Code::kNotFound);
 }
 
-TEST_F(UsageCallsTest, QuotasRefuseWhatIsMore) {
+TEST_F(UsageCallsTest, QuotasRejectMutationsThatExceedThem) {
   const uint64_t a = MkDir(1, "a"), b = MkDir(a, "b");
   EXPECT_EQ(SetQuota(1, 1, 1), Code::kInvalid);
   EXPECT_EQ(SetQuota(99, 1, 1), Code::kNotFound);
@@ -95,7 +95,7 @@ TEST_F(UsageCallsTest, QuotasRefuseWhatIsMore) {
   EXPECT_EQ(Append(file, 2001), Code::kOk);
 }
 
-TEST_F(UsageCallsTest, ACheckCountsAnewWhileThingsChange) {
+TEST_F(UsageCallsTest, CheckRecountsWithoutLosingQuotas) {
   const uint64_t a = MkDir(1, "a");
   ASSERT_EQ(SetQuota(a, 0, 10), Code::kOk);
   for (const bool repair : {false, true}) {
@@ -108,7 +108,7 @@ TEST_F(UsageCallsTest, ACheckCountsAnewWhileThingsChange) {
   }
   const auto found = Below(a);
   EXPECT_EQ(found.usage().files(), 2u);
-  ASSERT_EQ(found.limit_size(), 1) << "the new figures have the limits, too";
+  ASSERT_EQ(found.limit_size(), 1) << "the quota survives the repair";
 }
 
 }  // namespace

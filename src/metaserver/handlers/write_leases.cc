@@ -13,11 +13,11 @@ namespace curvefs::metaserver::calls {
 namespace {
 
 constexpr int kMaxRanges = 100;
-constexpr size_t kMaxOpen = 10'000;  // files of others, of one TakeWriteLease
+constexpr size_t kMaxOpen = 10'000;  // Files that other sessions may have open when the lease is granted.
 
 // ---- Writing
 
-// Of names, attributes and content; not of sessions, transactions and limits.
+// The holder may write the namespace, attributes and extents, but not sessions, transactions or quotas.
 bool MayWrite(meta::KeyKind kind) {
   switch (kind) {
     case meta::KeyKind::kInode:
@@ -36,8 +36,7 @@ bool MayWrite(meta::KeyKind kind) {
   }
 }
 
-// Whether the key is one of a partition that the client may write: the first, and with `repairs` all that are
-// here.
+// The holder may write to partition 0 or, with `repairs`, to any partition in this copyset.
 bool MayWriteIn(const meta::Txn& txn, std::string_view key, bool repairs) {
   if (key.size() < meta::kKeyHeader || GetBe(key.data(), 4) != txn.fs().fs.value) return false;
   const PartitionId partition = meta::PartitionOfKey(key);
@@ -46,19 +45,19 @@ bool MayWriteIn(const meta::Txn& txn, std::string_view key, bool repairs) {
          (repairs && txn.view().Get(meta::PartitionKey(txn.fs().fs, partition), &counters).ok());
 }
 
-// As if the operations had been evaluated here: what becomes free, and who may be open yet, is noted.
+// Applies one record. Orphans and freed objects are registered as if the operation had been evaluated here.
 Status WriteOne(meta::Txn& txn, kv::RecordType type, std::string_view key, std::string_view value,
                 bool repairs) {
   meta::ParsedKey parsed;
   const bool known = meta::ParseKey(key, &parsed);
-  const bool useless =
+  const bool removable =
       repairs && type == kv::RecordType::kDel && (!known || parsed.kind == meta::KeyKind::kQuota);
-  if (!MayWriteIn(txn, key, repairs) || (!useless && (!known || !MayWrite(parsed.kind))))
-    return {Code::kInvalid, "a record that is not the client's to write"};
+  if (!MayWriteIn(txn, key, repairs) || (!removable && (!known || !MayWrite(parsed.kind))))
+    return {Code::kInvalid, "the write lease does not allow writing this record"};
   if (type == kv::RecordType::kDel) {
     txn.Del(key);
   } else if (!meta::IsWellFormed(parsed, value)) {
-    return {Code::kInvalid, "a malformed record"};
+    return {Code::kInvalid, "malformed record in WriteRecords"};
   } else if (parsed.kind == meta::KeyKind::kChunk) {
     ASSIGN_OR_RETURN(const meta::ChunkRecord record, meta::DecodeChunk(parsed.inode, parsed.sequence, value));
     RETURN_IF_ERROR(meta::CheckNoPlaintext(txn.fs(), record));
@@ -66,8 +65,8 @@ Status WriteOne(meta::Txn& txn, kv::RecordType type, std::string_view key, std::
   } else if (parsed.kind == meta::KeyKind::kOrphan) {
     txn.PutOrphan(parsed.inode);
   } else if (parsed.kind == meta::KeyKind::kFree) {
-    ASSIGN_OR_RETURN(const meta::FreeObject object, meta::DecodeFreeObject(parsed.chunk, value));
-    txn.PutFreed({object.chunk, object.block, object.compaction, object.inode});
+    ASSIGN_OR_RETURN(const meta::FreeObject object, meta::DecodeFreeObject(parsed.object_id, value));
+    txn.PutFreed({object.object_id, object.block, object.compaction, object.inode});
   } else {
     txn.Set(key, std::string(value));
   }
@@ -76,7 +75,7 @@ Status WriteOne(meta::Txn& txn, kv::RecordType type, std::string_view key, std::
 
 Status WriteAll(meta::Txn& txn, std::string_view records, bool repairs) {
   ASSIGN_OR_RETURN(const uint32_t count, kv::WriteBatch::Verify(records));
-  if (count > kMaxBatchRecords) return {Code::kTooBig, "too many records in one request"};
+  if (count > kMaxBatchRecords) return TooManyItems("records", kMaxBatchRecords);
   Status failure;
   kv::WriteBatch::ForEachTrusted(records,
                                  [&](kv::RecordType type, std::string_view key, std::string_view value) {
@@ -85,19 +84,19 @@ Status WriteAll(meta::Txn& txn, std::string_view records, bool repairs) {
   return failure;
 }
 
-// What the state says of the lease counts once the change has its outcome.
-Answer ThenRefresh(const MetaTarget& target, Answer answer, uint64_t taken_by = 0) {
-  return [target, taken_by, answer = std::move(answer)](std::string bytes) {
-    target.copyset->RefreshWriteLeases(taken_by);
-    answer(std::move(bytes));
+// Reloads the write leases from the replicated state when the mutation completes, then sends the response.
+ReplyCallback ThenRefresh(const MetaTarget& target, ReplyCallback reply, uint64_t taken_by = 0) {
+  return [target, taken_by, reply = std::move(reply)](std::string bytes) {
+    target.copyset->write_leases().Refresh(taken_by);
+    reply(std::move(bytes));
   };
 }
 
 // ---- Reading
 
-class Reading {
+class RangeReader {
  public:
-  Reading(const meta::Reader& reader, proto::ReadRecordsResponse* out) : reader_(reader), out_(out) {}
+  RangeReader(const meta::Reader& reader, proto::ReadRecordsResponse* out) : reader_(reader), out_(out) {}
 
   Status Read(const proto::ReadRecordsRequest::Range& range) {
     const FsId fs = reader_.fs().fs;
@@ -105,7 +104,7 @@ class Reading {
         range.end() > kv::PrefixEnd(range.begin().substr(0, meta::kKeyHeader)) ||
         range.begin().substr(0, 4) !=
             meta::KindPrefix(fs, PartitionId(0), meta::KeyKind::kInode).substr(0, 4))
-      return {Code::kInvalid, "a range of no file system's records"};
+      return {Code::kInvalid, "invalid key range: it must lie within one record kind of this file system"};
     auto* part = out_->add_part();
     part->set_until(range.end());
     const bool names =
@@ -130,10 +129,10 @@ class Reading {
     pair->set_value(value.data(), value.size());
     bytes_ += key.size() + value.size();
   }
-  // Whoever lists a directory looks at what is in it.
+  // Prefetches the inode of a dentry, because a client that lists a directory usually needs it.
   Status AddInodeOf(std::string_view entry) {
     const auto dentry = meta::DecodeDentry(entry);
-    if (!dentry) return {};  // whoever evaluates with it will see
+    if (!dentry) return {};  // The client reports the corruption when it decodes the dentry.
     const std::string key = meta::InodeKey(reader_.fs().fs, dentry->inode);
     std::string value;
     Status s = reader_.view().Get(key, &value);
@@ -146,72 +145,71 @@ class Reading {
   size_t bytes_ = 0;
 };
 
-Status ReadAll(const MetaTarget& target, const meta::Reader& reader, const proto::ReadRecordsRequest& in,
-               proto::ReadRecordsResponse* out) {
+Status ServeReadRecords(const MetaTarget& target, const meta::Reader& reader,
+                        const proto::ReadRecordsRequest& in, proto::ReadRecordsResponse* out) {
   const uint64_t session = in.header().session_id();
-  if (!target.copyset->KeepAlive(session, in.header().acknowledged()))
-    return {Code::kFenced, "there is no such session, or it has ended"};
-  if (!target.copyset->HasWriteLease(target.fs, session))
-    return {Code::kStale, "the session has no write lease"};
-  if (in.range_size() > kMaxRanges) return {Code::kTooBig, "too many ranges in one request"};
-  out->set_wanted(target.copyset->HearOfHolder(target.fs, session, target.link, /*content=*/false));
-  Reading reading(reader, out);
-  for (const auto& range : in.range()) RETURN_IF_ERROR(reading.Read(range));
+  RETURN_IF_ERROR(TouchSession(target, in.header()));
+  if (!target.copyset->write_leases().IsHolder(target.fs, session))
+    return {Code::kStale, "the session does not hold the write lease"};
+  if (in.range_size() > kMaxRanges) return TooManyItems("ranges", kMaxRanges);
+  out->set_wanted(
+      target.copyset->write_leases().TouchHolder(target.fs, session, target.link, /*content=*/false));
+  RangeReader ranges(reader, out);
+  for (const auto& range : in.range()) RETURN_IF_ERROR(ranges.Read(range));
   return {};
 }
 
 }  // namespace
 
-void TakeWriteLease(const MetaTarget& at, std::string_view bytes, Answer answer) {
+void TakeWriteLease(const MetaTarget& at, std::string_view bytes, ReplyCallback reply) {
   MetaTarget target = at;
-  auto request = Decode<proto::TakeWriteLeaseRequest>(target, bytes, answer);
+  auto request = Decode<proto::TakeWriteLeaseRequest>(target, bytes, reply);
   if (!request) return;
   const uint64_t session = request->header().session_id();
-  if (Status s = target.copyset->HoldWriteLease(target.fs, session, target.link, request->repairs(),
-                                                request->content());
+  if (Status s = target.copyset->write_leases().Acquire(target.fs, session, target.link, request->repairs(),
+                                                        request->content());
       !s.ok())
-    return answer(FailureOf(target, s));
+    return reply(FailureOf(target, s));
   auto take = [target, session](meta::Txn& txn, const proto::TakeWriteLeaseRequest& in,
                                 proto::TakeWriteLeaseResponse* out) -> Status {
-    if (!in.content() && !in.knows_layout() && txn.fs().chunk_size != kChunkSize)
-      return {Code::kNotSupported,
-              "the file system has chunks of a size that this client is too old to know"};
-    const auto open = target.copyset->OpenElsewhere(session, target.fs, kMaxOpen + 1);
-    if (open.size() > kMaxOpen) return {Code::kBusy, "others have too many files open"};
+    const auto open = target.copyset->session_table().OpenByOthers(session, target.fs, kMaxOpen + 1);
+    if (open.size() > kMaxOpen)
+      return {Code::kBusy, "cannot grant the write lease: other sessions have too many files open"};
     for (const InodeId inode : open) out->add_open_inode_id(inode.value);
-    const auto time =
-        std::chrono::duration_cast<std::chrono::milliseconds>(target.copyset->write_lease_time(in.content()));
+    const auto time = std::chrono::duration_cast<std::chrono::milliseconds>(
+        target.copyset->write_leases().lease_time(in.content()));
     out->set_lease_ms(static_cast<uint32_t>(time.count()));
     out->set_now_ns(txn.now().ns);
     out->set_hash_seed(txn.fs().hash_seed);
-    if (!in.repairs()) {  // who repairs makes nothing, and the first partition may be elsewhere
+    if (!in.repairs()) {  // A repair allocates no ids, and partition 0 may be in another copyset.
       ASSIGN_OR_RETURN(const meta::PartitionRecord counters, txn.GetPartition(PartitionId(0)));
       out->set_next_inode(std::max(counters.next_inode, kRootInode.value + 1));
-      out->set_next_chunk(std::max<uint64_t>(counters.next_chunk, 1));
+      out->set_next_object_id(std::max<uint64_t>(counters.next_object_id, 1));
     }
     return meta::SetWriteLease(txn, session, target.fs);
   };
-  RunChange<proto::TakeWriteLeaseRequest, proto::TakeWriteLeaseResponse>(
-      take, at, bytes, ThenRefresh(target, std::move(answer), session), Locks::kLeased);
+  RunMutation<proto::TakeWriteLeaseRequest, proto::TakeWriteLeaseResponse>(
+      take, at, bytes, ThenRefresh(target, std::move(reply), session), kWriteLeaseRequest);
 }
 
-void WriteRecords(const MetaTarget& at, std::string_view bytes, Answer answer) {
+void WriteRecords(const MetaTarget& at, std::string_view bytes, ReplyCallback reply) {
   auto write = [link = at.link, copyset = at.copyset](meta::Txn& txn, const proto::WriteRecordsRequest& in,
                                                       proto::WriteRecordsResponse* out) -> Status {
     const uint64_t session = in.header().session_id();
     const FsId fs = txn.fs().fs;
-    if (!copyset->HasWriteLease(fs, session)) return {Code::kStale, "the session has no write lease"};
-    out->set_wanted(copyset->HearOfHolder(fs, session, link, in.content()));
+    if (!copyset->write_leases().IsHolder(fs, session))
+      return {Code::kStale, "the session does not hold the write lease"};
+    out->set_wanted(copyset->write_leases().TouchHolder(fs, session, link, in.content()));
     RETURN_IF_ERROR(WriteAll(txn, in.records(), in.repairs()));
-    if (in.some_lost()) RETURN_IF_ERROR(copyset->LeaveIdsOut(txn, PartitionId(0)));
-    return in.give_back() ? meta::SetWriteLease(txn, session, FsId()) : Status();
+    if (in.some_lost()) RETURN_IF_ERROR(SkipIds(txn, PartitionId(0)));
+    return in.release_lease() ? meta::SetWriteLease(txn, session, FsId()) : Status();
   };
-  RunChange<proto::WriteRecordsRequest, proto::WriteRecordsResponse>(
-      write, at, bytes, ThenRefresh(at, std::move(answer)), Locks::kLeased);
+  RunMutation<proto::WriteRecordsRequest, proto::WriteRecordsResponse>(
+      write, at, bytes, ThenRefresh(at, std::move(reply)), kWriteLeaseRequest);
 }
 
-void ReadRecords(const MetaTarget& target, std::string_view bytes, Answer answer) {
-  AtLeader(&ReadAll, target, bytes, std::move(answer));
+void ReadRecords(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+  RunAtLeader(&ServeReadRecords, target, bytes, std::move(reply));
 }
 
 }  // namespace curvefs::metaserver::calls

@@ -1,4 +1,4 @@
-// Calls of MetaServerService for who has the write lease of a file system (docs/adr/0017-write-leases.md).
+// Handlers for the holder of a file system's write lease. See ADR 0017.
 #pragma once
 
 #include <string_view>
@@ -7,8 +7,8 @@
 
 namespace curvefs::metaserver::calls {
 
-void TakeWriteLease(const MetaTarget& target, std::string_view request, Answer answer);
-void WriteRecords(const MetaTarget& target, std::string_view request, Answer answer);
-void ReadRecords(const MetaTarget& target, std::string_view request, Answer answer);
+void TakeWriteLease(const MetaTarget& target, std::string_view request, ReplyCallback reply);
+void WriteRecords(const MetaTarget& target, std::string_view request, ReplyCallback reply);
+void ReadRecords(const MetaTarget& target, std::string_view request, ReplyCallback reply);
 
 }  // namespace curvefs::metaserver::calls

@@ -1,4 +1,4 @@
-#include "meta/kept_state.h"
+#include "meta/record_cache.h"
 
 #include <algorithm>
 
@@ -6,38 +6,39 @@
 
 namespace curvefs::meta {
 
-std::string_view KeptState::KnownTo(std::string_view begin) const {
+std::string_view RecordCache::CachedUntil(std::string_view begin) const {
   auto after = known_.upper_bound(begin);
   if (after == known_.begin()) return begin;
   const std::string& end = std::prev(after)->second;
   return std::max<std::string_view>(begin, end);
 }
 
-Status KeptState::Get(std::string_view key, std::string* value) const {
+Status RecordCache::Get(std::string_view key, std::string* value) const {
   if (auto found = records_.find(key); found != records_.end()) {
-    if (!found->second.there) return Code::kNotFound;
+    if (!found->second.exists) return Code::kNotFound;
     *value = found->second.value;
     return {};
   }
-  if (KnownTo(key) != key) return Code::kNotFound;
-  missing_.push_back(Around(key));
+  if (CachedUntil(key) != key) return Code::kNotFound;
+  missing_.push_back(RangeToFetch(key));
   return Code::kUnavailable;
 }
 
-// Who looks at one name of a directory looks at others, mostly; who looks at one extended attribute, chunk
-// record or link of a file at all of them. A directory that is too large to come as a whole is asked by name.
-KeptState::Range KeptState::Around(std::string_view key) const {
+// Returns the range to fetch for a missed key. Dentries, xattrs, chunk records and links are usually read
+// together, so it covers all of the inode's records of that kind. A directory that did not fit into one reply
+// is fetched name by name.
+RecordCache::Range RecordCache::RangeToFetch(std::string_view key) const {
   ParsedKey parsed;
   if (ParseKey(key, &parsed)) {
     const std::string all = InodePrefix(parsed.fs, parsed.kind, parsed.inode);
     switch (parsed.kind) {
       case KeyKind::kDentry:
-        if (KnownTo(all) == all) return {all, kv::PrefixEnd(all)};
+        if (CachedUntil(all) == all) return {all, kv::PrefixEnd(all)};
         break;
       case KeyKind::kXattr:
       case KeyKind::kChunk:
       case KeyKind::kLink:
-        return {std::string(KnownTo(all)), kv::PrefixEnd(all)};
+        return {std::string(CachedUntil(all)), kv::PrefixEnd(all)};
       default:
         break;
     }
@@ -45,18 +46,18 @@ KeptState::Range KeptState::Around(std::string_view key) const {
   return {std::string(key), std::string(key) + '\0'};
 }
 
-Status KeptState::Scan(std::string_view begin, std::string_view end, const Visitor& visit) const {
+Status RecordCache::Scan(std::string_view begin, std::string_view end, const Visitor& visit) const {
   CURVEFS_CHECK(!end.empty());
-  const std::string_view known = std::min(KnownTo(begin), end);
+  const std::string_view known = std::min(CachedUntil(begin), end);
   for (auto it = records_.lower_bound(begin); it != records_.end() && it->first < known; ++it) {
-    if (it->second.there && !visit(it->first, it->second.value)) return {};
+    if (it->second.exists && !visit(it->first, it->second.value)) return {};
   }
   if (known == end) return {};
   missing_.push_back({std::string(known), std::string(end)});
   return Code::kUnavailable;
 }
 
-std::vector<KeptState::Range> KeptState::TakeMissing() {
+std::vector<RecordCache::Range> RecordCache::TakeMissing() {
   std::vector<Range> taken;
   for (Range& range : std::exchange(missing_, {})) {
     if (std::ranges::find(taken, range) == taken.end()) taken.push_back(std::move(range));
@@ -64,14 +65,14 @@ std::vector<KeptState::Range> KeptState::TakeMissing() {
   return taken;
 }
 
-void KeptState::Put(std::string_view key, std::string_view value) {
+void RecordCache::Put(std::string_view key, std::string_view value) {
   auto [it, added] = records_.try_emplace(std::string(key));
   if (!added) return;
   it->second.value = value;
-  it->second.there = true;
+  it->second.exists = true;
 }
 
-void KeptState::Learn(const Range& range, const Pairs& pairs) {
+void RecordCache::Learn(const Range& range, const Pairs& pairs) {
   for (const auto& [key, value] : pairs) Put(key, value);
   if (range.begin >= range.end) return;
   std::string begin = range.begin, end = range.end;
@@ -85,39 +86,40 @@ void KeptState::Learn(const Range& range, const Pairs& pairs) {
   known_.emplace(std::move(begin), std::move(end));
 }
 
-void KeptState::LearnUnused(FsId fs, PartitionId partition, uint64_t next_inode, uint64_t next_chunk) {
+void RecordCache::LearnUnused(FsId fs, PartitionId partition, uint64_t next_inode, uint64_t next_object_id) {
   for (const KeyKind kind : {KeyKind::kInode, KeyKind::kDentry, KeyKind::kChunk, KeyKind::kXattr,
                              KeyKind::kOrphan, KeyKind::kLink, KeyKind::kQuota}) {
     Learn({InodePrefix(fs, kind, MakeInodeId(partition, next_inode)),
            kv::PrefixEnd(KindPrefix(fs, partition, kind))},
           {});
   }
-  const ObjectId chunk(next_chunk);
-  Learn({FreeKey(fs, partition, chunk), kv::PrefixEnd(KindPrefix(fs, partition, KeyKind::kFree))}, {});
-  Learn({RefsKey(fs, partition, chunk), kv::PrefixEnd(KindPrefix(fs, partition, KeyKind::kRefs))}, {});
-  Learn({SharedKey(fs, partition, chunk), kv::PrefixEnd(KindPrefix(fs, partition, KeyKind::kShared))}, {});
+  const ObjectId object_id(next_object_id);
+  Learn({FreeKey(fs, partition, object_id), kv::PrefixEnd(KindPrefix(fs, partition, KeyKind::kFree))}, {});
+  Learn({RefsKey(fs, partition, object_id), kv::PrefixEnd(KindPrefix(fs, partition, KeyKind::kRefs))}, {});
+  Learn({SharedKey(fs, partition, object_id), kv::PrefixEnd(KindPrefix(fs, partition, KeyKind::kShared))},
+        {});
 }
 
-void KeptState::Change(const kv::WriteBatch& batch) {
+void RecordCache::Change(const kv::WriteBatch& batch) {
   kv::WriteBatch::ForEachTrusted(batch.encoded(),
                                  [&](kv::RecordType type, std::string_view key, std::string_view value) {
                                    Record& record = records_[std::string(key)];
-                                   record.there = type == kv::RecordType::kSet;
+                                   record.exists = type == kv::RecordType::kSet;
                                    record.value = value;
                                    changed_bytes_ += value.size();
                                    if (record.changed) return;
                                    record.changed = true;
                                    changed_.emplace_back(key);
-                                   changed_bytes_ += kLeast + key.size();
+                                   changed_bytes_ += kBytesPerChangedKey + key.size();
                                  });
 }
 
-kv::WriteBatch KeptState::TakeChanges() {
+kv::WriteBatch RecordCache::TakeChanges() {
   kv::WriteBatch batch;
   for (const std::string& key : std::exchange(changed_, {})) {
     Record& record = records_[key];
     record.changed = false;
-    if (record.there) {
+    if (record.exists) {
       batch.Set(key, record.value);
     } else {
       batch.Del(key);
@@ -127,7 +129,7 @@ kv::WriteBatch KeptState::TakeChanges() {
   return batch;
 }
 
-void KeptState::Clear() {
+void RecordCache::Clear() {
   records_.clear();
   known_.clear();
   changed_.clear();

@@ -1,6 +1,6 @@
-// What a client evaluates over the records it keeps is what the leader would have: random operations side by
-// side, with changes that reach the leader late and records that are fetched meanwhile.
-#include "meta/kept_state.h"
+// Checks that evaluating operations over a RecordCache gives the same results as evaluating them at the
+// leader, even if modifications reach the leader late and records are fetched in the meantime.
+#include "meta/record_cache.h"
 
 #include <gtest/gtest.h>
 
@@ -8,7 +8,7 @@
 #include <random>
 
 #include "meta/ops/attributes.h"
-#include "meta/ops/content.h"
+#include "meta/ops/file_data.h"
 #include "meta/ops/names.h"
 #include "meta/ops/rename.h"
 #include "meta/transaction_support_test.h"
@@ -18,15 +18,16 @@ namespace {
 
 const FsContext kFs{.fs = FsId(3), .hash_seed = 11};
 
-class Client {
+class CachingClient {
  public:
-  explicit Client(const StoreInMemory& leader, size_t at_once) : leader_(leader), at_once_(at_once) {}
+  explicit CachingClient(const StoreInMemory& leader, size_t page_size)
+      : leader_(leader), page_size_(page_size) {}
 
   void Begin() {
     state.Clear();
     auto counters = Reader(leader_, kFs).GetPartition(PartitionId(0));
     state.LearnUnused(kFs.fs, PartitionId(0), std::max<uint64_t>(counters->next_inode, 2),
-                      std::max<uint64_t>(counters->next_chunk, 1));
+                      std::max<uint64_t>(counters->next_object_id, 1));
   }
   template <typename F>
   auto Change(int64_t now, F&& f) -> decltype(f(std::declval<Txn&>())) {
@@ -41,18 +42,18 @@ class Client {
     }
   }
 
-  KeptState state;
+  RecordCache state;
   size_t fetches = 0;
 
  private:
-  // As much as comes at once.
-  void Fetch(const KeptState::Range& range) {
+  // Fetches one page of the range.
+  void Fetch(const RecordCache::Range& range) {
     ++fetches;
-    KeptState::Pairs pairs;
+    RecordCache::Pairs pairs;
     std::string until = range.end;
     (void)leader_.Scan(range.begin, range.end, [&](std::string_view key, std::string_view value) {
-      if (pairs.size() == at_once_) until = key;
-      if (pairs.size() == at_once_) return false;
+      if (pairs.size() == page_size_) until = key;
+      if (pairs.size() == page_size_) return false;
       pairs.emplace_back(key, value);
       return true;
     });
@@ -60,7 +61,7 @@ class Client {
   }
 
   const StoreInMemory& leader_;
-  const size_t at_once_;
+  const size_t page_size_;
 };
 
 StoreInMemory WithRoot() {
@@ -71,22 +72,22 @@ StoreInMemory WithRoot() {
   return store;
 }
 
-// What an operation answers.
-struct Told {
-  Told(const Result<Inode>& r)
+// The result of an operation, in comparable form.
+struct OpResult {
+  OpResult(const Result<Inode>& r)
       : ok(r.has_value()), text(r ? EncodeInode(*r) : r.error().ToString()) {  // NOLINT
     if (r) inode = *r;
   }
-  explicit Told(std::string listing) : ok(true), text(std::move(listing)) {}
+  explicit OpResult(std::string listing) : ok(true), text(std::move(listing)) {}
   bool ok = false;
   std::string text;
   Inode inode;
 };
 
-// Operations that change names, attributes and content, on a few names in a few directories.
+// Generates random operations on a few names in a few directories.
 class Program {
  public:
-  using Operation = std::function<Told(Txn&)>;
+  using Operation = std::function<OpResult(Txn&)>;
   explicit Program(uint32_t seed) : random_(seed) {}
 
   Operation Next() {
@@ -126,7 +127,7 @@ class Program {
             all += e.name;
             return true;
           });
-          return Told(all);
+          return OpResult(all);
         };
     }
   }
@@ -143,49 +144,50 @@ class Program {
   std::vector<InodeId> dirs_{kRootInode}, files_{InodeId(99'999)};
 };
 
-void Live(uint32_t seed, size_t at_once) {
+void RunSeed(uint32_t seed, size_t page_size) {
   SCOPED_TRACE("seed " + std::to_string(seed));
   Program program(seed);
   StoreInMemory truth = WithRoot(), leader = WithRoot();
-  Client client(leader, at_once);
+  CachingClient client(leader, page_size);
   client.Begin();
-  std::optional<kv::WriteBatch> under_way;
+  std::optional<kv::WriteBatch> in_flight;
   for (int i = 0; i < 400; ++i) {
     const int64_t now = 1000 + i;
     const Program::Operation operation = program.Next();
     Txn txn(truth, kFs, Timestamp{now});
-    const Told expected = operation(txn);
+    const OpResult expected = operation(txn);
     if (expected.ok) truth.Apply(txn.ToBatch().value());
     program.Note(expected.inode);
-    std::string told;
+    std::string actual;
     (void)client.Change(now, [&](Txn& t) {
-      const Told here = operation(t);
-      told = here.text;
+      const OpResult here = operation(t);
+      actual = here.text;
       return here.ok ? Status() : Status(Code::kInvalid);
     });
-    ASSERT_EQ(told, expected.text) << "operation " << i;
+    ASSERT_EQ(actual, expected.text) << "operation " << i;
     if (program.Random() % 8 == 0) {
-      if (under_way) leader.Apply(*std::exchange(under_way, std::nullopt));
-      if (program.Random() % 2 == 0) under_way = client.state.TakeChanges();
+      if (in_flight) leader.Apply(*std::exchange(in_flight, std::nullopt));
+      if (program.Random() % 2 == 0) in_flight = client.state.TakeChanges();
     }
-    // Everything is at the leader: the client may begin anew.
-    if (program.Random() % 50 == 0 && !under_way) {
+    // The leader has all modifications, so the client may drop its cache.
+    if (program.Random() % 50 == 0 && !in_flight) {
       leader.Apply(client.state.TakeChanges());
       client.Begin();
     }
   }
-  if (under_way) leader.Apply(*under_way);
+  if (in_flight) leader.Apply(*in_flight);
   leader.Apply(client.state.TakeChanges());
   EXPECT_EQ(leader.map, truth.map);
 }
 
-TEST(KeptState, AnswersAsTheLeaderWould) {
-  for (uint32_t seed = 1; seed <= 60; ++seed) ASSERT_NO_FATAL_FAILURE(Live(seed, seed % 3 == 0 ? 2 : 1000));
+TEST(RecordCache, RandomOperationsMatchTheLeader) {
+  for (uint32_t seed = 1; seed <= 60; ++seed)
+    ASSERT_NO_FATAL_FAILURE(RunSeed(seed, seed % 3 == 0 ? 2 : 1000));
 }
 
-TEST(KeptState, ADirectoryIsAskedForOnce) {
+TEST(RecordCache, FetchesADirectoryOnlyOnce) {
   StoreInMemory leader = WithRoot();
-  Client client(leader, 1000);
+  CachingClient client(leader, 1000);
   client.Begin();
   for (int i = 0; i < 100; ++i) {
     auto made = client.Change(2, [&](Txn& t) {
@@ -193,15 +195,15 @@ TEST(KeptState, ADirectoryIsAskedForOnce) {
     });
     ASSERT_TRUE(made.has_value());
   }
-  // The root, the names in it, and the partition's counters.
+  // The root inode, its dentries and the partition's counters.
   EXPECT_EQ(client.fetches, 3u);
-  // Of all that was changed the last state goes out once.
+  // Each modified key is sent once.
   EXPECT_EQ(client.state.TakeChanges().count(), 2u + 2 * 100);
   EXPECT_FALSE(client.state.changed());
 }
 
-TEST(KeptState, WhatIsLearnedDoesNotUndoAChange) {
-  KeptState state;
+TEST(RecordCache, FetchedRecordsDoNotOverwriteLocalModifications) {
+  RecordCache state;
   kv::WriteBatch batch;
   batch.Set("a", "new");
   batch.Del("b");
@@ -214,8 +216,8 @@ TEST(KeptState, WhatIsLearnedDoesNotUndoAChange) {
   EXPECT_EQ(state.Get("b", &value).code(), Code::kNotFound);
 }
 
-TEST(KeptState, WhatIsNotKnownIsMissing) {
-  KeptState state;
+TEST(RecordCache, ReportsUncachedRangesAsMissing) {
+  RecordCache state;
   std::string value;
   EXPECT_EQ(state.Get("k", &value).code(), Code::kUnavailable);
   EXPECT_EQ(state.Get("k", &value).code(), Code::kUnavailable);
@@ -231,7 +233,7 @@ TEST(KeptState, WhatIsNotKnownIsMissing) {
   EXPECT_TRUE(state.Scan("b", "h", visit).ok());
   EXPECT_EQ(seen, "cg");
   EXPECT_EQ(state.Scan("b", "z", visit).code(), Code::kUnavailable);
-  EXPECT_EQ(state.TakeMissing(), (std::vector<KeptState::Range>{{"h", "z"}}));
+  EXPECT_EQ(state.TakeMissing(), (std::vector<RecordCache::Range>{{"h", "z"}}));
   state.Clear();
   EXPECT_EQ(state.Get("c", &value).code(), Code::kUnavailable);
 }

@@ -1,4 +1,4 @@
-#include "meta/ops/content.h"
+#include "meta/ops/file_data.h"
 
 #include <algorithm>
 #include <map>
@@ -7,20 +7,21 @@
 
 #include "base/bytes.h"
 #include "meta/extents.h"
-#include "meta/ops/content_cut.h"
 #include "meta/ops/privileges.h"
+#include "meta/ops/truncate.h"
 #include "meta/replacement.h"
 #include "meta/well_formed.h"
 
 namespace curvefs::meta {
 namespace {
 
-// A sequence is the order of the change that made the record (high bits) and the record's place within it.
-constexpr int kPlaceBits = 16;
-constexpr int64_t kTick = 10'000'000;  // ns: of the clocks that file times come from, at most
+// The high bits of a sequence number the mutation, and the low bits the record within that mutation.
+constexpr int kOrdinalBitsInSequence = 16;
+constexpr int64_t kClockTickNs =
+    10'000'000;  // The coarsest resolution of the clocks that file times come from.
 
 uint64_t SequenceAfter(uint64_t newest) {
-  return ((newest >> kPlaceBits) + 1) << kPlaceBits;
+  return ((newest >> kOrdinalBitsInSequence) + 1) << kOrdinalBitsInSequence;
 }
 uint64_t NextSequence(const std::vector<ChunkRecord>& existing) {
   return SequenceAfter(existing.empty() ? 0 : existing.back().sequence);
@@ -37,8 +38,8 @@ Status CheckRecord(const Txn& txn, const ChunkRecord& r) {
   return CheckNoPlaintext(txn.fs(), r);
 }
 
-// Adds `added` as the newest records of one chunk. Looks at every record there, but decodes only those that
-// they touch.
+// Adds `added` as the newest records of one chunk. Scans all records of the chunk, but fully decodes only
+// those that must shrink or go.
 Result<ChunkState> AppendToChunk(Txn& txn, Inode* inode, uint32_t index,
                                  const std::vector<const ChunkRecord*>& added) {
   const Ranges covered = Union(added);
@@ -89,7 +90,7 @@ Result<ChunkState> AppendToChunk(Txn& txn, Inode* inode, uint32_t index,
   return state;
 }
 
-void Touch(Txn& txn, Inode* inode, bool kill_suid_gid) {
+void MarkDataModified(Txn& txn, Inode* inode, bool kill_suid_gid) {
   inode->mtime = inode->ctime = txn.now();
   ++inode->version;
   if (kill_suid_gid) DropPrivileges(txn, inode, /*group_member=*/true);
@@ -106,7 +107,7 @@ uint32_t ChunkOf(const Txn& txn, uint64_t offset) {
   return static_cast<uint32_t>(offset / txn.fs().chunk_size);
 }
 
-// The first chunk from `index` on that has records.
+// Returns the first chunk at or after `index` that has records.
 Result<std::optional<uint32_t>> NextUsedChunk(const Txn& txn, InodeId inode, uint32_t index) {
   std::optional<uint32_t> found;
   const std::string end = kv::PrefixEnd(InodePrefix(txn.fs().fs, KeyKind::kChunk, inode));
@@ -118,13 +119,13 @@ Result<std::optional<uint32_t>> NextUsedChunk(const Txn& txn, InodeId inode, uin
   return found;
 }
 
-// Counts the uses of new objects.
+// Collects the references to new objects, to register each object once.
 class NewObjects {
  public:
   void Add(const Txn& txn, InodeId inode, const std::vector<ChunkRecord>& records) {
     for (const auto& r : records) {
       if (!r.in_object()) continue;
-      Use& use = objects_[r.chunk_id];
+      Use& use = objects_[r.object_id];
       use.record = &r;
       ++use.count;
       use.bytes += r.len;
@@ -142,30 +143,29 @@ class NewObjects {
 
  private:
   struct Use {
-    const ChunkRecord* record = nullptr;  // one of them
+    const ChunkRecord* record = nullptr;  // Any record that uses the object.
     uint64_t count = 0, bytes = 0;
     std::vector<SharedObject::User> users;
   };
   std::map<ObjectId, Use> objects_;
 };
 
-// kBusy if the first record covers others than it was made of, or the file has another length or version than
-// it follows.
-Status CheckStillSo(const Txn& txn, const Inode& inode, const AppendRequest& request) {
+// Returns kBusy if one of the request's preconditions does not hold.
+Status CheckPreconditions(const Txn& txn, const Inode& inode, const AppendRequest& request) {
   if (request.length && *request.length != inode.length) return Code::kBusy;
   if (request.version && *request.version != inode.version) return Code::kBusy;
-  if (!request.made_of || request.records.empty()) return {};
+  if (!request.base_fingerprint || request.records.empty()) return {};
   const ChunkRecord& record = request.records.front();
   ASSIGN_OR_RETURN(auto covered, txn.ChunkRecords(request.inode, ChunkOf(txn, record.offset)));
   std::erase_if(covered, [&](const auto& r) { return r.end() <= record.offset || r.offset >= record.end(); });
-  return MarkOf(covered) == *request.made_of ? Status() : Status(Code::kBusy);
+  return FingerprintOf(covered) == *request.base_fingerprint ? Status() : Status(Code::kBusy);
 }
 
-// One file's part of an append; its objects are counted elsewhere.
+// Appends the records of one file. The caller registers their objects.
 Status AppendToFile(Txn& txn, const AppendRequest& request, AppendReply* reply) {
   std::map<uint32_t, std::vector<const ChunkRecord*>> by_chunk;
   uint64_t end = reply->inode.length;
-  const bool had_content = end > 0;
+  const bool had_data = end > 0;
   for (const auto& r : request.records) {
     RETURN_IF_ERROR(CheckRecord(txn, r));
     by_chunk[ChunkOf(txn, r.offset)].push_back(&r);
@@ -178,26 +178,26 @@ Status AppendToFile(Txn& txn, const AppendRequest& request, AppendReply* reply) 
   reply->inode.length = end;
   ++reply->inode.version;
   if (request.written) {
-    // Whoever has changed the inode since may have set the time.
+    // If the inode changed after the write, that change may have set a later mtime.
     const bool newest = *request.written >= reply->inode.ctime;
     const Timestamp before = reply->inode.mtime;
     reply->inode.mtime = newest ? *request.written : std::max(before, *request.written);
-    // Kernels of others drop their pages when it changes: also if the writer's clock is behind, or the time
-    // is that of the store before, within a tick.
-    const bool same_tick = *request.written <= before && before.ns - request.written->ns < kTick;
-    if (had_content && (same_tick || reply->inode.mtime == before)) reply->inode.mtime.ns = before.ns + 1;
+    // Other mounts drop their cached pages when mtime changes. It must therefore change even if the writer's
+    // clock lags or two writes fall within one tick.
+    const bool same_tick = *request.written <= before && before.ns - request.written->ns < kClockTickNs;
+    if (had_data && (same_tick || reply->inode.mtime == before)) reply->inode.mtime.ns = before.ns + 1;
     reply->inode.ctime = std::max(reply->inode.ctime, *request.written);
   }
   txn.PutInode(reply->inode);
   return {};
 }
 
-Status SetWithContent(Txn& txn, SetAttrRequest set, AppendReply* reply) {
+Status ApplyAppendedAttributes(Txn& txn, SetAttrOp set, AppendReply* reply) {
   if (set.inode != reply->inode.id || set.size)
-    return {Code::kInvalid, "with content come attributes of the same file, and no length"};
+    return {Code::kInvalid,
+            "the attributes in an append must be for the same file and must not set a length"};
   if (set.ctime) set.ctime = std::max(*set.ctime, reply->inode.ctime);
   ASSIGN_OR_RETURN(reply->inode, SetAttributes(txn, set));
-  reply->has_attributes = true;
   return {};
 }
 
@@ -211,8 +211,9 @@ Result<std::vector<Result<AppendReply>>> AppendChunks(Txn& txn, const std::vecto
   for (const auto& request : requests) {
     auto inode = GetFile(txn, request.inode);
     if (inode && requests.size() > 1 && !files.insert(request.inode).second)
-      return Fail(Code::kInvalid, "a file is named twice in one append");
-    if (const Status s = inode ? CheckStillSo(txn, *inode, request) : Status(); s.code() == Code::kBusy) {
+      return Fail(Code::kInvalid, "a file appears twice in one append");
+    if (const Status s = inode ? CheckPreconditions(txn, *inode, request) : Status();
+        s.code() == Code::kBusy) {
       replies.push_back(Fail(s));
     } else if (!s.ok()) {
       return Fail(s);
@@ -225,12 +226,13 @@ Result<std::vector<Result<AppendReply>>> AppendChunks(Txn& txn, const std::vecto
       return Fail(inode.error());
     }
   }
-  // The uses first: what is dropped below may be among them, if a record covers another of the same request.
+  // Register the objects first, because one record of a request can cover another and drop its reference.
   objects.Put(txn);
   for (size_t i = 0; i < requests.size(); ++i) {
     if (!replies[i]) continue;
     RETURN_IF_ERROR(AppendToFile(txn, requests[i], &*replies[i]));
-    if (requests[i].attributes) RETURN_IF_ERROR(SetWithContent(txn, *requests[i].attributes, &*replies[i]));
+    if (requests[i].attributes)
+      RETURN_IF_ERROR(ApplyAppendedAttributes(txn, *requests[i].attributes, &*replies[i]));
   }
   return replies;
 }
@@ -242,7 +244,7 @@ Result<AppendReply> AppendChunks(Txn& txn, const AppendRequest& request) {
 
 namespace {
 
-Result<Replacement> FindPlace(const Txn& txn, const ReplaceRequest& request) {
+Result<Replacement> PlanRequest(const Txn& txn, const ReplaceRequest& request) {
   const auto& [id, before, after] = request;
   if (before.empty()) return Fail(Code::kInvalid);
   if (auto file = GetFile(txn, id); !file) return Fail(file.error());
@@ -257,7 +259,7 @@ Result<Replacement> FindPlace(const Txn& txn, const ReplaceRequest& request) {
   return PlanReplacement(existing, before, after);
 }
 
-// Each new record is added whole and then cut, so that an object of which nothing is left is freed.
+// Adds each new record in full and then shrinks it, so that an object that is no longer needed gets freed.
 Status Replace(Txn& txn, const ReplaceRequest& request, const Replacement& replacement) {
   ASSIGN_OR_RETURN(Inode inode, GetFile(txn, request.inode));
   for (const auto& old : replacement.removed) RETURN_IF_ERROR(txn.RemoveChunk(&inode, old));
@@ -277,24 +279,25 @@ Status Replace(Txn& txn, const ReplaceRequest& request, const Replacement& repla
 
 Result<std::vector<Status>> ReplaceChunks(Txn& txn, const std::vector<ReplaceRequest>& requests) {
   std::vector<Status> statuses;
-  std::vector<Replacement> places(requests.size());
+  std::vector<Replacement> plans(requests.size());
   NewObjects objects;
   std::set<std::pair<InodeId, uint32_t>> chunks;
   for (size_t i = 0; i < requests.size(); ++i) {
     const auto& [inode, before, after] = requests[i];
-    const bool again = !before.empty() && !chunks.emplace(inode, ChunkOf(txn, before.front().offset)).second;
-    auto place = again ? Fail(inode ? Code::kBusy : Code::kNotFound) : FindPlace(txn, requests[i]);
-    statuses.push_back(place ? Status() : place.error());
-    if (place) {
-      places[i] = *std::move(place);
+    const bool duplicate =
+        !before.empty() && !chunks.emplace(inode, ChunkOf(txn, before.front().offset)).second;
+    auto plan = duplicate ? Fail(inode ? Code::kBusy : Code::kNotFound) : PlanRequest(txn, requests[i]);
+    statuses.push_back(plan ? Status() : plan.error());
+    if (plan) {
+      plans[i] = *std::move(plan);
       objects.Add(txn, inode, after);
-    } else if (place.error().code() != Code::kBusy && place.error().code() != Code::kNotFound) {
-      return Fail(place.error());
+    } else if (plan.error().code() != Code::kBusy && plan.error().code() != Code::kNotFound) {
+      return Fail(plan.error());
     }
   }
   objects.Put(txn);
   for (size_t i = 0; i < requests.size(); ++i) {
-    if (statuses[i].ok()) RETURN_IF_ERROR(Replace(txn, requests[i], places[i]));
+    if (statuses[i].ok()) RETURN_IF_ERROR(Replace(txn, requests[i], plans[i]));
   }
   return statuses;
 }
@@ -302,7 +305,7 @@ Result<std::vector<Status>> ReplaceChunks(Txn& txn, const std::vector<ReplaceReq
 Status ClearRange(Txn& txn, Inode* inode, uint64_t offset, uint64_t len) {
   const uint64_t chunk = txn.fs().chunk_size;
   for (uint64_t at = offset; at < offset + len;) {
-    // Past holes in one step: they may be billions of chunks.
+    // Skip holes in one step, because they can span billions of chunks.
     ASSIGN_OR_RETURN(const auto next, NextUsedChunk(txn, inode->id, ChunkOf(txn, at)));
     if (!next || *next * chunk >= offset + len) break;
     at = std::max(at, *next * chunk);
@@ -332,10 +335,10 @@ Status ClearRange(Txn& txn, Inode* inode, uint64_t offset, uint64_t len) {
 
 Result<Inode> ZeroRange(Txn& txn, InodeId id, uint64_t offset, uint64_t len, bool kill_suid_gid) {
   ASSIGN_OR_RETURN(Inode inode, GetFile(txn, id));
-  // Past the end there are no records.
+  // There are no records past the end of the file.
   if (offset < inode.length)
     RETURN_IF_ERROR(ClearRange(txn, &inode, offset, std::min(len, inode.length - offset)));
-  Touch(txn, &inode, kill_suid_gid);
+  MarkDataModified(txn, &inode, kill_suid_gid);
   txn.PutInode(inode);
   return inode;
 }
@@ -346,12 +349,12 @@ Result<Inode> Allocate(Txn& txn, InodeId id, uint64_t end, bool extend, bool kil
   if (extend && end > inode.length) {
     inode.length = end;
   }
-  Touch(txn, &inode, kill_suid_gid);
+  MarkDataModified(txn, &inode, kill_suid_gid);
   txn.PutInode(inode);
   return inode;
 }
 
-Result<CloneReply> CloneRange(Txn& txn, const CloneRequest& request) {
+Result<CloneReply> CloneRange(Txn& txn, const CloneRangeOp& request) {
   ASSIGN_OR_RETURN(Inode from, GetFile(txn, request.from));
   CloneReply reply;
   ASSIGN_OR_RETURN(reply.to, GetFile(txn, request.to));
@@ -359,19 +362,20 @@ Result<CloneReply> CloneRange(Txn& txn, const CloneRequest& request) {
   if (request.from_offset + request.len > from.length ||
       request.from_offset + request.len < request.from_offset)
     return Fail(Code::kInvalid);
-  if (const uint64_t most = txn.fs().max_file_size();
-      request.len > most || request.to_offset > most - request.len)
+  if (const uint64_t limit = txn.fs().max_file_size();
+      request.len > limit || request.to_offset > limit - request.len)
     return Fail(Code::kFileTooBig);
-  // What is overwritten changes too, and has to fit into the same batch.
-  constexpr uint64_t kMostOverwritten = kMaxBatchRecords / 5 * kRecordBytes;
+  // Removing the overwritten records must fit into the same batch, so shorten the range if there are many.
+  constexpr uint64_t kMaxOverwrittenBytes = kMaxBatchRecords / 5 * kRecordBytes;
   uint64_t len = request.len;
   for (; len > txn.fs().chunk_size; len /= 2) {
-    const auto there = RecordsInRange(txn, request.to, request.to_offset, len, kMostOverwritten);
-    if (there || there.error().code() != Code::kTooBig) break;
+    const auto overwritten_records =
+        RecordsInRange(txn, request.to, request.to_offset, len, kMaxOverwrittenBytes);
+    if (overwritten_records || overwritten_records.error().code() != Code::kTooBig) break;
   }
   ASSIGN_OR_RETURN(auto records, RecordsInRange(txn, request.from, request.from_offset, len));
 
-  // The source's pieces, cut where the target's chunks end, as records of the target.
+  // Turn the source's pieces into records of the target, split at the target's chunk boundaries.
   std::vector<ChunkRecord> copies;
   uint64_t end = request.to_offset, inline_bytes = 0;
   const auto full = [&] {
@@ -384,7 +388,7 @@ Result<CloneReply> CloneRange(Txn& txn, const CloneRequest& request) {
       uint64_t n = piece.end() - at;
       if (piece.record >= 0) {
         n = std::min(n, txn.fs().chunk_size - to_offset % txn.fs().chunk_size);
-        ChunkRecord copy = PartOf(records[static_cast<size_t>(piece.record)], at, at + n);
+        ChunkRecord copy = SliceRecord(records[static_cast<size_t>(piece.record)], at, at + n);
         copy.offset = to_offset;
         inline_bytes += copy.inline_data.size();
         copies.push_back(std::move(copy));
@@ -395,8 +399,8 @@ Result<CloneReply> CloneRange(Txn& txn, const CloneRequest& request) {
     if (full()) break;
   }
 
-  // The source is read: now it may change, if the target is the same file. Its objects gain users before the
-  // target's old ones lose theirs.
+  // The source has been read, so it is safe to modify the target even if it is the same file. Add the new
+  // references before dropping the old ones, so that a shared object is not freed.
   for (const auto& c : copies) {
     if (c.in_object()) RETURN_IF_ERROR(txn.ChangeRefs(c, +1));
   }
@@ -411,16 +415,16 @@ Result<CloneReply> CloneRange(Txn& txn, const CloneRequest& request) {
   }
   reply.bytes = end - request.to_offset;
   reply.to.length = std::max(reply.to.length, end);
-  Touch(txn, &reply.to, request.kill_suid_gid);
+  MarkDataModified(txn, &reply.to, request.kill_suid_gid);
   txn.PutInode(reply.to);
   return reply;
 }
 
 namespace {
 
-// The records that reach past `length`, by their ends: all, or those of the last chunks if they are more than
-// `enough`. It goes backwards in windows that grow past holes, and shrink until they meet a place that was
-// too full.
+// Returns the records that extend past `length`, ordered by their end. If there are more than `enough`, it
+// may return only those of the last chunks. It scans backwards with a window that doubles across holes and
+// halves when it holds too many records.
 Result<std::vector<ChunkRecord>> LastRecords(const Txn& txn, const Inode& inode, uint64_t length,
                                              uint32_t enough) {
   const uint64_t chunk = txn.fs().chunk_size;
@@ -449,11 +453,11 @@ Result<std::vector<ChunkRecord>> LastRecords(const Txn& txn, const Inode& inode,
 
 }  // namespace
 
-Result<bool> CutTail(Txn& txn, Inode* inode, uint64_t length, uint32_t max_records) {
+Result<bool> TruncateRecords(Txn& txn, Inode* inode, uint64_t length, uint32_t max_records) {
   ASSIGN_OR_RETURN(auto cut, LastRecords(txn, *inode, length, max_records));
   bool all = cut.size() <= max_records;
   if (!all) {
-    // The last ones go, and the file is as long as what stays.
+    // Remove only the last records, and end the file where the remaining ones end.
     length = cut[cut.size() - max_records - 1].end();
     cut.erase(cut.begin(), cut.end() - max_records);
   }
@@ -468,7 +472,7 @@ Result<bool> CutTail(Txn& txn, Inode* inode, uint64_t length, uint32_t max_recor
   return all;
 }
 
-Result<bool> Reclaim(Txn& txn, InodeId id, uint32_t max_records) {
+Result<bool> PurgeOrphan(Txn& txn, InodeId id, uint32_t max_records) {
   ASSIGN_OR_RETURN(bool orphan, txn.IsOrphan(id));
   if (!orphan) return true;
   auto found = txn.GetInode(id);
@@ -478,7 +482,8 @@ Result<bool> Reclaim(Txn& txn, InodeId id, uint32_t max_records) {
     return true;
   }
   Inode inode = *std::move(found);
-  // From the end, so that the next step need not pass what this one has deleted: that costs with RocksDB.
+  // Delete from the end, so that the next call does not scan this call's tombstones, which is slow in
+  // RocksDB.
   ASSIGN_OR_RETURN(auto records, LastRecords(txn, inode, 0, max_records));
   for (uint32_t i = 0; i < max_records && !records.empty(); ++i, records.pop_back())
     RETURN_IF_ERROR(txn.RemoveChunk(&inode, records.back()));
@@ -502,12 +507,12 @@ Result<bool> Reclaim(Txn& txn, InodeId id, uint32_t max_records) {
 }
 
 Result<std::vector<ChunkRecord>> RecordsInRange(const Reader& reader, InodeId inode, uint64_t offset,
-                                                uint64_t len, uint64_t most_bytes) {
+                                                uint64_t len, uint64_t max_bytes) {
   std::vector<ChunkRecord> records;
   if (len == 0) return records;
   const uint64_t chunk = reader.fs().chunk_size;
-  const uint64_t most = reader.fs().max_file_size();
-  uint64_t end = len > most - std::min(offset, most) ? most : offset + len;
+  const uint64_t limit = reader.fs().max_file_size();
+  uint64_t end = len > limit - std::min(offset, limit) ? limit : offset + len;
   if (offset >= end) return records;
   auto first = static_cast<uint32_t>(offset / chunk);
   uint64_t last = (end - 1) / chunk;
@@ -518,9 +523,10 @@ Result<std::vector<ChunkRecord>> RecordsInRange(const Reader& reader, InodeId in
                                     [&](ChunkRecord&& record) {
                                       bytes += kRecordBytes + record.inline_data.size();
                                       records.push_back(std::move(record));
-                                      return bytes <= most_bytes;
+                                      return bytes <= max_bytes;
                                     }));
-  if (bytes > most_bytes) return Fail(Code::kTooBig, "too many records at once; ask for a part of the range");
+  if (bytes > max_bytes)
+    return Fail(Code::kTooBig, "the range has too many chunk records; request a smaller range");
   return records;
 }
 

@@ -1,0 +1,34 @@
+// The list of all operation descriptors (see descriptor.h). The metadata clients, the metaserver's dispatch
+// table and its token checks are instantiated from this list.
+#pragma once
+
+#include <string>
+#include <variant>
+#include <vector>
+
+#include "meta/ops/attributes.h"
+#include "meta/ops/create.h"
+#include "meta/ops/descriptor.h"
+#include "meta/ops/file_data.h"
+#include "meta/ops/names.h"
+#include "meta/ops/rename.h"
+
+namespace curvefs::meta {
+
+// Any operation, as a value.
+using AnyOp = std::variant<LookupOp, ReadDirOp, CreateOp, LinkOp, UnlinkOp, RemoveDirectoryOp, RenameOp,
+                           GetInodeOp, SetAttrOp, SetXattrOp, RemoveXattrOp, GetXattrOp, ListXattrsOp,
+                           ZeroRangeOp, AllocateOp, CloneRangeOp>;
+
+// The reply to any operation. Each distinct Reply type appears once.
+using AnyReply = std::variant<Inode, std::vector<DirEntry>, RenameReply, std::string, CloneReply>;
+
+// Calls `visit.template operator()<Op>()` for each descriptor type.
+template <typename Visitor>
+constexpr void ForEachOpType(Visitor visit) {
+  [&]<Operation... Ops>(const std::variant<Ops...>*) {
+    (visit.template operator()<Ops>(), ...);
+  }(static_cast<const AnyOp*>(nullptr));
+}
+
+}  // namespace curvefs::meta
