@@ -1,9 +1,10 @@
-// The engines that hold the metadata (kv/store.h), by name.
+// The storage engines for metadata (see kv/store.h), and their names on the command line.
 #pragma once
 
 #include <string>
 #include <string_view>
 
+#include "base/format.h"
 #include "base/status.h"
 
 namespace curvefs::metaserver {
@@ -14,11 +15,11 @@ constexpr std::string_view EngineName(MetaEngine engine) {
   return engine == MetaEngine::kRocksdb ? "rocksdb" : "memory";
 }
 
-// kInvalid: there is no such engine.
+// Fails with kInvalid for an unknown name.
 inline Result<MetaEngine> ParseEngine(std::string_view name) {
   if (name == "memory") return MetaEngine::kMemory;
   if (name == "rocksdb") return MetaEngine::kRocksdb;
-  return Fail(Code::kInvalid, "no metadata engine '" + std::string(name) + "'; there are memory and rocksdb");
+  return Fail(Code::kInvalid, fmt::format("unknown metadata engine '{}'; use memory or rocksdb", name));
 }
 
 }  // namespace curvefs::metaserver

@@ -4,6 +4,8 @@
 #include <string>
 #include <utility>
 
+#include "base/format.h"
+
 namespace curvefs::metaserver {
 
 UsageTree::Node* UsageTree::NodeOf(InodeId dir) {
@@ -17,22 +19,22 @@ const UsageTree::Node* UsageTree::Find(InodeId dir) const {
   return found == nodes_.end() ? nullptr : &found->second;
 }
 
-uint64_t UsageTree::Effective(InodeId inode, const meta::UsageShare& share) const {
+uint64_t UsageTree::EffectiveBytes(InodeId inode, const meta::UsageShare& share) const {
   if (announced_.empty()) return share.bytes;
   auto found = announced_.find(inode);
   return found == announced_.end() ? share.bytes : std::max(share.bytes, found->second);
 }
 
-// What the inode adds to its home: itself, and of a directory all below it.
+// Returns what the inode is charged to its primary parent: itself and, for a directory, its whole subtree.
 Usage UsageTree::WeightOf(InodeId inode, const meta::UsageShare& share) const {
-  if (!share.is_dir) return {.files = 1, .bytes = Effective(inode, share)};
+  if (!share.is_dir) return {.files = 1, .bytes = EffectiveBytes(inode, share)};
   const Node* node = Find(inode);
   Usage weight = node != nullptr ? node->below : Usage();
   ++weight.subdirs;
   return weight;
 }
 
-// The records may be damaged, or a client's own, and say anything: wrong figures are the worst to come of it.
+// Records may be corrupt or written by a client, so refuse to form a cycle. The worst result is wrong usage.
 void UsageTree::SetParent(Node* node, Node* parent) {
   if (node->parent != nullptr) --std::exchange(node->parent, nullptr)->children;
   for (const Node* at = parent; at != nullptr; at = at->parent) {
@@ -42,7 +44,7 @@ void UsageTree::SetParent(Node* node, Node* parent) {
   if (parent != nullptr) ++parent->children;
 }
 
-void UsageTree::AddAbove(Node* from, const Usage& what) {
+void UsageTree::AddToAncestors(Node* from, const Usage& what) {
   for (Node* at = from; at != nullptr; at = at->parent) {
     at->below.files += what.files;
     at->below.subdirs += what.subdirs;
@@ -50,7 +52,7 @@ void UsageTree::AddAbove(Node* from, const Usage& what) {
   }
 }
 
-void UsageTree::TakeAbove(Node* from, const Usage& what) {
+void UsageTree::SubtractFromAncestors(Node* from, const Usage& what) {
   for (Node* at = from; at != nullptr; at = at->parent) {
     at->below.files -= what.files;
     at->below.subdirs -= what.subdirs;
@@ -60,16 +62,16 @@ void UsageTree::TakeAbove(Node* from, const Usage& what) {
 
 void UsageTree::Add(InodeId inode, const meta::UsageShare& share) {
   counted_to_ = inode;
-  if (share.home) ApplyOne({inode, {}, share});
+  if (share.primary_parent) ApplyOne({inode, {}, share});
 }
 
 void UsageTree::ApplyOne(const meta::UsageChange& change) {
   const meta::UsageShare &before = change.before, &after = change.after;
-  if (before.home) {
-    TakeAbove(NodeOf(before.home), WeightOf(change.inode, before));
+  if (before.primary_parent) {
+    SubtractFromAncestors(NodeOf(before.primary_parent), WeightOf(change.inode, before));
     if (before.is_dir) SetParent(NodeOf(change.inode), nullptr);
   }
-  if (!after.home) {
+  if (!after.primary_parent) {
     announced_.erase(change.inode);
     if (auto node = nodes_.find(change.inode); before.is_dir && node != nodes_.end()) {
       SetQuota(change.inode, {});
@@ -78,9 +80,9 @@ void UsageTree::ApplyOne(const meta::UsageChange& change) {
     }
     return;
   }
-  if (after.bytes < before.bytes) announced_.erase(change.inode);  // shortened: what lay beyond is gone
-  AddAbove(NodeOf(after.home), WeightOf(change.inode, after));
-  if (after.is_dir) SetParent(NodeOf(change.inode), NodeOf(after.home));
+  if (after.bytes < before.bytes) announced_.erase(change.inode);  // Truncation discards dirty data.
+  AddToAncestors(NodeOf(after.primary_parent), WeightOf(change.inode, after));
+  if (after.is_dir) SetParent(NodeOf(change.inode), NodeOf(after.primary_parent));
   if (auto a = announced_.find(change.inode); a != announced_.end() && a->second <= after.bytes)
     announced_.erase(a);
 }
@@ -91,25 +93,29 @@ void UsageTree::Apply(std::span<const meta::UsageChange> changes) {
   }
 }
 
-Status UsageTree::Allowed(const Node& node, const Delta& delta) {
+Status UsageTree::CheckLimit(const Node& node, const Delta& delta) {
   const auto over = [](uint64_t used, int64_t more, uint64_t limit) {
     return more > 0 && limit > 0 && (used >= limit || static_cast<uint64_t>(more) > limit - used);
   };
   const bool bytes = over(node.below.bytes, delta.bytes, node.quota.bytes);
   if (!bytes && !over(node.below.entries(), delta.entries, node.quota.inodes)) return {};
-  const std::string what = bytes ? "bytes" : "inodes";
-  const std::string limit = std::to_string(bytes ? node.quota.bytes : node.quota.inodes);
-  if (node.id == kRootInode)
-    return {Code::kNoSpace, "the file system's limit of " + limit + " " + what + " is reached"};
-  return {Code::kQuotaExceeded, "directory " + std::to_string(node.id.value) + " has a quota of " + limit +
-                                    " " + what + ", which is used up"};
+  const char* unit = bytes ? "bytes" : "inodes";
+  const uint64_t limit = bytes ? node.quota.bytes : node.quota.inodes;
+  if (node.id == kRootInode) {
+    return {Code::kNoSpace,
+            fmt::format("the file system has reached its limit of {} {}; delete files or raise the limit",
+                        limit, unit)};
+  }
+  return {Code::kQuotaExceeded,
+          fmt::format("directory {} has reached its quota of {} {}; delete files or raise the quota", node.id,
+                      limit, unit)};
 }
 
 Status UsageTree::Check(std::span<const meta::UsageChange> changes) const {
   if (quotas_ == 0) return {};
   std::vector<std::pair<const Node*, Delta>> deltas;
-  auto count = [&](InodeId home, const Usage& weight, int64_t sign) {
-    for (const Node* at = Find(home); at != nullptr; at = at->parent) {
+  auto count = [&](InodeId primary_parent, const Usage& weight, int64_t sign) {
+    for (const Node* at = Find(primary_parent); at != nullptr; at = at->parent) {
       if (!at->quota.any()) continue;
       auto it = std::ranges::find(deltas, at, [](const auto& d) { return d.first; });
       if (it == deltas.end()) it = deltas.insert(it, {at, {}});
@@ -118,29 +124,29 @@ Status UsageTree::Check(std::span<const meta::UsageChange> changes) const {
     }
   };
   for (const auto& c : changes) {
-    if (c.before.home) count(c.before.home, WeightOf(c.inode, c.before), -1);
-    if (c.after.home) count(c.after.home, WeightOf(c.inode, c.after), +1);
+    if (c.before.primary_parent) count(c.before.primary_parent, WeightOf(c.inode, c.before), -1);
+    if (c.after.primary_parent) count(c.after.primary_parent, WeightOf(c.inode, c.after), +1);
   }
-  for (const auto& [node, delta] : deltas) RETURN_IF_ERROR(Allowed(*node, delta));
+  for (const auto& [node, delta] : deltas) RETURN_IF_ERROR(CheckLimit(*node, delta));
   return {};
 }
 
 Status UsageTree::Announce(InodeId file, const meta::UsageShare& share, uint64_t end, bool exactly,
                            bool checked) {
-  if (!share.home || share.is_dir) return {};
-  const uint64_t before = Effective(file, share);
+  if (!share.primary_parent || share.is_dir) return {};
+  const uint64_t before = EffectiveBytes(file, share);
   const uint64_t after = exactly ? std::max(share.bytes, end) : std::max(before, end);
   if (after == before) return {};
   const bool counted = file <= counted_to_;
   if (checked && counted && quotas_ > 0 && after > before) {
     const Delta delta{.bytes = static_cast<int64_t>(after - before)};
-    for (const Node* at = Find(share.home); at != nullptr; at = at->parent) {
-      if (at->quota.any()) RETURN_IF_ERROR(Allowed(*at, delta));
+    for (const Node* at = Find(share.primary_parent); at != nullptr; at = at->parent) {
+      if (at->quota.any()) RETURN_IF_ERROR(CheckLimit(*at, delta));
     }
   }
   if (counted) {
-    TakeAbove(NodeOf(share.home), {.bytes = before});
-    AddAbove(NodeOf(share.home), {.bytes = after});
+    SubtractFromAncestors(NodeOf(share.primary_parent), {.bytes = before});
+    AddToAncestors(NodeOf(share.primary_parent), {.bytes = after});
   }
   if (after > share.bytes) {
     announced_[file] = after;

@@ -1,13 +1,13 @@
-// UsageTree: how much lies below each directory, kept as it changes, and the limits on it.
+// UsageTree holds the recursive usage and the quota of every directory, in memory.
 //
-// A tree over directories only, in memory. Every inode that has a name counts once, in its home directory
-// (meta/txn.h UsageShare) and so in all above it; the directory itself does not count in its own figures. A
-// file counts with its length, or with the length that was announced for it: what was written and is not yet
-// stored counts as well.
+// Every linked inode is charged once, to its primary parent (see meta::UsageShare) and all ancestors of that.
+// A directory is not charged to itself. A file is charged its length, or its announced length if that is
+// larger, so that dirty data counts before it is stored.
 //
-// Built by going over the inodes in the order of their ids, a slice at a time, while changes go on: a change
-// of an inode that has not been reached is left to the slice that will. Not thread-safe: the copyset's strand
-// owns it.
+// The tree is built by adding the inodes in id order while mutations continue. Apply ignores a change to an
+// inode that has not been added yet, because Add will see its result.
+//
+// Not thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -23,14 +23,14 @@
 namespace curvefs::metaserver {
 
 struct Usage {
-  uint64_t files = 0;    // everything but directories
-  uint64_t subdirs = 0;  // directories, itself not counted
-  uint64_t bytes = 0;    // lengths of regular files
+  uint64_t files = 0;    // All inodes other than directories.
+  uint64_t subdirs = 0;  // Directories, excluding the directory itself.
+  uint64_t bytes = 0;    // The total length of regular files.
   uint64_t entries() const { return files + subdirs; }
   friend bool operator==(const Usage&, const Usage&) = default;
 };
 
-// A directory that has a limit, and what counts against it.
+// The quota of a directory and the usage that counts against it.
 struct QuotaUsage {
   InodeId dir;
   meta::Quota quota;
@@ -39,42 +39,45 @@ struct QuotaUsage {
 
 class UsageTree {
  public:
-  // `whole`: the limits of the file system, which answer kNoSpace; those of directories kQuotaExceeded.
-  explicit UsageTree(const meta::Quota& whole) { SetQuota(kRootInode, whole); }
+  // `capacity` is the limit of the whole file system. Exceeding it gives kNoSpace instead of kQuotaExceeded.
+  explicit UsageTree(const meta::Quota& capacity) { SetQuota(kRootInode, capacity); }
   UsageTree(const UsageTree&) = delete;
   UsageTree& operator=(const UsageTree&) = delete;
 
-  // The next inode, in ascending order; then Complete.
+  // Counts an inode. Call it in ascending id order, and then call Complete.
   void Add(InodeId inode, const meta::UsageShare& share);
-  // Every inode up to here has been added.
+  // Declares that all inodes up to and including `inode` have been added.
   void AdvanceTo(InodeId inode) { counted_to_ = inode; }
   void Complete() { counted_to_ = InodeId(~uint64_t{0}); }
   InodeId counted_to() const { return counted_to_; }
-  // Takes over what files are announced to be.
+  bool complete() const { return counted_to_ == InodeId(~uint64_t{0}); }
+  // Copies the announced file lengths from another tree.
   void CopyAnnounced(const UsageTree& other) { announced_ = other.announced_; }
 
-  // Whether the limits allow the changes: kNoSpace, kQuotaExceeded. What only shrinks is always allowed.
+  // Fails with kNoSpace or kQuotaExceeded if the changes would exceed a limit. A change that does not
+  // increase usage always passes.
   Status Check(std::span<const meta::UsageChange> changes) const;
   void Apply(std::span<const meta::UsageChange> changes);
 
-  // The file, whose share is as given, will be `end` bytes long once what was written to it is stored; or, if
-  // longer, as long as announced before, unless `exactly`. With `checked` within the limits only.
+  // Announces that a file will be `end` bytes long once its dirty data is stored. `share` is the file's
+  // stored charge. An earlier, larger announcement stays in effect unless `exactly` is set. With `checked`,
+  // fails like Check if the growth exceeds a limit.
   Status Announce(InodeId file, const meta::UsageShare& share, uint64_t end, bool exactly, bool checked);
 
-  Usage Below(InodeId dir) const;  // zeros if nothing is known of it
+  Usage Below(InodeId dir) const;  // Returns zeros for an unknown directory.
   void SetQuota(InodeId dir, const meta::Quota& quota);
   bool has_quotas() const { return quotas_ > 0; }
-  // The limited directories from the one nearest to `inode` (a directory, or a file's home) up to the root.
+  // Returns the quotas of `dir` and its ancestors, nearest first.
   std::vector<QuotaUsage> QuotasAbove(InodeId dir) const;
-  std::vector<QuotaUsage> AllQuotas() const;  // in the order of ids
-  // Directories whose figures differ from `other`'s, at most `max`.
+  std::vector<QuotaUsage> AllQuotas() const;  // Sorted by inode id.
+  // Returns up to `max` directories whose usage differs between the two trees.
   std::vector<InodeId> Differences(const UsageTree& other, size_t max) const;
 
  private:
   struct Node {
     InodeId id;
-    Node* parent = nullptr;  // null: the root, or not yet known. No node is above itself
-    size_t children = 0;     // nodes whose parent it is: it stays for them
+    Node* parent = nullptr;  // Null for the root and while unknown. The parent links have no cycle.
+    size_t children = 0;     // A node is not erased while it has children.
     Usage below;
     meta::Quota quota;
   };
@@ -83,16 +86,16 @@ class UsageTree {
   };
   Node* NodeOf(InodeId dir);
   const Node* Find(InodeId dir) const;
-  uint64_t Effective(InodeId inode, const meta::UsageShare& share) const;
+  uint64_t EffectiveBytes(InodeId inode, const meta::UsageShare& share) const;
   Usage WeightOf(InodeId inode, const meta::UsageShare& share) const;
   void ApplyOne(const meta::UsageChange& change);
   static void SetParent(Node* node, Node* parent);
-  static void AddAbove(Node* from, const Usage& what);
-  static void TakeAbove(Node* from, const Usage& what);
-  static Status Allowed(const Node& node, const Delta& delta);
+  static void AddToAncestors(Node* from, const Usage& what);
+  static void SubtractFromAncestors(Node* from, const Usage& what);
+  static Status CheckLimit(const Node& node, const Delta& delta);
 
   std::unordered_map<InodeId, Node> nodes_;
-  std::unordered_map<InodeId, uint64_t> announced_;  // of files whose dirty data reaches past their length
+  std::unordered_map<InodeId, uint64_t> announced_;  // Files with dirty data past their length.
   size_t quotas_ = 0;
   InodeId counted_to_;
 };

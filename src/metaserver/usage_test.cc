@@ -1,5 +1,4 @@
-// Usage of directories against a walk over everything, under random operations, restarts and rebuilding;
-// quotas.
+// Tests quotas, and compares directory usage with a full tree walk under random operations and restarts.
 #include <gtest/gtest.h>
 
 #include <functional>
@@ -10,8 +9,8 @@
 #include <vector>
 
 #include "meta/ops/attributes.h"
-#include "meta/ops/content.h"
 #include "meta/ops/create.h"
+#include "meta/ops/file_data.h"
 #include "meta/ops/names.h"
 #include "meta/ops/rename.h"
 #include "metaserver/local/copyset.h"
@@ -22,8 +21,10 @@ namespace {
 
 using meta::Txn;
 
-TEST(UsageTree, DirectoriesThatAreBelowThemselvesOrBelowNothingDoNoHarm) {
-  auto dir_in = [](uint64_t home) { return meta::UsageShare{.home = InodeId(home), .is_dir = true}; };
+TEST(UsageTree, ToleratesCyclesAndDetachedDirectories) {
+  auto dir_in = [](uint64_t primary_parent) {
+    return meta::UsageShare{.primary_parent = InodeId(primary_parent), .is_dir = true};
+  };
   UsageTree tree({.bytes = 100});
   tree.Add(InodeId(2), dir_in(3));
   tree.Add(InodeId(3), dir_in(2));
@@ -32,11 +33,12 @@ TEST(UsageTree, DirectoriesThatAreBelowThemselvesOrBelowNothingDoNoHarm) {
   tree.Add(InodeId(6), dir_in(5));
   tree.Complete();
   tree.Apply(std::vector<meta::UsageChange>{{InodeId(5), dir_in(1), {}}});
-  for (const uint64_t home : {2, 4, 6}) {
-    const std::vector<meta::UsageChange> file{{InodeId(10 + home), {}, {.home = InodeId(home), .bytes = 7}}};
+  for (const uint64_t primary_parent : {2, 4, 6}) {
+    const std::vector<meta::UsageChange> file{
+        {InodeId(10 + primary_parent), {}, {.primary_parent = InodeId(primary_parent), .bytes = 7}}};
     EXPECT_TRUE(tree.Check(file).ok());
     tree.Apply(file);
-    EXPECT_EQ(tree.Below(InodeId(home)).bytes, 7u);
+    EXPECT_EQ(tree.Below(InodeId(primary_parent)).bytes, 7u);
   }
   EXPECT_EQ(tree.Below(kRootInode).bytes, 0u);
 }
@@ -64,25 +66,25 @@ class UsageTest : public testing::Test {
     Open();
   }
   Result<meta::Inode> Make(InodeId parent, const std::string& name, uint32_t type = S_IFREG) {
-    return c->Change(
+    return c->Mutate(
         [&](Txn& t) { return meta::Create(t, {.parent = parent, .name = name, .mode = type | 0755}); });
   }
   Result<meta::Inode> Resize(InodeId file, uint64_t size) {
-    return c->Change([&](Txn& t) { return meta::SetAttributes(t, {.inode = file, .size = size}); });
+    return c->Mutate([&](Txn& t) { return meta::SetAttributes(t, {.inode = file, .size = size}); });
   }
   Result<meta::AppendReply> Append(InodeId file, uint64_t offset, uint64_t len) {
-    return c->Change([&](Txn& t) {
-      t.PassQuotas();
+    return c->Mutate([&](Txn& t) {
+      t.BypassQuotas();
       return meta::AppendChunks(t, {.inode = file, .records = {{.offset = offset, .len = len}}});
     });
   }
   Status Unlink(InodeId dir, const std::string& name) {
-    auto r = c->Change([&](Txn& t) { return meta::Unlink(t, dir, name); });
+    auto r = c->Mutate([&](Txn& t) { return meta::Unlink(t, dir, name); });
     return r ? Status() : r.error();
   }
   Status Rename(InodeId dir, const std::string& name, InodeId to, const std::string& new_name,
                 meta::RenameKind kind = meta::RenameKind::kReplace) {
-    auto r = c->Change([&](Txn& t) {
+    auto r = c->Mutate([&](Txn& t) {
       return meta::Rename(
           t, {.parent = dir, .name = name, .new_parent = to, .new_name = new_name, .kind = kind});
     });
@@ -92,7 +94,7 @@ class UsageTest : public testing::Test {
     return c->Read([&](const meta::Reader& r) { return r.GetInode(id); }).value_or(meta::Inode());
   }
 
-  // What the definition says: every named inode counts in its home and all directories above that.
+  // The reference: every linked inode is charged to its primary parent and all ancestors of that.
   std::map<InodeId, Usage> Walk() {
     std::map<InodeId, Usage> out;
     std::map<InodeId, std::set<InodeId>> named_in;
@@ -113,7 +115,8 @@ class UsageTest : public testing::Test {
     }
     for (const auto& [id, where] : named_in) {
       const meta::Inode inode = Get(id);
-      EXPECT_TRUE(where.contains(inode.parent)) << "inode " << id.value << " counts where it has no name";
+      EXPECT_TRUE(where.contains(inode.parent))
+          << "inode " << id.value << " has no link in its primary parent";
       for (InodeId at = inode.parent; at; at = up[at]) {
         (inode.is_dir() ? out[at].subdirs : out[at].files) += 1;
         if (inode.is_file()) out[at].bytes += inode.length;
@@ -121,7 +124,7 @@ class UsageTest : public testing::Test {
     }
     return out;
   }
-  // Empty, or the first difference.
+  // Describes the first difference from Walk, or returns an empty string.
   std::string Compare() {
     for (const auto& [dir, want] : Walk()) {
       auto got = c->UsageBelow(dir);
@@ -144,7 +147,7 @@ class UsageTest : public testing::Test {
   std::unique_ptr<Copyset> c;
 };
 
-// A random operation among few directories and names, so that they meet.
+// Runs random operations on few directories and names, so that they often conflict.
 class RandomTree {
  public:
   RandomTree(uint64_t seed, Copyset** c) : random_(seed), c_(c) {}
@@ -155,25 +158,25 @@ class RandomTree {
       case 0:
       case 1:
       case 2:
-        Keep(&files_, (*c_)->Change([&](Txn& t) {
+        AddIfCreated(&files_, (*c_)->Mutate([&](Txn& t) {
           return meta::Create(t, {.parent = dir, .name = name, .mode = S_IFREG | 0644});
         }));
         break;
       case 3:
       case 4:
-        Keep(&dirs_, (*c_)->Change([&](Txn& t) {
+        AddIfCreated(&dirs_, (*c_)->Mutate([&](Txn& t) {
           return meta::Create(t, {.parent = dir, .name = name, .mode = S_IFDIR | 0755});
         }));
         break;
       case 5:
         if (!files_.empty())
-          (void)(*c_)->Change([&](Txn& t) { return meta::Link(t, Pick(files_), dir, name); });
+          (void)(*c_)->Mutate([&](Txn& t) { return meta::Link(t, Pick(files_), dir, name); });
         break;
       case 6:
-        (void)(*c_)->Change([&](Txn& t) { return meta::Unlink(t, dir, name); });
+        (void)(*c_)->Mutate([&](Txn& t) { return meta::Unlink(t, dir, name); });
         break;
       case 7:
-        (void)(*c_)->Change([&](Txn& t) { return meta::RemoveDirectory(t, dir, name); });
+        (void)(*c_)->Mutate([&](Txn& t) { return meta::RemoveDirectory(t, dir, name); });
         break;
       case 8:
       case 9:
@@ -181,7 +184,7 @@ class RandomTree {
         constexpr meta::RenameKind kKinds[] = {meta::RenameKind::kReplace, meta::RenameKind::kExchange,
                                                meta::RenameKind::kNoReplace, meta::RenameKind::kWhiteout};
         const auto kind = kKinds[Below(4)];
-        (void)(*c_)->Change([&](Txn& t) {
+        (void)(*c_)->Mutate([&](Txn& t) {
           return meta::Rename(
               t, {.parent = dir, .name = name, .new_parent = to, .new_name = other, .kind = kind});
         });
@@ -189,20 +192,20 @@ class RandomTree {
       }
       case 11:
         if (!files_.empty())
-          (void)(*c_)->Change([&](Txn& t) {
-            t.PassQuotas();
+          (void)(*c_)->Mutate([&](Txn& t) {
+            t.BypassQuotas();
             return meta::AppendChunks(
                 t, {.inode = Pick(files_), .records = {{.offset = Below(5000), .len = 1 + Below(5000)}}});
           });
         break;
       case 12:
         if (!files_.empty())
-          (void)(*c_)->Change(
+          (void)(*c_)->Mutate(
               [&](Txn& t) { return meta::SetAttributes(t, {.inode = Pick(files_), .size = Below(9000)}); });
         break;
       default:
         if (!files_.empty())
-          (void)(*c_)->Change(
+          (void)(*c_)->Mutate(
               [&](Txn& t) { return meta::Allocate(t, Pick(files_), Below(9000), true, false); });
     }
   }
@@ -211,7 +214,7 @@ class RandomTree {
   uint64_t Below(uint64_t n) { return random_() % n; }
   InodeId Pick(const std::vector<InodeId>& from) { return from[Below(from.size())]; }
   std::string Name() { return std::string(1, static_cast<char>('a' + Below(5))); }
-  void Keep(std::vector<InodeId>* list, const Result<meta::Inode>& made) {
+  void AddIfCreated(std::vector<InodeId>* list, const Result<meta::Inode>& made) {
     if (made) list->push_back(made->id);
   }
   std::mt19937_64 random_;
@@ -246,11 +249,10 @@ TEST_F(UsageTest, AgreesWithAWalkUnderRandomOperationsAndRestarts) {
   }
 }
 
-// The tree alone, with changes between any two inodes of the building.
-TEST(UsageTree, ChangesWhileItIsBuiltAreCountedOnce) {
+TEST(UsageTree, MutationsDuringBuildAreCountedOnce) {
   std::mt19937_64 random(3);
   for (int round = 0; round < 200; ++round) {
-    std::map<uint64_t, meta::UsageShare> shares;  // inode 2 to 40; those up to 10 are directories in a line
+    std::map<uint64_t, meta::UsageShare> shares;  // Inodes 2 to 40. Those up to 10 are directories.
     for (uint64_t i = 2; i <= 40; ++i) {
       shares[i] = {InodeId(i <= 10 ? random() % (i - 1) + 1 : random() % 10 + 1), i <= 10,
                    i <= 10 ? 0 : random() % 100};
@@ -264,7 +266,8 @@ TEST(UsageTree, ChangesWhileItIsBuiltAreCountedOnce) {
       }
       const uint64_t i = random() % 39 + 2;
       meta::UsageShare after = shares[i];
-      after.home = InodeId(i <= 10 ? random() % (i - 1) + 1 : random() % 10 + 1);  // lower: no rings
+      after.primary_parent =
+          InodeId(i <= 10 ? random() % (i - 1) + 1 : random() % 10 + 1);  // A lower id avoids cycles.
       if (i > 10) after.bytes = random() % 100;
       if (i > 10 && random() % 4 == 0) after = {};
       const meta::UsageChange change{InodeId(i), shares[i], after};
@@ -278,12 +281,12 @@ TEST(UsageTree, ChangesWhileItIsBuiltAreCountedOnce) {
   }
 }
 
-TEST_F(UsageTest, TheCheckNoticesWrongFiguresAndRepairsThem) {
+TEST_F(UsageTest, CheckUsageDetectsAndRepairsWrongCounters) {
   Open();
   auto d = Make(kRootInode, "d", S_IFDIR);
   ASSERT_TRUE(Make(d->id, "f"));
   ASSERT_TRUE(c->TrackUsage().ok());
-  // What no operation does: a file longer behind the back of the accounts.
+  // Create a file without updating the counters.
   const_cast<meta::FsContext&>(c->fs()).track_usage = false;
   ASSERT_TRUE(Make(d->id, "unseen"));
   const_cast<meta::FsContext&>(c->fs()).track_usage = true;
@@ -296,13 +299,13 @@ TEST_F(UsageTest, TheCheckNoticesWrongFiguresAndRepairsThem) {
   EXPECT_EQ(Compare(), "");
 }
 
-TEST_F(UsageTest, AFileOfSeveralNamesCountsOnceAtTheOldestThatIsLeft) {
+TEST_F(UsageTest, HardLinkedFileCountsOnceInItsPrimaryParent) {
   Open();
   ASSERT_TRUE(c->TrackUsage().ok());
   auto a = Make(kRootInode, "a", S_IFDIR), b = Make(kRootInode, "b", S_IFDIR);
   auto f = Make(a->id, "f");
   ASSERT_TRUE(Resize(f->id, 100));
-  ASSERT_TRUE(c->Change([&](Txn& t) { return meta::Link(t, f->id, b->id, "g"); }));
+  ASSERT_TRUE(c->Mutate([&](Txn& t) { return meta::Link(t, f->id, b->id, "g"); }));
   EXPECT_EQ(c->UsageBelow(a->id)->bytes, 100u);
   EXPECT_EQ(c->UsageBelow(b->id)->files, 0u);
   EXPECT_EQ(c->UsageBelow(kRootInode)->files, 1u);
@@ -314,46 +317,7 @@ TEST_F(UsageTest, AFileOfSeveralNamesCountsOnceAtTheOldestThatIsLeft) {
   EXPECT_EQ(Compare(), "");
 }
 
-TEST_F(UsageTest, AnOlderFileSystemGetsItsHomesAtTheFirstMount) {
-  Open();
-  auto d = Make(kRootInode, "d", S_IFDIR);
-  auto f = Make(d->id, "f"), g = Make(d->id, "g");
-  ASSERT_TRUE(Resize(f->id, 10));
-  ASSERT_TRUE(c->Change([&](Txn& t) { return meta::Link(t, g->id, kRootInode, "g2"); }));
-  ASSERT_TRUE(c->Change([&](Txn& t) { return meta::Link(t, g->id, d->id, "g3"); }));
-  // As an older version would have left it.
-  ASSERT_TRUE(c->Change([&](Txn& t) -> Status {
-                 for (InodeId id : {f->id, g->id}) {
-                   ASSIGN_OR_RETURN(meta::Inode inode, t.GetInode(id));
-                   inode.parent = InodeId();
-                   inode.flags = 0;
-                   t.PutInode(inode);
-                 }
-                 t.Del(meta::LinkKey(FsId(1), g->id, kRootInode, "g2"));
-                 t.Del(meta::LinkKey(FsId(1), g->id, d->id, "g3"));
-                 meta::SuperBlock super = c->super();
-                 super.homes = false;
-                 t.Set(meta::SuperBlockKey(FsId(1)), meta::EncodeSuperBlock(super));
-                 return {};
-               }).ok());
-  ASSERT_TRUE(c->Shutdown().ok());
-  options.read_only = true;
-  Open();
-  EXPECT_EQ(c->TrackUsage().code(), Code::kNotSupported);
-  options.read_only = false;
-  Open();
-  EXPECT_TRUE(c->super().homes);
-  ASSERT_TRUE(c->TrackUsage().ok());
-  EXPECT_EQ(Compare(), "");
-  for (const char* name : {"g", "g3"}) ASSERT_TRUE(Unlink(d->id, name).ok());
-  EXPECT_EQ(Compare(), "");
-  EXPECT_EQ(c->UsageBelow(kRootInode)->files, 2u);
-  Restart();
-  ASSERT_TRUE(c->TrackUsage().ok());
-  EXPECT_EQ(Compare(), "");
-}
-
-TEST_F(UsageTest, QuotasNestAndHoldForEveryWayIn) {
+TEST_F(UsageTest, NestedQuotasApplyToEveryOperation) {
   Open();
   auto outer = Make(kRootInode, "outer", S_IFDIR);
   auto inner = Make(outer->id, "inner", S_IFDIR);
@@ -365,18 +329,18 @@ TEST_F(UsageTest, QuotasNestAndHoldForEveryWayIn) {
     ASSERT_TRUE(f);
     EXPECT_TRUE(Resize(f->id, 300));
     EXPECT_EQ(Resize(f->id, 301).error().code(), Code::kQuotaExceeded);
-    EXPECT_EQ(c->Change([&](Txn& t) { return meta::Allocate(t, f->id, 301, true, false); }).error().code(),
+    EXPECT_EQ(c->Mutate([&](Txn& t) { return meta::Allocate(t, f->id, 301, true, false); }).error().code(),
               Code::kQuotaExceeded);
     auto g = Make(outer->id, "g");
     EXPECT_EQ(Resize(g->id, 701).error().code(), Code::kQuotaExceeded);
     EXPECT_TRUE(Resize(g->id, 700));
     EXPECT_EQ(c->AnnounceLength(g->id, 701, false).code(), Code::kQuotaExceeded);
-    // Into the inner one: refused there, though the outer one would not change.
+    // The inner quota rejects the move, although the outer usage would not change.
     EXPECT_EQ(Rename(outer->id, "g", inner->id, "g").code(), Code::kQuotaExceeded);
     auto big = Make(kRootInode, "big");
     EXPECT_TRUE(Resize(big->id, 5000));
     EXPECT_EQ(Rename(kRootInode, "big", outer->id, "big").code(), Code::kQuotaExceeded);
-    // Replacing makes room in the same step.
+    // The space of a replaced file is freed in the same operation.
     ASSERT_TRUE(Resize(big->id, 700));
     EXPECT_TRUE(Rename(kRootInode, "big", outer->id, "g").ok());
     EXPECT_EQ(c->UsageBelow(outer->id)->bytes, 1000u);
@@ -384,30 +348,30 @@ TEST_F(UsageTest, QuotasNestAndHoldForEveryWayIn) {
     EXPECT_TRUE(Make(outer->id, "h"));
     EXPECT_TRUE(Make(inner->id, "i", S_IFDIR));
     EXPECT_EQ(Make(inner->id, "j").error().code(), Code::kQuotaExceeded);
-    // What is stored of accepted data is never refused, and leaving or shrinking always works.
+    // Storing data that was already accepted never fails, and neither does shrinking or moving out.
     EXPECT_TRUE(Append(f->id, 0, 400));
     EXPECT_TRUE(Resize(f->id, 350));
     EXPECT_TRUE(Rename(inner->id, "f", kRootInode, "f").ok());
     for (const char* name : {"g", "h"}) EXPECT_TRUE(Unlink(outer->id, name).ok());
     EXPECT_TRUE(Unlink(kRootInode, "f").ok());
-    EXPECT_TRUE(c->Change([&](Txn& t) { return meta::RemoveDirectory(t, inner->id, "i"); }));
+    EXPECT_TRUE(c->Mutate([&](Txn& t) { return meta::RemoveDirectory(t, inner->id, "i"); }));
     EXPECT_EQ(Compare(), "");
   }
   EXPECT_EQ(c->ListQuotas().size(), 2u);
-  // A tree moves with all that it holds.
+  // Moving a directory charges its whole subtree.
   auto tree = Make(kRootInode, "tree", S_IFDIR);
   for (int i = 0; i < 4; ++i) ASSERT_TRUE(Make(tree->id, std::to_string(i)));
   EXPECT_EQ(Rename(kRootInode, "tree", outer->id, "tree").code(), Code::kQuotaExceeded);
   ASSERT_TRUE(Unlink(tree->id, "0").ok());
   EXPECT_TRUE(Rename(kRootInode, "tree", outer->id, "tree").ok());
-  // A directory's quota goes with it.
-  EXPECT_TRUE(c->Change([&](Txn& t) { return meta::RemoveDirectory(t, outer->id, "inner"); }));
+  // Removing a directory removes its quota.
+  EXPECT_TRUE(c->Mutate([&](Txn& t) { return meta::RemoveDirectory(t, outer->id, "inner"); }));
   EXPECT_EQ(c->ListQuotas().size(), 1u);
   Restart();
   EXPECT_EQ(c->ListQuotas().size(), 1u);
 }
 
-TEST_F(UsageTest, TheFileSystemsOwnLimitsAnswerNoSpace) {
+TEST_F(UsageTest, CapacityLimitGivesNoSpace) {
   format.capacity_bytes = 1000;
   format.capacity_inodes = 3;
   Open();
@@ -415,7 +379,7 @@ TEST_F(UsageTest, TheFileSystemsOwnLimitsAnswerNoSpace) {
   ASSERT_TRUE(Resize(a->id, 900));
   EXPECT_EQ(c->AnnounceLength(b->id, 101, false).code(), Code::kNoSpace);
   EXPECT_TRUE(c->AnnounceLength(b->id, 100, false).ok());
-  EXPECT_EQ(Resize(a->id, 901).error().code(), Code::kNoSpace);  // what is announced is taken
+  EXPECT_EQ(Resize(a->id, 901).error().code(), Code::kNoSpace);  // Announced bytes count as used.
   EXPECT_EQ(c->UsageBelow(kRootInode)->bytes, 1000u);
   EXPECT_TRUE(Append(b->id, 0, 60));
   EXPECT_EQ(c->UsageBelow(kRootInode)->bytes, 1000u);

@@ -1,17 +1,16 @@
-// LeaseTable: what clients keep of a copyset's metadata, and answer from without asking (read leases, DESIGN
-// §5; docs/adr/0013-read-leases.md). The leader has it in its memory.
+// LeaseTable records which read leases each session holds (see ADR 0013). It exists only in the leader's
+// memory.
 //
-// A session holds parts of inodes: its attributes, the names in it, and the place of a directory. Before a
-// change of a part is proposed, everybody else who holds it is told to drop it, and has done so, or can no
-// longer rely on it since its time is up; and nobody gets the part before the change is applied. Who makes
-// the change keeps what it holds, and is told how it is now.
+// A lease covers a part of an inode, and lets the client serve that part from its cache. Before a mutation is
+// proposed, the leader recalls the affected leases from all other sessions and waits until each has
+// acknowledged the recall or its leases have expired. No new lease on those inodes is granted until the
+// mutation is applied. The mutating session keeps its leases and receives the new values.
 //
-// What a client may rely on ends with its time: of all its parts at once, extended by each of its requests. A
-// client that is told by the same connection by which it is answered hears of a part before it hears of more
-// time; so one that has let its time run out need not be waited for. Another connection: the client has
-// forgotten all it held.
+// All leases of a session share one expiry time, which every grant extends. Recalls and replies use the same
+// connection, so a client always sees a recall before a later extension. The leader therefore need not wait
+// for a session whose leases have expired. A client that reconnects has dropped its whole cache.
 //
-// Pure. Not thread-safe: the copyset's loop owns it.
+// The table does no I/O and reads no clock. Not thread-safe; it belongs to the event loop of the copyset.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -33,8 +32,9 @@ namespace curvefs::metaserver {
 
 class LeaseTable {
  public:
-  // Bits. Names: the entries of a directory. Place, of directories: held with the attributes, and still when
-  // others have changed only those, since kernels rely on where directories are.
+  // Bit flags. kNames covers the entries of a directory. kDentry covers a directory's own name and parent. It
+  // is granted with kAttributes but survives their recall, because the client's kernel caches directory
+  // dentries.
   enum Part : uint8_t { kAttributes = 1, kNames = 2, kDentry = 4 };
   struct Item {
     FsId fs;
@@ -43,59 +43,63 @@ class LeaseTable {
   };
   using Parts = std::map<Item, uint8_t>;
 
-  // A session that is at its own bound is told to drop all; at the others, those that asked longest ago are.
+  // When a session reaches items_per_session, all its leases are recalled. When the table reaches one of the
+  // other limits, the leases of the least recently active sessions are recalled.
   struct Bounds {
-    size_t of_session = 200'000, of_all = 1'000'000;  // items
-    size_t holdings = 4'000'000;                      // of an item by a session
+    size_t items_per_session = 200'000;
+    size_t items = 1'000'000;
+    size_t leases = 4'000'000;  // Pairs of an item and a session.
   };
-  // `number` is not 0: Dropped is to be called when the client has dropped them; `all`: everything.
-  using Tell = std::function<void(uint64_t session, uint64_t number, const Parts& gone, bool all)>;
+  // Sends a recall of `recalled`, or of everything if `all` is set. Unless `number` is 0, the client must
+  // acknowledge it.
+  using SendRecall = std::function<void(uint64_t session, uint64_t number, const Parts& recalled, bool all)>;
 
-  explicit LeaseTable(Tell tell) : LeaseTable(std::move(tell), Bounds()) {}
-  LeaseTable(Tell tell, Bounds bounds) : tell_(std::move(tell)), bounds_(bounds) {}
+  explicit LeaseTable(SendRecall send_recall) : LeaseTable(std::move(send_recall), Bounds()) {}
+  LeaseTable(SendRecall send_recall, Bounds bounds) : send_recall_(std::move(send_recall)), bounds_(bounds) {}
 
-  // This leads, with nothing held; epochs are numbered on from `epoch`, which no leader has used before.
+  // Starts a term with no leases. Epochs count up from `epoch`, which no earlier leader may have reached.
   void Start(uint64_t epoch);
-  // Leads no more. Whoever waits is called.
+  // Drops all leases, and runs the callbacks of all pending recalls.
   void Clear();
 
-  // A request of a session that keeps leases came by that connection (numbered upwards). Returns the epoch:
-  // while it stays the same the client may keep what it has. 0: the connection is not its last.
-  uint64_t Hear(uint64_t session, uint64_t connection);
-  // The session keeps it from now on. False: it must not, somebody is changing it; or it has too much.
-  // `knows_own`: what it is told has its own changes that were answered early.
-  bool Hold(uint64_t session, const Item& item, uint8_t parts, bool knows_own = false);
-  // It has been told, behind all that it was answered before, that this is gone.
+  // Records a request on the given connection (ClientLink::number) and returns the session's lease epoch. The
+  // client's cache is valid only while the epoch stays the same. Returns 0 if the session already has a newer
+  // connection.
+  uint64_t Touch(uint64_t session, uint64_t connection);
+  // Grants a lease. Returns false if the item is being mutated or a limit is reached.
+  bool Grant(uint64_t session, const Item& item, uint8_t parts);
+  // Drops a lease without a recall. The caller must notify the client on its connection.
   void Release(uint64_t session, const Item& item);
-  // It relies on what it holds until then.
+  // Extends all leases of the session.
   void Extend(uint64_t session, SteadyTime until);
-  uint8_t Held(uint64_t session, const Item& item) const;  // without the place
-  bool Keeps(uint64_t session) const { return sessions_.contains(session); }
+  uint8_t HeldParts(uint64_t session, const Item& item) const;  // Excludes kDentry.
+  bool HasSession(uint64_t session) const { return sessions_.contains(session); }
   uint64_t EpochOf(uint64_t session) const {
     auto it = sessions_.find(session);
     return it == sessions_.end() ? 0 : it->second.epoch;
   }
-  bool anybody() const { return !sessions_.empty(); }
-  // Somebody else than that session relies on something.
-  bool ReliedOnBesides(uint64_t session, SteadyTime now) const;
+  bool has_sessions() const { return !sessions_.empty(); }
+  // Returns true if any other session has unexpired leases.
+  bool InUseByOthers(uint64_t session, SteadyTime now) const;
   size_t size() const { return holders_.size(); }
 
-  // Session `self` (0: nobody) is about to propose a change of these. 0: nobody else relies on them. Not 0:
-  // those who do have been told, and Await says when none relies on them any more; so long nobody gets them.
+  // Recalls the leases on `parts` from all sessions except `self` (0 for none). Returns 0 if the mutation may
+  // be proposed now. Otherwise returns a recall, which the caller must pass to OnRecallDone; the items cannot
+  // be leased until then.
   uint64_t Recall(uint64_t self, const Parts& parts, SteadyTime now);
-  // `then` runs once, never from within: when that recall is over, or in Clear.
-  void Await(uint64_t recall, std::function<void()> then) { recalls_[recall].then = std::move(then); }
-  // The change is proposed, and has its outcome. `early`: the session that was answered already, or 0; only
-  // one session at a time.
-  void Begin(const Parts& parts, uint64_t early = 0);
-  void End(const Parts& parts, uint64_t early = 0);
+  // Runs `then` once, when the recall completes or the table is cleared, but never inside this call.
+  void OnRecallDone(uint64_t recall, std::function<void()> then) { recalls_[recall].then = std::move(then); }
+  // Bracket a proposal. In between, the items in `parts` cannot be leased.
+  void BeginMutation(const Parts& parts);
+  void EndMutation(const Parts& parts);
 
-  // `places`: until then its kernel may find directories where they were.
-  void Dropped(uint64_t session, uint64_t number, SteadyTime places = {});
-  void Ended(uint64_t session);
-  // Calls who waits for what nobody relies on by now; every few milliseconds or so.
+  // Records that the client has processed all recalls up to `number`. Its kernel may use cached directory
+  // dentries until `dentries_until`.
+  void AcknowledgeRecall(uint64_t session, uint64_t number, SteadyTime dentries_until = {});
+  void RemoveSession(uint64_t session);
+  // Completes the recalls whose remaining leases have expired. Call it every few milliseconds.
   void Tick(SteadyTime now);
-  bool waiting() const { return !recalls_.empty(); }
+  bool has_recalls() const { return !recalls_.empty(); }
 
  private:
   struct ItemHash {
@@ -110,43 +114,40 @@ class LeaseTable {
   struct Entry {
     uint64_t epoch = 0, connection = 0;
     SteadyTime until{};
-    SteadyTime places_until{};  // its kernel finds directories where they were, whatever was dropped
+    SteadyTime dentries_until{};  // The kernel may use directory dentries until then, despite recalls.
     absl::flat_hash_set<Item, ItemHash> items;
-    uint64_t dropping_all = 0;  // the recall of everything it holds
+    uint64_t full_recall = 0;  // The number of a pending recall of all its leases, or 0.
   };
-  struct Relying {
-    SteadyTime until;   // at most
-    uint64_t told = 0;  // the recall that told it; it relies on nothing of this once it has dropped that
+  // A session that a recall waits for.
+  struct Blocker {
+    SteadyTime until;     // The wait ends at this time at the latest.
+    uint64_t recall = 0;  // It also ends when the session acknowledges this recall.
   };
-  struct Waiting {
-    std::map<uint64_t, Relying> sessions;
+  struct PendingRecall {
+    std::map<uint64_t, Blocker> sessions;
     Parts parts;
     std::function<void()> then;
   };
 
-  void AwaitPlaces(uint64_t session, SteadyTime until);
+  void WaitForDentryExpiry(uint64_t session, SteadyTime until);
   template <typename F>
   void DropHolders(const Item& item, F which);
   void RecallAll(Entry* entry, uint64_t session);
-  void MakeRoom();
+  void Evict();
   void ReleaseAll(Entry* entry, uint64_t session);
-  void RunReady();
+  void FinishRecalls();
 
-  const Tell tell_;
+  const SendRecall send_recall_;
   const Bounds bounds_;
   uint64_t next_epoch_ = 0, next_recall_ = 0;
   std::map<uint64_t, Entry> sessions_;
-  size_t holdings_ = 0;      // items of all of them
-  size_t dropping_all_ = 0;  // sessions that are to
-  // Flat: freeing a node for each item of a session held up the loop for nearly an election timeout.
+  size_t lease_count_ = 0;   // The total number of items of all sessions.
+  size_t full_recalls_ = 0;  // The number of sessions with a full_recall.
+  // A flat map, because freeing one node per item of a session blocked the loop for almost an election
+  // timeout.
   absl::flat_hash_map<Item, absl::InlinedVector<Holder, 1>, ItemHash> holders_;
-  struct Changes {
-    uint32_t all = 0, early = 0;
-    uint64_t early_of = 0;  // session
-  };
-  bool Changing(const Item& item, uint64_t session, bool knows_own) const;
-  std::unordered_map<Item, Changes, ItemHash> changing_;
-  std::map<uint64_t, Waiting> recalls_;
+  std::unordered_map<Item, uint32_t, ItemHash> mutating_;  // The pending mutations and recalls of each item.
+  std::map<uint64_t, PendingRecall> recalls_;
 };
 
 }  // namespace curvefs::metaserver

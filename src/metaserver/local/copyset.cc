@@ -8,16 +8,17 @@
 #include "base/bytes.h"
 #include "base/cancellation.h"
 #include "base/log.h"
-#include "meta/ops/content.h"
 #include "meta/ops/create.h"
 #include "metaserver/space.h"
 
 namespace curvefs::metaserver {
 namespace {
 
-constexpr FsId kFs{1};                                   // one file system in a standalone copyset
-constexpr uint32_t kReclaimAtOnce = 64;                  // chunk records that ReleaseOrphan removes itself
-constexpr Duration kPatience = std::chrono::seconds(1);  // with deletions that fail
+constexpr FsId kFs{1};                        // A standalone copyset holds one file system.
+constexpr uint32_t kInlinePurgeRecords = 64;  // The extent records that ReleaseOrphan deletes itself.
+constexpr size_t kDeleteSlice = 1'000;        // The objects in one DeleteMany call.
+// After a failed deletion, DeleteFreed tries further objects only until it has run this long.
+constexpr Duration kDeleteRetryTime = std::chrono::seconds(1);
 constexpr uint64_t kSnapshotAtShutdownBytes = 16 << 20;
 
 }  // namespace
@@ -31,25 +32,24 @@ Result<std::unique_ptr<Copyset>> Copyset::Open(Disk& disk, std::string dir, obje
                                                const Clock& clock) {
   std::unique_ptr<Copyset> c(new Copyset(disk, std::move(dir), objects, options, clock));
   RETURN_IF_ERROR(c->Recover(format));
-  if (!options.read_only && !c->super_.homes) RETURN_IF_ERROR(c->MakeHomes());
-  // Limits hold from the first operation on.
+  // Quotas must be enforced from the first operation on.
   if (!options.read_only) {
-    ASSIGN_OR_RETURN(bool limited, HasQuotas(*c->store_, c->super_));
-    if (limited) RETURN_IF_ERROR(c->TrackUsage());
+    ASSIGN_OR_RETURN(const bool has_quotas, UsageTracker::HasQuotas(*c->store_, c->super_));
+    if (has_quotas) RETURN_IF_ERROR(c->TrackUsage());
   }
   if (options.background && !options.read_only) {
     c->commit_loop_ = std::make_unique<ThreadLoop>("commit");
-    c->housekeeping_loop_ = std::make_unique<ThreadLoop>("housekeeping");
+    c->maintenance_loop_ = std::make_unique<ThreadLoop>("housekeeping");
     c->commit_loop_->After(options.commit_interval, [p = c.get()] { p->CommitTick(); });
-    c->housekeeping_loop_->After(options.commit_interval, [p = c.get()] { p->Housekeep(); });
+    c->maintenance_loop_->After(options.commit_interval, [p = c.get()] { p->RunMaintenance(); });
   }
   return c;
 }
 
 Copyset::~Copyset() {
   if (commit_loop_) commit_loop_->Stop();
-  if (housekeeping_loop_) housekeeping_loop_->Stop();
-  store_.reset();  // its barrier uses the journal
+  if (maintenance_loop_) maintenance_loop_->Stop();
+  store_.reset();  // Its barrier uses the journal.
 }
 
 Status Copyset::Recover(const meta::SuperBlock* format) {
@@ -65,14 +65,14 @@ Status Copyset::Recover(const meta::SuperBlock* format) {
   if (lock) {
     lock_ = *std::move(lock);
   } else if (!options_.read_only || lock.error().code() == Code::kBusy) {
-    return lock.error();  // on a read-only disk there can be no lock, and no writer
+    return lock.error();  // A read-only disk cannot be locked, but it has no writer either.
   }
   kv::RocksOptions rocks = options_.rocks;
   rocks.read_only = options_.read_only;
   store_ = options_.engine == MetaEngine::kRocksdb ? kv::MakeRocksStore(dir_ + "/store", rocks)
                                                    : kv::MakeMemoryStore(disk_, dir_ + "/store");
-  // A disk engine may make state durable on its own; then the journal and the objects that the state names go
-  // first.
+  // RocksDB flushes at times of its own choosing. The journal, and with it the referenced objects, must be
+  // durable first.
   store_->SetBarrier([this](Seq upto) {
     kv::Journal* journal = recovered_journal_;
     return journal != nullptr ? journal->Sync(upto) : Status();
@@ -91,7 +91,8 @@ Status Copyset::Recover(const meta::SuperBlock* format) {
   std::string value;
   Status found = store_->Get(meta::SuperBlockKey(kFs), &value);
   if (found.code() == Code::kNotFound) {
-    if (format == nullptr) return {Code::kNotFound, dir_ + ": holds no file system"};
+    if (format == nullptr)
+      return {Code::kNotFound, fmt::format("{} holds no file system; check the path", dir_)};
     RETURN_IF_ERROR(Format(*format));
   } else {
     RETURN_IF_ERROR(found);
@@ -100,23 +101,19 @@ Status Copyset::Recover(const meta::SuperBlock* format) {
   fs_ = {.fs = super_.fs, .hash_seed = super_.hash_seed, .chunk_size = super_.chunk_size};
   if (options_.read_only) return Status();
 
-  // What the last mount did not come to: objects to delete, orphans to reclaim, objects that nothing refers
-  // to.
+  // Resume the deletions and purges that the previous mount did not finish.
   std::vector<object::ObjectName> freed;
-  std::vector<InodeId> released;
+  OrphanPurger purger;
   RETURN_IF_ERROR(FindFreed(*store_, fs_.fs, PartitionId(0), &freed));
-  RETURN_IF_ERROR(FindOrphans(*store_, fs_.fs, PartitionId(0), [&](InodeId inode) {
-    released.push_back(inode);
-    return true;
-  }));
+  RETURN_IF_ERROR(purger.EnqueueAll(*store_, fs_.fs, PartitionId(0)));
   {
     MutexLock pending(mu_);
     for (const auto& name : freed) freed_.push_back({0, name});
-    released_ = std::move(released);
+    purger_ = std::move(purger);
   }
   {
-    MutexLock search(sparse_search_mu_);
-    sparse_next_ = meta::KindPrefix(fs_.fs, PartitionId(0), meta::KeyKind::kRefs);
+    MutexLock search(pack_scan_mu_);
+    pack_scan_cursor_ = meta::KindPrefix(fs_.fs, PartitionId(0), meta::KeyKind::kRefs);
   }
   return SweepOrDefer();
 }
@@ -125,9 +122,8 @@ Status Copyset::Format(const meta::SuperBlock& super) {
   super_ = super;
   super_.fs = kFs;
   super_.root = kRootInode;
-  super_.homes = true;
   fs_ = {.fs = super_.fs, .hash_seed = super_.hash_seed, .chunk_size = super_.chunk_size};
-  RETURN_IF_ERROR(Change([&](meta::Txn& txn) {
+  RETURN_IF_ERROR(Mutate([&](meta::Txn& txn) {
     txn.Set(meta::SuperBlockKey(kFs), meta::EncodeSuperBlock(super_));
     meta::MakeRoot(txn, 0755, options_.root_uid, options_.root_gid);
     return Status();
@@ -137,17 +133,16 @@ Status Copyset::Format(const meta::SuperBlock& super) {
 
 Status Copyset::Commit(meta::Txn& txn) {
   if (options_.read_only) return {Code::kReadOnly, "the file system is mounted read-only"};
-  if (failed_) return {Code::kIo, dir_ + ": the metadata store has failed; unmount, see the log, run fsck"};
-  RETURN_IF_ERROR(store_->Writable());
-  std::vector<meta::UsageChange> usage_changes;
-  if (fs_.track_usage) {
-    usage_changes = txn.usage_changes();
-    if (usage_ && !txn.passes_quotas()) RETURN_IF_ERROR(usage_->Check(usage_changes));
+  if (failed_) {
+    return {Code::kIo,
+            fmt::format("the metadata store in {} has failed; check the log, unmount, and run `curvefs fsck`",
+                        dir_)};
   }
+  RETURN_IF_ERROR(store_->Writable());
+  ASSIGN_OR_RETURN(const std::vector<meta::UsageChange> usage_changes, usage_.Check(txn));
   ASSIGN_OR_RETURN(const kv::WriteBatch batch, txn.ToBatch());
   const bool has_objects = !txn.new_objects().empty() || !txn.freed_objects().empty();
-  // Known to the barrier before the batch is in the journal, where a concurrent Sync may already take it
-  // along.
+  // Register the objects first, because a concurrent Sync may write the batch as soon as it is appended.
   const Seq next = journal_->last() + 1;
   if (has_objects) {
     MutexLock lock(mu_);
@@ -166,17 +161,17 @@ Status Copyset::Commit(meta::Txn& txn) {
   CURVEFS_CHECK(*seq == next);
   if (Status s = store_->Apply(batch.encoded(), *seq); !s.ok()) {
     failed_ = true;
-    Log(LogLevel::kError,
-        dir_ + ": the metadata store refused a change that is in the journal: " + s.ToString());
-    return {Code::kIo, s.message()};  // not "nothing happened": what it names must stay
+    LogError("failed to apply a journaled mutation to the metadata store; unmount and run `curvefs fsck`",
+             {{"path", dir_}, {"error", s}});
+    // kIo tells the caller that the mutation may take effect, so it must not delete the new objects.
+    return {Code::kIo, s.message()};
   }
-  if (usage_) usage_->Apply(usage_changes);
-  if (building_usage_) building_usage_->Apply(usage_changes);
+  usage_.Apply(usage_changes);
   changes_.fetch_add(1, std::memory_order_relaxed);
-  if (!txn.sparse_objects().empty()) {
+  if (!txn.underused_packs().empty()) {
     MutexLock lock(mu_);
-    for (ObjectId chunk : txn.sparse_objects()) {
-      if (sparse_.size() < kMaxSparse) sparse_.insert(chunk);
+    for (ObjectId object_id : txn.underused_packs()) {
+      if (underused_packs_.size() < kMaxUnderusedPacks) underused_packs_.insert(object_id);
     }
   }
   return Status();
@@ -195,7 +190,7 @@ Status Copyset::SyncObjects(Seq upto) {
   if (taken.empty()) return Status();
   names.reserve(taken.size());
   for (const auto& p : taken) names.push_back(p.name);
-  const CancellationScope uninterruptible(nullptr);  // other threads share the result of this group commit
+  const CancellationScope uninterruptible(nullptr);  // Other threads share the result of this group commit.
   Status s = objects_.Sync(names);
   if (!s.ok()) {
     MutexLock lock(mu_);
@@ -212,11 +207,12 @@ Status Copyset::Sync() {
 void Copyset::CommitTick() {
   if (Status s = Sync(); !s.ok()) {
     if (!commit_failing_.exchange(true)) {
-      Log(LogLevel::kError,
-          dir_ + ": cannot make changes durable, they stay in memory and are tried again: " + s.ToString());
+      LogError(
+          "failed to sync the metadata journal; recent mutations are only in memory until a retry succeeds",
+          {{"path", dir_}, {"error", s}});
     }
   } else if (commit_failing_.exchange(false)) {
-    Log(LogLevel::kInfo, dir_ + ": changes are durable again");
+    LogInfo("syncing the metadata journal works again", {{"path", dir_}});
   }
   commit_loop_->After(options_.commit_interval, [this] { CommitTick(); });
 }
@@ -228,34 +224,33 @@ void Copyset::SnapshotIfDue() {
   const SteadyTime began = Clock::System().Steady();
   if (!due || began < next_snapshot_) return;
   const Status s = SnapshotNow();
-  // An attempt on a disk that is nearly full fills it for as long as it takes.
+  // Back off, because each attempt temporarily fills a disk that is nearly full.
   if (!s.ok()) next_snapshot_ = began + 5 * (Clock::System().Steady() - began);
   if (!s.ok() && !std::exchange(snapshot_failing_, true)) {
-    Log(LogLevel::kError, dir_ + ": no snapshot, it is tried again: " + s.ToString());
+    LogError("failed to write a metadata checkpoint; retrying", {{"path", dir_}, {"error", s}});
   } else if (s.ok() && std::exchange(snapshot_failing_, false)) {
-    Log(LogLevel::kInfo, dir_ + ": snapshots work again");
+    LogInfo("writing metadata checkpoints works again", {{"path", dir_}});
   }
 }
 
-void Copyset::Housekeep() {
+void Copyset::RunMaintenance() {
   SnapshotIfDue();
-  // Failures are not lost: what could not be deleted or reclaimed stays queued, here and on disk.
-  Status reclaimed = ReclaimReleased(), deleted = DeleteFreed(), swept = SweepDeferred();
-  const Status& failed = !reclaimed.ok() ? reclaimed : !deleted.ok() ? deleted : swept;
+  // Work that fails stays queued, in memory and on disk.
+  Status purged = PurgeOrphans(), deleted = DeleteFreed(), swept = SweepDeferred();
+  const Status& failed = !purged.ok() ? purged : !deleted.ok() ? deleted : swept;
   if (!failed.ok()) {
-    if (!commit_failing_ && !std::exchange(housekeeping_failing_, true)) {
-      Log(LogLevel::kWarning,
-          dir_ + ": deleting in the background fails, and is tried again: " + failed.ToString());
+    if (!commit_failing_ && !std::exchange(maintenance_failing_, true)) {
+      LogWarning("failed to free the space of deleted files; retrying", {{"path", dir_}, {"error", failed}});
     }
-  } else if (housekeeping_failing_ && !deleting_fails_) {
-    housekeeping_failing_ = false;
-    Log(LogLevel::kInfo, dir_ + ": deleting in the background works again");
+  } else if (maintenance_failing_ && !deletion_failing_) {
+    maintenance_failing_ = false;
+    LogInfo("freeing the space of deleted files works again", {{"path", dir_}});
   }
-  housekeeping_loop_->After(options_.commit_interval, [this] { Housekeep(); });
+  maintenance_loop_->After(options_.commit_interval, [this] { RunMaintenance(); });
 }
 
-// Goes on past a batch that fails, as long as failing is quick: one object that cannot be deleted now does
-// not hold up the others. What failed waits behind them.
+// A batch that fails moves to the back of the queue, so that one undeletable object does not block the
+// others.
 Status Copyset::DeleteFreed() {
   MutexLock deleting(deleting_mu_);
   const SteadyTime began = Clock::System().Steady();
@@ -266,7 +261,7 @@ Status Copyset::DeleteFreed() {
   }
   Status first;
   bool tried = false;
-  while (left > 0 && (first.ok() || Clock::System().Steady() - began < kPatience)) {
+  while (left > 0 && (first.ok() || Clock::System().Steady() - began < kDeleteRetryTime)) {
     std::vector<Pending> batch;
     {
       Seq durable = journal_->durable();
@@ -285,8 +280,9 @@ Status Copyset::DeleteFreed() {
     tried = true;
     Status s = objects_.DeleteMany(names);
     if (s.ok()) {
-      s = Change([&](meta::Txn& txn) {
-        for (const auto& name : names) txn.Del(meta::FreeKey(fs_.fs, PartitionOf(name.inode), name.chunk));
+      s = Mutate([&](meta::Txn& txn) {
+        for (const auto& name : names)
+          txn.Del(meta::FreeKey(fs_.fs, PartitionOf(name.inode), name.object_id));
         return Status();
       });
     }
@@ -295,50 +291,54 @@ Status Copyset::DeleteFreed() {
       deleted_ += batch.size();
       continue;
     }
-    // All of them again: deleting twice does no harm. Their batches are durable, so the place does not
-    // matter.
+    // Retry the whole batch, since deletion is idempotent. These entries are durable, so their order in the
+    // queue does not matter.
     freed_.insert(freed_.end(), batch.begin(), batch.end());
     if (first.ok()) first = std::move(s);
   }
-  // Those that failed may wait behind some that are not durable yet, and then nothing is known anew.
-  if (tried || left == 0) deleting_fails_ = !first.ok();
+  // If nothing was tried, the failed objects may be queued behind entries that are not durable yet. Keep the
+  // flag then.
+  if (tried || left == 0) deletion_failing_ = !first.ok();
   return first;
 }
 
-Status Copyset::ReclaimReleased() {
+Status Copyset::PurgeOrphans() {
   for (;;) {
-    InodeId inode;
+    std::vector<OrphanPurger::Step> steps;
     {
       MutexLock lock(mu_);
-      if (released_.empty()) return Status();
-      inode = released_.back();
-      released_.pop_back();
+      steps = purger_.NextBatch();
     }
-    for (bool gone = false; !gone;) {
-      auto r = Change([&](meta::Txn& txn) { return meta::Reclaim(txn, inode, kReclaimSlice); });
-      if (!r) {
+    if (steps.empty()) return Status();
+    Status failure;
+    for (const OrphanPurger::Step& step : steps) {
+      const Result<bool> gone = Mutate([&](meta::Txn& txn) { return step.Run(txn); });
+      {
         MutexLock lock(mu_);
-        released_.push_back(inode);
-        return r.error();
+        // Nothing rescans the orphans before the next mount, so report any failure as an unfinished purge,
+        // which moves the orphan to the back of the queue.
+        purger_.FinishStep(step, gone.value_or(false));
       }
-      gone = *r;
-      strand_.LetOthersIn();
+      if (!gone) failure = gone.error();
+      strand_.YieldToWaiters();
     }
+    RETURN_IF_ERROR(failure);
   }
 }
 
 void Copyset::ReleaseOrphan(InodeId inode) {
   if (options_.read_only) return;
-  auto gone = Change([&](meta::Txn& txn) { return meta::Reclaim(txn, inode, kReclaimAtOnce); });
+  const OrphanPurger::Step step{.orphan = {fs_.fs, inode}, .max_records = kInlinePurgeRecords};
+  const Result<bool> gone = Mutate([&](meta::Txn& txn) { return step.Run(txn); });
   if (gone && *gone) return;
   {
     MutexLock lock(mu_);
-    released_.push_back(inode);
+    purger_.Enqueue(step.orphan);
   }
-  if (housekeeping_loop_ && gone) {
-    housekeeping_loop_->Post([this] {
-      if (Status s = ReclaimReleased(); !s.ok())
-        Log(LogLevel::kWarning, dir_ + ": reclaiming: " + s.ToString());
+  if (maintenance_loop_ && gone) {
+    maintenance_loop_->Post([this] {
+      if (Status s = PurgeOrphans(); !s.ok())
+        LogWarning("failed to purge a deleted file; retrying", {{"path", dir_}, {"error", s}});
     });
   }
 }
@@ -359,10 +359,10 @@ Status Copyset::SnapshotNow() {
 }
 
 Status Copyset::DrainDeletions() {
-  RETURN_IF_ERROR(ReclaimReleased());
+  RETURN_IF_ERROR(PurgeOrphans());
   RETURN_IF_ERROR(Sync());
   RETURN_IF_ERROR(SweepDeferred());
-  // What is freed while this deletes is deleted as well.
+  // Also delete the objects that are freed in the meantime.
   for (;;) {
     RETURN_IF_ERROR(DeleteFreed());
     MutexLock lock(mu_);
@@ -372,14 +372,16 @@ Status Copyset::DrainDeletions() {
 
 Status Copyset::Shutdown() {
   if (commit_loop_) commit_loop_->Stop();
-  if (housekeeping_loop_) housekeeping_loop_->Stop();
+  if (maintenance_loop_) maintenance_loop_->Stop();
   if (options_.read_only) return Status();
   RETURN_IF_ERROR(Sync());
-  // What failed a moment ago would hold up the end for as long as the store is tried.
-  Status drained = deleting_fails_ ? Status() : DrainDeletions();
-  if (!drained.ok() || deleting_fails_) {
-    Log(LogLevel::kWarning, dir_ + ": some objects could not be deleted, the next mount does it" +
-                                (drained.ok() ? "" : ": " + drained.ToString()));
+  // If deletions are already failing, another attempt would delay the unmount by the data store's timeout.
+  Status drained = deletion_failing_ ? Status() : DrainDeletions();
+  if (!drained.ok()) {
+    LogWarning("some freed objects could not be deleted; the next mount will retry",
+               {{"path", dir_}, {"error", drained}});
+  } else if (deletion_failing_) {
+    LogWarning("some freed objects could not be deleted; the next mount will retry", {{"path", dir_}});
   }
   RETURN_IF_ERROR(Sync());
   if (journal_->stats().disk_bytes >= kSnapshotAtShutdownBytes || options_.engine == MetaEngine::kRocksdb) {
@@ -398,7 +400,7 @@ CopysetStats Copyset::stats() const {
   s.snapshot_failures = snapshot_failures_;
   s.freed_objects_waiting = freed_.size();
   s.freed_objects_deleted = deleted_;
-  s.orphans_waiting = released_.size();
+  s.orphans_waiting = purger_.queued();
   return s;
 }
 

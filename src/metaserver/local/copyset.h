@@ -1,14 +1,14 @@
-// Copyset: one group of partitions with its state (KVStore), its log and its strand (DESIGN §4).
+// Copyset stores the metadata of a standalone file system: a KVStore and a write-ahead Journal in one
+// directory. replica/replicated_copyset.h is the cluster counterpart.
 //
-// The standalone form: the log is a Journal in the same directory. A change is evaluated on the strand
-// against the store, appended to the journal and applied; it is acknowledged then, and durable at the next
-// commit interval or Sync. The objects that a batch names are synced before the journal writes it ("data
-// before metadata"); the objects that it frees are deleted once it is durable.
+// A mutation is evaluated on a strand, appended to the journal, applied and acknowledged. It becomes durable
+// at the next commit interval or Sync. The objects that a batch references are synced before the batch is,
+// and the objects that it frees are deleted only after it is durable.
 //
-// In the background: the commit timer, snapshots that bound the journal, deletion of freed objects,
-// reclaiming of orphans.
+// Background threads sync the journal, write checkpoints that bound its size, delete freed objects and purge
+// orphans. All methods are thread-safe.
 //
-// On disk, below `dir`: LOCK, journal/, store/ (snapshot or rocksdb).
+// The directory contains LOCK, journal/ and store/.
 #pragma once
 
 #include <atomic>
@@ -28,33 +28,36 @@
 #include "kv/store.h"
 #include "meta/txn.h"
 #include "metaserver/engine.h"
+#include "metaserver/orphan_purger.h"
 #include "metaserver/usage.h"
+#include "metaserver/usage_tracker.h"
 #include "object/object_store.h"
 
 namespace curvefs::metaserver {
 
-// Chunk ids are reserved in runs (client): a crash can leave unreferenced objects up to this far below the
-// counter. So far back a start looks for them.
-inline constexpr uint64_t kChunkWindow = 8'192;
+// Object ids are reserved in ranges, so a crash can leave unreferenced objects up to this far below the id
+// counter. Recovery starts its sweep there.
+inline constexpr uint64_t kObjectIdWindow = 8'192;
 
 struct CopysetOptions {
   MetaEngine engine = MetaEngine::kMemory;
   kv::RocksOptions rocks;
   kv::JournalOptions journal;
   Duration commit_interval = std::chrono::seconds(1);
-  uint64_t snapshot_journal_bytes =
-      256 << 20;                        // journal size that starts a snapshot, if also larger than the state
-  uint32_t root_uid = 0, root_gid = 0;  // owner of the root directory of a new file system
-  bool read_only = false;               // nothing on disk is changed
-  // Whether the objects can be asked for by now; null: from the start. Until they can, what a crash has left
-  // among them stays.
-  std::function<bool()> objects_reached;
-  // Whether objects that no record names may be another's: then a start deletes none. Asked once the objects
-  // can be; null: no.
+  // A checkpoint is written when the journal is larger than both this and the state.
+  uint64_t snapshot_journal_bytes = 256 << 20;
+  uint32_t root_uid = 0, root_gid = 0;  // The owner of the root directory of a new file system.
+  bool read_only = false;               // Never write to the directory.
+  // Returns whether the data store is reachable yet. The sweep for objects that a crash left unreferenced
+  // waits until it is. Null means always.
+  std::function<bool()> store_reachable;
+  // Returns true if unreferenced objects may belong to another file system, in which case the sweep deletes
+  // none. Called only when the data store is reachable. Null means false.
   std::function<bool()> keep_unknown;
-  // The last process was killed, and the store may carry out yet what that one had asked for.
+  // The previous process was killed, so the data store may still complete its uploads.
   bool late_puts = false;
-  bool background = true;  // false: no timers; tests and offline tools call CommitNow, SnapshotNow
+  // If false, no threads are started, and the caller uses Sync, SnapshotNow and DrainDeletions instead.
+  bool background = true;
 };
 
 struct CopysetStats {
@@ -66,22 +69,23 @@ struct CopysetStats {
 
 class Copyset {
  public:
-  // Loads state and journal, and makes a new file system in an empty directory if `format` is given. `disk`,
-  // `objects` and `loop` outlive it. kBusy: in use by another process.
+  // Loads the state and replays the journal. If `dir` holds no file system, creates one from `format`, or
+  // fails with kNotFound if that is null. Fails with kBusy if another process has the directory open. `disk`,
+  // `objects` and `clock` must outlive the copyset.
   static Result<std::unique_ptr<Copyset>> Open(Disk& disk, std::string dir, object::ObjectStore& objects,
                                                const meta::SuperBlock* format, CopysetOptions options,
                                                const Clock& clock);
-  // Stops background work. What is not durable is lost, as in a crash: call Shutdown before.
+  // Stops background work. Mutations that are not durable are lost as in a crash, so call Shutdown first.
   ~Copyset();
 
   const meta::SuperBlock& super() const { return super_; }
   const meta::FsContext& fs() const { return fs_; }
   const kv::JournalRecovery& recovery() const { return recovery_; }
 
-  // Evaluates f(Txn&) -> Result<T> or Status as the only change under way, and commits what it left in the
-  // transaction if it succeeded.
+  // Evaluates f(meta::Txn&), which returns a Status or a Result<T>, and commits the transaction if `f`
+  // succeeds. Mutations run one at a time.
   template <typename F>
-  auto Change(F&& f) -> decltype(f(std::declval<meta::Txn&>())) {
+  auto Mutate(F&& f) -> decltype(f(std::declval<meta::Txn&>())) {
     return strand_.Run([&]() CURVEFS_REQUIRES(strand_) -> decltype(f(std::declval<meta::Txn&>())) {
       meta::Txn txn(*store_, fs_, clock_.Wall());
       auto result = f(txn);
@@ -89,50 +93,52 @@ class Copyset {
       return result;
     });
   }
-  // Evaluates f(const Reader&) against the committed state, with no change under way.
+  // Evaluates f(const meta::Reader&) against the committed state. No mutation runs concurrently.
   template <typename F>
   auto Read(F&& f) const -> decltype(f(std::declval<const meta::Reader&>())) {
     return strand_.Read([&] { return f(meta::Reader(*store_, fs_)); });
   }
 
-  // Everything committed so far is durable when it returns ok.
+  // Makes all mutations so far durable.
   Status Sync();
-  // The orphan is no longer open: reclaim it in the background (small ones at once).
+  // Purges an orphan that is no longer open: immediately if it is small, otherwise in the background.
   void ReleaseOrphan(InodeId inode);
 
-  // Usage of directories (usage.h); copyset_usage.cc. Begins to keep it, if it is not kept yet: reads every
-  // inode once, in slices between which others get their turn. kNotSupported: read-only, and never mounted
-  // for writing by a version that keeps homes.
+  // Starts tracking directory usage, unless it is tracked already. Blocks while it reads every inode, but
+  // lets other operations run in between.
   Status TrackUsage();
-  // Whether changes of lengths that are not stored yet should be announced. Cheap.
+  // Returns true if the caller should report dirty data with AnnounceLength. Takes no lock.
   bool tracks_usage() const { return tracks_usage_.load(std::memory_order_acquire); }
-  Result<Usage> UsageBelow(InodeId dir) const;  // kUnavailable: not tracked yet
+  Result<Usage> UsageBelow(InodeId dir) const;  // Fails with kUnavailable before TrackUsage.
   std::vector<QuotaUsage> QuotasAbove(InodeId inode) const;
-  // See UsageTree::Announce; always ok without limits. kNotFound.
+  // See UsageTree::Announce. Does nothing unless usage is tracked. Fails with kNotFound if the file does not
+  // exist.
   Status AnnounceLength(InodeId file, uint64_t end, bool exactly);
-  // Sets or takes away (a zero quota) the limits of a directory; of the root: of the file system.
+  // Sets the quota of a directory; see WriteQuota.
   Status SetQuota(InodeId dir, const meta::Quota& quota);
   std::vector<QuotaUsage> ListQuotas() const;
-  // Counts everything anew, while changes go on, and returns the directories whose figures were wrong; with
-  // `repair` they are right then.
+  // Recounts usage while mutations continue, and returns the directories whose counters were wrong. With
+  // `repair`, also corrects them.
   Result<std::vector<InodeId>> CheckUsage(bool repair);
-  // Objects shared by files of which less than half is still used, and who used them; each is given once,
-  // until it has lost more.
-  std::vector<meta::SharedObject> TakeSparse(uint32_t max);
+  // Returns up to `max` packs of which less than half is still referenced. A pack is returned again only
+  // after it loses more references, or after a later rescan.
+  std::vector<meta::SharedObject> NextUnderusedPacks(uint32_t max);
 
+  // Writes a checkpoint and trims the journal.
   Status SnapshotNow();
-  // Deletes freed objects and reclaims released orphans until there is none left; for shutdown and tests.
+  // Purges all released orphans and deletes all freed objects. Used at shutdown and in tests.
   Status DrainDeletions();
-  // Sync, drain, snapshot if worth it. What cannot be deleted is left to the next mount; that is no error.
+  // Syncs, drains deletions, and writes a checkpoint if the journal is large. Objects that cannot be deleted
+  // are left to the next mount; that is not an error.
   Status Shutdown();
 
   CopysetStats stats() const;
-  // Whether all that a crash may have left among the objects has been looked for.
+  // Returns true once the sweep for objects that a crash left unreferenced is complete.
   bool swept() const { return sweep_below_ == 0; }
   kv::KVStore& store() { return *store_; }
 
  private:
-  static constexpr size_t kMaxSparse = 10'000;
+  static constexpr size_t kMaxUnderusedPacks = 10'000;
 
   Copyset(Disk& disk, std::string dir, object::ObjectStore& objects, CopysetOptions options,
           const Clock& clock);
@@ -142,75 +148,75 @@ class Copyset {
   Status SweepOrDefer();
   Status Sweep(uint64_t from, uint64_t below, uint64_t unused_from);
   Status SweepDeferred();
-  Result<std::vector<object::ObjectName>> Unreferenced(const std::vector<object::ObjectName>& names,
-                                                       ObjectId from) const;
-  Result<std::set<ObjectId>> ReferencedFrom(const meta::Reader& reader, ObjectId from) const;
+  Result<std::vector<object::ObjectName>> FindUnreferenced(const std::vector<object::ObjectName>& names,
+                                                           ObjectId from) const;
+  Result<std::set<ObjectId>> FindReferencedIds(const meta::Reader& reader, ObjectId from) const;
   Status Commit(meta::Txn& txn) CURVEFS_REQUIRES(strand_);
-  Status MakeHomes();
-  Status BuildUsage() CURVEFS_REQUIRES(usage_mu_);
-  void FindSparse();
+  Status StartCounting(bool recount) CURVEFS_REQUIRES(usage_mu_);
+  Status FinishCounting() CURVEFS_REQUIRES(usage_mu_);
+  void ScanForUnderusedPacks();
   Status SyncObjects(Seq upto);
   void CommitTick();
   void SnapshotIfDue();
-  void Housekeep();
+  void RunMaintenance();
   Status DeleteFreed();
-  Status ReclaimReleased();
+  Status PurgeOrphans();
 
   Disk& disk_;
   const std::string dir_;
   object::ObjectStore& objects_;
   const CopysetOptions options_;
   const Clock& clock_;
-  meta::SuperBlock super_;  // fixed once open, but for the capacity: that on the strand
-  meta::FsContext fs_;      // fixed once open, but for track_usage: that on the strand
+  meta::SuperBlock super_;  // Constant after Open, except for the capacity, which strand_ guards.
+  meta::FsContext fs_;      // Constant after Open, except for track_usage, which strand_ guards.
   kv::JournalRecovery recovery_;
   std::unique_ptr<File> lock_;
   std::unique_ptr<kv::KVStore> store_;
   std::unique_ptr<kv::Journal> journal_;
-  std::atomic<kv::Journal*> recovered_journal_{
-      nullptr};  // for threads of the store, which may come before it
+  // Null until the journal is replayed. The store's threads may run before that.
+  std::atomic<kv::Journal*> recovered_journal_{nullptr};
 
-  Strand strand_;  // owns store_ (changes) and the order of journal_
+  Strand strand_;  // Serializes writes to store_ and appends to journal_.
   std::atomic<uint64_t> changes_{0};
   std::atomic<bool> commit_failing_{false};
-  std::atomic<bool> failed_{false};  // the store no longer follows the journal: nothing more is changed
+  std::atomic<bool> failed_{false};  // The store has diverged from the journal, so all mutations fail.
 
-  // Objects by the batch that names them.
+  // An object and the journal batch that references or frees it.
   struct Pending {
     Seq seq;
     object::ObjectName name;
   };
-  mutable Mutex mu_ CURVEFS_ACQUIRED_AFTER(strand_);      // a leaf: never held during I/O
-  std::deque<Pending> unsynced_ CURVEFS_GUARDED_BY(mu_);  // named by batches that are not durable yet
-  std::deque<Pending> freed_ CURVEFS_GUARDED_BY(mu_);     // to be deleted once their batch is durable
-  std::vector<InodeId> released_ CURVEFS_GUARDED_BY(mu_);
-  std::set<ObjectId> sparse_
-      CURVEFS_GUARDED_BY(mu_);  // at most kMaxSparse: the others are found at the next start
+  mutable Mutex mu_ CURVEFS_ACQUIRED_AFTER(strand_);      // A leaf lock, never held during I/O.
+  std::deque<Pending> unsynced_ CURVEFS_GUARDED_BY(mu_);  // Referenced by batches that are not durable yet.
+  std::deque<Pending> freed_ CURVEFS_GUARDED_BY(mu_);     // To be deleted once their batch is durable.
+  OrphanPurger purger_ CURVEFS_GUARDED_BY(mu_);
+  // At most kMaxUnderusedPacks. A later scan finds the ones that did not fit.
+  std::set<ObjectId> underused_packs_ CURVEFS_GUARDED_BY(mu_);
   uint64_t deleted_ CURVEFS_GUARDED_BY(mu_) = 0, snapshots_ CURVEFS_GUARDED_BY(mu_) = 0,
                     snapshot_failures_ CURVEFS_GUARDED_BY(mu_) = 0;
 
-  // One deleter, one snapshot, one builder of usage at a time, each with the I/O that it does.
+  // Each of these serializes one long job, and is held during its I/O.
   Mutex deleting_mu_ CURVEFS_ACQUIRED_BEFORE(strand_);
   Mutex snapshot_mu_ CURVEFS_ACQUIRED_BEFORE(strand_);
   Mutex usage_mu_ CURVEFS_ACQUIRED_BEFORE(strand_);
 
-  // What is built follows changes beside what is used.
-  std::unique_ptr<UsageTree> usage_ CURVEFS_GUARDED_BY(strand_) CURVEFS_PT_GUARDED_BY(strand_);
-  std::unique_ptr<UsageTree> building_usage_ CURVEFS_GUARDED_BY(strand_) CURVEFS_PT_GUARDED_BY(strand_);
+  UsageTracker usage_ CURVEFS_GUARDED_BY(strand_);
   std::atomic<bool> tracks_usage_{false};
 
-  Mutex sparse_search_mu_ CURVEFS_ACQUIRED_BEFORE(strand_);
-  // Where the search for those of before the start goes on; empty: done.
-  std::string sparse_next_ CURVEFS_GUARDED_BY(sparse_search_mu_);
-  uint32_t sparse_rests_ CURVEFS_GUARDED_BY(sparse_search_mu_) = 0;
-  std::atomic<uint64_t> sweep_below_{0};  // of a sweep that had to be put off: chunk ids of before the start
-  SteadyTime sweep_after_{};              // fixed once open
-  std::atomic<bool> deleting_fails_{false};
-  bool housekeeping_failing_ = false;  // and the log says so; of the housekeeping loop
-  SteadyTime next_snapshot_;           // not before; of the housekeeping loop
-  bool snapshot_failing_ = false;      // of the housekeeping loop
+  Mutex pack_scan_mu_ CURVEFS_ACQUIRED_BEFORE(strand_);
+  // The next key of the scan for underused packs. Empty between scans.
+  std::string pack_scan_cursor_ CURVEFS_GUARDED_BY(pack_scan_mu_);
+  uint32_t pack_scan_idle_calls_ CURVEFS_GUARDED_BY(pack_scan_mu_) = 0;
+  std::atomic<uint64_t> sweep_below_{0};  // A deferred sweep covers the object ids below this. 0: none.
+  SteadyTime sweep_after_{};              // Constant after Open.
+  std::atomic<bool> deletion_failing_{false};
 
-  std::unique_ptr<ThreadLoop> commit_loop_, housekeeping_loop_;
+  // Used only on maintenance_loop_. The flags keep a persistent failure from being logged repeatedly.
+  bool maintenance_failing_ = false;
+  bool snapshot_failing_ = false;
+  SteadyTime next_snapshot_;  // The earliest time to retry a failed checkpoint.
+
+  std::unique_ptr<ThreadLoop> commit_loop_, maintenance_loop_;
 };
 
 }  // namespace curvefs::metaserver

@@ -1,4 +1,5 @@
-// A whole copyset on a simulated disk: recovery, ordering of data and metadata, deletion, full disks.
+// Tests the standalone copyset on a simulated disk: recovery, the order of data and metadata, deletion, and
+// full disks.
 #include "metaserver/local/copyset.h"
 
 #include <gtest/gtest.h>
@@ -7,8 +8,8 @@
 
 #include "base/crc32c.h"
 #include "meta/ops/attributes.h"
-#include "meta/ops/content.h"
 #include "meta/ops/create.h"
+#include "meta/ops/file_data.h"
 #include "meta/ops/names.h"
 #include "test/support/rocks_disk.h"
 #include "test/support/sim_disk.h"
@@ -44,20 +45,21 @@ class CopysetTest : public testing::TestWithParam<MetaEngine> {
     if (!remote) objects.reset();
   }
   Result<meta::Inode> MakeFile(std::string_view name) {
-    return c->Change([&](Txn& t) {
+    return c->Mutate([&](Txn& t) {
       return meta::Create(t, {.parent = kRootInode, .name = name, .mode = S_IFREG | 0644});
     });
   }
-  // Stores `bytes` as an object and the record that names it.
+  // Stores `bytes` as an object and appends the extent that references it.
   Status WriteObject(InodeId inode, uint64_t offset, const std::string& bytes) {
-    ASSIGN_OR_RETURN(ObjectId chunk, c->Change([](Txn& t) { return t.NewChunks(PartitionId(0), 1); }));
+    ASSIGN_OR_RETURN(ObjectId object_id,
+                     c->Mutate([](Txn& t) { return t.AllocateObjectIds(PartitionId(0), 1); }));
     meta::ChunkRecord r{.offset = offset,
                         .len = bytes.size(),
-                        .chunk_id = chunk,
+                        .object_id = object_id,
                         .object_inode = inode,
                         .object_size = bytes.size()};
-    ASSIGN_OR_RETURN(r.digest, objects->Put({chunk, 0, 0, FsId(1), inode}, {BufferSlice::CopyOf(bytes)}));
-    auto reply = c->Change([&](Txn& t) { return meta::AppendChunks(t, {.inode = inode, .records = {r}}); });
+    ASSIGN_OR_RETURN(r.digest, objects->Put({object_id, 0, 0, FsId(1), inode}, {BufferSlice::CopyOf(bytes)}));
+    auto reply = c->Mutate([&](Txn& t) { return meta::AppendChunks(t, {.inode = inode, .records = {r}}); });
     return reply ? Status() : reply.error();
   }
   Result<std::string> ReadObject(InodeId inode) {
@@ -67,7 +69,7 @@ class CopysetTest : public testing::TestWithParam<MetaEngine> {
     std::string out;
     for (const auto& r : *records) {
       std::string piece(r.len, '\0');
-      RETURN_IF_ERROR(objects->Read({r.chunk_id, r.block, r.compaction, FsId(1), r.object_inode}, r.digest,
+      RETURN_IF_ERROR(objects->Read({r.object_id, r.block, r.compaction, FsId(1), r.object_inode}, r.digest,
                                     r.object_offset, piece.data(), r.len));
       out += piece;
     }
@@ -82,7 +84,7 @@ class CopysetTest : public testing::TestWithParam<MetaEngine> {
     return c->Read([&](const meta::Reader& r) { return meta::Lookup(r, kRootInode, name); }).has_value();
   }
 
-  // A crash of RocksDB takes a tenth of a second: what it holds back is tried again.
+  // Each simulated crash of RocksDB takes about 100 ms, so it gets fewer seeds.
   static uint64_t Seeds() { return GetParam() == MetaEngine::kRocksdb ? 15 : 60; }
 
   test::SimDisk disk;
@@ -90,13 +92,13 @@ class CopysetTest : public testing::TestWithParam<MetaEngine> {
   ManualLoop loop;
   CopysetOptions options;
   meta::SuperBlock format;
-  bool remote = false;  // the objects outlive crashes of the disk, as they are
+  bool remote = false;  // The objects are in a store that disk crashes do not affect.
   std::unique_ptr<object::ObjectStore> objects;
   std::unique_ptr<Copyset> c;
 };
 
 #ifdef __SANITIZE_THREAD__
-// The packaged RocksDB is not instrumented: the sanitizer cannot see how it synchronises.
+// The packaged RocksDB is not instrumented, so the sanitizer cannot see how it synchronizes.
 const auto kEngines = testing::Values(MetaEngine::kMemory);
 #else
 const auto kEngines = testing::Values(MetaEngine::kMemory, MetaEngine::kRocksdb);
@@ -105,7 +107,7 @@ INSTANTIATE_TEST_SUITE_P(Engines, CopysetTest, kEngines, [](const auto& engine) 
   return engine.param == MetaEngine::kRocksdb ? "Rocksdb" : "Memory";
 });
 
-TEST_P(CopysetTest, WhatIsSyncedSurvivesAndOrderIsKept) {
+TEST_P(CopysetTest, CrashKeepsAPrefixThatIncludesSyncedMutations) {
   for (uint64_t seed = 1; seed <= Seeds(); ++seed) {
     disk.Crash(seed, test::SimDisk::Keep::kNothing);
     Close();
@@ -162,7 +164,7 @@ TEST_P(CopysetTest, NoRecordSurvivesWithoutItsObject) {
       ASSERT_TRUE(content) << "seed " << seed << ": " << content.error().ToString();
       EXPECT_TRUE(*content == bytes || (content->empty() && !synced.contains(name))) << name;
     }
-    // Nothing is left that no record names.
+    // No unreferenced object remains.
     uint64_t records = 0;
     ASSERT_TRUE(c->store()
                     .Scan("", "",
@@ -177,31 +179,32 @@ TEST_P(CopysetTest, NoRecordSurvivesWithoutItsObject) {
   }
 }
 
-// The store is away when the file system is opened after a crash, once or twice.
-TEST_P(CopysetTest, WhatACrashLeftIsDeletedWhenTheObjectsCanBeAskedFor) {
+// The data store is unreachable for one or two mounts after the crash.
+TEST_P(CopysetTest, SweepRunsOnceDataStoreIsReachable) {
   remote = true;
   objects = object::MakeMemoryObjectStore();
-  bool reached = true;
-  options.objects_reached = [&] { return reached; };
+  bool reachable = true;
+  options.store_reachable = [&] { return reachable; };
   for (uint64_t seed = 1; seed <= 8; ++seed) {
     const std::string name = std::to_string(seed);
-    reached = true;
+    reachable = true;
     Open();
     const uint64_t before = CountObjects();
     auto f = MakeFile(name);
     ASSERT_TRUE(WriteObject(f->id, 0, "kept").ok());
     ASSERT_TRUE(c->Sync().ok());
-    // Stored, and then nobody hears of them: the ids go with the journal's end.
-    auto lost = c->Change([](Txn& t) { return t.NewChunks(PartitionId(0), 10); });
+    // Store objects whose id allocation is lost with the unsynced end of the journal.
+    auto lost = c->Mutate([](Txn& t) { return t.AllocateObjectIds(PartitionId(0), 10); });
     for (uint64_t i = 0; i < 10; i += 3) {
       const object::ObjectName stray{ObjectId(lost->value + i), 0, 0, FsId(1), f->id};
       ASSERT_TRUE(objects->Put(stray, {BufferSlice::CopyOf("stray")}));
       ASSERT_TRUE(objects->Sync(std::span(&stray, 1)).ok());
     }
     disk.Crash(seed, test::SimDisk::Keep::kNothing);
-    reached = false;
+    reachable = false;
     Open();
-    ASSERT_TRUE(c->Change([&](Txn& t) { return t.NewChunks(PartitionId(0), 1); })->value > lost->value + 10);
+    ASSERT_TRUE(c->Mutate([&](Txn& t) { return t.AllocateObjectIds(PartitionId(0), 1); })->value >
+                lost->value + 10);
     ASSERT_TRUE(WriteObject(f->id, 4, "and new").ok());
     ASSERT_TRUE(c->DrainDeletions().ok());
     if (seed % 2 == 0) {
@@ -209,14 +212,14 @@ TEST_P(CopysetTest, WhatACrashLeftIsDeletedWhenTheObjectsCanBeAskedFor) {
       disk.Crash(seed, test::SimDisk::Keep::kNothing);
       Open();
     }
-    EXPECT_EQ(CountObjects(), before + 2 + 4) << "nothing could be looked for yet";
+    EXPECT_EQ(CountObjects(), before + 2 + 4) << "the sweep has not run yet";
     if (seed % 4 < 2) {
-      reached = true;
+      reachable = true;
       ASSERT_TRUE(c->DrainDeletions().ok());
     } else {
       ASSERT_TRUE(c->Sync().ok());
       disk.Crash(seed, test::SimDisk::Keep::kNothing);
-      reached = true;
+      reachable = true;
       Open();
     }
     EXPECT_EQ(CountObjects(), before + 2) << "seed " << seed;
@@ -225,22 +228,22 @@ TEST_P(CopysetTest, WhatACrashLeftIsDeletedWhenTheObjectsCanBeAskedFor) {
   }
 }
 
-TEST_P(CopysetTest, WhatAKilledProcessHadSentMayAppearLate) {
+TEST_P(CopysetTest, SweepWaitsForLateUploadsOfKilledProcess) {
   remote = true;
   objects = object::MakeMemoryObjectStore();
   Open();
   ASSERT_TRUE(c->Sync().ok());
-  const ObjectId lost = *c->Change([](Txn& t) { return t.NewChunks(PartitionId(0), 10); });
+  const ObjectId lost = *c->Mutate([](Txn& t) { return t.AllocateObjectIds(PartitionId(0), 10); });
   for (const bool ends_before : {false, true}) {
     SCOPED_TRACE(ends_before);
     disk.Crash(1, test::SimDisk::Keep::kNothing);
     options.late_puts = true;
     Open();
-    const ObjectId fresh = *c->Change([](Txn& t) { return t.NewChunks(PartitionId(0), 1); });
+    const ObjectId fresh = *c->Mutate([](Txn& t) { return t.AllocateObjectIds(PartitionId(0), 1); });
     EXPECT_GT(fresh.value, lost.value + 1000);
     ASSERT_TRUE(objects->Put({lost, 0, 0, FsId(1), InodeId(9)}, {BufferSlice::CopyOf("late")}));
     ASSERT_TRUE(c->DrainDeletions().ok());
-    EXPECT_EQ(CountObjects(), 1u) << "it is too early to look";
+    EXPECT_EQ(CountObjects(), 1u) << "the sweep must wait for late uploads";
     if (ends_before) {
       ASSERT_TRUE(c->Shutdown().ok());
       options.late_puts = false;
@@ -259,24 +262,24 @@ TEST_P(CopysetTest, DeletedFilesFreeTheirObjectsOnceTheDeletionIsDurable) {
   auto f = MakeFile("f");
   ASSERT_TRUE(WriteObject(f->id, 0, "content").ok());
   ASSERT_TRUE(c->Sync().ok());
-  ASSERT_TRUE(c->Change([&](Txn& t) { return meta::Unlink(t, kRootInode, "f"); }));
+  ASSERT_TRUE(c->Mutate([&](Txn& t) { return meta::Unlink(t, kRootInode, "f"); }));
   c->ReleaseOrphan(f->id);
-  EXPECT_EQ(CountObjects(), 1u);  // the unlink is not durable: after a crash the file is back
+  EXPECT_EQ(CountObjects(), 1u);  // The unlink is not durable, so a crash brings the file back.
   disk.Crash(1, test::SimDisk::Keep::kNothing);
   Open();
   EXPECT_EQ(*ReadObject(f->id), "content");
-  ASSERT_TRUE(c->Change([&](Txn& t) { return meta::Unlink(t, kRootInode, "f"); }));
+  ASSERT_TRUE(c->Mutate([&](Txn& t) { return meta::Unlink(t, kRootInode, "f"); }));
   c->ReleaseOrphan(f->id);
   ASSERT_TRUE(c->DrainDeletions().ok());
   EXPECT_EQ(CountObjects(), 0u);
 }
 
-TEST_P(CopysetTest, OrphansAreReclaimedAtTheNextOpen) {
+TEST_P(CopysetTest, OrphansArePurgedAtNextOpen) {
   Open();
   auto f = MakeFile("f");
   ASSERT_TRUE(WriteObject(f->id, 0, "content").ok());
-  ASSERT_TRUE(c->Change([&](Txn& t) { return meta::Unlink(t, kRootInode, "f"); }));
-  ASSERT_TRUE(c->Sync().ok());  // still open somewhere, when the power goes
+  ASSERT_TRUE(c->Mutate([&](Txn& t) { return meta::Unlink(t, kRootInode, "f"); }));
+  ASSERT_TRUE(c->Sync().ok());  // The file is still open when the power fails.
   disk.Crash(1);
   Open();
   ASSERT_TRUE(c->DrainDeletions().ok());
@@ -284,7 +287,7 @@ TEST_P(CopysetTest, OrphansAreReclaimedAtTheNextOpen) {
   EXPECT_EQ(CountObjects(), 0u);
 }
 
-TEST_P(CopysetTest, AFullDiskLosesNothingAndGoesOn) {
+TEST_P(CopysetTest, RecoversFromFullDiskWithoutLoss) {
   options.journal.segment_bytes = 64 << 10;
   options.journal.max_buffer_bytes = 128 << 10;
   Open();
@@ -314,8 +317,8 @@ TEST_P(CopysetTest, AFullDiskLosesNothingAndGoesOn) {
   for (int i = 0; i < made; ++i) ASSERT_TRUE(Exists("f" + std::to_string(i))) << i;
 }
 
-// The journal has room and the state has none. What the journal has is never called undone.
-TEST_P(CopysetTest, AStateThatCannotBeWrittenIsWrittenLater) {
+// The journal has space but the checkpoint does not. A journaled mutation must never be reported as failed.
+TEST_P(CopysetTest, FailedCheckpointSucceedsLater) {
   Open();
   ASSERT_TRUE(MakeFile("before"));
   ASSERT_TRUE(c->Sync().ok());
@@ -336,18 +339,18 @@ TEST_P(CopysetTest, AStateThatCannotBeWrittenIsWrittenLater) {
   EXPECT_EQ(Exists("meanwhile"), meanwhile.has_value());
 }
 
-TEST_P(CopysetTest, IdsAreNotHandedOutTwice) {
+TEST_P(CopysetTest, InodeIdsAreNotReused) {
   Open();
   auto f = MakeFile("f");
   ASSERT_TRUE(c->Sync().ok());
-  ASSERT_TRUE(c->Change([&](Txn& t) { return meta::Unlink(t, kRootInode, "f"); }));
+  ASSERT_TRUE(c->Mutate([&](Txn& t) { return meta::Unlink(t, kRootInode, "f"); }));
   c->ReleaseOrphan(f->id);
   ASSERT_TRUE(c->Shutdown().ok());
   Open();
   EXPECT_GT(MakeFile("g")->id, f->id);
 }
 
-TEST_P(CopysetTest, OnlyOneMayHaveIt) {
+TEST_P(CopysetTest, SecondOpenFailsWithBusy) {
   Open();
   auto second = Copyset::Open(disk, "/m", *objects, &format, options, loop);
   ASSERT_FALSE(second);
@@ -360,8 +363,8 @@ TEST_P(CopysetTest, ReadOnlyChangesNothing) {
   ASSERT_TRUE(MakeFile("gone"));
   ASSERT_TRUE(c->Shutdown().ok());
   Open();
-  ASSERT_TRUE(MakeFile("later"));  // in the journal only
-  ASSERT_TRUE(c->Change([&](Txn& t) { return meta::Unlink(t, kRootInode, "gone"); }));
+  ASSERT_TRUE(MakeFile("later"));  // It exists only in the journal.
+  ASSERT_TRUE(c->Mutate([&](Txn& t) { return meta::Unlink(t, kRootInode, "gone"); }));
   ASSERT_TRUE(c->Sync().ok());
   Close();
   const auto before = disk.Files();

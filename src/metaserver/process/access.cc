@@ -2,28 +2,30 @@
 
 #include <utility>
 
+#include "base/format.h"
 #include "net/token.h"
 
 namespace curvefs::metaserver {
 namespace {
 
-constexpr const char* kFile = "/access";
-constexpr size_t kMaxFile = size_t{64} << 20;
+constexpr const char* kAccessFile = "/access";
+constexpr size_t kMaxAccessFileBytes = size_t{64} << 20;
 
 }  // namespace
 
 Result<std::unique_ptr<Access>> Access::Open(Disk& disk, const std::string& dir) {
-  std::unique_ptr<Access> access(new Access(disk, dir + kFile));
-  auto bytes = disk.ReadWholeFile(access->path_, kMaxFile);
+  std::unique_ptr<Access> access(new Access(disk, dir + kAccessFile));
+  auto bytes = disk.ReadWholeFile(access->path_, kMaxAccessFileBytes);
   if (!bytes) {
     if (bytes.error().code() != Code::kNotFound) return Fail(bytes.error());
     return access;
   }
   proto::AccessRules rules;
   if (!rules.ParseFromString(*bytes))
-    return Fail(Code::kCorrupt, access->path_ +
-                                    " cannot be read; without it nobody knows which file systems need a "
-                                    "token: take it away only if none does, the MDS sends it again");
+    return Fail(Code::kCorrupt,
+                fmt::format("the access rules in {} are corrupt; if you delete the file, this metaserver "
+                            "requires no tokens until the MDS sends the rules again",
+                            access->path_));
   Access& opened = *access;
   {
     const MutexLock lock(opened.rules_mu_);
@@ -80,7 +82,7 @@ Status Access::Store() {
   return {};
 }
 
-Status Access::Learn(const proto::AccessRules& rules) {
+Status Access::AddRules(const proto::AccessRules& rules) {
   const MutexLock lock(rules_mu_);
   if (Merge(rules, &rules_)) {
     dirty_ = true;
@@ -89,7 +91,7 @@ Status Access::Learn(const proto::AccessRules& rules) {
   return Store();
 }
 
-Status Access::Forget(const std::string& fs_uuid) {
+Status Access::RemoveFileSystem(const std::string& fs_uuid) {
   const MutexLock lock(rules_mu_);
   if (rules_.erase(fs_uuid) > 0) {
     dirty_ = true;
@@ -98,7 +100,7 @@ Status Access::Forget(const std::string& fs_uuid) {
   return Store();
 }
 
-proto::AccessRules Access::Beyond(const proto::AccessRules& base) const {
+proto::AccessRules Access::RulesMissingFrom(const proto::AccessRules& base) const {
   Rules known;
   Merge(base, &known);
   proto::AccessRules extra;
@@ -127,18 +129,28 @@ Result<Access::Right> Access::Check(const Request& request, Timestamp now) const
   }
   const auto fs = table->find(request.fs_uuid);
   if (fs == table->end()) return Right();
-  const std::string name = "file system " + std::to_string(request.fs);
-  if (request.token.empty())
-    return Fail(Code::kNotPermitted, name +
-                                         " needs a token, and the request shows none: mount it with one "
-                                         "(--token-file FILE, or CURVEFS_TOKEN)");
+  if (request.token.empty()) {
+    return Fail(Code::kNotPermitted,
+                fmt::format("file system {} needs a token; pass one with --token-file FILE or CURVEFS_TOKEN",
+                            request.fs));
+  }
   const auto right = fs->second.find(net::TokenHash(request.token));
-  if (right == fs->second.end())
-    return Fail(Code::kNotPermitted, "that is no token of " + name + ", or none any more");
-  if (right->second.until != 0 && now.sec() >= right->second.until)
-    return Fail(Code::kNotPermitted, "the token of " + name + " has expired");
-  if (request.changes && right->second.read_only)
-    return Fail(Code::kNotPermitted, "the token of " + name + " allows to read only");
+  if (right == fs->second.end()) {
+    return Fail(Code::kNotPermitted,
+                fmt::format("the token is not valid for file system {} or has been revoked; ask an "
+                            "administrator for a new one",
+                            request.fs));
+  }
+  if (right->second.until != 0 && now.sec() >= right->second.until) {
+    return Fail(Code::kNotPermitted,
+                fmt::format("the token for file system {} has expired; ask an administrator for a new one",
+                            request.fs));
+  }
+  if (request.mutates && right->second.read_only) {
+    return Fail(Code::kNotPermitted,
+                fmt::format("the token for file system {} is read-only; writing needs a read-write token",
+                            request.fs));
+  }
   return right->second;
 }
 

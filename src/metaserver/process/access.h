@@ -21,34 +21,35 @@ namespace curvefs::metaserver {
 
 class Access {
  public:
-  // What DIR/access says; nothing if it is missing. kCorrupt.
+  // Loads the rules from DIR/access. A missing file means no rules; a malformed one gives kCorrupt.
   static Result<std::unique_ptr<Access>> Open(Disk& disk, const std::string& dir);
 
   // Merges `rules` into the current ones; a revocation always wins. The result is durable if the call
   // succeeds, and in force even if it fails. Blocks for the write.
-  Status Learn(const proto::AccessRules& rules);
-  // Drops the rules of a deleted file system. Durability as for Learn.
-  Status Forget(const std::string& fs_uuid);
+  Status AddRules(const proto::AccessRules& rules);
+  // Drops the rules of a deleted file system. Durability as for AddRules.
+  Status RemoveFileSystem(const std::string& fs_uuid);
   // Returns the file systems, tokens and revocations that are in force here but missing from `base`.
-  proto::AccessRules Beyond(const proto::AccessRules& base) const;
+  proto::AccessRules RulesMissingFrom(const proto::AccessRules& base) const;
 
   struct Request {
-    uint32_t fs = 0;           // for messages
-    std::string_view fs_uuid;  // of the copyset that the request is for
-    std::string_view token;    // as it was shown
-    bool changes = false;      // more than the session's own records
+    uint32_t fs = 0;           // Used only in error messages.
+    std::string_view fs_uuid;  // The file system of the copyset that the request addresses.
+    std::string_view token;    // Empty if the request has none.
+    bool mutates = false;      // The request modifies more than its own session.
   };
   struct Right {
     bool read_only = false;
-    int64_t until = 0;                          // seconds since 1970; 0: for ever
-    std::shared_ptr<const std::string> subdir;  // that requests have to stay in, "/a/b"; null: all
+    int64_t until = 0;  // The expiry time in Unix seconds; 0 means never.
+    // Confines requests to a directory, such as "/a/b". May be null.
+    std::shared_ptr<const std::string> subdir;
   };
-  // kNotPermitted: what the request needs its token does not give.
+  // Returns what the request's token grants, or kNotPermitted if it does not allow the request.
   Result<Right> Check(const Request& request, Timestamp now) const;
 
  private:
-  using Rights = std::map<std::string, Right, std::less<>>;  // by the token's hash
-  using Table = std::map<std::string, Rights, std::less<>>;  // by UUID of the file system
+  using Rights = std::map<std::string, Right, std::less<>>;  // By the hash of the token.
+  using Table = std::map<std::string, Rights, std::less<>>;  // By the UUID of the file system.
   struct FsRules {
     uint32_t fs_id = 0;
     std::map<std::string, proto::AccessRules::Token> tokens;  // by hash, including revoked ones

@@ -3,14 +3,15 @@
 #include <algorithm>
 #include <array>
 #include <memory>
-#include <random>
 #include <type_traits>
 #include <utility>
 #include <vector>
 
 #include "base/bytes.h"
+#include "base/format.h"
 #include "base/hash.h"
 #include "base/log.h"
+#include "base/uuid.h"
 #include "meta/keys.h"
 #include "meta/ops/create.h"
 #include "meta/store_generation.h"
@@ -23,20 +24,20 @@
 namespace curvefs::metaserver {
 namespace {
 
-// What a call works on, once it is on the loop of its copyset.
-struct Site {
+// The context of a handler, which runs on the event loop of its copyset.
+struct CallContext {
   MetaServer& server;
   CopysetLoop& loop;
 };
 
-std::string Good() {
-  return {};  // a response whose header says OK, and nothing else
+std::string OkReply() {
+  return {};  // An empty message decodes as a reply with an OK header.
 }
 
-std::string Outcome(MetaServer& server, const HeldCopyset* held, const Status& status) {
-  if (status.ok()) return Good();
-  if (status.code() != Code::kNotLeader || held == nullptr) return EncodeFailure(status, 0, "");
-  const raft::ReplicaId leader = held->group->status().leader;
+std::string EncodeReply(MetaServer& server, const HostedCopyset* hosted, const Status& status) {
+  if (status.ok()) return OkReply();
+  if (status.code() != Code::kNotLeader || hosted == nullptr) return EncodeFailure(status, 0, "");
+  const raft::ReplicaId leader = hosted->group->status().leader;
   return EncodeFailure(status, leader.value, leader ? server.AddressOf(leader) : std::string());
 }
 
@@ -56,78 +57,83 @@ Status CheckUuids(const CopysetLoop& loop, const proto::CopysetRequestHeader& he
   if (here == nullptr ||
       (matches(header.copyset_uuid(), here->uuid) && matches(header.fs_uuid(), here->fs_uuid)))
     return {};
-  return {Code::kNotPermitted,
-          "copyset " + std::to_string(header.copyset_id()) + " on this metaserver has uuid '" + here->uuid +
-              "' and belongs to file system '" + here->fs_uuid + "', but the command names '" +
-              header.copyset_uuid() + "' and '" + header.fs_uuid() +
-              "'; ids can be reused after an etcd restore, so check 'curvefs copyset list --json'"};
+  return {
+      Code::kNotPermitted,
+      fmt::format("copyset {} on this metaserver has uuid '{}' and belongs to file system '{}', but the "
+                  "command names '{}' and '{}'; ids can be reused after an etcd restore, so check "
+                  "'curvefs copyset list --json'",
+                  header.copyset_id(), here->uuid, here->fs_uuid, header.copyset_uuid(), header.fs_uuid())};
 }
 
-// Decodes, checks the term of office of a command, and goes on on the loop of the copyset. Questions say
-// nothing about terms: mounts may ask them.
-template <typename Request, void (*F)(Site, const Request&, Answer), bool is_command = true>
-void Run(MetaServer& server, std::string_view bytes, Answer answer) {
+// Decodes the request and runs F on the event loop of the copyset. Only commands are checked against the MDS
+// leadership epoch. Mounts may send queries, and must not be able to raise the epoch.
+template <typename Request, void (*F)(CallContext, const Request&, ReplyCallback), bool is_command = true>
+void Run(MetaServer& server, std::string_view bytes, ReplyCallback reply) {
   auto request = std::make_shared<Request>();
-  if (Status s = proto::ParseRequest(bytes, request.get()); !s.ok()) return answer(EncodeFailure(s, 0, ""));
+  if (Status s = proto::ParseRequest(bytes, request.get()); !s.ok()) return reply(EncodeFailure(s, 0, ""));
   if constexpr (is_command) {
-    if (Status s = server.CheckOffice(request->header().office_term()); !s.ok())
-      return answer(EncodeFailure(s, 0, ""));
+    if (Status s = server.CheckMdsEpoch(request->header().mds_epoch()); !s.ok())
+      return reply(EncodeFailure(s, 0, ""));
   }
   CopysetLoop& loop = server.LoopFor(raft::GroupId(request->header().copyset_id()));
-  loop.loop().Post([&server, &loop, request, answer = std::move(answer)]() mutable {
+  loop.loop().Post([&server, &loop, request, reply = std::move(reply)]() mutable {
     if (Status s = CheckUuids(loop, request->header(), kRequiresUuids<Request>); !s.ok())
-      return answer(EncodeFailure(s, 0, ""));
-    F({server, loop}, *request, std::move(answer));
+      return reply(EncodeFailure(s, 0, ""));
+    F({server, loop}, *request, std::move(reply));
   });
 }
 
-// The same for a copyset that must be there.
-template <typename Request, void (*F)(Site, HeldCopyset&, const Request&, Answer)>
-void OnCopyset(Site site, const Request& request, Answer answer) {
+// Adapts a handler that needs the copyset to exist.
+template <typename Request, void (*F)(CallContext, HostedCopyset&, const Request&, ReplyCallback)>
+void OnCopyset(CallContext call, const Request& request, ReplyCallback reply) {
   const raft::GroupId id(request.header().copyset_id());
-  HeldCopyset* held = site.loop.Find(id);
-  if (held == nullptr) {
-    return answer(EncodeFailure(
-        {Code::kNotFound, "copyset " + std::to_string(id.value) + " is not on this metaserver"}, 0, ""));
+  HostedCopyset* hosted = call.loop.Find(id);
+  if (hosted == nullptr) {
+    return reply(
+        EncodeFailure({Code::kNotFound, fmt::format("copyset {} is not on this metaserver", id)}, 0, ""));
   }
-  F(site, *held, request, std::move(answer));
+  F(call, *hosted, request, std::move(reply));
 }
 
-void Create(Site site, const proto::CreateCopysetRequest& in, Answer answer) {
+void Create(CallContext call, const proto::CreateCopysetRequest& in, ReplyCallback reply) {
   CopysetDescription d{.id = raft::GroupId(in.header().copyset_id()),
                        .self = raft::ReplicaId(in.replica_id()),
                        .fs = FsId(in.fs_id()),
                        .hash_seed = in.hash_seed(),
                        .uuid = in.header().copyset_uuid(),
                        .fs_uuid = in.header().fs_uuid()};
-  auto refuse = [&](std::string why) { answer(EncodeFailure({Code::kInvalid, std::move(why)}, 0, "")); };
-  if (!d.id || !d.self || !d.fs) return refuse("a copyset, a replica and a file system have ids from 1 on");
-  if (MetaserverOf(d.self) != site.server.id()) {
-    return refuse("replica " + std::to_string(d.self.value) + " belongs to metaserver " +
-                  std::to_string(MetaserverOf(d.self)) + ", and this is " + std::to_string(site.server.id()));
+  auto refuse = [&](std::string_view reason) {
+    reply(EncodeFailure({Code::kInvalid, fmt::format("cannot create copyset {}: {}", d.id, reason)}, 0, ""));
+  };
+  if (!d.id || !d.self || !d.fs) return refuse("the copyset, replica and file system ids must not be 0");
+  if (MetaserverOf(d.self) != call.server.id()) {
+    return refuse(fmt::format("replica {} belongs to metaserver {}, but this is metaserver {}", d.self,
+                              MetaserverOf(d.self), call.server.id()));
   }
-  if (static_cast<size_t>(in.peer_size()) > raft::kMaxMembers) return refuse("too many replicas");
+  if (static_cast<size_t>(in.peer_size()) > raft::kMaxMembers)
+    return refuse(fmt::format("too many replicas; the limit is {}", raft::kMaxMembers));
   for (const proto::CopysetPeer& peer : in.peer()) {
     if (MetaserverOf(raft::ReplicaId(peer.replica_id())) == 0 || peer.learner())
-      return refuse("a copyset begins with voters, whose metaservers' ids are not 0");
-    d.first.voters.emplace_back(peer.replica_id());
+      return refuse("every initial member must be a voter with a nonzero metaserver id");
+    d.initial_members.voters.emplace_back(peer.replica_id());
   }
-  std::ranges::sort(d.first.voters);
-  if (std::ranges::adjacent_find(d.first.voters) != d.first.voters.end())
-    return refuse("a replica is named twice");
-  if (!d.first.voters.empty() && !d.first.Contains(d.self))
-    return refuse("this replica is not among the first");
+  std::ranges::sort(d.initial_members.voters);
+  if (std::ranges::adjacent_find(d.initial_members.voters) != d.initial_members.voters.end())
+    return refuse("a replica is listed twice");
+  if (!d.initial_members.voters.empty() && !d.initial_members.Contains(d.self))
+    return refuse(fmt::format("replica {} is not among the initial members", d.self));
   for (const proto::CopysetPeer& peer : in.peer())
-    site.server.LearnAddress(raft::ReplicaId(peer.replica_id()), peer.address());
-  if (Status s = site.server.access().Learn(in.access()); !s.ok()) return answer(EncodeFailure(s, 0, ""));
-  site.loop.Create(d, [answer = std::move(answer)](const Status& s) {
-    answer(s.ok() ? Good() : EncodeFailure(s, 0, ""));
+    call.server.SetPeerAddress(raft::ReplicaId(peer.replica_id()), peer.address());
+  if (Status s = call.server.access().AddRules(in.access()); !s.ok()) return reply(EncodeFailure(s, 0, ""));
+  call.loop.Create(d, [reply = std::move(reply)](const Status& s) {
+    reply(s.ok() ? OkReply() : EncodeFailure(s, 0, ""));
   });
 }
 
-void Fill(MetaServer& server, const CopysetLoop& loop, const HeldCopyset& held, proto::CopysetStatus* out) {
-  const raft::GroupStatus status = held.group->status();
-  out->set_copyset_id(held.description.id.value);
+void FillStatus(MetaServer& server, const CopysetLoop& loop, const HostedCopyset& hosted,
+                proto::CopysetStatus* out) {
+  const raft::GroupStatus status = hosted.group->status();
+  out->set_copyset_id(hosted.description.id.value);
   out->set_replica_id(status.self.value);
   if (status.leader) {
     out->mutable_leader()->set_replica_id(status.leader.value);
@@ -151,44 +157,46 @@ void Fill(MetaServer& server, const CopysetLoop& loop, const HeldCopyset& held, 
   out->set_removed(status.removed);
   out->set_failure(ToWire(status.failure.code()));
   out->set_failure_message(status.failure.message());
-  out->set_fs_id(held.description.fs.value);
-  out->set_hash_seed(held.description.hash_seed);
-  out->set_copyset_uuid(held.description.uuid);
-  out->set_fs_uuid(held.description.fs_uuid);
-  const kv::View& state = held.copyset->store();
-  (void)ForEachPartition(state, [&](FsId fs, PartitionId partition) {  // as many as can be read
-    if (fs == held.description.fs && meta::CheckHere(state, fs, partition).ok())
+  out->set_fs_id(hosted.description.fs.value);
+  out->set_hash_seed(hosted.description.hash_seed);
+  out->set_copyset_uuid(hosted.description.uuid);
+  out->set_fs_uuid(hosted.description.fs_uuid);
+  const kv::View& state = hosted.copyset->store();
+  (void)ForEachPartition(state, [&](FsId fs, PartitionId partition) {  // Best effort.
+    if (fs == hosted.description.fs && meta::CheckPartitionPresent(state, fs, partition).ok())
       out->add_partition_id(partition.value);
     return true;
   });
-  out->set_pairs(held.copyset->store().stats().pairs);
-  out->set_log_bytes(server.LogBytes(held.description.id));
+  out->set_pairs(hosted.copyset->store().stats().pairs);
+  out->set_log_bytes(server.LogBytes(hosted.description.id));
   out->set_loop(static_cast<uint32_t>(loop.number()));
 }
 
-void GetStatus(Site site, HeldCopyset& held, const proto::GetCopysetStatusRequest&, Answer answer) {
+void GetStatus(CallContext call, HostedCopyset& hosted, const proto::GetCopysetStatusRequest&,
+               ReplyCallback reply) {
   proto::GetCopysetStatusResponse response;
-  Fill(site.server, site.loop, held, response.mutable_status());
-  response.set_copied_directory_id(site.server.directory_copy_id());
+  FillStatus(call.server, call.loop, hosted, response.mutable_status());
+  response.set_copied_directory_id(call.server.directory_copy_id());
   std::string value;
-  if (held.copyset->store().Get(meta::SuperBlockKey(held.description.fs), &value).ok()) {
+  if (hosted.copyset->store().Get(meta::SuperBlockKey(hosted.description.fs), &value).ok()) {
     const meta::SuperBlock super = meta::DecodeSuperBlock(value).value_or(meta::SuperBlock());
     response.set_super_uuid(super.uuid);
     response.set_store_generation(super.store_generation);
   }
-  answer(response.SerializeAsString());
+  reply(response.SerializeAsString());
 }
 
-// From loop to loop, and the last one answers.
-void List(MetaServer& server, std::string_view, Answer answer) {
+// Visits the event loops one after another. The last one sends the reply.
+void List(MetaServer& server, std::string_view, ReplyCallback reply) {
   struct Walk {
     MetaServer& server;
     proto::ListCopysetsResponse response;
-    Answer answer;
+    ReplyCallback reply;
     void Visit(size_t number, std::shared_ptr<Walk> self) {
       CopysetLoop& loop = server.LoopAt(number);
       loop.loop().Post([this, number, &loop, self = std::move(self)]() mutable {
-        for (const auto& [id, held] : loop.copysets()) Fill(server, loop, *held, response.add_status());
+        for (const auto& [id, hosted] : loop.copysets())
+          FillStatus(server, loop, *hosted, response.add_status());
         for (const auto& [id, broken] : loop.broken()) {
           proto::CopysetStatus* out = response.add_status();
           out->set_copyset_id(id.value);
@@ -197,88 +205,97 @@ void List(MetaServer& server, std::string_view, Answer answer) {
           out->set_hash_seed(broken.description.hash_seed);
           out->set_copyset_uuid(broken.description.uuid);
           out->set_fs_uuid(broken.description.fs_uuid);
-          out->set_failure(ToWire(broken.why.code()));
-          out->set_failure_message(broken.why.message());
+          out->set_failure(ToWire(broken.error.code()));
+          out->set_failure_message(broken.error.message());
           out->set_loop(static_cast<uint32_t>(loop.number()));
         }
         if (number + 1 < server.loops()) return Visit(number + 1, std::move(self));
-        answer(response.SerializeAsString());
+        reply(response.SerializeAsString());
       });
     }
   };
-  auto walk = std::make_shared<Walk>(Walk{server, {}, std::move(answer)});
+  auto walk = std::make_shared<Walk>(Walk{server, {}, std::move(reply)});
   walk->response.set_metaserver_id(static_cast<uint32_t>(server.id()));
   walk->response.set_loops(static_cast<uint32_t>(server.loops()));
   walk->Visit(0, walk);
 }
 
-void ChangePeers(Site site, HeldCopyset& held, const proto::ChangePeersRequest& in, Answer answer) {
+void ChangePeers(CallContext call, HostedCopyset& hosted, const proto::ChangePeersRequest& in,
+                 ReplyCallback reply) {
   static constexpr raft::MemberChange::Kind kKinds[] = {raft::MemberChange::Kind::kAddLearner,
                                                         raft::MemberChange::Kind::kPromote,
                                                         raft::MemberChange::Kind::kRemove};
   const raft::ReplicaId replica(in.peer().replica_id());
   const auto kind = static_cast<size_t>(in.change());
   if (kind >= std::size(kKinds) || !replica)
-    return answer(EncodeFailure({Code::kInvalid, "a change is of a kind, and of a replica"}, 0, ""));
-  if (in.voters() != 0 && held.group->leads() && in.voters() != held.group->status().members.voters.size())
-    return answer(EncodeFailure({Code::kBusy, "the members have changed since this was decided"}, 0, ""));
-  site.server.LearnAddress(replica, in.peer().address());
-  if (kKinds[kind] == raft::MemberChange::Kind::kAddLearner && site.server.AddressOf(replica).empty()) {
-    return answer(
-        EncodeFailure({Code::kInvalid, "it is not known where metaserver " +
-                                           std::to_string(MetaserverOf(replica)) + " is: give its address"},
-                      0, ""));
+    return reply(EncodeFailure(
+        {Code::kInvalid, "a membership change needs a valid kind and a nonzero replica id"}, 0, ""));
+  if (in.voters() != 0 && hosted.group->leads() &&
+      in.voters() != hosted.group->status().members.voters.size())
+    return reply(EncodeFailure(
+        {Code::kBusy, "the number of voters has changed since the membership change was planned; retry"}, 0,
+        ""));
+  call.server.SetPeerAddress(replica, in.peer().address());
+  if (kKinds[kind] == raft::MemberChange::Kind::kAddLearner && call.server.AddressOf(replica).empty()) {
+    const Status unknown(
+        Code::kInvalid,
+        fmt::format("cannot add replica {}: the address of metaserver {} is unknown; specify it", replica,
+                    MetaserverOf(replica)));
+    return reply(EncodeFailure(unknown, 0, ""));
   }
   raft::MemberChange change{
-      .kind = kKinds[kind], .replica = replica, .context = site.server.AddressOf(replica)};
-  held.group->ChangeMembers(
-      change, [site, id = held.description.id, answer = std::move(answer)](Result<raft::Index> index) {
-        answer(Outcome(site.server, site.loop.Find(id), index ? Status() : index.error()));
+      .kind = kKinds[kind], .replica = replica, .context = call.server.AddressOf(replica)};
+  hosted.group->ChangeMembers(
+      change, [call, id = hosted.description.id, reply = std::move(reply)](Result<raft::Index> index) {
+        reply(EncodeReply(call.server, call.loop.Find(id), index ? Status() : index.error()));
       });
 }
 
-void Transfer(Site site, HeldCopyset& held, const proto::TransferLeaderRequest& in, Answer answer) {
-  answer(Outcome(site.server, &held, held.group->TransferLeadership(raft::ReplicaId(in.replica_id()))));
+void Transfer(CallContext call, HostedCopyset& hosted, const proto::TransferLeaderRequest& in,
+              ReplyCallback reply) {
+  reply(
+      EncodeReply(call.server, &hosted, hosted.group->TransferLeadership(raft::ReplicaId(in.replica_id()))));
 }
 
-void Snapshot(Site site, HeldCopyset& held, const proto::SnapshotCopysetRequest&, Answer answer) {
-  held.group->SnapshotNow();
-  answer(Outcome(site.server, &held, held.group->status().failure));
+void Snapshot(CallContext call, HostedCopyset& hosted, const proto::SnapshotCopysetRequest&,
+              ReplyCallback reply) {
+  hosted.group->SnapshotNow();
+  reply(EncodeReply(call.server, &hosted, hosted.group->status().failure));
 }
 
-void Destroy(Site site, const proto::DestroyCopysetRequest& in, Answer answer) {
+void Destroy(CallContext call, const proto::DestroyCopysetRequest& in, ReplyCallback reply) {
   const raft::GroupId id(in.header().copyset_id());
-  const CopysetDescription* here = site.loop.FindDescription(id);
+  const CopysetDescription* here = call.loop.FindDescription(id);
   if (here != nullptr && in.replica_id() != 0 && in.replica_id() != here->self.value) {
-    return answer(EncodeFailure(
-        {Code::kNotPermitted, "this metaserver has replica " + std::to_string(here->self.value) +
-                                  " of copyset " + std::to_string(id.value) + ", not replica " +
-                                  std::to_string(in.replica_id())},
+    return reply(EncodeFailure(
+        {Code::kNotPermitted, fmt::format("this metaserver has replica {} of copyset {}, not replica {}",
+                                          here->self, id, in.replica_id())},
         0, ""));
   }
-  const HeldCopyset* held = site.loop.Find(id);
-  const raft::GroupStatus status = held == nullptr ? raft::GroupStatus() : held->group->status();
-  if (held != nullptr && !in.force() && !status.removed && status.failure.ok() &&
+  const HostedCopyset* hosted = call.loop.Find(id);
+  const raft::GroupStatus status = hosted == nullptr ? raft::GroupStatus() : hosted->group->status();
+  if (hosted != nullptr && !in.force() && !status.removed && status.failure.ok() &&
       status.members.Contains(status.self)) {
-    return answer(
-        EncodeFailure({Code::kBusy, "replica " + std::to_string(status.self.value) +
-                                        " is a member of the copyset; remove it first, or use force"},
-                      0, ""));
+    const Status member(
+        Code::kBusy,
+        fmt::format("replica {} is still a member of copyset {}; remove it first, or use --force",
+                    status.self, id));
+    return reply(EncodeFailure(member, 0, ""));
   }
-  const Status destroyed = site.loop.Destroy(id);
+  const Status destroyed = call.loop.Destroy(id);
   if (destroyed.ok())
-    Log(LogLevel::kInfo, "destroyed a replica; 'curvefs copyset restore' can restore it for a day copyset=" +
-                             std::to_string(id.value) + " uuid=" + in.header().copyset_uuid());
-  answer(Outcome(site.server, nullptr, destroyed));
+    LogInfo("destroyed a replica; 'curvefs copyset restore' can restore it for a day",
+            {{"copyset", id}, {"uuid", in.header().copyset_uuid()}});
+  reply(EncodeReply(call.server, nullptr, destroyed));
 }
 
-void Digest(Site, HeldCopyset& held, const proto::GetStateDigestRequest&, Answer answer) {
-  const kv::KVStore& store = held.copyset->store();
+void Digest(CallContext, HostedCopyset& hosted, const proto::GetStateDigestRequest&, ReplyCallback reply) {
+  const kv::KVStore& store = hosted.copyset->store();
   proto::GetStateDigestResponse response;
   Xxh3Stream digest;
   uint64_t pairs = 0;
   std::string lengths;
-  // The upper end is above any key.
+  // The upper bound is greater than any key.
   const Status s =
       store.Scan("", std::string(kMaxKey, '\xff'), [&](std::string_view key, std::string_view value) {
         lengths.clear();
@@ -288,85 +305,82 @@ void Digest(Site, HeldCopyset& held, const proto::GetStateDigestRequest&, Answer
         ++pairs;
         return true;
       });
-  if (!s.ok()) return answer(EncodeFailure(s, 0, ""));
+  if (!s.ok()) return reply(EncodeFailure(s, 0, ""));
   response.set_applied(store.applied());
   response.set_pairs(pairs);
   response.set_digest(digest.Digest());
-  answer(response.SerializeAsString());
+  reply(response.SerializeAsString());
 }
 
-// Another one for whoever asks again: that finds the first, and EXISTS.
-std::string NewUuid() {
-  std::random_device random;
-  std::string uuid;
-  while (uuid.size() < 16) PutLe<uint32_t>(&uuid, random());
-  return uuid;
-}
-
-void Format(Site site, HeldCopyset& held, const proto::FormatCopysetRequest& in, Answer answer) {
-  const CopysetDescription& d = held.description;
-  if (in.fs_id() == 0) return answer(EncodeFailure({Code::kInvalid, "a file system without an id"}, 0, ""));
+void Format(CallContext call, HostedCopyset& hosted, const proto::FormatCopysetRequest& in,
+            ReplyCallback reply) {
+  const CopysetDescription& d = hosted.description;
+  if (in.fs_id() == 0)
+    return reply(EncodeFailure({Code::kInvalid, "the file system id must not be 0"}, 0, ""));
   const auto layout = Layout::Make(in.block_size(), in.chunk_size());
-  if (!layout) return answer(EncodeFailure(layout.error(), 0, ""));
+  if (!layout) return reply(EncodeFailure(layout.error(), 0, ""));
   meta::SuperBlock super{.fs = FsId(in.fs_id()),
+                         // A retry gets a new UUID, and therefore fails with kExists.
                          .name = in.fs_name(),
-                         .uuid = NewUuid(),
+                         .uuid = *UuidBytes(NewUuid()),
                          .root = kRootInode,
                          .chunk_size = layout->chunk_size,
                          .block_size = layout->block_size,
                          .created = Clock::System().Wall(),
                          .hash_seed = d.hash_seed,
-                         .homes = true,
                          .encrypted = in.encrypted()};
   const uint32_t mode = in.root_mode() != 0 ? in.root_mode() : 0755;
   std::vector<PartitionId> partitions;
   for (const uint32_t id : in.partition_id()) partitions.emplace_back(id);
   if (partitions.empty()) partitions.emplace_back(0);
-  auto done = [site, id = d.id, answer = std::move(answer)](const Status& s) {
-    answer(Outcome(site.server, site.loop.Find(id), s));
+  auto done = [call, id = d.id, reply = std::move(reply)](const Status& s) {
+    reply(EncodeReply(call.server, call.loop.Find(id), s));
   };
-  held.copyset->Format(
+  hosted.copyset->Format(
       super, partitions, mode, in.root_uid(), in.root_gid(),
-      [site, id = d.id, limits = meta::Quota{in.bytes(), in.inodes()}, done](const Status& s) {
-        // EXISTS: perhaps what was missing are the limits.
-        HeldCopyset* formatted = site.loop.Find(id);
+      [call, id = d.id, limits = meta::Quota{in.bytes(), in.inodes()}, done](const Status& s) {
+        // Set the limits after kExists too, because an earlier attempt may have failed before this step.
+        HostedCopyset* formatted = call.loop.Find(id);
         if (!limits.any() || formatted == nullptr || (!s.ok() && s.code() != Code::kExists)) return done(s);
         formatted->copyset->SetQuota(formatted->description.fs, kRootInode, limits,
                                      [done, s](const Status& set) { done(set.ok() ? s : set); });
       });
 }
 
-void SetLimits(Site site, HeldCopyset& held, const proto::SetLimitsRequest& in, Answer answer) {
-  held.copyset->SetQuota(held.description.fs, kRootInode, {in.bytes(), in.inodes()},
-                         [site, id = held.description.id, answer = std::move(answer)](const Status& s) {
-                           answer(Outcome(site.server, site.loop.Find(id), s));
-                         });
+void SetLimits(CallContext call, HostedCopyset& hosted, const proto::SetLimitsRequest& in,
+               ReplyCallback reply) {
+  hosted.copyset->SetQuota(hosted.description.fs, kRootInode, {in.bytes(), in.inodes()},
+                           [call, id = hosted.description.id, reply = std::move(reply)](const Status& s) {
+                             reply(EncodeReply(call.server, call.loop.Find(id), s));
+                           });
 }
 
-void RequestHeartbeat(MetaServer& server, std::string_view, Answer answer) {
+void RequestHeartbeat(MetaServer& server, std::string_view, ReplyCallback reply) {
   server.RequestHeartbeat();
-  answer(Good());
+  reply(OkReply());
 }
 
-void TakeOverStore(Site site, HeldCopyset& held, const proto::TakeOverStoreRequest& in, Answer answer) {
+void TakeOverStore(CallContext call, HostedCopyset& hosted, const proto::TakeOverStoreRequest& in,
+                   ReplyCallback reply) {
   const FsId fs(in.fs_id());
-  if (held.group->leads() && !held.copyset->Holds(fs)) {
+  if (hosted.group->leads() && !hosted.copyset->file_systems().Contains(fs)) {
     const Status missing(Code::kNotFound,
-                         "the copyset does not hold file system " + std::to_string(fs.value));
-    return answer(EncodeFailure(missing, 0, ""));
+                         fmt::format("copyset {} does not hold file system {}", hosted.description.id, fs));
+    return reply(EncodeFailure(missing, 0, ""));
   }
-  auto done = [site, id = held.description.id, answer = std::move(answer)](Result<uint64_t> generation) {
-    if (!generation) return answer(Outcome(site.server, site.loop.Find(id), generation.error()));
+  auto done = [call, id = hosted.description.id, reply = std::move(reply)](Result<uint64_t> generation) {
+    if (!generation) return reply(EncodeReply(call.server, call.loop.Find(id), generation.error()));
     proto::TakeOverStoreResponse response;
     response.set_generation(*generation);
-    answer(response.SerializeAsString());
+    reply(response.SerializeAsString());
   };
-  held.copyset->Change(
+  hosted.copyset->Mutate(
       fs, [observed = in.store_generation()](meta::Txn& txn) { return meta::TakeOverStore(txn, observed); },
       std::move(done));
 }
 
-template <typename Request, void (*F)(Site, HeldCopyset&, const Request&, Answer), bool is_command = true>
+template <typename Request, void (*F)(CallContext, HostedCopyset&, const Request&, ReplyCallback),
+          bool is_command = true>
 constexpr auto kOnCopyset = &Run<Request, &OnCopyset<Request, F>, is_command>;
 
 constexpr auto kMethods = std::to_array<AdminMethod>({
@@ -398,7 +412,7 @@ const AdminMethod* FindAdminMethod(uint16_t number) {
 
 bool IsForAdministrators(uint16_t number) {
   const AdminMethod* method = FindAdminMethod(number);
-  return method != nullptr && method->changes;
+  return method != nullptr && method->admin_only;
 }
 
 }  // namespace curvefs::metaserver

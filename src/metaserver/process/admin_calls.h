@@ -1,4 +1,5 @@
-// The calls of CopysetService: request bytes in, response bytes out, as handlers.h has it for the metadata.
+// The handlers of CopysetService, with which the MDS and operators manage replicas. Like the handlers in
+// handlers/handlers.h, they take an encoded request and produce an encoded reply.
 #pragma once
 
 #include <cstdint>
@@ -12,14 +13,15 @@ namespace curvefs::metaserver {
 class MetaServer;
 
 struct AdminMethod {
-  uint16_t number;        // on the hot wire; never reused
-  std::string_view name;  // in CopysetService
-  bool changes;           // or takes long: for administrators
-  void (*run)(MetaServer& server, std::string_view request, Answer answer);  // on any thread
+  uint16_t number;        // The method id on the RPC transport. Never reuse one.
+  std::string_view name;  // The method name in CopysetService.
+  bool admin_only;        // The method modifies state or is expensive.
+  void (*run)(MetaServer& server, std::string_view request, ReplyCallback reply);  // Thread-safe.
 };
 std::span<const AdminMethod> AdminMethods();
+// Returns null if there is no such method.
 const AdminMethod* FindAdminMethod(uint16_t number);
-// Not for a certificate of a mount (net::MayServe).
+// Returns true if a peer with only a mount's certificate must not call the method (see net::MayServe).
 bool IsForAdministrators(uint16_t number);
 
 }  // namespace curvefs::metaserver

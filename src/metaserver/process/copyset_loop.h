@@ -1,7 +1,6 @@
-// CopysetLoop: one loop of a metaserver, with the Raft engine and the copysets that live on it.
+// CopysetLoop is one event loop of a metaserver, with its Raft engine and the copysets that run on it.
 //
-// Which loop a copyset lives on follows from its id alone (LoopNumber), so that requests find it without
-// asking.
+// The id of a copyset determines its loop (see LoopNumber), so routing a request needs no shared table.
 #pragma once
 
 #include <cstdint>
@@ -27,26 +26,28 @@ constexpr size_t LoopNumber(raft::GroupId id, size_t loops) {
   return static_cast<size_t>(id.value % loops);
 }
 
-// What is measured of one copyset.
+// The request latencies of one copyset.
 struct CopysetMeters {
-  TimeHistogram changes, reads;  // from the request to the answer
+  TimeHistogram mutations, reads;
 };
 
-struct HeldCopyset {
+// A replica that is open on this loop.
+struct HostedCopyset {
   CopysetDescription description;
   meta::FsContext fs;
   std::unique_ptr<ReplicatedCopyset> copyset;
   raft::Group* group = nullptr;
   MetaTarget target;
-  raft::Members routed;   // whose ways the transport knows
-  bool created = false;   // by this process, as opposed to found on the disk
-  bool admitted = false;  // RollbackGuard::MayParticipate has returned true
-  std::shared_ptr<CopysetMeters> meters = std::make_shared<CopysetMeters>();  // shared with who reads them
+  raft::Members routed;   // The members that the transport has routes to.
+  bool created = false;   // Created by this process, not loaded from disk.
+  bool admitted = false;  // RollbackGuard::MayParticipate has returned true.
+  std::shared_ptr<CopysetMeters> meters =
+      std::make_shared<CopysetMeters>();  // Shared with the metrics endpoint.
 };
 
 class CopysetLoop {
  public:
-  struct Parts {  // all outlive the loop
+  struct Parts {  // All pointers must outlive the loop.
     Disk* disk = nullptr;
     ServerDir* dir = nullptr;
     raft::LogStore* log = nullptr;
@@ -54,7 +55,8 @@ class CopysetLoop {
     BackgroundThread* background = nullptr;
     RollbackGuard* rollback_guard = nullptr;
     ReplicatedOptions copyset;
-    // Tells the transport where a replica is, and where metaservers are in the net.
+    // `route` registers a replica with the Raft transport. `address_of` returns its HOST:PORT, or an empty
+    // string.
     std::function<void(raft::GroupId, raft::ReplicaId)> route;
     std::function<void(raft::GroupId)> forget_routes;
     std::function<std::string(raft::ReplicaId)> address_of;
@@ -62,39 +64,40 @@ class CopysetLoop {
   CopysetLoop(size_t number, const Parts& parts, std::unique_ptr<raft::Engine> engine,
               const raft::GroupOptions& options, Duration tick);
   ~CopysetLoop();
-  void SetTransport(raft::Transport& transport);  // outlives what is on the loop; before Load
-  // After Run has returned: closes the copysets; what waits for them fails.
+  // Call it before Load. `transport` must stay valid until Clear.
+  void SetTransport(raft::Transport& transport);
+  // Closes all copysets and fails their pending requests. Call it after Run has returned.
   void Clear();
 
-  // Opens what the disk has of this loop's. Blocks. Then Run, on the same thread, until Stop.
+  // Opens this loop's replicas from disk. Blocks. Then call Run on the same thread; it returns after Stop.
   Status Load(const std::vector<CopysetDescription>& descriptions);
   void Run();
-  void Stop();  // thread-safe
+  void Stop();  // Thread-safe.
 
   net::AsioLoop& loop() { return loop_; }
   size_t number() const { return number_; }
 
-  // ---- On the loop
+  // The remaining methods must run on the loop.
   raft::Host& host() { return *host_; }
-  HeldCopyset* Find(raft::GroupId id);
-  const CopysetDescription* FindDescription(raft::GroupId id) const;  // also of a broken one; null: not here
-  const std::map<raft::GroupId, std::unique_ptr<HeldCopyset>>& copysets() const { return copysets_; }
-  // Those that could not be opened at the start, and why: they do not keep the others from it. The MDS has
-  // them replaced.
+  HostedCopyset* Find(raft::GroupId id);
+  // Also finds broken replicas. Returns null if there is no replica with this id.
+  const CopysetDescription* FindDescription(raft::GroupId id) const;
+  const std::map<raft::GroupId, std::unique_ptr<HostedCopyset>>& copysets() const { return copysets_; }
+  // Replicas that could not be opened. The metaserver runs without them, and the MDS replaces them.
   struct Broken {
     CopysetDescription description;
-    Status why;
+    Status error;
   };
   const std::map<raft::GroupId, Broken>& broken() const { return broken_; }
 
-  // Makes a copyset; `done` later, on the loop. It is durable then. Ok also if it is here already with the
-  // same replica; kBusy if it is being made, is here as another replica, or another one has its id.
+  // Durably creates a replica, and calls `done` on the loop. Succeeds if the same replica exists already.
+  // Fails with kBusy if it is being created, or if a different or broken replica has the same copyset id.
   void Create(const CopysetDescription& description, std::function<void(Status)> done);
-  // Closes it. Its log and files are moved aside in the background or at the next start
+  // Closes the replica. Its log and files are moved aside in the background or at the next start
   // (retained_replicas.h).
   Status Destroy(raft::GroupId id);
-  // Hands the leadership of all that this loop leads to others; `attempt` says to which. True: nothing is
-  // led.
+  // Starts a leadership transfer for every group that this loop leads. Different values of `attempt` pick
+  // different targets. Returns true if nothing is left to transfer.
   bool HandOver(uint64_t attempt);
   // Whether the replica of `id` may process Raft messages now. See RollbackGuard.
   bool MayReceive(raft::GroupId id);
@@ -104,19 +107,19 @@ class CopysetLoop {
 
  private:
   void Tick();
-  void Housekeep();
+  void RunMaintenance();
   void UpdateDegraded();
   std::string RolledBackMarker(raft::GroupId id) const;
-  Status ApplyRolledBackMarker(const HeldCopyset& held);
-  // Replicas that stopped because the disk was full are opened again once it has room: their database takes
-  // nothing more after a write that failed. They go on from their log.
-  void ReopenTheFull();
+  Status ApplyRolledBackMarker(const HostedCopyset& hosted);
+  // Reopens the replicas that stopped on a full disk, once there is space again. RocksDB accepts no writes
+  // after a failed one, so they must recover from their Raft log.
+  void ReopenAfterDiskFull();
   void Reopen(const CopysetDescription& description);
-  Status OpenState(HeldCopyset& held) const;
+  Status OpenState(HostedCopyset& hosted) const;
   Status OpenOne(const CopysetDescription& description);
   void PurgeRetained();
-  std::unique_ptr<HeldCopyset> Hold(const CopysetDescription& description);
-  Status Add(std::unique_ptr<HeldCopyset> held, bool create);
+  std::unique_ptr<HostedCopyset> NewHostedCopyset(const CopysetDescription& description);
+  Status Add(std::unique_ptr<HostedCopyset> hosted, bool create);
 
   const size_t number_;
   const Parts parts_;
@@ -127,16 +130,15 @@ class CopysetLoop {
   std::unique_ptr<Background> background_;
   std::unique_ptr<raft::Engine> engine_;
   const raft::Transport* transport_ = nullptr;
-  std::map<raft::GroupId, std::unique_ptr<HeldCopyset>> copysets_;
-  std::unique_ptr<raft::Host> host_;  // goes first: its groups use the copysets
-  std::set<raft::GroupId> creating_;  // or being opened again
+  std::map<raft::GroupId, std::unique_ptr<HostedCopyset>> copysets_;
+  std::unique_ptr<raft::Host> host_;  // Destroyed first, because its groups use the copysets.
+  std::set<raft::GroupId> creating_;  // Replicas that are being created or reopened.
   std::map<raft::GroupId, Broken> broken_;
-  SteadyTime housekept_{};  // last
-  SteadyTime look_for_room_;
-  SteadyTime next_purge_;  // of retained replicas
-  bool hurries_ = false;   // the host is told to hurry soon
+  SteadyTime last_maintenance_{};
+  SteadyTime next_space_check_;
+  SteadyTime next_purge_;  // When to purge retained replicas.
 
-  bool degraded_ = false;  // as last passed to RollbackGuard::SetDegraded
+  bool degraded_ = false;  // As last passed to RollbackGuard::SetDegraded.
 };
 
 }  // namespace curvefs::metaserver

@@ -20,7 +20,7 @@ namespace {
 
 constexpr int kMaxMessage = 32 << 20;
 
-std::string Flat(const grpc::ByteBuffer& buffer) {
+std::string Flatten(const grpc::ByteBuffer& buffer) {
   std::vector<grpc::Slice> slices;
   if (!buffer.Dump(&slices).ok()) return {};
   std::string bytes;
@@ -30,8 +30,8 @@ std::string Flat(const grpc::ByteBuffer& buffer) {
   return bytes;
 }
 
-// A service whose calls are those of a descriptor and whose messages stay bytes: the handlers decode.
-// `number_of`: of a call on the hot wire.
+// Registers every method of a service descriptor and passes the messages on as bytes, because the handlers
+// decode them. `number_of` maps a method name to its id on the RPC transport.
 class BytesService final : public grpc::Service {
  public:
   BytesService(MetaServer& server, const google::protobuf::ServiceDescriptor& descriptor,
@@ -48,19 +48,19 @@ class BytesService final : public grpc::Service {
                  [this, &server, number](grpc::CallbackServerContext* context,
                                          const grpc::ByteBuffer* request, grpc::ByteBuffer* response) {
                    auto* call = new net::LimitedCall(limits_, *context);
-                   auto answer = [call, response](std::string bytes) {
-                     if (const Status room = call->MayAnswer(bytes.size()); !room.ok())
-                       bytes = EncodeFailure(room, 0, "");
+                   auto reply = [call, response](std::string bytes) {
+                     if (const Status allowed = call->ReserveReply(bytes.size()); !allowed.ok())
+                       bytes = EncodeFailure(allowed, 0, "");
                      const grpc::Slice slice(bytes);
                      *response = grpc::ByteBuffer(&slice, 1);
                      call->Finish(grpc::Status::OK);
                    };
                    if (IsForAdministrators(number) && !net::PeerMayServe(*context)) {
-                     answer(EncodeFailure({Code::kNotPermitted, net::kForMountsAlone}, 0, ""));
-                   } else if (const Status room = call->Begin(request->Length()); !room.ok()) {
-                     answer(EncodeFailure(room, 0, ""));
+                     reply(EncodeFailure({Code::kNotPermitted, net::kClientOnlyCertificateError}, 0, ""));
+                   } else if (const Status allowed = call->Begin(request->Length()); !allowed.ok()) {
+                     reply(EncodeFailure(allowed, 0, ""));
                    } else {
-                     server.Handle(number, Flat(*request), answer);
+                     server.Handle(number, Flatten(*request), reply);
                    }
                    return call;
                  }));
@@ -72,9 +72,9 @@ class BytesService final : public grpc::Service {
   const net::CallLimits limits_;
 };
 
-class Running final : public GrpcService {
+class GrpcServiceImpl final : public GrpcService {
  public:
-  explicit Running(MetaServer& server)
+  explicit GrpcServiceImpl(MetaServer& server)
       : meta_(server, *proto::GetInodeRequest::descriptor()->file()->FindServiceByName("MetaServerService"),
               [](const std::string& name) {
                 const MetaMethod* method = FindMetaMethod(std::string_view(name));
@@ -104,7 +104,7 @@ class Running final : public GrpcService {
 
 Result<std::unique_ptr<GrpcService>> GrpcService::Start(MetaServer& server, const std::string& address,
                                                         const net::TlsFiles& tls) {
-  auto running = std::make_unique<Running>(server);
+  auto running = std::make_unique<GrpcServiceImpl>(server);
   RETURN_IF_ERROR(running->Listen(address, tls));
   return running;
 }

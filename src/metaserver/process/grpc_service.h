@@ -1,5 +1,5 @@
-// The calls over gRPC: MetaServerService and CopysetService of src/proto, with health and reflection. gRPC's
-// headers stay in the .cc.
+// Serves MetaServerService and CopysetService over gRPC, together with the health and reflection services.
+// This header does not include gRPC's headers, which are slow to compile.
 #pragma once
 
 #include <memory>
@@ -14,14 +14,15 @@ class MetaServer;
 
 class GrpcService {
  public:
-  // Serves on "HOST:PORT", port 0: any. kUnavailable: the address is not to be had;
-  // kInvalid: `tls` is not all three files, or none for plain gRPC. `server` outlives it.
+  // Listens on `address` ("HOST:PORT"; port 0 picks a free port). `tls` must name all three files or none.
+  // `server` must outlive the service. Fails with kUnavailable if the address cannot be bound, and with
+  // kInvalid for bad TLS files.
   static Result<std::unique_ptr<GrpcService>> Start(MetaServer& server, const std::string& address,
                                                     const net::TlsFiles& tls = {});
-  virtual ~GrpcService() = default;  // calls that wait are cancelled
+  virtual ~GrpcService() = default;  // Cancels the calls in flight.
 
   virtual int port() const = 0;
-  // What the health service says from now on: true at the beginning.
+  // Sets the status that the health service reports. It is initially true.
   virtual void SetServing(bool serving) = 0;
 };
 

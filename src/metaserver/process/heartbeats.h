@@ -1,9 +1,9 @@
-// Heartbeats: a metaserver's dealings with the MDS: it registers, says again and again what it holds, and
-// does what it is told. A thread of its own; nothing waits for it, and a metaserver goes on without an MDS.
+// Heartbeats registers a metaserver with the MDS, periodically reports its replicas, and executes the
+// commands in the replies. It runs on its own thread. The metaserver keeps serving while the MDS is down.
 //
-//   auto id = Heartbeats::Identify(options);   // before the server, which needs its id
-//   … MetaServer::Start with *id …
-//   auto heartbeats = Heartbeats::Begin(options, server, grpc_address);
+//   auto id = Heartbeats::Identify(options);
+//   ... start the MetaServer with *id ...
+//   auto heartbeats = Heartbeats::Start(options, server, grpc_address);
 #pragma once
 
 #include <memory>
@@ -20,22 +20,23 @@
 namespace curvefs::metaserver {
 
 struct MdsOptions {
-  std::vector<std::string> mds;  // HOST:PORT; none: there is no MDS
+  std::vector<std::string> mds;  // The HOST:PORT of each MDS. Empty if the cluster has none.
   std::string dir;
   std::string pool, zone, host_name;
   std::string version;
-  net::TlsFiles tls;                                   // all three, or none
-  Duration register_limit = std::chrono::seconds(60);  // of a new one, at its start
+  net::TlsFiles tls;                                   // All three files or none.
+  Duration register_limit = std::chrono::seconds(60);  // How long Identify waits for an MDS.
 };
 
 class Heartbeats {
  public:
-  // The id of this metaserver: by its directory, or, if it is new, from the MDS. kNotPermitted: another
-  // cluster's; kUnavailable: it is new, and no MDS leads; kInvalid, kExists as the MDS refuses it.
+  // Returns the id of this metaserver. A new metaserver gets it from the MDS and stores it in its directory.
+  // Fails with kUnavailable if no MDS leader replies in time, and with kNotPermitted, kInvalid or kExists if
+  // the MDS rejects the registration.
   static Result<MetaserverId> Identify(const MdsOptions& options);
-  // Tells the MDS where it can be reached. If the MDS refuses it, that is the error; if there is none for a
-  // moment, it goes on trying. `server` outlives it.
-  static Result<std::unique_ptr<Heartbeats>> Begin(MdsOptions options, MetaServer& server,
+  // Registers the server's addresses with the MDS and starts the thread. Fails if the MDS rejects them. If
+  // the MDS is only unreachable, the thread keeps retrying. `server` must outlive the result.
+  static Result<std::unique_ptr<Heartbeats>> Start(MdsOptions options, MetaServer& server,
                                                    std::string grpc_address);
   ~Heartbeats();
 
@@ -43,10 +44,10 @@ class Heartbeats {
   Heartbeats(MdsOptions options, MetaServer& server, std::string grpc_address);
   void Run();
   Status Register(Duration limit);
-  Status Beat(Duration* interval);
+  Status SendHeartbeat(Duration* interval);
   void StoreAccess(const proto::HeartbeatResponse& response);
-  void Carry(const proto::HeartbeatCommand& command);
-  std::string Ask(uint16_t method, const std::string& request);
+  void ExecuteCommand(const proto::HeartbeatCommand& command);
+  std::string CallServer(uint16_t method, const std::string& request);
 
   const MdsOptions options_;
   MetaServer& server_;
@@ -60,8 +61,8 @@ class Heartbeats {
 
   Mutex mu_;
   CondVar changed_;
-  bool ending_ CURVEFS_GUARDED_BY(mu_) = false;
-  bool requested_ CURVEFS_GUARDED_BY(mu_) = false;  // the next heartbeat is due now
+  bool stopping_ CURVEFS_GUARDED_BY(mu_) = false;
+  bool requested_ CURVEFS_GUARDED_BY(mu_) = false;  // The next heartbeat is due now.
   std::thread thread_;
 };
 

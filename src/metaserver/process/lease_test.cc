@@ -1,4 +1,4 @@
-// Reads by the leader's lease, as a metaserver switches them on.
+// Tests that a metaserver serves reads under the Raft leader lease.
 #include <gtest/gtest.h>
 
 #include "metaserver/process/servers_fixture_test.h"
@@ -12,7 +12,7 @@ class LeaseReads : public ThreeServers {
     options->tick = kTick;
     options->lease_drift = drift;
   }
-  // Reads one after another at the leader; what they cost it.
+  // The cost, on the leader, of a series of sequential reads.
   struct Cost {
     uint64_t by_lease = 0, rounds = 0;
     Duration took{};
@@ -37,13 +37,13 @@ class LeaseReads : public ThreeServers {
   std::optional<double> drift = 0.05;
 };
 
-TEST_F(LeaseReads, CostNoRoundOfMessages) {
+TEST_F(LeaseReads, NeedNoQuorumRound) {
   StartAll();
   MakeCopyset(1);
-  (void)Read(1);  // gets the lease
+  (void)Read(1);  // Acquires the lease.
   const Cost cost = Read(200);
   EXPECT_GE(cost.by_lease, 190u);
-  // One to have it, and it is asked for again when half of it is over.
+  // One round acquires the lease, and another renews it whenever half of it has elapsed.
   const Duration half = 9 * kTick * 9 / 10 / 2;
   EXPECT_LE(cost.rounds, 2u + static_cast<uint64_t>(cost.took / half));
   const std::string metrics = servers[Leader(1)]->MetricsText();
@@ -51,7 +51,7 @@ TEST_F(LeaseReads, CostNoRoundOfMessages) {
   EXPECT_NE(metrics.find("curvefs_copyset_read_rounds_total{copyset=\"1\"} "), metrics.npos);
 }
 
-TEST_F(LeaseReads, AskAQuorumEachWithoutALease) {
+TEST_F(LeaseReads, NeedOneQuorumRoundEachWhenLeasesAreOff) {
   drift.reset();
   StartAll();
   MakeCopyset(1);
@@ -60,8 +60,7 @@ TEST_F(LeaseReads, AskAQuorumEachWithoutALease) {
   EXPECT_GE(cost.rounds, 50u);
 }
 
-// The lease of a leader that is gone keeps nobody from the next one.
-TEST_F(LeaseReads, GoOnAtTheNextLeader) {
+TEST_F(LeaseReads, ResumeAfterFailover) {
   StartAll();
   MakeCopyset(1);
   (void)Read(10);
@@ -72,8 +71,7 @@ TEST_F(LeaseReads, GoOnAtTheNextLeader) {
   EXPECT_GT(Read(50).by_lease, 40u);
 }
 
-// Every replica measures how long it takes to apply.
-TEST_F(LeaseReads, LeaveApplyingToBeMeasuredToo) {
+TEST_F(LeaseReads, EveryReplicaReportsApplyLatency) {
   StartAll();
   MakeCopyset(1);
   for (size_t i = 0; i < kServers; ++i) {

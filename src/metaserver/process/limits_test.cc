@@ -1,4 +1,4 @@
-// The limits of a file system, as clients of a cluster meet them.
+// Tests the capacity limits of a file system in a cluster.
 #include <gtest/gtest.h>
 #include <sys/stat.h>
 
@@ -25,9 +25,10 @@ class Limits : public ThreeServers {
     return CodeOf(made);
   }
   Code Append(uint64_t inode, uint64_t offset, uint64_t len) {
-    proto::NewChunksRequest chunks;
+    proto::AllocateObjectIdsRequest chunks;
     chunks.set_count(1);
-    const uint64_t chunk = CallLeader<proto::NewChunksResponse>(1, Meta("NewChunks"), chunks).chunk_id();
+    const uint64_t chunk =
+        CallLeader<proto::AllocateObjectIdsResponse>(1, Meta("AllocateObjectIds"), chunks).chunk_id();
     proto::AppendChunksRequest append;
     auto* file = append.add_file();
     file->set_inode_id(inode);
@@ -40,7 +41,7 @@ class Limits : public ThreeServers {
   }
 };
 
-TEST_F(Limits, HoldForWhatIsWrittenAndMadeAndOverAChangeOfTheLeader) {
+TEST_F(Limits, ApplyToBytesAndInodesAcrossLeaderChange) {
   StartAll();
   MakeCopyset(1);
   uint64_t f = 0;
@@ -49,7 +50,7 @@ TEST_F(Limits, HoldForWhatIsWrittenAndMadeAndOverAChangeOfTheLeader) {
   ASSERT_EQ(Set(3000, 3), Code::kOk);
   EXPECT_EQ(Append(f, 1000, 1000), Code::kOk);
   EXPECT_EQ(Append(f, 2000, 2000), Code::kNoSpace);
-  EXPECT_EQ(Append(f, 0, 2000), Code::kOk) << "overwriting takes nothing";
+  EXPECT_EQ(Append(f, 0, 2000), Code::kOk) << "an overwrite needs no additional space";
   EXPECT_EQ(Make("g"), Code::kOk);
   EXPECT_EQ(Make("h"), Code::kOk);
   EXPECT_EQ(Make("i"), Code::kNoSpace);
@@ -61,7 +62,7 @@ TEST_F(Limits, HoldForWhatIsWrittenAndMadeAndOverAChangeOfTheLeader) {
   EXPECT_EQ(Make("i"), Code::kOk);
 }
 
-TEST_F(Limits, OfNothing) {
+TEST_F(Limits, SetLimitsFailsForUnknownCopyset) {
   StartAll();
   proto::SetLimitsRequest request;
   request.mutable_header()->set_copyset_id(7);

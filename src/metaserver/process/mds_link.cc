@@ -9,6 +9,7 @@
 #include <map>
 #include <utility>
 
+#include "base/format.h"
 #include "base/mutex.h"
 #include "net/grpc/credentials.h"
 #include "proto/meta_wire.h"
@@ -16,10 +17,10 @@
 namespace curvefs::metaserver {
 namespace {
 
-constexpr Duration kAttempt = std::chrono::seconds(3);
-constexpr Duration kPause = std::chrono::milliseconds(100);  // when all have been asked
-constexpr size_t kMostHints = 16;                            // leaders at addresses that were not given
-constexpr int kMaxResponseBytes = 64 << 20;                  // access rules grow with every revocation
+constexpr Duration kAttemptTimeout = std::chrono::seconds(3);
+constexpr Duration kRoundDelay = std::chrono::milliseconds(100);  // After every address has been tried.
+constexpr size_t kMaxHints = 16;                                  // Addresses learned from leader hints.
+constexpr int kMaxResponseBytes = 64 << 20;                       // Access rules grow with every revocation.
 
 class Link final : public MdsLink {
  public:
@@ -27,19 +28,19 @@ class Link final : public MdsLink {
       : credentials_(std::move(credentials)),
         tls_(tls),
         addresses_(std::move(addresses)),
-        given_(addresses_.size()) {}
+        configured_(addresses_.size()) {}
 
   Status Register(const proto::RegisterMetaserverRequest& request,
                   proto::RegisterMetaserverResponse* response, Duration limit) override {
-    return Ask("/curvefs.proto.TopologyService/RegisterMetaserver", request, response, limit);
+    return CallLeader("/curvefs.proto.TopologyService/RegisterMetaserver", request, response, limit);
   }
   Status Heartbeat(const proto::HeartbeatRequest& request, proto::HeartbeatResponse* response,
                    Duration limit) override {
-    return Ask("/curvefs.proto.HeartbeatService/Heartbeat", request, response, limit);
+    return CallLeader("/curvefs.proto.HeartbeatService/Heartbeat", request, response, limit);
   }
   Status ReportLogPosition(const proto::ReportLogPositionRequest& request,
                            proto::ReportLogPositionResponse* response, Duration limit) override {
-    return Ask("/curvefs.proto.HeartbeatService/ReportLogPosition", request, response, limit);
+    return CallLeader("/curvefs.proto.HeartbeatService/ReportLogPosition", request, response, limit);
   }
   void Cancel() override {
     const MutexLock lock(mu_);
@@ -50,33 +51,34 @@ class Link final : public MdsLink {
 
  private:
   template <typename Request, typename Response>
-  Status Ask(const std::string& method, const Request& request, Response* response, Duration limit) {
+  Status CallLeader(const std::string& method, const Request& request, Response* response, Duration limit) {
     const SteadyTime end = Clock::System().Steady() + limit;
-    Status last(Code::kUnavailable, "no MDS answers");
-    for (size_t asked = 0;; ++asked) {
+    Status last(Code::kUnavailable, "no MDS replied");
+    for (size_t attempts = 0;; ++attempts) {
       const Duration left = end - Clock::System().Steady();
-      if (left <= Duration(0)) return {Code::kUnavailable, "no MDS leads: " + last.ToString()};
+      if (left <= Duration(0))
+        return {Code::kUnavailable, fmt::format("no MDS leader is reachable: {}", last)};
       const std::string address = addresses_[at_ % addresses_.size()];
       response->Clear();
-      last = One(address, method, request, response, std::min(left, kAttempt));
+      last = CallOnce(address, method, request, response, std::min(left, kAttemptTimeout));
       if (last.code() == Code::kInterrupted) return last;
-      const bool elsewhere = last.code() == Code::kNotLeader;
-      if (!elsewhere && last.code() != Code::kUnavailable && last.code() != Code::kTimedOut) return last;
-      const std::string hint = elsewhere ? response->header().leader().address() : "";
-      if (!hint.empty() && hint != address && asked % (2 * addresses_.size()) < addresses_.size()) {
+      const bool not_leader = last.code() == Code::kNotLeader;
+      if (!not_leader && last.code() != Code::kUnavailable && last.code() != Code::kTimedOut) return last;
+      const std::string hint = not_leader ? response->header().leader().address() : "";
+      if (!hint.empty() && hint != address && attempts % (2 * addresses_.size()) < addresses_.size()) {
         Follow(hint);
         continue;
       }
       ++at_;
-      if (asked % addresses_.size() == addresses_.size() - 1 && !Pause(end)) return {Code::kInterrupted};
+      if (attempts % addresses_.size() == addresses_.size() - 1 && !Pause(end)) return {Code::kInterrupted};
     }
   }
 
   void Follow(const std::string& hint) {
     auto found = std::ranges::find(addresses_, hint);
     if (found == addresses_.end()) {
-      // MDS come and go; those that were given stay.
-      if (addresses_.size() >= given_ + kMostHints) addresses_.resize(given_);
+      // Drop the learned addresses, but never the configured ones.
+      if (addresses_.size() >= configured_ + kMaxHints) addresses_.resize(configured_);
       addresses_.push_back(hint);
       found = addresses_.end() - 1;
     }
@@ -85,14 +87,14 @@ class Link final : public MdsLink {
 
   bool Pause(SteadyTime end) {
     const MutexLock lock(mu_);
-    const SteadyTime until = std::min(end, Clock::System().Steady() + kPause);
+    const SteadyTime until = std::min(end, Clock::System().Steady() + kRoundDelay);
     while (!cancelled_ && Clock::System().Steady() < until) (void)changed_.WaitUntil(mu_, until);
     return !cancelled_;
   }
 
   template <typename Request, typename Response>
-  Status One(const std::string& address, const std::string& method, const Request& request,
-             Response* response, Duration limit) {
+  Status CallOnce(const std::string& address, const std::string& method, const Request& request,
+                  Response* response, Duration limit) {
     grpc::ClientContext context;
     context.set_deadline(std::chrono::system_clock::now() +
                          std::chrono::duration_cast<std::chrono::microseconds>(limit));
@@ -103,19 +105,20 @@ class Link final : public MdsLink {
     }
     grpc::TemplatedGenericStub<Request, Response> stub(ChannelTo(address));
     std::promise<grpc::Status> done;
-    auto answer = done.get_future();
+    auto reply = done.get_future();
     stub.UnaryCall(&context, method, {}, &request, response,
                    [&done](grpc::Status status) { done.set_value(std::move(status)); });
-    const grpc::Status status = answer.get();
+    const grpc::Status status = reply.get();
     const MutexLock lock(mu_);
     context_ = nullptr;
     if (cancelled_) return {Code::kInterrupted};
-    if (!status.ok()) return {Code::kUnavailable, "MDS " + address + ": " + net::WhyUnanswered(status, tls_)};
+    if (!status.ok())
+      return {Code::kUnavailable, "MDS " + address + ": " + net::DescribeGrpcFailure(status, tls_)};
     return StatusOf(response->header());
   }
 
   const std::shared_ptr<grpc::Channel>& ChannelTo(const std::string& address) {
-    if (channels_.size() > given_ + kMostHints) channels_.clear();
+    if (channels_.size() > configured_ + kMaxHints) channels_.clear();
     auto& channel = channels_[address];
     if (!channel) {
       grpc::ChannelArguments arguments;
@@ -130,11 +133,11 @@ class Link final : public MdsLink {
   const std::shared_ptr<grpc::ChannelCredentials> credentials_;
   const bool tls_;
   std::vector<std::string> addresses_;
-  const size_t given_;
+  const size_t configured_;
   size_t at_ = 0;
   std::map<std::string, std::shared_ptr<grpc::Channel>> channels_;
 
-  Mutex mu_;  // TryCancel under it does not call back
+  Mutex mu_;  // TryCancel runs no callbacks, so it is safe under this lock.
   CondVar changed_;
   grpc::ClientContext* context_ CURVEFS_GUARDED_BY(mu_) = nullptr;
   bool cancelled_ CURVEFS_GUARDED_BY(mu_) = false;
@@ -142,8 +145,9 @@ class Link final : public MdsLink {
 
 }  // namespace
 
-Result<std::unique_ptr<MdsLink>> MdsLink::To(std::vector<std::string> addresses, const net::TlsFiles& tls) {
-  ASSIGN_OR_RETURN(auto credentials, net::ChannelCredentialsOf(tls));
+Result<std::unique_ptr<MdsLink>> MdsLink::Create(std::vector<std::string> addresses,
+                                                 const net::TlsFiles& tls) {
+  ASSIGN_OR_RETURN(auto credentials, net::MakeChannelCredentials(tls));
   return std::make_unique<Link>(std::move(addresses), std::move(credentials), tls.given());
 }
 

@@ -1,4 +1,4 @@
-// MdsLink: a metaserver's calls to whichever MDS leads. gRPC's headers stay in the .cc.
+// MdsLink is a metaserver's gRPC client for the MDS leader. This header does not include gRPC's headers.
 #pragma once
 
 #include <memory>
@@ -13,14 +13,15 @@
 
 namespace curvefs::metaserver {
 
-// Blocking; one thread at a time, but for Cancel. Every call asks one MDS after another, the one that led
-// last first, and follows who says where the leader is, until one answers or `limit` is over: kUnavailable
-// then. All calls are safe to retry.
+// A call tries the last known leader first, then follows leader hints and tries the other addresses. It
+// blocks until a leader replies, or fails with kUnavailable after `limit`. All calls are idempotent. Only
+// Cancel is thread-safe.
 class MdsLink {
  public:
-  // `addresses`: HOST:PORT of the MDS, at least one.
-  // `tls`: all three files, or none. kInvalid.
-  static Result<std::unique_ptr<MdsLink>> To(std::vector<std::string> addresses, const net::TlsFiles& tls);
+  // `addresses` has the HOST:PORT of at least one MDS. `tls` must name all three files or none; unusable
+  // files give kInvalid.
+  static Result<std::unique_ptr<MdsLink>> Create(std::vector<std::string> addresses,
+                                                 const net::TlsFiles& tls);
   virtual ~MdsLink() = default;
 
   virtual Status Register(const proto::RegisterMetaserverRequest& request,
@@ -29,7 +30,7 @@ class MdsLink {
                            Duration limit) = 0;
   virtual Status ReportLogPosition(const proto::ReportLogPositionRequest& request,
                                    proto::ReportLogPositionResponse* response, Duration limit) = 0;
-  // From any thread: what is under way ends, and nothing more is asked.
+  // Makes the call in flight and all later calls fail with kInterrupted.
   virtual void Cancel() = 0;
 };
 

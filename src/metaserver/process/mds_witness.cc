@@ -32,8 +32,8 @@ class GrpcMdsWitness final : public MdsWitness {
 }  // namespace
 
 Result<std::shared_ptr<MdsWitness>> MakeMdsWitness(const MdsOptions& options) {
-  ASSIGN_OR_RETURN(Registration registration, Registration::ReadOrMake(Disk::Posix(), options.dir));
-  ASSIGN_OR_RETURN(auto link, MdsLink::To(options.mds, options.tls));
+  ASSIGN_OR_RETURN(Registration registration, Registration::LoadOrCreate(Disk::Posix(), options.dir));
+  ASSIGN_OR_RETURN(auto link, MdsLink::Create(options.mds, options.tls));
   return std::make_shared<GrpcMdsWitness>(std::move(registration), std::move(link));
 }
 

@@ -1,4 +1,4 @@
-// What sessions have open, over a change of the leader.
+// Tests that open files survive a change of leader.
 #include <gtest/gtest.h>
 
 #include "metaserver/process/servers_fixture_test.h"
@@ -14,7 +14,7 @@ class OpenFiles : public ThreeServers {
     return CallLeader<proto::OpenSessionResponse>(1, Meta("OpenSession"), proto::OpenSessionRequest())
         .session_id();
   }
-  // The term of the leader's office; 0: fenced.
+  // Returns the leader's term, or 0 if the session is fenced.
   uint64_t Renew(uint64_t session) {
     proto::RenewSessionRequest request;
     request.mutable_header()->set_session_id(session);
@@ -25,7 +25,7 @@ class OpenFiles : public ThreeServers {
     request.mutable_header()->set_session_id(session);
     request.add_inode_id(inode);
     request.set_order(order);
-    request.set_again(again);
+    request.set_replay(again);
     const auto response = CallLeader<proto::OpenInodeResponse>(1, Meta("OpenInode"), request);
     return CodeOf(response) == Code::kOk ? FromWire(response.status(0)) : CodeOf(response);
   }
@@ -49,32 +49,32 @@ class OpenFiles : public ThreeServers {
   }
 };
 
-TEST_F(OpenFiles, StayOverAChangeOfTheLeader) {
+TEST_F(OpenFiles, SurviveLeaderChangeWhenReplayed) {
   StartAll();
   MakeCopyset(1);
-  const uint64_t kept = Make("kept"), early = Make("early"), dropped = Make("dropped");
+  const uint64_t kept = Make("kept"), unlinked = Make("unlinked"), dropped = Make("dropped");
   const uint64_t alive = OpenSession(), silent = OpenSession();
   const uint64_t term = Renew(alive);
   EXPECT_EQ(OpenInode(alive, kept, 1, false), Code::kOk);
-  EXPECT_EQ(OpenInode(alive, early, 2, false), Code::kOk);
+  EXPECT_EQ(OpenInode(alive, unlinked, 2, false), Code::kOk);
   EXPECT_EQ(OpenInode(silent, dropped, 1, false), Code::kOk);
-  Unlink("early");
+  Unlink("unlinked");
   MoveLeader(1);
-  // Before the new leader has heard from anybody what is open.
+  // The new leader does not know yet which files are open.
   Unlink("kept");
   Unlink("dropped");
-  EXPECT_NE(Renew(alive), term) << "that is how the client learns of it";
-  EXPECT_EQ(OpenInode(alive, early, 1, false), Code::kNotFound) << "not anew: it has no name";
+  EXPECT_NE(Renew(alive), term) << "the new term tells the client to replay";
+  EXPECT_EQ(OpenInode(alive, unlinked, 1, false), Code::kNotFound) << "only a replay may open an orphan";
   EXPECT_EQ(OpenInode(alive, kept, 1, true), Code::kOk);
-  EXPECT_EQ(OpenInode(alive, early, 2, true), Code::kOk);
-  // The other one does not come back, and is fenced.
+  EXPECT_EQ(OpenInode(alive, unlinked, 2, true), Code::kOk);
+  // The other session never replays, and is fenced.
   EXPECT_TRUE(Eventually([&] {
     EXPECT_NE(Renew(alive), 0u);
     return !Exists(dropped);
   }));
   EXPECT_EQ(Renew(silent), 0u);
   EXPECT_TRUE(Exists(kept));
-  EXPECT_TRUE(Exists(early));
+  EXPECT_TRUE(Exists(unlinked));
   EXPECT_EQ(OpenInode(alive, dropped, 3, true), Code::kNotFound);
 
   proto::CloseInodeRequest close;
@@ -86,7 +86,7 @@ TEST_F(OpenFiles, StayOverAChangeOfTheLeader) {
     EXPECT_NE(Renew(alive), 0u);
     return !Exists(kept);
   }));
-  EXPECT_TRUE(Exists(early));
+  EXPECT_TRUE(Exists(unlinked));
 }
 
 }  // namespace

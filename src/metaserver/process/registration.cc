@@ -1,8 +1,8 @@
 #include "metaserver/process/registration.h"
 
-#include <cstdio>
 #include <random>
 
+#include "base/format.h"
 #include "base/private_path.h"
 #include "base/toml.h"
 
@@ -14,18 +14,12 @@ constexpr int64_t kFormat = 1;
 
 std::string RandomHex() {
   std::random_device random;
-  std::string text;
-  for (int i = 0; i < 4; ++i) {
-    char part[9];
-    std::snprintf(part, sizeof part, "%08x", random());
-    text += part;
-  }
-  return text;
+  return fmt::format("{:08x}{:08x}{:08x}{:08x}", random(), random(), random(), random());
 }
 
 }  // namespace
 
-Result<Registration> Registration::ReadOrMake(Disk& disk, const std::string& dir) {
+Result<Registration> Registration::LoadOrCreate(Disk& disk, const std::string& dir) {
   const std::string path = dir + kFile;
   RETURN_IF_ERROR(MakePrivateDirectory(disk, dir));
   RETURN_IF_ERROR(CheckPrivateDirectory(disk, path, {.follow_link = false}));
@@ -37,10 +31,14 @@ Result<Registration> Registration::ReadOrMake(Disk& disk, const std::string& dir
     return made;
   }
   toml::parse_result parsed = toml::parse(*text);
-  if (!parsed) return Fail(Code::kCorrupt, path + ": " + std::string(parsed.error().description()));
+  if (!parsed)
+    return Fail(Code::kCorrupt, fmt::format("cannot parse {}: {}", path, parsed.error().description()));
   const toml::table& table = parsed.table();
   const int64_t format = table["format"].value_or(int64_t{0});
-  if (format > kFormat) return Fail(Code::kUnsupportedVersion, path + " is of a newer curvefs-metaserver");
+  if (format > kFormat) {
+    return Fail(Code::kUnsupportedVersion,
+                fmt::format("{} was written by a newer curvefs-metaserver; upgrade this one", path));
+  }
   const int64_t id = table["id"].value_or(int64_t{0});
   Registration found{.uuid = table["uuid"].value_or(std::string()),
                      .token = table["token"].value_or(std::string()),
@@ -48,17 +46,17 @@ Result<Registration> Registration::ReadOrMake(Disk& disk, const std::string& dir
                      .metaserver_id = static_cast<uint32_t>(id)};
   if (format < 1 || found.uuid.empty() || found.token.empty() || id < 0 || id > UINT32_MAX ||
       (id != 0) == found.cluster.empty())
-    return Fail(Code::kCorrupt, path + " does not say who this metaserver is");
+    return Fail(
+        Code::kCorrupt,
+        fmt::format("{} is corrupt: its format, uuid, token, cluster or id is missing or invalid", path));
   return found;
 }
 
 Status Registration::Write(Disk& disk, const std::string& dir) const {
-  return disk.WriteFileAtomically(dir + kFile,
-                                  "# Who this metaserver is to the MDS. The token is a secret; nothing here "
-                                  "is meant to be edited.\nformat = " +
-                                      std::to_string(kFormat) + "\nuuid = \"" + uuid + "\"\ntoken = \"" +
-                                      token + "\"\ncluster = \"" + cluster +
-                                      "\"\nid = " + std::to_string(metaserver_id) + "\n");
+  return disk.WriteFileAtomically(
+      dir + kFile, fmt::format("# The identity of this metaserver. The token is a secret. Do not edit.\n"
+                               "format = {}\nuuid = \"{}\"\ntoken = \"{}\"\ncluster = \"{}\"\nid = {}\n",
+                               kFormat, uuid, token, cluster, metaserver_id));
 }
 
 }  // namespace curvefs::metaserver

@@ -1,6 +1,6 @@
-// Registration: who this metaserver is to the MDS, for ever: DIR/registration.toml, made before it registers
-// for the first time. It is who shows this file that is the metaserver; a copy of it is not
-// (docs/FORMATS.md).
+// Registration is the permanent identity of a metaserver toward the MDS. It is stored in
+// DIR/registration.toml before the first registration. The MDS treats any process that presents it as this
+// metaserver. See docs/reference/formats.md.
 #pragma once
 
 #include <cstdint>
@@ -12,13 +12,14 @@
 namespace curvefs::metaserver {
 
 struct Registration {
-  std::string uuid, token;     // of its own choice; the token is a secret
-  std::string cluster;         // of which it is a part; empty: not registered yet
-  uint32_t metaserver_id = 0;  // 0: not registered yet
+  std::string uuid, token;     // Both are random and chosen by the metaserver. The token is a secret.
+  std::string cluster;         // The UUID of the cluster. Empty until the MDS has replied.
+  uint32_t metaserver_id = 0;  // Assigned by the MDS. 0 until it has replied.
 
-  // What DIR has, or a new one, which is durable when this returns; DIR is made if it is not there. kCorrupt.
-  static Result<Registration> ReadOrMake(Disk& disk, const std::string& dir);
-  Status Write(Disk& disk, const std::string& dir) const;  // durable when it returns
+  // Reads the file, or durably creates `dir` and a new identity. Fails with kCorrupt if the file is
+  // malformed.
+  static Result<Registration> LoadOrCreate(Disk& disk, const std::string& dir);
+  Status Write(Disk& disk, const std::string& dir) const;  // Durable on success.
 };
 
 }  // namespace curvefs::metaserver

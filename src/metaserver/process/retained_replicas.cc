@@ -4,13 +4,14 @@
 #include <memory>
 #include <set>
 
+#include "base/format.h"
 #include "base/log.h"
 
 namespace curvefs::metaserver {
 namespace {
 
 constexpr const char* kSavedLog = "/log";
-constexpr uint64_t kCopyBytes = 4 << 20;  // at a time
+constexpr uint64_t kCopyBytes = 4 << 20;  // The size of one read.
 
 Result<std::unique_ptr<raft::LogStore>> OpenSavedLog(Disk& disk, const std::string& replica_dir) {
   raft::LogOptions options;
@@ -23,7 +24,7 @@ Result<std::unique_ptr<raft::LogStore>> OpenSavedLog(Disk& disk, const std::stri
 // Replaces the log of the group in `to`. Durable when it returns.
 Status CopyLog(const raft::LogStore& from, raft::LogStore& to, raft::GroupId id) {
   const auto info = from.Info(id);
-  if (!info) return {Code::kNotFound, "the log of copyset " + std::to_string(id.value) + " is missing"};
+  if (!info) return {Code::kNotFound, fmt::format("the Raft log of copyset {} is missing", id)};
   raft::HardState start = info->hard;
   start.commit = info->base.index;
   RETURN_IF_ERROR(to.Reset(id, info->base, start));
@@ -37,7 +38,7 @@ Status CopyLog(const raft::LogStore& from, raft::LogStore& to, raft::GroupId id)
 }
 
 Status SaveLog(Disk& disk, const raft::LogStore& log, raft::GroupId id, const std::string& replica_dir) {
-  RETURN_IF_ERROR(RemoveTree(disk, replica_dir + kSavedLog));  // of an interrupted attempt
+  RETURN_IF_ERROR(RemoveTree(disk, replica_dir + kSavedLog));  // Left by an interrupted attempt.
   RETURN_IF_ERROR(disk.MakeDir(replica_dir + kSavedLog));
   ASSIGN_OR_RETURN(const auto saved, OpenSavedLog(disk, replica_dir));
   RETURN_IF_ERROR(CopyLog(log, *saved, id));
@@ -49,17 +50,18 @@ Result<RetainedReplica> ChooseReplica(const ServerDir& dir, raft::GroupId id, co
   std::erase_if(replicas, [&](const RetainedReplica& replica) {
     return replica.description.id != id || (!uuid.empty() && replica.description.uuid != uuid);
   });
-  const std::string name = "copyset " + std::to_string(id.value) + (uuid.empty() ? "" : " with uuid " + uuid);
+  const std::string name = fmt::format("copyset {}{}{}", id, uuid.empty() ? "" : " with uuid ", uuid);
   if (replicas.empty())
-    return Fail(Code::kNotFound,
-                dir.path() + " has no destroyed replica of " + name + "; they are deleted after a day");
+    return Fail(
+        Code::kNotFound,
+        fmt::format("{} has no destroyed replica of {}; they are deleted after a day", dir.path(), name));
   std::set<std::string> uuids;
   for (const RetainedReplica& replica : replicas) uuids.insert(replica.description.uuid);
   if (uuids.size() == 1) return replicas.back();
   std::string list;
   for (const std::string& one : uuids) list += (list.empty() ? "" : ", ") + one;
-  return Fail(Code::kInvalid, "several destroyed copysets had the id " + std::to_string(id.value) +
-                                  "; choose one with --uuid: " + list);
+  return Fail(Code::kInvalid,
+              fmt::format("several destroyed copysets had the id {}; choose one with --uuid: {}", id, list));
 }
 
 }  // namespace
@@ -73,8 +75,8 @@ Status RetainReplica(Disk& disk, ServerDir& dir, raft::LogStore& log, raft::Grou
       RETURN_IF_ERROR(RemoveTree(disk, dir.WithdrawnDir(id) + kSavedLog));
       // A damaged log must not keep the replica from being replaced.
       if (saved.code() != Code::kCorrupt) return saved;
-      Log(LogLevel::kWarning, "retaining a destroyed replica without its log copyset=" +
-                                  std::to_string(id.value) + " error=" + saved.ToString());
+      LogWarning("retaining a destroyed replica without its corrupt log",
+                 {{"copyset", id}, {"error", saved}});
     }
     RETURN_IF_ERROR(log.Remove(id));
   }
@@ -84,8 +86,7 @@ Status RetainReplica(Disk& disk, ServerDir& dir, raft::LogStore& log, raft::Grou
 
 void RetainReplicaOrWarn(Disk& disk, ServerDir& dir, raft::LogStore& log, raft::GroupId id) {
   if (const Status s = RetainReplica(disk, dir, log, id); !s.ok())
-    Log(LogLevel::kWarning,
-        "failed to move a destroyed replica aside path=" + dir.WithdrawnDir(id) + " error=" + s.ToString());
+    LogWarning("failed to move a destroyed replica aside", {{"path", dir.WithdrawnDir(id)}, {"error", s}});
 }
 
 Result<CopysetDescription> RestoreReplica(Disk& disk, const std::string& path, raft::GroupId id,
@@ -95,8 +96,10 @@ Result<CopysetDescription> RestoreReplica(Disk& disk, const std::string& path, r
   ASSIGN_OR_RETURN(const auto dir, ServerDir::Open(disk, path, 0));
   ASSIGN_OR_RETURN(const auto live, dir->Copysets());
   if (std::ranges::find(live, id, &CopysetDescription::id) != live.end())
-    return Fail(Code::kExists, path + " has a live replica of copyset " + std::to_string(id.value) +
-                                   "; destroy it first if the retained one is to replace it");
+    return Fail(Code::kExists,
+                fmt::format("{} has a live replica of copyset {}; destroy it first if the retained one is to "
+                            "replace it",
+                            path, id));
   ASSIGN_OR_RETURN(const auto log, raft::LogStore::Open(disk, dir->log_dir(), {}, nullptr));
   ASSIGN_OR_RETURN(const bool withdrawn, dir->IsWithdrawn(id));
   if (withdrawn) RETURN_IF_ERROR(RetainReplica(disk, *dir, *log, id));
@@ -109,7 +112,7 @@ Result<CopysetDescription> RestoreReplica(Disk& disk, const std::string& path, r
     ASSIGN_OR_RETURN(const auto saved, OpenSavedLog(disk, replica.path));
     RETURN_IF_ERROR(CopyLog(*saved, *log, id));
   }
-  RETURN_IF_ERROR(RemoveTree(disk, dir->CopysetDir(id)));  // of a creation that wrote no description
+  RETURN_IF_ERROR(RemoveTree(disk, dir->CopysetDir(id)));  // Left by an interrupted creation.
   RETURN_IF_ERROR(disk.Rename(replica.path, dir->CopysetDir(id)));
   RETURN_IF_ERROR(disk.SyncDir(path + "/copysets"));
   RETURN_IF_ERROR(RemoveTree(disk, dir->CopysetDir(id) + kSavedLog));

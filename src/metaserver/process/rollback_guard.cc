@@ -40,7 +40,7 @@ uint64_t NewRunId(uint64_t above) {
 
 // Logs a failure once, until the operation has succeeded again.
 void LogFirstFailure(const char* text, const Status& status, bool* failing) {
-  if (!status.ok() && !*failing) Log(LogLevel::kWarning, std::string(text) + " error=" + status.ToString());
+  if (!status.ok() && !*failing) LogWarning(text, {{"error", status}});
   *failing = !status.ok();
 }
 
@@ -158,19 +158,19 @@ void RollbackGuard::CheckRecord(MetaserverId witness, const proto::LogPosition& 
     return;
   }
   if (!former_address_.empty()) {
-    Log(LogLevel::kError,
+    LogError(
         "exiting because this directory is an old copy of a metaserver at another address, which may still "
-        "be "
-        "running; isolate a restore drill from production or, if the original is gone, delete the address "
-        "file and start again address_file=" +
-            dir_ + kAddressFile + " original_address=" + former_address_);
+        "be running; isolate a restore drill from production or, if the original is gone, delete the "
+        "address file and start again",
+        {{"address_file", dir_ + kAddressFile}, {"original_address", former_address_}});
     std::_Exit(1);
   }
-  Log(LogLevel::kError,
-      "metaserver directory is an old copy; stopping its replicas dir=" + dir_ +
-          " witness=" + (witness == kMds ? "mds" : "metaserver-" + std::to_string(witness)) +
-          " recorded_run=" + std::to_string(recorded.run()) +
-          " recorded_seq=" + std::to_string(recorded.seq()) + " local_seq=" + std::to_string(durable_seq_()));
+  LogError("metaserver directory is an old copy; stopping its replicas",
+           {{"dir", dir_},
+            {"witness", witness == kMds ? "mds" : fmt::format("metaserver-{}", witness)},
+            {"recorded_run", recorded.run()},
+            {"recorded_seq", recorded.seq()},
+            {"local_seq", durable_seq_()}});
   lost_run_ = recorded.run();
   rollback_pending_ = true;
   changed_.NotifyAll();
@@ -194,8 +194,8 @@ bool RollbackGuard::MayParticipate(const raft::Members& members) {
   if (Now() - *started_ < options_.peer_wait) return false;
   if (!options_.mds || ConfirmedBy(kMds)) return true;
   if (!std::exchange(logged_wait_, true)) {
-    Log(LogLevel::kWarning,
-        "replicas wait until the MDS or all their peers confirm that the directory is current dir=" + dir_);
+    LogWarning("replicas wait until the MDS or all their peers confirm that the directory is current",
+               {{"dir", dir_}});
   }
   return false;
 }
@@ -295,7 +295,9 @@ void RollbackGuard::RunStorage(const Quarantine& quarantine) {
                                                   mu_) { return ConfirmedBy(witness.first); }) &&
               Now() - *started_ >= options_.peer_wait;
     }
-    if (moved) LogFirstFailure("failed to store the metaserver's address", StoreAddress(), &address_failing);
+    if (moved)
+      LogFirstFailure("failed to write the address file in the metaserver's directory", StoreAddress(),
+                      &address_failing);
     last = Now();
     if (rollback_pending_)
       LogFirstFailure("failed to record the rollback", HandleRollback(quarantine), &quarantine_failing);

@@ -1,6 +1,5 @@
 // RollbackGuard: detects that this metaserver was started from an old copy of its directory, and decides when
-// the replicas found at startup may take part in Raft. The protocol and its limits are in
-// docs/adr/0037-rollback-detection.md.
+// the replicas found at startup may take part in Raft. See ADR 0037 for the protocol and its limits.
 //
 // The guard reports this metaserver's log position to its witnesses (the MDS and the peers) and compares
 // their records with the directory's run history. It is also the witness of its peers.
@@ -83,8 +82,10 @@ class RollbackGuard {
   std::string MessageFor(MetaserverId peer);
   Status OnMessage(MetaserverId peer, std::string_view bytes);
 
-  // The metaserver is degraded while any loop cannot reach a voter of one of its copysets. Each loop calls
-  // this when its own state changes.
+  // The metaserver is degraded while any event loop cannot reach a voter of one of its copysets. That voter
+  // cannot witness new log positions, so the guard stores its peers' positions and reports its own to the MDS
+  // more often, and AfterSync may block. The guard counts the degraded loops, so each loop must call this
+  // only when its own state changes.
   void SetDegraded(bool degraded);
   // Call it after a log sync and before anything that the sync covers is acknowledged. While degraded, blocks
   // for up to `mds_wait` if the MDS has no recent position.

@@ -1,6 +1,6 @@
 // RunHistory: the starts of a metaserver process ("runs") that its directory has seen, and how far each run
 // wrote the Raft log. A log position that the history does not contain proves that the directory was rolled
-// back. A value type without I/O; the text format is in docs/FORMATS.md.
+// back. A value type without I/O; the text format is in docs/reference/formats.md.
 #pragma once
 
 #include <cstddef>

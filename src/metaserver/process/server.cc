@@ -4,6 +4,7 @@
 #include <random>
 #include <utility>
 
+#include "base/format.h"
 #include "base/log.h"
 #include "base/protowire.h"
 #include "metaserver/process/admin_calls.h"
@@ -19,7 +20,8 @@ constexpr Duration kHandOverPoll = std::chrono::milliseconds(20);
 constexpr uint64_t kPollsPerAttempt = 40;
 constexpr Duration kFinalReportLimit = std::chrono::milliseconds(500);
 
-// What routing needs of a request's header (field 1 of every request; RequestHeader).
+// The fields of a RequestHeader that routing and the token check need. The header is field 1 of every
+// request.
 struct PeekedHeader {
   raft::GroupId copyset;
   Duration timeout{};
@@ -40,22 +42,23 @@ bool Peek(std::string_view request, PeekedHeader* out) {
       if (header.field() == proto::RequestHeader::kTimeoutMsFieldNumber)
         out->timeout = std::chrono::milliseconds(std::min<uint64_t>(header.number(), UINT32_MAX));
     }
-    return header.ok();  // what follows is for who decodes it all
+    return header.ok();  // The handler validates the rest of the request.
   }
   return fields.ok();
 }
 
-// And not only the records of a session.
-bool ChangesFiles(const MetaMethod& method) {
+// Returns true if a read-only token must not call the method. Managing one's own session is always allowed.
+bool NeedsWriteAccess(const MetaMethod& method) {
   using proto::MetaCall;
   const auto call = static_cast<MetaCall>(method.number);
-  if (call == MetaCall::kListFreed || call == MetaCall::kListSparse) return true;  // takes the turn to do so
-  return method.changes && call != MetaCall::kOpenSession && call != MetaCall::kRenewSession &&
+  if (call == MetaCall::kListFreed || call == MetaCall::kListUnderusedPacks)
+    return true;  // These claim a job that modifies the data store.
+  return method.mutates && call != MetaCall::kOpenSession && call != MetaCall::kRenewSession &&
          call != MetaCall::kCloseSession;
 }
 
-// The connection of a client. What cannot be sent must not be missed: the client forgets what it keeps when
-// the connection is lost.
+// A recall must never be lost silently, so a failed send closes the connection. The client then drops its
+// cache.
 class SessionLink final : public ClientLink {
  public:
   explicit SessionLink(net::Session& session)
@@ -91,7 +94,7 @@ MetaServer::MetaServer(ServerOptions options)
 }
 
 MetaServer::~MetaServer() {
-  EndLoops();
+  StopLoops();
 }
 
 Result<std::unique_ptr<MetaServer>> MetaServer::Start(ServerOptions options) {
@@ -120,8 +123,8 @@ Status MetaServer::Open() {
       if (auto address = net::ParseAddress(text)) addresses_.try_emplace(id, *address);
     }
   }
-  office_term_ = dir_->office_term();
-  RETURN_IF_ERROR(dir_->CheckLogIsThere());
+  mds_epoch_ = dir_->mds_epoch();
+  RETURN_IF_ERROR(dir_->CheckLogExists());
   kv::JournalRecovery recovery;
   ASSIGN_OR_RETURN(log_, raft::LogStore::Open(disk, dir_->log_dir(), options_.log, &recovery));
   ASSIGN_OR_RETURN(const auto withdrawn, dir_->Withdrawn());
@@ -150,7 +153,7 @@ Status MetaServer::Listen() {
                                },
                            .forget_routes = [this](raft::GroupId group) { transport_->RemoveRoutes(group); },
                            .address_of = [this](raft::ReplicaId replica) { return AddressOf(replica); }};
-  // The transport needs a loop, and the loops the transport.
+  // The transport needs a loop and the loops need the transport, so they are connected afterwards.
   for (size_t i = 0; i < options_.loops; ++i)
     loops_.push_back(
         std::make_unique<CopysetLoop>(i, parts, options_.make_engine(), options_.group, options_.tick));
@@ -162,8 +165,8 @@ Status MetaServer::Listen() {
           .connection = connection,
           .cluster = options_.cluster,
           .process_of = MetaserverOf,
-          .alive_every = options_.tick,
-          .heard_for = options_.tick * options_.group.election_ticks / 2,
+          .keepalive_interval = options_.tick,
+          .liveness_timeout = options_.tick * options_.group.election_ticks / 2,
           .snapshot_bytes_per_second = options_.snapshot_bytes_per_second,
           .make_info = std::bind_front(&RollbackGuard::MessageFor, rollback_guard_.get()),
           .on_info = std::bind_front(&RollbackGuard::OnMessage, rollback_guard_.get())});
@@ -181,7 +184,7 @@ Status MetaServer::Listen() {
           .request =
               [this](net::Session& session, const net::Request& request, net::Reply reply) {
                 if (IsForAdministrators(request.type) && !session.connection().PeerMayServe())
-                  return reply(EncodeFailure({Code::kNotPermitted, net::kForMountsAlone}, 0, ""));
+                  return reply(EncodeFailure({Code::kNotPermitted, net::kClientOnlyCertificateError}, 0, ""));
                 Handle(
                     request.type, request.bytes,
                     [reply = std::move(reply)](std::string bytes) { reply(std::move(bytes)); },
@@ -202,7 +205,7 @@ Status MetaServer::Listen() {
                                                        },
                                                    .connected =
                                                        [this](net::ConnectionPtr c) {
-                                                         if (c->theirs().role == net::Role::kSession) {
+                                                         if (c->peer_hello().role == net::Role::kSession) {
                                                            server_->Adopt(std::move(c));
                                                          } else {
                                                            transport_->Adopt(std::move(c));
@@ -231,7 +234,7 @@ Status MetaServer::StartLoops() {
         threads_changed_.NotifyAll();
       }
       if (loaded.ok()) loop.Run();
-      // Nothing of the server after this: it may be gone then.
+      // The server may be destroyed as soon as this lock is released.
       const MutexLock lock(threads_mu_);
       --running_;
       threads_changed_.NotifyAll();
@@ -242,16 +245,16 @@ Status MetaServer::StartLoops() {
   return load_failure_;
 }
 
-void MetaServer::EndLoops() {
-  if (ended_) return;
-  ended_ = true;
-  if (rollback_guard_) rollback_guard_->Stop();  // a quarantine in progress needs the loops
+void MetaServer::StopLoops() {
+  if (stopped_) return;
+  stopped_ = true;
+  if (rollback_guard_) rollback_guard_->Stop();  // A quarantine in progress needs the loops.
   for (auto& loop : loops_) loop->Stop();
   {
     const MutexLock lock(threads_mu_);
     while (running_ > 0) threads_changed_.Wait(threads_mu_);
   }
-  // The threads beside the loops post to them; then what lives on the loops; then the loops.
+  // Destroy the helper threads first, because they post to the loops, and the loops last.
   sync_.reset();
   background_.reset();
   listener_.reset();
@@ -277,10 +280,10 @@ void MetaServer::HandOver() {
 }
 
 void MetaServer::Shutdown() {
-  server_->CloseAll({Code::kUnavailable, "the metaserver is ending"});
-  // A last round of every loop writes what was said.
+  server_->CloseAll({Code::kUnavailable, "the metaserver is shutting down"});
+  // One more iteration of every loop flushes the queued messages.
   OnEveryLoop([](CopysetLoop&) {});
-  EndLoops();
+  StopLoops();
   rollback_guard_->FlushToMds(kFinalReportLimit);
 }
 
@@ -314,82 +317,88 @@ void MetaServer::OnEveryLoop(const std::function<void(CopysetLoop&)>& f) {
   while (count.left > 0) count.changed.Wait(count.mu);
 }
 
-void MetaServer::Handle(uint16_t number, std::string_view request, Answer answer,
+void MetaServer::Handle(uint16_t number, std::string_view request, ReplyCallback reply,
                         std::shared_ptr<ClientLink> link) {
   const MetaMethod* method = FindMetaMethod(number);
   if (method == nullptr) {
     if (const AdminMethod* admin = FindAdminMethod(number))
-      return admin->run(*this, request, std::move(answer));
-    return answer(EncodeFailure(
-        {Code::kNotSupported, "there is no call with the number " + std::to_string(number)}, 0, ""));
+      return admin->run(*this, request, std::move(reply));
+    return reply(EncodeFailure(
+        {Code::kNotSupported,
+         fmt::format("unknown RPC method {}; the client may be newer than this metaserver", number)},
+        0, ""));
   }
   PeekedHeader header;
   if (!Peek(request, &header))
-    return answer(EncodeFailure({Code::kInvalid, "a request that is no message of its kind"}, 0, ""));
+    return reply(EncodeFailure({Code::kInvalid, fmt::format("malformed {} request", method->name)}, 0, ""));
   CopysetLoop& loop = LoopFor(header.copyset);
   const SteadyTime arrived = Clock::System().Steady();
   if (loop.loop().InLoop())
-    return HandleMeta(*method, loop, header.copyset, FsId(header.fs), header.token, request,
-                      std::move(answer), std::move(link), arrived);
+    return HandleMeta(*method, loop, header.copyset, FsId(header.fs), header.token, request, std::move(reply),
+                      std::move(link), arrived);
   loop.loop().Post([this, method, &loop, header, token = std::string(header.token),
-                    bytes = std::string(request), answer = std::move(answer), link = std::move(link),
+                    bytes = std::string(request), reply = std::move(reply), link = std::move(link),
                     arrived]() mutable {
     if (header.timeout > Duration::zero() && Clock::System().Steady() - arrived > header.timeout)
-      return answer(
-          EncodeFailure({Code::kUnavailable, "the request waited for longer than its time-out"}, 0, ""));
-    HandleMeta(*method, loop, header.copyset, FsId(header.fs), token, bytes, std::move(answer),
+      return reply(EncodeFailure(
+          {Code::kUnavailable, "the request timed out in the metaserver's queue; it was not executed"}, 0,
+          ""));
+    HandleMeta(*method, loop, header.copyset, FsId(header.fs), token, bytes, std::move(reply),
                std::move(link), arrived);
   });
 }
 
 void MetaServer::HandleMeta(const MetaMethod& method, CopysetLoop& loop, raft::GroupId id, FsId fs,
-                            std::string_view token, std::string_view request, Answer answer,
+                            std::string_view token, std::string_view request, ReplyCallback reply,
                             std::shared_ptr<ClientLink> link, SteadyTime arrived) {
-  HeldCopyset* held = loop.Find(id);
-  if (held == nullptr) {
-    // It may have been moved away: no inode and no name is missing, the client has to ask somebody else.
-    return answer(EncodeFailure(
-        {Code::kNotLeader, "copyset " + std::to_string(id.value) + " is not on this metaserver"}, 0, ""));
+  HostedCopyset* hosted = loop.Find(id);
+  if (hosted == nullptr) {
+    // The replica may have moved. kNotLeader makes the client try another server; kNotFound would become
+    // ENOENT.
+    return reply(
+        EncodeFailure({Code::kNotLeader, fmt::format("copyset {} is not on this metaserver", id)}, 0, ""));
   }
-  auto checked = access_->Check(
-      {.fs = fs.value, .fs_uuid = held->description.fs_uuid, .token = token, .changes = ChangesFiles(method)},
-      Clock::System().Wall());
-  if (!checked) return answer(EncodeFailure(checked.error(), 0, ""));
+  auto checked = access_->Check({.fs = fs.value,
+                                 .fs_uuid = hosted->description.fs_uuid,
+                                 .token = token,
+                                 .mutates = NeedsWriteAccess(method)},
+                                Clock::System().Wall());
+  if (!checked) return reply(EncodeFailure(checked.error(), 0, ""));
   Access::Right& right = *checked;
-  TimeHistogram& of_copyset = method.changes ? held->meters->changes : held->meters->reads;
-  TimeHistogram& of_method = method_times_[static_cast<size_t>(&method - MetaMethods().data())];
-  // The histograms: answers come while the copyset is closed at the latest.
-  MetaTarget target = held->target;
-  target.let_in = fs;
+  // These references stay valid, because every reply is sent before the copyset is destroyed.
+  TimeHistogram& copyset_latency = method.mutates ? hosted->meters->mutations : hosted->meters->reads;
+  TimeHistogram& method_latency = method_times_[static_cast<size_t>(&method - MetaMethods().data())];
+  MetaTarget target = hosted->target;
+  target.authorized_fs = fs;
   target.subdir = std::move(right.subdir);
   target.read_only = right.read_only;
   target.link = std::move(link);
   method.run(target, request,
-             [&of_copyset, &of_method, arrived, answer = std::move(answer)](std::string bytes) {
+             [&copyset_latency, &method_latency, arrived, reply = std::move(reply)](std::string bytes) {
                const Duration took = Clock::System().Steady() - arrived;
-               of_copyset.Record(took);
-               of_method.Record(took);
-               answer(std::move(bytes));
+               copyset_latency.Record(took);
+               method_latency.Record(took);
+               reply(std::move(bytes));
              });
 }
 
-// ---- What the loops and the calls ask
-
-Status MetaServer::CheckOffice(uint64_t term) {
-  if (term == 0 || term == office_term_) return {};
-  if (term >= proto::kMostPlausibleOffice)
-    return {Code::kInvalid, "no MDS has had " + std::to_string(term) + " terms of office"};
+Status MetaServer::CheckMdsEpoch(uint64_t epoch) {
+  if (epoch == 0 || epoch == mds_epoch_) return {};
+  if (epoch >= proto::kMaxMdsEpoch)
+    return {Code::kInvalid, fmt::format("the MDS leadership epoch {} is out of range", epoch)};
   const MutexLock lock(mu_);
-  if (term < dir_->office_term()) {
-    return {Code::kNotPermitted, "the command is of term of office " + std::to_string(term) +
-                                     ", and there was one of " + std::to_string(dir_->office_term())};
+  if (epoch < dir_->mds_epoch()) {
+    return {Code::kNotPermitted,
+            fmt::format("rejected a command from a deposed MDS: its leadership epoch is {}, but this "
+                        "metaserver has seen epoch {}",
+                        epoch, dir_->mds_epoch())};
   }
-  RETURN_IF_ERROR(dir_->SetOfficeTerm(term));
-  office_term_ = term;
+  RETURN_IF_ERROR(dir_->SetMdsEpoch(epoch));
+  mds_epoch_ = epoch;
   return {};
 }
 
-Status MetaServer::ForgetAccess(const std::string& fs_uuid) {
+Status MetaServer::DropAccessRules(const std::string& fs_uuid) {
   // In the order in which a replica passes through these states, so that none is missed.
   ASSIGN_OR_RETURN(auto replicas, dir_->Copysets());
   ASSIGN_OR_RETURN(const auto withdrawn, dir_->Withdrawn());
@@ -398,10 +407,10 @@ Status MetaServer::ForgetAccess(const std::string& fs_uuid) {
   if (!withdrawn.empty() ||
       std::ranges::find(replicas, fs_uuid, &CopysetDescription::fs_uuid) != replicas.end())
     return {};
-  return access_->Forget(fs_uuid);
+  return access_->RemoveFileSystem(fs_uuid);
 }
 
-void MetaServer::LearnAddress(raft::ReplicaId replica, const std::string& text) {
+void MetaServer::SetPeerAddress(raft::ReplicaId replica, const std::string& text) {
   const MetaserverId id = MetaserverOf(replica);
   if (text.empty() || id == 0 || id == dir_->id()) return;
   auto address = net::ParseAddress(text);
@@ -413,8 +422,8 @@ void MetaServer::LearnAddress(raft::ReplicaId replica, const std::string& text) 
     known = *address;
     std::map<MetaserverId, std::string> peers;
     for (const auto& [other, where] : addresses_) peers[other] = where.ToString();
-    if (Status s = dir_->SetPeers(peers); !s.ok())  // rarely, and small
-      Log(LogLevel::kWarning, "where the others are cannot be kept: " + s.ToString());
+    if (Status s = dir_->SetPeers(peers); !s.ok())
+      LogWarning("failed to persist peer addresses", {{"path", dir_->path() + "/peers"}, {"error", s}});
   }
   transport_->SetPeer(id, *address);
 }
@@ -442,7 +451,7 @@ uint64_t MetaServer::LogBytes(raft::GroupId id) const {
   return info ? info->bytes : 0;
 }
 
-// ---- From the peers
+// ---- raft::NetTransport::Receiver
 
 Loop* MetaServer::LoopOf(raft::GroupId group) {
   return &LoopFor(group).loop();
@@ -458,7 +467,7 @@ void MetaServer::Receive(raft::SnapshotChunk chunk) {
 void MetaServer::Receive(raft::SnapshotReply reply) {
   LoopFor(reply.group).host().Receive(std::move(reply));
 }
-void MetaServer::Unreachable(raft::GroupId group, raft::ReplicaId replica) {
+void MetaServer::OnUnreachable(raft::GroupId group, raft::ReplicaId replica) {
   LoopFor(group).host().ReportUnreachable(group, replica);
 }
 

@@ -1,8 +1,10 @@
-// MetaServer: a metaserver process, without its command line: loops with copysets, the log of the disk, the
-// way to the peers, and the calls, which come over the hot wire, gRPC or from a test, and all end in Handle.
+// MetaServer is a metaserver without its command line: the event loops with their copysets, the shared Raft
+// log, and the connections to peers and clients. Requests from the RPC transport, from gRPC and from tests
+// all go through Handle.
 //
 //   auto server = MetaServer::Start(options);
-//   … until SIGTERM …
+//   ... wait for SIGTERM ...
+//   (*server)->HandOver();
 //   (*server)->Shutdown();
 #pragma once
 
@@ -32,48 +34,49 @@ namespace curvefs::metaserver {
 
 struct ServerOptions {
   std::string dir;
-  MetaserverId id = 0;                         // 0: what the directory says
-  net::Address listen;                         // port 0: any
-  std::map<MetaserverId, net::Address> peers;  // may hold the own one
-  std::string cluster;                         // both ends of every connection must say the same
-  std::shared_ptr<net::TlsContext> tls;        // none: plain
+  MetaserverId id = 0;                         // 0 means the id that is stored in `dir`.
+  net::Address listen;                         // Port 0 picks a free port.
+  std::map<MetaserverId, net::Address> peers;  // May include this metaserver.
+  std::string cluster;                         // Connections with another cluster name are rejected.
+  std::shared_ptr<net::TlsContext> tls;        // Null disables TLS.
   size_t loops = 1;
-  Duration tick = std::chrono::milliseconds(60);  // an election takes 10 to 20 of them
-  // Leaders read by lease (docs/adr/0009), and the clocks of all metaservers keep true time to within this
-  // share; none: every read asks a quorum. All metaservers alike.
+  Duration tick = std::chrono::milliseconds(60);  // The election timeout is 10 to 20 ticks.
+  // The maximum relative clock drift that leader leases tolerate (see ADR 0009). If unset, every read needs a
+  // quorum round. It must be the same on all metaservers.
   std::optional<double> lease_drift = 0.05;
-  ReplicatedOptions copyset;         // a directory that was made with another engine is refused
-  uint64_t meta_memory = 256 << 20;  // bytes for the rocksdb engine, of all copysets together
-  raft::GroupOptions group;          // its lease is set from the above
+  ReplicatedOptions copyset;         // The engine must be the one that `dir` was created with.
+  uint64_t meta_memory = 256 << 20;  // The memory in bytes that all RocksDB stores share.
+  raft::GroupOptions group;          // Its `lease` is derived from `tick` and `lease_drift`.
   raft::LogOptions log;
   RollbackOptions rollback;
-  uint64_t snapshot_bytes_per_second = 64 << 20;      // to one replica; 0: no limit
-  uint64_t client_rate = 0;                           // requests of one session per second; 0: no limit
-  Duration handover_limit = std::chrono::seconds(3);  // at the end, for leaders elsewhere
-  // The engine, and the threads on which it likes to run (raft/etcd/etcd_engine.h): injected, so that only
-  // the program links it.
+  uint64_t snapshot_bytes_per_second = 64 << 20;  // For all peers together. 0 means unlimited.
+  uint64_t client_rate = 0;                       // Requests per second and connection. 0 means unlimited.
+  Duration handover_limit = std::chrono::seconds(3);  // How long HandOver waits.
+  // Create the Raft engine and the threads that run it (see raft/etcd/etcd_engine.h). They are injected so
+  // that this library does not link the Go code.
   std::function<std::unique_ptr<raft::Engine>()> make_engine;
   std::function<void(std::function<void()>)> start_thread;
 };
 
 class MetaServer final : public raft::NetTransport::Receiver {
  public:
-  // Opens the directory, loads what is there, listens. Failures say what to do: kBusy, kExists,
-  // kUnsupportedVersion, kNoSpace, kInvalid of the directory; kUnavailable: the address is taken; kCorrupt.
+  // Opens the directory, loads the replicas and starts listening. Fails with the errors of ServerDir::Open,
+  // with kUnavailable if the address is in use, or with kCorrupt or kNoSpace.
   static Result<std::unique_ptr<MetaServer>> Start(ServerOptions options);
-  ~MetaServer() override;  // without Shutdown: as if it were killed
+  ~MetaServer() override;  // Without a prior Shutdown, this behaves like a crash.
 
-  // Leaders elsewhere take over what is led here, if that can be had within handover_limit.
+  // Transfers the leadership of all copysets to other metaservers. Blocks for at most handover_limit.
   void HandOver();
-  // Tells the sessions, and ends the loops. Once.
+  // Closes the client connections and stops the loops. Call it at most once.
   void Shutdown();
 
-  // ---- Thread-safe
-  // One call, by its number on the hot wire. On the loop of the copyset it is worked on at once. The answer
-  // may come on any loop, and before Handle returns.
-  void Handle(uint16_t method, std::string_view request, Answer answer,
+  // The remaining methods are thread-safe.
+
+  // Executes one request. `method` is its id on the RPC transport. The callback may run on any loop, and
+  // before Handle returns.
+  void Handle(uint16_t method, std::string_view request, ReplyCallback reply,
               std::shared_ptr<ClientLink> link = nullptr);
-  // The address that it listens on, with the port that it got.
+  // The listening address, including the port that was actually bound.
   const net::Address& address() const { return address_; }
   MetaserverId id() const { return dir_->id(); }
   const std::string& dir() const { return options_.dir; }
@@ -81,19 +84,23 @@ class MetaServer final : public raft::NetTransport::Receiver {
   size_t loops() const { return loops_.size(); }
   CopysetLoop& LoopFor(raft::GroupId id) { return *loops_[LoopNumber(id, loops_.size())]; }
   CopysetLoop& LoopAt(size_t number) { return *loops_[number]; }
-  // Runs `f` on every loop and waits for all of them; not from a loop, and not after Shutdown has begun.
+  // Runs `f` on every loop and waits for all of them. Do not call it from a loop or after Shutdown.
   void OnEveryLoop(const std::function<void(CopysetLoop&)>& f);
-  Status Announce(const std::string& text) { return dir_->Announce(text); }  // into LOCK
+  // See ServerDir::WriteLockInfo.
+  Status WriteLockInfo(const std::string& text) { return dir_->WriteLockInfo(text); }
   uint64_t LogBytes(raft::GroupId id) const;
-  // Who has been told of a higher term of office refuses lower ones: kNotPermitted.
-  Status CheckOffice(uint64_t term);
-  uint64_t office_term() const { return office_term_; }  // the highest that it has been told of
+  // Fences a deposed MDS: durably records `epoch`, and fails with kNotPermitted if a higher one has been
+  // seen. Epoch 0, which operators use, always passes.
+  Status CheckMdsEpoch(uint64_t epoch);
+  uint64_t mds_epoch() const { return mds_epoch_; }  // The highest epoch seen.
   uint64_t sessions() const { return server_->sessions(); }
   Access& access() { return *access_; }
   // Drops the access rules of a deleted file system, unless a replica of it, live or retained, is still on
   // this disk. Blocks.
-  Status ForgetAccess(const std::string& fs_uuid);
-  void LearnAddress(raft::ReplicaId replica, const std::string& address);
+  Status DropAccessRules(const std::string& fs_uuid);
+  // Records and persists the HOST:PORT of the replica's metaserver. Ignores an invalid address. AddressOf
+  // returns an empty string for an unknown one.
+  void SetPeerAddress(raft::ReplicaId replica, const std::string& address);
   std::string AddressOf(raft::ReplicaId replica) const;
   std::string MetricsText();
   // Runs the heartbeat trigger, if one is set. The trigger must not block or call into the server; it is
@@ -106,17 +113,17 @@ class MetaServer final : public raft::NetTransport::Receiver {
   void Receive(raft::Message message) override;
   void Receive(raft::SnapshotChunk chunk) override;
   void Receive(raft::SnapshotReply reply) override;
-  void Unreachable(raft::GroupId group, raft::ReplicaId replica) override;
+  void OnUnreachable(raft::GroupId group, raft::ReplicaId replica) override;
 
  private:
   explicit MetaServer(ServerOptions options);
   Status Open();
   Status StartLoops();
   Status Listen();
-  void EndLoops();
+  void StopLoops();
   Status Quarantine(bool all);
   void HandleMeta(const MetaMethod& method, CopysetLoop& loop, raft::GroupId id, FsId fs,
-                  std::string_view token, std::string_view request, Answer answer,
+                  std::string_view token, std::string_view request, ReplyCallback reply,
                   std::shared_ptr<ClientLink> link, SteadyTime arrived);
 
   ServerOptions options_;
@@ -132,20 +139,20 @@ class MetaServer final : public raft::NetTransport::Receiver {
   std::unique_ptr<net::Listener> listener_;
   net::Address address_;
   SteadyTime started_;
-  bool ended_ = false;
+  bool stopped_ = false;
 
-  // The threads: they may be none of ours to join (start_thread).
+  // The loop threads come from start_thread and cannot be joined, so they are counted instead.
   Mutex threads_mu_;
   CondVar threads_changed_;
   size_t loading_ CURVEFS_GUARDED_BY(threads_mu_) = 0, running_ CURVEFS_GUARDED_BY(threads_mu_) = 0;
   Status load_failure_ CURVEFS_GUARDED_BY(threads_mu_);
 
-  mutable Mutex mu_;  // under it the directory writes a small file, when there is a new term of office
+  mutable Mutex mu_;  // Held while the MDS epoch or the peer addresses are written, which is rare.
   std::map<MetaserverId, net::Address> addresses_ CURVEFS_GUARDED_BY(mu_);
-  std::atomic<uint64_t> office_term_{0};
+  std::atomic<uint64_t> mds_epoch_{0};
   std::function<void()> heartbeat_trigger_ CURVEFS_GUARDED_BY(mu_);
 
-  std::vector<TimeHistogram> method_times_;  // of MetaMethods, in their order
+  std::vector<TimeHistogram> method_times_;  // In the order of MetaMethods().
 };
 
 }  // namespace curvefs::metaserver

@@ -8,6 +8,7 @@
 #include <sstream>
 
 #include "base/directory_id.h"
+#include "base/format.h"
 #include "base/private_path.h"
 #include "base/toml.h"
 
@@ -15,18 +16,16 @@ namespace curvefs::metaserver {
 namespace {
 
 constexpr std::string_view kDescription = "/curvefs-metaserver.toml";
-constexpr std::string_view kOffice = "/office";
+constexpr std::string_view kMdsEpochFile = "/mds-epoch";
 constexpr std::string_view kCopysets = "/copysets";
 constexpr std::string_view kCopysetFile = "/copyset.toml";
 constexpr std::string_view kGone = ".gone";
 constexpr std::string_view kDestroyed = ".destroyed-";
 constexpr size_t kMaxUuid = 4096;
-constexpr uint64_t kMaxNumber = INT64_MAX;  // toml's
+constexpr uint64_t kMaxNumber = INT64_MAX;  // The largest integer in TOML.
 
 std::string Hex(uint64_t value) {
-  std::string digits(16, '0');
-  for (int i = 15; i >= 0; --i, value >>= 4) digits[static_cast<size_t>(i)] = "0123456789abcdef"[value & 15];
-  return digits;
+  return fmt::format("{:016x}", value);
 }
 
 std::optional<uint64_t> FromHex(std::string_view text) {
@@ -44,22 +43,23 @@ std::string ListOf(const std::vector<raft::ReplicaId>& ids) {
 
 Result<toml::table> Parse(std::string_view text, const std::string& path, uint32_t newest) {
   toml::parse_result parsed = toml::parse(text);
-  if (!parsed) return Fail(Code::kCorrupt, path + ": " + std::string(parsed.error().description()));
+  if (!parsed)
+    return Fail(Code::kCorrupt, fmt::format("cannot parse {}: {}", path, parsed.error().description()));
   toml::table table = std::move(parsed).table();
   const int64_t format = table["format"].value_or(int64_t{0});
-  if (format < 1) return Fail(Code::kCorrupt, path + " does not say which format it has");
+  if (format < 1)
+    return Fail(Code::kCorrupt, fmt::format("{} is corrupt: it has no valid format version", path));
   if (format > newest) {
-    return Fail(Code::kUnsupportedVersion, path + " has format " + std::to_string(format) +
-                                               ", of a newer curvefs-metaserver; this one knows " +
-                                               std::to_string(newest));
+    return Fail(Code::kUnsupportedVersion,
+                fmt::format("{} has format {}, but this program supports only format {}; use a newer "
+                            "curvefs-metaserver",
+                            path, format, newest));
   }
   return table;
 }
 
-// An absent one is `fallback`; anything else than a positive number is malformed.
-std::optional<uint64_t> Number(const toml::table& table, const char* key,
-                               std::optional<uint64_t> fallback = {}) {
-  if (!table.contains(key)) return fallback;
+// Returns nullopt unless `key` is a positive integer.
+std::optional<uint64_t> Number(const toml::table& table, const char* key) {
   const auto value = table[key].value<int64_t>();
   return value && *value > 0 ? std::optional(static_cast<uint64_t>(*value)) : std::nullopt;
 }
@@ -74,7 +74,7 @@ std::string Quoted(std::string_view text) {
   return quoted + "\"";
 }
 
-// The time in the name of a retained replica; nothing for any other name.
+// Returns the time in the name of a retained replica, or nullopt for any other name.
 std::optional<int64_t> DestroyedAt(std::string_view name) {
   const size_t at = name.find(kDestroyed);
   if (at == name.npos || !FromHex(name.substr(0, at))) return std::nullopt;
@@ -102,13 +102,12 @@ Status RemoveTree(Disk& disk, const std::string& path) {
 }
 
 std::string FormatCopyset(const CopysetDescription& d) {
-  return "# A copyset of this metaserver; nothing here is meant to be edited.\n"
-         "format = " +
-         std::to_string(kCopysetFormat) + "\ncopyset = " + std::to_string(d.id.value) +
-         "\nreplica = " + std::to_string(d.self.value) + "\nfirst_voters = " + ListOf(d.first.voters) +
-         "\nfs = " + std::to_string(d.fs.value) + "\nhash_seed = \"" + Hex(d.hash_seed) +
-         "\"\nchunk_size = " + std::to_string(d.chunk_size) + "\nuuid = " + Quoted(d.uuid) +
-         "\nfs_uuid = " + Quoted(d.fs_uuid) + "\n";
+  return fmt::format(
+      "# Describes one replica of a copyset. Do not edit.\n"
+      "format = {}\ncopyset = {}\nreplica = {}\nfirst_voters = {}\nfs = {}\nhash_seed = \"{}\"\n"
+      "chunk_size = {}\nuuid = {}\nfs_uuid = {}\n",
+      kCopysetFormat, d.id, d.self, ListOf(d.initial_members.voters), d.fs, Hex(d.hash_seed), d.chunk_size,
+      Quoted(d.uuid), Quoted(d.fs_uuid));
 }
 
 Result<CopysetDescription> ParseCopyset(std::string_view text, const std::string& path) {
@@ -117,7 +116,9 @@ Result<CopysetDescription> ParseCopyset(std::string_view text, const std::string
              chunk = Number(table, "chunk_size");
   const auto seed = FromHex(table["hash_seed"].value_or(std::string()));
   const toml::array* voters = table["first_voters"].as_array();
-  const Status malformed(Code::kCorrupt, path + " is not the description of a copyset");
+  const Status malformed(
+      Code::kCorrupt,
+      fmt::format("{} is corrupt: a field of the copyset description is missing or invalid", path));
   if (!id || !self || !fs || !chunk || !seed || voters == nullptr || *fs > UINT32_MAX) return Fail(malformed);
   CopysetDescription d{.id = raft::GroupId(*id),
                        .self = raft::ReplicaId(*self),
@@ -130,9 +131,9 @@ Result<CopysetDescription> ParseCopyset(std::string_view text, const std::string
   for (const auto& voter : *voters) {
     const auto value = voter.value<int64_t>();
     if (!value || *value <= 0) return Fail(malformed);
-    d.first.voters.emplace_back(static_cast<uint64_t>(*value));
+    d.initial_members.voters.emplace_back(static_cast<uint64_t>(*value));
   }
-  if (!std::ranges::is_sorted(d.first.voters)) return Fail(malformed);
+  if (!std::ranges::is_sorted(d.initial_members.voters)) return Fail(malformed);
   return d;
 }
 
@@ -145,13 +146,14 @@ Result<std::unique_ptr<ServerDir>> ServerDir::Open(Disk& disk, std::string dir, 
   for (const std::string& name : names) {
     if (is_ours) break;
     if (name == "LOCK" || name == "lost+found" || name.ends_with(".tmp")) continue;
-    if (name == "registration.toml") continue;          // made before its first start
-    if (name == "copysets" || name == "log") continue;  // its own first start did not end
-    return Fail(Code::kExists, server->dir_ + " is not empty, and not the directory of a metaserver ('" +
-                                   name + "' is in it)");
+    if (name == "registration.toml") continue;          // Created before the first start.
+    if (name == "copysets" || name == "log") continue;  // Left by an interrupted first start.
+    return Fail(Code::kExists, fmt::format("{} is not empty (it contains '{}') and is not the directory of a "
+                                           "metaserver; choose an empty directory",
+                                           server->dir_, name));
   }
-  RETURN_IF_ERROR(server->TakeLock(false));
-  RETURN_IF_ERROR(server->ReadOrMake(id, engine, false));
+  RETURN_IF_ERROR(server->AcquireLock(false));
+  RETURN_IF_ERROR(server->LoadOrCreate(id, engine, false));
   return server;
 }
 
@@ -159,12 +161,12 @@ Result<std::unique_ptr<ServerDir>> ServerDir::OpenToRead(Disk& disk, std::string
   std::unique_ptr<ServerDir> server(new ServerDir(disk, std::move(dir)));
   ASSIGN_OR_RETURN(const bool there, disk.Exists(server->dir_ + std::string(kDescription)));
   if (!there) return Fail(Code::kNotFound, server->dir_ + " is not the directory of a metaserver");
-  RETURN_IF_ERROR(server->TakeLock(true));
-  RETURN_IF_ERROR(server->ReadOrMake(0, {}, true));
+  RETURN_IF_ERROR(server->AcquireLock(true));
+  RETURN_IF_ERROR(server->LoadOrCreate(0, {}, true));
   return server;
 }
 
-Status ServerDir::TakeLock(bool read_only) {
+Status ServerDir::AcquireLock(bool read_only) {
   RETURN_IF_ERROR(CheckPrivateDirectory(disk_, dir_));
   const std::string path = dir_ + "/LOCK";
   auto lock = disk_.Lock(path);
@@ -173,42 +175,45 @@ Status ServerDir::TakeLock(bool read_only) {
     auto holder = disk_.ReadWholeFile(path, 4096);
     std::string who = holder ? holder->substr(0, holder->find('\n')) : std::string();
     if (who.empty()) who = "another process";
-    return {Code::kBusy, dir_ + " is in use by " + who};
+    return {Code::kBusy, fmt::format("{} is in use by {}; stop that process first", dir_, who)};
   }
   lock_ = *std::move(lock);
-  return read_only ? Status() : Announce("");
+  return read_only ? Status() : WriteLockInfo("");
 }
 
-// A log that nothing was synced to yet has no segment: a file tells it from one that is gone.
-Status ServerDir::CheckLogIsThere() {
+// A log that was never synced has no segment, so a marker file distinguishes it from a deleted log.
+Status ServerDir::CheckLogExists() {
   ASSIGN_OR_RETURN(const auto names, disk_.List(log_dir()));
   if (std::ranges::any_of(names, [](const std::string& name) { return name.starts_with("journal-"); }))
     return {};
   ASSIGN_OR_RETURN(const auto copysets, Copysets());
   if (copysets.empty()) return disk_.WriteFileAtomically(log_dir() + "/journal-begun.log", "");
-  return {Code::kNotFound, log_dir() +
-                               ": the log is gone, and with it what the replicas here have "
-                               "promised; bring it back, or remove this metaserver and add a new one"};
+  return {
+      Code::kNotFound,
+      fmt::format("the Raft log in {} is missing, so the replicas could lose acknowledged entries or vote "
+                  "twice; restore it, or remove this metaserver and add a new one",
+                  log_dir())};
 }
 
-Status ServerDir::Announce(const std::string& text) {
+Status ServerDir::WriteLockInfo(const std::string& text) {
   const std::string content = "process " + std::to_string(::getpid()) + "\n" + text;
   Status written = lock_->Write(0, content);
   if (written.ok()) written = lock_->Truncate(content.size());
-  // It is for people and tools: a full disk does not keep the server from starting.
+  // The text is only informational, so a full disk must not prevent a start.
   return written.code() == Code::kNoSpace ? Status() : written;
 }
 
-Status ServerDir::ReadOrMake(MetaserverId id, std::optional<MetaEngine> engine, bool read_only) {
+Status ServerDir::LoadOrCreate(MetaserverId id, std::optional<MetaEngine> engine, bool read_only) {
   const std::string path = dir_ + std::string(kDescription);
   auto text = disk_.ReadWholeFile(path, 64 << 10);
   if (text) {
     ASSIGN_OR_RETURN(const toml::table table, Parse(*text, path, kServerDirFormat));
     const auto found = Number(table, "id");
-    if (!found || *found > UINT32_MAX) return {Code::kCorrupt, path + " does not say whose it is"};
+    if (!found || *found > UINT32_MAX)
+      return {Code::kCorrupt, fmt::format("{} is corrupt: it has no valid metaserver id", path)};
     if (id != 0 && *found != id) {
       return {Code::kInvalid,
-              dir_ + " belongs to metaserver " + std::to_string(*found) + ", not to " + std::to_string(id)};
+              fmt::format("{} belongs to metaserver {}, not to {}; check --dir and --id", dir_, *found, id)};
     }
     id_ = *found;
     const std::string directory_id = DirectoryId(disk_, dir_);
@@ -218,37 +223,38 @@ Status ServerDir::ReadOrMake(MetaserverId id, std::optional<MetaEngine> engine, 
     if (!made_with) return {Code::kCorrupt, path + ": " + made_with.error().message()};
     engine_ = *made_with;
     if (engine && *engine != engine_) {
-      const std::string made(EngineName(engine_)), wanted(EngineName(*engine));
-      return {Code::kInvalid, dir_ + " was made with the " + made + " engine, and keeps it: start it with " +
-                                  "--meta-engine " + made + "; a metaserver with the " + wanted +
-                                  " engine needs a directory and an id of its own"};
+      return {Code::kInvalid,
+              fmt::format("{0} was created with the {1} engine, which cannot be changed; start it with "
+                          "--meta-engine {1}, or use a new directory and id for the {2} engine",
+                          dir_, EngineName(engine_), EngineName(*engine))};
     }
   } else if (text.error().code() != Code::kNotFound || read_only) {
     return text.error();
   } else {
     if (id == 0 || id > UINT32_MAX) {
       return {Code::kInvalid,
-              dir_ + " is new: say which metaserver it is for (--id, or --listen with an address of --join)"};
+              fmt::format("{} is a new directory and needs a metaserver id; pass --id, or a --listen address "
+                          "that is listed in --join",
+                          dir_)};
     }
     id_ = id;
     engine_ = engine.value_or(MetaEngine::kMemory);
-    const bool plain = engine_ == MetaEngine::kMemory;
     for (const std::string& sub : {log_dir(), dir_ + std::string(kCopysets)})
       RETURN_IF_ERROR(disk_.MakeDir(sub));
     RETURN_IF_ERROR(disk_.SyncDir(dir_));
     RETURN_IF_ERROR(disk_.WriteFileAtomically(
-        path,
-        "# This directory holds the metadata of a metaserver of CurveFS: curvefs metaserver --dir DIR\n"
-        "# Its files are no one else's business; nothing here is meant to be edited.\nformat = " +
-            std::to_string(plain ? 1 : kServerDirFormat) + "\nid = " + std::to_string(id) +
-            "\ndirectory_id = \"" + DirectoryId(disk_, dir_) + "\"\n" +
-            (plain ? "" : "engine = \"" + std::string(EngineName(engine_)) + "\"\n")));
+        path, fmt::format("# The data directory of a CurveFS metaserver. Do not edit or add files.\n"
+                          "format = {}\nid = {}\ndirectory_id = \"{}\"\nengine = \"{}\"\n",
+                          kServerDirFormat, id, DirectoryId(disk_, dir_), EngineName(engine_))));
   }
-  auto office = disk_.ReadWholeFile(dir_ + std::string(kOffice), 64);
-  if (!office) return office.error().code() == Code::kNotFound ? Status() : office.error();
-  const auto term = FromHex(*office);
-  if (!term) return {Code::kCorrupt, dir_ + std::string(kOffice) + " is not a term of office"};
-  office_term_ = *term;
+  auto epoch_text = disk_.ReadWholeFile(dir_ + std::string(kMdsEpochFile), 64);
+  if (!epoch_text) return epoch_text.error().code() == Code::kNotFound ? Status() : epoch_text.error();
+  const auto term = FromHex(*epoch_text);
+  if (!term) {
+    return {Code::kCorrupt,
+            fmt::format("{}{} is corrupt: it must contain 16 hexadecimal digits", dir_, kMdsEpochFile)};
+  }
+  mds_epoch_ = *term;
   return {};
 }
 
@@ -261,22 +267,26 @@ Result<std::vector<CopysetDescription>> ServerDir::Copysets() const {
   std::vector<CopysetDescription> found;
   for (const std::string& name : names) {
     const auto id = FromHex(name);
-    if (!id) continue;  // on its way out, or a stranger's
+    if (!id) continue;  // A destroyed replica or a foreign file.
     const std::string path = CopysetDir(raft::GroupId(*id)) + std::string(kCopysetFile);
     auto text = disk_.ReadWholeFile(path, 64 << 10);
-    if (!text && text.error().code() == Code::kNotFound) continue;  // a creation that did not get so far
+    if (!text && text.error().code() == Code::kNotFound) continue;  // An interrupted creation.
     RETURN_IF_ERROR(text ? Status() : text.error());
     ASSIGN_OR_RETURN(const CopysetDescription description, ParseCopyset(*text, path));
-    if (description.id.value != *id) return Fail(Code::kCorrupt, path + " describes another copyset");
+    if (description.id.value != *id) {
+      return Fail(Code::kCorrupt,
+                  fmt::format("{} describes copyset {}, but is in the directory of copyset {}", path,
+                              description.id, *id));
+    }
     found.push_back(description);
   }
   return found;
 }
 
-Status ServerDir::Describe(const CopysetDescription& d) {
+Status ServerDir::WriteDescription(const CopysetDescription& d) {
   const auto too_large = [](auto id) { return id.value > kMaxNumber; };
-  if (too_large(d.id) || too_large(d.self) || std::ranges::any_of(d.first.voters, too_large))
-    return {Code::kInvalid, "an id over 2^63 - 1"};
+  if (too_large(d.id) || too_large(d.self) || std::ranges::any_of(d.initial_members.voters, too_large))
+    return {Code::kInvalid, "copyset and replica ids must be less than 2^63"};
   if (!IsStorableUuid(d.uuid) || !IsStorableUuid(d.fs_uuid))
     return {Code::kInvalid, "a UUID must have at most 4096 bytes and no control characters"};
   const std::string dir = CopysetDir(d.id);
@@ -313,7 +323,7 @@ std::string ServerDir::WithdrawnDir(raft::GroupId id) const {
   return CopysetDir(id) + std::string(kGone);
 }
 
-Status ServerDir::Undescribe(raft::GroupId id) {
+Status ServerDir::RemoveDescription(raft::GroupId id) {
   return RemoveTree(disk_, CopysetDir(id) + std::string(kCopysetFile));
 }
 
@@ -360,11 +370,11 @@ Status ServerDir::PurgeRetained(int64_t cutoff_s) {
 std::map<MetaserverId, std::string> ServerDir::Peers() const {
   std::map<MetaserverId, std::string> peers;
   const auto text = disk_.ReadWholeFile(dir_ + "/peers", 1 << 20);
-  if (!text) return peers;  // a help only: heartbeats bring them, too
+  if (!text) return peers;  // Heartbeat replies also carry the addresses.
   std::istringstream lines(*text);
   MetaserverId id = 0;
   for (std::string address; lines >> id >> address;) peers[id] = address;
-  peers.erase(0);  // nobody
+  peers.erase(0);  // Not a valid id.
   return peers;
 }
 
@@ -374,10 +384,10 @@ Status ServerDir::SetPeers(const std::map<MetaserverId, std::string>& peers) {
   return disk_.WriteFileAtomically(dir_ + "/peers", text);
 }
 
-Status ServerDir::SetOfficeTerm(uint64_t term) {
-  if (term <= office_term_) return {};
-  RETURN_IF_ERROR(disk_.WriteFileAtomically(dir_ + std::string(kOffice), Hex(term)));
-  office_term_ = term;
+Status ServerDir::SetMdsEpoch(uint64_t epoch) {
+  if (epoch <= mds_epoch_) return {};
+  RETURN_IF_ERROR(disk_.WriteFileAtomically(dir_ + std::string(kMdsEpochFile), Hex(epoch)));
+  mds_epoch_ = epoch;
   return {};
 }
 

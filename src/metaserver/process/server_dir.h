@@ -1,15 +1,15 @@
-// ServerDir: the directory of a metaserver, and the descriptions of the copysets in it (docs/FORMATS.md "The
-// directory of a metaserver").
+// ServerDir manages the directory of a metaserver and the descriptions of the replicas in it. See
+// docs/reference/formats.md.
 //
-//   DIR/curvefs-metaserver.toml   what this is: format version, the metaserver's id, the engine of its state
-//   DIR/registration.toml         who this is to the MDS, if there is one (registration.h)
-//   DIR/LOCK                      held by the one process that uses DIR; names it
-//   DIR/office                    the highest term of office that commands came with
-//   DIR/peers                     a line for each other metaserver: its id, and HOST:PORT
+//   DIR/curvefs-metaserver.toml   the format version, the metaserver's id and its metadata engine
+//   DIR/registration.toml         the identity toward the MDS (registration.h)
+//   DIR/LOCK                      locked by the process that uses DIR, and contains its pid
+//   DIR/mds-epoch                 the highest MDS leadership epoch seen in a command
+//   DIR/peers                     the id and HOST:PORT of each other metaserver
 //   DIR/log/                      the Raft logs of all groups (raft/log_store.h)
-//   DIR/copysets/ID/              one copyset: copyset.toml, and its state (state_files.h); ID in hexadecimal
-//   DIR/copysets/ID.gone/         one that is being destroyed
-//   DIR/copysets/ID.destroyed-T/  one that was destroyed at Unix time T (retained_replicas.h)
+//   DIR/copysets/ID/              a replica: copyset.toml and its state (state_files.h); ID is hexadecimal
+//   DIR/copysets/ID.gone/         a replica that is being destroyed ("withdrawn")
+//   DIR/copysets/ID.destroyed-T/  a replica that was destroyed at Unix time T (retained_replicas.h)
 #pragma once
 
 #include <cstdint>
@@ -27,13 +27,13 @@
 
 namespace curvefs::metaserver {
 
-inline constexpr uint32_t kServerDirFormat = 2;  // the newest; what older programs can use is written as 1
+inline constexpr uint32_t kServerDirFormat = 1;
 inline constexpr uint32_t kCopysetFormat = 1;
 
-// A metaserver is one process of the cluster, known by this id for ever; 1 to 2^32 - 1.
+// The permanent id of a metaserver, from 1 to 2^32 - 1.
 using MetaserverId = uint64_t;
 
-// Replicas are numbered so that the number says where they are.
+// The low 32 bits of a replica id are the id of its metaserver.
 constexpr MetaserverId MetaserverOf(raft::ReplicaId replica) {
   return replica.value & 0xffffffff;
 }
@@ -41,11 +41,11 @@ constexpr MetaserverId MetaserverOf(raft::ReplicaId replica) {
 struct CopysetDescription {
   raft::GroupId id;
   raft::ReplicaId self;
-  raft::Members first;  // whom it begins with; none: it joined
+  raft::Members initial_members;  // Empty if the replica joined an existing group.
   FsId fs;
   uint64_t hash_seed = 0;
   uint64_t chunk_size = kChunkSize;
-  std::string uuid, fs_uuid;  // empty if the copyset was created without an MDS
+  std::string uuid, fs_uuid;  // Empty if the copyset was created without an MDS.
 };
 
 // A destroyed replica that is still on the disk.
@@ -57,13 +57,14 @@ struct RetainedReplica {
 
 class ServerDir {
  public:
-  // Takes the lock and reads what DIR is; an empty or absent one becomes that of metaserver `id`. kBusy: in
-  // use, by whom. kInvalid: of another id (0: whichever it is). kUnsupportedVersion: made by a newer program.
-  // kExists: not empty, and not ours.
-  // kInvalid also: made with another engine than `engine` (none: whichever it is, memory for a new one).
+  // Locks and opens `dir`. An empty or missing directory is initialized for metaserver `id` with `engine`.
+  // For an existing directory, an `id` of 0 and an unset `engine` accept the stored values.
+  //
+  // Fails with kBusy if another process has the lock, kInvalid if the id or engine differs,
+  // kUnsupportedVersion if a newer version wrote the directory, and kExists if it contains foreign files.
   static Result<std::unique_ptr<ServerDir>> Open(Disk& disk, std::string dir, MetaserverId id,
                                                  std::optional<MetaEngine> engine = {});
-  // The same for looking into it while nobody uses it: nothing is written. kBusy, kNotFound.
+  // Locks and opens an existing directory without writing to it. Fails with kBusy or kNotFound.
   static Result<std::unique_ptr<ServerDir>> OpenToRead(Disk& disk, std::string dir);
 
   const std::string& path() const { return dir_; }
@@ -73,24 +74,24 @@ class ServerDir {
   const std::string& copy_id() const { return copy_id_; }
   std::string log_dir() const { return dir_ + "/log"; }
   std::string CopysetDir(raft::GroupId id) const;
-  // Before the log is opened. kNotFound: there are copysets, and log_dir() is not the one that they had.
-  Status CheckLogIsThere();
+  // Fails with kNotFound if there are replicas but their Raft log is missing. Call it before opening the log.
+  Status CheckLogExists();
 
-  // Says in LOCK where the process can be reached; for tools on the same machine, and tests.
-  Status Announce(const std::string& text);
+  // Writes the pid and `text`, such as the listening addresses, into LOCK for local tools and tests.
+  Status WriteLockInfo(const std::string& text);
 
   Result<std::vector<CopysetDescription>> Copysets() const;
-  // Durable when it returns.
-  Status Describe(const CopysetDescription& description);
-  // From Withdraw on the copyset is not among Copysets; Erase, after its log has gone, deletes what is left
-  // of all such.
+  // Durably creates the directory and the description of a replica.
+  Status WriteDescription(const CopysetDescription& description);
+  // Withdraw durably removes a replica from Copysets(). Once its log is removed, Erase or Retain disposes of
+  // its files.
   Status Withdraw(raft::GroupId id);
   Result<std::vector<raft::GroupId>> Withdrawn() const;
   Result<bool> IsWithdrawn(raft::GroupId id) const;
   Status Erase(raft::GroupId id);
   std::string WithdrawnDir(raft::GroupId id) const;
   // Removes the description of a replica whose creation failed, so that it is not retained.
-  Status Undescribe(raft::GroupId id);
+  Status RemoveDescription(raft::GroupId id);
   // Moves a withdrawn replica aside, or erases it if it has no description. Durable when it returns.
   Status Retain(raft::GroupId id, Timestamp now);
   // The retained replicas with a readable description, oldest first for each copyset.
@@ -98,25 +99,25 @@ class ServerDir {
   // Deletes the replicas that were destroyed at or before `cutoff_s` (Unix time).
   Status PurgeRetained(int64_t cutoff_s);
 
-  // Where other metaservers are, as was said last: after a start they must find each other, also while there
-  // is no MDS.
+  // The last known addresses of the other metaservers. They let replicas find each other after a restart
+  // while the MDS is down.
   std::map<MetaserverId, std::string> Peers() const;
   Status SetPeers(const std::map<MetaserverId, std::string>& peers);
 
-  uint64_t office_term() const { return office_term_; }
-  Status SetOfficeTerm(uint64_t term);  // durable when it returns; a lower one is ignored
+  uint64_t mds_epoch() const { return mds_epoch_; }
+  Status SetMdsEpoch(uint64_t epoch);  // Durable on success. Ignores a lower epoch.
 
  private:
   ServerDir(Disk& disk, std::string dir) : disk_(disk), dir_(std::move(dir)) {}
-  Status TakeLock(bool read_only);
-  Status ReadOrMake(MetaserverId id, std::optional<MetaEngine> engine, bool read_only);
+  Status AcquireLock(bool read_only);
+  Status LoadOrCreate(MetaserverId id, std::optional<MetaEngine> engine, bool read_only);
 
   Disk& disk_;
   const std::string dir_;
   MetaserverId id_ = 0;
   std::string copy_id_;
   MetaEngine engine_ = MetaEngine::kMemory;
-  uint64_t office_term_ = 0;
+  uint64_t mds_epoch_ = 0;
   std::unique_ptr<File> lock_;
 };
 

@@ -1,4 +1,4 @@
-// MetaServer::MetricsText: what the process and its copysets measure, for Prometheus.
+// Renders the metrics of a metaserver in the Prometheus text format.
 #include <memory>
 #include <string>
 #include <vector>
@@ -13,7 +13,7 @@ std::string MetaServer::MetricsText() {
     raft::GroupStatus status;
     uint64_t pairs, bytes, log_bytes;
     size_t sessions, open_files;
-    std::shared_ptr<const CopysetMeters> meters;  // the copyset may be deleted meanwhile
+    std::shared_ptr<const CopysetMeters> meters;  // Shared, because the copyset may be destroyed meanwhile.
     std::shared_ptr<const TimeHistogram> apply;
   };
   struct LoopRow {
@@ -21,56 +21,60 @@ std::string MetaServer::MetricsText() {
   };
   std::vector<Row> rows;
   std::vector<LoopRow> loops(loops_.size());
-  Mutex mu;  // loops run side by side
+  Mutex mu;  // The loops run concurrently.
   OnEveryLoop([&](CopysetLoop& loop) {
     const MutexLock lock(mu);
     loops[loop.number()] = {loop.copysets().size(), loop.host().runs(), loop.host().syncs()};
-    for (const auto& [id, held] : loop.copysets()) {
-      const kv::StoreStats store = held->copyset->store().stats();
-      rows.push_back({std::to_string(id.value), held->group->status(), store.pairs, store.memory_bytes,
-                      LogBytes(id), held->copyset->session_count(), held->copyset->open_files(), held->meters,
-                      held->copyset->apply_times()});
+    for (const auto& [id, hosted] : loop.copysets()) {
+      const kv::StoreStats store = hosted->copyset->store().stats();
+      rows.push_back({std::to_string(id.value), hosted->group->status(), store.pairs, store.memory_bytes,
+                      LogBytes(id), hosted->copyset->session_table().size(),
+                      hosted->copyset->session_table().open_files(), hosted->meters,
+                      hosted->copyset->state_machine().apply_times()});
     }
   });
 
   curvefs::MetricsText out;
   const auto uptime = std::chrono::duration_cast<std::chrono::seconds>(Clock::System().Steady() - started_);
   out.Add("curvefs_metaserver_id", "gauge", "The id of this metaserver.", id());
-  out.Add("curvefs_uptime_seconds", "gauge", "Since the process began.",
+  out.Add("curvefs_uptime_seconds", "gauge", "Time since the process started.",
           static_cast<uint64_t>(uptime.count()));
-  out.Add("curvefs_sessions", "gauge", "Connections of clients.", server_->sessions());
-  out.Begin("curvefs_loop_copysets", "gauge", "Copysets that live on a loop.");
+  out.Add("curvefs_sessions", "gauge", "Open client connections.", server_->sessions());
+  out.Begin("curvefs_loop_copysets", "gauge", "Copysets that run on the event loop.");
   for (size_t i = 0; i < loops.size(); ++i) out.Sample({{"loop", std::to_string(i)}}, loops[i].copysets);
   out.Begin("curvefs_loop_engine_runs_total", "counter",
-            "Runs of the Raft engine, each for all copysets of a loop.");
+            "Calls into the Raft engine. One call serves all copysets of the event loop.");
   for (size_t i = 0; i < loops.size(); ++i) out.Sample({{"loop", std::to_string(i)}}, loops[i].runs);
-  out.Begin("curvefs_loop_sync_requests_total", "counter",
-            "How often a loop asked for its log to be made durable.");
+  out.Begin("curvefs_loop_sync_requests_total", "counter", "Raft log syncs that the event loop requested.");
   for (size_t i = 0; i < loops.size(); ++i) out.Sample({{"loop", std::to_string(i)}}, loops[i].syncs);
 
   const kv::JournalStats log = log_->stats();
-  out.BeginHistogram("curvefs_log_sync_seconds", "Time of a sync of the log, for all who waited.");
+  out.BeginHistogram("curvefs_log_sync_seconds", "Duration of one group commit of the Raft log.");
   out.Sample({}, sync_->times());
-  out.Add("curvefs_log_disk_bytes", "gauge", "Size of the log's files.", log.disk_bytes);
-  out.Add("curvefs_log_appended_bytes_total", "counter", "Bytes appended to the log.", log.appended_bytes);
-  out.Add("curvefs_log_buffered_bytes", "gauge", "Bytes of the log that wait to be written.",
+  out.Add("curvefs_log_disk_bytes", "gauge", "Size of the Raft log on disk.", log.disk_bytes);
+  out.Add("curvefs_log_appended_bytes_total", "counter", "Bytes appended to the Raft log.",
+          log.appended_bytes);
+  out.Add("curvefs_log_buffered_bytes", "gauge", "Bytes of the Raft log that are not written yet.",
           log.buffered_bytes);
-  out.Add("curvefs_log_failures_total", "counter", "Writes or syncs of the log that failed.", log.failures);
+  out.Add("curvefs_log_failures_total", "counter", "Failed writes and syncs of the Raft log.", log.failures);
   out.Add("curvefs_log_rewritten_bytes_total", "counter",
-          "Bytes of quiet copysets copied to free a file of the log.", log_->rewritten_bytes());
+          "Bytes of idle copysets that were copied so that a log segment could be deleted.",
+          log_->rewritten_bytes());
 
   const raft::NetTransportCounters net = transport_->counters();
   out.Add("curvefs_peer_messages_sent_total", "counter", "Raft messages to other metaservers.",
           net.messages_out);
   out.Add("curvefs_peer_messages_received_total", "counter", "Raft messages from other metaservers.",
           net.messages_in);
-  out.Add("curvefs_peer_frames_sent_total", "counter", "Frames that those were packed into.", net.frames_out);
-  out.Add("curvefs_peer_sent_bytes_total", "counter", "Bytes of those.", net.bytes_out);
-  out.Add("curvefs_peer_received_bytes_total", "counter", "Bytes from other metaservers.", net.bytes_in);
-  out.Add("curvefs_peer_dropped_total", "counter", "Raft messages without a connection, a way or room.",
-          net.dropped);
+  out.Add("curvefs_peer_frames_sent_total", "counter",
+          "Frames sent to other metaservers. A frame batches Raft messages.", net.frames_out);
+  out.Add("curvefs_peer_sent_bytes_total", "counter", "Bytes sent to other metaservers.", net.bytes_out);
+  out.Add("curvefs_peer_received_bytes_total", "counter", "Bytes received from other metaservers.",
+          net.bytes_in);
+  out.Add("curvefs_peer_dropped_total", "counter",
+          "Raft messages dropped for lack of a connection, a route or buffer space.", net.dropped);
 
-  out.BeginHistogram("curvefs_request_seconds", "From a request to its answer.");
+  out.BeginHistogram("curvefs_request_seconds", "Time from receiving a request to sending its reply.");
   for (size_t i = 0; i < method_times_.size(); ++i) {
     if (method_times_[i].count() > 0)
       out.Sample({{"method", std::string(MetaMethods()[i].name)}}, method_times_[i]);
@@ -81,56 +85,59 @@ std::string MetaServer::MetricsText() {
     for (const Row& row : rows) out.Sample({{"copyset", row.id}}, static_cast<uint64_t>(value(row)));
   };
   gauge("curvefs_copyset_term", "Raft term.", [](const Row& r) { return r.status.term; });
-  gauge("curvefs_copyset_leads", "1 where the replica leads.", [](const Row& r) { return r.status.leads; });
-  gauge("curvefs_copyset_leader", "The replica that leads; 0: none is known.",
+  gauge("curvefs_copyset_leads", "1 if this replica is the leader.",
+        [](const Row& r) { return r.status.leads; });
+  gauge("curvefs_copyset_leader", "Replica id of the leader, or 0 if it is unknown.",
         [](const Row& r) { return r.status.leader.value; });
-  gauge("curvefs_copyset_commit_index", "What is known to be on a majority.",
+  gauge("curvefs_copyset_commit_index", "Highest log index known to be committed.",
         [](const Row& r) { return r.status.commit; });
-  gauge("curvefs_copyset_applied_index", "What is in the state.",
+  gauge("curvefs_copyset_applied_index", "Highest log index applied to the state.",
         [](const Row& r) { return r.status.applied; });
-  gauge("curvefs_copyset_last_index", "The end of the log.", [](const Row& r) { return r.status.last; });
-  gauge("curvefs_copyset_snapshot_index", "What is in the snapshot.",
+  gauge("curvefs_copyset_last_index", "Index of the last log entry.",
+        [](const Row& r) { return r.status.last; });
+  gauge("curvefs_copyset_snapshot_index", "Log index of the latest Raft snapshot.",
         [](const Row& r) { return r.status.snapshot; });
-  gauge("curvefs_copyset_log_bytes", "Payload of the entries in the log.",
+  gauge("curvefs_copyset_log_bytes", "Payload bytes of the entries in the log.",
         [](const Row& r) { return r.log_bytes; });
-  gauge("curvefs_copyset_pairs", "Keys of the state.", [](const Row& r) { return r.pairs; });
-  gauge("curvefs_copyset_state_bytes", "Memory of the state.", [](const Row& r) { return r.bytes; });
-  gauge("curvefs_copyset_queued_changes", "Changes without an outcome.",
+  gauge("curvefs_copyset_pairs", "Key-value pairs in the state.", [](const Row& r) { return r.pairs; });
+  gauge("curvefs_copyset_state_bytes", "Memory used by the state.", [](const Row& r) { return r.bytes; });
+  gauge("curvefs_copyset_queued_changes", "Mutations that wait for commit.",
         [](const Row& r) { return r.status.proposals; });
-  gauge("curvefs_copyset_queued_reads", "Reads without an outcome.",
+  gauge("curvefs_copyset_queued_reads", "Reads that wait for the leader to be confirmed or to catch up.",
         [](const Row& r) { return r.status.reads; });
-  gauge("curvefs_copyset_sending_snapshots", "Replicas that are being sent the snapshot.",
+  gauge("curvefs_copyset_sending_snapshots", "Replicas that are being sent a Raft snapshot.",
         [](const Row& r) { return r.status.sending_snapshots; });
-  gauge("curvefs_copyset_stopped", "1 where the replica has stopped for a failure; the log says which.",
+  gauge("curvefs_copyset_stopped", "1 if the replica has stopped after a failure. The log has the cause.",
         [](const Row& r) { return !r.status.failure.ok(); });
-  gauge("curvefs_copyset_asleep", "1 where nothing happens, and the replica neither ticks nor sends.",
-        [](const Row& r) { return r.status.asleep; });
-  gauge("curvefs_copyset_voters", "Members that vote.",
+  gauge("curvefs_copyset_asleep", "1 if the Raft group is quiescent: it is idle and sends no heartbeats.",
+        [](const Row& r) { return r.status.quiescent; });
+  gauge("curvefs_copyset_voters", "Voting members.",
         [](const Row& r) { return r.status.members.voters.size(); });
-  gauge("curvefs_copyset_learners", "Members that do not vote.",
+  gauge("curvefs_copyset_learners", "Non-voting members.",
         [](const Row& r) { return r.status.members.learners.size(); });
-  gauge("curvefs_copyset_sessions", "Sessions of clients, where the replica leads.",
+  gauge("curvefs_copyset_sessions", "Client sessions. 0 on a follower.",
         [](const Row& r) { return r.sessions; });
-  gauge("curvefs_copyset_open_files", "Files that sessions have open, where the replica leads.",
+  gauge("curvefs_copyset_open_files", "Files that clients have open. 0 on a follower.",
         [](const Row& r) { return r.open_files; });
   auto counter = [&](std::string_view name, std::string_view help, auto value) {
     out.Begin(name, "counter", help);
     for (const Row& row : rows) out.Sample({{"copyset", row.id}}, static_cast<uint64_t>(value(row)));
   };
-  counter("curvefs_copyset_lease_reads_total", "Reads that the leader answered by its lease.",
+  counter("curvefs_copyset_lease_reads_total", "Reads served under the leader lease, without a quorum round.",
           [](const Row& r) { return r.status.lease_reads; });
-  counter("curvefs_copyset_read_rounds_total", "Rounds of messages in which a majority confirmed the leader.",
+  counter("curvefs_copyset_read_rounds_total", "Quorum rounds that confirmed the leader for reads.",
           [](const Row& r) { return r.status.read_rounds; });
-  out.BeginHistogram("curvefs_copyset_commit_seconds", "From a change's request to its answer.");
+  out.BeginHistogram("curvefs_copyset_commit_seconds",
+                     "Time from receiving a mutation to sending its reply.");
   for (const Row& row : rows) {
-    if (row.meters->changes.count() > 0) out.Sample({{"copyset", row.id}}, row.meters->changes);
+    if (row.meters->mutations.count() > 0) out.Sample({{"copyset", row.id}}, row.meters->mutations);
   }
   out.BeginHistogram("curvefs_copyset_apply_seconds",
-                     "Time to bring committed changes into the state, each time there were some.");
+                     "Time to apply one batch of committed entries to the state.");
   for (const Row& row : rows) {
     if (row.apply->count() > 0) out.Sample({{"copyset", row.id}}, *row.apply);
   }
-  out.BeginHistogram("curvefs_copyset_read_seconds", "From a read's request to its answer.");
+  out.BeginHistogram("curvefs_copyset_read_seconds", "Time from receiving a read to sending its reply.");
   for (const Row& row : rows) {
     if (row.meters->reads.count() > 0) out.Sample({{"copyset", row.id}}, row.meters->reads);
   }

@@ -1,5 +1,4 @@
-// The process in this process: its directory, calls over gRPC and the hot wire, restarts, hundreds of
-// copysets, refusals.
+// Tests a single in-process metaserver: its directory, its services, restarts, and rejected commands.
 #include "metaserver/process/server.h"
 
 #include <grpcpp/generic/generic_stub.h>
@@ -61,16 +60,16 @@ class ServerTest : public testing::Test {
   Response Call(uint16_t number, const Request& request) {
     std::mutex mu;
     std::condition_variable changed;
-    std::optional<std::string> answer;
+    std::optional<std::string> reply;
     server->Handle(number, request.SerializeAsString(), [&](std::string bytes) {
       const std::lock_guard lock(mu);
-      answer = std::move(bytes);
+      reply = std::move(bytes);
       changed.notify_one();
     });
     std::unique_lock lock(mu);
-    changed.wait(lock, [&] { return answer.has_value(); });
+    changed.wait(lock, [&] { return reply.has_value(); });
     Response response;
-    EXPECT_TRUE(response.ParseFromString(*answer));
+    EXPECT_TRUE(response.ParseFromString(*reply));
     return response;
   }
   template <typename Response>
@@ -82,10 +81,10 @@ class ServerTest : public testing::Test {
       if (m.name == name) return m.number;
     return 0;
   }
-  Code Create(uint64_t copyset, uint64_t replica = 1, uint64_t office = 0) {
+  Code Create(uint64_t copyset, uint64_t replica = 1, uint64_t epoch = 0) {
     proto::CreateCopysetRequest request;
     request.mutable_header()->set_copyset_id(copyset);
-    request.mutable_header()->set_office_term(office);
+    request.mutable_header()->set_mds_epoch(epoch);
     request.set_replica_id(replica);
     request.set_fs_id(1);
     request.add_peer()->set_replica_id(replica);
@@ -133,27 +132,27 @@ class ServerTest : public testing::Test {
   std::unique_ptr<MetaServer> server;
 };
 
-TEST_F(ServerTest, EveryCallOfCopysetServiceHasOneRow) {
+TEST_F(ServerTest, EveryCopysetServiceMethodHasAHandler) {
   const auto* service =
       proto::CreateCopysetRequest::descriptor()->file()->FindServiceByName("CopysetService");
   EXPECT_EQ(AdminMethods().size(), static_cast<size_t>(service->method_count()));
   for (const AdminMethod& m : AdminMethods()) {
     EXPECT_NE(service->FindMethodByName(std::string(m.name)), nullptr) << m.name;
     EXPECT_EQ(FindAdminMethod(m.number), &m);
-    EXPECT_EQ(FindMetaMethod(m.number), nullptr) << "one wire, one number";
+    EXPECT_EQ(FindMetaMethod(m.number), nullptr) << "the two services must not share a method id";
   }
 }
 
-TEST_F(ServerTest, WhatItHoldsIsThereAfterARestart) {
+TEST_F(ServerTest, ReplicasSurviveRestart) {
   Start();
   for (uint64_t id : {1, 2, 3}) {
     EXPECT_EQ(Create(id), Code::kOk);
-    EXPECT_EQ(Create(id), Code::kOk) << "again: no harm";
+    EXPECT_EQ(Create(id), Code::kOk) << "creation is idempotent";
     Format(id);
     EXPECT_EQ(Make(id, "f" + std::to_string(id)), Code::kOk);
   }
-  EXPECT_EQ(Create(1, (uint64_t{1} << 32) + 1), Code::kBusy) << "as another replica";
-  EXPECT_EQ(Create(4, 2), Code::kInvalid) << "a replica of metaserver 2";
+  EXPECT_EQ(Create(1, (uint64_t{1} << 32) + 1), Code::kBusy) << "the copyset exists with another replica id";
+  EXPECT_EQ(Create(4, 2), Code::kInvalid) << "the replica belongs to metaserver 2";
   Stop();
   Start();
   EXPECT_EQ(Copysets(), 3u);
@@ -161,7 +160,7 @@ TEST_F(ServerTest, WhatItHoldsIsThereAfterARestart) {
     EXPECT_EQ(Lookup(id, "f" + std::to_string(id)), Code::kOk);
     EXPECT_EQ(Lookup(id, "g"), Code::kNotFound);
   }
-  // As if killed.
+  // Simulate a crash.
   server.reset();
   Start();
   EXPECT_EQ(Lookup(2, "f2"), Code::kOk);
@@ -169,26 +168,26 @@ TEST_F(ServerTest, WhatItHoldsIsThereAfterARestart) {
   proto::DestroyCopysetRequest destroy;
   destroy.mutable_header()->set_copyset_id(2);
   EXPECT_EQ(CodeOf(Call<proto::DestroyCopysetResponse>(Admin("DestroyCopyset"), destroy)), Code::kBusy)
-      << "a member";
+      << "the replica is still a member";
   destroy.set_force(true);
   EXPECT_EQ(CodeOf(Call<proto::DestroyCopysetResponse>(Admin("DestroyCopyset"), destroy)), Code::kOk);
   EXPECT_EQ(Copysets(), 2u);
   server.reset();
   Start();
   EXPECT_EQ(Copysets(), 2u);
-  EXPECT_EQ(Create(2), Code::kOk) << "anew";
+  EXPECT_EQ(Create(2), Code::kOk) << "the id can be reused";
   Format(2);
   EXPECT_EQ(Lookup(2, "f2"), Code::kNotFound);
 }
 
-TEST_F(ServerTest, OverGrpcWithHealthAndReflection) {
+TEST_F(ServerTest, ServesGrpcWithHealthAndReflection) {
   Start();
   ASSERT_EQ(Create(1), Code::kOk);
   Format(1);
   auto grpc = GrpcService::Start(*server, "127.0.0.1:0");
   ASSERT_TRUE(grpc.has_value()) << grpc.error().ToString();
   EXPECT_FALSE(GrpcService::Start(*server, "127.0.0.1:" + std::to_string((*grpc)->port())).has_value())
-      << "taken";
+      << "the port is in use";
   auto channel =
       grpc::CreateChannel("127.0.0.1:" + std::to_string((*grpc)->port()), grpc::InsecureChannelCredentials());
   grpc::GenericStub stub(channel);
@@ -222,13 +221,13 @@ TEST_F(ServerTest, OverGrpcWithHealthAndReflection) {
   proto::CreateResponse created;
   ASSERT_TRUE(created.ParseFromString(bytes));
   EXPECT_EQ(CodeOf(created), Code::kOk);
-  EXPECT_EQ(Lookup(1, "over-grpc"), Code::kOk) << "the same handlers";
+  EXPECT_EQ(Lookup(1, "over-grpc"), Code::kOk) << "gRPC must reach the same handlers";
   bytes.clear();
   EXPECT_EQ(call("/curvefs.proto.CopysetService/ListCopysets", "", &bytes), grpc::StatusCode::OK);
   proto::ListCopysetsResponse listed;
   ASSERT_TRUE(listed.ParseFromString(bytes));
   EXPECT_EQ(listed.status_size(), 1);
-  // grpc.health.v1: field 1 is 1, SERVING, and then 2.
+  // In grpc.health.v1, field 1 is 1 for SERVING and 2 for NOT_SERVING.
   bytes.clear();
   EXPECT_EQ(call("/grpc.health.v1.Health/Check", "", &bytes), grpc::StatusCode::OK);
   EXPECT_EQ(bytes, "\x08\x01");
@@ -249,11 +248,11 @@ TEST_F(ServerTest, OverGrpcWithHealthAndReflection) {
   const grpc::Slice question("\x3a\x00", 2);
   stream->Write(grpc::ByteBuffer(&question, 1), nullptr);
   queue.Next(&tag, &ok);
-  grpc::ByteBuffer answer;
-  stream->Read(&answer, nullptr);
+  grpc::ByteBuffer reply;
+  stream->Read(&reply, nullptr);
   queue.Next(&tag, &ok);
   std::vector<grpc::Slice> slices;
-  ASSERT_TRUE(answer.Dump(&slices).ok());
+  ASSERT_TRUE(reply.Dump(&slices).ok());
   std::string text;
   for (const auto& s : slices) text.append(reinterpret_cast<const char*>(s.begin()), s.size());
   EXPECT_NE(text.find("curvefs.proto.MetaServerService"), text.npos) << text;
@@ -264,7 +263,7 @@ TEST_F(ServerTest, OverGrpcWithHealthAndReflection) {
   queue.Next(&tag, &ok);
 }
 
-TEST_F(ServerTest, Metrics) {
+TEST_F(ServerTest, ExportsMetrics) {
   Start();
   ASSERT_EQ(Create(7), Code::kOk);
   Format(7);
@@ -284,11 +283,11 @@ TEST_F(ServerTest, Metrics) {
     EXPECT_NE(page->body.find(line), std::string::npos) << line;
   EXPECT_EQ(client.Get("/health")->body, "serving\n");
   EXPECT_FALSE(net::HttpService::Start("127.0.0.1", (*http)->port(), nullptr, nullptr).has_value())
-      << "taken";
+      << "the port is in use";
 }
 
-// Tokens are looked at before a request is parsed: both must see the same file system in it.
-TEST_F(ServerTest, ARequestIsForOneFileSystem) {
+// The token is checked before the request is fully parsed, so both steps must see the same file system.
+TEST_F(ServerTest, RejectsRequestWithHeadersForTwoFileSystems) {
   struct Twice {
     proto::LookupRequest first, second;
     std::string SerializeAsString() const { return first.SerializeAsString() + second.SerializeAsString(); }
@@ -309,30 +308,30 @@ TEST_F(ServerTest, ARequestIsForOneFileSystem) {
   EXPECT_EQ(CodeOf(Call<proto::LookupResponse>(lookup, request)), Code::kInvalid);
 }
 
-TEST_F(ServerTest, CommandsOfAnOfficeThatIsOverAreRefused) {
+TEST_F(ServerTest, RejectsCommandsFromDeposedMds) {
   Start();
   EXPECT_EQ(Create(1, 1, 5), Code::kOk);
   EXPECT_EQ(Create(2, 1, 4), Code::kNotPermitted);
   EXPECT_EQ(Create(2, 1, 6), Code::kOk);
   EXPECT_EQ(Create(3, 1, 5), Code::kNotPermitted);
-  EXPECT_EQ(Create(3), Code::kOk) << "an operator";
+  EXPECT_EQ(Create(3), Code::kOk) << "an operator sends no epoch";
   Stop();
   Start();
-  EXPECT_EQ(Create(4, 1, 5), Code::kNotPermitted) << "remembered";
+  EXPECT_EQ(Create(4, 1, 5), Code::kNotPermitted) << "the epoch survives a restart";
 }
 
-// Mounts may ask questions; with them they cannot depose the MDS.
-TEST_F(ServerTest, QuestionsSayNothingAboutOffices) {
+// Mounts may send queries, and must not be able to fence the MDS with them.
+TEST_F(ServerTest, QueriesDoNotRaiseMdsEpoch) {
   Start();
   EXPECT_EQ(Create(1, 1, 5), Code::kOk);
   proto::GetCopysetStatusRequest question;
   question.mutable_header()->set_copyset_id(1);
-  question.mutable_header()->set_office_term(~uint64_t{0});
+  question.mutable_header()->set_mds_epoch(~uint64_t{0});
   EXPECT_EQ(CodeOf(Call<proto::GetCopysetStatusResponse>(Admin("GetCopysetStatus"), question)), Code::kOk);
   EXPECT_EQ(Create(2, 1, 5), Code::kOk);
 }
 
-TEST_F(ServerTest, DirectoriesThatItDoesNotTake) {
+TEST_F(ServerTest, StartRejectsUnusableDirectories) {
   Start();
   auto refused = [&](ServerOptions options) {
     auto started = MetaServer::Start(std::move(options));
@@ -346,11 +345,11 @@ TEST_F(ServerTest, DirectoriesThatItDoesNotTake) {
   Stop();
   ServerOptions other = Options();
   other.id = 2;
-  EXPECT_EQ(refused(other).code(), Code::kInvalid) << "it belongs to 1";
+  EXPECT_EQ(refused(other).code(), Code::kInvalid) << "the directory belongs to metaserver 1";
   ServerOptions none = Options();
   none.dir = root + "/new";
   none.id = 0;
-  EXPECT_EQ(refused(none).code(), Code::kInvalid) << "new, and nobody's";
+  EXPECT_EQ(refused(none).code(), Code::kInvalid) << "a new directory needs an id";
   std::filesystem::create_directories(root + "/full");
   std::ofstream(root + "/full/something") << "else";
   none.dir = root + "/full";
@@ -362,8 +361,7 @@ TEST_F(ServerTest, DirectoriesThatItDoesNotTake) {
   EXPECT_EQ(refused(Options()).code(), Code::kCorrupt);
 }
 
-// A creation that was not finished, and a deletion.
-TEST_F(ServerTest, WithoutItsLogItDoesNotStart) {
+TEST_F(ServerTest, StartFailsWhenRaftLogIsMissing) {
   Start();
   ASSERT_EQ(Create(1), Code::kOk);
   Stop();
@@ -372,12 +370,12 @@ TEST_F(ServerTest, WithoutItsLogItDoesNotStart) {
   for (int i = 0; i < 2; ++i) EXPECT_FALSE(MetaServer::Start(Options()));
 }
 
-TEST_F(ServerTest, WhatACrashLeavesBehind) {
+TEST_F(ServerTest, StartCleansUpInterruptedCreationAndDestruction) {
   Start();
   ASSERT_EQ(Create(1), Code::kOk);
   Stop();
   const std::string copysets = root + "/1/copysets/";
-  std::filesystem::create_directories(copysets + "0000000000000002");  // no description yet
+  std::filesystem::create_directories(copysets + "0000000000000002");  // It has no description yet.
   std::filesystem::rename(copysets + "0000000000000001", copysets + "0000000000000001.gone");
   Start();
   EXPECT_EQ(Copysets(), 0u);
@@ -387,20 +385,20 @@ TEST_F(ServerTest, WhatACrashLeavesBehind) {
   EXPECT_EQ(Copysets(), 2u);
 }
 
-// A metaserver that has been told of tokens has a file for them.
-TEST_F(ServerTest, ItStartsAgainWithRulesOfAccess) {
+TEST_F(ServerTest, RestartsWithStoredAccessRules) {
   Start();
   proto::AccessRules rules;
   rules.add_fs()->set_fs_id(1);
-  ASSERT_TRUE(server->access().Learn(rules).ok());
+  ASSERT_TRUE(server->access().AddRules(rules).ok());
   ASSERT_EQ(Create(1), Code::kOk);
   Stop();
   Start();
   EXPECT_EQ(Copysets(), 1u);
 }
 
-// A copyset that was made again while the one before was not deleted to the end: the log is the new one's.
-TEST_F(ServerTest, WhatIsLeftOfAnEarlierOneTakesNothingFromTheNewOne) {
+// The copyset was created again before its predecessor was fully deleted, so the log belongs to the new
+// replica.
+TEST_F(ServerTest, CleanupOfPredecessorKeepsNewReplicasLog) {
   Start();
   ASSERT_EQ(Create(1), Code::kOk);
   Format(1);
@@ -483,7 +481,7 @@ TEST_F(ServerUuidTest, NewReplicaRequiresTokenFromItsFirstRequest) {
   ASSERT_EQ(CreateAs("set", "fs", /*require_token=*/true), Code::kOk);
   ASSERT_EQ(FormatAs("set", "fs"), Code::kOk);
   EXPECT_EQ(Make(1, "f"), Code::kNotPermitted);
-  ASSERT_TRUE(server->ForgetAccess("fs").ok());
+  ASSERT_TRUE(server->DropAccessRules("fs").ok());
   server.reset();
   Start();
   EXPECT_EQ(Make(1, "f"), Code::kNotPermitted);

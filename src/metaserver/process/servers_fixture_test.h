@@ -1,5 +1,5 @@
-// Three metaservers in this process, on real sockets and directories: what the tests of a cluster's parts
-// begin with. Servers are numbered from 0; replica i + 1 of every copyset is on server i.
+// A test fixture with three in-process metaservers that use real sockets and directories. Servers are
+// numbered from 0. Replica i + 1 of every copyset is on server i.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -41,7 +41,7 @@ class ThreeServers : public testing::Test {
     std::filesystem::remove_all(root);
   }
 
-  // What a test wants different, before Start.
+  // Lets a test change the options of a server before it starts.
   virtual void Adjust(size_t, ServerOptions*) {}
   std::string DirOf(size_t i) const { return root + "/" + std::to_string(i + 1); }
 
@@ -53,7 +53,7 @@ class ThreeServers : public testing::Test {
                           .log = {.journal = {.segment_bytes = 1 << 20}},
                           .make_engine = raft::MakeEtcdEngine,
                           .start_thread = raft::StartEngineThread};
-    // Once known, an address stays.
+    // A restarted server reuses its address.
     for (size_t j = 0; j < kServers; ++j)
       if (addresses[j].port != 0) options.peers[j + 1] = addresses[j];
     if (addresses[i].port != 0) options.listen = addresses[i];
@@ -81,16 +81,16 @@ class ThreeServers : public testing::Test {
   Response Call(size_t i, uint16_t number, const Request& request) {
     std::mutex mu;
     std::condition_variable changed;
-    std::optional<std::string> answer;
+    std::optional<std::string> reply;
     servers[i]->Handle(number, request.SerializeAsString(), [&](std::string bytes) {
       const std::lock_guard lock(mu);
-      answer = std::move(bytes);
+      reply = std::move(bytes);
       changed.notify_one();
     });
     std::unique_lock lock(mu);
-    changed.wait(lock, [&] { return answer.has_value(); });
+    changed.wait(lock, [&] { return reply.has_value(); });
     Response response;
-    EXPECT_TRUE(response.ParseFromString(*answer));
+    EXPECT_TRUE(response.ParseFromString(*reply));
     return response;
   }
   template <typename Response>
@@ -104,7 +104,7 @@ class ThreeServers : public testing::Test {
   }
   static uint16_t Meta(std::string_view name) { return FindMetaMethod(name)->number; }
 
-  // Until `holds`, asked again and again.
+  // Polls until `holds` returns true. Returns false after `limit`.
   static bool Eventually(const std::function<bool()>& holds, Duration limit = kLimit) {
     const SteadyTime end = Clock::System().Steady() + limit;
     while (!holds()) {
@@ -114,7 +114,7 @@ class ThreeServers : public testing::Test {
     return true;
   }
 
-  // At a leader of the copyset, whoever that comes to be.
+  // Retries on all servers until a leader of the copyset replies.
   template <typename Response, typename Request>
   Response CallLeader(uint64_t copyset, uint16_t number, Request request) {
     request.mutable_header()->set_copyset_id(copyset);
@@ -156,7 +156,7 @@ class ThreeServers : public testing::Test {
   raft::GroupStatus GroupOf(size_t i, uint64_t copyset) {
     raft::GroupStatus status;
     servers[i]->OnEveryLoop([&](CopysetLoop& loop) {
-      if (HeldCopyset* held = loop.Find(raft::GroupId(copyset))) status = held->group->status();
+      if (HostedCopyset* hosted = loop.Find(raft::GroupId(copyset))) status = hosted->group->status();
     });
     return status;
   }
@@ -169,7 +169,7 @@ class ThreeServers : public testing::Test {
     }));
     return leader;
   }
-  // Another server leads when it returns.
+  // Transfers the leadership to another server, and returns that server.
   size_t MoveLeader(uint64_t copyset) {
     const size_t old = Leader(copyset);
     EXPECT_TRUE(Eventually([&] {

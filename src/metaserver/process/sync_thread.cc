@@ -11,18 +11,18 @@ namespace curvefs::metaserver {
 namespace {
 
 constexpr Duration kTrimInterval = std::chrono::seconds(5);
-constexpr Duration kDeadDisk = std::chrono::minutes(1);
+constexpr Duration kDeadDiskTimeout = std::chrono::minutes(1);
 
-// A process whose disk takes nothing any more lives and is of no use, but to the MDS it is well. Its end has
-// its replicas replaced, if it cannot begin again. A full disk may have room again.
-void EndWithTheDisk(const Status& status, SteadyTime now, SteadyTime* failing_since) {
+// A metaserver with a dead disk still sends heartbeats, so the MDS would never replace its replicas unless it
+// exits. A full disk is exempt, because space may be freed.
+void ExitIfDiskIsDead(const Status& status, SteadyTime now, SteadyTime* failing_since) {
   if (status.ok() || status.code() == Code::kNoSpace) {
     *failing_since = {};
   } else if (*failing_since == SteadyTime()) {
     *failing_since = now;
-  } else if (now - *failing_since >= kDeadDisk) {
-    Log(LogLevel::kError,
-        "the log could not be written for a minute, the process ends: " + status.ToString());
+  } else if (now - *failing_since >= kDeadDiskTimeout) {
+    LogError("exiting because the Raft log could not be written for a minute; check the disk",
+             {{"error", status}});
     std::_Exit(EXIT_FAILURE);
   }
 }
@@ -59,7 +59,7 @@ SyncThread::~SyncThread() {
   thread_.join();
 }
 
-std::unique_ptr<raft::LogSyncer> SyncThread::For(Loop& loop) {
+std::unique_ptr<raft::LogSyncer> SyncThread::ForLoop(Loop& loop) {
   return std::make_unique<Syncer>(*this, loop);
 }
 
@@ -76,7 +76,7 @@ void SyncThread::Main() {
     const Status status = log_.Sync();
     const SteadyTime end = Clock::System().Steady();
     times_.Record(end - begin);
-    EndWithTheDisk(status, end, &failing_since);
+    ExitIfDiskIsDead(status, end, &failing_since);
     if (status.ok()) after_sync_();
     for (Waiting& w : taken) w.loop->Post([done = std::move(w.done), status] { done(status); });
     taken.clear();
@@ -113,7 +113,7 @@ BackgroundThread::~BackgroundThread() {
   thread_.join();
 }
 
-std::unique_ptr<Background> BackgroundThread::For(Loop& loop) {
+std::unique_ptr<Background> BackgroundThread::ForLoop(Loop& loop) {
   return std::make_unique<Poster>(*this, loop);
 }
 
@@ -134,8 +134,7 @@ void BackgroundThread::Main() {
     }
     if (Clock::System().Steady() < trimmed + kTrimInterval) continue;
     lock.Unlock();
-    if (Status s = log_.Trim(); !s.ok())
-      Log(LogLevel::kWarning, "the log cannot be trimmed: " + s.ToString());
+    if (Status s = log_.Trim(); !s.ok()) LogWarning("failed to trim the Raft log", {{"error", s}});
     trimmed = Clock::System().Steady();
     lock.Lock();
   }

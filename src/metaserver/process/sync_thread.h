@@ -1,5 +1,4 @@
-// The threads beside the loops: one that makes the log durable for all of them, one for work that waits for
-// the disk.
+// The two helper threads that do blocking disk I/O for all event loops of a metaserver.
 #pragma once
 
 #include <deque>
@@ -11,21 +10,22 @@
 #include "base/loop.h"
 #include "base/metrics.h"
 #include "base/mutex.h"
-#include "metaserver/replica/replicated_copyset.h"
+#include "metaserver/replica/background.h"
 #include "raft/log_store.h"
 #include "raft/seams.h"
 
 namespace curvefs::metaserver {
 
-// Group commit across the loops: whatever they ask for while one sync runs gets the next, all the same one.
+// Syncs the shared Raft log with group commit: all requests that arrive during one sync share the next. If
+// syncs fail for a minute, other than for lack of space, the process exits.
 class SyncThread {
  public:
   // `after_sync` runs on this thread after each successful sync, before the loops are notified.
   SyncThread(raft::LogStore& log, std::function<void()> after_sync);
-  ~SyncThread();  // what waits is dropped: no loop runs any more
+  ~SyncThread();  // Drops pending requests. The loops must have stopped.
 
-  // Asks on behalf of `loop`, and answers there. Both outlive what is under way.
-  std::unique_ptr<raft::LogSyncer> For(Loop& loop);
+  // Returns a syncer whose callbacks run on `loop`, which must outlive this thread.
+  std::unique_ptr<raft::LogSyncer> ForLoop(Loop& loop);
   const TimeHistogram& times() const { return times_; }
 
  private:
@@ -38,7 +38,7 @@ class SyncThread {
 
   raft::LogStore& log_;
   const std::function<void()> after_sync_;
-  TimeHistogram times_;  // of syncs
+  TimeHistogram times_;  // The duration of each sync.
   Mutex mu_;
   CondVar wake_;
   std::vector<Waiting> waiting_ CURVEFS_GUARDED_BY(mu_);
@@ -46,13 +46,14 @@ class SyncThread {
   std::thread thread_;
 };
 
-// Snapshots, restores and creations of copysets, one after another; and now and then the log store's Trim.
+// Runs jobs such as Raft snapshots and replica creation in FIFO order, and periodically trims the Raft log.
 class BackgroundThread {
  public:
   explicit BackgroundThread(raft::LogStore& log);
   ~BackgroundThread();
 
-  std::unique_ptr<Background> For(Loop& loop);
+  // Returns a Background whose completion callbacks run on `loop`, which must outlive this thread.
+  std::unique_ptr<Background> ForLoop(Loop& loop);
 
  private:
   struct Job {

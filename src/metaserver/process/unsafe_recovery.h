@@ -1,9 +1,10 @@
-// The last resort: of a copyset whose majority is lost for good, one replica goes on alone.
+// Unsafe recovery turns one surviving replica into the only member of a copyset that has permanently lost its
+// majority. It runs offline, on the survivor's disk.
 //
-// Offline, on the survivor's disk. What its log has is taken as committed, all of it; what only the lost
-// replicas had is gone, though it may have been acknowledged; its ids are not used again. The members become
-// this one replica, and new ones join it as usual, as learners first. The lost replicas must never be started
-// again: together they are a majority of the old members, and would go on with a history of their own.
+// The survivor's whole log is treated as committed. Entries that only the lost replicas had are lost, even if
+// they were acknowledged, and the ids that they may have allocated are skipped. New replicas then join as
+// usual. The lost replicas must never be restarted: they form a majority of the old membership, and would
+// cause a split brain. The exception is a replica that is marked as rolled back, which does not vote.
 #pragma once
 
 #include <string>
@@ -17,27 +18,29 @@
 
 namespace curvefs::metaserver {
 
-inline constexpr std::string_view kLastResortWarning =
-    "WARNING: acknowledged changes that only the lost replicas had are lost with them. Never start the lost "
-    "replicas again: wipe their disks. Mount the file systems anew, and have fsck look at them.";
+inline constexpr std::string_view kUnsafeRecoveryWarning =
+    "WARNING: acknowledged changes that only the lost replicas had are lost. Never start the lost replicas "
+    "again: wipe their disks. Only a replica that `curvefs status` has already reported as rolled back may "
+    "stay, because it does not vote. Remount the file systems and run `curvefs fsck` on them.";
 
-// What it did, for people.
-struct LastResort {
+// Describes the replica as it was before the recovery.
+struct UnsafeRecoveryReport {
   raft::Members before;
-  raft::Index last = 0;       // of the log that was kept
-  raft::Index committed = 0;  // what this replica knew to be committed: the rest perhaps was not
+  raft::Index last = 0;       // The last index of its log.
+  raft::Index committed = 0;  // Entries after this index may never have been committed.
 };
 
-// Makes `survivor`, whose state is in `state_dir` and whose log is in `log`, the only member of its group.
-// The caller has made sure that no process uses them. Logs the warning. May be interrupted and repeated.
-// kInvalid: it is no member, or the only voter already. kNotFound: the log does not know the group.
-Result<LastResort> SurviveAlone(Disk& disk, raft::LogStore& log, const std::string& state_dir,
-                                raft::GroupId group, raft::ReplicaId survivor,
-                                MetaEngine engine = MetaEngine::kMemory);
+// Makes `survivor`, whose state is in `state_dir`, the only member of its group, and logs the warning. No
+// process may be using the state or the log. It is safe to repeat the call after a crash. Fails with kInvalid
+// if the replica is not a member or is already the only one, and with kNotFound if `log` does not contain the
+// group.
+Result<UnsafeRecoveryReport> ForceSingleReplica(Disk& disk, raft::LogStore& log, const std::string& state_dir,
+                                                raft::GroupId group, raft::ReplicaId survivor,
+                                                MetaEngine engine = MetaEngine::kMemory);
 
-// The same for the directory of a metaserver, which it locks. kBusy: the process runs. Without
-// `yes_lose_data` kInvalid with the warning, and nothing is done.
-Result<LastResort> RecoverCopyset(Disk& disk, const std::string& dir, raft::GroupId group,
-                                  raft::ReplicaId survivor, bool yes_lose_data);
+// Does the same for a replica in the directory of a stopped metaserver. Fails with kBusy if the metaserver is
+// running. Unless `yes_lose_data` is set, does nothing and returns kInvalid with the warning.
+Result<UnsafeRecoveryReport> RecoverCopyset(Disk& disk, const std::string& dir, raft::GroupId group,
+                                            raft::ReplicaId survivor, bool yes_lose_data);
 
 }  // namespace curvefs::metaserver

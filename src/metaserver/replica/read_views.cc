@@ -5,12 +5,13 @@
 #include <utility>
 
 #include "base/bytes.h"
+#include "base/format.h"
 #include "meta/keys.h"
 
 namespace curvefs::metaserver {
 namespace {
 
-constexpr size_t kPerKey = 250;  // what a key that is kept costs beside its bytes
+constexpr size_t kOverheadPerKey = 250;  // The approximate memory overhead of a saved key, in bytes.
 
 }  // namespace
 
@@ -21,65 +22,67 @@ void ReadViews::Start(uint64_t first) {
 
 void ReadViews::Clear() {
   pins_.clear();
-  Release();
+  ResumeIfUnpaused();
 }
 
-Result<uint64_t> ReadViews::Hold(PinOwner owner, Duration time, SteadyTime now, uint64_t salt) {
+Result<uint64_t> ReadViews::Pause(PinOwner owner, Duration time, SteadyTime now, uint64_t salt) {
   if (pins_.size() >= kMaxPins)
-    return Fail(Code::kBusy, "the state is being read by " + std::to_string(kMaxPins) +
-                                 " others; try again when some have ended");
-  if (!holding_) held_since_ = now;
+    return Fail(Code::kBusy,
+                fmt::format("the copyset already serves {} full scans, such as fsck, gc or dump; retry when "
+                            "one has finished",
+                            kMaxPins));
+  if (!paused_) paused_since_ = now;
   uint64_t id = 0;
   while (id == 0 || pins_.contains(id)) id = salt + next_++;
   pins_[id] = {.owner = owner,
-               .holds = true,
-               .hold_until = std::min(now + time, held_since_ + kLongestHold),
-               .idle_until = now + kIdle,
+               .pauses = true,
+               .pause_until = std::min(now + time, paused_since_ + kMaxPause),
+               .idle_until = now + kIdleTimeout,
                .before = nullptr};
-  holding_ = true;
+  paused_ = true;
   return id;
 }
 
-void ReadViews::Take(uint64_t id) {
+void ReadViews::Capture(uint64_t id) {
   if (auto pin = pins_.find(id); pin != pins_.end())
     pin->second.before = std::make_unique<kv::Overlay>(state_);
 }
 
-ReadViews::Pin* ReadViews::Of(uint64_t id, PinOwner owner) {
+ReadViews::Pin* ReadViews::FindPin(uint64_t id, PinOwner owner) {
   auto pin = pins_.find(id);
   return pin == pins_.end() || pin->second.owner != owner ? nullptr : &pin->second;
 }
 
 Status ReadViews::Resume(uint64_t id, PinOwner owner) {
-  Pin* pin = Of(id, owner);
+  Pin* pin = FindPin(id, owner);
   if (pin == nullptr) return Code::kNotFound;
-  if (!std::exchange(pin->holds, false)) return Code::kStale;
-  Release();
+  if (!std::exchange(pin->pauses, false)) return Code::kStale;
+  ResumeIfUnpaused();
   return {};
 }
 
 const kv::View* ReadViews::Find(uint64_t id, PinOwner owner, SteadyTime now) {
-  Pin* pin = Of(id, owner);
+  Pin* pin = FindPin(id, owner);
   if (pin == nullptr) return nullptr;
-  pin->idle_until = now + kIdle;
+  pin->idle_until = now + kIdleTimeout;
   return pin->before.get();
 }
 
 void ReadViews::Drop(uint64_t id, PinOwner owner) {
-  if (Of(id, owner) == nullptr) return;
+  if (FindPin(id, owner) == nullptr) return;
   pins_.erase(id);
-  Release();
+  ResumeIfUnpaused();
 }
 
-// What waited goes on once nobody holds it. It may be held anew while it does.
-void ReadViews::Release() {
-  holding_ = std::ranges::any_of(pins_, [](const auto& pin) { return pin.second.holds; });
-  if (holding_) return;
+// A resumed callback may start a new pause.
+void ReadViews::ResumeIfUnpaused() {
+  paused_ = std::ranges::any_of(pins_, [](const auto& pin) { return pin.second.pauses; });
+  if (paused_) return;
   for (auto& then : std::exchange(waiting_, {})) then();
 }
 
-void ReadViews::Keep(Pin* pin, std::string_view key) const {
-  if (pin->changed.contains(key)) return;  // it is as it was at the first change
+void ReadViews::SaveOldValue(Pin* pin, std::string_view key) const {
+  if (pin->changed.contains(key)) return;  // Only the first old value matters.
   pin->changed.emplace(key);
   std::string value;
   const Status s = state_.Get(key, &value);
@@ -88,27 +91,27 @@ void ReadViews::Keep(Pin* pin, std::string_view key) const {
   } else {
     pin->before->Del(key);
   }
-  pin->kept += kPerKey + 2 * key.size() + value.size();
-  // A value that cannot be read must not be taken for one that is not there.
-  const bool unread = !s.ok() && s.code() != Code::kNotFound;
-  if (!unread && pin->kept <= max_kept_ / pins_.size()) return;
-  pin->before.reset();  // its reader is told, and begins anew
+  pin->saved_bytes += kOverheadPerKey + 2 * key.size() + value.size();
+  // A value that cannot be read must not appear to be absent.
+  const bool read_failed = !s.ok() && s.code() != Code::kNotFound;
+  if (!read_failed && pin->saved_bytes <= max_saved_bytes_ / pins_.size()) return;
+  pin->before.reset();  // The reader gets an error and starts over.
   pin->changed.clear();
 }
 
-void ReadViews::Before(std::string_view encoded) {
+void ReadViews::BeforeApply(std::string_view encoded) {
   for (auto& [id, pin] : pins_) {
     kv::WriteBatch::ForEachTrusted(encoded, [&](kv::RecordType, std::string_view key, std::string_view) {
       if (pin.before && key.size() >= meta::kKeyHeader && GetBe(key.data(), 4) == pin.owner.fs.value)
-        Keep(&pin, key);
+        SaveOldValue(&pin, key);
     });
   }
 }
 
 void ReadViews::Tick(SteadyTime now) {
-  for (auto& [id, pin] : pins_) pin.holds = pin.holds && now < pin.hold_until;
+  for (auto& [id, pin] : pins_) pin.pauses = pin.pauses && now < pin.pause_until;
   std::erase_if(pins_, [&](const auto& pin) { return now >= pin.second.idle_until; });
-  if (holding_) Release();
+  if (paused_) ResumeIfUnpaused();
 }
 
 }  // namespace curvefs::metaserver

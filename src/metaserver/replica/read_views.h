@@ -1,13 +1,15 @@
-// ReadViews: the state of a copyset as it was at some moments, while it goes on changing; for who reads
-// all of a file system in pieces (docs/adr/0016-checks-of-a-cluster.md).
+// ReadViews provides point-in-time views of a copyset's state, so that fsck, gc and dump can read a whole
+// file system in many requests while it is being modified (see ADR 0016). A "pin" is the handle of one view.
 //
-//   pin = pins.Hold(owner, …)  changes of clients wait from here on (WhenResumed)
-//   pins.Take(pin)             what is in the state now is what is read later
-//   pins.Resume(pin)           they go on, if nobody else holds them
-//   pins.Find(pin, …)          to read
+//   pin = views.Pause(owner, ...);  // Client mutations wait from now on.
+//   views.Capture(pin);             // The view is fixed at the current state.
+//   views.Resume(pin, owner);       // Mutations continue, unless another pin pauses them.
+//   views.Find(pin, owner, now);    // Returns the view.
 //
-// Before a batch is applied (Before), what it changes is kept as it was: nothing is copied ahead of that, and
-// whoever does not read pays nothing. Only a leader has pins. On the loop of the copyset.
+// The pause lets a client capture views of several copysets that are consistent with each other. Views are
+// copy-on-write: BeforeApply saves the old value of each key that a batch modifies.
+//
+// Only the leader has pins. Not thread-safe; it belongs to the event loop of the copyset.
 #pragma once
 
 #include <cstddef>
@@ -31,68 +33,71 @@ namespace curvefs::metaserver {
 // Only its owner can read, resume or drop a pin. To any other caller the pin does not exist.
 struct PinOwner {
   FsId fs;
-  uint64_t principal = 0;  // identifies the caller's token (MetaTarget::principal)
+  uint64_t principal = 0;  // Identifies the caller's token (MetaTarget::principal).
   friend bool operator==(const PinOwner&, const PinOwner&) = default;
 };
 
 class ReadViews {
  public:
-  static constexpr Duration kLongestHold = std::chrono::seconds(5);
-  static constexpr Duration kIdle = std::chrono::seconds(60);  // a pin that nobody reads for so long goes
-  static constexpr size_t kMaxKept = size_t{256} << 20;
+  static constexpr Duration kMaxPause = std::chrono::seconds(5);
+  // A pin expires if it is not read for this long.
+  static constexpr Duration kIdleTimeout = std::chrono::seconds(60);
+  static constexpr size_t kMaxSavedBytes = size_t{256} << 20;
   static constexpr size_t kMaxPins = 16;
 
-  // A pin that comes to keep more than its part of `max_kept` bytes goes.
-  explicit ReadViews(const kv::View& state, size_t max_kept = kMaxKept)
-      : state_(state), max_kept_(max_kept) {}
+  // The pins share `max_saved_bytes` equally. A pin that exceeds its share loses its view.
+  explicit ReadViews(const kv::View& state, size_t max_saved_bytes = kMaxSavedBytes)
+      : state_(state), max_saved_bytes_(max_saved_bytes) {}
 
-  // A new leader: numbers from `first` on, that no other leader has given out.
+  // Starts a term. Pin ids count up from `first`, which no earlier leader may have reached.
   void Start(uint64_t first);
-  // What waits goes on.
+  // Drops all pins and resumes waiting mutations.
   void Clear();
 
-  // kBusy: there are kMaxPins. Changes wait for kLongestHold at most, whoever holds them.
-  // The id of the pin is a counter plus `salt`.
-  Result<uint64_t> Hold(PinOwner owner, Duration time, SteadyTime now, uint64_t salt = 0);
-  void Take(uint64_t pin);
-  // kStale: changes have not waited all the time. kNotFound: there is no such pin.
+  // Creates a pin that pauses mutations for at most `time`. Overlapping pauses last at most kMaxPause in
+  // total. The id of the pin is a counter plus `salt`. Fails with kBusy at kMaxPins.
+  Result<uint64_t> Pause(PinOwner owner, Duration time, SteadyTime now, uint64_t salt = 0);
+  void Capture(uint64_t pin);
+  // Ends the pin's pause. Fails with kStale if the pause had already ended, and with kNotFound if the pin
+  // does not exist.
   Status Resume(uint64_t pin, PinOwner owner);
-  // Null: there is no such pin (any more).
+  // Returns null if the pin does not exist, is not captured yet, or has lost its view.
   const kv::View* Find(uint64_t pin, PinOwner owner, SteadyTime now);
   void Drop(uint64_t pin, PinOwner owner);
 
-  // Whether changes of clients wait. Each looks here before it is evaluated, also for another time.
-  bool holding() const { return holding_; }
+  // Returns true if client mutations must wait. Check this before every evaluation, including repeated ones.
+  bool paused() const { return paused_; }
+  // Runs `then` now, or when the pause ends.
   void WhenResumed(std::function<void()> then) {
-    if (!holding_) return then();
+    if (!paused_) return then();
     waiting_.push_back(std::move(then));
   }
 
   bool empty() const { return pins_.empty(); }
-  // A batch is about to be applied to the state.
-  void Before(std::string_view encoded);
-  // Holds and pins come to their end.
+  // Must be called before each batch is applied to the state.
+  void BeforeApply(std::string_view encoded);
+  // Expires pauses and idle pins.
   void Tick(SteadyTime now);
 
  private:
   struct Pin {
     PinOwner owner;
-    bool holds = false;
-    SteadyTime hold_until{}, idle_until{};
-    std::unique_ptr<kv::Overlay> before;         // null: not taken yet, or too large
-    std::set<std::string, std::less<>> changed;  // the keys in it
-    size_t kept = 0;                             // bytes
+    bool pauses = false;
+    SteadyTime pause_until{}, idle_until{};
+    std::unique_ptr<kv::Overlay> before;  // The old values. Null before Capture, or if the view is lost.
+    std::set<std::string, std::less<>> changed;  // The keys in `before`.
+    size_t saved_bytes = 0;
   };
-  Pin* Of(uint64_t pin, PinOwner owner);
-  void Keep(Pin* pin, std::string_view key) const;
-  void Release();
+  Pin* FindPin(uint64_t pin, PinOwner owner);
+  void SaveOldValue(Pin* pin, std::string_view key) const;
+  void ResumeIfUnpaused();
 
   const kv::View& state_;
-  const size_t max_kept_;
+  const size_t max_saved_bytes_;
   uint64_t next_ = 1;
   std::map<uint64_t, Pin> pins_;
-  bool holding_ = false;
-  SteadyTime held_since_{};  // while holding_
+  bool paused_ = false;
+  SteadyTime paused_since_{};  // Valid while paused_.
   std::vector<std::function<void()>> waiting_;
 };
 

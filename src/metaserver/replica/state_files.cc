@@ -6,20 +6,21 @@
 #include <vector>
 
 #include "base/bytes.h"
+#include "base/format.h"
 #include "base/log.h"
 #include "kv/packed_dir.h"
 #include "kv/snapshot.h"
-#include "metaserver/replica/replicated_copyset.h"
+#include "metaserver/replica/state_machine.h"
 #include "raft/message.h"
 
 namespace curvefs::metaserver {
 
 Result<raft::SnapshotMeta> PositionOf(const kv::KVStore& store) {
   std::string value;
-  Status s = store.Get(ReplicatedCopyset::kMembersKey, &value);
+  Status s = store.Get(CopysetStateMachine::kMembersKey, &value);
   if (s.code() == Code::kNotFound) {
     if (store.applied() == 0) return raft::SnapshotMeta();
-    return Fail(Code::kCorrupt, "the state of a copyset does not say who its members are");
+    return Fail(Code::kCorrupt, "the state of the copyset has no Raft membership record");
   }
   RETURN_IF_ERROR(s);
   ASSIGN_OR_RETURN(raft::SnapshotMeta meta, raft::DecodeMeta(value));
@@ -29,22 +30,25 @@ Result<raft::SnapshotMeta> PositionOf(const kv::KVStore& store) {
 
 namespace {
 
-Status OtherEngine(const std::string& where) {
+Status WrongEngineError(const std::string& where) {
   return {Code::kInvalid,
-          where +
-              ": what came is not the state of this engine; all replicas of a copyset need the "
-              "same --meta-engine"};
+          fmt::format("cannot receive a Raft snapshot into {}: it is from another metadata engine; all "
+                      "replicas of a copyset need the same --meta-engine",
+                      where)};
 }
 
-bool BeginsLike(std::string_view bytes, std::string_view magic) {
+bool MatchesMagic(std::string_view bytes, std::string_view magic) {
   return bytes.substr(0, magic.size()) == magic.substr(0, bytes.size());
 }
 
-Status OtherCame(const std::string& where) {
-  return {Code::kCorrupt, where + ": another snapshot came than was announced"};
+Status WrongSnapshotError(const std::string& where) {
+  return {Code::kCorrupt,
+          fmt::format("the Raft snapshot received into {} does not have the index, term and members that the "
+                      "leader announced",
+                      where)};
 }
 
-// ---- Memory: one file
+// ---- Memory engine
 
 class FileReader final : public raft::SnapshotReader {
  public:
@@ -67,7 +71,7 @@ class FileSink final : public raft::SnapshotSink {
  public:
   FileSink(std::unique_ptr<File> file, std::string path) : file_(std::move(file)), path_(std::move(path)) {}
   Status Append(std::string_view bytes) override {
-    if (size_ == 0 && !BeginsLike(bytes, kv::kSnapshotMagic)) return OtherEngine(path_);
+    if (size_ == 0 && !MatchesMagic(bytes, kv::kSnapshotMagic)) return WrongEngineError(path_);
     RETURN_IF_ERROR(file_->Write(size_, bytes));
     size_ += bytes.size();
     return {};
@@ -80,15 +84,17 @@ class FileSink final : public raft::SnapshotSink {
   uint64_t size_ = 0;
 };
 
-// Where the state in a snapshot file stands. The whole file is verified.
+// Verifies a whole snapshot file and returns its index, term and membership.
 Result<raft::SnapshotMeta> PositionOfFile(Disk& disk, const std::string& path) {
   std::string members, applied;
   RETURN_IF_ERROR(kv::ReadSnapshot(disk, path, [&](std::string_view key, std::string_view value) {
-    if (key == ReplicatedCopyset::kMembersKey) members = value;
+    if (key == CopysetStateMachine::kMembersKey) members = value;
     if (key == kv::kAppliedKey) applied = value;
   }));
   if (members.empty() || applied.size() != sizeof(raft::Index))
-    return Fail(Code::kCorrupt, path + " is not the state of a copyset");
+    return Fail(
+        Code::kCorrupt,
+        fmt::format("{} is not a copyset snapshot: it has no Raft membership or applied index", path));
   ASSIGN_OR_RETURN(raft::SnapshotMeta meta, raft::DecodeMeta(members));
   meta.index = GetLe<raft::Index>(applied.data());
   return meta;
@@ -97,11 +103,14 @@ Result<raft::SnapshotMeta> PositionOfFile(Disk& disk, const std::string& path) {
 class MemoryFiles final : public StateFiles {
  public:
   MemoryFiles(Disk& disk, const std::string& dir)
-      : disk_(disk), dir_(dir), store_dir_(dir + "/store"), arriving_(dir + "/incoming/snapshot") {}
+      : disk_(disk), dir_(dir), store_dir_(dir + "/store"), incoming_(dir + "/incoming/snapshot") {}
 
   Result<std::unique_ptr<kv::KVStore>> Load() override {
     ASSIGN_OR_RETURN(const bool other, disk_.Exists(dir_ + "/db"));
-    if (other) return Fail(Code::kInvalid, dir_ + " holds a state of the rocksdb engine");
+    if (other) {
+      return Fail(Code::kInvalid,
+                  fmt::format("{} was created by the rocksdb engine; use --meta-engine rocksdb", dir_));
+    }
     for (const std::string& path : {store_dir_, dir_ + "/incoming"}) RETURN_IF_ERROR(disk_.MakeDir(path));
     RETURN_IF_ERROR(disk_.SyncDir(dir_));
     auto store = kv::MakeMemoryStore(disk_, store_dir_);
@@ -109,26 +118,26 @@ class MemoryFiles final : public StateFiles {
     return store;
   }
 
-  Result<std::unique_ptr<raft::SnapshotReader>> Give(const raft::SnapshotMeta& saved) override {
+  Result<std::unique_ptr<raft::SnapshotReader>> OpenSnapshot(const raft::SnapshotMeta& saved) override {
     ASSIGN_OR_RETURN(auto file, disk_.Open(store_dir_ + "/snapshot", Disk::Mode::kRead));
     return std::make_unique<FileReader>(saved, std::move(file));
   }
-  Status Prepare(kv::KVStore&) override { return {}; }
+  Status PrepareSnapshot(kv::KVStore&) override { return {}; }
 
-  Result<std::unique_ptr<raft::SnapshotSink>> Take() override {
-    // A new file, never the old one emptied: after a crash that could be the installed snapshot under its old
-    // name.
-    if (Status s = disk_.Remove(arriving_); !s.ok() && s.code() != Code::kNotFound) return Fail(s);
-    ASSIGN_OR_RETURN(auto file, disk_.Open(arriving_, Disk::Mode::kCreateNew));
-    return std::make_unique<FileSink>(std::move(file), arriving_);
+  Result<std::unique_ptr<raft::SnapshotSink>> ReceiveSnapshot() override {
+    // Never truncate the old file. After a crash during Install, it could be the installed snapshot under its
+    // former name.
+    if (Status s = disk_.Remove(incoming_); !s.ok() && s.code() != Code::kNotFound) return Fail(s);
+    ASSIGN_OR_RETURN(auto file, disk_.Open(incoming_, Disk::Mode::kCreateNew));
+    return std::make_unique<FileSink>(std::move(file), incoming_);
   }
 
   Result<std::unique_ptr<kv::KVStore>> Install(raft::SnapshotSink& sink,
                                                const raft::SnapshotMeta& announced) override {
     RETURN_IF_ERROR(static_cast<FileSink&>(sink).Sync());
-    ASSIGN_OR_RETURN(const raft::SnapshotMeta came, PositionOfFile(disk_, arriving_));
-    if (came != announced) return Fail(OtherCame(arriving_));
-    RETURN_IF_ERROR(disk_.Rename(arriving_, store_dir_ + "/snapshot"));
+    ASSIGN_OR_RETURN(const raft::SnapshotMeta received, PositionOfFile(disk_, incoming_));
+    if (received != announced) return Fail(WrongSnapshotError(incoming_));
+    RETURN_IF_ERROR(disk_.Rename(incoming_, store_dir_ + "/snapshot"));
     RETURN_IF_ERROR(disk_.SyncDir(store_dir_));
     auto store = kv::MakeMemoryStore(disk_, store_dir_);
     RETURN_IF_ERROR(store->Load());
@@ -138,14 +147,14 @@ class MemoryFiles final : public StateFiles {
 
  private:
   Disk& disk_;
-  const std::string dir_, store_dir_, arriving_;
+  const std::string dir_, store_dir_, incoming_;
 };
 
-// ---- RocksDB: a directory
+// ---- RocksDB engine
 
-constexpr std::string_view kDb = "db-", kCopy = "copy-";
+constexpr std::string_view kDbPrefix = "db-", kCheckpointPrefix = "copy-";
 
-// A directory of files only.
+// Removes a directory that contains only files.
 Status RemoveTree(Disk& disk, const std::string& dir) {
   auto names = disk.List(dir);
   if (!names) return names.error().code() == Code::kNotFound ? Status() : names.error();
@@ -153,19 +162,20 @@ Status RemoveTree(Disk& disk, const std::string& dir) {
   return disk.RemoveDir(dir);
 }
 
-void RemoveOrSay(Disk& disk, const std::string& dir) {
+void RemoveTreeOrWarn(Disk& disk, const std::string& dir) {
   if (Status s = RemoveTree(disk, dir); !s.ok())
-    Log(LogLevel::kWarning, dir + " is left over, and goes at the next start: " + s.ToString());
+    LogWarning("failed to remove an obsolete state directory; the next start will retry",
+               {{"path", dir}, {"error", s}});
 }
 
-// A checkpoint; its files go with the last who reads it.
-class Copy {
+// Owns a checkpoint directory, which is shared by its readers and deleted with the last of them.
+class CheckpointDir {
  public:
-  Copy(Disk& disk, std::string dir, raft::SnapshotMeta meta)
+  CheckpointDir(Disk& disk, std::string dir, raft::SnapshotMeta meta)
       : disk_(disk), dir_(std::move(dir)), meta_(std::move(meta)) {}
-  ~Copy() { RemoveOrSay(disk_, dir_); }
-  Copy(const Copy&) = delete;
-  Copy& operator=(const Copy&) = delete;
+  ~CheckpointDir() { RemoveTreeOrWarn(disk_, dir_); }
+  CheckpointDir(const CheckpointDir&) = delete;
+  CheckpointDir& operator=(const CheckpointDir&) = delete;
   const std::string& dir() const { return dir_; }
   const raft::SnapshotMeta& meta() const { return meta_; }
 
@@ -175,15 +185,15 @@ class Copy {
   const raft::SnapshotMeta meta_;
 };
 
-class CopyReader final : public raft::SnapshotReader {
+class CheckpointReader final : public raft::SnapshotReader {
  public:
-  CopyReader(std::shared_ptr<Copy> copy, std::unique_ptr<kv::PackReader> pack)
+  CheckpointReader(std::shared_ptr<CheckpointDir> copy, std::unique_ptr<kv::PackReader> pack)
       : copy_(std::move(copy)), pack_(std::move(pack)) {}
   const raft::SnapshotMeta& meta() const override { return copy_->meta(); }
   Result<std::string> Read(uint64_t offset, size_t n) override { return pack_->Read(offset, n); }
 
  private:
-  const std::shared_ptr<Copy> copy_;
+  const std::shared_ptr<CheckpointDir> copy_;
   const std::unique_ptr<kv::PackReader> pack_;
 };
 
@@ -191,7 +201,7 @@ class DirSink final : public raft::SnapshotSink {
  public:
   DirSink(Disk& disk, const std::string& dir) : unpacker_(disk, dir), dir_(dir) {}
   Status Append(std::string_view bytes) override {
-    if (!std::exchange(begun_, true) && !BeginsLike(bytes, kv::kPackMagic)) return OtherEngine(dir_);
+    if (!std::exchange(begun_, true) && !MatchesMagic(bytes, kv::kPackMagic)) return WrongEngineError(dir_);
     return unpacker_.Append(bytes);
   }
   Status Finish() { return unpacker_.Finish(); }
@@ -209,35 +219,42 @@ class RocksFiles final : public StateFiles {
 
   Result<std::unique_ptr<kv::KVStore>> Load() override {
     ASSIGN_OR_RETURN(const bool other, disk_.Exists(dir_ + "/store/snapshot"));
-    if (other) return Fail(Code::kInvalid, dir_ + " holds a state of the memory engine");
+    if (other) {
+      return Fail(Code::kInvalid,
+                  fmt::format("{} was created by the memory engine; use --meta-engine memory", dir_));
+    }
     auto text = disk_.ReadWholeFile(current_, 64);
     if (!text && text.error().code() != Code::kNotFound) return Fail(text.error());
     if (text) {
-      const auto number = Number(*text, kDb);
-      if (!number) return Fail(Code::kCorrupt, current_ + " is not the name of a database");
+      const auto number = ParseNumber(*text, kDbPrefix);
+      if (!number)
+        return Fail(Code::kCorrupt,
+                    fmt::format("{} is corrupt: it must contain a name such as db-1", current_));
       number_ = *number;
     }
     if (!rocks_.read_only) RETURN_IF_ERROR(RemoveLeftovers());
     ASSIGN_OR_RETURN(auto store, Open(number_));
-    // Nothing was acknowledged before this name counts.
-    if (!text && !rocks_.read_only) RETURN_IF_ERROR(disk_.WriteFileAtomically(current_, Name(kDb, number_)));
+    // The name must be durable before any entry is acknowledged.
+    if (!text && !rocks_.read_only)
+      RETURN_IF_ERROR(disk_.WriteFileAtomically(current_, Name(kDbPrefix, number_)));
     return store;
   }
 
-  Result<std::unique_ptr<raft::SnapshotReader>> Give(const raft::SnapshotMeta& saved) override {
-    // One that somebody reads is as good as a new one, unless the log has been trimmed behind it.
-    std::shared_ptr<Copy> copy = ready_ ? std::exchange(ready_, nullptr) : given_.lock();
-    if (!copy || copy->meta().index < saved.index) return Fail(Code::kBusy, "a copy of the state is made");
+  Result<std::unique_ptr<raft::SnapshotReader>> OpenSnapshot(const raft::SnapshotMeta& saved) override {
+    // Share a checkpoint that is being sent already, unless the log has been trimmed past it.
+    std::shared_ptr<CheckpointDir> copy = ready_ ? std::exchange(ready_, nullptr) : in_use_.lock();
+    if (!copy || copy->meta().index < saved.index)
+      return Fail(Code::kBusy, "a checkpoint of the state is being created; retry later");
     ASSIGN_OR_RETURN(auto pack, kv::PackReader::Open(disk_, copy->dir()));
-    given_ = copy;
-    return std::make_unique<CopyReader>(std::move(copy), std::move(pack));
+    in_use_ = copy;
+    return std::make_unique<CheckpointReader>(std::move(copy), std::move(pack));
   }
 
-  Status Prepare(kv::KVStore& store) override {
+  Status PrepareSnapshot(kv::KVStore& store) override {
     ready_.reset();
-    const std::string dir = dir_ + "/" + Name(kCopy, ++copies_);
+    const std::string dir = dir_ + "/" + Name(kCheckpointPrefix, ++checkpoints_);
     RETURN_IF_ERROR(store.Checkpoint(dir));
-    // Where it stands is known to itself only: changes went on.
+    // Entries were applied concurrently, so read the position from the checkpoint itself.
     Result<raft::SnapshotMeta> meta = [&]() -> Result<raft::SnapshotMeta> {
       kv::RocksOptions options = rocks_;
       options.read_only = true;
@@ -246,15 +263,15 @@ class RocksFiles final : public StateFiles {
       return PositionOf(*copy);
     }();
     if (meta) {
-      ready_ = std::make_shared<Copy>(disk_, dir, *std::move(meta));
+      ready_ = std::make_shared<CheckpointDir>(disk_, dir, *std::move(meta));
       return {};
     }
-    RemoveOrSay(disk_, dir);
+    RemoveTreeOrWarn(disk_, dir);
     return meta.error();
   }
 
-  Result<std::unique_ptr<raft::SnapshotSink>> Take() override {
-    const std::string dir = dir_ + "/" + Name(kDb, number_ + 1);
+  Result<std::unique_ptr<raft::SnapshotSink>> ReceiveSnapshot() override {
+    const std::string dir = dir_ + "/" + Name(kDbPrefix, number_ + 1);
     RETURN_IF_ERROR(RemoveTree(disk_, dir));
     RETURN_IF_ERROR(disk_.MakeDir(dir));
     return std::make_unique<DirSink>(disk_, dir);
@@ -262,28 +279,28 @@ class RocksFiles final : public StateFiles {
 
   Result<std::unique_ptr<kv::KVStore>> Install(raft::SnapshotSink& sink,
                                                const raft::SnapshotMeta& announced) override {
-    const std::string dir = dir_ + "/" + Name(kDb, number_ + 1);
+    const std::string dir = dir_ + "/" + Name(kDbPrefix, number_ + 1);
     RETURN_IF_ERROR(static_cast<DirSink&>(sink).Finish());
     RETURN_IF_ERROR(disk_.SyncDir(dir_));
     ASSIGN_OR_RETURN(auto store, Open(number_ + 1));
     RETURN_IF_ERROR(store->Verify());
-    ASSIGN_OR_RETURN(const raft::SnapshotMeta came, PositionOf(*store));
-    if (came != announced) return Fail(OtherCame(dir));
-    RETURN_IF_ERROR(disk_.WriteFileAtomically(current_, Name(kDb, number_ + 1)));
+    ASSIGN_OR_RETURN(const raft::SnapshotMeta received, PositionOf(*store));
+    if (received != announced) return Fail(WrongSnapshotError(dir));
+    RETURN_IF_ERROR(disk_.WriteFileAtomically(current_, Name(kDbPrefix, number_ + 1)));
     ++number_;
     return store;
   }
 
   void Discard(std::unique_ptr<kv::KVStore> old) override {
     old.reset();
-    RemoveOrSay(disk_, dir_ + "/" + Name(kDb, number_ - 1));
+    RemoveTreeOrWarn(disk_, dir_ + "/" + Name(kDbPrefix, number_ - 1));
   }
 
  private:
   static std::string Name(std::string_view prefix, uint64_t number) {
     return std::string(prefix) + std::to_string(number);
   }
-  static std::optional<uint64_t> Number(std::string_view name, std::string_view prefix) {
+  static std::optional<uint64_t> ParseNumber(std::string_view name, std::string_view prefix) {
     if (!name.starts_with(prefix)) return std::nullopt;
     name.remove_prefix(prefix.size());
     uint64_t number = 0;
@@ -293,7 +310,7 @@ class RocksFiles final : public StateFiles {
   }
 
   Result<std::unique_ptr<kv::KVStore>> Open(uint64_t number) {
-    auto store = kv::MakeRocksStore(dir_ + "/" + Name(kDb, number), rocks_);
+    auto store = kv::MakeRocksStore(dir_ + "/" + Name(kDbPrefix, number), rocks_);
     RETURN_IF_ERROR(store->Load());
     if (!rocks_.read_only) RETURN_IF_ERROR(disk_.SyncDir(dir_));
     return store;
@@ -302,9 +319,9 @@ class RocksFiles final : public StateFiles {
   Status RemoveLeftovers() {
     ASSIGN_OR_RETURN(const auto names, disk_.List(dir_));
     for (const std::string& name : names) {
-      const auto db = Number(name, kDb);
-      // A checkpoint under way ends in .tmp.
-      if ((db && *db != number_) || name.starts_with(kCopy))
+      const auto db = ParseNumber(name, kDbPrefix);
+      // The prefix also matches unfinished checkpoints, which end in .tmp.
+      if ((db && *db != number_) || name.starts_with(kCheckpointPrefix))
         RETURN_IF_ERROR(RemoveTree(disk_, dir_ + "/" + name));
     }
     return {};
@@ -313,9 +330,9 @@ class RocksFiles final : public StateFiles {
   Disk& disk_;
   const std::string dir_, current_;
   const kv::RocksOptions rocks_;
-  uint64_t number_ = 1, copies_ = 0;
-  std::shared_ptr<Copy> ready_;  // until somebody wants it
-  std::weak_ptr<Copy> given_;
+  uint64_t number_ = 1, checkpoints_ = 0;
+  std::shared_ptr<CheckpointDir> ready_;  // Retains a new checkpoint until its first reader opens it.
+  std::weak_ptr<CheckpointDir> in_use_;
 };
 
 }  // namespace

@@ -1,14 +1,14 @@
-// StateFiles: how a replica keeps its state on disk, and how it gives and takes it whole (docs/FORMATS.md
-// "The directory of a metaserver", docs/adr/0010). Below the directory of the copyset:
+// StateFiles manages the files that hold a replica's state, and sends and receives them as Raft snapshots
+// (see ADR 0010 and docs/reference/formats.md). The paths are relative to the directory of the copyset.
 //
-//   memory    store/snapshot      the state, as of the last Save; this very file goes to a replica that is
-//                                 behind
-//             incoming/snapshot   one that arrives
-//   rocksdb   db                  the name of the database that counts
-//             db-N/               that database; it is the state as of the last flush. A higher N: one
-//             arrives copy-N/             a checkpoint of it (hard links), made when a replica needs one, and
-//             gone when
-//                                 the last has it; it goes as a packed directory (kv/packed_dir.h)
+// Memory engine:
+//   store/snapshot      the state as of the last Save; also sent to lagging replicas
+//   incoming/snapshot   a Raft snapshot that is being received
+//
+// RocksDB engine:
+//   db                  the name of the current database
+//   db-N/               that database; a higher N is a Raft snapshot that is being received
+//   copy-N/             a checkpoint for lagging replicas, sent as in kv/packed_dir.h
 #pragma once
 
 #include <memory>
@@ -21,33 +21,38 @@
 
 namespace curvefs::metaserver {
 
-// Where a state stands: index, term, members; from the pairs that it has of its own. kCorrupt.
+// Returns the applied index, the term and the membership that a store records. Fails with kCorrupt if they
+// are missing.
 Result<raft::SnapshotMeta> PositionOf(const kv::KVStore& store);
 
+// Not thread-safe. The methods that block may run on another thread, but not concurrently with each other.
 class StateFiles {
  public:
   virtual ~StateFiles() = default;
 
-  // The state that is durable; an empty one if there is none. Once, before all else. Blocks. kInvalid:
-  // another engine's is there.
+  // Opens the durable state, or an empty one if there is none. Call it once, first. Blocks. Fails with
+  // kInvalid if the directory belongs to the other engine.
   virtual Result<std::unique_ptr<kv::KVStore>> Load() = 0;
 
-  // The newest state that can be given away, at least that of `saved`. kBusy: none is ready, Prepare first.
-  virtual Result<std::unique_ptr<raft::SnapshotReader>> Give(const raft::SnapshotMeta& saved) = 0;
-  // Blocks, on whatever thread, while Apply goes on; alone among the functions here.
-  virtual Status Prepare(kv::KVStore& store) = 0;
+  // Opens a Raft snapshot that is at least as new as `saved`. Fails with kBusy if PrepareSnapshot must run
+  // first.
+  virtual Result<std::unique_ptr<raft::SnapshotReader>> OpenSnapshot(const raft::SnapshotMeta& saved) = 0;
+  // Creates a checkpoint of `store`, which may be modified concurrently. Blocks.
+  virtual Status PrepareSnapshot(kv::KVStore& store) = 0;
 
-  // A place for a state that arrives. One at a time: what came before is forgotten.
-  virtual Result<std::unique_ptr<raft::SnapshotSink>> Take() = 0;
-  // What arrived is whole, and the one that was announced, and is durable and counts from now on. On failure
-  // nothing has changed. Blocks, on whatever thread, while the old store is read.
+  // Returns a sink for an incoming Raft snapshot, and discards any earlier incomplete one.
+  virtual Result<std::unique_ptr<raft::SnapshotSink>> ReceiveSnapshot() = 0;
+  // Verifies that the received snapshot is complete and matches `announced`, durably makes it the current
+  // state, and opens it. If verification fails, the old state stays current. Blocks; the old store may be
+  // read concurrently.
   virtual Result<std::unique_ptr<kv::KVStore>> Install(raft::SnapshotSink& sink,
                                                        const raft::SnapshotMeta& announced) = 0;
-  // Closes a store that was replaced, and deletes what it leaves. Blocks, on whatever thread.
+  // Closes the store that Install replaced and deletes its files. Blocks.
   virtual void Discard(std::unique_ptr<kv::KVStore> old) = 0;
 };
 
-// `dir` exists. `disk` outlives it and what it gives; RocksDB uses the machine's own.
+// `dir` must exist. `disk` must outlive the result and everything that it returns. RocksDB bypasses `disk`
+// and uses the real file system.
 std::unique_ptr<StateFiles> MakeStateFiles(MetaEngine engine, Disk& disk, const std::string& dir,
                                            const kv::RocksOptions& rocks);
 

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/format.h"
 #include "base/limits.h"
 
 namespace curvefs::metaserver {
@@ -10,13 +11,13 @@ void LockTable::Clear() {
   holders_.clear();
   files_.clear();
   append_waiters_.clear();
-  expected_ = 0;
+  awaiting_replay_ = 0;
 }
 
-void LockTable::Expect(const std::vector<SessionTable::Info>& sessions) {
+void LockTable::ExpectReplay(const std::vector<SessionTable::Info>& sessions) {
   Clear();
-  for (const auto& info : sessions) holders_[info.session].expected = true;
-  expected_ = sessions.size();
+  for (const auto& info : sessions) holders_[info.session].must_replay = true;
+  awaiting_replay_ = sessions.size();
 }
 
 void LockTable::DropAll(uint64_t session, Holder* holder) {
@@ -29,21 +30,23 @@ void LockTable::DropAll(uint64_t session, Holder* holder) {
   holder->locks = 0;
 }
 
-void LockTable::Ended(uint64_t session) {
+void LockTable::RemoveSession(uint64_t session) {
   auto it = holders_.find(session);
   if (it == holders_.end()) return;
   DropAll(session, &it->second);
-  if (it->second.expected) --expected_;
+  if (it->second.must_replay) --awaiting_replay_;
   holders_.erase(it);
 }
 
-Status LockTable::Number(Holder* holder, uint64_t order) const {
-  if (order < holder->order) return {Code::kBusy, "a later lock request of the session came before this one"};
+Status LockTable::CheckOrder(Holder* holder, uint64_t order) const {
+  if (order < holder->order)
+    return {Code::kBusy,
+            "the lock request is stale: a later request of the same session has already arrived"};
   holder->order = order;
   return {};
 }
 
-void LockTable::Change(Holder* holder, OpenFile file, const meta::FileLock& lock) {
+void LockTable::ApplyLock(Holder* holder, OpenFile file, const meta::FileLock& lock) {
   meta::FileLocks& locks = files_[file];
   auto own = [&] {
     return static_cast<size_t>(std::ranges::count(locks.all(), lock.session, &meta::FileLock::session));
@@ -59,12 +62,14 @@ void LockTable::Change(Holder* holder, OpenFile file, const meta::FileLock& lock
   if (locks.empty()) files_.erase(file);
 }
 
-// A busy appender asks again as soon as it has given the lock back; one who polls would hardly ever get it.
+// A busy appender requests the lock again as soon as it has released it, which would starve waiters that
+// poll.
 bool LockTable::MayAppend(OpenFile file, const meta::FileLock& lock, SteadyTime now) {
-  constexpr Duration kOthersAfter = std::chrono::milliseconds(10);
-  constexpr Duration kGoneAfter = std::chrono::milliseconds(150);  // longer than a waiter pauses
+  constexpr Duration kYieldAfter = std::chrono::milliseconds(10);
+  constexpr Duration kWaiterTimeout =
+      std::chrono::milliseconds(150);  // Longer than a waiter's polling interval.
   auto it = append_waiters_.find(file);
-  if (it != append_waiters_.end() && now - it->second.last > kGoneAfter) {
+  if (it != append_waiters_.end() && now - it->second.last > kWaiterTimeout) {
     append_waiters_.erase(std::exchange(it, append_waiters_.end()));
   }
   if (const meta::FileLock* held = Conflict(file, lock)) {
@@ -73,26 +78,26 @@ bool LockTable::MayAppend(OpenFile file, const meta::FileLock& lock, SteadyTime 
     return false;
   }
   if (it == append_waiters_.end()) return true;
-  if (it->second.behind == lock.session) return now - it->second.first < kOthersAfter;
+  if (it->second.last_holder == lock.session) return now - it->second.first < kYieldAfter;
   append_waiters_.erase(it);
   return true;
 }
 
 Status LockTable::Set(uint64_t order, OpenFile file, const meta::FileLock& lock, SteadyTime now) {
   Holder& holder = holders_[lock.session];
-  if (holder.expected) return {Code::kUnavailable, "the session has not yet said what it holds"};
-  RETURN_IF_ERROR(Number(&holder, order));
-  // flock(2): to change a lock is to give the old one up first, so that two who change do not wait for each
-  // other.
+  if (holder.must_replay)
+    return {Code::kUnavailable, "the session must replay its locks after the failover first"};
+  RETURN_IF_ERROR(CheckOrder(&holder, order));
+  // As in flock(2), a conversion first releases the old lock, so that two conversions cannot deadlock.
   if (lock.kind == meta::LockKind::kWhole && lock.type != meta::LockType::kUnlock) {
     meta::FileLock old = lock;
     old.type = meta::LockType::kUnlock;
     if (Conflict(file, lock) != nullptr) {
-      Change(&holder, file, old);
+      ApplyLock(&holder, file, old);
       return Code::kWouldBlock;
     }
   }
-  // Who has it already asks again if the answer was lost, and must not be told to wait for its own waiter.
+  // The holder retries if the reply was lost, and must not be queued behind its own waiters.
   const auto has = [&](const meta::FileLock& held) {
     return held.kind == lock.kind && held.session == lock.session;
   };
@@ -109,43 +114,45 @@ Status LockTable::Set(uint64_t order, OpenFile file, const meta::FileLock& lock,
   if (holder.locks >= kMaxSessionLocks &&
       (lock.type != meta::LockType::kUnlock ||
        (it != files_.end() && std::ranges::any_of(it->second.all(), splits))))
-    return {Code::kNoMemory, "the session has " + std::to_string(kMaxSessionLocks) + " locks"};
+    return {Code::kNoMemory, fmt::format("the session has reached its limit of {} locks", kMaxSessionLocks)};
   if (lock.type != meta::LockType::kUnlock) {
     if (it != files_.end() && it->second.size() >= kMaxLocks)
-      return {Code::kNoMemory, "there are " + std::to_string(kMaxLocks) + " locks on the file"};
+      return {Code::kNoMemory,
+              fmt::format("inode {} has reached its limit of {} locks", file.inode, kMaxLocks)};
     if (holder.files.size() >= kMaxLocks)
-      return {Code::kNoMemory, "the session has locks on " + std::to_string(kMaxLocks) + " files"};
+      return {Code::kNoMemory,
+              fmt::format("the session has reached its limit of {} locked files", kMaxLocks)};
   }
-  Change(&holder, file, lock);
+  ApplyLock(&holder, file, lock);
   return {};
 }
 
-Result<std::vector<size_t>> LockTable::SayAgain(
-    uint64_t session, uint64_t order, const std::vector<std::pair<OpenFile, meta::FileLock>>& held) {
+Result<std::vector<size_t>> LockTable::Replay(uint64_t session, uint64_t order,
+                                              const std::vector<std::pair<OpenFile, meta::FileLock>>& held) {
   Holder& holder = holders_[session];
-  RETURN_IF_ERROR(Number(&holder, order));
+  RETURN_IF_ERROR(CheckOrder(&holder, order));
   DropAll(session, &holder);
-  struct OfFile {
+  struct FileReplay {
     std::vector<meta::FileLock> locks;
-    std::vector<size_t> places;  // in `held`
+    std::vector<size_t> indexes;  // Into `held`.
   };
-  std::map<OpenFile, OfFile> said;
+  std::map<OpenFile, FileReplay> by_file;
   for (size_t i = 0; const auto& [file, lock] : held) {
-    OfFile& of = said[file];
+    FileReplay& of = by_file[file];
     of.locks.push_back(lock);
-    of.places.push_back(i++);
+    of.indexes.push_back(i++);
   }
   std::vector<size_t> lost;
-  for (const auto& [file, of] : said) {
+  for (const auto& [file, of] : by_file) {
     meta::FileLocks& locks = files_[file];
     const size_t before = locks.size();
-    for (const size_t i : locks.AddAll(of.locks)) lost.push_back(of.places[i]);
+    for (const size_t i : locks.AddAll(of.locks)) lost.push_back(of.indexes[i]);
     holder.locks += locks.size() - before;
     if (locks.size() > before) holder.files.insert(file);
     if (locks.empty()) files_.erase(file);
   }
-  if (holder.expected) --expected_;
-  holder.expected = false;
+  if (holder.must_replay) --awaiting_replay_;
+  holder.must_replay = false;
   return lost;
 }
 
@@ -154,10 +161,10 @@ const meta::FileLock* LockTable::Conflict(OpenFile file, const meta::FileLock& w
   return it == files_.end() ? nullptr : it->second.Conflict(wanted);
 }
 
-bool LockTable::HeldBesides(uint64_t session, FsId fs) const {
+bool LockTable::HeldByOthers(uint64_t session, FsId fs) const {
   return std::ranges::any_of(holders_, [&](const auto& holder) {
     if (holder.first == session) return false;
-    return holder.second.expected ||
+    return holder.second.must_replay ||
            std::ranges::any_of(holder.second.files, [&](const OpenFile& f) { return f.fs == fs; });
   });
 }

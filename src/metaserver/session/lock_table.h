@@ -1,8 +1,10 @@
-// LockTable: what the leader of a copyset knows of advisory locks. Like open files they are in its memory,
-// and a session's: they go when it ends, and after a change of leader sessions say again what they hold.
+// LockTable holds the advisory locks of a copyset, in the leader's memory. A lock belongs to a session and is
+// released when the session ends. After a failover, each session replays the locks that it holds.
 //
-// The lock requests of a session are numbered upwards, and a client has one under way at a time: one that
-// comes after a later one is late, and refused with kBusy. Not thread-safe: the copyset's loop owns it.
+// Each lock request carries an `order` that increases within its session. A request that arrives after a
+// later one is stale and fails with kBusy.
+//
+// Not thread-safe; it belongs to the event loop of the copyset.
 #pragma once
 
 #include <cstdint>
@@ -19,46 +21,47 @@ namespace curvefs::metaserver {
 
 class LockTable {
  public:
-  void Clear();  // leads no more
-  // A new leader: these sessions may hold locks that it has not heard of.
-  void Expect(const std::vector<SessionTable::Info>& sessions);
-  bool expecting() const { return expected_ > 0; }
-  void Ended(uint64_t session);
+  void Clear();
+  // Clears the table on a new leader, and notes that these sessions have yet to replay their locks.
+  void ExpectReplay(const std::vector<SessionTable::Info>& sessions);
+  bool awaiting_replay() const { return awaiting_replay_ > 0; }
+  void RemoveSession(uint64_t session);
 
-  // kWouldBlock: somebody else has it. kNoMemory: there are too many, also if giving back a part would make
-  // two of one. kUnavailable: say again first.
-  // The lock to append is also refused to who had it last, while others have asked for it for a while.
+  // Acquires, converts or releases a lock. Fails with kWouldBlock on a conflict, with kUnavailable if the
+  // session has not replayed its locks yet, and with kNoMemory at a limit, even for an unlock that would
+  // split a range. For fairness, the last holder of an append lock also gets kWouldBlock while other sessions
+  // have been waiting for it.
   Status Set(uint64_t order, OpenFile file, const meta::FileLock& lock, SteadyTime now = {});
-  // All that the session holds: in the place of what was known of it. Returns which of them somebody else has
-  // got meanwhile, by index.
-  Result<std::vector<size_t>> SayAgain(uint64_t session, uint64_t order,
-                                       const std::vector<std::pair<OpenFile, meta::FileLock>>& held);
-  // Who is in the way; null: nobody.
+  // Replaces all locks of the session with `held`. Returns the indexes of the locks that another session has
+  // acquired in the meantime.
+  Result<std::vector<size_t>> Replay(uint64_t session, uint64_t order,
+                                     const std::vector<std::pair<OpenFile, meta::FileLock>>& held);
+  // Returns a lock that conflicts with `wanted`, or null.
   const meta::FileLock* Conflict(OpenFile file, const meta::FileLock& wanted) const;
   size_t size() const;
-  // Somebody else than that session holds a lock on a file of the file system, or may.
-  bool HeldBesides(uint64_t session, FsId fs) const;
+  // Returns true if another session holds a lock in the file system, or has yet to replay its locks.
+  bool HeldByOthers(uint64_t session, FsId fs) const;
 
  private:
   struct Holder {
-    uint64_t order = 0;     // of the last request
-    bool expected = false;  // to say again
+    uint64_t order = 0;  // The order of its last request.
+    bool must_replay = false;
     std::set<OpenFile> files;
     size_t locks = 0;
   };
   struct Waiters {
-    uint64_t behind = 0;     // the session that had the lock
-    SteadyTime first, last;  // when they asked
+    uint64_t last_holder = 0;  // The session that held the lock when the wait began.
+    SteadyTime first, last;    // The times of the first and the latest denied request.
   };
   bool MayAppend(OpenFile file, const meta::FileLock& lock, SteadyTime now);
-  Status Number(Holder* holder, uint64_t order) const;
-  void Change(Holder* holder, OpenFile file, const meta::FileLock& lock);
+  Status CheckOrder(Holder* holder, uint64_t order) const;
+  void ApplyLock(Holder* holder, OpenFile file, const meta::FileLock& lock);
   void DropAll(uint64_t session, Holder* holder);
 
   std::map<uint64_t, Holder> holders_;
   std::map<OpenFile, meta::FileLocks> files_;
   std::map<OpenFile, Waiters> append_waiters_;
-  size_t expected_ = 0;
+  size_t awaiting_replay_ = 0;
 };
 
 }  // namespace curvefs::metaserver

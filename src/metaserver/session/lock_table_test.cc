@@ -18,42 +18,42 @@ FileLock Of(uint64_t session, LockType type, LockKind kind = LockKind::kRange) {
   return {.kind = kind, .type = type, .session = session, .owner = 5};
 }
 
-// One by one this took minutes, in which the leader did nothing else.
-TEST(LockTableTest, AllLocksThatSessionsMayHaveAreSaidAgainOnOneFile) {
+// Adding these locks one at a time would block the leader for minutes.
+TEST(LockTableTest, ReplaysMaximumNumberOfLocksOnOneFile) {
   LockTable table;
   for (uint64_t session = 1; session <= 3; ++session) {
     std::vector<std::pair<OpenFile, FileLock>> held(kMaxSessionLocks, {kFile, Of(session, LockType::kWrite)});
     for (uint64_t i = 0; i < held.size(); ++i)
       held[i].second.begin = held[i].second.last = 2 * i + session % 2;
-    EXPECT_EQ(table.SayAgain(session, 1, held)->size(), session == 3 ? kMaxSessionLocks : 0);
+    EXPECT_EQ(table.Replay(session, 1, held)->size(), session == 3 ? kMaxSessionLocks : 0);
   }
-  table.Ended(1);
+  table.RemoveSession(1);
   EXPECT_EQ(table.size(), kMaxSessionLocks);
   EXPECT_EQ(table.Set(2, kOther, Of(2, LockType::kRead)).code(), Code::kNoMemory);
 }
 
-TEST(LockTableTest, LocksGoWithTheirSession) {
+TEST(LockTableTest, LocksAreReleasedWhenSessionEnds) {
   LockTable table;
   EXPECT_TRUE(table.Set(1, kFile, Of(1, LockType::kWrite)).ok());
   EXPECT_TRUE(table.Set(2, kOther, Of(1, LockType::kWrite)).ok());
   EXPECT_EQ(table.Set(1, kFile, Of(2, LockType::kRead)).code(), Code::kWouldBlock);
   ASSERT_NE(table.Conflict(kFile, Of(2, LockType::kRead)), nullptr);
   EXPECT_EQ(table.Conflict(kFile, Of(1, LockType::kRead)), nullptr);
-  table.Ended(1);
+  table.RemoveSession(1);
   EXPECT_EQ(table.size(), 0u);
   EXPECT_TRUE(table.Set(2, kFile, Of(2, LockType::kRead)).ok());
 }
 
-TEST(LockTableTest, WhatComesLateIsRefused) {
+TEST(LockTableTest, RejectsStaleRequest) {
   LockTable table;
   EXPECT_TRUE(table.Set(5, kFile, Of(1, LockType::kWrite)).ok());
-  EXPECT_TRUE(table.Set(5, kFile, Of(1, LockType::kWrite)).ok()) << "the same again";
+  EXPECT_TRUE(table.Set(5, kFile, Of(1, LockType::kWrite)).ok()) << "a retry";
   EXPECT_TRUE(table.Set(6, kFile, Of(1, LockType::kUnlock)).ok());
   EXPECT_EQ(table.Set(5, kFile, Of(1, LockType::kWrite)).code(), Code::kBusy);
-  EXPECT_EQ(table.size(), 0u) << "it would be held by nobody who knows";
+  EXPECT_EQ(table.size(), 0u) << "the stale request must not leak a lock";
 }
 
-TEST(LockTableTest, WhoeverAsksForAnotherWholeLockGivesTheOldOneUp) {
+TEST(LockTableTest, FlockConversionReleasesOldLock) {
   LockTable table;
   EXPECT_TRUE(table.Set(1, kFile, Of(1, LockType::kRead, LockKind::kWhole)).ok());
   EXPECT_TRUE(table.Set(1, kFile, Of(2, LockType::kRead, LockKind::kWhole)).ok());
@@ -61,28 +61,28 @@ TEST(LockTableTest, WhoeverAsksForAnotherWholeLockGivesTheOldOneUp) {
   EXPECT_TRUE(table.Set(2, kFile, Of(2, LockType::kWrite, LockKind::kWhole)).ok());
 }
 
-TEST(LockTableTest, ANewLeaderHearsFirstWhatIsHeld) {
+TEST(LockTableTest, NewLeaderRequiresReplayFirst) {
   LockTable table;
-  table.Expect({{.session = 1}, {.session = 2}});
-  EXPECT_TRUE(table.expecting());
+  table.ExpectReplay({{.session = 1}, {.session = 2}});
+  EXPECT_TRUE(table.awaiting_replay());
   EXPECT_EQ(table.Set(1, kFile, Of(1, LockType::kWrite)).code(), Code::kUnavailable);
-  auto lost = table.SayAgain(1, 7, {{kFile, Of(1, LockType::kWrite)}});
+  auto lost = table.Replay(1, 7, {{kFile, Of(1, LockType::kWrite)}});
   ASSERT_TRUE(lost);
   EXPECT_TRUE(lost->empty());
-  EXPECT_EQ(table.SayAgain(1, 6, {}).error().code(), Code::kBusy);
+  EXPECT_EQ(table.Replay(1, 6, {}).error().code(), Code::kBusy);
   EXPECT_EQ(table.size(), 1u);
-  EXPECT_TRUE(table.expecting());
-  lost = table.SayAgain(2, 1, {{kOther, Of(2, LockType::kRead)}, {kFile, Of(2, LockType::kRead)}});
+  EXPECT_TRUE(table.awaiting_replay());
+  lost = table.Replay(2, 1, {{kOther, Of(2, LockType::kRead)}, {kFile, Of(2, LockType::kRead)}});
   ASSERT_TRUE(lost);
   EXPECT_EQ(*lost, std::vector<size_t>{1});
-  EXPECT_FALSE(table.expecting());
-  table.Expect({{.session = 3}});
+  EXPECT_FALSE(table.awaiting_replay());
+  table.ExpectReplay({{.session = 3}});
   EXPECT_EQ(table.size(), 0u);
-  table.Ended(3);
-  EXPECT_FALSE(table.expecting());
+  table.RemoveSession(3);
+  EXPECT_FALSE(table.awaiting_replay());
 }
 
-TEST(LockTableTest, IsBounded) {
+TEST(LockTableTest, LimitsLocksPerFile) {
   LockTable table;
   FileLock byte = Of(1, LockType::kWrite);
   for (uint64_t i = 0; i < kMaxLocks; ++i) {
@@ -98,8 +98,8 @@ TEST(LockTableTest, IsBounded) {
   EXPECT_EQ(table.size(), 1u);
 }
 
-// All that a session holds it must be able to say again.
-TEST(LockTableTest, ASessionHoldsNoMoreThanItCanSay) {
+// A session must be able to replay all of its locks in one request.
+TEST(LockTableTest, LimitsLocksPerSession) {
   LockTable table;
   uint64_t order = 0;
   FileLock byte = Of(1, LockType::kWrite);
@@ -120,32 +120,32 @@ TEST(LockTableTest, ASessionHoldsNoMoreThanItCanSay) {
   EXPECT_TRUE(table.Set(++order, kOther, more).ok());
   more.type = LockType::kUnlock;
   more.begin = more.last = 50;
-  EXPECT_EQ(table.Set(++order, kOther, more).code(), Code::kNoMemory) << "two would become of one";
+  EXPECT_EQ(table.Set(++order, kOther, more).code(), Code::kNoMemory) << "the unlock would split a range";
   more.begin = 0;
   EXPECT_TRUE(table.Set(++order, kOther, more).ok());
 }
 
-TEST(LockTableTest, ABusyAppenderStarvesNobody) {
+TEST(LockTableTest, BusyAppenderDoesNotStarveOthers) {
   LockTable table;
   const auto set = [&](uint64_t ms, uint64_t session, LockType type) {
     return table
         .Set(ms, kFile, Of(session, type, LockKind::kAppend), SteadyTime(std::chrono::milliseconds(ms)))
         .ok();
   };
-  const auto again = [&](uint64_t ms, uint64_t session) {
+  const auto relock = [&](uint64_t ms, uint64_t session) {
     return set(ms, session, LockType::kUnlock) && set(ms, session, LockType::kWrite);
   };
   ASSERT_TRUE(set(0, 1, LockType::kWrite));
   EXPECT_FALSE(set(1, 2, LockType::kWrite));
-  EXPECT_TRUE(again(5, 1));
-  EXPECT_TRUE(set(15, 1, LockType::kWrite)) << "it has it";
-  EXPECT_FALSE(again(20, 1));
+  EXPECT_TRUE(relock(5, 1));
+  EXPECT_TRUE(set(15, 1, LockType::kWrite)) << "it already holds the lock";
+  EXPECT_FALSE(relock(20, 1));
   EXPECT_TRUE(set(21, 2, LockType::kWrite));
   EXPECT_FALSE(set(22, 1, LockType::kWrite));
-  EXPECT_TRUE(again(200, 2)) << "the other asks no more";
+  EXPECT_TRUE(relock(200, 2)) << "the waiter has stopped polling";
   EXPECT_FALSE(set(201, 1, LockType::kWrite));
-  EXPECT_FALSE(again(220, 2));
-  EXPECT_TRUE(set(221, 3, LockType::kWrite)) << "it is not kept free for one who may be sleeping";
+  EXPECT_FALSE(relock(220, 2));
+  EXPECT_TRUE(set(221, 3, LockType::kWrite)) << "the lock is not reserved for one particular waiter";
 }
 
 }  // namespace

@@ -3,13 +3,16 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/format.h"
 #include "base/limits.h"
 #include "meta/keys.h"
 #include "meta/session.h"
 
 namespace curvefs::metaserver {
 
-// ---- Leadership
+Status SessionEndedError(uint64_t session) {
+  return {Code::kFenced, fmt::format("session {} has expired or was closed; open a new session", session)};
+}
 
 Status SessionTable::Load(const kv::View& state, SteadyTime now) {
   Clear();
@@ -33,16 +36,17 @@ Status SessionTable::Load(const kv::View& state, SteadyTime now) {
     entry.owner = session.owner;
     entry.principal = session.principal;
     entry.acknowledged = session.acknowledged;
-    entry.ahead = session.ahead;
     entry.write_lease = session.write_lease;
-    entry.heard = now;  // a session has its whole time again under a new leader
+    entry.last_contact = now;  // Every session gets a full timeout under a new leader.
     return {};
   });
-  scan(meta::KeyKind::kOutcome, [&](const meta::ParsedKey& key, std::string_view value) -> Status {
+  scan(meta::KeyKind::kReplyCache, [&](const meta::ParsedKey& key, std::string_view value) -> Status {
     auto it = sessions_.find(key.session);
-    if (it == sessions_.end()) return {Code::kCorrupt, "a remembered request of no session"};
-    ASSIGN_OR_RETURN(meta::Outcome outcome, meta::DecodeOutcome(value));
-    it->second.outcomes[key.sequence] = value.size();
+    if (it == sessions_.end())
+      return {Code::kCorrupt,
+              fmt::format("the reply cache has an entry for unknown session {}", key.session)};
+    ASSIGN_OR_RETURN(meta::ReplyCacheEntry outcome, meta::DecodeReplyCacheEntry(value));
+    it->second.cached[key.sequence] = value.size();
     it->second.bytes += value.size();
     it->second.acknowledged = std::max(it->second.acknowledged, outcome.acknowledged);
     return {};
@@ -57,86 +61,88 @@ void SessionTable::Clear() {
 
 // ---- Requests
 
-SessionTable::Verdict SessionTable::Admit(const RequestId& id, SteadyTime now, Done* done, Status* why) {
-  auto refuse = [&](Code code, std::string text) {
-    *why = Status(code, "request " + std::to_string(id.sequence) + " of session " +
-                            std::to_string(id.session) + ": " + std::move(text));
-    return Verdict::kRefused;
+SessionTable::Verdict SessionTable::Admit(const RequestId& id, SteadyTime now, Done* done,
+                                          Status* rejection) {
+  auto reject = [&](Code code, std::string_view reason) {
+    *rejection =
+        Status(code, fmt::format("rejected request {} of session {}: {}", id.sequence, id.session, reason));
+    return Verdict::kRejected;
   };
   if (id.sequence == 0 || id.sequence > ~uint64_t{0} / 2 || id.acknowledged > id.sequence)
-    return refuse(Code::kInvalid, "numbers that make no sense");
+    return reject(Code::kInvalid, "its sequence number is out of range or below the acknowledged one");
   auto found = sessions_.find(id.session);
-  if (found == sessions_.end()) return Verdict::kUnknown;
+  if (found == sessions_.end()) return Verdict::kUnknownSession;
   Entry& entry = found->second;
-  entry.heard = now;
-  if (entry.ending) return refuse(Code::kUnavailable, "the session is being ended");
+  entry.last_contact = now;
+  if (entry.ending) return reject(Code::kUnavailable, "the session is being closed");
   entry.acknowledged = std::max(entry.acknowledged, id.acknowledged);
-  if (id.sequence < entry.acknowledged) return refuse(Code::kInvalid, "was acknowledged already");
-  if (auto running = entry.running.find(id.sequence); running != entry.running.end()) {
-    running->second.joined.push_back(std::move(*done));
+  if (id.sequence < entry.acknowledged)
+    return reject(Code::kInvalid, "the client has already acknowledged it");
+  if (auto in_flight = entry.in_flight.find(id.sequence); in_flight != entry.in_flight.end()) {
+    in_flight->second.joined.push_back(std::move(*done));
     return Verdict::kJoined;
   }
-  if (entry.outcomes.contains(id.sequence)) return Verdict::kRemembered;
-  if (id.sequence - std::max<uint64_t>(entry.acknowledged, 1) >= kMaxOutcomes)
-    return refuse(Code::kUnavailable, "too far past the first that is not acknowledged");
+  if (entry.cached.contains(id.sequence)) return Verdict::kCached;
+  if (id.sequence - std::max<uint64_t>(entry.acknowledged, 1) >= kMaxUnacknowledgedRequests)
+    return reject(Code::kUnavailable, "too many requests are unacknowledged; acknowledge replies and retry");
   if (entry.bytes >= kMaxSessionBytes && id.sequence != std::max<uint64_t>(entry.acknowledged, 1))
-    return refuse(Code::kUnavailable, "too much to remember; acknowledge first");
+    return reject(Code::kUnavailable, "the session's reply cache is full; acknowledge replies and retry");
   return Verdict::kNew;
 }
 
-std::vector<uint64_t> SessionTable::Start(const RequestId& id, size_t bytes, uint64_t* acknowledged) {
+std::vector<uint64_t> SessionTable::BeginRequest(const RequestId& id, size_t bytes, uint64_t* acknowledged) {
   Entry& entry = sessions_.at(id.session);
-  entry.running[id.sequence].bytes = bytes;
+  entry.in_flight[id.sequence].bytes = bytes;
   entry.bytes += bytes;
   *acknowledged = entry.acknowledged;
-  std::vector<uint64_t> going;
-  for (auto it = entry.outcomes.lower_bound(entry.dropping);
-       it != entry.outcomes.end() && it->first < entry.acknowledged; ++it) {
-    going.push_back(it->first);
+  std::vector<uint64_t> trimmed;
+  for (auto it = entry.cached.lower_bound(entry.trimming_below);
+       it != entry.cached.end() && it->first < entry.acknowledged; ++it) {
+    trimmed.push_back(it->first);
   }
-  entry.dropping = std::max(entry.dropping, entry.acknowledged);
-  return going;
+  entry.trimming_below = std::max(entry.trimming_below, entry.acknowledged);
+  return trimmed;
 }
 
-void SessionTable::Forget(Entry* entry, uint64_t below) {
-  for (auto it = entry->outcomes.begin(); it != entry->outcomes.end() && it->first < below;) {
+void SessionTable::TrimReplies(Entry* entry, uint64_t below) {
+  for (auto it = entry->cached.begin(); it != entry->cached.end() && it->first < below;) {
     entry->bytes -= it->second;
-    it = entry->outcomes.erase(it);
+    it = entry->cached.erase(it);
   }
 }
 
-// The session may have ended meanwhile: its end was in the log behind the request.
-std::vector<SessionTable::Done> SessionTable::Committed(const RequestId& id, uint64_t acknowledged) {
+// The session may have ended since the request was proposed.
+std::vector<SessionTable::Done> SessionTable::CommitRequest(const RequestId& id, uint64_t acknowledged) {
   auto found = sessions_.find(id.session);
   if (found == sessions_.end()) return {};
   Entry& entry = found->second;
-  auto running = entry.running.extract(id.sequence);
-  if (running.empty()) return {};
-  entry.outcomes[id.sequence] = running.mapped().bytes;
-  Forget(&entry, acknowledged);
-  return std::move(running.mapped().joined);
+  auto in_flight = entry.in_flight.extract(id.sequence);
+  if (in_flight.empty()) return {};
+  entry.cached[id.sequence] = in_flight.mapped().bytes;
+  TrimReplies(&entry, acknowledged);
+  return std::move(in_flight.mapped().joined);
 }
 
-std::vector<SessionTable::Done> SessionTable::Failed(const RequestId& id) {
+std::vector<SessionTable::Done> SessionTable::AbortRequest(const RequestId& id) {
   auto found = sessions_.find(id.session);
   if (found == sessions_.end()) return {};
   Entry& entry = found->second;
-  auto running = entry.running.extract(id.sequence);
-  if (running.empty()) return {};
-  entry.bytes -= running.mapped().bytes;
-  entry.dropping = 0;  // perhaps it was this one that would have dropped them
-  return std::move(running.mapped().joined);
+  auto in_flight = entry.in_flight.extract(id.sequence);
+  if (in_flight.empty()) return {};
+  entry.bytes -= in_flight.mapped().bytes;
+  entry.trimming_below = 0;  // The failed batch may be the one that deleted the acknowledged replies.
+  return std::move(in_flight.mapped().joined);
 }
 
 // ---- Sessions
 
-void SessionTable::Opened(uint64_t session, std::string owner, SteadyTime now, std::string machine,
-                          uint64_t principal) {
+void SessionTable::Add(uint64_t session, std::string owner, SteadyTime now, std::string machine,
+                       uint64_t principal) {
   Entry& entry = sessions_[session];
   entry.principal = principal;
   entry.machine = std::move(machine);
   entry.owner = std::move(owner);
-  entry.heard = now;
+  entry.last_contact = now;
 }
 
 bool SessionTable::BelongsToOther(uint64_t session, uint64_t principal) const {
@@ -144,7 +150,7 @@ bool SessionTable::BelongsToOther(uint64_t session, uint64_t principal) const {
   return found != sessions_.end() && found->second.principal != principal;
 }
 
-size_t SessionTable::OpenedFor(const std::string& machine) const {
+size_t SessionTable::CountFromMachine(const std::string& machine) const {
   return static_cast<size_t>(
       std::ranges::count_if(sessions_, [&](const auto& s) { return s.second.machine == machine; }));
 }
@@ -153,53 +159,46 @@ void SessionTable::SetEnding(uint64_t session, bool ending) {
   if (auto found = sessions_.find(session); found != sessions_.end()) found->second.ending = ending;
 }
 
-void SessionTable::Ended(uint64_t session) {
+void SessionTable::Remove(uint64_t session) {
   auto found = sessions_.find(session);
   if (found == sessions_.end()) return;
-  CURVEFS_CHECK(found->second.running.empty());  // they are before the end in the log
-  for (const auto& [file, order] : found->second.open) CountClosed(file);
+  CURVEFS_CHECK(found->second.in_flight.empty());  // They precede the end of the session in the log.
+  for (const auto& [file, order] : found->second.open) DecrementOpenCount(file);
   sessions_.erase(found);
 }
 
-bool SessionTable::Hear(uint64_t session, uint64_t acknowledged, SteadyTime now) {
+bool SessionTable::Touch(uint64_t session, uint64_t acknowledged, SteadyTime now) {
   auto found = sessions_.find(session);
   if (found == sessions_.end() || found->second.ending) return false;
-  found->second.heard = now;
+  found->second.last_contact = now;
   found->second.acknowledged = std::max(found->second.acknowledged, acknowledged);
   return true;
 }
 
 void SessionTable::ExtendDeadlines(Duration time, SteadyTime now) {
-  for (auto& [id, entry] : sessions_) entry.heard = std::min(entry.heard + time, now);
+  for (auto& [id, entry] : sessions_) entry.last_contact = std::min(entry.last_contact + time, now);
 }
 
-std::vector<uint64_t> SessionTable::Silent(SteadyTime now, Duration timeout) const {
-  std::vector<uint64_t> silent;
+std::vector<uint64_t> SessionTable::Expired(SteadyTime now, Duration timeout) const {
+  std::vector<uint64_t> idle;
   for (const auto& [id, entry] : sessions_) {
-    if (!entry.ending && now - entry.heard > timeout) silent.push_back(id);
+    if (!entry.ending && now - entry.last_contact > timeout) idle.push_back(id);
   }
-  return silent;
+  return idle;
 }
 
-std::vector<std::pair<uint64_t, uint64_t>> SessionTable::Forgettable() const {
+std::vector<std::pair<uint64_t, uint64_t>> SessionTable::Trimmable() const {
   std::vector<std::pair<uint64_t, uint64_t>> found;
   for (const auto& [id, entry] : sessions_) {
-    if (entry.ending || !entry.running.empty() || entry.outcomes.empty()) continue;
-    if (entry.outcomes.begin()->first < entry.acknowledged) found.emplace_back(id, entry.acknowledged);
+    if (entry.ending || !entry.in_flight.empty() || entry.cached.empty()) continue;
+    if (entry.cached.begin()->first < entry.acknowledged) found.emplace_back(id, entry.acknowledged);
   }
   return found;
 }
 
-void SessionTable::Forgotten(uint64_t session, uint64_t acknowledged) {
-  if (auto found = sessions_.find(session); found != sessions_.end()) Forget(&found->second, acknowledged);
-}
-
-std::vector<uint64_t> SessionTable::Ahead() const {
-  std::vector<uint64_t> ahead;
-  for (const auto& [id, entry] : sessions_) {
-    if (entry.ahead) ahead.push_back(id);
-  }
-  return ahead;
+void SessionTable::RecordTrimmed(uint64_t session, uint64_t acknowledged) {
+  if (auto found = sessions_.find(session); found != sessions_.end())
+    TrimReplies(&found->second, acknowledged);
 }
 
 std::vector<std::pair<FsId, uint64_t>> SessionTable::WriteLeases() const {
@@ -210,12 +209,12 @@ std::vector<std::pair<FsId, uint64_t>> SessionTable::WriteLeases() const {
   return leases;
 }
 
-SteadyTime SessionTable::HeardAt(uint64_t session) const {
+SteadyTime SessionTable::LastContact(uint64_t session) const {
   auto found = sessions_.find(session);
-  return found == sessions_.end() ? SteadyTime() : found->second.heard;
+  return found == sessions_.end() ? SteadyTime() : found->second.last_contact;
 }
 
-std::vector<InodeId> SessionTable::OpenElsewhere(uint64_t session, FsId fs, size_t max) const {
+std::vector<InodeId> SessionTable::OpenByOthers(uint64_t session, FsId fs, size_t max) const {
   std::vector<InodeId> open;
   for (const auto& [id, entry] : sessions_) {
     if (id == session) continue;
@@ -231,17 +230,11 @@ bool SessionTable::HasOpen(uint64_t session, OpenFile file) const {
   return found != sessions_.end() && found->second.open.contains(file);
 }
 
-bool SessionTable::Runs(uint64_t session) const {
-  auto found = sessions_.find(session);
-  return found != sessions_.end() && !found->second.running.empty();
-}
-
 // ---- Open files
 
-Status SessionTable::NoteOpen(uint64_t session, OpenFile file, uint64_t order) {
+Status SessionTable::RecordOpen(uint64_t session, OpenFile file, uint64_t order) {
   auto found = sessions_.find(session);
-  if (found == sessions_.end() || found->second.ending)
-    return {Code::kFenced, "session " + std::to_string(session) + " is over"};
+  if (found == sessions_.end() || found->second.ending) return SessionEndedError(session);
   auto& open = found->second.open;
   auto it = open.find(file);
   if (it != open.end()) {
@@ -249,23 +242,24 @@ Status SessionTable::NoteOpen(uint64_t session, OpenFile file, uint64_t order) {
     return {};
   }
   if (open.size() >= kMaxOpenFiles)
-    return {Code::kUnavailable, "the session has " + std::to_string(kMaxOpenFiles) + " files open"};
+    return {Code::kUnavailable, fmt::format("session {} has reached its limit of {} open files; close some",
+                                            session, kMaxOpenFiles)};
   open[file] = order;
   ++open_[file];
   return {};
 }
 
-Status SessionTable::NoteClosed(uint64_t session, OpenFile file, uint64_t order) {
+Status SessionTable::RecordClose(uint64_t session, OpenFile file, uint64_t order) {
   auto found = sessions_.find(session);
-  if (found == sessions_.end()) return {Code::kFenced, "session " + std::to_string(session) + " is over"};
+  if (found == sessions_.end()) return SessionEndedError(session);
   auto it = found->second.open.find(file);
   if (it == found->second.open.end() || order < it->second) return {};
   found->second.open.erase(it);
-  CountClosed(file);
+  DecrementOpenCount(file);
   return {};
 }
 
-void SessionTable::CountClosed(OpenFile file) {
+void SessionTable::DecrementOpenCount(OpenFile file) {
   auto it = open_.find(file);
   if (--it->second == 0) open_.erase(it);
 }
@@ -276,11 +270,11 @@ std::vector<SessionTable::Info> SessionTable::List(SteadyTime now) const {
     list.push_back({.session = id,
                     .owner = e.owner,
                     .acknowledged = e.acknowledged,
-                    .remembered = e.outcomes.size(),
+                    .cached_replies = e.cached.size(),
                     .bytes = e.bytes,
-                    .running = e.running.size(),
+                    .in_flight = e.in_flight.size(),
                     .open_files = e.open.size(),
-                    .silent = now - e.heard});
+                    .idle = now - e.last_contact});
   }
   return list;
 }

@@ -1,16 +1,16 @@
-// SessionTable: what the leader of a copyset knows of its sessions: which requests are under way, which are
-// remembered, when the client was last heard of, which files it has open.
+// SessionTable is the leader's in-memory index of sessions: the requests in flight, the cached replies, the
+// time of the last contact, and the open files.
 //
-// The truth is in the records (meta/session.h). The table is made from them when a replica becomes leader,
-// and follows what is committed; it is lost with leadership. Whoever proposes a change says so with Start,
-// and what became of it with Committed or Failed. Not thread-safe: the copyset's loop owns it.
+// The session records (meta/session.h) are authoritative. A new leader builds the table from them and updates
+// it as proposals commit. Open files exist only here.
 //
-// Bounds (base/limits.h): a request may be kMaxOutcomes past the first that is not acknowledged; over
-// kMaxSessionBytes of remembered replies only the first unacknowledged one is let in, so that the client
-// always gets on.
+// Limits (base/limits.h): a request must be fewer than kMaxUnacknowledgedRequests past the first
+// unacknowledged one. Once a session has kMaxSessionBytes of cached replies, only its first unacknowledged
+// request is admitted, which still lets the client make progress.
+//
+// Not thread-safe; it belongs to the event loop of the copyset.
 #pragma once
 
-#include <compare>
 #include <cstdint>
 #include <functional>
 #include <map>
@@ -22,87 +22,84 @@
 #include "base/ids.h"
 #include "base/status.h"
 #include "kv/view.h"
+#include "metaserver/inode_ref.h"
 
 namespace curvefs::metaserver {
 
-// Of a changing request: numbers 1, 2, 3 … within the session; the client has the answers to all below
-// `acknowledged`, and sends none of those again.
+// Identifies a mutation. Sequence numbers start at 1 in each session. The client has received the replies to
+// all requests below `acknowledged`, and will not retry them.
 struct RequestId {
   uint64_t session = 0;
   uint64_t sequence = 0;
   uint64_t acknowledged = 0;
-  // The client takes an early answer (early_answers.h); or sends what was answered so to another leader, with
-  // the time that it saw then.
-  bool early = false, replay = false;
-  Timestamp at{};
-  bool withdraw = false;  // if it has no outcome yet, that is kWouldBlock
+  // Cancels the request: unless it has already run, its result becomes kWouldBlock.
+  bool withdraw = false;
 };
 
-// A file that somebody has open.
-struct OpenFile {
-  FsId fs;
-  InodeId inode;
-  friend auto operator<=>(const OpenFile&, const OpenFile&) = default;
-};
+using OpenFile = InodeRef;
+
+// Returns the kFenced error for a request in a session that does not exist.
+Status SessionEndedError(uint64_t session);
 
 class SessionTable {
  public:
-  // A reply as it was encoded, or a failure.
+  // Receives an encoded reply or an error.
   using Done = std::function<void(Result<std::string>)>;
   enum class Verdict {
-    kNew,         // evaluate it, Start it
-    kJoined,      // under way: `done` was taken, and gets the same outcome
-    kRemembered,  // the outcome is in the records
-    kUnknown,     // no such session
-    kRefused,     // see `why`
+    kNew,             // The caller must evaluate the request and call BeginRequest.
+    kJoined,          // A retry of a request in flight. The table took *done, which gets the same result.
+    kCached,          // The result is in the reply cache.
+    kUnknownSession,  // The session does not exist on this replica.
+    kRejected,        // *rejection has the error.
   };
 
+  // Rebuilds the table from the session records. Every session counts as contacted at `now`.
   Status Load(const kv::View& state, SteadyTime now);
   void Clear();
 
-  // What to do about a request. Hears of the session.
-  Verdict Admit(const RequestId& id, SteadyTime now, Done* done, Status* why);
+  // Classifies a request, and renews its session.
+  Verdict Admit(const RequestId& id, SteadyTime now, Done* done, Status* rejection);
 
-  // A request that is kNew is being proposed, with `bytes` to be remembered. Returns the sequences whose
-  // outcomes its batch takes away; its own outcome shall carry *acknowledged.
-  std::vector<uint64_t> Start(const RequestId& id, size_t bytes, uint64_t* acknowledged);
-  // What became of that. Returns who joined.
-  std::vector<Done> Committed(const RequestId& id, uint64_t acknowledged);
-  std::vector<Done> Failed(const RequestId& id);
+  // Records that a kNew request is being proposed with a reply of `bytes`. Returns the sequence numbers whose
+  // cached replies the batch must delete. The new cache entry must store *acknowledged.
+  std::vector<uint64_t> BeginRequest(const RequestId& id, size_t bytes, uint64_t* acknowledged);
+  // Finish a request after its proposal has committed or failed. They return the callbacks of the retries
+  // that joined it.
+  std::vector<Done> CommitRequest(const RequestId& id, uint64_t acknowledged);
+  std::vector<Done> AbortRequest(const RequestId& id);
 
-  void Opened(uint64_t session, std::string owner, SteadyTime now, std::string machine = {},
-              uint64_t principal = 0);
+  // Adds a session whose record is committed.
+  void Add(uint64_t session, std::string owner, SteadyTime now, std::string machine = {},
+           uint64_t principal = 0);
   // Returns true if the session exists and was opened by a principal other than `principal`.
   bool BelongsToOther(uint64_t session, uint64_t principal) const;
-  size_t OpenedFor(const std::string& machine) const;  // and not ended
-  // From now on no request of the session is admitted; again if `ending` is false.
+  size_t CountFromMachine(const std::string& machine) const;  // Ignores sessions from earlier terms.
+  // While `ending` is set, all requests of the session are rejected.
   void SetEnding(uint64_t session, bool ending);
-  void Ended(uint64_t session);
-  // False if there is no such session.
-  bool Hear(uint64_t session, uint64_t acknowledged, SteadyTime now);
-  // Nobody could be heard for so long, since this process did not run.
+  void Remove(uint64_t session);
+  // Renews a session. Returns false if it does not exist or is ending.
+  bool Touch(uint64_t session, uint64_t acknowledged, SteadyTime now);
+  // Moves the last contact of every session forward by `time`, for which this process was stalled.
   void ExtendDeadlines(Duration time, SteadyTime now);
-  // Not heard of for so long.
-  std::vector<uint64_t> Silent(SteadyTime now, Duration timeout) const;
-  // Sessions that remember what is acknowledged and have nothing under way that would take it away, with up
-  // to where.
-  std::vector<std::pair<uint64_t, uint64_t>> Forgettable() const;
-  void Forgotten(uint64_t session, uint64_t acknowledged);
+  // Returns the sessions without contact for more than `timeout`.
+  std::vector<uint64_t> Expired(SteadyTime now, Duration timeout) const;
+  // Returns {session, acknowledged} for the sessions that have acknowledged replies in the cache and no
+  // request in flight that would delete them. Call RecordTrimmed once their deletion is committed.
+  std::vector<std::pair<uint64_t, uint64_t>> Trimmable() const;
+  void RecordTrimmed(uint64_t session, uint64_t acknowledged);
 
-  // Open files. `order` numbers the opens and closes of the session upwards: what comes after a later one of
-  // the same file is ignored. kFenced: there is no such session. kUnavailable: it has kMaxOpenFiles.
-  Status NoteOpen(uint64_t session, OpenFile file, uint64_t order);
-  Status NoteClosed(uint64_t session, OpenFile file, uint64_t order);
+  // `order` increases with every open and close in a session, so a close that arrives after a later open is
+  // ignored. Both fail with kFenced if the session does not exist. RecordOpen fails with kUnavailable at
+  // kMaxOpenFiles.
+  Status RecordOpen(uint64_t session, OpenFile file, uint64_t order);
+  Status RecordClose(uint64_t session, OpenFile file, uint64_t order);
   bool IsOpen(OpenFile file) const { return open_.contains(file); }
   bool HasOpen(uint64_t session, OpenFile file) const;
-  // Those of Load that were ahead.
-  std::vector<uint64_t> Ahead() const;
-  bool Runs(uint64_t session) const;  // something of it is under way
-  // Those of Load that had the write lease of a file system.
+  // Returns the write leases that Load found, as {file system, session}.
   std::vector<std::pair<FsId, uint64_t>> WriteLeases() const;
-  SteadyTime HeardAt(uint64_t session) const;  // the beginning of time: there is no such session
-  // What others than that session have open of a file system; at most `max`.
-  std::vector<InodeId> OpenElsewhere(uint64_t session, FsId fs, size_t max) const;
+  SteadyTime LastContact(uint64_t session) const;  // The zero time point for an unknown session.
+  // Returns up to `max` inodes of `fs` that other sessions have open.
+  std::vector<InodeId> OpenByOthers(uint64_t session, FsId fs, size_t max) const;
   size_t open_files() const { return open_.size(); }
 
   size_t size() const { return sessions_.size(); }
@@ -110,35 +107,35 @@ class SessionTable {
     uint64_t session = 0;
     std::string owner;
     uint64_t acknowledged = 0;
-    size_t remembered = 0, bytes = 0, running = 0, open_files = 0;
-    Duration silent{};
+    size_t cached_replies = 0, bytes = 0, in_flight = 0, open_files = 0;
+    Duration idle{};
   };
   std::vector<Info> List(SteadyTime now) const;
 
  private:
-  struct Running {
+  struct InFlight {
     size_t bytes = 0;
     std::vector<Done> joined;
   };
   struct Entry {
     std::string owner;
-    uint64_t principal = 0;              // see meta::Session
-    std::optional<std::string> machine;  // not known of those of Load
-    uint64_t acknowledged = 0;           // the client said so
-    uint64_t dropping = 0;               // outcomes below it go with what is proposed
-    SteadyTime heard;
-    std::map<uint64_t, size_t> outcomes;  // committed, with their bytes
-    std::map<uint64_t, Running> running;
-    size_t bytes = 0;  // of both
-    bool ending = false, ahead = false;
-    FsId write_lease;                   // as of Load
-    std::map<OpenFile, uint64_t> open;  // with the order of the last open
+    uint64_t principal = 0;              // See meta::Session.
+    std::optional<std::string> machine;  // Unknown for sessions from earlier terms.
+    uint64_t acknowledged = 0;           // The highest value that the client has sent.
+    uint64_t trimming_below = 0;         // Pending proposals delete the cached replies below this.
+    SteadyTime last_contact;
+    std::map<uint64_t, size_t> cached;  // The size of each committed reply, by sequence number.
+    std::map<uint64_t, InFlight> in_flight;
+    size_t bytes = 0;  // The total of `cached` and `in_flight`.
+    bool ending = false;
+    FsId write_lease;                   // As of Load.
+    std::map<OpenFile, uint64_t> open;  // The value is the order of the last open.
   };
-  void Forget(Entry* entry, uint64_t below);
-  void CountClosed(OpenFile file);
+  void TrimReplies(Entry* entry, uint64_t below);
+  void DecrementOpenCount(OpenFile file);
 
   std::map<uint64_t, Entry> sessions_;
-  std::map<OpenFile, uint32_t> open_;  // by how many sessions
+  std::map<OpenFile, uint32_t> open_;  // The number of sessions that have each file open.
 };
 
 }  // namespace curvefs::metaserver

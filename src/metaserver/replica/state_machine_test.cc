@@ -1,5 +1,5 @@
-// What a copyset takes over from another replica, without a group. Whole groups are in test/sim.
-#include "metaserver/replica/replicated_copyset.h"
+// Tests Raft snapshot transfer between state machines, without a Raft group. test/sim tests whole groups.
+#include "metaserver/replica/state_machine.h"
 
 #include <gtest/gtest.h>
 #include <unistd.h>
@@ -20,41 +20,40 @@ struct Inline final : Background {
   void Run(std::function<void()> work, std::function<void()> then) override { work(), then(); }
 };
 
-class ReplicatedCopysetTest : public testing::TestWithParam<MetaEngine> {
+class StateMachineTest : public testing::TestWithParam<MetaEngine> {
  protected:
-  ReplicatedCopysetTest() {
+  StateMachineTest() {
     SetLogSink([](LogLevel, const std::string&) {});
     if (memory()) return;
     root = std::filesystem::temp_directory_path() / ("curvefs-copyset-" + std::to_string(::getpid()));
     std::filesystem::remove_all(root);
     std::filesystem::create_directories(root);
   }
-  ~ReplicatedCopysetTest() override {
+  ~StateMachineTest() override {
     if (!memory()) std::filesystem::remove_all(root);
   }
   bool memory() const { return GetParam() == MetaEngine::kMemory; }
 
-  Result<std::unique_ptr<ReplicatedCopyset>> TryOpen(const std::string& dir, MetaEngine engine) {
-    ReplicatedOptions options;
-    options.engine = engine;
-    options.rocks.memory = rocks;
-    return ReplicatedCopyset::Open(disk, root + dir, {.voters = {raft::ReplicaId(1), raft::ReplicaId(2)}}, fs,
-                                   loop, background, options);
+  Result<std::unique_ptr<CopysetStateMachine>> TryOpen(const std::string& dir, MetaEngine engine) {
+    kv::RocksOptions options;
+    options.memory = rocks;
+    return CopysetStateMachine::Open(disk, root + dir, {.voters = {raft::ReplicaId(1), raft::ReplicaId(2)}},
+                                     loop, background, engine, options);
   }
-  std::unique_ptr<ReplicatedCopyset> Open(const std::string& dir) {
+  std::unique_ptr<CopysetStateMachine> Open(const std::string& dir) {
     auto opened = TryOpen(dir, GetParam());
     EXPECT_TRUE(opened.has_value()) << opened.error().ToString();
     return *std::move(opened);
   }
-  static raft::SnapshotMeta Take(ReplicatedCopyset& copyset) {
+  static raft::SnapshotMeta SaveSnapshot(CopysetStateMachine& machine) {
     raft::SnapshotMeta meta;
-    copyset.TakeSnapshot([&](Result<raft::SnapshotMeta> taken) { meta = *taken; });
+    machine.TakeSnapshot([&](Result<raft::SnapshotMeta> taken) { meta = *taken; });
     return meta;
   }
-  // What a replica that is behind gets; it asks again if it must.
-  static std::unique_ptr<raft::SnapshotReader> Give(ReplicatedCopyset& copyset) {
-    auto reader = copyset.OpenSnapshot();
-    if (!reader && reader.error().code() == Code::kBusy) reader = copyset.OpenSnapshot();
+  // Opens the Raft snapshot for a lagging replica, and retries once if a checkpoint had to be created.
+  static std::unique_ptr<raft::SnapshotReader> OpenReader(CopysetStateMachine& machine) {
+    auto reader = machine.OpenSnapshot();
+    if (!reader && reader.error().code() == Code::kBusy) reader = machine.OpenSnapshot();
     EXPECT_TRUE(reader.has_value()) << reader.error().ToString();
     return *std::move(reader);
   }
@@ -73,9 +72,9 @@ class ReplicatedCopysetTest : public testing::TestWithParam<MetaEngine> {
     std::ranges::sort(names);
     return names;
   }
-  static std::string Dump(const ReplicatedCopyset& copyset) {
+  static std::string Dump(const CopysetStateMachine& machine) {
     std::string text;
-    EXPECT_TRUE(copyset.store()
+    EXPECT_TRUE(machine.store()
                     .Scan("", "",
                           [&](std::string_view key, std::string_view value) {
                             text.append(key).append("=").append(value).append("\n");
@@ -84,18 +83,18 @@ class ReplicatedCopysetTest : public testing::TestWithParam<MetaEngine> {
                     .ok());
     return text;
   }
-  // Entries as a leader would make them.
-  void Fill(ReplicatedCopyset& copyset, raft::Index upto, raft::Term term) {
-    while (copyset.applied() < upto) {
+  // Applies one entry for each index up to `upto`.
+  void Fill(CopysetStateMachine& machine, raft::Index upto, raft::Term term) {
+    while (machine.applied() < upto) {
       kv::WriteBatch batch;
-      batch.Set("key " + std::to_string(copyset.applied()), "value");
+      batch.Set("key " + std::to_string(machine.applied()), "value");
       const raft::Entry entry{
-          .term = term, .index = copyset.applied() + 1, .payload = raft::MakePayload(batch.encoded())};
-      ASSERT_TRUE(copyset.Apply(std::span(&entry, 1)).ok());
+          .term = term, .index = machine.applied() + 1, .payload = raft::MakePayload(batch.encoded())};
+      ASSERT_TRUE(machine.Apply(std::span(&entry, 1)).ok());
     }
   }
-  // `bytes` come in pieces for `to`, under the name `meta`.
-  static Status Put(const std::string& bytes, ReplicatedCopyset& to, const raft::SnapshotMeta& meta) {
+  // Feeds `bytes` to `to` in pieces, as a Raft snapshot that was announced as `meta`.
+  static Status Put(const std::string& bytes, CopysetStateMachine& to, const raft::SnapshotMeta& meta) {
     auto sink = to.ReceiveSnapshot(meta);
     EXPECT_TRUE(sink.has_value());
     for (size_t at = 0; at < bytes.size(); at += 1000) {
@@ -105,8 +104,8 @@ class ReplicatedCopysetTest : public testing::TestWithParam<MetaEngine> {
     to.Restore(*std::move(sink), meta, [&](Status s) { outcome = s; });
     return outcome;
   }
-  Status Send(ReplicatedCopyset& from, ReplicatedCopyset& to, const raft::SnapshotMeta& meta) {
-    return Put(All(*Give(from)), to, meta);
+  Status Send(CopysetStateMachine& from, CopysetStateMachine& to, const raft::SnapshotMeta& meta) {
+    return Put(All(*OpenReader(from)), to, meta);
   }
 
   SimDisk simulated;
@@ -115,10 +114,9 @@ class ReplicatedCopysetTest : public testing::TestWithParam<MetaEngine> {
   std::shared_ptr<kv::RocksMemory> rocks = kv::MakeRocksMemory(16 << 20);
   ManualLoop loop;
   Inline background;
-  meta::FsContext fs{.fs = FsId(1)};
 };
 
-TEST_P(ReplicatedCopysetTest, TakesASnapshotOver) {
+TEST_P(StateMachineTest, InstallsSnapshot) {
   auto one = Open("/one"), two = Open("/two");
   Fill(*one, 5, 3);
   raft::SnapshotMeta meta;
@@ -130,8 +128,7 @@ TEST_P(ReplicatedCopysetTest, TakesASnapshotOver) {
   EXPECT_EQ(Open("/two")->snapshot(), meta);
 }
 
-// A snapshot that is not the one that was announced must not cost the replica what it has.
-TEST_P(ReplicatedCopysetTest, KeepsItsStateWhenAnotherSnapshotCame) {
+TEST_P(StateMachineTest, KeepsStateWhenSnapshotDiffersFromAnnouncement) {
   auto one = Open("/one"), two = Open("/two");
   Fill(*one, 5, 3);
   Fill(*two, 3, 2);
@@ -153,18 +150,18 @@ TEST_P(ReplicatedCopysetTest, KeepsItsStateWhenAnotherSnapshotCame) {
   EXPECT_TRUE(Send(*one, *two, meta).ok());
 }
 
-// A damaged state, or half of one, costs nothing either.
-TEST_P(ReplicatedCopysetTest, KeepsItsStateWhenDamageCame) {
+TEST_P(StateMachineTest, KeepsStateWhenSnapshotIsCorruptOrTruncated) {
   auto one = Open("/one"), two = Open("/two");
   Fill(*one, 500, 3);
   Fill(*two, 3, 2);
-  const raft::SnapshotMeta meta = Take(*one);
-  const std::string bytes = All(*Give(*one));
+  const raft::SnapshotMeta meta = SaveSnapshot(*one);
+  const std::string bytes = All(*OpenReader(*one));
   for (size_t part = 0; part < 20; ++part) {
     std::string damaged = bytes;
     damaged[bytes.size() * part / 20] ^= 0x40;
     const Status s = Put(damaged, *two, meta);
-    // Not every byte of RocksDB's files means anything; what was taken over is right then.
+    // Some bytes in RocksDB's files are unused. If one of those was flipped, the installed state must be
+    // correct.
     if (s.ok()) {
       EXPECT_FALSE(memory()) << part;
       EXPECT_EQ(Dump(*two), Dump(*one)) << part;
@@ -179,11 +176,11 @@ TEST_P(ReplicatedCopysetTest, KeepsItsStateWhenDamageCame) {
   EXPECT_EQ(Dump(*two), Dump(*one));
 }
 
-// What a crash leaves is the last snapshot or a later state, and says which; the log goes on behind it.
-TEST_P(ReplicatedCopysetTest, KnowsWhereItStandsAfterACrash) {
+// A crash leaves the last Raft snapshot or a later state, from which the log is replayed.
+TEST_P(StateMachineTest, RecoversAppliedIndexAfterCrash) {
   auto one = Open("/one");
   Fill(*one, 300, 3);
-  const raft::SnapshotMeta meta = Take(*one);
+  const raft::SnapshotMeta meta = SaveSnapshot(*one);
   EXPECT_EQ(meta.index, 300u);
   Fill(*one, 400, 4);
   const std::string before = Dump(*one);
@@ -196,18 +193,17 @@ TEST_P(ReplicatedCopysetTest, KnowsWhereItStandsAfterACrash) {
   EXPECT_EQ(Dump(*one), before);
 }
 
-// A state that is given away stays as it was while changes go on, and leaves nothing behind.
-TEST_P(ReplicatedCopysetTest, GivesAStateThatStays) {
+TEST_P(StateMachineTest, OpenSnapshotIsStableAndCleanedUp) {
   auto one = Open("/one"), two = Open("/two");
   Fill(*one, 1000, 3);
-  const raft::SnapshotMeta meta = Take(*one);
+  const raft::SnapshotMeta meta = SaveSnapshot(*one);
   const std::string then = Dump(*one);
-  auto reader = Give(*one);
+  auto reader = OpenReader(*one);
   EXPECT_EQ(reader->meta(), meta);
   Fill(*one, 3000, 3);
-  // Another one, later, gets at least what the log begins behind.
-  const raft::SnapshotMeta later = Take(*one);
-  auto other = Give(*one);
+  // A later reader must get a state that is at least as new as the last Raft snapshot.
+  const raft::SnapshotMeta later = SaveSnapshot(*one);
+  auto other = OpenReader(*one);
   EXPECT_EQ(other->meta(), later);
   EXPECT_TRUE(Put(All(*reader, 777), *two, meta).ok());
   EXPECT_EQ(Dump(*two), then);
@@ -220,30 +216,29 @@ TEST_P(ReplicatedCopysetTest, GivesAStateThatStays) {
   EXPECT_EQ(Names(root + "/two"), (std::vector<std::string>{"db", "db-3"}));
 }
 
-// The other engine's state is neither overlooked nor taken for its own.
-TEST_P(ReplicatedCopysetTest, RefusesTheOtherEngine) {
+TEST_P(StateMachineTest, RejectsStateOfOtherEngine) {
   if (memory()) GTEST_SKIP() << "needs a real disk for both";
   auto one = Open("/one");
   Fill(*one, 5, 3);
-  const raft::SnapshotMeta meta = Take(*one);
+  const raft::SnapshotMeta meta = SaveSnapshot(*one);
   auto other = TryOpen("/other", MetaEngine::kMemory);
   ASSERT_TRUE(other.has_value());
   Fill(**other, 5, 3);
-  EXPECT_EQ(Take(**other), meta);
-  EXPECT_EQ(Put(All(*Give(*one)), **other, meta).code(), Code::kInvalid);
-  EXPECT_EQ(Put(All(*Give(**other)), *one, meta).code(), Code::kInvalid);
+  EXPECT_EQ(SaveSnapshot(**other), meta);
+  EXPECT_EQ(Put(All(*OpenReader(*one)), **other, meta).code(), Code::kInvalid);
+  EXPECT_EQ(Put(All(*OpenReader(**other)), *one, meta).code(), Code::kInvalid);
   one.reset();
   other->reset();
   EXPECT_EQ(TryOpen("/one", MetaEngine::kMemory).error().code(), Code::kInvalid);
   EXPECT_EQ(TryOpen("/other", MetaEngine::kRocksdb).error().code(), Code::kInvalid);
 }
 
-// Crashes in the middle of a checkpoint or of an arrival leave directories; they go at the start.
-TEST_P(ReplicatedCopysetTest, LeftoversGo) {
-  if (memory()) GTEST_SKIP() << "has none";
+// A crash while creating a checkpoint or receiving a Raft snapshot leaves directories behind.
+TEST_P(StateMachineTest, OpenRemovesLeftoverDirectories) {
+  if (memory()) GTEST_SKIP() << "the memory engine leaves no directories";
   auto one = Open("/one");
   Fill(*one, 50, 3);
-  const raft::SnapshotMeta meta = Take(*one);
+  const raft::SnapshotMeta meta = SaveSnapshot(*one);
   one.reset();
   for (const char* left : {"/one/db-2", "/one/copy-1", "/one/copy-2.tmp"}) {
     std::filesystem::create_directories(root + left);
@@ -254,13 +249,13 @@ TEST_P(ReplicatedCopysetTest, LeftoversGo) {
   EXPECT_EQ(Names(root + "/one"), (std::vector<std::string>{"db", "db-1"}));
 }
 
-// The packaged RocksDB is not instrumented: the thread sanitizer cannot see how it synchronises.
+// The packaged RocksDB is not instrumented, so the thread sanitizer cannot see how it synchronizes.
 #if defined(__SANITIZE_THREAD__)
 const auto kEngines = testing::Values(MetaEngine::kMemory);
 #else
 const auto kEngines = testing::Values(MetaEngine::kMemory, MetaEngine::kRocksdb);
 #endif
-INSTANTIATE_TEST_SUITE_P(Engines, ReplicatedCopysetTest, kEngines,
+INSTANTIATE_TEST_SUITE_P(Engines, StateMachineTest, kEngines,
                          [](const auto& info) { return std::string(EngineName(info.param)); });
 
 }  // namespace

@@ -1,0 +1,163 @@
+#include "metaserver/replica/file_system_table.h"
+
+#include <chrono>
+#include <string>
+#include <utility>
+
+#include "base/log.h"
+#include "meta/keys.h"
+#include "metaserver/space.h"
+
+namespace curvefs::metaserver {
+
+meta::FsContext FileSystemTable::MakeContext(const meta::SuperBlock& super) {
+  return {.fs = super.fs,
+          .hash_seed = super.hash_seed,
+          .chunk_size = super.chunk_size,
+          .encrypted = super.encrypted};
+}
+
+Status FileSystemTable::BecomeLeader() {
+  RETURN_IF_ERROR(Reload());
+  for (auto& [id, fs] : file_systems_) {
+    ASSIGN_OR_RETURN(const bool has_quotas, UsageTracker::HasQuotas(proposals_.applied_state(), fs.super));
+    if (has_quotas && write_leases_.Find(id) == nullptr) RETURN_IF_ERROR(StartTracking(&fs));
+  }
+  ContinueCounting(UsageTracker::kCountSlice);
+  return {};
+}
+
+void FileSystemTable::StepDown() {
+  for (auto& [id, fs] : file_systems_) {
+    fs.usage.Stop();
+    fs.context.track_usage = false;
+  }
+}
+
+Status FileSystemTable::Reload() {
+  const kv::View& state = proposals_.applied_state();
+  std::map<FsId, FileSystem> found;
+  Status failure;
+  FsId last;
+  RETURN_IF_ERROR(ForEachPartition(state, [&](FsId fs, PartitionId) {
+    if (fs == std::exchange(last, fs)) return true;
+    std::string value;
+    Status s = state.Get(meta::SuperBlockKey(fs), &value);
+    if (s.code() == Code::kNotFound) return true;
+    auto super = s.ok() ? meta::DecodeSuperBlock(value) : Result<meta::SuperBlock>(Fail(s));
+    if (!super) {
+      failure = super.error();
+      return false;
+    }
+    FileSystem& entry = found[fs];
+    entry.context = MakeContext(*super);
+    entry.super = *std::move(super);
+    if (auto old = file_systems_.find(fs); old != file_systems_.end()) {
+      entry.usage = std::move(old->second.usage);
+      entry.recount_polled_at = old->second.recount_polled_at;
+      entry.context.track_usage = entry.usage.started();
+    }
+    return true;
+  }));
+  RETURN_IF_ERROR(failure);
+  file_systems_ = std::move(found);
+  return {};
+}
+
+const meta::FsContext& FileSystemTable::ContextOf(FsId fs) const {
+  auto found = file_systems_.find(fs);
+  return found == file_systems_.end() ? default_fs_ : found->second.context;
+}
+
+// An ordinary mutation may have created the file system since the last reload.
+Result<FileSystemTable::FileSystem*> FileSystemTable::FindOrReload(FsId fs) {
+  auto found = file_systems_.find(fs);
+  if (found == file_systems_.end()) {
+    RETURN_IF_ERROR(Reload());
+    found = file_systems_.find(fs);
+  }
+  if (found == file_systems_.end()) return Fail(Code::kNotFound);
+  return &found->second;
+}
+
+UsageTracker* FileSystemTable::FindTracker(FsId fs) {
+  auto found = file_systems_.find(fs);
+  return found != file_systems_.end() && found->second.usage.started() ? &found->second.usage : nullptr;
+}
+
+Status FileSystemTable::StartTracking(FileSystem* fs) {
+  // The holder of a write lease would bypass the counters.
+  RETURN_IF_ERROR(write_leases_.AdmitOrRecall(fs->super.fs, 0, Origin::kClient));
+  RETURN_IF_ERROR(fs->usage.Start(proposals_.proposed_state(), fs->super));
+  fs->context.track_usage = true;
+  return {};
+}
+
+void FileSystemTable::RestartTracking(FsId fs) {
+  auto found = file_systems_.find(fs);
+  if (found != file_systems_.end() && found->second.usage.started()) (void)StartTracking(&found->second);
+}
+
+// A file system with quotas has a write lease only during a repair.
+void FileSystemTable::RecountAfterWriteLease(FsId fs) {
+  auto found = file_systems_.find(fs);
+  if (found == file_systems_.end()) return;
+  const auto has_quotas = UsageTracker::HasQuotas(proposals_.applied_state(), found->second.super);
+  if (!found->second.usage.started() && has_quotas && !*has_quotas) return;
+  if (Status s = StartTracking(&found->second); !s.ok())
+    LogWarning("failed to count directory usage", {{"fs", fs}, {"error", s}});
+}
+
+void FileSystemTable::ContinueCounting(size_t max_inodes) {
+  constexpr Duration kAbandonRecountAfter = std::chrono::seconds(10);
+  for (auto& [id, fs] : file_systems_) {
+    if (fs.usage.has_recount() && clock_.Steady() - fs.recount_polled_at > kAbandonRecountAfter)
+      fs.usage.CancelRecount();
+    if (!fs.usage.counting()) continue;
+    if (Status s = fs.usage.CountSlice(proposals_.proposed_state(), id, max_inodes); !s.ok())
+      LogWarning("failed to count directory usage", {{"fs", id}, {"error", s}});
+    return;
+  }
+}
+
+Result<const UsageTree*> FileSystemTable::GetUsage(FsId id) {
+  ASSIGN_OR_RETURN(FileSystem * fs, FindOrReload(id));
+  if (!fs->usage.started()) RETURN_IF_ERROR(StartTracking(fs));
+  if (fs->usage.usage() == nullptr) ContinueCounting();
+  if (fs->usage.usage() == nullptr)
+    return Fail(Code::kUnavailable, "directory usage is still being counted; retry later");
+  return fs->usage.usage();
+}
+
+Result<std::vector<InodeId>> FileSystemTable::CheckUsage(FsId id, bool repair) {
+  if (const auto usage = GetUsage(id); !usage) return Fail(usage.error());
+  FileSystem& fs = file_systems_.at(id);
+  if (!fs.usage.has_recount()) RETURN_IF_ERROR(fs.usage.StartRecount(proposals_.proposed_state(), fs.super));
+  fs.recount_polled_at = clock_.Steady();
+  ContinueCounting();
+  if (!fs.usage.has_recount() || fs.usage.counting())
+    return Fail(Code::kUnavailable, "directory usage is still being recounted; retry later");
+  return fs.usage.FinishRecount(repair);
+}
+
+Result<meta::SuperBlock> FileSystemTable::PrepareQuotaChange(FsId id) {
+  ASSIGN_OR_RETURN(FileSystem * fs, FindOrReload(id));
+  if (!fs->usage.started()) {
+    RETURN_IF_ERROR(StartTracking(fs));
+    ContinueCounting(UsageTracker::kCountSlice);
+  }
+  return fs->super;
+}
+
+void FileSystemTable::CommitQuotaChange(FsId id, InodeId dir, const meta::Quota& quota,
+                                        const meta::SuperBlock& super) {
+  auto found = file_systems_.find(id);
+  if (found == file_systems_.end() || !found->second.usage.started()) return;
+  FileSystem& fs = found->second;
+  if (dir == kRootInode) fs.super = super;
+  // A later mutation may have removed the directory, and its quota with it.
+  const auto inode = meta::Reader(proposals_.proposed_state(), fs.context).GetInode(dir);
+  if (inode && inode->nlink > 0) fs.usage.SetQuota(dir, quota);
+}
+
+}  // namespace curvefs::metaserver

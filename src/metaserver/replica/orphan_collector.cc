@@ -1,0 +1,82 @@
+#include "metaserver/replica/orphan_collector.h"
+
+#include <iterator>
+#include <vector>
+
+#include "base/log.h"
+#include "metaserver/space.h"
+
+namespace curvefs::metaserver {
+
+OrphanCollector::OrphanCollector(RequestPipeline& pipeline, const ProposalQueue& proposals,
+                                 const FileSystemTable& file_systems, const WriteLeaseTable& write_leases,
+                                 const SessionTable& sessions, ReadViews& pins)
+    : pipeline_(pipeline),
+      proposals_(proposals),
+      file_systems_(file_systems),
+      write_leases_(write_leases),
+      sessions_(sessions),
+      pins_(pins),
+      purger_(OrphanPurger::Policy{
+          .may_purge = [this](InodeRef orphan) { return MayPurge(orphan); },
+          // Assume the worst case of one extent per page.
+          .estimate_records =
+              [this](InodeRef orphan) {
+                return ProposedState(orphan.fs).GetInode(orphan.inode).value_or(meta::Inode()).length / 4096;
+              }}) {}
+
+void OrphanCollector::StepDown() {
+  purger_.Reset();
+  intact_.clear();
+}
+
+// The holder of a full write lease purges orphans itself. A client that waits for a lease cannot report its
+// open files.
+bool OrphanCollector::IsBlockedByWriteLease(FsId fs) const {
+  const WriteLeaseTable::Lease* lease = write_leases_.Find(fs);
+  return lease != nullptr && (!lease->content || lease->wanted);
+}
+
+bool OrphanCollector::MayPurge(InodeRef orphan) const {
+  if (IsBlockedByWriteLease(orphan.fs)) return false;
+  if (auto intact = intact_.find(orphan); intact != intact_.end() && intact->second >= scans_) return false;
+  return !sessions_.IsOpen(orphan);
+}
+
+void OrphanCollector::Scan() {
+  constexpr size_t kMaxOrphansPerPartition = 20'000;
+  ++scans_;
+  for (auto it = intact_.begin(); it != intact_.end();) {
+    auto& [orphan, until] = *it;
+    // The retention time does not run while the orphan is open, or while clients cannot report opens.
+    if (until >= scans_ && (sessions_.IsOpen(orphan) || IsBlockedByWriteLease(orphan.fs))) ++until;
+    const bool linked =
+        until + 1 == scans_ && !ProposedState(orphan.fs).IsOrphan(orphan.inode).value_or(true);
+    it = linked ? intact_.erase(it) : std::next(it);
+  }
+  purger_.ClearQueue();
+  const kv::View& state = proposals_.applied_state();
+  const Status s = ForEachPartition(state, [&](FsId fs, PartitionId partition) {
+    return IsBlockedByWriteLease(fs) ||
+           purger_.EnqueueAll(state, fs, partition, kMaxOrphansPerPartition).ok();
+  });
+  if (!s.ok()) LogWarning("failed to list orphans", {{"copyset", proposals_.group().id()}, {"error", s}});
+  PurgeNextBatch();
+}
+
+void OrphanCollector::PurgeNextBatch() {
+  const std::vector<OrphanPurger::Step> steps = purger_.NextBatch();
+  for (const OrphanPurger::Step& step : steps) MarkPurgeStarted(step.orphan);
+  for (const OrphanPurger::Step& step : steps) {
+    pipeline_.Mutate(
+        step.orphan.fs, [step](meta::Txn& txn) { return step.Run(txn); },
+        [this, step](const Result<bool>& gone) {
+          // The next scan finds an orphan whose step failed.
+          purger_.FinishStep(step, gone);
+          if (gone && !purger_.has_steps_in_flight()) pins_.WhenResumed([this] { PurgeNextBatch(); });
+        },
+        kLeaderRequest);
+  }
+}
+
+}  // namespace curvefs::metaserver

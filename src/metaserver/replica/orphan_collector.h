@@ -1,0 +1,70 @@
+// OrphanCollector decides when the leader may purge an orphan, and runs the steps of an OrphanPurger through
+// Raft.
+//
+// An orphan is retained while a session has it open, during the grace period after a failover, and while a
+// write lease hides the open files of clients. A new orphan is also retained for a short time, because a
+// client may have opened it under a read lease and not reported that yet.
+//
+// It has state only on the leader. Not thread-safe; it belongs to the event loop of the copyset.
+#pragma once
+
+#include <cstdint>
+#include <map>
+
+#include "base/ids.h"
+#include "metaserver/inode_ref.h"
+#include "metaserver/orphan_purger.h"
+#include "metaserver/replica/file_system_table.h"
+#include "metaserver/replica/proposal_queue.h"
+#include "metaserver/replica/read_views.h"
+#include "metaserver/replica/request_pipeline.h"
+#include "metaserver/replica/write_lease_table.h"
+#include "metaserver/session/session_table.h"
+
+namespace curvefs::metaserver {
+
+class OrphanCollector {
+ public:
+  // All arguments must outlive the collector.
+  OrphanCollector(RequestPipeline& pipeline, const ProposalQueue& proposals,
+                  const FileSystemTable& file_systems, const WriteLeaseTable& write_leases,
+                  const SessionTable& sessions, ReadViews& pins);
+
+  void StepDown();
+  // Finds the orphans that may be purged, and starts purging them. Call it about once a second on the leader,
+  // but not during the grace period.
+  void Scan();
+
+  // Records that a mutation is turning the inode into an orphan.
+  void AddOrphan(InodeRef orphan) { intact_[orphan] = scans_ + 1; }
+  // Retains an inode that was created without a link and is not open, so that its creator has about a minute
+  // to link it.
+  void WaitForLink(InodeRef orphan) { intact_[orphan] = scans_ + kScansToWaitForLink; }
+  // Returns true if the inode became an orphan in this term and its purge has not started. A client that
+  // looked it up before the last unlink may still open it.
+  bool IsIntact(InodeRef orphan) const { return intact_.contains(orphan); }
+  void MarkPurgeStarted(InodeRef orphan) { intact_.erase(orphan); }
+
+ private:
+  static constexpr int kScansToWaitForLink = 60;
+
+  bool IsBlockedByWriteLease(FsId fs) const;
+  bool MayPurge(InodeRef orphan) const;
+  meta::Reader ProposedState(FsId fs) const {
+    return {proposals_.proposed_state(), file_systems_.ContextOf(fs)};
+  }
+  void PurgeNextBatch();
+
+  RequestPipeline& pipeline_;
+  const ProposalQueue& proposals_;
+  const FileSystemTable& file_systems_;
+  const WriteLeaseTable& write_leases_;
+  const SessionTable& sessions_;
+  ReadViews& pins_;
+
+  OrphanPurger purger_;
+  uint64_t scans_ = 0;
+  std::map<InodeRef, uint64_t> intact_;  // The value is the last scan that must skip the orphan.
+};
+
+}  // namespace curvefs::metaserver

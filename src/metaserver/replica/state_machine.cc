@@ -1,0 +1,185 @@
+#include "metaserver/replica/state_machine.h"
+
+#include <algorithm>
+
+#include "base/log.h"
+#include "kv/write_batch.h"
+#include "metaserver/space.h"
+#include "raft/message.h"
+
+namespace curvefs::metaserver {
+namespace {
+
+// Returns a batch that stores `position` under kMembersKey.
+kv::WriteBatch PositionBatch(const raft::SnapshotMeta& position) {
+  std::string encoded;
+  raft::EncodeMeta(position, &encoded);
+  kv::WriteBatch batch;
+  batch.Set(CopysetStateMachine::kMembersKey, encoded);
+  return batch;
+}
+
+}  // namespace
+
+CopysetStateMachine::CopysetStateMachine(Disk& disk, std::string dir, const Clock& clock,
+                                         Background& background, MetaEngine engine,
+                                         const kv::RocksOptions& rocks)
+    : dir_(std::move(dir)),
+      clock_(clock),
+      background_(background),
+      engine_(engine),
+      files_(MakeStateFiles(engine, disk, dir_, rocks)) {}
+
+Result<std::unique_ptr<CopysetStateMachine>> CopysetStateMachine::Open(
+    Disk& disk, std::string dir, const raft::Members& initial_members, const Clock& clock,
+    Background& background, MetaEngine engine, const kv::RocksOptions& rocks) {
+  std::unique_ptr<CopysetStateMachine> machine(
+      new CopysetStateMachine(disk, std::move(dir), clock, background, engine, rocks));
+  const std::string& path = machine->dir_;
+  RETURN_IF_ERROR(disk.MakeDir(path));
+  const size_t slash = path.rfind('/');
+  RETURN_IF_ERROR(disk.SyncDir(slash == 0 ? "/" : path.substr(0, slash)));
+  ASSIGN_OR_RETURN(machine->store_, machine->files_->Load());
+  ASSIGN_OR_RETURN(machine->snapshot_, PositionOf(*machine->store_));
+  if (machine->snapshot_.index == 0 && !initial_members.voters.empty()) {
+    const kv::WriteBatch batch = PositionBatch({.index = 1, .term = 1, .members = initial_members});
+    RETURN_IF_ERROR(machine->store_->Apply(batch.encoded(), 1));
+    ASSIGN_OR_RETURN(const Seq saved, machine->store_->Save());
+    CURVEFS_CHECK(saved == 1);
+    ASSIGN_OR_RETURN(machine->snapshot_, PositionOf(*machine->store_));
+  }
+  machine->position_ = machine->snapshot_;
+  return machine;
+}
+
+Status CopysetStateMachine::Apply(std::span<const raft::Entry> entries) {
+  const SteadyTime begin = clock_.Steady();
+  Status s = ApplyEntries(entries);
+  apply_times_->Record(clock_.Steady() - begin);
+  return s;
+}
+
+Status CopysetStateMachine::ApplyEntries(std::span<const raft::Entry> entries) {
+  for (const raft::Entry& e : entries) {
+    const std::string_view payload = raft::BytesOf(e.payload);
+    raft::SnapshotMeta position = position_;
+    position.term = e.term;
+    raft::MemberChange change;
+    const bool data = e.kind == raft::EntryKind::kData;
+    if (!data && raft::DecodeChange(payload, &change)) (void)raft::ApplyChange(change, &position.members);
+    if (data) {
+      if (auto verified = kv::WriteBatch::Verify(payload); !verified) return verified.error();
+      if (observer_ != nullptr) observer_->BeforeApply(payload);
+    }
+    if (position == position_) {
+      RETURN_IF_ERROR(store_->Apply(data ? payload : std::string_view(), e.index));
+      continue;
+    }
+    // The new position must be stored atomically with the entry.
+    position.index = e.index;
+    std::string encoded(PositionBatch(position).encoded());
+    if (data) encoded.append(payload);
+    RETURN_IF_ERROR(store_->Apply(encoded, e.index));
+    position_ = std::move(position);
+    if (background_jobs_ > 0) positions_.push_back(position_);
+  }
+  return {};
+}
+
+void CopysetStateMachine::MembersChanged(const raft::Members& members, const raft::MemberChange&) {
+  CURVEFS_CHECK(members == position_.members);
+}
+
+void CopysetStateMachine::LeadershipChanged(bool leads, raft::Term term) {
+  if (observer_ != nullptr) observer_->LeadershipChanged(leads, term);
+}
+
+Result<raft::SnapshotMeta> CopysetStateMachine::ForceSingleMember(raft::ReplicaId survivor, raft::Term term) {
+  CURVEFS_CHECK(observer_ == nullptr && term > position_.term);
+  const raft::SnapshotMeta next{
+      .index = applied() + 1, .term = term, .members = {.voters = {survivor}, .learners = {}}};
+  kv::WriteBatch batch = PositionBatch(next);
+  RETURN_IF_ERROR(SkipIdsAfterDataLoss(*store_, &batch));
+  RETURN_IF_ERROR(store_->Apply(batch.encoded(), next.index));
+  ASSIGN_OR_RETURN(const Seq saved, store_->Save());
+  CURVEFS_CHECK(saved == next.index);
+  snapshot_ = position_ = next;
+  return next;
+}
+
+void CopysetStateMachine::TakeSnapshot(SnapshotDone done) {
+  ++background_jobs_;
+  positions_.assign(1, position_);
+  auto saved = std::make_shared<Result<Seq>>(Seq{0});
+  background_.Run([saved, store = store_.get()] { *saved = store->Save(); },
+                  [this, saved, done = std::move(done)] {
+                    --background_jobs_;
+                    if (!*saved) return done(std::unexpected(saved->error()));
+                    // Entries were applied during the save. Find the position at the saved index.
+                    auto after = std::find_if(positions_.begin(), positions_.end(),
+                                              [&](const auto& p) { return p.index > **saved; });
+                    snapshot_ = *std::prev(after);
+                    snapshot_.index = **saved;
+                    done(snapshot_);
+                  });
+}
+
+uint64_t CopysetStateMachine::snapshot_cost_bytes() const {
+  return engine_ == MetaEngine::kMemory ? store_->stats().key_value_bytes : 0;
+}
+
+Result<std::unique_ptr<raft::SnapshotReader>> CopysetStateMachine::OpenSnapshot() {
+  // While a job runs, the files may already be newer than snapshot_.
+  if (background_jobs_ > 0) return Fail(Code::kBusy, "a new Raft snapshot is being written; retry later");
+  auto reader = files_->OpenSnapshot(snapshot_);
+  if (reader || reader.error().code() != Code::kBusy) return reader;
+  // Prepare a checkpoint for the caller's next attempt.
+  ++background_jobs_;
+  auto status = std::make_shared<Status>();
+  background_.Run([this, status, store = store_.get()] { *status = files_->PrepareSnapshot(*store); },
+                  [this, status] {
+                    --background_jobs_;
+                    if (status->ok()) return;
+                    LogWarning("failed to create a checkpoint for a lagging replica",
+                               {{"path", dir_}, {"error", *status}});
+                  });
+  return reader;
+}
+
+Result<std::unique_ptr<raft::SnapshotSink>> CopysetStateMachine::ReceiveSnapshot(const raft::SnapshotMeta&) {
+  return files_->ReceiveSnapshot();
+}
+
+void CopysetStateMachine::Restore(std::unique_ptr<raft::SnapshotSink> sink, const raft::SnapshotMeta& meta,
+                                  Done done) {
+  ++background_jobs_;
+  struct Work {
+    Status status;
+    std::unique_ptr<raft::SnapshotSink> sink;
+    std::unique_ptr<kv::KVStore> store;
+  };
+  auto work = std::make_shared<Work>();
+  work->sink = std::move(sink);
+  background_.Run(
+      [this, work, meta] {
+        auto installed = files_->Install(*work->sink, meta);
+        if (installed) {
+          work->store = *std::move(installed);
+        } else {
+          work->status = installed.error();
+        }
+      },
+      [this, work, meta, done = std::move(done)] {
+        --background_jobs_;
+        if (work->status.ok()) {
+          std::swap(store_, work->store);
+          snapshot_ = position_ = meta;
+          ++background_jobs_;
+          background_.Run([this, work] { files_->Discard(std::move(work->store)); },
+                          [this] { --background_jobs_; });
+        }
+        done(work->status);
+      });
+}
+
+}  // namespace curvefs::metaserver

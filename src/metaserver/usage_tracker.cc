@@ -1,0 +1,145 @@
+#include "metaserver/usage_tracker.h"
+
+#include <string>
+#include <string_view>
+#include <utility>
+
+#include "meta/keys.h"
+
+namespace curvefs::metaserver {
+namespace {
+
+// Returns a tree that has the quotas of the file system but has not counted any inode.
+Result<std::unique_ptr<UsageTree>> NewUsageTree(const kv::View& state, const meta::SuperBlock& super) {
+  auto tree = std::make_unique<UsageTree>(meta::Quota{super.capacity_bytes, super.capacity_inodes});
+  const std::string begin = meta::KindPrefix(super.fs, PartitionId(0), meta::KeyKind::kQuota);
+  RETURN_IF_ERROR(state.Scan(begin, kv::PrefixEnd(begin), [&](std::string_view key, std::string_view value) {
+    meta::ParsedKey parsed;
+    auto quota = meta::DecodeQuota(value);
+    if (quota && meta::ParseKey(key, &parsed)) tree->SetQuota(parsed.inode, *quota);
+    return true;
+  }));
+  return tree;
+}
+
+}  // namespace
+
+Result<bool> UsageTracker::HasQuotas(const kv::View& state, const meta::SuperBlock& super) {
+  if (super.capacity_bytes > 0 || super.capacity_inodes > 0) return true;
+  const std::string begin = meta::KindPrefix(super.fs, PartitionId(0), meta::KeyKind::kQuota);
+  bool any = false;
+  RETURN_IF_ERROR(state.Scan(begin, kv::PrefixEnd(begin), [&](std::string_view, std::string_view) {
+    any = true;
+    return false;
+  }));
+  return any;
+}
+
+Status UsageTracker::Start(const kv::View& state, const meta::SuperBlock& super) {
+  ASSIGN_OR_RETURN(tree_, NewUsageTree(state, super));
+  recount_.reset();
+  return {};
+}
+
+void UsageTracker::Stop() {
+  tree_.reset();
+  recount_.reset();
+}
+
+UsageTree* UsageTracker::IncompleteTree() const {
+  for (UsageTree* tree : {tree_.get(), recount_.get()}) {
+    if (tree != nullptr && !tree->complete()) return tree;
+  }
+  return nullptr;
+}
+
+Status UsageTracker::CountSlice(const kv::View& state, FsId fs, size_t max_inodes) {
+  UsageTree* tree = IncompleteTree();
+  if (tree == nullptr) return {};
+  const std::string begin = meta::InodeKey(fs, InodeId(tree->counted_to().value + 1));
+  const std::string end = kv::PrefixEnd(meta::KindPrefix(fs, PartitionId(0), meta::KeyKind::kInode));
+  size_t seen = 0;
+  Status failure;
+  RETURN_IF_ERROR(state.Scan(begin, end, [&](std::string_view key, std::string_view value) {
+    meta::ParsedKey parsed;
+    if (!meta::ParseKey(key, &parsed)) return true;
+    auto inode = meta::DecodeInode(parsed.inode, value);
+    if (!inode) {
+      failure = inode.error();
+      return false;
+    }
+    tree->Add(parsed.inode, meta::ShareOf(*inode));
+    return ++seen < max_inodes;
+  }));
+  RETURN_IF_ERROR(failure);
+  if (seen < max_inodes) tree->Complete();
+  return {};
+}
+
+Result<std::vector<meta::UsageChange>> UsageTracker::Check(meta::Txn& txn) const {
+  std::vector<meta::UsageChange> changes;
+  if (!tree_) return changes;
+  changes = txn.usage_changes();
+  if (tree_->complete() && !txn.bypasses_quotas()) RETURN_IF_ERROR(tree_->Check(changes));
+  return changes;
+}
+
+void UsageTracker::Apply(std::span<const meta::UsageChange> changes) {
+  if (tree_) tree_->Apply(changes);
+  if (recount_) recount_->Apply(changes);
+}
+
+void UsageTracker::SetQuota(InodeId dir, const meta::Quota& quota) {
+  if (tree_) tree_->SetQuota(dir, quota);
+  if (recount_) recount_->SetQuota(dir, quota);
+}
+
+Status UsageTracker::AnnounceLength(const meta::Inode& file, uint64_t end, bool exactly) {
+  if (!tree_ || !file.is_file()) return {};
+  const meta::UsageShare share = meta::ShareOf(file);
+  RETURN_IF_ERROR(tree_->Announce(file.id, share, end, exactly, /*checked=*/tree_->complete()));
+  if (recount_) (void)recount_->Announce(file.id, share, end, exactly, /*checked=*/false);
+  return {};
+}
+
+Status UsageTracker::StartRecount(const kv::View& state, const meta::SuperBlock& super) {
+  CURVEFS_CHECK(usage() != nullptr);
+  ASSIGN_OR_RETURN(recount_, NewUsageTree(state, super));
+  recount_->CopyAnnounced(*tree_);
+  return {};
+}
+
+std::vector<InodeId> UsageTracker::FinishRecount(bool repair) {
+  CURVEFS_CHECK(has_recount() && !counting());
+  std::vector<InodeId> mismatches = tree_->Differences(*recount_, kMaxMismatches);
+  if (repair) tree_ = std::move(recount_);
+  recount_.reset();
+  return mismatches;
+}
+
+Status WriteQuota(meta::Txn& txn, InodeId dir, const meta::Quota& quota, meta::SuperBlock* super) {
+  const FsId fs = txn.fs().fs;
+  ASSIGN_OR_RETURN(meta::Inode inode, txn.GetDirectory(dir));
+  if (inode.nlink == 0) return Code::kNotFound;
+  txn.BypassQuotas();
+  if (dir == kRootInode) {
+    // The caller's copy may predate the last change of store_generation.
+    std::string value;
+    RETURN_IF_ERROR(txn.view().Get(meta::SuperBlockKey(fs), &value));
+    ASSIGN_OR_RETURN(*super, meta::DecodeSuperBlock(value));
+    super->capacity_bytes = quota.bytes;
+    super->capacity_inodes = quota.inodes;
+    txn.Set(meta::SuperBlockKey(fs), meta::EncodeSuperBlock(*super));
+    return {};
+  }
+  if (quota.any()) {
+    txn.Set(meta::QuotaKey(fs, dir), meta::EncodeQuota(quota));
+    inode.flags |= meta::kHasQuota;
+  } else {
+    txn.DropQuota(&inode);
+  }
+  txn.PutInode(inode);
+  return {};
+}
+
+}  // namespace curvefs::metaserver
