@@ -1,1 +1,1 @@
-curvefs_folder(data USES curvefs_object curvefs_meta TEST_USES curvefs_test_support)
+curvefs_folder(data USES curvefs_meta curvefs_object)

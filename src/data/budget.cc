@@ -18,7 +18,7 @@ bool Budget::Fits(uint64_t n, bool overdraw) const {
   return used_ <= limit && n <= limit - used_;
 }
 
-bool Budget::TryTake(uint64_t n, bool overdraw) {
+bool Budget::TryAcquire(uint64_t n, bool overdraw) {
   MutexLock lock(mu_);
   if (!Fits(n, overdraw)) return false;
   used_ += n;
@@ -26,7 +26,7 @@ bool Budget::TryTake(uint64_t n, bool overdraw) {
   return true;
 }
 
-void Budget::GiveBack(uint64_t n) {
+void Budget::Release(uint64_t n) {
   if (n == 0) return;
   MutexLock lock(mu_);
   CURVEFS_CHECK(n <= used_);

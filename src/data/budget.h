@@ -1,4 +1,5 @@
-// Budget: the memory that dirty data may take. Whoever wants more waits until some is given back.
+// Budget limits the memory that dirty data may use. A writer that would exceed the limit waits until a flush
+// releases memory.
 #pragma once
 
 #include <cstdint>
@@ -9,28 +10,31 @@
 
 namespace curvefs::data {
 
-// Thread-safe; its lock is a leaf.
+// Thread-safe. Its mutex is a leaf in the lock order.
 class Budget {
  public:
   // Callers that pass `overdraw` may exceed `limit` by `overdraft`. Both are in bytes.
   explicit Budget(uint64_t limit, uint64_t overdraft = 0) : limit_(limit), overdraft_(overdraft) {}
 
-  // Takes n bytes if they are left. Never blocks.
-  bool TryTake(uint64_t n, bool overdraw = false);
-  void GiveBack(uint64_t n);
+  // Charges `n` bytes if they fit, and returns whether they did. Never blocks.
+  bool TryAcquire(uint64_t n, bool overdraw = false);
+  void Release(uint64_t n);
 
-  // Waits until n bytes could be taken (they are not taken). Returns kTimedOut at `until`, and kInterrupted
-  // if the thread is cancelled. Returns the flush error if a flush fails during the wait and no memory is
-  // freed before the next failure or within two seconds. BeginWait announces it (see has_waiters), Wait does
-  // it and ends the announcement.
+  // Wait blocks until `n` bytes would fit, but does not charge them. It returns kTimedOut at `until`, and
+  // kInterrupted if the thread is cancelled. It returns the flush error if a flush fails during the wait and
+  // no memory is freed before the next failure or within two seconds.
+  //
+  // Each Wait must follow one BeginWait, which makes has_waiters() true. That lets the caller wake the flush
+  // threads in between.
   void BeginWait();
   Status Wait(uint64_t n, bool overdraw, SteadyTime until);
+  // Reports a failed flush to the waiting writers.
   void FlushFailed(const Status& error);
 
   uint64_t used() const;
   uint64_t peak() const;
   uint64_t limit() const { return limit_; }
-  bool pressed() const { return used() > limit_ / 2; }
+  bool under_pressure() const { return used() > limit_ / 2; }
   bool overdrawn() const { return used() > limit_; }
   bool has_waiters() const;
 
@@ -45,9 +49,9 @@ class Budget {
   uint64_t used_ CURVEFS_GUARDED_BY(mu_) = 0;
   uint64_t peak_ CURVEFS_GUARDED_BY(mu_) = 0;
   uint32_t waiters_ CURVEFS_GUARDED_BY(mu_) = 0;
-  uint32_t failures_ CURVEFS_GUARDED_BY(mu_) = 0;   // failed flushes since memory was last freed
-  Status error_ CURVEFS_GUARDED_BY(mu_);            // of the last one
-  SteadyTime failed_at_ CURVEFS_GUARDED_BY(mu_){};  // the time of that failure
+  uint32_t failures_ CURVEFS_GUARDED_BY(mu_) = 0;   // Failed flushes since memory was last freed.
+  Status error_ CURVEFS_GUARDED_BY(mu_);            // The error of the last failed flush.
+  SteadyTime failed_at_ CURVEFS_GUARDED_BY(mu_){};  // The time of that failure.
   // A wait for the overdraft has failed, and no memory has been freed since.
   bool exhausted_ CURVEFS_GUARDED_BY(mu_) = false;
 };

@@ -1,9 +1,12 @@
-// ChunkIndex: what the data layer asks of the metadata. Implemented by the client over its metadata service,
-// by a fake in tests.
+// ChunkIndex is the data layer's view of the metadata. The vfs implements it on top of its metadata client,
+// and tests use a fake.
 //
-// The content of a file is what its chunk records say, the highest sequence winning where they overlap, zeros
-// where there is none, up to the file's length (SPEC D1). No record crosses a chunk boundary.
-// Threads: any. All functions may block.
+// A file is divided into chunks of a fixed size. Each chunk has a list of records, and each record maps a
+// byte range to a part of an object, to inline data or to zeros. Where records overlap, the one with the
+// highest sequence number wins. Bytes below the file's length that no record covers are zero. No record
+// crosses a chunk boundary.
+//
+// Implementations are thread-safe. All methods may block unless stated otherwise.
 #pragma once
 
 #include <cstdint>
@@ -16,63 +19,68 @@
 
 namespace curvefs::data {
 
-// How a chunk stands after a change; tells when compaction is worth it.
+// Statistics of one chunk after a mutation. They determine whether the chunk is compacted.
 struct ChunkLoad {
   uint32_t chunk_index = 0;
   uint32_t records = 0;
-  uint64_t live_bytes = 0;    // sum of the records' lengths
-  uint64_t inline_bytes = 0;  // thereof inline
-  bool overwritten = false;   // by that change, bytes in objects: some of those may be mostly unused now
+  uint64_t live_bytes = 0;    // The sum of the records' lengths.
+  uint64_t inline_bytes = 0;  // The part of live_bytes that is inline.
+  bool overwritten = false;   // The mutation overwrote data in objects, which may now be mostly unused.
 };
 
 class ChunkIndex {
  public:
   virtual ~ChunkIndex() = default;
 
-  // The records that overlap [offset, offset + len), those of each chunk ordered by sequence. kNotFound if
-  // the inode is gone.
+  // Returns the records that overlap [offset, offset + len), ordered by sequence number within each chunk.
+  // Returns kNotFound if the inode has been deleted.
   virtual Result<std::vector<meta::ChunkRecord>> Records(InodeId inode, uint64_t offset, uint64_t len) = 0;
 
   struct FileRecords {
     InodeId inode;
     std::vector<meta::ChunkRecord> records;
-    std::optional<uint64_t> made_of, version;  // meta::AppendRequest
+    std::optional<uint64_t> base_fingerprint, version;  // Preconditions; see meta::AppendRequest.
   };
   using Appended = Result<std::vector<ChunkLoad>>;
-  // To each of these files, all different, adds records, in this order, as the newest of their chunks (their
-  // `sequence` is ignored), and raises the file's length to at least the end of the last one. Records that
-  // they cover wholly go. New objects may be shared among the files. kNotFound in the place of a file whose
-  // inode is gone: its data may be dropped; kBusy: it is not `made_of` that any more. Other errors, of all:
-  // nothing was changed, or MayHaveHappened.
+  // Adds records to several distinct files. The records become the newest of their chunks, in the given
+  // order; their `sequence` is ignored. Older records that they cover completely are removed. Each file's
+  // length is raised to at least the end of its last record. The files may share new objects.
+  //
+  // The result has one entry per file. An entry is kNotFound if the inode has been deleted, so that its data
+  // may be dropped, and kBusy if the file no longer meets the precondition. An error of the whole call means
+  // that nothing changed, unless MayHaveHappened() is true for it.
   virtual Result<std::vector<Appended>> Append(std::vector<FileRecords> files) = 0;
-  // Gives FileRecords::version. kNotFound: what was written to the file is worth nothing any more, as if its
-  // inode were gone. Other errors: not now.
+  // Returns the value for FileRecords::version. kNotFound means that the file's dirty data must be dropped,
+  // as if the inode had been deleted. After other errors the caller retries later.
   virtual Result<std::optional<uint64_t>> MayAppend(InodeId) { return std::nullopt; }
-  // All that was written to the file is stored. Called under the file's lock, and must not block.
+  // Reports that the file has no dirty data left. Called under the file's lock, so it must not block.
   virtual void Clean(InodeId) {}
 
   struct Replacement {
     InodeId inode;
     std::vector<meta::ChunkRecord> before, after;
   };
-  // Compaction: replaces the records `before` of one chunk, as read earlier, by `after`, which hold the same
-  // content (meta/replacement.h); for each of several different chunks, whose new records may share objects.
-  // In the place of one that failed, and of which nothing was changed: kNotFound, kBusy. Other errors, of
-  // all: nothing was changed, or MayHaveHappened.
+  // Commits a compaction of several distinct chunks. In each, replaces the records `before`, which the caller
+  // read earlier, by `after`, which hold the same data (see meta/replacement.h). The new records may share
+  // objects.
+  //
+  // The result has one entry per chunk. kNotFound and kBusy mean that the chunk was not changed. An error of
+  // the whole call means that nothing changed, unless MayHaveHappened() is true for it.
   virtual Result<std::vector<Status>> Replace(std::vector<Replacement> chunks) = 0;
 
-  // Objects that files share and of which less than half is still in use; each is named when it has lost
-  // more, and now and then.
-  virtual std::vector<meta::SharedObject> TakeSparse(uint32_t max) = 0;
+  // Returns up to `max` packs of which less than half is still in use. A pack is returned again when more of
+  // it becomes unused, and also periodically.
+  virtual std::vector<meta::SharedObject> NextUnderusedPacks(uint32_t max) = 0;
 
-  // `n` consecutive new chunk ids, the first one returned. Never the same twice, also after a crash.
-  virtual Result<ObjectId> NewChunks(uint32_t n) = 0;
+  // Allocates `n` consecutive object ids and returns the first. An id is never reused, even after a crash.
+  virtual Result<ObjectId> AllocateObjectIds(uint32_t n) = 0;
 
   virtual FsId fs() const = 0;
 
-  // Whether what Append and Replace have committed is durable when they return. Then the objects that records
-  // name are made durable before; otherwise whoever makes the records durable sees to it.
-  virtual bool durable_at_once() const { return false; }
+  // Returns true if Append and Replace are durable when they return. The data layer then syncs each object
+  // before it commits a record that refers to it. Otherwise the code that syncs the metadata must sync the
+  // objects first.
+  virtual bool commits_durably() const { return false; }
 };
 
 }  // namespace curvefs::data

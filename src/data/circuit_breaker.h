@@ -1,5 +1,6 @@
-// Outage: what the last Puts say of the object store. A request to one that is away takes as long as it is
-// tried, a minute perhaps: so whoever has many to make stops after the first few.
+// CircuitBreaker infers from recent uploads whether the object store is unreachable. A request to an
+// unreachable store can take a minute to fail, so code that has many requests to make stops after the first
+// few.
 #pragma once
 
 #include <algorithm>
@@ -10,48 +11,52 @@
 
 namespace curvefs::data {
 
-// Thread-safe; its lock is a leaf.
+// Thread-safe. Its mutex is a leaf in the lock order.
 class CircuitBreaker {
  public:
-  // Looks only at what has happened since it was made.
-  class Watch {
+  // A view of the breaker that ignores the failures before its construction.
+  class Window {
    public:
-    explicit Watch(const CircuitBreaker& outage) : outage_(outage) {
-      MutexLock lock(outage_.mu_);
-      before_ = outage_.failures_;
+    explicit Window(const CircuitBreaker& breaker) : breaker_(breaker) {
+      MutexLock lock(breaker_.mu_);
+      failures_before_ = breaker_.failures_;
     }
-    bool away() const {
-      MutexLock lock(outage_.mu_);
-      return std::min(outage_.in_a_row_, outage_.failures_ - before_) >= 2;  // one may be the object's fault
+    // Returns true if the last two uploads failed. A single failure may be specific to one object.
+    bool tripped() const {
+      MutexLock lock(breaker_.mu_);
+      return std::min(breaker_.consecutive_failures_, breaker_.failures_ - failures_before_) >= 2;
     }
 
    private:
-    const CircuitBreaker& outage_;
-    uint64_t before_;
+    const CircuitBreaker& breaker_;
+    uint64_t failures_before_;
   };
 
-  void Note(const Status& put) {
+  // Records the result of an upload. A store that is full is reachable, so that counts as a success.
+  void Record(const Status& put) {
     MutexLock lock(mu_);
     if (put.ok() || IsOutOfSpace(put.code())) {
-      in_a_row_ = 0;
+      consecutive_failures_ = 0;
       return;
     }
-    ++in_a_row_;
+    ++consecutive_failures_;
     ++failures_;
     error_ = put;
   }
   bool last_failed() const {
     MutexLock lock(mu_);
-    return in_a_row_ > 0;
+    return consecutive_failures_ > 0;
   }
-  Status last_error() const {  // ok if none has ever failed
+  // Returns ok if no upload has ever failed.
+  Status last_error() const {
     MutexLock lock(mu_);
     return error_;
   }
 
  private:
   mutable Mutex mu_;
-  uint64_t failures_ CURVEFS_GUARDED_BY(mu_) = 0, in_a_row_ CURVEFS_GUARDED_BY(mu_) = 0;
+  uint64_t failures_ CURVEFS_GUARDED_BY(mu_) = 0;
+  uint64_t consecutive_failures_ CURVEFS_GUARDED_BY(mu_) = 0;
   Status error_ CURVEFS_GUARDED_BY(mu_);
 };
 

@@ -10,14 +10,16 @@ namespace {
 
 using Records = std::vector<meta::ChunkRecord>;
 
-constexpr uint64_t kWorthFreeing = 64 << 10;  // unused bytes of an object
-constexpr uint64_t kWorthARecord = 96 << 10;  // bytes that the background rewrites to save one
+constexpr uint64_t kMinUnusedBytes =
+    64 << 10;  // The least number of unused bytes that justifies rewriting an object.
+constexpr uint64_t kBytesPerSavedRecord =
+    96 << 10;  // The bytes that background compaction may rewrite to save one record.
 
 bool IsMostlyUnused(uint64_t bytes, uint64_t used) {
-  return used + std::max(used, kWorthFreeing) <= bytes;
+  return used + std::max(used, kMinUnusedBytes) <= bytes;
 }
 
-// The records of each block, or of several where a record lies in more than one.
+// Groups the records by block. A record that spans blocks joins their groups.
 std::vector<Records> ByBlocks(const Layout& layout, Records records) {
   std::ranges::sort(records, {}, &meta::ChunkRecord::offset);
   std::vector<Records> groups;
@@ -49,37 +51,40 @@ uint64_t VisibleBytes(const Merge& merge) {
   return bytes;
 }
 
-// Merging scattered runs may gain little: in the background half of the records have to go.
-bool IsWorthIt(const Merge& merge, bool crowded, bool asked_for) {
+// Merging scattered runs may gain little, so a background merge must remove at least half of the records.
+bool ShouldMerge(const Merge& merge, bool crowded, bool manual) {
   const uint64_t visible = VisibleBytes(merge), before = merge.records.size();
   uint64_t stored = 0, after = 0;
   std::set<ObjectId> objects;
   for (const auto& r : merge.records) {
     if (!r.in_object()) continue;
     stored += r.len;
-    objects.insert(r.chunk_id);
+    objects.insert(r.object_id);
   }
   for (const auto& object : merge.objects) after += object.parts.size();
   if (IsMostlyUnused(stored, visible)) return true;
-  return asked_for ? after < before || merge.objects.size() < objects.size()
-                   : crowded && after * 2 <= before && (before - after) * kWorthARecord >= visible;
+  return manual ? after < before || merge.objects.size() < objects.size()
+                : crowded && after * 2 <= before && (before - after) * kBytesPerSavedRecord >= visible;
 }
 
-// Of an object that is named after another file, what lies at its beginning has come by a copy. With `packs`
-// the rest is taken for a part of one that files share, which is for Repack.
-Records WorthMoving(InodeId inode, Records records, bool inline_ones, bool packs) {
+// Selects the inline records, if `inline_ones`, and the records that are the last users of mostly unused
+// objects. An object that is named after another file is either a pack or was shared by a copy. A record at
+// its start is assumed to come from a copy. If `packs` is true, other records in such objects are left to the
+// Repacker.
+Records SelectRecordsToMove(InodeId inode, Records records, bool inline_ones, bool packs) {
   std::map<ObjectId, uint64_t> used;
-  for (const auto& r : records) used[r.chunk_id] += r.len;
+  for (const auto& r : records) used[r.object_id] += r.len;
   std::erase_if(records, [&](const auto& r) {
     if (r.is_inline()) return !inline_ones;
     const bool packed = packs && r.object_inode != inode && r.object_offset > 0;
-    return !r.in_object() || packed || !IsMostlyUnused(r.object_size, used[r.chunk_id]);
+    return !r.in_object() || packed || !IsMostlyUnused(r.object_size, used[r.object_id]);
   });
   std::ranges::sort(records, {}, &meta::ChunkRecord::sequence);
   return records;
 }
 
-// The list that `more` bytes go into: the last one, which has *bytes, while that stays within a block.
+// Returns the list that takes `more` bytes: the last one if its size, *bytes, stays within a block, and
+// otherwise a new one.
 Records& AddTo(std::vector<Records>* lists, uint64_t* bytes, uint64_t more, const Layout& layout) {
   if (lists->empty() || *bytes + more > layout.block_size) {
     lists->emplace_back();
@@ -92,29 +97,30 @@ Records& AddTo(std::vector<Records>* lists, uint64_t* bytes, uint64_t more, cons
 }  // namespace
 
 CompactionPlan PlanCompaction(const Layout& layout, InodeId inode, Records records, uint64_t inline_max,
-                              CompactionGoal aim) {
+                              CompactionGoal goal) {
   const ChunkLoad load = LoadOf(0, records);
-  const bool crowded = aim != CompactionGoal::kSpace && TooManyRecords(load),
-             asked_for = aim == CompactionGoal::kAskedFor;
-  const bool packs = !asked_for || load.live_bytes <= PackBelow(layout);
+  const bool crowded = goal != CompactionGoal::kSpace && TooManyRecords(load),
+             manual = goal == CompactionGoal::kManual;
+  const bool packs = !manual || load.live_bytes <= PackThreshold(layout);
   std::vector<Records> merged;
   Records others;
   uint64_t bytes = 0;
   for (Records& group : ByBlocks(layout, std::move(records))) {
     Merge merge = MergeOf(layout, std::move(group));
-    // Inline bytes travel in the request that replaces them: so many are moved instead, a block at a time.
+    // Inline data is part of the request that replaces it, so large amounts are moved one block at a time
+    // instead.
     const uint64_t inline_bytes = LoadOf(0, merge.records).inline_bytes;
-    if (inline_bytes > 2 * kBlockSize || !IsWorthIt(merge, crowded, asked_for)) {
+    if (inline_bytes > 2 * kBlockSize || !ShouldMerge(merge, crowded, manual)) {
       std::ranges::move(merge.records, std::back_inserter(others));
       continue;
     }
-    // Blocks with little in them share an object.
+    // Blocks with little data share an object.
     std::ranges::move(
         merge.records,
         std::back_inserter(AddTo(&merged, &bytes, std::max(VisibleBytes(merge), inline_bytes), layout)));
   }
   CompactionPlan plan;
-  for (auto& r : WorthMoving(inode, std::move(others), load.inline_bytes > inline_max, packs)) {
+  for (auto& r : SelectRecordsToMove(inode, std::move(others), load.inline_bytes > inline_max, packs)) {
     AddTo(&plan.moves, &bytes, r.len, layout).push_back(std::move(r));
   }
   for (Records& group : merged) plan.merges.push_back(MergeOf(layout, std::move(group)));

@@ -1,4 +1,4 @@
-// Which records of a chunk are worth rewriting (docs/adr/0029-compaction-by-blocks.md). Pure.
+// Decides which records of a chunk are worth rewriting. Does no I/O. See ADR 0029.
 #pragma once
 
 #include <cstdint>
@@ -6,34 +6,34 @@
 
 #include "base/layout.h"
 #include "data/extents.h"
-#include "data/plan.h"
+#include "data/object_plan.h"
 
 namespace curvefs::data {
 
-// Records that no others overlap, and the objects that are to hold what they show.
+// A set of records that no other record overlaps, and the new objects for their visible data.
 struct Merge {
-  std::vector<meta::ChunkRecord> records;  // by sequence
-  std::vector<Piece> pieces;               // as of Resolve
+  std::vector<meta::ChunkRecord> records;  // Ordered by sequence number.
+  std::vector<Piece> pieces;               // The result of Resolve(records).
   std::vector<PlannedObject> objects;
 };
 
 struct CompactionPlan {
-  // Independent of one another. Each is at most a block of data, unless records join several blocks.
+  // The merges are independent. Each has at most one block of data, unless a record spans several blocks.
   std::vector<Merge> merges;
-  // Of the others, those that go to a new object as they are: inline ones, and the last users of an object.
-  // By sequence; each list is for one object.
+  // Records that are copied to new objects without merging: inline records, and the last users of mostly
+  // unused objects. Each list fills one object and is ordered by sequence number.
   std::vector<std::vector<meta::ChunkRecord>> moves;
 };
 
-// What is worth rewriting; each also what those before it are.
+// How much a compaction rewrites. Each goal includes the ones before it.
 enum class CompactionGoal {
-  kSpace,       // objects that are mostly unused, and inline bytes: for a chunk that is still being written
-  kFewRecords,  // blocks in many pieces
-  kAskedFor,    // any record or object that can be saved
+  kSpace,       // Mostly unused objects and inline data. Used while the chunk is still being written.
+  kFewRecords,  // Blocks that consist of many records.
+  kManual,      // Everything that saves a record or an object. Used when the user requests a compaction.
 };
 
-// `records`: all of one chunk, by sequence; not none.
+// `records` are all records of one chunk, ordered by sequence number. There must be at least one.
 CompactionPlan PlanCompaction(const Layout& layout, InodeId inode, std::vector<meta::ChunkRecord> records,
-                              uint64_t inline_max, CompactionGoal aim);
+                              uint64_t inline_max, CompactionGoal goal);
 
 }  // namespace curvefs::data

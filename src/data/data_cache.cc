@@ -1,18 +1,22 @@
 #include "data/data_cache.h"
 
-#include <pthread.h>
-
 #include <algorithm>
 #include <utility>
 
-#include "data/core.h"
+#include "data/budget.h"
+#include "data/compactor.h"
+#include "data/data_counters.h"
+#include "data/file_table.h"
+#include "data/object_io.h"
+#include "data/reader.h"
+#include "data/write_back.h"
 
 namespace curvefs::data {
 namespace {
 
-constexpr uint64_t kMinWriteCache = 8 << 20;  // room for a block being filled and one being stored
+constexpr uint64_t kMinWriteCache = 8 << 20;  // One block being filled and one being stored.
 
-DataOptions Sane(DataOptions o) {
+DataOptions ClampOptions(DataOptions o) {
   o.write_cache_bytes = std::max(o.write_cache_bytes, kMinWriteCache);
   o.inline_max = std::min<uint64_t>(o.inline_max, kMaxInlineRecord);
   o.flush_threads = std::max<uint32_t>(o.flush_threads, 1);
@@ -22,37 +26,128 @@ DataOptions Sane(DataOptions o) {
 
 }  // namespace
 
-DataCache::Core::Core(ChunkIndex& i, object::ObjectStore& o, DataOptions opts)
-    : index(i),
-      objects(o),
-      options(Sane(opts)),
-      budget(options.write_cache_bytes, options.overdraft_bytes),
-      read_cache(objects, options.read_cache_bytes, options.ahead_threads),
-      putters(options.put_threads, "cfs-put") {
-  for (uint32_t n = 0; n < options.flush_threads; ++n) {
-    threads_.emplace_back([this] { FlusherMain(); });
-    pthread_setname_np(threads_.back().native_handle(), ("cfs-flush-" + std::to_string(n % 1000)).c_str());
-  }
-  threads_.emplace_back([this] { CompactorMain(); });
-  pthread_setname_np(threads_.back().native_handle(), "cfs-compact");
+// Each part refers only to the parts declared before it, so its threads stop before those are destroyed.
+struct DataCache::Parts {
+  Parts(ChunkIndex& index, object::ObjectStore& objects, DataOptions requested)
+      : options(ClampOptions(std::move(requested))),
+        budget(options.write_cache_bytes, options.overdraft_bytes),
+        io(options, index, objects, counters),
+        files(budget),
+        compactor(options, index, files, io, counters),
+        reader(options, index, files, io, compactor, counters),
+        write_back(options, index, files, io, budget, compactor, counters) {}
+
+  const DataOptions options;
+  DataCounters counters;
+  Budget budget;
+  ObjectIo io;
+  FileTable files;
+  Compactor compactor;
+  Reader reader;
+  WriteBack write_back;
+};
+
+DataCache::DataCache(ChunkIndex& index, object::ObjectStore& objects, DataOptions options)
+    : parts_(std::make_unique<Parts>(index, objects, std::move(options))) {}
+
+DataCache::~DataCache() {
+  parts_->compactor.RequestStop();  // It must not start new work while the flush threads are being joined.
 }
 
-DataCache::Core::~Core() {
-  {
-    MutexLock lock(mu_);
-    stop_ = true;
-  }
-  flusher_work_.NotifyAll();
-  compactor_work_.NotifyAll();
-  for (auto& t : threads_) t.join();
+Status DataCache::Write(InodeId inode, uint64_t offset, BufferSlice data) {
+  return parts_->write_back.Write(inode, offset, std::move(data), /*may_overdraw=*/false);
 }
 
-DataStats DataCache::Core::Stats() const {
+Status DataCache::WriteFromPageCache(InodeId inode, uint64_t offset, BufferSlice data) {
+  return parts_->write_back.Write(inode, offset, std::move(data), /*may_overdraw=*/true);
+}
+
+bool DataCache::IsOverdrawn() const {
+  return parts_->budget.overdrawn();
+}
+
+Status DataCache::WaitUntilWithinLimit() {
+  return IsOverdrawn() ? parts_->write_back.WaitForMemory(0) : Status();
+}
+
+Result<BufferList> DataCache::Read(InodeId inode, uint64_t offset, size_t n, uint64_t length,
+                                   ReadStream* stream) {
+  return parts_->reader.Read(inode, offset, n, length, stream);
+}
+
+uint64_t DataCache::DirtyEnd(InodeId inode) const {
+  return parts_->write_back.DirtyEnd(inode);
+}
+
+uint64_t DataCache::DirtyBytes(InodeId inode) const {
+  return parts_->write_back.DirtyBytes(inode);
+}
+
+bool DataCache::IsDirty(InodeId inode) const {
+  return DirtyEnd(inode) > 0;
+}
+
+Status DataCache::Flush(InodeId inode, bool durable_soon) {
+  return parts_->write_back.Flush(inode, durable_soon ? FlushMode::kDurableSoon : FlushMode::kAll);
+}
+
+bool DataCache::MayStage(uint64_t bytes) const {
+  return parts_->compactor.MayStage(bytes);
+}
+
+Status DataCache::FlushAll() {
+  return parts_->write_back.FlushAll();
+}
+
+Status DataCache::FlushForShutdown() {
+  return parts_->write_back.FlushForShutdown();
+}
+
+void DataCache::FlushWithin(InodeId inode, Duration time) {
+  parts_->write_back.FlushWithin(inode, time);
+}
+
+Status DataCache::MutateRange(InodeId inode, uint64_t offset, uint64_t len,
+                              const std::function<Status()>& commit) {
+  return parts_->write_back.MutateRange(inode, offset, len, commit);
+}
+
+void DataCache::Forget(InodeId inode) {
+  parts_->write_back.Forget(inode);
+  parts_->io.read_cache().Forget(inode);
+}
+
+void DataCache::DropClean() {
+  parts_->io.read_cache().Clear();
+}
+
+Result<uint64_t> DataCache::SeekData(InodeId inode, uint64_t offset, uint64_t length, uint64_t unit_bytes) {
+  return parts_->reader.Seek(inode, offset, length, unit_bytes, /*data=*/true);
+}
+
+Result<uint64_t> DataCache::SeekHole(InodeId inode, uint64_t offset, uint64_t length, uint64_t unit_bytes) {
+  return parts_->reader.Seek(inode, offset, length, unit_bytes, /*data=*/false);
+}
+
+Status DataCache::Compact(InodeId inode, uint32_t chunk_index) {
+  return parts_->compactor.Compact(inode, chunk_index, CompactionGoal::kManual);
+}
+
+void DataCache::FinishCompaction(Duration timeout) {
+  parts_->compactor.Finish(timeout);
+}
+
+Status DataCache::Repack() {
+  return parts_->compactor.Repack();
+}
+
+DataStats DataCache::stats() const {
+  const DataCounters& counters = parts_->counters;
   DataStats s;
   s.flushing_bytes = counters.flushing_bytes;
-  const uint64_t used = budget.used();
+  const uint64_t used = parts_->budget.used();
   s.dirty_bytes = used - std::min(used, s.flushing_bytes);
-  s.read_cache_bytes = read_cache.bytes();
+  s.read_cache_bytes = parts_->io.read_cache().bytes();
   s.read_bytes = counters.read_bytes;
   s.read_hits = counters.read_hits;
   s.read_misses = counters.read_misses;
@@ -64,102 +159,6 @@ DataStats DataCache::Core::Stats() const {
   s.compactions = counters.compactions;
   s.waits = counters.waits;
   return s;
-}
-
-DataCache::DataCache(ChunkIndex& index, object::ObjectStore& objects, DataOptions options)
-    : core_(std::make_unique<Core>(index, objects, options)) {}
-DataCache::~DataCache() = default;
-
-Status DataCache::Write(InodeId inode, uint64_t offset, BufferSlice data) {
-  return core_->Write(inode, offset, std::move(data), /*may_overdraw=*/false);
-}
-
-Status DataCache::WriteFromPageCache(InodeId inode, uint64_t offset, BufferSlice data) {
-  return core_->Write(inode, offset, std::move(data), /*may_overdraw=*/true);
-}
-
-bool DataCache::IsOverdrawn() const {
-  return core_->budget.overdrawn();
-}
-
-Status DataCache::WaitUntilWithinLimit() {
-  return IsOverdrawn() ? core_->WaitForMemory(0) : Status();
-}
-
-Result<BufferList> DataCache::Read(InodeId inode, uint64_t offset, size_t n, uint64_t length,
-                                   ReadStream* stream) {
-  return core_->Read(inode, offset, n, length, stream);
-}
-
-uint64_t DataCache::DirtyEnd(InodeId inode) const {
-  return core_->DirtyEnd(inode);
-}
-
-uint64_t DataCache::DirtyBytes(InodeId inode) const {
-  return core_->DirtyBytes(inode);
-}
-bool DataCache::IsDirty(InodeId inode) const {
-  return core_->DirtyEnd(inode) > 0;
-}
-
-Status DataCache::Flush(InodeId inode, bool durable_soon) {
-  auto file = core_->Find(inode);
-  if (file == nullptr) return {};
-  Status s = core_->FlushFile(file, durable_soon ? Core::FlushMode::kDurableSoon : Core::FlushMode::kAll);
-  core_->Release(std::move(file));
-  return s;
-}
-
-bool DataCache::MayStage(uint64_t bytes) const {
-  return core_->MayStage(bytes);
-}
-Status DataCache::FlushAll() {
-  return core_->FlushAll();
-}
-
-Status DataCache::FlushForShutdown() {
-  return core_->FlushForShutdown();
-}
-
-void DataCache::FlushWithin(InodeId inode, Duration time) {
-  auto file = core_->FindOrMake(inode);
-  core_->FlushWithin(file, time);
-  core_->Release(std::move(file));
-}
-
-Status DataCache::Change(InodeId inode, uint64_t offset, uint64_t len,
-                         const std::function<Status()>& commit) {
-  return core_->Change(inode, offset, len, commit);
-}
-
-void DataCache::Forget(InodeId inode) {
-  core_->Forget(inode);
-}
-void DataCache::DropClean() {
-  core_->read_cache.Clear();
-}
-
-Result<uint64_t> DataCache::SeekData(InodeId inode, uint64_t offset, uint64_t length, uint64_t unit_bytes) {
-  return core_->Seek(inode, offset, length, unit_bytes, true);
-}
-
-Result<uint64_t> DataCache::SeekHole(InodeId inode, uint64_t offset, uint64_t length, uint64_t unit_bytes) {
-  return core_->Seek(inode, offset, length, unit_bytes, false);
-}
-
-Status DataCache::Compact(InodeId inode, uint32_t chunk_index) {
-  return core_->Compact(inode, chunk_index, CompactionGoal::kAskedFor);
-}
-
-void DataCache::FinishTidying(Duration patience) {
-  core_->FinishTidying(patience);
-}
-Status DataCache::Repack() {
-  return core_->Repack();
-}
-
-DataStats DataCache::stats() const {
-  return core_->Stats();
 }
 
 }  // namespace curvefs::data

@@ -1,86 +1,53 @@
-// DataCache: the content of files between the mount and the object store (SPEC D3–D8).
+// DataCache reads and writes file data. It sits between the vfs and the object store.
 //
-// Written data waits in the write cache, per file a map of non-overlapping dirty extents; the newest write
-// wins. Flush gathers them into objects of at most a block (scattered small extents share one object),
-// stores those, and only then commits the records that name them. Small files and small synced changes skip
-// the object: their bytes are in the record itself ("inline"). Reads take dirty bytes first, then what the
-// records say.
+// Writes go to an in-memory write cache, which holds the non-overlapping dirty extents of each file. A flush
+// packs them into objects of at most one block, stores the objects, and only then commits the records that
+// refer to them. Small files need no object, because their data is "inline" in the record. Small synced
+// writes are "staged": they are committed inline, and compaction moves them to objects later. A read returns
+// dirty data where there is some, and committed data elsewhere.
 //
-// Memory is bounded: a full write cache makes Write wait for a flush, or fail with the flush's error; the
-// read cache evicts. When a flush fails its data goes back to the write cache, under whatever was written
-// meanwhile, and is tried again.
+// Memory is bounded. When the write cache is full, Write waits for a flush or fails with the flush's error.
+// If a flush fails, its data becomes dirty again, below any newer writes, and is retried.
 //
-// Threads: every function may be called by any thread. Per file: any number of readers and writers at once;
-// the order of racing operations on the same bytes is the order in which they get the file's lock. Lock
-// order: File::flush_mu, then File::mu, then the cache's mu_. No I/O under mu or mu_.
+// The work is done by WriteBack, Reader and Compactor, which share a FileTable and an ObjectIo.
+//
+// Thread-safe. A file can have any number of concurrent readers and writers; operations on the same bytes
+// take effect in the order in which they get the file's lock. file_table.h gives the lock order.
 #pragma once
 
-#include <atomic>
 #include <cstdint>
 #include <functional>
 #include <memory>
 
 #include "base/buffer.h"
+#include "base/clock.h"
 #include "base/ids.h"
-#include "base/layout.h"
-#include "base/limits.h"
-#include "base/loop.h"
 #include "base/status.h"
 #include "data/chunk_index.h"
+#include "data/data_options.h"
 #include "data/read_stream.h"
 #include "object/object_store.h"
 
 namespace curvefs::data {
 
-struct DataOptions {
-  Layout layout;                           // of the file system
-  uint64_t write_cache_bytes = 256 << 20;  // hard limit of dirty and flushing bytes
-  uint64_t read_cache_bytes = 256 << 20;
-  uint64_t overdraft_bytes = 128 << 20;     // by which WriteFromPageCache may exceed write_cache_bytes
-  Duration final_flush_timeout{0};          // for how long FlushForShutdown retries while the store fails
-  uint64_t inline_max = kDefaultInlineMax;  // files up to this long live in the metadata; 0: never
-  uint64_t staged_max = kStagedInlineMax;   // durable flushes of up to this many bytes go inline first;
-                                            // compaction moves them out later,
-  uint64_t staged_total = 128 << 20;        // or at once what is more than that, of all files together.
-                                            // At twice as much nothing more is staged
-  uint64_t readahead_bytes = 16 << 20;      // ahead of a sequential reader
-  Duration flush_age = std::chrono::seconds(1);  // dirty data older than this is flushed in the background
-  Duration idle = std::chrono::seconds(5);       // nobody wrote for so long: objects are tidied up
-  // Whether the background also rewrites what was not just written through this cache: objects that are
-  // mostly unused, and what a read finds in pieces, or left in the metadata.
-  bool tidies = true;
-  // The file system is encrypted. Inline records are not authenticated, so reading one fails with kCorrupt.
-  bool encrypted = false;
-  // Objects that took longer are not named any more: after ten minutes 'curvefs gc' may take them.
-  Duration named_within = std::chrono::minutes(5);
-  uint32_t flush_threads = 2;         // each at one file, or one pack of them
-  uint32_t put_threads = 1;           // that store objects beside those: several of one file at once
-  uint32_t ahead_threads = 2;         // that read ahead
-  bool far_objects = false;           // each read of the store may take long, however short it is
-  uint64_t reserve_bytes = 32 << 20;  // free space of the store below which writes fail with kNoSpace
-  // If others bring objects to the store after the records that name them: where one that is missing may
-  // still be, for people; empty: nowhere, it is lost. Called by readers, and may take a while. Null: nobody
-  // does.
-  std::function<std::string()> elsewhere;
-  Duration elsewhere_patience = std::chrono::seconds(60);  // of a read, until it fails
-};
-
+// The first three fields are current sizes. The others count since the cache was created.
 struct DataStats {
   uint64_t dirty_bytes = 0, flushing_bytes = 0, read_cache_bytes = 0;
   uint64_t read_bytes = 0, read_hits = 0, read_misses = 0, written_bytes = 0;
-  uint64_t flushes = 0, flush_failures = 0, objects_put = 0, inline_records = 0, compactions = 0, waits = 0;
+  uint64_t flushes = 0, flush_failures = 0, objects_put = 0, inline_records = 0, compactions = 0;
+  uint64_t waits = 0;  // How often a writer waited for memory.
 };
 
 class DataCache {
  public:
-  // All arguments outlive the cache.
+  // `index` and `objects` must outlive the cache.
   DataCache(ChunkIndex& index, object::ObjectStore& objects, DataOptions options);
-  // Drops what is still dirty; call FlushAll before.
+  // Discards any dirty data. Call FlushAll first.
   ~DataCache();
 
-  // Takes `data` (at least 1 byte) as the content at `offset`; the buffer is shared, not copied, if it is
-  // large, and must not be changed any more. Waits while the write cache is full. kNoSpace; the error of the
-  // flush if the cache is full and cannot be flushed.
+  // Writes `data`, which must not be empty, at `offset`. A large buffer is shared instead of copied, so the
+  // caller must not modify it afterwards. Blocks while the write cache is full. Returns kNoSpace if the store
+  // is nearly full, and the flush error if the cache is full and cannot be flushed.
   Status Write(InodeId inode, uint64_t offset, BufferSlice data);
   // Like Write, for data that the kernel has already accepted from an application. The kernel cannot
   // interrupt its writeback and drops the pages if it fails. Therefore this call waits for memory for about a
@@ -91,39 +58,40 @@ class DataCache {
   // Waits until the write cache is within its limit. Fails like Write.
   Status WaitUntilWithinLimit();
 
-  // The bytes [offset, min(offset + n, length)) of a file that is `length` bytes long; may be empty. `stream`
-  // may be null.
+  // Returns the bytes [offset, min(offset + n, length)) of a file of `length` bytes. The result may be empty.
+  // `stream` tracks the access pattern for read-ahead and may be null.
   Result<BufferList> Read(InodeId inode, uint64_t offset, size_t n, uint64_t length, ReadStream* stream);
 
-  // End of the last byte that is dirty or being flushed; 0 if there is none. A file's length is the larger of
-  // this, read first, and the committed one.
+  // Returns the end of the last byte that is dirty or being flushed, or 0 if there is none. A file's length
+  // is the larger of this value, which must be read first, and the committed length.
   uint64_t DirtyEnd(InodeId inode) const;
-  // How many bytes those are, roughly: what a flush would add if nothing is overwritten.
+  // Returns the number of bytes that are dirty or being flushed. Bytes that are both count twice.
   uint64_t DirtyBytes(InodeId inode) const;
   bool IsDirty(InodeId inode) const;
 
-  // Stores all that is dirty now and commits its records. `durable_soon` says that the caller will sync the
-  // journal next, so small data goes through it. Ok if the inode has been deleted meanwhile.
+  // Stores the file's current dirty data and commits its records. `durable_soon` means that the caller will
+  // sync the metadata next, so small amounts of data are staged. Succeeds if the inode has been deleted.
   Status Flush(InodeId inode, bool durable_soon);
-  // Whether so many bytes would go that way now, and so not need the object store.
+  // Returns true if a `durable_soon` flush of `bytes` would be staged now, and so would not need the object
+  // store.
   bool MayStage(uint64_t bytes) const;
-  // Every file; the first error. Once the store is found to be away it is asked no more: what is small goes
-  // into the metadata then, the rest fails.
+  // Flushes all files and returns the first error. After two uploads in a row have failed, it stops using the
+  // store: it stages what it can and fails for the rest.
   Status FlushAll();
   // Like FlushAll, but retries for `final_flush_timeout` while the store fails, because the data that remains
   // dirty is lost.
   Status FlushForShutdown();
-  // The background stores what is dirty now within that time, if `flush_age` is longer.
+  // Schedules a background flush of the current dirty data after `time`, unless one is due earlier.
   void FlushWithin(InodeId inode, Duration time);
 
-  // Changes the committed content of a file: waits for a flush under way, keeps others out, drops dirty bytes
-  // in [offset, offset + len) and then runs `commit`. If `commit` fails the dropped bytes are put back. len
-  // ~0 means to the end.
-  Status Change(InodeId inode, uint64_t offset, uint64_t len, const std::function<Status()>& commit);
+  // Runs `commit`, a metadata mutation that replaces the file's data in [offset, offset + len), such as a
+  // truncation. Waits for a flush in progress, blocks new flushes, and discards the dirty data in the range.
+  // If `commit` fails, the discarded data is restored. A `len` of ~0 extends to the end of the file.
+  Status MutateRange(InodeId inode, uint64_t offset, uint64_t len, const std::function<Status()>& commit);
 
-  // The file is deleted: drops everything of it.
+  // Discards the dirty and cached data of a deleted file.
   void Forget(InodeId inode);
-  // Drops clean cached data (tests, cold reads).
+  // Empties the read cache.
   void DropClean();
 
   // Returns the first offset >= `offset` that is in data (or in a hole) of a file of `length` bytes. The file
@@ -132,25 +100,24 @@ class DataCache {
   Result<uint64_t> SeekData(InodeId inode, uint64_t offset, uint64_t length, uint64_t unit_bytes = 1);
   Result<uint64_t> SeekHole(InodeId inode, uint64_t offset, uint64_t length, uint64_t unit_bytes = 1);
 
-  // Rewrites one chunk of a file so that fewer, larger, objects hold it, and none
-  // that is mostly cut off (SPEC §7). Called in the background
-  // when a chunk is worth it; ok if there was nothing to do.
+  // Rewrites one chunk into fewer and larger objects, none of which is mostly unused. Succeeds if there is
+  // nothing to do.
   Status Compact(InodeId inode, uint32_t chunk_index);
 
-  // Before the end: does now what the background has planned, of which nobody else will hear: synced bytes
-  // get their objects, and what was cut off or overwritten is freed. Best effort, for about so long at most.
-  // Nothing is compacted afterwards.
-  void FinishTidying(Duration patience);
+  // Runs all scheduled compactions now, because the schedule is lost at unmount. This moves staged data to
+  // objects and frees truncated and overwritten data. Best effort; returns after about `timeout` at the
+  // latest. No compaction starts afterwards.
+  void FinishCompaction(Duration timeout);
 
-  // Moves what is still used of objects that files share, and that are mostly unused by now, to new ones.
-  // Done in the background every few seconds.
+  // Moves the live data of underused packs to new packs. This also runs in the background every
+  // DataOptions::idle.
   Status Repack();
 
   DataStats stats() const;
 
  private:
-  struct Core;
-  std::unique_ptr<Core> core_;
+  struct Parts;
+  std::unique_ptr<Parts> parts_;
 };
 
 }  // namespace curvefs::data

@@ -1,4 +1,5 @@
-// DataCache against plain bytes: random operations by seed, with failures; then many threads at once.
+// Compares DataCache with a byte array under seeded random operations and faults, and tests it with many
+// threads.
 #include <gtest/gtest.h>
 
 #include <array>
@@ -22,7 +23,7 @@ std::string Text(const BufferList& list) {
   return out;
 }
 
-// A file and what it should hold.
+// A file in a DataCache, and its expected data.
 class Model {
  public:
   Model(uint32_t seed, DataOptions options, test::ObjectFaults faults)
@@ -38,7 +39,7 @@ class Model {
     index_.Create(kFile);
   }
 
-  // A random operation. Returns what went wrong, empty if nothing.
+  // Runs a random operation. Returns a description of any error, or an empty string.
   std::string Step() {
     objects_.SetFaults(Below(2) == 0 ? faults_ : test::ObjectFaults{});
     switch (Below(20)) {
@@ -85,7 +86,7 @@ class Model {
     if (std::string wrong = Check(0, bytes_.size() + 10); !wrong.empty())
       return "after the final flush: " + wrong;
     cache_.reset();
-    // No object is missing, none is left over (a delete that failed may leave some).
+    // No object may be missing or leaked. Only a failed deletion may leak one.
     std::set<object::ObjectName> there;
     (void)objects_.List(ObjectId(0), [&](const auto& n) { return there.insert(n).second; }, nullptr);
     const auto used = index_.Objects();
@@ -96,14 +97,14 @@ class Model {
     return {};
   }
 
-  void Spoil() { bytes_[bytes_.size() / 2] ^= 1; }  // for the canary
+  void CorruptExpectedData() { bytes_[bytes_.size() / 2] ^= 1; }
   bool empty() const { return bytes_.empty(); }
   DataStats stats() const { return cache_->stats(); }
 
  private:
   static constexpr InodeId kFile{3};
-  // Where most of the data lies: around borders of blocks, or, as its long file of zeros costs time, now and
-  // then around one of chunks.
+  // Most writes go to [base_, span_), which contains block boundaries. Only some seeds put it at a chunk
+  // boundary, because the long hole before it makes the test slow.
   const uint64_t base_;
   const uint64_t span_;
 
@@ -111,11 +112,11 @@ class Model {
   uint64_t Somewhere() {
     switch (Below(4)) {
       case 0:
-        return Below(6000);  // where small files live
+        return Below(6000);  // Within the inline limit.
       case 1:
-        return tail_;  // appends
+        return tail_;  // An append.
       default:
-        return base_ + Below(span_ - base_);  // a border of chunks and blocks
+        return base_ + Below(span_ - base_);
     }
   }
   uint64_t Size() {
@@ -149,7 +150,7 @@ class Model {
       uint64_t x = random_();
       for (auto& c : data) c = static_cast<char>((x = x * 6364136223846793005u + 1442695040888963407u) >> 56);
       BufferSlice slice = BufferSlice::CopyOf(data);
-      if (Below(5) == 0) {  // part of a larger buffer
+      if (Below(5) == 0) {  // A part of a larger buffer.
         BufferSlice large{Buffer::Make(n + 10'000), 5000, n};
         std::copy(data.begin(), data.end(), large.buffer->data() + 5000);
         slice = large;
@@ -166,7 +167,7 @@ class Model {
     small_ = length < 4000 && Below(2) == 0;
     const bool fails = Below(8) == 0;
     const uint64_t before = Length();
-    Status s = cache_->Change(kFile, length, ~uint64_t{0}, [&]() -> Status {
+    Status s = cache_->MutateRange(kFile, length, ~uint64_t{0}, [&]() -> Status {
       if (fails) return Code::kNoSpace;
       return index_.Truncate(kFile, length);
     });
@@ -179,8 +180,8 @@ class Model {
   std::string Punch() {
     const uint64_t offset = Somewhere(), n = Size();
     if (offset + n > bytes_.size()) return {};
-    Status s = cache_->Change(kFile, offset, n, [&] { return index_.Punch(kFile, offset, n); });
-    // A punched hole at the end of what was only dirty must not shorten the file: the caller sees to that.
+    Status s = cache_->MutateRange(kFile, offset, n, [&] { return index_.Punch(kFile, offset, n); });
+    // The caller must ensure that a hole at the end of dirty data does not shorten the file.
     bytes_.replace(offset, n, n, '\0');
     if (Length() < bytes_.size()) {
       s = cache_->Write(kFile, bytes_.size() - 1, BufferSlice::Zeros(1));
@@ -209,11 +210,11 @@ class Model {
     if (offset < bytes_.size()) {
       auto hole = cache_->SeekHole(kFile, offset, length);
       auto data = cache_->SeekData(kFile, offset, length);
-      if (!hole || (*hole > offset && data != offset)) return "seek disagrees with itself";
+      if (!hole || (*hole > offset && data != offset)) return "SEEK_HOLE and SEEK_DATA disagree";
       const std::string_view gap =
           std::string_view(bytes_).substr(offset, data ? std::min<uint64_t>(*data - offset, 1 << 16) : 0);
       if (gap.find_first_not_of('\0') != std::string_view::npos) {
-        return "there is data before SEEK_DATA's answer";
+        return "SEEK_DATA skipped data";
       }
     }
     return {};
@@ -245,7 +246,7 @@ DataOptions Options(uint32_t seed) {
 
 class DataCacheModel : public testing::TestWithParam<uint32_t> {};
 
-TEST_P(DataCacheModel, RandomOperations) {
+TEST_P(DataCacheModel, MatchesModel) {
   Model model(GetParam(), Options(GetParam()), {.yields = 0.1});
   for (int step = 0; step < 400; ++step) {
     const std::string wrong = model.Step();
@@ -255,12 +256,12 @@ TEST_P(DataCacheModel, RandomOperations) {
   EXPECT_EQ(model.CheckAll(), "");
 }
 
-TEST_P(DataCacheModel, RandomOperationsOnAFailingStore) {
+TEST_P(DataCacheModel, MatchesModelWhenStoreFails) {
   Model model(GetParam() + 1000, Options(GetParam()),
               {.put_fails = 0.2, .put_fails_after = 0.1, .read_fails = 0.05, .yields = 0.1});
   for (int step = 0; step < 400; ++step) {
     const std::string wrong = model.Step();
-    // A cache that is full and cannot be flushed refuses the write; how much of it was taken is not known.
+    // A full cache that cannot be flushed rejects the write, and may have applied an unknown part of it.
     if (wrong.find("write: ") == 0 && wrong.find("injected") != std::string::npos) return;
     ASSERT_EQ(wrong, "") << "step " << step;
   }
@@ -269,18 +270,17 @@ TEST_P(DataCacheModel, RandomOperationsOnAFailingStore) {
 
 INSTANTIATE_TEST_SUITE_P(Seeds, DataCacheModel, testing::Range(1u, 24u));
 
-// Canary: the check does see one wrong bit.
-TEST(DataCacheModelCanary, OneWrongBitIsSeen) {
+TEST(DataCacheModelCheck, DetectsOneWrongBit) {
   Model model(1, Options(1), {});
   for (int step = 0; step < 200; ++step) ASSERT_EQ(model.Step(), "");
   while (model.empty()) ASSERT_EQ(model.Step(), "");
-  model.Spoil();
+  model.CorruptExpectedData();
   EXPECT_NE(model.CheckAll(), "");
 }
 
-// Each byte of a region is written with one value per round by one writer; a reader may see old and new
-// values but never one that goes back in time, nor one that was never written.
-TEST(DataCacheThreads, WritersReadersFlusherCompactor) {
+// Each writer fills its own region with the round number in every round. A reader may see the old or the new
+// value, but never an older one or one that was not written.
+TEST(DataCacheThreads, ReadsAreCurrentDuringFlushesAndCompaction) {
   constexpr InodeId kFile{9};
   constexpr uint64_t kRegion = 256 << 10;
   constexpr int kWriters = 3;
@@ -307,7 +307,7 @@ TEST(DataCacheThreads, WritersReadersFlusherCompactor) {
         for (uint64_t at = 0; at < kRegion;) {
           const uint64_t n = std::min<uint64_t>(kRegion - at, 1 + random() % 40'000);
           const uint64_t offset = static_cast<uint64_t>(w) * kRegion + at;
-          // The store fails now and then: a refused write is repeated.
+          // The store fails occasionally, so a rejected write is retried.
           while (
               !cache.Write(kFile, offset, BufferSlice::CopyOf(std::string(n, static_cast<char>(r)))).ok()) {
           }
@@ -348,7 +348,7 @@ TEST(DataCacheThreads, WritersReadersFlusherCompactor) {
   });
   threads.emplace_back([&] {
     while (writing > 0) {
-      EXPECT_TRUE(cache.Change(kFile, 1 << 30, 10, [] { return Status(); }).ok());
+      EXPECT_TRUE(cache.MutateRange(kFile, 1 << 30, 10, [] { return Status(); }).ok());
       const DataStats s = cache.stats();
       if (s.dirty_bytes + s.flushing_bytes > options.write_cache_bytes) ++wrong;
       std::this_thread::yield();
@@ -363,7 +363,7 @@ TEST(DataCacheThreads, WritersReadersFlusherCompactor) {
   EXPECT_EQ(Text(*list), std::string(kWriters * kRegion, kRounds - 1));
 }
 
-TEST(DataCacheThreads, ManyFilesComeAndGo) {
+TEST(DataCacheThreads, DataSurvivesConcurrentCreationAndDeletionOfFiles) {
   auto memory = object::MakeMemoryObjectStore();
   test::FaultObjectStore objects(*memory, 5, {.yields = 0.2});
   test::FakeChunkIndex index(objects);

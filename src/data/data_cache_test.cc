@@ -40,7 +40,7 @@ class DataCacheTest : public testing::Test {
     return out;
   }
   Status Truncate(uint64_t length) {
-    return cache_->Change(kFile, length, ~uint64_t{0}, [&] { return index_.Truncate(kFile, length); });
+    return cache_->MutateRange(kFile, length, ~uint64_t{0}, [&] { return index_.Truncate(kFile, length); });
   }
   uint64_t StoredObjects() {
     uint64_t n = 0;
@@ -62,7 +62,7 @@ class DataCacheTest : public testing::Test {
 };
 
 TEST_F(DataCacheTest, FlushNeitherOverwritesNorDeletesAnObjectWithTheSameName) {
-  const auto next = index_.NewChunks(1);
+  const auto next = index_.AllocateObjectIds(1);
   ASSERT_TRUE(next);
   const object::ObjectName taken{ObjectId(next->value + 1), 0, 0, index_.fs(), kFile};
   const auto theirs = memory_->Put(taken, {BufferSlice::CopyOf("theirs")});
@@ -78,7 +78,7 @@ TEST_F(DataCacheTest, FlushNeitherOverwritesNorDeletesAnObjectWithTheSameName) {
   EXPECT_EQ(memory_->Stat(taken).value_or(object::ObjectStat()).digest, *theirs);
 }
 
-TEST_F(DataCacheTest, WhatIsWrittenIsReadBeforeAndAfterFlush) {
+TEST_F(DataCacheTest, WrittenDataIsReadableBeforeAndAfterFlush) {
   Start();
   const std::string bytes = Pattern(300'000);
   ASSERT_TRUE(Write(5, bytes).ok());
@@ -93,7 +93,7 @@ TEST_F(DataCacheTest, WhatIsWrittenIsReadBeforeAndAfterFlush) {
   EXPECT_EQ(cache_->stats().dirty_bytes, 0u);
 }
 
-TEST_F(DataCacheTest, SmallFilesLiveInTheMetadata) {
+TEST_F(DataCacheTest, SmallFilesAreInline) {
   Start();
   ASSERT_TRUE(Write(0, "hello").ok());
   ASSERT_TRUE(cache_->Flush(kFile, false).ok());
@@ -103,7 +103,7 @@ TEST_F(DataCacheTest, SmallFilesLiveInTheMetadata) {
   ASSERT_EQ(records.size(), 1u);
   EXPECT_EQ(records[0].inline_data, std::string("hello\0\0\0\0\0world", 15));
   EXPECT_EQ(objects_.puts(), 0u);
-  // It grows out of it.
+  // The file outgrows the inline limit.
   ASSERT_TRUE(Write(15, Pattern(5000)).ok());
   ASSERT_TRUE(cache_->Flush(kFile, false).ok());
   EXPECT_EQ(objects_.puts(), 1u);
@@ -111,7 +111,7 @@ TEST_F(DataCacheTest, SmallFilesLiveInTheMetadata) {
 }
 
 TEST_F(DataCacheTest, InlineDataIsRejectedWhenEncrypted) {
-  Start();  // a client without the key
+  Start();  // A client without the key.
   ASSERT_TRUE(Write(0, "forged").ok());
   ASSERT_TRUE(cache_->Flush(kFile, true).ok());
   cache_.reset();
@@ -128,8 +128,8 @@ TEST_F(DataCacheTest, InlineDataIsRejectedWhenEncrypted) {
   EXPECT_EQ(Read(0, 6), "honest");
 }
 
-// Two mounts write different bytes of a small file: what one has read is not what it replaces.
-TEST_F(DataCacheTest, ASmallFileThatOthersWriteTooKeepsWhatTheyWrote) {
+// Two mounts write different bytes of a small file. Neither merge may overwrite the other's bytes.
+TEST_F(DataCacheTest, ConcurrentWritersOfSmallFileLoseNothing) {
   Start();
   ASSERT_TRUE(Write(0, std::string(200, '-')).ok());
   ASSERT_TRUE(cache_->Flush(kFile, true).ok());
@@ -155,8 +155,8 @@ TEST_F(DataCacheTest, ASmallFileThatOthersWriteTooKeepsWhatTheyWrote) {
   EXPECT_EQ(Read(0, 200), expected);
 }
 
-// It means that the way to the store is wrong, not that the file is gone.
-TEST_F(DataCacheTest, AStoreThatFindsNothingLosesNothing) {
+// kNotFound from the store means that it is misconfigured, not that the file was deleted.
+TEST_F(DataCacheTest, NotFoundFromStoreDoesNotDropData) {
   Start();
   ASSERT_TRUE(Write(0, Pattern(1 << 20)).ok());
   objects_.SetFaults({.put_fails = 1, .code = Code::kNotFound});
@@ -168,8 +168,8 @@ TEST_F(DataCacheTest, AStoreThatFindsNothingLosesNothing) {
   EXPECT_TRUE(Read(0, 1 << 20) == Pattern(1 << 20));
 }
 
-// What may be there of an object is deleted when there is a store again.
-TEST_F(DataCacheTest, AnOutageLeavesNoObjects) {
+// The objects of failed uploads are deleted after the store recovers.
+TEST_F(DataCacheTest, OutageLeaksNoObjects) {
   Start();
   ASSERT_TRUE(Write(0, Pattern(1 << 20)).ok());
   objects_.SetFaults({.put_fails_after = 1, .delete_fails = 1, .code = Code::kUnavailable});
@@ -179,8 +179,8 @@ TEST_F(DataCacheTest, AnOutageLeavesNoObjects) {
   EXPECT_EQ(StoredObjects(), 1u);
 }
 
-// Somebody over a quota does not fill the cache of all.
-TEST_F(DataCacheTest, AFileThatWasRefusedTakesNoMore) {
+// A file that is over its quota must not fill the shared cache.
+TEST_F(DataCacheTest, WritesFailAfterFlushExceedsQuota) {
   Start();
   index_.FailAppends(1000, Code::kQuotaExceeded);
   ASSERT_TRUE(Write(0, Pattern(100'000)).ok());
@@ -191,16 +191,17 @@ TEST_F(DataCacheTest, AFileThatWasRefusedTakesNoMore) {
   EXPECT_TRUE(Write(100'000, "more").ok());
   index_.FailAppends(1000, Code::kQuotaExceeded);
   EXPECT_EQ(cache_->Flush(kFile, false).code(), Code::kQuotaExceeded);
-  EXPECT_TRUE(cache_->Change(kFile, 0, ~uint64_t{0}, [] { return Status(); }).ok()) << "it is let go of";
+  EXPECT_TRUE(cache_->MutateRange(kFile, 0, ~uint64_t{0}, [] { return Status(); }).ok())
+      << "discards the data";
   index_.FailAppends(0, Code::kOk);
   EXPECT_TRUE(Write(0, "new").ok());
 }
 
-TEST_F(DataCacheTest, SmallSyncedChangesGoThroughTheJournal) {
+TEST_F(DataCacheTest, SmallSyncedWritesAreStaged) {
   Start();
   ASSERT_TRUE(Write(0, Pattern(1 << 20)).ok());
   ASSERT_TRUE(cache_->Flush(kFile, true).ok());
-  EXPECT_EQ(objects_.puts(), 1u) << "too large for the journal";
+  EXPECT_EQ(objects_.puts(), 1u) << "too large to be staged";
   for (uint64_t at : {100, 5000, 70'000}) ASSERT_TRUE(Write(at, "change").ok());
   ASSERT_TRUE(cache_->Flush(kFile, true).ok());
   EXPECT_EQ(objects_.puts(), 1u);
@@ -208,10 +209,10 @@ TEST_F(DataCacheTest, SmallSyncedChangesGoThroughTheJournal) {
   EXPECT_EQ(Read(70'000, 6), "change");
 }
 
-// The machine that has the objects loses power: what records name that are durable must be there.
-TEST_F(DataCacheTest, ObjectsAreDurableBeforeRecordsThatAreDurableAtOnce) {
+// The store loses power. Every object that a durable record refers to must survive.
+TEST_F(DataCacheTest, ObjectsAreSyncedBeforeDurableCommit) {
   for (bool at_once : {true, false}) {
-    index_.SetDurableAtOnce(at_once);
+    index_.SetCommitsDurably(at_once);
     Start();
     ASSERT_TRUE(Write(0, Pattern(1 << 20)).ok());
     ASSERT_TRUE(cache_->Flush(kFile, false).ok());
@@ -254,17 +255,17 @@ TEST_F(DataCacheTest, FullBlocksAreStoredInTheBackground) {
   EXPECT_EQ(index_.Objects().size(), 2u);
 }
 
-TEST_F(DataCacheTest, WhatLiesBeforeAFullBlockIsStoredWithIt) {
+TEST_F(DataCacheTest, DataBeforeFullBlockIsFlushedWithIt) {
   Start();
   ASSERT_TRUE(Write(0, Pattern(1000)).ok());
   ASSERT_TRUE(cache_->Flush(kFile, false).ok());
   ASSERT_TRUE(Write(1000, Pattern(2 * kBlockSize)).ok());
   ASSERT_TRUE(test::Eventually([&] { return index_.Length(kFile) == 2 * kBlockSize; }));
-  Start();  // a crash
+  Start();  // Simulates a crash.
   EXPECT_TRUE(Read(1000, 2 * kBlockSize) == Pattern(2 * kBlockSize - 1000));
 }
 
-TEST_F(DataCacheTest, FullBlocksDoNotKeepOtherBytesYoung) {
+TEST_F(DataCacheTest, FullBlocksDoNotPostponeOlderData) {
   options_.flush_threads = 1;
   Start();
   objects_.HoldPuts(true);
@@ -277,7 +278,7 @@ TEST_F(DataCacheTest, FullBlocksDoNotKeepOtherBytesYoung) {
   EXPECT_TRUE(test::Eventually([&] { return !cache_->IsDirty(kFile); }));
 }
 
-TEST_F(DataCacheTest, ASlowObjectHoldsUpNoOtherFile) {
+TEST_F(DataCacheTest, SlowUploadDoesNotBlockOtherFiles) {
   constexpr InodeId kOther{8};
   index_.Create(kOther);
   Start();
@@ -291,8 +292,8 @@ TEST_F(DataCacheTest, ASlowObjectHoldsUpNoOtherFile) {
   objects_.HoldPuts(false);
 }
 
-TEST_F(DataCacheTest, AStoreThatIsTooSlowForSeveralObjectsGetsThemOneByOne) {
-  options_.named_within = Duration(0);
+TEST_F(DataCacheTest, UploadsOneObjectAtATimeWhenStoreIsSlow) {
+  options_.max_commit_delay = Duration(0);
   Start();
   for (uint64_t i = 0; i < 20; ++i) ASSERT_TRUE(Write(i * kChunkSize, Pattern(10'000)).ok());
   ASSERT_TRUE(cache_->Flush(kFile, false).ok());
@@ -300,7 +301,7 @@ TEST_F(DataCacheTest, AStoreThatIsTooSlowForSeveralObjectsGetsThemOneByOne) {
   EXPECT_EQ(StoredObjects(), 20u);
 }
 
-TEST_F(DataCacheTest, AFlushThatFailsHalfWayLeavesNoObjects) {
+TEST_F(DataCacheTest, PartlyFailedFlushLeaksNoObjects) {
   Start();
   for (uint64_t i = 0; i < 40; ++i) ASSERT_TRUE(Write(i * kChunkSize, Pattern(10'000)).ok());
   objects_.SetFaults({.put_fails = .3, .delete_fails = 1});
@@ -315,11 +316,11 @@ TEST_F(DataCacheTest, OldDataIsFlushedInTheBackground) {
   Start();
   objects_.HoldPuts(true);
   ASSERT_TRUE(Write(0, Pattern(100'000)).ok());
-  objects_.AwaitBlockedPuts(1);  // nobody called Flush
+  objects_.AwaitBlockedPuts(1);  // Without a call of Flush.
   objects_.HoldPuts(false);
 }
 
-TEST_F(DataCacheTest, AFailedFlushKeepsTheDataAndNewerWins) {
+TEST_F(DataCacheTest, FailedFlushRetainsDataBelowNewerWrites) {
   Start();
   objects_.SetFaults({.put_fails = 1});
   ASSERT_TRUE(Write(0, Pattern(100'000)).ok());
@@ -336,7 +337,7 @@ TEST_F(DataCacheTest, AFailedFlushKeepsTheDataAndNewerWins) {
   EXPECT_GE(cache_->stats().flush_failures, 2u);
 }
 
-TEST_F(DataCacheTest, AFailedCommitDeletesItsObjects) {
+TEST_F(DataCacheTest, FailedCommitDeletesItsObjects) {
   Start();
   ASSERT_TRUE(Write(0, Pattern(100'000)).ok());
   index_.FailAppends(1, Code::kNoSpace);
@@ -348,7 +349,7 @@ TEST_F(DataCacheTest, AFailedCommitDeletesItsObjects) {
   EXPECT_TRUE(Read(0, 100'000) == Pattern(100'000));
 }
 
-TEST_F(DataCacheTest, ADeletedFileIsDroppedQuietly) {
+TEST_F(DataCacheTest, FlushOfDeletedFileSucceedsAndDropsData) {
   Start();
   ASSERT_TRUE(Write(0, Pattern(100'000)).ok());
   index_.Remove(kFile);
@@ -367,7 +368,7 @@ TEST_F(DataCacheTest, ForgetDropsEverything) {
   EXPECT_EQ(cache_->DirtyEnd(kFile), 0u);
 }
 
-TEST_F(DataCacheTest, ChangeDropsWhatItCuts) {
+TEST_F(DataCacheTest, MutateRangeDiscardsDirtyData) {
   Start();
   ASSERT_TRUE(Write(0, Pattern(10'000)).ok());
   ASSERT_TRUE(Truncate(6000).ok());
@@ -377,11 +378,11 @@ TEST_F(DataCacheTest, ChangeDropsWhatItCuts) {
   EXPECT_TRUE(Read(0, 10'000) == Pattern(6000) + std::string(2000, '\0'));
 }
 
-TEST_F(DataCacheTest, AFailedChangePutsBackWhatItCut) {
+TEST_F(DataCacheTest, FailedMutateRangeRestoresDirtyData) {
   Start();
   ASSERT_TRUE(Write(0, Pattern(10'000)).ok());
-  Status s = cache_->Change(kFile, 2000, 3000, [&]() -> Status {
-    EXPECT_TRUE(Read(0, 10'000) == Pattern(10'000)) << "until it is committed the old content is read";
+  Status s = cache_->MutateRange(kFile, 2000, 3000, [&]() -> Status {
+    EXPECT_TRUE(Read(0, 10'000) == Pattern(10'000)) << "reads must see the old data until the commit";
     EXPECT_TRUE(Write(2500, "meanwhile").ok());
     return Code::kNoSpace;
   });
@@ -460,7 +461,7 @@ TEST_F(DataCacheTest, RandomReadsReadOnlyWhatTheyNeed) {
 }
 
 TEST_F(DataCacheTest, ManyRandomReadsFetchWholeObjectsOnlyIfAllWouldFit) {
-  options_.far_objects = true;
+  options_.high_latency_store = true;
   options_.read_cache_bytes = 2 * kBlockSize;
   Start();
   ASSERT_TRUE(Write(0, Pattern(4 * kBlockSize)).ok());
@@ -471,8 +472,8 @@ TEST_F(DataCacheTest, ManyRandomReadsFetchWholeObjectsOnlyIfAllWouldFit) {
   EXPECT_TRUE(test::Eventually([&] { return cache_->stats().read_cache_bytes == 2 * kBlockSize; }));
 }
 
-TEST_F(DataCacheTest, ABlockThatIsCompactedAgainAndAgainIsFetchedOnce) {
-  options_.far_objects = true;
+TEST_F(DataCacheTest, RepeatedlyCompactedBlockIsFetchedOnce) {
+  options_.high_latency_store = true;
   Start();
   ASSERT_TRUE(Write(0, Pattern(kBlockSize)).ok());
   ASSERT_TRUE(cache_->Flush(kFile, false).ok());
@@ -498,7 +499,7 @@ TEST_F(DataCacheTest, SequentialReadsFetchEachObjectOnce) {
   EXPECT_LE(objects_.reads(), 6u) << "the first read, then each object whole";
 }
 
-TEST_F(DataCacheTest, StridedReadersAreReadAheadOf) {
+TEST_F(DataCacheTest, StridedReadsArePrefetched) {
   Start();
   constexpr uint64_t kBlocks = 40, kStride = 2 * kBlockSize, kRun = 512 << 10;
   for (uint64_t i = 0; i < kBlocks; ++i) ASSERT_TRUE(Write(i * kBlockSize, Pattern(kBlockSize)).ok());
@@ -520,7 +521,7 @@ TEST_F(DataCacheTest, StridedReadersAreReadAheadOf) {
   EXPECT_GE(objects_.read_bytes() - bytes, 10 * kBlockSize) << "whole objects";
 }
 
-TEST_F(DataCacheTest, WhatASequentialReaderHasPassedMakesRoomFirst) {
+TEST_F(DataCacheTest, SequentiallyReadObjectsAreEvictedFirst) {
   options_.readahead_bytes = 2 * kBlockSize;
   Start();
   constexpr uint64_t kBlocks = 24;
@@ -532,8 +533,8 @@ TEST_F(DataCacheTest, WhatASequentialReaderHasPassedMakesRoomFirst) {
   EXPECT_LE(objects_.reads(), kBlocks + 1);
 }
 
-// The kernel has several requests of 1 MiB under way for one reader, and threads take them in any order.
-TEST_F(DataCacheTest, RequestsThatOvertakeOneAnotherAreSequential) {
+// The kernel has several 1 MiB requests in flight for one reader, and threads serve them in any order.
+TEST_F(DataCacheTest, ReorderedRequestsCountAsSequential) {
   options_.readahead_bytes = 2 * kBlockSize;
   Start();
   constexpr uint64_t kBlocks = 24, kRequest = 1 << 20;
@@ -556,7 +557,7 @@ TEST_F(DataCacheTest, SmallReadsThatAreCloseTogetherAreNotSequential) {
   EXPECT_EQ(objects_.read_bytes(), 4u * 4096);
 }
 
-TEST_F(DataCacheTest, AMissingObjectIsAnErrorWithItsName) {
+TEST_F(DataCacheTest, ErrorNamesMissingObject) {
   Start();
   ASSERT_TRUE(Write(0, Pattern(200'000)).ok());
   ASSERT_TRUE(cache_->Flush(kFile, false).ok());
@@ -567,14 +568,14 @@ TEST_F(DataCacheTest, AMissingObjectIsAnErrorWithItsName) {
   EXPECT_NE(list.error().message().find(name.ToString()), std::string::npos) << list.error().message();
 }
 
-// Another mount's cache disk has it still.
-TEST_F(DataCacheTest, AnObjectThatIsToComeIsWaitedFor) {
+// The object is still in another mount's write-back cache.
+TEST_F(DataCacheTest, ReadWaitsForPendingUpload) {
   object::ObjectName name;
   std::shared_ptr<Buffer> bytes;
   int asked = 0;
-  options_.elsewhere = [&]() -> std::string {
+  options_.locate_pending_uploads = [&]() -> std::string {
     if (++asked == 2) {
-      EXPECT_TRUE(memory_->Put(name, {BufferSlice{bytes, 0, bytes->size() / 2}}));  // half of it
+      EXPECT_TRUE(memory_->Put(name, {BufferSlice{bytes, 0, bytes->size() / 2}}));  // An incomplete object.
     }
     if (asked == 3) {
       EXPECT_TRUE(memory_->Delete(name).ok());
@@ -596,10 +597,10 @@ TEST_F(DataCacheTest, AnObjectThatIsToComeIsWaitedFor) {
   EXPECT_EQ(asked, 3);
 }
 
-TEST_F(DataCacheTest, AnObjectThatDoesNotComeIsAnErrorThatSaysWhereItMayBe) {
+TEST_F(DataCacheTest, ErrorNamesWriteBackCacheWhenUploadWaitTimesOut) {
   bool lost = false;
-  options_.elsewhere = [&] { return lost ? "" : "the disk of host a"; };
-  options_.elsewhere_patience = Duration();
+  options_.locate_pending_uploads = [&] { return lost ? "" : "the disk of host a"; };
+  options_.upload_wait_timeout = Duration();
   Start();
   ASSERT_TRUE(Write(0, Pattern(200'000)).ok());
   ASSERT_TRUE(cache_->Flush(kFile, false).ok());
@@ -613,7 +614,7 @@ TEST_F(DataCacheTest, AnObjectThatDoesNotComeIsAnErrorThatSaysWhereItMayBe) {
   EXPECT_NE(list.error().message().find("restore the object"), std::string::npos) << list.error().message();
 }
 
-TEST_F(DataCacheTest, AForeignObjectIsCorrupt) {
+TEST_F(DataCacheTest, ForeignObjectIsCorrupt) {
   Start();
   ASSERT_TRUE(Write(0, Pattern(200'000)).ok());
   ASSERT_TRUE(cache_->Flush(kFile, false).ok());
@@ -632,7 +633,7 @@ TEST_F(DataCacheTest, WritesFailWhenTheStoreIsFull) {
   EXPECT_EQ(Write(60'000, Pattern(60'000)).code(), Code::kNoSpace);
 }
 
-TEST_F(DataCacheTest, AFullCacheThatCannotBeFlushedFailsTheWriter) {
+TEST_F(DataCacheTest, WriteFailsWhenFullCacheCannotBeFlushed) {
   options_.write_cache_bytes = 8 << 20;
   Start();
   objects_.SetFaults({.put_fails = 1});
@@ -681,12 +682,12 @@ TEST_F(DataCacheTest, CompactionLeavesFewRecordsAndTheSameBytes) {
   EXPECT_EQ(cache_->stats().compactions, 1u);
 }
 
-TEST_F(DataCacheTest, CompactionLeavesAloneTheBlocksThatAreWhole) {
+TEST_F(DataCacheTest, CompactionSkipsUnfragmentedBlocks) {
   Start();
   std::string expected = Pattern(4 * kBlockSize);
   ASSERT_TRUE(Write(0, expected).ok());
   ASSERT_TRUE(cache_->Flush(kFile, false).ok());
-  for (const uint64_t at : {kBlockSize + 100, 2 * kBlockSize - 1}) {  // the second lies in two blocks
+  for (const uint64_t at : {kBlockSize + 100, 2 * kBlockSize - 1}) {  // The second write spans two blocks.
     ASSERT_TRUE(Write(at, "new").ok());
     expected.replace(at, 3, "new");
     ASSERT_TRUE(cache_->Flush(kFile, true).ok());
@@ -697,24 +698,24 @@ TEST_F(DataCacheTest, CompactionLeavesAloneTheBlocksThatAreWhole) {
   EXPECT_TRUE(Read(0, Length()) == expected);
 }
 
-// What may be named now is not deleted: the records that named the old objects are gone.
-TEST_F(DataCacheTest, NothingIsDeletedWhileItIsUnknownWhoNamesIt) {
+// The commit may have succeeded, in which case only the new objects hold the data.
+TEST_F(DataCacheTest, ObjectsAreNotDeletedWhenCommitOutcomeIsUnknown) {
   for (const Code code : {Code::kTimedOut, Code::kIo}) {
     Start();
     std::string expected = Pattern(300'000);
-    index_.LoseAnswers(code);
+    index_.LoseReplies(code);
     ASSERT_TRUE(Write(0, expected).ok());
     EXPECT_EQ(cache_->Flush(kFile, false).code(), code);
-    index_.LoseAnswers(Code::kOk);
+    index_.LoseReplies(Code::kOk);
     ASSERT_TRUE(cache_->Flush(kFile, false).ok());
     for (int i = 0; i < 5; ++i) {
       ASSERT_TRUE(Write(static_cast<uint64_t>(i) * 50'001, "new").ok());
       expected.replace(static_cast<size_t>(i) * 50'001, 3, "new");
       ASSERT_TRUE(cache_->Flush(kFile, false).ok());
     }
-    index_.LoseAnswers(code);
+    index_.LoseReplies(code);
     EXPECT_EQ(cache_->Compact(kFile, 0).code(), code);
-    index_.LoseAnswers(Code::kOk);
+    index_.LoseReplies(Code::kOk);
     cache_->DropClean();
     EXPECT_TRUE(Read(0, 300'000) == expected);
   }
@@ -731,12 +732,12 @@ TEST_F(DataCacheTest, ManyRecordsAreCompactedInTheBackground) {
     expected.replace(i * 1000, change.size(), change);
     ASSERT_TRUE(cache_->Flush(kFile, true).ok());
   }
-  // No more writes are needed: the last flush has asked for it.
+  // The last flush has scheduled the compaction.
   while (index_.All(kFile).size() > 21) std::this_thread::yield();
   EXPECT_TRUE(Read(0, Length()) == expected.substr(0, Length()));
 }
 
-TEST_F(DataCacheTest, WhatIsCutOffLeavesTheStore) {
+TEST_F(DataCacheTest, TruncatedDataIsFreed) {
   options_.idle = std::chrono::milliseconds(1);
   Start();
   const std::string bytes = Pattern(2 * kBlockSize);
@@ -745,7 +746,7 @@ TEST_F(DataCacheTest, WhatIsCutOffLeavesTheStore) {
   const auto whole = *index_.Objects().begin();
   ASSERT_TRUE(Truncate(2 * kBlockSize - 100'000).ok());
   ASSERT_TRUE(cache_->Compact(kFile, 0).ok());
-  EXPECT_EQ(objects_.puts(), 2u) << "that is too little to copy the rest for";
+  EXPECT_EQ(objects_.puts(), 2u) << "too little was truncated to justify a rewrite";
   ASSERT_TRUE(Truncate(kBlockSize + 100).ok());
   while (index_.All(kFile).back().object_size != 100) std::this_thread::yield();
   EXPECT_EQ(index_.Objects().size(), 2u);
@@ -753,20 +754,20 @@ TEST_F(DataCacheTest, WhatIsCutOffLeavesTheStore) {
   EXPECT_TRUE(Read(0, Length()) == bytes.substr(0, kBlockSize + 100));
 }
 
-TEST_F(DataCacheTest, WhatIsOverwrittenLeavesTheStore) {
+TEST_F(DataCacheTest, OverwrittenDataIsFreed) {
   Start();
   std::string bytes(kBlockSize, '\0');
-  for (int i = 0; i < 8; ++i) {  // of each a little stays
+  for (int i = 0; i < 8; ++i) {  // A small part of each write stays visible.
     const std::string next = Pattern(kBlockSize - static_cast<size_t>(i) * 8192, i);
     ASSERT_TRUE(Write(0, next).ok() && cache_->Flush(kFile, false).ok());
     bytes.replace(0, next.size(), next);
   }
-  cache_->FinishTidying(kNever);
+  cache_->FinishCompaction(kNever);
   EXPECT_EQ(index_.Objects().size(), 1u);
   EXPECT_TRUE(Read(0, kBlockSize) == bytes);
 }
 
-TEST_F(DataCacheTest, AChunkThatIsNeverIdleIsTidiedAllTheSame) {
+TEST_F(DataCacheTest, ChunkIsCompactedUnderContinuousWrites) {
   options_.idle = std::chrono::milliseconds(50);
   Start();
   ASSERT_TRUE(Write(0, Pattern(kBlockSize)).ok() && cache_->Flush(kFile, false).ok());
@@ -777,8 +778,8 @@ TEST_F(DataCacheTest, AChunkThatIsNeverIdleIsTidiedAllTheSame) {
   }));
 }
 
-// The look for space only, after twelve idle times, is not the last one.
-TEST_F(DataCacheTest, AChunkWhoseWritesEndJustBeforeItsLatestLookIsMerged) {
+// The compaction after twelve idle periods only frees space, so a full one must follow.
+TEST_F(DataCacheTest, ChunkIsMergedWhenWritesStopJustBeforeDeadline) {
   options_.idle = std::chrono::milliseconds(100);
   Start();
   for (uint64_t i = 0; i < 200; ++i) ASSERT_TRUE(Write(i * 16384, Pattern(16384)).ok());
@@ -796,20 +797,20 @@ TEST_F(DataCacheTest, AChunkWhoseWritesEndJustBeforeItsLatestLookIsMerged) {
   EXPECT_TRUE(test::Eventually([&] { return index_.All(kFile).size() < 50; }));
 }
 
-TEST_F(DataCacheTest, AtTheEndSyncedBytesGetTheirObjectsUnlessTheStoreIsAway) {
+TEST_F(DataCacheTest, FinishCompactionMovesStagedDataUnlessStoreFails) {
   options_.idle = kNever;
   Start();
   ASSERT_TRUE(Write(0, Pattern(100'000)).ok() && cache_->Flush(kFile, true).ok());
-  cache_->FinishTidying(kNever);
+  cache_->FinishCompaction(kNever);
   EXPECT_TRUE(index_.All(kFile).front().in_object());
   Start();
   objects_.SetFaults({.put_fails = 1});
   ASSERT_TRUE(Write(0, Pattern(100'000)).ok() && cache_->Flush(kFile, true).ok());
-  cache_->FinishTidying(kNever);
+  cache_->FinishCompaction(kNever);
   EXPECT_TRUE(index_.All(kFile).front().is_inline());
 }
 
-TEST_F(DataCacheTest, WhatAnEarlierProcessLeftInTheMetadataMovesOutOnceItIsRead) {
+TEST_F(DataCacheTest, ReadSchedulesStagedDataOfEarlierProcess) {
   options_.idle = kNever;
   Start();
   ASSERT_TRUE(Write(0, Pattern(100'000)).ok());
@@ -822,13 +823,13 @@ TEST_F(DataCacheTest, WhatAnEarlierProcessLeftInTheMetadataMovesOutOnceItIsRead)
   EXPECT_TRUE(Read(0, Length()) == Pattern(100'000));
 }
 
-TEST_F(DataCacheTest, InlineDataMovesOutWithoutRewritingItsNeighbours) {
+TEST_F(DataCacheTest, StagedDataMovesWithoutRewritingNeighbors) {
   Start();
   std::string expected = Pattern(kBlockSize);
   ASSERT_TRUE(Write(0, expected).ok());
   ASSERT_TRUE(cache_->Flush(kFile, false).ok());
   const auto big = *index_.Objects().begin();
-  for (int i = 0; i < 4; ++i) {  // alternating, so that a rewrite would not pay
+  for (int i = 0; i < 4; ++i) {  // The writes are scattered, so that a merge is not worthwhile.
     const std::string change = Pattern(100'000, i);
     ASSERT_TRUE(Write(static_cast<uint64_t>(i) * 400'000, change).ok());
     expected.replace(static_cast<size_t>(i) * 400'000, change.size(), change);
@@ -845,7 +846,8 @@ TEST_F(DataCacheTest, InlineDataMovesOutWithoutRewritingItsNeighbours) {
     for (const auto& r : index_.All(kFile)) n += r.inline_data.size();
     return n;
   };
-  while (inline_bytes() >= kInlineLimitPerChunk) std::this_thread::yield();  // over a megabyte: moved at once
+  while (inline_bytes() >= kInlineLimitPerChunk)
+    std::this_thread::yield();  // More than 1 MiB is moved without delay.
   EXPECT_TRUE(index_.Objects().contains(big));
   EXPECT_TRUE(Read(0, kBlockSize) == expected);
 }

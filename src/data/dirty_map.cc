@@ -8,42 +8,46 @@
 
 namespace curvefs::data {
 
-// The extent that ends exactly at `offset` and may be continued in place.
-DirtyMap::Map::const_iterator DirtyMap::GathererEndingAt(uint64_t offset) const {
+// Returns the extent that ends exactly at `offset` if it can be extended in place.
+DirtyMap::Map::const_iterator DirtyMap::AppendableEndingAt(uint64_t offset) const {
   auto it = extents_.lower_bound(offset);
   if (it == extents_.begin()) return extents_.end();
   --it;
   const Extent& e = it->second;
-  const bool continues = e.held->gathers && it->first + e.len == offset && e.at + e.len == e.held->filled;
+  const bool continues =
+      e.backing->appendable && it->first + e.len == offset && e.at + e.len == e.backing->filled;
   return continues ? it : extents_.end();
 }
 
 DirtyMap::Decision DirtyMap::Decide(uint64_t offset, const BufferSlice& data) const {
-  if (data.is_zero()) return {Way::kZeros};
+  if (data.is_zero()) return {Method::kZeros};
   // A small part of a large buffer would pin all of it.
-  if (data.size >= kReferenceFrom && data.size * 2 >= data.buffer->size()) return {Way::kReference};
-  auto tail = GathererEndingAt(offset);
+  if (data.size >= kMinReferenceBytes && data.size * 2 >= data.buffer->size()) return {Method::kReference};
+  auto tail = AppendableEndingAt(offset);
   if (tail != extents_.end()) {
     const Extent& e = tail->second;
-    if (e.held->buffer->size() - e.held->filled >= data.size) return {Way::kAppend};
+    if (e.backing->buffer->size() - e.backing->filled >= data.size) return {Method::kAppend};
     const size_t together = e.len + data.size;
-    if (together <= kGatherBytes) return {Way::kGrow, std::clamp<size_t>(2 * e.len, together, kGatherBytes)};
-    return {Way::kCopy, std::max(data.size, kGatherBytes)};  // one buffer is full: the next starts large
+    if (together <= kMaxAppendBuffer)
+      return {Method::kGrow, std::clamp<size_t>(2 * e.len, together, kMaxAppendBuffer)};
+    return {
+        Method::kCopy,
+        std::max(data.size, kMaxAppendBuffer)};  // The previous buffer is full, so start with a large one.
   }
-  return {Way::kCopy, data.size};
+  return {Method::kCopy, data.size};
 }
 
 uint64_t DirtyMap::Cost(uint64_t offset, const BufferSlice& data) const {
   const Decision d = Decide(offset, data);
-  switch (d.way) {
-    case Way::kZeros:
+  switch (d.method) {
+    case Method::kZeros:
       return kOverhead;
-    case Way::kReference:
+    case Method::kReference:
       return kOverhead + data.buffer->size();
-    case Way::kAppend:
+    case Method::kAppend:
       return 0;
-    case Way::kGrow:
-    case Way::kCopy:
+    case Method::kGrow:
+    case Method::kCopy:
       break;
   }
   return kOverhead + d.capacity;
@@ -51,7 +55,7 @@ uint64_t DirtyMap::Cost(uint64_t offset, const BufferSlice& data) const {
 
 DirtyMap::Map::iterator DirtyMap::Add(uint64_t offset, Extent extent) {
   bytes_ += extent.len;
-  extent.held->live += extent.len;
+  extent.backing->live += extent.len;
   return extents_.insert_or_assign(offset, std::move(extent)).first;
 }
 
@@ -62,7 +66,7 @@ DirtyMap::Map::iterator DirtyMap::CutAt(uint64_t at) {
   Extent& e = it->second;
   if (it->first + e.len <= at) return next;
   const uint64_t head = at - it->first;
-  Extent tail{e.len - head, e.at + static_cast<size_t>(head), e.held};
+  Extent tail{e.len - head, e.at + static_cast<size_t>(head), e.backing};
   e.len = head;
   return extents_.emplace_hint(next, at, std::move(tail));
 }
@@ -75,9 +79,9 @@ bool DirtyMap::Cut(uint64_t begin, uint64_t end, DirtyMap* to) {
   while (it != stop) {
     Extent& e = it->second;
     bytes_ -= e.len;
-    e.held->live -= e.len;
+    e.backing->live -= e.len;
     if (to != nullptr) {
-      if (e.held->live > 0) e.held->split = true;
+      if (e.backing->live > 0) e.backing->split = true;
       to->Add(it->first, std::move(e));
     }
     it = extents_.erase(it);
@@ -85,50 +89,53 @@ bool DirtyMap::Cut(uint64_t begin, uint64_t end, DirtyMap* to) {
   return any;
 }
 
-void DirtyMap::TidyAround(uint64_t begin, uint64_t end) {
+void DirtyMap::ShrinkNeighbors(uint64_t begin, uint64_t end) {
   auto it = extents_.lower_bound(begin);
-  if (it != extents_.begin()) Tidy(std::prev(it));
+  if (it != extents_.begin()) ShrinkBuffer(std::prev(it));
   it = extents_.lower_bound(end);
-  if (it != extents_.end()) Tidy(it);
+  if (it != extents_.end()) ShrinkBuffer(it);
 }
 
 void DirtyMap::Remove(uint64_t begin, uint64_t end, DirtyMap* to) {
-  if (Cut(begin, end, to)) TidyAround(begin, end);
+  if (Cut(begin, end, to)) ShrinkNeighbors(begin, end);
 }
 
 void DirtyMap::CopyOut(Map::iterator it, uint64_t charge) {
   Extent& e = it->second;
-  auto fresh = std::make_shared<Held>(budget_, charge);
+  auto fresh = std::make_shared<Backing>(budget_, charge);
   fresh->buffer = Buffer::Make(e.len);
-  std::memcpy(fresh->buffer->data(), e.held->buffer->data() + e.at, e.len);
+  std::memcpy(fresh->buffer->data(), e.backing->buffer->data() + e.at, e.len);
   fresh->filled = e.len;
   fresh->live = e.len;
-  fresh->gathers = true;
-  e.held->live -= e.len;
-  e.held = std::move(fresh);
+  fresh->appendable = true;
+  e.backing->live -= e.len;
+  e.backing = std::move(fresh);
   e.at = 0;
 }
 
-void DirtyMap::Tidy(Map::iterator extent) {
-  const std::shared_ptr<Held> held = extent->second.held;
-  if (held->buffer == nullptr) return;
-  const size_t size = held->filled;
+void DirtyMap::ShrinkBuffer(Map::iterator extent) {
+  const std::shared_ptr<Backing> backing = extent->second.backing;
+  if (backing->buffer == nullptr) return;
+  const size_t size = backing->filled;
   if (size < 4 * kOverhead) return;
-  if (held->split) {  // the rest is being flushed: only this extent can be helped, at a price
+  if (backing->split) {
+    // Other extents of the buffer are in another map. Only this one can be copied, and the copy needs budget
+    // of its own.
     const uint64_t len = extent->second.len;
-    if (len * 4 < size && held->live > len && budget_->TryTake(len + kOverhead))
+    if (len * 4 < size && backing->live > len && budget_->TryAcquire(len + kOverhead))
       CopyOut(extent, len + kOverhead);
     return;
   }
-  if (held->live * 4 >= size) return;
-  // All extents of the buffer lie around this one, at the place in the file that they were written to.
+  if (backing->live * 4 >= size) return;
+  // All extents of the buffer are near this one, because each is still at the file offset where it was
+  // written.
   const uint64_t origin = extent->first - extent->second.at;
-  const uint64_t end = origin + held->filled;
+  const uint64_t end = origin + backing->filled;
   for (auto it = extents_.lower_bound(origin); it != extents_.end() && it->first < end; ++it) {
-    if (it->second.held != held) continue;
+    if (it->second.backing != backing) continue;
     const uint64_t charge = it->second.len + kOverhead;
-    if (charge > held->charge) return;  // many tiny remains: not worth it
-    held->charge -= charge;             // passes to the copy
+    if (charge > backing->charge) return;  // Copying many tiny extents would save no memory.
+    backing->charge -= charge;             // The copy takes over this part of the charge.
     CopyOut(it, charge);
   }
 }
@@ -138,55 +145,55 @@ void DirtyMap::Insert(uint64_t offset, BufferSlice data) {
   const uint64_t charge = Cost(offset, data);
   const size_t size = data.size;
   const bool overwrote = Cut(offset, offset + size, nullptr);
-  if (d.way == Way::kAppend || d.way == Way::kGrow) {
-    const uint64_t start = GathererEndingAt(offset)->first;
-    if (d.way == Way::kGrow) {
+  if (d.method == Method::kAppend || d.method == Method::kGrow) {
+    const uint64_t start = AppendableEndingAt(offset)->first;
+    if (d.method == Method::kGrow) {
       Extent& e = extents_.at(start);
-      auto larger = std::make_shared<Held>(budget_, charge);
+      auto larger = std::make_shared<Backing>(budget_, charge);
       larger->buffer = Buffer::Make(d.capacity);
-      std::memcpy(larger->buffer->data(), e.held->buffer->data() + e.at, e.len);
+      std::memcpy(larger->buffer->data(), e.backing->buffer->data() + e.at, e.len);
       larger->filled = e.len;
       larger->live = e.len;
-      larger->gathers = true;
-      e.held->live -= e.len;
-      e.held = std::move(larger);
+      larger->appendable = true;
+      e.backing->live -= e.len;
+      e.backing = std::move(larger);
       e.at = 0;
     }
-    const std::shared_ptr<Held> held = extents_.at(start).held;
-    std::memcpy(held->buffer->data() + held->filled, data.data(), size);
-    held->filled += size;
-    held->live += size;
+    const std::shared_ptr<Backing> backing = extents_.at(start).backing;
+    std::memcpy(backing->buffer->data() + backing->filled, data.data(), size);
+    backing->filled += size;
+    backing->live += size;
     extents_.at(start).len += size;
     bytes_ += size;
-    if (overwrote) TidyAround(offset, offset + size);
+    if (overwrote) ShrinkNeighbors(offset, offset + size);
     return;
   }
 
-  auto held = std::make_shared<Held>(budget_, charge);
-  if (d.way == Way::kReference) {
-    held->buffer = std::move(data.buffer);
-    held->filled = data.offset + size;
-  } else if (d.way == Way::kCopy) {
-    held->buffer = Buffer::Make(d.capacity);
-    std::memcpy(held->buffer->data(), data.data(), size);
-    held->filled = size;
-    held->gathers = true;
+  auto backing = std::make_shared<Backing>(budget_, charge);
+  if (d.method == Method::kReference) {
+    backing->buffer = std::move(data.buffer);
+    backing->filled = data.offset + size;
+  } else if (d.method == Method::kCopy) {
+    backing->buffer = Buffer::Make(d.capacity);
+    std::memcpy(backing->buffer->data(), data.data(), size);
+    backing->filled = size;
+    backing->appendable = true;
   }
-  Add(offset, {size, d.way == Way::kReference ? data.offset : 0, std::move(held)});
-  if (overwrote) TidyAround(offset, offset + size);
+  Add(offset, {size, d.method == Method::kReference ? data.offset : 0, std::move(backing)});
+  if (overwrote) ShrinkNeighbors(offset, offset + size);
 }
 
 void DirtyMap::InsertUnder(DirtyMap* older) {
   for (auto& [offset, extent] : older->extents_) {
     older->bytes_ -= extent.len;
-    extent.held->live -= extent.len;
+    extent.backing->live -= extent.len;
     uint64_t at = offset;
     const uint64_t end = offset + extent.len;
     while (at < end) {
       auto over = FirstOverlapping(at);
       const uint64_t gap_end = over == extents_.end() ? end : std::min(end, std::max(at, over->first));
       if (gap_end > at) {
-        Add(at, {gap_end - at, extent.at + static_cast<size_t>(at - offset), extent.held});
+        Add(at, {gap_end - at, extent.at + static_cast<size_t>(at - offset), extent.backing});
         at = gap_end;
       } else {
         at = over->first + over->second.len;
@@ -202,7 +209,7 @@ uint64_t DirtyMap::end() const {
   return last->first + last->second.len;
 }
 
-// The first extent that ends after `offset`.
+// Returns the first extent that ends after `offset`.
 DirtyMap::Map::const_iterator DirtyMap::FirstOverlapping(uint64_t offset) const {
   auto it = extents_.upper_bound(offset);
   if (it != extents_.begin()) {
@@ -226,7 +233,7 @@ std::vector<Segment> DirtyMap::Collect(uint64_t begin, uint64_t end) const {
     const Extent& e = it->second;
     const uint64_t from = std::max(begin, it->first);
     const uint64_t to = std::min(end, it->first + e.len);
-    BufferSlice bytes{e.held->buffer, e.at + static_cast<size_t>(from - it->first),
+    BufferSlice bytes{e.backing->buffer, e.at + static_cast<size_t>(from - it->first),
                       static_cast<size_t>(to - from)};
     if (bytes.is_zero()) bytes.offset = 0;
     segments.push_back({from, std::move(bytes)});
@@ -237,7 +244,7 @@ std::vector<Segment> DirtyMap::Collect(uint64_t begin, uint64_t end) const {
 std::vector<Range> DirtyMap::Runs(uint64_t begin, uint64_t end, bool zeros) const {
   std::vector<Range> runs;
   for (auto it = FirstOverlapping(begin); it != extents_.end() && it->first < end; ++it) {
-    if ((it->second.held->buffer == nullptr) != zeros) continue;
+    if ((it->second.backing->buffer == nullptr) != zeros) continue;
     const uint64_t from = std::max(begin, it->first);
     const uint64_t to = std::min(end, it->first + it->second.len);
     if (!runs.empty() && runs.back().end == from) {
@@ -251,7 +258,7 @@ std::vector<Range> DirtyMap::Runs(uint64_t begin, uint64_t end, bool zeros) cons
 
 std::vector<Range> DirtyMap::FullBlocks(uint64_t block_size) const {
   std::vector<Range> blocks;
-  uint64_t begin = 0, end = 0;  // of the run so far
+  uint64_t begin = 0, end = 0;  // The current run.
   auto close = [&] {
     const uint64_t last = end / block_size * block_size;
     if (last >= begin + block_size) blocks.push_back({begin, last});

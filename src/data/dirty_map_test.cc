@@ -16,11 +16,11 @@ BufferSlice Filled(size_t n, char c) {
 }
 
 void Put(Budget& budget, DirtyMap& map, uint64_t offset, BufferSlice data) {
-  ASSERT_TRUE(budget.TryTake(map.Cost(offset, data)));
+  ASSERT_TRUE(budget.TryAcquire(map.Cost(offset, data)));
   map.Insert(offset, std::move(data));
 }
 
-std::string Text(const std::vector<Segment>& segments) {
+std::string SegmentText(const std::vector<Segment>& segments) {
   std::string out;
   for (const auto& s : segments)
     out += s.bytes.is_zero() ? std::string(s.bytes.size, '0') : std::string(s.bytes.view());
@@ -33,7 +33,7 @@ TEST(DirtyMap, NewestWins) {
   Put(budget, map, 10, Filled(10, 'a'));
   Put(budget, map, 15, Filled(10, 'b'));
   Put(budget, map, 12, Filled(2, 'c'));
-  EXPECT_EQ(Text(map.Collect(0, 100)), "aaccabbbbbbbbbb");
+  EXPECT_EQ(SegmentText(map.Collect(0, 100)), "aaccabbbbbbbbbb");
   EXPECT_EQ(map.bytes(), 15u);
   EXPECT_EQ(map.end(), 25u);
   EXPECT_TRUE(map.Covers(10, 25));
@@ -44,7 +44,7 @@ TEST(DirtyMap, NewestWins) {
   EXPECT_EQ(budget.used(), 0u);
 }
 
-TEST(DirtyMap, SmallAppendsGather) {
+TEST(DirtyMap, SmallAppendsShareBuffers) {
   Budget budget(kPlenty);
   DirtyMap map(budget);
   std::string all;
@@ -55,7 +55,7 @@ TEST(DirtyMap, SmallAppendsGather) {
   }
   auto segments = map.Collect(0, all.size());
   EXPECT_LE(segments.size(), 4u);
-  EXPECT_EQ(Text(segments), all);
+  EXPECT_EQ(SegmentText(segments), all);
   EXPECT_LE(budget.used(), all.size() * 3 / 2);
 }
 
@@ -77,17 +77,17 @@ TEST(DirtyMap, SmallPartOfALargeBufferIsCopied) {
   EXPECT_LE(budget.used(), (100u << 10) + DirtyMap::kOverhead);
 }
 
-TEST(DirtyMap, RemainsOfALargeBufferLetItGo) {
+TEST(DirtyMap, MostlyOverwrittenBufferIsReleased) {
   Budget budget(kPlenty);
   DirtyMap map(budget);
   Put(budget, map, 0, Filled(1 << 20, 'a'));
   Put(budget, map, 4096, BufferSlice::Zeros((1 << 20) - 8192));
   EXPECT_LE(budget.used(), 2 * 4096 + 4 * DirtyMap::kOverhead);
-  EXPECT_EQ(Text(map.Collect(0, 4096)), std::string(4096, 'a'));
-  EXPECT_EQ(Text(map.Collect((1 << 20) - 4096, 1 << 20)), std::string(4096, 'a'));
+  EXPECT_EQ(SegmentText(map.Collect(0, 4096)), std::string(4096, 'a'));
+  EXPECT_EQ(SegmentText(map.Collect((1 << 20) - 4096, 1 << 20)), std::string(4096, 'a'));
 }
 
-TEST(DirtyMap, PutBackGoesUnderNewerData) {
+TEST(DirtyMap, InsertUnderPreservesNewerData) {
   Budget budget(kPlenty);
   DirtyMap dirty(budget), flushing(budget);
   Put(budget, dirty, 0, Filled(10, 'o'));
@@ -97,10 +97,10 @@ TEST(DirtyMap, PutBackGoesUnderNewerData) {
   dirty.InsertUnder(&flushing);
   EXPECT_TRUE(flushing.empty());
   EXPECT_EQ(flushing.bytes(), 0u);
-  EXPECT_EQ(Text(dirty.Collect(0, 100)), "ooonnooonnnnn");
+  EXPECT_EQ(SegmentText(dirty.Collect(0, 100)), "ooonnooonnnnn");
 }
 
-TEST(DirtyMap, FullBlocks) {
+TEST(DirtyMap, FullBlocksEndAtBlockBoundaries) {
   Budget budget(kPlenty);
   DirtyMap map(budget);
   Put(budget, map, 100, Filled(kBlockSize, 'a'));
@@ -115,17 +115,17 @@ TEST(DirtyMap, FullBlocks) {
   EXPECT_EQ(out.bytes(), 2 * kBlockSize);
 }
 
-// Random operations on two maps that share buffers, against plain bytes.
+// Compares two maps that share buffers with byte arrays, under random operations.
 class DirtyMapModel : public testing::TestWithParam<uint32_t> {};
 
-TEST_P(DirtyMapModel, Random) {
+TEST_P(DirtyMapModel, MatchesModel) {
   constexpr uint64_t kSize = 200 << 10;
   std::mt19937 random(GetParam());
   auto below = [&](uint64_t n) { return random() % n; };
   Budget budget(kPlenty);
   {
     DirtyMap dirty(budget), flushing(budget);
-    std::string d(kSize, '.'), f(kSize, '.');  // '.' is "not held"
+    std::string d(kSize, '.'), f(kSize, '.');  // '.' marks a gap.
     uint64_t tail = 0;
     for (int step = 0; step < 1500; ++step) {
       const uint64_t big = below(4) == 0 ? kSize / 2 : 3000;
@@ -151,14 +151,14 @@ TEST_P(DirtyMapModel, Random) {
           dirty.Remove(offset, offset + n, nullptr);
           d.replace(offset, n, n, '.');
           break;
-        case 2:  // part of it is flushed
+        case 2:  // A part is flushed.
           flushing.Clear();
           f.assign(kSize, '.');
           dirty.Remove(offset, offset + n, &flushing);
           f.replace(offset, n, d, offset, n);
           d.replace(offset, n, n, '.');
           break;
-        case 3:  // a flush failed
+        case 3:  // A flush fails.
           dirty.InsertUnder(&flushing);
           for (size_t i = 0; i < kSize; ++i) {
             if (d[i] == '.') d[i] = f[i];
@@ -171,7 +171,7 @@ TEST_P(DirtyMapModel, Random) {
         uint64_t bytes = 0;
         for (const Segment& s : map->Collect(0, kSize)) {
           bytes += s.bytes.size;
-          got.replace(s.offset, s.bytes.size, Text({s}));
+          got.replace(s.offset, s.bytes.size, SegmentText({s}));
         }
         ASSERT_EQ(bytes, map->bytes());
         ASSERT_TRUE(got == *model) << "step " << step;

@@ -13,19 +13,18 @@ ChunkLoad LoadOf(uint32_t chunk_index, const std::vector<meta::ChunkRecord>& rec
   return load;
 }
 
-// A read of a chunk looks at all its records, so their number is its latency; what rewriting costs is the
-// live bytes. One record in 64 KiB is good enough, and beyond a thousand it is too many however much they
-// hold.
+// The latency of a read grows with the number of records, and the cost of a compaction with the live bytes.
+// One record per 64 KiB is acceptable, up to a thousand.
 bool TooManyRecords(const ChunkLoad& load) {
   return load.records > std::min<uint64_t>(1000, 20 + load.live_bytes / (64 << 10));
 }
 
-bool WorthCompacting(const ChunkLoad& load, uint64_t inline_max, uint32_t left) {
+bool ShouldCompactNow(const ChunkLoad& load, uint64_t inline_max, uint32_t left) {
   return load.records > std::max(kRecordLimitPerChunk, left + left / 4) ||
          load.inline_bytes >= std::max(kInlineLimitPerChunk, inline_max + 1);
 }
 
-bool WorthTidying(const ChunkLoad& load, uint64_t inline_max) {
+bool ShouldCompactWhenIdle(const ChunkLoad& load, uint64_t inline_max) {
   return TooManyRecords(load) || load.inline_bytes > inline_max || (load.overwritten && load.records > 1);
 }
 

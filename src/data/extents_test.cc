@@ -5,7 +5,7 @@
 #include <random>
 
 #include "base/limits.h"
-#include "data/plan.h"
+#include "data/object_plan.h"
 
 namespace curvefs::data {
 namespace {
@@ -14,11 +14,11 @@ meta::ChunkRecord Record(uint64_t offset, uint64_t len) {
   meta::ChunkRecord r;
   r.offset = offset;
   r.len = len;
-  r.chunk_id = ObjectId(1);
+  r.object_id = ObjectId(1);
   return r;
 }
 
-TEST(Resolve, HolesAroundAndBetween) {
+TEST(Resolve, ReportsHolesAroundAndBetweenRecords) {
   auto pieces = Resolve({Record(10, 10), Record(30, 10)}, 5, 40);
   ASSERT_EQ(pieces.size(), 5u);
   EXPECT_EQ(pieces[0].record, -1);
@@ -28,7 +28,7 @@ TEST(Resolve, HolesAroundAndBetween) {
   EXPECT_EQ(pieces[4].end(), 45u);
 }
 
-TEST(Resolve, NewestWinsAndTheOldShowsAgainBehindIt) {
+TEST(Resolve, NewestRecordWinsWhereRecordsOverlap) {
   auto pieces = Resolve({Record(0, 100), Record(20, 10), Record(25, 50)}, 0, 100);
   ASSERT_EQ(pieces.size(), 4u);
   EXPECT_EQ(pieces[1].record, 1);
@@ -37,7 +37,7 @@ TEST(Resolve, NewestWinsAndTheOldShowsAgainBehindIt) {
   EXPECT_EQ(pieces[3].record, 0);
 }
 
-TEST(Resolve, NothingAndEmpty) {
+TEST(Resolve, HandlesEmptyInput) {
   EXPECT_TRUE(Resolve({}, 5, 0).empty());
   EXPECT_EQ(Resolve({}, 5, 7).size(), 1u);
   EXPECT_EQ(Resolve({Record(0, 5)}, 5, 7).front().record, -1);
@@ -45,7 +45,7 @@ TEST(Resolve, NothingAndEmpty) {
 
 class ResolveModel : public testing::TestWithParam<uint32_t> {};
 
-TEST_P(ResolveModel, AsPaintingBytes) {
+TEST_P(ResolveModel, MatchesByteArray) {
   std::mt19937 random(GetParam());
   for (int round = 0; round < 300; ++round) {
     const uint64_t size = 1 + random() % 300;
@@ -63,7 +63,7 @@ TEST_P(ResolveModel, AsPaintingBytes) {
     for (const Piece& p : Resolve(records, from, len)) {
       ASSERT_EQ(p.offset, at);
       ASSERT_GT(p.len, 0u);
-      ASSERT_NE(p.record, last) << "neighbours of one record are one piece";
+      ASSERT_NE(p.record, last) << "adjacent pieces of one record must be merged";
       for (uint64_t b = p.offset; b < p.end(); ++b) ASSERT_EQ(bytes[b], p.record);
       at = p.end();
       last = p.record;
@@ -74,16 +74,16 @@ TEST_P(ResolveModel, AsPaintingBytes) {
 
 INSTANTIATE_TEST_SUITE_P(Seeds, ResolveModel, testing::Range(1u, 5u));
 
-TEST(Compacting, WhatIsWorthIt) {
-  EXPECT_FALSE(WorthTidying({.records = 20}, 4096));
-  EXPECT_TRUE(WorthTidying({.records = 21}, 4096));
-  EXPECT_FALSE(WorthTidying({.records = 200, .live_bytes = 64 << 20}, 4096));
-  EXPECT_TRUE(WorthTidying({.records = 1001, .live_bytes = uint64_t{1} << 40}, 4096));
-  EXPECT_FALSE(WorthCompacting({.records = kRecordLimitPerChunk}, 4096));
-  EXPECT_TRUE(WorthCompacting({.records = kRecordLimitPerChunk + 1}, 4096));
-  EXPECT_TRUE(WorthCompacting({.records = 8, .live_bytes = 1 << 20, .inline_bytes = 1 << 20}, 4096));
-  EXPECT_FALSE(WorthTidying({.records = 1, .inline_bytes = 4096}, 4096));
-  EXPECT_TRUE(WorthTidying({.records = 1, .inline_bytes = 4097}, 4096));
+TEST(CompactionThresholds, TriggerAtTheirLimits) {
+  EXPECT_FALSE(ShouldCompactWhenIdle({.records = 20}, 4096));
+  EXPECT_TRUE(ShouldCompactWhenIdle({.records = 21}, 4096));
+  EXPECT_FALSE(ShouldCompactWhenIdle({.records = 200, .live_bytes = 64 << 20}, 4096));
+  EXPECT_TRUE(ShouldCompactWhenIdle({.records = 1001, .live_bytes = uint64_t{1} << 40}, 4096));
+  EXPECT_FALSE(ShouldCompactNow({.records = kRecordLimitPerChunk}, 4096));
+  EXPECT_TRUE(ShouldCompactNow({.records = kRecordLimitPerChunk + 1}, 4096));
+  EXPECT_TRUE(ShouldCompactNow({.records = 8, .live_bytes = 1 << 20, .inline_bytes = 1 << 20}, 4096));
+  EXPECT_FALSE(ShouldCompactWhenIdle({.records = 1, .inline_bytes = 4096}, 4096));
+  EXPECT_TRUE(ShouldCompactWhenIdle({.records = 1, .inline_bytes = 4097}, 4096));
 }
 
 TEST(Plan, LargeRunsAreCutAtBlocks) {
@@ -102,10 +102,10 @@ TEST(Plan, SmallRunsOfAChunkShareAnObject) {
   EXPECT_EQ(plan[0].bytes, 500'000u);
 
   plan = PlanObjects({}, {{kChunkSize - 10, kChunkSize}, {kChunkSize, kChunkSize + 10}});
-  EXPECT_EQ(plan.size(), 2u) << "a record must not be of two chunks' objects";
+  EXPECT_EQ(plan.size(), 2u) << "two chunks must not share an object";
 }
 
-TEST(Plan, AnObjectIsAtMostABlock) {
+TEST(Plan, ObjectsAreAtMostOneBlock) {
   std::vector<Range> runs;
   for (uint64_t i = 0; i < 60; ++i) runs.push_back({i << 20, (i << 20) + 900'000});
   uint64_t bytes = 0;

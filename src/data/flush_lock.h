@@ -1,5 +1,6 @@
-// Turn: who may store and change the committed content of a file. A lock that is held over I/O, and by one
-// thread for up to a thousand files at once, which is more than the checkers of mutexes allow for.
+// FlushLock gives one thread the right to change the committed data of a file. It is not a Mutex because it
+// is held during I/O, and because one thread may hold it for a thousand files at once, which is more than
+// ThreadSanitizer's deadlock detector supports.
 #pragma once
 
 #include <list>
@@ -12,9 +13,10 @@
 
 namespace curvefs::data {
 
-// Waiters get the lock in order of arrival, so a flusher that retries cannot starve them. Lockable: who holds
-// many of them does so in std::unique_locks, which clang cannot follow, and says AssertHeld where it matters.
-class CURVEFS_CAPABILITY("turn") FlushLock {
+// Waiters get the lock in order of arrival, so a flusher that retries cannot starve them. A thread that holds
+// many of these locks uses std::unique_lock. Clang's analysis cannot follow that, so such code calls
+// AssertHeld.
+class CURVEFS_CAPABILITY("mutex") FlushLock {
  public:
   void lock() CURVEFS_ACQUIRE() {
     const CancellationScope uninterruptible(nullptr);
@@ -48,7 +50,7 @@ class CURVEFS_CAPABILITY("turn") FlushLock {
   }
   bool Acquire() {
     if (TryAcquire()) return true;
-    AboutToBlock();  // the holder may be waiting for the object store
+    AboutToBlock();  // The holder may be waiting for the object store.
     Waiter me;
     MutexLock guard(mu_);
     if (!std::exchange(taken_, true)) return true;
@@ -59,24 +61,24 @@ class CURVEFS_CAPABILITY("turn") FlushLock {
     return me.granted;
   }
 
-  mutable Mutex mu_;  // a leaf
+  mutable Mutex mu_;  // A leaf in the lock order.
   bool taken_ CURVEFS_GUARDED_BY(mu_) = false;
-  std::list<Waiter*> waiters_ CURVEFS_GUARDED_BY(mu_);  // each lives on its thread's stack
+  std::list<Waiter*> waiters_ CURVEFS_GUARDED_BY(mu_);  // Each is on its thread's stack.
 };
 
 struct AlreadyLocked {};
 inline constexpr AlreadyLocked kAlreadyLocked;
 
-// Unlocks a Turn that the caller already holds when the object is destroyed.
-class CURVEFS_SCOPED_CAPABILITY [[nodiscard]] TurnLock {
+// Adopts a FlushLock that the caller holds, and unlocks it on destruction.
+class CURVEFS_SCOPED_CAPABILITY [[nodiscard]] FlushLockGuard {
  public:
-  TurnLock(FlushLock& turn, AlreadyLocked) CURVEFS_REQUIRES(turn) : turn_(turn) {}
-  ~TurnLock() CURVEFS_RELEASE() { turn_.unlock(); }
-  TurnLock(const TurnLock&) = delete;
-  TurnLock& operator=(const TurnLock&) = delete;
+  FlushLockGuard(FlushLock& lock, AlreadyLocked) CURVEFS_REQUIRES(lock) : lock_(lock) {}
+  ~FlushLockGuard() CURVEFS_RELEASE() { lock_.unlock(); }
+  FlushLockGuard(const FlushLockGuard&) = delete;
+  FlushLockGuard& operator=(const FlushLockGuard&) = delete;
 
  private:
-  FlushLock& turn_;
+  FlushLock& lock_;
 };
 
 }  // namespace curvefs::data

@@ -40,70 +40,71 @@ std::shared_ptr<Buffer> ReadCache::Find(const object::ObjectName& name, bool seq
   MutexLock lock(mu_);
   auto it = entries_.find({name.inode, name});
   if (it == entries_.end() || it->second->state != State::kReady) return nullptr;
-  if (!sequential) Use(*it->second);
+  if (!sequential) Touch(*it->second);
   return it->second->bytes;
 }
 
-// Moves a ready entry to the front of those in use.
-void ReadCache::Use(Entry& entry) {
-  by_use_.splice(by_use_.begin(), entry.passed_by ? passed_ : by_use_, entry.by_use);
-  entry.passed_by = false;
+// Moves a ready entry to the front of the LRU list.
+void ReadCache::Touch(Entry& entry) {
+  lru_.splice(lru_.begin(), entry.consumed ? consumed_ : lru_, entry.lru_position);
+  entry.consumed = false;
 }
 
-bool ReadCache::IsReadWith(const object::ObjectName& name, InodeId inode) {
+bool ReadCache::RecordPackRead(const object::ObjectName& name, InodeId inode) {
   MutexLock lock(mu_);
-  if (entries_.contains({name.inode, name})) return true;  // it is on its way
-  if (std::ranges::count(lately_, std::pair(name, inode)) > 0) return false;
-  const bool just = !lately_.empty() && lately_.back().first == name;
-  const auto others = std::ranges::count(lately_, name, &std::pair<object::ObjectName, InodeId>::first);
-  lately_.emplace_back(name, inode);
-  if (lately_.size() > kMaxLately) lately_.pop_front();
-  return just || others >= kSeveral;
+  if (entries_.contains({name.inode, name})) return true;  // The object is cached or being fetched.
+  if (std::ranges::count(recent_pack_reads_, std::pair(name, inode)) > 0) return false;
+  const bool just = !recent_pack_reads_.empty() && recent_pack_reads_.back().first == name;
+  const auto others =
+      std::ranges::count(recent_pack_reads_, name, &std::pair<object::ObjectName, InodeId>::first);
+  recent_pack_reads_.emplace_back(name, inode);
+  if (recent_pack_reads_.size() > kMaxRecentPackReads) recent_pack_reads_.pop_front();
+  return just || others >= kMinOtherFiles;
 }
 
-void ReadCache::PassedBy(const object::ObjectName& name) {
-  std::vector<std::shared_ptr<Buffer>> evicted;  // freed after the lock
+void ReadCache::MarkConsumed(const object::ObjectName& name) {
+  std::vector<std::shared_ptr<Buffer>> evicted;  // Freed after the lock is released.
   MutexLock lock(mu_);
   auto it = entries_.find({name.inode, name});
-  if (it == entries_.end() || it->second->state != State::kReady || it->second->passed_by) return;
-  passed_.splice(passed_.begin(), by_use_, it->second->by_use);
-  it->second->passed_by = true;
-  if (passed_.size() > kMaxPassed) Drop(entries_.find(passed_.back()), &evicted);
+  if (it == entries_.end() || it->second->state != State::kReady || it->second->consumed) return;
+  consumed_.splice(consumed_.begin(), lru_, it->second->lru_position);
+  it->second->consumed = true;
+  if (consumed_.size() > kMaxConsumed) Drop(entries_.find(consumed_.back()), &evicted);
 }
 
 void ReadCache::Drop(Map::iterator it, std::vector<std::shared_ptr<Buffer>>* evicted) {
   bytes_ -= it->second->bytes->size();
   evicted->push_back(std::move(it->second->bytes));
-  (it->second->passed_by ? passed_ : by_use_).erase(it->second->by_use);
+  (it->second->consumed ? consumed_ : lru_).erase(it->second->lru_position);
   entries_.erase(it);
 }
 
 void ReadCache::EvictTo(uint64_t limit, std::vector<std::shared_ptr<Buffer>>* evicted) {
-  while (bytes_ > limit && !passed_.empty()) Drop(entries_.find(passed_.back()), evicted);
-  while (bytes_ > limit && !by_use_.empty()) Drop(entries_.find(by_use_.back()), evicted);
+  while (bytes_ > limit && !consumed_.empty()) Drop(entries_.find(consumed_.back()), evicted);
+  while (bytes_ > limit && !lru_.empty()) Drop(entries_.find(lru_.back()), evicted);
 }
 
-// The entry has got its bytes.
+// Accounts for an entry whose data has arrived, and evicts others to make space.
 void ReadCache::Admit(Map::iterator it, std::vector<std::shared_ptr<Buffer>>* evicted) {
   const uint64_t size = it->second->object.size;
   if (size > limit_) return (void)entries_.erase(it);
   EvictTo(limit_ - size, evicted);
-  by_use_.push_front(it->first);
-  it->second->by_use = by_use_.begin();
+  lru_.push_front(it->first);
+  it->second->lru_position = lru_.begin();
   bytes_ += size;
 }
 
-void ReadCache::Keep(const ObjectRef& object, const BufferList& bytes) {
+void ReadCache::Insert(const ObjectRef& object, const BufferList& bytes) {
   const auto entry = std::make_shared<Entry>(
       Entry{.state = State::kReady, .object = object, .bytes = Buffer::Make(object.size)});
   CopyOut(bytes, entry->bytes->data());
-  std::vector<std::shared_ptr<Buffer>> evicted;  // freed after the lock
+  std::vector<std::shared_ptr<Buffer>> evicted;  // Freed after the lock is released.
   MutexLock lock(mu_);
   if (const auto [it, fresh] = entries_.try_emplace({object.name.inode, object.name}, entry); fresh)
     Admit(it, &evicted);
 }
 
-void ReadCache::NotePart(const ObjectRef& object, uint64_t cost_bytes) {
+void ReadCache::RecordPartialRead(const ObjectRef& object, uint64_t cost_bytes) {
   RelockableMutexLock lock(mu_);
   const auto [it, fresh] = spent_.try_emplace(object.name);
   it->second += cost_bytes;
@@ -120,23 +121,24 @@ void ReadCache::NotePart(const ObjectRef& object, uint64_t cost_bytes) {
   }
 }
 
-// The lock is let go of while it reads.
+// Releases the lock during the read.
 Result<std::shared_ptr<Buffer>> ReadCache::ReadNow(const std::shared_ptr<Entry>& entry) {
   entry->state = State::kReading;
   const ObjectRef object = entry->object;
   mu_.Unlock();
   auto bytes = Fetch(objects_, object);
   const bool cancelled = !bytes && IsCancelled();
-  std::vector<std::shared_ptr<Buffer>> evicted;  // freed after the lock
+  std::vector<std::shared_ptr<Buffer>> evicted;  // Freed after the lock is released.
   mu_.Lock();
   const Key key{object.name.inode, object.name, object.part_at};
   auto it = entries_.find(key);
-  const bool wanted = it != entries_.end() && it->second == entry;  // not forgotten meanwhile
+  const bool wanted = it != entries_.end() && it->second == entry;  // False after Forget.
   if (bytes) {
     entry->bytes = *bytes;
     if (wanted) Admit(it, &evicted);
   } else {
-    if (!cancelled) entry->error = bytes.error();  // otherwise the waiters read the object themselves
+    if (!cancelled)
+      entry->error = bytes.error();  // After a cancellation the waiters read the object themselves.
     if (wanted) entries_.erase(it);
   }
   entry->state = State::kReady;
@@ -156,8 +158,8 @@ Result<std::shared_ptr<Buffer>> ReadCache::Get(const ObjectRef& object) {
     it->second->object = object;
   }
   const std::shared_ptr<Entry> entry = it->second;
-  // The object of a name never changes; what differs is what the metadata says of it, and that is an error to
-  // be found by reading.
+  // Objects are immutable, so a mismatch means that one of the records is wrong. An uncached read reports
+  // which.
   if (entry->object.digest != object.digest || entry->object.size != object.size) {
     lock.Unlock();
     return Fetch(objects_, object);
@@ -168,13 +170,14 @@ Result<std::shared_ptr<Buffer>> ReadCache::Get(const ObjectRef& object) {
       if (!WaitUnlessCancelled(read_done_, mu_)) return Fail(CancelledError());
     }
     if (!entry->error.ok()) return Fail(entry->error);
-    if (entry->bytes == nullptr) {  // the read was cancelled, or the object was evicted before we woke
+    if (entry->bytes ==
+        nullptr) {  // The read was cancelled, or the object was evicted before this thread woke.
       lock.Unlock();
       return Fetch(objects_, object);
     }
     return entry->bytes;
   }
-  Use(*entry);
+  Touch(*entry);
   return entry->bytes;
 }
 
@@ -198,7 +201,7 @@ void ReadCache::ReadAheadMain() {
     if (stop_) return;
     auto entry = std::move(queue_.front());
     queue_.pop_front();
-    if (entry->state != State::kQueued) continue;  // a reader was faster
+    if (entry->state != State::kQueued) continue;  // A reader has started it already.
     // Best effort: a failed read is repeated, and reported, by the reader that needs it.
     (void)ReadNow(entry);
   }
@@ -214,7 +217,8 @@ void ReadCache::Forget(InodeId inode) {
     if (it->second->state == State::kReady) {
       Drop(it, &evicted);
     } else {
-      if (it->second->state == State::kQueued) it->second->state = State::kReady;  // the threads pass it over
+      if (it->second->state == State::kQueued)
+        it->second->state = State::kReady;  // The read-ahead threads skip it.
       entries_.erase(it);
     }
     it = next;

@@ -1,9 +1,11 @@
-// ReadStream: how the readers of one file go through it, and what is worth fetching before they ask.
+// ReadStream detects the access pattern of one file's readers and decides what to read ahead. See ADR 0028.
 //
-// Reads that follow one another make a run; readers at different places have one each. A run is expected to
-// get as long as the one before it. Only beyond that it is read ahead of, by as much as it has gone beyond:
-// so who reads a few megabytes here and there fetches little else. Runs at equal distances are strides. No
-// I/O. Thread-safe.
+// Consecutive reads form a "run". Readers at different offsets have separate runs. A run is expected to be as
+// long as the previous one. Read-ahead starts only when it exceeds that length, and the window grows with the
+// excess, so scattered reads of a few megabytes fetch little extra data. Runs that start at equal distances
+// are recognized as strides.
+//
+// Thread-safe. Does no I/O.
 #pragma once
 
 #include <atomic>
@@ -15,12 +17,14 @@
 
 namespace curvefs::data {
 
-// Whether the files that were begun lately were read through, or only their heads. Races lose a vote.
+// Tracks, across files, whether applications read whole files or only their first bytes. Thread-safe;
+// concurrent updates may be lost.
 class AccessPattern {
  public:
-  enum class Kind { kUnknown, kHeads, kThrough };
-  // Who comes up to the offset `through` reads through. Returns the habit before this read.
-  Kind Note(Range read, uint64_t through);
+  enum class Kind { kUnknown, kHeadsOnly, kWholeFiles };
+  // Records a read and returns the pattern before it. A read that reaches the offset `through` counts as
+  // reading the whole file.
+  Kind RecordRead(Range read, uint64_t through);
 
  private:
   std::atomic<int> score_{0};
@@ -28,41 +32,44 @@ class AccessPattern {
 
 class ReadStream {
  public:
-  using Habit = AccessPattern::Kind;
+  using Pattern = AccessPattern::Kind;
   struct Limits {
     uint64_t block_bytes = 0;
-    uint64_t ahead_bytes = 0;   // of one run
-    uint64_t shared_bytes = 0;  // ahead of the runs of all files; shared out by how fast they are
+    uint64_t ahead_bytes = 0;   // The largest read-ahead window of one run.
+    uint64_t shared_bytes = 0;  // The read-ahead of all files together, divided among the runs by throughput.
   };
   struct Advice {
-    bool whole_objects = false;  // the rest of those under this read will be wanted, too
-    std::vector<Range> fetch;    // may reach beyond the file's end
+    bool whole_objects = false;  // The objects under this read should be fetched completely.
+    std::vector<Range> fetch;    // The ranges to prefetch. They may extend beyond the end of the file.
   };
 
-  // `all_bytes`: what has been read of all files before.
-  Advice Note(Range read, uint64_t all_bytes, Habit habit, const Limits& limits);
-  // From there on the advice could not be followed: it is given again.
-  void NotFetched(uint64_t offset);
+  // Records a read and returns what to fetch. `all_bytes` is the number of bytes read from all files before
+  // it.
+  Advice RecordRead(Range read, uint64_t all_bytes, Pattern pattern, const Limits& limits);
+  // Reports that the advice from `offset` on was not followed, so that RecordRead repeats it.
+  void RetryPrefetchFrom(uint64_t offset);
 
  private:
   struct Run {
     Range read;
-    uint64_t bytes = 0, largest = 0;  // of its reads
-    uint64_t expected = 0;            // bytes
-    uint64_t requests = 1;            // that took it further
+    uint64_t bytes = 0, largest = 0;  // The total size of its reads, and the size of the largest.
+    uint64_t expected = 0;            // Its expected length in bytes.
+    uint64_t requests = 1;            // The reads that extended it.
     uint64_t fetched_to = 0;
-    uint64_t last_read = 0;               // of reads_
-    uint64_t lately = 0, all_before = 0;  // bytes that it has read lately, and all had read before that
+    uint64_t last_read = 0;  // The value of reads_ at its last read.
+    uint64_t recent_bytes = 0,
+             all_before = 0;  // Its recent bytes, and `all_bytes` at the start of that period.
     bool whole_objects = false;
   };
-  Advice Begin(Range read, uint64_t all_bytes, Habit habit, const Limits& limits) CURVEFS_REQUIRES(mu_);
+  Advice BeginRun(Range read, uint64_t all_bytes, Pattern pattern, const Limits& limits)
+      CURVEFS_REQUIRES(mu_);
   static uint64_t ShareOf(Run& run, uint64_t all_bytes, const Limits& limits);
 
-  Mutex mu_;                                       // a leaf
-  std::vector<Run> runs_ CURVEFS_GUARDED_BY(mu_);  // the last used last
+  Mutex mu_;                                       // A leaf in the lock order.
+  std::vector<Run> runs_ CURVEFS_GUARDED_BY(mu_);  // Most recently used last.
   uint64_t reads_ CURVEFS_GUARDED_BY(mu_) = 0;
-  int64_t stride_ CURVEFS_GUARDED_BY(mu_) = 0;    // between the beginnings of the last two
-  uint32_t strides_ CURVEFS_GUARDED_BY(mu_) = 0;  // how often in a row it was the same
+  int64_t stride_ CURVEFS_GUARDED_BY(mu_) = 0;    // The distance between the starts of the last two runs.
+  uint32_t strides_ CURVEFS_GUARDED_BY(mu_) = 0;  // How many times in a row that distance has repeated.
 };
 
 }  // namespace curvefs::data

@@ -13,12 +13,12 @@ constexpr ReadStream::Limits kLimits{
 
 class ReadStreamTest : public testing::Test {
  protected:
-  // In requests of a MiB at most. Returns up to where it was last advised to fetch, or 0.
+  // Reads in requests of at most 1 MiB. Returns the end of the last advised prefetch, or 0.
   uint64_t Read(uint64_t begin, uint64_t n) {
     uint64_t to = 0;
     for (uint64_t at = begin; at < begin + n; at += kMiB) {
       const Range read{at, std::min(begin + n, at + kMiB)};
-      const auto advice = stream_.Note(read, read_, AccessPattern::Kind::kUnknown, kLimits);
+      const auto advice = stream_.RecordRead(read, read_, AccessPattern::Kind::kUnknown, kLimits);
       read_ += read.size();
       whole_ = advice.whole_objects;
       for (const Range& range : advice.fetch) {
@@ -33,11 +33,11 @@ class ReadStreamTest : public testing::Test {
   bool whole_ = false;
 };
 
-TEST_F(ReadStreamTest, WhoBeginsAtTheStartIsSoonReadAheadOfInFull) {
+TEST_F(ReadStreamTest, ReadFromStartSoonGetsFullWindow) {
   EXPECT_EQ(Read(0, 4 * kMiB), 4 * kMiB + kLimits.ahead_bytes);
 }
 
-TEST_F(ReadStreamTest, MegabytesHereAndThereFetchLittleElse) {
+TEST_F(ReadStreamTest, ScatteredMegabyteReadsPrefetchLittle) {
   std::mt19937 random(1);
   for (const uint64_t n : {2 * kMiB, 8 * kMiB, 16 * kMiB}) {
     for (int i = 0; i < 100; ++i) Read(random() % 100'000 * kMiB, n);
@@ -45,12 +45,12 @@ TEST_F(ReadStreamTest, MegabytesHereAndThereFetchLittleElse) {
   }
 }
 
-TEST_F(ReadStreamTest, WhoGoesOnAfterASeekIsReadAheadOfAgain) {
+TEST_F(ReadStreamTest, ReadAheadResumesAfterSeek) {
   Read(0, kGiB);
   EXPECT_EQ(Read(5 * kGiB, 48 * kMiB), 5 * kGiB + 48 * kMiB + kLimits.ahead_bytes);
 }
 
-TEST_F(ReadStreamTest, RunsSideBySideShareWhatIsReadAhead) {
+TEST_F(ReadStreamTest, ConcurrentRunsShareReadAheadMemory) {
   for (uint64_t at = 0; at < 100 * kMiB; at += 4 * kMiB) {
     for (const uint64_t begin : {kGiB, 3 * kGiB, 4 * kGiB, 9 * kGiB}) {
       const uint64_t ahead = Read(begin + at, 4 * kMiB) - (begin + at + 4 * kMiB);
@@ -61,23 +61,23 @@ TEST_F(ReadStreamTest, RunsSideBySideShareWhatIsReadAhead) {
   }
 }
 
-TEST_F(ReadStreamTest, ARunIsNotReadAheadIntoTheNext) {
+TEST_F(ReadStreamTest, ReadAheadStopsAtNextRun) {
   Read(20 * kMiB, 8 * kMiB);
   EXPECT_EQ(Read(0, 20 * kMiB), 20 * kMiB);
-  EXPECT_GT(Read(20 * kMiB, kMiB), 20 * kMiB) << "unless it goes on";
+  EXPECT_GT(Read(20 * kMiB, kMiB), 20 * kMiB) << "read-ahead resumes if the run continues";
 }
 
-// So the kernel splits direct reads into a buffer that is not aligned.
-TEST_F(ReadStreamTest, ATinyRequestThatOvertakesALargeOneStaysInItsRun) {
+// The kernel splits a direct read this way if its buffer is unaligned.
+TEST_F(ReadStreamTest, ReorderedTinyRequestStaysInItsRun) {
   Read(0, 2 * kMiB);
   Read(3 * kMiB - 16, 16);
   EXPECT_TRUE(whole_);
 }
 
-TEST_F(ReadStreamTest, AdviceThatWasNotFollowedIsGivenAgain) {
+TEST_F(ReadStreamTest, AdviceIsRepeatedWhenNotFollowed) {
   const uint64_t to = Read(0, 8 * kMiB);
   EXPECT_EQ(Read(8 * kMiB, kMiB), 0u);
-  stream_.NotFetched(20 * kMiB);
+  stream_.RetryPrefetchFrom(20 * kMiB);
   EXPECT_EQ(Read(9 * kMiB, kMiB), to);
 }
 
@@ -88,14 +88,14 @@ TEST_F(ReadStreamTest, RandomReadsDoNotDisturbARun) {
 }
 
 TEST(AccessPattern, DecidesWhatTheFirstReadsOfAFileFetch) {
-  AccessPattern habit;
+  AccessPattern pattern;
   const auto last_of_ten_files = [&](uint64_t n) {
     std::vector<ReadStream::Advice> advice;
     for (int i = 0; i < 10; ++i) {
       ReadStream stream;
       advice.clear();
       for (const Range read : {Range{0, n / 2}, Range{n / 2, n}})
-        advice.push_back(stream.Note(read, 0, habit.Note(read, kLimits.block_bytes), kLimits));
+        advice.push_back(stream.RecordRead(read, 0, pattern.RecordRead(read, kLimits.block_bytes), kLimits));
     }
     return advice;
   };

@@ -24,8 +24,8 @@ Workers::~Workers() {
   for (auto& t : threads_) t.join();
 }
 
-// Runs one part of the job, if there is one left to be begun.
-bool Workers::TakePart(Job& job) {
+// Runs the next part of the job without the lock. Returns false if all parts have started.
+bool Workers::RunNextPart(Job& job) {
   if (job.next == job.n) return false;
   const size_t i = job.next++;
   mu_.Unlock();
@@ -41,11 +41,11 @@ void Workers::Main() {
     while (!stop_ && jobs_.empty()) work_.Wait(mu_);
     if (stop_) return;
     const auto job = jobs_.front();
-    // The jobs take turns.
+    // Serve the jobs in round-robin order.
     jobs_.pop_front();
     if (job->next + 1 < job->n) jobs_.push_back(job);
     const CancellationScope scope([&job] { return job->cancelled.load(); });
-    TakePart(*job);
+    RunNextPart(*job);
   }
 }
 
@@ -59,7 +59,7 @@ void Workers::Run(size_t n, const std::function<void(size_t)>& part, const std::
     jobs_.push_back(job);
     work_.NotifyAll();
   }
-  while (TakePart(*job)) {
+  while (RunNextPart(*job)) {
     lock.Unlock();
     between();
     lock.Lock();

@@ -1,5 +1,4 @@
-// Workers: threads that run the parts of a job beside its owner, so that several requests to the object store
-// are under way at once.
+// Workers is a thread pool for parallel loops. A flush uses it to have several uploads in flight.
 #pragma once
 
 #include <atomic>
@@ -15,33 +14,33 @@
 
 namespace curvefs::data {
 
-// Thread-safe; its lock is a leaf.
+// Thread-safe. Its mutex is a leaf in the lock order.
 class Workers {
  public:
-  // `threads` may be 0: then every owner does all of its job.
+  // If `threads` is 0, each caller runs all of its parts itself.
   Workers(uint32_t threads, const std::string& name);
-  ~Workers();  // no job is under way
+  ~Workers();  // No call of Run may be in progress.
 
-  // Calls part(0) … part(n - 1), each once, in any order and several at once, and returns when all have
-  // returned. The caller takes part, so a job goes on though all threads are busy with others. After each of
-  // its own parts it calls `between`. If the caller is cancelled, so are the parts on other threads.
+  // Calls part(0) to part(n - 1) concurrently, in any order, and returns when all have returned. The calling
+  // thread runs parts too, so it makes progress even if the pool is busy, and it calls `between` after each
+  // of them. If the caller is cancelled, so are the parts on other threads.
   void Run(size_t n, const std::function<void(size_t)>& part, const std::function<void()>& between = [] {});
 
  private:
   struct Job {
     const std::function<void(size_t)>* part;
     size_t n;
-    size_t next = 0;    // part to be begun
-    size_t unfinished;  // parts that have not returned
+    size_t next = 0;    // The next part to start.
+    size_t unfinished;  // The parts that have not returned.
     std::atomic<bool> cancelled{false};
   };
   void Main();
-  bool TakePart(Job& job) CURVEFS_REQUIRES(mu_);
+  bool RunNextPart(Job& job) CURVEFS_REQUIRES(mu_);
 
-  Mutex mu_;  // guards the jobs, too
+  Mutex mu_;  // Also guards the jobs.
   CondVar work_;
   CondVar finished_;
-  std::deque<std::shared_ptr<Job>> jobs_ CURVEFS_GUARDED_BY(mu_);  // with parts to be begun
+  std::deque<std::shared_ptr<Job>> jobs_ CURVEFS_GUARDED_BY(mu_);  // Jobs that have parts left to start.
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
   std::vector<std::thread> threads_;
 };

@@ -22,11 +22,11 @@ TEST(WorkersTest, EveryPartRunsOnce) {
 
 TEST(WorkersTest, PartsRunAtTheSameTime) {
   Workers workers(3, "test");
-  std::barrier all(4);  // would never open if the parts ran one after another
+  std::barrier all(4);  // Would block forever if the parts ran sequentially.
   workers.Run(4, [&](size_t) { all.arrive_and_wait(); });
 }
 
-TEST(WorkersTest, JobsOfSeveralOwnersGoOnBesideOneThatIsStuck) {
+TEST(WorkersTest, BlockedJobDoesNotBlockOthers) {
   Workers workers(1, "test");
   std::atomic<bool> release{false};
   std::thread stuck([&] { workers.Run(8, [&](size_t) { release.wait(false); }); });
@@ -38,7 +38,7 @@ TEST(WorkersTest, JobsOfSeveralOwnersGoOnBesideOneThatIsStuck) {
   stuck.join();
 }
 
-TEST(WorkersTest, ManyOwners) {
+TEST(WorkersTest, ConcurrentCallersAllFinish) {
   Workers workers(4, "test");
   std::atomic<int> done{0};
   std::vector<std::thread> owners;

@@ -7,6 +7,7 @@
 #include <set>
 #include <utility>
 
+#include "base/format.h"
 #include "base/limits.h"
 #include "base/mutex.h"
 #include "object/object_format.h"
@@ -16,21 +17,20 @@
 namespace curvefs::object {
 namespace {
 
-constexpr uint64_t kChunksPerDir = 4096;
-constexpr size_t kMaxOpenFiles = 4096;     // or a quarter of what the process may open
-constexpr size_t kDirectFrom = 512 << 10;  // objects and reads from this size on go past the page cache
-constexpr size_t kBounce = 128 << 10;      // unaligned reads up to this many bytes go through one buffer
-constexpr size_t kMaxSuspects = 10'000;    // beyond it Sync refuses until the older ones are rewritten
+constexpr uint64_t kObjectsPerDir = 4096;
+constexpr size_t kMaxOpenFiles = 4096;     // Also at most a quarter of RLIMIT_NOFILE.
+constexpr size_t kDirectFrom = 512 << 10;  // Objects and reads of this size or more bypass the page cache.
+constexpr size_t kBounce = 128 << 10;      // Unaligned reads up to this size use one bounce buffer.
+constexpr size_t kMaxSuspects = 10'000;    // With more, Sync fails until some are deleted.
 constexpr size_t kZeroBytes = 64 << 10;
-alignas(4096) constinit char zero_bytes[kZeroBytes] = {};  // never written
+alignas(4096) constinit char zero_bytes[kZeroBytes] = {};  // Never written.
 
 uint64_t DirOf(const ObjectName& name) {
-  return name.chunk.value / kChunksPerDir;
+  return name.object_id.value / kObjectsPerDir;
 }
 
-std::string Hex(uint64_t v) {
-  char text[16];
-  return {text, std::to_chars(text, text + sizeof text, v, 16).ptr};
+std::string FanOutName(uint64_t dir) {
+  return fmt::format("{:x}", dir);
 }
 
 size_t OpenFilesLimit() {
@@ -39,13 +39,13 @@ size_t OpenFilesLimit() {
   return std::clamp<size_t>(limit.rlim_cur / 4, 64, kMaxOpenFiles);
 }
 
-// The number of a fan-out directory, if `text` is the name that we give one.
+// Parses the name of a fan-out directory. Accepts only the spelling that FanOutName produces.
 bool ParseDir(std::string_view text, uint64_t* dir) {
   auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), *dir, 16);
-  return error == std::errc() && end == text.data() + text.size() && Hex(*dir) == text;
+  return error == std::errc() && end == text.data() + text.size() && FanOutName(*dir) == text;
 }
 
-// The pieces of `data` for a gathered write; holes are written as zeros.
+// Returns the iovecs for writing `data`. Zero slices point to zero_bytes.
 std::vector<iovec> PiecesOf(const BufferList& data) {
   std::vector<iovec> pieces;
   pieces.reserve(data.size() + 2);
@@ -63,16 +63,17 @@ std::vector<iovec> PiecesOf(const BufferList& data) {
   return pieces;
 }
 
-// Writes a large object file past the page cache, so that the sync that follows has little left to do. It is
-// gathered in one contiguous buffer first: a copy costs less than a transfer in pieces of 4 KiB. (Direct
-// writes of huge pages ran at twice the speed of those of scattered ones.) The file is padded to a unit of
-// direct writes, and the padding cut off again.
+// Writes a large object with direct I/O, so that the following sync has little to do. The data is first
+// copied to one contiguous buffer, because a direct write of huge pages is about twice as fast as one of
+// scattered 4 KiB pages. The write is padded to the direct I/O unit, and the padding is then truncated. See
+// ADR 0008.
 Status WriteLarge(File& file, const BufferList& data, size_t size, const std::string& trailer) {
   constexpr size_t kUnit = File::kDirectUnit;
-  constexpr size_t kRoom = (kMaxObjectFile + kUnit - 1) / kUnit * kUnit;  // always the same: a recycled one
+  constexpr size_t kCapacity =
+      (kMaxObjectFile + kUnit - 1) / kUnit * kUnit;  // A fixed size lets buffers be recycled.
   const size_t end = size + trailer.size();
   const size_t padded = (end + kUnit - 1) / kUnit * kUnit;
-  auto buffer = Buffer::Make(kRoom);
+  auto buffer = Buffer::Make(kCapacity);
   CopyOut(data, buffer->data());
   std::memcpy(buffer->data() + size, trailer.data(), trailer.size());
   std::memset(buffer->data() + end, 0, padded - end);
@@ -89,9 +90,9 @@ Status WriteSmall(File& file, const BufferList& data, std::string& trailer) {
 
 Status Damaged(const ObjectName& name, const std::string& what) {
   return {Code::kCorrupt,
-          "object " + name.ToString() + ": " + what +
-              "; restore the object's file from a backup, or delete the files whose content is there; "
-              "'curvefs fsck --deep' names them"};
+          fmt::format("object {}: {}; restore the object's file from a backup, or delete the affected files, "
+                      "which 'curvefs fsck --deep' lists",
+                      name.ToString(), what)};
 }
 
 class DirectoryStore final : public ObjectStore {
@@ -110,7 +111,7 @@ class DirectoryStore final : public ObjectStore {
   Result<DiskSpace> Space() override { return disk_.Space(dir_); }
 
  private:
-  std::string DirPath(uint64_t dir) const { return dir_ + "/" + Hex(dir); }
+  std::string DirPath(uint64_t dir) const { return dir_ + "/" + FanOutName(dir); }
   std::string Path(const ObjectName& name) const { return dir_ + "/" + DirectoryStorePath(name); }
 
   std::shared_ptr<File> Root();
@@ -126,36 +127,36 @@ class DirectoryStore final : public ObjectStore {
 
   Disk& disk_;
   const std::string dir_;
-  const bool replaces_;  // Put overwrites an existing object
+  const bool replaces_;  // Put overwrites an existing object.
   OpenObjects open_;
 
-  // Directories made and made durable. dirs_mu_ is held over the making of one (once in 4096 objects), so
-  // that whoever puts a file into a new directory and syncs it finds that the root must be synced as well.
+  // Held while a fan-out directory is created, which happens once per 4096 objects. A thread that syncs a
+  // file in a new directory is then sure to see that the root needs a sync too.
   Mutex dirs_mu_;
-  // made_ counts them; the first stands for those of an earlier process that may have died before its sync.
-  uint64_t made_ CURVEFS_GUARDED_BY(dirs_mu_) = 1;
-  uint64_t made_durable_ CURVEFS_GUARDED_BY(dirs_mu_) = 0;
-  std::shared_ptr<File> root_ CURVEFS_GUARDED_BY(dirs_mu_);  // for SyncFileSystem
+  // The number of directories created, and how many of them are durable. The count starts at 1, because an
+  // earlier process may have crashed before it synced one.
+  uint64_t dirs_created_ CURVEFS_GUARDED_BY(dirs_mu_) = 1;
+  uint64_t dirs_synced_ CURVEFS_GUARDED_BY(dirs_mu_) = 0;
+  std::shared_ptr<File> root_ CURVEFS_GUARDED_BY(dirs_mu_);  // For SyncFileSystem.
   std::atomic<bool> has_root_ = false;
 
-  // Objects whose sync failed. The kernel may have dropped their pages, or keep them as if written: a second
-  // fdatasync would say ok and mean nothing. They are written again under a new file before they count as
-  // synced.
+  // Objects whose sync failed. The kernel may have dropped their pages or marked them clean, so a second
+  // fdatasync would succeed without writing anything. Sync therefore rewrites them to a new file.
   Mutex suspects_mu_;
   std::set<ObjectName> suspects_ CURVEFS_GUARDED_BY(suspects_mu_);
-  // A sync of the whole file system tells of an error once, whomever it concerns: after one it is not relied
-  // on.
+  // syncfs reports an error only once, to any caller, so it is not used again after a failed sync.
   std::atomic<bool> failed_ = false;
 };
 
 Status DirectoryStore::MakeFanOutDir(uint64_t dir) {
   MutexLock lock(dirs_mu_);
   RETURN_IF_ERROR(disk_.MakeDir(DirPath(dir)));
-  ++made_;
+  ++dirs_created_;
   return {};
 }
 
-// Before the first object is written, so that it hears of every error; null if that fails.
+// Opens the root directory, or returns null. It is opened before the first write, because syncfs reports only
+// the errors that occur after the open.
 std::shared_ptr<File> DirectoryStore::Root() {
   MutexLock lock(dirs_mu_);
   if (root_ == nullptr) {
@@ -197,8 +198,7 @@ Result<std::unique_ptr<File>> DirectoryStore::CreateEmpty(const ObjectName& name
 
 Result<uint32_t> DirectoryStore::Put(const ObjectName& name, const BufferList& data) {
   const size_t size = TotalSize(data);
-  if (size > kMaxObjectData)
-    return Fail(Code::kTooBig, "object " + name.ToString() + " is larger than a block");
+  if (size > kMaxObjectData) return Fail(ObjectTooLarge(name));
   Trailer trailer = MakeTrailer(data);
 
   open_.Erase(name);
@@ -208,10 +208,10 @@ Result<uint32_t> DirectoryStore::Put(const ObjectName& name, const BufferList& d
                                 : WriteLarge(*file, data, size, trailer.bytes);
   if (!s.ok()) {
     file.reset();
-    (void)disk_.Remove(Path(name));  // best effort: a file without its footer is not an object
-    return Fail(s.code(), "cannot store object " + name.ToString() + ": " + s.message());
+    (void)disk_.Remove(Path(name));  // Best effort: a file without a footer is not a valid object.
+    return Fail(s.code(), fmt::format("failed to store object {}: {}", name.ToString(), s.message()));
   }
-  // Kept open for the sync that follows, and for readers.
+  // The file stays open for the sync that follows, and for readers.
   auto object = std::make_shared<OpenObject>();
   object->file = std::move(file);
   object->table.data_bytes = size;
@@ -239,15 +239,14 @@ Status DirectoryStore::SyncEach(std::span<const ObjectName> names, bool root) {
   return root ? disk_.SyncDir(dir_) : Status();
 }
 
-// Reads what the kernel still has of the object and, if it is whole, writes it to a new file that takes its
-// place.
+// Reads the object back and, if it is intact, replaces its file by a new, synced one.
 Status DirectoryStore::Rewrite(const ObjectName& name) {
   open_.Erase(name);
   ASSIGN_OR_RETURN(const std::string bytes, disk_.ReadWholeFile(Path(name), kMaxObjectFile));
   auto table = ParseTrailer(bytes.size(), bytes);
-  if (!table) return Damaged(name, "its sync failed, and now " + table.error().message());
+  if (!table) return Damaged(name, "after a failed sync, " + table.error().message());
   if (uint64_t at = table->FindDamage(0, bytes.data(), table->data_bytes); at != ~uint64_t{0}) {
-    return Damaged(name, "its sync failed, and now its data at " + std::to_string(at) + " is wrong");
+    return Damaged(name, fmt::format("after a failed sync, wrong checksum at offset {}", at));
   }
   const std::string fresh = Path(name) + ".new";
   {
@@ -267,18 +266,21 @@ Status DirectoryStore::Sync(std::span<const ObjectName> names) {
   std::vector<ObjectName> suspects;
   {
     MutexLock lock(suspects_mu_);
-    if (suspects_.size() > kMaxSuspects) return {Code::kIo, "too many objects could not be synced: " + dir_};
+    if (suspects_.size() > kMaxSuspects) {
+      return {Code::kIo,
+              fmt::format("{} objects in {} have failed to sync; check the disk", suspects_.size(), dir_)};
+    }
     if (!suspects_.empty()) {
       for (const ObjectName& name : names) {
         if (suspects_.contains(name)) suspects.push_back(name);
       }
     }
   }
-  uint64_t made, made_durable;
+  uint64_t dirs_created, dirs_synced;
   {
     MutexLock lock(dirs_mu_);
-    made = made_;
-    made_durable = made_durable_;
+    dirs_created = dirs_created_;
+    dirs_synced = dirs_synced_;
   }
   Status result;
   for (const auto& name : suspects) {
@@ -286,18 +288,18 @@ Status DirectoryStore::Sync(std::span<const ObjectName> names) {
   }
   if (result.ok()) {
     const auto root = names.size() > kDirectorySyncOneByOne && !failed_ ? Root() : nullptr;
-    result = root != nullptr ? root->SyncFileSystem() : SyncEach(names, made != made_durable);
+    result = root != nullptr ? root->SyncFileSystem() : SyncEach(names, dirs_created != dirs_synced);
   }
   if (result.ok()) {
     MutexLock lock(dirs_mu_);
-    made_durable_ = std::max(made_durable_, made);
+    dirs_synced_ = std::max(dirs_synced_, dirs_created);
     return {};
   }
   failed_ = true;
   MutexLock lock(suspects_mu_);
   suspects_.insert(names.begin(), names.end());
   return {result.code() == Code::kNotFound ? Code::kIo : result.code(),
-          "cannot make objects durable below " + dir_ + ": " + result.ToString()};
+          fmt::format("failed to sync objects in {}: {}", dir_, result)};
 }
 
 Result<std::shared_ptr<const OpenObject>> DirectoryStore::Open(const ObjectName& name) {
@@ -306,7 +308,7 @@ Result<std::shared_ptr<const OpenObject>> DirectoryStore::Open(const ObjectName&
   auto opened = disk_.Open(Path(name), Disk::Mode::kRead);
   if (!opened) {
     if (opened.error().code() != Code::kNotFound) return Fail(opened.error());
-    return Fail(Code::kNotFound, "object " + name.ToString() + " is not there: " + Path(name));
+    return Fail(Code::kNotFound, fmt::format("object {} does not exist at {}", name.ToString(), Path(name)));
   }
   fresh->file = *std::move(opened);
   ASSIGN_OR_RETURN(const uint64_t file_bytes, fresh->file->Size());
@@ -315,8 +317,7 @@ Result<std::shared_ptr<const OpenObject>> DirectoryStore::Open(const ObjectName&
   tail.resize(got);
   auto table = ParseTrailer(file_bytes, tail);
   if (!table) {
-    if (table.error().code() != Code::kCorrupt)
-      return Fail(table.error().code(), "object " + name.ToString() + ": " + table.error().message());
+    if (table.error().code() != Code::kCorrupt) return Fail(WithObjectName(name, table.error()));
     return Fail(Damaged(name, table.error().message()));
   }
   fresh->table = *std::move(table);
@@ -327,32 +328,32 @@ Result<std::shared_ptr<const OpenObject>> DirectoryStore::Open(const ObjectName&
 Result<std::shared_ptr<const OpenObject>> DirectoryStore::OpenFor(const ObjectName& name, uint32_t digest) {
   ASSIGN_OR_RETURN(auto object, Open(name));
   if (object->table.digest == digest) return object;
-  open_.Erase(name);  // whoever repairs the file need not restart us
-  return Fail(Damaged(name, "it is not the one that the metadata means (another digest)"));
+  open_.Erase(name);  // A repaired file is then picked up without a restart.
+  return Fail(Damaged(name, "its digest does not match the metadata"));
 }
 
-// Reads and verifies whole units: n bytes that end at a unit's end or the data's end.
+// Reads and verifies `n` bytes that start at checksum unit `first` and end at the end of a unit or of the
+// data.
 Status DirectoryStore::ReadUnits(const ObjectName& name, const OpenObject& object, uint64_t first, char* out,
                                  size_t n) {
   auto got = n < kDirectFrom ? object.file->Read(first * kChecksumUnit, out, n)
                              : object.file->ReadDirect(first * kChecksumUnit, out, n);
-  if (!got) return {got.error().code(), "object " + name.ToString() + ": " + got.error().message()};
+  if (!got) return WithObjectName(name, got.error());
   uint64_t at = *got < n ? first * kChecksumUnit + *got : object.table.FindDamage(first, out, n);
   if (at == ~uint64_t{0}) return {};
   open_.Erase(name);
-  return Damaged(name, (*got < n ? "cut short at " : "wrong checksum at ") + std::to_string(at));
+  return Damaged(name, fmt::format("{} at offset {}", *got < n ? "truncated" : "wrong checksum", at));
 }
 
 Status DirectoryStore::Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) {
   ASSIGN_OR_RETURN(auto object, OpenFor(name, digest));
   const uint64_t size = object->table.data_bytes;
   if (offset > size || n > size - offset) {
-    return Damaged(
-        name, "a read up to " + std::to_string(offset + n) + " is past its end at " + std::to_string(size));
+    return Damaged(name, fmt::format("a read up to offset {} exceeds its size of {}", offset + n, size));
   }
   if (n == 0) return {};
   const uint64_t end = offset + n;
-  uint64_t begin = offset / kChecksumUnit * kChecksumUnit;  // of the units that cover it
+  uint64_t begin = offset / kChecksumUnit * kChecksumUnit;  // The checksum units that cover the read.
   uint64_t stop = std::min(size, UnitsOf(end) * kChecksumUnit);
   if (begin == offset && stop == end) return ReadUnits(name, *object, begin / kChecksumUnit, out, n);
 
@@ -370,7 +371,9 @@ Status DirectoryStore::Read(const ObjectName& name, uint32_t digest, uint64_t of
     begin += kChecksumUnit;
   }
   const uint64_t last =
-      stop == end ? stop : end / kChecksumUnit * kChecksumUnit;  // end of the units read in place
+      stop == end
+          ? stop
+          : end / kChecksumUnit * kChecksumUnit;  // The end of the units that are read directly into `out`.
   RETURN_IF_ERROR(ReadUnits(name, *object, begin / kChecksumUnit, out, last - begin));
   if (last < end) {
     RETURN_IF_ERROR(ReadUnits(name, *object, last / kChecksumUnit, bounce.data(), stop - last));
@@ -380,7 +383,7 @@ Status DirectoryStore::Read(const ObjectName& name, uint32_t digest, uint64_t of
 }
 
 void DirectoryStore::Prefetch(const ObjectName& name, uint64_t offset, size_t n) {
-  // Only of files that are open: opening one may have to wait for the disk.
+  // Opening the file could block, so only open files are prefetched.
   if (auto object = open_.Find(name)) object->file->WillNeed(offset, n);
 }
 
@@ -406,29 +409,29 @@ Status DirectoryStore::List(ObjectId from, const std::function<bool(const Object
   ASSIGN_OR_RETURN(const auto entries, disk_.List(dir_));
   for (const auto& entry : entries) {
     uint64_t dir;
-    if (entry.starts_with("curvefs.json")) continue;  // the marker of a shared DIR/objects
+    if (entry.starts_with("curvefs.json")) continue;  // The ownership marker of a shared directory.
     if (!ParseDir(entry, &dir)) {
       ++unknown;
-    } else if (dir >= from.value / kChunksPerDir) {
+    } else if (dir >= from.value / kObjectsPerDir) {
       dirs.push_back(dir);
     }
   }
   std::ranges::sort(dirs);
-  bool go_on = true;
+  bool keep_going = true;
   for (uint64_t dir : dirs) {
-    if (!go_on) break;
+    if (!keep_going) break;
     ASSIGN_OR_RETURN(const auto files, disk_.List(DirPath(dir)));
     std::vector<ObjectName> names;
     for (const auto& file : files) {
       auto name = ObjectName::Parse(file);
       if (!name || DirOf(*name) != dir) {
         ++unknown;
-      } else if (name->chunk >= from) {
+      } else if (name->object_id >= from) {
         names.push_back(*name);
       }
     }
     std::ranges::sort(names);
-    for (size_t i = 0; i < names.size() && go_on; ++i) go_on = visit(names[i]);
+    for (size_t i = 0; i < names.size() && keep_going; ++i) keep_going = visit(names[i]);
   }
   if (foreign != nullptr) *foreign = unknown;
   return {};
@@ -437,7 +440,7 @@ Status DirectoryStore::List(ObjectId from, const std::function<bool(const Object
 }  // namespace
 
 std::string DirectoryStorePath(const ObjectName& name) {
-  return Hex(DirOf(name)) + "/" + name.ToString();
+  return FanOutName(DirOf(name)) + "/" + name.ToString();
 }
 
 std::unique_ptr<ObjectStore> MakeDirectoryStore(Disk& disk, std::string dir, size_t open_files) {

@@ -1,6 +1,7 @@
 #include <map>
 #include <memory>
 
+#include "base/format.h"
 #include "base/limits.h"
 #include "base/mutex.h"
 #include "object/object_format.h"
@@ -13,8 +14,7 @@ class MemoryObjectStore final : public ObjectStore {
  public:
   Result<uint32_t> Put(const ObjectName& name, const BufferList& data) override {
     const size_t size = TotalSize(data);
-    if (size > kMaxObjectData)
-      return Fail(Code::kTooBig, "object " + name.ToString() + " is larger than a block");
+    if (size > kMaxObjectData) return Fail(ObjectTooLarge(name));
     auto object = std::make_shared<Object>();
     object->data.resize(size);
     CopyOut(data, object->data.data());
@@ -29,7 +29,7 @@ class MemoryObjectStore final : public ObjectStore {
     ReaderLock lock(mu_);
     for (const auto& name : names) {
       if (!objects_.contains(name)) {
-        return {Code::kIo, "object " + name.ToString() + " was to be synced but is not there"};
+        return {Code::kIo, fmt::format("failed to sync object {}: it does not exist", name.ToString())};
       }
     }
     return {};
@@ -37,13 +37,13 @@ class MemoryObjectStore final : public ObjectStore {
 
   Status Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) override {
     auto object = Find(name);
-    if (!object) return {Code::kNotFound, "object " + name.ToString() + " is not there"};
+    if (!object) return {Code::kNotFound, fmt::format("object {} does not exist", name.ToString())};
     if (object->digest != digest) {
-      return {Code::kCorrupt, "object " + name.ToString() + ": it is not the one that the metadata means"};
+      return WithObjectName(name, {Code::kCorrupt, "its digest does not match the metadata"});
     }
     if (offset > object->data.size() || n > object->data.size() - offset) {
-      return {Code::kCorrupt, "object " + name.ToString() + ": read at " + std::to_string(offset + n) +
-                                  " past its end at " + std::to_string(object->data.size())};
+      return {Code::kCorrupt, fmt::format("object {}: a read up to offset {} exceeds its size of {}",
+                                          name.ToString(), offset + n, object->data.size())};
     }
     object->data.copy(out, n, offset);
     return {};
@@ -59,18 +59,18 @@ class MemoryObjectStore final : public ObjectStore {
 
   Result<ObjectStat> Stat(const ObjectName& name) override {
     auto object = Find(name);
-    if (!object) return Fail(Code::kNotFound, "object " + name.ToString() + " is not there");
+    if (!object) return Fail(Code::kNotFound, fmt::format("object {} does not exist", name.ToString()));
     return ObjectStat{.size = object->data.size(), .digest = object->digest};
   }
 
   Status List(ObjectId from, const std::function<bool(const ObjectName&)>& visit,
               uint64_t* foreign) override {
     if (foreign != nullptr) *foreign = 0;
-    std::vector<ObjectName> names;  // visit may call us
+    std::vector<ObjectName> names;  // A copy, because `visit` may call this store.
     {
       ReaderLock lock(mu_);
       ObjectName first;
-      first.chunk = from;
+      first.object_id = from;
       for (auto it = objects_.lower_bound(first); it != objects_.end(); ++it) names.push_back(it->first);
     }
     for (const auto& name : names) {
@@ -92,7 +92,7 @@ class MemoryObjectStore final : public ObjectStore {
     return it == objects_.end() ? nullptr : it->second;
   }
 
-  mutable SharedMutex mu_;  // a leaf
+  mutable SharedMutex mu_;  // A leaf in the lock order.
   std::map<ObjectName, std::shared_ptr<const Object>> objects_ CURVEFS_GUARDED_BY(mu_);
 };
 

@@ -4,17 +4,19 @@
 
 #include "base/bytes.h"
 #include "base/crc32c.h"
+#include "base/format.h"
 
 namespace curvefs::object {
 namespace {
 
-// The digest covers the table and the length, so that an object cut or grown by whole units differs too.
+// The digest covers the length as well as the table, so that it changes if the object is truncated or
+// extended.
 uint32_t DigestOf(std::string_view table, uint64_t data_bytes) {
   uint32_t crc = Crc32c(table);
   return Crc32c(crc, reinterpret_cast<const char*>(&data_bytes), sizeof data_bytes);
 }
 
-// A zero page to compute checksums of holes from.
+// The input for the checksums of zero slices.
 constexpr char kZeroUnit[kChecksumUnit] = {};
 
 }  // namespace
@@ -71,7 +73,7 @@ uint64_t ChecksumTable::FindDamage(uint64_t first, const char* bytes, size_t n) 
 
 Result<ChecksumTable> ParseTrailer(uint64_t file_bytes, std::string_view tail) {
   if (file_bytes < kFooterBytes || tail.size() < kFooterBytes || tail.size() > file_bytes) {
-    return Fail(Code::kCorrupt, "the file is cut short: " + std::to_string(file_bytes) + " bytes");
+    return Fail(Code::kCorrupt, fmt::format("the file is truncated to {} bytes", file_bytes));
   }
   ByteReader footer(tail.substr(tail.size() - kFooterBytes));
   const auto magic = footer.Bytes(kObjectMagic.size());
@@ -80,19 +82,18 @@ Result<ChecksumTable> ParseTrailer(uint64_t file_bytes, std::string_view tail) {
   const auto data_bytes = footer.Le<uint64_t>();
   const auto crc = footer.Le<uint32_t>();
   if (magic != kObjectMagic)
-    return Fail(Code::kCorrupt, "there is no footer at its end (cut short, or foreign)");
+    return Fail(Code::kCorrupt, "the footer is missing, so the file is truncated or is not a CurveFS object");
   if (version > kObjectVersion) {
-    return Fail(Code::kUnsupportedVersion, "it has format version " + std::to_string(version) +
-                                               "; this program knows up to " +
-                                               std::to_string(kObjectVersion));
+    return Fail(Code::kUnsupportedVersion,
+                fmt::format("it has format version {}, but this program supports up to {}; upgrade CurveFS",
+                            version, kObjectVersion));
   }
   if (unit != kChecksumUnit || data_bytes > kMaxObjectData ||
       file_bytes != data_bytes + TrailerBytes(data_bytes)) {
-    return Fail(Code::kCorrupt,
-                "its footer does not fit its size of " + std::to_string(file_bytes) + " bytes");
+    return Fail(Code::kCorrupt, fmt::format("its footer does not match its size of {} bytes", file_bytes));
   }
   const uint64_t trailer_bytes = TrailerBytes(data_bytes);
-  if (tail.size() < trailer_bytes) return Fail(Code::kCorrupt, "its checksum table is cut short");
+  if (tail.size() < trailer_bytes) return Fail(Code::kCorrupt, "its checksum table is truncated");
   const auto trailer = tail.substr(tail.size() - trailer_bytes);
   if (Crc32c(trailer.substr(0, trailer.size() - sizeof crc)) != crc) {
     return Fail(Code::kCorrupt, "its checksum table is damaged");

@@ -1,4 +1,5 @@
-// The object file: data, a table of CRC32Cs, a footer (docs/FORMATS.md "Object file"). Pure.
+// The format of an object file: the data, a table with a CRC32C for each kChecksumUnit of it, and a footer.
+// See docs/reference/formats.md. Does no I/O.
 #pragma once
 
 #include <cstddef>
@@ -16,7 +17,8 @@ namespace curvefs::object {
 
 inline constexpr std::string_view kObjectMagic{"CFSOBJ1\0", 8};
 inline constexpr uint32_t kObjectVersion = 1;
-inline constexpr size_t kFooterBytes = 28;  // magic 8, version 4, checksum unit 4, data length 8, CRC32C 4
+inline constexpr size_t kFooterBytes =
+    28;  // Magic (8), version (4), checksum unit (4), data length (8), CRC32C (4).
 
 inline constexpr uint64_t UnitsOf(uint64_t data_bytes) {
   return (data_bytes + kChecksumUnit - 1) / kChecksumUnit;
@@ -24,12 +26,12 @@ inline constexpr uint64_t UnitsOf(uint64_t data_bytes) {
 inline constexpr uint64_t TrailerBytes(uint64_t data_bytes) {
   return UnitsOf(data_bytes) * sizeof(uint32_t) + kFooterBytes;
 }
-// The data of an object file that is so long; none: no object file is.
+// Returns the data size of an object file of `file_bytes` bytes, or nullopt if no valid file has that size.
 std::optional<uint64_t> DataBytesOf(uint64_t file_bytes);
 inline constexpr uint64_t kMaxTrailerBytes = TrailerBytes(kMaxObjectData);
 inline constexpr uint64_t kMaxObjectFile = kMaxObjectData + kMaxTrailerBytes;
 
-// What follows the data in the file, and the digest that Put returns.
+// The checksum table and footer that follow the data, and the digest that ObjectStore::Put returns.
 struct Trailer {
   std::string bytes;
   uint32_t digest = 0;
@@ -42,13 +44,14 @@ struct ChecksumTable {
   uint32_t digest = 0;
   std::vector<uint32_t> units;
 
-  // Checks `n` bytes that begin at unit `first` and end at a unit's end or the data's end. Returns the offset
-  // in the object of the first unit that is damaged, or ~0.
+  // Verifies `n` bytes that start at checksum unit `first` and end at the end of a unit or of the data.
+  // Returns the object offset of the first damaged unit, or ~0 if there is none.
   uint64_t FindDamage(uint64_t first, const char* bytes, size_t n) const;
 };
 
-// Takes apart the end of an object file that is `file_bytes` long. `tail` is its last min(file_bytes,
-// kMaxTrailerBytes) bytes or more. kCorrupt with the reason (without the object's name); kUnsupportedVersion.
+// Parses the trailer of an object file of `file_bytes` bytes. `tail` must hold at least its last
+// min(file_bytes, kMaxTrailerBytes) bytes. Returns kCorrupt or kUnsupportedVersion; the caller adds the
+// object's name to the message.
 Result<ChecksumTable> ParseTrailer(uint64_t file_bytes, std::string_view tail);
 
 }  // namespace curvefs::object

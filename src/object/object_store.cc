@@ -2,12 +2,24 @@
 
 #include <random>
 
+#include "base/format.h"
+
 namespace curvefs::object {
 
 Status NameConflict(const ObjectName& name) {
-  return {Code::kExists, "failed to store object " + name.ToString() +
-                             ": the store already has different data under this name; check whether another "
-                             "copy of the file system uses the same store"};
+  return {Code::kExists,
+          fmt::format("failed to store object {}: the store already has different data under this name; "
+                      "check whether another copy of the file system uses the same store",
+                      name.ToString())};
+}
+
+Status ObjectTooLarge(const ObjectName& name) {
+  return {Code::kTooBig,
+          fmt::format("failed to store object {}: it is larger than a block", name.ToString())};
+}
+
+Status WithObjectName(const ObjectName& name, const Status& error) {
+  return {error.code(), fmt::format("object {}: {}", name.ToString(), error.message())};
 }
 
 Status ObjectStore::DeleteMany(std::span<const ObjectName> names) {
@@ -24,11 +36,13 @@ Status ObjectStore::ListDetails(ObjectId from, const std::function<bool(const Ob
 }
 
 Result<Timestamp> ObjectStore::WrittenAt(const ObjectName& name) {
-  return Fail(Code::kNotSupported, "the object store cannot say when " + name.ToString() + " was written");
+  return Fail(Code::kNotSupported,
+              fmt::format("the data store does not report when object {} was written", name.ToString()));
 }
 
 Result<Timestamp> ObjectStore::StoreTime() {
-  // No file system has chunk 0, so no list shows this one. Others may ask at the same time.
+  // Object id 0 is never allocated, so listings skip this object. The random inode avoids conflicts with
+  // concurrent callers.
   const ObjectName probe{ObjectId(0), 0, 0, FsId(0), InodeId(std::random_device()())};
   ASSIGN_OR_RETURN(const uint32_t digest, Put(probe, {BufferSlice::CopyOf("now")}));
   (void)digest;

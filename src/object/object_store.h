@@ -1,11 +1,11 @@
-// ObjectStore: immutable objects by name. File data is kept in them: a directory in the standalone mount, S3
-// later.
+// ObjectStore is the interface to the data store, which holds file data as immutable, named objects. It is
+// implemented for a directory and for S3, and by wrappers that add caching, compression and encryption.
 //
-// Every object carries a CRC32C of each kChecksumUnit of its data (docs/FORMATS.md "Object file"). Put
-// returns a digest of those checksums, which is kept in the metadata; Read is given it back, so that a
-// damaged, foreign or stale object is an error with the object's name, never wrong bytes.
+// Each object has a CRC32C for every kChecksumUnit of its data (see object_format.h). Put returns a digest of
+// those checksums, which the caller stores in the metadata and passes to Read. A damaged, foreign or outdated
+// object therefore causes an error that names it, and never wrong data.
 //
-// Threads: every function may be called by any thread at any time; all block for their I/O.
+// Implementations are thread-safe. Methods block during their I/O.
 #pragma once
 
 #include <cstdint>
@@ -25,96 +25,102 @@
 
 namespace curvefs::object {
 
-// SPEC D2. The inode is the one that the object was first written for.
+// The name of an object.
 struct ObjectName {
-  ObjectId chunk;
-  uint32_t block = 0;       // index of the block within its chunk
-  uint32_t compaction = 0;  // 0 until compacted
+  ObjectId object_id;       // Unique within the file system.
+  uint32_t block = 0;       // The index of the block within its chunk.
+  uint32_t compaction = 0;  // How many times the data has been compacted.
   FsId fs;
-  InodeId inode;
+  InodeId inode;  // The file that the object was first written for. Other files may share it.
 
-  std::string ToString() const;  // "<chunk>_<block>_<compaction>_<fs>_<inode>", decimal
+  std::string ToString() const;  // "<object_id>_<block>_<compaction>_<fs>_<inode>", in decimal.
   static Result<ObjectName> Parse(std::string_view text);
   friend auto operator<=>(const ObjectName&, const ObjectName&) = default;
 };
 
 struct ObjectStat {
-  uint64_t size = 0;  // of the data
+  uint64_t size = 0;  // The size of the data, without the trailer.
   uint32_t digest = 0;
 };
 
-// What a list says of an object: its name, and what else the store gives away in passing.
+// An entry of a listing, with the attributes that the store provides without further requests.
 struct ObjectDetails {
   ObjectName name;
-  std::optional<uint64_t> size;  // of the data; none: ask Stat
-  Timestamp written;             // 0: ask WrittenAt
+  std::optional<uint64_t> size;  // The size of the data. If unset, call Stat.
+  Timestamp written;             // If 0, call WrittenAt.
 };
 
 class ObjectStore {
  public:
   virtual ~ObjectStore() = default;
 
-  // Stores a new object of at most kMaxObjectData bytes; returns its digest. An object is never
-  // overwritten with different bytes: kExists if the name holds others. Storing the same bytes again (a retry
-  // after an unknown outcome) succeeds. A failure never leaves a partial object that can be read. The digest
-  // of a store that does not encode the bytes is that of object_format.h.
+  // Stores a new object of at most kMaxObjectData bytes and returns its digest. Returns kExists if the name
+  // already holds different data. Storing the same data again succeeds, so a Put with an unknown outcome can
+  // be retried. A failure never leaves a readable partial object. Unless the store encodes the data, the
+  // digest is that of MakeTrailer.
   virtual Result<uint32_t> Put(const ObjectName& name, const BufferList& data) = 0;
 
-  // Makes earlier Puts durable. A store whose Put is durable by itself returns ok at once.
+  // Makes earlier Puts of these objects durable.
   virtual Status Sync(std::span<const ObjectName> names) = 0;
 
-  // Reads [offset, offset + n) of the object's data, which lies within it, into `out`, and verifies it.
-  // kNotFound, kCorrupt, kIo.
+  // Reads and verifies [offset, offset + n) of the object's data. Returns kNotFound if the object does not
+  // exist, kCorrupt if it is damaged, has another digest or is too short, and kIo if the store fails.
   virtual Status Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) = 0;
 
-  // Reads and verifies the whole object, whatever its size is. Errors as of Read.
+  // Reads and verifies the whole object. Fails like Read.
   virtual Result<std::shared_ptr<Buffer>> ReadWhole(const ObjectName& name, uint32_t digest);
 
   // Hints that the range will be read soon. Never blocks, never fails.
   virtual void Prefetch(const ObjectName& name, uint64_t offset, size_t n) = 0;
 
-  // Deletes; an object that is not there is deleted already.
+  // Succeeds if the object does not exist.
   virtual Status Delete(const ObjectName& name) = 0;
 
-  // Deletes them all, in as few requests as the store allows. Goes on past one that fails; after a failure
-  // any of them may be gone, and the caller may ask for all of them again. A wrapper forwards it.
+  // Deletes the objects in as few requests as possible, and returns the first error. After an error any of
+  // them may be gone, and the caller may retry all of them. Wrappers must forward this method.
   virtual Status DeleteMany(std::span<const ObjectName> names);
 
-  // What is there under this name, as its checksum table says; the data are not read. kNotFound, kCorrupt.
+  // Returns the size and digest from the object's trailer, without reading its data. Returns kNotFound or
+  // kCorrupt like Read.
   virtual Result<ObjectStat> Stat(const ObjectName& name) = 0;
   Result<uint64_t> Size(const ObjectName& name);
 
-  // When the object was written, by the clock of the store. kNotFound; kNotSupported: the store cannot tell.
-  // A wrapper forwards it.
+  // Returns when the object was written, by the store's clock. Returns kNotFound, or kNotSupported if the
+  // store has no such times. Wrappers must forward this method.
   virtual Result<Timestamp> WrittenAt(const ObjectName& name);
 
-  // What time it is by that clock: writes a small object, and deletes it. Errors as of WrittenAt, Put.
+  // Returns the current time by the store's clock, by writing and deleting a small object. Fails like Put and
+  // WrittenAt.
   virtual Result<Timestamp> StoreTime();
 
-  // Calls visit for each object with name.chunk >= from, in order of chunk, until it returns false. Entries
-  // that are not objects of ours are passed over and counted in *foreign if given.
+  // Calls `visit` for each object whose id is at least `from`, in order of id, until it returns false. Skips
+  // entries that are not CurveFS objects, and stores their number in *foreign if that is not null.
   virtual Status List(ObjectId from, const std::function<bool(const ObjectName&)>& visit,
                       uint64_t* foreign = nullptr) = 0;
 
-  // As List, with what the list says of each. Without a request for each: by default only the names. A
-  // wrapper forwards it.
+  // Like List, but with the attributes that the listing includes. The default implementation provides only
+  // names. Wrappers must forward this method.
   virtual Status ListDetails(ObjectId from, const std::function<bool(const ObjectDetails&)>& visit,
                              uint64_t* foreign = nullptr);
 
-  // Free and total bytes where the objects lie.
+  // Returns the free and total bytes of the store.
   virtual Result<DiskSpace> Space() = 0;
 };
 
-// Objects as files below `dir` (which exists): dir/<chunk / 4096, hex>/<name>. It keeps up to `open_files` of
-// them open; 0: as many as suit the process's limit.
+// Returns a store whose objects are the files `dir`/<object id / 4096, in hex>/<name>. `dir` must exist. The
+// store keeps up to `open_files` files open; 0 derives the number from RLIMIT_NOFILE.
 std::unique_ptr<ObjectStore> MakeDirectoryStore(Disk& disk, std::string dir, size_t open_files = 0);
-// The same for a cache directory, in which Put replaces an existing object.
+// Like MakeDirectoryStore, but Put replaces an existing object.
 std::unique_ptr<ObjectStore> MakeCacheDirectoryStore(Disk& disk, std::string dir, size_t open_files);
-// The kExists error of Put.
-Status NameConflict(const ObjectName& name);
-// Where an object lies below that directory.
+// Returns the path of an object relative to the directory of a directory store.
 std::string DirectoryStorePath(const ObjectName& name);
-// For tests: in memory; durable at once.
+// Returns an in-memory store for tests.
 std::unique_ptr<ObjectStore> MakeMemoryObjectStore();
+
+// Errors that the implementations share.
+Status NameConflict(const ObjectName& name);    // The kExists error of Put.
+Status ObjectTooLarge(const ObjectName& name);  // The kTooBig error of Put.
+// Returns `error` with the object's name in front of its message.
+Status WithObjectName(const ObjectName& name, const Status& error);
 
 }  // namespace curvefs::object

@@ -1,4 +1,4 @@
-// The contract of ObjectStore, for every store; then what is particular to the directory.
+// Tests the ObjectStore contract for every implementation, and then the specifics of the directory store.
 #include "object/object_store.h"
 
 #include <gtest/gtest.h>
@@ -19,8 +19,8 @@
 namespace curvefs::object {
 namespace {
 
-ObjectName Name(uint64_t chunk, uint32_t block = 0) {
-  return {ObjectId(chunk), block, 0, FsId(1), InodeId(77)};
+ObjectName Name(uint64_t object_id, uint32_t block = 0) {
+  return {ObjectId(object_id), block, 0, FsId(1), InodeId(77)};
 }
 
 std::string RandomBytes(size_t n, uint32_t seed = 1) {
@@ -64,8 +64,7 @@ std::unique_ptr<ObjectStore> S3StoreOn(test::S3Server& server) {
   return s3::MakeS3Store(*std::move(client), {"bucket", "some/prefix"});
 }
 
-// What is written by one store is read by another that has never seen it, so that nothing is known from
-// before.
+// Writes through one store and reads through another, so that reads cannot use anything that a write cached.
 class TwoStores final : public ObjectStore {
  public:
   TwoStores(ObjectStore& writer, std::unique_ptr<ObjectStore> reader)
@@ -138,13 +137,13 @@ class Contract : public testing::TestWithParam<Kind> {
         }
         break;
       case Kind::kCompressed:
-        store_ = MakeCodedStore(MakeMemoryObjectStore(), {.compression = Compression::kZstd});
+        store_ = MakeCodecStore(MakeMemoryObjectStore(), {.compression = Compression::kZstd});
         break;
-      case Kind::kEncrypted: {  // over the whole stack
+      case Kind::kEncrypted: {  // Over a write-back cache and a directory.
         auto key = DataKey::Random();
         ASSERT_TRUE(key);
         ASSERT_TRUE(disk_.MakeDir("/o").ok() && disk_.SyncDir("/").ok());
-        store_ = MakeCodedStore(Cached(MakeDirectoryStore(disk_, "/o"), true),
+        store_ = MakeCodecStore(Cached(MakeDirectoryStore(disk_, "/o"), true),
                                 {.compression = Compression::kLz4, .encrypted = true, .key = *key});
         break;
       }
@@ -169,13 +168,13 @@ class Contract : public testing::TestWithParam<Kind> {
   std::unique_ptr<ObjectStore> base_, store_;
 };
 
-TEST_P(Contract, EverySizeAndRange) {
+TEST_P(Contract, ReadsEverySizeAndRange) {
   std::mt19937 random(3);
-  uint64_t chunk = 1;
+  uint64_t object_id = 1;
   for (size_t size : {size_t{1}, size_t{4095}, size_t{4096}, size_t{4097}, size_t{100'000}, size_t{300'001},
                       size_t{kBlockSize}, MaxData()}) {
     const std::string bytes = RandomBytes(size, static_cast<uint32_t>(size));
-    const auto name = Name(chunk++);
+    const auto name = Name(object_id++);
     auto digest = store_->Put(name, One(bytes));
     ASSERT_TRUE(digest) << digest.error().ToString();
     EXPECT_EQ(*store_->Size(name), size);
@@ -194,7 +193,7 @@ TEST_P(Contract, EverySizeAndRange) {
   }
 }
 
-TEST_P(Contract, PiecesAndHolesAreJoined) {
+TEST_P(Contract, PutConcatenatesSlices) {
   std::string expected;
   BufferList list;
   for (size_t i = 0; i < 40; ++i) {
@@ -210,9 +209,9 @@ TEST_P(Contract, PiecesAndHolesAreJoined) {
   auto digest = store_->Put(Name(1), list);
   ASSERT_TRUE(digest);
   EXPECT_TRUE(*ReadBack(*store_, Name(1), *digest, 0, expected.size()) == expected);
-  if (GetParam() == Kind::kEncrypted) return;  // each Put has a salt of its own
+  if (GetParam() == Kind::kEncrypted) return;  // Each Put uses a new salt.
   EXPECT_EQ(*digest, *store_->Put(Name(2), One(expected)))
-      << "the digest is of the bytes, however they are cut";
+      << "the digest must not depend on how the data is sliced";
 }
 
 TEST_P(Contract, DigestsDifferAndAreChecked) {
@@ -238,11 +237,11 @@ TEST_P(Contract, PutNeverOverwritesWithDifferentBytes) {
     EXPECT_EQ(refused.error().code(), Code::kExists) << refused.error().ToString();
     EXPECT_TRUE(ReadBack(*store_, Name(1), *digest, 0, bytes.size()) == bytes);
   }
-  if (GetParam() == Kind::kEncrypted) return;  // each Put has a salt of its own
+  if (GetParam() == Kind::kEncrypted) return;  // Each Put uses a new salt.
   EXPECT_EQ(store_->Put(Name(1), One(bytes)).value_or(0), *digest);
 }
 
-TEST_P(Contract, MissingObjects) {
+TEST_P(Contract, MissingObjectsAreNotFound) {
   EXPECT_EQ(ReadBack(*store_, Name(9), 0, 0, 1).error().code(), Code::kNotFound);
   EXPECT_EQ(store_->Size(Name(9)).error().code(), Code::kNotFound);
   EXPECT_TRUE(store_->Delete(Name(9)).ok());
@@ -263,14 +262,14 @@ TEST_P(Contract, DeletesMany) {
   }
   const ObjectName kept = Name(5);
   ASSERT_TRUE(store_->Put(kept, One("x")));
-  EXPECT_TRUE(store_->DeleteMany(names).ok()) << "those that are not there are deleted already";
+  EXPECT_TRUE(store_->DeleteMany(names).ok()) << "missing objects are not an error";
   EXPECT_TRUE(store_->DeleteMany({}).ok());
   std::vector<ObjectName> left;
   ASSERT_TRUE(store_->List(ObjectId(0), [&](const auto& n) { return left.push_back(n), true; }).ok());
   EXPECT_EQ(left, std::vector{kept});
 }
 
-TEST_P(Contract, Limits) {
+TEST_P(Contract, EnforcesSizeLimits) {
   auto digest = store_->Put(Name(1), One("12345"));
   ASSERT_TRUE(digest);
   EXPECT_EQ(ReadBack(*store_, Name(1), *digest, 3, 3).error().code(), Code::kCorrupt) << "past its end";
@@ -280,10 +279,10 @@ TEST_P(Contract, Limits) {
   store_->Prefetch(Name(8), 0, 5);
 }
 
-TEST_P(Contract, ListInOrderOfChunks) {
+TEST_P(Contract, ListsInOrderOfObjectId) {
   std::vector<ObjectName> names;
-  for (uint64_t chunk : {5, 4095, 4096, 70'000, 12})
-    names.push_back(Name(chunk, static_cast<uint32_t>(chunk % 3)));
+  for (uint64_t object_id : {5, 4095, 4096, 70'000, 12})
+    names.push_back(Name(object_id, static_cast<uint32_t>(object_id % 3)));
   for (const auto& name : names) ASSERT_TRUE(store_->Put(name, One("x")));
   std::ranges::sort(names);
   std::vector<ObjectName> seen;
@@ -303,7 +302,7 @@ TEST_P(Contract, ListInOrderOfChunks) {
   EXPECT_EQ(count, 2);
 }
 
-TEST_P(Contract, SyncOfFewAndOfMany) {
+TEST_P(Contract, SyncsSmallAndLargeBatches) {
   std::vector<ObjectName> names;
   std::vector<uint32_t> digests;
   for (uint64_t i = 1; i <= 40; ++i) {
@@ -348,7 +347,7 @@ TEST(ObjectNames, RoundTrip) {
   }
 }
 
-// ---- the directory
+// ---- The directory store
 
 class DirectoryTest : public testing::Test {
  protected:
@@ -362,7 +361,7 @@ class DirectoryTest : public testing::Test {
   std::unique_ptr<ObjectStore> store_;
 };
 
-TEST_F(DirectoryTest, UnsyncedObjectsOfACrashAreNeverWrongBytes) {
+TEST_F(DirectoryTest, CrashNeverYieldsWrongData) {
   for (uint64_t seed = 1; seed <= 200; ++seed) {
     test::SimDisk disk;
     ASSERT_TRUE(disk.MakeDir("/o").ok() && disk.SyncDir("/").ok());
@@ -399,20 +398,21 @@ TEST_F(DirectoryTest, PutCompletesAnInterruptedPut) {
   }
 }
 
-TEST_F(DirectoryTest, AFailedSyncIsNotForgottenByTheNext) {
+TEST_F(DirectoryTest, SyncAfterFailedSyncMakesObjectDurable) {
   const std::string bytes = RandomBytes(20'000);
   auto digest = store_->Put(Name(5), One(bytes));
   ASSERT_TRUE(digest);
   disk_.FailNth(test::SimDisk::Op::kSync, 1, Code::kIo);
   EXPECT_EQ(store_->Sync(std::vector{Name(5)}).code(), Code::kIo);
-  ASSERT_TRUE(store_->Sync(std::vector{Name(5)}).ok());  // a mere fdatasync would say ok as well, and lie
+  ASSERT_TRUE(
+      store_->Sync(std::vector{Name(5)}).ok());  // A plain fdatasync would succeed too, but write nothing.
   disk_.Crash(1, test::SimDisk::Keep::kNothing);
   Restart();
   EXPECT_TRUE(*ReadBack(*store_, Name(5), *digest, 0, bytes.size()) == bytes);
 }
 
-// Canary for the test above: the simulated disk does lose what a failed sync was asked for.
-TEST_F(DirectoryTest, CanaryASecondFdatasyncSavesNothing) {
+// Shows that the test above is meaningful: the simulated disk loses the data of a failed sync.
+TEST_F(DirectoryTest, CrashTestDetectsRepeatedFdatasync) {
   auto digest = store_->Put(Name(5), One("bytes"));
   ASSERT_TRUE(digest);
   auto file = disk_.Open(path_, Disk::Mode::kReadWrite);
@@ -426,7 +426,7 @@ TEST_F(DirectoryTest, CanaryASecondFdatasyncSavesNothing) {
   EXPECT_FALSE(ReadBack(*store_, Name(5), *digest, 0, 5));
 }
 
-TEST_F(DirectoryTest, EveryDamagedByteIsNoticed) {
+TEST_F(DirectoryTest, DamagedBytesAreDetected) {
   const std::string bytes = RandomBytes(9000);
   auto digest = store_->Put(Name(5), One(bytes));
   ASSERT_TRUE(digest);
@@ -445,7 +445,7 @@ TEST_F(DirectoryTest, EveryDamagedByteIsNoticed) {
   }
 }
 
-TEST_F(DirectoryTest, EveryLengthThatIsWrongIsNoticed) {
+TEST_F(DirectoryTest, WrongFileSizesAreDetected) {
   const std::string bytes = RandomBytes(5000);
   auto digest = store_->Put(Name(5), One(bytes));
   ASSERT_TRUE(digest);
@@ -462,7 +462,7 @@ TEST_F(DirectoryTest, EveryLengthThatIsWrongIsNoticed) {
   EXPECT_EQ(store_->Size(Name(5)).error().code(), Code::kCorrupt);
 }
 
-TEST_F(DirectoryTest, DamageElsewhereDoesNotMatter) {
+TEST_F(DirectoryTest, DamageOutsideRangeDoesNotFailRead) {
   const std::string bytes = RandomBytes(100'000);
   auto digest = store_->Put(Name(5), One(bytes));
   ASSERT_TRUE(digest);
@@ -473,20 +473,20 @@ TEST_F(DirectoryTest, DamageElsewhereDoesNotMatter) {
   EXPECT_TRUE(*ReadBack(*store_, Name(5), *digest, 0, 4096) == bytes.substr(0, 4096));
   auto got = ReadBack(*store_, Name(5), *digest, 49'000, 2000);
   ASSERT_FALSE(got);
-  EXPECT_NE(got.error().message().find("at 49152"), std::string::npos) << got.error().message();
+  EXPECT_NE(got.error().message().find("at offset 49152"), std::string::npos) << got.error().message();
 }
 
-TEST_F(DirectoryTest, ErrorsOfTheDiskAreIoErrors) {
+TEST_F(DirectoryTest, DiskErrorsArePropagated) {
   auto digest = store_->Put(Name(5), One(RandomBytes(5000)));
   ASSERT_TRUE(digest);
   disk_.FailNth(test::SimDisk::Op::kRead, 1, Code::kIo);
   EXPECT_EQ(ReadBack(*store_, Name(5), *digest, 0, 10).error().code(), Code::kIo);
   disk_.FailNth(test::SimDisk::Op::kWrite, 1, Code::kNoSpace);
   EXPECT_EQ(store_->Put(Name(6), One("x")).error().code(), Code::kNoSpace);
-  EXPECT_EQ(store_->Size(Name(6)).error().code(), Code::kNotFound) << "nothing is left of it";
+  EXPECT_EQ(store_->Size(Name(6)).error().code(), Code::kNotFound) << "a failed Put must leave no file";
 }
 
-TEST_F(DirectoryTest, AnAlignedReadIsOneReadOfTheDisk) {
+TEST_F(DirectoryTest, AlignedReadIsOneDiskRead) {
   auto digest = store_->Put(Name(5), One(RandomBytes(1 << 20)));
   ASSERT_TRUE(digest);
   const auto before = disk_.count(test::SimDisk::Op::kRead);
@@ -505,7 +505,7 @@ TEST_F(DirectoryTest, ForeignFilesAreCounted) {
   EXPECT_EQ(foreign, 3u);
 }
 
-TEST(FaultStore, LosesWhatWasNotSynced) {
+TEST(FaultStore, LosesUnsyncedObjects) {
   auto base = MakeMemoryObjectStore();
   test::FaultObjectStore store(*base, 1);
   ASSERT_TRUE(store.Put(Name(1), One("x")) && store.Put(Name(2), One("y")));
@@ -515,7 +515,7 @@ TEST(FaultStore, LosesWhatWasNotSynced) {
   EXPECT_FALSE(store.Size(Name(2)));
 }
 
-TEST(ObjectFormat, TheSizeOfTheFileTellsThatOfTheData) {
+TEST(ObjectFormat, DataSizeFollowsFromFileSize) {
   uint64_t sizes = 0;
   for (uint64_t file = 0, data = 0; file < 100'000; ++file) {
     while (data + TrailerBytes(data) < file) ++data;

@@ -1,6 +1,5 @@
-// The object files that a directory store keeps open, each with its checksums: the least recently used are
-// closed first, and what nobody used for a while: another mount may have deleted it, and a file that is open
-// keeps its space.
+// OpenObjects is the directory store's LRU cache of open object files and their checksum tables. It also
+// closes idle files, because another mount may have deleted them, and an open file still occupies space.
 #pragma once
 
 #include <cstddef>
@@ -26,10 +25,10 @@ struct OpenObject {
   ChecksumTable table;
 };
 
-// Thread-safe. A file that has been given out stays open until its last user lets go.
+// Thread-safe. An evicted file stays open until its last user releases it.
 class OpenObjects {
  public:
-  // What was not used for `idle` is closed within as long again.
+  // Holds at most `limit` files. A file is closed after it has been unused for between `idle` and twice that.
   explicit OpenObjects(size_t limit, Duration idle = std::chrono::seconds(30))
       : limit_(limit), idle_(idle), closer_(idle, [this] { CloseUnused(); }) {}
 
@@ -40,7 +39,7 @@ class OpenObjects {
  private:
   struct Hash {
     size_t operator()(const ObjectName& n) const noexcept {
-      const uint64_t h = n.chunk.value * 0x9e3779b97f4a7c15u ^ n.inode.value ^ (uint64_t{n.block} << 32) ^
+      const uint64_t h = n.object_id.value * 0x9e3779b97f4a7c15u ^ n.inode.value ^ (uint64_t{n.block} << 32) ^
                          (uint64_t{n.compaction} << 48) ^ n.fs.value;
       return static_cast<size_t>(h ^ h >> 29);
     }
@@ -54,8 +53,8 @@ class OpenObjects {
 
   const size_t limit_;
   const Duration idle_;
-  Mutex mu_;                                         // a leaf
-  std::list<Entry> by_use_ CURVEFS_GUARDED_BY(mu_);  // most recent first
+  Mutex mu_;                                      // A leaf in the lock order.
+  std::list<Entry> lru_ CURVEFS_GUARDED_BY(mu_);  // Most recently used first.
   std::unordered_map<ObjectName, std::list<Entry>::iterator, Hash> by_name_ CURVEFS_GUARDED_BY(mu_);
   DeferredTask closer_;
 };

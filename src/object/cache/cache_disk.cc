@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <map>
 
+#include "base/format.h"
 #include "base/log.h"
 #include "base/private_path.h"
 #include "object/object_format.h"
@@ -14,7 +15,7 @@ namespace curvefs::object {
 namespace {
 
 constexpr size_t kMaxOrderBytes = 128 << 20;
-constexpr size_t kOpenFiles = 256;  // of each of the two directories
+constexpr size_t kOpenFiles = 256;  // For each of read/ and write/.
 
 std::string ParentOf(const std::string& path) {
   const size_t slash = path.find_last_of('/');
@@ -31,8 +32,8 @@ Status MakeAncestors(Disk& disk, const std::string& path) {
   return disk.SyncDir(ParentOf(parent));
 }
 
-// What says nothing about the disk's health.
-bool IsOrdinary(Code code) {
+// Returns true if the code is no sign of a failing disk.
+bool IsHarmless(Code code) {
   switch (code) {
     case Code::kOk:
     case Code::kNotFound:
@@ -41,15 +42,15 @@ bool IsOrdinary(Code code) {
     case Code::kUnsupportedVersion:
     case Code::kNoSpace:
     case Code::kTooBig:
-    case Code::kNoMemory:  // or no file descriptor
+    case Code::kNoMemory:  // Includes running out of file descriptors.
       return true;
     default:
       return false;
   }
 }
 
-// Calls visit(fan-out directory, file name) for everything two levels below `dir`, and one level for what is
-// no directory.
+// Calls `visit` for each entry of each subdirectory of `dir`. For a file directly in `dir`, `fan_out` is
+// empty.
 Status Walk(Disk& disk, const std::string& dir,
             const std::function<Status(const std::string& fan_out, const std::string& file)>& visit) {
   ASSIGN_OR_RETURN(const auto fan_outs, disk.List(dir));
@@ -65,7 +66,7 @@ Status Walk(Disk& disk, const std::string& dir,
   return {};
 }
 
-// The object that a file is, if it lies where a directory store would look for it.
+// Parses the name of an object file. Fails if the file is in the wrong fan-out directory.
 Result<ObjectName> NameAt(const std::string& fan_out, const std::string& file) {
   ASSIGN_OR_RETURN(const ObjectName name, ObjectName::Parse(file));
   if (DirectoryStorePath(name) != fan_out + "/" + file) return Fail(Code::kInvalid);
@@ -92,7 +93,8 @@ Status CacheDisk::MakeDirs(const std::string& dir) {
 }
 
 Result<std::unique_ptr<CacheDisk>> CacheDisk::Open(Disk& disk, const std::string& dir,
-                                                   const std::string& uuid, bool read_only, Found* found) {
+                                                   const std::string& uuid, bool read_only,
+                                                   ScanResult* found) {
   std::unique_ptr<CacheDisk> d(new CacheDisk(disk, dir + "/" + uuid));
   d->read_ = MakeCacheDirectoryStore(disk, d->path_ + "/read", kOpenFiles);
   d->write_ = MakeCacheDirectoryStore(disk, d->path_ + "/write", kOpenFiles);
@@ -117,9 +119,10 @@ Status CacheDisk::Acquire() {
   if (lock_ != nullptr && HoldsLockFile()) return {};
   auto lock = disk_.Lock(path_ + "/LOCK");
   if (!lock && lock.error().code() == Code::kBusy) {
-    return {Code::kBusy, "the cache directory " + path_ +
-                             " is in use by another process; a cache directory serves one mount of a "
-                             "file system: give another --cache-dir, or unmount the other one"};
+    return {Code::kBusy,
+            fmt::format("the cache directory {} is in use by another process, and only one mount can use "
+                        "it; choose a different --cache-dir, or unmount the other mount",
+                        path_)};
   }
   if (!lock) return lock.error();
   const uint64_t identity = IdentifyLockFile();
@@ -136,7 +139,7 @@ uint64_t CacheDisk::IdentifyLockFile() {
   if (&disk_ != &Disk::Posix()) return disk_.Exists(path).value_or(true) ? 1 : 0;
   struct stat st{};
   if (::lstat(path.c_str(), &st) != 0) {
-    const Result<bool> exists = disk_.Exists(path);  // an I/O error is no evidence that the file is gone
+    const Result<bool> exists = disk_.Exists(path);  // An I/O error is no evidence that the file is gone.
     return !exists && exists.error().code() == Code::kIo ? lock_identity_.load() : 0;
   }
   return std::max<uint64_t>(st.st_ino ^ (uint64_t{st.st_dev} << 40), 1);
@@ -160,8 +163,9 @@ void CacheDisk::Recover() {
     // Only the original location was checked at mount time. Another one could lead into the mount itself.
     ASSIGN_OR_RETURN(const std::string resolved, Resolve(disk_, path_));
     if (resolved != resolved_path_) {
-      return {Code::kInvalid, "a symbolic link now leads to " + resolved + " instead of " + resolved_path_ +
-                                  "; remove the link, or mount again"};
+      return {Code::kInvalid,
+              fmt::format("a symbolic link now leads to {} instead of {}; remove the link, or mount again",
+                          resolved, resolved_path_)};
     }
     RETURN_IF_ERROR(CheckPrivateDirectory(disk_, path_, {.follow_link = false}));
     RETURN_IF_ERROR(MakeAncestors(disk_, ParentOf(path_)));
@@ -171,14 +175,12 @@ void CacheDisk::Recover() {
   }();
   if (s.ok()) {
     errors_ = 0;
-    out_ = detached_ = false;
-    Log(LogLevel::kWarning,
-        "recreated a cache directory that was emptied, deleted or replaced path=" + path_);
+    failed_ = detached_ = false;
+    LogWarning("recreated a cache directory that was emptied, deleted or replaced", {{"path", path_}});
   } else if (!detached_.exchange(true)) {
-    Log(LogLevel::kError,
-        "a cache directory was emptied, deleted or replaced, and is out of use until it can be recreated "
-        "path=" +
-            path_ + " error=" + s.ToString());
+    LogError(
+        "a cache directory was emptied, deleted or replaced, and is out of use until it can be recreated",
+        {{"path", path_}, {"error", s}});
   } else {
     return;
   }
@@ -202,14 +204,14 @@ Result<bool> CacheDisk::Restore(const ObjectName& name, uint32_t digest) {
   const std::string path = path_ + "/write/" + DirectoryStorePath(name);
   if (!detached_ && disk_.Exists(path).value_or(false)) return false;
   ASSIGN_OR_RETURN(const auto bytes, ReadWritten(name, digest));
-  if (detached_) return Fail(Code::kIo, path_ + " is out of use");
+  if (detached_) return Fail(Code::kIo, fmt::format("the cache directory {} is out of use", path_));
   // Readers may open the file at any time, so it must appear atomically.
   const BufferSlice data{bytes, 0, bytes->size()};
   Status s = disk_.MakeDir(ParentOf(path));
   if (s.ok()) s = disk_.WriteFileAtomically(path, std::string(data.view()) + MakeTrailer({data}).bytes);
   if (s.ok()) s = disk_.SyncDir(path_ + "/write");
-  if (!s.ok()) return Fail(Code::kIo, "failed to restore " + path + ": " + s.ToString());
-  (void)LinkForReading(name);  // best effort: without the link the object is not cached after its upload
+  if (!s.ok()) return Fail(Code::kIo, fmt::format("failed to restore {}: {}", path, s));
+  (void)LinkForReading(name);  // Best effort: without the link the object is not cached after its upload.
   return true;
 }
 
@@ -226,55 +228,56 @@ Status CacheDisk::SyncWritten(std::span<const ObjectName> names) {
   return root != nullptr ? root->SyncFileSystem() : Status();
 }
 
-// If only the footer is damaged, the table of checksums says that the rest is what was written.
-Result<std::optional<CacheDisk::Waiting>> CacheDisk::MendFooter(const ObjectName& name) {
+// Rewrites the footer if the checksum table shows that the data is intact. Returns nullopt otherwise.
+Result<std::optional<CacheDisk::PendingUpload>> CacheDisk::RepairFooter(const ObjectName& name) {
   const std::string path = path_ + "/write/" + DirectoryStorePath(name);
   ASSIGN_OR_RETURN(std::string file, disk_.ReadWholeFile(path, kMaxObjectFile));
   const auto data_bytes = DataBytesOf(file.size());
-  if (!data_bytes || *data_bytes == 0) return std::optional<Waiting>();
+  if (!data_bytes || *data_bytes == 0) return std::optional<PendingUpload>();
   const Trailer trailer = MakeTrailer({BufferSlice::CopyOf(std::string_view(file).substr(0, *data_bytes))});
   const size_t table = trailer.bytes.size() - kFooterBytes;
-  if (file.compare(*data_bytes, table, trailer.bytes, 0, table) != 0) return std::optional<Waiting>();
+  if (file.compare(*data_bytes, table, trailer.bytes, 0, table) != 0) return std::optional<PendingUpload>();
   file.replace(*data_bytes, file.npos, trailer.bytes);
   RETURN_IF_ERROR(disk_.WriteFileAtomically(path, file));
-  return Waiting{{name, file.size()}, trailer.digest};
+  return PendingUpload{{name, file.size()}, trailer.digest};
 }
 
-Status CacheDisk::ScanWrite(bool read_only, Found* found) {
+Status CacheDisk::ScanWrite(bool read_only, ScanResult* found) {
   const std::string dir = path_ + "/write";
   if (!read_only) {
-    // What a process before us removed shall not come back either: nobody remembers it.
+    // An earlier process may have left removals that are not durable, and nothing records which.
     ASSIGN_OR_RETURN(const auto fan_outs, disk_.List(dir));
     for (const std::string& fan_out : fan_outs) {
       Status s = disk_.SyncDir(dir + "/" + fan_out);
       if (!s.ok() && s.code() != Code::kNotDirectory) return s;
     }
     RETURN_IF_ERROR(disk_.SyncDir(dir));
-    RETURN_IF_ERROR(disk_.SyncDir(DamagedDir()));  // what was set aside
+    RETURN_IF_ERROR(disk_.SyncDir(DamagedDir()));
   }
   RETURN_IF_ERROR(Walk(disk_, dir, [&](const std::string& fan_out, const std::string& file) -> Status {
     auto name = NameAt(fan_out, file);
     if (!name) {
-      ++found->foreign;  // could be somebody's; the disk is ours, the last copy of something may not be
+      ++found->foreign;  // It is not deleted, because it could be the only copy of something.
       return {};
     }
     auto stat = write_->Stat(*name);
     if (stat) {
-      found->waiting.push_back({{*name, stat->size + TrailerBytes(stat->size)}, stat->digest});
+      found->pending.push_back({{*name, stat->size + TrailerBytes(stat->size)}, stat->digest});
       return {};
     }
     const Code code = stat.error().code();
     if (code == Code::kIo && !read_only) {
-      Log(LogLevel::kError, "object " + name->ToString() + " cannot be read (" + stat.error().ToString() +
-                                ") and was not uploaded yet; it is put aside in " + DamagedDir() +
-                                ", and a file may lack it: run curvefs fsck");
-      return SetAside(*name);
+      LogError(
+          "a pending upload cannot be read and is being quarantined; run 'curvefs fsck' to list the damaged "
+          "files",
+          {{"object", name->ToString()}, {"path", DamagedDir()}, {"error", stat.error()}});
+      return Quarantine(*name);
     }
     if (code != Code::kCorrupt) return stat.error();
     if (!read_only) {
-      ASSIGN_OR_RETURN(const auto mended, MendFooter(*name));
-      if (mended) {
-        found->waiting.push_back(*mended);
+      ASSIGN_OR_RETURN(const auto repaired, RepairFooter(*name));
+      if (repaired) {
+        found->pending.push_back(*repaired);
         return {};
       }
     }
@@ -284,9 +287,9 @@ Status CacheDisk::ScanWrite(bool read_only, Found* found) {
     return read_->Delete(*name);
   }));
   if (read_only) return {};
-  for (const Waiting& w : found->waiting) {
-    // Best effort: without it the object is not kept once it is uploaded.
-    if (Status s = LinkForReading(w.object.name); !s.ok() && s.code() != Code::kExists) Note(s);
+  for (const PendingUpload& w : found->pending) {
+    // Best effort: without the link the object is not cached after its upload.
+    if (Status s = LinkForReading(w.object.name); !s.ok() && s.code() != Code::kExists) RecordResult(s);
   }
   return SyncAllRemoved();
 }
@@ -295,23 +298,23 @@ std::vector<CachedObject> CacheDisk::LoadOrder() {
   auto bytes = disk_.ReadWholeFile(path_ + "/order", kMaxOrderBytes);
   if (!bytes) return {};
   auto order = DecodeCacheOrder(*bytes);
-  if (!order) return {};  // a hint only: then the objects count as used in the order in which they are listed
+  if (!order) return {};  // The order is only a hint. Without it, the order of the directory listing is used.
   return *std::move(order);
 }
 
-Status CacheDisk::ScanRead(bool read_only, Found* found) {
+Status CacheDisk::ScanRead(bool read_only, ScanResult* found) {
   const std::string dir = path_ + "/read";
-  std::set<ObjectName> waiting;
-  for (const Waiting& w : found->waiting) waiting.insert(w.object.name);
+  std::set<ObjectName> pending;
+  for (const PendingUpload& w : found->pending) pending.insert(w.object.name);
   const std::vector<CachedObject> order = LoadOrder();
   std::map<ObjectName, size_t> known;
   for (size_t i = 0; i < order.size(); ++i) known[order[i].name] = i;
 
-  std::vector<std::pair<size_t, CachedObject>> there;  // with its place in the order
+  std::vector<std::pair<size_t, CachedObject>> there;  // Each with its LRU position.
   RETURN_IF_ERROR(Walk(disk_, dir, [&](const std::string& fan_out, const std::string& file) -> Status {
     const std::string path = dir + "/" + (fan_out.empty() ? "" : fan_out + "/") + file;
     auto name = NameAt(fan_out, file);
-    if (name && waiting.contains(*name)) return {};
+    if (name && pending.contains(*name)) return {};
     uint64_t bytes = 0;
     auto place = order.size();
     if (name && known.contains(*name)) {
@@ -323,7 +326,7 @@ Status CacheDisk::ScanRead(bool read_only, Found* found) {
     }
     if (!name || bytes > kMaxObjectFile || there.size() >= kMaxCachedObjects) {
       ++found->foreign;
-      if (!read_only) (void)disk_.Remove(path);  // best effort: a directory stays, and so may a file
+      if (!read_only) (void)disk_.Remove(path);  // Best effort.
       return {};
     }
     there.emplace_back(place, CachedObject{*name, bytes});
@@ -345,7 +348,7 @@ Status CacheDisk::LinkForReading(const ObjectName& name) {
 
 Status CacheDisk::RemoveWritten(const ObjectName& name) {
   Status s = write_->Delete(name);
-  // After the removal: a sync of the directory before it says nothing about it.
+  // Record the removal only now, because an earlier sync of the directory does not cover it.
   MutexLock lock(removals_mu_);
   if (!s.ok()) {
     unremoved_.insert(name);
@@ -397,12 +400,12 @@ Status CacheDisk::SyncAllRemoved() {
   return SyncRemovedDirs(dirs);
 }
 
-Status CacheDisk::SetAside(const ObjectName& name) {
+Status CacheDisk::Quarantine(const ObjectName& name) {
   Status s = disk_.Rename(path_ + "/write/" + DirectoryStorePath(name), DamagedDir() + "/" + name.ToString());
-  (void)read_->Delete(name);  // best effort: it is noticed when it is read
+  (void)read_->Delete(name);  // Best effort: a read would detect the damage.
   if (!s.ok() && s.code() != Code::kNotFound) return s;
   {
-    // A rename is durable only with both of its directories; RemoveWritten notes the other.
+    // A rename is durable once both directories are synced. RemoveWritten records the other one.
     MutexLock lock(removals_mu_);
     removals_.emplace(DamagedDir(), name);
   }
@@ -413,11 +416,11 @@ Status CacheDisk::SaveOrder(std::span<const CachedObject> objects) {
   return disk_.WriteFileAtomically(path_ + "/order", EncodeCacheOrder(objects));
 }
 
-void CacheDisk::Note(const Status& status) {
-  if (IsOrdinary(status.code())) return;
-  if (errors_.fetch_add(1) + 1 < kMaxErrors || out_.exchange(true)) return;
-  Log(LogLevel::kError, "the cache disk " + path_ + " fails and is taken out of use until the next mount (" +
-                            status.ToString() + "); data are read from the store meanwhile");
+void CacheDisk::RecordResult(const Status& status) {
+  if (IsHarmless(status.code())) return;
+  if (errors_.fetch_add(1) + 1 < kMaxErrors || failed_.exchange(true)) return;
+  LogError("a cache disk has failed repeatedly and is out of use until the next mount; reads go to the store",
+           {{"path", path_}, {"error", status}});
 }
 
 }  // namespace curvefs::object

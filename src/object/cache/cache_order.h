@@ -1,8 +1,8 @@
-// The order of use of what a cache disk holds, as kept over a restart (docs/FORMATS.md "Cache directory").
-// Pure.
+// The format of the file that preserves a cache disk's LRU order across restarts. See
+// docs/reference/formats.md. Does no I/O.
 //
-// It is a hint: what it names and is not there is passed over, what is there and not named counts as used
-// last.
+// The file is only a hint. Listed objects that do not exist are ignored, and objects that are not listed
+// count as the most recently used.
 #pragma once
 
 #include <cstddef>
@@ -19,16 +19,16 @@ namespace curvefs::object {
 
 struct CachedObject {
   ObjectName name;
-  uint64_t bytes = 0;  // of its file
+  uint64_t bytes = 0;  // The size of its file.
 
   friend bool operator==(const CachedObject&, const CachedObject&) = default;
 };
 
-inline constexpr size_t kMaxCachedObjects = 2'000'000;  // of one cache disk
+inline constexpr size_t kMaxCachedObjects = 2'000'000;  // Per cache disk.
 
-// `objects`: the least recently used first; at most kMaxCachedObjects.
+// `objects` has at most kMaxCachedObjects entries, least recently used first.
 std::string EncodeCacheOrder(std::span<const CachedObject> objects);
-// kCorrupt, kUnsupportedVersion.
+// Returns kCorrupt or kUnsupportedVersion if the bytes cannot be decoded.
 Result<std::vector<CachedObject>> DecodeCacheOrder(std::string_view bytes);
 
 }  // namespace curvefs::object

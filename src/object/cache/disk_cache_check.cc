@@ -7,7 +7,7 @@
 namespace curvefs::object {
 namespace {
 
-constexpr size_t kSampleBuckets = 256;  // hash buckets per check; each holds at most one object on average
+constexpr size_t kSampleBuckets = 256;  // Hash buckets per check. Each holds at most one object on average.
 
 }  // namespace
 
@@ -26,10 +26,10 @@ void DiskCacheStore::CheckMain() {
 
 void DiskCacheStore::CheckDisks() {
   if (options_.read_only) return;
-  for (CacheShard& shelf : shelves_) shelf.disk->Recover();
+  for (CacheShard& shard : shards_) shard.disk->Recover();
   for (const ObjectName& name : NextSample()) Verify(name);
-  for (size_t disk = 0; disk < shelves_.size(); ++disk) {
-    if (shelves_[disk].disk->TakeChanged()) VerifyAll(static_cast<uint16_t>(disk));
+  for (size_t disk = 0; disk < shards_.size(); ++disk) {
+    if (shards_[disk].disk->ConsumeChanged()) VerifyAll(static_cast<uint16_t>(disk));
   }
 }
 
@@ -46,7 +46,7 @@ std::vector<ObjectName> DiskCacheStore::NextSample() {
 }
 
 void DiskCacheStore::VerifyAll(uint16_t disk) {
-  CacheShard& shelf = shelves_[disk];
+  CacheShard& shard = shards_[disk];
   // Objects that await their upload go first, while their descriptors are still open.
   std::deque<ObjectName> names;
   {
@@ -66,32 +66,32 @@ void DiskCacheStore::VerifyAll(uint16_t disk) {
     if (stop_) return;
   }
   RelockableMutexLock lock(mu_);
-  no_room_until_ = {};  // fills may have failed only because the directory was missing
-  const uint64_t dropped = std::exchange(shelf.dropped, 0), restored = std::exchange(shelf.restored, 0);
+  fill_backoff_until_ = {};  // Fills may have failed only because the directory was missing.
+  const uint64_t dropped = std::exchange(shard.dropped, 0), restored = std::exchange(shard.restored, 0);
   lock.Unlock();
   if (dropped + restored == 0) return;
-  Log(LogLevel::kWarning, "another process deleted files of the disk cache path=" + shelf.disk->path() +
-                              " cached_objects_dropped=" + std::to_string(dropped) +
-                              " pending_uploads_restored=" + std::to_string(restored));
+  LogWarning("another process deleted files of the disk cache", {{"path", shard.disk->path()},
+                                                                 {"cached_objects_dropped", dropped},
+                                                                 {"pending_uploads_restored", restored}});
 }
 
 DiskCacheStore::Presence DiskCacheStore::Verify(const ObjectName& name) {
   RelockableMutexLock lock(mu_);
   const Entry* before = Find(name);
-  if (before == nullptr || before->state == State::kLeaving) return Presence::kAbsent;
+  if (before == nullptr || before->state == State::kRemoving) return Presence::kAbsent;
   if (lost_.contains(name)) return Presence::kLost;
   const bool pending = before->state != State::kClean;
   const uint16_t number = before->disk;
   // The file of an object that has just been uploaded is being removed from write/ on purpose.
   if (options_.read_only || (pending && (before->stored || !before->in_write))) return Presence::kPresent;
-  CacheShard& shelf = shelves_[number];
-  CacheDisk& disk = *shelf.disk;
+  CacheShard& shard = shards_[number];
+  CacheDisk& disk = *shard.disk;
   lock.Unlock();
   if (disk.HasFile(name, pending)) return Presence::kPresent;
 
   lock.Lock();
   const auto it = entries_.find(name);
-  if (it == entries_.end() || it->second.state == State::kLeaving) return Presence::kAbsent;
+  if (it == entries_.end() || it->second.state == State::kRemoving) return Presence::kAbsent;
   Entry& entry = it->second;
   if (entry.disk != number || pending != (entry.state != State::kClean) ||
       (pending && (entry.stored || !entry.in_write))) {
@@ -99,12 +99,12 @@ DiskCacheStore::Presence DiskCacheStore::Verify(const ObjectName& name) {
     return Verify(name);
   }
   if (!pending) {
-    Take(it);
+    EraseClean(it);
     ++stats_.vanished;
-    ++shelf.dropped;
+    ++shard.dropped;
     lock.Unlock();
-    disk.NoteChanged();
-    if (disk.IsAttached()) (void)disk.read().Delete(name);  // closes the descriptor, which holds the space
+    disk.MarkChanged();
+    if (disk.IsAttached()) (void)disk.read().Delete(name);  // Closes the descriptor, which holds the space.
     return Presence::kAbsent;
   }
 
@@ -118,8 +118,8 @@ DiskCacheStore::Presence DiskCacheStore::Verify(const ObjectName& name) {
   if (restored) {
     if (*restored) {
       ++stats_.vanished;
-      ++shelf.restored;
-      disk.NoteChanged();
+      ++shard.restored;
+      disk.MarkChanged();
     }
     return Presence::kPresent;
   }
@@ -129,12 +129,11 @@ DiskCacheStore::Presence DiskCacheStore::Verify(const ObjectName& name) {
   ++lost_count_;
   ++stats_.vanished;
   lock.Unlock();
-  disk.NoteChanged();
-  Log(LogLevel::kError,
+  disk.MarkChanged();
+  LogError(
       "data lost: an object was deleted from the write-back cache before its upload; run 'curvefs fsck' to "
-      "list "
-      "the damaged files path=" +
-          disk.path() + " object=" + name.ToString() + " inode=" + std::to_string(name.inode.value));
+      "list the damaged files",
+      {{"path", disk.path()}, {"object", name.ToString()}, {"inode", name.inode}});
   return Presence::kLost;
 }
 

@@ -48,15 +48,15 @@ class CacheRecoveryTest : public testing::Test {
     options_.upload_threads = 0;
     Open();
   }
-  static ObjectName Name(uint64_t chunk) { return {ObjectId(chunk), 0, 0, FsId(1), InodeId(77)}; }
-  uint32_t Put(uint64_t chunk) {
-    const auto digest = store_->Put(Name(chunk), {BufferSlice::CopyOf("content")});
+  static ObjectName Name(uint64_t object_id) { return {ObjectId(object_id), 0, 0, FsId(1), InodeId(77)}; }
+  uint32_t Put(uint64_t object_id) {
+    const auto digest = store_->Put(Name(object_id), {BufferSlice::CopyOf("content")});
     EXPECT_TRUE(digest);
     store_->AwaitFills();
     return digest.value_or(0);
   }
-  std::string File(const std::string& area, uint64_t chunk) {
-    return dir_ + "/uuid/" + area + "/" + DirectoryStorePath(Name(chunk));
+  std::string File(const std::string& area, uint64_t object_id) {
+    return dir_ + "/uuid/" + area + "/" + DirectoryStorePath(Name(object_id));
   }
   bool Logged(std::string_view text) {
     MutexLock lock(log_mu_);
@@ -93,8 +93,8 @@ TEST_F(CacheRecoveryTest, DeletedFileIsNotReportedAsCached) {
   Put(1);
   Put(2);
   fs::remove(File("read", 1));
-  EXPECT_FALSE(store_->Cached(Name(1)));
-  EXPECT_TRUE(store_->Cached(Name(2)));
+  EXPECT_FALSE(store_->IsCached(Name(1)));
+  EXPECT_TRUE(store_->IsCached(Name(2)));
   store_->CheckDisks();
   EXPECT_TRUE(Logged("cached_objects_dropped=1"));
 }
@@ -104,7 +104,7 @@ TEST_F(CacheRecoveryTest, LocksACopyThatReplacesTheDirectory) {
   Put(1);
   fs::rename(dir_, top_ + "/old");
   fs::copy(top_ + "/old", dir_, fs::copy_options::recursive);
-  EXPECT_TRUE(store_->Cached(Name(1)));
+  EXPECT_TRUE(store_->IsCached(Name(1)));
   EXPECT_EQ(TryOpen().error().code(), Code::kBusy);
 }
 
@@ -139,15 +139,16 @@ TEST_F(CacheRecoveryTest, SyncRestoresAPendingObjectFromItsDescriptor) {
 TEST_F(CacheRecoveryTest, ReportsAPendingObjectThatIsGone) {
   OpenWithoutUploads();
   const uint32_t digest = Put(1);
-  for (uint64_t chunk = 2; chunk < 300; ++chunk) Put(chunk);  // closes the descriptor of the first one
+  for (uint64_t object_id = 2; object_id < 300; ++object_id)
+    Put(object_id);  // Closes the descriptor of the first object.
   fs::remove(File("write", 1));
   fs::remove(File("read", 1));
-  for (int i = 0; i < 4; ++i) store_->CheckDisks();  // each call samples a part
+  for (int i = 0; i < 4; ++i) store_->CheckDisks();  // Each call checks a sample.
   EXPECT_TRUE(Logged("ERROR data lost"));
   EXPECT_TRUE(Logged("object=" + Name(1).ToString() + " inode=77"));
   EXPECT_EQ(store_->lost(), 1u);
   EXPECT_EQ(store_->stats().lost_objects, 1u);
-  EXPECT_FALSE(store_->Cached(Name(1)));
+  EXPECT_FALSE(store_->IsCached(Name(1)));
   EXPECT_FALSE(store_->ReadWhole(Name(1), digest));
   EXPECT_EQ(store_->Sync(std::vector{Name(1)}).code(), Code::kIo);
 }

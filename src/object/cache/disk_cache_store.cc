@@ -8,16 +8,13 @@
 #include <utility>
 
 #include "base/cancellation.h"
+#include "base/format.h"
 #include "base/limits.h"
 #include "base/log.h"
 #include "object/object_format.h"
 
 namespace curvefs::object {
 namespace {
-
-SteadyTime Now() {
-  return Clock::System().Steady();
-}
 
 uint64_t FileBytes(uint64_t data_bytes) {
   return data_bytes + TrailerBytes(data_bytes);
@@ -26,7 +23,7 @@ uint64_t FileBytes(uint64_t data_bytes) {
 }  // namespace
 
 size_t DiskCacheStore::NameHash::operator()(const ObjectName& n) const noexcept {
-  uint64_t h = n.chunk.value * 0x9e3779b97f4a7c15u ^ n.inode.value ^ (uint64_t{n.block} << 32) ^
+  uint64_t h = n.object_id.value * 0x9e3779b97f4a7c15u ^ n.inode.value ^ (uint64_t{n.block} << 32) ^
                (uint64_t{n.compaction} << 48) ^ n.fs.value;
   h = (h ^ h >> 31) * 0xbf58476d1ce4e5b9u;
   return static_cast<size_t>(h ^ h >> 29);
@@ -38,58 +35,59 @@ Result<std::unique_ptr<DiskCacheStore>> DiskCacheStore::Open(Disk& disk, std::un
   std::unique_ptr<DiskCacheStore> store(new DiskCacheStore(std::move(inner), std::move(options)));
   uint16_t number = 0;
   for (const std::string& dir : store->options_.dirs) {
-    CacheDisk::Found found;
+    CacheDisk::ScanResult found;
     auto opened = CacheDisk::Open(disk, dir, store->options_.uuid, store->options_.read_only, &found);
     if (!opened) {
       if (opened.error().code() == Code::kNotPermitted) return Fail(opened.error());
-      return Fail(opened.error().code(), "the cache directory " + dir +
-                                             " cannot be used: " + opened.error().ToString() +
-                                             "; repair the disk, or leave it out of --cache-dir");
+      return Fail(opened.error().code(),
+                  fmt::format("the cache directory {} cannot be used: {}; fix the problem, or remove the "
+                              "directory from --cache-dir",
+                              dir, opened.error()));
     }
-    CacheShard shelf;
-    shelf.disk = *std::move(opened);
-    store->shelves_.push_back(std::move(shelf));
+    CacheShard shard;
+    shard.disk = *std::move(opened);
+    store->shards_.push_back(std::move(shard));
     store->Adopt(number++, found);
   }
   store->Start();
   return store;
 }
 
-// What lies on a disk at the start.
-void DiskCacheStore::Adopt(uint16_t disk, const CacheDisk::Found& found) {
+// Adds the objects that were found on a disk at startup to the index.
+void DiskCacheStore::Adopt(uint16_t disk, const CacheDisk::ScanResult& found) {
   MutexLock lock(mu_);
-  CacheShard& shelf = shelves_[disk];
+  CacheShard& shard = shards_[disk];
   for (const CachedObject& object : found.cached) {
     auto [it, fresh] = entries_.try_emplace(object.name);
-    if (!fresh) continue;  // on another disk already, from when there were more or fewer of them
+    if (!fresh) continue;  // Another disk has it too, because the number of disks has changed.
     it->second.disk = disk;
     it->second.bytes = object.bytes;
     it->second.in_read = true;
-    shelf.bytes += object.bytes;
+    shard.bytes += object.bytes;
     AddClean(object.name, &it->second);
   }
-  for (const CacheDisk::Waiting& w : found.waiting) {
+  for (const CacheDisk::PendingUpload& w : found.pending) {
     auto it = entries_.find(w.object.name);
     if (it != entries_.end() && it->second.state != State::kClean) continue;
-    if (it != entries_.end()) Take(it);
+    if (it != entries_.end()) EraseClean(it);
     Entry entry;
     entry.disk = disk;
-    entry.state = State::kWaiting;
+    entry.state = State::kPending;
     entry.in_write = true;
     entry.in_read = !options_.read_only;
     entry.tried = true;
     entry.digest = w.digest;
     entry.bytes = w.object.bytes;
     entries_[w.object.name] = entry;
-    shelf.bytes += entry.bytes;
-    ++waiting_;
-    waiting_bytes_ += entry.bytes;
+    shard.bytes += entry.bytes;
+    ++pending_;
+    pending_bytes_ += entry.bytes;
     uploads_.push_back(w.object.name);
   }
   stats_.foreign += found.foreign;
   if (found.torn > 0) {
-    Log(LogLevel::kWarning, shelf.disk->path() + ": " + std::to_string(found.torn) +
-                                " half-written objects, which a crash cut off before they were durable");
+    LogWarning("discarded incomplete cache files that a crash left before they were synced",
+               {{"path", shard.disk->path()}, {"objects", found.torn}});
   }
 }
 
@@ -97,7 +95,7 @@ void DiskCacheStore::Start() {
   if (options_.read_only) return;
   for (size_t i = 0; i < kFillThreads; ++i) {
     threads_.emplace_back([this] { FillMain(); });
-    pthread_setname_np(threads_.back().native_handle(), ("cfs-fill-" + std::to_string(i)).c_str());
+    pthread_setname_np(threads_.back().native_handle(), fmt::format("cfs-fill-{}", i).c_str());
   }
   if (options_.check_interval > Duration(0)) {
     threads_.emplace_back([this] { CheckMain(); });
@@ -105,7 +103,7 @@ void DiskCacheStore::Start() {
   }
   for (size_t i = 0; i < options_.upload_threads; ++i) {
     threads_.emplace_back([this] { UploadMain(); });
-    pthread_setname_np(threads_.back().native_handle(), ("cfs-upload-" + std::to_string(i)).c_str());
+    pthread_setname_np(threads_.back().native_handle(), fmt::format("cfs-upload-{}", i).c_str());
   }
 }
 
@@ -121,23 +119,23 @@ DiskCacheStore::~DiskCacheStore() {
   for (auto& thread : threads_) thread.join();
 }
 
-// ---- the index
+// ---- Index
 
 DiskCacheStore::Entry* DiskCacheStore::Find(const ObjectName& name) {
   auto it = entries_.find(name);
   return it == entries_.end() ? nullptr : &it->second;
 }
 
-// Whether no thread is at work on the object's files.
-bool DiskCacheStore::Idle(const ObjectName& name) {
+// Returns true if no thread is using the object's files.
+bool DiskCacheStore::IsIdle(const ObjectName& name) {
   if (filling_.contains(name)) return false;
   const Entry* e = Find(name);
-  return e == nullptr || ((e->state == State::kClean || e->state == State::kWaiting) && e->pins == 0);
+  return e == nullptr || ((e->state == State::kClean || e->state == State::kPending) && e->pins == 0);
 }
 
-// False if the object is still being uploaded at `until`.
+// Returns false if the object is still being uploaded at `until`.
 bool DiskCacheStore::AwaitIdle(const ObjectName& name, SteadyTime until) {
-  while (!Idle(name)) {
+  while (!IsIdle(name)) {
     const Entry* e = Find(name);
     if (e == nullptr || e->state != State::kUploading || until == SteadyTime::max()) {
       changed_.Wait(mu_);
@@ -151,108 +149,108 @@ bool DiskCacheStore::AwaitIdle(const ObjectName& name, SteadyTime until) {
 }
 
 void DiskCacheStore::AddClean(const ObjectName& name, Entry* entry) {
-  CacheShard& shelf = shelves_[entry->disk];
+  CacheShard& shard = shards_[entry->disk];
   entry->state = State::kClean;
-  shelf.by_use.push_front(name);
-  entry->by_use = shelf.by_use.begin();
-  shelf.clean_bytes += entry->bytes;
+  shard.lru.push_front(name);
+  entry->lru = shard.lru.begin();
+  shard.clean_bytes += entry->bytes;
 }
 
-// Forgets a clean object.
-void DiskCacheStore::Take(Entries::iterator it) {
-  CacheShard& shelf = shelves_[it->second.disk];
-  shelf.bytes -= it->second.bytes;
-  shelf.clean_bytes -= it->second.bytes;
-  shelf.by_use.erase(it->second.by_use);
+// Removes a clean object from the index. The caller deletes its file.
+void DiskCacheStore::EraseClean(Entries::iterator it) {
+  CacheShard& shard = shards_[it->second.disk];
+  shard.bytes -= it->second.bytes;
+  shard.clean_bytes -= it->second.bytes;
+  shard.lru.erase(it->second.lru);
   entries_.erase(it);
 }
 
-// The disk for a new object: by hash, the next one if that is out of use; -1 if all are.
-int DiskCacheStore::ShelfFor(const ObjectName& name) const {
-  const size_t n = shelves_.size();
+// Picks the disk for a new object by hash, skipping disks that are out of use. Returns -1 if all are.
+int DiskCacheStore::ShardFor(const ObjectName& name) const {
+  const size_t n = shards_.size();
   const size_t first = NameHash()(name) % n;
   for (size_t i = 0; i < n; ++i) {
     const size_t at = (first + i) % n;
-    if (!shelves_[at].disk->out()) return static_cast<int>(at);
+    if (!shards_[at].disk->out_of_use()) return static_cast<int>(at);
   }
   return -1;
 }
 
-// Notes a miss. Whether there was one of the same object not long ago.
-bool DiskCacheStore::Touch(const ObjectName& name) {
-  if (!touched_.insert(name).second) return true;
-  touched_order_.push_back(name);
-  if (touched_order_.size() > kMaxTouched) {
-    touched_.erase(touched_order_.front());
-    touched_order_.pop_front();
+// Returns true if the same object also missed recently.
+bool DiskCacheStore::RecordMiss(const ObjectName& name) {
+  if (!recent_misses_.insert(name).second) return true;
+  recent_miss_order_.push_back(name);
+  if (recent_miss_order_.size() > kMaxRecentMisses) {
+    recent_misses_.erase(recent_miss_order_.front());
+    recent_miss_order_.pop_front();
   }
   return false;
 }
 
-// ---- room
+// ---- Space
 
-// Reserves `bytes` on a disk; makes room by evicting, a little more than is needed so that not every write
-// has to. False: what waits, or what others have on the disk, leaves no room.
-bool DiskCacheStore::MakeRoom(uint16_t disk, uint64_t bytes) {
-  CacheShard& shelf = shelves_[disk];
-  if (!shelf.disk->IsAttached()) return false;
-  auto space = shelf.disk->Space();
-  shelf.disk->Note(space ? Status() : space.error());
-  uint64_t lacking = 0;  // of the free space that others shall have
+// Reserves `bytes` on a disk. Evicts slightly more than necessary, so that not every write has to evict.
+// Returns false if pending uploads or other programs' files leave too little space.
+bool DiskCacheStore::ReserveSpace(uint16_t disk, uint64_t bytes) {
+  CacheShard& shard = shards_[disk];
+  if (!shard.disk->IsAttached()) return false;
+  auto space = shard.disk->Space();
+  shard.disk->RecordResult(space ? Status() : space.error());
+  uint64_t lacking = 0;  // The shortfall against free_space_ratio.
   if (space) {
     const auto keep =
         static_cast<uint64_t>(options_.free_space_ratio * static_cast<double>(space->total_bytes));
     lacking = keep + bytes > space->free_bytes ? keep + bytes - space->free_bytes : 0;
   }
   std::vector<ObjectName> victims;
-  bool room;
+  bool fits;
   {
     MutexLock lock(mu_);
-    const uint64_t limit = options_.size_bytes / shelves_.size();
-    const uint64_t over = shelf.bytes + bytes > limit ? shelf.bytes + bytes - limit : 0;
+    const uint64_t limit = options_.size_bytes / shards_.size();
+    const uint64_t over = shard.bytes + bytes > limit ? shard.bytes + bytes - limit : 0;
     uint64_t need = std::max(over, lacking);
-    room = need <= shelf.clean_bytes;
-    if (need > 0 && room) need += limit / 64;
-    if (over > shelf.clean_bytes) need = lacking;  // evicting would not help
-    for (uint64_t freed = 0;
-         !shelf.by_use.empty() && (freed < need || shelf.by_use.size() >= kMaxCachedObjects);) {
-      auto it = entries_.find(shelf.by_use.back());
+    fits = need <= shard.clean_bytes;
+    if (need > 0 && fits) need += limit / 64;
+    if (over > shard.clean_bytes) need = lacking;  // Eviction cannot get below the size limit.
+    for (uint64_t freed = 0; !shard.lru.empty() && (freed < need || shard.lru.size() >= kMaxCachedObjects);) {
+      auto it = entries_.find(shard.lru.back());
       freed += it->second.bytes;
       victims.push_back(it->first);
-      Take(it);
+      EraseClean(it);
     }
     stats_.evicted += victims.size();
-    if (room) shelf.bytes += bytes;
+    if (fits) shard.bytes += bytes;
   }
-  for (const ObjectName& name : victims) shelf.disk->Note(shelf.disk->read().Delete(name));
-  return room;
+  for (const ObjectName& name : victims) shard.disk->RecordResult(shard.disk->read().Delete(name));
+  return fits;
 }
 
-// The disk is fuller than it said.
+// Frees `bytes` after a write failed with kNoSpace despite its reservation.
 void DiskCacheStore::EvictFrom(uint16_t disk, uint64_t bytes) {
-  CacheShard& shelf = shelves_[disk];
+  CacheShard& shard = shards_[disk];
   std::vector<ObjectName> victims;
   {
     MutexLock lock(mu_);
-    for (uint64_t freed = 0; freed < bytes && !shelf.by_use.empty();) {
-      auto it = entries_.find(shelf.by_use.back());
+    for (uint64_t freed = 0; freed < bytes && !shard.lru.empty();) {
+      auto it = entries_.find(shard.lru.back());
       freed += it->second.bytes;
       victims.push_back(it->first);
-      Take(it);
+      EraseClean(it);
     }
     stats_.evicted += victims.size();
   }
-  for (const ObjectName& name : victims) shelf.disk->Note(shelf.disk->read().Delete(name));
+  for (const ObjectName& name : victims) shard.disk->RecordResult(shard.disk->read().Delete(name));
 }
 
-void DiskCacheStore::GiveBack(uint16_t disk, uint64_t bytes) {
+void DiskCacheStore::ReleaseSpace(uint16_t disk, uint64_t bytes) {
   MutexLock lock(mu_);
-  shelves_[disk].bytes -= bytes;
+  shards_[disk].bytes -= bytes;
 }
 
-// ---- reading
+// ---- Reads
 
-// Runs `read` on the directory of a cache disk that holds the object. kDone: *result is the answer.
+// Calls `read` with the cache directory that holds the object. Returns kDone if *result is final, and kMiss
+// if the caller must read from the store.
 DiskCacheStore::Local DiskCacheStore::ReadLocal(const ObjectName& name,
                                                 const std::function<Status(ObjectStore&)>& read,
                                                 Status* result) {
@@ -262,64 +260,64 @@ DiskCacheStore::Local DiskCacheStore::ReadLocal(const ObjectName& name,
     {
       MutexLock lock(mu_);
       Entry* e = Find(name);
-      if (e == nullptr || e->state == State::kLeaving || !(e->in_read || e->in_write)) return Local::kMiss;
-      disk = shelves_[e->disk].disk.get();
+      if (e == nullptr || e->state == State::kRemoving || !(e->in_read || e->in_write)) return Local::kMiss;
+      disk = shards_[e->disk].disk.get();
       written = e->in_write;
-      if ((disk->out() || options_.only_waiting) && !written)
-        return Local::kMiss;  // what waits is nowhere else
+      if ((disk->out_of_use() || options_.pending_only) && !written)
+        return Local::kMiss;  // A pending upload is read even from such a disk, because it has no other copy.
       if (e->state == State::kClean) {
-        auto& by_use = shelves_[e->disk].by_use;
-        by_use.splice(by_use.begin(), by_use, e->by_use);
+        auto& lru = shards_[e->disk].lru;
+        lru.splice(lru.begin(), lru, e->lru);
       }
     }
     if (!disk->IsAttached() && !written) return Local::kMiss;
     *result = read(written ? disk->write() : disk->read());
     if (result->ok()) return Local::kDone;
-    disk->Note(*result);
+    disk->RecordResult(*result);
     if (result->code() == Code::kNotFound && attempt + 1 < kMaxAttempts) {
       const Presence presence = Verify(name);
       if (presence == Presence::kPresent) continue;
-      if (presence != Presence::kNotDurable) return Local::kMiss;  // an earlier upload may have succeeded
+      if (presence != Presence::kNotDurable) return Local::kMiss;  // An earlier upload may have succeeded.
     }
     RelockableMutexLock lock(mu_);
     auto it = entries_.find(name);
-    if (it == entries_.end() || it->second.in_write != written) continue;  // uploaded, or deleted, meanwhile
+    if (it == entries_.end() || it->second.in_write != written) continue;  // Uploaded or deleted meanwhile.
     if (written) return it->second.stored ? Local::kMiss : Local::kDone;
     const Code code = result->code();
     const bool bad = code == Code::kCorrupt || code == Code::kNotFound || code == Code::kUnsupportedVersion;
     if (!bad || it->second.state != State::kClean) return Local::kMiss;
     ++stats_.damaged;
-    Take(it);
+    EraseClean(it);
     lock.Unlock();
-    (void)disk->read().Delete(name);  // best effort: it is noticed again
+    (void)disk->read().Delete(name);  // Best effort: a later read would detect the damage again.
     return Local::kMiss;
   }
   return Local::kMiss;
 }
 
-// The object's bytes [0, n), or all of it, from the store; or what another reader is reading already, if that
-// is at least [0, n).
+// Reads [0, n) of the object, or all of it if `whole`, from the store. Shares a read in flight that covers
+// this range, so the result may be longer.
 Result<std::shared_ptr<Buffer>> DiskCacheStore::Fetch(const ObjectName& name, uint32_t digest, uint64_t n,
                                                       bool whole) {
-  auto flight = std::make_shared<Flight>();
-  flight->digest = digest;
-  flight->n = whole ? ~uint64_t{0} : n;
+  auto shared = std::make_shared<SharedRead>();
+  shared->digest = digest;
+  shared->n = whole ? ~uint64_t{0} : n;
   {
     RelockableMutexLock lock(mu_);
-    auto [it, first] = flights_.try_emplace(name, flight);
+    auto [it, first] = shared_reads_.try_emplace(name, shared);
     if (!first && it->second->digest == digest && it->second->n >= n) {
-      flight = it->second;
-      while (!flight->done) {
+      shared = it->second;
+      while (!shared->done) {
         if (!WaitUnlessCancelled(changed_, mu_)) return Fail(CancelledError());
       }
-      if (flight->cancelled) {
+      if (shared->cancelled) {
         lock.Unlock();
         return Fetch(name, digest, n, whole);
       }
-      if (!flight->status.ok()) return Fail(flight->status);
-      return flight->bytes;
+      if (!shared->status.ok()) return Fail(shared->status);
+      return shared->bytes;
     }
-    if (!first) flight = nullptr;  // one of another kind; then this read is nobody else's
+    if (!first) shared = nullptr;  // The read in flight does not match, so this one is not shared.
   }
   Result<std::shared_ptr<Buffer>> result = Fail(Code::kIo);
   if (whole) {
@@ -331,21 +329,21 @@ Result<std::shared_ptr<Buffer>> DiskCacheStore::Fetch(const ObjectName& name, ui
   }
   if (result) {
     BufferList data{{*result, 0, (*result)->size()}};
-    // Only the whole object has checksums that give its digest.
+    // The digest matches only if the range is the whole object.
     whole = whole || MakeTrailer(data).digest == digest;
-    if (whole) Enqueue(name, std::move(data), FileBytes((*result)->size()));
+    if (whole) EnqueueFill(name, std::move(data), FileBytes((*result)->size()));
   }
-  if (flight != nullptr) {
+  if (shared != nullptr) {
     const bool cancelled = !result && IsCancelled();
     MutexLock lock(mu_);
-    flight->cancelled = cancelled;
-    flight->done = true;
+    shared->cancelled = cancelled;
+    shared->done = true;
     if (result) {
-      flight->bytes = *result;
+      shared->bytes = *result;
     } else {
-      flight->status = result.error();
+      shared->status = result.error();
     }
-    flights_.erase(name);
+    shared_reads_.erase(name);
     changed_.NotifyAll();
   }
   return result;
@@ -355,8 +353,8 @@ Status DiskCacheStore::Read(const ObjectName& name, uint32_t digest, uint64_t of
   Status s;
   auto read = [&](ObjectStore& store) { return store.Read(name, digest, offset, out, n); };
   const Local local = ReadLocal(name, read, &s);
-  // A damaged one that waits: the store may have it after all, from a Put whose outcome on the disk was
-  // unknown.
+  // The pending upload is damaged. The store may still have the object, if Put fell back to it after a disk
+  // error.
   if (s.code() == Code::kCorrupt && local == Local::kDone) {
     return inner_->Read(name, digest, offset, out, n).ok() ? Status() : s;
   }
@@ -369,14 +367,14 @@ Status DiskCacheStore::Read(const ObjectName& name, uint32_t digest, uint64_t of
       return s;
     }
     ++stats_.misses;
-    whole = (Touch(name) || (offset > 0 && n >= kWholeFrom)) && Now() >= no_room_until_;
+    whole = (RecordMiss(name) || (offset > 0 && n >= kWholeFrom)) && Now() >= fill_backoff_until_;
   }
-  if (options_.read_only || options_.only_waiting || ShelfFor(name) < 0 || n == 0 || (offset > 0 && !whole)) {
+  if (options_.read_only || options_.pending_only || ShardFor(name) < 0 || n == 0 || (offset > 0 && !whole)) {
     return inner_->Read(name, digest, offset, out, n);
   }
   ASSIGN_OR_RETURN(const auto bytes, Fetch(name, digest, offset + n, whole));
   if (offset > bytes->size() || n > bytes->size() - offset) {
-    return inner_->Read(name, digest, offset, out, n);  // says what is wrong
+    return inner_->Read(name, digest, offset, out, n);  // Produces the right error.
   }
   std::memcpy(out, bytes->data() + offset, n);
   return {};
@@ -390,9 +388,9 @@ Result<std::shared_ptr<Buffer>> DiskCacheStore::ReadWhole(const ObjectName& name
     return {};
   };
   const Local local = ReadLocal(name, read, &s);
-  if (s.code() == Code::kCorrupt && local == Local::kDone) {  // as in Read
-    auto inside = inner_->ReadWhole(name, digest);
-    return inside ? std::move(inside) : Fail(std::move(s));
+  if (s.code() == Code::kCorrupt && local == Local::kDone) {  // See Read.
+    auto in_store = inner_->ReadWhole(name, digest);
+    return in_store ? std::move(in_store) : Fail(std::move(s));
   }
   {
     MutexLock lock(mu_);
@@ -411,7 +409,7 @@ void DiskCacheStore::Prefetch(const ObjectName& name, uint64_t offset, size_t n)
   {
     MutexLock lock(mu_);
     if (const Entry* e = Find(name); e != nullptr && (e->in_read || e->in_write)) {
-      CacheDisk& disk = *shelves_[e->disk].disk;
+      CacheDisk& disk = *shards_[e->disk].disk;
       store = e->in_write ? &disk.write() : &disk.read();
     }
   }
@@ -422,11 +420,11 @@ Result<ObjectStat> DiskCacheStore::Stat(const ObjectName& name) {
   ObjectStore* written = nullptr;
   {
     MutexLock lock(mu_);
-    if (const Entry* e = Find(name); e != nullptr && e->in_write) written = &shelves_[e->disk].disk->write();
+    if (const Entry* e = Find(name); e != nullptr && e->in_write) written = &shards_[e->disk].disk->write();
   }
   if (written == nullptr) return inner_->Stat(name);
   auto stat = written->Stat(name);
-  if (!stat && stat.error().code() == Code::kNotFound) return inner_->Stat(name);  // uploaded meanwhile
+  if (!stat && stat.error().code() == Code::kNotFound) return inner_->Stat(name);  // Uploaded meanwhile.
   return stat;
 }
 
@@ -434,11 +432,11 @@ Result<Timestamp> DiskCacheStore::WrittenAt(const ObjectName& name) {
   ObjectStore* written = nullptr;
   {
     MutexLock lock(mu_);
-    if (const Entry* e = Find(name); e != nullptr && e->in_write) written = &shelves_[e->disk].disk->write();
+    if (const Entry* e = Find(name); e != nullptr && e->in_write) written = &shards_[e->disk].disk->write();
   }
   if (written == nullptr) return inner_->WrittenAt(name);
   auto at = written->WrittenAt(name);
-  if (!at && at.error().code() == Code::kNotFound) return inner_->WrittenAt(name);  // uploaded meanwhile
+  if (!at && at.error().code() == Code::kNotFound) return inner_->WrittenAt(name);  // Uploaded meanwhile.
   return at;
 }
 
@@ -447,44 +445,44 @@ Status DiskCacheStore::List(ObjectId from, const std::function<bool(const Object
   return ListDetails(from, [&](const ObjectDetails& object) { return visit(object.name); }, foreign);
 }
 
-// What waits and what the store lists, merged in order. What the store has of an object that waits may be an
-// older try of it.
+// Merges the pending uploads into the store's listing. For an object that is in both, the store's attributes
+// are omitted, because they may be those of an earlier attempt.
 Status DiskCacheStore::ListDetails(ObjectId from, const std::function<bool(const ObjectDetails&)>& visit,
                                    uint64_t* foreign) {
-  std::vector<ObjectName> waiting;
+  std::vector<ObjectName> pending;
   {
     MutexLock lock(mu_);
-    if (waiting_ > 0) {
+    if (pending_ > 0) {
       for (const auto& [name, e] : entries_) {
-        if (name.chunk >= from && (e.state == State::kWaiting || e.state == State::kUploading)) {
-          waiting.push_back(name);
+        if (name.object_id >= from && (e.state == State::kPending || e.state == State::kUploading)) {
+          pending.push_back(name);
         }
       }
     }
   }
-  std::ranges::sort(waiting);
-  auto next = waiting.begin();
-  bool go_on = true;
+  std::ranges::sort(pending);
+  auto next = pending.begin();
+  bool keep_going = true;
   RETURN_IF_ERROR(inner_->ListDetails(
       from,
       [&](const ObjectDetails& object) {
         bool waits = false;
-        for (; go_on && next != waiting.end() && *next <= object.name; ++next) {
-          go_on = visit({.name = *next});
+        for (; keep_going && next != pending.end() && *next <= object.name; ++next) {
+          keep_going = visit({.name = *next});
           waits = *next == object.name;
         }
-        return go_on = go_on && (waits || visit(object));
+        return keep_going = keep_going && (waits || visit(object));
       },
       foreign));
-  for (; go_on && next != waiting.end(); ++next) go_on = visit({.name = *next});
+  for (; keep_going && next != pending.end(); ++next) keep_going = visit({.name = *next});
   return {};
 }
 
-// ---- filling the read cache
+// ---- Filling the read cache
 
-void DiskCacheStore::Enqueue(const ObjectName& name, BufferList data, uint64_t bytes) {
+void DiskCacheStore::EnqueueFill(const ObjectName& name, BufferList data, uint64_t bytes) {
   MutexLock lock(mu_);
-  if (stop_ || options_.read_only || options_.only_waiting || fill_bytes_ + bytes > kMaxFillQueue ||
+  if (stop_ || options_.read_only || options_.pending_only || fill_bytes_ + bytes > kMaxFillQueue ||
       fills_.size() >= kMaxFills) {
     ++stats_.fills_skipped;
     return;
@@ -494,27 +492,28 @@ void DiskCacheStore::Enqueue(const ObjectName& name, BufferList data, uint64_t b
   fill_work_.NotifyOne();
 }
 
-// Writes the object to a disk, unless it is on one. `name` is in filling_, or will be after the first lock.
+// Writes the object to the read cache, unless it is cached or another thread is writing it.
 Status DiskCacheStore::FillNow(const ObjectName& name, const BufferList& data, uint64_t bytes) {
   {
     MutexLock lock(mu_);
-    if (auto it = entries_.find(name);
-        it != entries_.end() && it->second.state == State::kClean && shelves_[it->second.disk].disk->out())
-      Take(it);
+    if (auto it = entries_.find(name); it != entries_.end() && it->second.state == State::kClean &&
+                                       shards_[it->second.disk].disk->out_of_use())
+      EraseClean(it);
     if (entries_.contains(name) || !filling_.insert(name).second) return {};
   }
-  const int shelf = ShelfFor(name);
-  Status s = shelf < 0 ? Status(Code::kUnavailable, "no cache disk is in use") : Status();
-  const auto disk = static_cast<uint16_t>(std::max(shelf, 0));
-  if (s.ok() && !MakeRoom(disk, bytes))
+  const int shard = ShardFor(name);
+  Status s = shard < 0 ? Status(Code::kUnavailable, "all cache disks are out of use; see the log") : Status();
+  const auto disk = static_cast<uint16_t>(std::max(shard, 0));
+  if (s.ok() && !ReserveSpace(disk, bytes))
     s = {Code::kNoSpace,
-         "the cache has no room: it is full of what waits for its upload, or its disk of other things"};
+         "the disk cache is full of pending uploads, or its disk has too little free space; wait for the "
+         "uploads, raise --cache-size, or free space on the disk"};
   if (s.ok()) {
-    auto put = shelves_[disk].disk->read().Put(name, data);
+    auto put = shards_[disk].disk->read().Put(name, data);
     if (!put) {
       s = put.error();
-      shelves_[disk].disk->Note(s);
-      GiveBack(disk, bytes);
+      shards_[disk].disk->RecordResult(s);
+      ReleaseSpace(disk, bytes);
       if (s.code() == Code::kNoSpace) EvictFrom(disk, 2 * bytes);
     }
   }
@@ -522,7 +521,7 @@ Status DiskCacheStore::FillNow(const ObjectName& name, const BufferList& data, u
   filling_.erase(name);
   changed_.NotifyAll();
   if (!s.ok()) {
-    no_room_until_ = Now() + kNoRoomFor;
+    fill_backoff_until_ = Now() + kFillBackoff;
     ++stats_.fills_skipped;
     return s;
   }
@@ -532,7 +531,7 @@ Status DiskCacheStore::FillNow(const ObjectName& name, const BufferList& data, u
   e.in_read = true;
   AddClean(name, &e);
   ++stats_.fills;
-  no_room_until_ = {};
+  fill_backoff_until_ = {};
   return {};
 }
 
@@ -543,13 +542,13 @@ void DiskCacheStore::FillMain() {
     if (stop_) return;
     Fill fill = std::move(fills_.front());
     fills_.pop_front();
-    ++fills_at_work_;
+    ++running_fills_;
     lock.Unlock();
-    (void)FillNow(fill.name, fill.data, fill.bytes);  // best effort, and counted
+    (void)FillNow(fill.name, fill.data, fill.bytes);  // Best effort. Failures are counted.
     fill.data.clear();
     lock.Lock();
     fill_bytes_ -= fill.bytes;
-    --fills_at_work_;
+    --running_fills_;
     changed_.NotifyAll();
     if (stats_.fills >= save_at_) {
       save_at_ = stats_.fills + kFillsPerSave;
@@ -562,36 +561,37 @@ void DiskCacheStore::FillMain() {
 
 void DiskCacheStore::AwaitFills() {
   MutexLock lock(mu_);
-  while (!stop_ && !(fills_.empty() && fills_at_work_ == 0)) changed_.Wait(mu_);
+  while (!stop_ && !(fills_.empty() && running_fills_ == 0)) changed_.Wait(mu_);
 }
 
 void DiskCacheStore::SaveOrder() {
-  for (CacheShard& shelf : shelves_) {
+  for (CacheShard& shard : shards_) {
     std::vector<CachedObject> order;
     {
       MutexLock lock(mu_);
-      order.reserve(shelf.by_use.size());
-      for (auto it = shelf.by_use.rbegin(); it != shelf.by_use.rend(); ++it) {
+      order.reserve(shard.lru.size());
+      for (auto it = shard.lru.rbegin(); it != shard.lru.rend(); ++it) {
         order.push_back({*it, entries_.at(*it).bytes});
       }
     }
-    if (!options_.read_only && shelf.disk->IsAttached() && !shelf.disk->out())
-      shelf.disk->Note(shelf.disk->SaveOrder(order));
+    if (!options_.read_only && shard.disk->IsAttached() && !shard.disk->out_of_use())
+      shard.disk->RecordResult(shard.disk->SaveOrder(order));
   }
 }
 
-// ---- warming up
+// ---- Warm-up
 
-bool DiskCacheStore::Cached(const ObjectName& name) {
+bool DiskCacheStore::IsCached(const ObjectName& name) {
   if (Verify(name) != Presence::kPresent) return false;
   MutexLock lock(mu_);
   const Entry* e = Find(name);
-  return e != nullptr && e->state != State::kLeaving && (e->in_write || !shelves_[e->disk].disk->out());
+  return e != nullptr && e->state != State::kRemoving &&
+         (e->in_write || !shards_[e->disk].disk->out_of_use());
 }
 
 Status DiskCacheStore::Warm(const ObjectName& name, uint32_t digest) {
-  if (Cached(name)) return {};
-  if (options_.read_only) return {Code::kReadOnly, "the cache is opened for reading only"};
+  if (IsCached(name)) return {};
+  if (options_.read_only) return {Code::kReadOnly, "the disk cache is open read-only"};
   ASSIGN_OR_RETURN(auto bytes, inner_->ReadWhole(name, digest));
   const size_t size = bytes->size();
   return FillNow(name, {{std::move(bytes), 0, size}}, FileBytes(size));
@@ -603,28 +603,28 @@ bool DiskCacheStore::Evict(const ObjectName& name) {
     MutexLock lock(mu_);
     auto it = entries_.find(name);
     if (it == entries_.end() || it->second.state != State::kClean || options_.read_only) return false;
-    disk = shelves_[it->second.disk].disk.get();
-    Take(it);
-    touched_.erase(name);
-    std::erase(touched_order_, name);
+    disk = shards_[it->second.disk].disk.get();
+    EraseClean(it);
+    recent_misses_.erase(name);
+    std::erase(recent_miss_order_, name);
     ++stats_.evicted;
   }
-  disk->Note(disk->read().Delete(name));
+  disk->RecordResult(disk->read().Delete(name));
   return true;
 }
 
 DiskCacheStats DiskCacheStore::stats() const {
   MutexLock lock(mu_);
   DiskCacheStats s = stats_;
-  for (const CacheShard& shelf : shelves_) {
-    s.bytes += shelf.bytes;
-    s.disk_errors += shelf.disk->errors();
-    s.disks_out += shelf.disk->out();
+  for (const CacheShard& shard : shards_) {
+    s.bytes += shard.bytes;
+    s.disk_errors += shard.disk->errors();
+    s.disks_out += shard.disk->out_of_use();
   }
   s.objects = entries_.size();
   s.lost_objects = lost_.size();
-  s.waiting_objects = waiting_;
-  s.waiting_bytes = waiting_bytes_;
+  s.waiting_objects = pending_;
+  s.waiting_bytes = pending_bytes_;
   return s;
 }
 

@@ -1,5 +1,5 @@
-// What is particular to the disk cache: what is kept and dropped, disks that fail and fill up, write-back
-// over crashes. The contract of stores is held in object_store_test.cc.
+// Tests of the disk cache: caching and eviction, failing and full disks, and write-back across crashes.
+// object_store_test.cc tests the ObjectStore contract.
 #include "object/cache/disk_cache_store.h"
 
 #include <gtest/gtest.h>
@@ -9,7 +9,6 @@
 #include <thread>
 
 #include "base/log.h"
-#include "object/not_owner.h"
 #include "object/object_format.h"
 #include "test/support/eventually.h"
 #include "test/support/fault_object_store.h"
@@ -20,8 +19,8 @@ namespace {
 
 using test::SimDisk;
 
-ObjectName Name(uint64_t chunk) {
-  return {ObjectId(chunk), 0, 0, FsId(1), InodeId(77)};
+ObjectName Name(uint64_t object_id) {
+  return {ObjectId(object_id), 0, 0, FsId(1), InodeId(77)};
 }
 std::string Bytes(size_t n, uint64_t seed) {
   std::mt19937_64 random(seed);
@@ -55,27 +54,28 @@ class DiskCacheTest : public testing::Test {
     Status s = TryOpen();
     ASSERT_TRUE(s.ok()) << s.ToString();
   }
-  uint32_t Put(uint64_t chunk, const std::string& bytes) {
-    auto digest = store_->Put(Name(chunk), One(bytes));
+  uint32_t Put(uint64_t object_id, const std::string& bytes) {
+    auto digest = store_->Put(Name(object_id), One(bytes));
     EXPECT_TRUE(digest) << digest.error().ToString();
     return digest.value_or(0);
   }
-  Result<std::string> Read(uint64_t chunk, uint32_t digest, uint64_t offset, size_t n) {
+  Result<std::string> Read(uint64_t object_id, uint32_t digest, uint64_t offset, size_t n) {
     std::string out(n, '?');
-    RETURN_IF_ERROR(store_->Read(Name(chunk), digest, offset, out.data(), n));
+    RETURN_IF_ERROR(store_->Read(Name(object_id), digest, offset, out.data(), n));
     return out;
   }
-  std::set<uint64_t> Inside() {  // what the store itself has
-    std::set<uint64_t> chunks;
-    EXPECT_TRUE(
-        base_->List(ObjectId(0), [&](const ObjectName& n) { return chunks.insert(n.chunk.value).second; })
-            .ok());
-    return chunks;
+  std::set<uint64_t> IdsInStore() {  // The ids of the objects in the underlying store.
+    std::set<uint64_t> object_ids;
+    EXPECT_TRUE(base_
+                    ->List(ObjectId(0),
+                           [&](const ObjectName& n) { return object_ids.insert(n.object_id.value).second; })
+                    .ok());
+    return object_ids;
   }
-  std::string PathOf(uint64_t chunk, const char* where = "read") {
-    return std::string("/cache/uuid/") + where + "/" + DirectoryStorePath(Name(chunk));
+  std::string PathOf(uint64_t object_id, const char* where = "read") {
+    return std::string("/cache/uuid/") + where + "/" + DirectoryStorePath(Name(object_id));
   }
-  void Away(bool away) {
+  void SetOutage(bool away) {
     inner_->SetFaults(away ? test::ObjectFaults{.put_fails = 1, .read_fails = 1, .delete_fails = 1}
                            : test::ObjectFaults{});
   }
@@ -87,9 +87,9 @@ class DiskCacheTest : public testing::Test {
   std::unique_ptr<DiskCacheStore> store_;
 };
 
-// ---- deleting
+// ---- Deletion
 
-TEST_F(DiskCacheTest, UploadSetsAnObjectAsideWhenItsNameIsTaken) {
+TEST_F(DiskCacheTest, UploadQuarantinesObjectWhenItsNameIsTaken) {
   const auto theirs = base_->Put(Name(1), One("theirs"));
   ASSERT_TRUE(theirs);
   options_.writeback = true;
@@ -103,24 +103,23 @@ TEST_F(DiskCacheTest, UploadSetsAnObjectAsideWhenItsNameIsTaken) {
 TEST_F(DiskCacheTest, StopsAcceptingAndDrainingWhenTheStoreHasAnotherOwner) {
   options_.writeback = true;
   Open();
-  inner_->SetFaults(
-      {.put_fails = 1, .code = Code::kReadOnly, .message = NotOwnerError("fs", "s3://b").message()});
+  inner_->SetFaults({.put_fails = 1, .code = Code::kNotOwner});
   Put(1, "waits");
   EXPECT_EQ(store_->Drain({}).code(), Code::kInterrupted);
   const auto refused = store_->Put(Name(2), One("refused"));
   ASSERT_FALSE(refused);
-  EXPECT_EQ(refused.error().code(), Code::kReadOnly);
+  EXPECT_EQ(refused.error().code(), Code::kNotOwner);
   inner_->SetFaults({});
-  EXPECT_TRUE(test::Eventually([&] { return Inside() == std::set<uint64_t>{1}; }));
+  EXPECT_TRUE(test::Eventually([&] { return IdsInStore() == std::set<uint64_t>{1}; }));
 }
 
-TEST_F(DiskCacheTest, AnUploadThatTakesLongHoldsUpNoDeletion) {
+TEST_F(DiskCacheTest, SlowUploadDoesNotBlockOtherDeletions) {
   options_.writeback = true;
   options_.upload_threads = 1;
   Open();
   inner_->HoldPuts(true);
-  for (uint64_t chunk = 1; chunk <= 3; ++chunk) Put(chunk, Bytes(1000, 1));
-  inner_->AwaitBlockedPuts(1);  // the first
+  for (uint64_t object_id = 1; object_id <= 3; ++object_id) Put(object_id, Bytes(1000, 1));
+  inner_->AwaitBlockedPuts(1);  // The first object.
   const std::vector<ObjectName> all = {Name(1), Name(2), Name(3)};
   Status s = store_->DeleteMany(all);
   EXPECT_EQ(s.code(), Code::kBusy) << s.ToString();
@@ -128,12 +127,12 @@ TEST_F(DiskCacheTest, AnUploadThatTakesLongHoldsUpNoDeletion) {
   EXPECT_FALSE(disk_.Files().contains(PathOf(2, "write")));
   inner_->HoldPuts(false);
   ASSERT_TRUE(store_->Drain(nullptr).ok());
-  EXPECT_EQ(Inside(), std::set<uint64_t>{1});
+  EXPECT_EQ(IdsInStore(), std::set<uint64_t>{1});
   EXPECT_TRUE(store_->DeleteMany(all).ok());
-  EXPECT_EQ(Inside(), std::set<uint64_t>{});
+  EXPECT_EQ(IdsInStore(), std::set<uint64_t>{});
 }
 
-TEST_F(DiskCacheTest, AFullStoreIsAskedToDelete) {
+TEST_F(DiskCacheTest, DeleteReachesFullStore) {
   options_.writeback = true;
   Open();
   Put(1, "old");
@@ -142,35 +141,35 @@ TEST_F(DiskCacheTest, AFullStoreIsAskedToDelete) {
   Put(2, "new");
   ASSERT_TRUE(test::Eventually([&] { return store_->stats().upload_failures > 5; }));
   EXPECT_TRUE(store_->Delete(Name(1)).ok());
-  EXPECT_EQ(Inside(), std::set<uint64_t>{});
+  EXPECT_EQ(IdsInStore(), std::set<uint64_t>{});
 }
 
-TEST_F(DiskCacheTest, AStoreThatIsKnownToBeAwayIsNotAskedToDelete) {
+TEST_F(DiskCacheTest, DeleteSkipsUnreachableStore) {
   options_.writeback = true;
   Open();
   const uint32_t digest = Put(1, "uploaded");
   ASSERT_TRUE(store_->Drain(nullptr).ok());
-  Away(true);
+  SetOutage(true);
   Put(2, "waits");
   while (store_->stats().upload_failures < 5) std::this_thread::yield();
   EXPECT_EQ(store_->Delete(Name(1)).code(), Code::kUnavailable);
-  EXPECT_FALSE(store_->Cached(Name(1)));
-  EXPECT_EQ(Inside(), std::set<uint64_t>{1});
-  Away(false);
+  EXPECT_FALSE(store_->IsCached(Name(1)));
+  EXPECT_EQ(IdsInStore(), std::set<uint64_t>{1});
+  SetOutage(false);
   ASSERT_TRUE(store_->Drain(nullptr).ok());
   EXPECT_TRUE(store_->Delete(Name(1)).ok());
-  EXPECT_EQ(Inside(), std::set<uint64_t>{2});
+  EXPECT_EQ(IdsInStore(), std::set<uint64_t>{2});
   EXPECT_EQ(Read(1, digest, 0, 1).error().code(), Code::kNotFound);
 }
 
-// ---- reading
+// ---- Reads
 
-TEST_F(DiskCacheTest, WhatWasPutOrReadWholeIsReadFromTheDisk) {
+TEST_F(DiskCacheTest, WrittenAndFullyReadObjectsAreCached) {
   Open();
   const std::string a = Bytes(300'000, 1), b = Bytes(50'000, 2);
   const uint32_t da = Put(1, a);
   auto db = base_->Put(Name(2), One(b));
-  EXPECT_EQ(*Read(2, *db, 0, b.size()), b);  // the whole object, as its digest tells
+  EXPECT_EQ(*Read(2, *db, 0, b.size()), b);  // The digest shows that this is the whole object.
   store_->AwaitFills();
   const auto reads = inner_->reads();
   EXPECT_EQ(*Read(1, da, 12'345, 70'000), a.substr(12'345, 70'000));
@@ -180,21 +179,22 @@ TEST_F(DiskCacheTest, WhatWasPutOrReadWholeIsReadFromTheDisk) {
   EXPECT_EQ(store_->stats().misses, 1u);
 }
 
-TEST_F(DiskCacheTest, ASmallReadFillsAtItsSecondTouchOnly) {
+TEST_F(DiskCacheTest, SmallReadCachesObjectOnSecondMiss) {
   Open();
   const std::string bytes = Bytes(2 << 20, 1);
   auto digest = base_->Put(Name(1), One(bytes));
   EXPECT_EQ(*Read(1, *digest, 500'000, 4096), bytes.substr(500'000, 4096));
   store_->AwaitFills();
-  EXPECT_FALSE(store_->Cached(Name(1)));
+  EXPECT_FALSE(store_->IsCached(Name(1)));
   EXPECT_EQ(inner_->read_bytes(), 4096u);
   EXPECT_EQ(*Read(1, *digest, 900'000, 4096), bytes.substr(900'000, 4096));
   store_->AwaitFills();
-  EXPECT_TRUE(store_->Cached(Name(1)));
+  EXPECT_TRUE(store_->IsCached(Name(1)));
   auto other = base_->Put(Name(2), One(bytes));
-  EXPECT_EQ(*Read(2, *other, 4096, 1 << 20), bytes.substr(4096, 1 << 20));  // a large part at once
+  EXPECT_EQ(*Read(2, *other, 4096, 1 << 20),
+            bytes.substr(4096, 1 << 20));  // A large read caches the object on the first miss.
   store_->AwaitFills();
-  EXPECT_TRUE(store_->Cached(Name(2)));
+  EXPECT_TRUE(store_->IsCached(Name(2)));
 }
 
 TEST_F(DiskCacheTest, ReadersOfOneObjectShareTheRead) {
@@ -212,10 +212,10 @@ TEST_F(DiskCacheTest, ReadersOfOneObjectShareTheRead) {
   inner_->HoldReads(false);
   for (auto& reader : readers) reader.join();
   EXPECT_EQ(right, 4);
-  EXPECT_LE(inner_->reads(), 2u) << "one reader may come when the read is just over";
+  EXPECT_LE(inner_->reads(), 2u) << "one reader may arrive just after the shared read";
 }
 
-TEST_F(DiskCacheTest, EvictsTheLeastRecentlyUsedAlsoAfterARestart) {
+TEST_F(DiskCacheTest, EvictsLeastRecentlyUsedAcrossRestart) {
   options_.size_bytes = 500'000;
   Open();
   std::vector<uint32_t> digests{0};
@@ -223,17 +223,17 @@ TEST_F(DiskCacheTest, EvictsTheLeastRecentlyUsedAlsoAfterARestart) {
     digests.push_back(Put(i, Bytes(100'000, i)));
     store_->AwaitFills();
   }
-  ASSERT_TRUE(Read(1, digests[1], 0, 10));  // now the second is the oldest
+  ASSERT_TRUE(Read(1, digests[1], 0, 10));  // Object 2 is now the least recently used.
   store_->SaveOrder();
   Open();
-  EXPECT_TRUE(store_->Cached(Name(1)) && store_->Cached(Name(2)));
+  EXPECT_TRUE(store_->IsCached(Name(1)) && store_->IsCached(Name(2)));
   for (uint64_t i = 5; i <= 6; ++i) {
     Put(i, Bytes(100'000, i));
     store_->AwaitFills();
   }
-  EXPECT_TRUE(store_->Cached(Name(1)));
-  EXPECT_FALSE(store_->Cached(Name(2)));
-  EXPECT_TRUE(store_->Cached(Name(6)));
+  EXPECT_TRUE(store_->IsCached(Name(1)));
+  EXPECT_FALSE(store_->IsCached(Name(2)));
+  EXPECT_TRUE(store_->IsCached(Name(6)));
   EXPECT_LE(store_->stats().bytes, options_.size_bytes);
   EXPECT_LE(disk_.used_bytes(), options_.size_bytes + 10'000);
 }
@@ -258,10 +258,10 @@ TEST_F(DiskCacheTest, DamagedAndForeignFilesAreDropped) {
   EXPECT_FALSE(disk_.Files().contains("/cache/uuid/read/0/readme"));
   store_->AwaitFills();
   inner_->SetFaults({.read_fails = 1});
-  EXPECT_EQ(*Read(1, da, 0, a.size()), a) << "fetched and kept again";
+  EXPECT_EQ(*Read(1, da, 0, a.size()), a) << "the object must be cached again";
 }
 
-TEST_F(DiskCacheTest, ADiskThatFailsIsTakenOutOfUse) {
+TEST_F(DiskCacheTest, FailingDiskIsTakenOutOfUse) {
   options_.dirs = {"/cache", "/other"};
   Open();
   std::map<uint64_t, uint32_t> digests;
@@ -273,11 +273,11 @@ TEST_F(DiskCacheTest, ADiskThatFailsIsTakenOutOfUse) {
   EXPECT_EQ(store_->stats().disks_out, 2u);
   const auto tried = disk_.count(SimDisk::Op::kRead);
   for (auto [i, digest] : digests) EXPECT_EQ(*Read(i, digest, 5, 100), Bytes(10'000, i).substr(5, 100));
-  EXPECT_EQ(disk_.count(SimDisk::Op::kRead), tried) << "asked again";
+  EXPECT_EQ(disk_.count(SimDisk::Op::kRead), tried) << "a disk that is out of use was read";
   EXPECT_EQ(Put(21, "x"), *base_->Put(Name(99), One("x")));
 }
 
-TEST_F(DiskCacheTest, AFullDiskCostsNothingButSpeed) {
+TEST_F(DiskCacheTest, FullDiskCausesNoErrors) {
   disk_.SetCapacity(150'000);
   Open();
   std::map<uint64_t, uint32_t> digests;
@@ -287,10 +287,10 @@ TEST_F(DiskCacheTest, AFullDiskCostsNothingButSpeed) {
   }
   for (auto [i, digest] : digests) EXPECT_EQ(*Read(i, digest, 0, 60'000), Bytes(60'000, i));
   EXPECT_EQ(store_->stats().disks_out, 0u);
-  EXPECT_GT(store_->stats().fills, 2u) << "room is made by evicting";
+  EXPECT_GT(store_->stats().fills, 2u) << "eviction must make space";
 }
 
-TEST_F(DiskCacheTest, WhatADiskOutOfUseHadGoesToAnother) {
+TEST_F(DiskCacheTest, ObjectsOfFailedDiskAreCachedOnAnother) {
   options_.dirs = {"/cache", "/other"};
   Open();
   const uint32_t digest = Put(1, Bytes(10'000, 1));
@@ -299,10 +299,10 @@ TEST_F(DiskCacheTest, WhatADiskOutOfUseHadGoesToAnother) {
   while (store_->stats().disks_out == 0) ASSERT_TRUE(Read(1, digest, 5, 100));
   store_->AwaitFills();
   EXPECT_TRUE(store_->Warm(Name(1), digest).ok());
-  EXPECT_TRUE(store_->Cached(Name(1)));
+  EXPECT_TRUE(store_->IsCached(Name(1)));
 }
 
-TEST_F(DiskCacheTest, WhatCannotBeKeptIsNotFetchedWhole) {
+TEST_F(DiskCacheTest, UncacheableObjectIsNotFetchedWhole) {
   options_.size_bytes = 1000;
   Open();
   const uint32_t digest = Put(1, Bytes(1 << 20, 1));
@@ -311,7 +311,7 @@ TEST_F(DiskCacheTest, WhatCannotBeKeptIsNotFetchedWhole) {
   EXPECT_LT(inner_->read_bytes(), 2u << 20);
 }
 
-TEST_F(DiskCacheTest, LeavesOthersTheirShareOfTheDisk) {
+TEST_F(DiskCacheTest, RespectsFreeSpaceRatio) {
   disk_.SetCapacity(1'000'000);
   options_.free_space_ratio = 0.5;
   Open();
@@ -323,7 +323,7 @@ TEST_F(DiskCacheTest, LeavesOthersTheirShareOfTheDisk) {
   EXPECT_GE(store_->stats().objects, 4u);
 }
 
-TEST_F(DiskCacheTest, OneProcessAtATimeAndOneFileSystemPerSubdirectory) {
+TEST_F(DiskCacheTest, DirectoryIsLockedPerFileSystem) {
   Open();
   auto second = DiskCacheStore::Open(disk_, MakeMemoryObjectStore(), options_);
   ASSERT_FALSE(second);
@@ -337,32 +337,32 @@ TEST_F(DiskCacheTest, WarmsUpAndEvictsOnRequest) {
   Open();
   const std::string bytes = Bytes(100'000, 1);
   auto digest = base_->Put(Name(1), One(bytes));
-  EXPECT_FALSE(store_->Cached(Name(1)));
+  EXPECT_FALSE(store_->IsCached(Name(1)));
   ASSERT_TRUE(store_->Warm(Name(1), *digest).ok());
-  EXPECT_TRUE(store_->Cached(Name(1)));
+  EXPECT_TRUE(store_->IsCached(Name(1)));
   const auto reads = inner_->reads();
   ASSERT_TRUE(store_->Warm(Name(1), *digest).ok());
   EXPECT_EQ(*Read(1, *digest, 7, 70'000), bytes.substr(7, 70'000));
   EXPECT_EQ(inner_->reads(), reads);
   EXPECT_TRUE(store_->Evict(Name(1)));
-  EXPECT_FALSE(store_->Cached(Name(1)));
+  EXPECT_FALSE(store_->IsCached(Name(1)));
   EXPECT_FALSE(disk_.Files().contains(PathOf(1)));
   EXPECT_EQ(store_->Warm(Name(2), 0).code(), Code::kNotFound);
 }
 
-// ---- write-back
+// ---- Write-back
 
 class WritebackTest : public DiskCacheTest {
  protected:
   WritebackTest() { options_.writeback = true; }
-  // Without a clean end; what was not synced is lost.
+  // Discards everything that was not synced, by default.
   void Crash(uint64_t seed = 1, SimDisk::Keep keep = SimDisk::Keep::kNothing) {
     store_.reset();
     disk_.Crash(seed, keep);
   }
 };
 
-TEST_F(WritebackTest, PutsWaitOnTheDiskAndAreUploaded) {
+TEST_F(WritebackTest, PendingObjectIsReadableAndUploaded) {
   Open();
   inner_->HoldPuts(true);
   const std::string bytes = Bytes(100'000, 1);
@@ -372,7 +372,7 @@ TEST_F(WritebackTest, PutsWaitOnTheDiskAndAreUploaded) {
   EXPECT_GT(store_->stats().waiting_bytes, 100'000u);
   EXPECT_EQ(*Read(1, digest, 0, bytes.size()), bytes);
   EXPECT_EQ(*store_->Size(Name(1)), bytes.size());
-  EXPECT_TRUE(Inside().empty());
+  EXPECT_TRUE(IdsInStore().empty());
   std::vector<ObjectName> listed;
   ASSERT_TRUE(
       store_->List(ObjectId(0), [&](const auto& n) { return listed.push_back(n), true; }, nullptr).ok());
@@ -381,15 +381,15 @@ TEST_F(WritebackTest, PutsWaitOnTheDiskAndAreUploaded) {
   inner_->HoldPuts(false);
   ASSERT_TRUE(store_->Drain({}).ok());
   EXPECT_EQ(store_->stats().waiting_objects, 0u);
-  EXPECT_EQ(Inside(), std::set<uint64_t>{1});
+  EXPECT_EQ(IdsInStore(), std::set<uint64_t>{1});
   EXPECT_FALSE(disk_.Files().contains(PathOf(1, "write")));
   inner_->SetFaults({.read_fails = 1});
-  EXPECT_EQ(*Read(1, digest, 0, bytes.size()), bytes) << "it stays as read cache";
+  EXPECT_EQ(*Read(1, digest, 0, bytes.size()), bytes) << "it must stay in the read cache";
 }
 
-TEST_F(WritebackTest, TheStoreMayBeAwayForLong) {
+TEST_F(WritebackTest, UploadsResumeAfterLongOutage) {
   Open();
-  Away(true);
+  SetOutage(true);
   std::map<uint64_t, uint32_t> digests;
   for (uint64_t i = 1; i <= 30; ++i) digests[i] = Put(i, Bytes(5000, i));
   std::vector<ObjectName> names;
@@ -400,32 +400,32 @@ TEST_F(WritebackTest, TheStoreMayBeAwayForLong) {
   EXPECT_EQ(store_->Drain([&](uint64_t objects, uint64_t) { return objects == 30 && ++asked < 2; }).code(),
             Code::kInterrupted);
   for (auto [i, digest] : digests) EXPECT_EQ(*Read(i, digest, 0, 5000), Bytes(5000, i));
-  Away(false);
+  SetOutage(false);
   ASSERT_TRUE(store_->Drain({}).ok());
-  EXPECT_EQ(Inside().size(), 30u);
+  EXPECT_EQ(IdsInStore().size(), 30u);
 }
 
-TEST_F(WritebackTest, WhatWaitsAfterACrashIsUploadedByTheNext) {
+TEST_F(WritebackTest, PendingObjectsAreUploadedAfterCrash) {
   for (auto keep : {SimDisk::Keep::kNothing, SimDisk::Keep::kEverything, SimDisk::Keep::kSome}) {
     base_ = MakeMemoryObjectStore();
     Open();
-    Away(true);
+    SetOutage(true);
     const std::string bytes = Bytes(100'000, 1);
     const uint32_t digest = Put(1, bytes);
-    Put(5000, bytes);  // never synced
+    Put(5000, bytes);  // Never synced.
     ASSERT_TRUE(store_->Sync(std::vector{Name(1)}).ok());
     Crash(3, keep);
     Open();
     EXPECT_EQ(*Read(1, digest, 0, bytes.size()), bytes) << "before it is uploaded";
     ASSERT_TRUE(store_->Drain({}).ok());
-    EXPECT_TRUE(Inside().contains(1));
-    Inside().contains(5000) ? (void)store_->Delete(Name(5000)) : void();
+    EXPECT_TRUE(IdsInStore().contains(1));
+    IdsInStore().contains(5000) ? (void)store_->Delete(Name(5000)) : void();
     ASSERT_TRUE(store_->Delete(Name(1)).ok());
-    EXPECT_FALSE(Inside().contains(1));
+    EXPECT_FALSE(IdsInStore().contains(1));
   }
 }
 
-TEST_F(WritebackTest, RoundsAreOverWhenWhatWaitedIsUploaded) {
+TEST_F(WritebackTest, RoundAdvancesWhenItsObjectsAreUploaded) {
   int announced = 0, forgotten = 0;
   options_.before_writeback = [&] { return ++announced, Status(); };
   auto forget = [&] { return ++forgotten, Status(); };
@@ -433,47 +433,46 @@ TEST_F(WritebackTest, RoundsAreOverWhenWhatWaitedIsUploaded) {
   Open();
   Put(1, "one");
   ASSERT_TRUE(store_->Sync(std::vector{Name(1)}).ok());
-  EXPECT_TRUE(*store_->PassRound()) << "nothing waited when the first began";
-  EXPECT_FALSE(*store_->PassRound());
+  EXPECT_TRUE(*store_->AdvanceUploadRound()) << "nothing was pending when the first round began";
+  EXPECT_FALSE(*store_->AdvanceUploadRound());
   EXPECT_EQ(store_->EndWriteback(forget).code(), Code::kBusy);
   Crash();
   Open();
-  EXPECT_FALSE(*store_->PassRound()) << "what the last process left has waited since";
+  EXPECT_FALSE(*store_->AdvanceUploadRound()) << "the previous process left a pending upload";
   store_.reset();
   options_.upload_threads = 2;
   Open();
   ASSERT_TRUE(store_->Drain({}).ok());
-  Away(true);
+  SetOutage(true);
   Put(2, "two");
-  EXPECT_TRUE(*store_->PassRound()) << "the first is uploaded; the second came later";
-  EXPECT_FALSE(*store_->PassRound());
-  Away(false);
+  EXPECT_TRUE(*store_->AdvanceUploadRound()) << "the first is uploaded; the second came later";
+  EXPECT_FALSE(*store_->AdvanceUploadRound());
+  SetOutage(false);
   ASSERT_TRUE(store_->Drain({}).ok());
-  EXPECT_TRUE(*store_->PassRound());
+  EXPECT_TRUE(*store_->AdvanceUploadRound());
   EXPECT_EQ(announced, 2) << "once by each process";
   EXPECT_TRUE(store_->EndWriteback(forget).ok());
   EXPECT_EQ(forgotten, 1);
   Put(3, "three");
-  EXPECT_EQ(announced, 3) << "it is said anew";
+  EXPECT_EQ(announced, 3) << "before_writeback must be called again";
 }
 
 TEST_F(WritebackTest, DeletingCancelsTheUpload) {
   Open();
-  Away(true);
+  SetOutage(true);
   Put(1, "one");
   ASSERT_TRUE(store_->Sync(std::vector{Name(1)}).ok());
   while (store_->stats().upload_failures == 0) std::this_thread::yield();
-  EXPECT_FALSE(store_->Delete(Name(1)).ok())
-      << "an attempt may have stored it, and the store does not answer";
+  EXPECT_FALSE(store_->Delete(Name(1)).ok()) << "an attempt may have stored it, and the store is unreachable";
   EXPECT_EQ(store_->stats().waiting_objects, 0u);
   Crash();
   Open();
   EXPECT_EQ(store_->stats().waiting_objects, 0u) << "it does not come back";
   EXPECT_TRUE(store_->Delete(Name(1)).ok());
-  EXPECT_TRUE(Inside().empty());
+  EXPECT_TRUE(IdsInStore().empty());
 }
 
-TEST_F(WritebackTest, DeletingWaitsForTheUploadUnderWay) {
+TEST_F(WritebackTest, DeleteWaitsForUploadInFlight) {
   Open();
   inner_->HoldPuts(true);
   Put(1, "one");
@@ -481,91 +480,91 @@ TEST_F(WritebackTest, DeletingWaitsForTheUploadUnderWay) {
   std::thread deleter([&] { EXPECT_TRUE(store_->Delete(Name(1)).ok()); });
   inner_->HoldPuts(false);
   deleter.join();
-  EXPECT_TRUE(Inside().empty());
+  EXPECT_TRUE(IdsInStore().empty());
   EXPECT_EQ(store_->stats().objects, 0u);
   EXPECT_EQ(store_->stats().bytes, 0u);
 }
 
-TEST_F(WritebackTest, AnUploadedAndDeletedObjectDoesNotComeBackWithACrash) {
+TEST_F(WritebackTest, CrashDoesNotResurrectDeletedObject) {
   Open();
-  inner_->HoldPuts(true);  // its name in write/ shall be durable before it goes
+  inner_->HoldPuts(true);  // Its file in write/ must be durable before it is removed.
   Put(1, "one");
   ASSERT_TRUE(store_->Sync(std::vector{Name(1)}).ok());
   inner_->HoldPuts(false);
-  while (store_->stats().waiting_objects > 0) std::this_thread::yield();  // not Drain: it syncs
+  while (store_->stats().waiting_objects > 0) std::this_thread::yield();  // Drain would sync the removal.
   ASSERT_TRUE(store_->Delete(Name(1)).ok());
   Crash();
   Open();
   ASSERT_TRUE(store_->Drain({}).ok());
-  EXPECT_TRUE(Inside().empty());
+  EXPECT_TRUE(IdsInStore().empty());
 }
 
-// Canary for the test above: without the sync of the directory it would.
-TEST_F(WritebackTest, CanaryARemovalIsUndoneByACrash) {
+// Shows that the test above fails if the directory is not synced.
+TEST_F(WritebackTest, CrashTestDetectsUnsyncedRemoval) {
   Open();
-  inner_->HoldPuts(true);  // its name in write/ shall be durable before it goes
+  inner_->HoldPuts(true);  // Its file in write/ must be durable before it is removed.
   Put(1, "one");
   ASSERT_TRUE(store_->Sync(std::vector{Name(1)}).ok());
   inner_->HoldPuts(false);
   while (store_->stats().waiting_objects > 0) std::this_thread::yield();
-  disk_.SetSyncsAreLies(true);
+  disk_.SetIgnoreSyncs(true);
   ASSERT_TRUE(store_->Delete(Name(1)).ok());
   Crash();
-  disk_.SetSyncsAreLies(false);
+  disk_.SetIgnoreSyncs(false);
   Open();
   ASSERT_TRUE(store_->Drain({}).ok());
-  EXPECT_EQ(Inside(), std::set<uint64_t>{1});
+  EXPECT_EQ(IdsInStore(), std::set<uint64_t>{1});
 }
 
-TEST_F(WritebackTest, WhatDoesNotFitGoesToTheStore) {
+TEST_F(WritebackTest, PutWritesThroughWhenCacheIsFull) {
   options_.size_bytes = 250'000;
   Open();
   inner_->HoldPuts(true);
   Put(1, Bytes(100'000, 1));
   Put(2, Bytes(100'000, 2));
   std::thread third([&] { Put(3, Bytes(100'000, 3)); });
-  inner_->AwaitBlockedPuts(3);  // two uploads, and the third Put itself
+  inner_->AwaitBlockedPuts(3);  // Two uploads, and the third Put itself.
   inner_->HoldPuts(false);
   third.join();
   EXPECT_EQ(store_->stats().put_through, 1u);
   ASSERT_TRUE(store_->Sync(std::vector{Name(3), Name(1)}).ok());
   ASSERT_TRUE(store_->Drain({}).ok());
-  EXPECT_EQ(Inside().size(), 3u);
+  EXPECT_EQ(IdsInStore().size(), 3u);
 }
 
-TEST_F(WritebackTest, AFullDiskGoesToTheStore) {
+TEST_F(WritebackTest, PutWritesThroughWhenDiskIsFull) {
   disk_.SetCapacity(150'000);
   Open();
   inner_->HoldPuts(true);
   const uint32_t one = Put(1, Bytes(100'000, 1));
   inner_->AwaitBlockedPuts(1);
   inner_->HoldPuts(false);
-  Away(false);
+  SetOutage(false);
   const uint32_t two = Put(2, Bytes(100'000, 2));
   ASSERT_TRUE(store_->Drain({}).ok());
   EXPECT_EQ(*Read(1, one, 0, 100'000), Bytes(100'000, 1));
   EXPECT_EQ(*Read(2, two, 0, 100'000), Bytes(100'000, 2));
 }
 
-TEST_F(WritebackTest, NothingWaitsUntilThatIsNoted) {
+TEST_F(WritebackTest, PutWritesThroughUntilBeforeWritebackSucceeds) {
   int noted = 0;
   bool fails = true;
   options_.before_writeback = [&]() -> Status { return ++noted, fails ? Status(Code::kIo, "no") : Status(); };
   Open();
   EXPECT_EQ(noted, 0);
   Put(1, "one");
-  EXPECT_EQ(Inside(), std::set<uint64_t>{1}) << "it went to the store";
+  EXPECT_EQ(IdsInStore(), std::set<uint64_t>{1}) << "it went to the store";
   fails = false;
-  Away(true);
+  SetOutage(true);
   Put(2, "two");
   Put(3, "three");
   EXPECT_EQ(noted, 2);
   EXPECT_EQ(store_->stats().waiting_objects, 2u);
 }
 
-TEST_F(WritebackTest, TornAndDamagedFiles) {
+TEST_F(WritebackTest, TornAndDamagedFilesAreNotUploaded) {
   Open();
-  Away(true);
+  SetOutage(true);
   const std::string bytes = Bytes(50'000, 1);
   const uint32_t digest = Put(1, bytes);
   Put(2, bytes);
@@ -576,19 +575,19 @@ TEST_F(WritebackTest, TornAndDamagedFiles) {
   disk_.SetContent(PathOf(2, "write"), content.substr(0, 30'000));
   options_.upload_threads = 0;
   Open();
-  EXPECT_EQ(store_->stats().waiting_objects, 1u) << "a half-written one was promised to nobody";
+  EXPECT_EQ(store_->stats().waiting_objects, 1u) << "the incomplete file must be discarded";
   EXPECT_EQ(*Read(1, digest, 0, 4096), bytes.substr(0, 4096));
   EXPECT_EQ(Read(1, digest, 20'000, 100).error().code(), Code::kCorrupt);
   options_.upload_threads = 1;
   Open();
   ASSERT_TRUE(store_->Drain({}).ok());
-  EXPECT_TRUE(Inside().empty()) << "wrong bytes are not uploaded";
+  EXPECT_TRUE(IdsInStore().empty()) << "wrong bytes are not uploaded";
   EXPECT_TRUE(disk_.Files().contains("/cache/uuid/damaged/1_0_0_1_77"));
 }
 
-TEST_F(WritebackTest, ADamagedFooterIsMended) {
+TEST_F(WritebackTest, DamagedFooterIsRepaired) {
   Open();
-  Away(true);
+  SetOutage(true);
   const std::string bytes = Bytes(50'000, 1);
   const uint32_t digest = Put(1, bytes);
   store_.reset();
@@ -602,108 +601,108 @@ TEST_F(WritebackTest, ADamagedFooterIsMended) {
   Open();
   ASSERT_TRUE(store_->Drain({}).ok());
   EXPECT_EQ(*Read(1, digest, 0, 50'000), bytes);
-  EXPECT_EQ(Inside().size(), 1u);
+  EXPECT_EQ(IdsInStore().size(), 1u);
 }
 
-// It stays on a disk that takes no changes any more; the store has it, and syncing it does not need the disk.
-TEST_F(WritebackTest, WhatIsStoredNeedsTheDiskNoMore) {
+// The file stays on a read-only disk, but the store has the object.
+TEST_F(WritebackTest, SyncOfUploadedObjectDoesNotNeedDisk) {
   Open();
   disk_.FailNth(SimDisk::Op::kRemove, 1, Code::kReadOnly, 1'000'000);
   Put(1, Bytes(50'000, 1));
   while (store_->stats().upload_failures == 0) std::this_thread::yield();
   disk_.FailNth(SimDisk::Op::kSync, 1, Code::kIo, 1'000'000);
   EXPECT_TRUE(store_->Sync(std::vector{Name(1)}).ok());
-  EXPECT_EQ(Inside().size(), 1u);
+  EXPECT_EQ(IdsInStore().size(), 1u);
 }
 
-// A disk that has become read-only says nothing of the store.
-TEST_F(WritebackTest, ADiskThatLetsGoOfNothingHoldsUpNobody) {
+// kReadOnly from a cache disk must not be treated as a failure of the store.
+TEST_F(WritebackTest, ReadOnlyDiskDoesNotBlockUploads) {
   Open();
   disk_.FailNth(SimDisk::Op::kRemove, 1, Code::kReadOnly, 1'000'000);
   for (uint64_t i = 1; i <= 20; ++i) Put(i, Bytes(5000, i));
   EXPECT_TRUE(store_->Drain({}).ok());
-  EXPECT_EQ(Inside().size(), 20u);
-  EXPECT_GT(store_->stats().waiting_objects, 0u) << "whoever counts them sees them";
+  EXPECT_EQ(IdsInStore().size(), 20u);
+  EXPECT_GT(store_->stats().waiting_objects, 0u) << "files that cannot be removed are still counted";
   disk_.ClearFaults();
   ASSERT_TRUE(store_->Drain({}).ok());
   while (store_->stats().waiting_objects > 0) std::this_thread::yield();
 }
 
-TEST_F(WritebackTest, WhatIsLostIsSaidOnceAndHoldsUpNobody) {
+TEST_F(WritebackTest, LostObjectIsReportedOnce) {
   Open();
-  Away(true);
+  SetOutage(true);
   Put(1, "one");
   Put(2, "two");
   disk_.SetContent(PathOf(1, "write"), "eno");
-  Away(false);
+  SetOutage(false);
   ASSERT_TRUE(store_->Drain({}).ok());
   const std::vector both{Name(1), Name(2)};
   EXPECT_EQ(store_->Sync(both).code(), Code::kIo);
   EXPECT_TRUE(store_->Sync(both).ok());
-  EXPECT_EQ(Inside(), std::set<uint64_t>{2});
+  EXPECT_EQ(IdsInStore(), std::set<uint64_t>{2});
 }
 
-TEST_F(WritebackTest, WhatCannotBeReadIsPutAsideInTheEnd) {
+TEST_F(WritebackTest, UnreadableObjectIsEventuallyQuarantined) {
   options_.min_backoff = std::chrono::microseconds(10);
   Open();
-  Away(true);
+  SetOutage(true);
   Put(1, "one");
   disk_.FailNth(SimDisk::Op::kRead, 1, Code::kIo, 1'000'000);
-  Away(false);
+  SetOutage(false);
   ASSERT_TRUE(store_->Drain({}).ok());
   EXPECT_TRUE(disk_.Files().contains("/cache/uuid/damaged/" + Name(1).ToString()));
 }
 
-TEST_F(WritebackTest, ADiskThatIsDeadCostsOnlyWhatWaitedThere) {
+TEST_F(WritebackTest, DeadDiskLosesOnlyItsPendingObjects) {
   options_.min_backoff = std::chrono::microseconds(10);
   Open();
   for (auto op : {SimDisk::Op::kRead, SimDisk::Op::kRename, SimDisk::Op::kRemove, SimDisk::Op::kSync})
     disk_.FailNth(op, 1, Code::kIo, uint64_t{1} << 40);
   Put(1, "one");
-  EXPECT_TRUE(store_->Drain({}).ok()) << "nothing more will come of it";
+  EXPECT_TRUE(store_->Drain({}).ok()) << "Drain must not wait for a lost object";
   EXPECT_EQ(store_->lost(), 1u);
   Put(2, "two");
   const std::vector both{Name(1), Name(2)};
   EXPECT_EQ(store_->Sync(both).code(), Code::kIo);
-  EXPECT_TRUE(store_->Sync(both).ok()) << "said once";
+  EXPECT_TRUE(store_->Sync(both).ok()) << "the loss is reported once";
   EXPECT_FALSE(store_->DeleteMany(both).ok());
-  EXPECT_EQ(Inside(), std::set<uint64_t>{}) << "the other one is deleted";
-  EXPECT_TRUE(store_->Sync(std::vector{Name(1)}).ok()) << "nor is it said again while it cannot be deleted";
+  EXPECT_EQ(IdsInStore(), std::set<uint64_t>{}) << "the other one is deleted";
+  EXPECT_TRUE(store_->Sync(std::vector{Name(1)}).ok()) << "a failed deletion must not repeat the report";
   disk_.ClearFaults();
   while (store_->stats().waiting_objects > 0) std::this_thread::yield();
-  EXPECT_EQ(Inside(), std::set<uint64_t>{1}) << "the disk has come back";
+  EXPECT_EQ(IdsInStore(), std::set<uint64_t>{1}) << "the disk has recovered";
   EXPECT_EQ(store_->lost(), 1u);
 }
 
 // Its file leaves write/ by a rename to damaged/, which a sync of write/ alone does not make durable.
-TEST_F(WritebackTest, AnObjectSetAsideAndDeletedDoesNotComeBackWithACrash) {
-  for (const uint64_t chunk : {1, 2}) {
-    SCOPED_TRACE(chunk);
+TEST_F(WritebackTest, CrashDoesNotResurrectQuarantinedObject) {
+  for (const uint64_t object_id : {1, 2}) {
+    SCOPED_TRACE(object_id);
     Open();
-    Away(true);
-    Put(chunk, Bytes(50'000, 1));
-    ASSERT_TRUE(store_->Sync(std::vector{Name(chunk)}).ok());
+    SetOutage(true);
+    Put(object_id, Bytes(50'000, 1));
+    ASSERT_TRUE(store_->Sync(std::vector{Name(object_id)}).ok());
     store_.reset();
-    auto content = disk_.Files().at(PathOf(chunk, "write"));
+    auto content = disk_.Files().at(PathOf(object_id, "write"));
     content[20'000] ^= 1;
-    disk_.SetContent(PathOf(chunk, "write"), content);
+    disk_.SetContent(PathOf(object_id, "write"), content);
     Open();
-    while (store_->stats().waiting_objects > 0) std::this_thread::yield();  // not Drain: it syncs
-    const std::string aside = "/cache/uuid/damaged/" + Name(chunk).ToString();
+    while (store_->stats().waiting_objects > 0) std::this_thread::yield();  // Drain would sync the removal.
+    const std::string aside = "/cache/uuid/damaged/" + Name(object_id).ToString();
     ASSERT_TRUE(disk_.Files().contains(aside));
-    if (chunk == 2) Open();  // a process that ended, and the next knows nothing of it
-    ASSERT_TRUE(store_->Delete(Name(chunk)).ok());
+    if (object_id == 2) Open();  // The new process does not know about the unsynced rename.
+    ASSERT_TRUE(store_->Delete(Name(object_id)).ok());
     Crash();
-    EXPECT_FALSE(disk_.Files().contains(PathOf(chunk, "write")));
-    EXPECT_TRUE(disk_.Files().contains(aside)) << "for people to look at";
+    EXPECT_FALSE(disk_.Files().contains(PathOf(object_id, "write")));
+    EXPECT_TRUE(disk_.Files().contains(aside)) << "the file must remain for inspection";
     Open();
     EXPECT_EQ(store_->stats().waiting_objects, 0u);
   }
 }
 
-TEST_F(WritebackTest, ReadOnlyShowsWhatWaitsAndChangesNothing) {
+TEST_F(WritebackTest, ReadOnlyCacheServesPendingObjectsAndChangesNothing) {
   Open();
-  Away(true);
+  SetOutage(true);
   const uint32_t digest = Put(1, "one");
   store_.reset();
   const auto before = disk_.Files();
@@ -720,12 +719,12 @@ TEST_F(WritebackTest, ReadOnlyShowsWhatWaitsAndChangesNothing) {
   EXPECT_EQ(disk_.Files(), before);
 }
 
-// ---- everything at once
+// ---- Model test
 
-// Random operations, a store that goes away and comes back, files that are damaged, and a power cut at a
-// random operation of the disk, again and again. Returns what was not as promised.
+// Runs rounds of random operations with store outages and damaged files. Each round ends in a power cut at a
+// random disk operation. If `lies`, the disk ignores syncs. Returns the violations that it found.
 std::vector<std::string> RunModel(uint64_t seed, bool lies, bool writeback) {
-  SetLogSink([](LogLevel, const std::string&) {});  // thousands of failures are no news here
+  SetLogSink([](LogLevel, const std::string&) {});  // Thousands of failures are expected.
   std::vector<std::string> wrong;
   std::mt19937_64 random(seed);
   auto chance = [&](uint32_t percent) { return random() % 100 < percent; };
@@ -772,23 +771,23 @@ std::vector<std::string> RunModel(uint64_t seed, bool lies, bool writeback) {
           live.empty() ? live.end() : std::next(live.begin(), static_cast<ptrdiff_t>(random() % live.size()));
       if (chance(35)) {
         Known k{.bytes = Bytes(1 + random() % 20'000, random())};
-        const uint64_t chunk = next += random() % 3000 + 1;
-        auto digest = store.Put(Name(chunk), One(k.bytes));
+        const uint64_t object_id = next += random() % 3000 + 1;
+        auto digest = store.Put(Name(object_id), One(k.bytes));
         if (digest) {
           k.digest = *digest;
-          live[chunk] = k;
-        } else if (store.Delete(Name(chunk)).ok()) {  // as the data layer does
-          deleted.insert(chunk);
+          live[object_id] = k;
+        } else if (store.Delete(Name(object_id)).ok()) {  // As the data layer does.
+          deleted.insert(object_id);
         }
       } else if (pick == live.end()) {
         continue;
       } else if (chance(25)) {
         std::vector<ObjectName> names;
-        for (auto& [chunk, k] : live) {
-          if (chance(50) && !k.maybe_gone) names.push_back(Name(chunk));
+        for (auto& [object_id, k] : live) {
+          if (chance(50) && !k.maybe_gone) names.push_back(Name(object_id));
         }
         if (store.Sync(names).ok()) {
-          for (const auto& name : names) live[name.chunk.value].synced = true;
+          for (const auto& name : names) live[name.object_id.value].synced = true;
         }
       } else if (chance(25)) {
         if (store.Delete(Name(pick->first)).ok()) {
@@ -812,9 +811,9 @@ std::vector<std::string> RunModel(uint64_t seed, bool lies, bool writeback) {
     if (opened) opened->reset();
     disk.SetHook({});
     disk.ClearFaults();
-    if (lies) disk.SetSyncsAreLies(true);
+    if (lies) disk.SetIgnoreSyncs(true);
     disk.Crash(random());
-    if (chance(50)) {  // damage of the read cache, where that is no link to what waits
+    if (chance(50)) {  // Damage files of the read cache, except links to pending uploads.
       for (const auto& [path, content] : disk.Files()) {
         if (path.find("/read/") == path.npos || content.empty() || !chance(10)) continue;
         std::string other = path;
@@ -825,68 +824,69 @@ std::vector<std::string> RunModel(uint64_t seed, bool lies, bool writeback) {
         disk.SetContent(path, damaged);
       }
     }
-    // Everything promised is there; what nobody knows is deleted, as a mount does.
+    // All synced objects must exist. Unreferenced ones are deleted, as a mount does.
     auto again = DiskCacheStore::Open(disk, std::make_unique<test::FaultObjectStore>(*base, 1), options);
     if (!again) return {"cannot be opened: " + again.error().ToString()};
     for (auto it = live.begin(); it != live.end();) {
-      const auto& [chunk, k] = *it;
+      const auto& [object_id, k] = *it;
       std::string out(k.bytes.size(), '?');
-      Status s = (*again)->Read(Name(chunk), k.digest, 0, out.data(), out.size());
-      if (s.ok() && out != k.bytes) wrong.push_back("wrong bytes of " + std::to_string(chunk));
+      Status s = (*again)->Read(Name(object_id), k.digest, 0, out.data(), out.size());
+      if (s.ok() && out != k.bytes) wrong.push_back("wrong bytes of " + std::to_string(object_id));
       if (!s.ok() && k.synced && !k.maybe_gone)
-        wrong.push_back("lost " + std::to_string(chunk) + ": " + s.ToString());
+        wrong.push_back("lost " + std::to_string(object_id) + ": " + s.ToString());
       it = s.ok() && k.synced && !k.maybe_gone ? std::next(it) : live.erase(it);
     }
     std::vector<ObjectName> unknown;
     (void)(*again)->List(
         ObjectId(0),
         [&](const ObjectName& n) {
-          if (!live.contains(n.chunk.value)) unknown.push_back(n);
-          if (deleted.contains(n.chunk.value)) wrong.push_back("came back: " + n.ToString());
+          if (!live.contains(n.object_id.value)) unknown.push_back(n);
+          if (deleted.contains(n.object_id.value)) wrong.push_back("came back: " + n.ToString());
           return true;
         },
         nullptr);
     if (!(*again)->DeleteMany(unknown).ok()) wrong.push_back("cannot delete");
-    for (const auto& n : unknown) deleted.insert(n.chunk.value);
+    for (const auto& n : unknown) deleted.insert(n.object_id.value);
     if (chance(50) && !(*again)->Drain({}).ok()) wrong.push_back("does not drain");
     if ((*again)->stats().waiting_objects == 0) {
-      std::set<uint64_t> inside;
-      (void)base->List(ObjectId(0), [&](const ObjectName& n) { return inside.insert(n.chunk.value).second; });
-      for (const auto& [chunk, k] : live) {
-        if (!inside.contains(chunk)) wrong.push_back("not uploaded: " + std::to_string(chunk));
+      std::set<uint64_t> in_store;
+      (void)base->List(ObjectId(0),
+                       [&](const ObjectName& n) { return in_store.insert(n.object_id.value).second; });
+      for (const auto& [object_id, k] : live) {
+        if (!in_store.contains(object_id)) wrong.push_back("not uploaded: " + std::to_string(object_id));
       }
-      if (inside.size() > live.size()) wrong.push_back("leaked objects");
+      if (in_store.size() > live.size()) wrong.push_back("leaked objects");
     }
-    for (auto& [chunk, k] : live) {
-      k.synced = (*again)->Sync(std::vector{Name(chunk)}).ok();
+    for (auto& [object_id, k] : live) {
+      k.synced = (*again)->Sync(std::vector{Name(object_id)}).ok();
     }
   }
   return wrong;
 }
 
-TEST(DiskCacheModel, WritebackWithCrashes) {
+TEST(DiskCacheModel, WritebackSurvivesCrashes) {
   for (uint64_t seed = 1; seed <= 60; ++seed) {
     auto wrong = RunModel(seed, false, true);
     ASSERT_TRUE(wrong.empty()) << "seed " << seed << ": " << wrong[0];
   }
 }
 
-TEST(DiskCacheModel, ReadCacheWithCrashes) {
+TEST(DiskCacheModel, ReadCacheSurvivesCrashes) {
   for (uint64_t seed = 1; seed <= 20; ++seed) {
     auto wrong = RunModel(seed, false, false);
     ASSERT_TRUE(wrong.empty()) << "seed " << seed << ": " << wrong[0];
   }
 }
 
-TEST(DiskCacheModel, CanaryDisksThatLieAreNoticed) {
+TEST(DiskCacheModel, DetectsDiskThatIgnoresSyncs) {
   size_t noticed = 0;
   for (uint64_t seed = 1; seed <= 10; ++seed) noticed += !RunModel(seed, true, true).empty();
   EXPECT_GT(noticed, 0u);
 }
 
-// ---- the order of use
+// ---- The LRU order file
 
-TEST(CacheOrder, RoundTripAndDamage) {
+TEST(CacheOrder, RoundTripsAndRejectsDamage) {
   std::vector<CachedObject> objects;
   for (uint64_t i = 1; i <= 50; ++i)
     objects.push_back({{ObjectId(i), 1, 2, FsId(3), InodeId(i * 7)}, i * 1000});

@@ -1,34 +1,27 @@
-// Writing through the disk cache: what waits on a disk, and its upload.
+// The write path of DiskCacheStore: Put, Sync, deletions and uploads.
 #include <algorithm>
 #include <map>
 #include <optional>
 #include <utility>
 
+#include "base/format.h"
 #include "base/limits.h"
 #include "base/log.h"
 #include "object/cache/disk_cache_store.h"
-#include "object/not_owner.h"
 #include "object/object_format.h"
 
 namespace curvefs::object {
-namespace {
 
-SteadyTime Now() {
-  return Clock::System().Steady();
-}
-
-}  // namespace
-
-// Whether objects may wait: it is noted outside that the store alone is not all. If so, the caller counts in
-// putting_ until it has tried.
-bool DiskCacheStore::MayWait() {
+// Returns true if the object may become pending, which requires that before_writeback has succeeded. The
+// caller must then decrement putting_ after its attempt.
+bool DiskCacheStore::BeginWriteback() {
   if (!options_.writeback || options_.read_only) return false;
   MutexLock lock(mark_mu_);
   if (!marked_) {
     Status s = options_.before_writeback ? options_.before_writeback() : Status();
     marked_ = s.ok();
     if (!marked_ && !mark_failure_logged_)
-      Log(LogLevel::kWarning, "write-back is not used, data go to the store at once: " + s.ToString());
+      LogWarning("failed to enable write-back; writing directly to the data store", {{"error", s}});
     mark_failure_logged_ = !marked_;
   }
   putting_ += marked_;
@@ -38,60 +31,58 @@ bool DiskCacheStore::MayWait() {
 Status DiskCacheStore::EndWriteback(const std::function<Status()>& forget) {
   MutexLock lock(mark_mu_);
   if (putting_ > 0 || stats().waiting_objects > 0) return Code::kBusy;
-  for (CacheShard& shelf : shelves_) RETURN_IF_ERROR(shelf.disk->SyncAllRemoved());
-  marked_ = false;  // whatever comes of it: noting it again does no harm
+  for (CacheShard& shard : shards_) RETURN_IF_ERROR(shard.disk->SyncAllRemoved());
+  marked_ = false;  // Even if `forget` fails, because calling before_writeback again is harmless.
   return forget();
 }
 
-Result<bool> DiskCacheStore::PassRound() {
+Result<bool> DiskCacheStore::AdvanceUploadRound() {
   uint64_t next;
   {
     MutexLock lock(mu_);
-    if (waiting_ > 0 && std::ranges::any_of(entries_, [&](const auto& e) CURVEFS_REQUIRES(mu_) {
+    if (pending_ > 0 && std::ranges::any_of(entries_, [&](const auto& e) CURVEFS_REQUIRES(mu_) {
           return e.second.state != State::kClean && e.second.round < round_;
         }))
       return false;
     next = round_ + 1;
   }
-  for (CacheShard& shelf : shelves_) RETURN_IF_ERROR(shelf.disk->SyncAllRemoved());
+  for (CacheShard& shard : shards_) RETURN_IF_ERROR(shard.disk->SyncAllRemoved());
   MutexLock lock(mu_);
   round_ = next;
   return true;
 }
 
 Result<uint32_t> DiskCacheStore::Put(const ObjectName& name, const BufferList& data) {
-  if (options_.read_only) return Fail(Code::kReadOnly, "the cache is opened for reading only");
+  if (options_.read_only) return Fail(Code::kReadOnly, "the disk cache is open read-only");
   const uint64_t size = TotalSize(data);
-  if (size > kMaxObjectData) {
-    return Fail(Code::kTooBig, "object " + name.ToString() + " is larger than a block");
-  }
+  if (size > kMaxObjectData) return Fail(ObjectTooLarge(name));
   bool write_through;
   {
     MutexLock lock(mu_);
     const Entry* known = Find(name);
     if (known != nullptr && known->state != State::kClean) {
       if (known->digest != MakeTrailer(data).digest) return Fail(NameConflict(name));
-      if (known->in_write && known->state != State::kLeaving && !lost_.contains(name)) return known->digest;
+      if (known->in_write && known->state != State::kRemoving && !lost_.contains(name)) return known->digest;
     }
     // Only the store can tell whether a cached name is still taken, or whether it accepts writes again.
-    write_through = known != nullptr || store_is_read_only_;
+    write_through = known != nullptr || ownership_lost_;
   }
   // The cached copy stays if the store refuses, so that the name remains known.
   std::optional<uint32_t> stored;
   if (write_through) {
     ASSIGN_OR_RETURN(stored, inner_->Put(name, data));
     MutexLock lock(mu_);
-    store_is_read_only_ = false;
+    ownership_lost_ = false;
   }
-  // A stale copy must not come back with a crash.
-  bool inside;
-  RETURN_IF_ERROR(DropLocal(name, SteadyTime::max(), &inside));
-  for (CacheShard& shelf : shelves_) RETURN_IF_ERROR(shelf.disk->SyncRemoved(std::span(&name, 1)));
+  // A crash must not bring back an outdated copy.
+  bool in_store;
+  RETURN_IF_ERROR(DropLocal(name, SteadyTime::max(), &in_store));
+  for (CacheShard& shard : shards_) RETURN_IF_ERROR(shard.disk->SyncRemoved(std::span(&name, 1)));
 
-  if (!stored && MayWait()) {
-    const int disk = ShelfFor(name);
+  if (!stored && BeginWriteback()) {
+    const int disk = ShardFor(name);
     Result<uint32_t> digest = Fail(Code::kUnavailable);
-    if (disk >= 0) digest = PutWaiting(name, data, static_cast<uint16_t>(disk));
+    if (disk >= 0) digest = PutPending(name, data, static_cast<uint16_t>(disk));
     {
       MutexLock lock(mark_mu_);
       --putting_;
@@ -103,45 +94,46 @@ Result<uint32_t> DiskCacheStore::Put(const ObjectName& name, const BufferList& d
   if (!stored) {
     ASSIGN_OR_RETURN(stored, inner_->Put(name, data));
   }
-  Enqueue(name, data, size + TrailerBytes(size));
+  EnqueueFill(name, data, size + TrailerBytes(size));
   return *stored;
 }
 
-// On failure the object is on no disk.
-Result<uint32_t> DiskCacheStore::PutWaiting(const ObjectName& name, const BufferList& data, uint16_t shelf) {
+// Writes the object to write/ and queues its upload. After a failure the object is on no disk.
+Result<uint32_t> DiskCacheStore::PutPending(const ObjectName& name, const BufferList& data, uint16_t shard) {
   const uint64_t size = TotalSize(data);
   const uint64_t bytes = size + TrailerBytes(size);
-  CacheDisk& disk = *shelves_[shelf].disk;
+  CacheDisk& disk = *shards_[shard].disk;
   {
     MutexLock lock(mu_);
-    if (waiting_ >= kMaxWaitingObjects) return Fail(Code::kNoSpace);
+    if (pending_ >= kMaxPendingObjects) return Fail(Code::kNoSpace);
   }
-  if (!MakeRoom(shelf, bytes)) return Fail(Code::kNoSpace);
+  if (!ReserveSpace(shard, bytes)) return Fail(Code::kNoSpace);
   auto digest = disk.write().Put(name, data);
   if (!digest) {
-    disk.Note(digest.error());
-    disk.Note(disk.RemoveWritten(name));  // what a failed write left may be whole
-    GiveBack(shelf, bytes);
-    if (digest.error().code() == Code::kNoSpace) EvictFrom(shelf, 2 * bytes);
+    disk.RecordResult(digest.error());
+    disk.RecordResult(disk.RemoveWritten(name));  // A failed write may have left a complete file.
+    ReleaseSpace(shard, bytes);
+    if (digest.error().code() == Code::kNoSpace) EvictFrom(shard, 2 * bytes);
     return digest;
   }
   Status linked = disk.LinkForReading(name);
-  if (linked.code() == Code::kExists) {  // left there by an earlier process
-    (void)disk.read().Delete(name);      // best effort: then it is not kept after the upload
+  if (linked.code() == Code::kExists) {  // Left by an earlier process.
+    (void)disk.read().Delete(
+        name);  // Best effort: without the link the object is not cached after its upload.
     linked = disk.LinkForReading(name);
   }
-  disk.Note(linked);
+  disk.RecordResult(linked);
   MutexLock lock(mu_);
   Entry& e = entries_[name];
-  e.disk = shelf;
-  e.state = State::kWaiting;
+  e.disk = shard;
+  e.state = State::kPending;
   e.in_write = true;
   e.in_read = linked.ok();
   e.digest = *digest;
   e.bytes = bytes;
   e.round = round_;
-  ++waiting_;
-  waiting_bytes_ += bytes;
+  ++pending_;
+  pending_bytes_ += bytes;
   uploads_.push_back(name);
   upload_work_.NotifyOne();
   return digest;
@@ -149,55 +141,58 @@ Result<uint32_t> DiskCacheStore::PutWaiting(const ObjectName& name, const Buffer
 
 Status DiskCacheStore::Sync(std::span<const ObjectName> names) {
   std::map<uint16_t, std::vector<ObjectName>> written;
-  std::vector<ObjectName> inside;
+  std::vector<ObjectName> in_store;
   Status result;
   // Syncing the open descriptor of a deleted file would succeed and make nothing durable.
   for (const ObjectName& name : names) {
     if (!options_.writeback || Verify(name) != Presence::kNotDurable) continue;
-    return {Code::kIo, "object " + name.ToString() +
-                           " was deleted from the write-back cache and cannot be written there again; it "
-                           "becomes durable with its upload"};
+    return {Code::kIo, fmt::format("object {} was deleted from the write-back cache and cannot be written "
+                                   "there again; it becomes durable with its upload",
+                                   name.ToString())};
   }
   {
     MutexLock lock(mu_);
     for (const ObjectName& name : names) {
-      // Said once; then what others have written must not wait for what never comes.
+      // A loss is reported only once. Otherwise it would fail every later sync of other files' data.
       if (auto lost = lost_.find(name); lost != lost_.end()) {
-        if (!std::exchange(lost->second, true))
-          result = {Code::kIo, "object " + name.ToString() + " was lost on the cache disk before its upload"};
+        if (!std::exchange(lost->second, true)) {
+          result = {Code::kIo, fmt::format("object {} was lost on the cache disk before its upload; run "
+                                           "'curvefs fsck' to list the damaged files",
+                                           name.ToString())};
+        }
         continue;
       }
       Entry* e = Find(name);
-      if (e != nullptr && e->in_write && !e->stored && e->state != State::kLeaving) {
+      if (e != nullptr && e->in_write && !e->stored && e->state != State::kRemoving) {
         ++e->pins;
         written[e->disk].push_back(name);
       } else {
-        inside.push_back(name);
+        in_store.push_back(name);
       }
     }
   }
-  for (const auto& [shelf, group] : written) {
-    CacheDisk& disk = *shelves_[shelf].disk;
+  for (const auto& [shard, group] : written) {
+    CacheDisk& disk = *shards_[shard].disk;
     Status s = disk.SyncWritten(group);
-    disk.Note(s);
+    disk.RecordResult(s);
     if (result.ok()) result = std::move(s);
   }
   if (!written.empty()) {
     MutexLock lock(mu_);
-    for (const auto& [shelf, group] : written) {
+    for (const auto& [shard, group] : written) {
       for (const ObjectName& name : group) --entries_.at(name).pins;
     }
     changed_.NotifyAll();
   }
-  if (!result.ok() || inside.empty()) return result;
-  return inner_->Sync(inside);
+  if (!result.ok() || in_store.empty()) return result;
+  return inner_->Sync(in_store);
 }
 
-// Takes an object off the disks. *may_be_inside: the store may have it too. kBusy: it is still being uploaded
-// at `until`.
-Status DiskCacheStore::DropLocal(const ObjectName& name, SteadyTime until, bool* may_be_inside) {
+// Removes an object from the disks, and sets *may_be_in_store if the store may have it too. Returns kBusy if
+// it is still being uploaded at `until`.
+Status DiskCacheStore::DropLocal(const ObjectName& name, SteadyTime until, bool* may_be_in_store) {
   RelockableMutexLock lock(mu_);
-  *may_be_inside = true;
+  *may_be_in_store = true;
   std::erase_if(fills_, [&](const Fill& fill) CURVEFS_REQUIRES(mu_) {
     if (fill.name != name) return false;
     fill_bytes_ -= fill.bytes;
@@ -209,30 +204,30 @@ Status DiskCacheStore::DropLocal(const ObjectName& name, SteadyTime until, bool*
     lost_.erase(name);
     return {};
   }
-  if (options_.read_only) return {Code::kReadOnly, "the cache is opened for reading only"};
-  CacheDisk& disk = *shelves_[it->second.disk].disk;
+  if (options_.read_only) return {Code::kReadOnly, "the disk cache is open read-only"};
+  CacheDisk& disk = *shards_[it->second.disk].disk;
   if (it->second.state == State::kClean) {
-    Take(it);
+    EraseClean(it);
     lock.Unlock();
-    disk.Note(disk.read().Delete(name));  // best effort: if it stays, it is evicted one day
+    disk.RecordResult(disk.read().Delete(name));  // Best effort: a leftover file is evicted after a restart.
     return {};
   }
   Entry& e = it->second;
-  *may_be_inside = e.tried;
-  e.state = State::kLeaving;
+  *may_be_in_store = e.tried;
+  e.state = State::kRemoving;
   lock.Unlock();
   Status s = disk.RemoveWritten(name);
-  if (s.ok()) disk.Note(disk.read().Delete(name));
-  disk.Note(s);
+  if (s.ok()) disk.RecordResult(disk.read().Delete(name));
+  disk.RecordResult(s);
   lock.Lock();
   if (s.ok()) {
-    --waiting_;
-    waiting_bytes_ -= e.bytes;
-    shelves_[e.disk].bytes -= e.bytes;
+    --pending_;
+    pending_bytes_ -= e.bytes;
+    shards_[e.disk].bytes -= e.bytes;
     entries_.erase(name);
     lost_.erase(name);
   } else {
-    e.state = State::kWaiting;
+    e.state = State::kPending;
     uploads_.push_back(name);
     upload_work_.NotifyOne();
   }
@@ -244,83 +239,87 @@ Status DiskCacheStore::Delete(const ObjectName& name) {
   return DeleteMany(std::span(&name, 1));
 }
 
-// Whether the uploads, which go on trying, find the store away: then it need not be asked for anything else.
-bool DiskCacheStore::StoreIsAway() {
+// Returns true if uploads keep failing. They continue to be retried, so no other request needs to probe the
+// store.
+bool DiskCacheStore::IsStoreUnreachable() {
   MutexLock lock(mu_);
-  return waiting_ > 0 && failures_in_a_row_ >= kFailuresToTell && !store_is_full_;
+  return pending_ > 0 && consecutive_failures_ >= kFailuresUntilOutage && !store_is_full_;
 }
 
-// Adds to `busy` what is still being uploaded at `until`.
+// Deletes the objects, except those that are still being uploaded at `until`, which it appends to `busy`.
 Status DiskCacheStore::DeleteIdle(std::span<const ObjectName> names, SteadyTime until,
                                   std::vector<ObjectName>* busy) {
-  std::vector<ObjectName> inside;
+  std::vector<ObjectName> in_store;
   Status first;
   for (const ObjectName& name : names) {
-    bool may_be_inside;
-    Status s = DropLocal(name, until, &may_be_inside);
-    if (s.ok() && may_be_inside) inside.push_back(name);
+    bool may_be_in_store;
+    Status s = DropLocal(name, until, &may_be_in_store);
+    if (s.ok() && may_be_in_store) in_store.push_back(name);
     if (s.code() == Code::kBusy) {
       busy->push_back(name);
     } else if (first.ok()) {
       first = std::move(s);
     }
   }
-  // Before the store: else a crash could bring one back, to be uploaded again when nobody knows it any more.
-  for (CacheShard& shelf : shelves_) {
-    Status s = shelf.disk->SyncRemoved(names);
+  // Sync the removals before deleting from the store. Otherwise a crash could bring back a pending upload,
+  // which would then leak in the store.
+  for (CacheShard& shard : shards_) {
+    Status s = shard.disk->SyncRemoved(names);
     if (s.ok()) continue;
     if (first.ok()) first = std::move(s);
-    std::erase_if(inside,
-                  [&](const ObjectName& name) { return !shelf.disk->SyncRemoved(std::span(&name, 1)).ok(); });
+    std::erase_if(in_store,
+                  [&](const ObjectName& name) { return !shard.disk->SyncRemoved(std::span(&name, 1)).ok(); });
   }
-  if (inside.empty()) return first;
-  Status s = StoreIsAway()
-                 ? Status(Code::kUnavailable, "the store is away; objects are deleted when it is back")
-             : inside.size() == 1 ? inner_->Delete(inside[0])
-                                  : inner_->DeleteMany(inside);
+  if (in_store.empty()) return first;
+  Status s = IsStoreUnreachable()
+                 ? Status(Code::kUnavailable, "cannot delete objects while the data store is unreachable")
+             : in_store.size() == 1 ? inner_->Delete(in_store[0])
+                                    : inner_->DeleteMany(in_store);
   if (first.ok()) first = std::move(s);
   return first;
 }
 
-// What is being uploaded comes last, and is not waited for for long: with the store away an upload takes as
-// long as it is tried.
+// Objects that are being uploaded are deleted last, with a short wait. During an outage an upload can take as
+// long as its retries.
 Status DiskCacheStore::DeleteMany(std::span<const ObjectName> names) {
-  if (options_.read_only) return {Code::kReadOnly, "the cache is opened for reading only"};
+  if (options_.read_only) return {Code::kReadOnly, "the disk cache is open read-only"};
   std::vector<ObjectName> busy, still_busy;
   Status first = DeleteIdle(names, Now(), &busy);
   if (busy.empty()) return first;
-  if (Status s = DeleteIdle(busy, Now() + kUploadPatience, &still_busy); first.ok()) first = std::move(s);
+  if (Status s = DeleteIdle(busy, Now() + kDeleteUploadWait, &still_busy); first.ok()) first = std::move(s);
   if (!first.ok() || still_busy.empty()) return first;
-  return {Code::kBusy, std::to_string(still_busy.size()) +
-                           " objects are being uploaded; they can be deleted when that has ended"};
+  return {Code::kBusy, fmt::format("cannot delete {} objects while they are being uploaded; retry later",
+                                   still_busy.size())};
 }
 
-// ---- uploads
+// ---- Uploads
 
-// *fault: of the file on the disk.
+// Sets *fault if the failure is due to the object's file instead of the store.
 Status DiskCacheStore::Upload(const ObjectName& name, CacheDisk& disk, uint32_t digest, Fault* fault) {
   auto bytes = disk.write().ReadWhole(name, digest);
   if (!bytes && bytes.error().code() == Code::kNotFound && Verify(name) != Presence::kLost)
     bytes = disk.ReadWritten(name, digest);
   if (!bytes) {
-    disk.Note(bytes.error());
+    disk.RecordResult(bytes.error());
     const Code code = bytes.error().code();
     if (code != Code::kCorrupt && code != Code::kNotFound) {
       *fault = Fault::kUnreadable;
       return bytes.error();
     }
-    auto inside = inner_->Stat(name);
-    if (inside && inside->digest == digest) return inner_->Sync(std::span(&name, 1));  // stored all the same
-    if (!inside && inside.error().code() != Code::kNotFound) return inside.error();
+    auto in_store = inner_->Stat(name);
+    if (in_store && in_store->digest == digest)
+      return inner_->Sync(std::span(&name, 1));  // An earlier attempt succeeded.
+    if (!in_store && in_store.error().code() != Code::kNotFound) return in_store.error();
     *fault = Fault::kDamaged;
     return bytes.error();
   }
   const size_t size = (*bytes)->size();
   const auto stored = inner_->Put(name, {{*std::move(bytes), 0, size}});
-  if (!stored && stored.error().code() == Code::kExists) *fault = Fault::kDamaged;  // no retry can succeed
+  if (!stored && stored.error().code() == Code::kExists) *fault = Fault::kDamaged;  // No retry can succeed.
   if (!stored) return stored.error();
   if (*stored != digest) {
-    return {Code::kCorrupt, "the store says that object " + name.ToString() + " is not what was uploaded"};
+    return {Code::kCorrupt, fmt::format("failed to upload object {}: the store returned a different digest",
+                                        name.ToString())};
   }
   return inner_->Sync(std::span(&name, 1));
 }
@@ -329,23 +328,24 @@ void DiskCacheStore::UploadMain() {
   RelockableMutexLock lock(mu_);
   while (!stop_) {
     const SteadyTime now = Now();
-    for (; !later_.empty() && later_.begin()->first <= now; later_.erase(later_.begin()))
-      uploads_.push_back(later_.begin()->second);
-    if (uploads_.empty() && later_.empty()) {
+    for (; !delayed_uploads_.empty() && delayed_uploads_.begin()->first <= now;
+         delayed_uploads_.erase(delayed_uploads_.begin()))
+      uploads_.push_back(delayed_uploads_.begin()->second);
+    if (uploads_.empty() && delayed_uploads_.empty()) {
       upload_work_.Wait(mu_);
       continue;
     }
     if (uploads_.empty() || now < retry_at_) {
-      upload_work_.WaitUntil(mu_, uploads_.empty() ? later_.begin()->first : retry_at_);
+      upload_work_.WaitUntil(mu_, uploads_.empty() ? delayed_uploads_.begin()->first : retry_at_);
       continue;
     }
     const ObjectName name = uploads_.front();
     uploads_.pop_front();
     Entry* e = Find(name);
-    if (e == nullptr || e->state != State::kWaiting) continue;  // deleted since
+    if (e == nullptr || e->state != State::kPending) continue;  // Deleted since it was queued.
     e->state = State::kUploading;
     e->tried = true;
-    CacheDisk& disk = *shelves_[e->disk].disk;
+    CacheDisk& disk = *shards_[e->disk].disk;
     const uint32_t digest = e->digest;
     const bool stored = e->stored;
     lock.Unlock();
@@ -356,112 +356,116 @@ void DiskCacheStore::UploadMain() {
   }
 }
 
-// Because of its disk, which says nothing of the store.
-void DiskCacheStore::TryLater(const ObjectName& name, Entry* entry) {
-  entry->state = State::kWaiting;
-  later_.emplace(Now() + options_.min_backoff * (int64_t{1} << std::min<int>(entry->faults, 8)), name);
+// Backs off one object after a disk error, without delaying the other uploads.
+void DiskCacheStore::RetryLater(const ObjectName& name, Entry* entry) {
+  entry->state = State::kPending;
+  delayed_uploads_.emplace(Now() + options_.min_backoff * (int64_t{1} << std::min<int>(entry->faults, 8)),
+                           name);
   entry->faults += entry->faults < UINT8_MAX;
   ++stats_.upload_failures;
 }
 
-// The entry is in kUploading, so nobody else takes it away.
+// The entry is in state kUploading, so no other thread removes it while mu_ is released.
 void DiskCacheStore::EndUpload(const ObjectName& name, Status status, Fault fault) {
   Entry& e = entries_.at(name);
-  CacheDisk& disk = *shelves_[e.disk].disk;
+  CacheDisk& disk = *shards_[e.disk].disk;
   const bool damaged =
       fault == Fault::kDamaged ||
-      (fault == Fault::kUnreadable && status.code() == Code::kIo && e.faults >= kMostUnreadable);
-  const bool news = damaged && lost_.emplace(name, false).second;
-  lost_count_ += news;
-  if (fault == Fault::kNone) store_is_read_only_ = IsNotOwnerError(status);
+      (fault == Fault::kUnreadable && status.code() == Code::kIo && e.faults >= kMaxReadFailures);
+  const bool newly_lost = damaged && lost_.emplace(name, false).second;
+  lost_count_ += newly_lost;
+  if (fault == Fault::kNone) ownership_lost_ = status.code() == Code::kNotOwner;
   if (status.ok()) {
     e.stored = true;
-    lost_.erase(name);  // the disk has come back
-    if (failures_in_a_row_ >= kFailuresToTell) Log(LogLevel::kInfo, "uploads to the store work again");
-    failures_in_a_row_ = 0;
+    lost_.erase(name);  // The disk has recovered.
+    if (consecutive_failures_ >= kFailuresUntilOutage) LogInfo("uploads to the data store work again");
+    consecutive_failures_ = 0;
     retry_at_ = {};
   }
   if (status.ok() || damaged) {
     while (e.pins > 0) changed_.Wait(mu_);
-    e.in_write = false;  // from here on it is read in read/, or in the store
+    e.in_write = false;  // From now on, reads use read/ or the store.
     mu_.Unlock();
-    Status removed = damaged ? disk.SetAside(name) : disk.RemoveWritten(name);
-    disk.Note(removed);
-    if (news) {
-      Log(LogLevel::kError,
-          "object " + name.ToString() + " was lost on the cache disk before it was uploaded (" +
-              status.ToString() + "); what there is of it is " +
-              (removed.ok() ? "put aside as " + disk.path() + "/damaged/" + name.ToString()
-                            : "still in " + disk.path() + "/write") +
-              ", and the file of inode " + std::to_string(name.inode.value) + " lacks it: run curvefs fsck");
+    Status removed = damaged ? disk.Quarantine(name) : disk.RemoveWritten(name);
+    disk.RecordResult(removed);
+    if (newly_lost) {
+      // The path is that of the damaged file.
+      const std::string path = removed.ok()
+                                   ? fmt::format("{}/damaged/{}", disk.path(), name.ToString())
+                                   : fmt::format("{}/write/{}", disk.path(), DirectoryStorePath(name));
+      LogError(
+          "data lost: an object was lost on the cache disk before its upload; run 'curvefs fsck' to list the "
+          "damaged files",
+          {{"object", name.ToString()}, {"inode", name.inode}, {"path", path}, {"error", status}});
     }
     mu_.Lock();
     if (!removed.ok()) {
       e.in_write = true;
-      TryLater(name, &e);
+      RetryLater(name, &e);
     } else {
-      --waiting_;
-      waiting_bytes_ -= e.bytes;
+      --pending_;
+      pending_bytes_ -= e.bytes;
       if (e.in_read && !damaged) {
         AddClean(name, &e);
       } else {
-        shelves_[e.disk].bytes -= e.bytes;
+        shards_[e.disk].bytes -= e.bytes;
         entries_.erase(name);
       }
       stats_.uploads += !damaged;
     }
   } else if (fault == Fault::kUnreadable) {
-    TryLater(name, &e);
+    RetryLater(name, &e);
   } else {
-    e.state = State::kWaiting;
+    e.state = State::kPending;
     uploads_.push_back(name);
     ++stats_.upload_failures;
     store_is_full_ = IsOutOfSpace(status.code());
-    // All wait: most likely it is not this object but the store.
-    const uint32_t doublings = std::min<uint32_t>(failures_in_a_row_++, 20);
+    // All uploads back off, because the cause is probably the store and not this object.
+    const uint32_t doublings = std::min<uint32_t>(consecutive_failures_++, 20);
     retry_at_ =
         Now() + std::min<Duration>(options_.max_backoff, options_.min_backoff * (int64_t{1} << doublings));
-    if (failures_in_a_row_ == kFailuresToTell) {
-      Log(LogLevel::kWarning,
-          "cannot upload to the store, " + std::to_string(waiting_) +
-              " objects wait on the cache disk and it is tried again and again: " + status.ToString());
+    if (consecutive_failures_ == kFailuresUntilOutage) {
+      LogWarning("uploads to the data store are failing; the data stays on the cache disk and is retried",
+                 {{"pending_uploads", pending_}, {"error", status}});
     }
   }
   changed_.NotifyAll();
   upload_work_.NotifyOne();
 }
 
-// Or given up. Then all that waits is to be taken off a disk that does not let go of it.
+// Returns true if every object is in the store or lost. Files may remain on a disk that fails to remove them.
 bool DiskCacheStore::AllStored() {
-  if (waiting_ > later_.size()) return false;  // quick
+  if (pending_ > delayed_uploads_.size()) return false;  // A fast path.
   return std::ranges::all_of(entries_, [&](const auto& e) CURVEFS_REQUIRES(mu_) {
     return e.second.state == State::kClean || e.second.stored || lost_.contains(e.first);
   });
 }
 
-Status DiskCacheStore::Drain(const std::function<bool(uint64_t objects, uint64_t bytes)>& go_on) {
-  constexpr auto kTell = std::chrono::milliseconds(200);
+Status DiskCacheStore::Drain(const std::function<bool(uint64_t objects, uint64_t bytes)>& keep_going) {
+  constexpr auto kProgressInterval = std::chrono::milliseconds(200);
   RelockableMutexLock lock(mu_);
   retry_at_ = {};
-  for (const auto& [due, name] : std::exchange(later_, {})) uploads_.push_back(name);
+  for (const auto& [due, name] : std::exchange(delayed_uploads_, {})) uploads_.push_back(name);
   upload_work_.NotifyAll();
   while (!AllStored()) {
-    const uint64_t objects = waiting_, bytes = waiting_bytes_;
-    const bool refused = store_is_read_only_;
+    const uint64_t objects = pending_, bytes = pending_bytes_;
+    const bool refused = ownership_lost_;
     lock.Unlock();
-    if (options_.upload_threads == 0 || options_.read_only || refused || (go_on && !go_on(objects, bytes))) {
-      return {Code::kInterrupted, std::to_string(objects) + " objects (" + std::to_string(bytes) +
-                                      " bytes) still wait for their upload"};
+    if (options_.upload_threads == 0 || options_.read_only || refused ||
+        (keep_going && !keep_going(objects, bytes))) {
+      return {Code::kInterrupted,
+              fmt::format("{} objects ({} bytes) in the write-back cache have not been uploaded yet", objects,
+                          bytes)};
     }
     lock.Lock();
-    const SteadyTime tell_at = Now() + kTell;
-    while (waiting_ > 0 && changed_.WaitUntil(mu_, tell_at)) {
+    const SteadyTime report_at = Now() + kProgressInterval;
+    while (pending_ > 0 && changed_.WaitUntil(mu_, report_at)) {
     }
   }
-  const bool all_gone = waiting_ == 0;
+  const bool all_gone = pending_ == 0;
   lock.Unlock();
-  for (CacheShard& shelf : shelves_) {
-    if (Status s = shelf.disk->SyncAllRemoved(); all_gone && !s.ok()) return s;
+  for (CacheShard& shard : shards_) {
+    if (Status s = shard.disk->SyncAllRemoved(); all_gone && !s.ok()) return s;
   }
   return {};
 }

@@ -6,23 +6,20 @@
 #include <unordered_map>
 #include <utility>
 
+#include "base/format.h"
 #include "base/mutex.h"
 
 namespace curvefs::object {
 namespace {
 
-constexpr size_t kMaxLayouts = 4096;  // remembered, a few hundred bytes each
-// Reads of an object that nothing is known of yet: from this size on, or at its beginning (where readers of
-// whole small objects begin), all of it is fetched at once instead of header, index and frames.
+constexpr size_t kMaxLayouts = 4096;  // The size of the layout cache. An entry takes a few hundred bytes.
+// If an object's layout is not cached, a read of this size or from offset 0 fetches the whole object in one
+// request, instead of the header, the index and the frames in three.
 constexpr size_t kWholeFrom = 64 << 10;
-
-Status At(const ObjectName& name, const Status& s) {
-  return {s.code(), "object " + name.ToString() + ": " + s.message()};
-}
 
 class CodecStore final : public ObjectStore {
  public:
-  CodecStore(std::unique_ptr<ObjectStore> inner, CodedOptions options)
+  CodecStore(std::unique_ptr<ObjectStore> inner, CodecOptions options)
       : inner_(std::move(inner)), options_(std::move(options)) {}
 
   Result<uint32_t> Put(const ObjectName& name, const BufferList& data) override;
@@ -55,69 +52,69 @@ class CodecStore final : public ObjectStore {
   };
   struct KeyHash {
     size_t operator()(const Key& k) const noexcept {
-      return static_cast<size_t>((k.name.chunk.value ^ k.digest) * 0x9e3779b97f4a7c15u >> 7 ^
+      return static_cast<size_t>((k.name.object_id.value ^ k.digest) * 0x9e3779b97f4a7c15u >> 7 ^
                                  k.name.inode.value);
     }
   };
-  using Remembered = std::pair<Key, Layout>;
+  using CacheEntry = std::pair<Key, Layout>;
 
   Layout Find(const Key& key);
-  void Remember(const Key& key, Layout layout);
+  void CacheLayout(const Key& key, Layout layout);
   Result<Layout> MakeLayout(const ObjectName& name, std::string_view header,
                             const std::function<Result<std::string_view>(size_t)>& index);
   Result<Layout> LoadLayout(const ObjectName& name, uint32_t digest);
   Result<Layout> LayoutOfWhole(const ObjectName& name, std::string_view bytes);
   Status CheckRange(const ObjectName& name, const CodedLayout& layout, uint64_t offset, size_t n) const;
-  // Decodes [offset, offset + n) from `bytes`, which are those of the object from `base` on.
+  // Decodes the data range [offset, offset + n). `bytes` is the encoded object from offset `base` on.
   Status DecodeRange(const ObjectName& name, const CodedLayout& layout, std::string_view bytes, uint64_t base,
                      uint64_t offset, char* out, size_t n) const;
 
   const std::unique_ptr<ObjectStore> inner_;
-  const CodedOptions options_;
-  Mutex mu_;                                              // a leaf
-  std::list<Remembered> by_use_ CURVEFS_GUARDED_BY(mu_);  // most recent first
-  std::unordered_map<Key, std::list<Remembered>::iterator, KeyHash> layouts_ CURVEFS_GUARDED_BY(mu_);
+  const CodecOptions options_;
+  Mutex mu_;                                           // A leaf in the lock order.
+  std::list<CacheEntry> lru_ CURVEFS_GUARDED_BY(mu_);  // Most recently used first.
+  std::unordered_map<Key, std::list<CacheEntry>::iterator, KeyHash> layouts_ CURVEFS_GUARDED_BY(mu_);
 };
 
 CodecStore::Layout CodecStore::Find(const Key& key) {
   MutexLock lock(mu_);
   auto it = layouts_.find(key);
   if (it == layouts_.end()) return nullptr;
-  by_use_.splice(by_use_.begin(), by_use_, it->second);
+  lru_.splice(lru_.begin(), lru_, it->second);
   return it->second->second;
 }
 
-void CodecStore::Remember(const Key& key, Layout layout) {
+void CodecStore::CacheLayout(const Key& key, Layout layout) {
   MutexLock lock(mu_);
   if (layouts_.contains(key)) return;
-  by_use_.emplace_front(key, std::move(layout));
-  layouts_[key] = by_use_.begin();
-  if (by_use_.size() <= kMaxLayouts) return;
-  layouts_.erase(by_use_.back().first);
-  by_use_.pop_back();
+  lru_.emplace_front(key, std::move(layout));
+  layouts_[key] = lru_.begin();
+  if (lru_.size() <= kMaxLayouts) return;
+  layouts_.erase(lru_.back().first);
+  lru_.pop_back();
 }
 
-// `index` gives so many bytes behind the header.
+// `index(n)` returns the `n` bytes that follow the header.
 Result<CodecStore::Layout> CodecStore::MakeLayout(
     const ObjectName& name, std::string_view header_bytes,
     const std::function<Result<std::string_view>(size_t)>& index) {
   auto header = ParseCodedHeader(header_bytes);
-  if (!header) return Fail(At(name, header.error()));
+  if (!header) return Fail(WithObjectName(name, header.error()));
   if (header->encrypted != options_.encrypted) {
-    return Fail(Code::kCorrupt, "object " + name.ToString() + ": it is " +
-                                    (header->encrypted ? "encrypted" : "not encrypted") +
-                                    ", unlike the file system; it was not written by it");
+    return Fail(Code::kCorrupt,
+                fmt::format("object {} is {}, unlike the file system, so this file system did not write it",
+                            name.ToString(), header->encrypted ? "encrypted" : "not encrypted"));
   }
   if (header->encrypted && !options_.key) {
     return Fail(Code::kAccessDenied,
-                "object " + name.ToString() +
-                    " is encrypted, and the file system was opened without its key; give "
-                    "--encrypt-passphrase-file or --encrypt-rsa-key");
+                fmt::format("object {} is encrypted, and the file system was opened without its key; pass "
+                            "--encrypt-passphrase-file or --encrypt-rsa-key",
+                            name.ToString()));
   }
   ASSIGN_OR_RETURN(const std::string_view index_bytes, index(header->IndexBytes()));
   auto layout =
       CodedLayout::Make(name, *std::move(header), index_bytes, options_.key ? &*options_.key : nullptr);
-  if (!layout) return Fail(At(name, layout.error()));
+  if (!layout) return Fail(WithObjectName(name, layout.error()));
   return *std::move(layout);
 }
 
@@ -136,7 +133,7 @@ Result<CodecStore::Layout> CodecStore::LayoutOfWhole(const ObjectName& name, std
                      return bytes.substr(kCodedHeaderBytes, n);
                    }));
   if (layout->total() != bytes.size()) {
-    return Fail(Code::kCorrupt, "object " + name.ToString() + ": its size does not fit its index");
+    return Fail(WithObjectName(name, {Code::kCorrupt, "its size does not match its frame index"}));
   }
   return layout;
 }
@@ -144,8 +141,8 @@ Result<CodecStore::Layout> CodecStore::LayoutOfWhole(const ObjectName& name, std
 Status CodecStore::CheckRange(const ObjectName& name, const CodedLayout& layout, uint64_t offset,
                               size_t n) const {
   if (offset <= layout.length() && n <= layout.length() - offset) return {};
-  return {Code::kCorrupt, "object " + name.ToString() + ": a read up to " + std::to_string(offset + n) +
-                              " is past its end at " + std::to_string(layout.length())};
+  return {Code::kCorrupt, fmt::format("object {}: a read up to offset {} exceeds its size of {}",
+                                      name.ToString(), offset + n, layout.length())};
 }
 
 Status CodecStore::DecodeRange(const ObjectName& name, const CodedLayout& layout, std::string_view bytes,
@@ -160,7 +157,7 @@ Status CodecStore::DecodeRange(const ObjectName& name, const CodedLayout& layout
     Status s = layout.Decode(
         frame, bytes.substr(layout.begin(frame) - base, layout.end(frame) - layout.begin(frame)),
         all ? out : part.data());
-    if (!s.ok()) return At(name, s);
+    if (!s.ok()) return WithObjectName(name, s);
     if (!all) std::memcpy(out, part.data() + (at - start), take);
     out += take;
     at += take;
@@ -169,11 +166,11 @@ Status CodecStore::DecodeRange(const ObjectName& name, const CodedLayout& layout
 }
 
 Result<uint32_t> CodecStore::Put(const ObjectName& name, const BufferList& data) {
-  if (TotalSize(data) > kBlockSize) {
-    return Fail(Code::kTooBig, "object " + name.ToString() + " is larger than a block");
-  }
+  if (TotalSize(data) > kBlockSize) return Fail(ObjectTooLarge(name));
   if (options_.encrypted && !options_.key) {
-    return Fail(Code::kAccessDenied, "the file system was opened without the key that it is encrypted with");
+    return Fail(Code::kAccessDenied,
+                "cannot write to an encrypted file system that was opened without its key; pass "
+                "--encrypt-passphrase-file or --encrypt-rsa-key");
   }
   const std::string coded =
       EncodeObject(name, data, options_.compression, options_.key ? &*options_.key : nullptr);
@@ -185,19 +182,19 @@ Status CodecStore::Read(const ObjectName& name, uint32_t digest, uint64_t offset
   Layout layout = Find(key);
   if (layout == nullptr && (n >= kWholeFrom || offset == 0)) {
     auto bytes = inner_->ReadWhole(name, digest);
-    // Damage elsewhere in it does no harm to this range.
+    // Damage in another part of the object must not fail this read.
     if (!bytes && bytes.error().code() != Code::kCorrupt) return bytes.error();
     if (bytes) {
       const std::string_view whole((*bytes)->data(), (*bytes)->size());
       ASSIGN_OR_RETURN(layout, LayoutOfWhole(name, whole));
-      Remember(key, layout);
+      CacheLayout(key, layout);
       RETURN_IF_ERROR(CheckRange(name, *layout, offset, n));
       return DecodeRange(name, *layout, whole, 0, offset, out, n);
     }
   }
   if (layout == nullptr) {
     ASSIGN_OR_RETURN(layout, LoadLayout(name, digest));
-    Remember(key, layout);
+    CacheLayout(key, layout);
   }
   RETURN_IF_ERROR(CheckRange(name, *layout, offset, n));
   if (n == 0) return {};
@@ -219,8 +216,8 @@ Result<std::shared_ptr<Buffer>> CodecStore::ReadWhole(const ObjectName& name, ui
 }
 
 void CodecStore::Prefetch(const ObjectName& name, uint64_t offset, size_t n) {
-  // Where the frames lie is not known without reading; they are not further back than if nothing got smaller.
-  const uint64_t end = std::min<uint64_t>(offset + n, kBlockSize) + kCodedSlack;
+  // The frame offsets are unknown, but they are at most what they would be without compression.
+  const uint64_t end = std::min<uint64_t>(offset + n, kBlockSize) + kMaxCodecOverhead;
   inner_->Prefetch(name, 0, static_cast<size_t>(end));
 }
 
@@ -235,18 +232,18 @@ Status CodecStore::DeleteMany(std::span<const ObjectName> names) {
 Result<ObjectStat> CodecStore::Stat(const ObjectName& name) {
   ASSIGN_OR_RETURN(const ObjectStat inner, inner_->Stat(name));
   if (inner.size < kCodedHeaderBytes) {
-    return Fail(Code::kCorrupt, "object " + name.ToString() + ": it is not a coded object");
+    return Fail(WithObjectName(name, {Code::kCorrupt, "it has no compression or encryption header"}));
   }
   std::string bytes(kCodedHeaderBytes, '\0');
   RETURN_IF_ERROR(inner_->Read(name, inner.digest, 0, bytes.data(), bytes.size()));
   auto header = ParseCodedHeader(bytes);
-  if (!header) return Fail(At(name, header.error()));
+  if (!header) return Fail(WithObjectName(name, header.error()));
   return ObjectStat{.size = header->length, .digest = inner.digest};
 }
 
 }  // namespace
 
-std::unique_ptr<ObjectStore> MakeCodedStore(std::unique_ptr<ObjectStore> inner, CodedOptions options) {
+std::unique_ptr<ObjectStore> MakeCodecStore(std::unique_ptr<ObjectStore> inner, CodecOptions options) {
   return std::make_unique<CodecStore>(std::move(inner), std::move(options));
 }
 

@@ -1,8 +1,8 @@
-// CodecStore: compression and encryption at rest, around another store (coded_format.h).
+// CodecStore adds compression and encryption at rest to another store. coded_format.h defines the format.
 //
-// The digest is that of the inner object, which holds the coded bytes: so a stale or foreign object is
-// noticed as everywhere, and a cache below needs to know nothing of codes. With encryption two Puts of the
-// same data have different digests, because their salts differ.
+// The digest is that of the encoded object in the inner store. Outdated and foreign objects are therefore
+// detected as usual, and a cache below this store needs no key. With encryption, two Puts of the same data
+// have different digests, because their salts differ.
 #pragma once
 
 #include <memory>
@@ -13,15 +13,15 @@
 
 namespace curvefs::object {
 
-struct CodedOptions {
+struct CodecOptions {
   Compression compression = Compression::kNone;
-  // Objects are encrypted, and one that is not is refused.
+  // Encrypt new objects, and reject unencrypted ones.
   bool encrypted = false;
-  // Without it an encrypted store can be listed, sized and deleted from, and not read or written.
+  // Without the key, an encrypted store can list, stat and delete objects, but not read or write them.
   std::optional<DataKey> key;
 };
 
-// An object has at most kBlockSize bytes here; the inner one up to kCodedSlack more.
-std::unique_ptr<ObjectStore> MakeCodedStore(std::unique_ptr<ObjectStore> inner, CodedOptions options);
+// The returned store accepts objects of up to kBlockSize bytes. Encoding adds at most kMaxCodecOverhead.
+std::unique_ptr<ObjectStore> MakeCodecStore(std::unique_ptr<ObjectStore> inner, CodecOptions options);
 
 }  // namespace curvefs::object

@@ -1,5 +1,5 @@
-// Coded objects: what gets smaller, what an outsider cannot do, and the keys. The contract of stores is held
-// in object_store_test.cc.
+// Tests of compression, of resistance to tampering, and of key wrapping. object_store_test.cc tests the
+// ObjectStore contract.
 #include "object/codec/codec_store.h"
 
 #include <gtest/gtest.h>
@@ -17,8 +17,8 @@
 namespace curvefs::object {
 namespace {
 
-ObjectName Name(uint64_t chunk) {
-  return {ObjectId(chunk), 0, 0, FsId(1), InodeId(77)};
+ObjectName Name(uint64_t object_id) {
+  return {ObjectId(object_id), 0, 0, FsId(1), InodeId(77)};
 }
 std::string Noise(size_t n, uint64_t seed = 1) {
   std::mt19937_64 random(seed);
@@ -43,19 +43,19 @@ DataKey FixedKey(unsigned char first = 1) {
 }
 
 struct Stores {
-  explicit Stores(CodedOptions options) {
+  explicit Stores(CodecOptions options) {
     auto inner_store = MakeMemoryObjectStore();
     auto counting = std::make_unique<test::FaultObjectStore>(*inner_store, 1);
     base = std::move(inner_store);
     inner = counting.get();
-    store = MakeCodedStore(std::move(counting), std::move(options));
+    store = MakeCodecStore(std::move(counting), std::move(options));
   }
-  std::string Inside(const ObjectName& name) {
+  std::string EncodedBytes(const ObjectName& name) {
     auto stat = base->Stat(name);
     auto bytes = base->ReadWhole(name, stat->digest);
     return {(*bytes)->data(), (*bytes)->size()};
   }
-  // What comes of reading `bytes` put in the place of an object by somebody who can do that, digest and all.
+  // Replaces the object by `bytes` and reads it, as an attacker would who can also forge the digest.
   Result<std::string> ReadPlanted(const ObjectName& name, const std::string& bytes, size_t n) {
     RETURN_IF_ERROR(base->Delete(name));
     ASSIGN_OR_RETURN(const uint32_t digest, base->Put(name, One(bytes)));
@@ -68,7 +68,7 @@ struct Stores {
   std::unique_ptr<ObjectStore> store;
 };
 
-TEST(CodedStoreTest, TextGetsSmallerAndNoiseHardlyLarger) {
+TEST(CodecStoreTest, TextShrinksAndRandomDataBarelyGrows) {
   for (auto compression : {Compression::kLz4, Compression::kZstd}) {
     Stores s({.compression = compression});
     ASSERT_TRUE(s.store->Put(Name(1), One(Text(1 << 20))));
@@ -81,7 +81,7 @@ TEST(CodedStoreTest, TextGetsSmallerAndNoiseHardlyLarger) {
   }
 }
 
-TEST(CodedStoreTest, ARangeIsReadWithoutTheRest) {
+TEST(CodecStoreTest, RangeIsReadWithoutOtherFrames) {
   Stores s({.compression = Compression::kZstd, .encrypted = true, .key = FixedKey()});
   const std::string bytes = Noise(kBlockSize);
   auto digest = s.store->Put(Name(1), One(bytes));
@@ -92,29 +92,29 @@ TEST(CodedStoreTest, ARangeIsReadWithoutTheRest) {
   EXPECT_LT(s.inner->read_bytes(), 2 * kFrameBytes);
   const auto reads = s.inner->reads();
   ASSERT_TRUE(s.store->Read(Name(1), *digest, 3'000'000, out.data(), out.size()).ok());
-  EXPECT_EQ(s.inner->reads(), reads + 1) << "the index is remembered";
+  EXPECT_EQ(s.inner->reads(), reads + 1) << "the index must be cached";
 }
 
-TEST(CodedStoreTest, NothingOfTheDataCanBeSeenInside) {
+TEST(CodecStoreTest, CiphertextRevealsNoData) {
   Stores s({.encrypted = true, .key = FixedKey()});
   const std::string bytes = Text(100'000);
   ASSERT_TRUE(s.store->Put(Name(1), One(bytes)));
-  const std::string first = s.Inside(Name(1));
+  const std::string first = s.EncodedBytes(Name(1));
   EXPECT_EQ(first.find("log that repeats"), first.npos);
   ASSERT_TRUE(s.store->Delete(Name(1)).ok());
   ASSERT_TRUE(s.store->Put(Name(1), One(bytes)));
-  const std::string second = s.Inside(Name(1));
+  const std::string second = s.EncodedBytes(Name(1));
   size_t same = 0;
   for (size_t i = kCodedHeaderBytes; i < first.size(); ++i) same += first[i] == second[i];
-  EXPECT_LT(same, first.size() / 100) << "a salt of its own for each version";
+  EXPECT_LT(same, first.size() / 100) << "each Put must use a new salt";
 }
 
-TEST(CodedStoreTest, EveryChangedBitOfAnEncryptedObjectIsNoticed) {
+TEST(CodecStoreTest, ChangesToEncryptedObjectAreDetected) {
   Stores s({.compression = Compression::kLz4, .encrypted = true, .key = FixedKey()});
-  const std::string bytes = Text(70'000) + Noise(70'000);  // compressed and raw frames
+  const std::string bytes = Text(70'000) + Noise(70'000);  // Both compressed and raw frames.
   ASSERT_TRUE(s.store->Put(Name(1), One(bytes)));
-  const std::string whole = s.Inside(Name(1));
-  ASSERT_TRUE(*s.ReadPlanted(Name(1), whole, bytes.size()) == bytes) << "planted as it was it is read";
+  const std::string whole = s.EncodedBytes(Name(1));
+  ASSERT_TRUE(*s.ReadPlanted(Name(1), whole, bytes.size()) == bytes) << "an unchanged copy must be readable";
   for (size_t at = 0; at < whole.size(); at += at < 200 ? 1 : 1009) {
     std::string changed = whole;
     changed[at] = static_cast<char>(changed[at] ^ 1 << at % 8);
@@ -128,63 +128,63 @@ TEST(CodedStoreTest, EveryChangedBitOfAnEncryptedObjectIsNoticed) {
   EXPECT_EQ(s.ReadPlanted(Name(1), whole + "x", bytes.size()).error().code(), Code::kCorrupt);
 }
 
-TEST(CodedStoreTest, ObjectsAndFramesCannotBeSwapped) {
+TEST(CodecStoreTest, ObjectsAndFramesCannotBeSwapped) {
   Stores s({.encrypted = true, .key = FixedKey()});
   const std::string bytes = Noise(3 * kFrameBytes);
   ASSERT_TRUE(s.store->Put(Name(1), One(bytes)));
-  std::string whole = s.Inside(Name(1));
+  std::string whole = s.EncodedBytes(Name(1));
   EXPECT_EQ(s.ReadPlanted(Name(2), whole, 10).error().code(), Code::kCorrupt) << "another object's name";
   const size_t frame = kFrameBytes + Gcm::kTagBytes, first = whole.size() - 3 * frame;
   const std::string swapped = whole.substr(0, first) + whole.substr(first + frame, frame) +
                               whole.substr(first, frame) + whole.substr(first + 2 * frame);
   EXPECT_EQ(s.ReadPlanted(Name(1), swapped, bytes.size()).error().code(), Code::kCorrupt);
-  // An older version's frame in a newer one.
+  // Frames of an older version under a newer header.
   ASSERT_TRUE(s.store->Delete(Name(1)).ok());
   ASSERT_TRUE(s.store->Put(Name(1), One(bytes)));
-  const std::string newer = s.Inside(Name(1));
+  const std::string newer = s.EncodedBytes(Name(1));
   const std::string mixed = newer.substr(0, first) + whole.substr(first);
   EXPECT_EQ(s.ReadPlanted(Name(1), mixed, bytes.size()).error().code(), Code::kCorrupt);
-  // One that was never encrypted.
+  // An unencrypted object.
   const std::string plain = EncodeObject(Name(1), One(bytes), Compression::kNone, nullptr);
   auto got = s.ReadPlanted(Name(1), plain, bytes.size());
   ASSERT_FALSE(got);
   EXPECT_NE(got.error().message().find("not encrypted"), std::string::npos) << got.error().message();
 }
 
-// Canary for the two tests above: without encryption a forger who can also forge the digest gets through.
-TEST(CodedStoreTest, CanaryWithoutAKeyAForgeryIsRead) {
+// Shows that the two tests above depend on encryption: without it, a forged object is accepted.
+TEST(CodecStoreTest, TamperTestDetectsMissingEncryption) {
   Stores s({});
   const std::string bytes = Noise(1000);
   ASSERT_TRUE(s.store->Put(Name(1), One(bytes)));
-  std::string whole = s.Inside(Name(1));
+  std::string whole = s.EncodedBytes(Name(1));
   whole.back() ^= 1;
   auto got = s.ReadPlanted(Name(2), whole, bytes.size());
   ASSERT_TRUE(got);
   EXPECT_NE(*got, bytes);
 }
 
-TEST(CodedStoreTest, WithoutTheKeyOnlySizesCanBeHad) {
+TEST(CodecStoreTest, OnlyStatWorksWithoutKey) {
   Stores s({.encrypted = true, .key = FixedKey()});
   auto digest = s.store->Put(Name(1), One("secret"));
   ASSERT_TRUE(digest);
-  auto blind = MakeCodedStore(std::make_unique<test::FaultObjectStore>(*s.base, 1), {.encrypted = true});
+  auto blind = MakeCodecStore(std::make_unique<test::FaultObjectStore>(*s.base, 1), {.encrypted = true});
   EXPECT_EQ(blind->Stat(Name(1))->size, 6u);
   EXPECT_EQ(blind->Stat(Name(1))->digest, *digest);
   char out[6];
   EXPECT_EQ(blind->Read(Name(1), *digest, 0, out, 6).code(), Code::kAccessDenied);
   EXPECT_EQ(blind->Put(Name(2), One("x")).error().code(), Code::kAccessDenied);
-  auto wrong = MakeCodedStore(std::make_unique<test::FaultObjectStore>(*s.base, 1),
+  auto wrong = MakeCodecStore(std::make_unique<test::FaultObjectStore>(*s.base, 1),
                               {.encrypted = true, .key = FixedKey(2)});
   EXPECT_EQ(wrong->Read(Name(1), *digest, 0, out, 6).code(), Code::kCorrupt);
 }
 
-TEST(CodedStoreTest, GoldenFiles) {
+TEST(CodecStoreTest, MatchesGoldenFiles) {
   const std::string bytes = Text(100'000) + Noise(40'000);
   const DataKey key = FixedKey();
   const std::string salt = "0123456789abcdef";
   EXPECT_TRUE(test::MatchesGolden("coded-aes-v1.bin",
                                   EncodeObject(Name(5), One(bytes), Compression::kNone, &key, salt)));
-  // What a compressor makes may differ with its version; what was made must be read.
+  // Compressed output depends on the library version, so these files are only read.
   for (auto compression : {Compression::kLz4, Compression::kZstd}) {
     const std::string file = "coded-" + std::string(CompressionName(compression)) + "-v1.bin";
     if (std::getenv("CURVEFS_UPDATE_GOLDEN") != nullptr) {
@@ -197,7 +197,7 @@ TEST(CodedStoreTest, GoldenFiles) {
   }
 }
 
-// ---- keys
+// ---- Keys
 
 constexpr std::string_view kUuid = "11111111-2222-4333-8444-555555555555";
 
@@ -222,7 +222,7 @@ Pems NewRsa(int bits) {
   return pems;
 }
 
-TEST(DataKeyTest, APassphraseOpensWhatItWrapped) {
+TEST(DataKeyTest, PassphraseUnwrapsKey) {
   auto key = DataKey::Random();
   ASSERT_TRUE(key);
   auto wrapped = WrapWithPassphrase(*key, kUuid, "correct horse", 10);
@@ -240,7 +240,7 @@ TEST(DataKeyTest, APassphraseOpensWhatItWrapped) {
   }
 }
 
-TEST(DataKeyTest, TheDefaultIsStrong) {
+TEST(DataKeyTest, DefaultScryptCostIsHigh) {
   auto key = DataKey::Random();
   auto wrapped = WrapWithPassphrase(*key, kUuid, "x");
   ASSERT_TRUE(wrapped);
@@ -248,7 +248,7 @@ TEST(DataKeyTest, TheDefaultIsStrong) {
   EXPECT_TRUE(*Unwrap(*wrapped, kUuid, "x") == *key);
 }
 
-TEST(DataKeyTest, AnRsaKeyOpensWhatItsPublicHalfWrapped) {
+TEST(DataKeyTest, PrivateRsaKeyUnwrapsKey) {
   const Pems mine = NewRsa(2048), other = NewRsa(2048);
   auto key = DataKey::Random();
   for (const std::string& pem : {mine.only_public, mine.all}) {
@@ -264,7 +264,7 @@ TEST(DataKeyTest, AnRsaKeyOpensWhatItsPublicHalfWrapped) {
   EXPECT_EQ(WrapWithRsa(*key, kUuid, "no key").error().code(), Code::kInvalid);
 }
 
-TEST(DataKeyTest, NonsenseIsRefused) {
+TEST(DataKeyTest, MalformedWrappedKeyIsRejected) {
   for (const char* bad : {"", "scrypt", "scrypt:17:x", "scrypt:99:AAAA:AAAA", "scrypt:10:AAAA:AAAA",
                           "rsa-oaep-sha256:", "scrypt:10:!!!!:AAAA", "pbkdf2:1:2:3", "scrypt:-1:AAAA:AAAA"}) {
     EXPECT_FALSE(Unwrap(bad, kUuid, "x")) << bad;

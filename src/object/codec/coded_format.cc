@@ -11,12 +11,13 @@
 #include <cstring>
 
 #include "base/bytes.h"
+#include "base/format.h"
 
 namespace curvefs::object {
 namespace {
 
 constexpr uint32_t kRawBit = uint32_t{1} << 31;
-constexpr uint64_t kIndexNumber = ~uint64_t{0};  // the nonce of the header and index
+constexpr uint64_t kIndexNumber = ~uint64_t{0};  // The nonce for the index.
 constexpr int kZstdLevel = 1;
 constexpr std::array<std::string_view, 3> kNames = {"none", "lz4", "zstd"};
 
@@ -37,8 +38,8 @@ DataKey KeyOfObject(const DataKey& key, std::string_view salt, std::string_view 
   return DataKey(out);
 }
 
-// What a frame, or the index, is bound to.
-std::string BoundTo(std::string_view header, std::string_view name, uint64_t number) {
+// Returns the AEAD associated data of a frame or of the index.
+std::string MakeAssociatedData(std::string_view header, std::string_view name, uint64_t number) {
   std::string bound(header);
   bound += name;
   PutLe<uint64_t>(&bound, number);
@@ -50,23 +51,24 @@ struct FreeZstd {
   void operator()(ZSTD_DCtx* c) const { ZSTD_freeDCtx(c); }
 };
 
-// Compresses to `out`, which has room for kFrameBytes. 0: it does not get smaller.
+// Compresses to `out`, which has space for kFrameBytes. Returns the compressed size, or 0 if it would not be
+// smaller.
 size_t Compress(Compression compression, std::string_view plain, char* out) {
-  const size_t room = plain.size() - 1;
-  if (compression == Compression::kLz4 && room > 0) {
+  const size_t capacity = plain.size() - 1;
+  if (compression == Compression::kLz4 && capacity > 0) {
     const int n =
-        LZ4_compress_default(plain.data(), out, static_cast<int>(plain.size()), static_cast<int>(room));
+        LZ4_compress_default(plain.data(), out, static_cast<int>(plain.size()), static_cast<int>(capacity));
     return n > 0 ? static_cast<size_t>(n) : 0;
   }
-  if (compression == Compression::kZstd && room > 0) {
+  if (compression == Compression::kZstd && capacity > 0) {
     thread_local std::unique_ptr<ZSTD_CCtx, FreeZstd> context(ZSTD_createCCtx());
-    const size_t n = ZSTD_compressCCtx(context.get(), out, room, plain.data(), plain.size(), kZstdLevel);
+    const size_t n = ZSTD_compressCCtx(context.get(), out, capacity, plain.data(), plain.size(), kZstdLevel);
     return ZSTD_isError(n) ? 0 : n;
   }
   return 0;
 }
 
-// Whether `packed` gives exactly n bytes.
+// Returns true if `packed` decompresses to exactly `n` bytes.
 bool Decompress(Compression compression, std::string_view packed, char* out, size_t n) {
   if (compression == Compression::kLz4) {
     return LZ4_decompress_safe(packed.data(), out, static_cast<int>(packed.size()), static_cast<int>(n)) ==
@@ -89,8 +91,10 @@ std::string MakeHeader(Compression compression, bool encrypted, uint64_t length,
   return header;
 }
 
-Status Tampered(std::string what) {
-  return {Code::kCorrupt, what + " was changed, is another object's, or was written with another key"};
+Status AuthenticationError(std::string_view what) {
+  return {Code::kCorrupt, fmt::format("{} failed authentication: it was modified, belongs to another object, "
+                                      "or was encrypted with another key",
+                                      what)};
 }
 
 }  // namespace
@@ -102,8 +106,7 @@ std::string_view CompressionName(Compression c) {
 Result<Compression> ParseCompression(std::string_view name) {
   const auto found = std::ranges::find(kNames, name);
   if (found == kNames.end()) {
-    return Fail(Code::kInvalid,
-                "there is no compression '" + std::string(name) + "'; there are none, lz4 and zstd");
+    return Fail(Code::kInvalid, fmt::format("unknown compression '{}'; use none, lz4 or zstd", name));
   }
   return static_cast<Compression>(found - kNames.begin());
 }
@@ -120,14 +123,16 @@ Result<CodedHeader> ParseCodedHeader(std::string_view bytes) {
   h.frames = reader.Le<uint32_t>();
   h.length = reader.Le<uint64_t>();
   h.salt = reader.Bytes(kCodedSaltBytes);
-  if (!reader.ok() || magic != kCodedMagic) return Fail(Code::kCorrupt, "it is not a coded object");
+  if (!reader.ok() || magic != kCodedMagic)
+    return Fail(Code::kCorrupt, "it has no compression or encryption header");
   if (version > kCodedVersion) {
-    return Fail(Code::kUnsupportedVersion, "it is a coded object of version " + std::to_string(version) +
-                                               "; this program knows up to " + std::to_string(kCodedVersion));
+    return Fail(Code::kUnsupportedVersion,
+                fmt::format("it has encoding version {}, but this program supports up to {}; upgrade CurveFS",
+                            version, kCodedVersion));
   }
   if (version == 0 || compression >= kNames.size() || encrypted > 1 || reserved != 0 ||
       frame_bytes != kFrameBytes || h.length > kBlockSize || h.frames != FramesOf(h.length)) {
-    return Fail(Code::kCorrupt, "the header of the coded object makes no sense");
+    return Fail(Code::kCorrupt, "its compression or encryption header is invalid");
   }
   h.compression = static_cast<Compression>(compression);
   h.encrypted = encrypted == 1;
@@ -139,8 +144,8 @@ size_t CodedLayout::FrameLength(uint32_t frame) const {
   return std::min<uint64_t>(kFrameBytes, header_.length - uint64_t{frame} * kFrameBytes);
 }
 
-std::string CodedLayout::Bound(uint64_t number) const {
-  return BoundTo(header_.bytes, name_, number);
+std::string CodedLayout::AssociatedData(uint64_t number) const {
+  return MakeAssociatedData(header_.bytes, name_, number);
 }
 
 Result<std::shared_ptr<const CodedLayout>> CodedLayout::Make(const ObjectName& name, CodedHeader header,
@@ -149,16 +154,15 @@ Result<std::shared_ptr<const CodedLayout>> CodedLayout::Make(const ObjectName& n
   layout->header_ = std::move(header);
   const CodedHeader& h = layout->header_;
   layout->name_ = name.ToString();
-  if (index.size() != h.IndexBytes())
-    return Fail(Code::kCorrupt, "the index of the coded object is cut short");
+  if (index.size() != h.IndexBytes()) return Fail(Code::kCorrupt, "its frame index is truncated");
   const std::string_view entries = index.substr(0, size_t{h.frames} * 4);
   if (h.encrypted) {
     CURVEFS_CHECK(key != nullptr);
     layout->gcm_.emplace(KeyOfObject(*key, h.salt, layout->name_));
-    std::string bound = layout->Bound(kIndexNumber);
+    std::string bound = layout->AssociatedData(kIndexNumber);
     bound += entries;
     if (!layout->gcm_->Open(kIndexNumber, bound, index.substr(entries.size()), nullptr)) {
-      return Fail(Tampered("the index of the coded object"));
+      return Fail(AuthenticationError("its frame index"));
     }
   }
   uint64_t at = kCodedHeaderBytes + h.IndexBytes();
@@ -168,7 +172,7 @@ Result<std::shared_ptr<const CodedLayout>> CodedLayout::Make(const ObjectName& n
     const bool raw = (entry & kRawBit) != 0;
     const size_t stored = entry & ~kRawBit, full = layout->FrameLength(frame);
     if (raw ? stored != full : stored == 0 || stored >= full || h.compression == Compression::kNone) {
-      return Fail(Code::kCorrupt, "the index of the coded object makes no sense");
+      return Fail(Code::kCorrupt, "its frame index is invalid");
     }
     at += stored + (h.encrypted ? Gcm::kTagBytes : 0);
     layout->offsets_.push_back(at);
@@ -179,13 +183,15 @@ Result<std::shared_ptr<const CodedLayout>> CodedLayout::Make(const ObjectName& n
 
 Status CodedLayout::Decode(uint32_t frame, std::string_view bytes, char* out) const {
   const size_t n = FrameLength(frame);
-  if (bytes.size() != end(frame) - begin(frame)) return {Code::kCorrupt, "it is cut short"};
+  if (bytes.size() != end(frame) - begin(frame))
+    return {Code::kCorrupt, fmt::format("frame {} is truncated", frame)};
   std::string opened;
   if (gcm_) {
     const size_t stored = bytes.size() - Gcm::kTagBytes;
     if (!raw_[frame]) opened.resize(stored);
     char* to = raw_[frame] ? out : opened.data();
-    if (!gcm_->Open(frame, Bound(frame), bytes, to)) return Tampered("frame " + std::to_string(frame));
+    if (!gcm_->Open(frame, AssociatedData(frame), bytes, to))
+      return AuthenticationError(fmt::format("frame {}", frame));
     if (raw_[frame]) return {};
     bytes = opened;
   } else if (raw_[frame]) {
@@ -193,7 +199,7 @@ Status CodedLayout::Decode(uint32_t frame, std::string_view bytes, char* out) co
     return {};
   }
   if (!Decompress(header_.compression, bytes, out, n)) {
-    return {Code::kCorrupt, "frame " + std::to_string(frame) + " does not decompress"};
+    return {Code::kCorrupt, fmt::format("frame {} cannot be decompressed", frame)};
   }
   return {};
 }
@@ -243,14 +249,14 @@ std::string EncodeObject(const ObjectName& name, const BufferList& data, Compres
     const size_t at = out.size();
     if (gcm) {
       out.resize(at + stored.size() + tag);
-      gcm->Seal(frame, BoundTo(header, text, frame), stored, out.data() + at);
+      gcm->Seal(frame, MakeAssociatedData(header, text, frame), stored, out.data() + at);
     } else {
       out += stored;
     }
   }
   if (gcm) {
     const size_t index = header.size(), entries = frames * size_t{4};
-    std::string bound = BoundTo(header, text, kIndexNumber);
+    std::string bound = MakeAssociatedData(header, text, kIndexNumber);
     bound.append(out, index, entries);
     gcm->Seal(kIndexNumber, bound, {}, out.data() + index + entries);
   }

@@ -11,6 +11,7 @@
 #include <memory>
 #include <vector>
 
+#include "base/format.h"
 #include "base/gcm.h"
 
 namespace curvefs::object {
@@ -19,10 +20,11 @@ namespace {
 constexpr std::string_view kScrypt = "scrypt";
 constexpr std::string_view kRsa = "rsa-oaep-sha256";
 constexpr size_t kSaltBytes = 16;
-constexpr uint32_t kMinLogN = 4, kMaxLogN = 20;  // what is believed of a wrapped form
-constexpr uint32_t kBlock = 8, kParallel = 1;    // scrypt's r and p
+constexpr uint32_t kMinLogN = 4, kMaxLogN = 20;  // The range that is accepted in a wrapped key.
+constexpr uint32_t kBlock = 8, kParallel = 1;    // The scrypt parameters r and p.
 constexpr uint64_t kMaxScryptMemory = uint64_t{2} << 30;
 constexpr int kMinRsaBits = 2048;
+constexpr size_t kMaxBase64Bytes = 4096;
 
 std::string Random(size_t n) {
   std::string out(n, '\0');
@@ -30,28 +32,11 @@ std::string Random(size_t n) {
   return out;
 }
 
-std::string Base64(std::string_view bytes) {
-  std::string out((bytes.size() + 2) / 3 * 4 + 1, '\0');
-  const int n =
-      EVP_EncodeBlock(reinterpret_cast<unsigned char*>(out.data()),
-                      reinterpret_cast<const unsigned char*>(bytes.data()), static_cast<int>(bytes.size()));
-  out.resize(static_cast<size_t>(n));
-  return out;
-}
-
 Result<std::string> FromBase64(std::string_view text) {
-  std::string out(text.size() / 4 * 3 + 3, '\0');
-  const int n = text.size() % 4 != 0 || text.size() > 4096
-                    ? -1
-                    : EVP_DecodeBlock(reinterpret_cast<unsigned char*>(out.data()),
-                                      reinterpret_cast<const unsigned char*>(text.data()),
-                                      static_cast<int>(text.size()));
-  if (n < 0) return Fail(Code::kCorrupt, "the wrapped key is damaged: not base64");
-  size_t padding = 0;
-  while (padding < 2 && padding < text.size() && text[text.size() - 1 - padding] == '=') ++padding;
-  out.resize(static_cast<size_t>(n) - padding);
-  if (Base64(out) != text) return Fail(Code::kCorrupt, "the wrapped key is damaged: not base64");
-  return out;
+  if (text.size() <= kMaxBase64Bytes) {
+    if (auto bytes = Base64Decode(text)) return bytes;
+  }
+  return Fail(Code::kCorrupt, "the wrapped key is damaged: invalid base64");
 }
 
 std::vector<std::string_view> Split(std::string_view text) {
@@ -70,7 +55,8 @@ Result<DataKey> DeriveFromPassphrase(std::string_view passphrase, std::string_vi
                      reinterpret_cast<const unsigned char*>(salt.data()), salt.size(), uint64_t{1} << log_n,
                      kBlock, kParallel, kMaxScryptMemory, out.data(), out.size()) != 1) {
     return Fail(Code::kNoMemory,
-                "scrypt failed: it needs " + std::to_string((uint64_t{1} << log_n) >> 10) + " MiB of memory");
+                fmt::format("failed to derive a key from the passphrase: scrypt needs {} MiB of memory",
+                            (uint64_t{1} << log_n) >> 10));
   }
   DataKey key(out);
   OPENSSL_cleanse(out.data(), out.size());
@@ -82,7 +68,7 @@ struct FreeKey {
 };
 using RsaKey = std::unique_ptr<EVP_PKEY, FreeKey>;
 
-// No prompt for a passphrase of the PEM file: a mount may run without a terminal.
+// Prevents OpenSSL from prompting for the PEM file's passphrase, because a mount may have no terminal.
 int NoPassphrase(char*, int, int, void*) {
   return -1;
 }
@@ -102,12 +88,13 @@ RsaKey ReadPem(std::string_view pem, bool need_private) {
   return key;
 }
 
-// Encrypts or decrypts by OAEP; empty on failure.
+// Encrypts or decrypts with RSA-OAEP. Returns an empty string on failure.
 std::string Oaep(EVP_PKEY* key, bool encrypt, std::string_view uuid, std::string_view in) {
   std::unique_ptr<EVP_PKEY_CTX, decltype(&EVP_PKEY_CTX_free)> context(EVP_PKEY_CTX_new(key, nullptr),
                                                                       &EVP_PKEY_CTX_free);
   EVP_PKEY_CTX* c = context.get();
-  auto* label = static_cast<unsigned char*>(OPENSSL_memdup(uuid.data(), uuid.size()));  // the context's then
+  auto* label =
+      static_cast<unsigned char*>(OPENSSL_memdup(uuid.data(), uuid.size()));  // The context takes ownership.
   const bool ready = (encrypt ? EVP_PKEY_encrypt_init(c) : EVP_PKEY_decrypt_init(c)) == 1 &&
                      EVP_PKEY_CTX_set_rsa_padding(c, RSA_PKCS1_OAEP_PADDING) == 1 &&
                      EVP_PKEY_CTX_set_rsa_oaep_md(c, EVP_sha256()) == 1 &&
@@ -143,7 +130,7 @@ Result<DataKey> UnwrapScrypt(const std::vector<std::string_view>& parts, std::st
   if (error != std::errc() || end != parts[1].data() + parts[1].size() || log_n < kMinLogN ||
       log_n > kMaxLogN) {
     return Fail(Code::kCorrupt,
-                "the wrapped key is damaged: scrypt parameter '" + std::string(parts[1]) + "'");
+                fmt::format("the wrapped key is damaged: invalid scrypt parameter '{}'", parts[1]));
   }
   ASSIGN_OR_RETURN(const std::string salt, FromBase64(parts[2]));
   ASSIGN_OR_RETURN(const std::string sealed, FromBase64(parts[3]));
@@ -153,7 +140,7 @@ Result<DataKey> UnwrapScrypt(const std::vector<std::string_view>& parts, std::st
   ASSIGN_OR_RETURN(const DataKey wrapping, DeriveFromPassphrase(secret, salt, log_n));
   std::string opened(DataKey::kBytes, '\0');
   if (!Gcm(wrapping).Open(0, uuid, sealed, opened.data())) {
-    return Fail(Code::kAccessDenied, "the passphrase is wrong: it does not open the file system's key");
+    return Fail(Code::kAccessDenied, "the passphrase is wrong: it does not decrypt the file system's key");
   }
   auto key = KeyOf(opened);
   OPENSSL_cleanse(opened.data(), opened.size());
@@ -168,27 +155,30 @@ Result<std::string> WrapWithPassphrase(const DataKey& key, std::string_view uuid
   const std::string salt = object::Random(kSaltBytes);
   ASSIGN_OR_RETURN(const DataKey wrapping, DeriveFromPassphrase(passphrase, salt, log_n));
   std::string sealed(DataKey::kBytes + Gcm::kTagBytes, '\0');
-  // The nonce is fixed: the wrapping key, of a random salt, seals this one thing.
+  // A fixed nonce is safe, because the random salt makes the wrapping key unique and it encrypts only this
+  // message.
   Gcm(wrapping).Seal(0, uuid, key.view(), sealed.data());
-  return std::string(kScrypt) + ":" + std::to_string(log_n) + ":" + Base64(salt) + ":" + Base64(sealed);
+  return fmt::format("{}:{}:{}:{}", kScrypt, log_n, Base64Encode(salt), Base64Encode(sealed));
 }
 
 Result<std::string> WrapWithRsa(const DataKey& key, std::string_view uuid, std::string_view pem) {
   const RsaKey rsa = ReadPem(pem, /*need_private=*/false);
   if (!rsa) {
-    return Fail(Code::kInvalid, "not an RSA key of at least " + std::to_string(kMinRsaBits) +
-                                    " bits in PEM, without a passphrase of its own");
+    return Fail(Code::kInvalid,
+                fmt::format("not an RSA key of at least {} bits in PEM format without a passphrase; create "
+                            "one with 'openssl genrsa'",
+                            kMinRsaBits));
   }
   const std::string sealed = Oaep(rsa.get(), /*encrypt=*/true, uuid, key.view());
   if (sealed.empty()) return Fail(Code::kInvalid, "the RSA key cannot be used to encrypt");
-  return Base64(sealed).insert(0, std::string(kRsa) + ':');
+  return fmt::format("{}:{}", kRsa, Base64Encode(sealed));
 }
 
 Result<std::string> WrappedWith(std::string_view wrapped) {
   const auto parts = Split(wrapped);
   if (parts[0] == kScrypt && parts.size() == 4) return "passphrase";
   if (parts[0] == kRsa && parts.size() == 2) return "rsa key";
-  return Fail(Code::kCorrupt, "the wrapped key is damaged, or of a newer version");
+  return Fail(Code::kCorrupt, "the wrapped key is damaged, or was written by a newer version of CurveFS");
 }
 
 Result<DataKey> Unwrap(std::string_view wrapped, std::string_view uuid, std::string_view secret) {
@@ -199,12 +189,12 @@ Result<DataKey> Unwrap(std::string_view wrapped, std::string_view uuid, std::str
   if (!rsa) {
     return Fail(
         Code::kInvalid,
-        "to open the file system the private RSA key is needed, in PEM and without a passphrase of its own");
+        "opening the file system requires the private RSA key, in PEM format and without a passphrase");
   }
   ASSIGN_OR_RETURN(const std::string sealed, FromBase64(parts[1]));
   std::string opened = Oaep(rsa.get(), /*encrypt=*/false, uuid, sealed);
   if (opened.empty()) {
-    return Fail(Code::kAccessDenied, "the RSA key is the wrong one: it does not open the file system's key");
+    return Fail(Code::kAccessDenied, "the RSA key is wrong: it does not decrypt the file system's key");
   }
   auto key = KeyOf(opened);
   OPENSSL_cleanse(opened.data(), opened.size());

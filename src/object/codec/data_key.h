@@ -1,8 +1,8 @@
-// The data key of an encrypted file system, and the wrapped form in which it is kept (docs/FORMATS.md
-// "Wrapped key"). Pure, but for randomness.
+// Wraps (encrypts) the data key of an encrypted file system, so that it can be stored in the metadata. See
+// docs/reference/formats.md. Does no I/O.
 //
-// The key is random and never changes; what people hold, a passphrase or an RSA key, only wraps it. So a
-// passphrase can be changed without touching an object.
+// The data key is random and never changes. The user's passphrase or RSA key only wraps it, so it can be
+// replaced without rewriting any object.
 #pragma once
 
 #include <cstdint>
@@ -14,19 +14,21 @@
 
 namespace curvefs::object {
 
-// What scrypt costs: 2^log_n × 1 KiB of memory; 17: 128 MiB and a few tenths of a second.
+// The scrypt cost parameter. scrypt needs 2^log_n KiB of memory, so 17 means 128 MiB and a few tenths of a
+// second.
 inline constexpr uint32_t kScryptLogN = 17;
 
-// Wraps under a passphrase (scrypt, AES-256-GCM) or an RSA key (OAEP with SHA-256; PEM, the public half is
-// enough). `uuid`: of the file system, which the wrapped key is bound to.
+// These wrap `key` with a passphrase (scrypt and AES-256-GCM) or with a public or private RSA key in PEM
+// format (OAEP with SHA-256). The result is printable text, and is bound to the file system's `uuid`.
 Result<std::string> WrapWithPassphrase(const DataKey& key, std::string_view uuid, std::string_view passphrase,
                                        uint32_t log_n = kScryptLogN);
 Result<std::string> WrapWithRsa(const DataKey& key, std::string_view uuid, std::string_view pem);
 
-// What the wrapped form asks for: "passphrase" or "rsa key"; kCorrupt if it is none.
+// Returns the kind of secret that unwraps the key, "passphrase" or "rsa key". Returns kCorrupt if `wrapped`
+// is malformed.
 Result<std::string> WrappedWith(std::string_view wrapped);
-// `secret`: the passphrase, or the private RSA key as PEM. kAccessDenied: it is the wrong one. kCorrupt: the
-// wrapped form is damaged. kInvalid: not a private RSA key.
+// `secret` is the passphrase, or the private RSA key in PEM format. Returns kAccessDenied if the secret is
+// wrong, kInvalid if it should be a private RSA key but is not, and kCorrupt if `wrapped` is damaged.
 Result<DataKey> Unwrap(std::string_view wrapped, std::string_view uuid, std::string_view secret);
 
 }  // namespace curvefs::object

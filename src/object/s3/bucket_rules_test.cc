@@ -108,7 +108,7 @@ TEST_F(BucketRules, ConfiguredEncryptionAndStorageClassAreSent) {
   });
   const Status s = client_->Put("k", One("x"));
   EXPECT_EQ(s.code(), Code::kAccessDenied);
-  EXPECT_TRUE(Says(s, "--s3-sse")) << s.ToString();
+  EXPECT_TRUE(MessageContains(s, "--s3-sse")) << s.ToString();
   ClientOptions options = QuickOptions(server_);
   options.object_settings = *ObjectSettings::Parse("kms:arn:aws:kms:key/1", "STANDARD_IA");
   options.part_bytes = 1'000;
@@ -151,7 +151,7 @@ TEST_F(BucketRules, RedirectLoopIsReported) {
   server_.SetRule([](const HttpRequest& r) { return RedirectTo(r.path); });
   const Status s = client_->Get("k").error();
   EXPECT_EQ(s.code(), Code::kIo);
-  EXPECT_TRUE(Says(s, "redirect was not followed")) << s.ToString();
+  EXPECT_TRUE(MessageContains(s, "redirect was not followed")) << s.ToString();
   EXPECT_EQ(server_.requests("GET"), 6u);
 }
 

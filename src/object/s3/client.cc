@@ -5,6 +5,7 @@
 #include <optional>
 
 #include "base/cancellation.h"
+#include "base/format.h"
 #include "base/log.h"
 #include "object/s3/encoding.h"
 #include "object/s3/http.h"
@@ -13,11 +14,11 @@
 namespace curvefs::object::s3 {
 namespace {
 
-constexpr size_t kPartsAtOnce = 4;   // of one upload
-constexpr size_t kSlowTries = 4;     // of a request that breaks after it has moved for long
-constexpr size_t kMaxRedirects = 5;  // in a row
+constexpr size_t kPartsAtOnce = 4;      // Concurrent parts of one upload.
+constexpr size_t kMaxSlowAttempts = 4;  // Attempts for a request that fails after a long, slow transfer.
+constexpr size_t kMaxRedirects = 5;     // Consecutive redirects.
 
-// [begin, begin + n) of a list, sharing its buffers.
+// Returns [begin, begin + n) of `list`, sharing its buffers.
 BufferList Cut(const BufferList& list, uint64_t begin, uint64_t n) {
   BufferList out;
   for (const auto& slice : list) {
@@ -46,27 +47,27 @@ std::vector<std::span<char>> FirstBytes(const std::vector<std::span<char>>& into
 
 }  // namespace
 
-// One request with all its tries.
+// The state of one request across its attempts.
 struct Client::Request {
   std::string key;
   std::vector<std::pair<std::string, std::string>> query;
-  std::vector<std::pair<std::string, std::string>> headers;  // beside those that every request has
-  bool has_checksum = false;                                 // among the headers: the body need not be hashed
-  bool answer_may_be_error = false;                          // look into an answer of 200
-  Exchange exchange;  // lane, method, body and into are set by the maker
+  std::vector<std::pair<std::string, std::string>> headers;  // In addition to those that Prepare adds.
+  bool has_checksum = false;          // A header has a checksum of the body, so it is not hashed.
+  bool success_may_be_error = false;  // A 200 reply may contain an error document.
+  Exchange exchange;                  // The creator sets lane, method, body and into.
 
-  std::string payload_hash;  // computed once
+  std::string payload_hash;  // Computed once.
   Status status;
-  Failure failure;  // of the last try, if it failed
-  size_t tries = 0;
-  bool passing = false;  // the failure
-  bool reread = false;   // the keys, already
+  Failure failure;  // Of the last failed attempt.
+  size_t attempts = 0;
+  bool transient = false;             // The failure is transient.
+  bool reloaded_credentials = false;  // The credentials have been reloaded once.
   bool finished = false;
-  bool slow = false;                 // the last try failed after it had made progress for a long time
-  std::optional<SteadyTime> began;   // of the first try
-  std::optional<Redirect> redirect;  // where the next try goes instead of the configured endpoint
-  std::string redirect_region;       // the region to sign for there; empty: the configured one
-  size_t redirects = 0;              // since the last try at the configured endpoint
+  bool slow = false;                 // The last attempt failed after it had made progress for a long time.
+  std::optional<SteadyTime> began;   // The start of the first attempt.
+  std::optional<Redirect> redirect;  // Where the next attempt goes instead of the configured endpoint.
+  std::string redirect_region;       // The region to sign for there. If empty, the configured one.
+  size_t redirects = 0;              // Since the last attempt at the configured endpoint.
 
   const Kind kind;
 
@@ -80,7 +81,8 @@ Result<std::unique_ptr<Client>> Client::Make(ClientOptions options, CredentialSo
                                              const Clock& clock) {
   if (!options.sign_payload && !options.endpoint.tls) {
     return Fail(Code::kInvalid,
-                "without TLS the payload must be signed: nothing else protects it on the way");
+                "unsigned S3 payloads require an https:// endpoint, because nothing else protects the data "
+                "in transit");
   }
   ASSIGN_OR_RETURN(auto credentials, source());
   return std::unique_ptr<Client>(
@@ -151,7 +153,7 @@ void Client::Prepare(Request* request, const Credentials& credentials) {
   e.headers.push_back("Authorization: " + authorization);
   e.url = (endpoint.tls ? "https://" : "http://") + address.host + address.path;
   if (!request->query.empty()) e.url += "?" + CanonicalQuery(request->query);
-  // A retry that makes no progress ends with the time for retries.
+  // A retry that makes no progress times out when the retry period ends.
   e.timeout = std::min(options_.request_timeout,
                        request->began && !request->slow
                            ? std::max(RetryTimeLeft(*request), kFailFastTimeout)
@@ -159,7 +161,7 @@ void Client::Prepare(Request* request, const Credentials& credentials) {
   e.outcome = Exchange::Outcome::kBroken;
   e.error.clear();
   e.status = 0;
-  e.answer_headers.clear();
+  e.reply_headers.clear();
   e.text.clear();
   e.received = 0;
 }
@@ -187,20 +189,21 @@ void Client::Execute(std::span<Request*> requests) {
     bool again = false;
     for (Request* r : requests) {
       if (r->finished) continue;
-      ++r->tries;
+      ++r->attempts;
       if (!r->began) r->began = now + r->exchange.waited;
-      if (!Judge(r, credentials)) {
+      if (!HandleAttempt(r, credentials)) {
         r->finished = true;
         continue;
       }
       again = true;
       ++retries_;
-      if (r->passing)
-        pause =
-            std::max(pause, std::min(std::max(Pause(r->tries), r->failure.retry_after), RetryTimeLeft(*r)));
+      LogDebug("retrying an S3 request", {{"key", r->key}, {"attempts", r->attempts}, {"error", r->status}});
+      if (r->transient)
+        pause = std::max(pause,
+                         std::min(std::max(Backoff(r->attempts), r->failure.retry_after), RetryTimeLeft(*r)));
     }
     if (!again) return;
-    (void)Wait(pause);  // given up: the next try fails, and is the last
+    (void)Wait(pause);  // After GiveUp, the next attempt fails and is the last.
   }
 }
 
@@ -221,12 +224,12 @@ void Client::GiveUp() {
   transport_.GiveUp();
 }
 
-// A redirect applies to one try only. S3 sends them while the DNS name of a new bucket propagates, so a retry
-// after a failure starts at the configured endpoint again.
+// A redirect applies to one attempt only. S3 sends them while the DNS name of a new bucket propagates, so a
+// retry after a failure starts at the configured endpoint again.
 bool Client::FollowRedirect(Request* r) {
   const Exchange& e = r->exchange;
   const bool temporary =
-      e.outcome == Exchange::Outcome::kAnswered && (e.status == 302 || e.status == 307 || e.status == 308);
+      e.outcome == Exchange::Outcome::kReplied && (e.status == 302 || e.status == 307 || e.status == 308);
   if (temporary && r->redirects < kMaxRedirects) {
     r->redirect =
         ParseRedirect(e.Header("location"), r->redirect ? r->redirect->endpoint : target().endpoint);
@@ -238,41 +241,44 @@ bool Client::FollowRedirect(Request* r) {
   return r->redirect.has_value();
 }
 
-bool Client::Judge(Request* r, const Credentials& used) {
+bool Client::HandleAttempt(Request* r, const Credentials& used) {
   ++requests_[static_cast<size_t>(r->kind)];
-  r->passing = false;
+  r->transient = false;
   if (FollowRedirect(r)) return true;
-  const bool hidden_error = r->answer_may_be_error && ParseError(r->exchange.text).code != "";
+  const bool hidden_error = r->success_may_be_error && ParseError(r->exchange.text).code != "";
   if (Succeeded(r->exchange) && !hidden_error) {
     worked_ = true;
     succeeded_at_[static_cast<size_t>(r->exchange.lane)] = Clock::System().Steady();
     transport_.FailFastUntil(r->exchange.lane, SteadyTime());
     r->status = {};
-    Report(*r, false);
+    LogAvailability(*r, false);
     return false;
   }
   r->failure = hidden_error ? FailureIn(r->exchange) : FailureOf(r->exchange);
   ++errors_[static_cast<size_t>(ClassOf(r->failure))];
   const bool blamed = BlamesCredentials(r->failure);
-  if (MayBeCredentials(r->failure) && Reread(used) && !std::exchange(r->reread, true)) return true;
+  if (MayBeCredentials(r->failure) && ReloadCredentials(used) &&
+      !std::exchange(r->reloaded_credentials, true))
+    return true;
   r->status = ToStatus(r->failure, Context(r->exchange.method, r->key));
-  // Keys that have worked are replaced by somebody, soon.
-  r->passing = MayRetry(r->failure) || (blamed && worked_);
-  if (!r->passing) return false;
+  // Credentials that used to work are probably being rotated, so wait for the new ones.
+  r->transient = MayRetry(r->failure) || (blamed && worked_);
+  if (!r->transient) return false;
   if (IsCancelled()) {
     r->status = {Code::kUnavailable,
                  Context(r->exchange.method, r->key).what + ": " + CancelledError().message()};
     return false;
   }
   const Duration tried = Clock::System().Steady() - *r->began;
-  // One that took longer than standing still is allowed to was moving, over a slow line.
+  // An attempt that lasted longer than the stall timeout was making progress over a slow connection.
   const Duration stall = options_.transport.stall_timeout;
-  r->slow = r->exchange.took > stall * 3 / 2 && r->exchange.active > stall / 2 && r->tries < kSlowTries;
+  r->slow =
+      r->exchange.took > stall * 3 / 2 && r->exchange.active > stall / 2 && r->attempts < kMaxSlowAttempts;
   if ((RetryTimeLeft(*r) > Duration(0) || r->slow) && Wait(Duration(0))) return true;
-  NoteTimeout(*r);
-  r->status = {r->status.code(), r->status.message() + " (tried " + std::to_string(r->tries) + " times in " +
-                                     std::to_string(tried / std::chrono::seconds(1)) + " s)"};
-  Report(*r, true);
+  RecordTimeout(*r);
+  r->status = {r->status.code(), fmt::format("{} (tried {} times in {} s)", r->status.message(), r->attempts,
+                                             tried / std::chrono::seconds(1))};
+  LogAvailability(*r, true);
   return false;
 }
 
@@ -283,39 +289,39 @@ Duration Client::RetryTimeLeft(const Request& r) const {
 
 // Requests that fail fast do not extend the period. Otherwise a store that recovers with a latency above
 // kFailFastTimeout would never be used again.
-void Client::NoteTimeout(const Request& r) {
+void Client::RecordTimeout(const Request& r) {
   constexpr Duration kShortestPeriod = std::chrono::seconds(30);
   const Lane lane = r.exchange.lane;
   if (options_.retry_total < kFailFastTimeout || transport_.FailsFast(lane)) return;
-  if (succeeded_at_[static_cast<size_t>(lane)].load() > *r.began) return;  // only this object is affected
+  if (succeeded_at_[static_cast<size_t>(lane)].load() > *r.began) return;  // Only this object is affected.
   transport_.FailFastUntil(lane, Clock::System().Steady() + std::max(options_.retry_total, kShortestPeriod));
 }
 
-// Whether there are other keys now than those that were used.
-bool Client::Reread(const Credentials& used) {
+// Returns true if the credentials now differ from `used`.
+bool Client::ReloadCredentials(const Credentials& used) {
   auto fresh = source_();
   MutexLock lock(mu_);
   if (fresh) credentials_ = *std::move(fresh);
   return !(credentials_ == used);
 }
 
-// Doubling, and random between a half and the whole, so that clients do not come back together.
-Duration Client::Pause(size_t tries) {
-  Duration most = options_.first_pause;
-  for (size_t i = 1; i < tries && most < options_.longest_pause; ++i) most *= 2;
-  most = std::min(most, options_.longest_pause);
+// Exponential backoff. The result is between 50% and 100% of it, so that clients do not retry in step.
+Duration Client::Backoff(size_t attempts) {
+  Duration most = options_.initial_backoff;
+  for (size_t i = 1; i < attempts && most < options_.max_backoff; ++i) most *= 2;
+  most = std::min(most, options_.max_backoff);
   MutexLock lock(mu_);
   return most / 2 + Duration(static_cast<int64_t>(random_() % static_cast<uint64_t>(most.count() / 2 + 1)));
 }
 
-// In the log once when the store is away for long, and once when it is back.
-void Client::Report(const Request& r, bool gave_up) {
+// Logs once when a lane starts to fail, and once when it recovers.
+void Client::LogAvailability(const Request& r, bool gave_up) {
   std::atomic<bool>& failing = failing_[static_cast<size_t>(r.exchange.lane)];
   if (gave_up) {
     ++failures_;
-    if (!failing.exchange(true)) Log(LogLevel::kError, "the object store fails: " + r.status.ToString());
+    if (!failing.exchange(true)) LogError("S3 requests are failing despite retries", {{"error", r.status}});
   } else if (failing.load(std::memory_order_relaxed) && failing.exchange(false)) {
-    Log(LogLevel::kInfo, "the object store works again: " + Context(r.exchange.method, r.key).what);
+    LogInfo("S3 requests work again", {{"request", Context(r.exchange.method, r.key).what}});
   }
 }
 
@@ -327,7 +333,7 @@ Status Client::Put(const std::string& key, const BufferList& body, bool if_absen
   }
   const bool in_parts = TotalSize(body) > options_.part_bytes;
   UploadNegotiation negotiation(options_.object_settings, known, !options_.sign_payload);
-  Status rejected;  // the reply to the first attempt; the later ones only reject our guesses
+  Status rejected;  // The error of the first attempt. Later errors only reject guessed headers.
   for (;;) {
     const UploadRequirements& requirements = negotiation.current();
     Failure failure;
@@ -343,8 +349,12 @@ Status Client::Put(const std::string& key, const BufferList& body, bool if_absen
     MutexLock lock(mu_);
     if (std::exchange(upload_requirements_, negotiation.current()) == negotiation.current()) return {};
   }
-  Log(LogLevel::kInfo, "adapted the upload headers to the bucket's rules bucket=" + options_.bucket + " " +
-                           negotiation.current().ToString());
+  const UploadRequirements& found = negotiation.current();
+  LogInfo("adapted the upload headers to the bucket's rules",
+          {{"bucket", options_.bucket},
+           {"content_md5", found.content_md5},
+           {"sse_s3", found.sse_s3},
+           {"bucket_owner_full_control", found.owner_acl}});
   return {};
 }
 
@@ -395,7 +405,7 @@ Status Client::PutParts(const std::string& key, const BufferList& body, bool if_
   if (!id) return {Code::kIo, Context("POST", key).what + ": " + id.error().message()};
   auto abort = [&](const Request& failed) {
     *failure = failed.failure;
-    Request r(Kind::kMultipart, Lane::kControl, "DELETE", key);  // else its parts would stay, unseen
+    Request r(Kind::kMultipart, Lane::kControl, "DELETE", key);  // Otherwise the parts would stay, invisibly.
     r.query = {{"uploadId", *id}};
     Execute(&r);
     return failed.status;
@@ -425,7 +435,7 @@ Status Client::PutParts(const std::string& key, const BufferList& body, bool if_
   const BufferList text{BufferSlice::CopyOf(CompleteUploadRequest(etags))};
   end.query = {{"uploadId", *id}};
   end.exchange.body = &text;
-  end.answer_may_be_error = true;
+  end.success_may_be_error = true;
   if (if_absent) end.headers.emplace_back("If-None-Match", "*");
   Execute(&end);
   return end.status.ok() ? Status() : abort(end);
@@ -443,15 +453,16 @@ Status Client::Read(std::span<RangeRead> reads) {
   std::vector<Request*> pointers;
   for (RangeRead& read : reads) {
     auto& r = requests.emplace_back(std::make_unique<Request>(Kind::kGet, Lane::kDownload, "GET", read.key));
-    const std::string range =
-        read.from_end ? "-" + std::to_string(read.bytes)
-                      : std::to_string(read.offset) + "-" + std::to_string(read.offset + read.bytes - 1);
-    r->headers.emplace_back("Range", "bytes=" + range);
+    const std::string range = read.from_end
+                                  ? fmt::format("bytes=-{}", read.bytes)
+                                  : fmt::format("bytes={}-{}", read.offset, read.offset + read.bytes - 1);
+    r->headers.emplace_back("Range", range);
     r->exchange.into = FirstBytes(read.into, read.bytes);
     pointers.push_back(r.get());
   }
   Execute(pointers);
-  // Some servers (rclone's) refuse the last bytes of an object that has fewer, where others give all of it.
+  // Some servers, such as rclone, reject a suffix range that is longer than the object. Read the whole object
+  // then.
   pointers.clear();
   for (size_t i = 0; i < reads.size(); ++i) {
     RangeRead& read = reads[i];
@@ -468,19 +479,19 @@ Status Client::Read(std::span<RangeRead> reads) {
     read.status = r.status;
     read.received = r.exchange.received;
     if (read.status.ok()) {
-      // Of a part rclone's server says 200, too, where others say 206.
+      // rclone replies to a ranged GET with 200 instead of 206.
       if (const auto range = ParseContentRange(r.exchange.Header("content-range"))) {
         read.first = range->first;
         read.total = range->total;
       } else if (r.exchange.status == 206) {
         read.status = {Code::kIo,
-                       Context("GET", read.key).what + ": a part of an object without Content-Range"};
-      } else {  // the whole, because it is not longer
+                       Context("GET", read.key).what + ": the partial reply has no Content-Range header"};
+      } else {  // The reply is the whole object.
         read.first = 0;
         read.total = read.received;
       }
       if (read.status.ok() && !read.from_end && read.first != read.offset)
-        read.status = {Code::kIo, Context("GET", read.key).what + ": another part came than was asked for"};
+        read.status = {Code::kIo, Context("GET", read.key).what + ": the store returned the wrong range"};
     }
     if (first.ok()) first = read.status;
   }
@@ -490,11 +501,11 @@ Status Client::Read(std::span<RangeRead> reads) {
 Result<uint64_t> Client::Head(const std::string& key) {
   Request r(Kind::kHead, Lane::kControl, "HEAD", key);
   Execute(&r);
-  if (r.status.code() == Code::kNotSupported) {  // a ranged GET reports the size too
+  if (r.status.code() == Code::kNotSupported) {  // A ranged GET reports the size too.
     char first_byte = 0;
     RangeRead read{.key = key, .bytes = 1, .into = {{&first_byte, 1}}};
     const Status s = Read(std::span(&read, 1));
-    if (s.code() == Code::kInvalid) return uint64_t{0};  // only an empty object has no first byte
+    if (s.code() == Code::kInvalid) return uint64_t{0};  // Only an empty object has no first byte.
     RETURN_IF_ERROR(s);
     return read.total;
   }
@@ -502,7 +513,8 @@ Result<uint64_t> Client::Head(const std::string& key) {
   const std::string text = r.exchange.Header("content-length");
   uint64_t bytes = 0;
   auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), bytes);
-  if (error != std::errc()) return Fail(Code::kIo, Context("HEAD", key).what + ": no size in the answer");
+  if (error != std::errc())
+    return Fail(Code::kIo, Context("HEAD", key).what + ": the reply has no valid Content-Length header");
   return bytes;
 }
 
@@ -514,26 +526,26 @@ Status Client::Delete(const std::string& key) {
 
 Status Client::DeleteMany(std::span<const std::string> keys) {
   Status first;
-  bool away = false;  // then each further request would take as long as it is tried
-  auto keep = [&](Status s) {
-    away = s.code() == Code::kUnavailable;
+  bool unavailable = false;  // Stop then, because each further request would wait for its own timeout.
+  auto record = [&](Status s) {
+    unavailable = s.code() == Code::kUnavailable;
     if (first.ok()) first = std::move(s);
   };
-  while (!keys.empty() && !away) {
+  while (!keys.empty() && !unavailable) {
     const auto batch = keys.first(std::min(keys.size(), kMaxDeleteBatch));
     keys = keys.subspan(batch.size());
     if (batch.size() > 1 && !no_delete_many_) {
       Status s = DeleteBatch(batch);
       if (s.code() != Code::kNotSupported) {
-        keep(std::move(s));
+        record(std::move(s));
         continue;
       }
     }
-    for (auto key = batch.begin(); key != batch.end() && !away; ++key) {
+    for (auto key = batch.begin(); key != batch.end() && !unavailable; ++key) {
       Status s = Delete(*key);
       // If single deletes fail too, the cause is not the batch request, which is worth trying again later.
       if (s.ok() && batch.size() > 1) no_delete_many_ = true;
-      keep(std::move(s));
+      record(std::move(s));
     }
   }
   return first;
@@ -542,7 +554,7 @@ Status Client::DeleteMany(std::span<const std::string> keys) {
 Status Client::DeleteBatch(std::span<const std::string> keys) {
   std::vector<std::string> left(keys.begin(), keys.end());
   const SteadyTime began = Clock::System().Steady();
-  for (size_t tries = 1;; ++tries) {
+  for (size_t attempts = 1;; ++attempts) {
     const std::string text = DeleteRequest(left);
     const BufferList body{BufferSlice::CopyOf(text)};
     Request r(Kind::kDeleteMany, Lane::kControl, "POST", "");
@@ -563,7 +575,8 @@ Status Client::DeleteBatch(std::span<const std::string> keys) {
     std::erase_if(*failures, [](const DeleteFailure& f) { return f.code == "NoSuchKey"; });
     if (failures->empty()) return {};
     // S3 reports revoked credentials for each key of the batch.
-    const bool renewed = MayBeCredentials({.status = 200, .code = failures->front().code}) && Reread(used);
+    const bool renewed =
+        MayBeCredentials({.status = 200, .code = failures->front().code}) && ReloadCredentials(used);
     const bool retry = renewed || std::ranges::all_of(*failures, [](const auto& f) {
                          return MayRetry({.status = 200, .code = f.code});
                        });
@@ -574,14 +587,16 @@ Status Client::DeleteBatch(std::span<const std::string> keys) {
     left.clear();
     for (const auto& f : *failures) left.push_back(f.key);
     ++retries_;
-    if (!Wait(Pause(tries))) return {Code::kUnavailable, "deleting was given up for the end of the process"};
+    if (!Wait(Backoff(attempts)))
+      return {Code::kUnavailable,
+              Context("POST", "?delete").what + ": aborted because the process is exiting"};
   }
 }
 
 Status Client::List(const std::string& prefix, const std::string& after,
                     const std::function<bool(const ListedObject&)>& visit) {
-  std::string token;         // of version 2
-  std::string last = after;  // the last key that was visited; version 1 continues behind it
+  std::string token;         // The continuation token of ListObjectsV2.
+  std::string last = after;  // The last key that was visited. Version 1 continues after it.
   bool version_2 = !no_list_v2_;
   for (;;) {
     Request r(Kind::kList, Lane::kControl, "GET", "");
@@ -603,17 +618,17 @@ Status Client::List(const std::string& prefix, const std::string& after,
     if (!page) return {Code::kIo, Context("LIST", prefix).what + ": " + page.error().message()};
     const std::string previous_last = last;
     for (const auto& object : page->objects) {
-      if (object.key <= after) continue;  // a store without version 2 ignores start-after
+      if (object.key <= after) continue;  // A store without version 2 ignores start-after.
       if (!visit(object)) return {};
       last = object.key;
     }
     if (!page->truncated) return {};
-    if (version_2 && page->next.empty()) {  // the store ignored list-type and replied with version 1
+    if (version_2 && page->next.empty()) {  // The store ignored list-type and replied with version 1.
       version_2 = false;
       continue;
     }
     if (version_2 ? page->next == token : last == previous_last)
-      return {Code::kIo, Context("LIST", prefix).what + ": the store sends the same page again"};
+      return {Code::kIo, Context("LIST", prefix).what + ": the store returned the same page twice"};
     token = page->next;
   }
 }

@@ -1,13 +1,10 @@
-// Client: the requests of S3 that CurveFS needs, on one bucket, with retries.
+// Client makes the S3 requests that CurveFS needs on one bucket, with retries.
 //
-//   ASSIGN_OR_RETURN(auto client, s3::Client::Make(options, [] { return FindCredentials(…); },
-//   Clock::System())); RETURN_IF_ERROR(client->Put("a/b", data));
-//
-// Every call blocks until it has succeeded, failed for good, or has been tried for `retry_total`. What may
-// pass by itself (5xx, 429, SlowDown, resets, time-outs) is tried again after a growing, random pause. When
-// the credentials may be the cause of a failure, the client reloads them once per request. It follows
-// temporary redirects, adds the upload headers that the bucket requires (upload_headers.h), and falls back to
-// simpler requests where the store rejects an optional one. Errors: object/s3/errors.h.
+// Each call blocks until it succeeds, fails permanently, or has been retried for `retry_total`. Transient
+// errors (5xx, 429, SlowDown, connection resets, timeouts) are retried with exponential backoff and jitter.
+// When the credentials may be the cause of a failure, the client reloads them once per request. It follows
+// temporary redirects, adds the upload headers that the bucket requires (see upload_headers.h), and falls
+// back to simpler requests where the store rejects an optional one. errors.h lists the error codes.
 //
 // Once no request of a lane has succeeded for `retry_total`, the lane fails fast: its requests fail after
 // about a second, until one succeeds or the same time (at least 30 s) has passed again. An operation that
@@ -45,31 +42,31 @@ struct ClientOptions {
   Endpoint endpoint;
   Style style = Style::kPath;
   std::string region = "us-east-1";
-  bool sign_payload = true;  // else bodies are not covered by the signature; only over TLS
+  bool sign_payload = true;  // If false, the signature does not cover bodies. That requires TLS.
   ObjectSettings object_settings;
   TransportOptions transport;
-  Duration request_timeout = std::chrono::seconds(60);  // of one try
-  Duration retry_total =
-      std::chrono::seconds(60);  // no further try begins after this, counted from the first
-  Duration first_pause = std::chrono::milliseconds(100);
-  Duration longest_pause = std::chrono::seconds(5);
-  uint64_t part_bytes =
-      16 << 20;  // what is larger is uploaded in parts of this size; S3 wants at least 5 MiB
+  Duration request_timeout = std::chrono::seconds(60);  // How long one attempt may go without progress.
+  Duration retry_total = std::chrono::seconds(60);      // No retry starts this long after the first attempt.
+  // The backoff doubles from the first value to the second.
+  Duration initial_backoff = std::chrono::milliseconds(100);
+  Duration max_backoff = std::chrono::seconds(5);
+  // Larger objects use a multipart upload with parts of this size. S3 requires at least 5 MiB.
+  uint64_t part_bytes = 16 << 20;
 };
 
-inline constexpr size_t kMaxDeleteBatch = 1000;  // keys of one request, by S3
-inline constexpr size_t kMaxParts = 10'000;      // of one upload, by S3
+inline constexpr size_t kMaxDeleteBatch = 1000;  // S3's limit on the keys of one DeleteObjects request.
+inline constexpr size_t kMaxParts = 10'000;      // S3's limit on the parts of one upload.
 
-// A part of an object to read, and where to.
+// A ranged GET and its result.
 struct RangeRead {
   std::string key;
-  bool from_end = false;  // the last `bytes` bytes, or all if the object is shorter; offset is not used
+  bool from_end = false;  // Read the last `bytes` bytes, or all of a shorter object. Ignores `offset`.
   uint64_t offset = 0;
-  uint64_t bytes = 0;                 // at least 1
-  std::vector<std::span<char>> into;  // together at least `bytes` bytes
+  uint64_t bytes = 0;                 // At least 1.
+  std::vector<std::span<char>> into;  // The destination. It must have space for `bytes` bytes.
 
-  // After success: what came, [first, first + received) of an object of `total` bytes. Less than was asked
-  // for only at the object's end.
+  // On success, the bytes [first, first + received) of an object of `total` bytes were read. The read is
+  // short only at the end of the object.
   uint64_t first = 0, received = 0, total = 0;
   Status status;
 };
@@ -79,13 +76,13 @@ class Client {
  public:
   using CredentialSource = std::function<Result<Credentials>()>;
 
-  // Makes no request. `clock` (for signatures) outlives it.
+  // Sends no request. `clock` provides the time for signatures and must outlive the client.
   static Result<std::unique_ptr<Client>> Make(ClientOptions options, CredentialSource credentials,
                                               const Clock& clock);
   ~Client();
 
-  // With `if_absent` kExists when the key is there. (Also when an earlier try of the same call put it, and
-  // its answer was lost: whoever needs to know reads it.)
+  // With `if_absent`, returns kExists if the key exists. That includes the case that an earlier attempt of
+  // this call created it and the reply was lost; the caller can read the object to find out.
   Status Put(const std::string& key, const BufferList& body, bool if_absent = false);
   // As Put with `if_absent`, on any store. Without conditional writes it sends HEAD and then PUT, which does
   // not exclude a concurrent writer.
@@ -93,24 +90,23 @@ class Client {
   // Whether the store is believed to honor If-None-Match. Probe determines it.
   bool conditional_writes() const { return conditional_writes_; }
   void set_conditional_writes(bool honored) { conditional_writes_ = honored; }
-  // A whole object of at most kMaxAnswerText bytes.
+  // Returns a whole object, which must not exceed kMaxReplyText bytes.
   Result<std::string> Get(const std::string& key);
-  // All at the same time; each has its own status, and the first that is not ok is returned.
+  // Runs the reads concurrently, sets the status of each, and returns the first error.
   Status Read(std::span<RangeRead> reads);
-  // The size. kNotFound also when the bucket is not there: HEAD gives no details.
+  // Returns the object's size. A missing bucket gives kNotFound too, because a HEAD reply has no error code.
   Result<uint64_t> Head(const std::string& key);
-  Status Delete(const std::string& key);  // of one that is not there: ok
+  Status Delete(const std::string& key);  // Succeeds if the key does not exist.
   Status DeleteMany(std::span<const std::string> keys);
-  // Keys that begin with `prefix` and are greater than `after`, in the order of their bytes, until `visit`
-  // returns false. It may make requests.
+  // Calls `visit` for the keys that start with `prefix` and are greater than `after`, in byte order, until it
+  // returns false. `visit` may use this client.
   Status List(const std::string& prefix, const std::string& after,
               const std::function<bool(const ListedObject&)>& visit);
 
   // Sends all further requests, including retries, to the endpoint, region and style of `options`.
   void SetEndpoint(const ClientOptions& options);
 
-  // From now on nothing is tried again, and what is under way fails: for the end of a process whose store is
-  // away.
+  // Fails all requests in flight and all later ones. It lets a process exit while the store is unreachable.
   void GiveUp();
 
   ErrorContext Context(std::string_view method, std::string_view key) const;
@@ -129,14 +125,15 @@ class Client {
   void Execute(std::span<Request*> requests);
   void Execute(Request* request);
   void Prepare(Request* request, const Credentials& credentials);
-  bool Judge(Request* request, const Credentials& used);  // whether it is to be tried again
-  bool Reread(const Credentials& used);
+  bool HandleAttempt(Request* request,
+                     const Credentials& used);  // Returns true if the request must be retried.
+  bool ReloadCredentials(const Credentials& used);
   Duration RetryTimeLeft(const Request& request) const;
-  void NoteTimeout(const Request& request);
-  Duration Pause(size_t tries);
-  bool Wait(Duration pause);  // false: GiveUp has been called
-  void Report(const Request& request, bool gave_up);
-  bool FollowRedirect(Request* request);  // whether the request is to be sent to another address
+  void RecordTimeout(const Request& request);
+  Duration Backoff(size_t attempts);
+  bool Wait(Duration pause);  // Returns false after GiveUp.
+  void LogAvailability(const Request& request, bool gave_up);
+  bool FollowRedirect(Request* request);  // Returns true if the request must go to another address.
   void AddDigest(Request* request, const UploadRequirements& requirements);
   // One attempt of Put. If the store rejects it, `*failure` describes the reply.
   Status PutWhole(const std::string& key, const BufferList& body, bool if_absent,
@@ -150,21 +147,21 @@ class Client {
   const CredentialSource source_;
   const Clock& clock_;
   Transport transport_;
-  std::atomic<bool> worked_ = false;               // any request
-  std::array<std::atomic<bool>, 3> failing_ = {};  // by Lane: what was last said in the log
+  std::atomic<bool> worked_ = false;               // Some request has succeeded.
+  std::array<std::atomic<bool>, 3> failing_ = {};  // By Lane: a failure has been logged, and no recovery yet.
   std::atomic<bool> no_delete_many_ = false, no_list_v2_ = false;
-  std::array<std::atomic<SteadyTime>, 3> succeeded_at_ = {};  // by Lane
+  std::array<std::atomic<SteadyTime>, 3> succeeded_at_ = {};  // By Lane.
   std::atomic<bool> conditional_writes_ = true;
   std::atomic<uint64_t> retries_ = 0, failures_ = 0;
   std::array<std::atomic<uint64_t>, kKindNames.size()> requests_ = {};
   std::array<std::atomic<uint64_t>, kErrorClassNames.size()> errors_ = {};
 
-  mutable Mutex mu_;  // a leaf
+  mutable Mutex mu_;  // A leaf in the lock order.
   CondVar gave_up_;
   bool given_up_ CURVEFS_GUARDED_BY(mu_) = false;
-  Target target_ CURVEFS_GUARDED_BY(mu_);  // replaces these fields of options_
+  Target target_ CURVEFS_GUARDED_BY(mu_);  // Overrides these fields of options_.
   Credentials credentials_ CURVEFS_GUARDED_BY(mu_);
-  UploadRequirements upload_requirements_ CURVEFS_GUARDED_BY(mu_);  // of the last successful upload
+  UploadRequirements upload_requirements_ CURVEFS_GUARDED_BY(mu_);  // Those of the last successful upload.
   std::mt19937_64 random_ CURVEFS_GUARDED_BY(mu_);
 };
 

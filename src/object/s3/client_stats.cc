@@ -12,7 +12,7 @@ void Line(std::string* text, std::string_view group, std::string_view name, uint
 std::string StatsText(const ClientStats& s) {
   std::string text;
   for (size_t i = 0; i < kKindNames.size(); ++i) Line(&text, "requests_", kKindNames[i], s.requests[i]);
-  // What is an answer is no error.
+  // Index 0 is ErrorClass::kExpected, which is not an error.
   for (size_t i = 1; i < kErrorClassNames.size(); ++i)
     Line(&text, "errors_", kErrorClassNames[i], s.errors[i]);
   Line(&text, "", "retries", s.retries);

@@ -1,4 +1,4 @@
-// What a client has asked a store and what it was told: counters for .stats (docs/OPERATIONS.md).
+// The request and error counters of an S3 client, as shown in a mount's .stats file. See docs/operations.md.
 #pragma once
 
 #include <array>
@@ -12,23 +12,23 @@
 
 namespace curvefs::object::s3 {
 
-// The kinds of request. Parts of a large object are of kMultipart, as are its begin and end.
+// The kinds of request. kMultipart covers all requests of a multipart upload.
 enum class Kind : uint8_t { kPut, kGet, kHead, kDelete, kDeleteMany, kList, kMultipart };
 inline constexpr std::array<std::string_view, 7> kKindNames = {"put",         "get",  "head",     "delete",
                                                                "delete_many", "list", "multipart"};
 
 struct ClientStats {
   TransportStats transport;
-  std::array<uint64_t, kKindNames.size()> requests = {};      // by Kind; each try counts
-  std::array<uint64_t, kErrorClassNames.size()> errors = {};  // by ErrorClass; each failed try counts
+  std::array<uint64_t, kKindNames.size()> requests = {};      // Attempts, by Kind.
+  std::array<uint64_t, kErrorClassNames.size()> errors = {};  // Failed attempts, by ErrorClass.
   uint64_t retries = 0;
-  uint64_t failures = 0;  // requests that were tried for as long as allowed, in vain
+  uint64_t failures = 0;  // Requests that still failed when their retry period ended.
 
   uint64_t of(Kind kind) const { return requests[static_cast<size_t>(kind)]; }
   uint64_t of(ErrorClass c) const { return errors[static_cast<size_t>(c)]; }
 };
 
-// Lines "s3_… N".
+// Formats the counters as lines of the form "s3_NAME VALUE".
 std::string StatsText(const ClientStats& stats);
 
 }  // namespace curvefs::object::s3

@@ -1,4 +1,4 @@
-// The client against the test server: every request, every retry, every error with its remedy.
+// Tests the client against the test server: requests, retries and error messages.
 #include "object/s3/client.h"
 
 #include <gtest/gtest.h>
@@ -24,7 +24,7 @@ using std::chrono::milliseconds;
 
 class ClientTest : public S3Test {};
 
-TEST_F(ClientTest, PutGetHeadDelete) {
+TEST_F(ClientTest, PutGetHeadAndDeleteRoundTrip) {
   const std::string bytes = RandomBytes(3'000'001);
   ASSERT_TRUE(client_->Put("a/b c+ü", One(bytes)).ok());
   EXPECT_EQ(server_.Objects().at("a/b c+ü"), bytes);
@@ -38,13 +38,13 @@ TEST_F(ClientTest, PutGetHeadDelete) {
   EXPECT_EQ(client_->Head("a/b c+ü").error().code(), Code::kNotFound);
 }
 
-TEST_F(ClientTest, PiecesAndHolesAreSentInPlace) {
+TEST_F(ClientTest, PutConcatenatesSlices) {
   BufferList body{BufferSlice::CopyOf("begin"), BufferSlice::Zeros(700'000), BufferSlice::CopyOf("end")};
   ASSERT_TRUE(client_->Put("k", body).ok());
   EXPECT_EQ(server_.Objects().at("k"), "begin" + std::string(700'000, '\0') + "end");
 }
 
-TEST_F(ClientTest, RangesIntoPieces) {
+TEST_F(ClientTest, ReadScattersRangesIntoBuffers) {
   const std::string bytes = RandomBytes(100'000);
   ASSERT_TRUE(client_->Put("k", One(bytes)).ok());
   std::string a(10, '?'), b(90, '?'), tail(50, '?'), past(500, '?');
@@ -67,19 +67,19 @@ TEST_F(ClientTest, RangesIntoPieces) {
   EXPECT_EQ(some[1].status.code(), Code::kNotFound);
 }
 
-TEST_F(ClientTest, AServerThatIgnoresRangesIsNoticed) {
+TEST_F(ClientTest, DetectsServerThatIgnoresRanges) {
   ASSERT_TRUE(client_->Put("k", One(RandomBytes(100'000))).ok());
   server_.Inject({.kind = Kind::kIgnoreRange, .count = 9});
   std::string part(10, '?');
   RangeRead read{.key = "k", .offset = 5, .bytes = 10, .into = {part}};
   Status s = client_->Read(std::span(&read, 1));
   EXPECT_EQ(s.code(), Code::kIo);
-  EXPECT_TRUE(Says(s, "longer than what was asked for")) << s.ToString();
+  EXPECT_TRUE(MessageContains(s, "longer than requested")) << s.ToString();
   EXPECT_EQ(part.size(), 10u);
 }
 
 // As `rclone serve s3` does.
-TEST_F(ClientTest, APartMayHaveTheStatusOfTheWhole) {
+TEST_F(ClientTest, AcceptsRangeReplyWithStatus200) {
   const std::string whole = RandomBytes(1000);
   ASSERT_TRUE(client_->Put("k", One(whole)).ok());
   server_.Inject({.kind = Kind::kPartAs200, .count = 9});
@@ -90,7 +90,7 @@ TEST_F(ClientTest, APartMayHaveTheStatusOfTheWhole) {
   EXPECT_EQ(read.total, 1000u);
 }
 
-TEST_F(ClientTest, TheEndOfAnObjectThatIsShorter) {
+TEST_F(ClientTest, SuffixRangeMayExceedObject) {
   ASSERT_TRUE(client_->Put("k", One("short")).ok());
   ASSERT_TRUE(client_->Put("long", One(RandomBytes(200))).ok());
   for (const bool refused : {false, true}) {
@@ -106,20 +106,20 @@ TEST_F(ClientTest, TheEndOfAnObjectThatIsShorter) {
   }
 }
 
-TEST(Errors, OfGarageSayWhatIsWrong) {
+TEST(Errors, GarageErrorsAreMappedToS3Codes) {
   auto of = [](const std::string& message) {
     Exchange e;
-    e.outcome = Exchange::Outcome::kAnswered;
+    e.outcome = Exchange::Outcome::kReplied;
     e.status = 403;
     e.text = "<Error><Code>AccessDenied</Code><Message>" + message + "</Message></Error>";
     return FailureOf(e);
   };
   EXPECT_EQ(of("Forbidden: Invalid signature").code, "SignatureDoesNotMatch");
-  EXPECT_TRUE(BlamesCredentials(of("Forbidden: No such key: nobody")));
+  EXPECT_TRUE(BlamesCredentials(of("Forbidden: No such key: unknown")));
   EXPECT_EQ(of("Operation is not allowed for this key.").code, "AccessDenied");
 }
 
-TEST_F(ClientTest, ConditionalPut) {
+TEST_F(ClientTest, ConditionalPutFailsWhenKeyExists) {
   EXPECT_TRUE(client_->Put("k", One("first"), true).ok());
   EXPECT_EQ(client_->Put("k", One("second"), true).code(), Code::kExists);
   EXPECT_EQ(*client_->Get("k"), "first");
@@ -151,7 +151,7 @@ TEST_F(ClientTest, ListsPageByPage) {
   }
 }
 
-TEST_F(ClientTest, DeletesByTheThousand) {
+TEST_F(ClientTest, DeleteManyUsesBatchesOfOneThousand) {
   std::vector<std::string> keys;
   for (int i = 0; i < 2500; ++i) {
     keys.push_back("d/" + std::to_string(i));
@@ -163,33 +163,33 @@ TEST_F(ClientTest, DeletesByTheThousand) {
   EXPECT_EQ(server_.requests("POST"), 3u);
 }
 
-TEST_F(ClientTest, WhatCannotBeDeletedIsNamedAndTheRestGoes) {
+TEST_F(ClientTest, DeleteManyNamesFailedKeyAndDeletesOthers) {
   std::vector<std::string> keys{"a", "b/undeletable", "c"};
   for (const auto& key : keys) server_.SetObject(key, "x");
   Status s = client_->DeleteMany(keys);
   EXPECT_EQ(s.code(), Code::kAccessDenied);
-  EXPECT_TRUE(Says(s, "b/undeletable")) << s.ToString();
-  EXPECT_TRUE(Says(s, "s3:DeleteObject")) << s.ToString();
+  EXPECT_TRUE(MessageContains(s, "b/undeletable")) << s.ToString();
+  EXPECT_TRUE(MessageContains(s, "s3:DeleteObject")) << s.ToString();
   EXPECT_EQ(server_.Objects().size(), 1u);
 }
 
-TEST_F(ClientTest, StoresWithoutDeleteMany) {
+TEST_F(ClientTest, DeleteManyFallsBackToSingleDeletes) {
   server_.set_delete_many(false);
   for (const char* key : {"a", "b", "c"}) server_.SetObject(key, "x");
   EXPECT_TRUE(client_->DeleteMany(std::vector<std::string>{"a", "b"}).ok());
   EXPECT_TRUE(client_->DeleteMany(std::vector<std::string>{"c", "d"}).ok());
   EXPECT_TRUE(server_.Objects().empty());
-  EXPECT_EQ(server_.requests("POST"), 1u) << "asked once only";
+  EXPECT_EQ(server_.requests("POST"), 1u) << "the batch request is tried only once";
   server_.Inject({.kind = test::S3Fault::Kind::kSlowDown, .part_of_path = "away", .count = 1'000'000});
   server_.SetObject("next", "x");
   ClientOptions options = QuickOptions(server_);
   options.retry_total = std::chrono::milliseconds(50);
   EXPECT_EQ(MakeClient(options)->DeleteMany(std::vector<std::string>{"away", "next"}).code(),
             Code::kUnavailable);
-  EXPECT_EQ(server_.Objects().size(), 1u) << "a store that is away is not waited for with each key";
+  EXPECT_EQ(server_.Objects().size(), 1u) << "an unavailable store must not be tried for each key";
 }
 
-TEST_F(ClientTest, LargeObjectsGoInParts) {
+TEST_F(ClientTest, LargeObjectsUseMultipartUpload) {
   ClientOptions options = QuickOptions(server_);
   options.part_bytes = 100'000;
   auto client = MakeClient(options);
@@ -203,11 +203,11 @@ TEST_F(ClientTest, LargeObjectsGoInParts) {
   EXPECT_EQ(server_.requests("PUT"), 13u + 1);
   EXPECT_EQ(server_.unfinished_uploads(), 0u);
   EXPECT_EQ(client->Put("big", body, true).code(), Code::kExists);
-  EXPECT_EQ(server_.unfinished_uploads(), 0u) << "what failed is aborted";
+  EXPECT_EQ(server_.unfinished_uploads(), 0u) << "a failed upload must be aborted";
 }
 
-TEST_F(ClientTest, PartsOfAFailedUploadAreGivenUp) {
-  ClientOptions options = Once();
+TEST_F(ClientTest, FailedMultipartUploadIsAborted) {
+  ClientOptions options = NoRetryOptions();
   options.part_bytes = 1000;
   auto client = MakeClient(options);
   server_.Inject({.kind = Kind::kInternal, .method = "PUT", .after = 5});
@@ -216,7 +216,7 @@ TEST_F(ClientTest, PartsOfAFailedUploadAreGivenUp) {
   EXPECT_TRUE(server_.Objects().empty());
 }
 
-TEST_F(ClientTest, VirtualHostStyle) {
+TEST_F(ClientTest, SupportsVirtualHostStyle) {
   ClientOptions options = QuickOptions(server_);
   options.endpoint = *Endpoint::Parse(server_.virtual_endpoint());
   options.style = Style::kVirtual;
@@ -228,7 +228,7 @@ TEST_F(ClientTest, VirtualHostStyle) {
   EXPECT_EQ(seen, 1u);
 }
 
-TEST_F(ClientTest, SessionTokens) {
+TEST_F(ClientTest, SendsSessionToken) {
   test::S3Server server({.session_token = "token+/="});
   EXPECT_FALSE(MakeClient(QuickOptions(server))->Put("k", One("x")).ok());
   auto client = MakeClient(QuickOptions(server),
@@ -236,25 +236,25 @@ TEST_F(ClientTest, SessionTokens) {
   EXPECT_TRUE(client->Put("k", One("x")).ok());
 }
 
-// Whoever renews the keys is a little late.
-TEST_F(ClientTest, KeysThatHaveExpiredAreWaitedFor) {
+// The process that renews the credentials is slightly late.
+TEST_F(ClientTest, ExpiredCredentialsAreRetriedIfTheyWorkedBefore) {
   server_.Inject({.kind = Kind::kExpired});
   EXPECT_EQ(MakeClient(QuickOptions(server_))->Put("k", One("x")).code(), Code::kAccessDenied)
-      << "at a mount";
+      << "credentials that never worked are not retried";
   ASSERT_TRUE(client_->Put("k", One("x")).ok());
   server_.Inject({.kind = Kind::kExpired, .count = 3});
   EXPECT_TRUE(client_->Put("k", One("y")).ok());
 }
 
-// ---- what passes by itself is tried again
+// ---- Transient errors are retried
 
-TEST_F(ClientTest, EveryPassingFaultIsRetried) {
+TEST_F(ClientTest, EveryTransientFaultIsRetried) {
   const std::string bytes = RandomBytes(300'000);
   for (Kind kind : {Kind::kReset, Kind::kLostReply, Kind::kTruncate, Kind::kSlowDown, Kind::kInternal,
                     Kind::kThrottled}) {
     SCOPED_TRACE(static_cast<int>(kind));
     server_.Inject({.kind = kind, .method = "PUT", .count = 3});
-    // Half of nothing is the whole answer to a PUT.
+    // kTruncate has no effect on the reply to a PUT, which has no body.
     EXPECT_TRUE(client_->Put("k", One(bytes)).ok());
     EXPECT_EQ(server_.Objects().at("k"), bytes);
     server_.ClearFaults();
@@ -268,7 +268,7 @@ TEST_F(ClientTest, EveryPassingFaultIsRetried) {
     RangeRead read{.key = "k", .offset = 500, .bytes = 1000, .into = {out}};
     ASSERT_TRUE(client_->Read(std::span(&read, 1)).ok());
     EXPECT_EQ(out, bytes.substr(500, 1000));
-    EXPECT_EQ(read.received, 1000u) << "what an earlier try received does not count";
+    EXPECT_EQ(read.received, 1000u) << "bytes of an earlier attempt must not count";
     server_.ClearFaults();
     for (const char* method : {"HEAD", "DELETE", "POST"}) {
       server_.Inject({.kind = kind == Kind::kTruncate ? Kind::kReset : kind, .method = method, .count = 2});
@@ -282,7 +282,7 @@ TEST_F(ClientTest, EveryPassingFaultIsRetried) {
   EXPECT_EQ(client_->stats().failures, 0u);
 }
 
-TEST_F(ClientTest, ManyThreadsAmongFaults) {
+TEST_F(ClientTest, ConcurrentRequestsSurviveFaults) {
   for (Kind kind : {Kind::kReset, Kind::kLostReply, Kind::kTruncate, Kind::kSlowDown, Kind::kInternal})
     server_.Inject({.kind = kind, .count = 1'000'000, .share = 0.05});
   std::vector<std::thread> threads;
@@ -302,23 +302,25 @@ TEST_F(ClientTest, ManyThreadsAmongFaults) {
   EXPECT_GT(server_.injected(), 20u);
 }
 
-TEST_F(ClientTest, TriesEndAndTheErrorSaysHowOften) {
+TEST_F(ClientTest, RetriesEndAndErrorReportsAttempts) {
   ClientOptions options = QuickOptions(server_);
   options.retry_total = milliseconds(20);
   auto client = MakeClient(options);
   server_.Inject({.kind = Kind::kSlowDown, .count = 1'000'000});
   Status s = client->Put("k", One("x"));
   EXPECT_EQ(s.code(), Code::kUnavailable);
-  EXPECT_TRUE(Says(s, "SlowDown") && Says(s, "times in") && Says(s, "overloaded")) << s.ToString();
+  EXPECT_TRUE(MessageContains(s, "SlowDown") && MessageContains(s, "times in") &&
+              MessageContains(s, "overloaded"))
+      << s.ToString();
   EXPECT_EQ(client->stats().failures, 1u);
   server_.ClearFaults();
-  EXPECT_TRUE(client->Put("k", One("x")).ok()) << "and it works when the store is back";
+  EXPECT_TRUE(client->Put("k", One("x")).ok()) << "the store has recovered";
 }
 
-TEST_F(ClientTest, GivingUpEndsWhatIsUnderWayAndWhatIsTriedAgain) {
+TEST_F(ClientTest, GiveUpEndsRunningAndRetriedRequests) {
   server_.Inject({.kind = Kind::kBlackHole, .part_of_path = "hole", .count = 1'000'000});
   server_.Inject({.kind = Kind::kSlowDown, .part_of_path = "slow", .count = 1'000'000});
-  auto client = MakeClient(QuickOptions(server_));  // would try for a minute
+  auto client = MakeClient(QuickOptions(server_));  // It would retry for a minute.
   Status hole, slow;
   std::thread first([&] { hole = client->Put("hole", One("x")); });
   std::thread second([&] { slow = client->Put("slow", One("x")); });
@@ -332,7 +334,7 @@ TEST_F(ClientTest, GivingUpEndsWhatIsUnderWayAndWhatIsTriedAgain) {
   EXPECT_EQ(client->stats().transport.in_flight, 0u);
 }
 
-TEST_F(ClientTest, BlackHolesRunIntoTheDeadline) {
+TEST_F(ClientTest, UnansweredRequestTimesOut) {
   ClientOptions options = QuickOptions(server_);
   options.request_timeout = milliseconds(50);
   auto client = MakeClient(options);
@@ -344,21 +346,22 @@ TEST_F(ClientTest, BlackHolesRunIntoTheDeadline) {
   server_.ClearFaults();
   server_.Inject({.kind = Kind::kBlackHole});
   Status s = client->Put("k", One("x"));
-  EXPECT_TRUE(Says(s, "no answer from http://127.0.0.1") && Says(s, "not done in time")) << s.ToString();
+  EXPECT_TRUE(MessageContains(s, "no reply from http://127.0.0.1") && MessageContains(s, "timed out"))
+      << s.ToString();
 }
 
 TEST_F(ClientTest, CancellationEndsRunningQueuedAndRetriedRequests) {
   server_.Inject({.kind = Kind::kBlackHole, .part_of_path = "hole", .count = 1'000'000});
   server_.Inject({.kind = Kind::kSlowDown, .part_of_path = "slow", .count = 1'000'000});
   ClientOptions options = QuickOptions(server_);
-  options.transport.at_once = {1, 1, 1};
+  options.transport.max_in_flight = {1, 1, 1};
   auto client = MakeClient(options);
   const CancellationScope scope([] { return true; });
   char byte = 0;
   std::array<RangeRead, 3> reads;
   reads.fill({.key = "hole", .bytes = 1, .into = {{&byte, 1}}});
-  EXPECT_TRUE(Says(client->Read(reads), "cancelled"));
-  EXPECT_TRUE(Says(client->Put("slow", One("x")), "cancelled"));
+  EXPECT_TRUE(MessageContains(client->Read(reads), "cancelled"));
+  EXPECT_TRUE(MessageContains(client->Put("slow", One("x")), "cancelled"));
   const ClientStats stats = client->stats();
   EXPECT_EQ(stats.transport.in_flight + stats.transport.waiting + stats.failures, 0u);
 }
@@ -381,7 +384,7 @@ TEST_F(ClientTest, RequestsAfterATimeoutFailFastUntilOneSucceeds) {
   EXPECT_TRUE(client->Put("k", One("x")).ok());
 }
 
-TEST_F(ClientTest, ASlowLineIsNoFailure) {
+TEST_F(ClientTest, SlowTransferDoesNotTimeOut) {
   ClientOptions options = QuickOptions(server_);
   options.request_timeout = milliseconds(100);
   options.retry_total = Duration(0);
@@ -389,17 +392,17 @@ TEST_F(ClientTest, ASlowLineIsNoFailure) {
   const std::string bytes = RandomBytes(200'000);
   ASSERT_TRUE(client->Put("k", One(bytes)).ok());
   server_.Inject({.kind = Kind::kTrickle});
-  EXPECT_TRUE(client->Get("k").value_or("") == bytes) << "it takes twice the limit, and moves";
+  EXPECT_TRUE(client->Get("k").value_or("") == bytes) << "it takes twice the timeout, but makes progress";
 }
 
-TEST_F(ClientTest, AProxysPageStoresNothing) {
+TEST_F(ClientTest, PutIsRetriedWhenProxyReturnsPage) {
   server_.Inject({.kind = Kind::kOtherPage, .count = 2});
   EXPECT_TRUE(client_->Put("k", One("x")).ok());
   EXPECT_EQ(server_.Objects().size(), 1u);
   EXPECT_EQ(client_->stats().retries, 2u);
 }
 
-TEST_F(ClientTest, AStallIsGivenUp) {
+TEST_F(ClientTest, StalledTransferIsRetried) {
   ClientOptions options = QuickOptions(server_);
   options.transport.stall_timeout = milliseconds(50);
   auto client = MakeClient(options);
@@ -408,7 +411,7 @@ TEST_F(ClientTest, AStallIsGivenUp) {
   EXPECT_EQ(client->stats().retries, 1u);
 }
 
-TEST_F(ClientTest, ASlowObjectHoldsUpNobody) {
+TEST_F(ClientTest, SlowRequestDoesNotBlockOthers) {
   ASSERT_TRUE(client_->Put("slow", One("slow")).ok());
   ASSERT_TRUE(client_->Put("quick", One("quick")).ok());
   server_.Inject({.kind = Kind::kHold, .part_of_path = "slow", .count = 4});
@@ -420,23 +423,23 @@ TEST_F(ClientTest, ASlowObjectHoldsUpNobody) {
   for (auto& t : held) t.join();
 }
 
-TEST_F(ClientTest, NoMoreAtOnceThanAllowed) {
+TEST_F(ClientTest, LaneLimitsConcurrency) {
   ClientOptions options = QuickOptions(server_);
-  options.transport.at_once = {2, 3, 1};
+  options.transport.max_in_flight = {2, 3, 1};
   auto client = MakeClient(options);
   server_.Inject({.kind = Kind::kHold, .method = "PUT", .count = 1000});
   std::vector<std::thread> threads;
   for (int i = 0; i < 9; ++i)
     threads.emplace_back([&, i] { EXPECT_TRUE(client->Put("k" + std::to_string(i), One("x")).ok()); });
   server_.http().AwaitHeld(2);
-  EXPECT_EQ(server_.requests("PUT"), 2u) << "the others wait for a place";
+  EXPECT_EQ(server_.requests("PUT"), 2u) << "the others must be queued";
   EXPECT_EQ(client->Get("none").error().code(), Code::kNotFound) << "another lane";
   server_.http().Release();
   for (auto& t : threads) t.join();
   EXPECT_LE(server_.http().connections(), 3u);
 }
 
-TEST_F(ClientTest, ConnectionsAreUsedAgain) {
+TEST_F(ClientTest, ConnectionsAreReused) {
   for (int i = 0; i < 50; ++i) {
     ASSERT_TRUE(client_->Put("k", One(RandomBytes(2000))).ok());
     ASSERT_TRUE(client_->Get("k"));
@@ -444,7 +447,7 @@ TEST_F(ClientTest, ConnectionsAreUsedAgain) {
   EXPECT_EQ(server_.http().connections(), 1u);
 }
 
-TEST_F(ClientTest, BandwidthLimitsHoldBackAndLoseNothing) {
+TEST_F(ClientTest, BandwidthLimitsSlowTransfersWithoutErrors) {
   ClientOptions options = QuickOptions(server_);
   options.transport.upload_bytes_per_second = 4 << 20;
   options.transport.download_bytes_per_second = 4 << 20;
@@ -461,30 +464,32 @@ TEST_F(ClientTest, BandwidthLimitsHoldBackAndLoseNothing) {
     });
   }
   for (auto& t : threads) t.join();
-  // 2 MB at 4 MiB/s, less what may go at once.
+  // 2 MB at 4 MiB/s, minus the initial burst.
   EXPECT_GT(Clock::System().Steady() - began, milliseconds(350));
   EXPECT_EQ(client->stats().retries, 0u);
 }
 
-// ---- what does not pass by itself is said at once, with the remedy
+// ---- Permanent errors fail at once and name the remedy
 
-TEST_F(ClientTest, WrongKeys) {
-  auto unknown = MakeClient(QuickOptions(server_), [] { return Credentials{"NOBODY", "x", ""}; });
+TEST_F(ClientTest, WrongCredentialsFailWithoutRetry) {
+  auto unknown = MakeClient(QuickOptions(server_), [] { return Credentials{"UNKNOWN", "x", ""}; });
   Status s = unknown->Put("k", One("x"));
   EXPECT_EQ(s.code(), Code::kAccessDenied);
-  EXPECT_TRUE(Says(s, "InvalidAccessKeyId") && Says(s, "AWS_ACCESS_KEY_ID")) << s.ToString();
+  EXPECT_TRUE(MessageContains(s, "InvalidAccessKeyId") && MessageContains(s, "AWS_ACCESS_KEY_ID"))
+      << s.ToString();
   auto wrong =
       MakeClient(QuickOptions(server_), [] { return Credentials{"TESTACCESSKEY", "the-wrong-one", ""}; });
   s = wrong->Put("k", One("x"));
-  EXPECT_TRUE(Says(s, "SignatureDoesNotMatch") && Says(s, "secret key")) << s.ToString();
-  EXPECT_FALSE(Says(s, "the-wrong-one"));
-  EXPECT_EQ(server_.requests(""), 2u) << "no second try";
+  EXPECT_TRUE(MessageContains(s, "SignatureDoesNotMatch") && MessageContains(s, "secret key"))
+      << s.ToString();
+  EXPECT_FALSE(MessageContains(s, "the-wrong-one"));
+  EXPECT_EQ(server_.requests(""), 2u) << "there must be no retry";
 }
 
-TEST_F(ClientTest, ChangedKeysAreReadAnew) {
+TEST_F(ClientTest, RotatedCredentialsAreReloaded) {
   Credentials now = *TestKeys();
   ClientOptions options = QuickOptions(server_);
-  options.retry_total = milliseconds(200);  // somebody may be replacing the keys
+  options.retry_total = milliseconds(200);  // Limits the wait for new credentials.
   auto client = MakeClient(options, [&] { return now; });
   ASSERT_TRUE(client->Put("k", One("x")).ok());
   server_.SetKeys("SECOND", "key");
@@ -493,13 +498,13 @@ TEST_F(ClientTest, ChangedKeysAreReadAnew) {
   EXPECT_TRUE(client->Put("k", One("y")).ok());
 }
 
-TEST_F(ClientTest, WrongRegion) {
+TEST_F(ClientTest, WrongRegionErrorNamesRightRegion) {
   ClientOptions options = QuickOptions(server_);
   options.region = "elsewhere-2";
   Status s = MakeClient(options)->Put("k", One("x"));
   EXPECT_EQ(s.code(), Code::kAccessDenied);
-  EXPECT_TRUE(Says(s, "not in the region 'elsewhere-2' but in 'test-region-1'") &&
-              Says(s, "--s3-region test-region-1"))
+  EXPECT_TRUE(MessageContains(s, "not in the region 'elsewhere-2' but in 'test-region-1'") &&
+              MessageContains(s, "--s3-region test-region-1"))
       << s.ToString();
 }
 
@@ -509,36 +514,40 @@ class SkewedClock final : public Clock {
   SteadyTime Steady() const override { return System().Steady(); }
 };
 
-TEST_F(ClientTest, WrongClock) {
+TEST_F(ClientTest, ClockSkewErrorNamesRemedy) {
   SkewedClock clock;
   Status s = MakeClient(QuickOptions(server_), TestKeys, clock)->Put("k", One("x"));
-  EXPECT_TRUE(Says(s, "RequestTimeTooSkewed") && Says(s, "set the clock")) << s.ToString();
+  EXPECT_TRUE(MessageContains(s, "RequestTimeTooSkewed") && MessageContains(s, "Synchronize the clock"))
+      << s.ToString();
 }
 
-TEST_F(ClientTest, WrongBucketAndPermissions) {
+TEST_F(ClientTest, BucketAndPermissionErrorsNameRemedy) {
   ClientOptions options = QuickOptions(server_);
   options.bucket = "nowhere";
   auto nowhere = MakeClient(options);
   Status s = nowhere->Put("k", One("x"));
-  EXPECT_TRUE(Says(s, "NoSuchBucket") && Says(s, "make the bucket first")) << s.ToString();
+  EXPECT_TRUE(MessageContains(s, "NoSuchBucket") && MessageContains(s, "create the bucket first"))
+      << s.ToString();
   EXPECT_EQ(nowhere->Get("k").error().code(), Code::kIo) << "not the same as a missing object";
   server_.Deny({"PUT", "HEAD"});
   s = client_->Put("k", One("x"));
   EXPECT_EQ(s.code(), Code::kAccessDenied);
-  EXPECT_TRUE(Says(s, "s3:PutObject")) << s.ToString();
-  EXPECT_TRUE(Says(client_->Head("k").error(), "s3:GetObject"));
+  EXPECT_TRUE(MessageContains(s, "s3:PutObject")) << s.ToString();
+  EXPECT_TRUE(MessageContains(client_->Head("k").error(), "s3:GetObject"));
 }
 
-TEST_F(ClientTest, NobodyThere) {
-  ClientOptions options = Once();
+TEST_F(ClientTest, ConnectionErrorsNameRemedy) {
+  ClientOptions options = NoRetryOptions();
   options.endpoint = *Endpoint::Parse("http://127.0.0.1:1");
   Status s = MakeClient(options)->Put("k", One("x"));
   EXPECT_EQ(s.code(), Code::kUnavailable);
-  EXPECT_TRUE(Says(s, "cannot connect to http://127.0.0.1:1") && Says(s, "is the S3 server running"))
+  EXPECT_TRUE(MessageContains(s, "cannot connect to http://127.0.0.1:1") &&
+              MessageContains(s, "the S3 server is running"))
       << s.ToString();
   options.endpoint = *Endpoint::Parse("http://" + std::string(70, 'a'));
   s = MakeClient(options)->Put("k", One("x"));
-  EXPECT_TRUE(Says(s, "is not known") && Says(s, "--s3-endpoint")) << s.ToString();
+  EXPECT_TRUE(MessageContains(s, "cannot resolve the host name") && MessageContains(s, "--s3-endpoint"))
+      << s.ToString();
 }
 
 TEST_F(ClientTest, TlsIsVerified) {
@@ -548,7 +557,7 @@ TEST_F(ClientTest, TlsIsVerified) {
   options.transport.ca_file = "";
   Status s = MakeClient(options)->Put("k", One("x"));
   EXPECT_EQ(s.code(), Code::kAccessDenied);
-  EXPECT_TRUE(Says(s, "not trusted") && Says(s, "--s3-ca")) << s.ToString();
+  EXPECT_TRUE(MessageContains(s, "not trusted") && MessageContains(s, "--s3-ca")) << s.ToString();
 
   const std::string path = testing::TempDir() + "curvefs-s3-ca-" + std::to_string(::getpid());
   std::ofstream(path) << certificate.certificate;
@@ -566,9 +575,9 @@ TEST_F(ClientTest, TlsIsVerified) {
       << "only over TLS";
 }
 
-// ---- canaries of the server: it refuses what a wrong client would send
+// ---- The test server rejects what a faulty client would send
 
-TEST_F(ClientTest, TheServerRefusesForgeries) {
+TEST_F(ClientTest, ServerDetectsInvalidSignatures) {
   Transport transport({});
   auto status_of = [&](const std::vector<std::string>& headers, std::string_view body) {
     const BufferList list = One(body);
@@ -593,7 +602,7 @@ TEST_F(ClientTest, TheServerRefusesForgeries) {
     return std::vector<std::string>{"Host: " + host, "x-amz-content-sha256: " + sha,
                                     "x-amz-date: " + AmzTime(now), "Authorization: " + authorization};
   };
-  EXPECT_EQ(status_of(with(good, hash), "body"), 200) << "the right one passes";
+  EXPECT_EQ(status_of(with(good, hash), "body"), 200) << "a valid request";
   EXPECT_EQ(status_of(with(good, hash), "bodY"), 400) << "another payload";
   EXPECT_EQ(status_of(with(good, Sha256Hex(std::string_view("bodY"))), "bodY"), 403) << "another hash";
   std::string bad = good;
@@ -601,13 +610,13 @@ TEST_F(ClientTest, TheServerRefusesForgeries) {
   EXPECT_EQ(status_of(with(bad, hash), "body"), 403) << "another signature";
   EXPECT_EQ(status_of(with(Authorization(r, *TestKeys(), now, "other"), hash), "body"), 400)
       << "another region";
-  EXPECT_EQ(status_of({"Host: " + host}, "body"), 403) << "none at all";
+  EXPECT_EQ(status_of({"Host: " + host}, "body"), 403) << "no signature";
   auto extra = with(good, hash);
   extra.push_back("x-amz-acl: public-read");
   EXPECT_EQ(status_of(extra, "body"), 403) << "a header that is not signed";
 }
 
-TEST(Location, PlacesAndEndpoints) {
+TEST(Location, ParsesUrlsAndEndpoints) {
   auto l = Location::Parse("s3://bucket/a/b/");
   ASSERT_TRUE(l);
   EXPECT_EQ(l->ToString(), "s3://bucket/a/b");

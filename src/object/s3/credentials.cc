@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "base/format.h"
+
 namespace curvefs::object::s3 {
 namespace {
 
@@ -19,14 +21,14 @@ std::string Value(const Environment& getenv, const char* name) {
 }
 
 constexpr std::string_view kHowTo =
-    "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the environment, or write them into "
-    "~/.aws/credentials (AWS_PROFILE chooses a profile there)";
+    "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the environment, or add the keys to "
+    "~/.aws/credentials (AWS_PROFILE selects the profile)";
 
-// Keys become parts of headers.
+// The credentials become part of HTTP headers.
 Status CheckCharacters(const Credentials& c) {
   for (const std::string& key : {c.access_key, c.secret_key, c.session_token}) {
     if (std::ranges::any_of(key, [](char x) { return x <= ' ' || x == 0x7f; }))
-      return {Code::kInvalid, "a key has a space or a control character in it"};
+      return {Code::kInvalid, "a key contains a space or a control character"};
   }
   return {};
 }
@@ -54,8 +56,8 @@ Result<Credentials> ParseCredentials(std::string_view text, std::string_view pro
     if (key == "aws_secret_access_key") found.secret_key = value;
     if (key == "aws_session_token") found.session_token = value;
   }
-  const std::string name = "profile '" + std::string(profile) + "'";
-  if (!there) return Fail(Code::kNotFound, "there is no " + name);
+  const std::string name = fmt::format("profile '{}'", profile);
+  if (!there) return Fail(Code::kNotFound, name + " does not exist");
   if (found.access_key.empty() || found.secret_key.empty()) {
     return Fail(
         Code::kInvalid,
@@ -78,26 +80,27 @@ Result<Credentials> FindCredentials(const Environment& getenv, Disk& disk) {
                     Value(getenv, "AWS_SESSION_TOKEN")};
   if (!found.access_key.empty() && !found.secret_key.empty()) {
     if (Status s = CheckCharacters(found); !s.ok())
-      return Fail(s.code(), "in the environment " + s.message());
+      return Fail(s.code(), "the S3 credentials in the environment are invalid: " + s.message());
     return found;
   }
   if (found.access_key.empty() != found.secret_key.empty()) {
-    return Fail(Code::kInvalid, std::string("the environment has only one of AWS_ACCESS_KEY_ID and "
-                                            "AWS_SECRET_ACCESS_KEY; set both"));
+    return Fail(Code::kInvalid,
+                "the environment has only one of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; set both");
   }
   const std::string file = CredentialsFile(getenv);
-  if (file.empty()) return Fail(Code::kNotFound, "no S3 keys: " + std::string(kHowTo));
+  if (file.empty()) return Fail(Code::kNotFound, fmt::format("no S3 credentials found; {}", kHowTo));
   std::string profile = Value(getenv, "AWS_PROFILE");
   if (profile.empty()) profile = "default";
   auto text = disk.ReadWholeFile(file, kMaxFile);
   if (!text) {
     if (text.error().code() != Code::kNotFound) return Fail(text.error());
-    return Fail(Code::kNotFound, "no S3 keys, and no file " + file + ": " + std::string(kHowTo));
+    return Fail(Code::kNotFound,
+                fmt::format("no S3 credentials found, and {} does not exist; {}", file, kHowTo));
   }
   auto parsed = ParseCredentials(*text, profile);
   if (!parsed) {
     return Fail(parsed.error().code(),
-                "no S3 keys: in " + file + " " + parsed.error().message() + "; " + std::string(kHowTo));
+                fmt::format("no S3 credentials found in {}: {}; {}", file, parsed.error().message(), kHowTo));
   }
   return parsed;
 }

@@ -1,4 +1,4 @@
-// The keys for S3, from where people keep them. They are never logged, printed or stored.
+// Finds S3 credentials in the environment or in an AWS credentials file. Error messages never include them.
 #pragma once
 
 #include <functional>
@@ -13,23 +13,24 @@ namespace curvefs::object::s3 {
 struct Credentials {
   std::string access_key;
   std::string secret_key;
-  std::string session_token;  // empty: none
+  std::string session_token;  // Empty if there is none.
   friend bool operator==(const Credentials&, const Credentials&) = default;
 };
 
-// The value of an environment variable, or null.
+// Returns the value of an environment variable, or null.
 using Environment = std::function<const char*(const char*)>;
 
 // Returns the path of the credentials file: AWS_SHARED_CREDENTIALS_FILE, or ~/.aws/credentials. A leading
 // "~/" stands for HOME. The result may be relative. It is empty if HOME is needed and is not set.
 std::string CredentialsFile(const Environment& getenv);
 
-// AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN; else the profile AWS_PROFILE (default:
-// "default") of the file AWS_SHARED_CREDENTIALS_FILE (default: ~/.aws/credentials). kNotFound, kInvalid: says
-// where it looked and what to do.
+// Uses AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN if they are set, and otherwise the
+// profile AWS_PROFILE (or "default") in CredentialsFile(). Returns kNotFound if there are no credentials, and
+// kInvalid if they are incomplete or malformed.
 Result<Credentials> FindCredentials(const Environment& getenv, Disk& disk);
 
-// A profile of a credentials file's text. kNotFound: no such profile; kInvalid: it lacks a key.
+// Parses one profile of a credentials file. Returns kNotFound if it does not exist, and kInvalid if it lacks
+// a key.
 Result<Credentials> ParseCredentials(std::string_view text, std::string_view profile);
 
 }  // namespace curvefs::object::s3

@@ -28,22 +28,22 @@ class CredentialsTest : public testing::Test {
   std::map<std::string, std::string> environment_;
 };
 
-TEST_F(CredentialsTest, TheEnvironmentComesFirst) {
+TEST_F(CredentialsTest, UsesEnvironment) {
   environment_ = {{"AWS_ACCESS_KEY_ID", "A"}, {"AWS_SECRET_ACCESS_KEY", "S"}, {"AWS_SESSION_TOKEN", "T"}};
   EXPECT_EQ(*Find(), (Credentials{"A", "S", "T"}));
   environment_.erase("AWS_SECRET_ACCESS_KEY");
   EXPECT_EQ(Find().error().code(), Code::kInvalid);
 }
 
-TEST_F(CredentialsTest, ThenTheFile) {
+TEST_F(CredentialsTest, UsesFileWhenEnvironmentHasNoKeys) {
   ASSERT_TRUE(disk_.MakeDir("/home").ok() && disk_.MakeDir("/home/.aws").ok());
   disk_.SetContent("/home/.aws/credentials", kFile);
   environment_ = {{"HOME", "/home"}};
   EXPECT_EQ(*Find(), (Credentials{"AKDEFAULT", "a/b+c=", ""}));
   environment_["AWS_PROFILE"] = "work";
   EXPECT_EQ(*Find(), (Credentials{"AKWORK", "two", "t="}));
-  environment_["AWS_PROFILE"] = "nobody";
-  EXPECT_NE(Find().error().message().find("'nobody'"), std::string::npos);
+  environment_["AWS_PROFILE"] = "missing";
+  EXPECT_NE(Find().error().message().find("'missing'"), std::string::npos);
   environment_["AWS_PROFILE"] = "half";
   EXPECT_NE(Find().error().message().find("lacks aws_secret_access_key"), std::string::npos);
   disk_.SetContent("/home/other", "[half]\naws_access_key_id=1\naws_secret_access_key=2");
@@ -58,7 +58,7 @@ TEST_F(CredentialsTest, TildeInFileNameIsTheHomeDirectory) {
   EXPECT_EQ(Find().value_or(Credentials()).access_key, "AKDEFAULT");
 }
 
-TEST_F(CredentialsTest, SaysWhereItLooked) {
+TEST_F(CredentialsTest, ErrorNamesSearchedLocations) {
   environment_ = {{"HOME", "/home"}};
   auto none = Find();
   ASSERT_FALSE(none);
@@ -69,13 +69,13 @@ TEST_F(CredentialsTest, SaysWhereItLooked) {
   EXPECT_NE(Find().error().message().find("AWS_ACCESS_KEY_ID"), std::string::npos);
 }
 
-TEST_F(CredentialsTest, AKeyIsOneWord) {
+TEST_F(CredentialsTest, RejectsKeysWithWhitespace) {
   for (const char* secret : {"a b", "a\rb", "a\tb"}) {
     auto keys = ParseCredentials(
         std::string("[default]\naws_access_key_id=a\naws_secret_access_key=") + secret + "\n", "default");
     ASSERT_FALSE(keys) << secret;
     EXPECT_EQ(keys.error().code(), Code::kInvalid);
-    EXPECT_EQ(keys.error().message().find(secret), std::string::npos) << "it is a secret";
+    EXPECT_EQ(keys.error().message().find(secret), std::string::npos) << "the error must not reveal the key";
   }
 }
 

@@ -6,17 +6,17 @@
 #include <algorithm>
 #include <array>
 #include <ctime>
+#include <iterator>
 #include <memory>
 
 #include "base/bytes.h"
 #include "base/crc32c.h"
+#include "base/format.h"
 #include "base/status.h"
 
 namespace curvefs::object::s3 {
 namespace {
 
-constexpr std::string_view kHexLower = "0123456789abcdef";
-constexpr std::string_view kHexUpper = "0123456789ABCDEF";
 constexpr size_t kZeroBytes = 64 << 10;
 constexpr char kZeros[kZeroBytes] = {};
 
@@ -71,10 +71,7 @@ std::string UriEncode(std::string_view text, bool keep_slash) {
     if (Unreserved(c) || (c == '/' && keep_slash)) {
       out += c;
     } else {
-      const auto byte = static_cast<unsigned char>(c);
-      out += '%';
-      out += kHexUpper[byte >> 4];
-      out += kHexUpper[byte & 15];
+      fmt::format_to(std::back_inserter(out), "%{:02X}", static_cast<unsigned char>(c));
     }
   }
   return out;
@@ -96,36 +93,16 @@ std::string UriDecode(std::string_view text) {
   return out;
 }
 
-std::string Hex(std::string_view bytes) {
-  std::string out;
-  out.reserve(2 * bytes.size());
-  for (char c : bytes) {
-    const auto byte = static_cast<unsigned char>(c);
-    out += kHexLower[byte >> 4];
-    out += kHexLower[byte & 15];
-  }
-  return out;
-}
-
-std::string Base64(std::string_view bytes) {
-  std::string out(4 * ((bytes.size() + 2) / 3) + 1, '\0');
-  const int n =
-      EVP_EncodeBlock(reinterpret_cast<unsigned char*>(out.data()),
-                      reinterpret_cast<const unsigned char*>(bytes.data()), static_cast<int>(bytes.size()));
-  out.resize(static_cast<size_t>(n));
-  return out;
-}
-
 std::string Sha256Hex(std::string_view bytes) {
   Digest digest(EVP_sha256());
   digest.Update(bytes.data(), bytes.size());
-  return Hex(digest.Finish());
+  return HexEncode(digest.Finish());
 }
 
 std::string Sha256Hex(const BufferList& bytes) {
   Digest digest(EVP_sha256());
   ForEachPiece(bytes, [&](const char* data, size_t n) { digest.Update(data, n); });
-  return Hex(digest.Finish());
+  return HexEncode(digest.Finish());
 }
 
 std::string Crc32cBase64(const BufferList& bytes) {
@@ -133,19 +110,19 @@ std::string Crc32cBase64(const BufferList& bytes) {
   ForEachPiece(bytes, [&](const char* data, size_t n) { crc = Crc32c(crc, data, n); });
   std::string big_endian;
   PutBe(&big_endian, crc, 4);
-  return Base64(big_endian);
+  return Base64Encode(big_endian);
 }
 
 std::string Md5Base64(std::string_view bytes) {
   Digest digest(EVP_md5());
   digest.Update(bytes.data(), bytes.size());
-  return Base64(digest.Finish());
+  return Base64Encode(digest.Finish());
 }
 
 std::string Md5Base64(const BufferList& bytes) {
   Digest digest(EVP_md5());
   ForEachPiece(bytes, [&](const char* data, size_t n) { digest.Update(data, n); });
-  return Base64(digest.Finish());
+  return Base64Encode(digest.Finish());
 }
 
 std::string HmacSha256(std::string_view key, std::string_view text) {

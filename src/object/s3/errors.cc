@@ -5,35 +5,37 @@
 #include <charconv>
 #include <string_view>
 
+#include "base/format.h"
 #include "object/s3/xml.h"
 
 namespace curvefs::object::s3 {
 namespace {
 
 constexpr size_t kMaxMessage = 300;
-constexpr int kMaxRetryAfter = 60;  // seconds
+constexpr int kMaxRetryAfter = 60;  // Seconds.
 
 struct Known {
   std::string_view code;
   Code means;
   std::string_view remedy;
 };
-// Codes of the S3 API's list of error responses, where more can be said than the code.
+// The S3 error codes that have a specific Code or remedy. See "Error responses" in the Amazon S3 API
+// Reference.
 constexpr auto kKnown = std::to_array<Known>({
-    {"NoSuchBucket", Code::kIo, "make the bucket first, or correct its name in --data"},
+    {"NoSuchBucket", Code::kIo, "create the bucket first, or correct its name in --data"},
     {"InvalidBucketName", Code::kInvalid, "correct the bucket's name in --data"},
     {"InvalidAccessKeyId", Code::kAccessDenied,
-     "the store does not know this access key: check AWS_ACCESS_KEY_ID or ~/.aws/credentials, and that "
-     "--s3-endpoint is the store that gave out the key"},
+     "the store does not recognize the access key. Check AWS_ACCESS_KEY_ID or ~/.aws/credentials, and that "
+     "--s3-endpoint is the store that issued the key"},
     {"SignatureDoesNotMatch", Code::kAccessDenied,
-     "the secret key is not the one of this access key: check AWS_SECRET_ACCESS_KEY or ~/.aws/credentials"},
+     "the secret key does not match the access key. Check AWS_SECRET_ACCESS_KEY or ~/.aws/credentials"},
     {"RequestTimeTooSkewed", Code::kAccessDenied,
-     "this machine's clock and the store's differ by more than 15 minutes: set the clock, and keep it with "
-     "NTP"},
+     "this machine's clock differs from the store's by more than 15 minutes. Synchronize the clock with NTP"},
     {"ExpiredToken", Code::kAccessDenied,
-     "the session token has expired: get new keys; a file is read again"},
-    {"TokenRefreshRequired", Code::kAccessDenied, "get a new session token"},
-    {"InvalidToken", Code::kAccessDenied, "AWS_SESSION_TOKEN does not belong to these keys"},
+     "the session token has expired. Renew the credentials; a running mount reloads the credentials file"},
+    {"TokenRefreshRequired", Code::kAccessDenied, "renew the session token"},
+    {"InvalidToken", Code::kAccessDenied,
+     "the session token does not match the access key. Check AWS_SESSION_TOKEN or ~/.aws/credentials"},
     {"AccessDenied", Code::kAccessDenied,
      "check that the credentials are still valid and have the permissions s3:GetObject, s3:PutObject, "
      "s3:DeleteObject and s3:ListBucket. If the bucket policy requires KMS encryption or a storage class, "
@@ -42,19 +44,20 @@ constexpr auto kKnown = std::to_array<Known>({
     {"InvalidObjectState", Code::kIo,
      "the object has been archived; restore it, and exclude this prefix from the bucket's lifecycle rules"},
     {"AllAccessDisabled", Code::kAccessDenied, "the bucket's owner has disabled access to it"},
-    {"AccountProblem", Code::kAccessDenied, "ask the operator of the store about the account"},
-    {"QuotaExceeded", Code::kQuotaExceeded, "delete files, or have the quota of the bucket or user raised"},
-    {"XMinioStorageFull", Code::kNoSpace, "delete files, or give the store space"},
-    {"EntityTooLarge", Code::kTooBig, "the store does not take objects of this size"},
-    {"NotImplemented", Code::kNotSupported, "the store does not know this request"},
-    {"MethodNotAllowed", Code::kNotSupported, "is --s3-endpoint an S3 server, and --s3-style right?"},
+    {"AccountProblem", Code::kAccessDenied, "contact the store's operator about the account"},
+    {"QuotaExceeded", Code::kQuotaExceeded, "delete files, or raise the quota of the bucket or user"},
+    {"XMinioStorageFull", Code::kNoSpace, "delete files, or add space to the store"},
+    {"EntityTooLarge", Code::kTooBig, "raise the object size limit of the store or its proxy"},
+    {"NotImplemented", Code::kNotSupported, "the store does not support this request"},
+    {"MethodNotAllowed", Code::kNotSupported,
+     "check that --s3-endpoint is an S3 server and that --s3-style is correct"},
     {"InvalidRange", Code::kInvalid, ""},
     {"PreconditionFailed", Code::kExists, ""},
     {"NoSuchKey", Code::kNotFound, ""},
     {"NoSuchUpload", Code::kIo, "another process aborted the multipart upload"},
 });
 
-constexpr std::array<std::string_view, 13> kPassing = {
+constexpr std::array<std::string_view, 13> kTransientCodes = {
     "SlowDown",
     "InternalError",
     "ServiceUnavailable",
@@ -67,14 +70,14 @@ constexpr std::array<std::string_view, 13> kPassing = {
     "RequestLimitExceeded",
     "OperationAborted",
     "ConditionalRequestConflict",
-    "XAmzContentSHA256Mismatch"};  // what arrived is not what was sent
+    "XAmzContentSHA256Mismatch"};  // The body was damaged in transit.
 
 const Known* Find(std::string_view code) {
   auto found = std::ranges::find(kKnown, code, &Known::code);
   return found == kKnown.end() ? nullptr : &*found;
 }
 
-// The region in "…; expecting 'eu-west-1'".
+// Extracts the region from a message that ends in "expecting 'eu-west-1'".
 std::string ExpectedRegion(std::string_view message) {
   constexpr std::string_view kMark = "expecting '";
   const size_t at = message.find(kMark);
@@ -93,7 +96,7 @@ Failure WithDocument(const Exchange& e, Failure f) {
   f.status = e.status;
   f.code = document.code;
   f.message = document.message.substr(0, kMaxMessage);
-  // Garage has one code for all that is forbidden.
+  // Garage uses AccessDenied for all authentication errors.
   if (f.code == "AccessDenied" && f.message.contains("Invalid signature")) f.code = "SignatureDoesNotMatch";
   if (f.code == "AccessDenied" && f.message.contains("No such key")) f.code = "InvalidAccessKeyId";
   f.region = document.region;
@@ -108,52 +111,62 @@ Failure WithDocument(const Exchange& e, Failure f) {
   return f;
 }
 
-Status OfNetwork(const Failure& f, const ErrorContext& c) {
-  const std::string failed = c.what + ": ";
+Status NetworkError(const Failure& f, const ErrorContext& c) {
   switch (f.outcome) {
     case Exchange::Outcome::kNoAddress:
-      return {Code::kUnavailable, failed + "the host of " + c.endpoint + " is not known (" + f.message +
-                                      "); check --s3-endpoint and the name service"};
+      return {Code::kUnavailable,
+              fmt::format("{}: cannot resolve the host name of {} ({}); check --s3-endpoint and DNS", c.what,
+                          c.endpoint, f.message)};
     case Exchange::Outcome::kNoConnection:
       return {Code::kUnavailable,
-              failed + "cannot connect to " + c.endpoint + " (" + f.message +
-                  "); is the S3 server running, and is --s3-endpoint right (host, port, http or https)?"};
+              fmt::format("{}: cannot connect to {} ({}); check that the S3 server is running, and the host, "
+                          "port and scheme (http or https) of --s3-endpoint",
+                          c.what, c.endpoint, f.message)};
     case Exchange::Outcome::kUntrusted:
-      return {Code::kAccessDenied, failed + "the certificate of " + c.endpoint + " is not trusted (" +
-                                       f.message +
-                                       "); give the certificate of its authority with --s3-ca FILE"};
+      return {Code::kAccessDenied,
+              fmt::format("{}: the TLS certificate of {} is not trusted ({}); pass the certificate of its CA "
+                          "with --s3-ca FILE",
+                          c.what, c.endpoint, f.message)};
     case Exchange::Outcome::kTimedOut:
-      return {Code::kUnavailable, failed + "no answer from " + c.endpoint + " (" + f.message +
-                                      "); the network or the S3 server is slow or away"};
+      return {Code::kUnavailable,
+              fmt::format("{}: no reply from {} ({}); check the network and the S3 server", c.what,
+                          c.endpoint, f.message)};
     case Exchange::Outcome::kTooLong:
-      return {Code::kIo, failed + "the answer is longer than what was asked for; " + c.endpoint +
-                             " or a proxy before it does not do ranges, or is no S3 server"};
+      return {Code::kIo, fmt::format("{}: the reply is longer than requested; check that {} is an S3 server, "
+                                     "and that it and any proxy support range requests",
+                                     c.what, c.endpoint)};
     default:
-      return {Code::kUnavailable, failed + "the connection to " + c.endpoint + " broke (" + f.message + ")"};
+      return {Code::kUnavailable,
+              fmt::format("{}: lost the connection to {} ({}); check the network and the S3 server", c.what,
+                          c.endpoint, f.message)};
   }
 }
 
-// A page in answer to a PUT, which has none: of a proxy that says "under maintenance", with 200.
-bool IsPageOfAnother(const Exchange& e) {
+// S3 replies to a PUT with an ETag and no body. A body without an ETag comes from a proxy, such as a
+// maintenance page with status 200.
+bool IsProxyPage(const Exchange& e) {
   return e.method == "PUT" && !e.text.empty() && e.Header("etag").empty();
 }
 
 }  // namespace
 
 bool Succeeded(const Exchange& e) {
-  return e.outcome == Exchange::Outcome::kAnswered && e.status / 100 == 2 && !IsPageOfAnother(e);
+  return e.outcome == Exchange::Outcome::kReplied && e.status / 100 == 2 && !IsProxyPage(e);
 }
 
 Failure FailureOf(const Exchange& e) {
   Failure f;
   f.outcome = e.outcome;
-  if (e.outcome == Exchange::Outcome::kAnswered) {
+  if (e.outcome == Exchange::Outcome::kReplied) {
     f = WithDocument(e, f);
-    // "404 page not found" of a proxy that has lost its server says nothing about keys.
-    const bool page = f.status / 100 == 2 && IsPageOfAnother(e);
+    // A proxy that has lost its backend may reply "404 page not found", which must not be taken for a missing
+    // key.
+    const bool page = f.status / 100 == 2 && IsProxyPage(e);
     if (page || (f.status == 404 && f.code.empty() && !e.text.empty())) {
-      f.message = "in truth " + std::to_string(f.status) +
-                  ", but not in the words of an S3 server: of a proxy before it?";
+      f.message = fmt::format(
+          "the actual status was {}, but the reply is not from an S3 server, so it "
+          "probably came from a proxy",
+          f.status);
       f.status = 502;
     }
     return f;
@@ -169,17 +182,18 @@ Failure FailureIn(const Exchange& e) {
 }
 
 bool MayRetry(const Failure& f) {
-  if (f.outcome != Exchange::Outcome::kAnswered)
+  if (f.outcome != Exchange::Outcome::kReplied)
     return f.outcome != Exchange::Outcome::kUntrusted && f.outcome != Exchange::Outcome::kTooLong;
-  if (std::ranges::find(kPassing, f.code) != kPassing.end()) return true;
-  const bool lasts =
-      f.status == 501 || f.status == 505 || f.status == 507;  // request or version unknown; full
-  return f.status == 408 || f.status == 429 || (f.status / 100 == 5 && !lasts);
+  if (std::ranges::find(kTransientCodes, f.code) != kTransientCodes.end()) return true;
+  const bool permanent =
+      f.status == 501 || f.status == 505 ||
+      f.status == 507;  // Unsupported operation, unsupported HTTP version, and insufficient storage.
+  return f.status == 408 || f.status == 429 || (f.status / 100 == 5 && !permanent);
 }
 
 ErrorClass ClassOf(const Failure& f) {
   switch (f.outcome) {
-    case Exchange::Outcome::kAnswered:
+    case Exchange::Outcome::kReplied:
       break;
     case Exchange::Outcome::kTimedOut:
       return ErrorClass::kTimeOut;
@@ -194,7 +208,7 @@ ErrorClass ClassOf(const Failure& f) {
     case 404:
     case 412:
     case 416:
-      return f.code == "NoSuchBucket" ? ErrorClass::kOther : ErrorClass::kAnswer;
+      return f.code == "NoSuchBucket" ? ErrorClass::kOther : ErrorClass::kExpected;
     case 408:
       return ErrorClass::kTimeOut;
     case 429:
@@ -227,17 +241,22 @@ bool IsRequestRejected(const Failure& f) {
 }
 
 Status ToStatus(const Failure& f, const ErrorContext& c) {
-  if (f.outcome != Exchange::Outcome::kAnswered) return OfNetwork(f, c);
+  if (f.outcome != Exchange::Outcome::kReplied) return NetworkError(f, c);
   std::string text = c.what + ": ";
-  text += f.code.empty() ? "HTTP status " + std::to_string(f.status) : f.code;
-  if (!f.message.empty()) text += " (" + f.message + ")";
-  if (!f.request_id.empty()) text += ", request " + f.request_id;
+  text += f.code.empty() ? fmt::format("HTTP status {}", f.status) : f.code;
+  if (!f.message.empty()) text += fmt::format(" ({})", f.message);
+  if (!f.request_id.empty()) text += ", request id " + f.request_id;
   if (WrongRegion(f, c)) {
-    std::string remedy = "; the bucket " + c.bucket + " is not in the region '" + c.region + "'";
-    remedy += f.region.empty() || f.region == c.region
-                  ? ": give the right one with --s3-region"
-                  : " but in '" + f.region + "': give --s3-region " + f.region;
-    return {Code::kAccessDenied, text + remedy + ", and the endpoint of that region"};
+    if (f.region.empty() || f.region == c.region) {
+      return {Code::kAccessDenied,
+              fmt::format("{}; the bucket {} is not in the region '{}'. Set --s3-region to the bucket's "
+                          "region, and use that region's endpoint",
+                          text, c.bucket, c.region)};
+    }
+    return {Code::kAccessDenied,
+            fmt::format("{0}; the bucket {1} is not in the region '{2}' but in '{3}'. Pass --s3-region {3}, "
+                        "and use that region's endpoint",
+                        text, c.bucket, c.region, f.region)};
   }
   if (f.status / 100 == 3) {
     return {Code::kIo, text +
@@ -253,7 +272,7 @@ Status ToStatus(const Failure& f, const ErrorContext& c) {
   if (const Known* known = Find(f.code)) {
     return {known->means, known->remedy.empty() ? text : text + "; " + std::string(known->remedy)};
   }
-  if (f.code.empty()) {  // the answer to HEAD, or of something that is no S3 server
+  if (f.code.empty()) {  // A reply to HEAD, or from a server that is not S3.
     if (f.status == 404) return {Code::kNotFound, text};
     if (f.status == 403) return ToStatus({.status = 403, .code = "AccessDenied"}, c);
     if (f.status == 412) return {Code::kExists, text};
@@ -261,7 +280,8 @@ Status ToStatus(const Failure& f, const ErrorContext& c) {
     if (f.status == 501 || f.status == 405) return {Code::kNotSupported, text};
   }
   if (MayRetry(f)) {
-    return {Code::kUnavailable, text + "; the store is overloaded or in trouble, ask its operator"};
+    return {Code::kUnavailable,
+            text + "; the store is overloaded or failing. If this persists, contact its operator"};
   }
   return {Code::kIo, text};
 }

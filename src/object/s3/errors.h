@@ -1,4 +1,4 @@
-// What a failed exchange means, and what to do about it. Pure.
+// Classifies failed S3 requests and turns them into error messages. Does no I/O.
 #pragma once
 
 #include <array>
@@ -12,29 +12,30 @@
 
 namespace curvefs::object::s3 {
 
-// Of an exchange that is not a success.
+// Describes an exchange that did not succeed.
 struct Failure {
-  Exchange::Outcome outcome = Exchange::Outcome::kAnswered;
-  int status = 0;           // 0: no answer
-  std::string code;         // of S3, "SlowDown"; empty if the answer had none (to HEAD it never has)
-  std::string message;      // of S3, or of the network
-  std::string region;       // the right one, if the answer names it
-  std::string request_id;   // for the operator of the store
-  Duration retry_after{0};  // as the store asks
+  Exchange::Outcome outcome = Exchange::Outcome::kReplied;
+  int status = 0;           // The HTTP status, or 0 if there was no reply.
+  std::string code;         // The S3 error code, such as "SlowDown". A reply to HEAD never has one.
+  std::string message;      // From the store or from libcurl.
+  std::string region;       // The bucket's region, if the reply names it.
+  std::string request_id;   // Identifies the request to the store's operator.
+  Duration retry_after{0};  // From the Retry-After header.
 };
 bool Succeeded(const Exchange& exchange);
 Failure FailureOf(const Exchange& exchange);
-// An answer of 200 that is an error document all the same (CompleteMultipartUpload may give one).
+// Describes a 200 reply that contains an error document, as CompleteMultipartUpload can.
 Failure FailureIn(const Exchange& exchange);
 
-// Whether the same request may succeed later.
+// Returns true if the same request may succeed later.
 bool MayRetry(const Failure& failure);
-// What sort of trouble it is. That a key is not there, is there already, or has no such range, is an answer.
-enum class ErrorClass : uint8_t { kAnswer, kThrottled, kServer, kNetwork, kTimeOut, kDenied, kOther };
+// The classes that the error counters use. kExpected covers a missing key, a failed precondition and an
+// unsatisfiable range.
+enum class ErrorClass : uint8_t { kExpected, kThrottled, kServer, kNetwork, kTimeOut, kDenied, kOther };
 inline constexpr std::array<std::string_view, 7> kErrorClassNames = {
-    "answer", "throttled", "server", "network", "timeout", "denied", "other"};
+    "expected", "throttled", "server", "network", "timeout", "denied", "other"};
 ErrorClass ClassOf(const Failure& failure);
-// Whether other keys might help: they may have been changed since they were read.
+// Returns true if the error code says that the credentials are wrong or expired.
 bool BlamesCredentials(const Failure& failure);
 // Whether the credentials may be the cause although the reply does not say so. A revoked session gets the
 // same AccessDenied as a missing permission, and the reply to HEAD has no error code at all.
@@ -44,13 +45,19 @@ bool MayBeCredentials(const Failure& failure);
 bool IsRequestRejected(const Failure& failure);
 
 struct ErrorContext {
-  std::string what;  // "PUT s3://bucket/key"
+  std::string what;  // For example "PUT s3://bucket/key".
   std::string endpoint, bucket, region;
 };
-// kNotFound: there is no such key. kExists: a condition did not hold. kInvalid: no such range. kNotSupported.
-// kAccessDenied: keys, permissions, clock, region, certificate. kNoSpace, kQuotaExceeded: the store is full.
-// kUnavailable: it cannot be reached, or is in trouble, and may be back by itself. kIo: everything else. The
-// message names cause and remedy.
+// Returns an error whose message names the cause and the remedy. Its code is:
+//   kNotFound                 the key does not exist
+//   kExists                   a precondition failed
+//   kInvalid                  the range or the bucket name is invalid
+//   kNotSupported             the store does not implement the request
+//   kAccessDenied             wrong credentials, permissions, clock, region or certificate
+//   kNoSpace, kQuotaExceeded  the store is full
+//   kTooBig                   the object is too large for the store
+//   kUnavailable              the store is unreachable or overloaded; a retry may succeed
+//   kIo                       anything else
 Status ToStatus(const Failure& failure, const ErrorContext& context);
 
 }  // namespace curvefs::object::s3

@@ -23,7 +23,7 @@ std::optional<ContentRange> ParseContentRange(std::string_view text) {
   constexpr std::string_view kUnit = "bytes ";
   if (!text.starts_with(kUnit)) return std::nullopt;
   text.remove_prefix(kUnit.size());
-  // A number and what must follow it.
+  // Consumes a number and the delimiter `mark` that must follow it.
   auto number = [&text](std::string_view mark, uint64_t* out) {
     const size_t digits = mark.empty() ? text.size() : text.find(mark);
     if (digits == text.npos) return false;

@@ -1,4 +1,4 @@
-// What of HTTP the client takes apart itself. Pure.
+// Parsers for the parts of an HTTP reply that libcurl does not interpret.
 #pragma once
 
 #include <cstdint>
@@ -9,18 +9,19 @@
 namespace curvefs::object::s3 {
 
 struct Header {
-  std::string name;  // in lower case
+  std::string name;  // In lower case.
   std::string value;
 };
-// A line of an answer's head, with or without its end. None: it is not a header, like a status line.
+// Parses one header line, with or without its line ending. Returns nullopt for other lines, such as the
+// status line.
 std::optional<Header> ParseHeader(std::string_view line);
 
-// "bytes 0-9/100".
+// The value of a Content-Range header, such as "bytes 0-9/100".
 struct ContentRange {
-  uint64_t first = 0, last = 0;  // both within
+  uint64_t first = 0, last = 0;  // Both inclusive.
   uint64_t total = 0;
 };
-// None also for a range that no object has.
+// Returns nullopt if the text is malformed or the range is not within the total.
 std::optional<ContentRange> ParseContentRange(std::string_view text);
 
 }  // namespace curvefs::object::s3

@@ -5,7 +5,7 @@
 namespace curvefs::object::s3 {
 namespace {
 
-TEST(Http, Headers) {
+TEST(Http, ParsesHeaders) {
   auto h = ParseHeader("ETag:  \"abc\" \r\n");
   ASSERT_TRUE(h);
   EXPECT_EQ(h->name, "etag");
@@ -16,7 +16,7 @@ TEST(Http, Headers) {
     EXPECT_FALSE(ParseHeader(none)) << none;
 }
 
-TEST(Http, ContentRanges) {
+TEST(Http, ParsesContentRanges) {
   auto r = ParseContentRange("bytes 5-9/100");
   ASSERT_TRUE(r);
   EXPECT_EQ(r->first, 5u);

@@ -3,14 +3,15 @@
 #include <algorithm>
 #include <cctype>
 
+#include "base/format.h"
 #include "object/s3/encoding.h"
 
 namespace curvefs::object::s3 {
 namespace {
 
 constexpr std::string_view kScheme = "s3://";
-constexpr size_t kMaxBucket = 255;  // of AWS: 63; others allow more
-constexpr size_t kMaxPrefix = 512;  // a key has at most 1024 bytes
+constexpr size_t kMaxBucket = 255;  // AWS allows 63, but other stores allow more.
+constexpr size_t kMaxPrefix = 512;  // A whole key may have 1024 bytes.
 
 bool HostChar(char c) {
   return std::isalnum(static_cast<unsigned char>(c)) != 0 || c == '-' || c == '.' || c == '_';
@@ -20,26 +21,27 @@ bool HostChar(char c) {
 
 Result<Location> Location::Parse(std::string_view text) {
   auto wrong = [&](const std::string& what) {
-    return Fail(Code::kInvalid, "'" + std::string(text) + "' " + what +
-                                    "; write s3://BUCKET/PREFIX, for example s3://my-bucket/home");
+    return Fail(Code::kInvalid,
+                fmt::format("'{}' {}; use s3://BUCKET/PREFIX, for example s3://my-bucket/home", text, what));
   };
-  if (!text.starts_with(kScheme)) return wrong("is not a place for data");
+  if (!text.starts_with(kScheme)) return wrong("is not an S3 URL");
   std::string_view rest = text.substr(kScheme.size());
   Location location;
   location.bucket = rest.substr(0, rest.find('/'));
   rest.remove_prefix(std::min(location.bucket.size() + 1, rest.size()));
   while (rest.ends_with('/')) rest.remove_suffix(1);
   location.prefix = rest;
-  if (location.bucket.empty()) return wrong("names no bucket");
+  if (location.bucket.empty()) return wrong("has no bucket name");
   if (location.bucket.size() > kMaxBucket || !std::ranges::all_of(location.bucket, HostChar))
-    return wrong("has no valid bucket name");
-  if (location.prefix.size() > kMaxPrefix) return wrong("has too long a prefix");
+    return wrong("has an invalid bucket name");
+  if (location.prefix.size() > kMaxPrefix)
+    return wrong(fmt::format("has a prefix of more than {} bytes", kMaxPrefix));
   for (std::string_view left = location.prefix; !left.empty();) {
     const std::string_view part = left.substr(0, left.find('/'));
     if (part.empty() || part == "." || part == "..")
-      return wrong("has an empty part, '.' or '..' in its prefix");
+      return wrong("has an empty component, '.' or '..' in its prefix");
     if (std::ranges::any_of(part, [](char c) { return c < 0x21 || c > 0x7e || c == '"' || c == '\\'; }))
-      return wrong("has other than printable ASCII characters in its prefix");
+      return wrong("has a space, a quote, a backslash or a character outside printable ASCII in its prefix");
     left.remove_prefix(std::min(part.size() + 1, left.size()));
   }
   return location;
@@ -55,18 +57,22 @@ std::string Location::Key(std::string_view rest) const {
 
 Result<Endpoint> Endpoint::Parse(std::string_view text) {
   auto wrong = [&](const std::string& what) {
-    return Fail(Code::kInvalid, "'" + std::string(text) + "' " + what +
-                                    "; write https://HOST, or http://HOST:PORT, without a path");
+    return Fail(Code::kInvalid,
+                fmt::format("'{}' {}; use https://HOST or http://HOST:PORT, without a path", text, what));
   };
   Endpoint endpoint;
   if (text.starts_with("http://")) {
     endpoint.tls = false;
   } else if (!text.starts_with("https://")) {
-    return wrong("is not the address of an S3 server");
+    return wrong("is not an S3 endpoint");
   }
   std::string_view rest = text.substr(endpoint.tls ? 8 : 7);
   if (rest.ends_with('/')) rest.remove_suffix(1);
-  if (rest.find('@') != rest.npos) return Fail(Code::kInvalid, "the S3 endpoint must not hold keys");
+  if (rest.find('@') != rest.npos) {
+    return Fail(Code::kInvalid,
+                "the S3 endpoint must not contain credentials; set AWS_ACCESS_KEY_ID and "
+                "AWS_SECRET_ACCESS_KEY instead");
+  }
   size_t host_end = rest.find(':');
   if (rest.starts_with('[')) host_end = rest.find(']') == rest.npos ? 0 : rest.find(']') + 1;
   host_end = std::min(host_end, rest.size());
@@ -74,13 +80,13 @@ Result<Endpoint> Endpoint::Parse(std::string_view text) {
   const bool literal = host.starts_with('[');
   if (host.empty() || (literal ? host.find_first_not_of("[]:.0123456789abcdefABCDEF") != host.npos
                                : !std::ranges::all_of(host, HostChar))) {
-    return wrong("has no valid host name");
+    return wrong("has an invalid host name");
   }
   if (!port.empty()) {
     const std::string_view digits = port.substr(1);
     if (port[0] != ':' || digits.empty() || digits.size() > 5 ||
         digits.find_first_not_of("0123456789") != digits.npos || std::stoi(std::string(digits)) > 65535) {
-      return wrong("has no valid port");
+      return wrong("has an invalid port");
     }
     if (digits == (endpoint.tls ? "443" : "80")) port = {};
   }

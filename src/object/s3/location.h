@@ -1,4 +1,4 @@
-// Where a bucket is and how its addresses are written. Pure.
+// The URLs of buckets and endpoints, and the addresses of keys. Does no I/O.
 #pragma once
 
 #include <optional>
@@ -9,39 +9,40 @@
 
 namespace curvefs::object::s3 {
 
-// "s3://BUCKET/PREFIX". The prefix has no '/' at its ends and may be empty.
+// "s3://BUCKET/PREFIX". The prefix may be empty, and has no leading or trailing '/'.
 struct Location {
   std::string bucket;
   std::string prefix;
 
-  static Result<Location> Parse(std::string_view text);  // kInvalid
+  static Result<Location> Parse(std::string_view text);  // Returns kInvalid if `text` is malformed.
   std::string ToString() const;
-  std::string Key(std::string_view rest) const;  // "PREFIX/rest"
+  std::string Key(std::string_view rest) const;  // Returns "PREFIX/rest".
 };
 
+// Whether the bucket's name is the first component of the path or of the host name.
 enum class Style { kPath, kVirtual };
 
-// The server: "https://HOST" or "http://HOST:PORT".
+// The S3 server, such as "https://HOST" or "http://HOST:PORT".
 struct Endpoint {
   bool tls = true;
-  std::string authority;  // host, and the port unless it is the scheme's own
+  std::string authority;  // The host, and the port unless it is the scheme's default.
 
-  static Result<Endpoint> Parse(std::string_view text);  // kInvalid
+  static Result<Endpoint> Parse(std::string_view text);  // Returns kInvalid if `text` is malformed.
   static Endpoint OfAws(std::string_view region);
   std::string ToString() const;
 };
 
-// The address of a key ("": of the bucket itself) in a bucket.
+// The address of a key. An empty key addresses the bucket.
 struct Address {
-  std::string host;  // the value of the header Host
-  std::string path;  // percent-encoded, begins with '/'
+  std::string host;  // The value of the Host header.
+  std::string path;  // Percent-encoded. Starts with '/'.
 };
 Address AddressOf(const Endpoint& endpoint, Style style, std::string_view bucket, std::string_view key);
 
 // The target of an HTTP redirect.
 struct Redirect {
-  Endpoint endpoint;  // its authority is the Host header
-  std::string path;   // percent-encoded as in Address, without the query
+  Endpoint endpoint;  // Its authority is the Host header.
+  std::string path;   // Percent-encoded as in Address, without the query.
 };
 // Parses the Location header of a reply that came from `from`. It holds an absolute URL or an absolute path.
 // Returns nullopt if it is malformed, or if it leads from HTTPS to HTTP, which would expose the request.

@@ -1,7 +1,9 @@
-// What is looked at before an S3 store is used: whether it does what is needed, and whose it is.
+// The checks before an S3 store is used: that it supports the required requests, and which file system it
+// belongs to.
 #include <nlohmann/json.hpp>
 #include <random>
 
+#include "base/format.h"
 #include "base/log.h"
 #include "object/s3/encoding.h"
 #include "object/s3/store.h"
@@ -15,12 +17,13 @@ constexpr std::string_view kMarker = "curvefs.json";
 constexpr int kMarkerVersion = 1;
 constexpr size_t kProbeBytes = 20'000;
 
-Status During(const char* step, const Location& location, const Status& s) {
+Status ProbeError(const char* step, const Location& location, const Status& s) {
   return {s.code(),
-          "the object store " + location.ToString() + " cannot be used (" + step + "): " + s.message()};
+          fmt::format("the data store {} cannot be used ({}): {}", location.ToString(), step, s.message())};
 }
-Status Wrong(const char* step, const Location& location, const std::string& what) {
-  return During(step, location, {Code::kIo, what + "; is there a faulty proxy, or a cache, before it?"});
+Status ProbeMismatch(const char* step, const Location& location, const std::string& what) {
+  return ProbeError(step, location,
+                    {Code::kIo, what + "; check for a faulty proxy or cache in front of the store"});
 }
 
 Result<Owner> ReadMarker(Client& client, const Location& location) {
@@ -32,12 +35,13 @@ Result<Owner> ReadMarker(Client& client, const Location& location) {
   };
   Owner owner{field("uuid"), field("name")};
   if (owner.uuid.empty()) {
-    return Fail(Code::kCorrupt, location.ToString() + "/" + std::string(kMarker) +
-                                    " is not what curvefs writes; choose another prefix, or put it back");
+    return Fail(Code::kCorrupt,
+                fmt::format("{}/{} is not a valid CurveFS marker; restore it, or choose another prefix",
+                            location.ToString(), kMarker));
   }
   if (j.value("curvefs", 0) > kMarkerVersion)
     return Fail(Code::kUnsupportedVersion,
-                location.ToString() + " was made by a newer curvefs; use that version");
+                fmt::format("{} was created by a newer version of CurveFS; upgrade", location.ToString()));
   if (j.contains("generation") && j["generation"].is_number_unsigned())
     owner.generation = j["generation"].get<uint64_t>();
   for (const Json& id : j.value("directories", Json::array())) {
@@ -47,8 +51,9 @@ Result<Owner> ReadMarker(Client& client, const Location& location) {
 }
 
 Status OtherOwner(const Location& location, const Owner& owner) {
-  return {Code::kExists, location.ToString() + " holds the data of another file system ('" + owner.name +
-                             "', " + owner.uuid + "); choose another bucket or prefix with --data"};
+  return {Code::kExists, fmt::format("{} holds the data of another file system ('{}', {}); choose another "
+                                     "bucket or prefix with --data",
+                                     location.ToString(), owner.name, owner.uuid)};
 }
 
 BufferList MarkerText(const Owner& owner) {
@@ -63,36 +68,36 @@ Status ProbeWrites(Client& client, const Location& location, const std::string& 
   BufferList body{{Buffer::Make(kProbeBytes), 0, kProbeBytes}};
   for (size_t i = 0; i < kProbeBytes; ++i) body[0].buffer->data()[i] = static_cast<char>(random());
   const std::string_view sent = body[0].view();
-  if (Status s = client.Put(key, body); !s.ok()) return During("writing", location, s);
+  if (Status s = client.Put(key, body); !s.ok()) return ProbeError("writing", location, s);
   // The same request without the condition has just succeeded, so any rejection is that of the condition.
   const Status again = client.Put(key, body, /*if_absent=*/true);
-  if (again.code() == Code::kUnavailable) return During("writing under a condition", location, again);
+  if (again.code() == Code::kUnavailable) return ProbeError("conditional writing", location, again);
   client.set_conditional_writes(again.code() == Code::kExists);
   if (!client.conditional_writes()) {
-    Log(LogLevel::kInfo,
-        "the store does not support If-None-Match; a HEAD request precedes each upload store=" +
-            location.ToString());
+    LogInfo("the store does not support If-None-Match; a HEAD request precedes each upload",
+            {{"store", location.ToString()}});
   }
   auto whole = client.Get(key);
-  if (!whole) return During("reading", location, whole.error());
-  if (*whole != sent) return Wrong("reading", location, "it gave back other bytes than were written");
+  if (!whole) return ProbeError("reading", location, whole.error());
+  if (*whole != sent)
+    return ProbeMismatch("reading", location, "it returned different data than was written");
 
   std::string middle(5000, '\0'), tail(3000, '\0');
   std::array<RangeRead, 2> reads;
   reads[0] = {.key = key, .offset = 1000, .bytes = middle.size(), .into = {middle}};
   reads[1] = {.key = key, .from_end = true, .bytes = tail.size(), .into = {tail}};
-  if (Status s = client.Read(reads); !s.ok()) return During("reading ranges", location, s);
+  if (Status s = client.Read(reads); !s.ok()) return ProbeError("reading ranges", location, s);
   if (middle != sent.substr(1000, middle.size()) || tail != sent.substr(kProbeBytes - tail.size()) ||
       reads[1].total != kProbeBytes) {
-    return Wrong("reading ranges", location, "it gave other bytes than were asked for");
+    return ProbeMismatch("reading ranges", location, "it returned different data than was requested");
   }
   bool listed = false;
   Status s = client.List(key, "", [&](const ListedObject& object) {
     listed |= object.key == key;
     return true;
   });
-  if (!s.ok()) return During("listing", location, s);
-  if (!listed) return Wrong("listing", location, "what was just written is not in the list");
+  if (!s.ok()) return ProbeError("listing", location, s);
+  if (!listed) return ProbeMismatch("listing", location, "a new object is missing from the listing");
   return {};
 }
 
@@ -101,20 +106,20 @@ Status ProbeWrites(Client& client, const Location& location, const std::string& 
 Status Probe(Client& client, const Location& location, bool read_only) {
   if (read_only) {
     Status s = client.List(location.Key("objects/"), "", [](const ListedObject&) { return false; });
-    return s.ok() ? s : During("listing", location, s);
+    return s.ok() ? s : ProbeError("listing", location, s);
   }
   std::random_device device;
   std::string name;
   for (int i = 0; i < 4; ++i) name += std::to_string(device());
   const std::string key = location.Key("probe-" + name);
   Status s = ProbeWrites(client, location, key);
-  if (s.code() == Code::kUnavailable) return s;  // somebody waits; it would not be deleted either
+  if (s.code() == Code::kUnavailable) return s;  // The deletion would only wait for another timeout.
   Status deleted = client.Delete(key);
   RETURN_IF_ERROR(s);
-  if (!deleted.ok()) return During("deleting", location, deleted);
+  if (!deleted.ok()) return ProbeError("deleting", location, deleted);
   auto after = client.Get(key);
-  if (after) return Wrong("deleting", location, "what was deleted is still there");
-  return after.error().code() == Code::kNotFound ? Status() : During("deleting", location, after.error());
+  if (after) return ProbeMismatch("deleting", location, "a deleted object can still be read");
+  return after.error().code() == Code::kNotFound ? Status() : ProbeError("deleting", location, after.error());
 }
 
 Status CheckClaim(Client& client, const Location& location, const std::string& uuid, Owner* found) {
@@ -126,10 +131,9 @@ Status CheckClaim(Client& client, const Location& location, const std::string& u
   }
   if (owner.error().code() != Code::kNotFound) return owner.error();
   return {Code::kNotFound,
-          location.ToString() + "/" + std::string(kMarker) +
-              " is missing, which says whose data this is: the data were moved or deleted, or this is "
-              "another store; bring back everything below " +
-              location.ToString()};
+          fmt::format("the marker {0}/{1} is missing, so the data was moved or deleted, or this is the wrong "
+                      "store; check --s3-endpoint, or restore everything under {0}",
+                      location.ToString(), kMarker)};
 }
 
 Status Claim(Client& client, const Location& location, const std::string& uuid, const std::string& name,
@@ -142,12 +146,12 @@ Status Claim(Client& client, const Location& location, const std::string& uuid, 
     return false;
   }));
   if (!object_there.empty()) {
-    return {Code::kExists, location.ToString() + " holds objects already (" + object_there + "), but no " +
-                               std::string(kMarker) +
-                               " that says whose they are; choose another prefix, or delete them"};
+    return {Code::kExists, fmt::format("{} already holds objects ({}), but no {} that identifies their file "
+                                       "system; choose another prefix, or delete them",
+                                       location.ToString(), object_there, kMarker)};
   }
   s = client.PutIfAbsent(location.Key(kMarker), MarkerText({uuid, name}));
-  // kExists: another one was faster, or an earlier try of ours whose answer was lost.
+  // kExists means that another process was faster, or that the reply to an earlier attempt was lost.
   if (!s.ok() && s.code() != Code::kExists) return s;
   return CheckClaim(client, location, uuid, found);
 }

@@ -1,4 +1,4 @@
-// What the tests of this folder share: a test server, and clients that retry quickly.
+// The fixture for the S3 tests: a test server, and clients with a short backoff.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -24,8 +24,8 @@ inline ClientOptions QuickOptions(const test::S3Server& server) {
   o.bucket = "bucket";
   o.endpoint = *Endpoint::Parse(server.endpoint());
   o.region = "test-region-1";
-  o.first_pause = std::chrono::microseconds(100);
-  o.longest_pause = std::chrono::milliseconds(2);
+  o.initial_backoff = std::chrono::microseconds(100);
+  o.max_backoff = std::chrono::milliseconds(2);
   return o;
 }
 
@@ -43,8 +43,8 @@ class S3Test : public testing::Test {
     EXPECT_TRUE(client) << client.error().ToString();
     return *std::move(client);
   }
-  // Gives up after the first try that fails.
-  ClientOptions Once() const {
+  // Returns options for a client that does not retry.
+  ClientOptions NoRetryOptions() const {
     ClientOptions o = QuickOptions(server_);
     o.retry_total = Duration(0);
     return o;
@@ -58,7 +58,7 @@ inline BufferList One(std::string_view bytes) {
   return {BufferSlice::CopyOf(bytes)};
 }
 
-inline bool Says(const Status& s, std::string_view text) {
+inline bool MessageContains(const Status& s, std::string_view text) {
   return s.message().find(text) != std::string::npos;
 }
 

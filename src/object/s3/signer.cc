@@ -4,6 +4,7 @@
 #include <cctype>
 #include <map>
 
+#include "base/format.h"
 #include "object/s3/encoding.h"
 
 namespace curvefs::object::s3 {
@@ -18,7 +19,7 @@ std::string Lower(std::string_view text) {
   return out;
 }
 
-// Without spaces at its ends, and with single ones inside.
+// Removes leading and trailing whitespace, and collapses other whitespace to single spaces.
 std::string Trimmed(std::string_view value) {
   std::string out;
   for (char c : value) {
@@ -49,7 +50,7 @@ std::string CanonicalQuery(const std::vector<std::pair<std::string, std::string>
 
 std::string Authorization(const SignableRequest& request, const Credentials& credentials, Timestamp time,
                           std::string_view region, std::string_view service) {
-  std::map<std::string, std::string> headers;  // of equal names the values, in their order, joined by commas
+  std::map<std::string, std::string> headers;  // The values of a repeated header are joined by commas.
   for (const auto& [name, value] : request.headers) {
     auto [it, fresh] = headers.try_emplace(Lower(name), Trimmed(value));
     if (!fresh) it->second += "," + Trimmed(value);
@@ -71,8 +72,8 @@ std::string Authorization(const SignableRequest& request, const Credentials& cre
   std::string key = "AWS4" + credentials.secret_key;
   for (std::string_view part : {std::string_view(date), region, service, std::string_view("aws4_request")})
     key = HmacSha256(key, part);
-  return std::string(kAlgorithm) + " Credential=" + credentials.access_key + "/" + scope +
-         ", SignedHeaders=" + names + ", Signature=" + Hex(HmacSha256(key, to_sign));
+  return fmt::format("{} Credential={}/{}, SignedHeaders={}, Signature={}", kAlgorithm,
+                     credentials.access_key, scope, names, HexEncode(HmacSha256(key, to_sign)));
 }
 
 }  // namespace curvefs::object::s3

@@ -1,7 +1,7 @@
-// AWS Signature Version 4, as S3 wants it. Pure: the time is given.
+// Signs S3 requests with AWS Signature Version 4. Does no I/O.
 //
 // Source: "Authenticating Requests: Using the Authorization Header (AWS Signature Version 4)", Amazon S3 API
-// Reference. S3 encodes the path once and does not normalise it, unlike other services of AWS.
+// Reference. Unlike other AWS services, S3 encodes the path only once and does not normalize it.
 #pragma once
 
 #include <string>
@@ -18,16 +18,16 @@ inline constexpr std::string_view kUnsignedPayload = "UNSIGNED-PAYLOAD";
 
 struct SignableRequest {
   std::string method;
-  std::string path;                                        // as it is sent: percent-encoded, begins with '/'
-  std::vector<std::pair<std::string, std::string>> query;  // not encoded; any order
-  std::vector<std::pair<std::string, std::string>> headers;  // every header that is to be signed; with host
-  std::string payload_hash;                                  // SHA-256 in hex, or kUnsignedPayload
+  std::string path;                                          // As sent: percent-encoded, starting with '/'.
+  std::vector<std::pair<std::string, std::string>> query;    // Not encoded, in any order.
+  std::vector<std::pair<std::string, std::string>> headers;  // All headers to sign, including Host.
+  std::string payload_hash;                                  // SHA-256 in hex, or kUnsignedPayload.
 };
 
-// The query as it is sent and signed: encoded, sorted, "a=1&b=".
+// Returns the encoded and sorted query string, such as "a=1&b=", which is both sent and signed.
 std::string CanonicalQuery(const std::vector<std::pair<std::string, std::string>>& query);
 
-// The value of the header Authorization. `headers` must hold x-amz-date with the same time (AmzTime).
+// Returns the value of the Authorization header. The request's x-amz-date header must be AmzTime(time).
 std::string Authorization(const SignableRequest& request, const Credentials& credentials, Timestamp time,
                           std::string_view region, std::string_view service = "s3");
 

@@ -1,5 +1,5 @@
-// The signer against the cases that AWS publishes: the Signature Version 4 test suite (service "service") and
-// the examples of the S3 API Reference.
+// Tests the signer against the cases that AWS publishes: the Signature Version 4 test suite, whose service
+// name is "service", and the examples in the S3 API Reference.
 #include "object/s3/signer.h"
 
 #include <gtest/gtest.h>
@@ -29,7 +29,7 @@ std::string SignatureOf(const Case& c, const Credentials& credentials, Timestamp
   return value.substr(value.find("Signature=") + 10);
 }
 
-TEST(Signer, TheTestSuiteOfAws) {
+TEST(Signer, MatchesAwsTestSuite) {
   const Credentials credentials{"AKIDEXAMPLE", "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY", ""};
   const Timestamp time = Timestamp::From(1440938160, 0);  // 20150830T123600Z
   const std::pair<std::string, std::string> host{"Host", "example.amazonaws.com"},
@@ -120,7 +120,7 @@ TEST(Signer, TheTestSuiteOfAws) {
   for (const Case& c : cases) EXPECT_EQ(SignatureOf(c, credentials, time, "service"), c.signature) << c.name;
 }
 
-TEST(Signer, TheExamplesOfTheS3Reference) {
+TEST(Signer, MatchesS3ReferenceExamples) {
   const Credentials credentials{"AKIAIOSFODNN7EXAMPLE", "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY", ""};
   const Timestamp time = Timestamp::From(1369353600, 0);  // 20130524T000000Z
   const std::string empty = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
@@ -168,8 +168,8 @@ TEST(Signer, TheExamplesOfTheS3Reference) {
   for (const Case& c : cases) EXPECT_EQ(SignatureOf(c, credentials, time, "s3"), c.signature) << c.name;
 }
 
-TEST(Signer, PathsAreNotNormalised) {
-  // Keys like a//b and a/../b are objects of their own; S3 signs the path as it is sent.
+TEST(Signer, PathsAreNotNormalized) {
+  // Keys such as a//b and a/../b are distinct objects, so S3 signs the path as it is sent.
   const Credentials credentials{"a", "b", ""};
   auto sign = [&](const char* path) {
     return Authorization({"GET", path, {}, {{"host", "h"}}, ""}, credentials, Timestamp::From(1, 0), "r");
@@ -178,7 +178,7 @@ TEST(Signer, PathsAreNotNormalised) {
   EXPECT_NE(sign("/a/../b"), sign("/b"));
 }
 
-TEST(Encoding, UrisAndDigests) {
+TEST(Encoding, EncodesUrisAndDigests) {
   EXPECT_EQ(UriEncode("a b/c+ü~", true), "a%20b/c%2B%C3%BC~");
   EXPECT_EQ(UriEncode("a/b", false), "a%2Fb");
   for (const char* text : {"", "a b/c+ü~", "100%", "%4", "%zz"})
@@ -191,7 +191,7 @@ TEST(Encoding, UrisAndDigests) {
   EXPECT_EQ(AmzTime(Timestamp::From(1440938160, 5)), "20150830T123600Z");
 }
 
-TEST(Checksum, IsTheCheckValueOfCrc32cInNetworkOrder) {
+TEST(Checksum, Crc32cIsBigEndian) {
   EXPECT_EQ(Crc32cBase64({BufferSlice::CopyOf("1234"), BufferSlice::CopyOf("56789")}), "4waSgw==");
 }
 

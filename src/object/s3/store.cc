@@ -5,6 +5,7 @@
 #include <cstring>
 
 #include "base/crc32c.h"
+#include "base/format.h"
 #include "base/limits.h"
 #include "object/object_format.h"
 #include "object/s3/table_cache.h"
@@ -12,20 +13,16 @@
 namespace curvefs::object::s3 {
 namespace {
 
-constexpr uint64_t kChunksPerDir = 4096;
-constexpr size_t kDirDigits = 13;  // of a chunk id divided by 4096: all names of directories are equally
-                                   // long, so that the order of keys is the order of chunks
+constexpr uint64_t kObjectsPerDir = 4096;
 constexpr std::string_view kObjects = "objects/";
 
-std::string DirOf(ObjectId chunk) {
-  constexpr std::string_view kHex = "0123456789abcdef";
-  std::string text(kDirDigits, '0');
-  uint64_t dir = chunk.value / kChunksPerDir;
-  for (size_t i = kDirDigits; i-- > 0; dir /= 16) text[i] = kHex[dir % 16];
-  return text;
+// All directory names have the same length, so that they sort in the order of the object ids.
+std::string DirOf(ObjectId id) {
+  return fmt::format("{:013x}", id.value / kObjectsPerDir);
 }
 
-// What the application is to see: a store that refuses is an I/O error, whatever its reason.
+// Converts errors such as kAccessDenied to kIo. An application would otherwise take them to be about its own
+// file.
 Status ForApplication(Status s) {
   switch (s.code()) {
     case Code::kOk:
@@ -42,15 +39,14 @@ Status ForApplication(Status s) {
 
 Status Damaged(const ObjectName& name, const std::string& what) {
   return {Code::kCorrupt,
-          "object " + name.ToString() + ": " + what +
-              "; restore it from a backup or an older version of the bucket, or delete the files whose "
-              "content is there; 'curvefs fsck --deep' names them"};
+          fmt::format("object {}: {}; restore it from a backup or from an older version in the bucket, or "
+                      "delete the affected files, which 'curvefs fsck --deep' lists",
+                      name.ToString(), what)};
 }
 
 using Spans = std::vector<std::span<char>>;
 
-// Bytes that were read: the first byte of a unit to a unit's end or the object's, in pieces. Returns the
-// offset in the object of the first unit that is damaged, or ~0.
+// Like ChecksumTable::FindDamage, for the first `n` bytes of `pieces`.
 uint64_t FindDamage(const ChecksumTable& table, uint64_t unit, const Spans& pieces, uint64_t n) {
   uint32_t crc = 0;
   size_t in_unit = 0;
@@ -79,7 +75,7 @@ class S3Store final : public ObjectStore {
   Result<uint32_t> Put(const ObjectName& name, const BufferList& data) override;
   Status Sync(std::span<const ObjectName> names) override;
   Status Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) override;
-  void Prefetch(const ObjectName&, uint64_t, size_t) override {}  // whoever reads ahead reads
+  void Prefetch(const ObjectName&, uint64_t, size_t) override {}  // S3 has no such hint.
   Status Delete(const ObjectName& name) override;
   Status DeleteMany(std::span<const ObjectName> names) override;
   Result<std::shared_ptr<Buffer>> ReadWhole(const ObjectName& name, uint32_t digest) override;
@@ -94,7 +90,7 @@ class S3Store final : public ObjectStore {
   Result<DiskSpace> Space() override { return DiskSpace{kNominalSpace, kNominalSpace}; }
 
  private:
-  // A read of one object, with the units around it.
+  // One read, extended to the boundaries of checksum units.
   struct Plan;
   using Table = std::shared_ptr<const ChecksumTable>;
 
@@ -104,7 +100,7 @@ class S3Store final : public ObjectStore {
   Status ReadToEnd(const ObjectName& name, uint32_t digest, Plan& plan);
   Status Verify(const ObjectName& name, uint32_t digest, const ChecksumTable& table, const Plan& plan,
                 uint64_t received);
-  Result<Table> KeepTable(const ObjectName& name, uint64_t total, std::string_view tail);
+  Result<Table> CacheTable(const ObjectName& name, uint64_t total, std::string_view tail);
   Result<Table> FetchTable(const ObjectName& name);
   Status Failed(const ObjectName& name, const Status& s) const;
 
@@ -114,10 +110,10 @@ class S3Store final : public ObjectStore {
 };
 
 struct S3Store::Plan {
-  uint64_t offset, n;       // what is wanted
-  uint64_t begin, end;      // the units around it; what lies beyond the object's end is not there
-  std::vector<char> slack;  // what is read beside it
-  Spans into;               // [begin, end): slack, the caller's buffer, slack
+  uint64_t offset, n;       // The requested range.
+  uint64_t begin, end;      // The units that cover it. `end` may be beyond the end of the object.
+  std::vector<char> slack;  // Receives the bytes before and after the requested range.
+  Spans into;               // The destination of [begin, end): slack, the caller's buffer, slack.
 
   Plan(uint64_t o, char* out, size_t bytes)
       : offset(o),
@@ -134,15 +130,14 @@ struct S3Store::Plan {
 
 Status S3Store::Failed(const ObjectName& name, const Status& s) const {
   if (s.code() == Code::kNotFound)
-    return {Code::kNotFound, "object " + name.ToString() + " is not there: " + s.message()};
-  if (s.code() == Code::kInvalid) return Damaged(name, "it is cut short (" + s.message() + ")");
-  return ForApplication({s.code(), "object " + name.ToString() + ": " + s.message()});
+    return {Code::kNotFound, fmt::format("object {} does not exist: {}", name.ToString(), s.message())};
+  if (s.code() == Code::kInvalid) return Damaged(name, fmt::format("it is truncated ({})", s.message()));
+  return ForApplication(WithObjectName(name, s));
 }
 
 Result<uint32_t> S3Store::Put(const ObjectName& name, const BufferList& data) {
   const size_t size = curvefs::TotalSize(data);
-  if (size > kMaxObjectData)
-    return Fail(Code::kTooBig, "object " + name.ToString() + " is larger than a block");
+  if (size > kMaxObjectData) return Fail(ObjectTooLarge(name));
   const Trailer trailer = MakeTrailer(data);
   BufferList body = data;
   body.push_back(BufferSlice::CopyOf(trailer.bytes));
@@ -150,7 +145,8 @@ Result<uint32_t> S3Store::Put(const ObjectName& name, const BufferList& data) {
   tables_.Erase(key);
   const Status s = client_->PutIfAbsent(key, body);
   if (!s.ok() && s.code() != Code::kExists)
-    return Fail(ForApplication({s.code(), "cannot store object " + name.ToString() + ": " + s.message()}));
+    return Fail(ForApplication(
+        {s.code(), fmt::format("failed to store object {}: {}", name.ToString(), s.message())}));
   auto table = std::make_shared<ChecksumTable>();
   table->data_bytes = size;
   table->digest = trailer.digest;
@@ -168,13 +164,14 @@ Result<uint32_t> S3Store::Put(const ObjectName& name, const BufferList& data) {
   return trailer.digest;
 }
 
-// Put was durable. An object that this process put, or has read, needs no look.
+// Put is durable, so this only checks existence. An object with a cached checksum table is known to exist.
 Status S3Store::Sync(std::span<const ObjectName> names) {
   for (const auto& name : names) {
     if (tables_.Find(Key(name)) != nullptr) continue;
     auto size = client_->Head(Key(name));
     if (!size) {
-      return {Code::kIo, "object " + name.ToString() + " was to be synced: " + size.error().message()};
+      return {Code::kIo,
+              fmt::format("failed to sync object {}: {}", name.ToString(), size.error().message())};
     }
   }
   return {};
@@ -184,11 +181,11 @@ Status S3Store::Verify(const ObjectName& name, uint32_t digest, const ChecksumTa
                        uint64_t received) {
   if (table.digest != digest) {
     tables_.Erase(Key(name));
-    return Damaged(name, "it is not the one that the metadata means (another digest)");
+    return Damaged(name, "its digest does not match the metadata");
   }
   if (plan.offset + plan.n > table.data_bytes) {
-    return Damaged(name, "a read up to " + std::to_string(plan.offset + plan.n) + " is past its end at " +
-                             std::to_string(table.data_bytes));
+    return Damaged(name, fmt::format("a read up to offset {} exceeds its size of {}", plan.offset + plan.n,
+                                     table.data_bytes));
   }
   const uint64_t wanted = std::min(plan.end, table.data_bytes) - plan.begin;
   uint64_t at = ~uint64_t{0};
@@ -198,15 +195,16 @@ Status S3Store::Verify(const ObjectName& name, uint32_t digest, const ChecksumTa
     at = FindDamage(table, plan.begin / kChecksumUnit, plan.into, wanted);
   }
   if (at == ~uint64_t{0}) return {};
-  tables_.Erase(Key(name));  // whoever repairs the object need not restart us
-  return Damaged(name, (received < wanted ? "cut short at " : "wrong checksum at ") + std::to_string(at));
+  tables_.Erase(Key(name));  // A repaired object is then picked up without a restart.
+  return Damaged(name,
+                 fmt::format("{} at offset {}", received < wanted ? "truncated" : "wrong checksum", at));
 }
 
-Result<S3Store::Table> S3Store::KeepTable(const ObjectName& name, uint64_t total, std::string_view tail) {
+Result<S3Store::Table> S3Store::CacheTable(const ObjectName& name, uint64_t total, std::string_view tail) {
   auto parsed = ParseTrailer(total, tail);
   if (!parsed) {
     if (parsed.error().code() == Code::kCorrupt) return Fail(Damaged(name, parsed.error().message()));
-    return Fail(parsed.error().code(), "object " + name.ToString() + ": " + parsed.error().message());
+    return Fail(WithObjectName(name, parsed.error()));
   }
   auto table = std::make_shared<const ChecksumTable>(*std::move(parsed));
   tables_.Insert(Key(name), table);
@@ -217,10 +215,10 @@ Result<S3Store::Table> S3Store::FetchTable(const ObjectName& name) {
   std::array<char, kMaxTrailerBytes> tail;
   RangeRead read{.key = Key(name), .from_end = true, .bytes = tail.size(), .into = {tail}};
   if (Status s = client_->Read(std::span(&read, 1)); !s.ok()) return Fail(Failed(name, s));
-  return KeepTable(name, read.total, std::string_view(tail.data(), read.received));
+  return CacheTable(name, read.total, std::string_view(tail.data(), read.received));
 }
 
-// The table is known: exactly the units.
+// Reads only the data, because the checksum table is known.
 Status S3Store::ReadWith(const ObjectName& name, const Table& table, Plan& plan) {
   RangeRead read{.key = Key(name),
                  .offset = plan.begin,
@@ -230,34 +228,34 @@ Status S3Store::ReadWith(const ObjectName& name, const Table& table, Plan& plan)
   return Verify(name, table->digest, *table, plan, read.received);
 }
 
-// The units and the table, at the same time.
+// Reads the data and the checksum table with two concurrent requests.
 Status S3Store::ReadWithTail(const ObjectName& name, uint32_t digest, Plan& plan) {
   std::array<char, kMaxTrailerBytes> tail;
   std::array<RangeRead, 2> reads;
   reads[0] = {.key = Key(name), .offset = plan.begin, .bytes = plan.end - plan.begin, .into = plan.into};
   reads[1] = {.key = Key(name), .from_end = true, .bytes = tail.size(), .into = {tail}};
-  (void)client_->Read(reads);  // each has its own status
+  (void)client_->Read(reads);  // Each read has its own status.
   if (!reads[1].status.ok()) return Failed(name, reads[1].status);
   ASSIGN_OR_RETURN(const Table table,
-                   KeepTable(name, reads[1].total, std::string_view(tail.data(), reads[1].received)));
+                   CacheTable(name, reads[1].total, std::string_view(tail.data(), reads[1].received)));
   if (!reads[0].status.ok()) return Failed(name, reads[0].status);
   return Verify(name, digest, *table, plan, reads[0].received);
 }
 
-// One request, in the belief that the read goes to the object's end: then the table comes with it. If it does
-// not, what came is good all the same, and the table is fetched after it.
+// Guesses that the read ends at the end of the data, and fetches the checksum table in the same request. If
+// the guess is wrong, the data is still usable, and a second request fetches the table.
 Status S3Store::ReadToEnd(const ObjectName& name, uint32_t digest, Plan& plan) {
-  const uint64_t size = plan.offset + plan.n;  // of the object, as we believe
-  const uint64_t rest = plan.end - size;       // of the last unit, if the object goes on
+  const uint64_t size = plan.offset + plan.n;  // The guessed size of the data.
+  const uint64_t rest = plan.end - size;       // The rest of the last unit, in case the data is longer.
   std::string tail(std::max(TrailerBytes(size), rest), '\0');
   RangeRead read{.key = Key(name), .offset = plan.begin, .bytes = size - plan.begin + tail.size()};
   read.into = plan.into;
-  if (rest > 0) read.into.pop_back();  // behind the data there is the table, or else the rest of the unit
+  if (rest > 0) read.into.pop_back();  // `tail` receives either the table or the rest of the unit.
   read.into.emplace_back(tail);
   if (Status s = client_->Read(std::span(&read, 1)); !s.ok()) return Failed(name, s);
   if (read.total == size + TrailerBytes(size) && read.received == read.total - plan.begin) {
     ASSIGN_OR_RETURN(const Table table,
-                     KeepTable(name, read.total, std::string_view(tail).substr(0, TrailerBytes(size))));
+                     CacheTable(name, read.total, std::string_view(tail).substr(0, TrailerBytes(size))));
     return Verify(name, digest, *table, plan, size - plan.begin);
   }
   if (rest > 0) std::memcpy(plan.into.back().data(), tail.data(), rest);
@@ -267,11 +265,11 @@ Status S3Store::ReadToEnd(const ObjectName& name, uint32_t digest, Plan& plan) {
 
 Status S3Store::Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) {
   if (offset > kMaxObjectData || n > kMaxObjectData - offset) {
-    return Damaged(name, "a read up to " + std::to_string(offset + n) + " is past the end of any object");
+    return Damaged(name, fmt::format("a read up to offset {} exceeds the maximum object size", offset + n));
   }
   Table table = tables_.Find(Key(name));
   if (table != nullptr && table->digest != digest) {
-    tables_.Erase(Key(name));  // perhaps another process has put it anew
+    tables_.Erase(Key(name));  // Another process may have replaced the object.
     table = nullptr;
   }
   if (n == 0) {
@@ -279,7 +277,7 @@ Status S3Store::Read(const ObjectName& name, uint32_t digest, uint64_t offset, c
       ASSIGN_OR_RETURN(table, FetchTable(name));
     }
     if (table->digest == digest && offset <= table->data_bytes) return {};
-    return Damaged(name, "it is not the one that the metadata means");
+    return Damaged(name, "its digest or size does not match the metadata");
   }
   Plan plan(offset, out, n);
   if (table != nullptr) {
@@ -314,7 +312,7 @@ Result<ObjectStat> S3Store::Stat(const ObjectName& name) {
   return ObjectStat{table->data_bytes, table->digest};
 }
 
-// One request, whatever the size is.
+// Uses one request, even if the size is unknown.
 Result<std::shared_ptr<Buffer>> S3Store::ReadWhole(const ObjectName& name, uint32_t digest) {
   if (Table table = tables_.Find(Key(name)); table != nullptr && table->digest == digest) {
     auto data = Buffer::Make(table->data_bytes);
@@ -325,7 +323,7 @@ Result<std::shared_ptr<Buffer>> S3Store::ReadWhole(const ObjectName& name, uint3
   RangeRead read{.key = Key(name), .bytes = all->size(), .into = {{all->data(), all->size()}}};
   if (Status s = client_->Read(std::span(&read, 1)); !s.ok()) return Fail(Failed(name, s));
   const std::string_view got(all->data(), read.received);
-  ASSIGN_OR_RETURN(const Table table, KeepTable(name, read.total, got));
+  ASSIGN_OR_RETURN(const Table table, CacheTable(name, read.total, got));
   auto data = Buffer::Make(table->data_bytes);
   std::memcpy(data->data(), all->data(), data->size());
   Plan whole(0, data->data(), data->size());
@@ -348,21 +346,21 @@ Status S3Store::ListDetails(ObjectId from, const std::function<bool(const Object
                             uint64_t* foreign) {
   const std::string all = location_.Key(kObjects);
   uint64_t unknown = 0;
-  bool go_on = true;
-  std::string dir;                   // whose objects are in `there`
-  std::vector<ObjectDetails> there;  // within a directory keys are in the order of text, not of numbers
+  bool keep_going = true;
+  std::string dir;                   // The directory whose objects are in `batch`.
+  std::vector<ObjectDetails> batch;  // Sorted before they are visited, because S3 orders the keys as text.
   auto flush = [&] {
-    std::ranges::sort(there, {}, &ObjectDetails::name);
-    for (size_t i = 0; i < there.size() && go_on; ++i) go_on = visit(there[i]);
-    there.clear();
+    std::ranges::sort(batch, {}, &ObjectDetails::name);
+    for (size_t i = 0; i < batch.size() && keep_going; ++i) keep_going = visit(batch[i]);
+    batch.clear();
   };
-  const std::string after = from.value < kChunksPerDir ? "" : all + DirOf(from) + "/";
+  const std::string after = from.value < kObjectsPerDir ? "" : all + DirOf(from) + "/";
   Status s = client_->List(all, after, [&](const ListedObject& object) {
     const std::string_view rest =
         std::string_view(object.key).substr(std::min(all.size(), object.key.size()));
     const size_t slash = rest.find('/');
     auto name = ObjectName::Parse(slash == rest.npos ? rest : rest.substr(slash + 1));
-    if (slash == rest.npos || !name || DirOf(name->chunk) != rest.substr(0, slash)) {
+    if (slash == rest.npos || !name || DirOf(name->object_id) != rest.substr(0, slash)) {
       ++unknown;
       return true;
     }
@@ -370,11 +368,11 @@ Status S3Store::ListDetails(ObjectId from, const std::function<bool(const Object
       flush();
       dir = rest.substr(0, slash);
     }
-    if (name->chunk >= from) there.push_back({*name, DataBytesOf(object.bytes), object.modified});
-    return go_on;
+    if (name->object_id >= from) batch.push_back({*name, DataBytesOf(object.bytes), object.modified});
+    return keep_going;
   });
   RETURN_IF_ERROR(ForApplication(std::move(s)));
-  if (go_on) flush();
+  if (keep_going) flush();
   if (foreign != nullptr) *foreign = unknown;
   return {};
 }
@@ -382,7 +380,7 @@ Status S3Store::ListDetails(ObjectId from, const std::function<bool(const Object
 }  // namespace
 
 std::string ObjectKey(const Location& location, const ObjectName& name) {
-  return location.Key(std::string(kObjects) + DirOf(name.chunk) + "/" + name.ToString());
+  return location.Key(std::string(kObjects) + DirOf(name.object_id) + "/" + name.ToString());
 }
 
 std::unique_ptr<ObjectStore> MakeS3Store(std::shared_ptr<Client> client, Location location) {

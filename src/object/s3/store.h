@@ -1,10 +1,11 @@
-// The ObjectStore in an S3 bucket (docs/FORMATS.md "Objects in S3").
+// An ObjectStore in an S3 bucket. See docs/reference/formats.md.
 //
-//   PREFIX/curvefs.json                  which file system this is, and which copy of it owns the store
-//   PREFIX/objects/<chunk / 4096 in 13 hex digits>/<name>   an object file, as in a directory store
+//   PREFIX/curvefs.json        the marker: the file system's identity, and the copy that owns the store
+//   PREFIX/objects/DIR/NAME    an object file; DIR is the object id / 4096, in 13 hex digits
 //
-// Put is durable; Sync only looks. A read fetches the checksum units that it needs, together with the
-// object's checksum table unless that is known from before; a whole object is one request.
+// Put is durable when it returns, so Sync only checks that the objects exist. A read fetches the checksum
+// units that it needs, and the object's checksum table unless that is cached. Reading a whole object takes
+// one request.
 #pragma once
 
 #include <memory>
@@ -18,34 +19,35 @@
 
 namespace curvefs::object::s3 {
 
-// What Space says: S3 has no end. 1 PiB.
+// The capacity that Space reports, 1 PiB, because S3 has no limit.
 inline constexpr uint64_t kNominalSpace = uint64_t{1} << 50;
-inline constexpr size_t kTableCacheBytes = 16 << 20;  // of checksum tables, in memory
+inline constexpr size_t kTableCacheBytes = 16 << 20;  // The memory for cached checksum tables.
 
-// The store in `location`. Makes no request.
+// Returns the store at `location`. Sends no request.
 std::unique_ptr<ObjectStore> MakeS3Store(std::shared_ptr<Client> client, Location location);
 
 std::string ObjectKey(const Location& location, const ObjectName& name);
 
-// Whether the store does what a file system needs: for a change also write, conditional write and delete,
-// each read back below PREFIX/probe-…. The first thing that does not work is returned, with what to do about
-// it. A store need not support conditional writes; `client` remembers whether it does.
+// Checks that the store supports what a file system needs, and returns the first failure with its remedy. If
+// `read_only`, it only lists. Otherwise it writes, reads, lists and deletes a temporary object, and records
+// in `client` whether the store supports conditional writes, which are optional.
 Status Probe(Client& client, const Location& location, bool read_only);
 
-// The content of PREFIX/curvefs.json. docs/adr/0038-store-ownership.md explains the last two fields.
+// The contents of the marker. ADR 0038 explains the last two fields.
 struct Owner {
   std::string uuid, name;
   uint64_t generation = 0;
   std::vector<std::string> directories;
 };
 
-// Makes the location this file system's: writes PREFIX/curvefs.json. ok if it is already. kExists: another
-// one's, or objects lie there that are nobody's. When ok, `found` is filled, if not null.
+// Assigns the location to the file system `uuid` by writing the marker. Succeeds if it is already assigned to
+// it. Returns kExists if it belongs to another file system, or has objects but no marker. On success, stores
+// the marker in *found if that is not null.
 Status Claim(Client& client, const Location& location, const std::string& uuid, const std::string& name,
              Owner* found = nullptr);
-// Whether it is this file system's. kNotFound: nobody's; kExists: another one's. `found` as above.
+// Like Claim, but writes nothing, and returns kNotFound if there is no marker.
 Status CheckClaim(Client& client, const Location& location, const std::string& uuid, Owner* found = nullptr);
-// Makes it nobody's, if it is this file system's; else as CheckClaim.
+// Deletes the marker if it belongs to `uuid`. Otherwise fails like CheckClaim.
 Status Unclaim(Client& client, const Location& location, const std::string& uuid);
 // Replaces PREFIX/curvefs.json unconditionally.
 Status WriteMarker(Client& client, const Location& location, const Owner& owner);

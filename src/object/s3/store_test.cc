@@ -1,5 +1,5 @@
-// What is particular to the store in S3: requests, keys, damage, probe and marker. The contract that all
-// stores keep is in object/object_store_test.cc.
+// Tests the specifics of the S3 store: request counts, keys, damage, the probe and the marker.
+// object/object_store_test.cc tests the ObjectStore contract.
 #include "object/s3/store.h"
 
 #include <gtest/gtest.h>
@@ -12,16 +12,16 @@
 namespace curvefs::object::s3 {
 namespace {
 
-const Location kDentry{"bucket", "fs"};
+const Location kLocation{"bucket", "fs"};
 
-ObjectName Name(uint64_t chunk) {
-  return {ObjectId(chunk), 0, 0, FsId(1), InodeId(77)};
+ObjectName Name(uint64_t object_id) {
+  return {ObjectId(object_id), 0, 0, FsId(1), InodeId(77)};
 }
 
 class S3StoreTest : public S3Test {
  protected:
   std::unique_ptr<ObjectStore> Fresh() {
-    return MakeS3Store(std::shared_ptr<Client>(MakeClient(QuickOptions(server_))), kDentry);
+    return MakeS3Store(std::shared_ptr<Client>(MakeClient(QuickOptions(server_))), kLocation);
   }
   std::string Read(ObjectStore& store, uint32_t digest, uint64_t offset, size_t n) {
     std::string out(n, '?');
@@ -32,15 +32,15 @@ class S3StoreTest : public S3Test {
   std::unique_ptr<ObjectStore> store_ = Fresh();
 };
 
-TEST_F(S3StoreTest, KeysAreInTheOrderOfChunks) {
-  EXPECT_EQ(ObjectKey(kDentry, Name(5)), key_);
+TEST_F(S3StoreTest, KeysSortByObjectId) {
+  EXPECT_EQ(ObjectKey(kLocation, Name(5)), key_);
   EXPECT_EQ(ObjectKey({"bucket", ""}, Name(0x123456789abcdef0)),
             "objects/123456789abcd/1311768467463790320_0_0_1_77");
-  EXPECT_LT(ObjectKey(kDentry, Name(4095)), ObjectKey(kDentry, Name(65536)));
-  EXPECT_LT(ObjectKey(kDentry, Name(0xfff'ffff)), ObjectKey(kDentry, Name(~uint64_t{0})));
+  EXPECT_LT(ObjectKey(kLocation, Name(4095)), ObjectKey(kLocation, Name(65536)));
+  EXPECT_LT(ObjectKey(kLocation, Name(0xfff'ffff)), ObjectKey(kLocation, Name(~uint64_t{0})));
 }
 
-TEST_F(S3StoreTest, TheBytesAreThoseOfAnObjectFile) {
+TEST_F(S3StoreTest, ObjectsUseObjectFileFormat) {
   const BufferList data = One(RandomBytes(10'000));
   auto digest = store_->Put(Name(5), data);
   ASSERT_TRUE(digest);
@@ -68,19 +68,19 @@ TEST_F(S3StoreTest, PutDoesNotOverwriteWithoutConditionalWrites) {
       return test::S3Server::ErrorReply(s, c);
     });
     const std::shared_ptr<Client> client(MakeClient(QuickOptions(server_)));
-    ASSERT_TRUE(Probe(*client, kDentry, false).ok());
+    ASSERT_TRUE(Probe(*client, kLocation, false).ok());
     EXPECT_TRUE(Claim(*client, {"bucket", "place" + std::to_string(++id)}, "u", "fs").ok());
-    const auto store = MakeS3Store(client, kDentry);
+    const auto store = MakeS3Store(client, kLocation);
     ASSERT_TRUE(store->Put(Name(id), One("first")));
     EXPECT_TRUE(store->Put(Name(id), One("first")));
     const auto refused = store->Put(Name(id), One("other"));
     ASSERT_FALSE(refused);
     EXPECT_EQ(refused.error().code(), Code::kExists);
-    EXPECT_TRUE(server_.Objects().at(ObjectKey(kDentry, Name(id))).starts_with("first"));
+    EXPECT_TRUE(server_.Objects().at(ObjectKey(kLocation, Name(id))).starts_with("first"));
   }
 }
 
-TEST_F(S3StoreTest, ItKnowsWhenAnObjectWasWritten) {
+TEST_F(S3StoreTest, ReportsWriteTime) {
   ASSERT_TRUE(store_->Put(Name(5), One("five")));
   auto at = store_->WrittenAt(Name(5));
   ASSERT_TRUE(at) << at.error().ToString();
@@ -88,7 +88,7 @@ TEST_F(S3StoreTest, ItKnowsWhenAnObjectWasWritten) {
   EXPECT_EQ(store_->WrittenAt(Name(50)).error().code(), Code::kNotFound);
 }
 
-TEST_F(S3StoreTest, AWholeObjectIsOneRequest) {
+TEST_F(S3StoreTest, WholeObjectTakesOneRequest) {
   for (size_t size : {size_t{1}, size_t{4096}, size_t{10'000}, size_t{1 << 20}, size_t{kBlockSize}}) {
     const std::string bytes = RandomBytes(size);
     ASSERT_TRUE(store_->Delete(Name(5)).ok());
@@ -103,7 +103,7 @@ TEST_F(S3StoreTest, AWholeObjectIsOneRequest) {
   }
 }
 
-TEST_F(S3StoreTest, APartIsTwoRequestsOnceAndThenOne) {
+TEST_F(S3StoreTest, PartialReadTakesOneRequestOnceTableIsCached) {
   const std::string bytes = RandomBytes(kBlockSize);
   auto digest = store_->Put(Name(5), One(bytes));
   ASSERT_TRUE(digest);
@@ -117,7 +117,7 @@ TEST_F(S3StoreTest, APartIsTwoRequestsOnceAndThenOne) {
   EXPECT_EQ(server_.requests("GET"), before + 3);
 }
 
-TEST_F(S3StoreTest, EveryDamageIsNoticed) {
+TEST_F(S3StoreTest, DamageIsDetected) {
   const std::string bytes = RandomBytes(20'000);
   auto digest = store_->Put(Name(5), One(bytes));
   ASSERT_TRUE(digest);
@@ -129,7 +129,7 @@ TEST_F(S3StoreTest, EveryDamageIsNoticed) {
       Status s = cold->Read(Name(5), *digest, static_cast<uint64_t>(offset), out.data(), out.size());
       EXPECT_TRUE(s.code() == Code::kCorrupt || s.code() == Code::kUnsupportedVersion)
           << what << " read at " << offset << ": " << s.ToString();
-      EXPECT_TRUE(Says(s, "5_0_0_1_77")) << s.ToString();
+      EXPECT_TRUE(MessageContains(s, "5_0_0_1_77")) << s.ToString();
     }
   };
   for (size_t at : {size_t{19'000}, size_t{19'999}, whole.size() - 40, whole.size() - 20, whole.size() - 1}) {
@@ -140,20 +140,21 @@ TEST_F(S3StoreTest, EveryDamageIsNoticed) {
   }
   for (size_t size : {size_t{0}, size_t{1}, size_t{5000}, whole.size() - 1}) {
     server_.SetObject(key_, whole.substr(0, size));
-    expect_corrupt("cut to " + std::to_string(size));
+    expect_corrupt("truncated to " + std::to_string(size));
   }
   server_.SetObject(key_, whole + "x");
   expect_corrupt("one byte more");
-  // With its table known as well.
+  // The same with a cached checksum table.
   std::string damaged = whole;
   damaged[50] ^= 1;
   server_.SetObject(key_, damaged);
-  EXPECT_EQ(Read(*store_, *digest, 0, 100).find("corrupt: object 5_0_0_1_77: wrong checksum at 0"), 0u);
+  EXPECT_EQ(Read(*store_, *digest, 0, 100).find("corrupt: object 5_0_0_1_77: wrong checksum at offset 0"),
+            0u);
   server_.SetObject(key_, whole);
   EXPECT_EQ(Read(*store_, *digest, 0, 100), bytes.substr(0, 100)) << "repaired";
 }
 
-TEST_F(S3StoreTest, ABitFlippedOnTheWayIsNoticed) {
+TEST_F(S3StoreTest, BitFlipInTransitIsDetected) {
   const std::string bytes = RandomBytes(20'000);
   auto digest = store_->Put(Name(5), One(bytes));
   server_.Inject({.kind = Kind::kFlipBit, .method = "GET"});
@@ -161,7 +162,7 @@ TEST_F(S3StoreTest, ABitFlippedOnTheWayIsNoticed) {
   EXPECT_TRUE(Read(*store_, *digest, 0, 20'000) == bytes);
 }
 
-TEST_F(S3StoreTest, RefusalsAreIoErrorsToTheApplication) {
+TEST_F(S3StoreTest, DeniedRequestsBecomeIoErrors) {
   auto digest = store_->Put(Name(5), One("x"));
   ASSERT_TRUE(digest);
   server_.Deny({"GET", "PUT", "DELETE"});
@@ -171,7 +172,7 @@ TEST_F(S3StoreTest, RefusalsAreIoErrorsToTheApplication) {
   EXPECT_EQ(Fresh()->Size(Name(5)).error().code(), Code::kIo);
 }
 
-TEST_F(S3StoreTest, AMissingBucketIsNotAMissingObject) {
+TEST_F(S3StoreTest, MissingBucketIsNotMissingObject) {
   auto store = MakeS3Store(std::shared_ptr<Client>(MakeClient([&] {
                              auto o = QuickOptions(server_);
                              o.bucket = "nowhere";
@@ -195,25 +196,25 @@ TEST_F(S3StoreTest, ForeignKeysAreCounted) {
   EXPECT_EQ(foreign, 3u);
 }
 
-TEST_F(S3StoreTest, AThousandFreedObjectsAreOneRequest) {
+TEST_F(S3StoreTest, DeletesThousandObjectsInOneRequest) {
   std::vector<ObjectName> names;
   for (uint64_t i = 1; i <= 1000; ++i) {
     names.push_back(Name(i));
-    server_.SetObject(ObjectKey(kDentry, names.back()), "x");
+    server_.SetObject(ObjectKey(kLocation, names.back()), "x");
   }
   EXPECT_TRUE(store_->DeleteMany(names).ok());
   EXPECT_TRUE(server_.Objects().empty());
   EXPECT_EQ(server_.requests(""), 1u);
 }
 
-TEST_F(S3StoreTest, TheTableCacheIsBounded) {
+TEST_F(S3StoreTest, TableCacheIsBounded) {
   TableCache cache(100'000);
   auto table = std::make_shared<ChecksumTable>();
   table->units.resize(1024);
   for (int i = 0; i < 1000; ++i) {
     cache.Insert(std::to_string(i), table);
     EXPECT_LE(cache.bytes(), 100'000u);
-    EXPECT_NE(cache.Find("0"), nullptr) << "used all the time, so it stays";
+    EXPECT_NE(cache.Find("0"), nullptr) << "a recently used entry must stay";
   }
   EXPECT_EQ(cache.Find("500"), nullptr);
   EXPECT_NE(cache.Find("999"), nullptr);
@@ -221,20 +222,20 @@ TEST_F(S3StoreTest, TheTableCacheIsBounded) {
   EXPECT_EQ(cache.bytes(), 0u);
 }
 
-// ---- before it is used
+// ---- The probe and the marker
 
-TEST_F(S3StoreTest, TheProbePassesAndLeavesNothing) {
-  Status s = Probe(*client_, kDentry, false);
+TEST_F(S3StoreTest, ProbeSucceedsAndLeavesNoObjects) {
+  Status s = Probe(*client_, kLocation, false);
   EXPECT_TRUE(s.ok()) << s.ToString();
   EXPECT_TRUE(server_.Objects().empty());
   const auto puts = server_.requests("PUT");
-  EXPECT_TRUE(Probe(*client_, kDentry, true).ok());
-  EXPECT_EQ(server_.requests("PUT"), puts) << "only looks";
+  EXPECT_TRUE(Probe(*client_, kLocation, true).ok());
+  EXPECT_EQ(server_.requests("PUT"), puts) << "a read-only probe must not write";
   server_.set_conditions(false);
-  EXPECT_TRUE(Probe(*client_, kDentry, false).ok()) << "a store without conditions will do";
+  EXPECT_TRUE(Probe(*client_, kLocation, false).ok()) << "conditional writes are optional";
 }
 
-TEST_F(S3StoreTest, TheProbeNamesWhatDoesNotWork) {
+TEST_F(S3StoreTest, ProbeNamesFailedStep) {
   struct Case {
     const char* method;
     const char* step;
@@ -243,40 +244,42 @@ TEST_F(S3StoreTest, TheProbeNamesWhatDoesNotWork) {
   for (const Case& c : {Case{"PUT", "(writing)", "s3:PutObject"}, Case{"GET", "(reading)", "s3:GetObject"},
                         Case{"DELETE", "(deleting)", "s3:DeleteObject"}}) {
     server_.Deny({c.method});
-    Status s = Probe(*client_, kDentry, false);
-    EXPECT_TRUE(Says(s, c.step) && Says(s, c.permission) && Says(s, "s3://bucket/fs")) << s.ToString();
+    Status s = Probe(*client_, kLocation, false);
+    EXPECT_TRUE(MessageContains(s, c.step) && MessageContains(s, c.permission) &&
+                MessageContains(s, "s3://bucket/fs"))
+        << s.ToString();
   }
   server_.Deny({});
   server_.Inject({.kind = Kind::kIgnoreRange, .method = "GET", .after = 1, .count = 2});
-  Status s = Probe(*client_, kDentry, false);
-  EXPECT_TRUE(Says(s, "(reading ranges)")) << s.ToString();
+  Status s = Probe(*client_, kLocation, false);
+  EXPECT_TRUE(MessageContains(s, "(reading ranges)")) << s.ToString();
   server_.ClearFaults();
   server_.Inject({.kind = Kind::kFlipBit, .method = "GET"});
-  EXPECT_TRUE(Says(Probe(*client_, kDentry, false), "other bytes"));
+  EXPECT_TRUE(MessageContains(Probe(*client_, kLocation, false), "different data"));
 }
 
-TEST_F(S3StoreTest, APlaceBelongsToOne) {
-  ASSERT_EQ(CheckClaim(*client_, kDentry, "u1").code(), Code::kNotFound);
-  ASSERT_TRUE(Claim(*client_, kDentry, "u1", "first").ok());
-  EXPECT_TRUE(Claim(*client_, kDentry, "u1", "first").ok()) << "again";
-  EXPECT_TRUE(CheckClaim(*client_, kDentry, "u1").ok());
-  Status s = Claim(*client_, kDentry, "u2", "second");
+TEST_F(S3StoreTest, LocationBelongsToOneFileSystem) {
+  ASSERT_EQ(CheckClaim(*client_, kLocation, "u1").code(), Code::kNotFound);
+  ASSERT_TRUE(Claim(*client_, kLocation, "u1", "first").ok());
+  EXPECT_TRUE(Claim(*client_, kLocation, "u1", "first").ok()) << "again";
+  EXPECT_TRUE(CheckClaim(*client_, kLocation, "u1").ok());
+  Status s = Claim(*client_, kLocation, "u2", "second");
   EXPECT_EQ(s.code(), Code::kExists);
-  EXPECT_TRUE(Says(s, "'first'") && Says(s, "choose another")) << s.ToString();
-  EXPECT_EQ(CheckClaim(*client_, kDentry, "u2").code(), Code::kExists);
+  EXPECT_TRUE(MessageContains(s, "'first'") && MessageContains(s, "choose another")) << s.ToString();
+  EXPECT_EQ(CheckClaim(*client_, kLocation, "u2").code(), Code::kExists);
   EXPECT_TRUE(Claim(*client_, {"bucket", "other"}, "u2", "second").ok());
   EXPECT_EQ(Unclaim(*client_, {"bucket", "other"}, "u1").code(), Code::kExists);
   EXPECT_TRUE(Unclaim(*client_, {"bucket", "other"}, "u2").ok());
   EXPECT_TRUE(Claim(*client_, {"bucket", "other"}, "u6", "the next").ok());
   server_.Inject({.kind = Kind::kLostReply, .method = "PUT"});
   EXPECT_TRUE(Claim(*client_, {"bucket", "third"}, "u3", "third").ok())
-      << "the answer was lost, the marker is ours";
+      << "the reply was lost, but the marker was written";
   server_.SetObject("torn/curvefs.json", "{\"curvefs\": 1");
   EXPECT_EQ(Claim(*client_, {"bucket", "torn"}, "u4", "x").code(), Code::kCorrupt);
   server_.SetObject("old/objects/0000000000000/5_0_0_1_77", "x");
   s = Claim(*client_, {"bucket", "old"}, "u5", "x");
   EXPECT_EQ(s.code(), Code::kExists);
-  EXPECT_TRUE(Says(s, "holds objects already")) << s.ToString();
+  EXPECT_TRUE(MessageContains(s, "already holds objects")) << s.ToString();
 }
 
 }  // namespace

@@ -1,5 +1,5 @@
-// The checksum tables of objects that were read or written lately, so that a part of an object can be read
-// and verified with one request. The least recently used go first.
+// An LRU cache of the checksum tables of S3 objects. With the table cached, one request is enough to read and
+// verify a part of an object.
 #pragma once
 
 #include <cstddef>
@@ -19,7 +19,7 @@ class TableCache {
  public:
   explicit TableCache(size_t limit_bytes) : limit_(limit_bytes) {}
 
-  std::shared_ptr<const ChecksumTable> Find(const std::string& key);  // null: not here
+  std::shared_ptr<const ChecksumTable> Find(const std::string& key);  // Returns null on a miss.
   void Insert(const std::string& key, std::shared_ptr<const ChecksumTable> table);
   void Erase(const std::string& key);
   size_t bytes() const;
@@ -33,8 +33,8 @@ class TableCache {
   void EraseLocked(const std::string& key) CURVEFS_REQUIRES(mu_);
 
   const size_t limit_;
-  mutable Mutex mu_;                                 // a leaf
-  std::list<Entry> by_use_ CURVEFS_GUARDED_BY(mu_);  // most recent first
+  mutable Mutex mu_;                              // A leaf in the lock order.
+  std::list<Entry> lru_ CURVEFS_GUARDED_BY(mu_);  // Most recently used first.
   std::unordered_map<std::string, std::list<Entry>::iterator> by_key_ CURVEFS_GUARDED_BY(mu_);
   size_t bytes_ CURVEFS_GUARDED_BY(mu_) = 0;
 };

@@ -21,11 +21,11 @@ namespace {
 
 constexpr long kSendBuffer = 512 << 10;
 constexpr long kReceiveBuffer = 256 << 10;
-constexpr long kLimitedBuffer = 16 << 10;  // with a bandwidth limit: smaller steps
-constexpr Duration kLongestNap = std::chrono::seconds(1);
+constexpr long kLimitedBuffer = 16 << 10;  // Smaller transfers make a bandwidth limit smoother.
+constexpr Duration kMaxPollTimeout = std::chrono::seconds(1);
 
-struct Batch {  // of exchanges that one thread waits for
-  Mutex mu;     // a leaf
+struct Batch {  // The exchanges of one call of Run.
+  Mutex mu;     // A leaf in the lock order.
   CondVar done;
   size_t left CURVEFS_GUARDED_BY(mu) = 0;
   std::atomic<bool> cancelled = false;
@@ -44,7 +44,7 @@ class RateLimit {
       level_ = std::min(most_, level_ + rate_ * std::chrono::duration<double>(now - last_).count());
     last_ = now;
   }
-  // How much of n bytes may go now; 0: none, wait.
+  // Returns how many of `n` bytes may be transferred now.
   size_t Allowed(size_t n) const {
     if (!limited()) return n;
     if (level_ <= 0) return 0;
@@ -66,7 +66,7 @@ class RateLimit {
 Exchange::Outcome OutcomeOf(CURLcode code) {
   switch (code) {
     case CURLE_OK:
-      return Exchange::Outcome::kAnswered;
+      return Exchange::Outcome::kReplied;
     case CURLE_COULDNT_RESOLVE_HOST:
     case CURLE_COULDNT_RESOLVE_PROXY:
       return Exchange::Outcome::kNoAddress;
@@ -88,7 +88,7 @@ Exchange::Outcome OutcomeOf(CURLcode code) {
 }  // namespace
 
 std::string Exchange::Header(std::string_view name) const {
-  for (const auto& [n, value] : answer_headers) {
+  for (const auto& [n, value] : reply_headers) {
     if (n == name) return value;
   }
   return {};
@@ -118,16 +118,16 @@ class Transport::Driver {
     Batch* batch;
     CURL* easy = nullptr;
     curl_slist* headers = nullptr;
-    size_t slice = 0, in_slice = 0;  // of the body that is sent
-    size_t span = 0, in_span = 0;    // of the buffers that are received into
-    long status = 0;                 // once the body of the answer begins
+    size_t slice = 0, in_slice = 0;  // The position in the request body.
+    size_t span = 0, in_span = 0;    // The position in the receive buffers.
+    long status = 0;                 // Set when the reply body starts.
     bool too_long = false;
-    RateLimit* held_by = nullptr;  // a bandwidth limit
-    SteadyTime held_since;
+    RateLimit* paused_by = nullptr;  // The bandwidth limit that has paused it.
+    SteadyTime paused_since;
     SteadyTime began, deadline;
-    SteadyTime progressed;    // when the deadline was last extended
-    uint64_t moved_then = 0;  // when the deadline was set
-    SteadyTime window_began;  // of the watch for a stall
+    SteadyTime progressed;    // When the deadline was last extended.
+    uint64_t moved_then = 0;  // The value of `moved` at that time.
+    SteadyTime window_began;  // The start of the current stall detection window.
     uint64_t moved = 0, window_moved = 0;
     char error[CURL_ERROR_SIZE] = {};
   };
@@ -142,32 +142,32 @@ class Transport::Driver {
   void StartWaiting();
   void Begin(const Waiting& waiting);
   void SetUp(Running* r);
-  void Hold(Running* r, RateLimit* limit);
-  void DiscardDirty();
-  void GiveUpLate();
+  void PauseForLimit(Running* r, RateLimit* limit);
+  void ResumePaused();
+  void AbortExpired();
   void CollectDone();
   void End(Running* r, CURLcode code, const char* why);
-  Duration Nap() const;
+  Duration PollTimeout() const;
   SteadyTime Now() const { return Clock::System().Steady(); }
 
   const TransportOptions options_;
   CURLM* multi_;
 
-  mutable Mutex mu_;                                                    // a leaf
-  std::array<std::deque<Waiting>, 3> waiting_ CURVEFS_GUARDED_BY(mu_);  // by Lane
+  mutable Mutex mu_;                                                    // A leaf in the lock order.
+  std::array<std::deque<Waiting>, 3> waiting_ CURVEFS_GUARDED_BY(mu_);  // By Lane.
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
 
-  // Of the driver thread.
+  // Only the driver thread uses these.
   std::list<Running> running_;
   std::array<size_t, 3> running_in_ = {};
   std::vector<CURL*> idle_;
-  std::deque<Running*> held_;
+  std::deque<Running*> paused_;
   RateLimit up_, down_;
   SteadyTime now_;
 
   std::atomic<uint64_t> exchanges_ = 0, connections_ = 0, sent_ = 0, received_ = 0, in_flight_ = 0;
   std::atomic<bool> given_up_ = false;
-  std::array<std::atomic<SteadyTime>, 3> fail_fast_until_{};  // by Lane
+  std::array<std::atomic<SteadyTime>, 3> fail_fast_until_{};  // By Lane.
   std::thread thread_;
 };
 
@@ -175,12 +175,12 @@ Transport::Driver::Driver(TransportOptions options)
     : options_(std::move(options)),
       up_(options_.upload_bytes_per_second),
       down_(options_.download_bytes_per_second) {
-  static const CURLcode initialised = curl_global_init(CURL_GLOBAL_DEFAULT);
-  CURVEFS_CHECK(initialised == CURLE_OK);
+  static const CURLcode initialized = curl_global_init(CURL_GLOBAL_DEFAULT);
+  CURVEFS_CHECK(initialized == CURLE_OK);
   multi_ = curl_multi_init();
   CURVEFS_CHECK(multi_ != nullptr);
   size_t all = 0;
-  for (size_t n : options_.at_once) all += n;
+  for (size_t n : options_.max_in_flight) all += n;
   curl_multi_setopt(multi_, CURLMOPT_MAXCONNECTS, static_cast<long>(all));
   curl_multi_setopt(multi_, CURLMOPT_PIPELINING, CURLPIPE_NOTHING);
   thread_ = std::thread([this] {
@@ -260,39 +260,40 @@ void Transport::Driver::Main() {
     if (up_.limited()) up_.Refill(now_);
     if (down_.limited()) down_.Refill(now_);
     StartWaiting();
-    DiscardDirty();
+    ResumePaused();
     int still = 0;
     curl_multi_perform(multi_, &still);
     CollectDone();
     now_ = Now();
-    GiveUpLate();
+    AbortExpired();
     {
       MutexLock lock(mu_);
       if (stop_ && running_.empty()) return;
-      bool more = false;  // a place became free
+      bool more = false;  // A queued exchange can start.
       for (size_t lane = 0; lane < waiting_.size(); ++lane)
-        more |= !waiting_[lane].empty() && running_in_[lane] < options_.at_once[lane];
+        more |= !waiting_[lane].empty() && running_in_[lane] < options_.max_in_flight[lane];
       if (more) continue;
     }
-    const auto nap = std::chrono::ceil<std::chrono::milliseconds>(Nap());
-    curl_multi_poll(multi_, nullptr, 0, static_cast<int>(nap.count()), nullptr);
+    const auto timeout = std::chrono::ceil<std::chrono::milliseconds>(PollTimeout());
+    curl_multi_poll(multi_, nullptr, 0, static_cast<int>(timeout.count()), nullptr);
   }
 }
 
-Duration Transport::Driver::Nap() const {
-  Duration nap = kLongestNap;
+Duration Transport::Driver::PollTimeout() const {
+  Duration timeout = kMaxPollTimeout;
   for (const Running& r : running_) {
-    if (r.held_by != nullptr) continue;
-    nap = std::min({nap, r.deadline - now_, r.window_began + options_.stall_timeout - now_});
-    if (FailsFast(r.exchange->lane, now_)) nap = std::min(nap, r.progressed + kFailFastTimeout - now_);
+    if (r.paused_by != nullptr) continue;
+    timeout = std::min({timeout, r.deadline - now_, r.window_began + options_.stall_timeout - now_});
+    if (FailsFast(r.exchange->lane, now_))
+      timeout = std::min(timeout, r.progressed + kFailFastTimeout - now_);
   }
-  for (const Running* r : held_) nap = std::min(nap, r->held_by->UntilMore());
-  return std::max(nap, Duration(0));
+  for (const Running* r : paused_) timeout = std::min(timeout, r->paused_by->UntilMore());
+  return std::max(timeout, Duration(0));
 }
 
 void Transport::Driver::StartWaiting() {
   for (size_t lane = 0; lane < running_in_.size(); ++lane) {
-    while (running_in_[lane] < options_.at_once[lane]) {
+    while (running_in_[lane] < options_.max_in_flight[lane]) {
       Waiting next;
       {
         MutexLock lock(mu_);
@@ -335,12 +336,13 @@ void Transport::Driver::SetUp(Running* r) {
   set(CURLOPT_PRIVATE, r);
   set(CURLOPT_ERRORBUFFER, r->error);
   set(CURLOPT_NOSIGNAL, 1L);
-  set(CURLOPT_QUICK_EXIT,
-      1L);  // else one that ends while its host is looked up holds up all until that is done
+  // Otherwise aborting an exchange during its DNS lookup would block the driver until the lookup returns.
+  set(CURLOPT_QUICK_EXIT, 1L);
   set(CURLOPT_URL, e.url.c_str());
   set(CURLOPT_PATH_AS_IS, 1L);
   set(CURLOPT_PROTOCOLS_STR, "http,https");
-  set(CURLOPT_HTTP_VERSION, long{CURL_HTTP_VERSION_1_1});  // with HTTP/2 all would share one connection
+  set(CURLOPT_HTTP_VERSION,
+      long{CURL_HTTP_VERSION_1_1});  // With HTTP/2, all exchanges would share one connection.
   set(CURLOPT_TCP_KEEPALIVE, 1L);
   set(CURLOPT_CONNECTTIMEOUT_MS, static_cast<long>(options_.connect_timeout / milliseconds(1)));
   set(CURLOPT_USERAGENT, "curvefs");
@@ -352,8 +354,8 @@ void Transport::Driver::SetUp(Running* r) {
   set(CURLOPT_HEADERFUNCTION, &ReceiveHeader);
   set(CURLOPT_HEADERDATA, r);
   for (const auto& header : e.headers) r->headers = curl_slist_append(r->headers, header.c_str());
-  for (const char* header :
-       {"Expect:", "Accept:", "Content-Type:"}) {  // those that libcurl would add by itself
+  // Suppress the headers that libcurl adds by default.
+  for (const char* header : {"Expect:", "Accept:", "Content-Type:"}) {
     const std::string_view name(header);
     if (std::ranges::none_of(e.headers, [&](const auto& h) { return std::string_view(h).starts_with(name); }))
       r->headers = curl_slist_append(r->headers, header);
@@ -385,7 +387,7 @@ size_t Transport::Driver::Send(char* out, size_t size, size_t count, void* runni
   const BufferList& body = *r->exchange->body;
   const size_t room = r->driver->up_.Allowed(size * count);
   if (room == 0) {
-    r->driver->Hold(r, &r->driver->up_);
+    r->driver->PauseForLimit(r, &r->driver->up_);
     return CURL_READFUNC_PAUSE;
   }
   size_t n = 0;
@@ -410,7 +412,7 @@ size_t Transport::Driver::Send(char* out, size_t size, size_t count, void* runni
   return n;
 }
 
-// libcurl sends a request again when a kept connection turns out to be closed.
+// libcurl repeats a request if a reused connection turns out to be closed.
 int Transport::Driver::Rewind(void* running, curl_off_t offset, int origin) {
   auto* r = static_cast<Running*>(running);
   if (origin != SEEK_SET || offset != 0) return CURL_SEEKFUNC_CANTSEEK;
@@ -423,7 +425,7 @@ size_t Transport::Driver::Receive(char* data, size_t size, size_t count, void* r
   Exchange* e = r->exchange;
   size_t n = size * count;
   if (r->driver->down_.Allowed(n) == 0) {
-    r->driver->Hold(r, &r->driver->down_);
+    r->driver->PauseForLimit(r, &r->driver->down_);
     return CURL_WRITEFUNC_PAUSE;
   }
   r->driver->down_.Spend(n);
@@ -431,7 +433,7 @@ size_t Transport::Driver::Receive(char* data, size_t size, size_t count, void* r
   r->moved += n;
   if (r->status == 0) curl_easy_getinfo(r->easy, CURLINFO_RESPONSE_CODE, &r->status);
   if (r->status / 100 != 2 || e->into.empty()) {
-    if (e->text.size() + n > kMaxAnswerText) {
+    if (e->text.size() + n > kMaxReplyText) {
       r->too_long = true;
       return 0;
     }
@@ -463,47 +465,47 @@ size_t Transport::Driver::ReceiveHeader(char* data, size_t size, size_t count, v
   const std::string_view line(data, size * count);
   r->moved += line.size();
   if (line.starts_with("HTTP/"))
-    r->exchange->answer_headers.clear();  // one after another, if the first was a 100
+    r->exchange->reply_headers.clear();  // A new reply starts, for example after "100 Continue".
   if (auto header = ParseHeader(line))
-    r->exchange->answer_headers.emplace_back(std::move(header->name), std::move(header->value));
+    r->exchange->reply_headers.emplace_back(std::move(header->name), std::move(header->value));
   return line.size();
 }
 
-void Transport::Driver::Hold(Running* r, RateLimit* limit) {
-  if (r->held_by != nullptr) return;
-  r->held_by = limit;
-  r->held_since = now_;
-  held_.push_back(r);
+void Transport::Driver::PauseForLimit(Running* r, RateLimit* limit) {
+  if (r->paused_by != nullptr) return;
+  r->paused_by = limit;
+  r->paused_since = now_;
+  paused_.push_back(r);
 }
 
-// In the order in which they were held, as far as the limits allow now: each takes one step at least.
-void Transport::Driver::DiscardDirty() {
+// Resumes paused exchanges in the order in which they were paused, as far as the bandwidth limits allow.
+void Transport::Driver::ResumePaused() {
   std::deque<Running*> stay;
   std::array<size_t, 2> budget = {up_.Allowed(SIZE_MAX), down_.Allowed(SIZE_MAX)};
-  for (size_t i = held_.size(); i > 0; --i) {
-    Running* r = held_.front();
-    held_.pop_front();
-    size_t& left = budget[r->held_by == &up_ ? 0 : 1];
+  for (size_t i = paused_.size(); i > 0; --i) {
+    Running* r = paused_.front();
+    paused_.pop_front();
+    size_t& left = budget[r->paused_by == &up_ ? 0 : 1];
     if (left == 0) {
       stay.push_back(r);
       continue;
     }
     left -= std::min<size_t>(left, kLimitedBuffer);
-    r->held_by = nullptr;
-    r->deadline += now_ - r->held_since;
+    r->paused_by = nullptr;
+    r->deadline += now_ - r->paused_since;
     r->progressed = now_;
     r->window_began = now_;
     r->window_moved = r->moved;
-    curl_easy_pause(r->easy, CURLPAUSE_CONT);  // may call Receive, which may hold it again
+    curl_easy_pause(r->easy, CURLPAUSE_CONT);  // May call Receive, which may pause it again.
   }
-  held_.insert(held_.begin(), stay.begin(), stay.end());
+  paused_.insert(paused_.begin(), stay.begin(), stay.end());
 }
 
-void Transport::Driver::GiveUpLate() {
+void Transport::Driver::AbortExpired() {
   for (auto it = running_.begin(); it != running_.end();) {
     Running* r = &*it++;
     const bool cancelled = r->batch->cancelled;
-    if (r->held_by != nullptr && !given_up_ && !cancelled) continue;
+    if (r->paused_by != nullptr && !given_up_ && !cancelled) continue;
     if (r->moved - r->moved_then >= kStallBytes) {
       r->deadline = now_ + r->exchange->timeout;
       r->moved_then = r->moved;
@@ -511,14 +513,14 @@ void Transport::Driver::GiveUpLate() {
     }
     const char* why = nullptr;
     if (given_up_) {
-      why = "it was given up for the end of the process";
+      why = "aborted because the process is exiting";
     } else if (cancelled) {
       why = kCancelled;
     } else if (now_ >= r->deadline ||
                (FailsFast(r->exchange->lane, now_) && now_ - r->progressed >= kFailFastTimeout)) {
-      why = "it was not done in time";
+      why = "the request timed out";
     } else if (now_ - r->window_began >= options_.stall_timeout) {
-      if (r->moved - r->window_moved < kStallBytes) why = "nothing moved for too long";
+      if (r->moved - r->window_moved < kStallBytes) why = "the transfer stalled";
       r->window_began = now_;
       r->window_moved = r->moved;
     }
@@ -546,9 +548,9 @@ void Transport::Driver::End(Running* r, CURLcode code, const char* why) {
   e->took = Now() - r->began;
   e->active = r->progressed - r->began;
   e->outcome = r->too_long ? Exchange::Outcome::kTooLong : OutcomeOf(code);
-  if (e->outcome != Exchange::Outcome::kAnswered)
+  if (e->outcome != Exchange::Outcome::kReplied)
     e->error = why != nullptr ? why : r->error[0] != '\0' ? r->error : curl_easy_strerror(code);
-  std::erase(held_, r);
+  std::erase(paused_, r);
   curl_multi_remove_handle(multi_, r->easy);
   curl_easy_reset(r->easy);
   curl_slist_free_all(r->headers);

@@ -1,9 +1,8 @@
-// Transport: HTTP exchanges for any number of threads over one driver thread with kept connections.
+// Transport runs the HTTP requests of many threads on one libcurl thread, over persistent connections.
 //
-// A thread starts exchanges and waits for each. Bodies are not copied: what is sent is read from the caller's
-// buffers, what is received is written into them. Lanes bound how many exchanges run at once; those of one
-// lane wait for a place in their order of arrival. An exchange that is slow holds one place of its lane and
-// nothing else.
+// An "exchange" is one request and its reply. Bodies are sent from, and received into, the caller's buffers.
+// Each exchange belongs to a "lane", which limits how many run concurrently and queues the others in order of
+// arrival. A slow exchange occupies one slot of its lane and delays nothing else.
 #pragma once
 
 #include <array>
@@ -23,75 +22,77 @@ namespace curvefs::object::s3 {
 enum class Lane { kUpload, kDownload, kControl };
 
 struct TransportOptions {
-  std::string ca_file;                          // empty: the system's certificates
-  std::array<size_t, 3> at_once = {16, 32, 8};  // by Lane, each at least 1
-  uint64_t upload_bytes_per_second = 0;         // of all uploads together; 0: no limit
+  std::string ca_file;                                // If empty, the system's CA certificates are used.
+  std::array<size_t, 3> max_in_flight = {16, 32, 8};  // By Lane. Each must be at least 1.
+  uint64_t upload_bytes_per_second = 0;               // For all uploads together. 0 means no limit.
   uint64_t download_bytes_per_second = 0;
   Duration connect_timeout = std::chrono::seconds(10);
-  // An exchange that moves less than kStallBytes in this time, and is not held back by a limit, is given up.
+  // An exchange is aborted if it transfers fewer than kStallBytes in this time, unless a bandwidth limit has
+  // paused it.
   Duration stall_timeout = std::chrono::seconds(20);
 };
 inline constexpr uint64_t kStallBytes = 1024;
-inline constexpr Duration kFailFastTimeout = std::chrono::seconds(1);  // see Transport::FailFastUntil
-inline constexpr size_t kMaxAnswerText = 8 << 20;  // of an answer that is not received into buffers
+inline constexpr Duration kFailFastTimeout = std::chrono::seconds(1);  // See Transport::FailFastUntil.
+inline constexpr size_t kMaxReplyText = 8 << 20;                       // The size limit of Exchange::text.
 
-// A request and its answer.
+// A request and its reply.
 struct Exchange {
   enum class Outcome {
-    kAnswered,      // there is a status
-    kNoAddress,     // the name of the host is not known
-    kNoConnection,  // nobody answers there
-    kUntrusted,     // TLS: the server's certificate does not verify
-    kTimedOut,      // the time-out passed, or nothing moved for the stall time-out
-    kBroken,        // the connection broke before the answer was whole
-    kTooLong,       // the answer is longer than there is room for
+    kReplied,       // The server replied with an HTTP status.
+    kNoAddress,     // The host name could not be resolved.
+    kNoConnection,  // The connection could not be established.
+    kUntrusted,     // The server's TLS certificate failed verification.
+    kTimedOut,      // The exchange timed out, stalled or was cancelled.
+    kBroken,        // The connection broke before the reply was complete.
+    kTooLong,       // The reply does not fit into its buffers.
   };
 
   // The request.
   Lane lane = Lane::kControl;
   std::string method;
   std::string url;
-  std::vector<std::string> headers;   // "Name: value"
-  const BufferList* body = nullptr;   // kept unchanged until the end
-  std::vector<std::span<char>> into;  // where the body of a 2xx answer goes; empty: to `text`
-  // From when kStallBytes have moved last, without the time that a limit held it back.
+  std::vector<std::string> headers;   // Each is "Name: value".
+  const BufferList* body = nullptr;   // Must stay unchanged until Run returns.
+  std::vector<std::span<char>> into;  // Receives the body of a 2xx reply. If empty, `text` does.
+  // Restarts whenever kStallBytes have been transferred. Time paused by a bandwidth limit does not count.
   Duration timeout = std::chrono::seconds(60);
 
-  // The answer.
+  // The reply.
   Outcome outcome = Outcome::kBroken;
-  std::string error;  // in words, unless kAnswered
+  std::string error;  // Describes any outcome other than kReplied.
   int status = 0;
-  std::vector<std::pair<std::string, std::string>> answer_headers;  // names in lower case
+  std::vector<std::pair<std::string, std::string>> reply_headers;  // The names are in lower case.
   std::string text;
-  size_t received = 0;  // bytes in `into`
-  Duration waited{0};   // for a place in its lane
-  Duration took{0};     // from then on
-  Duration active{0};   // the part of `took` before the transfer last made progress
+  size_t received = 0;  // The bytes written to `into`.
+  Duration waited{0};   // The time in the lane's queue.
+  Duration took{0};     // The time after that.
+  Duration active{0};   // The part of `took` before the transfer last made progress.
 
-  // The value of an answer's header; empty if it has none.
+  // Returns the value of a reply header, or an empty string. `name` must be in lower case.
   std::string Header(std::string_view name) const;
 };
 
 struct TransportStats {
   uint64_t exchanges = 0, connections = 0, sent_bytes = 0, received_bytes = 0;
-  uint64_t in_flight = 0, waiting = 0;  // now: under way, and for a place in their lane
+  uint64_t in_flight = 0, waiting = 0;  // The exchanges that are running and queued now.
 };
 
 // Thread-safe.
 class Transport {
  public:
   explicit Transport(TransportOptions options);
-  ~Transport();  // nothing runs any more
+  ~Transport();  // No call of Run may be in progress.
   Transport(const Transport&) = delete;
   Transport& operator=(const Transport&) = delete;
 
-  // Runs them all; returns when the last has ended. Each is the caller's until then and may not be touched.
-  // If the calling thread is cancelled (base/cancellation.h), the remaining ones end with kTimedOut.
+  // Runs the exchanges concurrently and returns when all have finished. No other thread may access them
+  // meanwhile. If the calling thread is cancelled (base/cancellation.h), the remaining ones end with
+  // kTimedOut.
   void Run(std::span<Exchange* const> exchanges);
   // Until `until`, an exchange of this lane times out after kFailFastTimeout without progress.
   void FailFastUntil(Lane lane, SteadyTime until);
   bool FailsFast(Lane lane) const;
-  // From now on exchanges fail at once, with kTimedOut, those under way too. For the end of a process.
+  // Fails all running and future exchanges with kTimedOut. Used at process exit.
   void GiveUp();
   TransportStats stats() const;
 

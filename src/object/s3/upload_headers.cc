@@ -7,7 +7,7 @@ namespace {
 
 constexpr std::string_view kBucketDefault = "default";
 constexpr std::string_view kKmsPrefix = "kms:";
-constexpr size_t kMaxValueBytes = 2048;  // the limit of a KMS key id
+constexpr size_t kMaxValueBytes = 2048;  // The length limit of a KMS key id.
 
 // The values become HTTP headers.
 bool IsHeaderWord(std::string_view text) {
@@ -43,12 +43,6 @@ Result<ObjectSettings> ObjectSettings::Parse(std::string_view sse, std::string_v
   return settings;
 }
 
-std::string UploadRequirements::ToString() const {
-  const auto text = [](bool value) { return std::string(value ? "true" : "false"); };
-  return "content_md5=" + text(content_md5) + " sse_s3=" + text(sse_s3) +
-         " bucket_owner_full_control=" + text(owner_acl);
-}
-
 std::vector<std::pair<std::string, std::string>> ObjectHeaders(const ObjectSettings& settings,
                                                                const UploadRequirements& requirements) {
   std::vector<std::pair<std::string, std::string>> headers;
@@ -69,7 +63,7 @@ UploadNegotiation::UploadNegotiation(const ObjectSettings& settings, const Uploa
     : sends_crc32c_(sends_crc32c), current_(known) {
   for (const bool sse_s3 : {true, false}) {
     for (const bool owner_acl : {true, false}) {
-      if (sse_s3 && !settings.encryption.empty()) continue;  // never replace the configured encryption
+      if (sse_s3 && !settings.encryption.empty()) continue;  // Never replace the configured encryption.
       if (sse_s3 == known.sse_s3 && owner_acl == known.owner_acl) continue;
       untried_.push_back({.sse_s3 = sse_s3, .owner_acl = owner_acl});
     }

@@ -19,8 +19,8 @@ namespace curvefs::object::s3 {
 
 // What the user has configured for new objects. An empty field leaves the choice to the bucket.
 struct ObjectSettings {
-  std::string encryption;     // x-amz-server-side-encryption: "AES256" or "aws:kms"
-  std::string kms_key;        // the id, alias or ARN of the key; only with "aws:kms"
+  std::string encryption;     // x-amz-server-side-encryption: "AES256" or "aws:kms".
+  std::string kms_key;        // The id, alias or ARN of the key. Only with "aws:kms".
   std::string storage_class;  // x-amz-storage-class
 
   // Parses the values of --s3-sse ("", "default", "s3", "kms" or "kms:KEY") and --s3-storage-class ("",
@@ -36,7 +36,6 @@ struct UploadRequirements {
   bool owner_acl = false;    // x-amz-acl: bucket-owner-full-control
 
   friend bool operator==(const UploadRequirements&, const UploadRequirements&) = default;
-  std::string ToString() const;  // "key=value" fields for the log
 };
 
 // Returns the headers of the request that creates an object (PutObject or CreateMultipartUpload). Digests
@@ -58,7 +57,7 @@ class UploadNegotiation {
  private:
   const bool sends_crc32c_;
   UploadRequirements current_;
-  std::vector<UploadRequirements> untried_;  // combinations of sse_s3 and owner_acl; the last is next
+  std::vector<UploadRequirements> untried_;  // Combinations of sse_s3 and owner_acl. The last is next.
 };
 
 }  // namespace curvefs::object::s3

@@ -6,6 +6,7 @@
 #include <pugixml.hpp>
 #include <sstream>
 
+#include "base/format.h"
 #include "object/s3/encoding.h"
 
 namespace curvefs::object::s3 {
@@ -13,9 +14,9 @@ namespace {
 
 Result<pugi::xml_node> Root(pugi::xml_document* document, std::string_view text, const char* name) {
   if (!document->load_buffer(text.data(), text.size()))
-    return Fail(Code::kCorrupt, "an answer that is not XML");
+    return Fail(Code::kCorrupt, "the reply is not valid XML");
   pugi::xml_node root = document->child(name);
-  if (!root) return Fail(Code::kCorrupt, std::string("an answer that is no ") + name);
+  if (!root) return Fail(Code::kCorrupt, fmt::format("the reply has no {} element", name));
   return root;
 }
 
@@ -29,7 +30,7 @@ void AddText(pugi::xml_node parent, const char* name, const std::string& text) {
   parent.append_child(name).text().set(text.c_str());
 }
 
-// "2026-01-31T17:50:30.000Z"; 0 if it is not one.
+// Parses a time such as "2026-01-31T17:50:30.000Z". Returns 0 if it is malformed.
 Timestamp ParseTime(const char* text) {
   tm parts{};
   if (std::sscanf(text, "%4d-%2d-%2dT%2d:%2d:%2d", &parts.tm_year, &parts.tm_mon, &parts.tm_mday,
@@ -56,7 +57,7 @@ Result<ListPage> ParseListPage(std::string_view text) {
   page.truncated = std::string_view(root.child_value("IsTruncated")) == "true";
   page.next = root.child_value("NextContinuationToken");
   if (page.truncated && page.next.empty() && page.objects.empty())
-    return Fail(Code::kCorrupt, "a list that goes on, but does not say where");
+    return Fail(Code::kCorrupt, "the listing is truncated, but has neither keys nor a continuation token");
   return page;
 }
 
@@ -95,7 +96,7 @@ Result<std::string> ParseUploadId(std::string_view text) {
   pugi::xml_document document;
   ASSIGN_OR_RETURN(const pugi::xml_node root, Root(&document, text, "InitiateMultipartUploadResult"));
   std::string id = root.child_value("UploadId");
-  if (id.empty()) return Fail(Code::kCorrupt, "a multipart upload without an id");
+  if (id.empty()) return Fail(Code::kCorrupt, "the reply has no multipart upload id");
   return id;
 }
 

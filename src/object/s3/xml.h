@@ -1,4 +1,4 @@
-// The XML documents of S3 that the client reads and writes. Pure.
+// Parses and builds the XML documents of the S3 API. Parsers return kCorrupt for malformed input.
 #pragma once
 
 #include <cstdint>
@@ -15,16 +15,16 @@ namespace curvefs::object::s3 {
 struct ListedObject {
   std::string key;
   uint64_t bytes = 0;
-  Timestamp modified;  // 0: not said
+  Timestamp modified;  // 0 if the listing has no time.
 };
 struct ListPage {
   std::vector<ListedObject> objects;
   bool truncated = false;
-  std::string next;  // the continuation token; empty in a reply to version 1 of ListObjects
+  std::string next;  // The continuation token. Empty in a reply to version 1 of ListObjects.
 };
-Result<ListPage> ParseListPage(std::string_view text);  // kCorrupt
+Result<ListPage> ParseListPage(std::string_view text);
 
-// What an answer that is not a success says. Fields that are missing are empty.
+// The body of an error reply. Missing fields are empty.
 struct ErrorDocument {
   std::string code, message, region, endpoint, request_id;
 };
@@ -37,6 +37,7 @@ std::string DeleteRequest(std::span<const std::string> keys);
 Result<std::vector<DeleteFailure>> ParseDeleteResult(std::string_view text);
 
 Result<std::string> ParseUploadId(std::string_view text);
-std::string CompleteUploadRequest(std::span<const std::string> etags);  // of parts 1, 2, 3 …
+std::string CompleteUploadRequest(
+    std::span<const std::string> etags);  // `etags` are in order of part number.
 
 }  // namespace curvefs::object::s3

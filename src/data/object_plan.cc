@@ -1,4 +1,4 @@
-#include "data/plan.h"
+#include "data/object_plan.h"
 
 #include <algorithm>
 
@@ -24,7 +24,7 @@ std::vector<PlannedObject> PlanObjects(const Layout& layout, const std::vector<R
     if (!pack.parts.empty()) objects.push_back(std::exchange(pack, {}));
   };
   for (const Range& part : CutAt(runs, layout.block_size, layout.block_size)) {
-    if (part.size() >= PackBelow(layout)) {
+    if (part.size() >= PackThreshold(layout)) {
       close();
       objects.push_back({{part}, part.size()});
       continue;

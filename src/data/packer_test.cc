@@ -1,4 +1,4 @@
-// Small files that share an object.
+// Tests of packs, the objects that small files share.
 #include <gtest/gtest.h>
 
 #include <algorithm>
@@ -34,7 +34,7 @@ class PackTest : public testing::Test {
       ASSERT_TRUE(file % 10 != 0 || cache_->FlushAll().ok());
     }
   }
-  void ExpectAllRight() {
+  void ExpectAllReadable() {
     cache_->DropClean();
     for (const auto& [file, bytes] : expected_) {
       auto list = cache_->Read(InodeId(file), 0, bytes.size(), bytes.size(), nullptr);
@@ -58,7 +58,7 @@ class PackTest : public testing::Test {
   std::map<uint64_t, std::string> expected_;
 };
 
-TEST_F(PackTest, ManySmallFilesNeedFewObjectsAndFewChanges) {
+TEST_F(PackTest, ManySmallFilesNeedFewObjectsAndCommits) {
   options_.inline_max = 0;
   Start();
   for (uint64_t file = 1; file <= 3000; ++file) Write(file, 4096);
@@ -66,36 +66,36 @@ TEST_F(PackTest, ManySmallFilesNeedFewObjectsAndFewChanges) {
   EXPECT_EQ(cache_->stats().dirty_bytes, 0u);
   EXPECT_LE(StoredObjects(), 4u) << "12 MB";
   EXPECT_LE(index_.append_calls(), 4u);
-  ExpectAllRight();
+  ExpectAllReadable();
   for (uint64_t file = 1; file <= 3000; ++file) index_.Remove(InodeId(file));
-  EXPECT_EQ(StoredObjects(), 0u) << "freed with the last that uses them";
+  EXPECT_EQ(StoredObjects(), 0u) << "a pack is freed with its last file";
 }
 
-TEST_F(PackTest, OneThatIsOverItsQuotaHoldsUpNoOther) {
+TEST_F(PackTest, FileOverQuotaDoesNotBlockOthers) {
   Start();
   for (uint64_t file = 1; file <= 30; ++file) Write(file, 100'000);
-  index_.Limit(InodeId(7));
+  index_.SetOverQuota(InodeId(7));
   EXPECT_EQ(cache_->FlushAll().code(), Code::kQuotaExceeded);
   for (uint64_t file = 1; file <= 30; ++file) {
     EXPECT_EQ(cache_->IsDirty(InodeId(file)), file == 7) << file;
     EXPECT_EQ(cache_->Write(InodeId(file), 0, BufferSlice::CopyOf(expected_[file].substr(0, 1))).ok(),
               file != 7);
   }
-  index_.Limit(InodeId(0));
+  index_.SetOverQuota(InodeId(0));
   EXPECT_TRUE(cache_->FlushAll().ok());
-  ExpectAllRight();
+  ExpectAllReadable();
 }
 
-TEST_F(PackTest, TheBackgroundPacksToo) {
+TEST_F(PackTest, BackgroundFlushCreatesPacks) {
   options_.flush_age = std::chrono::milliseconds(400);
   Start();
   for (uint64_t file = 1; file <= 60; ++file) Write(file, 100'000);
   while (cache_->stats().dirty_bytes > 0) std::this_thread::yield();
   EXPECT_LE(StoredObjects(), 30u);
-  ExpectAllRight();
+  ExpectAllReadable();
 }
 
-TEST_F(PackTest, InlineAndLargeFilesGoTheirOwnWays) {
+TEST_F(PackTest, InlineAndLargeFilesAreNotPacked) {
   Start();
   Write(1, 100);
   Write(2, 100'000);
@@ -106,25 +106,25 @@ TEST_F(PackTest, InlineAndLargeFilesGoTheirOwnWays) {
   EXPECT_EQ(StoredObjects(), 2u) << "files 2 and 4 in one, file 3 in the other";
   EXPECT_TRUE(index_.All(InodeId(1)).at(0).is_inline());
   EXPECT_TRUE(index_.All(InodeId(5)).at(0).is_inline());
-  EXPECT_EQ(index_.All(InodeId(2)).at(0).chunk_id, index_.All(InodeId(4)).at(0).chunk_id);
-  ExpectAllRight();
+  EXPECT_EQ(index_.All(InodeId(2)).at(0).object_id, index_.All(InodeId(4)).at(0).object_id);
+  ExpectAllReadable();
 }
 
-TEST_F(PackTest, AFailedPutLeavesAllOfThemToBeStoredLater) {
+TEST_F(PackTest, FailedPutLeavesAllFilesDirty) {
   options_.staged_max = 0;
   Start();
   for (uint64_t file = 1; file <= 10; ++file) Write(file, 20'000);
   objects_.SetFaults({.put_fails = 1});
   EXPECT_EQ(cache_->FlushAll().code(), Code::kIo);
-  ExpectAllRight();
+  ExpectAllReadable();
   EXPECT_GT(cache_->stats().dirty_bytes, 0u);
   objects_.SetFaults({});
   EXPECT_TRUE(cache_->FlushAll().ok());
   EXPECT_EQ(cache_->stats().dirty_bytes, 0u);
-  ExpectAllRight();
+  ExpectAllReadable();
 }
 
-TEST_F(PackTest, AFailedCommitDeletesTheObject) {
+TEST_F(PackTest, FailedCommitDeletesThePack) {
   Start();
   for (uint64_t file = 1; file <= 10; ++file) Write(file, 20'000);
   index_.FailAppends(1000, Code::kUnavailable);
@@ -133,28 +133,27 @@ TEST_F(PackTest, AFailedCommitDeletesTheObject) {
   index_.FailAppends(0, Code::kOk);
   EXPECT_TRUE(cache_->FlushAll().ok());
   EXPECT_LE(StoredObjects(), 2u);
-  ExpectAllRight();
+  ExpectAllReadable();
 }
 
-TEST_F(PackTest, DeletedFilesTakeNothingFromTheOthers) {
+TEST_F(PackTest, DeletedFilesDoNotAffectOthersInPack) {
   Start();
   for (uint64_t file = 1; file <= 4; ++file) Write(file, 20'000);
-  index_.Remove(InodeId(1));  // the one after which the object is named
+  index_.Remove(InodeId(1));  // The pack is named after this file.
   index_.Remove(InodeId(3));
   ASSERT_TRUE(cache_->FlushAll().ok());
   expected_.erase(1);
   expected_.erase(3);
   EXPECT_EQ(StoredObjects(), 1u);
-  ExpectAllRight();
+  ExpectAllReadable();
   for (uint64_t file : {5, 6}) Write(file, 20'000);
   for (uint64_t file : {5, 6}) index_.Remove(InodeId(file));
   ASSERT_TRUE(cache_->FlushAll().ok());
-  EXPECT_EQ(StoredObjects(), 1u) << "nobody names the second object: it is gone";
+  EXPECT_EQ(StoredObjects(), 1u) << "the second pack is unreferenced and must be deleted";
   EXPECT_EQ(cache_->stats().dirty_bytes, 0u);
 }
 
-// Synced, they wait in the metadata; there they meet others.
-TEST_F(PackTest, SmallFilesThatWereSyncedShareAnObjectWhenTheyMoveOut) {
+TEST_F(PackTest, StagedFilesMoveToOnePack) {
   options_.idle = std::chrono::milliseconds(500);
   Start();
   auto inline_files = [&] {
@@ -168,11 +167,10 @@ TEST_F(PackTest, SmallFilesThatWereSyncedShareAnObjectWhenTheyMoveOut) {
   }
   while (inline_files() > 0) std::this_thread::yield();
   EXPECT_LE(StoredObjects(), 5u);
-  ExpectAllRight();
+  ExpectAllReadable();
 }
 
-// They fill nobody's memory, however many there are.
-TEST_F(PackTest, ManySyncedFilesMoveOutAtOnce) {
+TEST_F(PackTest, StagedDataMovesEarlyWhenOverLimit) {
   options_.idle = std::chrono::hours(1);
   options_.staged_total = 1 << 20;
   Start();
@@ -188,12 +186,11 @@ TEST_F(PackTest, ManySyncedFilesMoveOutAtOnce) {
     return bytes;
   };
   while (staged() > options_.staged_total) std::this_thread::yield();
-  EXPECT_GT(staged(), 0u) << "those written last wait for others";
-  ExpectAllRight();
+  EXPECT_GT(staged(), 0u) << "the most recent files stay staged";
+  ExpectAllReadable();
 }
 
-// After an outage of the store nothing stays behind in the metadata.
-TEST_F(PackTest, WhatIsStagedIsBoundedWhileTheStoreIsAway) {
+TEST_F(PackTest, StagedDataIsBoundedDuringOutage) {
   options_.staged_total = 1 << 20;
   Start();
   objects_.SetFaults({.put_fails = 1});
@@ -207,11 +204,11 @@ TEST_F(PackTest, WhatIsStagedIsBoundedWhileTheStoreIsAway) {
   objects_.SetFaults({});
   EXPECT_TRUE(test::Eventually([&] { return cache_->stats().compactions > 0; }));
   ASSERT_TRUE(cache_->FlushAll().ok());
-  ExpectAllRight();
+  ExpectAllReadable();
 }
 
-// Each attempt takes as long as the store is tried.
-TEST_F(PackTest, AStoreThatIsAwayIsNotTriedForEachFile) {
+// Each attempt would wait for the store's timeout.
+TEST_F(PackTest, UnreachableStoreIsNotTriedForEachFile) {
   options_.flush_threads = 1;
   Start();
   for (uint64_t file = 1; file <= 300; ++file) Write(file, 8000);
@@ -220,10 +217,10 @@ TEST_F(PackTest, AStoreThatIsAwayIsNotTriedForEachFile) {
   EXPECT_EQ(cache_->FlushAll().code(), Code::kIo);
   EXPECT_LT(objects_.puts(), 100u);
   for (uint64_t file = 1; file <= 301; ++file) EXPECT_EQ(cache_->IsDirty(InodeId(file)), file == 301) << file;
-  ExpectAllRight();
+  ExpectAllReadable();
 }
 
-TEST_F(PackTest, WhatCannotMoveOutIsTriedAgain) {
+TEST_F(PackTest, FailedMoveOfStagedDataIsRetried) {
   options_.idle = std::chrono::milliseconds(20);
   Start();
   objects_.SetFaults({.put_fails = 1});
@@ -238,10 +235,10 @@ TEST_F(PackTest, WhatCannotMoveOutIsTriedAgain) {
         expected_, [&](const auto& e) { return index_.All(InodeId(e.first)).front().is_inline(); });
   };
   while (any_inline()) std::this_thread::yield();
-  ExpectAllRight();
+  ExpectAllReadable();
 }
 
-TEST_F(PackTest, ChangesWhileTheyMoveOutAreKept) {
+TEST_F(PackTest, WritesDuringMoveOfStagedDataSurvive) {
   options_.idle = std::chrono::milliseconds(1);
   Start();
   objects_.HoldPuts(true);
@@ -258,27 +255,26 @@ TEST_F(PackTest, ChangesWhileTheyMoveOutAreKept) {
     ASSERT_TRUE(cache_->Flush(InodeId(file), true).ok());
   }
   objects_.HoldPuts(false);
-  ExpectAllRight();
+  ExpectAllReadable();
   index_.Remove(InodeId(2));
   expected_.erase(2);
   ASSERT_TRUE(cache_->FlushAll().ok());
-  ExpectAllRight();
+  ExpectAllReadable();
 }
 
-// Of a far store each read takes its time.
-TEST_F(PackTest, TheSecondFileOfAnObjectBringsTheOthers) {
-  options_.far_objects = true;
+TEST_F(PackTest, ReadOfSecondFileFetchesWholePack) {
+  options_.high_latency_store = true;
   Start();
   for (uint64_t file = 1; file <= 30; ++file) Write(file, 100'000);
   ASSERT_TRUE(cache_->FlushAll().ok());
   ASSERT_EQ(StoredObjects(), 1u);
   const uint64_t before = objects_.reads();
-  ExpectAllRight();
+  ExpectAllReadable();
   EXPECT_EQ(objects_.reads() - before, 2u);
 }
 
-TEST_F(PackTest, FilesThatAreReadShuffledAndInPiecesAreFetchedAloneAndOnce) {
-  options_.far_objects = true;
+TEST_F(PackTest, ShuffledReadsFetchEachFileSeparatelyAndOnce) {
+  options_.high_latency_store = true;
   Start();
   ASSERT_NO_FATAL_FAILURE(StoreInTens(40, 100'000));
   for (const uint64_t file : {3, 25, 12, 38, 7, 21}) {
@@ -292,8 +288,8 @@ TEST_F(PackTest, FilesThatAreReadShuffledAndInPiecesAreFetchedAloneAndOnce) {
   EXPECT_EQ(objects_.read_bytes(), 600'000u);
 }
 
-TEST_F(PackTest, FilesThatAreReadInTheirOrderBringTheNextObjects) {
-  options_.far_objects = true;
+TEST_F(PackTest, ReadsInCreationOrderPrefetchNextPacks) {
+  options_.high_latency_store = true;
   Start();
   ASSERT_NO_FATAL_FAILURE(StoreInTens(100, 20'000));
   ASSERT_EQ(StoredObjects(), 10u);
@@ -305,10 +301,10 @@ TEST_F(PackTest, FilesThatAreReadInTheirOrderBringTheNextObjects) {
   const uint64_t before = objects_.reads();
   for (const uint64_t file : {55, 25, 45, 35}) read(file);
   EXPECT_EQ(objects_.reads(), before);
-  EXPECT_EQ(cached(), 8u) << "none ahead of who reads backwards";
+  EXPECT_EQ(cached(), 8u) << "reading backward must not prefetch";
 }
 
-TEST_F(PackTest, MostlyUnusedObjectsAreRepacked) {
+TEST_F(PackTest, UnderusedPacksAreRepacked) {
   options_.inline_max = 0;
   Start();
   for (uint64_t file = 1; file <= 2000; ++file) Write(file, 4096);
@@ -330,12 +326,12 @@ TEST_F(PackTest, MostlyUnusedObjectsAreRepacked) {
   ASSERT_TRUE(cache_->Repack().ok());
   EXPECT_EQ(bytes_stored(), 200u * 4096);
   EXPECT_EQ(StoredObjects(), 1u);
-  ExpectAllRight();
+  ExpectAllReadable();
   ASSERT_TRUE(cache_->Repack().ok());
   EXPECT_EQ(StoredObjects(), 1u) << "nothing left to do";
 }
 
-TEST_F(PackTest, WhatIsRepackedStaysWhenTheAnswerIsLost) {
+TEST_F(PackTest, NewPackSurvivesLostCommitReply) {
   Start();
   for (uint64_t file = 1; file <= 20; ++file) Write(file, 20'000);
   ASSERT_TRUE(cache_->FlushAll().ok());
@@ -343,15 +339,15 @@ TEST_F(PackTest, WhatIsRepackedStaysWhenTheAnswerIsLost) {
     index_.Remove(InodeId(file));
     expected_.erase(file);
   }
-  index_.LoseAnswers(Code::kIo);
+  index_.LoseReplies(Code::kIo);
   EXPECT_EQ(cache_->Repack().code(), Code::kIo);
-  index_.LoseAnswers(Code::kOk);
+  index_.LoseReplies(Code::kOk);
   cache_->DropClean();
-  ExpectAllRight();
+  ExpectAllReadable();
 }
 
-// Whatever happens between the reading of the old records and the replacing of them is seen by the index.
-TEST_F(PackTest, WhatChangesDuringRepackingIsKept) {
+// The index must account for mutations between the read of the old records and their replacement.
+TEST_F(PackTest, MutationsDuringRepackSurvive) {
   Start();
   for (uint64_t file = 1; file <= 20; ++file) Write(file, 20'000);
   ASSERT_TRUE(cache_->FlushAll().ok());
@@ -361,7 +357,7 @@ TEST_F(PackTest, WhatChangesDuringRepackingIsKept) {
   }
   objects_.HoldPuts(true);
   std::thread repacker([&] { EXPECT_TRUE(cache_->Repack().ok()); });
-  objects_.AwaitBlockedPuts(1);  // the old records have been read
+  objects_.AwaitBlockedPuts(1);  // The old records have been read.
   index_.Remove(InodeId(1));
   expected_.erase(1);
   ASSERT_TRUE(index_.Truncate(InodeId(2), 100).ok());
@@ -370,8 +366,8 @@ TEST_F(PackTest, WhatChangesDuringRepackingIsKept) {
   expected_[3].replace(10, 1000, 1000, '\0');
   objects_.HoldPuts(false);
   repacker.join();
-  ExpectAllRight();
-  EXPECT_EQ(StoredObjects(), 1u) << "what is left of the files that were changed has moved, too";
+  ExpectAllReadable();
+  EXPECT_EQ(StoredObjects(), 1u) << "the remaining data of the changed files must move too";
 }
 
 }  // namespace

@@ -1,4 +1,4 @@
-#include "object/late_store.h"
+#include "object/lazy_store.h"
 
 #include <pthread.h>
 
@@ -11,17 +11,17 @@
 
 namespace curvefs::object {
 
-LazyStore::LazyStore(std::unique_ptr<ObjectStore> inner, LateStoreOptions options, Status why)
-    : inner_(std::move(inner)), options_(std::move(options)), why_(std::move(why)) {
-  looker_ = std::thread([this] {
-    ::pthread_setname_np(::pthread_self(), "store-look");
-    LookMain();
+LazyStore::LazyStore(std::unique_ptr<ObjectStore> inner, LazyStoreOptions options, Status why)
+    : inner_(std::move(inner)), options_(std::move(options)), last_error_(std::move(why)) {
+  prober_ = std::thread([this] {
+    ::pthread_setname_np(::pthread_self(), "store-probe");
+    RunProbes();
   });
 }
 
 LazyStore::~LazyStore() {
   GiveUp();
-  looker_.join();
+  prober_.join();
 }
 
 void LazyStore::GiveUp() {
@@ -38,30 +38,31 @@ bool LazyStore::Sleep(Duration pause) {
   return !stop_;
 }
 
-void LazyStore::LookMain() {
-  bool refused = false;
-  for (Duration pause = options_.first_pause; Sleep(pause);
-       pause = std::min(2 * pause, options_.longest_pause)) {
-    Status s = options_.look();
+void LazyStore::RunProbes() {
+  bool logged = false;
+  for (Duration pause = options_.initial_backoff; Sleep(pause);
+       pause = std::min(2 * pause, options_.max_backoff)) {
+    Status s = options_.probe();
     MutexLock lock(mu_);
     if (s.ok()) {
-      Log(LogLevel::kInfo, "the object store is reached, and used from now on");
+      LogInfo("the data store is now reachable");
       reached_.store(true, std::memory_order_release);
       changed_.NotifyAll();
       return;
     }
-    // It is there, and not as it should be: somebody has to do something.
-    if (s.code() != Code::kUnavailable && !std::exchange(refused, true)) Log(LogLevel::kError, s.message());
-    why_ = std::move(s);
+    // The store is reachable but unusable, which needs an operator.
+    if (s.code() != Code::kUnavailable && !std::exchange(logged, true))
+      LogError("the data store is reachable but cannot be used", {{"error", s}});
+    last_error_ = std::move(s);
   }
 }
 
-Status LazyStore::Reach() {
+Status LazyStore::WaitUntilReachable() {
   if (reached()) return {};
   AboutToBlock();
   // Retries that directly follow a timeout, by the kernel or by the data cache, do not wait again.
   constexpr Duration kImmediateRetry = std::chrono::milliseconds(500);
-  const SteadyTime began = Clock::System().Steady(), until = began + options_.patience;
+  const SteadyTime began = Clock::System().Steady(), until = began + options_.timeout;
   MutexLock lock(mu_);
   const bool repeated = began < timed_out_at_ + kImmediateRetry;
   while (!repeated && !stop_ && !reached() && Clock::System().Steady() < until) {
@@ -69,26 +70,27 @@ Status LazyStore::Reach() {
   }
   if (reached()) return {};
   if (!repeated) timed_out_at_ = Clock::System().Steady();
-  return {Code::kIo, "the object store has not been reached since the mount: " + why_.message()};
+  return {Code::kIo,
+          "the data store has been unavailable since the file system was mounted: " + last_error_.message()};
 }
 
 Result<uint32_t> LazyStore::Put(const ObjectName& name, const BufferList& data) {
-  RETURN_IF_ERROR(Reach());
+  RETURN_IF_ERROR(WaitUntilReachable());
   return inner_->Put(name, data);
 }
 
 Status LazyStore::Sync(std::span<const ObjectName> names) {
-  RETURN_IF_ERROR(Reach());
+  RETURN_IF_ERROR(WaitUntilReachable());
   return inner_->Sync(names);
 }
 
 Status LazyStore::Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) {
-  RETURN_IF_ERROR(Reach());
+  RETURN_IF_ERROR(WaitUntilReachable());
   return inner_->Read(name, digest, offset, out, n);
 }
 
 Result<std::shared_ptr<Buffer>> LazyStore::ReadWhole(const ObjectName& name, uint32_t digest) {
-  RETURN_IF_ERROR(Reach());
+  RETURN_IF_ERROR(WaitUntilReachable());
   return inner_->ReadWhole(name, digest);
 }
 
@@ -97,34 +99,34 @@ void LazyStore::Prefetch(const ObjectName& name, uint64_t offset, size_t n) {
 }
 
 Status LazyStore::Delete(const ObjectName& name) {
-  RETURN_IF_ERROR(Reach());
+  RETURN_IF_ERROR(WaitUntilReachable());
   return inner_->Delete(name);
 }
 
 Status LazyStore::DeleteMany(std::span<const ObjectName> names) {
-  RETURN_IF_ERROR(Reach());
+  RETURN_IF_ERROR(WaitUntilReachable());
   return inner_->DeleteMany(names);
 }
 
 Result<ObjectStat> LazyStore::Stat(const ObjectName& name) {
-  RETURN_IF_ERROR(Reach());
+  RETURN_IF_ERROR(WaitUntilReachable());
   return inner_->Stat(name);
 }
 
 Result<Timestamp> LazyStore::WrittenAt(const ObjectName& name) {
-  RETURN_IF_ERROR(Reach());
+  RETURN_IF_ERROR(WaitUntilReachable());
   return inner_->WrittenAt(name);
 }
 
 Status LazyStore::List(ObjectId from, const std::function<bool(const ObjectName&)>& visit,
                        uint64_t* foreign) {
-  RETURN_IF_ERROR(Reach());
+  RETURN_IF_ERROR(WaitUntilReachable());
   return inner_->List(from, visit, foreign);
 }
 
 Status LazyStore::ListDetails(ObjectId from, const std::function<bool(const ObjectDetails&)>& visit,
                               uint64_t* foreign) {
-  RETURN_IF_ERROR(Reach());
+  RETURN_IF_ERROR(WaitUntilReachable());
   return inner_->ListDetails(from, visit, foreign);
 }
 

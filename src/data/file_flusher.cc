@@ -1,0 +1,370 @@
+#include "data/file_flusher.h"
+
+#include <algorithm>
+#include <atomic>
+#include <cstring>
+#include <set>
+#include <utility>
+
+#include "base/cancellation.h"
+#include "base/crc32c.h"
+#include "data/extents.h"
+
+namespace curvefs::data {
+namespace {
+
+constexpr size_t kMaxRecordsPerAppend = 1000;
+// The smallest batch that is committed during a flush. Each commit frees memory.
+constexpr size_t kObjectsPerAppend = 8;
+constexpr size_t kMaxObjectsPerRound = 128;
+constexpr int kMaxMergeAttempts = 4;
+constexpr Duration kRetryFirst = std::chrono::milliseconds(100);
+constexpr uint32_t kRetryDoublings = 6;
+
+meta::ChunkRecord InlineRecord(uint64_t offset, std::string bytes) {
+  meta::ChunkRecord r;
+  r.offset = offset;
+  r.len = bytes.size();
+  r.inline_crc = Crc32c(bytes);
+  r.inline_data = std::move(bytes);
+  return r;
+}
+
+BufferList BytesOf(const std::vector<Segment>& segments) {
+  BufferList list;
+  list.reserve(segments.size());
+  for (const auto& s : segments) list.push_back(s.bytes);
+  return list;
+}
+
+std::string JoinSegments(const std::vector<Segment>& segments, size_t n) {
+  std::string bytes;
+  bytes.resize_and_overwrite(n, [&](char* data, size_t) {  // libstdc++ 12 passes the capacity as the size.
+    CopyOut(BytesOf(segments), data);
+    return n;
+  });
+  return bytes;
+}
+
+}  // namespace
+
+meta::ChunkRecord ZeroRecord(Range range) {
+  meta::ChunkRecord r;
+  r.offset = range.begin;
+  r.len = range.size();
+  return r;
+}
+
+FileFlusher::FileFlusher(const DataOptions& options, ChunkIndex& index, ObjectIo& io, Budget& budget,
+                         FlushQueue& queue, Compactor& compactor, DataCounters& counters)
+    : options_(options),
+      index_(index),
+      io_(io),
+      budget_(budget),
+      queue_(queue),
+      compactor_(compactor),
+      counters_(counters),
+      upload_pool_(options.put_threads, "cfs-put") {}
+
+Status FileFlusher::FlushFile(const FilePtr& file, FlushMode mode) {
+  if (mode == FlushMode::kDurableSoon) counters_.syncs.fetch_add(1, std::memory_order_relaxed);
+  if (!file->flush_mu.LockUnlessCancelled()) return CancelledError();
+  FlushLockGuard flush_lock(file->flush_mu, kAlreadyLocked);
+  if (!BeginFlush(*file, mode)) return {};
+  return EndFlush(file, StoreFlushing(*file, mode));
+}
+
+// Moves the full blocks to `flushing`, and other data too if it is old enough. The block after the last full
+// one stays, because the application is still filling it.
+void FileFlusher::SelectFullBlocks(DirtyFile& file) {
+  const std::vector<Range> runs = file.dirty.FullBlocks(options_.layout.block_size);
+  if (runs.empty()) return;
+  for (const Range& run : runs) file.dirty.Remove(run.begin, run.end, &file.flushing);
+  const Range young{runs.back().end, runs.back().end + options_.layout.block_size};
+  const SteadyTime now = clock_.Steady();
+  if (now - file.oldest >= options_.flush_age) {
+    file.dirty.Remove(0, young.begin, &file.flushing);
+    file.dirty.Remove(young.end, ~uint64_t{0}, &file.flushing);
+  }
+  if (file.dirty.begin() >= young.begin && file.dirty.end() <= young.end) file.oldest = now;
+}
+
+bool FileFlusher::BeginFlush(DirtyFile& file, FlushMode mode) {
+  MutexLock lock(file.mu);
+  if (mode == FlushMode::kFullBlocks) {
+    SelectFullBlocks(file);
+  } else {
+    std::swap(file.dirty, file.flushing);
+  }
+  file.dirty_bytes = file.dirty.bytes();
+  if (file.flushing.empty()) return false;
+  counters_.flushing_bytes += file.flushing.bytes();
+  return true;
+}
+
+Status FileFlusher::EndFlush(const FilePtr& file, Status s) {
+  counters_.flushes.fetch_add(1, std::memory_order_relaxed);
+  const bool cancelled = !s.ok() && !IsOutOfSpace(s.code()) && IsCancelled();  // A flush thread will retry.
+  MutexLock lock(file->mu);
+  counters_.flushing_bytes -= file->flushing.bytes();  // Zero if the flush succeeded.
+  if (s.code() == Code::kNotFound || file->forgotten) {
+    file->flushing.Clear();  // The inode has been deleted.
+    if (file->dirty.empty()) index_.Clean(file->inode);
+    return {};
+  }
+  const bool conflict = s.code() == Code::kBusy;  // Another client changed the file. This is not a failure.
+  if (!conflict && !cancelled) file->space_error = IsOutOfSpace(s.code()) ? s.code() : Code::kOk;
+  if (s.ok()) {
+    file->failures = 0;
+    if (file->dirty.empty()) index_.Clean(file->inode);
+    return {};
+  }
+  file->dirty.InsertUnder(&file->flushing);
+  file->dirty_bytes = file->dirty.bytes();
+  if (conflict || cancelled) {
+    queue_.Schedule(file, clock_.Steady());
+    return s;
+  }
+  counters_.flush_failures.fetch_add(1, std::memory_order_relaxed);
+  const uint32_t doublings = std::min(file->failures++, kRetryDoublings);
+  queue_.Schedule(file, clock_.Steady() + kRetryFirst * (1 << doublings));
+  budget_.FlushFailed(s);
+  return s;
+}
+
+Status FileFlusher::StoreFlushing(DirtyFile& file, FlushMode mode) {
+  for (int i = 0; i < kMaxMergeAttempts; ++i) {
+    PendingCommit stored{.file = &file};
+    ASSIGN_OR_RETURN(const bool small, MergeSmallFile(file, &stored));
+    if (!small) break;
+    std::vector<PendingCommit> one;
+    one.push_back(std::move(stored));
+    Status s = Commit(std::move(one)).front();
+    if (s.code() != Code::kBusy) return s;
+    if (i + 1 == kMaxMergeAttempts)
+      return StoreInline(file);  // Stop merging under contention, and add separate records.
+  }
+  const bool stages = mode == FlushMode::kDurableSoon || mode == FlushMode::kNoObjects;
+  if (stages && compactor_.MayStage(file.being_stored().bytes())) return StoreInline(file);
+  return mode == FlushMode::kNoObjects ? io_.breaker().last_error() : StoreObjects(file);
+}
+
+Result<bool> FileFlusher::MergeSmallFile(const DirtyFile& file, PendingCommit* stored) {
+  if (file.being_stored().end() > options_.inline_max) return false;
+  ASSIGN_OR_RETURN(const auto records, index_.Records(file.inode, 0, options_.inline_max + 1));
+  uint64_t end = file.being_stored().end();
+  for (const auto& r : records) {
+    if (r.in_object() || r.end() > options_.inline_max) return false;
+    // Merging would give damaged data a valid checksum.
+    if (r.is_inline() && Crc32c(r.inline_data) != r.inline_crc) return false;
+    end = std::max(end, r.end());
+  }
+  std::string content(end, '\0');
+  for (const Piece& p : Resolve(records, 0, end)) {
+    if (p.record < 0) continue;
+    const auto& r = records[static_cast<size_t>(p.record)];
+    if (r.is_inline())
+      std::memcpy(content.data() + p.offset, r.inline_data.data() + (p.offset - r.offset), p.len);
+  }
+  for (const Segment& s : file.being_stored().Collect(0, end)) {
+    if (s.bytes.is_zero()) {
+      std::memset(content.data() + s.offset, 0, s.bytes.size);
+    } else {
+      std::memcpy(content.data() + s.offset, s.bytes.data(), s.bytes.size);
+    }
+  }
+  stored->done.push_back({0, end});
+  stored->records.push_back(InlineRecord(0, std::move(content)));
+  stored->base_fingerprint = meta::FingerprintOf(records);
+  return true;
+}
+
+Status FileFlusher::StoreInline(DirtyFile& file) {
+  constexpr uint64_t kAll = ~uint64_t{0};
+  std::vector<meta::ChunkRecord> records;
+  std::vector<Range> done;
+  auto add = [&](meta::ChunkRecord record, Range range) CURVEFS_REQUIRES(file.flush_mu) -> Status {
+    records.push_back(std::move(record));
+    done.push_back(range);
+    if (records.size() < kMaxRecordsPerAppend) return {};
+    return CommitRecords(file, std::exchange(records, {}), std::exchange(done, {}));
+  };
+  const auto zeros =
+      CutAt(file.being_stored().Runs(0, kAll, true), options_.layout.chunk_size, options_.layout.chunk_size);
+  for (const Range& part : zeros) RETURN_IF_ERROR(add(ZeroRecord(part), part));
+  for (const Range& part :
+       CutAt(file.being_stored().Runs(0, kAll, false), options_.layout.chunk_size, kMaxInlineRecord)) {
+    std::string bytes = JoinSegments(file.being_stored().Collect(part.begin, part.end), part.size());
+    RETURN_IF_ERROR(add(InlineRecord(part.begin, std::move(bytes)), part));
+  }
+  return CommitRecords(file, std::move(records), std::move(done));
+}
+
+// Uploads the planned objects in parallel, and commits them in order as they finish. Returns the number of
+// committed objects, which is less than all if the store is too slow for parallel uploads. Deletes the
+// others.
+Result<size_t> FileFlusher::PutAndCommit(DirtyFile& file, std::span<const PlannedObject> plan) {
+  ASSIGN_OR_RETURN(const ObjectId object_id, index_.AllocateObjectIds(static_cast<uint32_t>(plan.size())));
+  struct Upload {
+    BufferList bytes;
+    SteadyTime began;
+    Result<std::vector<meta::ChunkRecord>> records;
+    std::atomic<bool> stored{false};  // Publishes the other fields.
+  };
+  std::vector<Upload> uploads(plan.size());
+  for (size_t i = 0; i < plan.size(); ++i) {
+    for (const Range& part : plan[i].parts)
+      std::ranges::move(BytesOf(file.being_stored().Collect(part.begin, part.end)),
+                        std::back_inserter(uploads[i].bytes));
+  }
+  std::atomic<bool> stop{false};
+  const auto put = [&](size_t i) {
+    if (stop) return;
+    Upload& u = uploads[i];
+    u.began = clock_.Steady();
+    u.records =
+        io_.PutObject(file.inode, plan[i], std::exchange(u.bytes, {}), ObjectId(object_id.value + i), 0);
+    (u.records ? u.stored : stop) = true;
+  };
+  size_t next = 0;  // The uploads before this index have been passed to Commit.
+  Status failure;
+  const auto commit = [&](size_t at_least) {
+    file.flush_mu.AssertHeld();
+    size_t end = next;
+    while (end < plan.size() && uploads[end].stored) ++end;
+    if (!failure.ok() || end - next < at_least) return;
+    const bool late = plan.size() > 1 && clock_.Steady() - uploads[next].began > options_.max_commit_delay;
+    std::vector<meta::ChunkRecord> records;
+    std::vector<Range> done;
+    for (; !late && next < end; ++next) {
+      std::ranges::move(*uploads[next].records, std::back_inserter(records));
+      std::ranges::copy(plan[next].parts, std::back_inserter(done));
+    }
+    failure = CommitRecords(file, std::move(records), std::move(done));
+    if (late || !failure.ok()) stop = true;
+  };
+  upload_pool_.Run(plan.size(), put, [&] { commit(kObjectsPerAppend); });
+  // A small plan is committed completely or not at all, because it may hold a single O_APPEND write.
+  if (!stop || plan.size() > kObjectsPerAppend) commit(1);
+  std::vector<meta::ChunkRecord> unreferenced;
+  for (const Upload& u : std::span(uploads).subspan(next)) {
+    if (u.stored) unreferenced.push_back(u.records->front());
+    if (!u.records && failure.ok()) failure = u.records.error();
+  }
+  io_.DeleteObjects(unreferenced);
+  RETURN_IF_ERROR(failure);
+  return next;
+}
+
+Status FileFlusher::StoreObjects(DirtyFile& file) {
+  constexpr uint64_t kAll = ~uint64_t{0};
+  const auto zeros =
+      CutAt(file.being_stored().Runs(0, kAll, true), options_.layout.chunk_size, options_.layout.chunk_size);
+  const auto plan = PlanObjects(options_.layout, file.being_stored().Runs(0, kAll, false));
+  for (size_t i = 0; i < zeros.size(); i += kMaxRecordsPerAppend) {
+    const std::vector<Range> part(
+        zeros.begin() + static_cast<ptrdiff_t>(i),
+        zeros.begin() + static_cast<ptrdiff_t>(std::min(zeros.size(), i + kMaxRecordsPerAppend)));
+    std::vector<meta::ChunkRecord> records;
+    for (const Range& range : part) records.push_back(ZeroRecord(range));
+    RETURN_IF_ERROR(CommitRecords(file, std::move(records), part));
+  }
+  size_t round_objects = kMaxObjectsPerRound;
+  for (size_t first = 0; first < plan.size();) {
+    size_t last = first, records_planned = 0;
+    while (last < plan.size() && last - first < round_objects &&
+           (last == first || records_planned + plan[last].parts.size() <= kMaxRecordsPerAppend)) {
+      records_planned += plan[last++].parts.size();
+    }
+    ASSIGN_OR_RETURN(const size_t committed,
+                     PutAndCommit(file, std::span(plan).subspan(first, last - first)));
+    first += committed;
+    if (first < last) round_objects = 1;
+  }
+  return {};
+}
+
+Status FileFlusher::CommitRecords(DirtyFile& file, std::vector<meta::ChunkRecord> records,
+                                  std::vector<Range> done) {
+  if (records.empty()) return {};
+  std::vector<PendingCommit> stored;
+  stored.push_back({&file, std::move(records), std::move(done)});
+  return Commit(std::move(stored)).front();
+}
+
+std::vector<Status> FileFlusher::Commit(std::vector<PendingCommit> stored) {
+  std::vector<Status> statuses(stored.size(), Status(Code::kNotFound));
+  std::vector<std::vector<meta::ChunkRecord>> objects_put(stored.size());
+  std::vector<ChunkIndex::FileRecords> files;
+  std::vector<size_t> positions;  // The index in `stored` of each entry of `files`.
+  uint64_t inline_records = 0;
+  for (size_t i = 0; i < stored.size(); ++i) {
+    auto& records = stored[i].records;
+    std::ranges::copy_if(records, std::back_inserter(objects_put[i]), &meta::ChunkRecord::in_object);
+    DirtyFile& file = *stored[i].file;
+    {
+      MutexLock lock(file.mu);
+      if (file.forgotten) continue;
+    }
+    const auto version = index_.MayAppend(file.inode);
+    if (!version) {
+      if (version.error().code() == Code::kNotFound) {
+        // Drop the remaining dirty data too. Later writes are valid.
+        MutexLock lock(file.mu);
+        file.dirty.Clear();
+        file.dirty_bytes = 0;
+        index_.Clean(file.inode);
+      }
+      statuses[i] = version.error();
+      continue;
+    }
+    inline_records += static_cast<uint64_t>(std::ranges::count_if(records, &meta::ChunkRecord::is_inline));
+    // The end of the last record determines the file's length.
+    std::ranges::sort(records, {}, &meta::ChunkRecord::offset);
+    files.push_back({file.inode, std::move(records), stored[i].base_fingerprint, *version});
+    positions.push_back(i);
+  }
+  Status failure;
+  if (!files.empty()) {
+    auto appended = index_.Append(std::move(files));
+    if (!appended) failure = appended.error();
+    for (size_t k = 0; k < positions.size(); ++k) {
+      if (!appended) {
+        statuses[positions[k]] = failure;
+      } else if (!(*appended)[k]) {
+        statuses[positions[k]] = (*appended)[k].error();
+      } else {
+        statuses[positions[k]] = {};
+        ReleaseCommitted(stored[positions[k]], *(*appended)[k]);
+      }
+    }
+    if (failure.ok()) counters_.inline_records.fetch_add(inline_records, std::memory_order_relaxed);
+  }
+  // If the outcome is unknown, the records may exist. The objects must stay; fsck finds any that are unused.
+  if (MayHaveHappened(failure.code())) return statuses;
+  std::set<ObjectId> referenced;
+  for (size_t i = 0; i < stored.size(); ++i) {
+    if (!statuses[i].ok()) continue;
+    for (const auto& r : objects_put[i]) referenced.insert(r.object_id);
+  }
+  for (size_t i = 0; i < stored.size(); ++i) {
+    if (statuses[i].ok()) continue;
+    std::erase_if(objects_put[i], [&](const auto& r) { return !referenced.insert(r.object_id).second; });
+    io_.DeleteObjects(objects_put[i]);
+  }
+  return statuses;
+}
+
+// Frees the memory of the data whose records have been committed.
+void FileFlusher::ReleaseCommitted(const PendingCommit& stored, const std::vector<ChunkLoad>& loads) {
+  DirtyFile& file = *stored.file;
+  {
+    MutexLock lock(file.mu);
+    const uint64_t before = file.flushing.bytes();
+    for (const Range& range : stored.done) file.flushing.Remove(range.begin, range.end, nullptr);
+    counters_.flushing_bytes -= before - file.flushing.bytes();
+  }
+  compactor_.OnRecordsAppended(file.inode, loads);
+}
+
+}  // namespace curvefs::data

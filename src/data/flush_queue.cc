@@ -1,0 +1,146 @@
+#include "data/flush_queue.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "data/object_plan.h"
+
+namespace curvefs::data {
+namespace {
+
+constexpr size_t kMaxGroup = 1000;  // Files.
+constexpr size_t kMaxScanned = 4 * kMaxGroup;
+
+}  // namespace
+
+void FlushQueue::Schedule(const FilePtr& file, SteadyTime due) {
+  bool first;
+  {
+    MutexLock lock(mu_);
+    if (file->scheduled) {
+      if (file->due <= due) return;
+      auto [from, to] = due_.equal_range(file->due);
+      due_.erase(std::find_if(from, to, [&](const auto& e) { return e.second == file; }));
+    }
+    file->scheduled = true;
+    file->due = due;
+    auto added = due_.emplace(due, file);
+    first = added == due_.begin() || std::prev(added)->second->claimed;
+  }
+  if (first) work_.NotifyOne();
+}
+
+void FlushQueue::ScheduleFullBlocks(const FilePtr& file) {
+  {
+    MutexLock lock(mu_);
+    if (file->urgent) return;
+    file->urgent = true;
+    urgent_.push_back(file);
+  }
+  work_.NotifyOne();
+}
+
+void FlushQueue::WakeAll() {
+  {
+    MutexLock lock(mu_);
+  }  // A thread that checked the budget before this point is waiting by now, so it gets the notification.
+  work_.NotifyAll();
+}
+
+void FlushQueue::Stop() {
+  {
+    MutexLock lock(mu_);
+    stop_ = true;
+  }
+  work_.NotifyAll();
+}
+
+bool FlushQueue::Claim(std::vector<FilePtr>* group, FlushMode* mode) {
+  MutexLock lock(mu_);
+  FilePtr file = WaitForFile(mode);
+  if (file == nullptr) return false;
+  group->push_back(std::move(file));
+  if (*mode == FlushMode::kAll) AddSmallFiles(group);
+  for (const FilePtr& f : *group) f->claimed = true;
+  if (!due_.empty() || !urgent_.empty()) work_.NotifyOne();  // Another thread takes over the waiting.
+  return true;
+}
+
+void FlushQueue::Unclaim(const std::vector<FilePtr>& group) {
+  MutexLock lock(mu_);
+  for (const FilePtr& f : group) f->claimed = false;
+}
+
+FilePtr FlushQueue::PopUrgent() {
+  const auto next = std::ranges::find(urgent_, false, &DirtyFile::claimed);
+  if (next == urgent_.end()) return nullptr;
+  FilePtr file = std::move(*next);
+  urgent_.erase(next);
+  file->urgent = false;
+  return file;
+}
+
+FilePtr FlushQueue::PopDue(const std::function<bool(const DirtyFile&)>& accept, SteadyTime until) {
+  for (auto next = due_.begin(); next != due_.end() && next->first <= until; ++next) {
+    if (next->second->claimed || !accept(*next->second)) continue;
+    FilePtr file = std::move(next->second);
+    due_.erase(next);
+    file->scheduled = false;
+    return file;
+  }
+  return nullptr;
+}
+
+// Alternates between files with a full block and files that are due. If there are none and memory is short,
+// returns the file that is due first. Returns null after Stop.
+FilePtr FlushQueue::WaitForFile(FlushMode* mode) {
+  while (!stop_) {
+    const SteadyTime now = clock_.Steady();
+    for (int i = 0; i < 2; ++i) {
+      urgent_first_ = !urgent_first_;
+      *mode = urgent_first_ ? FlushMode::kFullBlocks : FlushMode::kAll;
+      if (FilePtr file =
+              urgent_first_ ? PopUrgent() : PopDue([](const DirtyFile& f) { return !f.urgent; }, now))
+        return file;
+    }
+    if (const bool awaited = budget_.has_waiters(); awaited || budget_.under_pressure()) {
+      // A file whose flush failed keeps its backoff, unless a writer is waiting for memory.
+      *mode = FlushMode::kAll;
+      if (FilePtr file =
+              PopDue([&](const DirtyFile& f) { return awaited || f.failures == 0; }, SteadyTime::max()))
+        return file;
+    }
+    if (const auto next = due_.upper_bound(now); next != due_.end()) {
+      work_.WaitUntil(mu_, next->first);
+    } else {
+      work_.Wait(mu_);
+    }
+  }
+  return nullptr;
+}
+
+// Adds small files that are due soon to the group, as long as all of them fit into one object.
+void FlushQueue::AddSmallFiles(std::vector<FilePtr>* group) {
+  uint64_t bytes = group->front()->dirty_bytes;
+  if (bytes > PackThreshold(options_.layout) || group->front()->failures != 0) return;
+  const SteadyTime until = clock_.Steady() + options_.flush_age / 2;
+  const bool under_pressure = budget_.under_pressure();
+  size_t scanned = 0;
+  for (auto it = due_.begin(); it != due_.end() && group->size() < kMaxGroup;) {
+    if ((!under_pressure && it->first > until) || ++scanned > kMaxScanned) return;
+    const FilePtr& file = it->second;
+    const uint64_t file_bytes = file->dirty_bytes;
+    if (file_bytes > PackThreshold(options_.layout) || file->failures != 0 || file->claimed ||
+        PartitionOf(file->inode) != PartitionOf(group->front()->inode)) {
+      ++it;
+      continue;
+    }
+    if (bytes + file_bytes > options_.layout.block_size) return;
+    bytes += file_bytes;
+    file->scheduled = false;
+    group->push_back(file);
+    it = due_.erase(it);
+  }
+}
+
+}  // namespace curvefs::data

@@ -1,0 +1,61 @@
+// FlushQueue decides which files the background threads flush, and when.
+#pragma once
+
+#include <deque>
+#include <functional>
+#include <map>
+#include <vector>
+
+#include "base/clock.h"
+#include "base/mutex.h"
+#include "data/budget.h"
+#include "data/data_options.h"
+#include "data/file_table.h"
+
+namespace curvefs::data {
+
+enum class FlushMode {
+  kAll,          // Flush all dirty data.
+  kDurableSoon,  // The same, but stage it if it is small, because the metadata will be synced next.
+  kFullBlocks,   // Flush the full blocks, and the other data only if it is old.
+  kNoObjects,    // Stage the data or fail. Used while the store is unreachable.
+};
+
+// Thread-safe. Callers may hold DirtyFile::mu, except in Claim.
+class FlushQueue {
+ public:
+  FlushQueue(const DataOptions& options, const Budget& budget) : options_(options), budget_(budget) {}
+
+  // Schedules a flush at `due`, unless one is scheduled earlier.
+  void Schedule(const FilePtr& file, SteadyTime due);
+  // Schedules an immediate flush of the file's full blocks.
+  void ScheduleFullBlocks(const FilePtr& file);
+  // These make the threads in Claim check the budget again. Only WakeAll guarantees that they do.
+  void WakeOne() { work_.NotifyOne(); }
+  void WakeAll();
+
+  // Waits for work, and adds one file, or several small files that fit into one pack, to the empty `group`.
+  // No other thread gets these files until Unclaim. Returns false after Stop.
+  bool Claim(std::vector<FilePtr>* group, FlushMode* mode);
+  void Unclaim(const std::vector<FilePtr>& group);
+  void Stop();
+
+ private:
+  FilePtr WaitForFile(FlushMode* mode) CURVEFS_REQUIRES(mu_);
+  FilePtr PopUrgent() CURVEFS_REQUIRES(mu_);
+  FilePtr PopDue(const std::function<bool(const DirtyFile&)>& accept, SteadyTime until) CURVEFS_REQUIRES(mu_);
+  void AddSmallFiles(std::vector<FilePtr>* group) CURVEFS_REQUIRES(mu_);
+
+  const DataOptions& options_;
+  const Budget& budget_;
+  Clock& clock_ = Clock::System();
+
+  Mutex mu_;  // Also guards the queue's fields in each DirtyFile. Acquired before the budget's mutex.
+  CondVar work_;
+  std::multimap<SteadyTime, FilePtr> due_ CURVEFS_GUARDED_BY(mu_);
+  std::deque<FilePtr> urgent_ CURVEFS_GUARDED_BY(mu_);  // Files with a full block.
+  bool urgent_first_ CURVEFS_GUARDED_BY(mu_) = false;   // Alternates, so that neither queue starves.
+  bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
+};
+
+}  // namespace curvefs::data

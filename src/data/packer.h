@@ -1,0 +1,39 @@
+// Packer flushes many small files together. They share one object, called a pack, and one metadata mutation,
+// so ten thousand small files cost only a few requests. See ADR 0007.
+#pragma once
+
+#include <vector>
+
+#include "data/chunk_index.h"
+#include "data/circuit_breaker.h"
+#include "data/data_options.h"
+#include "data/file_flusher.h"
+#include "data/file_table.h"
+#include "data/object_io.h"
+
+namespace curvefs::data {
+
+// Thread-safe. The constructor's arguments must outlive it.
+class Packer {
+ public:
+  Packer(const DataOptions& options, ChunkIndex& index, ObjectIo& io, FileFlusher& flusher)
+      : options_(options), index_(index), io_(io), flusher_(flusher) {}
+
+  // Flushes the small files among `all`. Files of different partitions never share a pack. Returns the files
+  // that the caller must flush individually: those that are large, are locked by another thread, failed, or
+  // were skipped because `window` tripped.
+  std::vector<FilePtr> FlushSmallFiles(const std::vector<FilePtr>& all, const CircuitBreaker::Window& window);
+
+ private:
+  struct Member;
+  Result<bool> PrepareMember(Member* member);
+  Status PutPack(std::vector<Member>& members);
+  void StorePack(std::vector<Member> members, std::vector<FilePtr>* left);
+
+  const DataOptions& options_;
+  ChunkIndex& index_;
+  ObjectIo& io_;
+  FileFlusher& flusher_;
+};
+
+}  // namespace curvefs::data

@@ -1,0 +1,68 @@
+// Reader serves reads by laying a file's uncommitted data over its committed records, and drives read-ahead.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <map>
+#include <vector>
+
+#include "base/buffer.h"
+#include "base/clock.h"
+#include "base/mutex.h"
+#include "data/chunk_index.h"
+#include "data/compactor.h"
+#include "data/data_counters.h"
+#include "data/data_options.h"
+#include "data/file_table.h"
+#include "data/object_io.h"
+#include "data/read_stream.h"
+
+namespace curvefs::data {
+
+// Thread-safe. The constructor's arguments must outlive it.
+class Reader {
+ public:
+  Reader(const DataOptions& options, ChunkIndex& index, const FileTable& files, ObjectIo& io,
+         Compactor& compactor, DataCounters& counters)
+      : options_(options),
+        index_(index),
+        files_(files),
+        io_(io),
+        compactor_(compactor),
+        counters_(counters) {}
+
+  // See DataCache::Read.
+  Result<BufferList> Read(InodeId inode, uint64_t offset, size_t n, uint64_t length, ReadStream* stream);
+  // Implements DataCache::SeekData if `data` is true, and otherwise DataCache::SeekHole.
+  Result<uint64_t> Seek(InodeId inode, uint64_t offset, uint64_t length, uint64_t unit_bytes, bool data);
+
+ private:
+  std::vector<Segment> CollectDirty(InodeId inode, Range range) const;
+  Result<BufferList> ReadOnce(InodeId inode, Range range, bool sequential);
+  Result<BufferList> WaitForUploads(InodeId inode, Range range, bool sequential);
+  bool Prefetch(InodeId inode, Range range, uint64_t length, ReadStream* stream);
+  void ReadAhead(InodeId inode, Range range, ReadStream& stream);
+  void ReadFilesAhead(InodeId inode, const meta::ChunkRecord& first);
+
+  const DataOptions& options_;
+  ChunkIndex& index_;
+  const FileTable& files_;
+  ObjectIo& io_;
+  Compactor& compactor_;
+  DataCounters& counters_;
+  Clock& clock_ = Clock::System();
+
+  // The pack that was read last, and the first and last inode that were read from it in order. Races between
+  // readers only affect read-ahead.
+  struct {
+    std::atomic<uint64_t> object{0}, first{0}, last{0};
+  } file_scan_;
+  AccessPattern access_pattern_;
+  std::atomic<uint64_t> streamed_bytes_{0};  // The bytes read through all ReadStreams.
+
+  Mutex mu_;
+  // When WaitForUploads last timed out for a file. Only recent entries matter.
+  std::map<InodeId, SteadyTime> wait_timed_out_ CURVEFS_GUARDED_BY(mu_);
+};
+
+}  // namespace curvefs::data

@@ -1,0 +1,286 @@
+#include "data/write_back.h"
+
+#include <pthread.h>
+
+#include <algorithm>
+#include <optional>
+#include <utility>
+
+#include "base/cancellation.h"
+#include "base/format.h"
+
+namespace curvefs::data {
+namespace {
+
+// A write from a buffer larger than kMaxSharedBuffer is split into pieces, which bounds the budget that one
+// step needs.
+constexpr size_t kWritePiece = 1 << 20;
+constexpr size_t kMaxSharedBuffer = 2 << 20;
+
+// A store that keeps up frees memory sooner than this, so the limit holds in normal operation.
+constexpr Duration kWaitBeforeOverdraft = std::chrono::seconds(1);
+constexpr Duration kShutdownRetryInterval = std::chrono::milliseconds(100);
+
+}  // namespace
+
+WriteBack::WriteBack(const DataOptions& options, ChunkIndex& index, FileTable& files, ObjectIo& io,
+                     Budget& budget, Compactor& compactor, DataCounters& counters)
+    : options_(options),
+      index_(index),
+      files_(files),
+      io_(io),
+      budget_(budget),
+      compactor_(compactor),
+      counters_(counters),
+      queue_(options, budget),
+      flusher_(options, index, io, budget, queue_, compactor, counters),
+      packer_(options, index, io, flusher_) {
+  for (uint32_t n = 0; n < options_.flush_threads; ++n) {
+    threads_.emplace_back([this] { RunFlushThread(); });
+    pthread_setname_np(threads_.back().native_handle(), fmt::format("cfs-flush-{}", n % 1000).c_str());
+  }
+}
+
+WriteBack::~WriteBack() {
+  queue_.Stop();
+  for (auto& t : threads_) t.join();
+}
+
+// Dirty data counts as used, so that the writer gets the error now instead of a flush later.
+Status WriteBack::CheckSpace(uint64_t more) {
+  const int64_t free = io_.EstimateFreeBytes();
+  const uint64_t needed = options_.reserve_bytes + budget_.used() + more;
+  if (free >= 0 && static_cast<uint64_t>(free) >= needed) return {};
+  return {Code::kNoSpace,
+          fmt::format("the data store has {} bytes free, but unflushed data and the reserve need {}; delete "
+                      "files or add space to the store",
+                      std::max<int64_t>(free, 0), needed)};
+}
+
+Status WriteBack::Write(InodeId inode, uint64_t offset, BufferSlice data, bool may_overdraw) {
+  if (data.size == 0) return {Code::kInvalid, fmt::format("cannot write zero bytes to inode {}", inode)};
+  if (offset > options_.layout.max_file_size() || data.size > options_.layout.max_file_size() - offset)
+    return Code::kFileTooBig;
+  RETURN_IF_ERROR(CheckSpace(data.is_zero() ? 0 : data.size));
+  if (data.is_zero() || data.buffer->size() <= kMaxSharedBuffer) {
+    RETURN_IF_ERROR(WritePiece(inode, offset, data, may_overdraw));
+  } else {
+    for (size_t at = 0; at < data.size; at += kWritePiece) {
+      BufferSlice piece = data.Sub(at, std::min(kWritePiece, data.size - at));
+      RETURN_IF_ERROR(WritePiece(inode, offset + at, piece, may_overdraw));
+    }
+  }
+  counters_.written_bytes.fetch_add(data.size, std::memory_order_relaxed);
+  return {};
+}
+
+Status WriteBack::WritePiece(InodeId inode, uint64_t offset, const BufferSlice& data, bool may_overdraw) {
+  const FilePtr file = files_.FindOrCreate(inode);
+  // After a quota error, reject writes at once. After kNoSpace, accept them while memory lasts, because space
+  // may be freed in time.
+  if (const Code space_error = file->space_error;
+      space_error == Code::kQuotaExceeded || (space_error != Code::kOk && budget_.under_pressure()))
+    return {space_error, fmt::format("cannot write to inode {}: its earlier writes could not be stored; free "
+                                     "some space or raise the quota",
+                                     inode)};
+  const uint64_t end = offset + data.size;
+  bool overdraw = may_overdraw && budget_.overdrawn();
+  std::optional<SteadyTime> overdraw_at;
+  while (true) {
+    uint64_t cost;
+    {
+      MutexLock lock(file->mu);
+      if (file->forgotten) return {};  // The file was deleted while this thread waited.
+      cost = file->dirty.Cost(offset, data);
+      if (budget_.TryAcquire(cost, overdraw)) {
+        const SteadyTime now = clock_.Steady();
+        if (file->dirty.empty()) file->oldest = now;
+        file->dirty.Insert(offset, data);
+        file->dirty_bytes = file->dirty.bytes();
+        queue_.Schedule(file, now + options_.flush_age);
+        const uint64_t block = offset / options_.layout.block_size * options_.layout.block_size;
+        if (end >= block + options_.layout.block_size &&
+            file->dirty.Covers(block, block + options_.layout.block_size))
+          queue_.ScheduleFullBlocks(file);
+        if (budget_.under_pressure()) queue_.WakeOne();
+        return {};
+      }
+    }
+    if (may_overdraw && !overdraw) {
+      if (!overdraw_at) overdraw_at = clock_.Steady() + kWaitBeforeOverdraft;
+      overdraw = !WaitForMemory(cost, /*overdraw=*/false, *overdraw_at).ok();
+    } else {
+      RETURN_IF_ERROR(WaitForMemory(cost, overdraw));
+    }
+  }
+}
+
+Status WriteBack::WaitForMemory(uint64_t n, bool overdraw, SteadyTime until) {
+  counters_.waits.fetch_add(1, std::memory_order_relaxed);
+  budget_.BeginWait();
+  queue_.WakeAll();
+  return budget_.Wait(n, overdraw, until);
+}
+
+uint64_t WriteBack::DirtyBytes(InodeId inode) const {
+  const FilePtr file = files_.Find(inode);
+  if (file == nullptr) return 0;
+  MutexLock lock(file->mu);
+  return file->dirty.bytes() + file->flushing.bytes();
+}
+
+uint64_t WriteBack::DirtyEnd(InodeId inode) const {
+  const FilePtr file = files_.Find(inode);
+  if (file == nullptr) return 0;
+  MutexLock lock(file->mu);
+  return std::max(file->dirty.end(), file->flushing.end());
+}
+
+Status WriteBack::MutateRange(InodeId inode, uint64_t offset, uint64_t len,
+                              const std::function<Status()>& commit) {
+  FilePtr file = files_.FindOrCreate(inode);
+  const uint64_t end = len > ~uint64_t{0} - offset ? ~uint64_t{0} : offset + len;
+  {
+    // With the store down, a background flush would hold the lock for a whole timeout.
+    constexpr Duration kFlushGrace = std::chrono::seconds(2);
+    MutexLock lock(file->mu);
+    if (offset < end && offset < std::max(file->dirty.end(), file->flushing.end()))
+      file->cancel_flush_at = std::min(file->cancel_flush_at.load(), clock_.Steady() + kFlushGrace);
+  }
+  const bool locked = file->flush_mu.LockUnlessCancelled();
+  file->cancel_flush_at = SteadyTime::max();
+  if (!locked) {
+    files_.Release(std::move(file));
+    return CancelledError();
+  }
+  Status s;
+  {
+    FlushLockGuard flush_lock(file->flush_mu, kAlreadyLocked);
+    {
+      MutexLock lock(file->mu);
+      if (offset < end) file->dirty.Remove(offset, end, &file->discarding);
+    }
+    s = commit();
+    MutexLock lock(file->mu);
+    if (s.ok() || file->forgotten) {
+      file->discarding.Clear();
+      if (file->dirty.empty()) file->space_error = Code::kOk;
+    } else if (!file->discarding.empty()) {
+      file->dirty.InsertUnder(&file->discarding);
+      queue_.Schedule(file, clock_.Steady() + options_.flush_age);
+    }
+  }
+  files_.Release(std::move(file));
+  for (const uint64_t edge : {offset, end}) {  // An object at an edge of the range may now be mostly unused.
+    if (s.ok() && edge % options_.layout.chunk_size != 0 && edge < options_.layout.max_file_size())
+      compactor_.ScheduleCheck(inode, edge);
+  }
+  return s;
+}
+
+void WriteBack::Forget(InodeId inode) {
+  const FilePtr file = files_.Remove(inode);
+  if (file == nullptr) return;
+  // A flush in progress drops its data when it sees this flag or finds that the inode is gone.
+  MutexLock lock(file->mu);
+  file->forgotten = true;
+  file->dirty.Clear();
+}
+
+Status WriteBack::Flush(InodeId inode, FlushMode mode) {
+  FilePtr file = files_.Find(inode);
+  if (file == nullptr) return {};
+  Status s = flusher_.FlushFile(file, mode);
+  files_.Release(std::move(file));
+  return s;
+}
+
+Status WriteBack::FlushAll() {
+  Status first;
+  std::vector<FilePtr> files = files_.All();
+  const CircuitBreaker::Window window(io_.breaker());
+  for (const FilePtr& file : packer_.FlushSmallFiles(files, window)) {
+    Status s = flusher_.FlushFile(file, window.tripped() ? FlushMode::kNoObjects : FlushMode::kAll);
+    if (!s.ok() && window.tripped()) s = flusher_.FlushFile(file, FlushMode::kNoObjects);
+    if (first.ok()) first = std::move(s);
+    if (!first.ok() && IsCancelled()) break;
+  }
+  for (FilePtr& file : files) files_.Release(std::move(file));
+  if (first.ok() && !window.tripped()) io_.DeleteDeferred();
+  return first;
+}
+
+Status WriteBack::FlushForShutdown() {
+  const SteadyTime deadline = clock_.Steady() + options_.final_flush_timeout;
+  const Status first = FlushAll();
+  const auto store_fails = [&] { return !first.ok() && io_.breaker().last_failed(); };
+  const CancellationScope scope([&] { return clock_.Steady() >= deadline && store_fails(); });
+  if (!store_fails()) return first;
+  while (clock_.Steady() < deadline) {
+    std::this_thread::sleep_for(kShutdownRetryInterval);
+    if (FlushAll().ok()) return {};
+  }
+  return first;
+}
+
+void WriteBack::FlushWithin(InodeId inode, Duration time) {
+  FilePtr file = files_.FindOrCreate(inode);
+  AdvanceDeadline(file, time);
+  files_.Release(std::move(file));
+}
+
+void WriteBack::AdvanceDeadline(const FilePtr& file, Duration time) {
+  SteadyTime due = clock_.Steady() + time;
+  {
+    MutexLock lock(file->mu);
+    if (file->dirty.empty() && file->flushing.empty())
+      index_.Clean(file->inode);  // A flush finished after the caller checked.
+    if (file->dirty.empty() || file->failures > 0) return;
+    file->oldest = std::min(file->oldest, due - options_.flush_age);  // Backdate the write.
+    due = file->oldest + options_.flush_age;
+  }
+  queue_.Schedule(file, due);
+}
+
+void WriteBack::FlushInBackground(const FilePtr& file, FlushMode mode) {
+  if (mode == FlushMode::kAll && file->failures == 0 && !budget_.under_pressure()) {
+    SteadyTime due;
+    {
+      MutexLock lock(file->mu);
+      if (file->dirty.empty()) return;
+      due = file->oldest + options_.flush_age;
+    }
+    if (due > clock_.Steady()) {  // The file was flushed and written again after it was scheduled.
+      queue_.Schedule(file, due);
+      return;
+    }
+  }
+  // The error is not lost. The data stays dirty and is scheduled again, and the next caller of Flush or the
+  // next writer that waits for memory gets the error.
+  const CancellationScope scope([&] { return clock_.Steady() >= file->cancel_flush_at.load(); });
+  (void)flusher_.FlushFile(file, mode);
+}
+
+void WriteBack::FlushGroup(const std::vector<FilePtr>& group) {
+  for (const FilePtr& file : packer_.FlushSmallFiles(group, CircuitBreaker::Window(io_.breaker()))) {
+    if (file->failures == 0)
+      FlushInBackground(file, FlushMode::kAll);  // Otherwise EndFlush has scheduled a retry.
+  }
+}
+
+void WriteBack::RunFlushThread() {
+  FlushMode mode = FlushMode::kAll;
+  std::vector<FilePtr> group;
+  while (queue_.Claim(&group, &mode)) {
+    if (group.size() == 1) {
+      FlushInBackground(group.front(), mode);
+    } else {
+      FlushGroup(group);
+    }
+    queue_.Unclaim(group);
+    for (FilePtr& f : group) files_.Release(std::move(f));
+    group.clear();
+  }
+}
+
+}  // namespace curvefs::data

@@ -1,0 +1,70 @@
+// WriteBack is the write cache. It accepts writes within the memory budget, and flushes them on request or
+// from its background threads. It holds data in memory; the write-back cache on disk is DiskCacheStore.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <thread>
+#include <vector>
+
+#include "base/buffer.h"
+#include "base/clock.h"
+#include "data/budget.h"
+#include "data/chunk_index.h"
+#include "data/compactor.h"
+#include "data/data_counters.h"
+#include "data/data_options.h"
+#include "data/file_flusher.h"
+#include "data/file_table.h"
+#include "data/flush_queue.h"
+#include "data/object_io.h"
+#include "data/packer.h"
+
+namespace curvefs::data {
+
+// Thread-safe. The constructor's arguments must outlive it. Methods without a comment are described in
+// data_cache.h.
+class WriteBack {
+ public:
+  WriteBack(const DataOptions& options, ChunkIndex& index, FileTable& files, ObjectIo& io, Budget& budget,
+            Compactor& compactor, DataCounters& counters);
+  // Waits for the background flushes in progress, but starts no others.
+  ~WriteBack();
+
+  // `may_overdraw` selects the behavior of DataCache::WriteFromPageCache.
+  Status Write(InodeId inode, uint64_t offset, BufferSlice data, bool may_overdraw);
+  // Wakes the flush threads and waits until `n` more bytes fit. Fails like Budget::Wait.
+  Status WaitForMemory(uint64_t n, bool overdraw = false, SteadyTime until = SteadyTime::max());
+  uint64_t DirtyEnd(InodeId inode) const;
+  uint64_t DirtyBytes(InodeId inode) const;
+  Status MutateRange(InodeId inode, uint64_t offset, uint64_t len, const std::function<Status()>& commit);
+  void Forget(InodeId inode);
+
+  Status Flush(InodeId inode, FlushMode mode);
+  Status FlushAll();
+  Status FlushForShutdown();
+  void FlushWithin(InodeId inode, Duration time);
+
+ private:
+  Status CheckSpace(uint64_t more);
+  Status WritePiece(InodeId inode, uint64_t offset, const BufferSlice& data, bool may_overdraw);
+  void AdvanceDeadline(const FilePtr& file, Duration time);
+  void FlushInBackground(const FilePtr& file, FlushMode mode);
+  void FlushGroup(const std::vector<FilePtr>& group);
+  void RunFlushThread();
+
+  const DataOptions& options_;
+  ChunkIndex& index_;
+  FileTable& files_;
+  ObjectIo& io_;
+  Budget& budget_;
+  Compactor& compactor_;
+  DataCounters& counters_;
+  Clock& clock_ = Clock::System();
+  FlushQueue queue_;
+  FileFlusher flusher_;
+  Packer packer_;
+  std::vector<std::thread> threads_;
+};
+
+}  // namespace curvefs::data
