@@ -4,7 +4,6 @@
 #include <random>
 #include <utility>
 
-#include "client/request_context.h"
 #include "client/rpc/pause.h"
 
 namespace curvefs::client {
@@ -15,22 +14,21 @@ namespace {
 
 constexpr Duration kShortPause = std::chrono::milliseconds(2);
 constexpr Duration kLongPause = std::chrono::milliseconds(100);
-constexpr int kWorthALook = 8;  // rounds, until whether the caller still lives matters
 
 template <typename Request>
-Request Of(PartitionId partition, const meta::TransactionId& id) {
+Request MakeRequest(PartitionId partition, const meta::TransactionId& id) {
   Request request;
   request.mutable_header()->set_partition_id(partition.value);
   request.set_transaction(ToWire(id));
   return request;
 }
 
-// A change at the partition that the request names.
+// Sends a mutation to the partition that the request's header names.
 template <typename Response, typename Request>
-Result<Response> Change(const ClusterCalls::Find& find, MetaCall call, Request request,
-                        meta::LockedBy* by = nullptr) {
+Result<Response> MutateAt(const ClusterCalls::Find& find, MetaCall call, Request request,
+                          meta::LockedBy* by = nullptr) {
   ASSIGN_OR_RETURN(const auto copyset, find(PartitionId(request.header().partition_id())));
-  return copyset->Change<Response>(call, std::move(request), Duration(), by);
+  return copyset->Mutate<Response>(call, std::move(request), Duration(), by);
 }
 
 template <typename Response>
@@ -48,7 +46,8 @@ Status ClusterCalls::Get(const meta::TransactionId& id, std::string_view key, st
   request.add_key(key.data(), key.size());
   ASSIGN_OR_RETURN(auto response,
                    copyset->Read<proto::GetRecordsResponse>(MetaCall::kGetRecords, std::move(request), by));
-  if (response.record_size() != 1) return {Code::kIo, "an answer with other records than were asked for"};
+  if (response.record_size() != 1)
+    return {Code::kIo, "malformed GetRecords reply from a metaserver: wrong number of records"};
   if (!response.record(0).found()) return Code::kNotFound;
   *value = std::move(*response.mutable_record(0)->mutable_value());
   return {};
@@ -71,43 +70,43 @@ Result<std::optional<ClusterCalls::KeyValue>> ClusterCalls::First(const meta::Tr
 
 Status ClusterCalls::Prepare(PartitionId partition, const meta::TransactionId& id, PartitionId coordinator,
                              const meta::TransactionPart& part, meta::LockedBy* by) {
-  auto request = Of<proto::PrepareTransactionRequest>(partition, id);
+  auto request = MakeRequest<proto::PrepareTransactionRequest>(partition, id);
   request.set_coordinator(coordinator.value);
   ToWire(part, request.mutable_part());
-  return StatusOnly(Change<proto::PrepareTransactionResponse>(find_, MetaCall::kPrepareTransaction,
-                                                              std::move(request), by));
+  return StatusOnly(MutateAt<proto::PrepareTransactionResponse>(find_, MetaCall::kPrepareTransaction,
+                                                                std::move(request), by));
 }
 
 Status ClusterCalls::Commit(PartitionId coordinator, const meta::TransactionId& id,
                             const meta::TransactionPart& part, const std::vector<PartitionId>& participants,
                             meta::LockedBy* by) {
-  auto request = Of<proto::CommitTransactionRequest>(coordinator, id);
+  auto request = MakeRequest<proto::CommitTransactionRequest>(coordinator, id);
   ToWire(part, request.mutable_part());
   for (const PartitionId p : participants) request.add_participant(p.value);
-  return StatusOnly(
-      Change<proto::CommitTransactionResponse>(find_, MetaCall::kCommitTransaction, std::move(request), by));
+  return StatusOnly(MutateAt<proto::CommitTransactionResponse>(find_, MetaCall::kCommitTransaction,
+                                                               std::move(request), by));
 }
 
 Status ClusterCalls::Finish(PartitionId partition, const meta::TransactionId& id, bool committed) {
-  auto request = Of<proto::FinishTransactionRequest>(partition, id);
+  auto request = MakeRequest<proto::FinishTransactionRequest>(partition, id);
   request.set_committed(committed);
   return StatusOnly(
-      Change<proto::FinishTransactionResponse>(find_, MetaCall::kFinishTransaction, std::move(request)));
+      MutateAt<proto::FinishTransactionResponse>(find_, MetaCall::kFinishTransaction, std::move(request)));
 }
 
 Result<meta::Decision> ClusterCalls::Resolve(PartitionId coordinator, const meta::TransactionId& id) {
-  settled_.fetch_add(1, std::memory_order_relaxed);
-  ASSIGN_OR_RETURN(const auto response, Change<proto::ResolveTransactionResponse>(
+  resolved_.fetch_add(1, std::memory_order_relaxed);
+  ASSIGN_OR_RETURN(const auto response, MutateAt<proto::ResolveTransactionResponse>(
                                             find_, MetaCall::kResolveTransaction,
-                                            Of<proto::ResolveTransactionRequest>(coordinator, id)));
+                                            MakeRequest<proto::ResolveTransactionRequest>(coordinator, id)));
   meta::Decision decision{.committed = response.committed(), .made = {}, .participants = {}};
   for (const uint32_t p : response.participant()) decision.participants.emplace_back(p);
   return decision;
 }
 
 Status ClusterCalls::Forget(PartitionId coordinator, const meta::TransactionId& id) {
-  return StatusOnly(Change<proto::ForgetTransactionResponse>(
-      find_, MetaCall::kForgetTransaction, Of<proto::ForgetTransactionRequest>(coordinator, id)));
+  return StatusOnly(MutateAt<proto::ForgetTransactionResponse>(
+      find_, MetaCall::kForgetTransaction, MakeRequest<proto::ForgetTransactionRequest>(coordinator, id)));
 }
 
 meta::TransactionId ClusterCalls::NewId() {
@@ -119,40 +118,30 @@ meta::TransactionId ClusterCalls::NewId() {
 
 void ClusterCalls::Pause(int round) {
   thread_local std::minstd_rand random{std::random_device()()};
-  const Duration most = std::min<Duration>(kShortPause * (1 << std::min(round, 10)), kLongPause);
-  PauseFor(most / 2 + most * (random() % 512) / 1024);
+  const Duration limit = std::min<Duration>(kShortPause * (1 << std::min(round, 10)), kLongPause);
+  PauseFor(limit / 2 + limit * (random() % 512) / 1024);
 }
 
-Status ClusterCalls::WhenLocked(const meta::LockedBy& by, int round) {
-  waits_.fetch_add(1, std::memory_order_relaxed);
-  if (stopped_ || (round >= kWorthALook && CallerWasKilled()))
-    return {Code::kInterrupted, "nobody waits for the transaction any more that is in the way"};
-  Status s = meta::WaitForLock(*this, by, round);
-  if (s.code() != Code::kNotPermitted) return s;
-  Pause(round);  // who may only read leaves it to others
-  return {};
-}
-
-Result<size_t> ClusterCalls::FinishLeft(PartitionId partition, Duration older_than) {
+Result<size_t> ClusterCalls::FinishAbandoned(PartitionId partition, Duration older_than) {
   ASSIGN_OR_RETURN(const auto copyset, find_(partition));
   proto::ListTransactionsRequest request;
   request.mutable_header()->set_partition_id(partition.value);
   request.set_older_than_ms(
       static_cast<uint32_t>(std::chrono::duration_cast<std::chrono::milliseconds>(older_than).count()));
-  ASSIGN_OR_RETURN(const auto left, copyset->Read<proto::ListTransactionsResponse>(
-                                        MetaCall::kListTransactions, std::move(request)));
-  for (const auto& intent : left.intent()) {
+  ASSIGN_OR_RETURN(const auto abandoned, copyset->Read<proto::ListTransactionsResponse>(
+                                             MetaCall::kListTransactions, std::move(request)));
+  for (const auto& intent : abandoned.intent()) {
     ASSIGN_OR_RETURN(const meta::TransactionId id, TransactionIdOf(intent.transaction()));
     ASSIGN_OR_RETURN(const meta::Decision decision, Resolve(PartitionId(intent.coordinator()), id));
     RETURN_IF_ERROR(Finish(partition, id, decision.committed));
   }
-  for (const auto& decision : left.decision()) {
+  for (const auto& decision : abandoned.decision()) {
     ASSIGN_OR_RETURN(const meta::TransactionId id, TransactionIdOf(decision.transaction()));
     for (const uint32_t p : decision.participant())
       RETURN_IF_ERROR(Finish(PartitionId(p), id, decision.committed()));
     RETURN_IF_ERROR(Forget(partition, id));
   }
-  return static_cast<size_t>(left.intent_size() + left.decision_size());
+  return static_cast<size_t>(abandoned.intent_size() + abandoned.decision_size());
 }
 
 }  // namespace curvefs::client

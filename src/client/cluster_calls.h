@@ -1,5 +1,5 @@
-// ClusterCalls: the calls of transactions between partitions (meta/transaction_runner.h), on the copysets of
-// a cluster. Thread-safe.
+// ClusterCalls implements the steps of the cross-partition transaction protocol (meta/transaction_runner.h)
+// as RPCs to the copysets of a cluster. Thread-safe.
 #pragma once
 
 #include <atomic>
@@ -13,7 +13,7 @@ namespace curvefs::client {
 
 class ClusterCalls final : public meta::PartitionCalls {
  public:
-  // `find`: the copyset that has a partition.
+  // Returns the client of the copyset that holds a partition.
   using Find = std::function<Result<std::shared_ptr<CopysetClient>>(PartitionId)>;
   explicit ClusterCalls(Find find) : find_(std::move(find)) {}
 
@@ -32,22 +32,15 @@ class ClusterCalls final : public meta::PartitionCalls {
   Timestamp Now() override { return Clock::System().Wall(); }
   void Pause(int round) override;
 
-  // For CopysetClientOptions::when_locked. kInterrupted: nobody waits any more.
-  Status WhenLocked(const meta::LockedBy& by, int round);
-  // What clients that are gone have left in the partition is finished. How much there was.
-  Result<size_t> FinishLeft(PartitionId partition, Duration older_than);
-  void Stop() { stopped_ = true; }
-
-  struct Counters {
-    uint64_t transactions = 0, waits = 0, settled = 0;
-  };
-  Counters counters() const { return {transactions_, waits_, settled_}; }
-  void Count() { transactions_.fetch_add(1, std::memory_order_relaxed); }
+  // Commits or aborts the transactions in the partition that are older than `older_than`, and returns how
+  // many there were.
+  Result<size_t> FinishAbandoned(PartitionId partition, Duration older_than);
+  // Returns the number of calls to Resolve().
+  uint64_t resolved() const { return resolved_; }
 
  private:
   const Find find_;
-  std::atomic<bool> stopped_{false};
-  std::atomic<uint64_t> transactions_{0}, waits_{0}, settled_{0};
+  std::atomic<uint64_t> resolved_{0};
 };
 
 }  // namespace curvefs::client

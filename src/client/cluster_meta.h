@@ -1,198 +1,149 @@
-// ClusterMeta: the metadata service of a file system in a cluster: its partitions, in one copyset or several.
+// ClusterMeta is the MetaClient of a cluster file system, whose partitions are stored in one or more
+// copysets.
 //
-// A call goes to the copyset that has the partition of its inode, or of the directory of its name. What needs
-// records of several copysets is a transaction between partitions, carried through from here
-// (docs/adr/0011-transactions.md). Directories right below the root are spread over the partitions;
-// everything else is made in its directory's. Everything is durable when it is acknowledged.
+// It sends each operation to the copyset that holds its inode or parent directory (PartitionRouter). An
+// operation that needs records from several copysets runs as a transaction (TransactionClient). Directories
+// directly below the root are spread over the partitions; every other inode is created in its parent's
+// partition. A mutation is durable when it is acknowledged.
 //
-// Thread-safe.
+// Thread-safe, except where a function says otherwise.
 #pragma once
 
-#include <array>
-#include <atomic>
-#include <map>
 #include <memory>
 #include <string>
 #include <vector>
 
-#include "base/mutex.h"
-#include "client/cluster_calls.h"
-#include "client/mds/mds_routes.h"
 #include "client/meta_client.h"
-#include "client/rpc/remote_meta.h"
+#include "client/partition_router.h"
+#include "client/space_limits.h"
+#include "client/transaction_client.h"
+#include "client/trash_resolver.h"
 
 namespace curvefs::client {
 
-struct ClusterMetaOptions {
-  CopysetClientOptions client;  // of each copyset, but for which one it is, and who has it
-  Routes routes;                // as they are now
-  // As they are by now; may block for some seconds. Null: they do not change.
-  std::function<Result<Routes>()> find;
-  Duration token_spreads{};  // so long a copyset that has not heard of the token is asked again
-};
+// ClusterMeta sets `client.when_locked` itself.
+using ClusterMetaOptions = RouterOptions;
 
 class ClusterMeta final : public MetaClient {
  public:
-  // Opens a session with the copyset of the root. Errors: as CopysetClient::Open.
+  // Opens a session with the copyset of the root directory. Returns the errors of CopysetClient::Open().
   static Result<std::unique_ptr<ClusterMeta>> Open(ClusterMetaOptions options);
   ~ClusterMeta() override;
 
-  // Calls that wait fail, and those that come do so after one attempt: for the end of a process.
+  // Fails the calls that are waiting, and limits later calls to one attempt. Used during shutdown.
   void Stop();
-  // Says what can be said later, if copysets answer soon: at the end of a mount.
+  // Sends deferred updates, such as access times, on a best-effort basis. Call at unmount.
   void Finish();
-  // Asks how the content of files is cut up; before anybody else calls.
-  Result<Layout> LearnLayout();
-  // The directory that is mounted; before anybody else calls.
+  // Fetches the block and chunk size of the file system. Call before other threads use this object.
+  Result<Layout> FetchLayout();
+  // Sets the directory that is mounted. Call before other threads use this object.
   void SetRoot(InodeId root) { root_ = root; }
-  // Of the whole file system. With one partition its copyset keeps to them; with several each mount does, by
-  // what was used a second ago.
-  void SetLimits(const meta::Quota& limits);
-  // All copysets of the file system that answer.
-  std::vector<std::shared_ptr<CopysetClient>> Copysets();
-  // The one copyset of a file system that has a single partition; both live as long as this. Null: there are
-  // more.
+  // Sets the limits of the whole file system; see SpaceLimits.
+  void SetLimits(const meta::Quota& limits) { limits_.Set(limits); }
+  // Returns the clients of all reachable copysets, and opens sessions as needed.
+  std::vector<std::shared_ptr<CopysetClient>> Copysets() { return router_.ConnectAll(); }
+  // The session of a file system with a single partition. The pointers are valid for the lifetime of the
+  // ClusterMeta. They are null if there are several partitions.
   struct Sole {
     CopysetClient* copyset = nullptr;
     RemoteMeta* meta = nullptr;
   };
   Sole SoleCopyset();
   const meta::FsContext& context() const { return context_; }
-  // Learns of new partitions, and finishes what clients that are gone have left of their transactions. Call
-  // it every few seconds, from one thread; most of the time it does nothing.
-  void Upkeep();
+  // Discovers new partitions and finishes abandoned transactions. Call it every few seconds from a single
+  // thread; most calls do nothing.
+  void RunMaintenance();
 
-  FsId fs() const override { return options_.client.fs; }
+  FsId fs() const override { return context_.fs; }
   InodeId root() const override { return root_; }
 
-  Result<meta::Inode> Lookup(InodeId parent, std::string_view name) override;
-  Result<meta::Inode> GetInode(InodeId inode) override;
-  Result<std::vector<Listed>> List(InodeId dir, uint64_t cookie, uint32_t max, bool with_inodes) override;
-
-  Result<meta::Inode> Create(const meta::CreateRequest& request) override;
-  Result<meta::Inode> CreateIn(PartitionId partition, const meta::CreateRequest& request) override;
-  Result<meta::Inode> CreateUnnamed(const meta::CreateRequest& request) override;
-  Result<meta::Inode> Link(InodeId inode, InodeId parent, std::string_view name) override;
-  Result<meta::Inode> Unlink(InodeId parent, std::string_view name, InodeId trash) override;
-  Result<meta::Inode> RemoveDirectory(InodeId parent, std::string_view name, InodeId trash) override;
-  Result<meta::RenameReply> Rename(const meta::RenameRequest& request) override;
-
-  Result<meta::Inode> SetAttributes(const meta::SetAttrRequest& request) override;
+  Result<meta::AnyReply> ExecuteAny(const meta::AnyOp& op) override;
+  Result<meta::Inode> CreateIn(PartitionId partition, const meta::CreateOp& request) override;
   Status NoteAccess(InodeId inode, Timestamp time) override;
-  Result<meta::Inode> SetXattr(const meta::SetXattrRequest& request) override;
-  Result<meta::Inode> RemoveXattr(InodeId inode, std::string_view name) override;
-  Result<std::string> GetXattr(InodeId inode, std::string_view name) override;
-  Result<std::string> ListXattrs(InodeId inode) override;
 
-  Result<std::vector<meta::ChunkRecord>> Records(InodeId inode, uint64_t offset, uint64_t len) override;
-  // The files are of one partition (kCrossDevice).
+  Result<std::vector<meta::ChunkRecord>> GetChunkRecords(InodeId inode, uint64_t offset,
+                                                         uint64_t len) override;
+  // Returns kCrossDevice unless all files are in one partition. So does ReplaceChunks().
   Result<std::vector<Result<meta::AppendReply>>> AppendChunks(
       const std::vector<meta::AppendRequest>& requests) override;
   Result<std::vector<Status>> ReplaceChunks(const std::vector<meta::ReplaceRequest>& requests) override;
-  // Some of one partition after the other, then none for a while. From one thread.
-  std::vector<meta::SharedObject> TakeSparse(uint32_t max) override;
-  Result<meta::Inode> ZeroRange(InodeId inode, uint64_t offset, uint64_t len, bool kill_suid_gid) override;
-  Result<meta::Inode> Allocate(InodeId inode, uint64_t end, bool extend, bool kill_suid_gid) override;
-  // kCrossDevice: files of different partitions share no objects; the content is to be copied.
-  Result<meta::CloneReply> CloneRange(const meta::CloneRequest& request) override;
-  // All of partition 0, so that none is given out twice in the file system.
-  Result<ObjectId> NewChunks(uint32_t n) override;
+  // Scans the partitions in turn, one batch per call, and pauses after a full pass. Call from a single
+  // thread.
+  std::vector<meta::SharedObject> NextUnderusedPacks(uint32_t max) override;
+  // Allocates from partition 0, so that ids are unique in the file system.
+  Result<ObjectId> AllocateObjectIds(uint32_t n) override;
 
   Result<meta::Inode> OpenInode(InodeId inode) override;
   void NoteClosed(InodeId inode) override;
-  Result<meta::Inode> CreateOpen(const meta::CreateRequest& request) override;
+  Result<meta::Inode> CreateOpen(const meta::CreateOp& request) override;
   bool shared() const override { return true; }
   Duration AttrTtl(const meta::Inode& inode) override;
   bool DentryLeaseHolds(InodeId parent, std::string_view name, InodeId dir) override;
-  void WatchAttributes(AttributeWatcher watcher) override;
-  void WatchLocks(std::function<void(InodeId)> lost) override;
+  void WatchAttributes(AttributeWatcher watcher) override { router_.WatchAttributes(std::move(watcher)); }
+  void WatchLocks(std::function<void(InodeId)> lost) override { router_.WatchLocks(std::move(lost)); }
   Status SetLock(InodeId inode, const meta::FileLock& lock) override;
   Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& wanted) override;
   bool HoldsLock(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) override;
   Status CheckLocks(InodeId inode) override;
   bool ReleaseLocks(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) override;
   void ReleaseOrphan(InodeId) override {}
-  // Waits for what was answered early.
-  Status Sync() override;
-  uint64_t Lost() override;
-  Result<MetaUsage> Usage() override;  // of all partitions
+  // A mutation is committed before it is acknowledged, so there is nothing to wait for.
+  Status Sync() override { return {}; }
+  Result<MetaUsage> Usage() override { return limits_.FetchUsage(); }
 
-  // Usage and quotas of directories are kept by the copyset, where there is one partition (kNotSupported
-  // elsewhere), of what is stored: nothing is announced.
+  // Directory usage and quotas need a file system with a single partition, and return kNotSupported
+  // otherwise. The copyset tracks them for committed data only, so lengths are not announced.
   Status TrackUsage() override;
   bool tracks_usage() const override { return false; }
   Result<DirUsage> UsageBelow(InodeId dir) override;
   Status AnnounceLength(InodeId, uint64_t, bool) override { return {}; }
   std::vector<Limit> LimitsAbove(InodeId inode) override;
-  // kNotPermitted: of the directory that is mounted. Those of the root are set at the MDS.
+  // Returns kNotPermitted for the mounted directory, and kNotSupported for the root, whose limits the MDS
+  // stores.
   Status SetQuota(InodeId dir, const meta::Quota& quota) override;
   Result<std::vector<Limit>> ListQuotas() override;
   Result<std::vector<InodeId>> CheckUsage(bool repair) override;
   std::string StatsText() override;
 
  private:
-  // A copyset, as this mount knows it.
-  struct Member {
-    std::shared_ptr<CopysetClient> client;
-    std::unique_ptr<RemoteMeta> meta;
-  };
-  using MemberPtr = std::shared_ptr<Member>;
-
-  class Paused;
-  static constexpr int kDeepest = 10'000;  // directories above one that are looked at
-
   explicit ClusterMeta(ClusterMetaOptions options);
-  std::map<uint64_t, MemberPtr> Members();
-  Result<MemberPtr> Of(PartitionId partition);
-  Result<MemberPtr> Of(InodeId inode) { return Of(PartitionOf(inode)); }
-  MemberPtr FindMember(uint64_t copyset);  // null: not opened yet
-  Result<MemberPtr> OpenMember(uint64_t copyset);
-  Result<uint64_t> CopysetOf(PartitionId partition);
-  bool Refresh();
-  std::vector<Routes::Partition> Partitions();
-  PartitionId PartitionForDirectory(InodeId parent);
-  template <typename T>
-  Result<T> Transact(PartitionId coordinator, const std::function<Result<T>(meta::Txn&)>& evaluate);
-  bool IsTrash(InodeId hour, InodeId top);
+
+  // Sends `op` to the copyset of its routing inode. If the operation turns out to span partitions, runs it as
+  // a transaction.
+  template <typename Op>
+  Result<typename Op::Reply> Route(const Op& op);
+  // Executes one operation. Only operations that need more than Route have an overload.
+  template <typename Op>
+  Result<typename Op::Reply> Run(const Op& op);
+  Result<meta::Inode> Run(const meta::LookupOp& op);
+  Result<std::vector<meta::DirEntry>> Run(const meta::ReadDirOp& op);
+  Result<meta::Inode> Run(const meta::CreateOp& op);
+  Result<meta::Inode> Run(const meta::LinkOp& op);
+  Result<meta::RenameReply> Run(const meta::RenameOp& op);
+  // Returns kCrossDevice for files in different partitions, which cannot share objects.
+  Result<meta::CloneReply> Run(const meta::CloneRangeOp& op);
   Result<InodeId> TrashFor(InodeId dir, InodeId trash);
-  Result<meta::Inode> MakeElsewhere(const meta::CreateRequest& request, PartitionId partition);
-  Status FillInodes(std::vector<Listed>* page);
+  // Creates an inode in a partition other than its parent's.
+  Result<meta::Inode> CreateRemote(const meta::CreateOp& request, PartitionId partition);
+  // Fetches the attributes of the entries whose inodes are in other copysets.
+  Status FillInodes(std::vector<meta::DirEntry>* page);
   Result<std::vector<Limit>> QuotasAbove(InodeId inode);
-  // kNoSpace: so much more would be over the limits.
-  Status CheckLimits(uint64_t inodes, uint64_t bytes);
-  Status LearnUsage(Duration old);  // if it is older than that
 
-  void LostLock(InodeId inode);
-
-  const ClusterMetaOptions options_;
   meta::FsContext context_;
   InodeId root_ = kRootInode;
-  std::atomic<bool> stopped_{false};
-  std::atomic<uint64_t> limit_bytes_{0}, limit_inodes_{0}, next_spread_{0};
-  const SteadyTime opened_ = Clock::System().Steady();
-  SteadyTime upkept_{}, learned_ = opened_;  // of Upkeep's thread
+  PartitionRouter router_;
+  TransactionClient transactions_{router_, context_};
+  SpaceLimits limits_{router_};
+  TrashResolver trash_{*this};
 
-  PartitionId sparse_partition_;  // where TakeSparse goes on
-  std::string sparse_from_;
-  SteadyTime sparse_pause_{};
-  Mutex lost_mu_;  // held while it is called
-  std::function<void(InodeId)> lost_lock_ CURVEFS_GUARDED_BY(lost_mu_);
-  Mutex used_mu_;  // a leaf
-  MetaUsage used_ CURVEFS_GUARDED_BY(used_mu_);
-  SteadyTime used_at_ CURVEFS_GUARDED_BY(used_mu_){};
-  bool asking_ CURVEFS_GUARDED_BY(used_mu_) = false;  // for usage; others go by what was known before
-  Mutex finding_;                                     // held while the MDS is asked; before mu_
-  // Held over one attempt to open a session with the copyset; before mu_.
-  std::array<Mutex, 64> opening_;
-  Mutex mu_;  // before those of LeaseCache
-  AttributeWatcher watcher_ CURVEFS_GUARDED_BY(mu_);
-  std::map<InodeId, SteadyTime> trash_hours_
-      CURVEFS_GUARDED_BY(mu_);  // are in the trash, until then for sure
-  Routes routes_ CURVEFS_GUARDED_BY(mu_);
-  SteadyTime found_ CURVEFS_GUARDED_BY(mu_){};
-  bool deleted_ CURVEFS_GUARDED_BY(mu_) = false;  // the whole file system, by what was said then
-  std::map<uint64_t, MemberPtr> members_ CURVEFS_GUARDED_BY(mu_);
-  ClusterCalls calls_;
+  // Used only by RunMaintenance().
+  SteadyTime maintained_at_{};
+  SteadyTime routes_refreshed_at_ = Clock::System().Steady();
+
+  // The position of the scan for underused packs.
+  PartitionId scan_partition_;
+  std::string scan_cursor_;
+  SteadyTime scan_paused_until_{};
 };
 
 }  // namespace curvefs::client

@@ -1,8 +1,9 @@
-// MetaClient: the metadata service as the client sees it. In the standalone mount it calls the copyset in the
-// same process (src/fs/standalone.cc); in a cluster it routes to metaservers.
+// The metadata service as a mount sees it. MetaClient combines five narrow interfaces; code that needs only
+// one of them should depend on that one. fs::LocalMeta implements it on the copyset in the same process, and
+// ClusterMeta by routing to metaservers.
 //
-// Every function blocks until the operation is acknowledged; "durable" is another matter: see Sync. Any
-// thread may call.
+// All methods are thread-safe and block until the operation is acknowledged. An acknowledged mutation is not
+// necessarily durable; see MetaClient::Sync.
 #pragma once
 
 #include <functional>
@@ -10,167 +11,195 @@
 #include <span>
 #include <string>
 #include <string_view>
+#include <utility>
+#include <variant>
 #include <vector>
 
 #include "base/clock.h"
 #include "base/ids.h"
 #include "base/status.h"
 #include "meta/file_locks.h"
-#include "meta/ops/attributes.h"
-#include "meta/ops/content.h"
-#include "meta/ops/create.h"
-#include "meta/ops/names.h"
-#include "meta/ops/rename.h"
+#include "meta/ops/operations.h"
 #include "meta/records.h"
 
 namespace curvefs::client {
 
+// Executes the operations that have a descriptor (meta/ops/operations.h) and tracks open inodes.
+class NamespaceClient {
+ public:
+  virtual ~NamespaceClient() = default;
+
+  virtual FsId fs() const = 0;
+  // The directory that is mounted.
+  virtual InodeId root() const = 0;
+
+  // Executes one operation, for example Execute(meta::UnlinkOp{parent, name}).
+  template <meta::Operation Op>
+  Result<typename Op::Reply> Execute(const Op& op) {
+    Result<meta::AnyReply> reply = ExecuteAny(op);
+    if (!reply) return Fail(std::move(reply).error());
+    return std::get<typename Op::Reply>(*std::move(reply));
+  }
+  // Like Execute, for an operation whose type is known only at run time. The reply holds its Reply type.
+  virtual Result<meta::AnyReply> ExecuteAny(const meta::AnyOp& op) = 0;
+
+  // Shorthands for the most common reads.
+  Result<meta::Inode> Lookup(InodeId parent, std::string_view name) {
+    return Execute(meta::LookupOp{parent, name});
+  }
+  Result<meta::Inode> GetInode(InodeId inode) { return Execute(meta::GetInodeOp{inode}); }
+  Result<std::vector<meta::DirEntry>> List(InodeId dir, uint64_t cookie, uint32_t max, bool with_inodes) {
+    return Execute(meta::ReadDirOp{dir, cookie, max, with_inodes});
+  }
+
+  // Creates a directory in the given partition, regardless of its parent's partition.
+  virtual Result<meta::Inode> CreateIn(PartitionId, const meta::CreateOp& op) { return Execute(op); }
+
+  // Sets the access time after a read. Other mounts may see the update late, and a crash may lose it.
+  virtual Status NoteAccess(InodeId inode, Timestamp time) {
+    auto updated = Execute(meta::SetAttrOp{.inode = inode, .atime = time, .touch_atime = true});
+    return updated ? Status() : updated.error();
+  }
+
+  // Registers one open of an inode, so that it is not purged if another mount removes its last name. Returns
+  // kStale if it is already gone. Each successful call must be matched by NoteClosed.
+  virtual Result<meta::Inode> OpenInode(InodeId inode) { return GetInode(inode); }
+  // Creates a file and opens it like OpenInode. With an empty name, the file is an orphan (O_TMPFILE).
+  virtual Result<meta::Inode> CreateOpen(const meta::CreateOp& op) = 0;
+  virtual void NoteClosed(InodeId) {}
+  // Reports that this mount no longer has the orphan open, so that it can be purged in the background.
+  virtual void ReleaseOrphan(InodeId inode) = 0;
+};
+
+// Reads and commits the chunk records that map file data to objects. See meta/ops/file_data.h for the rules.
+class ExtentClient {
+ public:
+  virtual ~ExtentClient() = default;
+
+  // Returns the records that overlap [offset, offset + len).
+  virtual Result<std::vector<meta::ChunkRecord>> GetChunkRecords(InodeId inode, uint64_t offset,
+                                                                 uint64_t len) = 0;
+  virtual Result<std::vector<Result<meta::AppendReply>>> AppendChunks(
+      const std::vector<meta::AppendRequest>& requests) = 0;
+  virtual Result<std::vector<Status>> ReplaceChunks(const std::vector<meta::ReplaceRequest>& requests) = 0;
+  // Returns the next few packs of which less than half is in use, as candidates for repacking.
+  virtual std::vector<meta::SharedObject> NextUnderusedPacks(uint32_t max) = 0;
+  // Allocates `n` consecutive object ids and returns the first.
+  virtual Result<ObjectId> AllocateObjectIds(uint32_t n) = 0;
+};
+
+// Advisory file locks across mounts. The defaults suit a file system with a single mount, where the kernel's
+// own locks are enough.
+class LockClient {
+ public:
+  virtual ~LockClient() = default;
+
+  // Acquires, converts or releases a lock without waiting. Returns kWouldBlock if another owner holds a
+  // conflicting lock, and kNoMemory if there are too many locks.
+  virtual Status SetLock(InodeId, const meta::FileLock&) { return Code::kNotSupported; }
+  // Returns a lock that conflicts with the given one, if any (F_GETLK).
+  virtual Result<std::optional<meta::FileLock>> LockConflict(InodeId, const meta::FileLock&) {
+    return Fail(Code::kNotSupported);
+  }
+  // Returns whether this mount holds a lock on the file that matches the predicate.
+  virtual bool HoldsLock(InodeId, const std::function<bool(const meta::FileLock&)>&) { return false; }
+  // Releases this mount's locks on the file that match the predicate. Returns whether there were any.
+  virtual bool ReleaseLocks(InodeId, const std::function<bool(const meta::FileLock&)>&) { return false; }
+  // Returns kFenced if this mount has lost a write lock on the file and the lock's owner has neither released
+  // nor reacquired it. The file's data must not be modified in that state. Sends no request.
+  virtual Status CheckLocks(InodeId) { return {}; }
+  // Sets a callback that runs on a client thread when a write lock is lost because the session expired. It
+  // must discard the data that was written under the lock and is not yet stored. No data of the file is
+  // committed until it returns. Passing null removes the callback and waits for a running call.
+  virtual void WatchLocks(std::function<void(InodeId)>) {}
+};
+
+// The usage of a whole file system.
 struct MetaUsage {
   uint64_t inodes = 0;
   uint64_t bytes = 0;
 };
 
-// What lies below a directory, itself not counted.
+// The usage of the subtree below a directory, not counting the directory itself.
 struct DirUsage {
-  uint64_t files = 0;  // everything but directories
+  uint64_t files = 0;  // All inodes except directories.
   uint64_t subdirs = 0;
-  uint64_t bytes = 0;  // lengths of regular files
+  uint64_t bytes = 0;  // The sum of the lengths of regular files.
   uint64_t entries() const { return files + subdirs; }
 };
 
-// Limits of a directory (of the root: of the file system), and what counts against them.
+// A directory's quota and its current usage. The root's quota is the capacity of the file system.
 struct Limit {
   InodeId dir;
   meta::Quota quota;
   DirUsage used;
 };
 
-// Who relies on attributes, and on where directories are. Both are short, and do not call the metadata
-// service.
-struct AttributeWatcher {
-  // The attributes of these inodes are changing, by whomever; nobody can know of the change before it
-  // returns. None: all of them.
-  std::function<void(std::span<const InodeId>)> changed;
-  // Others are about to move or to remove those of these inodes that are directories. For how long from now
-  // somebody may still find them where they were: so long it will wait. None: any directory.
-  std::function<Duration(std::span<const InodeId>)> places;
-};
-
-class MetaClient {
+// Usage accounting and quotas.
+class QuotaClient {
  public:
-  virtual ~MetaClient() = default;
-
-  virtual FsId fs() const = 0;
-  virtual InodeId root() const = 0;
-
-  virtual Result<meta::Inode> Lookup(InodeId parent, std::string_view name) = 0;
-  virtual Result<meta::Inode> GetInode(InodeId inode) = 0;
-  // A page of a directory after `cookie`: at most `max` entries, with their inodes if `with_inodes`.
-  struct Listed {
-    std::string name;
-    meta::Dentry dentry;
-    uint64_t cookie = 0;
-    meta::Inode inode;  // only with_inodes
-  };
-  virtual Result<std::vector<Listed>> List(InodeId dir, uint64_t cookie, uint32_t max, bool with_inodes) = 0;
-
-  virtual Result<meta::Inode> Create(const meta::CreateRequest& request) = 0;
-  // Makes a directory that is in that partition itself, whichever its parent is in.
-  virtual Result<meta::Inode> CreateIn(PartitionId, const meta::CreateRequest& request) {
-    return Create(request);
-  }
-  virtual Result<meta::Inode> CreateUnnamed(const meta::CreateRequest& request) = 0;
-  virtual Result<meta::Inode> Link(InodeId inode, InodeId parent, std::string_view name) = 0;
-  virtual Result<meta::Inode> Unlink(InodeId parent, std::string_view name, InodeId trash) = 0;
-  virtual Result<meta::Inode> RemoveDirectory(InodeId parent, std::string_view name, InodeId trash) = 0;
-  virtual Result<meta::RenameReply> Rename(const meta::RenameRequest& request) = 0;
-
-  virtual Result<meta::Inode> SetAttributes(const meta::SetAttrRequest& request) = 0;
-  // It was read: its access time becomes `time`. May come later to other mounts, and be lost by a crash.
-  virtual Status NoteAccess(InodeId inode, Timestamp time) {
-    auto r = SetAttributes({.inode = inode, .atime = time, .touch_atime = true});
-    return r ? Status() : r.error();
-  }
-  virtual Result<meta::Inode> SetXattr(const meta::SetXattrRequest& request) = 0;
-  virtual Result<meta::Inode> RemoveXattr(InodeId inode, std::string_view name) = 0;
-  virtual Result<std::string> GetXattr(InodeId inode, std::string_view name) = 0;
-  virtual Result<std::string> ListXattrs(InodeId inode) = 0;
-
-  virtual Result<std::vector<meta::ChunkRecord>> Records(InodeId inode, uint64_t offset, uint64_t len) = 0;
-  virtual Result<std::vector<Result<meta::AppendReply>>> AppendChunks(
-      const std::vector<meta::AppendRequest>& requests) = 0;
-  virtual Result<std::vector<Status>> ReplaceChunks(const std::vector<meta::ReplaceRequest>& requests) = 0;
-  // See data::ChunkIndex::TakeSparse.
-  virtual std::vector<meta::SharedObject> TakeSparse(uint32_t max) = 0;
-  virtual Result<meta::Inode> ZeroRange(InodeId inode, uint64_t offset, uint64_t len, bool kill_suid_gid) = 0;
-  virtual Result<meta::Inode> Allocate(InodeId inode, uint64_t end, bool extend, bool kill_suid_gid) = 0;
-  virtual Result<meta::CloneReply> CloneRange(const meta::CloneRequest& request) = 0;
-  virtual Result<ObjectId> NewChunks(uint32_t n) = 0;
-
-  // What this mount has open stays when it loses its last name elsewhere. Called for each open and each
-  // close; CreateOpen makes a file (a named one or, without a name, an orphan) and opens it. kStale: it is
-  // gone.
-  virtual Result<meta::Inode> OpenInode(InodeId inode) { return GetInode(inode); }
-  virtual void NoteClosed(InodeId) {}
-  virtual Result<meta::Inode> CreateOpen(const meta::CreateRequest& request) {
-    return request.name.empty() ? CreateUnnamed(request) : Create(request);
-  }
-
-  // Whether others change the file system too. Then every change is durable when it is acknowledged.
-  virtual bool shared() const { return false; }
-  // Where `shared`: for how long from now attributes that were answered hold, unless the watcher is told
-  // meanwhile, or has been since the question. 0: they must be asked for again each time.
-  virtual Duration AttrTtl(const meta::Inode&) { return Duration(); }
-  // Whether a directory whose attributes hold also has that name for as long. To be asked after them.
-  virtual bool DentryLeaseHolds(InodeId, std::string_view, InodeId) { return false; }
-  // Empty: nobody is told any more; returns when no call is under way.
-  virtual void WatchAttributes(AttributeWatcher) {}
-  // `lost` is called, on a thread of the client, with a file that a lock to write it was lost of, since this
-  // mount was not heard of for too long: what was written under it, and is not stored, must never be. Until
-  // it returns nothing of the file is. Null: returns when no call is under way.
-  virtual void WatchLocks(std::function<void(InodeId)>) {}
-  // Advisory locks, where `shared`; elsewhere the kernel's own are enough. kWouldBlock: somebody else has it;
-  // nothing waits here. kNoMemory: there are too many.
-  virtual Status SetLock(InodeId, const meta::FileLock&) { return Code::kNotSupported; }
-  virtual Result<std::optional<meta::FileLock>> LockConflict(InodeId, const meta::FileLock&) {
-    return Fail(Code::kNotSupported);
-  }
-  // Whether this mount has one of those.
-  virtual bool HoldsLock(InodeId, const std::function<bool(const meta::FileLock&)>&) { return false; }
-  // kFenced: a lock to write the file is lost, and whoever had it has neither given it up nor taken it anew.
-  // So long its content is not to be changed. Asks nobody.
-  virtual Status CheckLocks(InodeId) { return {}; }
-  // Gives back those of this mount; whether there were any.
-  virtual bool ReleaseLocks(InodeId, const std::function<bool(const meta::FileLock&)>&) { return false; }
-
-  // The orphan is no longer open here: give its space back (in the background).
-  virtual void ReleaseOrphan(InodeId inode) = 0;
-
-  // Everything acknowledged so far becomes durable, and the objects that it names.
-  virtual Status Sync() = 0;
-  // How many changes that had been answered are lost, since the cluster has given up this mount.
-  virtual uint64_t Lost() { return 0; }
+  virtual ~QuotaClient() = default;
 
   virtual Result<MetaUsage> Usage() = 0;
 
-  // Usage of directories. Begins to keep it, if it is not kept yet; may take as long as reading all inodes.
+  // Starts tracking usage per directory, unless it is tracked already. May have to read every inode.
   virtual Status TrackUsage() = 0;
-  // Whether AnnounceLength is to be called; cheap.
+  // Whether writers must call AnnounceLength. Cheap.
   virtual bool tracks_usage() const = 0;
   virtual Result<DirUsage> UsageBelow(InodeId dir) = 0;
-  // Data was taken in that makes the file `end` bytes long when it is stored; with `exactly` no longer than
-  // that even if it was announced to be. kNoSpace, kQuotaExceeded: not within the limits; nothing is changed.
+  // Charges buffered data that will make the file `end` bytes long. With `exactly`, also lowers an earlier
+  // announcement to `end`. Returns kNoSpace or kQuotaExceeded, and charges nothing, if a limit is exceeded.
   virtual Status AnnounceLength(InodeId file, uint64_t end, bool exactly) = 0;
-  // The limits that hold for an inode, the nearest first.
+  // Returns the quotas that apply to an inode, innermost first.
   virtual std::vector<Limit> LimitsAbove(InodeId inode) = 0;
-  // Sets or takes away (a zero quota) those of a directory; durable when it returns. Of the root, where that
-  // is allowed: of the file system.
+  // Durably sets a directory's quota, or removes it if it is zero. On the root, where the implementation
+  // allows it, this sets the capacity of the file system.
   virtual Status SetQuota(InodeId dir, const meta::Quota& quota) = 0;
   virtual Result<std::vector<Limit>> ListQuotas() = 0;
-  // Counts everything anew. Returns the directories whose figures were wrong (some, if there are many), and
-  // sets them right with `repair`.
+  // Recounts the usage of all directories and returns those whose counters were wrong; a long list is
+  // truncated. With `repair`, corrects the counters.
   virtual Result<std::vector<InodeId>> CheckUsage(bool repair) = 0;
-  // Counters, one "name value" a line, for .stats.
+};
+
+// Callbacks for a cache above the client, such as the kernel's. They must return quickly and must not call
+// the metadata client.
+struct AttributeWatcher {
+  // The attributes of these inodes are about to change, by this mount or another. The mutation does not
+  // become visible before the callback returns. An empty span means all inodes.
+  std::function<void(std::span<const InodeId>)> changed;
+  // Another mount is about to move or remove the directories among these inodes. Returns how much longer
+  // their cached dentries may be used; the mutation waits that long. An empty span means all directories.
+  std::function<Duration(std::span<const InodeId>)> dentries_recalled;
+};
+
+// Reports how long cached metadata stays valid while other mounts modify the file system.
+class CoherenceClient {
+ public:
+  virtual ~CoherenceClient() = default;
+
+  // Whether other mounts may modify the file system. The other methods matter only if they may.
+  virtual bool shared() const { return false; }
+  // Returns how much longer these attributes stay valid, unless the watcher is notified about the inode or
+  // has been since they were requested. Zero means that they must not be cached.
+  virtual Duration AttrTtl(const meta::Inode&) { return Duration(); }
+  // Given (parent, name, dir), returns whether that dentry stays valid as long as the attributes of `dir`.
+  // Call it after AttrTtl.
+  virtual bool DentryLeaseHolds(InodeId, std::string_view, InodeId) { return false; }
+  // Sets the watcher. Passing an empty one removes it and waits for running callbacks.
+  virtual void WatchAttributes(AttributeWatcher) {}
+};
+
+class MetaClient : public NamespaceClient,
+                   public ExtentClient,
+                   public LockClient,
+                   public QuotaClient,
+                   public CoherenceClient {
+ public:
+  // Makes all acknowledged mutations durable, together with the objects that they refer to.
+  virtual Status Sync() = 0;
+  // Counts acknowledged writes that were lost later, for example because the cluster fenced this mount.
+  virtual uint64_t LostWriteCount() { return 0; }
+  // Returns counters for the .stats file, one "name value" pair per line.
   virtual std::string StatsText() = 0;
 };
 

@@ -1,1 +1,1 @@
-curvefs_folder(fuse USES curvefs_vfs TEST_USES curvefs_test_support)
+curvefs_folder(fuse USES curvefs_vfs)

@@ -21,12 +21,13 @@
 #include <cstring>
 #include <vector>
 
+#include "base/format.h"
 #include "fuse/abi.h"
 
 namespace curvefs::fuse {
 namespace {
 
-// By itself, without fusermount3: root, or a service that was given CAP_SYS_ADMIN.
+// Returns whether the process can call mount(2): it is root, or a service with ambient CAP_SYS_ADMIN.
 bool MayMount() {
   return ::geteuid() == 0 || ::prctl(PR_CAP_AMBIENT, PR_CAP_AMBIENT_IS_SET, CAP_SYS_ADMIN, 0, 0) == 1;
 }
@@ -57,7 +58,7 @@ constexpr FlagName kFlagNames[] = {
     {"strictatime", MS_STRICTATIME, MS_RELATIME},
 };
 
-// What fusermount3 is told with -o.
+// Returns the argument of `fusermount3 -o`.
 std::string FusermountOptions(const MountOptions& options) {
   std::string fsname;
   for (char c : options.fsname) {
@@ -71,7 +72,7 @@ std::string FusermountOptions(const MountOptions& options) {
   return out;
 }
 
-// Runs fusermount3 with `args`; `inherit` (-1: none) stays open in it, as _FUSE_COMMFD.
+// Runs fusermount3. It inherits the descriptor `inherit` as _FUSE_COMMFD, unless that is -1.
 Status RunFusermount(const std::vector<std::string>& args, int inherit) {
   std::vector<char*> argv = {const_cast<char*>(kFusermount)};
   for (const std::string& arg : args) argv.push_back(const_cast<char*>(arg.c_str()));
@@ -83,21 +84,21 @@ Status RunFusermount(const std::vector<std::string>& args, int inherit) {
 
   posix_spawn_file_actions_t actions;
   posix_spawn_file_actions_init(&actions);
-  if (inherit >= 0) posix_spawn_file_actions_adddup2(&actions, inherit, inherit);  // takes close-on-exec away
+  if (inherit >= 0) posix_spawn_file_actions_adddup2(&actions, inherit, inherit);  // Clears close-on-exec.
   pid_t pid;
   int error = posix_spawnp(&pid, kFusermount, &actions, nullptr, argv.data(), envp.data());
   posix_spawn_file_actions_destroy(&actions);
   if (error != 0)
-    return {Code::kNotSupported, "cannot run fusermount3 (package fuse3); it is needed unless root mounts"};
+    return {Code::kNotSupported, "cannot run fusermount3; install the package fuse3, or mount as root"};
   int status = 0;
   while (::waitpid(pid, &status, 0) < 0) {
     if (errno != EINTR) return FromErrno(errno, kFusermount);
   }
-  if (status != 0) return {Code::kNotPermitted, "fusermount3 failed; it has said why"};
+  if (status != 0) return {Code::kNotPermitted, "fusermount3 failed; see its output for the reason"};
   return {};
 }
 
-// The device that fusermount3 opened and sent over the socket.
+// Receives the /dev/fuse descriptor that fusermount3 opened.
 Result<int> ReceiveDevice(int socket) {
   char byte;
   iovec iov{&byte, 1};
@@ -112,7 +113,7 @@ Result<int> ReceiveDevice(int socket) {
   }
   cmsghdr* header = n > 0 ? CMSG_FIRSTHDR(&message) : nullptr;
   if (header == nullptr || header->cmsg_type != SCM_RIGHTS || header->cmsg_len != CMSG_LEN(sizeof(int)))
-    return Fail(Code::kIo, "fusermount3 did not send the device");
+    return Fail(Code::kIo, "fusermount3 exited without passing the /dev/fuse descriptor");
   int fd;
   std::memcpy(&fd, CMSG_DATA(header), sizeof fd);
   return fd;
@@ -132,7 +133,7 @@ Result<int> MountAsUser(const std::string& mountpoint, const MountOptions& optio
 Result<int> MountAsRoot(const std::string& mountpoint, uint32_t rootmode, const MountOptions& options) {
   int fd = ::open(kDevice, O_RDWR | O_CLOEXEC);
   if (fd < 0)
-    return Fail(FromErrno(errno, std::string(kDevice).append(" (is the kernel module fuse there?)")));
+    return Fail(FromErrno(errno, fmt::format("open {} (is the fuse kernel module loaded?)", kDevice)));
   char data[160];
   std::snprintf(data, sizeof data, "fd=%d,rootmode=%o,user_id=%u,group_id=%u,default_permissions,allow_other",
                 fd, rootmode & S_IFMT, ::getuid(), ::getgid());
@@ -144,16 +145,16 @@ Result<int> MountAsRoot(const std::string& mountpoint, uint32_t rootmode, const 
   return fd;
 }
 
-// The st_dev of a mount, without a request to the process that serves it: that may be us, not serving yet. 0
-// if it cannot be told.
+// Returns the st_dev of a mount, or 0 on failure. It must not cause a FUSE request, because this process may
+// not be serving yet.
 uint64_t DeviceOf(const std::string& mountpoint) {
   struct statx stx;
   if (::statx(AT_FDCWD, mountpoint.c_str(), AT_STATX_DONT_SYNC | AT_NO_AUTOMOUNT, 0, &stx) < 0) return 0;
   return makedev(stx.stx_dev_major, stx.stx_dev_minor);
 }
 
-// Takes away what a process that died has left: requests to it fail with ENOTCONN. stat would be answered
-// from the kernel's cache; statfs never is.
+// Detaches a mount whose process has died. Requests to such a mount fail with ENOTCONN. The probe is statfs,
+// because stat may be served from the kernel's cache.
 void RemoveDeadMount(const std::string& mountpoint) {
   struct statfs st;
   if (::statfs(mountpoint.c_str(), &st) == 0 || (errno != ENOTCONN && errno != ECONNABORTED)) return;
@@ -220,15 +221,15 @@ int Channel::Clone() const {
 Status Channel::Unmount(bool lazy) {
   if (mountpoint_.empty()) return {};
   if (uint64_t device = DeviceOf(mountpoint_); device != 0 && device != device_)
-    return {};  // not ours any more
-  // After the connection has ended, the kernel may give our device number to the next mount at this place.
+    return {};  // Another file system is now mounted there.
+  // After the connection has ended, the kernel may reuse our device number for the next mount on this path.
   if (pollfd device{fd_, 0, 0}; device.fd < 0 || ::poll(&device, 1, 0) > 0) {
     RemoveDeadMount(mountpoint_);
     return {};
   }
   if (MayMount()) {
     if (::umount2(mountpoint_.c_str(), UMOUNT_NOFOLLOW | (lazy ? MNT_DETACH : 0)) == 0) return {};
-    if (errno == EINVAL || errno == ENOENT) return {};  // not mounted any more
+    if (errno == EINVAL || errno == ENOENT) return {};  // Already unmounted.
     return FromErrno(errno, "unmount " + mountpoint_);
   }
   std::vector<std::string> args = {"-u"};

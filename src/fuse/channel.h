@@ -1,4 +1,4 @@
-// Channel: a mount and the /dev/fuse file that serves it.
+// Channel mounts a FUSE file system and owns the /dev/fuse descriptor that serves it.
 #pragma once
 
 #include <atomic>
@@ -12,45 +12,47 @@
 namespace curvefs::fuse {
 
 struct MountOptions {
-  std::string fsname = "curvefs";  // the source, as df shows it; the type is fuse.curvefs
-  // Other users may use a mount that a user made; /etc/fuse.conf must permit it. A mount by root is for all.
+  std::string fsname = "curvefs";  // The source that df shows. The type is always fuse.curvefs.
+  // Lets other users access a mount made by a non-root user, if /etc/fuse.conf permits it. A mount made by
+  // root is always accessible to all users.
   bool allow_other = false;
-  unsigned long flags = 0;  // MS_RDONLY and the like, of mount(2)
+  unsigned long flags = 0;  // Flags of mount(2), such as MS_RDONLY.
 };
 
-// Applies one option as it stands behind mount -o: ro, rw, suid, nosuid, dev, nodev, exec, noexec, sync,
-// async, dirsync, atime, noatime, nodiratime, relatime, strictatime, allow_other, default_permissions (always
-// on), fsname=…. False if it is not one of these.
+// Applies one `mount -o` option: ro, rw, suid, nosuid, dev, nodev, exec, noexec, sync, async, dirsync, atime,
+// noatime, nodiratime, relatime, strictatime, allow_other, default_permissions (always on) or fsname=NAME.
+// Returns false for any other option.
 bool ApplyMountOption(std::string_view option, MountOptions* options);
 
 // Not thread-safe, except Unmount.
 class Channel {
  public:
-  // Mounts on a directory. As root with mount(2), else with fusermount3. A mount there whose process has died
-  // is taken away first.
+  // Mounts on a directory, with mount(2) if the process is privileged and with fusermount3 otherwise. First
+  // removes a dead mount that a crashed process left there.
   static Result<std::unique_ptr<Channel>> Mount(const std::string& mountpoint, const MountOptions& options);
-  // For tests: a socket in place of the device; nothing is mounted.
+  // For tests: uses the socket `fd` instead of the device, and mounts nothing.
   static std::unique_ptr<Channel> Over(int fd);
-  // Closes the device, which ends the mount for whoever uses it. Does not unmount.
+  // Closes the device, so that further operations on the mount fail. Does not unmount.
   ~Channel();
 
   Channel(const Channel&) = delete;
   Channel& operator=(const Channel&) = delete;
 
   int fd() const { return fd_; }
-  const std::string& mountpoint() const { return mountpoint_; }  // absolute; empty if nothing is mounted
+  // Returns an absolute path, or an empty string if nothing is mounted.
+  const std::string& mountpoint() const { return mountpoint_; }
 
-  // Another file for the same mount, with a queue of its own; -1 if that cannot be had.
+  // Returns a new descriptor for the same connection (FUSE_DEV_IOC_CLONE), or -1. The caller closes it.
   int Clone() const;
 
-  // Closes the device early. With its clones closed too, all requests under way and all later ones fail.
+  // Closes the device before destruction. Once the clones are closed too, all pending and future requests
+  // fail.
   void CloseDevice();
 
-  // kBusy if it is in use. `lazy`: out of sight at once, ends when the last user is gone.
+  // Returns kBusy if the mount is in use. With `lazy`, detaches it now; it ends when its last user closes it.
   Status Unmount(bool lazy);
 
-  // Lets the kernel read ahead this much (INIT can only lower it). Needs root; returns false if it did not
-  // work.
+  // Sets the kernel's read-ahead size, which INIT can only lower. Requires root. Returns false on failure.
   bool RaiseReadAhead(uint32_t kib) const;
 
  private:
@@ -58,7 +60,7 @@ class Channel {
 
   std::atomic<int> fd_;
   std::string mountpoint_;
-  uint64_t device_ = 0;  // its st_dev, as /sys/class/bdi spells it; 0 if unknown
+  uint64_t device_ = 0;  // The mount's st_dev, or 0 if unknown.
 };
 
 }  // namespace curvefs::fuse

@@ -5,13 +5,6 @@
 #include "base/blocking.h"
 
 namespace curvefs::fuse {
-namespace {
-
-SteadyTime Now() {
-  return Clock::System().Steady();
-}
-
-}  // namespace
 
 void ClosingHandles::Track(InodeId inode, vfs::HandleId handle) {
   MutexLock lock(mu_);
@@ -21,7 +14,7 @@ void ClosingHandles::Track(InodeId inode, vfs::HandleId handle) {
 void ClosingHandles::MarkClosing(InodeId inode, vfs::HandleId handle, Duration time) {
   MutexLock lock(mu_);
   if (const auto it = closing_until_.find({inode, handle}); it != closing_until_.end())
-    it->second = Now() + time;
+    it->second = Clock::System().Steady() + time;
 }
 
 void ClosingHandles::Remove(InodeId inode, vfs::HandleId handle) {
@@ -30,7 +23,7 @@ void ClosingHandles::Remove(InodeId inode, vfs::HandleId handle) {
 }
 
 std::vector<vfs::HandleId> ClosingHandles::List(InodeId inode, vfs::HandleId except) const {
-  const SteadyTime now = Now();
+  const SteadyTime now = Clock::System().Steady();
   std::vector<vfs::HandleId> handles;
   MutexLock lock(mu_);
   for (auto it = closing_until_.lower_bound({inode, 0});
@@ -41,15 +34,15 @@ std::vector<vfs::HandleId> ClosingHandles::List(InodeId inode, vfs::HandleId exc
 }
 
 void ClosingHandles::Await(InodeId inode, const std::vector<vfs::HandleId>& handles) {
-  AboutToBlock();  // another worker may have to read the RELEASE
-  const SteadyTime start = Now();
+  AboutToBlock();  // Another worker may have to read the RELEASE.
+  const SteadyTime start = Clock::System().Steady();
   MutexLock lock(mu_);
   for (const vfs::HandleId handle : handles) {
     for (;;) {
       const auto it = closing_until_.find({inode, handle});
       if (it == closing_until_.end()) break;
       const SteadyTime until = std::min<SteadyTime>(it->second, start + kDuringRelease);
-      if (until <= Now()) break;
+      if (until <= Clock::System().Steady()) break;
       removed_.WaitUntil(mu_, until);
     }
   }

@@ -4,7 +4,7 @@
 // returns first. Until RELEASE has been served, such a lock is still registered although no process holds
 // it. The only advance notice is FLUSH, which the kernel sends for every descriptor, not only for the last
 // one. A handle therefore counts as closing for a limited time after each FLUSH, and while its RELEASE is
-// being served. See docs/adr/0033-lock-owners-and-dirty-pages.md.
+// being served. See ADR 0033.
 //
 // Thread-safe.
 #pragma once
@@ -39,7 +39,7 @@ class ClosingHandles {
   void Await(InodeId inode, const std::vector<vfs::HandleId>& handles);
 
  private:
-  mutable Mutex mu_;  // a leaf
+  mutable Mutex mu_;  // No other mutex is acquired while this one is held.
   CondVar removed_;
   std::map<std::pair<InodeId, vfs::HandleId>, SteadyTime> closing_until_ CURVEFS_GUARDED_BY(mu_);
 };

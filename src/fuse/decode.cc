@@ -8,8 +8,9 @@
 #include <cstring>
 
 #include "base/bytes.h"
+#include "base/format.h"
 
-// From <linux/fs.h>, which does not go together with <sys/mount.h>.
+// From <linux/fs.h>, which conflicts with <sys/mount.h>.
 #ifndef RENAME_NOREPLACE
 #define RENAME_NOREPLACE (1 << 0)
 #define RENAME_EXCHANGE (1 << 1)
@@ -19,12 +20,12 @@
 namespace curvefs::fuse {
 namespace {
 
-// Takes the arguments of one request from the front of its body.
+// Consumes the arguments of a request from the front of its body.
 class Body {
  public:
   explicit Body(std::string_view body) : reader_(body), body_(body) {}
 
-  // The first `size` bytes of a T, the rest of it zero.
+  // Reads the first `size` bytes of a T and zeroes the rest.
   template <typename T>
   T Struct(size_t size = sizeof(T)) {
     T value{};
@@ -32,7 +33,7 @@ class Body {
     if (!bytes.empty()) std::memcpy(&value, bytes.data(), bytes.size());
     return value;
   }
-  // A string that ends with a zero byte. An empty one is refused: the kernel never sends an empty name or
+  // Reads a zero-terminated string. An empty one is an error, because the kernel never sends an empty name or
   // target.
   std::string_view String() {
     std::string_view rest = body_.substr(reader_.position());
@@ -76,11 +77,11 @@ Operation DecodeSetAttr(Body& body) {
   vfs::SetAttr change;
   for (auto [kernel, ours] : kBits)
     if (in.valid & kernel) change.what |= ours;
-  // With FATTR_ATIME_NOW comes the kernel's time. It counts where the kernel gives the other times, too, so
-  // that touch(1) sets both to the same.
-  const bool kernels = (in.valid & FATTR_MTIME) != 0 && (in.valid & FATTR_MTIME_NOW) == 0;
+  // FATTR_ATIME_NOW comes with the kernel's current time. Use that value if the kernel also supplies the
+  // mtime, so that touch(1) sets both to the same time.
+  const bool kernel_mtime = (in.valid & FATTR_MTIME) != 0 && (in.valid & FATTR_MTIME_NOW) == 0;
   if (change.what & vfs::SetAttr::kAtimeNow)
-    change.what &= ~uint32_t{kernels ? vfs::SetAttr::kAtimeNow : vfs::SetAttr::kAtime};
+    change.what &= ~uint32_t{kernel_mtime ? vfs::SetAttr::kAtimeNow : vfs::SetAttr::kAtime};
   if (change.what & vfs::SetAttr::kMtimeNow) change.what &= ~uint32_t{vfs::SetAttr::kMtime};
   change.mode = in.mode & 07777;
   change.uid = in.uid;
@@ -124,13 +125,12 @@ Operation DecodeWrite(Body& body) {
   Write op{.handle = in.fh, .offset = in.offset, .data = body.Bytes(in.size)};
   bool cached = in.write_flags & FUSE_WRITE_CACHE;
   op.flags.from_page_cache = cached;
-  // O_DSYNC is a part of O_SYNC. Cached pages are followed by an FSYNC where it matters.
+  // O_SYNC includes O_DSYNC. Writeback is followed by an FSYNC if one is needed.
   op.flags.sync = !cached && (in.flags & O_DSYNC);
   op.flags.kill_suid_gid = in.write_flags & FUSE_WRITE_KILL_SUIDGID;
-  // Where no other mount writes, O_APPEND needs nothing from us, and must not be acted on: the kernel knows
-  // the end of the file, holds the inode's lock, and sends the parts of one large write at their offsets,
-  // several at a time. Placing each at what is the end when it arrives would put them in the order of the
-  // workers.
+  // With a single mount, O_APPEND must be ignored. The kernel knows the length and holds the inode lock, and
+  // it sends the parts of a large write concurrently, each with its offset. Appending each part on arrival
+  // would reorder them.
   op.flags.append = false;
   op.to_end = !cached && (in.flags & O_APPEND);
   return op;
@@ -199,8 +199,8 @@ Operation DecodeLock(Body& body, uint32_t opcode) {
   return SetLock{in.fh, lock, opcode == FUSE_SETLKW};
 }
 
-// Operations that make a name also bring the caller's umask.
-Operation DecodeMaking(Body& body, uint32_t opcode, vfs::Caller* caller) {
+// Decodes the operations that create an inode, which also carry the caller's umask.
+Operation DecodeCreation(Body& body, uint32_t opcode, vfs::Caller* caller) {
   switch (opcode) {
     case FUSE_MKNOD: {
       auto in = body.Struct<fuse_mknod_in>();
@@ -220,7 +220,7 @@ Operation DecodeMaking(Body& body, uint32_t opcode, vfs::Caller* caller) {
                 .exclusive = (in.flags & O_EXCL) != 0,
                 .unnamed = opcode == FUSE_TMPFILE};
       if (op.unnamed)
-        op.flags &= ~O_TMPFILE;  // what comes with it as a name has no meaning
+        op.flags &= ~O_TMPFILE;  // The name in the request is meaningless.
       else
         op.name = body.String();
       return op;
@@ -250,7 +250,7 @@ Operation DecodeOperation(Body& body, uint32_t opcode, Dialect dialect, vfs::Cal
     case FUSE_MKDIR:
     case FUSE_CREATE:
     case FUSE_TMPFILE:
-      return DecodeMaking(body, opcode, caller);
+      return DecodeCreation(body, opcode, caller);
     case FUSE_UNLINK:
       return Unlink{body.String()};
     case FUSE_RMDIR:
@@ -335,13 +335,13 @@ Operation DecodeOperation(Body& body, uint32_t opcode, Dialect dialect, vfs::Cal
       return Destroy{};
     case FUSE_IOCTL: {
       auto in = body.Struct<fuse_ioctl_in>();
-      // ENOSYS the kernel would hand to the application.
+      // Not ENOSYS, which the kernel would pass to the application.
       if (in.cmd != static_cast<uint32_t>(vfs::kControlIoctl)) return Refused{ENOTTY};
       const uint32_t bytes = body.Struct<uint32_t>();
-      return TellControl{in.fh, body.Bytes(bytes)};
+      return ControlIoctl{in.fh, body.Bytes(bytes)};
     }
-    // ENOSYS makes the kernel do without, for good: it checks access itself (default_permissions), polls
-    // files as always ready, refuses FIBMAP, gets birth times nowhere, and keeps locks locally.
+    // After ENOSYS, the kernel stops sending the operation and uses its default: it checks access itself,
+    // polls files as always ready, rejects FIBMAP and reports no birth time.
     default:
       return Refused{ENOSYS};
   }
@@ -351,20 +351,20 @@ Operation DecodeOperation(Body& body, uint32_t opcode, Dialect dialect, vfs::Cal
 
 Status DecodeRequest(std::string_view message, Dialect dialect, Request* request) {
   fuse_in_header header;
-  if (message.size() < sizeof header) return {Code::kInvalid, "a request shorter than its header"};
+  if (message.size() < sizeof header) return {Code::kInvalid, "FUSE request is shorter than its header"};
   std::memcpy(&header, message.data(), sizeof header);
   request->opcode = header.opcode;
   request->unique = header.unique;
   request->inode = InodeId(header.nodeid);
   request->caller = {.uid = header.uid, .gid = header.gid, .pid = header.pid, .umask = 0};
   if (header.len != message.size())
-    return {Code::kInvalid, "a request of " + std::to_string(message.size()) + " bytes that claims " +
-                                std::to_string(header.len)};
+    return {Code::kInvalid,
+            fmt::format("FUSE request has {} bytes, but its header declares {}", message.size(), header.len)};
   Body body(message.substr(sizeof header));
   request->operation = DecodeOperation(body, header.opcode, dialect, &request->caller);
   if (!body.ok()) {
     request->operation = Refused{EINVAL};
-    return {Code::kInvalid, "malformed request with opcode " + std::to_string(header.opcode)};
+    return {Code::kInvalid, fmt::format("malformed FUSE request with opcode {}", header.opcode)};
   }
   return {};
 }

@@ -1,7 +1,5 @@
-// Requests of the kernel, decoded: bytes in, plain values out. Pure and bounds-checked; nothing here trusts
-// the sender.
-//
-// Views (names, targets, payloads) point into the message and live as long as it does.
+// Decodes FUSE requests into plain values. Decoding has no side effects, checks all bounds, and does not
+// trust the sender. String views in the result point into the message, which must outlive them.
 #pragma once
 
 #include <cstdint>
@@ -27,7 +25,7 @@ struct BatchForget {
   std::vector<std::pair<InodeId, uint64_t>> items;
 };
 struct GetAttr {
-  bool by_handle = false;  // by one who has the file open, or of what is about to be written to it
+  bool by_handle = false;  // The request names an open file, as it does for read(2) and write(2).
 };
 struct SetAttributes {
   vfs::SetAttr change;
@@ -68,8 +66,8 @@ struct Create {
   std::string_view name;
   uint32_t mode = 0;
   int flags = 0;
-  bool exclusive = false; /* O_EXCL */
-  bool unnamed = false;   /* O_TMPFILE */
+  bool exclusive = false;  // O_EXCL
+  bool unnamed = false;    // O_TMPFILE
 };
 struct Read {
   vfs::HandleId handle = 0;
@@ -81,7 +79,7 @@ struct Write {
   uint64_t offset = 0;
   std::string_view data;
   vfs::Vfs::WriteFlags flags;
-  bool to_end = false; /* O_APPEND: for a file system that others share */
+  bool to_end = false;  // O_APPEND. Only a shared file system acts on it.
 };
 struct StatFs {};
 struct Release {
@@ -109,7 +107,7 @@ struct SetXattr {
 };
 struct GetXattr {
   std::string_view name;
-  uint32_t size = 0; /* 0: how long is it? */
+  uint32_t size = 0;  // Zero requests only the value's length.
 };
 struct ListXattr {
   uint32_t size = 0;
@@ -126,7 +124,7 @@ struct ReadDir {
   uint64_t cookie = 0;
   uint32_t size = 0;
   bool plus = false;
-  bool no_atime = false; /* O_NOATIME */
+  bool no_atime = false;  // O_NOATIME
 };
 struct ReleaseDir {
   vfs::HandleId handle = 0;
@@ -135,7 +133,7 @@ struct FsyncDir {
   uint64_t handle = 0;
 };
 struct Fallocate {
-  uint32_t mode = 0; /* of fallocate(2) */
+  uint32_t mode = 0;  // As in fallocate(2).
   uint64_t offset = 0, len = 0;
 };
 struct Seek {
@@ -146,10 +144,10 @@ struct CopyFileRange {
   uint64_t offset = 0;
   InodeId to;
   uint64_t to_offset = 0, len = 0;
-  bool wide = false;
+  bool wide = false;  // The reply has a 64-bit byte count.
   vfs::HandleId to_handle = 0;
 };
-struct TellControl {
+struct ControlIoctl {
   vfs::HandleId handle = 0;
   std::string_view part;
 };
@@ -158,31 +156,32 @@ struct Interrupt {
   uint64_t unique = 0;
 };
 struct Destroy {};
+// An unsupported or invalid operation.
 struct Refused {
-  int error = 0;
-};  // an operation we do not serve, and what to answer
+  int error = 0;  // The errno to reply with.
+};
 
 using Operation =
     std::variant<Refused, Lookup, Forget, BatchForget, GetAttr, SetAttributes, ReadLink, Symlink, MkNod,
                  MkDir, Unlink, RmDir, Rename, Link, Open, Create, Read, Write, StatFs, Release, Flush, Fsync,
                  SetXattr, GetXattr, ListXattr, RemoveXattr, Init, OpenDir, ReadDir, ReleaseDir, FsyncDir,
-                 Fallocate, Seek, CopyFileRange, SyncFs, Interrupt, Destroy, GetLock, SetLock, TellControl>;
+                 Fallocate, Seek, CopyFileRange, SyncFs, Interrupt, Destroy, GetLock, SetLock, ControlIoctl>;
 
 struct Request {
   uint32_t opcode = 0;
-  uint64_t unique = 0;  // of this request; the reply carries it. 0: there is nobody to reply to
-  InodeId inode;        // the operand; of operations on names the directory
+  uint64_t unique = 0;  // The request id, which the reply repeats.
+  InodeId inode;        // The operand. For namespace operations, the parent directory.
   vfs::Caller caller;
   Operation operation;
 };
 
-// What INIT settled about the form of later requests.
+// The request formats that INIT negotiated.
 struct Dialect {
   bool setxattr_ext = false;  // FUSE_SETXATTR_EXT
 };
 
-// Decodes one message. Fails with kInvalid if it is malformed (then `unique` and `opcode` are still set when
-// the header was whole).
+// Decodes one message. Returns kInvalid if it is malformed; `unique` and `opcode` are still set if the header
+// was complete.
 Status DecodeRequest(std::string_view message, Dialect dialect, Request* request);
 
 }  // namespace curvefs::fuse

@@ -1,4 +1,4 @@
-// Malformed requests, and the parts of the folder that need no session: INIT, the inbox, mount options.
+// Tests that need no session: decoding, INIT, the request buffer, error numbers and mount options.
 #include "fuse/decode.h"
 
 #include <gtest/gtest.h>
@@ -12,7 +12,6 @@
 #include "fuse/channel.h"
 #include "fuse/errno.h"
 #include "fuse/init.h"
-#include "fuse/log.h"
 #include "fuse/request_buffer.h"
 
 namespace curvefs::fuse {
@@ -27,19 +26,19 @@ std::string Message(uint32_t opcode, std::string_view body) {
   return std::string(reinterpret_cast<const char*>(&header), sizeof header) + std::string(body);
 }
 
-TEST(Decode, ShortHeader) {
+TEST(Decode, RejectsShortHeader) {
   Request request;
   EXPECT_EQ(DecodeRequest("", {}, &request).code(), Code::kInvalid);
   EXPECT_EQ(DecodeRequest(Message(FUSE_GETATTR, "").substr(0, 39), {}, &request).code(), Code::kInvalid);
 }
 
-TEST(Decode, LengthMustMatch) {
+TEST(Decode, RejectsLengthMismatch) {
   Request request;
   EXPECT_EQ(DecodeRequest(Message(FUSE_STATFS, "") + "x", {}, &request).code(), Code::kInvalid);
-  EXPECT_EQ(request.unique, 7u);  // so that it can be refused
+  EXPECT_EQ(request.unique, 7u);  // Needed for the error reply.
 }
 
-TEST(Decode, NamesMustEnd) {
+TEST(Decode, RejectsEmptyOrUnterminatedName) {
   Request request;
   EXPECT_EQ(DecodeRequest(Message(FUSE_LOOKUP, "name"), {}, &request).code(), Code::kInvalid);
   EXPECT_EQ(DecodeRequest(Message(FUSE_LOOKUP, std::string_view("\0", 1)), {}, &request).code(),
@@ -49,7 +48,7 @@ TEST(Decode, NamesMustEnd) {
   EXPECT_EQ(std::get<Lookup>(request.operation).name, "name");
 }
 
-TEST(Decode, PayloadMustBeThere) {
+TEST(Decode, RejectsTruncatedPayload) {
   fuse_write_in in{};
   in.size = 5;
   std::string body(reinterpret_cast<char*>(&in), sizeof in);
@@ -60,7 +59,7 @@ TEST(Decode, PayloadMustBeThere) {
   EXPECT_EQ(std::get<Write>(request.operation).data, "12345");
 }
 
-TEST(Decode, ForgetCountMustFit) {
+TEST(Decode, RejectsOversizedForgetCount) {
   fuse_batch_forget_in in{.count = 0xffffffff, .dummy = 0};
   Request request;
   std::string body(reinterpret_cast<char*>(&in), sizeof in);
@@ -75,8 +74,8 @@ TEST(Decode, UnknownOperationsAreRefused) {
   }
 }
 
-// Any bytes behind any opcode: decoded or refused, and never read beyond their end (as the sanitizers know).
-TEST(Decode, RandomBodies) {
+// The exact-size buffer lets the sanitizers detect reads past the end of a message.
+TEST(Decode, HandlesRandomBodies) {
   std::mt19937_64 random(20);
   for (uint32_t opcode = 0; opcode < 56; ++opcode) {
     for (size_t size = 0; size < 140; ++size) {
@@ -96,7 +95,7 @@ Init Linux618() {
   return {.major = 7, .minor = 45, .max_readahead = 128 << 10, .flags = ~uint64_t{0}};
 }
 
-TEST(InitTest, TakesWhatItWants) {
+TEST(InitTest, NegotiatesDefaultFlags) {
   auto agreed = Negotiate(Linux618(), {});
   ASSERT_TRUE(agreed);
   EXPECT_EQ(agreed->reply.minor, 38u);
@@ -111,14 +110,14 @@ TEST(InitTest, TakesWhatItWants) {
                (FUSE_POSIX_LOCKS | FUSE_FLOCK_LOCKS | FUSE_AUTO_INVAL_DATA | FUSE_HANDLE_KILLPRIV));
 }
 
-TEST(InitTest, LocksOfASharedFileSystemAreNotTheKernels) {
+TEST(InitTest, ForwardsLocksWhenShared) {
   auto agreed = Negotiate(Linux618(), {.shared = true});
   ASSERT_TRUE(agreed);
   EXPECT_TRUE(agreed->flags & FUSE_POSIX_LOCKS);
   EXPECT_TRUE(agreed->flags & FUSE_FLOCK_LOCKS);
 }
 
-TEST(InitTest, TakesOnlyWhatIsOffered) {
+TEST(InitTest, EnablesOnlyOfferedFlags) {
   Init offer = Linux618();
   offer.minor = 36;
   offer.flags = FUSE_ASYNC_READ | FUSE_BIG_WRITES | FUSE_MAX_PAGES | FUSE_POSIX_LOCKS;
@@ -129,7 +128,7 @@ TEST(InitTest, TakesOnlyWhatIsOffered) {
   EXPECT_FALSE(agreed->dialect.setxattr_ext);
 }
 
-TEST(InitTest, Policy) {
+TEST(InitTest, FollowsPolicy) {
   auto agreed =
       Negotiate(Linux618(), {.writeback_cache = false, .cache_directories = false, .max_write = 10'000});
   ASSERT_TRUE(agreed);
@@ -137,54 +136,55 @@ TEST(InitTest, Policy) {
   EXPECT_EQ(agreed->reply.max_pages, 3);
 }
 
-TEST(InitTest, OtherVersions) {
+TEST(InitTest, HandlesOtherProtocolVersions) {
   Init offer = Linux618();
   offer.minor = 27;
   EXPECT_EQ(Negotiate(offer, {}).error().code(), Code::kUnsupportedVersion);
   offer.major = 8;
   auto agreed = Negotiate(offer, {});
   ASSERT_TRUE(agreed);
-  EXPECT_EQ(agreed->reply.major, 7u);  // the kernel asks again
+  EXPECT_EQ(agreed->reply.major, 7u);  // The kernel then repeats INIT.
 }
 
-TEST(InboxTest, LargePayloadsAreHandedOver) {
+TEST(RequestBuffer, HandsOverLargePayloadWithoutCopy) {
   int pair[2];
   ASSERT_EQ(::socketpair(AF_UNIX, SOCK_SEQPACKET, 0, pair), 0);
-  RequestBuffer inbox(64 << 10);
+  RequestBuffer buffer(64 << 10);
   std::string message = std::string(kWriteHeader, 'h') + std::string(40'000, 'p');
   ASSERT_EQ(::write(pair[0], message.data(), message.size()), static_cast<ssize_t>(message.size()));
-  ASSERT_EQ(inbox.Receive(pair[1]), static_cast<ssize_t>(message.size()));
-  ASSERT_EQ(inbox.message(), message);
-  std::string_view payload = inbox.message().substr(kWriteHeader);
+  ASSERT_EQ(buffer.Receive(pair[1]), static_cast<ssize_t>(message.size()));
+  ASSERT_EQ(buffer.message(), message);
+  std::string_view payload = buffer.message().substr(kWriteHeader);
   EXPECT_EQ(reinterpret_cast<uintptr_t>(payload.data()) % 4096, 0u);
-  BufferSlice slice = inbox.Take(payload);
+  BufferSlice slice = buffer.Retain(payload);
   EXPECT_EQ(slice.data(), payload.data());
 
-  // The next message does not touch it, and a small payload is copied.
+  // The next message leaves the slice intact, and a small payload is copied.
   message.assign(kWriteHeader, 'h').append("small");
   ASSERT_EQ(::write(pair[0], message.data(), message.size()), static_cast<ssize_t>(message.size()));
-  ASSERT_EQ(inbox.Receive(pair[1]), static_cast<ssize_t>(message.size()));
+  ASSERT_EQ(buffer.Receive(pair[1]), static_cast<ssize_t>(message.size()));
   EXPECT_EQ(slice.view(), std::string(40'000, 'p'));
-  BufferSlice small = inbox.Take(inbox.message().substr(kWriteHeader));
+  BufferSlice small = buffer.Retain(buffer.message().substr(kWriteHeader));
   EXPECT_EQ(small.view(), "small");
   EXPECT_EQ(small.buffer->size(), 5u);
   ::close(pair[0]);
-  EXPECT_EQ(inbox.Receive(pair[1]), 0);
+  EXPECT_EQ(buffer.Receive(pair[1]), 0);
   ::close(pair[1]);
 }
 
-TEST(Errno, EveryCodeHasOne) {
-  for (int i = 1; i <= static_cast<int>(Code::kLocked); ++i) {
+TEST(Errno, MapsEveryCode) {
+  for (int i = 1; i <= static_cast<int>(kLastCode); ++i) {
     int error = ToErrno(static_cast<Code>(i));
     EXPECT_GT(error, 0) << i;
-    EXPECT_NE(error, ENOSYS) << i;  // would switch the operation off
+    EXPECT_NE(error, ENOSYS) << i;  // ENOSYS would disable the operation.
   }
   EXPECT_EQ(ToErrno(Code::kOk), 0);
   EXPECT_EQ(ToErrno(Code::kNoAttribute), ENODATA);
+  EXPECT_EQ(ToErrno(Code::kNotOwner), EROFS);
   EXPECT_EQ(ToErrno(static_cast<Code>(200)), EIO);
 }
 
-TEST(MountOption, Flags) {
+TEST(MountOption, ParsesFlags) {
   MountOptions options;
   for (const char* option :
        {"noexec", "nosuid", "ro", "rw", "relatime", "strictatime", "fsname=a b", "allow_other"})
@@ -193,15 +193,6 @@ TEST(MountOption, Flags) {
   EXPECT_EQ(options.fsname, "a b");
   EXPECT_TRUE(options.allow_other);
   EXPECT_FALSE(ApplyMountOption("umask=077", &options));
-}
-
-TEST(LogTest, ABurstIsCutShort) {
-  int lines = 0;
-  Log log([&](std::string_view) { ++lines; });
-  for (int i = 0; i < 100'000; ++i) log.Line("x");
-  EXPECT_LT(lines, 10'000);
-  EXPECT_GE(lines, 10);
-  Log(nullptr).Line("nobody listens");
 }
 
 }  // namespace

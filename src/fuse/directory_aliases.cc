@@ -8,56 +8,56 @@
 namespace curvefs::fuse {
 namespace {
 
-constexpr Duration kPatience = std::chrono::milliseconds(100);
+constexpr Duration kMaxInvalidationWait = std::chrono::milliseconds(100);
 
 }  // namespace
 
-// Who had the place; the kernel finds out when it asks for that one. 0: nobody.
-InodeId DirectoryAliases::TakeFrom(const Place& place) {
-  auto it = directories_.find(place);
+// Returns the directory that had this dentry, or 0 if there was none.
+InodeId DirectoryAliases::RemoveDentry(const Dentry& dentry) {
+  auto it = directories_.find(dentry);
   if (it == directories_.end()) return {};
   const InodeId dir = it->second;
   directories_.erase(it);
-  known_[dir].place = {};
+  known_[dir].dentry = {};
   return dir;
 }
 
-void DirectoryAliases::Put(InodeId dir, Place place) {
-  if (known_[dir].place == place) return;
-  (void)TakeFrom(place);
-  directories_.erase(known_[dir].place);
-  known_[dir].place = place;
-  directories_[std::move(place)] = dir;
+void DirectoryAliases::Put(InodeId dir, Dentry dentry) {
+  if (known_[dir].dentry == dentry) return;
+  (void)RemoveDentry(dentry);
+  directories_.erase(known_[dir].dentry);
+  known_[dir].dentry = dentry;
+  directories_[std::move(dentry)] = dir;
 }
 
-void DirectoryAliases::Found(int fd, InodeId dir, InodeId parent, std::string_view name) {
+void DirectoryAliases::NoteLookup(int fd, InodeId dir, InodeId parent, std::string_view name) {
   MutexLock lock(mu_);
-  const Place before = known_[dir].place;
+  const Dentry before = known_[dir].dentry;
   ++known_[dir].lookups;
   Put(dir, {parent, std::string(name)});
   if (before.first == InodeId() || before.first == parent || stop_) return;
   if (!thread_.joinable()) thread_ = std::thread([this] { Main(); });
-  jobs_.push_back({.fd = fd, .place = before, .number = ++asked_});
+  jobs_.push_back({.fd = fd, .dentry = before, .number = ++submitted_});
   wake_.NotifyOne();
-  if (!WaitFor(asked_)) overdue_ = true;
+  if (!WaitFor(submitted_)) overdue_ = true;
 }
 
 void DirectoryAliases::Await() {
   MutexLock lock(mu_);
-  if (WaitFor(asked_)) overdue_ = false;
+  if (WaitFor(submitted_)) overdue_ = false;
 }
 
 bool DirectoryAliases::WaitFor(uint64_t number) {
-  const SteadyTime until = Clock::System().Steady() + kPatience;
+  const SteadyTime until = Clock::System().Steady() + kMaxInvalidationWait;
   while (!stop_ && finished_ < number && Clock::System().Steady() < until) done_.WaitUntil(mu_, until);
   return stop_ || finished_ >= number;
 }
 
-void DirectoryAliases::Renamed(InodeId parent, std::string_view name, InodeId new_parent,
-                               std::string_view new_name, bool exchange) {
-  Place from{parent, name}, to{new_parent, new_name};
+void DirectoryAliases::NoteRename(InodeId parent, std::string_view name, InodeId new_parent,
+                                  std::string_view new_name, bool exchange) {
+  Dentry from{parent, name}, to{new_parent, new_name};
   MutexLock lock(mu_);
-  const InodeId moved = TakeFrom(from), other = TakeFrom(to);
+  const InodeId moved = RemoveDentry(from), other = RemoveDentry(to);
   if (moved != InodeId()) Put(moved, std::move(to));
   if (exchange && other != InodeId()) Put(other, std::move(from));
 }
@@ -68,7 +68,7 @@ void DirectoryAliases::Forget(InodeId inode, uint64_t lookups) {
   if (it == known_.end()) return;
   it->second.lookups -= std::min(it->second.lookups, lookups);
   if (it->second.lookups > 0) return;
-  directories_.erase(it->second.place);
+  directories_.erase(it->second.dentry);
   known_.erase(it);
 }
 
@@ -98,7 +98,7 @@ void DirectoryAliases::Main() {
     const Job job = std::move(jobs_.front());
     jobs_.pop_front();
     lock.Unlock();
-    InvalidateName(job.fd, job.place.first, job.place.second);
+    InvalidateName(job.fd, job.dentry.first, job.dentry.second);
     lock.Lock();
     finished_ = job.number;
     done_.NotifyAll();

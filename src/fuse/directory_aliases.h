@@ -1,14 +1,15 @@
-// DirectoryAliases: takes from the kernel the old name of a directory that another mount has moved.
+// DirectoryAliases invalidates the kernel's old dentry for a directory that another mount has moved.
 //
-// A directory has one place in the kernel's cache of names. When a look-up finds it elsewhere the kernel
-// moves it there; but not during a rename between directories, which holds the lock that moving needs:
-// rename(2) then fails with ESTALE, again and again (d_splice_alias in fs/dcache.c). So the old name is taken
-// away before the look-up is answered. That needs the old parent's lock, which the same rename may hold:
-// therefore a thread does it, and the answer waits a little while only. In that case the rename is told
-// ESTALE, lets its locks go, and the kernel tries once more by itself.
+// The kernel allows only one dentry per directory. When a lookup finds the directory under a new parent, the
+// kernel moves the dentry. It cannot do so during a cross-directory rename, which holds the lock that the
+// move needs, so rename(2) would fail with ESTALE on every attempt (d_splice_alias in fs/dcache.c).
 //
-// Not mended: while a call in the kernel uses the old name it cannot be taken away, and if a rename between
-// directories is under way as well, who looks the new one up is told ESTALE. Nothing has happened then.
+// This class therefore invalidates the old dentry before the lookup is answered. Invalidation needs the old
+// parent's lock, which the same rename may hold, so it runs on a separate thread, and the lookup waits only
+// briefly. If that wait times out, the rename gets ESTALE and releases its locks, and the kernel retries it.
+//
+// Known limitation: a dentry that a system call is using cannot be invalidated. If a cross-directory rename
+// is also in progress, a lookup of the new name fails with ESTALE and has no effect.
 #pragma once
 
 #include <atomic>
@@ -24,39 +25,40 @@
 
 namespace curvefs::fuse {
 
-// Thread-safe. Remembers some hundred bytes for each directory that the kernel knows.
+// Thread-safe. Uses a few hundred bytes for each directory that the kernel has cached.
 class DirectoryAliases {
  public:
   ~DirectoryAliases() { Stop(); }
 
-  // The kernel, at `fd`, is about to be told that `dir` is at this place: one look-up of it more.
-  void Found(int fd, InodeId dir, InodeId parent, std::string_view name);
-  // It has moved a directory itself, if this was one; or two of them for one another.
-  void Renamed(InodeId parent, std::string_view name, InodeId new_parent, std::string_view new_name,
-               bool exchange);
-  void Forget(InodeId inode, uint64_t lookups);  // the kernel has
-  // Before a look-up: waits a little for names that could not be taken away in time.
+  // Call before replying on `fd` with an entry for `dir`. Counts one lookup reference, and invalidates the
+  // old dentry if the parent has changed.
+  void NoteLookup(int fd, InodeId dir, InodeId parent, std::string_view name);
+  // Records a rename made through this mount, for which the kernel updates its own dentries.
+  void NoteRename(InodeId parent, std::string_view name, InodeId new_parent, std::string_view new_name,
+                  bool exchange);
+  void Forget(InodeId inode, uint64_t lookups);  // Releases lookup references.
+  // Call before a lookup. Waits briefly for invalidations that did not finish in time.
   void AwaitOverdue() {
     if (overdue_.load(std::memory_order_relaxed)) Await();
   }
   size_t size() const;
 
-  // Waits for the thread; what it waits for is over when the connection is. Idempotent.
+  // Joins the thread, which unblocks at the latest when the FUSE connection ends. Idempotent.
   void Stop();
 
  private:
-  using Place = std::pair<InodeId, std::string>;
+  using Dentry = std::pair<InodeId, std::string>;
   struct Job {
     int fd;
-    Place place;
+    Dentry dentry;
     uint64_t number;
   };
   struct Known {
-    Place place;  // {} while it is not known
+    Dentry dentry;  // Empty if unknown.
     uint64_t lookups = 0;
   };
-  void Put(InodeId dir, Place place) CURVEFS_REQUIRES(mu_);
-  InodeId TakeFrom(const Place& place) CURVEFS_REQUIRES(mu_);
+  void Put(InodeId dir, Dentry dentry) CURVEFS_REQUIRES(mu_);
+  InodeId RemoveDentry(const Dentry& dentry) CURVEFS_REQUIRES(mu_);
   void Await();
   bool WaitFor(uint64_t number) CURVEFS_REQUIRES(mu_);
   void Main();
@@ -64,12 +66,12 @@ class DirectoryAliases {
   mutable Mutex mu_;
   CondVar wake_, done_;
   std::map<InodeId, Known> known_ CURVEFS_GUARDED_BY(mu_);
-  std::map<Place, InodeId> directories_ CURVEFS_GUARDED_BY(mu_);
+  std::map<Dentry, InodeId> directories_ CURVEFS_GUARDED_BY(mu_);
   std::deque<Job> jobs_ CURVEFS_GUARDED_BY(mu_);
-  uint64_t asked_ CURVEFS_GUARDED_BY(mu_) = 0, finished_ CURVEFS_GUARDED_BY(mu_) = 0;
+  uint64_t submitted_ CURVEFS_GUARDED_BY(mu_) = 0, finished_ CURVEFS_GUARDED_BY(mu_) = 0;
   std::atomic<bool> overdue_{false};
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
-  std::thread thread_;  // started by the first job, under mu_
+  std::thread thread_;  // Started on first use, under `mu_`.
 };
 
 }  // namespace curvefs::fuse

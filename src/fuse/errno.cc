@@ -33,6 +33,7 @@ int ToErrno(Code code) {
     case Code::kAccessDenied:
       return EACCES;
     case Code::kReadOnly:
+    case Code::kNotOwner:
       return EROFS;
     case Code::kLoop:
       return EINVAL;
@@ -44,7 +45,7 @@ int ToErrno(Code code) {
       return ERANGE;
     case Code::kTooBig:
       return E2BIG;
-    // Never ENOSYS: that would switch the whole operation off for the rest of the mount.
+      // Not ENOSYS, which would disable the operation for the rest of the mount.
     case Code::kNotSupported:
       return EOPNOTSUPP;
     case Code::kStale:
@@ -80,7 +81,7 @@ int ToErrno(Code code) {
     case Code::kFenced:
       return EIO;
   }
-  return EIO;  // a number from the wire that this program does not know
+  return EIO;  // An unknown code from a peer.
 }
 
 int LockErrno(const Status& status) {

@@ -1,16 +1,16 @@
-// The one place where our codes become error numbers of the system.
+// Maps status codes to the error numbers that applications see.
 #pragma once
 
 #include "base/status.h"
 
 namespace curvefs::fuse {
 
-// The positive errno that tells `code` to an application; 0 for kOk.
+// Returns the positive errno for `code`, or 0 for kOk.
 int ToErrno(Code code);
-// The same for fcntl(2) and flock(2), where too many is ENOLCK.
+// Like ToErrno(), for fcntl(2) and flock(2), which report an exhausted lock table as ENOLCK.
 int LockErrno(const Status& status);
 
-// Whether the failure is ours, not the application's: worth a line in the log.
+// Returns whether `code` is a fault of the file system, not of the application, and should be logged.
 bool IsUnexpected(Code code);
 
 }  // namespace curvefs::fuse

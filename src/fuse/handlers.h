@@ -1,4 +1,4 @@
-// Handlers: one request in, calls to the Vfs, one reply out. Nothing else knows both FUSE and Vfs.
+// Handlers serves decoded FUSE requests: it calls the Vfs, keeps the kernel's caches coherent, and replies.
 #pragma once
 
 #include <set>
@@ -9,64 +9,63 @@
 #include "fuse/directory_aliases.h"
 #include "fuse/kernel_attributes.h"
 #include "fuse/lock_queue.h"
-#include "fuse/log.h"
-#include "fuse/lost_writes.h"
 #include "fuse/page_dropper.h"
 #include "fuse/reply.h"
 #include "fuse/request_buffer.h"
+#include "fuse/writeback_errors.h"
 #include "vfs/vfs.h"
 
 namespace curvefs::fuse {
 
 struct HandlerOptions {
-  // Opening a directory costs no request and the kernel keeps its listing. Right as long as all changes pass
-  // through this mount: the kernel drops a listing when it changes the directory itself.
+  // Lets the kernel open directories without a request and cache their listings. This is correct only if all
+  // changes go through this mount.
   bool cache_directories = true;
-  // close(2) reaches Vfs::Flush. Otherwise the kernel is told not to ask: it writes back the file's pages and
-  // reports their errors by itself.
+  // Forwards close(2) to Vfs::Flush(). Otherwise the kernel only writes back the file's pages and reports
+  // errors of that writeback.
   bool flush_on_close = false;
   // write(2) leaves dirty pages in the kernel. Otherwise only shared mappings do.
   bool writeback_cache = true;
-  // Other mounts change the file system too: the kernel keeps no page from one open to the next, relies on
-  // names no longer than `times`, and on attributes no longer than that or the mount's lease.
+  // Other mounts can modify the file system. The kernel then caches dentries and attributes only for `times`,
+  // or for as long as the mount holds a lease on them.
   bool shared = false;
   CacheTimes times;
-  InodeId root = kRootInode;  // what the kernel calls 1
+  InodeId root = kRootInode;  // The inode that the kernel knows as node 1.
 };
 
-// What a worker lends to the handlers.
+// Per-worker buffers.
 struct Workspace {
-  RequestBuffer inbox;
-  std::string scratch;  // listings are made here
+  RequestBuffer buffer;
+  std::string scratch;  // For directory listings.
 };
 
-// Thread-safe, each caller with a Workspace of its own. Blocks as the Vfs does.
+// Thread-safe, provided that each thread has its own Workspace. Calls block as long as the Vfs does.
 class Handlers {
  public:
-  // Tells the kernel at `fd` what it must not rely on any more.
-  Handlers(vfs::Vfs& vfs, int fd, HandlerOptions options, Log& log)
+  // Cache invalidations are sent to `fd`. `vfs` must outlive this object.
+  Handlers(vfs::Vfs& vfs, int fd, HandlerOptions options)
       : vfs_(vfs),
         options_(options),
-        log_(log),
         pages_(vfs),
-        locks_(vfs, pages_, closing_, gone_),
-        attributes_([this, fd](InodeId inode) { return InvalidateAttributes(fd, KernelsName(inode)); }) {}
+        locks_(vfs, pages_, closing_, unmounted_),
+        attributes_([this, fd](InodeId inode) { return InvalidateAttributes(fd, ToKernelInode(inode)); }) {}
 
-  // The kernel's root is 1, whatever inode is mounted there.
-  void NameRoot(Request* request) const;
-  InodeId KernelsName(InodeId inode) const { return inode == options_.root ? kRootInode : inode; }
-  // Serves a request that lies in workspace.inbox and replies to `fd`.
+  // The kernel calls the mounted directory node 1. These two functions translate from and to that numbering.
+  void TranslateRoot(Request* request) const;
+  InodeId ToKernelInode(InodeId inode) const { return inode == options_.root ? kRootInode : inode; }
+  // Serves a request that was decoded from `workspace.buffer`, and replies on `fd`.
   void Handle(const Request& request, Workspace& workspace, int fd);
 
   client::AttributeWatcher Watcher() {
-    return {.changed = [this](std::span<const InodeId> inodes) { attributes_.Changed(inodes); },
-            .places = [this](std::span<const InodeId> dirs) { return attributes_.PlacesRelied(dirs); }};
+    return {.changed = [this](std::span<const InodeId> inodes) { attributes_.Invalidate(inodes); },
+            .dentries_recalled =
+                [this](std::span<const InodeId> dirs) { return attributes_.RemainingDentryTtl(dirs); }};
   }
 
-  // The mount is gone: nobody waits any more for what is being served, so it need not wait for servers that
-  // are away. What files hold that nobody closed is not touched. Idempotent.
-  void MountIsGone() { gone_ = true; }
-  // After this nothing is answered any more. Idempotent.
+  // Makes running requests stop waiting for unreachable servers, because no process awaits their replies.
+  // Dirty data is not affected. Idempotent.
+  void NotifyUnmounted() { unmounted_ = true; }
+  // Stops the helper threads. Requests that are queued on them get no reply. Idempotent.
   void Stop() {
     pages_.Stop();
     locks_.Stop();
@@ -78,7 +77,7 @@ class Handlers {
     const Request& request;
     Workspace& workspace;
     Responder reply;
-    uint64_t begun = 0;  // of attributes_
+    uint64_t begun = 0;  // From KernelAttributes::Begin().
   };
 
   // handlers_names.cc
@@ -116,7 +115,7 @@ class Handlers {
   void On(Exchange& x, const Seek& op);
   void On(Exchange& x, const CopyFileRange& op);
   void On(Exchange& x, const StatFs& op);
-  void On(Exchange& x, const TellControl& op);
+  void On(Exchange& x, const ControlIoctl& op);
   void On(Exchange& x, const SyncFs& op);
   void On(Exchange& x, const Refused& op);
   void On(Exchange& x, const Init& op);
@@ -141,26 +140,25 @@ class Handlers {
   void ReplyAttributesAfterWriteback(const Exchange& x);
 
   void Fail(const Exchange& x, const Status& status);
-  void Done(const Exchange& x, const Status& status);
-  void Value(const Exchange& x, const Result<std::string>& value, uint32_t size);
-  void Give(const Exchange& x, Result<vfs::Entry> entry, std::string_view name);
-  CacheTimes TimesOf(const Exchange& x, const meta::Inode& inode, std::string_view name = {});
+  void ReplyStatus(const Exchange& x, const Status& status);
+  void ReplyXattrValue(const Exchange& x, const Result<std::string>& value, uint32_t size);
+  void ReplyEntry(const Exchange& x, Result<vfs::Entry> entry, std::string_view name);
+  CacheTimes CacheTimesFor(const Exchange& x, const meta::Inode& inode, std::string_view name = {});
   Result<vfs::Vfs::Created> CreateOrOpen(const Request& request, const Create& op);
-  void NotePlace(const Exchange& x, const meta::Inode& inode, std::string_view name);
+  void NoteDirectoryDentry(const Exchange& x, const meta::Inode& inode, std::string_view name);
 
   vfs::Vfs& vfs_;
   const HandlerOptions options_;
-  Log& log_;
   PageDropper pages_;
-  std::atomic<bool> gone_{false};
-  ClosingHandles closing_;  // empty unless shared
+  std::atomic<bool> unmounted_{false};
+  ClosingHandles closing_;  // Empty unless the file system is shared.
   LockQueue locks_;
-  DirectoryAliases aliases_;  // empty unless shared
-  LostWrites lost_;
+  DirectoryAliases aliases_;  // Empty unless the file system is shared.
+  WritebackErrors writeback_errors_;
   Mutex acl_changed_mu_;
   // Files whose mode an ACL may have changed while they were open for writing.
   std::set<InodeId> acl_changed_ CURVEFS_GUARDED_BY(acl_changed_mu_);
-  KernelAttributes attributes_;  // unused unless shared
+  KernelAttributes attributes_;  // Unused unless the file system is shared.
 };
 
 }  // namespace curvefs::fuse

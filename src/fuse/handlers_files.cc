@@ -1,4 +1,4 @@
-// Attributes, open files and the mount as a whole.
+// Handlers for attributes, open files, locks and the mount as a whole.
 #include <fcntl.h>
 #include <linux/falloc.h>
 
@@ -6,6 +6,7 @@
 #include <cerrno>
 
 #include "base/limits.h"
+#include "base/log.h"
 #include "client/request_context.h"
 #include "fuse/errno.h"
 #include "fuse/handlers.h"
@@ -14,11 +15,11 @@
 namespace curvefs::fuse {
 namespace {
 
-constexpr uint64_t kPlaceholderBytes = 512;  // one block of st_blocks
+constexpr uint64_t kPlaceholderBytes = 512;  // One unit of st_blocks.
 
 }  // namespace
 
-void Handlers::NameRoot(Request* request) const {
+void Handlers::TranslateRoot(Request* request) const {
   if (options_.root == kRootInode) return;
   auto name = [this](InodeId* inode) {
     if (*inode == kRootInode) *inode = options_.root;
@@ -34,8 +35,9 @@ void Handlers::NameRoot(Request* request) const {
 
 void Handlers::Handle(const Request& request, Workspace& workspace, int fd) {
   Exchange x{request, workspace, Responder(fd, request.unique), attributes_.Begin()};
-  const client::RequestContext caller(
-      request.caller.pid, &gone_, [this, unique = request.unique] { return locks_.WasInterrupted(unique); });
+  const client::RequestContext caller(request.caller.pid, &unmounted_, [this, unique = request.unique] {
+    return locks_.WasInterrupted(unique);
+  });
   std::visit([&](const auto& op) { On(x, op); }, request.operation);
 }
 
@@ -44,13 +46,19 @@ void Handlers::Fail(const Exchange& x, const Status& status) {
     x.reply.Error(EINTR);
     return;
   }
-  if (IsUnexpected(status.code()))
-    log_.Line("operation " + std::to_string(x.request.opcode) + " on inode " +
-              std::to_string(x.request.inode.value) + ": " + status.ToString());
-  x.reply.Error(ToErrno(status.code()));
+  const Code code = status.code();
+  // Lookups and probes fail too often to format a line for each, even at the debug level.
+  const bool routine = code == Code::kNotFound || code == Code::kExists || code == Code::kNoAttribute ||
+                       code == Code::kWouldBlock;
+  if (!routine) {
+    Log(IsUnexpected(code) || code == Code::kNoSpace ? LogLevel::kWarning : LogLevel::kDebug,
+        "file system operation failed",
+        {{"fuse_opcode", x.request.opcode}, {"inode", x.request.inode}, {"error", status}});
+  }
+  x.reply.Error(ToErrno(code));
 }
 
-void Handlers::Done(const Exchange& x, const Status& status) {
+void Handlers::ReplyStatus(const Exchange& x, const Status& status) {
   if (!status.ok()) return Fail(x, status);
   x.reply.Ok();
 }
@@ -84,8 +92,8 @@ void Handlers::ReplyAttributesAfterWriteback(const Exchange& x) {
 }
 
 void Handlers::On(Exchange& x, const GetAttr& op) {
-  if (op.by_handle && lost_.any() && vfs_.HasWriters(x.request.inode)) {
-    if (auto failure = lost_.Take(x.request.inode)) {
+  if (op.by_handle && writeback_errors_.any() && vfs_.HasWriters(x.request.inode)) {
+    if (auto failure = writeback_errors_.Consume(x.request.inode)) {
       x.reply.Error(ToErrno(*failure));
       return;
     }
@@ -104,17 +112,17 @@ void Handlers::On(Exchange& x, const GetAttr& op) {
     return ReplyAttributesAfterWriteback(x);
   if (hides_pages) inode->bytes = kPlaceholderBytes;
   const bool reader = options_.shared && op.by_handle;
-  const auto newer = reader ? vfs_.NewerContent(*inode) : std::nullopt;
+  const auto stale = reader ? vfs_.FindStalePages(*inode) : std::nullopt;
   constexpr CacheTimes kNever{.entry = {}, .attr = {}};
-  // Once it has dropped pages for us the kernel ignores this reply, and nothing else can lower its length.
-  // For that it drops them by itself. So it does for own appends, and knows better when: the last page,
-  // fetched again during the next one, would show zeros.
-  if (newer && newer->cut_from == 0 && !newer->only_appended)
-    return pages_.Renew(x.reply.fd(), *newer,
-                        [reply = x.reply, out = EncodeAttrOut(*inode, kNever)] { reply.Structs(out); });
-  const auto mtime = reader && !newer ? vfs_.TimeForReader(*inode) : std::nullopt;
+  // After an invalidation the kernel ignores the length in this reply, and only a reply can lower it. So for
+  // a truncated file, let the kernel drop the pages itself. The same goes for this mount's own appends: if we
+  // invalidated the last page, it could be read again during the next append and show zeros.
+  if (stale && stale->truncated_from == 0 && !stale->only_appended)
+    return pages_.DropStalePages(
+        x.reply.fd(), *stale, [reply = x.reply, out = EncodeAttrOut(*inode, kNever)] { reply.Structs(out); });
+  const auto mtime = reader && !stale ? vfs_.MtimeForReader(*inode) : std::nullopt;
   if (mtime) inode->mtime = *mtime;
-  CacheTimes times = mtime ? kNever : TimesOf(x, *inode);
+  CacheTimes times = mtime ? kNever : CacheTimesFor(x, *inode);
   // Only with the writeback cache does close(2) invalidate a cached placeholder.
   if (hides_pages && !options_.writeback_cache) times = kNever;
   x.reply.Structs(EncodeAttrOut(*inode, times));
@@ -123,7 +131,7 @@ void Handlers::On(Exchange& x, const GetAttr& op) {
 void Handlers::On(Exchange& x, const SetAttributes& op) {
   Result<meta::Inode> inode = vfs_.SetAttributes(x.request.caller, x.request.inode, op.change);
   if (!inode) return Fail(x, inode.error());
-  x.reply.Structs(EncodeAttrOut(*inode, TimesOf(x, *inode)));
+  x.reply.Structs(EncodeAttrOut(*inode, CacheTimesFor(x, *inode)));
 }
 
 void Handlers::On(Exchange& x, const SetXattr& op) {
@@ -131,12 +139,12 @@ void Handlers::On(Exchange& x, const SetXattr& op) {
     MutexLock lock(acl_changed_mu_);
     acl_changed_.insert(x.request.inode);
   }
-  Done(x, vfs_.SetXattr(x.request.caller, x.request.inode, op.name, op.value, op.create, op.replace,
-                        op.kill_sgid));
+  ReplyStatus(x, vfs_.SetXattr(x.request.caller, x.request.inode, op.name, op.value, op.create, op.replace,
+                               op.kill_sgid));
 }
 
-// Replies with `value`, or with its length if the caller has no buffer yet.
-void Handlers::Value(const Exchange& x, const Result<std::string>& value, uint32_t size) {
+// Replies with `value`, or with its length if `size` is 0.
+void Handlers::ReplyXattrValue(const Exchange& x, const Result<std::string>& value, uint32_t size) {
   if (!value) return Fail(x, value.error());
   if (size == 0) {
     x.reply.Structs(fuse_getxattr_out{.size = static_cast<uint32_t>(value->size())});
@@ -148,15 +156,15 @@ void Handlers::Value(const Exchange& x, const Result<std::string>& value, uint32
 }
 
 void Handlers::On(Exchange& x, const GetXattr& op) {
-  Value(x, vfs_.GetXattr(x.request.inode, op.name), op.size);
+  ReplyXattrValue(x, vfs_.GetXattr(x.request.inode, op.name), op.size);
 }
 
 void Handlers::On(Exchange& x, const ListXattr& op) {
-  Value(x, vfs_.ListXattr(x.request.caller, x.request.inode), op.size);
+  ReplyXattrValue(x, vfs_.ListXattr(x.request.caller, x.request.inode), op.size);
 }
 
 void Handlers::On(Exchange& x, const RemoveXattr& op) {
-  Done(x, vfs_.RemoveXattr(x.request.caller, x.request.inode, op.name));
+  ReplyStatus(x, vfs_.RemoveXattr(x.request.caller, x.request.inode, op.name));
 }
 
 // Open files.
@@ -180,52 +188,53 @@ void Handlers::On(Exchange& x, const Write& op) {
   vfs::Vfs::WriteFlags flags = op.flags;
   flags.caller = x.request.caller;
   flags.append = options_.shared && op.to_end;
-  bool changes_attributes = false, past_pages = false;
-  flags.past_pages = &past_pages;
+  bool changes_attributes = false, bypassed_pages = false;
+  flags.bypassed_pages = &bypassed_pages;
   flags.changes_attributes = &changes_attributes;
   Result<size_t> written =
-      vfs_.Write(x.request.inode, op.handle, op.offset, x.workspace.inbox.Take(op.data), flags);
+      vfs_.Write(x.request.inode, op.handle, op.offset, x.workspace.buffer.Retain(op.data), flags);
   if (!written) {
     if (flags.from_page_cache) {
-      lost_.Note(x.request.inode, written.error().code());
+      writeback_errors_.Record(x.request.inode, written.error().code());
       InvalidateAttributes(x.reply.fd(), x.request.inode);
     }
     return Fail(x, written.error());
   }
   if (changes_attributes || ThrottlesWriters()) InvalidateAttributes(x.reply.fd(), x.request.inode);
-  const auto answer = [reply = x.reply, n = static_cast<uint32_t>(std::min(*written, size))] {
+  const auto send_reply = [reply = x.reply, n = static_cast<uint32_t>(std::min(*written, size))] {
     reply.Structs(fuse_write_out{.size = n});
   };
-  if (past_pages) return pages_.Post(x.reply.fd(), x.request.inode, answer);
-  answer();
+  if (bypassed_pages) return pages_.Post(x.reply.fd(), x.request.inode, send_reply);
+  send_reply();
 }
 
 void Handlers::On(Exchange& x, const Release& op) {
   if (options_.shared) closing_.MarkClosing(x.request.inode, op.handle, ClosingHandles::kDuringRelease);
   if (vfs_.Release(x.request.inode, op.handle)) InvalidateAttributes(x.reply.fd(), x.request.inode);
   if (options_.shared) {
-    locks_.Wake();  // first, so that no waiter still names this handle's owner as its blocker
+    locks_.Wake();  // First, so that no waiter still names this handle's owner as its blocker.
     closing_.Remove(x.request.inode, op.handle);
   } else {
     MutexLock lock(acl_changed_mu_);
     if (!acl_changed_.empty() && !vfs_.HasWriters(x.request.inode)) acl_changed_.erase(x.request.inode);
   }
-  if (lost_.any() && !vfs_.HasWriters(x.request.inode)) (void)lost_.Take(x.request.inode);  // told at close
+  if (writeback_errors_.any() && !vfs_.HasWriters(x.request.inode))
+    (void)writeback_errors_.Consume(x.request.inode);  // close(2) reported it.
   x.reply.Ok();
 }
 
 void Handlers::On(Exchange& x, const Flush& op) {
   if (!options_.flush_on_close && !options_.shared) {
-    x.reply.Error(ENOSYS);  // the kernel never asks again
+    x.reply.Error(ENOSYS);  // The kernel then stops sending FLUSH.
     return;
   }
   const Status s = vfs_.Flush(x.request.inode, op.handle);
   if (options_.shared && vfs_.ReleaseLocks(x.request.inode, op.lock_owner)) locks_.Wake();
   if (options_.shared) closing_.MarkClosing(x.request.inode, op.handle, ClosingHandles::kAfterFlush);
-  Done(x, s);
+  ReplyStatus(x, s);
 }
 
-// Advisory locks. A mount that is the only one leaves them to the kernel.
+// Advisory locks. Unless the file system is shared, the kernel manages them.
 
 void Handlers::On(Exchange& x, const GetLock& op) {
   if (!options_.shared) {
@@ -265,7 +274,7 @@ void Handlers::On(Exchange& x, const SetLock& op) {
   }
   if (s.code() == Code::kWouldBlock && op.wait)
     return locks_.Post(x.request.unique, x.request.inode, op, x.reply);
-  // What is given back is so whatever `s` is.
+  // An unlock releases the lock even if it returns an error.
   if (op.lock.type == meta::LockType::kUnlock || (s.ok() && op.lock.type == meta::LockType::kRead))
     locks_.Wake();
   if (s.ok() && op.lock.type != meta::LockType::kUnlock) return locks_.Grant(x.request.inode, x.reply);
@@ -273,10 +282,10 @@ void Handlers::On(Exchange& x, const SetLock& op) {
 }
 
 void Handlers::On(Exchange& x, const Fsync& op) {
-  Done(x, vfs_.Fsync(x.request.inode, op.handle, op.data_only));
+  ReplyStatus(x, vfs_.Fsync(x.request.inode, op.handle, op.data_only));
 }
 
-void Handlers::On(Exchange& x, const TellControl& op) {
+void Handlers::On(Exchange& x, const ControlIoctl& op) {
   const Status s = vfs_.Control(x.request.inode, op.handle, op.part);
   if (!s.ok()) {
     x.reply.Error(s.code() == Code::kNotSupported ? ENOTTY : ToErrno(s.code()));
@@ -291,28 +300,29 @@ void Handlers::On(Exchange& x, const Fallocate& op) {
     case 0:
       break;
     case FALLOC_FL_KEEP_SIZE:
-      mode = client::kFallocKeepSize;
+      mode = vfs::kFallocKeepSize;
       break;
     case FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE:
-      mode = client::kFallocPunchHole | client::kFallocKeepSize;
+      mode = vfs::kFallocPunchHole | vfs::kFallocKeepSize;
       break;
     case FALLOC_FL_ZERO_RANGE:
-      mode = client::kFallocZeroRange;
+      mode = vfs::kFallocZeroRange;
       break;
     case FALLOC_FL_ZERO_RANGE | FALLOC_FL_KEEP_SIZE:
-      mode = client::kFallocZeroRange | client::kFallocKeepSize;
+      mode = vfs::kFallocZeroRange | vfs::kFallocKeepSize;
       break;
     default:
       x.reply.Error(EOPNOTSUPP);
       return;
   }
   const Status s = vfs_.Fallocate(x.request.caller, x.request.inode, mode, op.offset, op.len);
-  if (x.request.caller.uid != 0) InvalidateAttributes(x.reply.fd(), x.request.inode);  // set-id bits
-  Done(x, s);
+  if (x.request.caller.uid != 0)
+    InvalidateAttributes(x.reply.fd(), x.request.inode);  // The set-id bits may be gone.
+  ReplyStatus(x, s);
 }
 
 void Handlers::On(Exchange& x, const Seek& op) {
-  const auto answer = [this, inode = x.request.inode, op, reply = x.reply] {
+  const auto send_reply = [this, inode = x.request.inode, op, reply = x.reply] {
     const Result<uint64_t> offset = vfs_.Seek(inode, op.offset, op.data);
     if (offset) {
       reply.Structs(fuse_lseek_out{.offset = *offset});
@@ -320,19 +330,19 @@ void Handlers::On(Exchange& x, const Seek& op) {
       reply.Error(ToErrno(offset.error().code()));
     }
   };
-  // The kernel asks without first writing back what it holds dirty, so the answer would miss it.
-  if (vfs_.HasWriters(x.request.inode)) return pages_.Post(x.reply.fd(), x.request.inode, answer);
-  answer();
+  // The kernel does not write back dirty pages before LSEEK, so the result would miss them.
+  if (vfs_.HasWriters(x.request.inode)) return pages_.Post(x.reply.fd(), x.request.inode, send_reply);
+  send_reply();
 }
 
 void Handlers::On(Exchange& x, const CopyFileRange& op) {
-  // The narrow reply has 32 bits for the count; whole pages, so that the caller's next round stays aligned.
+  // The reply has a 32-bit count. Copy whole pages, so that the caller's next call stays aligned.
   uint64_t len = op.wide ? op.len : std::min<uint64_t>(op.len, 0xfffff000);
   Result<size_t> copied =
       vfs_.CopyFileRange(x.request.caller, x.request.inode, op.offset, op.to, op.to_offset, len);
   if (!copied) return Fail(x, copied.error());
-  if (x.request.caller.uid != 0) InvalidateAttributes(x.reply.fd(), op.to);  // set-id bits
-  if (vfs_.SyncsWrites(op.to_handle)) {  // the kernel sees to that only for write(2)
+  if (x.request.caller.uid != 0) InvalidateAttributes(x.reply.fd(), op.to);  // The set-id bits may be gone.
+  if (vfs_.SyncsWrites(op.to_handle)) {  // The kernel handles O_SYNC only for write(2).
     if (const Status s = vfs_.Fsync(op.to, op.to_handle, true); !s.ok()) return Fail(x, s);
   }
   if (op.wide)
@@ -350,7 +360,7 @@ void Handlers::On(Exchange& x, const StatFs&) {
 }
 
 void Handlers::On(Exchange& x, const SyncFs&) {
-  Done(x, vfs_.SyncFs());
+  ReplyStatus(x, vfs_.SyncFs());
 }
 
 void Handlers::On(Exchange& x, const Refused& op) {
@@ -358,11 +368,11 @@ void Handlers::On(Exchange& x, const Refused& op) {
 }
 
 void Handlers::On(Exchange& x, const Init&) {
-  x.reply.Error(EPROTO);
-}  // done once, before any worker starts
+  x.reply.Error(EPROTO);  // The handshake finished before the workers started.
+}
 
 void Handlers::On(Exchange& x, const Interrupt& op) {
-  if (options_.shared) return locks_.Interrupt(op.unique);  // is not answered itself
+  if (options_.shared) return locks_.Interrupt(op.unique);  // INTERRUPT itself gets no reply.
   // Without metaservers every wait has a timeout, and RequestContext detects killed processes. After this
   // reply the kernel sends no more interrupts.
   x.reply.Error(ENOSYS);

@@ -1,4 +1,4 @@
-// Names and directories.
+// Handlers for namespace operations and directories.
 #include <algorithm>
 #include <cerrno>
 
@@ -7,51 +7,52 @@
 
 namespace curvefs::fuse {
 
-// For how long the kernel may rely on the reply to `x`, which says this of what has that name in its
-// directory; or only this.
-CacheTimes Handlers::TimesOf(const Exchange& x, const meta::Inode& inode, std::string_view name) {
+// Returns how long the kernel may cache the reply to `x`. `name` is the inode's dentry in the request's
+// directory, or empty if the reply has attributes only.
+CacheTimes Handlers::CacheTimesFor(const Exchange& x, const meta::Inode& inode, std::string_view name) {
   CacheTimes times = options_.times;
   const bool hides_pages = MayHideDirtyPages(inode);
   if (hides_pages) times.attr = {};
   if (!options_.shared) return times;
   const Duration hold = vfs_.AttrTtl(inode);
   if (hides_pages) return times;
-  if (times.attr > Duration() && inode.is_file() && vfs_.NewerContent(inode)) times.attr = {};
-  const bool place = hold > Duration() && !name.empty() && inode.is_dir() &&
-                     attributes_.IsWalkedThrough(inode.id) &&
-                     vfs_.DentryLeaseHolds(x.request.inode, name, inode.id);
-  const Duration time = attributes_.Give(x.begun, inode.id, hold, place);
+  if (times.attr > Duration() && inode.is_file() && vfs_.FindStalePages(inode)) times.attr = {};
+  const bool with_dentry = hold > Duration() && !name.empty() && inode.is_dir() &&
+                           attributes_.WasTraversed(inode.id) &&
+                           vfs_.DentryLeaseHolds(x.request.inode, name, inode.id);
+  const Duration time = attributes_.GrantTtl(x.begun, inode.id, hold, with_dentry);
   times.attr = std::max<Duration>(times.attr, time);
-  if (place) times.entry = std::max<Duration>(times.entry, std::min(time, KernelAttributes::kDirectoryLease));
+  if (with_dentry)
+    times.entry = std::max<Duration>(times.entry, std::min(time, KernelAttributes::kDirectoryLease));
   return times;
 }
 
 // Replies with an entry, whose reference then belongs to the kernel.
-void Handlers::Give(const Exchange& x, Result<vfs::Entry> entry, std::string_view name) {
+void Handlers::ReplyEntry(const Exchange& x, Result<vfs::Entry> entry, std::string_view name) {
   if (!entry) return Fail(x, entry.error());
   AddPlaceholderBlock(&entry->inode);
-  if (!x.reply.Structs(EncodeEntry(*entry, TimesOf(x, entry->inode, name)))) vfs_.Forget(entry->inode.id, 1);
+  if (!x.reply.Structs(EncodeEntry(*entry, CacheTimesFor(x, entry->inode, name))))
+    vfs_.Forget(entry->inode.id, 1);
 }
 
-// Before the kernel is told that `inode` is in the directory of the request.
-void Handlers::NotePlace(const Exchange& x, const meta::Inode& inode, std::string_view name) {
+// Call before replying that `inode` is in the request's directory.
+void Handlers::NoteDirectoryDentry(const Exchange& x, const meta::Inode& inode, std::string_view name) {
   if (options_.shared && inode.is_dir() && name != "." && name != "..")
-    aliases_.Found(x.reply.fd(), inode.id, KernelsName(x.request.inode), name);
+    aliases_.NoteLookup(x.reply.fd(), inode.id, ToKernelInode(x.request.inode), name);
 }
 
 void Handlers::On(Exchange& x, const Lookup& op) {
-  attributes_.WalkThrough(x.request.inode);
+  attributes_.NoteTraversal(x.request.inode);
   aliases_.AwaitOverdue();
   Result<vfs::Entry> entry = vfs_.Lookup(x.request.caller, x.request.inode, op.name);
-  // A missing name is worth remembering, but "." (of an inode that a file handle from outside names) is not a
-  // name.
+  // Let the kernel cache a negative entry, except for ".", which is a lookup of an NFS file handle.
   if (!entry && entry.error().code() == Code::kNotFound && op.name != ".") {
-    const bool stays = !vfs_.NamesComeByThemselves(x.request.inode, op.name);
-    x.reply.Structs(EncodeNegativeEntry(stays ? options_.times : CacheTimes{.entry = {}, .attr = {}}));
+    const bool cacheable = !vfs_.MayAppearExternally(x.request.inode, op.name);
+    x.reply.Structs(EncodeNegativeEntry(cacheable ? options_.times : CacheTimes{.entry = {}, .attr = {}}));
     return;
   }
-  if (entry) NotePlace(x, entry->inode, op.name);
-  Give(x, std::move(entry), op.name);
+  if (entry) NoteDirectoryDentry(x, entry->inode, op.name);
+  ReplyEntry(x, std::move(entry), op.name);
 }
 
 void Handlers::On(Exchange& x, const Forget& op) {
@@ -67,38 +68,38 @@ void Handlers::On(Exchange&, const BatchForget& op) {
 }
 
 void Handlers::On(Exchange& x, const Symlink& op) {
-  Give(x, vfs_.Symlink(x.request.caller, x.request.inode, op.name, op.target), op.name);
+  ReplyEntry(x, vfs_.Symlink(x.request.caller, x.request.inode, op.name, op.target), op.name);
 }
 
 void Handlers::On(Exchange& x, const MkNod& op) {
-  Give(x, vfs_.MkNod(x.request.caller, x.request.inode, op.name, op.mode, op.rdev), op.name);
+  ReplyEntry(x, vfs_.MkNod(x.request.caller, x.request.inode, op.name, op.mode, op.rdev), op.name);
 }
 
 void Handlers::On(Exchange& x, const MkDir& op) {
   Result<vfs::Entry> made = vfs_.MkDir(x.request.caller, x.request.inode, op.name, op.mode);
-  if (made) NotePlace(x, made->inode, op.name);
-  Give(x, std::move(made), op.name);
+  if (made) NoteDirectoryDentry(x, made->inode, op.name);
+  ReplyEntry(x, std::move(made), op.name);
 }
 
 void Handlers::On(Exchange& x, const Unlink& op) {
-  Done(x, vfs_.Unlink(x.request.caller, x.request.inode, op.name));
+  ReplyStatus(x, vfs_.Unlink(x.request.caller, x.request.inode, op.name));
 }
 
 void Handlers::On(Exchange& x, const RmDir& op) {
-  Done(x, vfs_.RmDir(x.request.caller, x.request.inode, op.name));
+  ReplyStatus(x, vfs_.RmDir(x.request.caller, x.request.inode, op.name));
 }
 
 void Handlers::On(Exchange& x, const Rename& op) {
   const Status done =
       vfs_.Rename(x.request.caller, x.request.inode, op.name, op.new_parent, op.new_name, op.mode);
   if (done.ok() && options_.shared)
-    aliases_.Renamed(KernelsName(x.request.inode), op.name, KernelsName(op.new_parent), op.new_name,
-                     op.mode == vfs::RenameMode::kExchange);
-  Done(x, done);
+    aliases_.NoteRename(ToKernelInode(x.request.inode), op.name, ToKernelInode(op.new_parent), op.new_name,
+                        op.mode == vfs::RenameMode::kExchange);
+  ReplyStatus(x, done);
 }
 
 void Handlers::On(Exchange& x, const Link& op) {
-  Give(x, vfs_.Link(x.request.caller, op.inode, x.request.inode, op.name), op.name);
+  ReplyEntry(x, vfs_.Link(x.request.caller, op.inode, x.request.inode, op.name), op.name);
 }
 
 void Handlers::On(Exchange& x, const ReadLink&) {
@@ -107,9 +108,9 @@ void Handlers::On(Exchange& x, const ReadLink&) {
   x.reply.Bytes(*target);
 }
 
-// Another mount has made the name since the kernel looked. The kernel takes ESTALE as: look again, and open
-// what is there by the rules for opening; but only once, and the name may come and go. An answer with the
-// file passes by its permissions, so it is for its owner alone.
+// Handles a file that another mount created after the kernel's lookup. ESTALE makes the kernel look the name
+// up again and open it normally, but it retries only once, and the name may come and go repeatedly. Replying
+// with the existing file bypasses the kernel's permission check, so that is done only for the file's owner.
 Result<vfs::Vfs::Created> Handlers::CreateOrOpen(const Request& request, const Create& op) {
   constexpr int kAttempts = 100;
   for (int i = 0; i < kAttempts; ++i) {
@@ -118,16 +119,18 @@ Result<vfs::Vfs::Created> Handlers::CreateOrOpen(const Request& request, const C
     auto entry = vfs_.Lookup(request.caller, request.inode, op.name);
     if (!entry && entry.error().code() == Code::kNotFound) continue;
     if (!entry) break;
-    const meta::Inode there = entry->inode;
-    // Nor does the kernel ask whether it is a program that runs.
-    const bool plain = there.is_file() && there.uid == request.caller.uid && (there.mode & 06600) == 0600 &&
-                       (there.length == 0 || (there.mode & 0111) == 0);
-    const auto opened = plain ? vfs_.Open(request.caller, there.id, op.flags) : curvefs::Fail(Code::kStale);
+    const meta::Inode existing = entry->inode;
+    // It also bypasses the ETXTBSY check, so exclude executables.
+    const bool plain = existing.is_file() && existing.uid == request.caller.uid &&
+                       (existing.mode & 06600) == 0600 &&
+                       (existing.length == 0 || (existing.mode & 0111) == 0);
+    const auto opened =
+        plain ? vfs_.Open(request.caller, existing.id, op.flags) : curvefs::Fail(Code::kStale);
     if (opened) {
-      entry->inode = vfs_.GetAttr(there.id).value_or(there);
+      entry->inode = vfs_.GetAttr(existing.id).value_or(existing);
       return vfs::Vfs::Created{*std::move(entry), *opened};
     }
-    vfs_.Forget(there.id, 1);
+    vfs_.Forget(existing.id, 1);
     if (opened.error().code() != Code::kNotFound) return curvefs::Fail(opened.error());
   }
   return curvefs::Fail(Code::kStale);
@@ -139,7 +142,7 @@ void Handlers::On(Exchange& x, const Create& op) {
       op.unnamed ? vfs_.TmpFile(caller, x.request.inode, op.mode, op.flags) : CreateOrOpen(x.request, op);
   if (!created) return Fail(x, created.error());
   AddPlaceholderBlock(&created->entry.inode);
-  CacheTimes times = TimesOf(x, created->entry.inode);
+  CacheTimes times = CacheTimesFor(x, created->entry.inode);
   if (ThrottlesWriters()) times.attr = {};
   if (x.reply.Structs(EncodeEntry(created->entry, times), EncodeOpen(created->opened))) return;
   InodeId inode = created->entry.inode.id;
@@ -148,7 +151,7 @@ void Handlers::On(Exchange& x, const Create& op) {
 }
 
 void Handlers::On(Exchange& x, const OpenDir&) {
-  // The kernel takes this as: never ask again, all directories may be opened, their listings cached.
+  // After ENOSYS, the kernel opens all directories without a request and caches their listings.
   if (options_.cache_directories) {
     x.reply.Error(ENOSYS);
     return;
@@ -164,13 +167,13 @@ void Handlers::On(Exchange& x, const ReadDir& op) {
   Status status = vfs_.ReadDir(
       x.request.inode, op.cookie, op.plus,
       [&](const vfs::DirEntry& entry) {
-        if (!writer.Add(entry, entry.entry == nullptr ? CacheTimes() : TimesOf(x, entry.entry->inode)))
+        if (!writer.Add(entry, entry.entry == nullptr ? CacheTimes() : CacheTimesFor(x, entry.entry->inode)))
           return false;
-        if (entry.entry != nullptr) NotePlace(x, entry.entry->inode, entry.name);
+        if (entry.entry != nullptr) NoteDirectoryDentry(x, entry.entry->inode, entry.name);
         return true;
       },
       !op.no_atime);
-  // What was listed before a failure is delivered; the next request meets the failure again.
+  // Deliver the entries that were listed before a failure. The next request reports the failure.
   if (!status.ok() && x.workspace.scratch.empty()) return Fail(x, status);
   if (!x.reply.Bytes(x.workspace.scratch) && op.plus)
     ForEachReference(x.workspace.scratch, [&](InodeId inode) { vfs_.Forget(inode, 1); });
@@ -182,7 +185,7 @@ void Handlers::On(Exchange& x, const ReleaseDir& op) {
 }
 
 void Handlers::On(Exchange& x, const FsyncDir& op) {
-  Done(x, vfs_.FsyncDir(x.request.inode, op.handle));
+  ReplyStatus(x, vfs_.FsyncDir(x.request.inode, op.handle));
 }
 
 }  // namespace curvefs::fuse

@@ -2,21 +2,21 @@
 
 #include <algorithm>
 
+#include "base/format.h"
+
 namespace curvefs::fuse {
 namespace {
 
-constexpr uint32_t kOldestMinor = 28;  // Linux 4.20: MAX_PAGES
-constexpr uint32_t kPage = 4096;
+constexpr uint32_t kOldestMinor = 28;  // Linux 4.20 added FUSE_MAX_PAGES.
 
 constexpr uint16_t kCongestion = 48;
 
-// Not among these, though offered:
-//  - POSIX_LOCKS, FLOCK_LOCKS: where this mount is the only one the kernel's own locks (fcntl, OFD and flock)
-//    are complete; without the flags it keeps them to itself.
-//  - AUTO_INVAL_DATA: pages are dropped when we say so, not when a time stamp looks new.
-//  - HANDLE_KILLPRIV: the older form of _V2, which does not tell who may keep set-id bits.
-//  - SPLICE_*: one copy of data that is in cache already costs less than two more system calls.
-//  - NO_OPEN_SUPPORT: we count the open handles of a file.
+// These flags are deliberately not enabled by default:
+//  - POSIX_LOCKS, FLOCK_LOCKS: with a single mount, the kernel's own locks are sufficient.
+//  - AUTO_INVAL_DATA: pages are invalidated explicitly, not whenever the mtime changes.
+//  - HANDLE_KILLPRIV: unlike _V2, it does not report whether the caller may preserve set-id bits.
+//  - SPLICE_*: copying cached data once costs less than two more system calls.
+//  - NO_OPEN_SUPPORT: the Vfs counts the open handles of each file.
 constexpr uint64_t kWanted = FUSE_ASYNC_READ | FUSE_ATOMIC_O_TRUNC | FUSE_EXPORT_SUPPORT | FUSE_BIG_WRITES |
                              FUSE_DONT_MASK | FUSE_DO_READDIRPLUS | FUSE_READDIRPLUS_AUTO | FUSE_ASYNC_DIO |
                              FUSE_PARALLEL_DIROPS | FUSE_POSIX_ACL | FUSE_MAX_PAGES | FUSE_CACHE_SYMLINKS |
@@ -25,15 +25,17 @@ constexpr uint64_t kWanted = FUSE_ASYNC_READ | FUSE_ATOMIC_O_TRUNC | FUSE_EXPORT
 
 }  // namespace
 
-Result<Agreement> Negotiate(const Init& offer, const InitPolicy& policy) {
+Result<Negotiated> Negotiate(const Init& offer, const InitPolicy& policy) {
   if (offer.major < FUSE_KERNEL_VERSION || (offer.major == FUSE_KERNEL_VERSION && offer.minor < kOldestMinor))
-    return Fail(Code::kUnsupportedVersion, "the kernel speaks FUSE " + std::to_string(offer.major) + "." +
-                                               std::to_string(offer.minor) + ", needed is 7.28 (Linux 4.20)");
-  Agreement agreed;
+    return Fail(Code::kUnsupportedVersion,
+                fmt::format("the kernel's FUSE protocol version {}.{} is too old; CurveFS needs 7.28 "
+                            "(Linux 4.20) or later",
+                            offer.major, offer.minor));
+  Negotiated agreed;
   fuse_init_out& reply = agreed.reply;
   reply.major = FUSE_KERNEL_VERSION;
   reply.minor = std::min<uint32_t>(offer.minor, FUSE_KERNEL_MINOR_VERSION);
-  // A kernel of another major version asks again with ours, and ignores the rest.
+  // A kernel with a newer major version ignores the rest of the reply, and repeats INIT with our version.
   if (offer.major > FUSE_KERNEL_VERSION) {
     reply.minor = FUSE_KERNEL_MINOR_VERSION;
     return agreed;
@@ -41,9 +43,9 @@ Result<Agreement> Negotiate(const Init& offer, const InitPolicy& policy) {
 
   uint64_t wanted = kWanted;
   if (policy.writeback_cache) wanted |= FUSE_WRITEBACK_CACHE;
-  // Pages go when a file's times or length are not those of before, which only others can have changed.
+  // Let the kernel drop pages when it sees that another mount has changed the mtime or the length.
   if (policy.shared) wanted = (wanted & ~uint64_t{FUSE_EXPLICIT_INVAL_DATA}) | FUSE_AUTO_INVAL_DATA;
-  // Locks of one mount mean something to the others.
+  // Locks must be visible to other mounts.
   if (policy.shared) wanted |= FUSE_POSIX_LOCKS | FUSE_FLOCK_LOCKS;
   if (policy.cache_directories) wanted |= FUSE_NO_OPENDIR_SUPPORT;
   agreed.flags = offer.flags & wanted;
@@ -51,11 +53,11 @@ Result<Agreement> Negotiate(const Init& offer, const InitPolicy& policy) {
 
   reply.flags = static_cast<uint32_t>(agreed.flags);
   reply.flags2 = static_cast<uint32_t>(agreed.flags >> 32);
-  reply.max_readahead = offer.max_readahead;  // may only be lowered here; raised by RaiseReadAhead
+  reply.max_readahead = offer.max_readahead;  // INIT can only lower it; see Channel::RaiseReadAhead().
   reply.max_background = kMaxBackground;
   reply.congestion_threshold = kCongestion;
   reply.max_write = std::min(policy.max_write, kMaxTransfer);
-  reply.max_pages = static_cast<uint16_t>((reply.max_write + kPage - 1) / kPage);
+  reply.max_pages = static_cast<uint16_t>((reply.max_write + kPageSize - 1) / kPageSize);
   reply.time_gran = 1;
   return agreed;
 }

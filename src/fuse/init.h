@@ -1,4 +1,4 @@
-// INIT: what this mount and the kernel agree on.
+// Negotiates the protocol version and features in the INIT request.
 #pragma once
 
 #include "base/status.h"
@@ -7,25 +7,25 @@
 
 namespace curvefs::fuse {
 
-// Requests that the kernel may have under way without a process waiting for each: read-ahead and write-back.
-// Its default of 12 keeps eight workers from being busy.
+// The limit on background requests (read-ahead and writeback) in flight. The kernel's default of 12 cannot
+// keep eight workers busy.
 inline constexpr uint16_t kMaxBackground = 64;
 
 struct InitPolicy {
-  bool writeback_cache = true;        // the kernel keeps written pages and writes them back later
-  bool cache_directories = true;      // see HandlerOptions
-  bool shared = false;                // see HandlerOptions
-  uint32_t max_write = kMaxTransfer;  // at most kMaxTransfer
+  bool writeback_cache = true;        // The kernel caches written pages and writes them back later.
+  bool cache_directories = true;      // See HandlerOptions.
+  bool shared = false;                // See HandlerOptions.
+  uint32_t max_write = kMaxTransfer;  // In bytes; at most kMaxTransfer.
 };
 
-struct Agreement {
+struct Negotiated {
   fuse_init_out reply{};
-  uint64_t flags = 0;  // in force
+  uint64_t flags = 0;  // The FUSE_* flags that are enabled.
   Dialect dialect;
 };
 
-// Picks from what the kernel offers what we want; never anything it does not offer. kUnsupportedVersion for
-// kernels before 4.20 (7.28).
-Result<Agreement> Negotiate(const Init& offer, const InitPolicy& policy);
+// Enables the wanted features that the kernel offers. Returns kUnsupportedVersion for protocols before 7.28
+// (Linux 4.20).
+Result<Negotiated> Negotiate(const Init& offer, const InitPolicy& policy);
 
 }  // namespace curvefs::fuse

@@ -6,71 +6,73 @@
 namespace curvefs::fuse {
 namespace {
 
-// The kernel counts from when whoever asked goes on with the reply, which takes a while on a busy machine,
-// and in jiffies, of up to 10 ms, rounded up twice.
-constexpr Duration kLate = std::chrono::milliseconds(150);
-constexpr Duration kLongest = std::chrono::milliseconds(500);  // each look-up begins it anew
-// An inode that the kernel does not have may be in a reply that it has been sent, and is not done with.
-constexpr int kLooks = 20;
-constexpr Duration kLook = std::chrono::microseconds(50);
+// The kernel starts a timeout only when the requesting process resumes, which can be late on a busy machine.
+// It also rounds up twice to jiffies, which are up to 10 ms long.
+constexpr Duration kSafetyMargin = std::chrono::milliseconds(150);
+constexpr Duration kMaxTtl = std::chrono::milliseconds(500);  // Each lookup renews the timeout.
+// The kernel may not have an inode yet because it is still processing the reply that contains it.
+constexpr int kInvalidateRetries = 20;
+constexpr Duration kInvalidateRetryDelay = std::chrono::microseconds(50);
 
 }  // namespace
 
-Duration KernelAttributes::Give(uint64_t begun, InodeId inode, Duration hold, bool place) {
-  const Duration time = std::min(hold, kLongest) - kLate;
+Duration KernelAttributes::GrantTtl(uint64_t begun, InodeId inode, Duration hold, bool with_dentry) {
+  const Duration time = std::min(hold, kMaxTtl) - kSafetyMargin;
   if (time <= Duration()) return Duration();
   const SteadyTime now = clock_.Steady();
   MutexLock lock(mu_);
   if (all_ > begun || slots_[SlotOf(inode)] > begun) return Duration();
-  if (given_.size() + places_.size() >= tidy_at_) {
-    for (auto* times : {&given_, &places_})
+  if (attr_expiry_.size() + dentry_expiry_.size() >= prune_at_) {
+    for (auto* times : {&attr_expiry_, &dentry_expiry_})
       std::erase_if(*times, [&](const auto& given) { return given.second < now; });
-    tidy_at_ = std::max<size_t>(1024, 2 * (given_.size() + places_.size()));
+    prune_at_ = std::max<size_t>(1024, 2 * (attr_expiry_.size() + dentry_expiry_.size()));
   }
-  SteadyTime& until = given_[inode];
-  until = std::max(until, now + time + kLate);
-  if (place) places_[inode] = std::max(places_[inode], now + std::min(time, kDirectoryLease) + kLate);
+  SteadyTime& until = attr_expiry_[inode];
+  until = std::max(until, now + time + kSafetyMargin);
+  if (with_dentry)
+    dentry_expiry_[inode] =
+        std::max(dentry_expiry_[inode], now + std::min(time, kDirectoryLease) + kSafetyMargin);
   return time;
 }
 
-Duration KernelAttributes::PlacesRelied(std::span<const InodeId> dirs) {
+Duration KernelAttributes::RemainingDentryTtl(std::span<const InodeId> dirs) {
   SteadyTime last{};
   MutexLock lock(mu_);
   for (const InodeId dir : dirs) {
-    if (auto it = places_.find(dir); it != places_.end()) last = std::max(last, it->second);
+    if (auto it = dentry_expiry_.find(dir); it != dentry_expiry_.end()) last = std::max(last, it->second);
   }
   if (dirs.empty()) {
-    for (const auto& [dir, until] : places_) last = std::max(last, until);
+    for (const auto& [dir, until] : dentry_expiry_) last = std::max(last, until);
   }
   return std::max(last - clock_.Steady(), Duration());
 }
 
-void KernelAttributes::Changed(std::span<const InodeId> inodes) {
-  std::vector<InodeId> relied_on;
+void KernelAttributes::Invalidate(std::span<const InodeId> inodes) {
+  std::vector<InodeId> cached;
   const SteadyTime now = clock_.Steady();
   {
     MutexLock lock(mu_);
     const uint64_t sequence = sequence_.load(std::memory_order_relaxed) + 1;
     if (inodes.empty()) {
       all_ = sequence;
-      for (const auto& [inode, until] : given_) {
-        if (until >= now) relied_on.push_back(inode);
+      for (const auto& [inode, until] : attr_expiry_) {
+        if (until >= now) cached.push_back(inode);
       }
-      given_.clear();
+      attr_expiry_.clear();
     }
     for (const InodeId inode : inodes) {
       slots_[SlotOf(inode)] = sequence;
-      auto given = given_.find(inode);
-      if (given == given_.end()) continue;
-      if (given->second >= now) relied_on.push_back(inode);
-      given_.erase(given);
+      auto given = attr_expiry_.find(inode);
+      if (given == attr_expiry_.end()) continue;
+      if (given->second >= now) cached.push_back(inode);
+      attr_expiry_.erase(given);
     }
     sequence_.store(sequence, std::memory_order_release);
   }
-  std::erase_if(relied_on, forget_);
-  for (int look = 0; look < kLooks && !relied_on.empty(); ++look) {
-    std::this_thread::sleep_for(kLook);
-    std::erase_if(relied_on, forget_);
+  std::erase_if(cached, invalidate_);
+  for (int retry = 0; retry < kInvalidateRetries && !cached.empty(); ++retry) {
+    std::this_thread::sleep_for(kInvalidateRetryDelay);
+    std::erase_if(cached, invalidate_);
   }
 }
 

@@ -1,9 +1,9 @@
-// KernelAttributes: on which attributes of a shared file system the kernel relies, and for how long, and on
-// where directories are (docs/adr/0019-attributes-in-the-kernel.md).
+// KernelAttributes tracks which attributes and directory dentries of a shared file system the kernel has
+// cached, and until when (see ADRs 0019 and 0023).
 //
-// A reply says how long its attributes hold: as long as the mount's lease on them. When somebody changes them
-// before that, the kernel is told to forget them before the change can be known anywhere; a reply that is on
-// its way then does not count, to the kernel neither.
+// A reply lets the kernel cache attributes for as long as the mount's read lease lasts. If the lease is
+// recalled earlier, the attributes are invalidated before the change becomes visible anywhere. The kernel
+// does not cache a reply that was in flight at that time.
 #pragma once
 
 #include <array>
@@ -23,47 +23,51 @@ namespace curvefs::fuse {
 // Thread-safe.
 class KernelAttributes {
  public:
-  // Who moves a directory waits for it; what is looked up again and again costs little more than without end.
+  // The longest time that the kernel caches a directory's dentry. Moving the directory has to wait this long,
+  // while refreshing a hot dentry at this rate costs almost nothing.
   static constexpr Duration kDirectoryLease = std::chrono::milliseconds(100);
 
-  // Tells the kernel. False: it does not have the inode. Does not block.
-  using Forget = std::function<bool(InodeId)>;
+  // Invalidates the attributes in the kernel. Returns false if the kernel does not have the inode. Must not
+  // block.
+  using Invalidator = std::function<bool(InodeId)>;
 
-  explicit KernelAttributes(Forget forget, const Clock& clock = Clock::System())
-      : forget_(std::move(forget)), clock_(clock) {}
+  explicit KernelAttributes(Invalidator invalidate, const Clock& clock = Clock::System())
+      : invalidate_(std::move(invalidate)), clock_(clock) {}
 
-  // Of a request, before anything that its reply says is looked up.
+  // Call at the start of a request, before reading anything for its reply.
   uint64_t Begin() const { return sequence_.load(std::memory_order_acquire); }
-  // For how long the kernel may rely on the inode's attributes by the reply to that request; `hold` is as of
-  // Vfs::AttrTtl, asked after the attributes themselves.
-  // `place`: it is a directory, and also stays where the reply says, for so long but kDirectoryLease at most.
-  Duration Give(uint64_t begun, InodeId inode, Duration hold, bool place = false);
+  // Returns how long the kernel may cache the inode's attributes. `begun` is the request's result of Begin(),
+  // and `hold` is the result of Vfs::AttrTtl(). With `with_dentry`, the kernel also caches the directory's
+  // dentry, for the same time but at most kDirectoryLease.
+  Duration GrantTtl(uint64_t begun, InodeId inode, Duration hold, bool with_dentry = false);
 
-  // A name is looked up in it. Only then is its place worth that others wait: not that of one that is a lock.
-  void WalkThrough(InodeId dir) { walked_[SlotOf(dir)].store(dir.value, std::memory_order_relaxed); }
-  bool IsWalkedThrough(InodeId dir) const {
-    return walked_[SlotOf(dir)].load(std::memory_order_relaxed) == dir.value;
+  // Records a lookup inside `dir`. Only such directories get a cached dentry. Others, such as a directory
+  // used as a lock, must be removable without delay.
+  void NoteTraversal(InodeId dir) { traversed_[SlotOf(dir)].store(dir.value, std::memory_order_relaxed); }
+  bool WasTraversed(InodeId dir) const {
+    return traversed_[SlotOf(dir)].load(std::memory_order_relaxed) == dir.value;
   }
 
-  // These are changing; none: all.
-  void Changed(std::span<const InodeId> inodes);
-  // For how long the kernel may yet find one of those directories where it was; it cannot be told. None: any.
-  // Asked after Changed.
-  Duration PlacesRelied(std::span<const InodeId> dirs);
+  // Invalidates the cached attributes of `inodes`, or of all inodes if it is empty.
+  void Invalidate(std::span<const InodeId> inodes);
+  // Returns how long the kernel may still use a cached dentry of one of `dirs`, or of any directory if it is
+  // empty. Dentries cannot be invalidated safely, so the mutation must wait. Call after Invalidate().
+  Duration RemainingDentryTtl(std::span<const InodeId> dirs);
 
  private:
   static size_t SlotOf(InodeId inode) { return inode.value * 0x9E3779B97F4A7C15U >> 53; }
 
-  const Forget forget_;
+  const Invalidator invalidate_;
   const Clock& clock_;
-  std::atomic<uint64_t> sequence_{1};                 // of changes; written under mu_
-  std::array<std::atomic<uint64_t>, 2048> walked_{};  // the last of each slot
+  std::atomic<uint64_t> sequence_{1};                    // Counts invalidations. Written under `mu_`.
+  std::array<std::atomic<uint64_t>, 2048> traversed_{};  // The last traversed directory of each hash slot.
   Mutex mu_;
-  uint64_t all_ CURVEFS_GUARDED_BY(mu_) = 0;                    // when all changed last
-  std::array<uint64_t, 2048> slots_ CURVEFS_GUARDED_BY(mu_){};  // when one of these did
-  std::unordered_map<InodeId, SteadyTime> given_ CURVEFS_GUARDED_BY(mu_);
-  std::unordered_map<InodeId, SteadyTime> places_ CURVEFS_GUARDED_BY(mu_);
-  size_t tidy_at_ CURVEFS_GUARDED_BY(mu_) = 1024;  // so many in both
+  // The value of `sequence_` at the last invalidation of all inodes, and of an inode in each hash slot.
+  uint64_t all_ CURVEFS_GUARDED_BY(mu_) = 0;
+  std::array<uint64_t, 2048> slots_ CURVEFS_GUARDED_BY(mu_){};
+  std::unordered_map<InodeId, SteadyTime> attr_expiry_ CURVEFS_GUARDED_BY(mu_);
+  std::unordered_map<InodeId, SteadyTime> dentry_expiry_ CURVEFS_GUARDED_BY(mu_);
+  size_t prune_at_ CURVEFS_GUARDED_BY(mu_) = 1024;  // Expired entries are removed at this combined size.
 };
 
 }  // namespace curvefs::fuse

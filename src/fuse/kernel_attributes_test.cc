@@ -13,62 +13,62 @@ using std::chrono::milliseconds;
 
 class KernelAttributesTest : public testing::Test {
  protected:
-  Duration Give(uint64_t begun, int inode, Duration hold = milliseconds(400)) {
-    return attributes_.Give(begun, InodeId(static_cast<uint64_t>(inode)), hold);
+  Duration GrantTtl(uint64_t begun, int inode, Duration hold = milliseconds(400)) {
+    return attributes_.GrantTtl(begun, InodeId(static_cast<uint64_t>(inode)), hold);
   }
-  void Changed(std::vector<InodeId> inodes) { attributes_.Changed(inodes); }
+  void Invalidate(std::vector<InodeId> inodes) { attributes_.Invalidate(inodes); }
 
   ManualLoop clock_;
-  std::vector<uint64_t> told_;
-  std::set<uint64_t> unknown_;  // to the kernel, when it is told for the first time
+  std::vector<uint64_t> invalidated_;
+  std::set<uint64_t> unknown_;  // The first invalidation does not find these inodes in the kernel.
   KernelAttributes attributes_{[this](InodeId inode) {
-                                 told_.push_back(inode.value);
+                                 invalidated_.push_back(inode.value);
                                  return unknown_.erase(inode.value) == 0;
                                },
                                clock_};
 };
 
-TEST_F(KernelAttributesTest, TheKernelIsToldOfWhatItReliesOnOnly) {
-  EXPECT_EQ(Give(attributes_.Begin(), 1), milliseconds(250));  // a little less: it rounds up
-  EXPECT_EQ(Give(attributes_.Begin(), 2, Duration()), Duration());
-  EXPECT_EQ(Give(attributes_.Begin(), 3, std::chrono::hours(1)), milliseconds(350));
-  Changed({InodeId(1), InodeId(2), InodeId(9)});
-  EXPECT_EQ(told_, std::vector<uint64_t>{1});
-  Changed({InodeId(1)});
-  EXPECT_EQ(told_, std::vector<uint64_t>{1});  // it has forgotten
+TEST_F(KernelAttributesTest, InvalidatesOnlyCachedAttributes) {
+  EXPECT_EQ(GrantTtl(attributes_.Begin(), 1), milliseconds(250));  // The lease minus the safety margin.
+  EXPECT_EQ(GrantTtl(attributes_.Begin(), 2, Duration()), Duration());
+  EXPECT_EQ(GrantTtl(attributes_.Begin(), 3, std::chrono::hours(1)), milliseconds(350));
+  Invalidate({InodeId(1), InodeId(2), InodeId(9)});
+  EXPECT_EQ(invalidated_, std::vector<uint64_t>{1});
+  Invalidate({InodeId(1)});
+  EXPECT_EQ(invalidated_, std::vector<uint64_t>{1});  // Already invalidated.
   clock_.Advance(milliseconds(501));
-  Changed({InodeId(3)});
-  EXPECT_EQ(told_, std::vector<uint64_t>{1});  // its time was over
+  Invalidate({InodeId(3)});
+  EXPECT_EQ(invalidated_, std::vector<uint64_t>{1});  // Already expired.
 }
 
-// What a reply says may have been looked up before the change, though it is sent after it.
-TEST_F(KernelAttributesTest, AnAnswerFromBeforeAChangeGivesNothing) {
+// A reply that is sent after an invalidation may contain attributes that were read before it.
+TEST_F(KernelAttributesTest, RequestFromBeforeInvalidationIsNotCached) {
   const uint64_t begun = attributes_.Begin();
-  Changed({InodeId(1)});
-  EXPECT_EQ(Give(begun, 1), Duration());
-  EXPECT_GT(Give(attributes_.Begin(), 1), Duration());
-  EXPECT_GT(Give(begun, 2), Duration());
-  Changed({});
-  EXPECT_EQ(Give(begun, 3), Duration());
-  EXPECT_EQ(std::set<uint64_t>(told_.begin(), told_.end()), (std::set<uint64_t>{1, 2}));
+  Invalidate({InodeId(1)});
+  EXPECT_EQ(GrantTtl(begun, 1), Duration());
+  EXPECT_GT(GrantTtl(attributes_.Begin(), 1), Duration());
+  EXPECT_GT(GrantTtl(begun, 2), Duration());
+  Invalidate({});
+  EXPECT_EQ(GrantTtl(begun, 3), Duration());
+  EXPECT_EQ(std::set<uint64_t>(invalidated_.begin(), invalidated_.end()), (std::set<uint64_t>{1, 2}));
 }
 
-// The reply with a new inode has been sent, and the kernel has not made the inode yet.
-TEST_F(KernelAttributesTest, AnInodeThatIsOnItsWayIsForgottenWhenItIsThere) {
-  EXPECT_GT(Give(attributes_.Begin(), 1), Duration());
+// The reply with a new inode has been sent, but the kernel has not created the inode yet.
+TEST_F(KernelAttributesTest, RetriesInvalidationOfInodeInFlight) {
+  EXPECT_GT(GrantTtl(attributes_.Begin(), 1), Duration());
   unknown_ = {1};
-  Changed({InodeId(1)});
-  EXPECT_EQ(told_, (std::vector<uint64_t>{1, 1}));
+  Invalidate({InodeId(1)});
+  EXPECT_EQ(invalidated_, (std::vector<uint64_t>{1, 1}));
 }
 
-TEST_F(KernelAttributesTest, WhatIsOverIsNotRemembered) {
+TEST_F(KernelAttributesTest, DropsExpiredEntries) {
   for (int i = 0; i < 100'000; ++i) {
-    Give(attributes_.Begin(), i);
+    GrantTtl(attributes_.Begin(), i);
     if (i % 100 == 0) clock_.Advance(milliseconds(10));
   }
-  Changed({});
-  EXPECT_LT(told_.size(), 6'000u);
-  EXPECT_GT(told_.size(), 3'000u);
+  Invalidate({});
+  EXPECT_LT(invalidated_.size(), 6'000u);
+  EXPECT_GT(invalidated_.size(), 3'000u);
 }
 
 }  // namespace

@@ -11,7 +11,7 @@ namespace {
 
 constexpr Duration kFirstPause = std::chrono::milliseconds(1);
 constexpr Duration kLongestPause = std::chrono::milliseconds(50);
-constexpr size_t kEarly = 4096;
+constexpr size_t kMaxRecentInterrupts = 4096;
 
 SteadyTime Now() {
   return Clock::System().Steady();
@@ -22,7 +22,7 @@ SteadyTime Now() {
 void LockQueue::Post(uint64_t unique, InodeId inode, const SetLock& op, Responder reply) {
   MutexLock lock(mu_);
   if (stop_) return;
-  if (std::erase(early_, unique) > 0) {
+  if (std::erase(recent_interrupts_, unique) > 0) {
     reply.Error(EINTR);
     return;
   }
@@ -32,22 +32,23 @@ void LockQueue::Post(uint64_t unique, InodeId inode, const SetLock& op, Responde
 }
 
 void LockQueue::Grant(InodeId inode, Responder reply) {
-  const auto answer = [reply] { reply.Ok(); };
+  const auto send_reply = [reply] { reply.Ok(); };
   const auto now = vfs_.GetAttr(inode);
-  if (!now) return pages_.Post(reply.fd(), inode, answer);  // in doubt they are old
-  if (const auto newer = vfs_.NewerContent(*now)) return pages_.Renew(reply.fd(), *newer, answer);
-  answer();
+  if (!now) return pages_.Post(reply.fd(), inode, send_reply);  // Assume that the pages are stale.
+  if (const auto stale = vfs_.FindStalePages(*now))
+    return pages_.DropStalePages(reply.fd(), *stale, send_reply);
+  send_reply();
 }
 
-// The request may still be on its way through a worker; of those that are no locks nothing comes.
+// A worker may not have queued the request yet, or it may not be a lock request at all.
 void LockQueue::Interrupt(uint64_t unique) {
   MutexLock lock(mu_);
   auto it = std::ranges::find(jobs_, unique, &Job::unique);
   if (it == jobs_.end()) {
-    early_.push_back(unique);
-    if (early_.size() > kEarly) early_.pop_front();
-  } else if (&*it == tried_) {
-    it->called_off = true;
+    recent_interrupts_.push_back(unique);
+    if (recent_interrupts_.size() > kMaxRecentInterrupts) recent_interrupts_.pop_front();
+  } else if (&*it == attempting_) {
+    it->interrupted = true;
   } else {
     it->reply.Error(EINTR);
     jobs_.erase(it);
@@ -56,7 +57,7 @@ void LockQueue::Interrupt(uint64_t unique) {
 
 bool LockQueue::WasInterrupted(uint64_t unique) {
   MutexLock lock(mu_);
-  return std::ranges::find(early_, unique) != early_.end();
+  return std::ranges::find(recent_interrupts_, unique) != recent_interrupts_.end();
 }
 
 void LockQueue::Wake() {
@@ -85,7 +86,7 @@ bool LockQueue::IsDeadlocked(const Job& job) const {
     return closing_.List(waiter.inode).empty() ? waiter.blocked_by : kUnknown;
   };
   uint64_t next = blocker_of(job);
-  for (size_t i = 0; i < jobs_.size() && next != kUnknown && next != kWrongPartition; ++i) {
+  for (size_t i = 0; i < jobs_.size() && next != kUnknown && next != kRemoteOwner; ++i) {
     if (next == owner) return true;
     auto it = std::ranges::find_if(jobs_, [next](const Job& other) {
       return other.op.lock.kind == meta::LockKind::kRange && other.op.lock.owner == next;
@@ -109,28 +110,29 @@ void LockQueue::Main() {
       continue;
     }
     first->pause = std::min(first->pause * 2, kLongestPause);
-    first->next = Now() + first->pause;  // Wake may say sooner while it is tried
-    tried_ = &*first;
-    // Whole-file locks (flock) have no owner that could be waiting, but a file.
-    const bool ask = first->blocked_by == kUnknown && first->op.lock.kind == meta::LockKind::kRange;
+    first->next = Now() + first->pause;  // Wake() may reset this during the attempt.
+    attempting_ = &*first;
+    // A flock belongs to an open file, not to a process, so it takes no part in deadlock detection.
+    const bool find_blocker = first->blocked_by == kUnknown && first->op.lock.kind == meta::LockKind::kRange;
     lock.Unlock();
     const Status s = [&] {
-      const client::RequestContext caller(first->op.lock.pid, &gone_);  // who is killed waits no more
+      const client::RequestContext caller(first->op.lock.pid,
+                                          &unmounted_);  // Stops waiting if the process is killed.
       const Status set = vfs_.SetLock(first->inode, first->op.handle, first->op.lock);
       if (set.ok()) Grant(first->inode, first->reply);
       return set;
     }();
     uint64_t blocked_by = kUnknown;
-    if (s.code() == Code::kWouldBlock && ask) {
+    if (s.code() == Code::kWouldBlock && find_blocker) {
       auto conflict = vfs_.LockConflict(first->inode, first->op.lock);
-      blocked_by = conflict && *conflict && (*conflict)->pid != 0 ? (*conflict)->owner : kWrongPartition;
+      blocked_by = conflict && *conflict && (*conflict)->pid != 0 ? (*conflict)->owner : kRemoteOwner;
     }
     lock.Lock();
-    tried_ = nullptr;
-    // Unless a lock was given back meanwhile.
+    attempting_ = nullptr;
+    // A Wake() during the attempt makes the result obsolete.
     if (blocked_by != kUnknown && first->next != SteadyTime()) first->blocked_by = blocked_by;
     const bool blocked = s.code() == Code::kWouldBlock, deadlocked = blocked && IsDeadlocked(*first);
-    if (blocked && !deadlocked && !first->called_off) continue;
+    if (blocked && !deadlocked && !first->interrupted) continue;
     if (!s.ok()) first->reply.Error(deadlocked ? EDEADLK : blocked ? EINTR : LockErrno(s));
     jobs_.erase(first);
   }

@@ -1,9 +1,9 @@
-// LockQueue: processes that wait for a lock that another mount, or another process here, has.
+// LockQueue holds blocking lock requests (SETLKW) until they can be granted.
 //
-// Nobody may wait in a worker: with all of them waiting, the request that gives the lock back would not be
-// served. So one thread asks for all who wait, again and again, with pauses that grow to 50 ms; at once when
-// a lock is given back here. Also knows which requests the kernel has called off, and finds those who wait
-// for one another, as far as all of them are on this mount: one of them gets EDEADLK.
+// They must not wait in workers: if all workers waited, none could serve the unlock. Instead one thread polls
+// for all waiters, with a backoff of up to 50 ms, and immediately after a local unlock. The queue also tracks
+// interrupted requests, and detects deadlocks among the processes of this mount, failing one of them with
+// EDEADLK. Thread-safe.
 #pragma once
 
 #include <atomic>
@@ -23,24 +23,26 @@ namespace curvefs::fuse {
 
 class LockQueue {
  public:
-  // `gone`: the mount is, so nobody waits for servers any more.
-  LockQueue(vfs::Vfs& vfs, PageDropper& pages, const ClosingHandles& closing, const std::atomic<bool>& gone)
-      : vfs_(vfs), pages_(pages), closing_(closing), gone_(gone) {}
+  // `unmounted` is set when the mount has ended, and stops waits for unreachable servers.
+  LockQueue(vfs::Vfs& vfs, PageDropper& pages, const ClosingHandles& closing,
+            const std::atomic<bool>& unmounted)
+      : vfs_(vfs), pages_(pages), closing_(closing), unmounted_(unmounted) {}
   ~LockQueue() { Stop(); }
 
-  // Answers the request `unique` later: when the lock is got, or cannot be, or when it is called off. The
-  // number waiting is bounded by the kernel: each has a process that waits.
+  // Queues request `unique`, and replies when it is granted, fails or is interrupted. The queue is bounded
+  // because each entry has a blocked process.
   void Post(uint64_t unique, InodeId inode, const SetLock& op, Responder reply);
-  // Answers one that has got its lock, when the kernel has no pages from before the last holder any more.
+  // Replies to a successful lock request, after invalidating pages that the previous holder may have made
+  // stale.
   void Grant(InodeId inode, Responder reply);
-  // The process has a signal: EINTR, if the request waits here, or comes soon.
+  // Fails the request with EINTR if it is queued, or when it is queued shortly afterwards.
   void Interrupt(uint64_t unique);
   // Returns whether Interrupt was recently called for this request, which is not a queued lock request.
   bool WasInterrupted(uint64_t unique);
-  // Locks were given back.
+  // Retries all waiters now. Call after locks were released.
   void Wake();
 
-  // Drops what is left; call when nothing is served any more. Idempotent.
+  // Stops the thread. Queued requests get no reply. Idempotent.
   void Stop();
 
  private:
@@ -51,25 +53,27 @@ class LockQueue {
     Responder reply;
     SteadyTime next;
     Duration pause;
-    bool called_off = false;
-    uint64_t blocked_by = kUnknown;  // the owner of a lock in the way, if it is one of this mount
+    bool interrupted = false;
+    // The owner of a conflicting lock, or kRemoteOwner if it is on another mount.
+    uint64_t blocked_by = kUnknown;
   };
-  static constexpr uint64_t kUnknown = 0, kWrongPartition = ~uint64_t{0};
+  static constexpr uint64_t kUnknown = 0, kRemoteOwner = ~uint64_t{0};
   void Main();
-  // Whether it waits for somebody who waits, perhaps for others who wait, for its own owner.
+  // Returns whether the wait-for chain that starts at `job` leads back to its owner.
   bool IsDeadlocked(const Job& job) const CURVEFS_REQUIRES(mu_);
 
   vfs::Vfs& vfs_;
   PageDropper& pages_;
   const ClosingHandles& closing_;
-  const std::atomic<bool>& gone_;
+  const std::atomic<bool>& unmounted_;
   Mutex mu_;
   CondVar wake_;
   std::list<Job> jobs_ CURVEFS_GUARDED_BY(mu_);
-  std::deque<uint64_t> early_ CURVEFS_GUARDED_BY(mu_);  // called off before they came, the last few
-  const Job* tried_ CURVEFS_GUARDED_BY(mu_) = nullptr;
+  // Recent interrupts of requests that were not queued.
+  std::deque<uint64_t> recent_interrupts_ CURVEFS_GUARDED_BY(mu_);
+  const Job* attempting_ CURVEFS_GUARDED_BY(mu_) = nullptr;  // The job that the thread is attempting.
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
-  std::thread thread_;  // started by the first Post, under mu_: few mounts need it
+  std::thread thread_;  // Started on first use, under `mu_`.
 };
 
 }  // namespace curvefs::fuse

@@ -4,30 +4,30 @@
 
 namespace curvefs::fuse {
 
-void PageDropper::Post(int fd, InodeId inode, std::function<void()> answer) {
-  Run([fd, inode, answer = std::move(answer)] {
+void PageDropper::Post(int fd, InodeId inode, std::function<void()> reply) {
+  Run([fd, inode, reply = std::move(reply)] {
     WriteBackPages(fd, inode);
-    answer();
+    reply();
   });
 }
 
 void PageDropper::Run(Job job) {
   MutexLock lock(mu_);
   if (stop_) return;
-  if (threads_.size() <= busy_ + jobs_.size() && threads_.size() < kMostThreads)
+  if (threads_.size() <= busy_ + jobs_.size() && threads_.size() < kMaxThreads)
     threads_.emplace_back([this] { Main(); });
   jobs_.push_back(std::move(job));
   wake_.NotifyOne();
 }
 
-void PageDropper::Renew(int fd, const vfs::Vfs::Content& content, std::function<void()> answer) {
-  Run([this, fd, content, answer = std::move(answer)] {
-    if (content.only.empty()) WriteBackPages(fd, content.inode);
-    for (const auto& range : content.only) WriteBackPages(fd, content.inode, range.begin, range.size());
-    if (vfs_.CutSince(content)) return answer();
-    RaiseLength(fd, content.inode, content.length);  // not before: the old last page ends in zeros
-    vfs_.KernelHas(content);
-    answer();
+void PageDropper::DropStalePages(int fd, const vfs::Vfs::StalePages& stale, std::function<void()> reply) {
+  Run([this, fd, stale, reply = std::move(reply)] {
+    if (stale.ranges.empty()) WriteBackPages(fd, stale.inode);
+    for (const auto& range : stale.ranges) WriteBackPages(fd, stale.inode, range.begin, range.size());
+    if (vfs_.TruncatedSince(stale)) return reply();
+    RaiseLength(fd, stale.inode, stale.length);  // After the drop, because the old last page ends in zeros.
+    vfs_.NotePagesInvalidated(stale);
+    reply();
   });
 }
 

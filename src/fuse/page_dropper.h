@@ -1,7 +1,8 @@
-// PageDropper: has the kernel write back and drop the pages of a file before a request is answered.
+// PageDropper makes the kernel write back and drop a file's pages before a request is answered.
 //
-// That returns only when other threads have served the READs and WRITEs of those pages, so workers must not
-// do it (all of them might, at once); threads of its own do, since one file may take as long as its store.
+// The invalidation blocks until workers have served the READs and WRITEs of those pages, so workers must not
+// perform it: they could all block at once. It runs on a pool of threads instead, because one file can take
+// as long as an upload. Thread-safe.
 #pragma once
 
 #include <deque>
@@ -20,17 +21,18 @@ class PageDropper {
   explicit PageDropper(vfs::Vfs& vfs) : vfs_(vfs) {}
   ~PageDropper() { Stop(); }
 
-  // Calls `answer` afterwards. The number waiting is bounded by the kernel: each has a process that waits.
-  void Post(int fd, InodeId inode, std::function<void()> answer);
-  // The same, for what Vfs::NewerContent has said: also raises the kernel's length, and tells the Vfs.
-  void Renew(int fd, const vfs::Vfs::Content& content, std::function<void()> answer);
+  // Drops all pages of the file, then calls `reply`. The queue is bounded because each entry has a blocked
+  // process.
+  void Post(int fd, InodeId inode, std::function<void()> reply);
+  // Like Post(), for a result of Vfs::FindStalePages(). Also raises the kernel's length and notifies the Vfs.
+  void DropStalePages(int fd, const vfs::Vfs::StalePages& stale, std::function<void()> reply);
 
-  // Drops what is left; call when nothing is served any more. Idempotent.
+  // Joins the threads and discards queued jobs. Idempotent.
   void Stop();
 
  private:
   using Job = std::function<void()>;
-  static constexpr size_t kMostThreads = 64;
+  static constexpr size_t kMaxThreads = 64;
   void Run(Job job);
   void Main();
 
@@ -40,7 +42,7 @@ class PageDropper {
   std::deque<Job> jobs_ CURVEFS_GUARDED_BY(mu_);
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
   size_t busy_ CURVEFS_GUARDED_BY(mu_) = 0;
-  std::vector<std::thread> threads_;  // started as they are needed, under mu_
+  std::vector<std::thread> threads_;  // Started on demand, under `mu_`.
 };
 
 }  // namespace curvefs::fuse

@@ -7,16 +7,16 @@ bool ReaderPool::Enter() {
   MutexLock lock(mu_);
   if (stopped_) return false;
   waiting_.push_back(&me);
-  CallWanted();
-  while (!me.called && !stopped_) me.wake.Wait(mu_);
-  if (!me.called) std::erase(waiting_, &me);
-  return me.called;
+  PromoteWaiters();
+  while (!me.promoted && !stopped_) me.wake.Wait(mu_);
+  if (!me.promoted) std::erase(waiting_, &me);
+  return me.promoted;
 }
 
-void ReaderPool::CallWanted() {
+void ReaderPool::PromoteWaiters() {
   for (; readers_ < wanted_ && !waiting_.empty(); waiting_.pop_back()) {
     ++readers_;
-    waiting_.back()->called = true;
+    waiting_.back()->promoted = true;
     waiting_.back()->wake.NotifyOne();
   }
 }
@@ -24,7 +24,7 @@ void ReaderPool::CallWanted() {
 void ReaderPool::Leave() {
   MutexLock lock(mu_);
   --readers_;
-  CallWanted();
+  PromoteWaiters();
 }
 
 bool ReaderPool::LeaveIfSpare() {
@@ -37,9 +37,9 @@ bool ReaderPool::LeaveIfSpare() {
 
 void ReaderPool::Grow() {
   MutexLock lock(mu_);
-  if (wanted_ >= most_ || readers_ < wanted_) return;
+  if (wanted_ >= max_readers_ || readers_ < wanted_) return;
   ++wanted_;
-  CallWanted();
+  PromoteWaiters();
 }
 
 void ReaderPool::Stop() {

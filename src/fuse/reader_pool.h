@@ -1,11 +1,10 @@
-// Gate: which of the workers wait for requests.
+// ReaderPool decides which workers read requests from the kernel (see ADR 0002).
 //
-// Waking a sleeping thread costs more than most operations, and the kernel wakes one for each request if
-// several sleep in read(2). So as few as possible are readers, one to begin with, and a reader looks for the
-// next request for a while before it sleeps: under load it never does. A reader that is about to do something
-// long leaves, and another takes its place: the one that has waited least, whose stack and memory are still
-// in the processor's caches. When requests keep queueing up, more become readers; when there are none, all
-// but one leave.
+// Waking a thread costs more than most operations, and the kernel wakes one per request if several sleep in
+// read(2). So the pool keeps as few readers as possible, initially one, and a reader polls briefly before it
+// sleeps; under load it never sleeps. A reader that is about to block leaves the pool. The most recently
+// parked worker replaces it, because its stack is still in the CPU caches. The pool grows while requests
+// queue up, and shrinks to one reader when idle.
 #pragma once
 
 #include <atomic>
@@ -19,20 +18,19 @@ namespace curvefs::fuse {
 // Thread-safe.
 class ReaderPool {
  public:
-  explicit ReaderPool(int most) : most_(most) {}  // readers at a time, at least 1
+  explicit ReaderPool(int max_readers) : max_readers_(max_readers) {}  // `max_readers` must be at least 1.
 
-  // Waits until the caller may read. False once stopped.
+  // Blocks until the calling thread becomes a reader. Returns false after Stop().
   bool Enter();
-  // The caller, a reader, does something else; another may read.
+  // Ends the calling thread's turn as a reader, so that another worker can take over.
   void Leave();
-  // The caller, a reader, has found nothing for a while. True: it was one too many, and is no reader any
-  // more.
+  // Called by an idle reader. Leaves and returns true, unless it is the only reader.
   bool LeaveIfSpare();
-  // There are more requests than the readers take.
+  // Allows one more reader, up to the limit.
   void Grow();
-  // Nobody enters any more; those who wait return.
+  // Makes all current and future calls to Enter() return false.
   void Stop();
-  // How many wait in Enter.
+  // Returns the number of threads that are blocked in Enter().
   size_t waiting() const {
     MutexLock lock(mu_);
     return waiting_.size();
@@ -41,34 +39,35 @@ class ReaderPool {
  private:
   struct Waiter {
     CondVar wake;
-    bool called = false;  // it is a reader now
+    bool promoted = false;  // The thread has become a reader.
   };
-  void CallWanted() CURVEFS_REQUIRES(mu_);
+  void PromoteWaiters() CURVEFS_REQUIRES(mu_);
 
-  const int most_;
+  const int max_readers_;
   mutable Mutex mu_;
-  std::vector<Waiter*> waiting_ CURVEFS_GUARDED_BY(mu_);  // each on its thread's stack, the latest last
+  // A LIFO stack. Each Waiter is on its thread's stack.
+  std::vector<Waiter*> waiting_ CURVEFS_GUARDED_BY(mu_);
   int readers_ CURVEFS_GUARDED_BY(mu_) = 0;
   int wanted_ CURVEFS_GUARDED_BY(mu_) = 1;
   bool stopped_ CURVEFS_GUARDED_BY(mu_) = false;
 };
 
-// Whether short reads have lately been done sooner than another thread wakes up and takes over: then a reader
-// of requests serves them itself. Thread-safe.
+// Predicts whether a small READ finishes faster than another thread could wake up. If so, a reader serves it
+// without leaving the ReaderPool. Thread-safe.
 class QuickReads {
  public:
-  static constexpr uint32_t kMaxBytes = 64 << 10;  // of a short read
+  static constexpr uint32_t kMaxBytes = 64 << 10;  // The largest READ that counts as small.
   static constexpr std::chrono::nanoseconds kQuick = std::chrono::microseconds(200);
 
   bool Likely() const { return average_ns_.load(std::memory_order_relaxed) <= kQuick.count(); }
-  // A short read took so long. Concurrent calls may lose one.
-  void Took(std::chrono::nanoseconds time) {
+  // Records the duration of a small READ. Concurrent calls may lose a sample.
+  void Record(std::chrono::nanoseconds time) {
     const int64_t average = average_ns_.load(std::memory_order_relaxed);
     average_ns_.store(average + (time.count() - average) / 8, std::memory_order_relaxed);
   }
 
  private:
-  std::atomic<int64_t> average_ns_ = 0;  // of the last few, weighted
+  std::atomic<int64_t> average_ns_ = 0;  // An exponentially weighted moving average.
 };
 
 }  // namespace curvefs::fuse

@@ -9,67 +9,67 @@
 namespace curvefs::fuse {
 namespace {
 
-TEST(ReaderPool, OneReadsAndAnotherFollows) {
-  ReaderPool gate(4);
-  ASSERT_TRUE(gate.Enter());
+TEST(ReaderPool, SecondWorkerEntersWhenFirstLeaves) {
+  ReaderPool pool(4);
+  ASSERT_TRUE(pool.Enter());
   std::atomic<bool> second = false;
   std::thread other([&] {
-    EXPECT_TRUE(gate.Enter());
+    EXPECT_TRUE(pool.Enter());
     second = true;
   });
   EXPECT_FALSE(second);
-  gate.Leave();
+  pool.Leave();
   other.join();
   EXPECT_TRUE(second);
 }
 
 TEST(ReaderPool, GrowsToItsLimitAndShrinksToOne) {
-  ReaderPool gate(2);
-  ASSERT_TRUE(gate.Enter());
-  EXPECT_FALSE(gate.LeaveIfSpare());
-  gate.Grow();
-  ASSERT_TRUE(gate.Enter());
-  gate.Grow();  // at its limit: a third would wait
-  EXPECT_TRUE(gate.LeaveIfSpare());
-  EXPECT_FALSE(gate.LeaveIfSpare());
+  ReaderPool pool(2);
+  ASSERT_TRUE(pool.Enter());
+  EXPECT_FALSE(pool.LeaveIfSpare());
+  pool.Grow();
+  ASSERT_TRUE(pool.Enter());
+  pool.Grow();  // Already at the limit.
+  EXPECT_TRUE(pool.LeaveIfSpare());
+  EXPECT_FALSE(pool.LeaveIfSpare());
 }
 
-TEST(ReaderPool, WhoHasWaitedLeastIsNext) {
-  ReaderPool gate(1);
-  ASSERT_TRUE(gate.Enter());
-  std::vector<int> order;  // written by one reader at a time
+TEST(ReaderPool, WakesMostRecentWaiterFirst) {
+  ReaderPool pool(1);
+  ASSERT_TRUE(pool.Enter());
+  std::vector<int> order;  // Written by one reader at a time.
   std::vector<std::thread> threads;
   for (size_t i = 0; i < 4; ++i) {
-    threads.emplace_back([&gate, &order, i] {
-      EXPECT_TRUE(gate.Enter());
+    threads.emplace_back([&pool, &order, i] {
+      EXPECT_TRUE(pool.Enter());
       order.push_back(static_cast<int>(i));
-      gate.Leave();
+      pool.Leave();
     });
-    while (gate.waiting() <= i) std::this_thread::yield();
+    while (pool.waiting() <= i) std::this_thread::yield();
   }
-  gate.Leave();
+  pool.Leave();
   for (auto& t : threads) t.join();
   EXPECT_EQ(order, (std::vector{3, 2, 1, 0}));
 }
 
-TEST(ReaderPool, StopLetsEverybodyGo) {
-  ReaderPool gate(1);
-  ASSERT_TRUE(gate.Enter());
+TEST(ReaderPool, StopReleasesAllWaiters) {
+  ReaderPool pool(1);
+  ASSERT_TRUE(pool.Enter());
   std::vector<std::thread> waiting;
-  for (int i = 0; i < 3; ++i) waiting.emplace_back([&] { EXPECT_FALSE(gate.Enter()); });
-  gate.Stop();
+  for (int i = 0; i < 3; ++i) waiting.emplace_back([&] { EXPECT_FALSE(pool.Enter()); });
+  pool.Stop();
   for (auto& t : waiting) t.join();
 }
 
-TEST(QuickReads, AFewSlowOnesEndItAndManyQuickOnesBeginItAgain) {
+TEST(QuickReads, ReactsQuicklyToSlowReadAndRecoversSlowly) {
   QuickReads reads;
-  EXPECT_TRUE(reads.Likely()) << "until they are known";
-  for (int i = 0; i < 100; ++i) reads.Took(std::chrono::microseconds(80));
+  EXPECT_TRUE(reads.Likely()) << "reads are assumed to be quick at first";
+  for (int i = 0; i < 100; ++i) reads.Record(std::chrono::microseconds(80));
   EXPECT_TRUE(reads.Likely());
-  reads.Took(std::chrono::milliseconds(10));
+  reads.Record(std::chrono::milliseconds(10));
   EXPECT_FALSE(reads.Likely());
   int quick = 0;
-  for (; !reads.Likely(); ++quick) reads.Took(std::chrono::microseconds(80));
+  for (; !reads.Likely(); ++quick) reads.Record(std::chrono::microseconds(80));
   EXPECT_GT(quick, 8);
   EXPECT_LT(quick, 100);
 }

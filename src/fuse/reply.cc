@@ -15,11 +15,11 @@ namespace curvefs::fuse {
 namespace {
 
 constexpr uint32_t kBlock = 4096;
-constexpr size_t kMaxPieces = 1024;  // IOV_MAX of Linux
+constexpr size_t kMaxPieces = 1024;  // IOV_MAX on Linux.
 
-char zeros[64 << 10];  // what holes are sent from; never written
+char zeros[64 << 10];  // The source buffer for holes. Never written.
 
-// writev that is not bothered by signals. A message goes out whole or not at all.
+// Calls writev, and retries after EINTR. The device accepts a message entirely or not at all.
 bool WriteMessage(int fd, std::span<const iovec> iov) {
   for (;;) {
     if (::writev(fd, iov.data(), static_cast<int>(iov.size())) >= 0) return true;
@@ -27,7 +27,7 @@ bool WriteMessage(int fd, std::span<const iovec> iov) {
   }
 }
 
-// False: the kernel does not have the inode.
+// Returns false if the kernel does not have the inode.
 bool NotifyInvalInode(int fd, InodeId inode, int64_t offset, int64_t len) {
   fuse_notify_inval_inode_out body{.ino = inode.value, .off = offset, .len = len};
   fuse_out_header header{.len = sizeof header + sizeof body, .error = FUSE_NOTIFY_INVAL_INODE, .unique = 0};
@@ -42,7 +42,7 @@ fuse_attr EncodeAttr(const meta::Inode& inode) {
   attr.ino = inode.id.value;
   attr.size = inode.length;
   attr.blocks = (inode.bytes + 511) / 512;
-  if (inode.is_dir()) {  // its length counts entries; to tools a directory is one block
+  if (inode.is_dir()) {  // A directory's length counts its entries, but tools expect one block.
     attr.size = kBlock;
     attr.blocks = kBlock / 512;
   } else if (inode.is_symlink() && !inode.symlink.empty()) {
@@ -82,7 +82,7 @@ fuse_attr_out EncodeAttrOut(const meta::Inode& inode, const CacheTimes& times) {
 fuse_entry_out EncodeEntry(const vfs::Entry& entry, const CacheTimes& times) {
   fuse_entry_out out{};
   out.nodeid = entry.inode.id.value;
-  out.generation = 0;  // inode ids are never reused
+  out.generation = 0;  // Inode ids are never reused.
   if (entry.cacheable) {
     SetTime(times.entry, &out.entry_valid, &out.entry_valid_nsec);
     SetTime(times.attr, &out.attr_valid, &out.attr_valid_nsec);
@@ -100,7 +100,7 @@ fuse_entry_out EncodeNegativeEntry(const CacheTimes& times) {
 fuse_open_out EncodeOpen(const vfs::Opened& opened) {
   fuse_open_out out{};
   out.fh = opened.handle;
-  // Parallel direct writes have a meaning for direct files only; newer kernels drop the flag on others.
+  // Parallel direct writes apply only to direct files.
   if (opened.direct)
     out.open_flags |= FOPEN_DIRECT_IO | FOPEN_PARALLEL_DIRECT_WRITES;
   else if (opened.keep_cache)
@@ -187,7 +187,7 @@ void InvalidateDirectory(int fd, InodeId inode) {
 void InvalidateName(int fd, InodeId parent, std::string_view name) {
   fuse_notify_inval_entry_out body{
       .parent = parent.value, .namelen = static_cast<uint32_t>(name.size()), .flags = 0};
-  const std::string terminated(name);  // the zero byte belongs to the message, and is not counted
+  const std::string terminated(name);  // The message includes the zero byte, but `namelen` does not.
   fuse_out_header header{.len = static_cast<uint32_t>(sizeof header + sizeof body + terminated.size() + 1),
                          .error = FUSE_NOTIFY_INVAL_ENTRY,
                          .unique = 0};
@@ -197,8 +197,9 @@ void InvalidateName(int fd, InodeId parent, std::string_view name) {
   WriteMessage(fd, iov);
 }
 
-// No message says just that. FUSE_NOTIFY_STORE raises the length before it copies its bytes (fs/fuse/dev.c),
-// so it is given a last byte that cannot be read: a real one might come over what a process has just written.
+// FUSE has no message for this. FUSE_NOTIFY_STORE raises the length before it copies the payload
+// (fs/fuse/dev.c), so send it one byte from an invalid address. A real byte could overwrite a concurrent
+// write.
 void RaiseLength(int fd, InodeId inode, uint64_t length) {
   if (length == 0) return;
   fuse_notify_store_out body{.nodeid = inode.value, .offset = length - 1, .size = 1};

@@ -1,4 +1,4 @@
-// Replies and notifications: our values in the kernel's layouts, and the writev that sends them.
+// Encodes and sends FUSE replies and notifications.
 #pragma once
 
 #include <sys/uio.h>
@@ -18,12 +18,10 @@
 
 namespace curvefs::fuse {
 
-// How long the kernel may rely on what nobody but this mount can change: "for ever". A year, because the
-// kernel counts in jiffies from now and larger numbers help nobody.
+// The cache timeout for state that only this mount can change. One year is effectively unlimited.
 inline constexpr std::chrono::nanoseconds kForever = std::chrono::hours(365 * 24);
 
-// How long the kernel relies on names and on attributes before it asks again. In a file system that is shared
-// with other mounts as long as its user wants: not at all, if nothing may be stale.
+// How long the kernel may cache a dentry and the attributes.
 struct CacheTimes {
   std::chrono::nanoseconds entry = kForever, attr = kForever;
 };
@@ -31,7 +29,7 @@ struct CacheTimes {
 fuse_attr EncodeAttr(const meta::Inode& inode);
 fuse_attr_out EncodeAttrOut(const meta::Inode& inode, const CacheTimes& times);
 fuse_entry_out EncodeEntry(const vfs::Entry& entry, const CacheTimes& times);
-// "No such name".
+// Encodes a cacheable "no such name".
 fuse_entry_out EncodeNegativeEntry(const CacheTimes& times);
 fuse_open_out EncodeOpen(const vfs::Opened& opened);
 fuse_statfs_out EncodeStatFs(const vfs::StatFs& stat);
@@ -44,7 +42,7 @@ class DirectoryWriter {
     out_.clear();
   }
 
-  // False if the entry does not fit any more. `times`: of its name and attributes.
+  // Returns false if the entry does not fit. `times` applies only to READDIRPLUS.
   bool Add(const vfs::DirEntry& entry, const CacheTimes& times = {});
 
  private:
@@ -64,11 +62,11 @@ void ForEachReference(std::string_view direntplus, F&& visit) {
   }
 }
 
-// Sends the reply to one request, to the file that the request was read from: each clone of /dev/fuse knows
-// only its own.
+// Sends the reply to one request. `fd` must be the descriptor that the request was read from, because each
+// clone of /dev/fuse tracks its own requests.
 //
-// Sending returns false if the kernel no longer wants the reply (the request was aborted). A handler that was
-// giving the kernel something, a reference or a handle, then takes it back.
+// The send functions return false if the request was aborted. The handler must then release any inode
+// reference or handle that the reply contained.
 class Responder {
  public:
   Responder(int fd, uint64_t unique) : fd_(fd), unique_(unique) {}
@@ -93,20 +91,20 @@ class Responder {
   uint64_t unique_;
 };
 
-// Tells the kernel to forget the attributes of an inode. False: it does not have the inode.
+// Invalidates the cached attributes of an inode. Returns false if the kernel does not have the inode.
 bool InvalidateAttributes(int fd, InodeId inode);
-// Attributes, and what the kernel keeps of its entries.
+// Invalidates the cached attributes and listing of a directory.
 void InvalidateDirectory(int fd, InodeId inode);
 
-// A name, which the kernel has to look up again. Waits for the lock of the directory `parent`.
+// Invalidates a cached dentry. Blocks until the kernel's lock on `parent` is free.
 void InvalidateName(int fd, InodeId parent, std::string_view name);
 
-// Tells the kernel to write back the dirty pages of an inode, and to drop them. Returns when that is done, so
-// other threads must be there to serve the WRITEs.
-void WriteBackPages(int fd, InodeId inode, uint64_t offset = 0, uint64_t bytes = 0);  // 0: to the end
+// Makes the kernel write back and drop the pages in a range; `bytes` = 0 means to the end of the file. Blocks
+// until that is done, so other threads must be available to serve the WRITEs.
+void WriteBackPages(int fd, InodeId inode, uint64_t offset = 0, uint64_t bytes = 0);
 
-// Tells the kernel that the file is at least so long. It ignores the length in a reply if anything else has
-// happened to the file since the request; this it takes. Waits as WriteBackPages.
+// Raises the kernel's cached length of the file to at least `length`. A reply is not enough, because the
+// kernel ignores its length if the inode changed after the request was sent. Blocks like WriteBackPages().
 void RaiseLength(int fd, InodeId inode, uint64_t length);
 
 }  // namespace curvefs::fuse

@@ -1,4 +1,4 @@
-// RequestBuffer: the buffer that a worker reads requests into.
+// RequestBuffer is the buffer into which a worker reads requests.
 #pragma once
 
 #include <sys/types.h>
@@ -10,22 +10,22 @@
 
 namespace curvefs::fuse {
 
-// Owned by one worker. Lies so that the payload of a WRITE starts on a page, and gives that payload away
-// without a copy when it fills enough of the buffer to be worth it.
+// The buffer is laid out so that the payload of a WRITE is page-aligned, and a large payload can be handed
+// over without a copy. Not thread-safe.
 class RequestBuffer {
  public:
-  // `max_write`: the largest payload of a WRITE.
+  // `max_write` is the largest WRITE payload in bytes.
   explicit RequestBuffer(size_t max_write);
 
-  // Reads one message, as read(2): its size, 0 at the end of a socket, or -1 with errno.
+  // Reads one message. Like read(2), returns its size, 0 at end of file, or -1 with errno set.
   ssize_t Receive(int fd);
 
-  // The message read last; until Take or the next Receive.
+  // Returns the last message. Valid until the next Retain() or Receive().
   std::string_view message() const { return {start(), size_}; }
 
-  // `part` of the message, for as long as the caller likes. May take the buffer away: then message() and all
-  // views into it stay valid only while the slice lives.
-  BufferSlice Take(std::string_view part);
+  // Returns a slice that owns `part` of the message. The slice may take over the whole buffer; views into the
+  // message then stay valid only while the slice exists.
+  BufferSlice Retain(std::string_view part);
 
  private:
   char* start() const;

@@ -12,33 +12,29 @@
 #include <utility>
 
 #include "base/blocking.h"
+#include "base/log.h"
 #include "fuse/reply.h"
 
 namespace curvefs::fuse {
 namespace {
 
-// Wakes a worker that waits in read(2), when aborting. Its handler does nothing; that it is there makes read
-// return.
+// Interrupts a worker's read(2) during an abort. Its handler does nothing.
 const int kWakeSignal = SIGRTMIN + 7;
 
 constexpr auto kStallCheckInterval = std::chrono::milliseconds(200);
 constexpr int kMaxWorkers = 2048;
 
-// The kernel, or a whole connection, is gone: the end that we wait for.
-bool IsEnd(int error) {
+// Returns whether `error` means that the connection has ended normally.
+bool IsDisconnect(int error) {
   return error == ENODEV || error == ECONNABORTED || error == ENOTCONN || error == ECONNRESET;
 }
 
-// ENOENT: the request was taken back between being picked and being copied.
+// ENOENT means that the request was aborted while it was being read.
 bool IsRetryable(int error) {
   return error == EINTR || error == EAGAIN || error == ENOENT;
 }
 
-}  // namespace
-
-namespace {
-
-SessionOptions Agreeing(SessionOptions options) {
+SessionOptions Normalize(SessionOptions options) {
   if (options.shared) options.writeback_cache = options.cache_directories = false;
   return options;
 }
@@ -47,30 +43,28 @@ SessionOptions Agreeing(SessionOptions options) {
 
 Session::Session(vfs::Vfs& vfs, SessionOptions options, std::unique_ptr<Channel> channel)
     : vfs_(vfs),
-      options_(Agreeing(std::move(options))),
+      options_(Normalize(std::move(options))),
       channel_(std::move(channel)),
-      log_(options_.log),
       handlers_(vfs, channel_->fd(),
                 {.cache_directories = options_.cache_directories,
                  .flush_on_close = options_.flush_on_close,
                  .writeback_cache = options_.writeback_cache,
                  .shared = options_.shared,
                  .times = options_.shared ? options_.shared_times : CacheTimes(),
-                 .root = options_.root},
-                log_),
-      gate_(std::clamp(static_cast<int>(std::thread::hardware_concurrency()), 1,
-                       std::clamp(options_.workers, 1, 256))) {}
+                 .root = options_.root}),
+      reader_pool_(std::clamp(static_cast<int>(std::thread::hardware_concurrency()), 1,
+                              std::clamp(options_.workers, 1, 256))) {}
 
 Result<std::unique_ptr<Session>> Session::Mount(vfs::Vfs& vfs, SessionOptions options) {
   ASSIGN_OR_RETURN(auto channel, Channel::Mount(options.mountpoint, options.mount));
   std::unique_ptr<Session> session(new Session(vfs, std::move(options), std::move(channel)));
-  vfs.Watch([fd = session->channel_->fd(), root = session->options_.root](InodeId dir) {
+  vfs.WatchDirectories([fd = session->channel_->fd(), root = session->options_.root](InodeId dir) {
     InvalidateDirectory(fd, dir == root ? kRootInode : dir);
   });
   session->WatchAttributes();
-  RETURN_IF_ERROR(session->Handshake());  // on failure ~Session unmounts
+  RETURN_IF_ERROR(session->Handshake());  // On failure, the destructor unmounts.
   uint32_t read_ahead = session->options_.read_ahead_kib;
-  if (read_ahead != 0) session->channel_->RaiseReadAhead(read_ahead);  // a mount by a user does without
+  if (read_ahead != 0) session->channel_->RaiseReadAhead(read_ahead);  // Best effort: it requires root.
   return session;
 }
 
@@ -87,34 +81,33 @@ void Session::WatchAttributes() {
 }
 
 Session::~Session() {
-  vfs_.Watch(nullptr);
+  vfs_.WatchDirectories(nullptr);
   vfs_.WatchAttributes({});
   handlers_.Stop();
   (void)channel_->Unmount(true).ok();
   if (unmounter_.joinable()) unmounter_.join();
 }
 
-// The kernel's first request, before any other, is INIT.
 Status Session::Handshake() {
-  RequestBuffer inbox(options_.max_write);
+  RequestBuffer buffer(options_.max_write);
   for (;;) {
-    ssize_t n = inbox.Receive(channel_->fd());
+    ssize_t n = buffer.Receive(channel_->fd());
     if (n < 0 && IsRetryable(errno)) continue;
-    if (n < 0) return FromErrno(errno, "reading the first request of the kernel");
+    if (n < 0) return FromErrno(errno, "read the FUSE INIT request");
     Request request;
-    RETURN_IF_ERROR(DecodeRequest(inbox.message(), {}, &request));
+    RETURN_IF_ERROR(DecodeRequest(buffer.message(), {}, &request));
     const Init* offer = std::get_if<Init>(&request.operation);
-    if (offer == nullptr) return {Code::kInvalid, "the kernel's first request is not INIT"};
+    if (offer == nullptr) return {Code::kInvalid, "the kernel's first FUSE request is not INIT"};
     Responder reply(channel_->fd(), request.unique);
-    Result<Agreement> agreed = Negotiate(*offer, {.writeback_cache = options_.writeback_cache,
-                                                  .cache_directories = options_.cache_directories,
-                                                  .shared = options_.shared,
-                                                  .max_write = options_.max_write});
+    Result<Negotiated> agreed = Negotiate(*offer, {.writeback_cache = options_.writeback_cache,
+                                                   .cache_directories = options_.cache_directories,
+                                                   .shared = options_.shared,
+                                                   .max_write = options_.max_write});
     if (!agreed) {
       reply.Error(EPROTO);
       return agreed.error();
     }
-    if (!reply.Structs(agreed->reply)) return FromErrno(errno, "replying to INIT");
+    if (!reply.Structs(agreed->reply)) return FromErrno(errno, "reply to the FUSE INIT request");
     agreed_ = *agreed;
     if (offer->major == FUSE_KERNEL_VERSION) return {};
   }
@@ -132,19 +125,20 @@ Status Session::Run() {
     MutexLock lock(mu_);
     running_ = std::clamp(options_.workers, 1, 256);
     std::vector<Lane> lanes(static_cast<size_t>(running_));
-    bool gated = options_.linger.count() > 0;
+    bool pooled = options_.linger.count() > 0;
     for (size_t i = 0; i < lanes.size(); ++i) {
-      // The first worker uses the original; where cloning is not possible, the others do too.
+      // The first worker uses the original descriptor, and so do the others if cloning fails.
       lanes[i].fd = i == 0 ? -1 : clone();
       if (lanes[i].fd < 0) lanes[i].fd = channel_->fd();
-      if (gated) lanes[i].impatient = clone();
-      gated = gated && lanes[i].impatient >= 0 && ::fcntl(lanes[i].impatient, F_SETFL, O_NONBLOCK) == 0;
+      if (pooled) lanes[i].nonblocking_fd = clone();
+      pooled = pooled && lanes[i].nonblocking_fd >= 0 &&
+               ::fcntl(lanes[i].nonblocking_fd, F_SETFL, O_NONBLOCK) == 0;
     }
     for (Lane lane : lanes) {
-      if (!gated) lane.impatient = -1;
+      if (!pooled) lane.nonblocking_fd = -1;
       workers_.emplace_back([this, lane] { Work(lane); });
     }
-    first_lane = {.fd = lanes.front().fd, .impatient = gated ? lanes.front().impatient : -1};
+    first_lane = {.fd = lanes.front().fd, .nonblocking_fd = pooled ? lanes.front().nonblocking_fd : -1};
   }
   MutexLock lock(mu_);
   while (running_ > 0) {
@@ -155,9 +149,9 @@ Status Session::Run() {
   workers_.clear();
   handlers_.Stop();
   for (int fd : clones) ::close(fd);
-  vfs_.Watch(nullptr);
+  vfs_.WatchDirectories(nullptr);
   vfs_.WatchAttributes({});
-  if (abort_) channel_->CloseDevice();  // now the kernel fails whatever still waits
+  if (abort_) channel_->CloseDevice();  // Makes the kernel fail all pending requests.
   return failure_;
 }
 
@@ -171,7 +165,7 @@ void Session::AddWorkersIfStalled(const Lane& lane) {
     try {
       workers_.emplace_back([this, lane] { Work(lane); });
     } catch (const std::system_error&) {
-      return;  // the process has reached its limit of threads
+      return;  // The process has reached its thread limit.
     }
     ++running_;
   }
@@ -186,8 +180,8 @@ void Session::Serve(const Request& request, Workspace& workspace, int fd) {
 
 namespace {
 
-// Operations that may wait for a disk, or take long. The others are done sooner than another thread wakes up.
-bool IsLong(const Request& request) {
+// Returns whether the operation is likely to block. The others finish faster than another thread wakes up.
+bool MayBlock(const Request& request) {
   if (const auto* change = std::get_if<SetAttributes>(&request.operation))
     return (change->change.what & vfs::SetAttr::kSize) != 0;
   if (const auto* open = std::get_if<Open>(&request.operation)) return (open->flags & O_TRUNC) != 0;
@@ -201,43 +195,43 @@ bool IsLong(const Request& request) {
          std::holds_alternative<CopyFileRange>(request.operation);
 }
 
-// Requests found at once, one after another, that show that one reader is not enough.
+// After finding this many requests in a row without waiting, a reader asks for another reader.
 constexpr int kBacklog = 16;
 
 }  // namespace
 
-ssize_t Session::ReceiveGated(RequestBuffer& inbox, const Lane& lane, bool* reading, int* from,
-                              bool* at_once) {
-  thread_local int found_at_once = 0;
+ssize_t Session::ReceivePooled(RequestBuffer& buffer, const Lane& lane, bool* reading, int* from,
+                               bool* was_queued) {
+  thread_local int queued_in_a_row = 0;
   for (;;) {
     if (!*reading) {
-      if (!gate_.Enter()) return 0;
+      if (!reader_pool_.Enter()) return 0;
       *reading = true;
     }
-    *from = lane.impatient;
-    ssize_t n = inbox.Receive(lane.impatient);
-    *at_once = n >= 0;
+    *from = lane.nonblocking_fd;
+    ssize_t n = buffer.Receive(lane.nonblocking_fd);
+    *was_queued = n >= 0;
     if (n >= 0 || errno != EAGAIN) {
-      if (++found_at_once >= kBacklog) {
-        found_at_once = 0;
-        gate_.Grow();
+      if (++queued_in_a_row >= kBacklog) {
+        queued_in_a_row = 0;
+        reader_pool_.Grow();
       }
       return n;
     }
-    found_at_once = 0;
+    queued_in_a_row = 0;
     for (auto until = std::chrono::steady_clock::now() + options_.linger;
          std::chrono::steady_clock::now() < until;) {
-      ::sched_yield();  // others that could use the processor go first
-      n = inbox.Receive(lane.impatient);
+      ::sched_yield();  // Let other runnable threads go first.
+      n = buffer.Receive(lane.nonblocking_fd);
       if (n >= 0 || errno != EAGAIN) return n;
     }
     if (abort_.load(std::memory_order_relaxed)) return 0;
-    if (gate_.LeaveIfSpare()) {
+    if (reader_pool_.LeaveIfSpare()) {
       *reading = false;
       continue;
     }
     *from = lane.fd;
-    return inbox.Receive(lane.fd);
+    return buffer.Receive(lane.fd);
   }
 }
 
@@ -246,50 +240,50 @@ void Session::Work(Lane lane) {
   sigset_t wake;
   ::sigemptyset(&wake);
   ::sigaddset(&wake, kWakeSignal);
-  ::pthread_sigmask(SIG_UNBLOCK, &wake, nullptr);  // whatever the thread that called Run blocks
-  Workspace workspace{.inbox = RequestBuffer(options_.max_write), .scratch = {}};
+  ::pthread_sigmask(SIG_UNBLOCK, &wake, nullptr);  // The thread that called Run() may have blocked it.
+  Workspace workspace{.buffer = RequestBuffer(options_.max_write), .scratch = {}};
   Status failure;
-  const bool gated = lane.impatient >= 0;
-  bool reading = false;  // counted as a reader by the gate
+  const bool pooled = lane.nonblocking_fd >= 0;
+  bool reading = false;  // This worker is a reader in the pool.
   auto stop_reading = [&] {
-    if (std::exchange(reading, false)) gate_.Leave();
+    if (std::exchange(reading, false)) reader_pool_.Leave();
   };
   BlockingHook hook(stop_reading);
   while (!abort_.load(std::memory_order_relaxed)) {
     int fd = lane.fd;
-    bool at_once = false;
-    ssize_t n =
-        gated ? ReceiveGated(workspace.inbox, lane, &reading, &fd, &at_once) : workspace.inbox.Receive(fd);
+    bool was_queued = false;
+    ssize_t n = pooled ? ReceivePooled(workspace.buffer, lane, &reading, &fd, &was_queued)
+                       : workspace.buffer.Receive(fd);
     if (n < 0 && IsRetryable(errno)) continue;
-    if (n == 0 || (n < 0 && IsEnd(errno))) break;
+    if (n == 0 || (n < 0 && IsDisconnect(errno))) break;
     if (n < 0) {
-      failure = FromErrno(errno, "reading requests of the kernel");
+      failure = FromErrno(errno, "read a request from /dev/fuse");
       break;
     }
-    hook.SetAwaited(at_once);
+    hook.SetAwaited(was_queued);
     Request request;
-    Status decoded = DecodeRequest(workspace.inbox.message(), agreed_.dialect, &request);
+    Status decoded = DecodeRequest(workspace.buffer.message(), agreed_.dialect, &request);
     if (!decoded.ok()) {
-      log_.Line(decoded.ToString());
-      // Nobody waits for an answer to these.
+      LogWarning("rejected a malformed FUSE request", {{"error", decoded}});
+      // These requests take no reply.
       if (request.opcode == FUSE_FORGET || request.opcode == FUSE_BATCH_FORGET) continue;
       request.operation = Refused{EINVAL};
     }
-    handlers_.NameRoot(&request);
+    handlers_.TranslateRoot(&request);
     const auto* read = std::get_if<Read>(&request.operation);
-    if (gated && read != nullptr && read->size <= QuickReads::kMaxBytes) {
-      // With more requests behind it, or a slow disk, others would wait for it.
-      if (at_once || !quick_reads_.Likely()) stop_reading();
+    if (pooled && read != nullptr && read->size <= QuickReads::kMaxBytes) {
+      // Hand over if more requests are queued or reads are slow, because other requests would have to wait.
+      if (was_queued || !quick_reads_.Likely()) stop_reading();
       const auto begin = std::chrono::steady_clock::now();
       Serve(request, workspace, fd);
-      quick_reads_.Took(std::chrono::steady_clock::now() - begin);
+      quick_reads_.Record(std::chrono::steady_clock::now() - begin);
       continue;
     }
-    if (reading && IsLong(request)) stop_reading();
+    if (reading && MayBlock(request)) stop_reading();
     Serve(request, workspace, fd);
   }
-  handlers_.MountIsGone();
-  gate_.Stop();  // so are the requests that others wait for
+  handlers_.NotifyUnmounted();
+  reader_pool_.Stop();  // The connection has ended, so wake the parked workers.
   MutexLock lock(mu_);
   if (failure_.ok()) failure_ = failure;
   --running_;
@@ -299,8 +293,7 @@ void Session::Work(Lane lane) {
 Status Session::Stop(StopMode mode) {
   if (mode == StopMode::kWait) {
     MutexLock lock(mu_);
-    // On a thread of its own: the kernel writes back all dirty pages first, and that may have to be cut short
-    // by kAbort.
+    // Unmounting blocks while the kernel writes back dirty pages, and kAbort must be able to cut that short.
     if (!unmounter_.joinable()) unmounter_ = std::thread([this] { Unmount(); });
     return {};
   }
@@ -311,8 +304,9 @@ Status Session::Stop(StopMode mode) {
 void Session::Unmount() {
   Status status = channel_->Unmount(false);
   if (status.code() == Code::kBusy) {
-    log_.Line(channel_->mountpoint() + " is in use; it ends when the last user is gone");
-    // What is written so far is stored now, rather than when some process closes its files.
+    LogWarning("mount point is in use; detaching it and serving until its last user closes it",
+               {{"path", channel_->mountpoint()}});
+    // Store dirty data now, instead of when the remaining processes close their files.
     int root = ::open(channel_->mountpoint().c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (root >= 0) {
       ::syncfs(root);
@@ -320,18 +314,18 @@ void Session::Unmount() {
     }
     status = channel_->Unmount(true);
   }
-  if (!status.ok()) log_.Line(status.ToString());
+  if (!status.ok()) LogWarning("failed to unmount", {{"path", channel_->mountpoint()}, {"error", status}});
 }
 
 void Session::AbortWorkers() {
-  handlers_.Stop();  // first: it may wait for what workers serve
+  handlers_.Stop();  // First, because its threads may be waiting for the workers.
   abort_ = true;
-  gate_.Stop();
+  reader_pool_.Stop();
   struct sigaction action{};
   action.sa_handler = [](int) {};
   ::sigaction(kWakeSignal, &action, nullptr);
   MutexLock lock(mu_);
-  // Again and again, because a signal that comes just before read(2) is lost.
+  // Repeat, because a signal that arrives just before read(2) is lost.
   while (running_ > 0) {
     for (std::thread& worker : workers_) ::pthread_kill(worker.native_handle(), kWakeSignal);
     ended_.WaitUntil(mu_, std::chrono::steady_clock::now() + std::chrono::milliseconds(10));

@@ -1,4 +1,4 @@
-// A session against a socket that plays the kernel: each operation from its bytes to the Vfs call and back.
+// Tests a Session with a socket in place of the kernel and a FakeVfs, from request bytes to reply bytes.
 #include "fuse/session.h"
 
 #include <fcntl.h>
@@ -12,6 +12,7 @@
 
 #include <cstring>
 
+#include "base/log.h"
 #include "fuse/fake_vfs.h"
 
 namespace curvefs::fuse {
@@ -21,7 +22,7 @@ constexpr uint64_t kYear = kForever / std::chrono::seconds(1);
 
 struct Reply {
   uint64_t unique = 0;
-  int error = 0;  // a notification's code
+  int error = 0;  // For a notification, its negated code.
   std::string body;
 
   template <typename T>
@@ -37,7 +38,7 @@ template <typename T>
 std::string Bytes(const T& value) {
   return {reinterpret_cast<const char*>(&value), sizeof value};
 }
-// A string with its terminating zero.
+// Returns `name` with a terminating zero byte.
 std::string Name(std::string_view name) {
   return std::string(name) + '\0';
 }
@@ -46,16 +47,26 @@ class SessionTest : public testing::Test {
  protected:
   void SetUp() override {
     ::signal(SIGPIPE, SIG_IGN);
-    vfs_ = FakeVfs::Make();
+    SetLogSink([this](LogLevel, const std::string& line) {
+      MutexLock lock(log_mu_);
+      log_ += line;
+    });
     fake().entry.inode = {
         .id = InodeId(42), .mode = S_IFREG | 0644, .uid = 5, .gid = 6, .nlink = 1, .length = 1000};
     fake().entry.inode.bytes = 513;
     fake().entry.inode.mtime = Timestamp::From(-2, 250);
     fake().opened.handle = 77;
   }
-  void TearDown() override { End(); }
+  void TearDown() override {
+    End();
+    SetLogSink(nullptr);
+  }
 
-  FakeVfs& fake() { return FakeVfs::Get(); }
+  FakeVfs& fake() { return vfs_; }
+  std::string log() {
+    MutexLock lock(log_mu_);
+    return log_;
+  }
 
   void Start(SessionOptions options = {}) {
     int pair[2];
@@ -65,8 +76,7 @@ class SessionTest : public testing::Test {
     Send(FUSE_INIT, 0, Bytes(init));
     options.max_write = 64 << 10;
     options.workers = 1;
-    options.log = [this](std::string_view line) { log_ += line; };
-    auto session = Session::Attach(*vfs_, pair[1], options);
+    auto session = Session::Attach(vfs_, pair[1], options);
     ASSERT_TRUE(session) << session.error().ToString();
     session_ = *std::move(session);
     EXPECT_EQ(Receive().As<fuse_init_out>().major, 7u);
@@ -104,10 +114,11 @@ class SessionTest : public testing::Test {
     return {header.unique, -header.error,
             buffer.substr(sizeof header, static_cast<size_t>(n) - sizeof header)};
   }
-  // One that also tells the kernel to ask for the attributes of `told` again, before the reply.
-  Reply CallThatTells(uint64_t told, uint32_t opcode, uint64_t inode, std::string_view body) {
+  // Like Call(), but expects an invalidation of inode `invalidated` before the reply.
+  Reply CallExpectingInvalidation(uint64_t invalidated, uint32_t opcode, uint64_t inode,
+                                  std::string_view body) {
     uint64_t unique = Send(opcode, inode, body);
-    EXPECT_EQ(Receive().As<fuse_notify_inval_inode_out>().ino, told);
+    EXPECT_EQ(Receive().As<fuse_notify_inval_inode_out>().ino, invalidated);
     Reply reply = Receive();
     EXPECT_EQ(reply.unique, unique);
     return reply;
@@ -134,15 +145,16 @@ class SessionTest : public testing::Test {
     EXPECT_EQ(out.attr.mtimensec, 250u);
   }
 
-  std::unique_ptr<vfs::Vfs> vfs_;
+  FakeVfs vfs_;
   std::unique_ptr<Session> session_;
   std::thread runner_;
   int kernel_ = -1;
   uint64_t unique_ = 0;
-  std::string log_;
+  Mutex log_mu_;
+  std::string log_ CURVEFS_GUARDED_BY(log_mu_);
 };
 
-TEST_F(SessionTest, Names) {
+TEST_F(SessionTest, ForwardsNamespaceOperations) {
   Start();
   ExpectEntry(Call(FUSE_LOOKUP, 1, Name("file")));
   EXPECT_EQ(fake().TakeCall(), "lookup 11/12/13/0 1 file");
@@ -162,7 +174,7 @@ TEST_F(SessionTest, Names) {
   EXPECT_EQ(Call(FUSE_READLINK, 4, "").body, "where it points");
 }
 
-TEST_F(SessionTest, Rename) {
+TEST_F(SessionTest, ForwardsRenameFlags) {
   Start();
   EXPECT_EQ(Call(FUSE_RENAME, 3, Bytes(fuse_rename_in{4}) + Name("a") + Name("b")).error, 0);
   EXPECT_EQ(fake().TakeCall(), "rename 11/12/13/0 3 a 4 b 0");
@@ -173,7 +185,7 @@ TEST_F(SessionTest, Rename) {
   EXPECT_EQ(Call(FUSE_RENAME2, 3, Bytes(fuse_rename2_in{4, 3, 0}) + Name("a") + Name("b")).error, EINVAL);
 }
 
-TEST_F(SessionTest, MissingNamesAreRemembered) {
+TEST_F(SessionTest, CachesNegativeEntries) {
   Start();
   fake().fail = Code::kNotFound;
   Reply reply = Call(FUSE_LOOKUP, 1, Name("nothing"));
@@ -181,12 +193,12 @@ TEST_F(SessionTest, MissingNamesAreRemembered) {
   auto out = reply.As<fuse_entry_out>();
   EXPECT_EQ(out.nodeid, 0u);
   EXPECT_EQ(out.entry_valid, kYear);
-  EXPECT_EQ(Call(FUSE_LOOKUP, 1, Name("comes")).As<fuse_entry_out>().entry_valid, 0u);
+  EXPECT_EQ(Call(FUSE_LOOKUP, 1, Name(".trash")).As<fuse_entry_out>().entry_valid, 0u);
   EXPECT_EQ(Call(FUSE_LOOKUP, 9, Name(".")).error, ENOENT);
   EXPECT_EQ(Call(FUSE_GETATTR, 9, Bytes(fuse_getattr_in{})).error, ENOENT);
 }
 
-TEST_F(SessionTest, NothingOfAVirtualFileIsCached) {
+TEST_F(SessionTest, DoesNotCacheVirtualFiles) {
   Start();
   fake().entry.cacheable = false;
   auto out = Call(FUSE_LOOKUP, 1, Name(".stats")).As<fuse_entry_out>();
@@ -202,13 +214,13 @@ TEST_F(SessionTest, ForgetHasNoReply) {
   Send(FUSE_FORGET, 5, Bytes(fuse_forget_in{3}));
   Send(FUSE_BATCH_FORGET, 0,
        Bytes(fuse_batch_forget_in{2, 0}) + Bytes(fuse_forget_one{6, 1}) + Bytes(fuse_forget_one{7, 2}));
-  Send(FUSE_BATCH_FORGET, 0, Bytes(fuse_batch_forget_in{2, 0}));  // malformed
+  Send(FUSE_BATCH_FORGET, 0, Bytes(fuse_batch_forget_in{2, 0}));  // Malformed.
   Call(FUSE_STATFS, 1, "");
   EXPECT_EQ(fake().TakeCall(), "forget 5 3; forget 6 1; forget 7 2; statfs");
-  EXPECT_NE(log_, "");
+  EXPECT_NE(log(), "");
 }
 
-TEST_F(SessionTest, Attributes) {
+TEST_F(SessionTest, ForwardsAttributeOperations) {
   Start();
   auto out = Call(FUSE_GETATTR, 42, Bytes(fuse_getattr_in{})).As<fuse_attr_out>();
   EXPECT_EQ(out.attr_valid, kYear);
@@ -221,7 +233,7 @@ TEST_F(SessionTest, Attributes) {
       FATTR_MODE | FATTR_SIZE | FATTR_ATIME | FATTR_ATIME_NOW | FATTR_MTIME | FATTR_KILL_SUIDGID | FATTR_FH;
   in.mode = S_IFREG | 04755;
   in.size = 10;
-  in.atime = 3;  // the kernel's, as mtime: touch(1) sets both to the same
+  in.atime = 3;  // The kernel's time, like the mtime, so that touch(1) sets both to the same value.
   in.mtime = 3;
   in.mtimensec = 4;
   EXPECT_EQ(Call(FUSE_SETATTR, 42, Bytes(in)).error, 0);
@@ -231,8 +243,8 @@ TEST_F(SessionTest, Attributes) {
             "setattr 11/12/13/0 42 " + std::to_string(what) + " 04755 0 0 10 3000000000 3000000004 0");
 }
 
-// What the kernel could not write back its writer learns at the next write(2), which asks for attributes.
-TEST_F(SessionTest, AWriterIsToldOfALostWriteBackOnce) {
+// The next write(2) sends a GETATTR, which reports the failed writeback.
+TEST_F(SessionTest, ReportsWritebackErrorToWriterOnce) {
   Start();
   fake().has_writers = true;
   fake().fail = Code::kNoSpace;
@@ -240,17 +252,17 @@ TEST_F(SessionTest, AWriterIsToldOfALostWriteBackOnce) {
   const uint64_t unique = Send(FUSE_WRITE, 42, Bytes(in) + "abc");
   Reply notification = Receive();
   EXPECT_EQ(-notification.error, FUSE_NOTIFY_INVAL_INODE);
-  EXPECT_EQ(notification.As<fuse_notify_inval_inode_out>().off, -1);  // attributes, not pages
+  EXPECT_EQ(notification.As<fuse_notify_inval_inode_out>().off, -1);  // Attributes only, not pages.
   Reply reply = Receive();
   EXPECT_EQ(reply.unique, unique);
   EXPECT_EQ(reply.error, ENOSPC);
   fake().fail = Code::kOk;
   const fuse_getattr_in by_handle{.getattr_flags = FUSE_GETATTR_FH, .dummy = 0, .fh = 1};
-  EXPECT_EQ(Call(FUSE_GETATTR, 42, Bytes(fuse_getattr_in{})).error, 0);  // stat(2) by name is not a writer's
-  EXPECT_EQ(Call(FUSE_GETATTR, 43, Bytes(by_handle)).error, 0);          // another file
+  EXPECT_EQ(Call(FUSE_GETATTR, 42, Bytes(fuse_getattr_in{})).error, 0);  // stat(2) is not a write.
+  EXPECT_EQ(Call(FUSE_GETATTR, 43, Bytes(by_handle)).error, 0);          // Another file.
   EXPECT_EQ(Call(FUSE_GETATTR, 42, Bytes(by_handle)).error, ENOSPC);
   EXPECT_EQ(Call(FUSE_GETATTR, 42, Bytes(by_handle)).error, 0);
-  // Without the page cache the call itself has told.
+  // A write that bypasses the page cache reports its own error.
   fake().fail = Code::kNoSpace;
   in.write_flags = 0;
   EXPECT_EQ(Call(FUSE_WRITE, 42, Bytes(in) + "abc").error, ENOSPC);
@@ -258,7 +270,7 @@ TEST_F(SessionTest, AWriterIsToldOfALostWriteBackOnce) {
   EXPECT_EQ(Call(FUSE_GETATTR, 42, Bytes(by_handle)).error, 0);
 }
 
-TEST_F(SessionTest, DirectoriesLookLikeDirectories) {
+TEST_F(SessionTest, ReportsDirectorySizeAsOneBlock) {
   Start();
   fake().entry.inode.mode = S_IFDIR | 0755;
   fake().entry.inode.nlink = 2;
@@ -267,7 +279,7 @@ TEST_F(SessionTest, DirectoriesLookLikeDirectories) {
   EXPECT_EQ(out.attr.nlink, 2u);
 }
 
-TEST_F(SessionTest, Xattrs) {
+TEST_F(SessionTest, ForwardsXattrOperations) {
   Start();
   fuse_setxattr_in in{
       .size = 3, .flags = XATTR_REPLACE, .setxattr_flags = FUSE_SETXATTR_ACL_KILL_SGID, .padding = 0};
@@ -298,7 +310,8 @@ TEST_F(SessionTest, CreateAndOpen) {
   fake().fail = Code::kExists;
   EXPECT_EQ(Call(FUSE_CREATE, 1, Bytes(in) + Name("new")).error, EEXIST);
   in.flags = O_RDWR | O_CREAT;
-  EXPECT_EQ(Call(FUSE_CREATE, 1, Bytes(in) + Name("new")).error, ESTALE);  // the kernel looks again
+  EXPECT_EQ(Call(FUSE_CREATE, 1, Bytes(in) + Name("new")).error,
+            ESTALE);  // The kernel then repeats the lookup.
   fake().fail = Code::kOk;
   fake().TakeCalls();
   in.flags = O_TMPFILE | O_RDWR | O_EXCL;
@@ -315,7 +328,7 @@ TEST_F(SessionTest, CreateAndOpen) {
   EXPECT_EQ(fake().TakeCall(), "release 42 77");
 }
 
-TEST_F(SessionTest, NewTimesAreToldBeforeOpenReturns) {
+TEST_F(SessionTest, InvalidatesAttributesBeforeOpenReturns) {
   Start();
   fake().opened.attributes_changed = true;
   uint64_t unique = Send(FUSE_OPEN, 42, Bytes(fuse_open_in{O_RDONLY, 0}));
@@ -328,14 +341,14 @@ TEST_F(SessionTest, NewTimesAreToldBeforeOpenReturns) {
   EXPECT_EQ(Receive().unique, unique);
 }
 
-TEST_F(SessionTest, Read) {
+TEST_F(SessionTest, ReadAssemblesSlicesAndHoles) {
   Start();
   fake().content = {BufferSlice::CopyOf("data"), BufferSlice::Zeros(70'000), BufferSlice::CopyOf("end")};
   Reply reply = Call(FUSE_READ, 42, Bytes(fuse_read_in{.fh = 77, .offset = 5, .size = 80'000}));
   EXPECT_EQ(reply.body, "data" + std::string(70'000, '\0') + "end");
   EXPECT_EQ(fake().TakeCall(), "read 42 77 5 80000");
 
-  // More pieces than one writev takes.
+  // More slices than one writev accepts.
   fake().content.clear();
   std::string expected;
   for (int i = 0; i < 3000; ++i) {
@@ -347,10 +360,10 @@ TEST_F(SessionTest, Read) {
   EXPECT_EQ(Call(FUSE_READ, 42, Bytes(fuse_read_in{.fh = 77, .size = 1})).body, "");
   fake().fail = Code::kCorrupt;
   EXPECT_EQ(Call(FUSE_READ, 42, Bytes(fuse_read_in{.fh = 77, .size = 1})).error, EIO);
-  EXPECT_NE(log_.find("corrupt"), log_.npos);
+  EXPECT_NE(log().find("corrupt"), std::string::npos);
 }
 
-TEST_F(SessionTest, Write) {
+TEST_F(SessionTest, WriteForwardsDataAndFlags) {
   Start();
   std::string payload(60'000, 'w');
   fuse_write_in in{
@@ -367,7 +380,7 @@ TEST_F(SessionTest, Write) {
   EXPECT_EQ(Call(FUSE_WRITE, 42, Bytes(in) + "abc").error, ENOSPC);
 }
 
-TEST_F(SessionTest, CloseAsksOnlyIfItMust) {
+TEST_F(SessionTest, ForwardsFlushOnlyWhenConfigured) {
   Start();
   EXPECT_EQ(Call(FUSE_FLUSH, 42, Bytes(fuse_flush_in{.fh = 77})).error, ENOSYS);
   EXPECT_EQ(fake().TakeCall(), "");
@@ -377,7 +390,7 @@ TEST_F(SessionTest, CloseAsksOnlyIfItMust) {
   EXPECT_EQ(fake().TakeCall(), "flush 42 77");
 }
 
-TEST_F(SessionTest, Syncing) {
+TEST_F(SessionTest, ForwardsSyncOperations) {
   Start();
   EXPECT_EQ(Call(FUSE_FSYNC, 42, Bytes(fuse_fsync_in{77, 1, 0})).error, 0);
   EXPECT_EQ(fake().TakeCall(), "fsync 42 77 1");
@@ -387,11 +400,12 @@ TEST_F(SessionTest, Syncing) {
   EXPECT_EQ(fake().TakeCall(), "syncfs");
 }
 
-TEST_F(SessionTest, Fallocate) {
+TEST_F(SessionTest, FallocateAcceptsOnlySupportedModes) {
   Start();
-  // Set-id bits may be gone: the kernel is told.
+  // Fallocate may clear set-id bits, so the attributes are invalidated.
   auto call = [&](uint32_t mode) {
-    return CallThatTells(42, FUSE_FALLOCATE, 42, Bytes(fuse_fallocate_in{77, 1, 2, mode, 0})).error;
+    return CallExpectingInvalidation(42, FUSE_FALLOCATE, 42, Bytes(fuse_fallocate_in{77, 1, 2, mode, 0}))
+        .error;
   };
   auto refused = [&](uint32_t mode) {
     return Call(FUSE_FALLOCATE, 42, Bytes(fuse_fallocate_in{77, 1, 2, mode, 0})).error;
@@ -406,13 +420,16 @@ TEST_F(SessionTest, Fallocate) {
   EXPECT_EQ(refused(FALLOC_FL_PUNCH_HOLE), EOPNOTSUPP);
 }
 
-TEST_F(SessionTest, CopyFileRange) {
+TEST_F(SessionTest, CopyFileRangeLimitsLengthToReplyWidth) {
   Start();
   fuse_copy_file_range_in in{.off_in = 1, .nodeid_out = 43, .off_out = 2, .len = ~uint64_t{0} >> 1};
   fake().number = 100;
-  EXPECT_EQ(CallThatTells(43, FUSE_COPY_FILE_RANGE, 42, Bytes(in)).As<fuse_write_out>().size, 100u);
+  EXPECT_EQ(CallExpectingInvalidation(43, FUSE_COPY_FILE_RANGE, 42, Bytes(in)).As<fuse_write_out>().size,
+            100u);
   EXPECT_EQ(fake().TakeCall(), "copy 11/12/13/0 42 1 43 2 4294963200");
-  EXPECT_EQ(CallThatTells(43, kCopyFileRange64, 42, Bytes(in)).As<CopyFileRangeOut>().bytes_copied, 100u);
+  EXPECT_EQ(
+      CallExpectingInvalidation(43, kCopyFileRange64, 42, Bytes(in)).As<CopyFileRangeOut>().bytes_copied,
+      100u);
   EXPECT_EQ(fake().TakeCall(), "copy 11/12/13/0 42 1 43 2 9223372036854775807");
 }
 
@@ -443,7 +460,8 @@ TEST_F(SessionTest, StatWritesBackFirstWhenOpenFileHasNoBlocks) {
   fake().has_writers = true;
   EXPECT_EQ(
       Call(FUSE_SETATTR, 42, Bytes(fuse_setattr_in{.valid = FATTR_SIZE})).As<fuse_attr_out>().attr_valid, 0u);
-  const auto stat = CallThatTells(42, FUSE_GETATTR, 42, Bytes(fuse_getattr_in{})).As<fuse_attr_out>();
+  const auto stat =
+      CallExpectingInvalidation(42, FUSE_GETATTR, 42, Bytes(fuse_getattr_in{})).As<fuse_attr_out>();
   EXPECT_EQ(stat.attr.blocks, 0u);
   EXPECT_EQ(stat.attr_valid, 0u);
   const auto before_write =
@@ -452,7 +470,7 @@ TEST_F(SessionTest, StatWritesBackFirstWhenOpenFileHasNoBlocks) {
   EXPECT_EQ(before_write.attr_valid, kYear);
 }
 
-TEST_F(SessionTest, StatFs) {
+TEST_F(SessionTest, StatFsReportsBlocks) {
   Start();
   auto out = Call(FUSE_STATFS, 1, "").As<fuse_statfs_out>();
   EXPECT_EQ(out.st.blocks, 10u);
@@ -461,11 +479,11 @@ TEST_F(SessionTest, StatFs) {
   EXPECT_EQ(out.st.namelen, 255u);
 }
 
-TEST_F(SessionTest, Listing) {
+TEST_F(SessionTest, ReadDirFillsBufferAndResumes) {
   Start();
   EXPECT_EQ(Call(FUSE_OPENDIR, 1, Bytes(fuse_open_in{})).error, ENOSYS);
   fake().names = {".", "..", "eight888", "x"};
-  // 24 bytes and the name, in units of eight; the fourth does not fit.
+  // Each entry takes 24 bytes plus its name, padded to a multiple of 8. The fourth does not fit.
   Reply reply = Call(FUSE_READDIR, 1, Bytes(fuse_read_in{.offset = 1, .size = 32 + 32 + 31}));
   ASSERT_EQ(reply.body.size(), 64u);
   fuse_dirent entry;
@@ -481,7 +499,7 @@ TEST_F(SessionTest, Listing) {
   EXPECT_EQ(Call(FUSE_READDIR, 1, Bytes(fuse_read_in{.offset = 0, .size = 4096})).body.size(), 128u);
 }
 
-TEST_F(SessionTest, ListingWithAttributes) {
+TEST_F(SessionTest, ReadDirPlusIncludesAttributes) {
   Start({.cache_directories = false});
   EXPECT_EQ(Call(FUSE_OPENDIR, 1, Bytes(fuse_open_in{})).As<fuse_open_out>().fh, 77u);
   fake().names = {"a", "b"};
@@ -498,10 +516,9 @@ TEST_F(SessionTest, ListingWithAttributes) {
   EXPECT_EQ(Call(FUSE_RELEASEDIR, 1, Bytes(fuse_release_in{77, 0, 0, 0})).error, 0);
 }
 
-// The kernel no longer wants the reply: it does not own what the reply would have given.
-TEST_F(SessionTest, WhatTheKernelDidNotGetIsTakenBack) {
+TEST_F(SessionTest, ReleasesReferencesWhenReplyFails) {
   Start();
-  ASSERT_EQ(::shutdown(kernel_, SHUT_RD), 0);  // replies fail, requests still get through
+  ASSERT_EQ(::shutdown(kernel_, SHUT_RD), 0);  // Replies fail, but requests still arrive.
   fake().names = {"a"};
   Send(FUSE_LOOKUP, 1, Name("file"));
   Send(FUSE_READDIRPLUS, 1, Bytes(fuse_read_in{.offset = 0, .size = 4096}));
@@ -518,7 +535,7 @@ TEST_F(SessionTest, WritersWaitInGetAttrWhileTheWriteCacheIsOverdrawn) {
   Start();
   fake().has_writers = true;
   fake().writers_must_wait = true;
-  EXPECT_EQ(CallThatTells(42, FUSE_OPEN, 42, Bytes(fuse_open_in{O_WRONLY, 0})).error, 0);
+  EXPECT_EQ(CallExpectingInvalidation(42, FUSE_OPEN, 42, Bytes(fuse_open_in{O_WRONLY, 0})).error, 0);
   fake().TakeCalls();
   EXPECT_EQ(Call(FUSE_GETATTR, 42, Bytes(fuse_getattr_in{})).error, 0);
   EXPECT_EQ(fake().TakeCall().find("ThrottleWriter"), std::string::npos) << "stat(2) does not wait";
@@ -528,7 +545,7 @@ TEST_F(SessionTest, WritersWaitInGetAttrWhileTheWriteCacheIsOverdrawn) {
   EXPECT_EQ(fake().TakeCall(), "ThrottleWriter");
 }
 
-TEST_F(SessionTest, Refusals) {
+TEST_F(SessionTest, RejectsUnsupportedRequests) {
   Start();
   EXPECT_EQ(Call(FUSE_ACCESS, 1, Bytes(fuse_access_in{})).error, ENOSYS);
   EXPECT_EQ(Call(FUSE_GETLK, 1, Bytes(fuse_lk_in{})).error, ENOSYS);
@@ -550,15 +567,15 @@ fuse_lk_in LockOf(uint32_t type, uint64_t start, uint64_t end, uint32_t flags = 
   return in;
 }
 
-TEST_F(SessionTest, AnyDirectoryCanBeTheKernelsRoot) {
+TEST_F(SessionTest, TranslatesRootOfSubdirectoryMount) {
   Start({.root = InodeId(57)});
   (void)Call(FUSE_LOOKUP, 1, Name("file"));
   EXPECT_EQ(fake().TakeCall(), "lookup 11/12/13/0 57 file");
   (void)Call(FUSE_RENAME, 3, Bytes(fuse_rename_in{1}) + Name("a") + Name("b"));
-  EXPECT_EQ(fake().TakeCall(), "rename 11/12/13/0 3 a 57 b 0") << "also where it is not the operand";
+  EXPECT_EQ(fake().TakeCall(), "rename 11/12/13/0 3 a 57 b 0") << "the new parent is translated too";
 }
 
-TEST_F(SessionTest, OfASharedFileSystemTheKernelReliesOnNothing) {
+TEST_F(SessionTest, SharedMountCachesNothingWithoutLease) {
   Start({.shared = true});
   const auto out = Call(FUSE_LOOKUP, 1, std::string("name", 5)).As<fuse_entry_out>();
   EXPECT_EQ(out.entry_valid + out.entry_valid_nsec + out.attr_valid + out.attr_valid_nsec, 0u);
@@ -566,9 +583,9 @@ TEST_F(SessionTest, OfASharedFileSystemTheKernelReliesOnNothing) {
   EXPECT_EQ(attr.attr_valid + attr.attr_valid_nsec, 0u);
 }
 
-TEST_F(SessionTest, OnAttributesForAsLongAsTheMountCan) {
+TEST_F(SessionTest, SharedMountCachesAttributesUnderLease) {
   Start({.shared = true});
-  fake().attributes_hold = std::chrono::milliseconds(300);
+  fake().attr_ttl = std::chrono::milliseconds(300);
   const auto entry = Call(FUSE_LOOKUP, 1, std::string("name", 5)).As<fuse_entry_out>();
   EXPECT_EQ(entry.entry_valid + entry.entry_valid_nsec + entry.attr_valid, 0u);
   EXPECT_EQ(entry.attr_valid_nsec, 150'000'000u);
@@ -582,24 +599,24 @@ TEST_F(SessionTest, OnAttributesForAsLongAsTheMountCan) {
   EXPECT_EQ(notice.As<fuse_notify_inval_inode_out>().off, -1);
 }
 
-// The kernel cannot be told to forget a name, so others wait until it does.
-TEST_F(SessionTest, AndOnWhereDirectoriesAre) {
+// Dentries are not invalidated, so a mutation on another mount waits until they expire.
+TEST_F(SessionTest, SharedMountCachesTraversedDirectoryDentries) {
   Start({.shared = true});
-  fake().attributes_hold = std::chrono::milliseconds(300);
+  fake().attr_ttl = std::chrono::milliseconds(300);
   fake().entry.inode.mode = S_IFDIR | 0755;
   const InodeId dir = fake().entry.inode.id, other[] = {InodeId(dir.value + 1)};
   EXPECT_EQ(Call(FUSE_LOOKUP, 1, std::string("name", 5)).As<fuse_entry_out>().entry_valid_nsec, 0u)
-      << "no path has led through it";
-  EXPECT_EQ(fake().watcher.places({}), Duration());
+      << "no lookup has traversed the directory yet";
+  EXPECT_EQ(fake().watcher.dentries_recalled({}), Duration());
   (void)Call(FUSE_LOOKUP, dir.value, std::string(".", 2));
   const auto entry = Call(FUSE_LOOKUP, 1, std::string("name", 5)).As<fuse_entry_out>();
   EXPECT_EQ(entry.entry_valid_nsec, 100'000'000u);
-  EXPECT_GT(fake().watcher.places(std::span(&dir, 1)), std::chrono::milliseconds(100));
-  EXPECT_GT(fake().watcher.places({}), Duration());
-  EXPECT_EQ(fake().watcher.places(other), Duration());
+  EXPECT_GT(fake().watcher.dentries_recalled(std::span(&dir, 1)), std::chrono::milliseconds(100));
+  EXPECT_GT(fake().watcher.dentries_recalled({}), Duration());
+  EXPECT_EQ(fake().watcher.dentries_recalled(other), Duration());
 }
 
-TEST_F(SessionTest, OrForAsLongAsItsUserWants) {
+TEST_F(SessionTest, SharedMountUsesConfiguredCacheTimes) {
   using namespace std::chrono_literals;
   Start({.shared = true, .shared_times = {.entry = 1500ms, .attr = 250ms}});
   const auto out = Call(FUSE_LOOKUP, 1, std::string("name", 5)).As<fuse_entry_out>();
@@ -611,7 +628,7 @@ TEST_F(SessionTest, OrForAsLongAsItsUserWants) {
   EXPECT_EQ(attr.attr_valid_nsec, 250'000'000u);
 }
 
-TEST_F(SessionTest, LocksOfASharedFileSystemAreAskedFor) {
+TEST_F(SessionTest, SharedMountForwardsLocks) {
   Start({.shared = true});
   EXPECT_EQ(Call(FUSE_SETLK, 42, Bytes(LockOf(F_WRLCK, 3, 9))).error, 0);
   EXPECT_EQ(Call(FUSE_SETLK, 42, Bytes(LockOf(F_UNLCK, 0, ~0ull >> 1, FUSE_LK_FLOCK))).error, 0);
@@ -635,7 +652,7 @@ TEST_F(SessionTest, LocksOfASharedFileSystemAreAskedFor) {
   EXPECT_EQ(Call(FUSE_SETLK, 42, Bytes(LockOf(F_WRLCK, 3, 2))).error, EINVAL);
 }
 
-TEST_F(SessionTest, WhoWaitsForALockHoldsUpNobodyAndCanBeCalledOff) {
+TEST_F(SessionTest, BlockedLockRequestFreesWorkerAndCanBeInterrupted) {
   Start({.shared = true});
   fake().fail = Code::kWouldBlock;
   const uint64_t one = Send(FUSE_SETLKW, 42, Bytes(LockOf(F_WRLCK, 0, 1)));
@@ -648,14 +665,14 @@ TEST_F(SessionTest, WhoWaitsForALockHoldsUpNobodyAndCanBeCalledOff) {
   reply = Receive();
   EXPECT_EQ(reply.unique, two);
   EXPECT_EQ(reply.error, 0);
-  // Called off before it comes.
+  // The interrupt arrives before the request.
   fake().fail = Code::kWouldBlock;
   Send(FUSE_INTERRUPT, 0, Bytes(fuse_interrupt_in{unique_ + 2}));
   EXPECT_EQ(Call(FUSE_SETLKW, 42, Bytes(LockOf(F_WRLCK, 0, 1))).error, EINTR);
-  Send(FUSE_SETLKW, 42, Bytes(LockOf(F_WRLCK, 0, 1)));  // is dropped at the end
+  Send(FUSE_SETLKW, 42, Bytes(LockOf(F_WRLCK, 0, 1)));  // Still queued when the session ends.
 }
 
-TEST_F(SessionTest, OfTwoWhoWaitForEachOtherOneIsToldSo) {
+TEST_F(SessionTest, DetectsDeadlockBetweenLocalWaiters) {
   Start({.shared = true});
   fake().fail = Code::kWouldBlock;
   fake().crossed_locks = true;
@@ -671,7 +688,7 @@ TEST_F(SessionTest, OfTwoWhoWaitForEachOtherOneIsToldSo) {
   reply = Receive();
   EXPECT_EQ(reply.unique, rest);
   EXPECT_EQ(reply.error, 0);
-  // Whole files are locked by open files, which wait for nobody.
+  // flock takes no part in deadlock detection.
   fake().fail = Code::kWouldBlock;
   const uint64_t whole = Send(FUSE_SETLKW, 42, Bytes(LockOf(F_WRLCK, 0, 1, FUSE_LK_FLOCK)));
   other.lk_flags = FUSE_LK_FLOCK;
@@ -722,18 +739,18 @@ TEST_F(SessionTest, AbortEndsWaitingWorkers) {
   EXPECT_TRUE(session_->Stop(Session::StopMode::kAbort).ok());
   runner_.join();
   char byte;
-  EXPECT_EQ(::read(kernel_, &byte, 1), 0);  // the device is closed
+  EXPECT_EQ(::read(kernel_, &byte, 1), 0);  // The device is closed.
 }
 
-TEST(Handshake, OldKernelsAreRefused) {
-  auto vfs = FakeVfs::Make();
+TEST(Handshake, RejectsOldKernel) {
+  FakeVfs vfs;
   int pair[2];
   ASSERT_EQ(::socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair), 0);
   fuse_init_in init{.major = 7, .minor = 20};
   fuse_in_header header{.len = sizeof header + kInitInV1Size, .opcode = FUSE_INIT, .unique = 1};
   std::string message = Bytes(header) + Bytes(init).substr(0, kInitInV1Size);
   ASSERT_EQ(::write(pair[0], message.data(), message.size()), static_cast<ssize_t>(message.size()));
-  auto session = Session::Attach(*vfs, pair[1], {});
+  auto session = Session::Attach(vfs, pair[1], {});
   ASSERT_FALSE(session);
   EXPECT_EQ(session.error().code(), Code::kUnsupportedVersion);
   ::close(pair[0]);

@@ -1,1 +1,1 @@
-curvefs_folder(vfs USES curvefs_client TEST_USES curvefs_test_support)
+curvefs_folder(vfs USES curvefs_client)

@@ -9,10 +9,11 @@
 namespace curvefs::vfs {
 namespace {
 
-constexpr size_t kMostFiles = 256;  // beyond so many nothing is gathered
-constexpr uint32_t kMostTimers = 16;
+constexpr size_t kMaxGatheringFiles = 256;  // With more files than this, appends are not gathered.
+constexpr uint32_t kMaxTimers = 16;
 constexpr Duration kFirstPause = std::chrono::microseconds(200);
-constexpr Duration kWorthALook = std::chrono::milliseconds(4);  // whether the caller lives
+constexpr Duration kCheckCallerAfter =
+    std::chrono::milliseconds(4);  // Then check whether the caller was killed.
 constexpr Duration kLongestPause = std::chrono::milliseconds(100);
 
 SteadyTime Now() {
@@ -20,19 +21,19 @@ SteadyTime Now() {
 }
 
 uint32_t TimerOf(InodeId inode) {
-  return PartitionOf(inode).value % kMostTimers;
+  return PartitionOf(inode).value % kMaxTimers;
 }
 
 }  // namespace
 
-// Keeps the file's entry in place.
+// Pins a file's entry in `files_`.
 class Appender::Use {
  public:
   Use(Appender& owner, InodeId inode) : owner_(owner), inode_(inode) {
     MutexLock lock(owner_.mu_);
     file_ = &owner_.files_[inode];
     ++file_->users;
-    crowded_ = owner_.files_.size() > kMostFiles;
+    crowded_ = owner_.files_.size() > kMaxGatheringFiles;
     owner_.any_ = true;
   }
   ~Use() {
@@ -50,20 +51,23 @@ class Appender::Use {
   bool crowded_;
 };
 
-// Before any goes: one that is at work looks itself up.
+// Stop all timers before any is destroyed, because a running one accesses `timers_`.
 Appender::~Appender() {
   for (auto& [number, timer] : timers_) timer.Stop();
 }
 
-Status Appender::Append(InodeId inode, const BufferSlice& bytes, bool gather, std::atomic<Code>* gap) {
+Status Appender::Append(InodeId inode, const BufferSlice& bytes, bool gather,
+                        std::atomic<Code>* append_error) {
   const Use use(*this, inode);
   File& file = use.file();
   if (!LockUnlessCancelled(file.mu)) return CancelledError();
-  const AdoptedLock turn(file.mu);
-  gather = gather && bytes.size <= kMostGathered / 2 && !use.crowded();
-  if (!gather || !file.locked || file.gathered.size() + bytes.size > kMostGathered || Now() >= file.due)
+  const AdoptedLock file_lock(file.mu);
+  gather = gather && bytes.size <= kMaxGathered / 2 && !use.crowded();
+  if (!gather || !file.locked || file.gathered.size() + bytes.size > kMaxGathered || Now() >= file.due)
     RETURN_IF_ERROR(StoreGathered(inode, file, /*wait=*/true));
-  if (const Code why = gap != nullptr ? gap->exchange(Code::kOk) : Code::kOk; why != Code::kOk) return why;
+  if (const Code why = append_error != nullptr ? append_error->exchange(Code::kOk) : Code::kOk;
+      why != Code::kOk)
+    return why;
   if (!file.gathering) {
     if (!gather) return StoreBytes(inode, file, bytes, /*wait=*/true);
     RETURN_IF_ERROR(Lock(inode, file, /*wait=*/true));
@@ -83,7 +87,7 @@ Status Appender::Store(InodeId inode) {
   File& file = use.file();
   if (!file.gathering) return {};
   if (!LockUnlessCancelled(file.mu)) return CancelledError();
-  const AdoptedLock turn(file.mu);
+  const AdoptedLock file_lock(file.mu);
   return StoreGathered(inode, file, /*wait=*/true);
 }
 
@@ -110,7 +114,7 @@ void Appender::StoreLater(InodeId inode) {
   timers_.try_emplace(timer, window_, [this, timer] { StoreDue(timer); }).first->second.Schedule();
 }
 
-// It waits for no other mount, which might be waiting for the lock of the next file.
+// Never waits for another mount: that mount could be waiting for the lock of the next file in this loop.
 void Appender::StoreDue(uint32_t timer) {
   for (const InodeId inode : Inodes()) {
     if (TimerOf(inode) != timer) continue;
@@ -124,14 +128,14 @@ void Appender::StoreDue(uint32_t timer) {
   }
 }
 
-// kWouldBlock: it would have had to wait, and was not to, or its caller has been killed.
+// Returns kWouldBlock if another mount holds the lock, and `wait` is false or the caller was killed.
 Status Appender::Lock(InodeId inode, File& file, bool wait) {
   for (const SteadyTime began = Now(); !file.locked;) {
     const Status s = target_.LockEnd(inode, true);
     file.locked = s.ok();
-    // The more mounts wait, the longer each does, and the more seldom it asks: else they do nothing but ask.
+    // Back off in proportion to the time waited, so that many waiting mounts do not flood the leader.
     const Duration pause = std::clamp((Now() - began) / 2, kFirstPause, kLongestPause);
-    if (s.code() != Code::kWouldBlock || !wait || (pause >= kWorthALook && client::CallerWasKilled()))
+    if (s.code() != Code::kWouldBlock || !wait || (pause >= kCheckCallerAfter && client::CallerWasKilled()))
       return s;
     AboutToBlock();
     std::this_thread::sleep_for(pause);
@@ -139,14 +143,14 @@ Status Appender::Lock(InodeId inode, File& file, bool wait) {
   return {};
 }
 
-// It begins anew if the end has moved: by a write or cut of another kind, or because the lock was lost with
-// its session. The lock is given back in any case.
+// Retries if the length changed, which a positioned write, a truncation or the loss of the lock with its
+// session can cause. Always releases the lock.
 Status Appender::StoreBytes(InodeId inode, File& file, const BufferSlice& bytes, bool wait) {
   for (;;) {
     RETURN_IF_ERROR(Lock(inode, file, wait));
     const Status s = target_.StoreAtEnd(inode, bytes);
     file.locked = false;
-    (void)target_.LockEnd(inode, false);  // a leader that has not heard of it will
+    (void)target_.LockEnd(inode, false);  // A failed unlock is replayed to the leader later.
     if (s.code() != Code::kBusy) return s;
     if (!wait || client::CallerWasKilled()) return Code::kWouldBlock;
   }
@@ -157,7 +161,7 @@ Status Appender::StoreGathered(InodeId inode, File& file, bool wait) {
   client::LetKilledCallerWait();
   const Status s = StoreBytes(inode, file, BufferSlice::CopyOf(file.gathered), wait);
   if (s.code() == Code::kWouldBlock) return s;
-  if (!s.ok()) target_.DroppedAppends(inode, s);
+  if (!s.ok()) target_.OnAppendsDropped(inode, s);
   file.gathered.clear();
   file.gathering = false;
   return {};

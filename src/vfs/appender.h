@@ -1,11 +1,12 @@
-// Appender: O_APPEND where other mounts append too (docs/adr/0030-appends-are-gathered.md).
+// Appender implements O_APPEND on a file system that several mounts share (see ADR 0030).
 //
-// The end of a file is found, and written to, under a lock of all mounts. A writer in a hurry may have its
-// appends gathered: the lock is then kept for a moment, and all that came meanwhile is stored as one. They
-// get their place only then, so whatever became of the lock they overwrite nothing, and are not overwritten.
-// What cannot be stored is dropped, as under any other lock.
+// It finds the end of the file and writes there while it holds a cluster-wide append lock. A burst of appends
+// can be gathered: the Appender holds the lock for a short window, buffers the appends, and stores them with
+// one write. They get their offset only at that point, so even if the lock was lost they neither overwrite
+// nor are overwritten by other data. Gathered appends that cannot be stored are dropped, and the Target is
+// notified.
 //
-// Thread-safe. Calls block, and must not be made under a lock that Target takes.
+// Thread-safe. Calls block, and the caller must not hold a mutex that the Target acquires.
 #pragma once
 
 #include <atomic>
@@ -23,38 +24,45 @@ namespace curvefs::vfs {
 
 class Appender {
  public:
-  static constexpr size_t kMostGathered = kStagedInlineMax;  // of a file: it need not wait for an object
+  // The limit of gathered bytes per file. That much fits in the metadata, so storing it needs no upload.
+  static constexpr size_t kMaxGathered = kStagedInlineMax;
 
-  // Called for each file by one thread at a time.
+  // The file system that an Appender writes to. Calls for one file are serialized.
   class Target {
    public:
     virtual ~Target() = default;
-    virtual Status LockEnd(InodeId inode, bool locked) = 0;  // kWouldBlock: another mount has it
-    virtual Status StoreAtEnd(InodeId inode, const BufferSlice& bytes) = 0;  // kBusy: the end has moved
-    virtual void DroppedAppends(InodeId inode, const Status& why) = 0;       // that were acknowledged
+    // Acquires or releases the append lock. Returns kWouldBlock if another mount holds it.
+    virtual Status LockEnd(InodeId inode, bool locked) = 0;
+    // Returns kBusy, and stores nothing, if the file's length changed concurrently.
+    virtual Status StoreAtEnd(InodeId inode, const BufferSlice& bytes) = 0;
+    // Reports that appends were dropped after they had been acknowledged.
+    virtual void OnAppendsDropped(InodeId inode, const Status& why) = 0;
   };
 
-  // `target` outlives it. `window`: for so long appends are gathered. StoreAll before its end.
+  // `target` must outlive this object. `window` is how long appends are gathered. Call StoreAll() before
+  // destruction.
   Appender(Target& target, Duration window) : target_(target), window_(window) {}
   ~Appender();
 
-  // Not `gather`: stored when it returns. After an error the bytes are not kept. `*gap`, if not null, is set
-  // by DroppedAppends: it is returned and cleared instead, so that nobody appends behind a gap unawares.
-  Status Append(InodeId inode, const BufferSlice& bytes, bool gather, std::atomic<Code>* gap);
+  // Appends `bytes`. Unless `gather` is set, they are stored before the call returns. On failure they are
+  // discarded. `append_error` may be null; otherwise OnAppendsDropped() is expected to set it. If it is set,
+  // Append() clears and returns it, so that a writer never continues unaware of a gap.
+  Status Append(InodeId inode, const BufferSlice& bytes, bool gather, std::atomic<Code>* append_error);
 
-  // Ok: nothing is gathered any more; it is stored, or dropped.
+  // Stores gathered appends. OK means that none remain: they were either stored or dropped.
   Status Store(InodeId inode);
   Status StoreAll();
-  bool any() const { return any_; }  // may be gathered
+  // Returns whether any file may have gathered appends.
+  bool any() const { return any_; }
 
  private:
   struct File {
-    Mutex mu;  // held over calls of the target; before mu_
+    Mutex mu;  // Held during calls to the target. Acquired before `mu_`.
     std::string gathered CURVEFS_GUARDED_BY(mu);
     bool locked CURVEFS_GUARDED_BY(mu) = false;
     SteadyTime due CURVEFS_GUARDED_BY(mu);
-    std::atomic<bool> gathering = false;  // `gathered` is not empty, for who does not hold mu
-    int users = 0;                        // guarded by mu_
+    std::atomic<bool> gathering = false;  // Equals !gathered.empty(), and is readable without `mu`.
+    int users = 0;                        // Guarded by `mu_`.
   };
   class Use;
   std::vector<InodeId> Inodes();
@@ -66,10 +74,10 @@ class Appender {
 
   Target& target_;
   const Duration window_;
-  Mutex mu_;                                               // before the timers' own only
-  std::map<InodeId, File> files_ CURVEFS_GUARDED_BY(mu_);  // in use, or gathering
+  Mutex mu_;                                               // Only a timer's mutex is acquired under it.
+  std::map<InodeId, File> files_ CURVEFS_GUARDED_BY(mu_);  // Files that are in use or gathering.
   std::atomic<bool> any_ = false;
-  // By partition: a copyset without a leader must not keep the locks of files in others.
+  // Sharded by partition, so that a leaderless copyset does not delay the release of locks in other copysets.
   std::map<uint32_t, DeferredTask> timers_ CURVEFS_GUARDED_BY(mu_);
 };
 

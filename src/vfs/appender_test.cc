@@ -11,26 +11,26 @@
 namespace curvefs::vfs {
 namespace {
 
-constexpr InodeId kFile{7}, kTaken{8};                     // another mount has the lock of the second
-constexpr InodeId kAway = MakeInodeId(PartitionId(1), 7);  // its copyset does not answer
+constexpr InodeId kFile{7}, kLockedElsewhere{8};  // Another mount holds the append lock of the second file.
+constexpr InodeId kUnreachable = MakeInodeId(PartitionId(1), 7);  // Its copyset does not respond.
 
 struct FakeFile : Appender::Target {
   Status LockEnd(InodeId inode, bool lock) override {
-    if (inode == kTaken) return asked_for_taken = true, taken.load();
+    if (inode == kLockedElsewhere) return asked_for_taken = true, taken.load();
     if (inode == kFile) locked = lock;
     return lock ? Code::kOk : unlocking;
   }
   Status StoreAtEnd(InodeId inode, const BufferSlice& bytes) override {
-    if (inode == kAway) return away = true, away.wait(true), Code::kOk;
+    if (inode == kUnreachable) return unreachable = true, unreachable.wait(true), Code::kOk;
     EXPECT_TRUE(locked);
     ++attempts;
     if (failure == Code::kOk) content += bytes.view();
     return std::exchange(failure, Code::kOk);
   }
-  void DroppedAppends(InodeId, const Status& why) override { gap = why.code(); }
+  void OnAppendsDropped(InodeId, const Status& why) override { append_error = why.code(); }
 
-  std::atomic<bool> locked = false, asked_for_taken = false, away = false;
-  std::atomic<Code> taken = Code::kWouldBlock, gap = Code::kOk;
+  std::atomic<bool> locked = false, asked_for_taken = false, unreachable = false;
+  std::atomic<Code> taken = Code::kWouldBlock, append_error = Code::kOk;
   std::string content;
   int attempts = 0;
   Code failure = Code::kOk, unlocking = Code::kOk;
@@ -39,14 +39,14 @@ struct FakeFile : Appender::Target {
 class AppenderTest : public testing::Test {
  protected:
   Code Append(std::string_view bytes, bool gather = true) {
-    return appender_.Append(kFile, BufferSlice::CopyOf(bytes), gather, &file_.gap).code();
+    return appender_.Append(kFile, BufferSlice::CopyOf(bytes), gather, &file_.append_error).code();
   }
 
   FakeFile file_;
   Appender appender_{file_, std::chrono::hours(1)};
 };
 
-TEST_F(AppenderTest, GathersUnderTheLockUntilSomebodyLooks) {
+TEST_F(AppenderTest, GathersUnderLockUntilStored) {
   for (const char* line : {"a", "b", "c"}) ASSERT_EQ(Append(line), Code::kOk);
   EXPECT_TRUE(file_.locked && file_.content.empty());
   ASSERT_TRUE(appender_.Store(kFile).ok());
@@ -55,7 +55,7 @@ TEST_F(AppenderTest, GathersUnderTheLockUntilSomebodyLooks) {
   EXPECT_FALSE(file_.locked || appender_.any());
 }
 
-TEST_F(AppenderTest, KeepsTheOrderAndItsBound) {
+TEST_F(AppenderTest, PreservesOrderAndSizeLimit) {
   const std::string large(kStagedInlineMax / 2, '-');
   for (const std::string& bytes : {std::string("a"), large, large}) ASSERT_EQ(Append(bytes), Code::kOk);
   EXPECT_TRUE(file_.content == "a" + large);
@@ -63,7 +63,7 @@ TEST_F(AppenderTest, KeepsTheOrderAndItsBound) {
   EXPECT_TRUE(file_.content == "a" + large + large + "z");
 }
 
-TEST_F(AppenderTest, FollowsAnEndThatHasMoved) {
+TEST_F(AppenderTest, RetriesWhenLengthChanges) {
   ASSERT_EQ(Append("ours"), Code::kOk);
   file_.content = "theirs ";
   file_.failure = Code::kBusy;
@@ -71,11 +71,11 @@ TEST_F(AppenderTest, FollowsAnEndThatHasMoved) {
   EXPECT_EQ(file_.content, "theirs ours");
 }
 
-TEST_F(AppenderTest, WhatCannotBeStoredIsDroppedAndTheNextAppendSaysSo) {
+TEST_F(AppenderTest, NextAppendReportsDroppedAppends) {
   for (const Code why : {Code::kQuotaExceeded, Code::kTimedOut}) {
     ASSERT_EQ(Append("lost"), Code::kOk);
     file_.failure = why;
-    EXPECT_TRUE(appender_.Store(kFile).ok()) << "who only looks is not troubled";
+    EXPECT_TRUE(appender_.Store(kFile).ok()) << "a reader does not get the writer's error";
     EXPECT_FALSE(file_.locked || appender_.any());
     EXPECT_EQ(Append("not taken"), why);
     EXPECT_EQ(Append("a", /*gather=*/false), Code::kOk);
@@ -83,27 +83,28 @@ TEST_F(AppenderTest, WhatCannotBeStoredIsDroppedAndTheNextAppendSaysSo) {
   EXPECT_EQ(file_.content, "aa");
 }
 
-TEST_F(AppenderTest, WhatIsStoredCountsWhateverBecomesOfTheLock) {
+TEST_F(AppenderTest, SucceedsWhenOnlyUnlockFails) {
   file_.unlocking = Code::kTimedOut;
   ASSERT_EQ(Append("a"), Code::kOk);
   ASSERT_EQ(Append("b", /*gather=*/false), Code::kOk);
   EXPECT_EQ(file_.content, "ab");
 }
 
-TEST_F(AppenderTest, ACopysetThatIsAwayKeepsNoLockOfAnother) {
+TEST_F(AppenderTest, UnreachableCopysetDoesNotDelayOtherUnlocks) {
   Appender soon(file_, std::chrono::milliseconds(1));
-  EXPECT_TRUE(soon.Append(kAway, BufferSlice::CopyOf("b"), true, nullptr).ok());
-  EXPECT_TRUE(test::Eventually([&] { return file_.away.load(); }));
+  EXPECT_TRUE(soon.Append(kUnreachable, BufferSlice::CopyOf("b"), true, nullptr).ok());
+  EXPECT_TRUE(test::Eventually([&] { return file_.unreachable.load(); }));
   EXPECT_TRUE(soon.Append(kFile, BufferSlice::CopyOf("a"), true, nullptr).ok());
   EXPECT_TRUE(test::Eventually([&] { return !file_.locked; }));
-  file_.away = false;
-  file_.away.notify_all();
+  file_.unreachable = false;
+  file_.unreachable.notify_all();
 }
 
-TEST_F(AppenderTest, GivesALockBackByItselfWhileItWaitsForAnother) {
+TEST_F(AppenderTest, ReleasesLockWhileWaitingForAnother) {
   Appender soon(file_, std::chrono::milliseconds(1));
-  std::thread waiter(
-      [&] { EXPECT_EQ(soon.Append(kTaken, BufferSlice::CopyOf("b"), true, nullptr).code(), Code::kIo); });
+  std::thread waiter([&] {
+    EXPECT_EQ(soon.Append(kLockedElsewhere, BufferSlice::CopyOf("b"), true, nullptr).code(), Code::kIo);
+  });
   EXPECT_TRUE(test::Eventually([&] { return file_.asked_for_taken.load(); }));
   EXPECT_TRUE(soon.Append(kFile, BufferSlice::CopyOf("a"), true, nullptr).ok());
   EXPECT_TRUE(test::Eventually([&] { return !file_.locked; }));

@@ -1,18 +1,19 @@
-// Attributes, extended attributes, the whole file system's figures, and the life of a Vfs.
+// VfsImpl: construction and shutdown, attributes, extended attributes and statistics.
 #include <algorithm>
 
+#include "base/format.h"
 #include "meta/acl.h"
 #include "vfs/vfs_core.h"
 
 namespace curvefs::vfs {
 namespace {
 
-// A virtual extended attribute: how the file is stored, as JSON.
+// A virtual extended attribute that describes, in JSON, where the file's data is stored.
 constexpr std::string_view kInodeXattr = "curvefs.inode";
-// Of directories: curvefs.dir.rfiles and so on, in decimal.
+// Virtual extended attributes with the recursive usage of a directory, such as curvefs.dir.rfiles.
 constexpr std::string_view kUsagePrefix = "curvefs.dir.";
 
-// The namespaces of xattr(7); of system, only the ACLs.
+// Accepts the namespaces of xattr(7). In the "system" namespace, only ACLs are supported.
 Status CheckXattrName(std::string_view name) {
   if (name == meta::kAclAccess || name == meta::kAclDefault) return Status();
   for (std::string_view prefix : {"user.", "trusted.", "security."}) {
@@ -32,26 +33,23 @@ std::string WithoutTrusted(std::string_view names) {
   return out;
 }
 
-// With the first records, as many as a value has room for. `more`: there are others than these.
+// Lists as many records as fit in an attribute value. `more` means that `records` is already incomplete.
 std::string DescribeInode(FsId fs, const Layout& layout, const meta::Inode& inode,
                           const std::vector<meta::ChunkRecord>& records, bool more) {
-  constexpr size_t kRoom = kMaxXattrValue - 512;  // the rest is for the last one
-  std::string out = "{\"inode\":" + std::to_string(inode.id.value) +
-                    ",\"partition\":" + std::to_string(PartitionOf(inode.id).value) +
-                    ",\"length\":" + std::to_string(inode.length) +
-                    ",\"bytes\":" + std::to_string(inode.bytes) + ",\"records\":[";
+  constexpr size_t kMaxListBytes = kMaxXattrValue - 512;  // Leaves space for one more record and the trailer.
+  std::string out = fmt::format(R"({{"inode":{},"partition":{},"length":{},"bytes":{},"records":[)", inode.id,
+                                PartitionOf(inode.id), inode.length, inode.bytes);
   bool first = true;
   for (const auto& r : records) {
-    more |= out.size() > kRoom;
-    if (out.size() > kRoom) break;
+    more |= out.size() > kMaxListBytes;
+    if (out.size() > kMaxListBytes) break;
     if (!first) out += ',';
     first = false;
-    out += "{\"offset\":" + std::to_string(r.offset) + ",\"len\":" + std::to_string(r.len) +
-           ",\"chunk\":" + std::to_string(layout.ChunkOf(r.offset));
+    out += fmt::format(R"({{"offset":{},"len":{},"chunk":{})", r.offset, r.len, layout.ChunkOf(r.offset));
     if (r.in_object()) {
-      object::ObjectName name{r.chunk_id, r.block, r.compaction, fs, r.object_inode};
-      out += ",\"kind\":\"object\",\"object\":\"" + name.ToString() +
-             "\",\"object_offset\":" + std::to_string(r.object_offset);
+      object::ObjectName name{r.object_id, r.block, r.compaction, fs, r.object_inode};
+      out += fmt::format(R"(,"kind":"object","object":"{}","object_offset":{})", name.ToString(),
+                         r.object_offset);
     } else {
       out += r.is_inline() ? ",\"kind\":\"inline\"" : ",\"kind\":\"zeros\"";
     }
@@ -62,26 +60,27 @@ std::string DescribeInode(FsId fs, const Layout& layout, const meta::Inode& inod
 
 }  // namespace
 
-Vfs::Vfs(client::MetaClient& meta, object::ObjectStore& objects, data::DataOptions data_options,
-         VfsOptions options, const Clock& clock)
+VfsImpl::VfsImpl(client::MetaClient& meta, object::ObjectStore& objects, data::DataOptions data_options,
+                 VfsOptions options, const Clock& clock)
     : core_(std::make_unique<Core>(meta, objects, data_options, std::move(options), clock)) {}
 
-Vfs::~Vfs() = default;
+VfsImpl::~VfsImpl() = default;
 
-Result<meta::Inode> Vfs::GetAttr(InodeId inode) {
+Result<meta::Inode> VfsImpl::GetAttr(InodeId inode) {
   core_->Count(Call::kGetAttr);
   if (inode == core_->meta.root()) return core_->root.GetInode();
   return core_->Attributes(inode);
 }
 
-Result<meta::Inode> Vfs::SetAttributes(const Caller& caller, InodeId id, const SetAttr& change) {
+Result<meta::Inode> VfsImpl::SetAttributes(const Caller& caller, InodeId id, const SetAttr& change) {
   Core& c = *core_;
   c.Count(Call::kSetAttributes);
   RETURN_IF_ERROR(c.CheckWritable(id));
   RETURN_IF_ERROR(c.appender.Store(id));
-  if (change.what & SetAttr::kCtime) c.clock.Seen(change.ctime);  // nobody else can set it
+  if (change.what & SetAttr::kCtime)
+    c.clock.ObserveKernelTime(change.ctime);  // Only the kernel can set the ctime.
   Timestamp now = c.clock.Wall();
-  meta::SetAttrRequest request{.inode = id};
+  meta::SetAttrOp request{.inode = id};
   if (change.what & SetAttr::kMode) request.mode = change.mode;
   if (change.what & SetAttr::kUid) request.uid = change.uid;
   if (change.what & SetAttr::kGid) request.gid = change.gid;
@@ -92,11 +91,12 @@ Result<meta::Inode> Vfs::SetAttributes(const Caller& caller, InodeId id, const S
   if (change.what & SetAttr::kCtime) request.ctime = change.ctime;
   request.kill_suid_gid = (change.what & SetAttr::kKillSuidGid) != 0;
   const bool resized = (change.what & SetAttr::kSize) != 0;
-  auto judge = [&]() -> Status {
+  auto check_owner = [&]() -> Status {
     if (!request.uid && !request.gid && !c.meta.shared()) return {};
     ASSIGN_OR_RETURN(const meta::Inode current, c.Attributes(id));
-    // The kernel has judged by the owner that it knows. Another mount may have given the file away since. Who
-    // writes need not own it, and kernels before 5.12 clear its set-id bits in his name.
+    // The kernel checked permissions against its cached owner, but another mount may have changed the owner
+    // since. Clearing set-id bits is exempt: kernels before 5.12 do that on behalf of a writer, who need not
+    // own the file.
     const uint32_t mode = current.mode & 07777;
     const bool drops_bits = request.mode && (*request.mode & mode) == *request.mode &&
                             (*request.mode | S_ISUID | S_ISGID) == (mode | S_ISUID | S_ISGID);
@@ -109,67 +109,68 @@ Result<meta::Inode> Vfs::SetAttributes(const Caller& caller, InodeId id, const S
     if (request.uid || request.gid) request.caller_in_group = InGroup(caller, current.gid);
     return {};
   };
-  if (!resized && c.OwnerMayWait(request)) {
-    RETURN_IF_ERROR(judge());
-    if (c.LetOwnerWait(request)) return c.Attributes(id);
+  if (!resized && c.CanDeferOwnerChange(request)) {
+    RETURN_IF_ERROR(check_owner());
+    if (c.DeferOwnerChange(request)) return c.Attributes(id);
   }
-  // The owner is looked at when what was written is there, which may take long.
-  if (caller.uid != 0 && (request.mode || request.uid || request.gid) && c.written.Get(id)) c.Settle(id);
-  // Of what was answered before, and may go with this.
-  const auto had = c.late.GetWaiting(id);
-  RETURN_IF_ERROR(judge());
+  // Flush first, which can be slow, so that the ownership check below is not stale when it is used.
+  if (caller.uid != 0 && (request.mode || request.uid || request.gid) && c.written.Get(id))
+    c.FlushAttributes(id);
+  // Deferred attributes were already acknowledged. Restore them if the mutation that carries them fails.
+  const auto had = c.dirty_attrs.GetDeferred(id);
+  RETURN_IF_ERROR(check_owner());
   if (!resized && c.meta.shared()) {
-    ASSIGN_OR_RETURN(const bool done, c.SetWithContent(&request));
+    ASSIGN_OR_RETURN(const bool done, c.SetAttributesWithData(&request));
     if (done) return c.Attributes(id);
   }
-  // What could not be stored goes without its time.
+  // An explicit mtime overrides that of writes that could not be stored.
   if (resized || request.mtime) (void)c.written.Forget(id);
   Core::Dirty dirty = c.DirtyOf(id);
   Result<meta::Inode> inode = Fail(Code::kInvalid);
   if (resized) {
     request.size = change.size;
     inode = c.Truncate(request);
-    dirty.end = 0;  // what remains dirty lies below the new length
+    dirty.end = 0;  // Any remaining dirty data is below the new length.
     dirty.bytes = c.data.DirtyBytes(id);
     if (inode && request.kill_suid_gid) inode = c.DropForeignSetgid(caller, *std::move(inode));
   } else {
-    inode = c.meta.SetAttributes(request);
-    if (!inode && had && inode.error().code() != Code::kNotFound) c.late.PutBack(id, *had);
+    inode = c.meta.Execute(request);
+    if (!inode && had && inode.error().code() != Code::kNotFound) c.dirty_attrs.Restore(id, *had);
   }
   if (inode) c.ApplyDirty(&*inode, dirty);
   return inode;
 }
 
-Status Vfs::SetXattr(const Caller& caller, InodeId inode, std::string_view name, std::string_view value,
-                     bool create, bool replace, bool kill_sgid) {
+Status VfsImpl::SetXattr(const Caller& caller, InodeId inode, std::string_view name, std::string_view value,
+                         bool create, bool replace, bool kill_sgid) {
   Core& c = *core_;
   c.Count(Call::kSetXattr);
   RETURN_IF_ERROR(c.CheckWritable(inode));
   if (name.starts_with("curvefs.")) return Code::kNotPermitted;
   RETURN_IF_ERROR(CheckXattrName(name));
-  // So cp -p sets the mode, which can go with the content.
+  // `cp -p` sets the mode through a minimal ACL. As a mode change, it can be committed with the file data.
   if (const auto mode =
           name == meta::kAclAccess && !replace ? c.ModeInsteadOfAcl(inode, value) : std::nullopt) {
     const auto set = SetAttributes(caller, inode, {.what = SetAttr::kMode, .mode = *mode});
     return set ? Status() : set.error();
   }
-  // An access list changes the mode, and a change of owner takes capabilities: what was set before goes
-  // first.
-  if (!name.starts_with("user.") && c.late.Get(inode)) c.Settle(inode);
-  auto r = c.meta.SetXattr({.inode = inode,
-                            .name = name,
-                            .value = value,
-                            .create = create,
-                            .replace = replace,
-                            .kill_sgid = kill_sgid});
+  // An ACL changes the mode, and a change of owner removes capabilities, so deferred attributes must be
+  // committed first.
+  if (!name.starts_with("user.") && c.dirty_attrs.Get(inode)) c.FlushAttributes(inode);
+  auto r = c.meta.Execute(meta::SetXattrOp{.inode = inode,
+                                           .name = name,
+                                           .value = value,
+                                           .create = create,
+                                           .replace = replace,
+                                           .kill_sgid = kill_sgid});
   return r ? Status() : r.error();
 }
 
-Result<client::DirUsage> Vfs::Core::UsageOf(InodeId dir) {
+Result<client::DirUsage> VfsImpl::Core::UsageOf(InodeId dir) {
   const bool first = !meta.tracks_usage();
   RETURN_IF_ERROR(meta.TrackUsage());
-  // What was written before lengths were announced counts once it is stored. Where they never are, what
-  // cannot be stored does not count.
+  // Data that was written before usage tracking began is counted only once it is stored. A shared file system
+  // counts stored data only, so a failed flush does not make its result wrong.
   if (first && !options.read_only) {
     Status flushed = FlushAll();
     if (!flushed.ok() && !meta.shared()) return Fail(std::move(flushed));
@@ -177,7 +178,7 @@ Result<client::DirUsage> Vfs::Core::UsageOf(InodeId dir) {
   return meta.UsageBelow(dir);
 }
 
-Result<std::string> Vfs::Core::UsageText(InodeId id, std::string_view what) {
+Result<std::string> VfsImpl::Core::UsageText(InodeId id, std::string_view what) {
   ASSIGN_OR_RETURN(meta::Inode inode, meta.GetInode(id));
   if (!inode.is_dir()) return Fail(Code::kNoAttribute);
   if (what != "rfiles" && what != "rsubdirs" && what != "rbytes" && what != "rentries")
@@ -189,49 +190,49 @@ Result<std::string> Vfs::Core::UsageText(InodeId id, std::string_view what) {
                                              : u.entries());
 }
 
-Result<std::string> Vfs::GetXattr(InodeId id, std::string_view name) {
+Result<std::string> VfsImpl::GetXattr(InodeId id, std::string_view name) {
   Core& c = *core_;
   c.Count(Call::kGetXattr);
   if (VirtualFiles::IsVirtual(id)) return Fail(Code::kNoAttribute);
   if (name == kInodeXattr) {
     ASSIGN_OR_RETURN(meta::Inode inode, c.Attributes(id));
     std::vector<meta::ChunkRecord> records;
-    constexpr uint64_t kLookedAt = uint64_t{16} << 30;  // of a file that holds more
-    const uint64_t length = inode.bytes > kLookedAt ? kLookedAt : inode.length;
+    constexpr uint64_t kMaxScannedBytes = uint64_t{16} << 30;  // Limits the scan of a file with more data.
+    const uint64_t length = inode.bytes > kMaxScannedBytes ? kMaxScannedBytes : inode.length;
     if (inode.is_file()) {
-      ASSIGN_OR_RETURN(records, c.meta.Records(id, 0, length));
+      ASSIGN_OR_RETURN(records, c.meta.GetChunkRecords(id, 0, length));
     }
     return DescribeInode(c.meta.fs(), c.layout, inode, records, length < inode.length);
   }
   if (name.starts_with(kUsagePrefix)) return c.UsageText(id, name.substr(kUsagePrefix.size()));
   RETURN_IF_ERROR(CheckXattrName(name));
   if (id == c.meta.root() && name == meta::kAclAccess) return c.root.GetAccessAcl();
-  return c.meta.GetXattr(id, name);
+  return c.meta.Execute(meta::GetXattrOp{id, name});
 }
 
-Result<std::string> Vfs::ListXattr(const Caller& caller, InodeId inode) {
+Result<std::string> VfsImpl::ListXattr(const Caller& caller, InodeId inode) {
   core_->Count(Call::kListXattr);
   if (VirtualFiles::IsVirtual(inode)) return std::string();
-  ASSIGN_OR_RETURN(std::string names, core_->meta.ListXattrs(inode));
+  ASSIGN_OR_RETURN(std::string names, core_->meta.Execute(meta::ListXattrsOp{inode}));
   return caller.uid == 0 ? names : WithoutTrusted(names);
 }
 
-Status Vfs::RemoveXattr(const Caller&, InodeId inode, std::string_view name) {
+Status VfsImpl::RemoveXattr(const Caller&, InodeId inode, std::string_view name) {
   Core& c = *core_;
   c.Count(Call::kRemoveXattr);
   RETURN_IF_ERROR(c.CheckWritable(inode));
   RETURN_IF_ERROR(CheckXattrName(name));
-  auto r = c.meta.RemoveXattr(inode, name);
+  auto r = c.meta.Execute(meta::RemoveXattrOp{inode, name});
   return r ? Status() : r.error();
 }
 
-Result<uint64_t> Vfs::Core::FreeBytes() {
+Result<uint64_t> VfsImpl::Core::FreeBytes() {
   ASSIGN_OR_RETURN(DiskSpace space, objects.Space());
   const data::DataStats stats = data.stats();
   return space.free_bytes - std::min(space.free_bytes, stats.dirty_bytes + stats.flushing_bytes);
 }
 
-Result<StatFs> Vfs::GetStatFs(InodeId inode) {
+Result<StatFs> VfsImpl::GetStatFs(InodeId inode) {
   Core& c = *core_;
   c.Count(Call::kGetStatFs);
   // Read before the usage, so that data stored in between is not missed.
@@ -259,7 +260,7 @@ Result<StatFs> Vfs::GetStatFs(InodeId inode) {
   constexpr uint64_t kInodeBytes = 512;
   s.free_inodes = space.free_bytes / kInodeBytes;
   s.total_inodes = usage.inodes + s.free_inodes;
-  // Every limit bounds what is free; what there is in total the nearest one says.
+  // Every quota bounds the free space. The nearest one determines the total.
   for (const client::Limit& l : limits) {
     if (l.quota.bytes > 0) s.free_bytes = std::min(s.free_bytes, left(l.quota.bytes, l.used.bytes));
     if (l.quota.inodes > 0) s.free_inodes = std::min(s.free_inodes, left(l.quota.inodes, l.used.entries()));
@@ -270,39 +271,40 @@ Result<StatFs> Vfs::GetStatFs(InodeId inode) {
   return s;
 }
 
-Status Vfs::SyncFs() {
+Status VfsImpl::SyncFs() {
   Core& c = *core_;
   if (c.options.read_only) return Status();
   Status flushed = c.FlushAll();
-  for (const InodeId inode : c.late.Waiting()) c.SetWaiting(inode);  // with no content to go with
+  for (const InodeId inode : c.dirty_attrs.ListDeferred())
+    c.CommitDeferredAttributes(inode);  // These have no file data left to accompany.
   Status synced = c.meta.Sync();
   return flushed.ok() ? synced : flushed;
 }
 
-Status Vfs::Shutdown() {
+Status VfsImpl::Shutdown() {
   constexpr Duration kTidying = std::chrono::seconds(5);
   core_->control.Stop();
   if (!core_->options.read_only) {
     const Status appended = core_->appender.StoreAll(), flushed = core_->data.FlushForShutdown();
     if (!flushed.ok()) {
       // Commit what was stored, without waiting for the object store again.
-      for (const InodeId inode : core_->late.Waiting()) core_->SetWaiting(inode);
+      for (const InodeId inode : core_->dirty_attrs.ListDeferred()) core_->CommitDeferredAttributes(inode);
       (void)core_->meta.Sync();
       return flushed;
     }
     RETURN_IF_ERROR(SyncFs());
     RETURN_IF_ERROR(appended);
   }
-  core_->data.FinishTidying(kTidying);
+  core_->data.FinishCompaction(kTidying);
   return {};
 }
 
-std::string Vfs::StatsText() {
+std::string VfsImpl::StatsText() {
   Core& c = *core_;
   std::string out;
   auto line = [&out](std::string_view name, uint64_t value) {
     out.append(name);
-    out += ' ' + std::to_string(value) + '\n';
+    out += fmt::format(" {}\n", value);
   };
   for (size_t i = 0; i < kCallNames.size(); ++i) {
     line("vfs_calls_" + std::string(kCallNames[i]), c.calls[i].load(std::memory_order_relaxed));

@@ -5,13 +5,15 @@
 #include <utility>
 #include <vector>
 
+#include "base/format.h"
+
 namespace curvefs::vfs {
 
 class ControlFiles::Exchange final : public ControlReply {
  public:
   bool Send(std::string_view line) override {
     MutexLock lock(mu_);
-    while (!cancelled_ && waiting_.size() >= kMaxWaiting) room_.Wait(mu_);
+    while (!cancelled_ && waiting_.size() >= kMaxUnreadBytes) drained_.Wait(mu_);
     if (cancelled_) return false;
     waiting_.append(line).push_back('\n');
     lines_.NotifyAll();
@@ -24,9 +26,9 @@ class ControlFiles::Exchange final : public ControlReply {
 
   Status Add(std::string_view part) {
     MutexLock lock(mu_);
-    if (begun_) return {Code::kBusy, ".control takes one request for each time it is opened"};
+    if (begun_) return {Code::kBusy, ".control accepts one request per open; open it again to send another"};
     if (part.size() > kMaxRequest - request_.size())
-      return {Code::kTooBig, ".control takes requests of at most " + std::to_string(kMaxRequest) + " bytes"};
+      return {Code::kTooBig, fmt::format("a request to .control is limited to {} bytes", kMaxRequest)};
     request_ += part;
     return {};
   }
@@ -34,7 +36,7 @@ class ControlFiles::Exchange final : public ControlReply {
     MutexLock lock(mu_);
     return !begun_ && request_.find('\n') != std::string::npos;
   }
-  // True for the first who asks: he runs the request.
+  // Returns true, and the request, to the first caller only.
   bool Claim(std::string* request) {
     MutexLock lock(mu_);
     if (std::exchange(begun_, true)) return false;
@@ -42,22 +44,22 @@ class ControlFiles::Exchange final : public ControlReply {
     request->resize(std::min(request->size(), request->find('\n')));
     return true;
   }
-  std::string Take(size_t n) {
+  std::string ReadReply(size_t n) {
     MutexLock lock(mu_);
-    const auto until = std::chrono::steady_clock::now() + kPatience;
+    const auto until = std::chrono::steady_clock::now() + kMaxReadWait;
     while (!cancelled_ && !ended_ && waiting_.empty() && lines_.WaitUntil(mu_, until)) {
     }
     if (waiting_.empty()) return cancelled_ || ended_ ? std::string() : std::string("\n").substr(0, n);
     std::string part = waiting_.substr(0, n);
     waiting_.erase(0, n);
-    room_.NotifyAll();
+    drained_.NotifyAll();
     return part;
   }
   void Cancel() {
     MutexLock lock(mu_);
     cancelled_ = true;
     lines_.NotifyAll();
-    room_.NotifyAll();
+    drained_.NotifyAll();
   }
   void End() {
     MutexLock lock(mu_);
@@ -71,7 +73,7 @@ class ControlFiles::Exchange final : public ControlReply {
 
  private:
   mutable Mutex mu_;
-  CondVar lines_, room_;
+  CondVar lines_, drained_;
   std::string request_ CURVEFS_GUARDED_BY(mu_), waiting_ CURVEFS_GUARDED_BY(mu_);
   bool begun_ CURVEFS_GUARDED_BY(mu_) = false, ended_ CURVEFS_GUARDED_BY(mu_) = false,
               cancelled_ CURVEFS_GUARDED_BY(mu_) = false;
@@ -80,9 +82,10 @@ class ControlFiles::Exchange final : public ControlReply {
 Status ControlFiles::Open(uint64_t handle) {
   Reap();
   MutexLock lock(mu_);
-  if (stopped_) return {Code::kBusy, "the mount is ending"};
+  if (stopped_) return {Code::kBusy, "the mount is shutting down"};
   if (open_.size() >= kMaxOpen || running_.size() >= kMaxOpen)
-    return {Code::kBusy, std::to_string(kMaxOpen) + " commands are running on this mount; wait for one"};
+    return {Code::kBusy,
+            fmt::format("{} commands are running on this mount; retry when one has finished", kMaxOpen)};
   open_.emplace(handle, std::make_shared<Exchange>());
   return {};
 }
@@ -104,7 +107,7 @@ void ControlFiles::Begin(const std::shared_ptr<Exchange>& exchange) {
   running_.push_back({exchange, std::move(thread)});
 }
 
-// Joins threads that are through.
+// Joins the threads of finished commands.
 void ControlFiles::Reap() {
   MutexLock lock(mu_);
   running_.remove_if([](Running& r) {
@@ -126,7 +129,7 @@ Result<std::string> ControlFiles::Read(uint64_t handle, size_t n) {
   auto exchange = Find(handle);
   if (exchange == nullptr) return Fail(Code::kBadHandle);
   Begin(exchange);
-  return exchange->Take(n);
+  return exchange->ReadReply(n);
 }
 
 void ControlFiles::Close(uint64_t handle) {

@@ -1,11 +1,14 @@
-// Control: how a tool talks to the process of a mount, through a virtual file at its root (kControlName).
+// The control file (kControlName) is a virtual file in the root of a mount through which tools send commands
+// to the mount process.
 //
-// A tool opens the file for reading and writing, writes one request and reads lines until the end of the
-// file. (On a read-only mount the kernel lets nobody open for writing: there the request is given by
-// ioctl(2), in ControlParts.) Each open is an exchange of its own. Offsets mean nothing. The request ends
-// with its first newline, or where the first read begins. While the command works a read returns an empty
-// line now and then, so that a signal to the tool is never kept waiting; closing the file cancels the
-// command. What request and lines mean is the service's business (src/fs/control_server.h: JSON).
+// A tool opens the file for reading and writing, writes one request, and reads lines until end of file. Each
+// open is a separate exchange, and offsets are ignored. The request ends at its first newline or at the first
+// read. A read-only mount cannot be opened for writing, so there the tool sends the request with ioctl(2), in
+// ControlParts.
+//
+// While the command runs, reads periodically return an empty line, so that the tool can handle signals.
+// Closing the file cancels the command. The ControlService defines the format of requests and replies (see
+// fs/control_server.h).
 #pragma once
 
 #include <sys/ioctl.h>
@@ -26,44 +29,44 @@
 
 namespace curvefs::vfs {
 
-// A part of a request, for ioctl(fd, kControlIoctl, &part).
+// One piece of a request, for ioctl(fd, kControlIoctl, &part).
 struct ControlPart {
   uint32_t bytes = 0;
   char text[4092] = {};
 };
 inline constexpr unsigned long kControlIoctl = _IOW('C', 1, ControlPart);
 
-// The answer to one request, on its way to the tool.
+// The stream of reply lines for one request.
 class ControlReply {
  public:
   virtual ~ControlReply() = default;
-  // Adds a line (without its newline). Waits while the tool reads too slowly. False: nobody wants it any
-  // more.
+  // Appends a line, given without its newline. Blocks while the buffer is full. Returns false if the command
+  // was cancelled.
   virtual bool Send(std::string_view line) = 0;
-  // The tool has closed the file, or the mount ends: the command should stop soon.
+  // Returns true once the tool has closed the file or the mount is stopping. The command should then return.
   virtual bool cancelled() const = 0;
 };
 
-// Carries out a request, on a thread of its own. May block; must not use the mount itself.
+// Executes a request, on a dedicated thread. It may block, but must not access the mount through the kernel.
 using ControlService = std::function<void(const std::string& request, ControlReply& reply)>;
 
-// The open exchanges. Thread-safe.
+// The open handles of the control file. Thread-safe.
 class ControlFiles {
  public:
-  static constexpr size_t kMaxRequest = 1 << 20;              // bytes of a request
-  static constexpr size_t kMaxOpen = 8;                       // exchanges whose command may be running
-  static constexpr size_t kMaxWaiting = 64 << 10;             // bytes of answer that wait for the reader
-  static constexpr std::chrono::milliseconds kPatience{100};  // a read answers within this time
+  static constexpr size_t kMaxRequest = 1 << 20;                 // In bytes.
+  static constexpr size_t kMaxOpen = 8;                          // Concurrent exchanges.
+  static constexpr size_t kMaxUnreadBytes = 64 << 10;            // Reply bytes that the tool has not read.
+  static constexpr std::chrono::milliseconds kMaxReadWait{100};  // The longest time that a read blocks.
 
   explicit ControlFiles(ControlService service) : service_(std::move(service)) {}
   ~ControlFiles() { Stop(); }
 
   bool enabled() const { return static_cast<bool>(service_); }
-  Status Open(uint64_t handle);  // kBusy: too many
+  Status Open(uint64_t handle);  // Returns kBusy if too many are open.
   Status Write(uint64_t handle, std::string_view part);
-  Result<std::string> Read(uint64_t handle, size_t n);  // empty: the end
+  Result<std::string> Read(uint64_t handle, size_t n);  // An empty result means end of file.
   void Close(uint64_t handle);
-  // Cancels all commands and waits for their end. Nothing opens any more.
+  // Cancels all commands and waits for them. Later calls to Open() fail.
   void Stop();
 
  private:
@@ -73,14 +76,14 @@ class ControlFiles {
   void Reap();
 
   const ControlService service_;
-  Mutex mu_;  // before that of an exchange
+  Mutex mu_;  // Acquired before the mutex of an Exchange.
   bool stopped_ CURVEFS_GUARDED_BY(mu_) = false;
   std::map<uint64_t, std::shared_ptr<Exchange>> open_ CURVEFS_GUARDED_BY(mu_);
   struct Running {
     std::shared_ptr<Exchange> exchange;
     std::thread thread;
   };
-  std::list<Running> running_ CURVEFS_GUARDED_BY(mu_);  // threads not yet joined, at most kMaxOpen
+  std::list<Running> running_ CURVEFS_GUARDED_BY(mu_);  // Threads that have not been joined.
 };
 
 }  // namespace curvefs::vfs

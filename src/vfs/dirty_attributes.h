@@ -1,7 +1,11 @@
-// DirtyAttributes: attributes that go with the next content that is stored of a file, in one change. Times
-// that a program sets on a file that it is writing wait here for that, as the time of the write does
-// (WrittenTimes), and this mount shows them meanwhile. Owner and mode wait only where nobody else can look;
-// otherwise whoever changes them notes them, and stores the content at once. For metadata that are far away.
+// DirtyAttributes holds attribute changes that will be committed in the same mutation as a file's next data,
+// which saves a round trip on a shared file system (see ADR 0021). This mount reports the new values in the
+// meantime.
+//
+// Timestamps that a program sets on a file with dirty data are deferred until that data is stored. Owner and
+// mode are deferred only while no other mount can observe the file. Otherwise the caller records them here
+// and flushes the file at once.
+//
 // Thread-safe.
 #pragma once
 
@@ -17,8 +21,8 @@
 
 namespace curvefs::vfs {
 
-// What was set before goes along where the new change says nothing of it.
-inline void AddEarlier(const meta::SetAttrRequest& earlier, meta::SetAttrRequest* change) {
+// Copies from `earlier` the fields that `change` does not set.
+inline void MergeEarlier(const meta::SetAttrOp& earlier, meta::SetAttrOp* change) {
   if (!change->mode) change->mode = earlier.mode;
   if (!change->uid) change->uid = earlier.uid;
   if (!change->gid) change->gid = earlier.gid;
@@ -28,97 +32,98 @@ inline void AddEarlier(const meta::SetAttrRequest& earlier, meta::SetAttrRequest
 
 class DirtyAttributes {
  public:
-  // In the place of what was there. `wait`: for whatever stores the content next; else the caller does, and
-  // takes back what is left. False: content is being stored without them. True and nothing to be stored
-  // (which WrittenTimes says, asked afterwards): the caller must Take them back.
-  // `stored`: the file as the metadata have it, see ChangedSince.
-  bool Put(InodeId inode, const meta::SetAttrRequest& attributes, bool wait, const meta::Inode& stored) {
+  // Replaces the file's dirty attributes. Returns false, and does nothing, while a commit is in flight.
+  //
+  // If `deferred`, they stay until the next flush; otherwise the caller flushes and then removes what
+  // remains. If the caller finds afterwards that the file has no dirty data, it must Remove() them. `stored`
+  // is the committed inode, for OwnerChangedSince().
+  bool Put(InodeId inode, const meta::SetAttrOp& attributes, bool deferred, const meta::Inode& stored) {
     MutexLock lock(mu_);
     File& file = files_[inode];
-    if (file.sending) return false;
-    if (!file.attributes) file.was = OwnerOf(stored);
+    if (file.committing) return false;
+    if (!file.attributes) file.base_owner = OwnerOf(stored);
     file.attributes = attributes;
-    file.wait = wait;
+    file.deferred = deferred;
     any_ = true;
     return true;
   }
-  // What was taken, and could not be set: it waits again, for whatever comes next.
-  void PutBack(InodeId inode, const meta::SetAttrRequest& attributes) {
+  // Defers attributes again after an attempt to commit them failed. Newer values take precedence.
+  void Restore(InodeId inode, const meta::SetAttrOp& attributes) {
     MutexLock lock(mu_);
     File& file = files_[inode];
-    meta::SetAttrRequest both = file.attributes.value_or(meta::SetAttrRequest{.inode = inode});
-    AddEarlier(attributes, &both);
+    meta::SetAttrOp both = file.attributes.value_or(meta::SetAttrOp{.inode = inode});
+    MergeEarlier(attributes, &both);
     if (!both.ctime) both.ctime = attributes.ctime;
     file.attributes = both;
-    file.wait = any_ = true;
+    file.deferred = any_ = true;
   }
-  // Whether somebody else has set owner or mode since the first of these began to wait.
-  bool ChangedSince(const meta::Inode& stored) const {
+  // Returns whether the committed owner or mode has changed since the file's attributes became dirty.
+  bool OwnerChangedSince(const meta::Inode& stored) const {
     if (!any_) return false;
     MutexLock lock(mu_);
     auto it = files_.find(stored.id);
-    return it != files_.end() && it->second.was && *it->second.was != OwnerOf(stored);
+    return it != files_.end() && it->second.base_owner && *it->second.base_owner != OwnerOf(stored);
   }
-  // The time of a write counts from here on, not one that was set before.
-  void Wrote(InodeId inode) {
+  // Drops a dirty mtime, because a later write supersedes it.
+  void NoteWrite(InodeId inode) {
     if (!any_) return;
     MutexLock lock(mu_);
     const auto it = files_.find(inode);
     if (it == files_.end()) return;
     if (it->second.attributes) it->second.attributes->mtime.reset();
-    if (it->second.sent) it->second.sent->mtime.reset();  // the rest is no news for that
+    if (it->second.sent) it->second.sent->mtime.reset();  // So that EndCommit() still sees them as equal.
   }
-  std::optional<meta::SetAttrRequest> Get(InodeId inode) const {
+  std::optional<meta::SetAttrOp> Get(InodeId inode) const {
     if (!any_) return std::nullopt;
     MutexLock lock(mu_);
     auto it = files_.find(inode);
     return it == files_.end() ? std::nullopt : it->second.attributes;
   }
-  // Content goes to the metadata, and these with it. To be followed by Sent.
-  std::optional<meta::SetAttrRequest> Send(InodeId inode) {
+  // Returns the attributes to commit with the file's data. Must be followed by EndCommit().
+  std::optional<meta::SetAttrOp> BeginCommit(InodeId inode) {
     MutexLock lock(mu_);
     File& file = files_[inode];
-    file.sending = any_ = true;
+    file.committing = any_ = true;
     file.sent = file.attributes;
     return file.attributes;
   }
-  void Sent(InodeId inode, bool stored) {
+  void EndCommit(InodeId inode, bool stored) {
     MutexLock lock(mu_);
     auto it = files_.find(inode);
     if (it == files_.end()) return;
-    it->second.sending = false;
+    it->second.committing = false;
     if ((stored && it->second.attributes == it->second.sent) || !it->second.attributes) Erase(it);
   }
-  // What is still here goes another way, or nowhere.
-  std::optional<meta::SetAttrRequest> Take(InodeId inode) {
+  // Removes and returns the dirty attributes.
+  std::optional<meta::SetAttrOp> Remove(InodeId inode) {
     if (!any_) return std::nullopt;
     MutexLock lock(mu_);
     auto it = files_.find(inode);
     if (it == files_.end()) return std::nullopt;
-    auto was = std::exchange(it->second.attributes, std::nullopt);
-    if (!it->second.sending) Erase(it);
-    return was;
+    auto removed = std::exchange(it->second.attributes, std::nullopt);
+    if (!it->second.committing) Erase(it);
+    return removed;
   }
-  // What waits: nobody else sees to it.
-  std::optional<meta::SetAttrRequest> GetWaiting(InodeId inode) const {
+  // Returns the dirty attributes if they are deferred, which means that no caller is about to commit them.
+  std::optional<meta::SetAttrOp> GetDeferred(InodeId inode) const {
     if (!any_) return std::nullopt;
     MutexLock lock(mu_);
     auto it = files_.find(inode);
-    return it == files_.end() || !it->second.wait ? std::nullopt : it->second.attributes;
+    return it == files_.end() || !it->second.deferred ? std::nullopt : it->second.attributes;
   }
-  // They are set, or there is nothing any more to set them on. Others that came meanwhile stay.
-  void Settled(InodeId inode, const meta::SetAttrRequest& attributes) {
+  // Drops `attributes` after they were committed or the file was deleted, unless newer ones replaced them.
+  void MarkCommitted(InodeId inode, const meta::SetAttrOp& attributes) {
     MutexLock lock(mu_);
     auto it = files_.find(inode);
     if (it == files_.end() || it->second.attributes != attributes) return;
     it->second.attributes.reset();
-    if (!it->second.sending) Erase(it);
+    if (!it->second.committing) Erase(it);
   }
-  std::vector<InodeId> Waiting() const {
+  std::vector<InodeId> ListDeferred() const {
     MutexLock lock(mu_);
     std::vector<InodeId> inodes;
     for (const auto& [inode, file] : files_) {
-      if (file.attributes && file.wait) inodes.push_back(inode);
+      if (file.attributes && file.deferred) inodes.push_back(inode);
     }
     return inodes;
   }
@@ -127,9 +132,9 @@ class DirtyAttributes {
   using Owner = std::array<uint32_t, 3>;
   static Owner OwnerOf(const meta::Inode& inode) { return {inode.mode, inode.uid, inode.gid}; }
   struct File {
-    std::optional<meta::SetAttrRequest> attributes, sent;
-    std::optional<Owner> was;  // in the metadata, when the first began to wait
-    bool wait = false, sending = false;
+    std::optional<meta::SetAttrOp> attributes, sent;
+    std::optional<Owner> base_owner;  // The committed mode, uid and gid when the attributes became dirty.
+    bool deferred = false, committing = false;
   };
   void Erase(std::unordered_map<InodeId, File>::iterator it) CURVEFS_REQUIRES(mu_) {
     files_.erase(it);
@@ -137,7 +142,7 @@ class DirtyAttributes {
   }
 
   std::atomic<bool> any_{false};
-  mutable Mutex mu_;  // a leaf
+  mutable Mutex mu_;  // No other mutex is acquired while this one is held.
   std::unordered_map<InodeId, File> files_ CURVEFS_GUARDED_BY(mu_);
 };
 

@@ -5,97 +5,100 @@
 namespace curvefs::vfs {
 namespace {
 
-constexpr InodeId kFile{7};
+constexpr InodeId kAttrFile{7};
 
 meta::Inode Stored(uint32_t mode) {
-  return {.id = kFile, .mode = mode};
+  return {.id = kAttrFile, .mode = mode};
 }
 const meta::Inode kStored = Stored(0644);
 
-meta::SetAttrRequest Time(int64_t ns) {
-  return {.inode = kFile, .mtime = Timestamp{ns}};
+meta::SetAttrOp Time(int64_t ns) {
+  return {.inode = kAttrFile, .mtime = Timestamp{ns}};
 }
 
-TEST(DirtyAttributes, GoWithTheContentThatIsStoredNext) {
-  DirtyAttributes late;
-  EXPECT_EQ(late.Get(kFile), std::nullopt);
-  ASSERT_TRUE(late.Put(kFile, Time(1), true, kStored));
-  ASSERT_TRUE(late.Put(kFile, Time(2), true, kStored));
-  EXPECT_EQ(late.Send(kFile)->mtime, Timestamp{2});
-  EXPECT_EQ(late.Get(kFile)->mtime, Timestamp{2}) << "shown until they are there";
-  late.Sent(kFile, true);
-  EXPECT_EQ(late.Get(kFile), std::nullopt);
+TEST(DirtyAttributes, AreCommittedWithNextData) {
+  DirtyAttributes dirty_attrs;
+  EXPECT_EQ(dirty_attrs.Get(kAttrFile), std::nullopt);
+  ASSERT_TRUE(dirty_attrs.Put(kAttrFile, Time(1), true, kStored));
+  ASSERT_TRUE(dirty_attrs.Put(kAttrFile, Time(2), true, kStored));
+  EXPECT_EQ(dirty_attrs.BeginCommit(kAttrFile)->mtime, Timestamp{2});
+  EXPECT_EQ(dirty_attrs.Get(kAttrFile)->mtime, Timestamp{2}) << "they are reported until the commit finishes";
+  dirty_attrs.EndCommit(kAttrFile, true);
+  EXPECT_EQ(dirty_attrs.Get(kAttrFile), std::nullopt);
 }
 
-TEST(DirtyAttributes, NothingIsAddedToContentThatIsOnItsWay) {
-  DirtyAttributes late;
-  EXPECT_EQ(late.Send(kFile), std::nullopt);
-  EXPECT_FALSE(late.Put(kFile, Time(1), true, kStored));
-  late.Sent(kFile, false);
-  ASSERT_TRUE(late.Put(kFile, Time(1), true, kStored));
-  late.Send(kFile);
-  late.Sent(kFile, false);
-  EXPECT_EQ(late.Send(kFile)->mtime, Timestamp{1}) << "it failed, and they go with it when it is tried again";
-  // Whoever takes them back while they are on their way sets them otherwise.
-  EXPECT_TRUE(late.Take(kFile).has_value());
-  late.Sent(kFile, false);
-  EXPECT_EQ(late.Take(kFile), std::nullopt);
-  EXPECT_EQ(late.Send(kFile), std::nullopt);
+TEST(DirtyAttributes, PutFailsWhileCommitIsInFlight) {
+  DirtyAttributes dirty_attrs;
+  EXPECT_EQ(dirty_attrs.BeginCommit(kAttrFile), std::nullopt);
+  EXPECT_FALSE(dirty_attrs.Put(kAttrFile, Time(1), true, kStored));
+  dirty_attrs.EndCommit(kAttrFile, false);
+  ASSERT_TRUE(dirty_attrs.Put(kAttrFile, Time(1), true, kStored));
+  dirty_attrs.BeginCommit(kAttrFile);
+  dirty_attrs.EndCommit(kAttrFile, false);
+  EXPECT_EQ(dirty_attrs.BeginCommit(kAttrFile)->mtime, Timestamp{1})
+      << "the retry of a failed commit carries them again";
+  // A caller that removes them during a commit becomes responsible for them.
+  EXPECT_TRUE(dirty_attrs.Remove(kAttrFile).has_value());
+  dirty_attrs.EndCommit(kAttrFile, false);
+  EXPECT_EQ(dirty_attrs.Remove(kAttrFile), std::nullopt);
+  EXPECT_EQ(dirty_attrs.BeginCommit(kAttrFile), std::nullopt);
 }
 
-TEST(DirtyAttributes, WhatDoesNotWaitIsTakenBackByWhoeverSetIt) {
-  DirtyAttributes late;
-  ASSERT_TRUE(late.Put(kFile, {.inode = kFile, .mode = 0600}, /*wait=*/false, kStored));
-  EXPECT_EQ(late.GetWaiting(kFile), std::nullopt);
-  EXPECT_TRUE(late.Take(kFile).has_value());
-  ASSERT_TRUE(late.Put(kFile, {.inode = kFile, .mode = 0600}, /*wait=*/true, kStored));
-  EXPECT_EQ(late.Waiting(), std::vector{kFile});
-  const auto waiting = late.GetWaiting(kFile);
+TEST(DirtyAttributes, OnlyDeferredAttributesAreListed) {
+  DirtyAttributes dirty_attrs;
+  ASSERT_TRUE(dirty_attrs.Put(kAttrFile, {.inode = kAttrFile, .mode = 0600}, /*deferred=*/false, kStored));
+  EXPECT_EQ(dirty_attrs.GetDeferred(kAttrFile), std::nullopt);
+  EXPECT_TRUE(dirty_attrs.Remove(kAttrFile).has_value());
+  ASSERT_TRUE(dirty_attrs.Put(kAttrFile, {.inode = kAttrFile, .mode = 0600}, /*deferred=*/true, kStored));
+  EXPECT_EQ(dirty_attrs.ListDeferred(), std::vector{kAttrFile});
+  const auto waiting = dirty_attrs.GetDeferred(kAttrFile);
   ASSERT_TRUE(waiting.has_value());
-  late.Settled(kFile, {.inode = kFile, .mode = 0640});
-  EXPECT_EQ(late.GetWaiting(kFile), waiting) << "others came meanwhile";
-  late.Settled(kFile, *waiting);
-  EXPECT_EQ(late.GetWaiting(kFile), std::nullopt);
-  EXPECT_TRUE(late.Waiting().empty());
+  dirty_attrs.MarkCommitted(kAttrFile, {.inode = kAttrFile, .mode = 0640});
+  EXPECT_EQ(dirty_attrs.GetDeferred(kAttrFile), waiting) << "different attributes were committed";
+  dirty_attrs.MarkCommitted(kAttrFile, *waiting);
+  EXPECT_EQ(dirty_attrs.GetDeferred(kAttrFile), std::nullopt);
+  EXPECT_TRUE(dirty_attrs.ListDeferred().empty());
 }
 
-TEST(DirtyAttributes, WhatCouldNotBeSetWaitsAgainUnderWhatCameLater) {
-  DirtyAttributes late;
-  late.PutBack(kFile, {.inode = kFile, .mode = 0600});
-  EXPECT_EQ(late.GetWaiting(kFile)->mode, 0600u);
-  ASSERT_TRUE(late.Put(kFile, {.inode = kFile, .mode = 0640}, true, kStored));
-  late.Send(kFile);
-  late.PutBack(kFile, {.inode = kFile, .mode = 0600, .uid = 7});
-  late.Sent(kFile, true);
-  EXPECT_EQ(late.GetWaiting(kFile)->mode, 0640u);
-  EXPECT_EQ(late.GetWaiting(kFile)->uid, 7u) << "it was not sent along";
+TEST(DirtyAttributes, RestoreKeepsNewerValues) {
+  DirtyAttributes dirty_attrs;
+  dirty_attrs.Restore(kAttrFile, {.inode = kAttrFile, .mode = 0600});
+  EXPECT_EQ(dirty_attrs.GetDeferred(kAttrFile)->mode, 0600u);
+  ASSERT_TRUE(dirty_attrs.Put(kAttrFile, {.inode = kAttrFile, .mode = 0640}, true, kStored));
+  dirty_attrs.BeginCommit(kAttrFile);
+  dirty_attrs.Restore(kAttrFile, {.inode = kAttrFile, .mode = 0600, .uid = 7});
+  dirty_attrs.EndCommit(kAttrFile, true);
+  EXPECT_EQ(dirty_attrs.GetDeferred(kAttrFile)->mode, 0640u);
+  EXPECT_EQ(dirty_attrs.GetDeferred(kAttrFile)->uid, 7u) << "the uid was not part of the commit";
 }
 
-TEST(DirtyAttributes, TellWhetherOthersHaveSetOwnerOrMode) {
-  DirtyAttributes late;
-  EXPECT_FALSE(late.ChangedSince(kStored));
-  ASSERT_TRUE(late.Put(kFile, {.inode = kFile, .mode = 0600}, true, kStored));
-  ASSERT_TRUE(late.Put(kFile, {.inode = kFile, .mode = 0640}, true, Stored(0777)));
-  EXPECT_FALSE(late.ChangedSince(kStored));
-  EXPECT_TRUE(late.ChangedSince(Stored(0600)));
+TEST(DirtyAttributes, DetectsOwnerChangeByAnotherMount) {
+  DirtyAttributes dirty_attrs;
+  EXPECT_FALSE(dirty_attrs.OwnerChangedSince(kStored));
+  ASSERT_TRUE(dirty_attrs.Put(kAttrFile, {.inode = kAttrFile, .mode = 0600}, true, kStored));
+  ASSERT_TRUE(dirty_attrs.Put(kAttrFile, {.inode = kAttrFile, .mode = 0640}, true, Stored(0777)));
+  EXPECT_FALSE(dirty_attrs.OwnerChangedSince(kStored));
+  EXPECT_TRUE(dirty_attrs.OwnerChangedSince(Stored(0600)));
 }
 
-TEST(DirtyAttributes, AreSentOnceThoughSomethingIsWrittenMeanwhile) {
-  DirtyAttributes late;
-  ASSERT_TRUE(late.Put(kFile, {.inode = kFile, .mode = 0600, .mtime = Timestamp{1}}, true, kStored));
-  late.Send(kFile);
-  late.Wrote(kFile);
-  late.Sent(kFile, true);
-  EXPECT_EQ(late.Get(kFile), std::nullopt);
+TEST(DirtyAttributes, AreCommittedOnceDespiteConcurrentWrite) {
+  DirtyAttributes dirty_attrs;
+  ASSERT_TRUE(
+      dirty_attrs.Put(kAttrFile, {.inode = kAttrFile, .mode = 0600, .mtime = Timestamp{1}}, true, kStored));
+  dirty_attrs.BeginCommit(kAttrFile);
+  dirty_attrs.NoteWrite(kAttrFile);
+  dirty_attrs.EndCommit(kAttrFile, true);
+  EXPECT_EQ(dirty_attrs.Get(kAttrFile), std::nullopt);
 }
 
-TEST(DirtyAttributes, ALaterWriteHasItsOwnTime) {
-  DirtyAttributes late;
-  late.Wrote(kFile);
-  ASSERT_TRUE(late.Put(kFile, {.inode = kFile, .atime = Timestamp{3}, .mtime = Timestamp{1}}, true, kStored));
-  late.Wrote(kFile);
-  EXPECT_EQ(late.Get(kFile)->mtime, std::nullopt);
-  EXPECT_EQ(late.Get(kFile)->atime, Timestamp{3});
+TEST(DirtyAttributes, WriteSupersedesDirtyMtime) {
+  DirtyAttributes dirty_attrs;
+  dirty_attrs.NoteWrite(kAttrFile);
+  ASSERT_TRUE(dirty_attrs.Put(kAttrFile, {.inode = kAttrFile, .atime = Timestamp{3}, .mtime = Timestamp{1}},
+                              true, kStored));
+  dirty_attrs.NoteWrite(kAttrFile);
+  EXPECT_EQ(dirty_attrs.Get(kAttrFile)->mtime, std::nullopt);
+  EXPECT_EQ(dirty_attrs.Get(kAttrFile)->atime, Timestamp{3});
 }
 
 }  // namespace

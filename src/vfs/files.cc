@@ -1,4 +1,4 @@
-// Open files and their content.
+// VfsImpl: open files and file data.
 #include <fcntl.h>
 
 #include <algorithm>
@@ -12,13 +12,15 @@
 namespace curvefs::vfs {
 namespace {
 
-// A long range is changed in steps, so that no single change of the metadata grows with it.
+// A long range is zeroed in steps of this size, to bound the size of each mutation.
 constexpr uint64_t kChangeStep = kChunkSize;
-// Of a range with a hole, in a file that changes all the time; a hole alone costs no request to the store.
-constexpr int kMostReads = 8, kMostReadsOfHole = 100;
-constexpr uint64_t kMaxCopy = uint64_t{1} << 30;                    // bytes in one CopyFileRange
-constexpr Duration kStoredWithin = std::chrono::milliseconds(100);  // of closing, if nobody looks before
-constexpr uint64_t kMostKeptBack = 64 << 20;  // bytes of closed files that others do not look at yet
+// Limits on attempts to read a range with a hole while the file keeps changing. Rereading a pure hole is
+// cheap, because it needs no object.
+constexpr int kMaxReadAttempts = 8, kMaxHoleReadAttempts = 100;
+constexpr uint64_t kMaxCopy = uint64_t{1} << 30;                     // Bytes per CopyFileRange call.
+constexpr Duration kMaxFlushDelay = std::chrono::milliseconds(100);  // The longest delay of a deferred flush.
+constexpr uint64_t kMaxDeferredBytes =
+    64 << 20;  // With more dirty bytes than this, close(2) does not defer its flush.
 // With its writeback cache the kernel refreshes the block count only at close. We invalidate it whenever
 // writeback passes a multiple of this many bytes.
 constexpr uint64_t kBlockCountStep = 64 << 10;
@@ -32,8 +34,8 @@ bool Writes(int flags) {
 
 }  // namespace
 
-Result<Vfs::Created> Vfs::Create(const Caller& caller, InodeId parent, std::string_view name, uint32_t mode,
-                                 int flags) {
+Result<Vfs::Created> VfsImpl::Create(const Caller& caller, InodeId parent, std::string_view name,
+                                     uint32_t mode, int flags) {
   Core& c = *core_;
   c.Count(Call::kCreate);
   RETURN_IF_ERROR(c.CheckNotVirtualName(parent, name));
@@ -47,7 +49,7 @@ Result<Vfs::Created> Vfs::Create(const Caller& caller, InodeId parent, std::stri
   return Created{c.MakeEntry(std::move(inode), false), opened};
 }
 
-Result<Vfs::Created> Vfs::TmpFile(const Caller& caller, InodeId parent, uint32_t mode, int flags) {
+Result<Vfs::Created> VfsImpl::TmpFile(const Caller& caller, InodeId parent, uint32_t mode, int flags) {
   Core& c = *core_;
   c.Count(Call::kTmpFile);
   RETURN_IF_ERROR(c.CheckWritable(parent));
@@ -58,17 +60,17 @@ Result<Vfs::Created> Vfs::TmpFile(const Caller& caller, InodeId parent, uint32_t
                                                          .umask = caller.umask}));
   ASSIGN_OR_RETURN(Opened opened, c.MakeOpenedFile(inode, flags));
   Entry entry = c.MakeEntry(std::move(inode), false);
-  CURVEFS_CHECK(!c.refs.MarkOrphan(entry.inode.id));  // it has just been opened
+  CURVEFS_CHECK(!c.refs.MarkOrphan(entry.inode.id));  // The new handle holds a reference.
   return Created{std::move(entry), opened};
 }
 
-Result<Opened> Vfs::Open(const Caller& caller, InodeId id, int flags, bool kill_suid_gid) {
+Result<Opened> VfsImpl::Open(const Caller& caller, InodeId id, int flags, bool kill_suid_gid) {
   Core& c = *core_;
   c.Count(Call::kOpen);
   if (c.virtuals.IsControl(id)) {
     if (caller.uid != 0 && caller.uid != c.options.control_uid) return Fail(Code::kAccessDenied);
     if ((flags & O_ACCMODE) == O_WRONLY)
-      return Fail(Code::kInvalid, "the control file is opened for reading and writing");
+      return Fail(Code::kInvalid, ".control cannot be opened write-only; open it for reading and writing");
     ASSIGN_OR_RETURN(Opened opened, c.MakeOpened(id, flags));
     if (Status s = c.control.Open(opened.handle); !s.ok()) {
       Release(id, opened.handle);
@@ -89,8 +91,8 @@ Result<Opened> Vfs::Open(const Caller& caller, InodeId id, int flags, bool kill_
     return opened;
   }
   if (c.options.read_only && (Writes(flags) || (flags & O_TRUNC) != 0)) return Fail(Code::kReadOnly);
-  // An access comes after times that were set before, and wait for content to go with.
-  if (c.late.Get(id)) c.Settle(id);
+  // Commit deferred timestamps first, so that they cannot overwrite the access time of this open.
+  if (c.dirty_attrs.Get(id)) c.FlushAttributes(id);
   const Core::Dirty dirty = c.DirtyOf(id);
   ASSIGN_OR_RETURN(meta::Inode inode, c.meta.OpenInode(id));
   bool changed = false;
@@ -106,7 +108,7 @@ Result<Opened> Vfs::Open(const Caller& caller, InodeId id, int flags, bool kill_
       changed = true;
     }
     ASSIGN_OR_RETURN(Opened made, c.MakeOpenedFile(inode, flags));
-    if (changed) c.files.Find(made.handle)->cut = true;
+    if (changed) c.files.Find(made.handle)->truncated = true;
     return made;
   };
   Result<Opened> prepared = prepare();
@@ -117,15 +119,15 @@ Result<Opened> Vfs::Open(const Caller& caller, InodeId id, int flags, bool kill_
   Opened opened = *prepared;
   // From now on the file can have dirty pages in the kernel, which a cached block count of 0 would deny.
   if (Writes(flags) && inode.bytes == 0 && (c.options.kernel_times || inode.length > 0)) changed = true;
-  // Pages that the kernel has are read without asking us, so opening only for reading counts as the access.
-  // One that may also write is taken at its word when a read comes.
+  // The kernel serves cached pages without a request, so a read-only open counts as the access. A read-write
+  // handle updates the access time when a read arrives.
   c.ApplyDirty(&inode, dirty);
-  if ((flags & (O_ACCMODE | O_NOATIME)) == O_RDONLY && c.Accessed(inode)) changed = true;
+  if ((flags & (O_ACCMODE | O_NOATIME)) == O_RDONLY && c.UpdateAtime(inode)) changed = true;
   opened.attributes_changed = changed;
   return opened;
 }
 
-Result<BufferList> Vfs::Read(InodeId id, HandleId handle, uint64_t offset, size_t n) {
+Result<BufferList> VfsImpl::Read(InodeId id, HandleId handle, uint64_t offset, size_t n) {
   Core& c = *core_;
   c.Count(Call::kRead);
   if (VirtualFiles::IsVirtual(id)) {
@@ -138,54 +140,58 @@ Result<BufferList> Vfs::Read(InodeId id, HandleId handle, uint64_t offset, size_
     ASSIGN_OR_RETURN(std::string part, c.control.Read(handle, n));
     return part.empty() ? BufferList() : BufferList{BufferSlice::CopyOf(part)};
   }
-  if (c.meta.shared()) c.pages.Fetched(id, n);
+  if (c.meta.shared()) c.pages.NoteRead(id, n);
   const auto file = c.files.Find(handle);
   for (int attempt = 1;; ++attempt) {
-    const uint64_t cuts = c.CutsOf(id);
+    const uint64_t truncations = c.TruncationsOf(id);
     const Core::Dirty dirty = c.DirtyOf(id);
     ASSIGN_OR_RETURN(meta::Inode inode, c.meta.GetInode(id));
     if (inode.is_dir()) return Fail(Code::kIsDirectory);
     c.ApplyDirty(&inode, dirty);
-    if (file && (file->flags & (O_ACCMODE | O_NOATIME)) == O_RDWR) c.Accessed(inode);  // see Open
+    if (file && (file->flags & (O_ACCMODE | O_NOATIME)) == O_RDWR) c.UpdateAtime(inode);  // See Open().
     ASSIGN_OR_RETURN(BufferList data, c.data.Read(id, offset, n, inode.length, c.refs.StreamOf(id).get()));
-    // Length and content are looked up one after the other: what was cut off in between looks like a hole.
+    // The length and the data are read separately, so a truncation in between looks like a hole.
     if (std::ranges::any_of(data, &BufferSlice::is_zero)) {
       ASSIGN_OR_RETURN(const meta::Inode now, c.meta.GetInode(id));
-      const bool cut_here = c.CutsOf(id) != cuts;
-      const bool perhaps_elsewhere = now.version != inode.version && data.back().is_zero();
-      const bool cheap = cut_here && std::ranges::all_of(data, &BufferSlice::is_zero);
-      if ((cut_here || perhaps_elsewhere) && attempt < (cheap ? kMostReadsOfHole : kMostReads)) continue;
+      const bool truncated_here = c.TruncationsOf(id) != truncations;
+      const bool maybe_truncated_remotely = now.version != inode.version && data.back().is_zero();
+      const bool cheap = truncated_here && std::ranges::all_of(data, &BufferSlice::is_zero);
+      if ((truncated_here || maybe_truncated_remotely) &&
+          attempt < (cheap ? kMaxHoleReadAttempts : kMaxReadAttempts))
+        continue;
     }
     c.bytes_read.fetch_add(TotalSize(data), std::memory_order_relaxed);
     return data;
   }
 }
 
-Status Vfs::Control(InodeId id, HandleId handle, std::string_view part) {
+Status VfsImpl::Control(InodeId id, HandleId handle, std::string_view part) {
   return core_->virtuals.IsControl(id) ? core_->control.Write(handle, part) : Status(Code::kNotSupported);
 }
 
-Status Vfs::Core::Take(InodeId id, uint64_t at, BufferSlice bytes, bool timed, bool from_page_cache) {
+Status VfsImpl::Core::BufferWrite(InodeId id, uint64_t at, BufferSlice bytes, bool timed,
+                                  bool from_page_cache) {
   const size_t n = bytes.size;
   if (at > layout.max_file_size() || n > layout.max_file_size() - at) return Code::kFileTooBig;
   if (const bool tracks = meta.tracks_usage(); tracks && at + n > data.DirtyEnd(id)) {
     RETURN_IF_ERROR(meta.AnnounceLength(id, at + n, /*exactly=*/false));
   }
-  if (timed) late.Wrote(id);
-  // Each write has a time of its own: the kernel reads again what it has only where the time is another.
+  if (timed) dirty_attrs.NoteWrite(id);
+  // Give each write a distinct mtime, because the kernel drops cached pages only when the mtime changes.
   const Timestamp now = timed ? written.Next(id, clock.Wall()) : Timestamp();
-  const auto before = timed ? written.Note(id, now) : std::nullopt;
+  const auto before = timed ? written.Record(id, now) : std::nullopt;
   Status s = from_page_cache ? data.WriteFromPageCache(id, at, std::move(bytes))
                              : data.Write(id, at, std::move(bytes));
-  // If this is stored as well by now, the time has nothing to go with.
-  if (s.ok() && timed && !written.Taken(id, now) && data.DirtyEnd(id) == 0 && written.Forget(id))
+  // If a concurrent flush has already stored this write, no later commit would carry its mtime.
+  if (s.ok() && timed && !written.Publish(id, now) && data.DirtyEnd(id) == 0 && written.Forget(id))
     RETURN_IF_ERROR(TouchWritten(id, false));
   if (!s.ok() && timed) written.Restore(id, before);
   if (!s.ok() && meta.tracks_usage()) (void)meta.AnnounceLength(id, data.DirtyEnd(id), /*exactly=*/true);
   return s;
 }
 
-Result<size_t> Vfs::Write(InodeId id, HandleId handle, uint64_t offset, BufferSlice data, WriteFlags flags) {
+Result<size_t> VfsImpl::Write(InodeId id, HandleId handle, uint64_t offset, BufferSlice data,
+                              WriteFlags flags) {
   Core& c = *core_;
   c.Count(Call::kWrite);
   if (c.virtuals.IsControl(id)) {
@@ -199,9 +205,9 @@ Result<size_t> Vfs::Write(InodeId id, HandleId handle, uint64_t offset, BufferSl
   const size_t n = data.size;
   if (n == 0) return size_t{0};
   const bool touch = !flags.from_page_cache || !c.options.kernel_times || flags.kill_suid_gid;
-  // Others see the time of a write with what was written, not before: they would keep the old bytes as new.
+  // Other mounts must not see the new mtime before the data, or they would cache the old data as current.
   const bool later = touch && c.meta.shared();
-  // The kernel says so of each write by an ordinary user; few files have anything to lose.
+  // The kernel sets kill_suid_gid on every write by an unprivileged user, but few files have bits to clear.
   bool privileged = false;
   bool first = flags.from_page_cache && c.data.DirtyEnd(id) == 0;
   // Writeback cannot be interrupted, so it must not wait for a metaserver merely to refine `first`.
@@ -209,11 +215,11 @@ Result<size_t> Vfs::Write(InodeId id, HandleId handle, uint64_t offset, BufferSl
     ASSIGN_OR_RETURN(const meta::Inode inode, c.meta.GetInode(id));
     first = first && inode.bytes == 0;
     privileged = flags.kill_suid_gid && (inode.mode & (S_ISUID | S_ISGID)) != 0;
-    // Capabilities go whoever writes, also the superuser, who keeps set-id bits.
+    // Any write removes file capabilities, even one by the superuser, who preserves set-id bits.
     if (!privileged && (flags.kill_suid_gid || !flags.from_page_cache) && c.HasCapabilities(inode, handle)) {
       privileged = flags.kill_suid_gid;
       if (!privileged) {
-        auto plain = c.meta.RemoveXattr(id, "security.capability");
+        auto plain = c.meta.Execute(meta::RemoveXattrOp{id, "security.capability"});
         if (!plain && plain.error().code() != Code::kNoAttribute) return Fail(plain.error());
       }
     }
@@ -224,18 +230,18 @@ Result<size_t> Vfs::Write(InodeId id, HandleId handle, uint64_t offset, BufferSl
   const bool at_end = c.meta.shared() && offset >= c.pages.Length(id);
   if (flags.append && c.meta.shared()) {
     RETURN_IF_ERROR(c.AppendShared(id, file.get(), data, flags.sync));
-    // With O_APPEND from fcntl(2) the kernel writes by its pages, and may hold their locks.
-    if (file && flags.past_pages != nullptr)
-      *flags.past_pages = (file->flags & O_APPEND) != 0 && c.pages.IsRead(id);
+    // If O_APPEND was set with fcntl(2), the write came through the page cache, and its pages may be locked.
+    if (file && flags.bypassed_pages != nullptr)
+      *flags.bypassed_pages = (file->flags & O_APPEND) != 0 && c.pages.WasRead(id);
   } else if (flags.append) {
     BlockingLock appending(c.append_mu[id.value % c.append_mu.size()]);
     ASSIGN_OR_RETURN(meta::Inode inode, c.Attributes(id));
-    RETURN_IF_ERROR(c.Take(id, inode.length, std::move(data), later));
+    RETURN_IF_ERROR(c.BufferWrite(id, inode.length, std::move(data), later));
   } else {
     RETURN_IF_ERROR(c.appender.Store(id));
-    RETURN_IF_ERROR(c.Take(id, offset, std::move(data), later, flags.from_page_cache));
+    RETURN_IF_ERROR(c.BufferWrite(id, offset, std::move(data), later, flags.from_page_cache));
   }
-  if (c.meta.shared() && !flags.from_page_cache) c.pages.Wrote(id, {offset, offset + n}, at_end);
+  if (c.meta.shared() && !flags.from_page_cache) c.pages.NoteWrite(id, {offset, offset + n}, at_end);
   if (touch && (!later || privileged)) RETURN_IF_ERROR(c.TouchWritten(id, flags.kill_suid_gid));
   if (privileged) {
     ASSIGN_OR_RETURN(meta::Inode inode, c.meta.GetInode(id));
@@ -246,44 +252,44 @@ Result<size_t> Vfs::Write(InodeId id, HandleId handle, uint64_t offset, BufferSl
   return n;
 }
 
-bool Vfs::WritersMustWait() {
+bool VfsImpl::WritersMustWait() {
   return core_->data.IsOverdrawn();
 }
 
-Status Vfs::ThrottleWriter() {
+Status VfsImpl::ThrottleWriter() {
   return core_->data.WaitUntilWithinLimit();
 }
 
-Status Vfs::Flush(InodeId inode, HandleId handle) {
+Status VfsImpl::Flush(InodeId inode, HandleId handle) {
   Core& c = *core_;
-  if (c.meta.shared()) c.pages.Seen(inode, handle);
+  if (c.meta.shared()) c.pages.ConfirmOpen(inode, handle);
   if (c.options.read_only || VirtualFiles::IsVirtual(inode)) return Status();
   RETURN_IF_ERROR(c.appender.Store(inode));
   auto may_wait = [&] {
-    if (c.options.kept_back == nullptr) return false;
-    // It is stored before its lock goes, and who closes it must hear of a failure.
+    if (c.options.deferred_flush == nullptr) return false;
+    // The data must be stored before the lock is released, and close(2) must report a failure.
     if (c.meta.HoldsLock(inode,
                          [](const meta::FileLock& held) { return held.type == meta::LockType::kWrite; }))
       return false;
-    // Its old content is gone: the new one must not be lost for long.
-    if (const auto file = c.files.Find(handle); file && file->cut.exchange(false)) return false;
+    // O_TRUNC has already destroyed the old data, so the new data must not stay volatile.
+    if (const auto file = c.files.Find(handle); file && file->truncated.exchange(false)) return false;
     const auto known = c.meta.GetInode(inode);
-    return known && c.KeepBack(*known);
+    return known && c.TryDeferFlush(*known);
   };
   const bool store =
       !c.options.sync_close && c.options.store_close && c.data.DirtyEnd(inode) > 0 && !may_wait();
   if (c.options.sync_close || store) AboutToBlock();
   if (c.options.sync_close) return Fsync(inode, handle, false);
   if (store) RETURN_IF_ERROR(c.Store(inode));
-  // The handle may be another process's, too, which is told as well.
+  // Do not clear the error: other processes may share the handle.
   const auto file = c.files.Find(handle);
-  return file ? file->refused.load() : Code::kOk;
+  return file ? file->write_error.load() : Code::kOk;
 }
 
-// Small content goes first, and into the metadata, so that it need not wait for the store; several files at
-// once. What fails stays dirty: nobody has it open who could be told.
-Status Vfs::Store(std::vector<InodeId> inodes) {
-  constexpr size_t kAtOnce = 8;
+// Small files go first, because they are stored inline and need no upload. Data that fails stays dirty, since
+// the file may have no handle to report the error to.
+Status VfsImpl::Store(std::vector<InodeId> inodes) {
+  constexpr size_t kConcurrency = 8;
   std::ranges::partition(inodes, [&](InodeId id) { return core_->data.DirtyBytes(id) <= kStagedInlineMax; });
   std::atomic<size_t> next = 0;
   std::atomic<Code> failure = Code::kOk;
@@ -291,59 +297,61 @@ Status Vfs::Store(std::vector<InodeId> inodes) {
     for (size_t i = next++; i < inodes.size(); i = next++) {
       const Status s = failure == Code::kOk ? core_->Flush(inodes[i], true) : Status();
       if (!s.ok()) failure = s.code();
-      core_->SetWaiting(inodes[i]);
+      core_->CommitDeferredAttributes(inodes[i]);
     }
   };
   std::vector<std::thread> others;
-  for (size_t i = 1; i < std::min(kAtOnce, inodes.size()); ++i) others.emplace_back(work);
+  for (size_t i = 1; i < std::min(kConcurrency, inodes.size()); ++i) others.emplace_back(work);
   work();
   for (std::thread& other : others) other.join();
   return failure.load();
 }
 
-bool Vfs::Core::KeepBack(const meta::Inode& inode) {
-  if (data.stats().dirty_bytes > kMostKeptBack || !options.kept_back->Keep(inode.id, inode.version))
+bool VfsImpl::Core::TryDeferFlush(const meta::Inode& inode) {
+  if (data.stats().dirty_bytes > kMaxDeferredBytes ||
+      !options.deferred_flush->TryDefer(inode.id, inode.version))
     return false;
-  data.FlushWithin(inode.id, kStoredWithin);
+  data.FlushWithin(inode.id, kMaxFlushDelay);
   return true;
 }
 
-Status Vfs::Fsync(InodeId inode, HandleId handle, bool) {
+Status VfsImpl::Fsync(InodeId inode, HandleId handle, bool) {
   Core& c = *core_;
   c.Count(Call::kFsync);
   if (c.options.read_only || VirtualFiles::IsVirtual(inode)) return Status();
   Status stored = c.Store(inode);
   const auto file = c.files.Find(handle);
-  const Code refused = file ? file->refused.exchange(Code::kOk) : Code::kOk;
-  if (refused != Code::kOk) file->gap = Code::kOk;
-  if (stored.ok() && refused != Code::kOk) stored = {refused, "what was written before has been refused"};
+  const Code write_error = file ? file->write_error.exchange(Code::kOk) : Code::kOk;
+  if (write_error != Code::kOk) file->append_error = Code::kOk;
+  if (stored.ok() && write_error != Code::kOk)
+    stored = {write_error, "earlier writes to this file could not be stored and were discarded"};
   RETURN_IF_ERROR(stored);
   RETURN_IF_ERROR(c.SyncMeta(handle));
-  // What was written to a file that is lost itself has been dropped like that of a deleted one.
-  if (c.meta.Lost() == 0) return {};
+  // If the file's creation was lost, its data was silently dropped, like that of a deleted file.
+  if (c.meta.LostWriteCount() == 0) return {};
   const auto there = c.meta.GetInode(inode);
   if (there || there.error().code() != Code::kNotFound) return {};
-  return {Code::kIo, "the file is lost, see the log"};
+  return {Code::kIo, "the file was lost before its creation was committed; see the mount's log"};
 }
 
-bool Vfs::Release(InodeId inode, HandleId handle) {
+bool VfsImpl::Release(InodeId inode, HandleId handle) {
   Core& c = *core_;
   auto file = c.files.Remove(handle);
   if (!file) return false;
   if (VirtualFiles::IsVirtual(inode)) c.control.Close(handle);
   if (c.meta.shared() && !VirtualFiles::IsVirtual(inode))
     c.ReleaseLocks(inode, [handle](const meta::FileLock& held) { return held.handle == handle; });
-  const bool reclaim = c.refs.DropOpen(inode, Writes(file->flags));
+  const bool purge = c.refs.DropOpen(inode, Writes(file->flags));
   if (VirtualFiles::IsVirtual(inode)) return false;
   c.meta.NoteClosed(inode);
-  if (reclaim) c.Reclaim(inode);
+  if (purge) c.PurgeOrphan(inode);
   if (c.meta.shared()) c.pages.Close(inode);
-  if (reclaim || !c.options.kernel_times || !Writes(file->flags)) return false;
+  if (purge || !c.options.kernel_times || !Writes(file->flags)) return false;
   const auto left = c.Attributes(inode);
   return left && left->bytes == 0;
 }
 
-Status Vfs::Fallocate(const Caller& caller, InodeId id, uint32_t mode, uint64_t offset, uint64_t len) {
+Status VfsImpl::Fallocate(const Caller& caller, InodeId id, uint32_t mode, uint64_t offset, uint64_t len) {
   Core& c = *core_;
   c.Count(Call::kFallocate);
   RETURN_IF_ERROR(c.CheckWritable(id));
@@ -353,44 +361,45 @@ Status Vfs::Fallocate(const Caller& caller, InodeId id, uint32_t mode, uint64_t 
   const bool zero = (mode & (kFallocPunchHole | kFallocZeroRange)) != 0;
   if ((mode & kFallocPunchHole) != 0 && !keep_size) return Code::kNotSupported;
   const bool kill = caller.uid != 0;
-  // The length in the metadata must be the true one before dirty bytes are dropped, and before it is raised.
+  // The committed length must be current before dirty bytes are dropped or the file is extended.
   RETURN_IF_ERROR(c.FlushFirst(id));
   if (!zero) {
     ASSIGN_OR_RETURN(meta::Inode inode, c.Attributes(id));
     uint64_t grown = offset + len > inode.length ? offset + len - std::max(offset, inode.length) : 0;
     ASSIGN_OR_RETURN(const uint64_t free_bytes, c.FreeBytes());
     if (grown > free_bytes) return Code::kNoSpace;
-    auto r = c.meta.Allocate(id, offset + len, !keep_size, kill);
-    if (r && !keep_size) c.pages.Grown(id, offset + len);
+    auto r = c.meta.Execute(meta::AllocateOp{id, offset + len, !keep_size, kill});
+    if (r && !keep_size) c.pages.NoteGrowth(id, offset + len);
     if (r && kill) r = c.DropForeignSetgid(caller, *std::move(r));
     return r ? Status() : r.error();
   }
-  RETURN_IF_ERROR(c.data.Change(id, offset, len, [&]() -> Status {
+  RETURN_IF_ERROR(c.data.MutateRange(id, offset, len, [&]() -> Status {
     for (uint64_t at = offset; at < offset + len;) {
       uint64_t to = std::min(offset + len, (at / kChangeStep + 1) * kChangeStep);
-      auto inode = c.meta.ZeroRange(id, at, to - at, kill);
+      auto inode = c.meta.Execute(meta::ZeroRangeOp{id, at, to - at, kill});
       if (!inode) return inode.error();
-      // Holes are passed over: a disk image that is discarded has thousands of steps.
+      // Skip holes. Discarding a sparse disk image would otherwise take thousands of steps.
       const auto next = c.data.SeekData(id, to, std::min(offset + len, inode->length));
       if (!next) return next.error().code() == Code::kNoSuchExtent ? Status() : next.error();
       at = std::max(to, *next / kChangeStep * kChangeStep);
     }
     return Status();
   }));
-  auto r = keep_size ? c.meta.GetInode(id) : c.meta.Allocate(id, offset + len, true, kill);
-  if (r && !keep_size) c.pages.Grown(id, offset + len);
+  auto r = keep_size ? c.meta.GetInode(id) : c.meta.Execute(meta::AllocateOp{id, offset + len, true, kill});
+  if (r && !keep_size) c.pages.NoteGrowth(id, offset + len);
   if (r && kill) r = c.DropForeignSetgid(caller, *std::move(r));
   return r ? Status() : r.error();
 }
 
-// Records cost a source that is not stored an object of its own, and a cluster a commit that nothing joins.
-bool Vfs::Core::CopiesByWriting(const meta::Inode& source) const {
+// Cloning would force a dirty source into an object of its own. In a cluster it also costs a commit that
+// cannot be batched.
+bool VfsImpl::Core::CopiesByWriting(const meta::Inode& source) const {
   if (!source.is_file() || source.length > kStagedInlineMax) return false;
-  return data.IsDirty(source.id) || (meta.shared() && (!far_objects || source.length <= inline_max));
+  return data.IsDirty(source.id) || (meta.shared() && (!high_latency_store || source.length <= inline_max));
 }
 
-Result<size_t> Vfs::CopyFileRange(const Caller& caller, InodeId from, uint64_t from_offset, InodeId to,
-                                  uint64_t to_offset, uint64_t len) {
+Result<size_t> VfsImpl::CopyFileRange(const Caller& caller, InodeId from, uint64_t from_offset, InodeId to,
+                                      uint64_t to_offset, uint64_t len) {
   Core& c = *core_;
   c.Count(Call::kCopyFileRange);
   RETURN_IF_ERROR(c.CheckWritable(to));
@@ -415,18 +424,18 @@ Result<size_t> Vfs::CopyFileRange(const Caller& caller, InodeId from, uint64_t f
   if (from == to && from_offset < to_offset + len && to_offset < from_offset + len)
     return Fail(Code::kInvalid);
   uint64_t copied = 0;
-  Status status = c.data.Change(to, to_offset, len, [&]() -> Status {
+  Status status = c.data.MutateRange(to, to_offset, len, [&]() -> Status {
     while (copied < len) {
-      meta::CloneRequest request{.from = from,
+      meta::CloneRangeOp request{.from = from,
                                  .from_offset = from_offset + copied,
                                  .to = to,
                                  .to_offset = to_offset + copied,
                                  .len = len - copied,
                                  .kill_suid_gid = caller.uid != 0};
-      auto reply = c.meta.CloneRange(request);
+      auto reply = c.meta.Execute(request);
       if (!reply) return reply.error();
       copied += reply->bytes;
-      c.pages.Grown(to, to_offset + copied);
+      c.pages.NoteGrowth(to, to_offset + copied);
     }
     return Status();
   });
@@ -434,12 +443,12 @@ Result<size_t> Vfs::CopyFileRange(const Caller& caller, InodeId from, uint64_t f
     ASSIGN_OR_RETURN(meta::Inode target, c.meta.GetInode(to));
     ASSIGN_OR_RETURN(target, c.DropForeignSetgid(caller, std::move(target)));
   }
-  // The source may have been shortened meanwhile: then what was copied counts.
+  // If the source was truncated during the copy, report a short copy.
   if (!status.ok() && copied == 0) return Fail(status);
   return static_cast<size_t>(copied);
 }
 
-Result<uint64_t> Vfs::Seek(InodeId id, uint64_t offset, bool data) {
+Result<uint64_t> VfsImpl::Seek(InodeId id, uint64_t offset, bool data) {
   Core& c = *core_;
   c.Count(Call::kSeek);
   ASSIGN_OR_RETURN(meta::Inode inode, c.Attributes(id));
@@ -450,12 +459,12 @@ Result<uint64_t> Vfs::Seek(InodeId id, uint64_t offset, bool data) {
               : c.data.SeekHole(id, offset, inode.length, kSeekUnitBytes);
 }
 
-bool Vfs::SyncsWrites(HandleId handle) {
+bool VfsImpl::SyncsWrites(HandleId handle) {
   const auto file = core_->files.Find(handle);
   return file && (file->flags & O_DSYNC) != 0;
 }
 
-bool Vfs::HasWriters(InodeId inode) {
+bool VfsImpl::HasWriters(InodeId inode) {
   return core_->refs.HasWriters(inode);
 }
 

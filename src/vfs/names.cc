@@ -1,4 +1,4 @@
-// Names and directories.
+// VfsImpl: namespace operations and directories.
 #include <algorithm>
 
 #include "vfs/vfs_core.h"
@@ -6,7 +6,7 @@
 namespace curvefs::vfs {
 namespace {
 
-constexpr uint32_t kFirstPage = 64;  // entries asked for at once when listing, doubling
+constexpr uint32_t kFirstPage = 64;  // Entries per listing request. Doubles up to kLastPage.
 constexpr uint32_t kLastPage = 1024;
 
 meta::RenameKind KindOf(RenameMode mode) {
@@ -25,7 +25,7 @@ meta::RenameKind KindOf(RenameMode mode) {
   return meta::RenameKind::kReplace;
 }
 
-meta::CreateRequest NewInode(const Caller& caller, InodeId parent, std::string_view name, uint32_t mode) {
+meta::CreateOp NewInode(const Caller& caller, InodeId parent, std::string_view name, uint32_t mode) {
   return {.parent = parent,
           .name = name,
           .mode = mode,
@@ -36,7 +36,7 @@ meta::CreateRequest NewInode(const Caller& caller, InodeId parent, std::string_v
 
 }  // namespace
 
-Result<Entry> Vfs::Lookup(const Caller&, InodeId parent, std::string_view name) {
+Result<Entry> VfsImpl::Lookup(const Caller&, InodeId parent, std::string_view name) {
   Core& c = *core_;
   c.Count(Call::kLookup);
   if (const auto file = c.VirtualFileOf(parent, name, /*bounded=*/true)) {
@@ -45,7 +45,7 @@ Result<Entry> Vfs::Lookup(const Caller&, InodeId parent, std::string_view name) 
     c.refs.AddLookup(inode.id);
     return Entry{std::move(inode), false};
   }
-  if (name == "." || name == "..") {  // asked by file handle (NFS export)
+  if (name == "." || name == "..") {  // The kernel looks these up to resolve an NFS file handle.
     ASSIGN_OR_RETURN(meta::Inode inode, c.meta.GetInode(parent));
     if (inode.nlink == 0) return Fail(Code::kNotFound);
     if (name == "..") {
@@ -57,125 +57,126 @@ Result<Entry> Vfs::Lookup(const Caller&, InodeId parent, std::string_view name) 
   const bool dirty = c.AnyDirty();
   ASSIGN_OR_RETURN(meta::Inode inode, c.meta.Lookup(parent, name));
   Entry entry = c.MakeEntry(std::move(inode), dirty);
-  entry.cacheable = !c.trash.ChangesByItself(parent) && !c.trash.IsName(parent, name);
+  entry.cacheable = !c.trash.IsTrashDirectory(parent) && !c.trash.IsName(parent, name);
   return entry;
 }
 
-bool Vfs::NamesComeByThemselves(InodeId parent, std::string_view name) {
-  return core_->trash.IsName(parent, name) || core_->trash.ChangesByItself(parent);
+bool VfsImpl::MayAppearExternally(InodeId parent, std::string_view name) {
+  return core_->trash.IsName(parent, name) || core_->trash.IsTrashDirectory(parent);
 }
 
-void Vfs::Forget(InodeId inode, uint64_t count) {
+void VfsImpl::Forget(InodeId inode, uint64_t count) {
   Core& c = *core_;
   if (c.meta.shared()) c.pages.Forget(inode);
-  if (c.refs.DropLookups(inode, count)) c.Reclaim(inode);
+  if (c.refs.DropLookups(inode, count)) c.PurgeOrphan(inode);
 }
 
-Result<Entry> Vfs::MkNod(const Caller& caller, InodeId parent, std::string_view name, uint32_t mode,
-                         uint32_t rdev) {
+Result<Entry> VfsImpl::MkNod(const Caller& caller, InodeId parent, std::string_view name, uint32_t mode,
+                             uint32_t rdev) {
   Core& c = *core_;
   c.Count(Call::kMkNod);
   RETURN_IF_ERROR(c.CheckNotVirtualName(parent, name));
   auto request = NewInode(caller, parent, name, mode);
   if ((request.mode & S_IFMT) == 0) request.mode |= S_IFREG;
   request.rdev = rdev;
-  ASSIGN_OR_RETURN(meta::Inode inode, c.meta.Create(request));
+  ASSIGN_OR_RETURN(meta::Inode inode, c.meta.Execute(request));
   return c.MakeEntry(std::move(inode), false);
 }
 
-Result<Entry> Vfs::MkDir(const Caller& caller, InodeId parent, std::string_view name, uint32_t mode) {
+Result<Entry> VfsImpl::MkDir(const Caller& caller, InodeId parent, std::string_view name, uint32_t mode) {
   Core& c = *core_;
   c.Count(Call::kMkDir);
   RETURN_IF_ERROR(c.CheckNotVirtualName(parent, name));
   ASSIGN_OR_RETURN(meta::Inode inode,
-                   c.meta.Create(NewInode(caller, parent, name, S_IFDIR | (mode & 07777))));
+                   c.meta.Execute(NewInode(caller, parent, name, S_IFDIR | (mode & 07777))));
   return c.MakeEntry(std::move(inode), false);
 }
 
-Result<Entry> Vfs::Symlink(const Caller& caller, InodeId parent, std::string_view name,
-                           std::string_view target) {
+Result<Entry> VfsImpl::Symlink(const Caller& caller, InodeId parent, std::string_view name,
+                               std::string_view target) {
   Core& c = *core_;
   c.Count(Call::kSymlink);
   RETURN_IF_ERROR(c.CheckNotVirtualName(parent, name));
   auto request = NewInode(caller, parent, name, S_IFLNK | 0777);
   request.symlink = target;
-  ASSIGN_OR_RETURN(meta::Inode inode, c.meta.Create(request));
+  ASSIGN_OR_RETURN(meta::Inode inode, c.meta.Execute(request));
   return c.MakeEntry(std::move(inode), false);
 }
 
-Result<Entry> Vfs::Link(const Caller&, InodeId inode, InodeId parent, std::string_view name) {
+Result<Entry> VfsImpl::Link(const Caller&, InodeId inode, InodeId parent, std::string_view name) {
   Core& c = *core_;
   c.Count(Call::kLink);
   RETURN_IF_ERROR(c.CheckWritable(inode));
   RETURN_IF_ERROR(c.CheckNotVirtualName(parent, name));
   const bool dirty = c.AnyDirty();
-  ASSIGN_OR_RETURN(meta::Inode linked, c.meta.Link(inode, parent, name));
+  ASSIGN_OR_RETURN(meta::Inode linked, c.meta.Execute(meta::LinkOp{inode, parent, name}));
   if (linked.nlink == 1) {
     c.refs.ClearOrphan(inode);
-    // What was written while it had no name counts from now on.
+    // Data written while the file was unlinked now counts toward quotas.
     if (c.meta.tracks_usage()) (void)c.meta.AnnounceLength(inode, c.data.DirtyEnd(inode), /*exactly=*/false);
   }
   return c.MakeEntry(std::move(linked), dirty);
 }
 
-Status Vfs::Unlink(const Caller&, InodeId parent, std::string_view name) {
+Status VfsImpl::Unlink(const Caller&, InodeId parent, std::string_view name) {
   Core& c = *core_;
   c.Count(Call::kUnlink);
   RETURN_IF_ERROR(c.CheckNotVirtualName(parent, name));
-  ASSIGN_OR_RETURN(meta::Inode inode,
-                   c.trash.Remove(parent, [&](InodeId trash) { return c.meta.Unlink(parent, name, trash); }));
-  c.AfterUnlink(inode);
-  return Status();
-}
-
-Status Vfs::RmDir(const Caller&, InodeId parent, std::string_view name) {
-  Core& c = *core_;
-  c.Count(Call::kRmDir);
-  RETURN_IF_ERROR(c.CheckNotVirtualName(parent, name));
   ASSIGN_OR_RETURN(meta::Inode inode, c.trash.Remove(parent, [&](InodeId trash) {
-    return c.meta.RemoveDirectory(parent, name, trash);
+    return c.meta.Execute(meta::UnlinkOp{parent, name, trash});
   }));
   c.AfterUnlink(inode);
   return Status();
 }
 
-Status Vfs::Rename(const Caller& caller, InodeId parent, std::string_view name, InodeId new_parent,
-                   std::string_view new_name, RenameMode mode) {
+Status VfsImpl::RmDir(const Caller&, InodeId parent, std::string_view name) {
+  Core& c = *core_;
+  c.Count(Call::kRmDir);
+  RETURN_IF_ERROR(c.CheckNotVirtualName(parent, name));
+  ASSIGN_OR_RETURN(meta::Inode inode, c.trash.Remove(parent, [&](InodeId trash) {
+    return c.meta.Execute(meta::RemoveDirectoryOp{parent, name, trash});
+  }));
+  c.AfterUnlink(inode);
+  return Status();
+}
+
+Status VfsImpl::Rename(const Caller& caller, InodeId parent, std::string_view name, InodeId new_parent,
+                       std::string_view new_name, RenameMode mode) {
   Core& c = *core_;
   c.Count(Call::kRename);
   RETURN_IF_ERROR(c.CheckNotVirtualName(parent, name));
   RETURN_IF_ERROR(c.CheckNotVirtualName(new_parent, new_name));
-  // Programs replace a file by writing a new one and renaming it, often without fsync. The new content goes
-  // into the log before the new name, so that a crash shows the old file or the new one, not an empty one.
+  // Programs replace a file by writing a new one and renaming it, often without fsync. Commit the data before
+  // the rename, so that a crash leaves the old file or the new one, never an empty one.
   if (c.AnyDirty()) {
     auto source = c.meta.Lookup(parent, name);
     if (source && source->is_file()) RETURN_IF_ERROR(c.FlushFirst(source->id));
   }
-  meta::RenameRequest request{.parent = parent,
-                              .name = name,
-                              .new_parent = new_parent,
-                              .new_name = new_name,
-                              .kind = KindOf(mode),
-                              .uid = caller.uid,
-                              .gid = caller.gid};
+  meta::RenameOp request{.parent = parent,
+                         .name = name,
+                         .new_parent = new_parent,
+                         .new_name = new_name,
+                         .kind = KindOf(mode),
+                         .uid = caller.uid,
+                         .gid = caller.gid};
   ASSIGN_OR_RETURN(auto reply, c.trash.Remove(new_parent, [&](InodeId trash) {
     request.trash = trash;
-    return c.meta.Rename(request);
+    return c.meta.Execute(request);
   }));
   if (reply.replaced) c.AfterUnlink(*reply.replaced);
   return Status();
 }
 
-Result<std::string> Vfs::ReadLink(InodeId id) {
+Result<std::string> VfsImpl::ReadLink(InodeId id) {
   Core& c = *core_;
   c.Count(Call::kReadLink);
   ASSIGN_OR_RETURN(meta::Inode inode, c.Attributes(id));
   if (!inode.is_symlink()) return Fail(Code::kInvalid);
-  c.Accessed(inode);
+  c.UpdateAtime(inode);
   return std::move(inode.symlink);
 }
 
-Result<Opened> Vfs::OpenDir(InodeId id) {
+Result<Opened> VfsImpl::OpenDir(InodeId id) {
   Core& c = *core_;
   c.Count(Call::kOpenDir);
   ASSIGN_OR_RETURN(const meta::Inode inode, c.meta.OpenInode(id));
@@ -184,25 +185,25 @@ Result<Opened> Vfs::OpenDir(InodeId id) {
   return Fail(Code::kNotDirectory);
 }
 
-void Vfs::ReleaseDir(InodeId inode, HandleId handle) {
+void VfsImpl::ReleaseDir(InodeId inode, HandleId handle) {
   Release(inode, handle);
 }
 
-Status Vfs::ReadDir(InodeId id, uint64_t cookie, bool attributes,
-                    const std::function<bool(const DirEntry&)>& visit, bool accessed) {
+Status VfsImpl::ReadDir(InodeId id, uint64_t cookie, bool attributes,
+                        const std::function<bool(const DirEntry&)>& visit, bool accessed) {
   Core& c = *core_;
   c.Count(Call::kReadDir);
   if (cookie < meta::kMaxReservedCookie) {
     ASSIGN_OR_RETURN(meta::Inode dir, c.meta.GetInode(id));
     if (!dir.is_dir()) return Code::kNotDirectory;
     if (cookie == 0) {
-      if (accessed && c.options.dir_atime) c.Accessed(dir);
+      if (accessed && c.options.dir_atime) c.UpdateAtime(dir);
       if (!visit({".", id, S_IFDIR >> 12, 1, nullptr})) return Status();
     }
     if (!visit({"..", dir.parent ? dir.parent : id, S_IFDIR >> 12, 2, nullptr})) return Status();
     cookie = meta::kMaxReservedCookie;
   }
-  const bool in_trash = c.trash.ChangesByItself(id);
+  const bool in_trash = c.trash.IsTrashDirectory(id);
   for (uint32_t page = kFirstPage;; page = std::min(page * 2, kLastPage)) {
     const bool dirty = c.AnyDirty();
     ASSIGN_OR_RETURN(auto listed, c.meta.List(id, cookie, page, attributes));
@@ -224,11 +225,11 @@ Status Vfs::ReadDir(InodeId id, uint64_t cookie, bool attributes,
   }
 }
 
-Status Vfs::FsyncDir(InodeId inode, HandleId handle) {
+Status VfsImpl::FsyncDir(InodeId inode, HandleId handle) {
   Core& c = *core_;
   c.Count(Call::kFsyncDir);
   if (c.options.read_only) return Status();
-  // The kernel keeps sync(2) and syncfs(2) to itself on FUSE mounts: an fsync of the root stands in for them.
+  // The kernel does not forward sync(2) or syncfs(2) to FUSE, so an fsync of the root serves that purpose.
   return inode == c.meta.root() ? SyncFs() : c.SyncMeta(handle);
 }
 

@@ -15,23 +15,24 @@ PageCacheTracker::File* PageCacheTracker::Find(InodeId inode) {
 bool PageCacheTracker::Open(const meta::Inode& inode, HandleId handle) {
   const MutexLock lock(mu_);
   File& file = files_.try_emplace(inode.id, File{.length = inode.length, .mtime = inode.mtime}).first->second;
-  const bool keep = file.version == inode.version && file.dropper == 0;
-  if (!keep) file.dropper = handle;
-  // Who has it open already would not wait for this open to drop the pages.
+  const bool keep = file.version == inode.version && file.unconfirmed_open == 0;
+  if (!keep) file.unconfirmed_open = handle;
+  // Readers on existing handles do not wait for this open to drop the pages.
   if (++file.opens == 1) file.version = inode.version;
   return keep;
 }
 
-void PageCacheTracker::Seen(InodeId inode, HandleId handle) {
+void PageCacheTracker::ConfirmOpen(InodeId inode, HandleId handle) {
   const MutexLock lock(mu_);
-  if (File* file = Find(inode); file != nullptr && file->dropper == handle) file->dropper = 0;
+  if (File* file = Find(inode); file != nullptr && file->unconfirmed_open == handle)
+    file->unconfirmed_open = 0;
 }
 
 void PageCacheTracker::Close(InodeId inode) {
   const MutexLock lock(mu_);
   File* file = Find(inode);
   if (file == nullptr || file->opens == 0 || --file->opens > 0) return;
-  if (!file->written.empty()) file->Spoil();
+  if (!file->written.empty()) file->Invalidate();
   file->written.shrink_to_fit();
   file->ever_fetched = false;
 }
@@ -41,46 +42,47 @@ void PageCacheTracker::Forget(InodeId inode) {
   if (const File* file = Find(inode); file != nullptr && file->opens == 0) files_.erase(inode);
 }
 
-std::optional<Vfs::Content> PageCacheTracker::Newer(const meta::Inode& inode) {
+std::optional<Vfs::StalePages> PageCacheTracker::FindStalePages(const meta::Inode& inode) {
   const MutexLock lock(mu_);
   const File* file = Find(inode.id);
   if (file == nullptr || file->opens == 0) return std::nullopt;
-  Vfs::Content content{.inode = inode.id,
-                       .version = inode.version,
-                       .length = inode.length,
-                       .spoiled = file->spoiled,
-                       .writes = file->writes};
+  Vfs::StalePages stale{.inode = inode.id,
+                        .version = inode.version,
+                        .length = inode.length,
+                        .invalidations = file->invalidations,
+                        .writes = file->writes};
   if (file->version == inode.version) {
     if (file->written.empty()) return std::nullopt;
-    content.only = file->written;
-    content.only_appended = file->last_overwrite <= file->dropped;
+    stale.ranges = file->written;
+    stale.only_appended = file->last_overwrite <= file->dropped;
   }
-  if (inode.version > file->length_version && inode.length < file->length) content.cut_from = file->length;
-  return content;
+  if (inode.version > file->length_version && inode.length < file->length)
+    stale.truncated_from = file->length;
+  return stale;
 }
 
-bool PageCacheTracker::CutSince(const Vfs::Content& content) {
+bool PageCacheTracker::TruncatedSince(const Vfs::StalePages& stale) {
   const MutexLock lock(mu_);
-  const File* file = Find(content.inode);
-  return file != nullptr && file->length_version > content.version && file->length < content.length;
+  const File* file = Find(stale.inode);
+  return file != nullptr && file->length_version > stale.version && file->length < stale.length;
 }
 
-void PageCacheTracker::Reached(const Vfs::Content& content) {
+void PageCacheTracker::NotePagesInvalidated(const Vfs::StalePages& stale) {
   const MutexLock lock(mu_);
-  File* file = Find(content.inode);
+  File* file = Find(stale.inode);
   if (file == nullptr) return;
-  if (content.only.empty() && file->spoiled == content.spoiled) file->version = content.version;
-  if (content.only.empty()) file->fetched = 0;
-  file->dropped = std::max(file->dropped, content.writes);
+  if (stale.ranges.empty() && file->invalidations == stale.invalidations) file->version = stale.version;
+  if (stale.ranges.empty()) file->fetched = 0;
+  file->dropped = std::max(file->dropped, stale.writes);
   const auto since =
-      static_cast<ptrdiff_t>(std::min<uint64_t>(file->writes - content.writes, file->written.size()));
+      static_cast<ptrdiff_t>(std::min<uint64_t>(file->writes - stale.writes, file->written.size()));
   file->written.erase(file->written.begin(), file->written.end() - since);
-  if (content.length <= file->length) return;
-  file->length = content.length;
-  file->length_version = content.version;
+  if (stale.length <= file->length) return;
+  file->length = stale.length;
+  file->length_version = stale.version;
 }
 
-void PageCacheTracker::Told(const meta::Inode& inode) {
+void PageCacheTracker::NoteAttributes(const meta::Inode& inode) {
   const MutexLock lock(mu_);
   File* file = Find(inode.id);
   if (file == nullptr || inode.version < file->length_version) return;
@@ -89,40 +91,41 @@ void PageCacheTracker::Told(const meta::Inode& inode) {
   if (std::exchange(file->mtime, inode.mtime) != inode.mtime) file->fetched = 0;
 }
 
-// Each read costs a request meanwhile: until that has cost about as much as fetching all again would.
-std::optional<Timestamp> PageCacheTracker::TimeForReader(const meta::Inode& inode) {
+// Each such reply costs a request, so stop once they have cost as much as reading the pages again would.
+std::optional<Timestamp> PageCacheTracker::MtimeForReader(const meta::Inode& inode) {
   const MutexLock lock(mu_);
   File* file = Find(inode.id);
-  if (file == nullptr || file->mtime == inode.mtime || file->asked >= file->fetched) return std::nullopt;
-  ++file->asked;
+  if (file == nullptr || file->mtime == inode.mtime || file->old_mtime_replies >= file->fetched)
+    return std::nullopt;
+  ++file->old_mtime_replies;
   return file->mtime;
 }
 
-void PageCacheTracker::Fetched(InodeId inode, uint64_t bytes) {
-  constexpr uint64_t kPage = 4096, kMost = 10'000;
+void PageCacheTracker::NoteRead(InodeId inode, uint64_t bytes) {
+  constexpr uint64_t kPage = 4096, kMax = 10'000;
   const MutexLock lock(mu_);
   File* file = Find(inode);
   if (file == nullptr) return;
   file->ever_fetched = true;
-  file->fetched = static_cast<uint32_t>(std::min(kMost, file->fetched + bytes / kPage));
+  file->fetched = static_cast<uint32_t>(std::min(kMax, file->fetched + bytes / kPage));
 }
 
-void PageCacheTracker::Wrote(InodeId inode, data::Range range, bool appended) {
-  constexpr size_t kMost = 256;
+void PageCacheTracker::NoteWrite(InodeId inode, data::Range range, bool appended) {
+  constexpr size_t kMax = 256;
   const MutexLock lock(mu_);
   File* file = Find(inode);
   if (file == nullptr) return;
   file->length = std::max(file->length, range.end);
-  file->asked = 0;
+  file->old_mtime_replies = 0;
   if (!file->ever_fetched) return;
   ++file->writes;
   if (!appended) file->last_overwrite = file->writes;
   if (file->written.empty() || file->written.back().end != range.begin) file->written.push_back(range);
   file->written.back().end = range.end;
-  if (file->written.size() > kMost) file->Spoil();
+  if (file->written.size() > kMax) file->Invalidate();
 }
 
-void PageCacheTracker::Grown(InodeId inode, uint64_t end) {
+void PageCacheTracker::NoteGrowth(InodeId inode, uint64_t end) {
   const MutexLock lock(mu_);
   if (File* file = Find(inode)) file->length = std::max(file->length, end);
 }
@@ -133,18 +136,18 @@ uint64_t PageCacheTracker::Length(InodeId inode) {
   return file == nullptr ? 0 : file->length;
 }
 
-bool PageCacheTracker::IsRead(InodeId inode) {
+bool PageCacheTracker::WasRead(InodeId inode) {
   const MutexLock lock(mu_);
   const File* file = Find(inode);
   return file != nullptr && file->ever_fetched;
 }
 
-void PageCacheTracker::Storing(InodeId inode) {
+void PageCacheTracker::BeginCommit(InodeId inode) {
   const MutexLock lock(mu_);
   if (File* file = Find(inode)) file->storing = true;
 }
 
-void PageCacheTracker::Stored(InodeId inode, std::optional<uint64_t> version) {
+void PageCacheTracker::EndCommit(InodeId inode, std::optional<uint64_t> version) {
   const MutexLock lock(mu_);
   File* file = Find(inode);
   if (file == nullptr) return;
@@ -153,7 +156,7 @@ void PageCacheTracker::Stored(InodeId inode, std::optional<uint64_t> version) {
   stored_.NotifyAll();
 }
 
-void PageCacheTracker::AwaitStored(InodeId inode) {
+void PageCacheTracker::AwaitCommit(InodeId inode) {
   const SteadyTime until = Clock::System().Steady() + std::chrono::milliseconds(20);
   const MutexLock lock(mu_);
   for (const File* file;
@@ -161,16 +164,16 @@ void PageCacheTracker::AwaitStored(InodeId inode) {
     stored_.WaitUntil(mu_, until);
 }
 
-void PageCacheTracker::Spoil(InodeId inode) {
+void PageCacheTracker::Invalidate(InodeId inode) {
   const MutexLock lock(mu_);
-  if (File* file = Find(inode)) file->Spoil();
+  if (File* file = Find(inode)) file->Invalidate();
 }
 
 void PageCacheTracker::NoteLost(uint64_t lost) {
   const MutexLock lock(mu_);
   if (lost <= lost_) return;
   lost_ = lost;
-  for (auto& [id, file] : files_) file.Spoil();
+  for (auto& [id, file] : files_) file.Invalidate();
 }
 
 }  // namespace curvefs::vfs

@@ -1,11 +1,11 @@
-// PageCacheTracker: of which version of a file's content the kernel has pages, where other mounts change
-// files too (docs/adr/0027-open-files-follow-versions.md).
+// PageCacheTracker records which version of each file's data is in the kernel's page cache, on a file system
+// that other mounts can modify (see ADR 0027).
 //
-// The kernel drops a file's pages as it opens it, unless it is told to keep them, and whenever we say so.
-// From then on all that it has were read at the version of that moment or at a later one; if the file has
-// that version still, they are right, and have what this mount has written and not yet stored.
+// The kernel drops a file's pages on open, unless the reply says to keep them, and on an explicit
+// invalidation. Every page that it caches afterwards was read at that moment's version or a later one. So
+// while the file's version is unchanged, the pages are valid, and they include this mount's dirty data.
 //
-// A file is known from its first open until the kernel forgets it. Thread-safe.
+// A file is tracked from its first open until the kernel forgets the inode. Thread-safe.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -22,68 +22,75 @@ namespace curvefs::vfs {
 
 class PageCacheTracker {
  public:
-  // Whether the kernel may keep what it has.
+  // Records an open. Returns whether the kernel may keep its cached pages.
   bool Open(const meta::Inode& inode, HandleId handle);
-  // The kernel has asked for something with the handle: so it has seen the answer to that open.
-  void Seen(InodeId inode, HandleId handle);
+  // Records a request on `handle`, which proves that the kernel has processed the reply to its open.
+  void ConfirmOpen(InodeId inode, HandleId handle);
   void Close(InodeId inode);
   void Forget(InodeId inode);
 
-  // Of an open file: what the kernel must be brought to, if it may have pages of something else.
-  std::optional<Vfs::Content> Newer(const meta::Inode& inode);
-  bool CutSince(const Vfs::Content& content);
-  void Reached(const Vfs::Content& content);
-  // The kernel learns that length and mtime by a reply.
-  void Told(const meta::Inode& inode);
-  // The kernel drops all pages when it is told another mtime, also if that comes from its own writes. So
-  // while it has many that are right, and the file is being written, a reader's request is better answered
-  // with the one that it has, and not to be relied on. None: with the true one.
-  std::optional<Timestamp> TimeForReader(const meta::Inode& inode);
-  void Fetched(InodeId inode, uint64_t bytes);  // before they are read
-  // After a write(2) is taken. The kernel unlocks its pages before it sends that, so they may have been
-  // dropped and fetched again without it: they are to go before the next read.
-  void Wrote(InodeId inode, data::Range range, bool appended);
-  uint64_t Length(InodeId inode);  // as the kernel has it
-  bool IsRead(InodeId inode);      // some was fetched while it has been open
-  // The kernel has made it so long, at least.
-  void Grown(InodeId inode, uint64_t end);
-  // Before and after one commit of what went through the kernel's pages. `version`: that it gave, if any.
-  void Storing(InodeId inode);
-  void Stored(InodeId inode, std::optional<uint64_t> version);
-  // Waits a moment for one that is under way: its version may be seen before it is known for our own.
-  void AwaitStored(InodeId inode);
+  // The next three functions implement the Vfs functions for StalePages.
+  std::optional<Vfs::StalePages> FindStalePages(const meta::Inode& inode);
+  bool TruncatedSince(const Vfs::StalePages& stale);
+  void NotePagesInvalidated(const Vfs::StalePages& stale);
+  // Records that a reply gives the kernel this length and mtime.
+  void NoteAttributes(const meta::Inode& inode);
+  // The kernel drops all pages when it sees a new mtime, even one caused by its own writes. While a file with
+  // many valid pages is being written, it is cheaper to give a reader the old mtime in an uncacheable reply.
+  // Returns that mtime, or nullopt if the true one should be used.
+  std::optional<Timestamp> MtimeForReader(const meta::Inode& inode);
+  // Call before serving a read.
+  void NoteRead(InodeId inode, uint64_t bytes);
+  // Call after accepting a write(2). The kernel unlocks the pages before it sends the write, so they may have
+  // been dropped and read again without it. The range is therefore stale until it is invalidated.
+  void NoteWrite(InodeId inode, data::Range range, bool appended);
+  // Returns the file length that the kernel has cached.
+  uint64_t Length(InodeId inode);
+  // Returns whether the kernel has read from the file while it has been open.
+  bool WasRead(InodeId inode);
+  // Records that the kernel has raised its cached length to at least `end`.
+  void NoteGrowth(InodeId inode, uint64_t end);
+  // These bracket one commit of this mount's dirty data. `version` is the resulting version, or nullopt if
+  // the commit failed.
+  void BeginCommit(InodeId inode);
+  void EndCommit(InodeId inode, std::optional<uint64_t> version);
+  // Waits briefly for a commit in flight, whose version could otherwise be mistaken for another mount's.
+  void AwaitCommit(InodeId inode);
 
-  // The pages are wrong whatever the version: something was written past them, or has been let go of.
-  void Spoil(InodeId inode);
-  // As of MetaClient::Lost. When it grows all are spoiled: versions may come a second time.
+  // Marks all pages as stale regardless of the version, after a write bypassed them or dirty data was
+  // discarded.
+  void Invalidate(InodeId inode);
+  // Takes the number of acknowledged mutations that were lost. When it rises, all pages of all files become
+  // stale, because version numbers may be reused.
   void NoteLost(uint64_t lost);
 
  private:
   static constexpr uint64_t kUnknown = ~uint64_t{0} - 1;
   struct File {
     uint64_t version = kUnknown;
-    HandleId dropper = 0;                    // whose open may not have dropped older pages yet
-    uint64_t length = 0;                     // the newest that the kernel was told
-    std::optional<uint64_t> length_version;  // none: any is newer
-    uint32_t opens = 0, spoiled = 0;         // how often
-    Timestamp mtime;                         // as it was told
-    uint32_t fetched = 0;                    // pages since then
-    uint32_t asked = ~0u;                    // by readers, since the last write
-    bool ever_fetched = false;               // while it has been open
+    HandleId unconfirmed_open = 0;           // The open whose reply may not yet have dropped older pages.
+    uint64_t length = 0;                     // The newest length sent to the kernel.
+    std::optional<uint64_t> length_version;  // The version of `length`. If unset, any version is newer.
+    uint32_t opens = 0, invalidations = 0;   // Open handles, and calls to Invalidate().
+    Timestamp mtime;                         // The last mtime sent to the kernel.
+    uint32_t fetched = 0;                    // Pages read since `mtime` changed.
+    uint32_t old_mtime_replies = ~0u;        // Replies with the old mtime since the last write.
+    bool ever_fetched = false;               // The kernel has read from the file while it has been open.
     bool storing = false;
-    uint64_t writes = 0, last_overwrite = 0, dropped = 0;  // the others count in the first
-    std::vector<data::Range> written;                      // the last of them, whose pages are yet to go
+    // The number of writes, and its values at the last overwrite and the last invalidation of ranges.
+    uint64_t writes = 0, last_overwrite = 0, dropped = 0;
+    std::vector<data::Range> written;  // Written ranges whose pages have not been invalidated yet.
 
-    void Spoil() {
+    void Invalidate() {
       written.clear();
       version = kUnknown;
       length_version.reset();
-      ++spoiled;
+      ++invalidations;
     }
   };
   File* Find(InodeId inode) CURVEFS_REQUIRES(mu_);
 
-  Mutex mu_;  // a leaf
+  Mutex mu_;  // No other mutex is acquired while this one is held.
   absl::flat_hash_map<InodeId, File> files_ CURVEFS_GUARDED_BY(mu_);
   CondVar stored_;
   uint64_t lost_ CURVEFS_GUARDED_BY(mu_) = 0;

@@ -35,11 +35,11 @@ Result<meta::Inode> RootCache::GetInode() {
 }
 
 Result<std::string> RootCache::GetAccessAcl() {
-  if (!meta_.shared()) return meta_.GetXattr(meta_.root(), meta::kAclAccess);
+  if (!meta_.shared()) return meta_.Execute(meta::GetXattrOp{meta_.root(), meta::kAclAccess});
   Result<std::string> acl;
   const auto known = [&] { return acl || acl.error().code() == Code::kNoAttribute; };
   const auto read = [&] {
-    acl = meta_.GetXattr(meta_.root(), meta::kAclAccess);
+    acl = meta_.Execute(meta::GetXattrOp{meta_.root(), meta::kAclAccess});
     return known();
   };
   if (TimesOut(read)) {

@@ -1,5 +1,4 @@
-// RootCache lets a process open the virtual files while the metaservers are unreachable
-// (docs/adr/0034-bounded-waits.md).
+// RootCache lets a process open the virtual files while the metaservers are unreachable (see ADR 0034).
 //
 // Before the kernel looks up a name in the root directory, it checks the root's mode and access ACL. This
 // class reads those with a time limit and falls back to the values that it saw last.
@@ -27,7 +26,7 @@ class RootCache {
 
   // These wait without a limit until they have succeeded once.
   Result<meta::Inode> GetInode();
-  Result<std::string> GetAccessAcl();  // kNoAttribute if the root has none
+  Result<std::string> GetAccessAcl();  // Returns kNoAttribute if the root has none.
 
   // Returns whether the root has a real entry with this name, or false if no metaserver replies in time.
   bool HasEntry(std::string_view name);
@@ -41,7 +40,7 @@ class RootCache {
 
   client::MetaClient& meta_;
   std::atomic<SteadyTime> timed_out_at_{};
-  Mutex mu_;  // a leaf
+  Mutex mu_;  // No other mutex is acquired while this one is held.
   std::optional<meta::Inode> inode_ CURVEFS_GUARDED_BY(mu_);
   std::optional<Result<std::string>> acl_ CURVEFS_GUARDED_BY(mu_);
 };

@@ -4,17 +4,19 @@
 
 #include <utility>
 
+#include "base/format.h"
+
 namespace curvefs::vfs {
 namespace {
 
-constexpr uint32_t kPage = 256;
+constexpr uint32_t kListPageSize = 256;
 constexpr int64_t kHour = 3'600'000'000'000;
 
 }  // namespace
 
-Result<InodeId> Trash::Make(InodeId parent, std::string_view name, PartitionId partition) {
+Result<InodeId> Trash::CreateDirectory(InodeId parent, std::string_view name, PartitionId partition) {
   uint32_t owner = uid_;
-  if (meta_.shared()) {  // who mounts first must not read what all delete
+  if (meta_.shared()) {  // The first user to mount must not gain access to what all users delete.
     ASSIGN_OR_RETURN(const meta::Inode root, meta_.GetInode(kRootInode));
     owner = root.uid;
   }
@@ -24,73 +26,74 @@ Result<InodeId> Trash::Make(InodeId parent, std::string_view name, PartitionId p
   return made.id;
 }
 
-Result<InodeId> Trash::Directory(InodeId parent, std::string_view name, PartitionId partition) {
+Result<InodeId> Trash::EnsureDirectory(InodeId parent, std::string_view name, PartitionId partition) {
   auto found = meta_.Lookup(parent, name);
   if (!found && found.error().code() == Code::kNotFound) {
-    auto made = Make(parent, name, partition);
+    auto made = CreateDirectory(parent, name, partition);
     if (!made && made.error().code() != Code::kExists) return made;
     changed_(parent);
-    found = meta_.Lookup(parent, name);  // perhaps another mount's
+    found = meta_.Lookup(parent, name);  // Another mount may have created it.
   }
   if (!found) return Fail(found.error());
   if (!found->is_dir()) {
-    return Fail(Code::kNotDirectory, "/" + std::string(kTrashName) +
-                                         " is not a directory; switch the trash off, rename it, and switch "
-                                         "the trash on again");
+    return Fail(Code::kNotDirectory,
+                fmt::format("/{} is not a directory; disable the trash, rename that file, and enable the "
+                            "trash again",
+                            kTrashName));
   }
   MutexLock lock(mu_);
   known_.insert(found->id);
   return found->id;
 }
 
-Result<InodeId> Trash::Hour(PartitionId partition, bool anew) {
+Result<InodeId> Trash::HourDirectory(PartitionId partition, bool refresh) {
   const std::string name = meta::HourName(clock_.Wall(), partition);
   {
     MutexLock lock(mu_);
-    if (const Hours& last = hours_[partition]; !anew && name == last.name) return last.dir;
+    if (const Hours& last = hours_[partition]; !refresh && name == last.name) return last.dir;
   }
-  ASSIGN_OR_RETURN(const InodeId top, Directory(kRootInode, kTrashName, PartitionId(0)));
-  ASSIGN_OR_RETURN(const InodeId dir, Directory(top, name, partition));
+  ASSIGN_OR_RETURN(const InodeId top, EnsureDirectory(kRootInode, kTrashName, PartitionId(0)));
+  ASSIGN_OR_RETURN(const InodeId dir, EnsureDirectory(top, name, partition));
   MutexLock lock(mu_);
   hours_[partition] = {name, dir};
   return dir;
 }
 
-bool Trash::ChangesByItself(InodeId dir) {
+bool Trash::IsTrashDirectory(InodeId dir) {
   if (!enabled()) return false;
   MutexLock lock(mu_);
   return known_.contains(dir);
 }
 
-// Removes names below `hour`, what is in directories first. Each is a change of its own, so that others get
-// their turn in between.
-Result<size_t> Trash::Empty(InodeId top, const client::MetaClient::Listed& hour, size_t max,
-                            const Gone& gone) {
+// Removes the entries below `hour`, depth first. Each removal is a separate mutation, so that other
+// operations can interleave.
+Result<size_t> Trash::EmptyDirectory(InodeId top, const meta::DirEntry& hour, size_t max, const Gone& gone) {
   size_t removed = 0;
-  // The directories on the way down, by the name in the one above. Any may be brought back meanwhile.
-  std::vector<std::pair<InodeId, std::string>> way = {{top, hour.name}};
+  // The path from `top` to `at`, as (parent, name) pairs. A user may restore any of these directories at any
+  // time.
+  std::vector<std::pair<InodeId, std::string>> path = {{top, hour.name}};
   InodeId at = hour.dentry.inode;
-  const auto is_there_yet = [&] {
-    for (size_t i = 0; i < way.size(); ++i) {
-      const auto found = meta_.Lookup(way[i].first, way[i].second);
-      if (!found || found->id != (i + 1 < way.size() ? way[i + 1].first : at)) return false;
+  const auto path_is_intact = [&] {
+    for (size_t i = 0; i < path.size(); ++i) {
+      const auto found = meta_.Lookup(path[i].first, path[i].second);
+      if (!found || found->id != (i + 1 < path.size() ? path[i + 1].first : at)) return false;
     }
     return true;
   };
   while (removed < max) {
-    ASSIGN_OR_RETURN(auto page, meta_.List(at, 0, kPage, false));
+    ASSIGN_OR_RETURN(auto page, meta_.List(at, 0, kListPageSize, false));
     bool descended = false;
     for (const auto& entry : page) {
       if (removed >= max) break;
-      if (!is_there_yet()) {
+      if (!path_is_intact()) {
         changed_(at);
         return removed;
       }
       const bool is_dir = entry.dentry.type == S_IFDIR >> 12;
-      auto inode =
-          is_dir ? meta_.RemoveDirectory(at, entry.name, InodeId()) : meta_.Unlink(at, entry.name, InodeId());
+      auto inode = is_dir ? meta_.Execute(meta::RemoveDirectoryOp{at, entry.name, InodeId()})
+                          : meta_.Execute(meta::UnlinkOp{at, entry.name, InodeId()});
       if (!inode && is_dir && inode.error().code() == Code::kNotEmpty) {
-        way.emplace_back(at, entry.name);
+        path.emplace_back(at, entry.name);
         at = entry.dentry.inode;
         descended = true;
         break;
@@ -102,19 +105,19 @@ Result<size_t> Trash::Empty(InodeId top, const client::MetaClient::Listed& hour,
     }
     changed_(at);
     if (descended || !page.empty()) continue;
-    if (way.size() == 1) break;
-    at = way.back().first;  // it is removed when its entries are listed again
-    way.pop_back();
+    if (path.size() == 1) break;
+    at = path.back().first;  // The next listing of the parent removes the emptied directory.
+    path.pop_back();
   }
   return removed;
 }
 
-// The hours that have been over for long enough, at most `max`.
-Result<std::vector<client::MetaClient::Listed>> Trash::Due(InodeId top, size_t max) {
-  std::vector<client::MetaClient::Listed> due;
-  const int64_t until = clock_.Wall().ns - kHour - keep_.load().count();
+// Returns expired hour directories. Stops listing once it has found `max`.
+Result<std::vector<meta::DirEntry>> Trash::ListExpired(InodeId top, size_t max) {
+  std::vector<meta::DirEntry> due;
+  const int64_t until = clock_.Wall().ns - kHour - retention_.load().count();
   for (uint64_t cookie = 0; due.size() < max;) {
-    ASSIGN_OR_RETURN(auto page, meta_.List(top, cookie, kPage, false));
+    ASSIGN_OR_RETURN(auto page, meta_.List(top, cookie, kListPageSize, false));
     if (page.empty()) break;
     cookie = page.back().cookie;
     for (auto& entry : page) {
@@ -126,13 +129,13 @@ Result<std::vector<client::MetaClient::Listed>> Trash::Due(InodeId top, size_t m
 }
 
 Result<size_t> Trash::RemoveHours(InodeId top, size_t max, const Gone& gone) {
-  ASSIGN_OR_RETURN(const auto due, Due(top, max));
+  ASSIGN_OR_RETURN(const auto due, ListExpired(top, max));
   size_t removed = 0;
   for (const auto& hour : due) {
-    ASSIGN_OR_RETURN(const size_t n, Empty(top, hour, max - removed, gone));
+    ASSIGN_OR_RETURN(const size_t n, EmptyDirectory(top, hour, max - removed, gone));
     removed += n;
     if (removed >= max) break;
-    auto dir = meta_.RemoveDirectory(top, hour.name, InodeId());
+    auto dir = meta_.Execute(meta::RemoveDirectoryOp{top, hour.name, InodeId()});
     if (dir) gone(*dir);
     changed_(top);
   }
@@ -144,7 +147,7 @@ Result<size_t> Trash::Expire(size_t max, const Gone& gone) {
   auto top = meta_.Lookup(kRootInode, kTrashName);
   if (!top) return top.error().code() == Code::kNotFound ? Result<size_t>(0) : Fail(top.error());
   if (!meta_.shared()) return RemoveHours(top->id, max, gone);
-  ASSIGN_OR_RETURN(const auto due, Due(top->id, 1));
+  ASSIGN_OR_RETURN(const auto due, ListExpired(top->id, 1));
   if (due.empty()) return size_t{0};
   meta::FileLock lock{.kind = meta::LockKind::kAppend, .type = meta::LockType::kWrite};
   if (Status s = meta_.SetLock(top->id, lock); !s.ok())

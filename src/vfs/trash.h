@@ -1,9 +1,10 @@
-// Trash: where deleted names go, and how long they stay: /.trash/YYYY-MM-DD-HH/ (UTC), only for the owner of
-// the mount and root; where others mount the file system, too, for the owner of its root directory. An hour's
-// directory is removed, with all in it, when the hour has been over for the time to keep.
+// Trash moves deleted entries to /.trash/YYYY-MM-DD-HH/ (the hour of deletion, in UTC), and removes each
+// hour's directory once the retention period has passed since the end of that hour. Only root and one user
+// can read the trash: the owner of the mount, or on a shared file system the owner of the root directory.
 //
-// Each partition has a directory of the hour, in itself, so that deleting stays a change of one partition:
-// YYYY-MM-DD-HH.2 is partition 2's. All are in the trash at the root of the file system, whatever is mounted.
+// Each partition holds its own directory for the hour, so that a deletion stays within one partition:
+// YYYY-MM-DD-HH.2 belongs to partition 2. The trash is at the root of the file system, even if a subdirectory
+// is mounted.
 #pragma once
 
 #include <atomic>
@@ -30,27 +31,29 @@ using meta::kTrashName;
 // Thread-safe.
 class Trash {
  public:
-  // `changed` is told of each directory whose entries the trash has changed.
-  Trash(client::MetaClient& meta, const Clock& clock, Duration keep, uint32_t uid,
+  // `changed` is called for each directory whose entries the trash modifies.
+  Trash(client::MetaClient& meta, const Clock& clock, Duration retention, uint32_t uid,
         std::function<void(InodeId)> changed)
-      : meta_(meta), clock_(clock), keep_(keep), uid_(uid), changed_(std::move(changed)) {}
+      : meta_(meta), clock_(clock), retention_(retention), uid_(uid), changed_(std::move(changed)) {}
 
-  // From now on; 0: deleting deletes, and the trash is a directory like any other.
-  void Keep(Duration keep) { keep_ = keep; }
-  bool enabled() const { return keep_.load(std::memory_order_relaxed).count() > 0; }
+  // Zero disables the trash. Deletions are then permanent, and /.trash is an ordinary directory.
+  void SetRetention(Duration retention) { retention_ = retention; }
+  bool enabled() const { return retention_.load(std::memory_order_relaxed).count() > 0; }
   bool IsName(InodeId parent, std::string_view name) const {
     return name == kTrashName && parent == kRootInode && enabled();
   }
-  // Whether the kernel must not rely on the entries of this directory: they change without it.
-  bool ChangesByItself(InodeId dir);
+  // Returns whether `dir` is /.trash or one of its hour directories. Their entries change without requests
+  // from the kernel, so it must not cache them.
+  bool IsTrashDirectory(InodeId dir);
 
-  // Runs remove(the directory of the hour; none if there is no trash), which takes a name out of `from`;
-  // again if that directory had gone. Where not even it can be made for lack of room, deleting deletes.
+  // Calls `remove(trash_dir)`, which must delete an entry of `from` by moving it to `trash_dir`. Retries once
+  // if `trash_dir` no longer exists. `trash_dir` is zero, which makes the deletion permanent, if the trash is
+  // disabled or there is no space to create the directory.
   template <typename F>
   auto Remove(InodeId from, F&& remove) -> decltype(remove(InodeId())) {
     if (!enabled()) return remove(InodeId());
     for (bool again = false;; again = true) {
-      auto dir = Hour(PartitionOf(from), again);
+      auto dir = HourDirectory(PartitionOf(from), again);
       if (!dir && IsOutOfSpace(dir.error().code())) return remove(InodeId());
       if (!dir) return Fail(dir.error());
       auto result = remove(*dir);
@@ -59,31 +62,31 @@ class Trash {
     }
   }
 
-  // Removes at most `max` names of what is too old. Returns how many it was; `gone` is called for inodes that
-  // have lost their last name. Of several mounts one does it at a time; the others remove nothing.
+  // Removes at most `max` expired entries and returns how many it removed. Calls `gone` with the inode of
+  // each. If another mount is already expiring the trash, returns 0.
   Result<size_t> Expire(size_t max, const std::function<void(const meta::Inode&)>& gone);
 
  private:
   struct Hours {
-    std::string name;  // of the last one
+    std::string name;  // The most recent hour directory of a partition.
     InodeId dir;
   };
   using Gone = std::function<void(const meta::Inode&)>;
-  Result<InodeId> Hour(PartitionId partition, bool anew);
-  Result<InodeId> Directory(InodeId parent, std::string_view name, PartitionId partition);
-  Result<InodeId> Make(InodeId parent, std::string_view name, PartitionId partition);
-  Result<std::vector<client::MetaClient::Listed>> Due(InodeId top, size_t max);
+  Result<InodeId> HourDirectory(PartitionId partition, bool refresh);
+  Result<InodeId> EnsureDirectory(InodeId parent, std::string_view name, PartitionId partition);
+  Result<InodeId> CreateDirectory(InodeId parent, std::string_view name, PartitionId partition);
+  Result<std::vector<meta::DirEntry>> ListExpired(InodeId top, size_t max);
   Result<size_t> RemoveHours(InodeId top, size_t max, const Gone& gone);
-  Result<size_t> Empty(InodeId top, const client::MetaClient::Listed& hour, size_t max, const Gone& gone);
+  Result<size_t> EmptyDirectory(InodeId top, const meta::DirEntry& hour, size_t max, const Gone& gone);
 
   client::MetaClient& meta_;
   const Clock& clock_;
-  std::atomic<Duration> keep_;
+  std::atomic<Duration> retention_;
   const uint32_t uid_;
   const std::function<void(InodeId)> changed_;
-  Mutex mu_;  // not held over calls of meta_
+  Mutex mu_;  // Not held during calls to `meta_`.
   std::map<PartitionId, Hours> hours_ CURVEFS_GUARDED_BY(mu_);
-  // The top and the hours seen; few, and ids are not used again.
+  // /.trash and the hour directories seen so far. The set stays small, and inode ids are never reused.
   std::set<InodeId> known_ CURVEFS_GUARDED_BY(mu_);
 };
 

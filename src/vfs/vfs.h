@@ -1,12 +1,13 @@
-// Vfs: POSIX on top of the metadata client and the data cache, as plain blocking functions.
+// Vfs is the POSIX file system interface of a mount, as plain blocking functions. VfsImpl (vfs_impl.h)
+// implements it on top of the metadata client and the data cache. src/fuse translates kernel requests into
+// these calls, and tests call them directly.
 //
-// It knows nothing of FUSE; src/fuse decodes requests and calls it, tests call it directly. The kernel checks
-// permissions (default_permissions) and holds the locks of its own inodes, but nothing here relies on the
-// latter: any function may be called by any thread at any time.
+// The Vfs does not check file permissions; the kernel does (default_permissions). It does not rely on the
+// kernel's inode locks, so any thread may call any function at any time.
 //
-// Lifetime of inodes: whoever gets an Entry holds one reference on its inode and gives it back with Forget.
-// An unlinked inode lives until its last reference and its last handle are gone (and is reclaimed at the next
-// mount after a crash).
+// Inode lifetime: each Entry that is returned holds one reference on its inode, which the caller releases
+// with Forget(). An unlinked inode is purged once its last reference and its last handle are gone, or after a
+// crash by the next mount.
 #pragma once
 
 #include <cstdint>
@@ -22,6 +23,7 @@
 #include "base/ids.h"
 #include "base/limits.h"
 #include "base/status.h"
+#include "client/delegation/deferred_flush.h"
 #include "client/meta_client.h"
 #include "data/data_cache.h"
 #include "meta/file_locks.h"
@@ -30,7 +32,7 @@
 
 namespace curvefs::vfs {
 
-// Who asks.
+// The credentials of the process that made a request.
 struct Caller {
   uint32_t uid = 0;
   uint32_t gid = 0;
@@ -38,23 +40,23 @@ struct Caller {
   uint32_t umask = 0;
 };
 
-// An inode with one reference to it, and how long the kernel may rely on it.
+// The result of a lookup: an inode and one reference on it.
 struct Entry {
-  meta::Inode inode;      // inode.length is current, including data not yet stored
-  bool cacheable = true;  // false: virtual files; entry and attributes must be asked for each time
+  meta::Inode inode;      // Includes the effect of dirty data, for example on the length.
+  bool cacheable = true;  // False if the kernel must not cache the dentry or the attributes.
 };
 
-using HandleId = uint64_t;  // an open file or directory; 0 is none
+using HandleId = uint64_t;  // Identifies an open file or directory. Zero means none.
 
 struct Opened {
   HandleId handle = 0;
-  bool keep_cache = true;  // pages the kernel has are still right
-  bool direct =
-      false;  // do not cache pages at all. O_DIRECT does not need it: the kernel sees to that itself
-  bool attributes_changed = false;  // opening changed the times: attributes that the kernel has are stale
+  bool keep_cache = true;  // The pages that the kernel has cached are still valid.
+  // The handle must bypass the page cache. Not needed for O_DIRECT, which the kernel handles itself.
+  bool direct = false;
+  bool attributes_changed = false;  // The attributes that the kernel has cached are now stale.
 };
 
-// What setattr changes. Bits of `what`.
+// The arguments of SetAttributes(). The bits of `what` select the fields to apply.
 struct SetAttr {
   enum : uint32_t {
     kMode = 1,
@@ -66,10 +68,10 @@ struct SetAttr {
     kCtime = 64,
     kAtimeNow = 128,
     kMtimeNow = 256,
-    kKillSuidGid = 512,  // the caller lacks CAP_FSETID: truncation clears set-id bits
+    kKillSuidGid = 512,  // The caller lacks CAP_FSETID, so truncation clears the set-id bits.
   };
   uint32_t what = 0;
-  uint32_t mode = 0;  // permission bits, 07777
+  uint32_t mode = 0;  // Permission bits (07777).
   uint32_t uid = 0, gid = 0;
   uint64_t size = 0;
   Timestamp atime, mtime, ctime;
@@ -81,20 +83,21 @@ struct StatFs {
 };
 
 struct DirEntry {
-  std::string_view name;  // valid during the call
+  std::string_view name;  // Valid only while the visitor runs.
   InodeId inode;
-  uint32_t type = 0;    // d_type
-  uint64_t cookie = 0;  // of the place after this entry; resume there. 1 to 2^63 - 1
-  const Entry* entry =
-      nullptr;  // with attributes: holds a reference if the visitor takes the entry; null for . and ..
+  uint32_t type = 0;    // As d_type in readdir(3).
+  uint64_t cookie = 0;  // Resumes the listing after this entry. In [1, 2^63 - 1].
+  // Set if attributes were requested, except for "." and "..". If the visitor accepts the entry, it owns the
+  // reference.
+  const Entry* entry = nullptr;
 };
 
-// What it takes to read a whole file.
+// The work needed to read a whole file, which measures its fragmentation.
 struct ReadCost {
   uint64_t records = 0;
   uint64_t objects = 0;
-  uint64_t object_bytes = 0;  // all that those hold, also of other files
-  uint64_t requests = 0;      // reads of a run of bytes of one object
+  uint64_t object_bytes = 0;  // The total size of those objects, including data of other files.
+  uint64_t requests = 0;      // Object reads, one for each contiguous byte range.
   ReadCost& operator+=(const ReadCost& o) {
     records += o.records;
     objects += o.objects;
@@ -110,188 +113,198 @@ enum class RenameMode { kReplace, kNoReplace, kExchange, kWhiteout, kWhiteoutNoR
 // Bits of `mode` for Fallocate.
 enum : uint32_t { kFallocKeepSize = 1, kFallocPunchHole = 2, kFallocZeroRange = 4 };
 
-// Closed files of which content is not stored yet, since nobody else looks (cluster/kept_files.h).
-class KeptBack {
- public:
-  virtual ~KeptBack() = default;
-  // The file is closed, and its stored content has that version: whether the rest may wait.
-  virtual bool Keep(InodeId inode, uint64_t version) = 0;
-  // The version of now. `exposed`: others may have been served since the file was kept.
-  using AskVersion = std::function<Result<uint64_t>(bool exposed)>;
-  // Content is about to be stored: if some was kept back, only on condition that the file still has the
-  // version that this gives. kStale: others have changed it; what was kept back is worth nothing any more.
-  // Other errors: not now.
-  virtual Result<std::optional<uint64_t>> MayStore(InodeId inode, const AskVersion& version) = 0;
-  virtual void Stored(InodeId inode) = 0;  // all of it, or nothing is left; never waits
-  // This mount has made so many changes to the stored content, which has that length and version now.
-  virtual void Changed(InodeId inode, uint64_t length, uint64_t changes, uint64_t version) = 0;
-};
-
 struct VfsOptions {
   bool read_only = false;
-  bool sync_close = false;   // close is as durable as fsync
-  bool store_close = false;  // what was written is stored, so that other mounts see it, when close returns
-  KeptBack* kept_back = nullptr;  // with store_close: which files may wait. Null: none
-  bool gather_appends = false;    // where others append too: those of a burst are stored together
-  bool direct_io = false;         // where others write too: read(2) and write(2) pass by the kernel's pages
-  // The kernel keeps written pages, and tells the times of writing when it stores them. Otherwise a write
-  // sets them.
+  bool sync_close = false;   // close(2) is as durable as fsync(2).
+  bool store_close = false;  // close(2) stores dirty data, so that other mounts see it.
+  // With `store_close`, decides which files may be stored after close(2) returns. Null means none.
+  client::DeferredFlush* deferred_flush = nullptr;
+  bool gather_appends = false;  // On a shared file system, batches bursts of O_APPEND writes.
+  bool direct_io = false;       // On a shared file system, bypasses the kernel's page cache.
+  // True if the kernel's writeback cache is on. The kernel then maintains mtime and ctime, and sends them
+  // when it writes pages back. Otherwise each write sets them.
   bool kernel_times = true;
   enum class Atime { kRelatime, kNoatime, kStrict } atime = Atime::kRelatime;
-  bool dir_atime = true;                    // reading a directory is an access
-  Duration trash = Duration();              // how long deleted names are kept; 0: not at all
-  std::string config_text;                  // what the virtual file kConfig shows
-  std::function<std::string()> stats_text;  // further lines of .stats; null: none
+  bool dir_atime = true;                    // Listing a directory updates its access time.
+  Duration trash = Duration();              // The trash retention period. Zero disables the trash.
+  std::string config_text;                  // The contents of the virtual file .config.
+  std::function<std::string()> stats_text;  // Returns additional lines for .stats. May be null.
   // Returns how many objects a write-back cache has lost before their upload. When the number rises, the next
   // fsync of each open file fails. May be null.
   std::function<uint64_t()> lost_objects;
-  ControlService control;    // behind the file kControl; null: there is no such file
-  uint32_t control_uid = 0;  // its owner, who may open it, as root may
+  ControlService control;    // Serves the virtual file .control. If null, that file does not exist.
+  uint32_t control_uid = 0;  // The owner of .control. Only this user and root may open it.
 };
 
 class Vfs {
  public:
-  Vfs(client::MetaClient& meta, object::ObjectStore& objects, data::DataOptions data_options,
-      VfsOptions options, const Clock& clock);
-  ~Vfs();
-
-  // Names.
-  Result<Entry> Lookup(const Caller&, InodeId parent, std::string_view name);
-  void Forget(InodeId inode, uint64_t count);
-  // Whether the name may come without the kernel being told: of the trash.
-  bool NamesComeByThemselves(InodeId parent, std::string_view name);
-  Result<Entry> MkNod(const Caller&, InodeId parent, std::string_view name, uint32_t mode, uint32_t rdev);
-  Result<Entry> MkDir(const Caller&, InodeId parent, std::string_view name, uint32_t mode);
-  Result<Entry> Symlink(const Caller&, InodeId parent, std::string_view name, std::string_view target);
-  Result<Entry> Link(const Caller&, InodeId inode, InodeId parent, std::string_view name);
-  Status Unlink(const Caller&, InodeId parent, std::string_view name);
-  Status RmDir(const Caller&, InodeId parent, std::string_view name);
-  Status Rename(const Caller&, InodeId parent, std::string_view name, InodeId new_parent,
-                std::string_view new_name, RenameMode mode);
-  Result<std::string> ReadLink(InodeId inode);
-
-  // Attributes.
-  Result<meta::Inode> GetAttr(InodeId inode);
-  Result<meta::Inode> SetAttributes(const Caller&, InodeId inode, const SetAttr& change);
-  Status SetXattr(const Caller&, InodeId inode, std::string_view name, std::string_view value, bool create,
-                  bool replace, bool kill_sgid);
-  Result<std::string> GetXattr(InodeId inode, std::string_view name);
-  Result<std::string> ListXattr(const Caller&, InodeId inode);  // names, each with a terminating zero byte
-  Status RemoveXattr(const Caller&, InodeId inode, std::string_view name);
-  // As it is below the directory or file: with the limits that hold there.
-  Result<StatFs> GetStatFs(InodeId inode);
-
-  // Open files. `flags` are those of open(2), without O_CREAT, O_EXCL, O_NOCTTY.
   struct Created {
     Entry entry;
     Opened opened;
   };
-  Result<Created> Create(const Caller&, InodeId parent, std::string_view name, uint32_t mode, int flags);
-  Result<Created> TmpFile(const Caller&, InodeId parent, uint32_t mode, int flags);
-  Result<Opened> Open(const Caller&, InodeId inode, int flags, bool kill_suid_gid = false);
-  Result<BufferList> Read(InodeId inode, HandleId handle, uint64_t offset, size_t n);
-  // Takes all or fails. With `append` the data goes to the end of the file, whatever `offset` says.
-  // `from_page_cache`: the kernel writes back cached pages, and sets the times itself.
+
   struct WriteFlags {
-    bool append = false, from_page_cache = false, sync = false, kill_suid_gid = false;
-    Caller caller;  // looked at with kill_suid_gid only
+    bool append = false;           // Write at the end of the file, and ignore the offset.
+    bool from_page_cache = false;  // This is kernel writeback, not a write(2) call.
+    bool sync = false;             // Make the data durable before returning.
+    bool kill_suid_gid = false;    // Clear the set-id bits, because the writer lacks CAP_FSETID.
+    Caller caller;                 // Used only with `kill_suid_gid`.
     // Receives whether the mode or the block count that the kernel has cached is now stale.
     bool* changes_attributes = nullptr;
-    // Gets whether it went past pages that are being read: they are to go before the kernel has the new
-    // length.
-    bool* past_pages = nullptr;
+    // Receives whether the write bypassed cached pages. If so, the caller must invalidate them before the
+    // kernel learns the new length.
+    bool* bypassed_pages = nullptr;
   };
-  Result<size_t> Write(InodeId inode, HandleId handle, uint64_t offset, BufferSlice data, WriteFlags flags);
-  // Returns true while writeback from the kernel has filled the write cache beyond its limit. The caller
-  // should then hold back write(2) calls with ThrottleWriter. Never blocks.
-  bool WritersMustWait();
-  // Waits until the write cache is within its limit. Returns the flush error if the cache cannot be flushed.
-  Status ThrottleWriter();
-  Status Flush(InodeId inode, HandleId handle);  // close(2) of one descriptor
-  // What was written to those files, which may be closed. Fails if something could not be stored, and stays.
-  Status Store(std::vector<InodeId> inodes);
-  // Advisory locks, of a file system that other mounts share; elsewhere the kernel keeps them. Nothing waits:
-  // kWouldBlock. Giving a lock back stores what is dirty first. A closed handle gives back what was got
-  // through it.
-  Status SetLock(InodeId inode, HandleId handle, meta::FileLock lock);
-  Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& wanted);
-  // Before an open file is read or locked. `now`: as of GetAttr. If the kernel may have pages of something
-  // else they are to be dropped, and that is to be said.
-  struct Content {
+
+  // Describes the pages of an open file that the kernel must drop, and the state of the file afterwards.
+  struct StalePages {
     InodeId inode;
-    uint64_t version = 0, length = 0;
-    uint64_t cut_from = 0;          // the length that the kernel has, if that is more
-    std::vector<data::Range> only;  // if not all pages may be wrong
-    bool only_appended = false;     // `only` is what this mount has added at the end
-    uint32_t spoiled = 0;           // of PageCacheTracker, as the next
+    uint64_t version = 0, length = 0;  // The current data version and length.
+    uint64_t truncated_from = 0;       // The length that the kernel has cached, if it exceeds `length`.
+    std::vector<data::Range> ranges;   // The stale byte ranges. Empty means the whole file.
+    bool only_appended = false;        // `ranges` holds only data that this mount has appended.
+    // Counters that let PageCacheTracker detect events that happen while the pages are being dropped.
+    uint32_t invalidations = 0;
     uint64_t writes = 0;
   };
-  std::optional<Content> NewerContent(const meta::Inode& now);
-  bool CutSince(const Content& content);  // the kernel has been told a newer, lower length
-  void KernelHas(const Content& content);
-  // Where nothing is newer: an mtime to answer a read's request with, so that the kernel keeps its pages.
-  std::optional<Timestamp> TimeForReader(const meta::Inode& now);
-  // A process has closed a descriptor of the file: all that fcntl(2) got for it goes. Whether there was any.
-  bool ReleaseLocks(InodeId inode, uint64_t owner);
-  // A part of a request to the file .control, as it was written.
-  // kNotSupported: the inode is another one's.
-  Status Control(InodeId inode, HandleId handle, std::string_view part);
-  Status Fsync(InodeId inode, HandleId handle, bool data_only);  // kIo, once per handle: writes are lost
-  Status SyncFs();
-  // Whether the kernel's attributes are wrong now: an empty file that can be written is shown with a block.
-  bool Release(InodeId inode, HandleId handle);
-  Status Fallocate(const Caller&, InodeId inode, uint32_t mode, uint64_t offset, uint64_t len);
-  Result<size_t> CopyFileRange(const Caller&, InodeId from, uint64_t from_offset, InodeId to,
-                               uint64_t to_offset, uint64_t len);
-  // SEEK_DATA or SEEK_HOLE, in aligned blocks of 4 KiB.
-  Result<uint64_t> Seek(InodeId inode, uint64_t offset, bool data);
-  // Whether a handle that can write is open: then the kernel may hold dirty pages that Seek does not know of.
-  bool HasWriters(InodeId inode);
-  bool SyncsWrites(HandleId handle);  // it was opened with O_SYNC or O_DSYNC
 
-  // Directories.
-  Result<Opened> OpenDir(InodeId inode);
-  // Calls visit for the entries after `cookie` (0: from the start, with . and ..) until it returns false
-  // (that entry was not taken). With `attributes` each entry carries an Entry. `accessed`: sets the access
-  // time.
-  Status ReadDir(InodeId inode, uint64_t cookie, bool attributes,
-                 const std::function<bool(const DirEntry&)>& visit, bool accessed = true);
-  void ReleaseDir(InodeId inode, HandleId handle);
-  Status FsyncDir(InodeId inode, HandleId handle);  // of the root: as SyncFs
+  virtual ~Vfs() = default;
+
+  // ---- Namespace operations
+
+  virtual Result<Entry> Lookup(const Caller&, InodeId parent, std::string_view name) = 0;
+  // Releases `count` references on the inode.
+  virtual void Forget(InodeId inode, uint64_t count) = 0;
+  // Returns whether the trash can create this name without a request from the kernel. If so, the kernel must
+  // not cache a failed lookup of it.
+  virtual bool MayAppearExternally(InodeId parent, std::string_view name) = 0;
+  virtual Result<Entry> MkNod(const Caller&, InodeId parent, std::string_view name, uint32_t mode,
+                              uint32_t rdev) = 0;
+  virtual Result<Entry> MkDir(const Caller&, InodeId parent, std::string_view name, uint32_t mode) = 0;
+  virtual Result<Entry> Symlink(const Caller&, InodeId parent, std::string_view name,
+                                std::string_view target) = 0;
+  virtual Result<Entry> Link(const Caller&, InodeId inode, InodeId parent, std::string_view name) = 0;
+  virtual Status Unlink(const Caller&, InodeId parent, std::string_view name) = 0;
+  virtual Status RmDir(const Caller&, InodeId parent, std::string_view name) = 0;
+  virtual Status Rename(const Caller&, InodeId parent, std::string_view name, InodeId new_parent,
+                        std::string_view new_name, RenameMode mode) = 0;
+  virtual Result<std::string> ReadLink(InodeId inode) = 0;
+
+  // ---- Attributes
+
+  virtual Result<meta::Inode> GetAttr(InodeId inode) = 0;
+  virtual Result<meta::Inode> SetAttributes(const Caller&, InodeId inode, const SetAttr& change) = 0;
+  virtual Status SetXattr(const Caller&, InodeId inode, std::string_view name, std::string_view value,
+                          bool create, bool replace, bool kill_sgid) = 0;
+  virtual Result<std::string> GetXattr(InodeId inode, std::string_view name) = 0;
+  // Returns the names, each followed by a zero byte.
+  virtual Result<std::string> ListXattr(const Caller&, InodeId inode) = 0;
+  virtual Status RemoveXattr(const Caller&, InodeId inode, std::string_view name) = 0;
+  // Returns capacity and usage, bounded by the quotas that apply to `inode`.
+  virtual Result<StatFs> GetStatFs(InodeId inode) = 0;
+
+  // ---- Open files
+
+  // In the next three functions, `flags` are those of open(2) without O_CREAT, O_EXCL and O_NOCTTY.
+  virtual Result<Created> Create(const Caller&, InodeId parent, std::string_view name, uint32_t mode,
+                                 int flags) = 0;
+  virtual Result<Created> TmpFile(const Caller&, InodeId parent, uint32_t mode, int flags) = 0;
+  virtual Result<Opened> Open(const Caller&, InodeId inode, int flags, bool kill_suid_gid = false) = 0;
+  virtual Result<BufferList> Read(InodeId inode, HandleId handle, uint64_t offset, size_t n) = 0;
+  // Accepts all of `data` or fails; there are no short writes.
+  virtual Result<size_t> Write(InodeId inode, HandleId handle, uint64_t offset, BufferSlice data,
+                               WriteFlags flags) = 0;
+  // Returns true while writeback from the kernel has filled the write cache beyond its limit. The caller
+  // should then hold back write(2) calls with ThrottleWriter. Never blocks.
+  virtual bool WritersMustWait() = 0;
+  // Waits until the write cache is within its limit. Returns the flush error if the cache cannot be flushed.
+  virtual Status ThrottleWriter() = 0;
+  // Called for close(2) of each descriptor that refers to the handle.
+  virtual Status Flush(InodeId inode, HandleId handle) = 0;
+  // Stores the dirty data of these files, which need not be open. Data that cannot be stored stays dirty.
+  virtual Status Store(std::vector<InodeId> inodes) = 0;
+  // Makes the file durable. If acknowledged writes were lost, fails once for each handle.
+  virtual Status Fsync(InodeId inode, HandleId handle, bool data_only) = 0;
+  virtual Status SyncFs() = 0;
+  // Closes a handle and releases the locks that were acquired through it. Returns true if the kernel must
+  // invalidate the attributes, because it may have cached a placeholder block count for an empty file.
+  virtual bool Release(InodeId inode, HandleId handle) = 0;
+  virtual Status Fallocate(const Caller&, InodeId inode, uint32_t mode, uint64_t offset, uint64_t len) = 0;
+  virtual Result<size_t> CopyFileRange(const Caller&, InodeId from, uint64_t from_offset, InodeId to,
+                                       uint64_t to_offset, uint64_t len) = 0;
+  // Implements SEEK_DATA (if `data`) or SEEK_HOLE, at a granularity of aligned 4 KiB blocks.
+  virtual Result<uint64_t> Seek(InodeId inode, uint64_t offset, bool data) = 0;
+  // Returns whether the file is open for writing, in which case the kernel may hold dirty pages of it.
+  virtual bool HasWriters(InodeId inode) = 0;
+  // Returns whether the handle was opened with O_SYNC or O_DSYNC.
+  virtual bool SyncsWrites(HandleId handle) = 0;
+  // Appends `part` to the request on a handle of .control. Returns kNotSupported for any other file.
+  virtual Status Control(InodeId inode, HandleId handle, std::string_view part) = 0;
+
+  // ---- Advisory locks. Only a shared file system uses these; otherwise the kernel manages the locks.
+
+  // Acquires or releases a lock. Returns kWouldBlock instead of waiting. Stores dirty data before it releases
+  // or downgrades a lock.
+  virtual Status SetLock(InodeId inode, HandleId handle, meta::FileLock lock) = 0;
+  // Returns a lock that conflicts with `wanted`, if there is one.
+  virtual Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& wanted) = 0;
+  // Releases all fcntl(2) locks of `owner` on the file, as close(2) requires. Returns whether there were any.
+  virtual bool ReleaseLocks(InodeId inode, uint64_t owner) = 0;
+
+  // ---- Directories
+
+  virtual Result<Opened> OpenDir(InodeId inode) = 0;
+  // Calls `visit` for each entry after `cookie`. Cookie 0 starts at the beginning, with "." and "..". `visit`
+  // returns false to reject an entry and stop. With `attributes`, each DirEntry carries an Entry. With
+  // `accessed`, the directory's access time is updated.
+  virtual Status ReadDir(InodeId inode, uint64_t cookie, bool attributes,
+                         const std::function<bool(const DirEntry&)>& visit, bool accessed = true) = 0;
+  virtual void ReleaseDir(InodeId inode, HandleId handle) = 0;
+  // On the root directory, this is equivalent to SyncFs().
+  virtual Status FsyncDir(InodeId inode, HandleId handle) = 0;
+
+  // ---- Coherence of the kernel's caches (see ADRs 0019 and 0027)
+
+  // Call before an open file is read or locked, with the result of GetAttr(). If the kernel may hold stale
+  // pages, the caller must invalidate them and then call NotePagesInvalidated().
+  virtual std::optional<StalePages> FindStalePages(const meta::Inode& now) = 0;
+  // Returns whether the kernel has received a newer and smaller length since `stale` was computed.
+  virtual bool TruncatedSince(const StalePages& stale) = 0;
+  virtual void NotePagesInvalidated(const StalePages& stale) = 0;
+  // For a file without stale pages, may return the mtime that the kernel already has. Replying to a reader
+  // with it keeps the kernel from dropping valid pages.
+  virtual std::optional<Timestamp> MtimeForReader(const meta::Inode& now) = 0;
+  // Records that these attributes are about to be sent to the kernel, and returns how long it may cache them.
+  virtual Duration AttrTtl(const meta::Inode& inode) = 0;
+  // Returns whether the dentry of directory `dir` is covered by a lease as well. Call after AttrTtl().
+  virtual bool DentryLeaseHolds(InodeId parent, std::string_view name, InodeId dir) = 0;
+  // Registers callbacks for lease recalls. An empty watcher unregisters them and waits for running calls.
+  virtual void WatchAttributes(client::AttributeWatcher watcher) = 0;
+  // Registers a callback for each directory that the Vfs modifies without a request from the kernel. Null
+  // unregisters it and waits for a running call.
+  virtual void WatchDirectories(std::function<void(InodeId)> watcher) = 0;
+
+  // ---- Administration
 
   // Records that the kernel mount was remounted read-only, or writable again. The kernel rejects writes
   // itself; while this is set, the Vfs also stops updating access times and expiring the trash.
-  void SetRemountedReadOnly(bool read_only);
-  bool remounted_read_only() const;
-
-  // How long deleted names are kept from now on (VfsOptions::trash).
-  void KeepTrash(Duration keep);
-  // Removes at most `max` names that have been in the trash for long enough; returns how many it was.
-  Result<size_t> ExpireTrash(size_t max);
-  // `watcher` is called with each directory that changes without the kernel having asked for it. Null: nobody
-  // is told any more; returns when no call is under way.
-  void Watch(std::function<void(InodeId)> watcher);
-  // For how long the kernel may rely on attributes that it is about to be told.
-  Duration AttrTtl(const meta::Inode& inode);
-  // As of MetaClient.
-  bool DentryLeaseHolds(InodeId parent, std::string_view name, InodeId dir);
-  void WatchAttributes(client::AttributeWatcher watcher);
-  // How much lies below a directory, with what is not stored yet. The first time it reads all inodes.
-  Result<client::DirUsage> DirectoryUsage(InodeId dir);
-  // For the commands of the mount. What it takes to read a file as it is stored now; of anything but a file,
-  // nothing.
-  Result<ReadCost> CostOfReading(InodeId inode);
-  // Stores what is dirty of the file and compacts all its chunks. kInterrupted: `cancelled` said so.
-  Status Compact(InodeId inode, const std::function<bool()>& cancelled);
-
-  // Stores and syncs everything, and stops background work. After it only destruction is allowed.
-  Status Shutdown();
-
-  std::string StatsText();  // what .stats shows
-
- private:
-  struct Core;
-  std::unique_ptr<Core> core_;
+  virtual void SetRemountedReadOnly(bool read_only) = 0;
+  virtual bool remounted_read_only() const = 0;
+  // Changes VfsOptions::trash.
+  virtual void SetTrashRetention(Duration retention) = 0;
+  // Removes at most `max` expired entries from the trash, and returns how many it removed.
+  virtual Result<size_t> ExpireTrash(size_t max) = 0;
+  // Returns the recursive usage of a directory, including dirty data. The first call may scan all inodes.
+  virtual Result<client::DirUsage> DirectoryUsage(InodeId dir) = 0;
+  // Returns the cost of reading the file's stored data. It is zero for anything but a regular file.
+  virtual Result<ReadCost> CostOfReading(InodeId inode) = 0;
+  // Stores the file's dirty data and compacts all its chunks. Returns kInterrupted once `cancelled` returns
+  // true.
+  virtual Status Compact(InodeId inode, const std::function<bool()>& cancelled) = 0;
+  // Returns the contents of .stats.
+  virtual std::string StatsText() = 0;
+  // Makes everything durable and stops background work. Afterwards the object may only be destroyed.
+  virtual Status Shutdown() = 0;
 };
 
 }  // namespace curvefs::vfs

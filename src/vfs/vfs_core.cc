@@ -27,32 +27,32 @@ Result<meta::Inode> VirtualFiles::Get(InodeId id) const {
 }
 
 Result<std::vector<meta::ChunkRecord>> MetaChunkIndex::Records(InodeId inode, uint64_t offset, uint64_t len) {
-  return meta_.Records(inode, offset, len);
+  return meta_.GetChunkRecords(inode, offset, len);
 }
 
 Result<std::optional<uint64_t>> MetaChunkIndex::MayAppend(InodeId id) {
-  if (kept_back_ == nullptr) return std::nullopt;
-  const auto may = kept_back_->MayStore(id, [&](bool exposed) -> Result<uint64_t> {
+  if (deferred_flush_ == nullptr) return std::nullopt;
+  const auto may = deferred_flush_->MayStore(id, [&](bool exposed) -> Result<uint64_t> {
     ASSIGN_OR_RETURN(const meta::Inode inode, meta_.GetInode(id));
-    // The version says nothing of these.
-    if (exposed && late_.ChangedSince(inode)) (void)late_.Take(id);
+    // The data version does not cover owner and mode, so check those separately.
+    if (exposed && dirty_attrs_.OwnerChangedSince(inode)) (void)dirty_attrs_.Remove(id);
     return inode.version;
   });
   if (may || (may.error().code() != Code::kStale && may.error().code() != Code::kNotFound)) return may;
   (void)written_.Forget(id);
-  (void)late_.Take(id);
+  (void)dirty_attrs_.Remove(id);
   if (may.error().code() == Code::kStale) lost_(id);
   return Fail(Code::kNotFound);
 }
 
 void MetaChunkIndex::Clean(InodeId id) {
-  if (kept_back_ != nullptr) kept_back_->Stored(id);
+  if (deferred_flush_ != nullptr) deferred_flush_->Stored(id);
 }
 
-// Kept, it would fill the write cache for good. Who has the file open is told.
-Status MetaChunkIndex::OutOfReach(InodeId id) {
-  Log(LogLevel::kError, "what was written last to inode " + std::to_string(id.value) +
-                            " is dropped: the file has left the directory that the token is for");
+// The data can never be committed and would occupy the write cache permanently. Open handles report the loss.
+Status MetaChunkIndex::DiscardOutOfScope(InodeId id) {
+  LogError("discarded dirty data because the file was moved out of the directory that the token grants",
+           {{"inode", id}});
   (void)written_.Forget(id);
   lost_(id);
   return Code::kNotFound;
@@ -65,46 +65,44 @@ Result<std::vector<MetaChunkIndex::Appended>> MetaChunkIndex::Append(std::vector
     requests.push_back({.inode = file.inode,
                         .records = std::move(file.records),
                         .written = written_.Get(file.inode),
-                        .made_of = file.made_of,
-                        .length = Followed(file.inode),
+                        .base_fingerprint = file.base_fingerprint,
+                        .length = ExpectedLength(file.inode),
                         .version = file.version,
-                        .attributes = meta_.shared() ? late_.Send(file.inode) : std::nullopt});
+                        .attributes = meta_.shared() ? dirty_attrs_.BeginCommit(file.inode) : std::nullopt});
   }
   auto sent = [&](size_t i, bool stored) {
-    if (meta_.shared()) late_.Sent(requests[i].inode, stored);
+    if (meta_.shared()) dirty_attrs_.EndCommit(requests[i].inode, stored);
   };
-  for (const auto& request : requests) pages_.Storing(request.inode);
-  const auto answer = meta_.AppendChunks(requests);
+  for (const auto& request : requests) pages_.BeginCommit(request.inode);
+  const auto response = meta_.AppendChunks(requests);
   for (size_t i = 0; i < requests.size(); ++i) {
-    const bool stored = answer && i < answer->size() && (*answer)[i];
-    pages_.Stored(requests[i].inode, stored ? std::optional((*answer)[i]->inode.version) : std::nullopt);
+    const bool stored = response && i < response->size() && (*response)[i];
+    pages_.EndCommit(requests[i].inode, stored ? std::optional((*response)[i]->inode.version) : std::nullopt);
   }
-  if (!answer) {
+  if (!response) {
     for (size_t i = 0; i < requests.size(); ++i) sent(i, false);
-    DiscardRunIfDenied(answer.error());
-    return Fail(answer.error());
+    DiscardRunIfDenied(response.error());
+    return Fail(response.error());
   }
-  const auto& replies = *answer;
+  const auto& replies = *response;
   std::vector<Appended> appended;
   appended.reserve(replies.size());
   for (size_t i = 0; i < replies.size(); ++i) {
     const auto& reply = replies[i];
     if (!reply) {
       const Status why =
-          reply.error().code() == Code::kAccessDenied ? OutOfReach(requests[i].inode) : reply.error();
+          reply.error().code() == Code::kAccessDenied ? DiscardOutOfScope(requests[i].inode) : reply.error();
       sent(i, why.code() == Code::kNotFound);
       appended.push_back(Fail(why));
       continue;
     }
-    if (requests[i].written) written_.Stored(requests[i].inode, *requests[i].written);
-    if (kept_back_ != nullptr)
-      kept_back_->Changed(requests[i].inode, reply->inode.length, 1, reply->inode.version);
-    // An older metaserver has taken the content alone.
-    const bool missing = requests[i].attributes && !reply->has_attributes;
-    sent(i, !missing || meta_.SetAttributes(*requests[i].attributes).has_value());
+    if (requests[i].written) written_.MarkCommitted(requests[i].inode, *requests[i].written);
+    if (deferred_flush_ != nullptr)
+      deferred_flush_->Changed(requests[i].inode, reply->inode.length, 1, reply->inode.version);
+    sent(i, true);
     if (requests[i].length) {
       MutexLock lock(lengths_mu_);
-      // Perhaps it is over meanwhile.
+      // The condition may have been removed meanwhile.
       if (auto it = lengths_.find(requests[i].inode); it != lengths_.end()) it->second = reply->inode.length;
     }
     std::vector<data::ChunkLoad> loads;
@@ -115,7 +113,7 @@ Result<std::vector<MetaChunkIndex::Appended>> MetaChunkIndex::Append(std::vector
   return appended;
 }
 
-void MetaChunkIndex::Follow(InodeId inode, std::optional<uint64_t> length) {
+void MetaChunkIndex::ExpectLength(InodeId inode, std::optional<uint64_t> length) {
   MutexLock lock(lengths_mu_);
   if (length) {
     lengths_[inode] = *length;
@@ -124,7 +122,7 @@ void MetaChunkIndex::Follow(InodeId inode, std::optional<uint64_t> length) {
   }
 }
 
-std::optional<uint64_t> MetaChunkIndex::Followed(InodeId inode) {
+std::optional<uint64_t> MetaChunkIndex::ExpectedLength(InodeId inode) {
   MutexLock lock(lengths_mu_);
   const auto it = lengths_.find(inode);
   return it == lengths_.end() ? std::nullopt : std::optional(it->second);
@@ -145,12 +143,12 @@ void MetaChunkIndex::DiscardRunIfDenied(const Status& failure) {
   next_ = end_;
 }
 
-Result<ObjectId> MetaChunkIndex::NewChunks(uint32_t n) {
+Result<ObjectId> MetaChunkIndex::AllocateObjectIds(uint32_t n) {
   if (!LockUnlessCancelled(mu_)) return Fail(CancelledError());
   const AdoptedLock lock(mu_);
   const SteadyTime now = Clock::System().Steady();
   if (n > end_ - next_ || (meta_.shared() && now >= run_expires_)) {
-    ASSIGN_OR_RETURN(ObjectId first, meta_.NewChunks(std::max(n, kRun)));
+    ASSIGN_OR_RETURN(ObjectId first, meta_.AllocateObjectIds(std::max(n, kRun)));
     run_expires_ = now + kRunLifetime;
     next_ = first.value;
     end_ = first.value + std::max(n, kRun);
@@ -160,7 +158,7 @@ Result<ObjectId> MetaChunkIndex::NewChunks(uint32_t n) {
   return first;
 }
 
-Result<meta::Inode> Vfs::Core::Attributes(InodeId id) {
+Result<meta::Inode> VfsImpl::Core::Attributes(InodeId id) {
   if (VirtualFiles::IsVirtual(id)) return virtuals.Get(id);
   const Dirty dirty = DirtyOf(id);
   ASSIGN_OR_RETURN(meta::Inode inode, meta.GetInode(id));
@@ -170,18 +168,18 @@ Result<meta::Inode> Vfs::Core::Attributes(InodeId id) {
 
 namespace {
 
-// Without set-id bits, capabilities and access lists, all of which a change of owner or mode may change.
+// Returns whether the inode has no set-id bits, capabilities or ACLs, which chown and chmod can affect.
 bool IsPlain(const meta::Inode& inode) {
   return (inode.mode & (S_ISUID | S_ISGID)) == 0 && (inode.flags & meta::kHasXattrs) == 0;
 }
 
-bool SetsOwner(const meta::SetAttrRequest& change) {
+bool SetsOwner(const meta::SetAttrOp& change) {
   return change.mode || change.uid || change.gid;
 }
 
 }  // namespace
 
-std::optional<uint32_t> Vfs::Core::ModeInsteadOfAcl(InodeId id, std::string_view value) {
+std::optional<uint32_t> VfsImpl::Core::ModeInsteadOfAcl(InodeId id, std::string_view value) {
   if (!meta.shared() || data.DirtyEnd(id) == 0) return std::nullopt;
   const auto acl = meta::ParseAcl(value);
   const auto inode = Attributes(id);
@@ -189,77 +187,78 @@ std::optional<uint32_t> Vfs::Core::ModeInsteadOfAcl(InodeId id, std::string_view
   return (inode->mode & S_ISVTX) | meta::ModeOf(*acl);
 }
 
-bool Vfs::Core::OwnerMayWait(const meta::SetAttrRequest& request) {
+bool VfsImpl::Core::CanDeferOwnerChange(const meta::SetAttrOp& request) {
   const InodeId id = request.inode;
-  if (options.kept_back == nullptr || !written.Get(id) || data.DirtyEnd(id) == 0) return false;
-  const auto had = late.Get(id);
+  if (options.deferred_flush == nullptr || !written.Get(id) || data.DirtyEnd(id) == 0) return false;
+  const auto had = dirty_attrs.Get(id);
   if (!SetsOwner(request) && !(had && SetsOwner(*had))) return false;
   const auto inode = meta.GetInode(id);
   return inode && inode->length == 0 && inode->bytes == 0 && IsPlain(*inode) &&
-         (request.mode.value_or(0) & (S_ISUID | S_ISGID)) == 0 && KeepBack(*inode);
+         (request.mode.value_or(0) & (S_ISUID | S_ISGID)) == 0 && TryDeferFlush(*inode);
 }
 
-bool Vfs::Core::LetOwnerWait(const meta::SetAttrRequest& request) {
+bool VfsImpl::Core::DeferOwnerChange(const meta::SetAttrOp& request) {
   const InodeId id = request.inode;
   const auto stored = meta.GetInode(id);
   if (!stored) return false;
-  const auto had = late.Get(id);
-  meta::SetAttrRequest set = request;
-  if (had) AddEarlier(*had, &set);
+  const auto had = dirty_attrs.Get(id);
+  meta::SetAttrOp set = request;
+  if (had) MergeEarlier(*had, &set);
   if (!set.ctime) set.ctime = clock.Wall();
-  if (!late.Put(id, set, /*wait=*/true, *stored)) return false;  // content is on its way without them
-  if (OwnerMayWait(request)) return true;
-  // Some has been stored without them meanwhile; or with them.
-  if (!late.Take(id)) return true;
-  if (had) late.PutBack(id, *had);
+  if (!dirty_attrs.Put(id, set, /*deferred=*/true, *stored))
+    return false;  // A commit without them is in flight.
+  if (CanDeferOwnerChange(request)) return true;
+  // A flush ran concurrently. If the attributes are gone, it committed them.
+  if (!dirty_attrs.Remove(id)) return true;
+  if (had) dirty_attrs.Restore(id, *had);
   return false;
 }
 
-Result<bool> Vfs::Core::SetWithContent(meta::SetAttrRequest* request) {
+Result<bool> VfsImpl::Core::SetAttributesWithData(meta::SetAttrOp* request) {
   const InodeId id = request->inode;
   bool noted = false;
   if (written.Get(id) && data.DirtyEnd(id) > 0) {
     ASSIGN_OR_RETURN(const meta::Inode inode, meta.GetInode(id));
-    meta::SetAttrRequest set = *request;
-    if (const auto had = late.Get(id)) AddEarlier(*had, &set);
-    // As it is already: only the time of the change is new, and comes with the content. Set-id bits and
-    // capabilities go all the same.
+    meta::SetAttrOp set = *request;
+    if (const auto had = dirty_attrs.Get(id)) MergeEarlier(*had, &set);
+    // If owner and mode do not change, only the timestamps are new, and those can be deferred. A chown still
+    // clears set-id bits and capabilities, even if the owner stays the same.
     const bool same = set.mode.value_or(inode.mode & 07777) == (inode.mode & 07777) &&
                       set.uid.value_or(inode.uid) == inode.uid && set.gid.value_or(inode.gid) == inode.gid;
     const bool times_only = same && (IsPlain(inode) || !(set.uid || set.gid || set.kill_suid_gid));
     if (times_only) set = {.inode = id, .atime = set.atime, .mtime = set.mtime};
     if (!set.ctime) set.ctime = clock.Wall();
-    noted = late.Put(id, set, times_only, inode);  // else other content is on its way, and goes first
+    noted = dirty_attrs.Put(id, set, times_only, inode);  // Fails if a commit is in flight.
     if (noted && times_only && written.Get(id)) return true;
     (void)data.Flush(id, true);
   }
-  const auto left = late.Take(id);
+  const auto left = dirty_attrs.Remove(id);
   if (noted && !left) return true;
-  if (left) AddEarlier(*left, request);
+  if (left) MergeEarlier(*left, request);
   return false;
 }
 
-void Vfs::Core::SetWaiting(InodeId inode) {
-  if (!late.GetWaiting(inode)) return;
-  // In turn with content, which may take them along.
-  (void)data.Change(inode, 0, 0, [&]() -> Status {
-    const auto left = late.GetWaiting(inode);
+void VfsImpl::Core::CommitDeferredAttributes(InodeId inode) {
+  if (!dirty_attrs.GetDeferred(inode)) return;
+  // Serialize with flushes, which may commit the attributes first.
+  (void)data.MutateRange(inode, 0, 0, [&]() -> Status {
+    const auto left = dirty_attrs.GetDeferred(inode);
     if (!left) return {};
-    const auto set = meta.SetAttributes(*left);
-    if (!set && set.error().code() != Code::kNotFound) return set.error();  // they wait on
+    const auto set = meta.Execute(*left);
+    if (!set && set.error().code() != Code::kNotFound) return set.error();  // They stay deferred.
     if (left->mtime) (void)written.Forget(inode);
-    late.Settled(inode, *left);
+    dirty_attrs.MarkCommitted(inode, *left);
     return {};
   });
 }
 
-void Vfs::Core::Dropped(InodeId inode) {
+void VfsImpl::Core::AfterDiscard(InodeId inode) {
   if (data.DirtyEnd(inode) > 0) return;
   (void)written.Forget(inode);
-  SetWaiting(inode);
+  CommitDeferredAttributes(inode);
 }
 
-Entry Vfs::Core::MakeEntry(meta::Inode inode, bool maybe_dirty) {
+Entry VfsImpl::Core::MakeEntry(meta::Inode inode, bool maybe_dirty) {
   refs.AddLookup(inode.id);
   if (inode.is_file() && maybe_dirty) {
     const Dirty dirty = DirtyOf(inode.id);
@@ -269,19 +268,19 @@ Entry Vfs::Core::MakeEntry(meta::Inode inode, bool maybe_dirty) {
   return {std::move(inode), true};
 }
 
-void Vfs::Core::AfterUnlink(const meta::Inode& inode) {
-  if (inode.nlink == 0 && refs.MarkOrphan(inode.id)) Reclaim(inode.id);
+void VfsImpl::Core::AfterUnlink(const meta::Inode& inode) {
+  if (inode.nlink == 0 && refs.MarkOrphan(inode.id)) PurgeOrphan(inode.id);
 }
 
-void Vfs::Core::Reclaim(InodeId inode) {
+void VfsImpl::Core::PurgeOrphan(InodeId inode) {
   data.Forget(inode);
   (void)written.Forget(inode);
-  (void)late.Take(inode);
-  if (options.kept_back != nullptr) options.kept_back->Stored(inode);
+  (void)dirty_attrs.Remove(inode);
+  if (options.deferred_flush != nullptr) options.deferred_flush->Stored(inode);
   meta.ReleaseOrphan(inode);
 }
 
-bool Vfs::Core::Accessed(const meta::Inode& inode) {
+bool VfsImpl::Core::UpdateAtime(const meta::Inode& inode) {
   if (options.read_only || remounted_read_only || options.atime == VfsOptions::Atime::kNoatime) return false;
   Timestamp now = clock.Wall();
   if (options.atime == VfsOptions::Atime::kRelatime) {
@@ -294,13 +293,13 @@ bool Vfs::Core::Accessed(const meta::Inode& inode) {
   return meta.NoteAccess(inode.id, now).ok();
 }
 
-Status Vfs::Core::CheckWritable(InodeId inode) const {
+Status VfsImpl::Core::CheckWritable(InodeId inode) const {
   if (options.read_only) return Code::kReadOnly;
   if (VirtualFiles::IsVirtual(inode)) return Code::kNotPermitted;
   return Status();
 }
 
-std::optional<VirtualFile> Vfs::Core::VirtualFileOf(InodeId parent, std::string_view name, bool bounded) {
+std::optional<VirtualFile> VfsImpl::Core::VirtualFileOf(InodeId parent, std::string_view name, bool bounded) {
   if (parent != meta.root()) return std::nullopt;
   const auto named = ParseVirtualName(name);
   if (!named) return std::nullopt;
@@ -311,78 +310,80 @@ std::optional<VirtualFile> Vfs::Core::VirtualFileOf(InodeId parent, std::string_
     auto dir = bounded ? root.GetInode() : meta.GetInode(parent);
     if (dir && dir->uid != 0) return std::nullopt;
   }
-  // A real one comes first: the root of this mount may be a directory of others.
+  // A real entry takes precedence. It can exist if this mount's root is a subdirectory for other mounts.
   if (bounded ? root.HasEntry(name) : meta.Lookup(parent, name).has_value()) return std::nullopt;
   return named->file;
 }
 
-Status Vfs::Core::CheckNotVirtualName(InodeId parent, std::string_view name) {
+Status VfsImpl::Core::CheckNotVirtualName(InodeId parent, std::string_view name) {
   if (options.read_only) return Code::kReadOnly;
   if (VirtualFileOf(parent, name, /*bounded=*/false) || trash.IsName(parent, name))
     return Code::kNotPermitted;
   return Status();
 }
 
-Result<meta::Inode> Vfs::Core::Truncate(meta::SetAttrRequest request) {
+Result<meta::Inode> VfsImpl::Core::Truncate(meta::SetAttrOp request) {
   Result<meta::Inode> reply = Fail(Code::kInvalid);
   const uint64_t size = *request.size;
   RETURN_IF_ERROR(appender.Store(request.inode));
-  // What stays of what was written goes first: the new length would show zeros if that were lost.
+  // Store the data that survives the truncation first. Otherwise a crash could leave zeros in its place.
   if (size > 0 && data.DirtyEnd(request.inode) > 0) (void)FlushFirst(request.inode);
-  const Status cut = data.Change(request.inode, size, ~uint64_t{0}, [&]() -> Status {
-    ++CutsOf(request.inode);
-    const auto waiting = late.GetWaiting(request.inode);
+  const Status truncated = data.MutateRange(request.inode, size, ~uint64_t{0}, [&]() -> Status {
+    ++TruncationsOf(request.inode);
+    const auto waiting = dirty_attrs.GetDeferred(request.inode);
     if (waiting) {
-      const auto mtime = request.mtime;  // the length changes the time anew
-      AddEarlier(*waiting, &request);
+      const auto mtime = request.mtime;  // Truncation supersedes a deferred mtime.
+      MergeEarlier(*waiting, &request);
       request.mtime = mtime;
     }
     uint64_t steps = 0;
-    do {  // a file of very many records takes several steps
-      reply = meta.SetAttributes(request);
+    do {  // A file with very many records is truncated in several steps.
+      reply = meta.Execute(request);
       if (!reply) return reply.error();
-      pages.Told(*reply);
+      pages.NoteAttributes(*reply);
       ++steps;
     } while (reply->length > size);
-    if (waiting) late.Settled(request.inode, *waiting);
-    if (options.kept_back != nullptr) options.kept_back->Changed(request.inode, size, steps, reply->version);
+    if (waiting) dirty_attrs.MarkCommitted(request.inode, *waiting);
+    if (options.deferred_flush != nullptr)
+      options.deferred_flush->Changed(request.inode, size, steps, reply->version);
     return Status();
   });
-  if (!cut.ok()) return Fail(cut);
-  if (meta.shared()) Dropped(request.inode);
-  // What was dirty beyond is gone.
+  if (!truncated.ok()) return Fail(truncated);
+  if (meta.shared()) AfterDiscard(request.inode);
+  // Dirty data beyond `size` no longer counts toward quotas.
   if (meta.tracks_usage()) (void)meta.AnnounceLength(request.inode, size, /*exactly=*/true);
   return reply;
 }
 
-Status Vfs::Core::TouchWritten(InodeId inode, bool kill_suid_gid) {
+Status VfsImpl::Core::TouchWritten(InodeId inode, bool kill_suid_gid) {
   Timestamp now = clock.Wall();
-  auto r = meta.SetAttributes({.inode = inode, .mtime = now, .ctime = now, .kill_suid_gid = kill_suid_gid});
+  auto r = meta.Execute(
+      meta::SetAttrOp{.inode = inode, .mtime = now, .ctime = now, .kill_suid_gid = kill_suid_gid});
   return r ? Status() : r.error();
 }
 
-bool Vfs::Core::HasCapabilities(const meta::Inode& inode, HandleId handle) {
-  constexpr Duration kKnown = std::chrono::seconds(1);
+bool VfsImpl::Core::HasCapabilities(const meta::Inode& inode, HandleId handle) {
+  constexpr Duration kCacheTime = std::chrono::seconds(1);
   if ((inode.flags & meta::kHasXattrs) == 0) return false;
   const auto file = files.Find(handle);
   const SteadyTime now = clock.Steady();
-  if (file && file->plain_until.load() > now) return false;
-  const auto value = meta.GetXattr(inode.id, "security.capability");
+  if (file && file->no_capabilities_until.load() > now) return false;
+  const auto value = meta.Execute(meta::GetXattrOp{inode.id, "security.capability"});
   const bool none = !value && value.error().code() == Code::kNoAttribute;
-  if (none && file) file->plain_until = now + kKnown;
+  if (none && file) file->no_capabilities_until = now + kCacheTime;
   return !none;
 }
 
 bool MayActAsOwner(const Caller& caller, const meta::Inode& inode, Capability instead) {
   if (caller.uid == 0 || caller.uid == inode.uid) return true;
-  if (caller.pid == 0) return true;  // in another pid namespace: the kernel has asked already
+  if (caller.pid == 0) return true;  // The caller is in another pid namespace, so rely on the kernel's check.
   const std::string process = "/proc/" + std::to_string(caller.pid);
   uint64_t capabilities = 0;
   std::ifstream status(process + "/status");
   for (std::string line; std::getline(status, line);)
     if (line.starts_with("CapEff:")) capabilities = std::strtoull(line.c_str() + 7, nullptr, 16);
   if ((capabilities >> static_cast<int>(instead) & 1) == 0) return false;
-  // In a user namespace it counts for the users that are in it: user_namespaces(7).
+  // A capability in a user namespace applies only to the users mapped into it; see user_namespaces(7).
   std::ifstream map(process + "/uid_map");
   for (uint64_t inside, outside, n; map >> inside >> outside >> n;)
     if (inode.uid >= outside && inode.uid < outside + n) return true;
@@ -391,7 +392,7 @@ bool MayActAsOwner(const Caller& caller, const meta::Inode& inode, Capability in
 
 bool InGroup(const Caller& caller, uint32_t gid) {
   if (caller.uid == 0 || caller.gid == gid) return true;
-  // The kernel does not hand over supplementary groups; they matter rarely enough to look them up.
+  // FUSE does not pass supplementary groups. They are needed rarely enough to read them from /proc.
   std::ifstream status("/proc/" + std::to_string(caller.pid) + "/status");
   for (std::string line; std::getline(status, line);) {
     if (!line.starts_with("Groups:")) continue;
@@ -404,33 +405,33 @@ bool InGroup(const Caller& caller, uint32_t gid) {
   return false;
 }
 
-Result<meta::Inode> Vfs::Core::DropForeignSetgid(const Caller& caller, meta::Inode inode) {
+Result<meta::Inode> VfsImpl::Core::DropForeignSetgid(const Caller& caller, meta::Inode inode) {
   if (!inode.is_file() || (inode.mode & (S_ISGID | S_IXGRP)) != S_ISGID || InGroup(caller, inode.gid))
     return inode;
-  return meta.SetAttributes({.inode = inode.id, .mode = inode.mode & 07777 & ~uint32_t{S_ISGID}});
+  return meta.Execute(meta::SetAttrOp{.inode = inode.id, .mode = inode.mode & 07777 & ~uint32_t{S_ISGID}});
 }
 
-Status Vfs::Core::SyncMeta(HandleId handle) {
+Status VfsImpl::Core::SyncMeta(HandleId handle) {
   Status s = meta.Sync();
   const uint64_t lost = Losses();
   const auto file = lost == 0 ? nullptr : files.Find(handle);
-  if (!file || file->lost_told.exchange(lost) == lost || !s.ok()) return s;
-  return {Code::kIo, "changes that had been answered are lost, see the log"};
+  if (!file || file->losses_reported.exchange(lost) == lost || !s.ok()) return s;
+  return {Code::kIo, "acknowledged writes or metadata changes were lost; see the mount's log"};
 }
 
-Result<Opened> Vfs::Core::MakeOpened(InodeId inode, int flags) {
+Result<Opened> VfsImpl::Core::MakeOpened(InodeId inode, int flags) {
   refs.AddOpen(inode, (flags & O_ACCMODE) != O_RDONLY);
   Opened opened;
   opened.handle = files.Add(inode, flags, Losses());
-  // Where another mount appends too, only we know where the bytes go, not the kernel's pages.
+  // The offset of an append is known only here, so the kernel must not cache the data at its own offset.
   opened.direct = meta.shared() && (options.direct_io || (flags & O_APPEND) != 0);
   return opened;
 }
 
-Result<Opened> Vfs::Core::MakeOpenedFile(const meta::Inode& inode, int flags) {
+Result<Opened> VfsImpl::Core::MakeOpenedFile(const meta::Inode& inode, int flags) {
   ASSIGN_OR_RETURN(Opened opened, MakeOpened(inode.id, flags));
   if (!meta.shared()) return opened;
-  pages.NoteLost(meta.Lost());
+  pages.NoteLost(meta.LostWriteCount());
   opened.keep_cache = pages.Open(inode, opened.handle);
   return opened;
 }

@@ -1,5 +1,5 @@
-// The parts of a Vfs: references on inodes, open files, virtual files, the chunk index over the metadata
-// client. Private to this folder.
+// The internal state of VfsImpl: inode references, open handles, virtual files, and the adapter between the
+// data cache and the metadata client. Private to src/vfs.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -14,17 +14,17 @@
 #include "base/mutex.h"
 #include "vfs/appender.h"
 #include "vfs/dirty_attributes.h"
+#include "vfs/dirty_mtimes.h"
 #include "vfs/page_cache_tracker.h"
 #include "vfs/root_cache.h"
 #include "vfs/trash.h"
-#include "vfs/vfs.h"
+#include "vfs/vfs_impl.h"
 #include "vfs/virtual_names.h"
-#include "vfs/written_times.h"
 
 namespace curvefs::vfs {
 
-// How many references the outside holds on each inode, and how many handles are open. An inode without either
-// has no entry.
+// Counts the lookup references and open handles of each inode. An inode with neither has no entry.
+// Thread-safe.
 class InodeRefs {
  public:
   void AddLookup(InodeId inode) {
@@ -39,7 +39,8 @@ class InodeRefs {
     ++r.opens;
     r.writers += writer;
   }
-  // Give references back. True if it was the last one and the inode is an orphan: the caller reclaims it.
+  // The Drop functions return true if they released the last reference of an orphan. The caller must purge
+  // it.
   [[nodiscard]] bool DropLookups(InodeId inode, uint64_t n) {
     return Drop(inode, [n](Ref& r) { r.lookups -= std::min(r.lookups, n); });
   }
@@ -49,8 +50,8 @@ class InodeRefs {
       if (writer && r.writers > 0) --r.writers;
     });
   }
-  // The inode has lost its last name, or (TmpFile, linked) got one. MarkOrphan returns true if nobody holds
-  // it: the caller reclaims it.
+  // Records that the inode has no links. Returns true if it has no references either; the caller must then
+  // purge it.
   [[nodiscard]] bool MarkOrphan(InodeId inode) {
     Shard& s = shard(inode);
     MutexLock lock(s.mu);
@@ -70,8 +71,8 @@ class InodeRefs {
     auto it = s.refs.find(inode);
     return it != s.refs.end() && it->second.writers > 0;
   }
-  // One for all handles: they share the kernel's pages, so each sees only some of a reader's requests. Null
-  // if none is open.
+  // Returns the file's read-ahead state, or null if it is not open. All handles share one, because they share
+  // the page cache, and each sees only some of a reader's requests.
   std::shared_ptr<data::ReadStream> StreamOf(InodeId inode) {
     Shard& s = shard(inode);
     MutexLock lock(s.mu);
@@ -80,10 +81,11 @@ class InodeRefs {
     if (!stream) stream = std::make_shared<data::ReadStream>();
     return stream;
   }
-  // Appends to a file in a row, by whichever handles. Forgotten with the last of them.
+  // A run of appends to one file in quick succession, through any handles. Dropped when the last handle
+  // closes.
   struct Burst {
     uint64_t appends = 0;
-    SteadyTime ended{};  // the last
+    SteadyTime ended{};  // When the last append finished.
   };
   Burst BurstOf(InodeId inode) {
     Shard& s = shard(inode);
@@ -141,23 +143,25 @@ class InodeRefs {
 struct OpenFile {
   InodeId inode;
   int flags = 0;
-  std::atomic<uint64_t> lost_told = 0;    // of MetaClient::Lost
-  std::atomic<Code> refused = Code::kOk;  // why data of the file were let go of, until fsync has said so
-  std::atomic<Code> gap = Code::kOk;      // the same of appends, until that or the next one has
-  std::atomic<SteadyTime> plain_until{};  // it had no capabilities lately
-  std::atomic<bool> cut = false;  // the file was emptied when it was opened: its new content follows soon
+  std::atomic<uint64_t> losses_reported = 0;  // The value of Core::Losses() at the open or the last fsync.
+  // Why dirty data of the file was discarded. Cleared when fsync reports it.
+  std::atomic<Code> write_error = Code::kOk;
+  // Why gathered appends were discarded. Cleared when fsync or the next append reports it.
+  std::atomic<Code> append_error = Code::kOk;
+  std::atomic<SteadyTime> no_capabilities_until{};  // Caches the absence of security.capability.
+  std::atomic<bool> truncated = false;              // Opened with O_TRUNC, and not flushed since.
   std::atomic<uint64_t> appends = 0;
-  BufferSlice content;  // of a virtual file; set before the handle is returned
+  BufferSlice content;  // The contents of a virtual file. Set before the handle is returned.
 };
 
-// The open handles. Numbers are never used twice.
+// The table of open handles. Ids are never reused. Thread-safe.
 class OpenFiles {
  public:
   HandleId Add(InodeId inode, int flags, uint64_t lost) {
     auto file = std::make_shared<OpenFile>();
     file->inode = inode;
     file->flags = flags;
-    file->lost_told = lost;
+    file->losses_reported = lost;
     HandleId id = next_.fetch_add(1, std::memory_order_relaxed);
     Shard& s = shard(id);
     MutexLock lock(s.mu);
@@ -179,14 +183,14 @@ class OpenFiles {
     s.files.erase(it);
     return file;
   }
-  // Each that the file has been opened by to write: see OpenFile::refused, and gap.
-  void Refuse(InodeId inode, Code code, bool gap = false) {
+  // Sets `write_error`, and with `in_append` also `append_error`, on every writable handle of the file.
+  void SetWriteError(InodeId inode, Code code, bool in_append = false) {
     for (Shard& s : shards_) {
       MutexLock lock(s.mu);
       for (auto& [id, file] : s.files) {
         if (file->inode != inode || (file->flags & O_ACCMODE) == O_RDONLY) continue;
-        file->refused = code;
-        if (gap) file->gap = code;
+        file->write_error = code;
+        if (in_append) file->append_error = code;
       }
     }
   }
@@ -222,32 +226,35 @@ class VirtualFiles {
   const uint32_t control_uid_;
 };
 
-// data::ChunkIndex over the metadata service. Chunk ids are fetched in runs.
+// Implements data::ChunkIndex on top of the metadata client. Allocates object ids in runs. Thread-safe.
 class MetaChunkIndex final : public data::ChunkIndex {
  public:
-  // `kept_back`: may be null. `lost`: what was written to that file is worth nothing any more, since others
-  // have changed it.
-  MetaChunkIndex(client::MetaClient& meta, WrittenTimes& written, PageCacheTracker& pages,
-                 DirtyAttributes& late, KeptBack* kept_back, std::function<void(InodeId)> lost)
+  // `deferred_flush` may be null. `lost` is called when a file's dirty data is discarded because it can no
+  // longer be committed.
+  MetaChunkIndex(client::MetaClient& meta, DirtyMtimes& written, PageCacheTracker& pages,
+                 DirtyAttributes& dirty_attrs, client::DeferredFlush* deferred_flush,
+                 std::function<void(InodeId)> lost)
       : meta_(meta),
         written_(written),
         pages_(pages),
-        late_(late),
-        kept_back_(kept_back),
+        dirty_attrs_(dirty_attrs),
+        deferred_flush_(deferred_flush),
         lost_(std::move(lost)) {}
   Result<std::vector<meta::ChunkRecord>> Records(InodeId inode, uint64_t offset, uint64_t len) override;
   Result<std::optional<uint64_t>> MayAppend(InodeId inode) override;
   void Clean(InodeId inode) override;
   Result<std::vector<Appended>> Append(std::vector<FileRecords> files) override;
   Result<std::vector<Status>> Replace(std::vector<Replacement> chunks) override;
-  std::vector<meta::SharedObject> TakeSparse(uint32_t max) override { return meta_.TakeSparse(max); }
-  Result<ObjectId> NewChunks(uint32_t n) override;
+  std::vector<meta::SharedObject> NextUnderusedPacks(uint32_t max) override {
+    return meta_.NextUnderusedPacks(max);
+  }
+  Result<ObjectId> AllocateObjectIds(uint32_t n) override;
   FsId fs() const override { return meta_.fs(); }
-  bool durable_at_once() const override { return meta_.shared(); }
-  // From here on what is stored of the file follows its first `length` bytes, and what was stored since:
-  // kBusy if another mount has appended meanwhile, as when the lock under which this one does was lost with
-  // its session. None: whatever its length.
-  void Follow(InodeId inode, std::optional<uint64_t> length);
+  bool commits_durably() const override { return meta_.shared(); }
+  // Makes commits of the file conditional on its length, starting from `length` and following this mount's
+  // own commits. A commit fails with kBusy if another mount has changed the length, which can happen after
+  // the append lock was lost. Nullopt removes the condition.
+  void ExpectLength(InodeId inode, std::optional<uint64_t> length);
 
  private:
   static constexpr uint32_t kRun = 256;
@@ -255,68 +262,31 @@ class MetaChunkIndex final : public data::ChunkIndex {
   static constexpr Duration kRunLifetime = std::chrono::hours(1);
   // Discards the cached ids if `failure` may mean that their grant is gone. The caller's retry gets new ids.
   void DiscardRunIfDenied(const Status& failure);
-  Status OutOfReach(InodeId id);
-  std::optional<uint64_t> Followed(InodeId inode);
+  Status DiscardOutOfScope(InodeId id);
+  std::optional<uint64_t> ExpectedLength(InodeId inode);
   client::MetaClient& meta_;
-  WrittenTimes& written_;
+  DirtyMtimes& written_;
   PageCacheTracker& pages_;
-  DirtyAttributes& late_;
-  KeptBack* const kept_back_;
+  DirtyAttributes& dirty_attrs_;
+  client::DeferredFlush* const deferred_flush_;
   const std::function<void(InodeId)> lost_;
-  Mutex lengths_mu_;  // a leaf
+  Mutex lengths_mu_;  // No other mutex is acquired while this one is held.
   std::map<InodeId, uint64_t> lengths_ CURVEFS_GUARDED_BY(lengths_mu_);
-  Mutex mu_;  // held while the next run is fetched: whoever else wants ids waits for the same
-  uint64_t next_ CURVEFS_GUARDED_BY(mu_) = 0, end_
-                                              CURVEFS_GUARDED_BY(mu_) = 0;  // what is left of the last run
+  Mutex mu_;  // Held while a run is fetched, so that concurrent callers share one request.
+  // The unused ids of the current run are [next_, end_).
+  uint64_t next_ CURVEFS_GUARDED_BY(mu_) = 0;
+  uint64_t end_ CURVEFS_GUARDED_BY(mu_) = 0;
   SteadyTime run_expires_ CURVEFS_GUARDED_BY(mu_);
 };
 
-// Whether the caller owns the file, or has a capability (capabilities(7)) to act as if he did.
+// Bit numbers from capabilities(7).
 enum class Capability : uint8_t { kChown = 0, kFowner = 3 };
+// Returns whether the caller is root, owns the file, or has the capability `instead`.
 bool MayActAsOwner(const Caller& caller, const meta::Inode& inode, Capability instead);
-// Whether the caller may act for the group: its own group, one of its supplementary groups, or the superuser.
+// Returns whether the caller is root, or has `gid` as its primary or a supplementary group.
 bool InGroup(const Caller& caller, uint32_t gid);
 
-// The calls that .stats counts, and their names there.
-enum class Call : uint8_t {
-  kLookup,
-  kMkNod,
-  kMkDir,
-  kSymlink,
-  kLink,
-  kUnlink,
-  kRmDir,
-  kRename,
-  kReadLink,
-  kOpenDir,
-  kReadDir,
-  kFsyncDir,
-  kGetAttr,
-  kSetAttributes,
-  kSetXattr,
-  kGetXattr,
-  kListXattr,
-  kRemoveXattr,
-  kGetStatFs,
-  kCreate,
-  kTmpFile,
-  kOpen,
-  kRead,
-  kWrite,
-  kFsync,
-  kFallocate,
-  kCopyFileRange,
-  kSeek,
-  kCount_
-};
-inline constexpr std::array<std::string_view, static_cast<size_t>(Call::kCount_)> kCallNames = {
-    "lookup",      "mk_nod",         "mk_dir",          "symlink",   "link",       "unlink",
-    "rm_dir",      "rename",         "read_link",       "open_dir",  "read_dir",   "fsync_dir",
-    "get_attr",    "set_attributes", "set_xattr",       "get_xattr", "list_xattr", "remove_xattr",
-    "get_stat_fs", "create",         "tmp_file",        "open",      "read",       "write",
-    "fsync",       "fallocate",      "copy_file_range", "seek"};
-
-struct Vfs::Core final : Appender::Target {
+struct VfsImpl::Core final : Appender::Target {
   static constexpr Duration kGatherWindow = std::chrono::milliseconds(5);
 
   Core(client::MetaClient& m, object::ObjectStore& o, data::DataOptions d, VfsOptions v, const Clock& c)
@@ -324,19 +294,19 @@ struct Vfs::Core final : Appender::Target {
         objects(o),
         options(std::move(v)),
         layout(d.layout),
-        far_objects(d.far_objects),
+        high_latency_store(d.high_latency_store),
         inline_max(d.inline_max),
         clock(c),
-        index(m, written, pages, late, options.kept_back,
+        index(m, written, pages, dirty_attrs, options.deferred_flush,
               [this](InodeId id) {
-                files.Refuse(id, Code::kIo);
-                pages.Spoil(id);
+                files.SetWriteError(id, Code::kIo);
+                pages.Invalidate(id);
               }),
         data(index, o, d),
         trash(m, c, options.read_only ? Duration() : options.trash, options.control_uid,
-              [this](InodeId dir) { Changed(dir); }),
+              [this](InodeId dir) { NotifyDirectoryChanged(dir); }),
         control(options.control) {
-    meta.WatchLocks([this](InodeId id) { LostLock(id); });
+    meta.WatchLocks([this](InodeId id) { HandleLostLock(id); });
   }
   ~Core() override { meta.WatchLocks(nullptr); }
 
@@ -344,159 +314,166 @@ struct Vfs::Core final : Appender::Target {
   object::ObjectStore& objects;
   const VfsOptions options;
   const Layout layout;
-  const bool far_objects;
+  const bool high_latency_store;
   const uint64_t inline_max;
   const Clock& clock;
-  WrittenTimes written;
-  DirtyAttributes late;
+  DirtyMtimes written;
+  DirtyAttributes dirty_attrs;
   OpenFiles files;
-  PageCacheTracker pages;  // where others change files too
+  PageCacheTracker pages;  // Used only on a shared file system.
   MetaChunkIndex index;
-  data::DataCache data;  // its threads use what is before it
+  data::DataCache data;  // Its threads use the members above, so it is declared after them.
   InodeRefs refs;
   const VirtualFiles virtuals{clock.Wall(), options.config_text.size(), options.control_uid};
   RootCache root{meta};
   Trash trash;
-  Mutex watcher_mu;  // held while the watcher is called: when Watch has returned, the old one is not
+  Mutex watcher_mu;  // Held while `watcher` runs, so that replacing it waits for a running call.
   std::function<void(InodeId)> watcher CURVEFS_GUARDED_BY(watcher_mu);
-  // By inode: finding the end and writing there is one step. Taken before any other lock, held over the
-  // write.
+  // Sharded by inode. Makes finding the end of a file and writing there atomic. Acquired before any other
+  // mutex.
   std::array<Mutex, 64> append_mu;
-  Appender appender{*this, kGatherWindow};  // in their place, where others append too
+  Appender appender{*this, kGatherWindow};  // Replaces `append_mu` on a shared file system.
   std::array<std::atomic<uint64_t>, static_cast<size_t>(Call::kCount_)> calls{};
   std::atomic<uint64_t> bytes_read{0}, bytes_written{0};
   std::atomic<bool> remounted_read_only{false};
-  // Truncations by this mount, of that file and some others: they drop bytes that no version has counted.
-  std::atomic<uint64_t>& CutsOf(InodeId inode) { return cuts[inode.value % cuts.size()]; }
-  std::array<std::atomic<uint64_t>, 256> cuts{};
-  ControlFiles control;  // last: its commands use the others until they end
+  // Counts this mount's truncations, sharded by inode. They can drop dirty data without changing the version.
+  std::atomic<uint64_t>& TruncationsOf(InodeId inode) {
+    return truncations[inode.value % truncations.size()];
+  }
+  std::array<std::atomic<uint64_t>, 256> truncations{};
+  ControlFiles control;  // Declared last, because running commands use the other members.
   void Count(Call call) { calls[static_cast<size_t>(call)].fetch_add(1, std::memory_order_relaxed); }
 
-  // Of what is written but not yet stored. To be asked before the metadata are: what is stored in between is
-  // in one of the two.
+  // The uncommitted state of a file. Read it before the inode: data that is committed in between then appears
+  // in at least one of the two.
   struct Dirty {
     uint64_t end = 0;
     uint64_t bytes = 0;
     std::optional<Timestamp> written;
-    std::optional<meta::SetAttrRequest> late;
+    std::optional<meta::SetAttrOp> dirty_attrs;
   };
   Dirty DirtyOf(InodeId inode) {
     (void)appender.Store(inode);
     const uint64_t end = data.DirtyEnd(inode);
     return {.end = end,
             .bytes = end == 0 ? 0 : data.DirtyBytes(inode),
-            .written = written.Shown(inode),
-            .late = late.Get(inode)};
+            .written = written.GetPublished(inode),
+            .dirty_attrs = dirty_attrs.Get(inode)};
   }
-  // The inode's length, space, times, owner and mode as a reader sees them now.
+  // Overlays the uncommitted state on a committed inode.
   void ApplyDirty(meta::Inode* inode, const Dirty& dirty) const {
     if (!inode->is_file()) return;
     if (dirty.written) {
       inode->mtime = std::max(inode->mtime, *dirty.written);
       inode->ctime = std::max(inode->ctime, *dirty.written);
     }
-    if (dirty.late) {
-      inode->atime = dirty.late->atime.value_or(inode->atime);
-      inode->mtime = dirty.late->mtime.value_or(inode->mtime);
-      inode->ctime = std::max(inode->ctime, dirty.late->ctime.value_or(inode->ctime));
-      inode->mode = (inode->mode & ~07777u) | dirty.late->mode.value_or(inode->mode & 07777);
-      inode->uid = dirty.late->uid.value_or(inode->uid);
-      inode->gid = dirty.late->gid.value_or(inode->gid);
+    if (dirty.dirty_attrs) {
+      inode->atime = dirty.dirty_attrs->atime.value_or(inode->atime);
+      inode->mtime = dirty.dirty_attrs->mtime.value_or(inode->mtime);
+      inode->ctime = std::max(inode->ctime, dirty.dirty_attrs->ctime.value_or(inode->ctime));
+      inode->mode = (inode->mode & ~07777u) | dirty.dirty_attrs->mode.value_or(inode->mode & 07777);
+      inode->uid = dirty.dirty_attrs->uid.value_or(inode->uid);
+      inode->gid = dirty.dirty_attrs->gid.value_or(inode->gid);
     }
     inode->length = std::max(inode->length, dirty.end);
     inode->bytes = std::max(inode->bytes, std::min(inode->bytes + dirty.bytes, inode->length));
   }
+  // Returns the inode with its uncommitted state applied.
   Result<meta::Inode> Attributes(InodeId inode);
-  // Whether owner and mode of a file that is being written may wait for its content: nobody else looks, and
-  // nothing is stored of it that somebody could see whom they keep out. Others wait from now on until it is.
-  bool OwnerMayWait(const meta::SetAttrRequest& request);
-  bool LetOwnerWait(const meta::SetAttrRequest& request);  // false: they may not any more
-  // Sets attributes of a file of which content waits to be stored, in one change with that. Times alone wait
-  // for it. False: it must be done without; then nothing waits any more.
-  Result<bool> SetWithContent(meta::SetAttrRequest* request);
-  // Sets by themselves attributes that waited for content which cannot be stored now.
-  void SetWaiting(InodeId inode);
-  // Attributes wait no more: they are stored with the content, or without it.
-  void Settle(InodeId inode) {
+  // Returns whether a change of owner or mode can be deferred until the file's data is stored. That requires
+  // that no data is committed yet, which the old permissions could expose, and that the file's flush can be
+  // deferred. If it returns true, other mounts wait for that flush.
+  bool CanDeferOwnerChange(const meta::SetAttrOp& request);
+  // Returns false if the change can no longer be deferred.
+  bool DeferOwnerChange(const meta::SetAttrOp& request);
+  // Sets attributes in the same mutation as the file's dirty data. Timestamps are deferred; anything else
+  // flushes the file. If it returns false, the caller must commit `*request`, into which earlier deferred
+  // attributes have been merged.
+  Result<bool> SetAttributesWithData(meta::SetAttrOp* request);
+  // Commits deferred attributes in a mutation of their own.
+  void CommitDeferredAttributes(InodeId inode);
+  // Commits deferred attributes, with the file's data if possible.
+  void FlushAttributes(InodeId inode) {
     (void)data.Flush(inode, true);
-    SetWaiting(inode);
+    CommitDeferredAttributes(inode);
   }
-  // Dirty data have been let go of, perhaps all.
-  void Dropped(InodeId inode);
-  Result<Opened> MakeOpenedFile(const meta::Inode& inode, int flags);  // whose attributes are of now
-  // As DataCache::Flush; once more if the condition of KeptBack::MayStore has failed.
+  // Call after some or all of a file's dirty data was discarded.
+  void AfterDiscard(InodeId inode);
+  Result<Opened> MakeOpenedFile(const meta::Inode& inode, int flags);  // `inode` must be current.
+  // Like DataCache::Flush(), but retries once if the version check of a deferred flush fails.
   Status Flush(InodeId id, bool durable_soon);
-  // Before a change of the metadata that must not come without the content. Where an object of its own would
-  // take long, small content goes by the log.
+  // Flushes the file before a mutation that must not be committed without its data. Where an upload would be
+  // slow, small files are stored inline.
   Status FlushFirst(InodeId id) {
     RETURN_IF_ERROR(appender.Store(id));
-    return Flush(id, far_objects || meta.shared());
+    return Flush(id, high_latency_store || meta.shared());
   }
   Status FlushAll() {
     const Status appended = appender.StoreAll(), flushed = data.FlushAll();
     return flushed.ok() ? appended : flushed;
   }
-  // Whether a copy of the file is better written like any other than made of its records.
+  // Returns whether copying the file's bytes is cheaper than cloning its extents.
   bool CopiesByWriting(const meta::Inode& source) const;
-  // The mode that an access list comes to, if that is all that it changes of a file that is being written.
+  // Returns the mode that is equivalent to the ACL `value`, if there is one and the file has dirty data.
   std::optional<uint32_t> ModeInsteadOfAcl(InodeId id, std::string_view value);
+  // Stores the file's dirty data, gathered appends and deferred attributes.
   Status Store(InodeId id);
-  // Before a write lock is given back. What fails is dropped: later it would come over the next holder's.
+  // Call before releasing a write lock. Discards what cannot be stored, because it could later overwrite the
+  // next holder's writes.
   Status StoreForNextHolder(InodeId id);
   bool ReleaseLocks(InodeId id, const std::function<bool(const meta::FileLock&)>& which);
-  // Drops what is not stored, and each open file will say why.
+  // Discards the file's dirty data. Its writable handles report `why`.
   void DiscardDirty(InodeId id, Code why);
-  void LostLock(InodeId id);  // as of MetaClient::WatchLocks
-  // Whether content that the metadata have not yet may wait.
-  bool KeepBack(const meta::Inode& inode);
-  // Of an executable, which a write takes away.
+  void HandleLostLock(InodeId id);  // Called when the session lost a write lock on the file.
+  // Returns whether the flush of the file may be deferred, and schedules it if so.
+  bool TryDeferFlush(const meta::Inode& inode);
+  // Returns whether the file may have capabilities (security.capability), which a write must remove.
   bool HasCapabilities(const meta::Inode& inode, HandleId handle);
-  // Into the write cache. `timed`: with a time of its own, which is stored with it.
-  Status Take(InodeId id, uint64_t at, BufferSlice bytes, bool timed, bool from_page_cache = false);
-  Status AppendShared(InodeId id, OpenFile* file, const BufferSlice& bytes,
-                      bool synced);  // `file` may be null
+  // Adds data to the write cache. With `timed`, the write gets its own mtime, which is committed with it.
+  Status BufferWrite(InodeId id, uint64_t at, BufferSlice bytes, bool timed, bool from_page_cache = false);
+  // Appends on a shared file system. `file` may be null.
+  Status AppendShared(InodeId id, OpenFile* file, const BufferSlice& bytes, bool synced);
   Status LockEnd(InodeId id, bool locked) override;
   Status StoreAtEnd(InodeId id, const BufferSlice& bytes) override;
-  void DroppedAppends(InodeId id, const Status& why) override;
-  // Tells the watcher.
-  void Changed(InodeId dir) {
+  void OnAppendsDropped(InodeId id, const Status& why) override;
+  void NotifyDirectoryChanged(InodeId dir) {
     MutexLock lock(watcher_mu);
     if (watcher) watcher(dir);
   }
-  // Whether any file has data that is not stored yet. To be asked before the metadata are read, for
-  // MakeEntry.
+  // Returns whether any file has dirty data. For MakeEntry(), call it before reading the inode.
   bool AnyDirty() const {
     data::DataStats s = data.stats();
     return s.dirty_bytes + s.flushing_bytes > 0 || appender.any();
   }
-  // An entry for the kernel, with a reference. `maybe_dirty`: a flush may have committed a new length since
-  // the inode was read.
+  // Returns an Entry and takes its reference. `maybe_dirty` means that a flush may have committed a new
+  // length since `inode` was read.
   Entry MakeEntry(meta::Inode inode, bool maybe_dirty);
-  // After an operation that took a name away.
+  // Call after removing a link to the inode.
   void AfterUnlink(const meta::Inode& inode);
-  void Reclaim(InodeId inode);
+  void PurgeOrphan(InodeId inode);
   // Updates the access time if the options ask for it; returns whether it did.
-  bool Accessed(const meta::Inode& inode);
+  bool UpdateAtime(const meta::Inode& inode);
   Status CheckWritable(InodeId inode) const;
-  // Which virtual file a name stands for, if any. With `bounded` it does not wait for unreachable
-  // metaservers.
+  // Returns the virtual file that the name refers to, if any. With `bounded`, it does not wait for
+  // unreachable metaservers.
   std::optional<VirtualFile> VirtualFileOf(InodeId parent, std::string_view name, bool bounded);
   Status CheckNotVirtualName(InodeId parent, std::string_view name);
   // Counts the acknowledged metadata changes and objects that have been lost.
-  uint64_t Losses() { return meta.Lost() + (options.lost_objects ? options.lost_objects() : 0); }
-  Result<meta::Inode> Truncate(meta::SetAttrRequest request);
-  // The metadata's times after data that did not come from the kernel's page cache.
+  uint64_t Losses() { return meta.LostWriteCount() + (options.lost_objects ? options.lost_objects() : 0); }
+  Result<meta::Inode> Truncate(meta::SetAttrOp request);
+  // Commits a new mtime and ctime after a write whose times the kernel does not maintain.
   Status TouchWritten(InodeId inode, bool kill_suid_gid);
-  // A set-group-id bit without group execution goes when one who is not in the file's group changes its
-  // content.
+  // Clears a set-group-id bit without group execute permission if the writer is not in the file's group, as
+  // Linux does.
   Result<meta::Inode> DropForeignSetgid(const Caller& caller, meta::Inode inode);
   Result<Opened> MakeOpened(InodeId inode, int flags);
-  // What is changed so far is committed. kIo, once for each handle that was open then: something is lost.
+  // Waits until all mutations so far are durable. After a loss, returns kIo once for each handle that was
+  // open.
   Status SyncMeta(HandleId handle);
-  // Usage of a directory, kept from the first time it is asked for.
+  // Returns the recursive usage of a directory. The first call starts usage tracking.
   Result<client::DirUsage> UsageOf(InodeId dir);
   Result<std::string> UsageText(InodeId dir, std::string_view what);
-  // Without regard to limits.
+  // Returns the free space of the data store minus dirty data, ignoring quotas.
   Result<uint64_t> FreeBytes();
 };
 

@@ -1,8 +1,9 @@
-// Names of the virtual files at the root of a mount, which listings do not show: counters, the settings in
-// force, and the file through which tools reach the process (control.h).
+// The names of the virtual files in the root of a mount: statistics, the effective configuration, and the
+// control file (control.h). Directory listings do not show them.
 //
-// Each has a long name, which always works, and a short one. Short names stand only where the root belongs to
-// root: in a home directory that is mounted as a root, programs make a .config of their own.
+// Each has a long name, which always works, and a short name such as ".stats". The short names work only if
+// the superuser owns the root directory, because programs create their own .config in a mounted home
+// directory.
 #pragma once
 
 #include <cstdint>

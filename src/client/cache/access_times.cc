@@ -9,30 +9,30 @@
 namespace curvefs::client {
 namespace {
 
-constexpr size_t kAtOnce = 2'000;                         // as many as a server takes
-constexpr Duration kLastWords = std::chrono::seconds(2);  // of Finish
+constexpr size_t kMaxUpdatesPerRequest = 2'000;  // The server's limit per request.
+constexpr Duration kFinishTimeout = std::chrono::seconds(2);
 
 }  // namespace
 
 AccessTimes::AccessTimes(CopysetClient& copyset, Duration delay)
-    : copyset_(copyset), later_(delay, [this] { Say(Duration()); }) {}
+    : copyset_(copyset), send_task_(delay, [this] { Send(Duration()); }) {}
 
 void AccessTimes::Note(InodeId inode, Timestamp time) {
   MutexLock lock(mu_);
-  Timestamp& noted = noted_[inode];
+  Timestamp& noted = pending_[inode];
   noted = std::max(noted, time);
   any_ = true;
-  if (noted_.size() >= kAtOnce) {
-    later_.FlushNow();
+  if (pending_.size() >= kMaxUpdatesPerRequest) {
+    send_task_.FlushNow();
   } else {
-    later_.Schedule();
+    send_task_.Schedule();
   }
 }
 
 void AccessTimes::Apply(meta::Inode* inode) {
   if (!any_.load(std::memory_order_relaxed)) return;
   MutexLock lock(mu_);
-  for (const Times* times : {&noted_, &saying_})
+  for (const Times* times : {&pending_, &in_flight_})
     if (auto it = times->find(inode->id); it != times->end())
       inode->atime = std::max(inode->atime, it->second);
 }
@@ -40,38 +40,42 @@ void AccessTimes::Apply(meta::Inode* inode) {
 void AccessTimes::Forget(InodeId inode) {
   if (!any_.load(std::memory_order_relaxed)) return;
   MutexLock lock(mu_);
-  noted_.erase(inode);
-  while (saying_.contains(inode) && WaitUnlessCancelled(said_, mu_)) {
+  pending_.erase(inode);
+  while (in_flight_.contains(inode) && WaitUnlessCancelled(sent_, mu_)) {
   }
 }
 
 void AccessTimes::Finish() {
-  later_.Stop();
-  Say(kLastWords);
+  send_task_.Stop();
+  Send(kFinishTimeout);
 }
 
-// `timeout`: 0 is that of the copyset's calls.
-void AccessTimes::Say(Duration timeout) {
-  const MutexLock one(one_at_a_time_);
+// A zero `timeout` selects the CopysetClient's.
+void AccessTimes::Send(Duration timeout) {
+  const MutexLock one(send_mu_);
   for (;;) {
     proto::TouchInodesRequest request;
     {
       MutexLock lock(mu_);
-      while (!noted_.empty() && saying_.size() < kAtOnce) saying_.insert(noted_.extract(noted_.begin()));
-      any_ = !saying_.empty();
-      if (saying_.empty()) return;
-      for (const auto& [inode, time] : saying_) {
+      while (!pending_.empty() && in_flight_.size() < kMaxUpdatesPerRequest)
+        in_flight_.insert(pending_.extract(pending_.begin()));
+      any_ = !in_flight_.empty();
+      if (in_flight_.empty()) return;
+      for (const auto& [inode, time] : in_flight_) {
         auto* touched = request.add_touched();
         touched->set_inode_id(inode.value);
         touched->set_atime_ns(time.ns);
       }
     }
-    const auto response = copyset_.Change<proto::TouchInodesResponse>(proto::MetaCall::kTouchInodes,
+    const auto response = copyset_.Mutate<proto::TouchInodesResponse>(proto::MetaCall::kTouchInodes,
                                                                       std::move(request), timeout);
-    if (!response) Log(LogLevel::kWarning, "access times of files are lost: " + response.error().ToString());
+    if (!response) {
+      LogWarning("failed to update access times; the updates are lost",
+                 {{"copyset", copyset_.copyset()}, {"error", response.error()}});
+    }
     MutexLock lock(mu_);
-    saying_.clear();
-    said_.NotifyAll();
+    in_flight_.clear();
+    sent_.NotifyAll();
   }
 }
 

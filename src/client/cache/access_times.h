@@ -1,6 +1,6 @@
-// AccessTimes: when files were read, by this mount. Whoever reads does not wait for metaservers: they hear of
-// it within kDelay, of many files at once, and until then this mount shows the times itself. A mount that is
-// killed loses those of that time. Thread-safe.
+// AccessTimes batches this mount's access time updates, so that a read never waits for a metaserver. Updates
+// are sent within kDelay, and the mount reports the new times itself until then. A crash loses the pending
+// updates. Thread-safe.
 #pragma once
 
 #include <atomic>
@@ -19,33 +19,34 @@ class AccessTimes {
  public:
   static constexpr Duration kDelay = std::chrono::seconds(1);
 
-  // `copyset` outlives it.
+  // `copyset` must outlive this object.
   explicit AccessTimes(CopysetClient& copyset, Duration delay = kDelay);
-  // What it has not said is lost. Waits for a call under way.
-  ~AccessTimes() { later_.Stop(); }
+  // Waits for a call in flight. Pending updates are lost; call Finish() first to send them.
+  ~AccessTimes() { send_task_.Stop(); }
 
   void Note(InodeId inode, Timestamp time);
-  // What the metaservers answered, with what they have not heard of.
+  // Overlays a pending update on attributes from a metaserver.
   void Apply(meta::Inode* inode);
-  // Somebody sets the access time of that inode: what was noted before does not come after it.
+  // Cancels the inode's pending update, and waits for one in flight. Call before setting the access time
+  // explicitly.
   void Forget(InodeId inode);
-  // Says what there is.
-  void Flush() { Say(Duration()); }
-  // The same, if the copyset answers soon: at the end of a mount.
+  // Sends all pending updates.
+  void Flush() { Send(Duration()); }
+  // Like Flush(), with a short timeout, and stops the background task. Used at unmount.
   void Finish();
 
  private:
   using Times = std::unordered_map<InodeId, Timestamp>;
-  void Say(Duration timeout);
+  void Send(Duration timeout);
 
   CopysetClient& copyset_;
-  std::atomic<bool> any_{false};  // in either of the two
-  Mutex mu_;                      // a leaf
-  CondVar said_;
-  Times noted_ CURVEFS_GUARDED_BY(mu_);
-  Times saying_ CURVEFS_GUARDED_BY(mu_);  // a call with these is under way
-  Mutex one_at_a_time_;                   // before mu_
-  DeferredTask later_;
+  std::atomic<bool> any_{false};  // Either of the two maps is non-empty.
+  Mutex mu_;
+  CondVar sent_;
+  Times pending_ CURVEFS_GUARDED_BY(mu_);
+  Times in_flight_ CURVEFS_GUARDED_BY(mu_);  // The updates of the call in flight.
+  Mutex send_mu_;                            // Serializes Send(). Acquired before `mu_`.
+  DeferredTask send_task_;
 };
 
 }  // namespace curvefs::client

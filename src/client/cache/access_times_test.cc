@@ -28,7 +28,7 @@ struct Fixture : FakeCopyset {
   std::unique_ptr<AccessTimes> times;
 };
 
-TEST(AccessTimes, AreShownBeforeTheyAreSaid) {
+TEST(AccessTimes, AreVisibleBeforeTheyAreSent) {
   Fixture f(1h);
   EXPECT_EQ(f.Shown(kFile, 7), 7);
   f.times->Note(kFile, Timestamp{100});
@@ -38,31 +38,31 @@ TEST(AccessTimes, AreShownBeforeTheyAreSaid) {
   EXPECT_EQ(f.Calls(MetaCall::kTouchInodes), 0u);
 }
 
-TEST(AccessTimes, OfManyAreSaidTogether) {
+TEST(AccessTimes, AreSentInBatches) {
   Fixture f(50ms);
   for (uint64_t i = 1; i <= 500; ++i) f.times->Note(InodeId(i), Timestamp{1});
   f.Await(MetaCall::kTouchInodes, 500);
-  EXPECT_EQ(f.Named(MetaCall::kTouchInodes).size(), 500u);
+  EXPECT_EQ(f.InodesOf(MetaCall::kTouchInodes).size(), 500u);
   EXPECT_LT(f.Calls(MetaCall::kTouchInodes), 10u);
 }
 
-TEST(AccessTimes, AreSaidInPartsThatAServerTakes) {
+TEST(AccessTimes, BatchesRespectServerLimit) {
   Fixture f(1h);
   for (uint64_t i = 1; i <= 5'000; ++i) f.times->Note(InodeId(i), Timestamp{1});
   f.times->Finish();
-  EXPECT_EQ(f.Named(MetaCall::kTouchInodes).size(), 5'000u);
-  for (const Seen& seen : f.server.Changes()) EXPECT_LE(seen.inodes.size(), 2'000u);
+  EXPECT_EQ(f.InodesOf(MetaCall::kTouchInodes).size(), 5'000u);
+  for (const RecordedCall& seen : f.server.Requests()) EXPECT_LE(seen.inodes.size(), 2'000u);
 }
 
-TEST(AccessTimes, AreSaidAtTheEnd) {
+TEST(AccessTimes, FinishSendsPendingUpdates) {
   Fixture f(1h);
   f.times->Note(kFile, Timestamp{100});
   f.times->Finish();
-  EXPECT_EQ(f.Named(MetaCall::kTouchInodes), (std::vector<uint64_t>{5}));
-  EXPECT_EQ(f.Shown(kFile, 7), 7) << "the answers have it now";
+  EXPECT_EQ(f.InodesOf(MetaCall::kTouchInodes), (std::vector<uint64_t>{5}));
+  EXPECT_EQ(f.Shown(kFile, 7), 7) << "nothing is pending any more";
 }
 
-TEST(AccessTimes, GiveWayToThoseThatSomebodySets) {
+TEST(AccessTimes, ForgetCancelsPendingUpdate) {
   Fixture f(1h);
   f.times->Note(kFile, Timestamp{100});
   f.times->Forget(kFile);

@@ -9,24 +9,26 @@
 namespace curvefs::client {
 namespace {
 
-// A leader gives half a second, or half of that when its own lease is about to be asked for again.
-constexpr Duration kRenew = std::chrono::milliseconds(240);
-// One that has not been asked for a while has little left to give, and more after one round of messages.
+// Renew when less than this remains. A leader grants 500 ms, or half of that just before it renews its own
+// lease.
+constexpr Duration kRenewBefore = std::chrono::milliseconds(240);
+// An idle leader has little lease time to grant, but has more after one round of Raft messages.
 constexpr Duration kFirstPause = std::chrono::milliseconds(1), kLongestPause = std::chrono::milliseconds(50);
 
-// What it takes in memory, in about as much as a name does.
-size_t SizeOf(const LeaseCache::Content& content) {
+// Returns the memory use, in units of about one dentry.
+size_t SizeOf(const LeaseCache::Extents& content) {
   size_t size = 1;
   for (const meta::ChunkRecord& record : content.records) size += 1 + record.inline_data.size() / 256;
   return size;
 }
 
-// To who calls stat(2). The access time may be a later one: this mount's own, which it has yet to say.
-bool ShowsTheSame(const meta::Inode& kept, const meta::Inode& now) {
+// Returns whether stat(2) would show the same. The access time may be later, because this mount's updates are
+// delayed.
+bool ShowsTheSame(const meta::Inode& cached, const meta::Inode& now) {
   const auto shown = [](const meta::Inode& i) {
     return std::tie(i.length, i.mtime, i.ctime, i.mode, i.uid, i.gid, i.nlink, i.bytes, i.rdev);
   };
-  return shown(kept) == shown(now) && kept.atime <= now.atime;
+  return shown(cached) == shown(now) && cached.atime <= now.atime;
 }
 
 }  // namespace
@@ -36,72 +38,71 @@ LeaseCache::Ticket LeaseCache::Begin() const {
   return {sequence_};
 }
 
-LeaseCache::Attempt LeaseCache::Sending(size_t server) const {
+LeaseCache::Attempt LeaseCache::BeginAttempt(size_t server) const {
   MutexLock lock(mu_);
-  auto it = lost_.find(server);
-  return {.server = server, .connection = it == lost_.end() ? 0 : it->second, .sent = clock_.Steady()};
+  auto it = disconnects_.find(server);
+  return {.server = server, .connection = it == disconnects_.end() ? 0 : it->second, .sent = clock_.Steady()};
 }
 
-void LeaseCache::Keep(const Ticket& ticket, const Attempt& attempt, const proto::ResponseHeader& header,
-                      const Answer& answer) {
+void LeaseCache::Insert(const Ticket& ticket, const Attempt& attempt, const proto::ResponseHeader& header,
+                        const Facts& facts) {
   if (header.lease_epoch() == 0) return;
   MutexLock lock(mu_);
-  auto lost = lost_.find(attempt.server);
-  if (ticket.sequence < floor_ || (lost != lost_.end() && lost->second != attempt.connection)) return;
+  auto lost = disconnects_.find(attempt.server);
+  if (ticket.sequence < floor_ || (lost != disconnects_.end() && lost->second != attempt.connection)) return;
   const SteadyTime until = attempt.sent + std::chrono::microseconds(header.lease_us());
   if (epoch_ != header.lease_epoch() || server_ != attempt.server) {
-    ForgetAll();
+    DropLease();
     epoch_ = header.lease_epoch();
     server_ = attempt.server;
     until_ = until;
-    floor_ = ticket.sequence;  // this one is of the new leader, and knows all its news
+    floor_ = ticket.sequence;  // This reply comes from the new leader, and reflects all of its recalls.
   }
   until_ = std::max(until_, until);
   const std::unordered_set<uint64_t> busy_inodes(header.busy_inode_id().begin(),
                                                  header.busy_inode_id().end());
   auto busy = [&](InodeId inode) { return busy_inodes.contains(inode.value); };
-  const auto keep_inode = [&](const meta::Inode& inode) CURVEFS_REQUIRES(mu_) {
+  const auto cache_inode = [&](const meta::Inode& inode) CURVEFS_REQUIRES(mu_) {
     if (SlotOf(inode_slots_, inode.id) <= ticket.sequence && !busy(inode.id)) Put(inode);
   };
   const auto names_of = [&](InodeId dir) CURVEFS_REQUIRES(mu_) {
     return SlotOf(name_slots_, dir) <= ticket.sequence && !busy(dir) ? &directories_[dir] : nullptr;
   };
-  for (const meta::Inode& inode : answer.inodes) keep_inode(inode);
-  for (const Name& name : answer.names) {
+  for (const meta::Inode& inode : facts.inodes) cache_inode(inode);
+  for (const Name& name : facts.names) {
     if (Directory* directory = names_of(name.dir))
-      PutName(directory, name.name, {.inode = name.inode, .elsewhere = name.elsewhere});
+      PutName(directory, name.name, {.inode = name.inode, .remote = name.remote});
   }
-  if (answer.page) {
-    Directory* directory = names_of(answer.page_of);
-    for (const MetaClient::Listed& entry : answer.page->entries) {
-      const bool elsewhere = !entry.inode.id;
-      if (!elsewhere) keep_inode(entry.inode);
+  if (facts.page) {
+    Directory* directory = names_of(facts.page_of);
+    for (const meta::DirEntry& entry : facts.page->entries) {
+      const bool remote = !entry.inode.id;
+      if (!remote) cache_inode(entry.inode);
       if (directory != nullptr)
-        PutName(directory, entry.name, {.inode = entry.dentry.inode, .elsewhere = elsewhere});
+        PutName(directory, entry.name, {.inode = entry.dentry.inode, .remote = remote});
     }
-    if (directory != nullptr) PutPage(directory, answer.page);
+    if (directory != nullptr) PutPage(directory, facts.page);
   }
-  if (answer.content && SlotOf(inode_slots_, answer.content_of) <= ticket.sequence &&
-      !busy(answer.content_of)) {
-    auto& kept = contents_[answer.content_of];
-    std::erase_if(kept, [&](const auto& old) CURVEFS_REQUIRES(mu_) {
-      if (old->begin < answer.content->begin || old->end > answer.content->end) return false;
+  if (facts.extents && SlotOf(inode_slots_, facts.extents_of) <= ticket.sequence && !busy(facts.extents_of)) {
+    auto& cached = extents_[facts.extents_of];
+    std::erase_if(cached, [&](const auto& old) CURVEFS_REQUIRES(mu_) {
+      if (old->begin < facts.extents->begin || old->end > facts.extents->end) return false;
       records_ -= SizeOf(*old);
       return true;
     });
-    kept.push_back(answer.content);
-    records_ += SizeOf(*answer.content);
+    cached.push_back(facts.extents);
+    records_ += SizeOf(*facts.extents);
   }
-  Bound();
+  EvictIfFull();
 }
 
-std::shared_ptr<const LeaseCache::Content> LeaseCache::ContentOf(InodeId inode, uint64_t begin,
-                                                                 uint64_t end) {
+std::shared_ptr<const LeaseCache::Extents> LeaseCache::FindExtents(InodeId inode, uint64_t begin,
+                                                                   uint64_t end) {
   MutexLock lock(mu_);
-  auto it = contents_.find(inode);
-  if (it == contents_.end() || !Usable(inode)) return nullptr;
-  for (const auto& kept : it->second) {
-    if (kept->begin <= begin && end <= kept->end) return kept;
+  auto it = extents_.find(inode);
+  if (it == extents_.end() || !Usable(inode)) return nullptr;
+  for (const auto& cached : it->second) {
+    if (cached->begin <= begin && end <= cached->end) return cached;
   }
   return nullptr;
 }
@@ -118,14 +119,14 @@ std::shared_ptr<const LeaseCache::Page> LeaseCache::PageAfter(InodeId dir, uint6
 }
 
 bool LeaseCache::Usable(InodeId inode) const {
-  return paused_ == 0 && clock_.Steady() < until_ && !changing_.contains(inode);
+  return paused_ == 0 && clock_.Steady() < until_ && !mutating_.contains(inode);
 }
 
 bool LeaseCache::ShouldRenew() {
   const SteadyTime now = clock_.Steady();
-  if (until_ - now > kRenew || now < renew_at_) return false;
-  const bool in_vain = now - renew_at_ < kLongestPause;  // the last time
-  renew_pause_ = std::clamp(in_vain ? 2 * renew_pause_ : Duration(), kFirstPause, kLongestPause);
+  if (until_ - now > kRenewBefore || now < renew_at_) return false;
+  const bool futile = now - renew_at_ < kLongestPause;  // The last renewal did not gain enough time.
+  renew_pause_ = std::clamp(futile ? 2 * renew_pause_ : Duration(), kFirstPause, kLongestPause);
   renew_at_ = now + renew_pause_;
   return true;
 }
@@ -147,7 +148,7 @@ std::optional<LeaseCache::Found> LeaseCache::Lookup(InodeId dir, std::string_vie
   if (it == directories_.end() || !Usable(dir)) return std::nullopt;
   auto entry = it->second.names.find(name);
   if (entry != it->second.names.end())
-    return Found{.inode = entry->second.inode, .elsewhere = entry->second.elsewhere};
+    return Found{.inode = entry->second.inode, .remote = entry->second.remote};
   if (!it->second.complete) return std::nullopt;
   return Found{};
 }
@@ -156,8 +157,8 @@ void LeaseCache::Put(const meta::Inode& inode) {
   inodes_[inode.id] = inode;
 }
 
-void LeaseCache::PutName(Directory* directory, std::string_view name, const Kept& kept) {
-  names_ += directory->names.insert_or_assign(std::string(name), kept).second ? 1 : 0;
+void LeaseCache::PutName(Directory* directory, std::string_view name, const CachedName& cached) {
+  names_ += directory->names.insert_or_assign(std::string(name), cached).second ? 1 : 0;
 }
 
 void LeaseCache::PutPage(Directory* directory, const std::shared_ptr<const Page>& page) {
@@ -173,22 +174,22 @@ void LeaseCache::PutPage(Directory* directory, const std::shared_ptr<const Page>
 void LeaseCache::Drop(InodeId inode) {
   SlotOf(inode_slots_, inode) = sequence_;
   inodes_.erase(inode);
-  DropContent(inode);
+  DropExtents(inode);
 }
 
-void LeaseCache::DropContent(InodeId inode) {
-  auto it = contents_.find(inode);
-  if (it == contents_.end()) return;
-  constexpr size_t kFew = 32, kMostChurn = 256;
+void LeaseCache::DropExtents(InodeId inode) {
+  auto it = extents_.find(inode);
+  if (it == extents_.end()) return;
+  constexpr size_t kFew = 32, kMaxChurn = 256;
   for (const auto& content : it->second) {
     const size_t size = SizeOf(*content);
     records_ -= size;
-    if (size > kFew) SlotOf(churn_, inode) = std::max(SlotOf(churn_, inode), std::min(size / 8, kMostChurn));
+    if (size > kFew) SlotOf(churn_, inode) = std::max(SlotOf(churn_, inode), std::min(size / 8, kMaxChurn));
   }
-  contents_.erase(it);
+  extents_.erase(it);
 }
 
-bool LeaseCache::ContentChurns(InodeId inode) {
+bool LeaseCache::ExtentsChurn(InodeId inode) {
   MutexLock lock(mu_);
   uint64_t& left = SlotOf(churn_, inode);
   return left > 0 && left-- > 0;
@@ -208,10 +209,10 @@ void LeaseCache::DropPages(Directory* directory) {
   directory->pages.clear();
 }
 
-Duration LeaseCache::Holds(const meta::Inode& inode) const {
+Duration LeaseCache::RemainingTtl(const meta::Inode& inode) const {
   MutexLock lock(mu_);
-  const auto kept = inodes_.find(inode.id);
-  const bool holds = Usable(inode.id) && kept != inodes_.end() && ShowsTheSame(kept->second, inode);
+  const auto cached = inodes_.find(inode.id);
+  const bool holds = Usable(inode.id) && cached != inodes_.end() && ShowsTheSame(cached->second, inode);
   return holds ? until_ - clock_.Steady() : Duration();
 }
 
@@ -220,44 +221,44 @@ void LeaseCache::Watch(AttributeWatcher watcher) {
   watcher_ = std::move(watcher);
 }
 
-// Of all, if there are none.
-void LeaseCache::Tell(const std::vector<InodeId>& changed) {
+// An empty list means all inodes.
+void LeaseCache::NotifyWatcher(const std::vector<InodeId>& changed) {
   if (watcher_.changed) watcher_.changed(changed);
 }
 
-Duration LeaseCache::PlacesRelied(const proto::LeaseRecall& news) const {
-  const std::unordered_set<uint64_t> in_place(news.in_place_inode_id().begin(),
-                                              news.in_place_inode_id().end());
+Duration LeaseCache::RemainingDentryTtl(const proto::LeaseRecall& recall) const {
+  const std::unordered_set<uint64_t> unmoved(recall.unmoved_inode_id().begin(),
+                                             recall.unmoved_inode_id().end());
   std::vector<InodeId> moved;
-  for (const uint64_t inode : news.inode_id()) {
-    if (!in_place.contains(inode)) moved.emplace_back(inode);
+  for (const uint64_t inode : recall.inode_id()) {
+    if (!unmoved.contains(inode)) moved.emplace_back(inode);
   }
-  if (moved.empty() && !news.all()) return {};
+  if (moved.empty() && !recall.all()) return {};
   MutexLock lock(mu_);
-  return watcher_.places ? watcher_.places(moved) : Duration();
+  return watcher_.dentries_recalled ? watcher_.dentries_recalled(moved) : Duration();
 }
 
-void LeaseCache::News(const proto::LeaseRecall& news) {
+void LeaseCache::ApplyRecall(const proto::LeaseRecall& recall) {
   MutexLock lock(mu_);
   ++sequence_;
-  ++counters_.news;
-  if (news.all()) return ForgetAll();
-  const bool current = epoch_ != 0 && news.lease_epoch() == epoch_;
+  ++counters_.recalls;
+  if (recall.all()) return DropLease();
+  const bool current = epoch_ != 0 && recall.lease_epoch() == epoch_;
   std::vector<InodeId> changed;
-  for (const uint64_t inode : news.inode_id()) changed.emplace_back(inode);
-  for (const proto::Inode& inode : news.inode()) changed.emplace_back(inode.inode_id());
-  if (!changed.empty()) Tell(changed);
-  for (const uint64_t inode : news.inode_id()) Drop(InodeId(inode));
-  for (const uint64_t dir : news.dir_inode_id()) DropNames(InodeId(dir));
-  for (const proto::Inode& inode : news.inode()) {
+  for (const uint64_t inode : recall.inode_id()) changed.emplace_back(inode);
+  for (const proto::Inode& inode : recall.inode()) changed.emplace_back(inode.inode_id());
+  if (!changed.empty()) NotifyWatcher(changed);
+  for (const uint64_t inode : recall.inode_id()) Drop(InodeId(inode));
+  for (const uint64_t dir : recall.dir_inode_id()) DropNames(InodeId(dir));
+  for (const proto::Inode& inode : recall.inode()) {
     Drop(InodeId(inode.inode_id()));
     if (current) Put(FromWire(inode));
   }
-  for (const uint64_t dir : news.empty_dir_inode_id()) {
+  for (const uint64_t dir : recall.empty_dir_inode_id()) {
     DropNames(InodeId(dir));
     if (current) directories_[InodeId(dir)].complete = true;
   }
-  for (const proto::LeaseName& changed : news.name()) {
+  for (const proto::LeaseName& changed : recall.name()) {
     const InodeId dir(changed.dir_inode_id());
     SlotOf(name_slots_, dir) = sequence_;
     auto it = directories_.find(dir);
@@ -275,15 +276,15 @@ void LeaseCache::News(const proto::LeaseRecall& news) {
       names_ -= directory.names.erase(changed.name());
       continue;
     }
-    PutName(&directory, changed.name(), {.inode = InodeId(changed.inode_id()), .elsewhere = false});
+    PutName(&directory, changed.name(), {.inode = InodeId(changed.inode_id()), .remote = false});
   }
-  Bound();
+  EvictIfFull();
 }
 
-void LeaseCache::Lost(size_t server) {
+void LeaseCache::OnDisconnect(size_t server) {
   MutexLock lock(mu_);
-  ++lost_[server];
-  if (server == server_ && epoch_ != 0) ForgetAll();
+  ++disconnects_[server];
+  if (server == server_ && epoch_ != 0) DropLease();
 }
 
 bool LeaseCache::active() const {
@@ -293,79 +294,80 @@ bool LeaseCache::active() const {
 
 void LeaseCache::Clear() {
   MutexLock lock(mu_);
-  ForgetAll();
+  DropLease();
 }
 
-void LeaseCache::Forget() {
+void LeaseCache::DropEntries() {
   inodes_.clear();
   directories_.clear();
-  contents_.clear();
+  extents_.clear();
   names_ = records_ = 0;
 }
 
-void LeaseCache::ForgetAll() {
-  Forget();
+void LeaseCache::DropLease() {
+  DropEntries();
   epoch_ = 0;
   until_ = {};
   floor_ = ++sequence_;
-  Tell({});
+  NotifyWatcher({});
 }
 
-void LeaseCache::Bound() {
-  if (inodes_.size() + names_ + directories_.size() + records_ > kMaxKept) Forget();
+void LeaseCache::EvictIfFull() {
+  if (inodes_.size() + names_ + directories_.size() + records_ > kMaxEntries) DropEntries();
 }
 
 void LeaseCache::Pause() {
   MutexLock lock(mu_);
   ++paused_;
-  Tell({});
+  NotifyWatcher({});
 }
 
 void LeaseCache::Resume() {
   MutexLock lock(mu_);
   --paused_;
-  Forget();
+  DropEntries();
   floor_ = ++sequence_;
 }
 
 LeaseCache::Counters LeaseCache::counters() const {
   MutexLock lock(mu_);
   Counters c = counters_;
-  c.kept = inodes_.size() + names_ + records_;
+  c.entries = inodes_.size() + names_ + records_;
   return c;
 }
 
-// ---- Changing
+// ---- MutationGuard
 
-LeaseCache::Changing::Changing(LeaseCache& cache, std::initializer_list<InodeId> inodes,
-                               std::initializer_list<Entry> names)
+LeaseCache::MutationGuard::MutationGuard(LeaseCache& cache, std::initializer_list<InodeId> inodes,
+                                         std::initializer_list<Entry> names)
     : cache_(cache), inodes_(inodes) {
   MutexLock lock(cache_.mu_);
   for (const Entry& entry : names) {
     auto it = cache_.directories_.find(entry.dir);
     if (it == cache_.directories_.end()) continue;
-    auto kept = it->second.names.find(entry.name);
-    if (kept != it->second.names.end() && kept->second.inode) inodes_.push_back(kept->second.inode);
+    auto cached = it->second.names.find(entry.name);
+    if (cached != it->second.names.end() && cached->second.inode) inodes_.push_back(cached->second.inode);
   }
   Mark();
 }
 
-LeaseCache::Changing::Changing(LeaseCache& cache, std::vector<InodeId> inodes)
+LeaseCache::MutationGuard::MutationGuard(LeaseCache& cache, std::vector<InodeId> inodes)
     : cache_(cache), inodes_(std::move(inodes)) {
   MutexLock lock(cache_.mu_);
   Mark();
 }
 
-void LeaseCache::Changing::Mark() {
-  for (const InodeId inode : inodes_) ++cache_.changing_[inode];
-  if (!inodes_.empty()) cache_.Tell(inodes_);  // others may see the change before this mount is answered
+void LeaseCache::MutationGuard::Mark() {
+  for (const InodeId inode : inodes_) ++cache_.mutating_[inode];
+  if (!inodes_.empty())
+    cache_.NotifyWatcher(inodes_);  // Other mounts may see the mutation before this one gets the reply.
 }
 
-LeaseCache::Changing::~Changing() {
+LeaseCache::MutationGuard::~MutationGuard() {
   MutexLock lock(cache_.mu_);
   for (const InodeId inode : inodes_) {
-    auto it = cache_.changing_.find(inode);
-    if (--it->second == 0) cache_.changing_.erase(it);
+    auto it = cache_.mutating_.find(inode);
+    if (--it->second == 0) cache_.mutating_.erase(it);
   }
 }
 

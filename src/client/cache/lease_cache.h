@@ -1,10 +1,10 @@
-// LeaseCache: what a mount keeps of a copyset's metadata, and answers from without asking, while its leader's
-// lease lasts (metaserver/lease/lease_table.h; docs/adr/0013-read-leases.md): attributes, names, that there
-// is no such name, and where the content of files lies.
+// LeaseCache caches one copyset's metadata under a read lease from its leader: attributes, positive and
+// negative dentries, directory listings and extent records. See ADR 0013, and metaserver/lease/lease_table.h
+// for the server side.
 //
-// An answer is kept only if nothing has come since its request was begun that it might not know of: news of
-// the leader, a lost connection, another leader. What this mount is changing is not answered from here before
-// the change is acknowledged: the leader says how it is then, before it says that it is done.
+// A reply is cached only if nothing that could invalidate it has happened since its request began: a lease
+// recall, a lost connection or a leader change. While this mount is mutating an inode, the cache does not
+// serve it. The leader sends the new state before it acknowledges the mutation.
 //
 // Thread-safe. Does no I/O.
 #pragma once
@@ -32,99 +32,107 @@ namespace curvefs::client {
 
 class LeaseCache {
  public:
-  static constexpr size_t kMaxKept = 200'000;  // inodes, names and records; over that everything goes
+  // The limit on the total number of inodes, dentries and records. Above it, the cache is emptied.
+  static constexpr size_t kMaxEntries = 200'000;
 
   explicit LeaseCache(const Clock& clock = Clock::System()) : clock_(clock) {}
 
-  // Of a request that is about to be made; before anything of it is sent.
+  // Orders a request relative to invalidations. Obtain it with Begin() before the first attempt.
   struct Ticket {
     uint64_t sequence = 0;
   };
-  // Of the attempt that was answered: whom it asked, taken before it was sent.
+  // Identifies one attempt of a request. Obtain it with BeginAttempt() before the attempt is sent.
   struct Attempt {
     size_t server = 0;
-    uint64_t connection = 0;  // how often that one's was lost before
+    uint64_t connection = 0;  // How many connections to that server had been lost.
     SteadyTime sent{};
   };
   Ticket Begin() const;
-  Attempt Sending(size_t server) const;
+  Attempt BeginAttempt(size_t server) const;
 
-  // A piece of a directory: all that comes after `after`, up to the last.
+  // Consecutive entries of a directory.
   struct Page {
-    uint64_t after = 0;  // cookies
-    std::vector<MetaClient::Listed> entries;
-    bool last = false;  // there is nothing behind
+    uint64_t after = 0;  // The entries follow this cookie.
+    std::vector<meta::DirEntry> entries;
+    bool last = false;  // The page reaches the end of the directory.
   };
-  // The records of a piece of a file, as MetaClient::Records has them.
-  struct Content {
+  // The extent records for the byte range [begin, end) of a file.
+  struct Extents {
     uint64_t begin = 0, end = 0;
     std::vector<meta::ChunkRecord> records;
   };
-  // What an answer says.
+  // A positive or negative dentry.
   struct Name {
     InodeId dir;
     std::string name;
-    InodeId inode;           // 0: there is no such name
-    bool elsewhere = false;  // another copyset has the inode
+    InodeId inode;        // Zero means that the name does not exist.
+    bool remote = false;  // The inode is in another copyset.
   };
-  struct Answer {
+  // The cacheable contents of a reply.
+  struct Facts {
     std::vector<meta::Inode> inodes;
     std::vector<Name> names;
-    std::shared_ptr<const Page> page;  // with the names and attributes in it; without an inode: elsewhere
-    InodeId page_of;
-    std::shared_ptr<const Content> content;
-    InodeId content_of;
+    // The page's dentries and attributes are cached too. An entry without attributes is in another copyset.
+    std::shared_ptr<const Page> page;
+    InodeId page_of;  // The directory that `page` belongs to.
+    std::shared_ptr<const Extents> extents;
+    InodeId extents_of;  // The file that `extents` belongs to.
   };
-  void Keep(const Ticket& ticket, const Attempt& attempt, const proto::ResponseHeader& header,
-            const Answer& answer);
+  // Caches `facts` and extends the lease, unless the reply may be stale.
+  void Insert(const Ticket& ticket, const Attempt& attempt, const proto::ResponseHeader& header,
+              const Facts& facts);
 
-  // Empty: ask. Also now and then when little time is left, so that the answer brings more before it is over.
+  // Returns nullopt on a miss. Near the end of the lease it occasionally reports a miss on purpose, so that
+  // the resulting request renews the lease.
   std::optional<meta::Inode> Inode(InodeId inode);
   struct Found {
-    InodeId inode;           // 0: there is no such name
-    bool elsewhere = false;  // as of Name
+    InodeId inode;        // Zero means that the name does not exist.
+    bool remote = false;  // The inode is in another copyset.
   };
   std::optional<Found> Lookup(InodeId dir, std::string_view name);
 
-  // One that tells what comes after `cookie`; null: ask. The inodes in it are as they were then.
+  // Returns a page with the entries that follow `cookie`, or null. The attributes in it may be stale.
   std::shared_ptr<const Page> PageAfter(InodeId dir, uint64_t cookie);
 
-  // One that has the records of all of [begin, end); null: ask.
-  std::shared_ptr<const Content> ContentOf(InodeId inode, uint64_t begin, uint64_t end);
+  // Returns records that cover all of [begin, end), or null.
+  std::shared_ptr<const Extents> FindExtents(InodeId inode, uint64_t begin, uint64_t end);
 
-  // Before asking for records: whether many of the file's were dropped lately, so that it is better to ask
-  // for few. It says so the more often, the more they were.
-  bool ContentChurns(InodeId inode);
+  // Returns whether many of the file's records were invalidated recently, in which case the caller should
+  // fetch only a few. The more records were dropped, the more calls return true.
+  bool ExtentsChurn(InodeId inode);
 
-  // For how long from now these attributes can be relied on; the watcher is told when they cannot any more
-  // before that. 0: others are kept, or none.
-  Duration Holds(const meta::Inode& inode) const;
-  // As MetaClient::WatchAttributes.
+  // Returns how long these attributes remain valid, or zero if they differ from the cached ones or are not
+  // cached. The watcher is called if they are invalidated earlier.
+  Duration RemainingTtl(const meta::Inode& inode) const;
+  // Replaces the watcher. An empty one disables notifications.
   void Watch(AttributeWatcher watcher);
 
-  // From the leader, in the order in which it came. When it returns the watcher has been told.
-  void News(const proto::LeaseRecall& news);
-  // For how long directories that the news are of may yet be found where they were.
-  Duration PlacesRelied(const proto::LeaseRecall& news) const;
-  // The connection to that server is lost, or could not be made.
-  void Lost(size_t server);
-  bool active() const;  // the leader gives leases
-  // Nothing that was kept, or was asked before, holds any more.
+  // Applies a recall or an update from the leader. Call in order of arrival. The watcher has run when it
+  // returns.
+  void ApplyRecall(const proto::LeaseRecall& recall);
+  // Returns how long the kernel may still use cached dentries of the recalled directories.
+  Duration RemainingDentryTtl(const proto::LeaseRecall& recall) const;
+  // Call when the connection to the server was lost, or could not be established.
+  void OnDisconnect(size_t server);
+  // Returns whether the cache has a lease epoch from a leader.
+  bool active() const;
+  // Drops everything, and rejects the replies to all requests in flight.
   void Clear();
 
-  // These are being changed, and what those names stand for.
-  class Changing {
+  // While it exists, the cache does not serve `inodes`, or the inodes that the cached `names` refer to. Hold
+  // one during each mutation.
+  class MutationGuard {
    public:
     struct Entry {
       InodeId dir;
       std::string_view name;
     };
-    Changing(LeaseCache& cache, std::initializer_list<InodeId> inodes,
-             std::initializer_list<Entry> names = {});
-    Changing(LeaseCache& cache, std::vector<InodeId> inodes);
-    ~Changing();
-    Changing(const Changing&) = delete;
-    Changing& operator=(const Changing&) = delete;
+    MutationGuard(LeaseCache& cache, std::initializer_list<InodeId> inodes,
+                  std::initializer_list<Entry> names = {});
+    MutationGuard(LeaseCache& cache, std::vector<InodeId> inodes);
+    ~MutationGuard();
+    MutationGuard(const MutationGuard&) = delete;
+    MutationGuard& operator=(const MutationGuard&) = delete;
 
    private:
     void Mark() CURVEFS_REQUIRES(cache_.mu_);
@@ -132,68 +140,74 @@ class LeaseCache {
     LeaseCache& cache_;
     std::vector<InodeId> inodes_;
   };
-  // Nothing is answered from here until as many Resume; which also clears.
+  // The cache serves nothing between Pause() and Resume(), and is emptied by Resume(). Calls may nest.
   void Pause();
   void Resume();
 
   struct Counters {
-    uint64_t hits = 0, misses = 0, news = 0, kept = 0;
+    uint64_t hits = 0, misses = 0;
+    uint64_t recalls = 0;  // Recalls and updates received from the leader.
+    uint64_t entries = 0;  // The current size of the cache.
   };
   Counters counters() const;
 
  private:
-  struct Kept {
+  struct CachedName {
     InodeId inode;
-    bool elsewhere = false;
+    bool remote = false;
   };
   struct Hash {
     using is_transparent = void;
     size_t operator()(std::string_view s) const { return std::hash<std::string_view>()(s); }
   };
   struct Directory {
-    bool complete = false;  // there are no other names
-    std::unordered_map<std::string, Kept, Hash, std::equal_to<>> names;
+    bool complete = false;  // `names` lists every entry of the directory.
+    std::unordered_map<std::string, CachedName, Hash, std::equal_to<>> names;
     std::vector<std::shared_ptr<const Page>> pages;
   };
-  using Slots = std::array<uint64_t, 2048>;  // when something of theirs was dropped last, by a hash
+  using Slots = std::array<uint64_t, 2048>;  // One value for each hash of an inode id.
   static uint64_t& SlotOf(Slots& slots, InodeId inode) {
     return slots[inode.value * 0x9E3779B97F4A7C15U >> 53];
   }
-  void Tell(const std::vector<InodeId>& changed) CURVEFS_REQUIRES(mu_);
+  void NotifyWatcher(const std::vector<InodeId>& changed) CURVEFS_REQUIRES(mu_);
   bool Usable(InodeId inode) const CURVEFS_REQUIRES(mu_);
   bool ShouldRenew() CURVEFS_REQUIRES(mu_);
   void Drop(InodeId inode) CURVEFS_REQUIRES(mu_);
   void DropNames(InodeId dir) CURVEFS_REQUIRES(mu_);
   void DropPages(Directory* directory) CURVEFS_REQUIRES(mu_);
-  void DropContent(InodeId inode) CURVEFS_REQUIRES(mu_);
-  void Forget() CURVEFS_REQUIRES(mu_);
-  void ForgetAll() CURVEFS_REQUIRES(mu_);
+  void DropExtents(InodeId inode) CURVEFS_REQUIRES(mu_);
+  void DropEntries() CURVEFS_REQUIRES(mu_);
+  void DropLease() CURVEFS_REQUIRES(mu_);
   void Put(const meta::Inode& inode) CURVEFS_REQUIRES(mu_);
-  void PutName(Directory* directory, std::string_view name, const Kept& kept) CURVEFS_REQUIRES(mu_);
+  void PutName(Directory* directory, std::string_view name, const CachedName& cached) CURVEFS_REQUIRES(mu_);
   void PutPage(Directory* directory, const std::shared_ptr<const Page>& page) CURVEFS_REQUIRES(mu_);
-  void Bound() CURVEFS_REQUIRES(mu_);
+  void EvictIfFull() CURVEFS_REQUIRES(mu_);
 
   const Clock& clock_;
-  // The last but those of the watcher, which is called under it: nobody relies on what is new before it
-  // knows.
+  // The watcher runs under this mutex, so that no thread sees new state before the kernel's copy is
+  // invalidated. Only the watcher's own mutexes are acquired under it.
   mutable Mutex mu_;
   AttributeWatcher watcher_ CURVEFS_GUARDED_BY(mu_);
   uint64_t sequence_ CURVEFS_GUARDED_BY(mu_) = 1;
-  uint64_t floor_ CURVEFS_GUARDED_BY(mu_) = 0;  // requests begun before that are not kept
+  uint64_t floor_ CURVEFS_GUARDED_BY(mu_) = 0;  // Replies to requests with an older ticket are not cached.
+  // The value of `sequence_` at the last invalidation of an inode's attributes, and of its dentries.
   Slots inode_slots_ CURVEFS_GUARDED_BY(mu_){}, name_slots_ CURVEFS_GUARDED_BY(mu_){};
-  Slots churn_ CURVEFS_GUARDED_BY(mu_){};      // how often ContentChurns will say yes
-  size_t server_ CURVEFS_GUARDED_BY(mu_) = 0;  // whose lease it is
+  Slots churn_ CURVEFS_GUARDED_BY(mu_){};      // How many more times ExtentsChurn() returns true.
+  size_t server_ CURVEFS_GUARDED_BY(mu_) = 0;  // The server that granted the lease.
   uint64_t epoch_ CURVEFS_GUARDED_BY(mu_) = 0;
-  SteadyTime until_ CURVEFS_GUARDED_BY(mu_){}, renew_at_ CURVEFS_GUARDED_BY(mu_){};  // at the earliest
+  SteadyTime until_ CURVEFS_GUARDED_BY(mu_){};     // When the lease expires.
+  SteadyTime renew_at_ CURVEFS_GUARDED_BY(mu_){};  // The earliest time for the next renewal.
   Duration renew_pause_ CURVEFS_GUARDED_BY(mu_){};
-  std::map<size_t, uint64_t> lost_ CURVEFS_GUARDED_BY(mu_);  // by server, how often
+  // The number of lost connections, by server.
+  std::map<size_t, uint64_t> disconnects_ CURVEFS_GUARDED_BY(mu_);
   int paused_ CURVEFS_GUARDED_BY(mu_) = 0;
-  std::unordered_map<InodeId, int> changing_ CURVEFS_GUARDED_BY(mu_);
+  std::unordered_map<InodeId, int> mutating_ CURVEFS_GUARDED_BY(mu_);
   std::unordered_map<InodeId, meta::Inode> inodes_ CURVEFS_GUARDED_BY(mu_);
   std::unordered_map<InodeId, Directory> directories_ CURVEFS_GUARDED_BY(mu_);
   size_t names_ CURVEFS_GUARDED_BY(mu_) = 0;
-  std::unordered_map<InodeId, std::vector<std::shared_ptr<const Content>>> contents_ CURVEFS_GUARDED_BY(mu_);
-  size_t records_ CURVEFS_GUARDED_BY(mu_) = 0;  // in them; one with much inline counts for several
+  std::unordered_map<InodeId, std::vector<std::shared_ptr<const Extents>>> extents_ CURVEFS_GUARDED_BY(mu_);
+  // The total weight of the cached records; inline data weighs more.
+  size_t records_ CURVEFS_GUARDED_BY(mu_) = 0;
   Counters counters_ CURVEFS_GUARDED_BY(mu_);
 };
 

@@ -17,9 +17,9 @@ class LeaseRenewal : public testing::Test {
     proto::ResponseHeader header;
     header.set_lease_epoch(1);
     header.set_lease_us(static_cast<uint32_t>(lease.count()));
-    cache_.Keep(cache_.Begin(), cache_.Sending(0), header, {.inodes = {inode_}});
+    cache_.Insert(cache_.Begin(), cache_.BeginAttempt(0), header, {.inodes = {inode_}});
   }
-  // How often a busy mount asks in that time, if it is always given so much.
+  // Returns how many requests a busy mount makes during `time`, if every reply grants `lease`.
   int Asks(Duration time, std::chrono::microseconds lease) {
     int asked = 0;
     for (const SteadyTime end = clock_.Steady() + time; clock_.Steady() < end; clock_.Advance(100us)) {
@@ -35,14 +35,14 @@ class LeaseRenewal : public testing::Test {
   meta::Inode inode_;
 };
 
-TEST_F(LeaseRenewal, AShortAnswerIsSoonFollowedByAnotherRequest) {
+TEST_F(LeaseRenewal, RetriesSoonAfterShortLease) {
   Answer(100ms);
   EXPECT_EQ(Asks(100us, 100ms), 1);
   EXPECT_EQ(Asks(3ms, 700ms), 1);
-  EXPECT_GT(cache_.Holds(inode_), 600ms);
+  EXPECT_GT(cache_.RemainingTtl(inode_), 600ms);
 }
 
-TEST_F(LeaseRenewal, ALeaderThatHasNoMoreIsNotAskedAllTheTime) {
+TEST_F(LeaseRenewal, BacksOffWhileLeasesStayShort) {
   EXPECT_LT(Asks(1s, 100ms), 30);
 }
 

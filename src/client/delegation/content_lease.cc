@@ -11,11 +11,11 @@ namespace {
 
 using proto::MetaCall;
 
-constexpr Duration kInARow = std::chrono::milliseconds(100);  // between two files, at most
-constexpr Duration kWantedSoon = std::chrono::seconds(10);    // after it was taken: the pause grows
-constexpr Duration kLongestPause = std::chrono::seconds(30);
+constexpr Duration kFilesInARow = std::chrono::milliseconds(100);  // The longest gap between two files.
+constexpr Duration kContentWantedSoon = std::chrono::seconds(10);  // An earlier recall doubles the pause.
+constexpr Duration kLongestContentPause = std::chrono::seconds(30);
 constexpr Duration kLongestRetry = std::chrono::seconds(8);
-constexpr Duration kAgain = std::chrono::milliseconds(200);  // after a request that had no answer
+constexpr Duration kAgain = std::chrono::milliseconds(200);  // The delay before a retry.
 
 }  // namespace
 
@@ -78,11 +78,11 @@ bool ContentLease::Holds(SteadyTime now) const {
   return phase_ != Phase::kNone && phase_ != Phase::kTaking && now < until_;
 }
 
-bool ContentLease::Keep(InodeId inode, uint64_t version) {
-  if (PartitionOf(inode) != PartitionId(0)) return false;  // another copyset may serve it
+bool ContentLease::TryDefer(InodeId inode, uint64_t version) {
+  if (PartitionOf(inode) != PartitionId(0)) return false;  // It may be in another copyset.
   MutexLock lock(mu_);
   const SteadyTime now = Clock::System().Steady();
-  in_a_row_ = now - std::exchange(used_, now) < kInARow ? in_a_row_ + 1 : 1;
+  in_a_row_ = now - std::exchange(used_, now) < kFilesInARow ? in_a_row_ + 1 : 1;
   if (phase_ == Phase::kHeld) {
     if (wanted_ || finish_ || !Holds(now) || elsewhere_.contains(inode.value)) return false;
     AddFile(inode, version);
@@ -114,8 +114,9 @@ void ContentLease::Store() {
   }
   const bool all = StoreKept(options_.store);
   MutexLock lock(mu_);
-  if (!all) not_before_ = Clock::System().Steady() + kLongestPause;  // files are stored as they are closed
-  if (phase_ != Phase::kStoring || number != stores_) return;        // that was of a lease before
+  // After a failure, files are stored as they are closed for a while.
+  if (!all) not_before_ = Clock::System().Steady() + kLongestContentPause;
+  if (phase_ != Phase::kStoring || number != stores_) return;  // This flush belonged to an earlier lease.
   phase_ = Phase::kReturning;
   changed_.NotifyAll();
 }
@@ -129,13 +130,13 @@ void ContentLease::Run() {
     } else if (phase_ == Phase::kTaking) {
       Take();
     } else if (phase_ == Phase::kReturning || finish_) {
-      Say(/*give_back=*/true);
+      Say(/*release_lease=*/true);
     } else if (phase_ == Phase::kHeld && (wanted_ || now >= idle)) {
       phase_ = Phase::kStoring;
       ++stores_;
       store_.Schedule();
     } else if (now >= renew) {
-      Say(/*give_back=*/false);
+      Say(/*release_lease=*/false);
     } else {
       changed_.WaitUntil(mu_, phase_ == Phase::kHeld ? std::min(idle, renew) : renew);
     }
@@ -147,7 +148,7 @@ void ContentLease::Take() {
   proto::TakeWriteLeaseRequest request;
   request.set_content(true);
   const SteadyTime sent = Clock::System().Steady();
-  const auto taken = copyset_.Change<proto::TakeWriteLeaseResponse>(MetaCall::kTakeWriteLease, request);
+  const auto taken = copyset_.Mutate<proto::TakeWriteLeaseResponse>(MetaCall::kTakeWriteLease, request);
   mu_.Lock();
   const SteadyTime now = Clock::System().Steady();
   if (taken) {
@@ -164,33 +165,33 @@ void ContentLease::Take() {
   not_before_ = now + retry_;
   retry_ = std::min(retry_ * 2, kLongestRetry);
   const Code code = taken.error().code();
-  phase_ = IsRetryable(code) ? Phase::kReturning : Phase::kNone;  // perhaps it was taken
+  phase_ = IsRetryable(code) ? Phase::kReturning : Phase::kNone;  // The lease may have been granted.
 }
 
-void ContentLease::Say(bool give_back) {
+void ContentLease::Say(bool release_lease) {
   mu_.Unlock();
   proto::WriteRecordsRequest request;
   request.set_content(true);
-  request.set_give_back(give_back);
+  request.set_release_lease(release_lease);
   const SteadyTime sent = Clock::System().Steady();
-  const auto said = copyset_.Change<proto::WriteRecordsResponse>(MetaCall::kWriteRecords, std::move(request));
+  const auto said = copyset_.Mutate<proto::WriteRecordsResponse>(MetaCall::kWriteRecords, std::move(request));
   mu_.Lock();
-  if (said && !give_back) {
+  if (said && !release_lease) {
     until_ = sent + time_;
     wanted_ |= said->wanted();
   } else if (!said && !finish_ && IsRetryable(said.error().code())) {
-    changed_.WaitUntil(mu_, Clock::System().Steady() + kAgain);  // others wait for it
+    changed_.WaitUntil(mu_, Clock::System().Steady() + kAgain);  // Retry: other mounts may be waiting.
   } else {
     Leave();
   }
-  changed_.NotifyAll();  // who asks whether it is held yet
+  changed_.NotifyAll();  // Wakes AwaitLease.
 }
 
 void ContentLease::Leave() {
   const SteadyTime now = Clock::System().Steady();
   if (wanted_) {
     ++counters_.wanted;
-    pause_ = now - taken_ < kWantedSoon ? std::min(pause_ * 2, kLongestPause) : options_.pause;
+    pause_ = now - taken_ < kContentWantedSoon ? std::min(pause_ * 2, kLongestContentPause) : options_.pause;
     not_before_ = std::max(not_before_, now + pause_);
   }
   phase_ = Phase::kNone;

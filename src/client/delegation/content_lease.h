@@ -1,10 +1,10 @@
-// ContentLease: while a mount is the only one that uses a file system, what was written need not be stored
-// when its file is closed: the background does that, many files together, or this, before anybody else is
-// served (docs/adr/0022-content-of-closed-files.md).
+// ContentLease lets a mount that is the only user of a file system store file data after close(2) has
+// returned. The data is stored in the background, many files at a time, and always before the leader serves
+// another mount (see ADR 0022).
 //
-// It is taken when several files with content are closed in a row, and given back when others want to use the
-// file system, or when none has been closed for a while. Everything else is asked of the copyset, as ever.
-// Thread-safe.
+// The lease is acquired after several written files are closed in a row. It is released when another mount
+// needs the file system, or when no file has been closed for a while. All other operations go to the copyset
+// as usual. Thread-safe.
 #pragma once
 
 #include <set>
@@ -19,53 +19,55 @@
 
 namespace curvefs::client {
 
-class ContentLease final : public KeptFiles {
+class ContentLease final : public DeferredFiles {
  public:
   struct Options {
-    StoreFiles store;                                 // on a thread of its own
-    int after_files = 3;                              // so many, each closed soon after the one before
-    Duration idle = std::chrono::milliseconds(500);   // after so long without a file it is given back
-    Duration pause = std::chrono::seconds(1);         // not taken again for so long when others wanted it
-    Duration retry = std::chrono::milliseconds(500);  // nor when it was refused; longer each time
+    StoreFiles store;     // Runs on a dedicated thread.
+    int after_files = 3;  // The lease is acquired after this many files are closed in a row.
+    // The lease is released after this long without a closed file.
+    Duration idle = std::chrono::milliseconds(500);
+    // The initial backoff after another mount has recalled the lease, and after a refusal.
+    Duration pause = std::chrono::seconds(1);
+    Duration retry = std::chrono::milliseconds(500);
   };
 
-  // `copyset` outlives it, and has partition 0.
+  // `copyset` must hold partition 0 and outlive this object.
   ContentLease(CopysetClient& copyset, Options options);
   ~ContentLease() override;
 
-  // Never waits.
-  bool Keep(InodeId inode, uint64_t version) override;
+  // Never blocks.
+  bool TryDefer(InodeId inode, uint64_t version) override;
 
-  // Gives the lease back, and takes it no more; `store` is not called any more. All has been stored before.
-  // Waits for the copyset's answer, or its client's end.
+  // Releases the lease permanently; `store` is not called afterwards. All deferred files must have been
+  // stored. Blocks until the copyset replies or its client is stopped.
   void Finish();
-  // For the end of a process: nobody waits for the copyset any more.
+  // Ends all waits for the copyset. Used during shutdown.
   void Stop();
 
-  std::string StatsText();  // lines of .stats
+  std::string StatsText();  // Returns lines for .stats.
 
  private:
   enum class Phase { kNone, kTaking, kHeld, kStoring, kReturning };
   Status AwaitLease(InodeId inode) override;
   void Run();
   void Take() CURVEFS_REQUIRES(mu_);
-  // Tells the copyset that it is still wanted, or no more.
-  void Say(bool give_back) CURVEFS_REQUIRES(mu_);
+  // Renews or releases the lease.
+  void Say(bool release_lease) CURVEFS_REQUIRES(mu_);
   void Leave() CURVEFS_REQUIRES(mu_);
   void Store();
   bool Holds(SteadyTime now) const CURVEFS_REQUIRES(mu_);
 
   CopysetClient& copyset_;
   const Options options_;
-  Mutex mu_;  // not held over calls; before those of the copyset's client
+  Mutex mu_;  // Not held during RPCs. Acquired before the mutexes of the CopysetClient.
   CondVar changed_;
   Phase phase_ CURVEFS_GUARDED_BY(mu_) = Phase::kNone;
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false, finish_ CURVEFS_GUARDED_BY(mu_) = false;
   bool wanted_ CURVEFS_GUARDED_BY(mu_) = false;
-  // Inodes that others have open. What is kept back goes with a file's last name, and they would miss it.
+  // Inodes that other mounts have open. They are not deferred, because an unlink would discard their data.
   std::set<uint64_t> elsewhere_ CURVEFS_GUARDED_BY(mu_);
   uint64_t stores_ CURVEFS_GUARDED_BY(mu_) = 0;
-  Duration time_ CURVEFS_GUARDED_BY(mu_){};  // for so long after a request that was answered it holds
+  Duration time_ CURVEFS_GUARDED_BY(mu_){};  // The lease duration, counted from when a request was sent.
   SteadyTime until_ CURVEFS_GUARDED_BY(mu_){}, used_ CURVEFS_GUARDED_BY(mu_){},
       taken_ CURVEFS_GUARDED_BY(mu_){};
   SteadyTime not_before_ CURVEFS_GUARDED_BY(mu_){};

@@ -7,23 +7,23 @@
 namespace curvefs::client {
 namespace {
 
-constexpr uint64_t kNoVersion = uint64_t{1} << 63;  // that any file has
+constexpr uint64_t kNoVersion = uint64_t{1} << 63;  // Matches the version of no file.
 
 }  // namespace
 
-void KeptFiles::AddFile(InodeId inode, uint64_t version) {
+void DeferredFiles::AddFile(InodeId inode, uint64_t version) {
   MutexLock lock(files_mu_);
   kept_[inode] = version;
   any_ = true;
   ++files_kept_;
 }
 
-bool KeptFiles::IsKept(InodeId inode) {
+bool DeferredFiles::IsKept(InodeId inode) {
   MutexLock lock(files_mu_);
   return kept_.contains(inode);
 }
 
-bool KeptFiles::StoreKept(const StoreFiles& store) {
+bool DeferredFiles::StoreKept(const StoreFiles& store) {
   std::vector<InodeId> inodes;
   {
     MutexLock lock(files_mu_);
@@ -31,32 +31,32 @@ bool KeptFiles::StoreKept(const StoreFiles& store) {
   }
   if (!store(inodes)) return false;
   MutexLock lock(files_mu_);
-  for (const InodeId inode : inodes) kept_.erase(inode);  // also those that had nothing left
+  for (const InodeId inode : inodes) kept_.erase(inode);  // Including those that had no dirty data.
   return true;
 }
 
-void KeptFiles::ExposeKept() {
+void DeferredFiles::ExposeKept() {
   MutexLock lock(files_mu_);
   exposed_.merge(kept_);
   kept_.clear();
   any_ = !exposed_.empty();
 }
 
-void KeptFiles::VoidKept() {
+void DeferredFiles::VoidKept() {
   MutexLock lock(files_mu_);
   for (const auto& [inode, version] : std::exchange(kept_, {})) exposed_[inode] = kNoVersion;
 }
 
-bool KeptFiles::IsVoid(InodeId inode) {
+bool DeferredFiles::IsVoid(InodeId inode) {
   MutexLock lock(files_mu_);
   const auto it = exposed_.find(inode);
   return it != exposed_.end() && it->second == kNoVersion;
 }
 
-Result<std::optional<uint64_t>> KeptFiles::MayStore(InodeId inode, const AskVersion& version) {
+Result<std::optional<uint64_t>> DeferredFiles::MayStore(InodeId inode, const VersionReader& version) {
   if (!any_) return std::nullopt;
   if (IsKept(inode)) {
-    // In this order: the lease has held when the version was read.
+    // Read the version first, so that the lease is known to have been valid when it was read.
     ASSIGN_OR_RETURN(const uint64_t own, version(/*exposed=*/false));
     RETURN_IF_ERROR(AwaitLease(inode));
     MutexLock lock(files_mu_);
@@ -73,13 +73,13 @@ Result<std::optional<uint64_t>> KeptFiles::MayStore(InodeId inode, const AskVers
   ASSIGN_OR_RETURN(const uint64_t now, version(/*exposed=*/true));
   if (now == known) return now;
   ++files_lost_;
-  Log(LogLevel::kError,
-      "what was written to inode " + std::to_string(inode.value) +
-          " is lost: this mount was silent for too long, and others may have changed the file");
+  LogError(
+      "discarded the data of a closed file because the lease expired and another mount may have modified it",
+      {{"inode", inode}});
   return Fail(Code::kStale);
 }
 
-void KeptFiles::Stored(InodeId inode) {
+void DeferredFiles::Stored(InodeId inode) {
   if (!any_) return;
   MutexLock lock(files_mu_);
   kept_.erase(inode);
@@ -87,15 +87,15 @@ void KeptFiles::Stored(InodeId inode) {
   any_ = !kept_.empty() || !exposed_.empty();
 }
 
-// What was kept back was based on the version before, unless others have changed the file too.
-void KeptFiles::Changed(InodeId inode, uint64_t length, uint64_t changes, uint64_t version) {
+// Advances the recorded version, unless another mount has modified the file too.
+void DeferredFiles::Changed(InodeId inode, uint64_t length, uint64_t changes, uint64_t version) {
   if (!any_) return;
   MutexLock lock(files_mu_);
   for (auto* files : {&kept_, &exposed_}) {
     const auto it = files->find(inode);
     if (it == files->end()) continue;
     if (length == 0) {
-      files->erase(it);  // nothing is left of it
+      files->erase(it);  // Truncation has discarded the deferred data.
     } else if (it->second + changes == version) {
       it->second = version;
     }

@@ -1,6 +1,6 @@
-// KeptFiles: the closed files whose content a mount keeps back under a lease, and what becomes of it if the
-// lease is lost: it is stored only where nobody else has written meanwhile
-// (docs/adr/0022-content-of-closed-files.md). The base of both leases. Thread-safe.
+// DeferredFiles tracks the closed files whose flush is deferred under a lease. If the lease is lost, a file's
+// data is stored only if no other mount has written to the file since (see ADR 0022). It is the base class of
+// both leases. Thread-safe.
 #pragma once
 
 #include <atomic>
@@ -9,41 +9,42 @@
 #include <vector>
 
 #include "base/mutex.h"
-#include "vfs/vfs.h"
+#include "client/delegation/deferred_flush.h"
 
 namespace curvefs::client {
 
-class KeptFiles : public vfs::KeptBack {
+class DeferredFiles : public DeferredFlush {
  public:
-  // Stores what was kept back of those files; false: not all.
+  // Stores the deferred data of these files. Returns false if some of it could not be stored.
   using StoreFiles = std::function<bool(const std::vector<InodeId>&)>;
 
   // Waits for the copyset if the lease may be lost.
-  Result<std::optional<uint64_t>> MayStore(InodeId inode, const AskVersion& version) final;
+  Result<std::optional<uint64_t>> MayStore(InodeId inode, const VersionReader& version) final;
   void Stored(InodeId inode) final;
   void Changed(InodeId inode, uint64_t length, uint64_t changes, uint64_t version) final;
   bool IsVoid(InodeId inode);
 
-  uint64_t files_kept() const { return files_kept_; }  // so far
+  uint64_t files_kept() const { return files_kept_; }  // A running total.
   uint64_t files_lost() const { return files_lost_; }
 
  protected:
   void AddFile(InodeId inode, uint64_t version);
   bool IsKept(InodeId inode);
-  bool StoreKept(const StoreFiles& store);  // false: not all
-  // The lease is over: others may come first now with what could not be stored.
+  bool StoreKept(const StoreFiles& store);  // Returns false if some files could not be stored.
+  // Call when the lease ends. Other mounts may now modify the files that could not be stored.
   void ExposeKept();
-  // The same, and changes are lost with it: versions say nothing any more, and nothing is to be stored.
+  // Like ExposeKept, when mutations were lost too. Versions are then unreliable, so the data is discarded.
   void VoidKept();
 
  private:
-  // Returns when the lease holds, or the file is not kept any more: a mount that has slept must ask first.
+  // Blocks until the lease is valid or the file is no longer deferred. A stalled mount must renew it first.
   virtual Status AwaitLease(InodeId inode) = 0;
 
-  Mutex files_mu_;  // a leaf
-  // Not stored since, with the version of what was stored before.
+  Mutex files_mu_;  // A leaf lock.
+  // Files with unstored data and their committed versions: those under the lease, and those whose lease
+  // ended.
   std::map<InodeId, uint64_t> kept_ CURVEFS_GUARDED_BY(files_mu_), exposed_ CURVEFS_GUARDED_BY(files_mu_);
-  std::atomic<bool> any_ = false;  // of both
+  std::atomic<bool> any_ = false;  // Either map may be non-empty.
   std::atomic<uint64_t> files_kept_ = 0, files_lost_ = 0;
 };
 

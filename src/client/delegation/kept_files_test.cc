@@ -8,10 +8,10 @@ namespace {
 constexpr InodeId kFile{7};
 
 // The file is kept at version 5.
-class KeptFilesTest : public testing::Test, protected KeptFiles {
+class KeptFilesTest : public testing::Test, protected DeferredFiles {
  protected:
   KeptFilesTest() { AddFile(kFile, 5); }
-  bool Keep(InodeId, uint64_t) override { return false; }
+  bool TryDefer(InodeId, uint64_t) override { return false; }
   Status AwaitLease(InodeId) override { return {}; }
   auto StoreOver(uint64_t version) {
     return MayStore(kFile, [&](bool) { return version; });

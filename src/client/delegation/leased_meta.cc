@@ -2,8 +2,8 @@
 
 #include <algorithm>
 #include <utility>
+#include <variant>
 
-#include "client/list_page.h"
 #include "client/rpc/pause.h"
 
 namespace curvefs::client {
@@ -12,9 +12,9 @@ namespace {
 using meta::Reader;
 using meta::Txn;
 
-constexpr Duration kReclaimAfter =
-    std::chrono::milliseconds(5);          // most are gone before anybody hears of them
-constexpr uint32_t kReclaimSlice = 2'000;  // records in one go
+// Most orphans are purged before they are ever sent.
+constexpr Duration kReclaimAfter = std::chrono::milliseconds(5);
+constexpr uint32_t kReclaimSlice = 2'000;  // Records per purge step.
 
 }  // namespace
 
@@ -27,18 +27,18 @@ LeasedMeta::LeasedMeta(ClusterMeta& below, WriteLease::Options lease)
 WriteLease::Options LeasedMeta::Complete(WriteLease::Options options) {
   options.context = below_.context();
   options.before_taking = [this] {
-    remote_.SayAccessTimes();
+    remote_.FlushAccessTimes();
     Status s = below_.Sync();
     MutexLock lock(mu_);
     if (failure_.ok()) failure_ = std::move(s);
   };
   options.before_giving_back = [this] {
-    remote_.leases().Clear();  // nothing is kept there; the kernel relies on what was evaluated here
-    // It cannot be told to forget where directories are, and the leader does not know that it relies on that.
+    remote_.leases().Clear();  // The cache is empty; this invalidates the kernel's cached attributes.
+    // The kernel's directory dentries cannot be invalidated, and the leader does not know about them.
     proto::LeaseRecall all;
     all.set_all(true);
-    PauseFor(remote_.leases().PlacesRelied(all));
-    return remote_.SayOpen();
+    PauseFor(remote_.leases().RemainingDentryTtl(all));
+    return remote_.ReportOpenInodes();
   };
   return options;
 }
@@ -70,54 +70,25 @@ auto LeasedMeta::Change(F f, Ask ask, Then then) -> decltype(ask()) {
   }
 }
 
-// ---- Names
-
-Result<meta::Inode> LeasedMeta::Lookup(InodeId parent, std::string_view name) {
-  return Read([&](const Reader& r) { return meta::Lookup(r, parent, name); },
-              [&] { return below_.Lookup(parent, name); });
-}
-Result<std::vector<MetaClient::Listed>> LeasedMeta::List(InodeId dir, uint64_t cookie, uint32_t max,
-                                                         bool with_inodes) {
-  return Read([&](const Reader& r) { return ListPage(r, dir, cookie, max, with_inodes); },
-              [&] { return below_.List(dir, cookie, max, with_inodes); });
-}
-Result<meta::Inode> LeasedMeta::Create(const meta::CreateRequest& request) {
-  return Change([&](Txn& t) { return meta::Create(t, request); }, [&] { return below_.Create(request); });
-}
-Result<meta::Inode> LeasedMeta::CreateUnnamed(const meta::CreateRequest& request) {
-  return Change([&](Txn& t) { return meta::CreateUnnamed(t, request); },
-                [&] { return below_.CreateUnnamed(request); });
-}
-Result<meta::Inode> LeasedMeta::Link(InodeId inode, InodeId parent, std::string_view name) {
-  return Change([&](Txn& t) { return meta::Link(t, inode, parent, name); },
-                [&] { return below_.Link(inode, parent, name); });
-}
-Result<meta::Inode> LeasedMeta::Unlink(InodeId parent, std::string_view name, InodeId trash) {
-  return Change([&](Txn& t) { return meta::Unlink(t, parent, name, trash); },
-                [&] { return below_.Unlink(parent, name, trash); });
-}
-Result<meta::Inode> LeasedMeta::RemoveDirectory(InodeId parent, std::string_view name, InodeId trash) {
-  return Change([&](Txn& t) { return meta::RemoveDirectory(t, parent, name, trash); },
-                [&] { return below_.RemoveDirectory(parent, name, trash); });
-}
-Result<meta::RenameReply> LeasedMeta::Rename(const meta::RenameRequest& request) {
-  return Change([&](Txn& t) { return meta::Rename(t, request); }, [&] { return below_.Rename(request); });
+template <typename Op>
+Result<typename Op::Reply> LeasedMeta::Run(const Op& op) {
+  const auto forward = [&] { return below_.Execute(op); };
+  if constexpr (meta::kIsMutation<Op>) {
+    if (op.flags().needs_intact_locks) RETURN_IF_ERROR(CheckLocks(op.routing_inode()));
+    return Change([&](Txn& txn) { return op.Evaluate(txn); }, forward);
+  } else {
+    return Read([&](const Reader& reader) { return op.Evaluate(reader); }, forward);
+  }
 }
 
-// ---- Attributes
+Result<meta::AnyReply> LeasedMeta::ExecuteAny(const meta::AnyOp& any) {
+  return std::visit([this](const auto& op) -> Result<meta::AnyReply> { return Run(op); }, any);
+}
 
-Result<meta::Inode> LeasedMeta::GetInode(InodeId inode) {
-  return Read([&](const Reader& r) { return r.GetInode(inode); }, [&] { return below_.GetInode(inode); });
-}
-Result<meta::Inode> LeasedMeta::SetAttributes(const meta::SetAttrRequest& request) {
-  if (request.size) RETURN_IF_ERROR(CheckLocks(request.inode));
-  return Change([&](Txn& t) { return meta::SetAttributes(t, request); },
-                [&] { return below_.SetAttributes(request); });
-}
 Status LeasedMeta::NoteAccess(InodeId inode, Timestamp time) {
   auto noted = Change(
       [&](Txn& t) -> Result<bool> {
-        RETURN_IF_ERROR(meta::Touch(t, inode, time));
+        RETURN_IF_ERROR(meta::RaiseAccessTime(t, inode, time));
         return true;
       },
       [&]() -> Result<bool> {
@@ -125,21 +96,6 @@ Status LeasedMeta::NoteAccess(InodeId inode, Timestamp time) {
         return true;
       });
   return noted ? Status() : noted.error();
-}
-Result<meta::Inode> LeasedMeta::SetXattr(const meta::SetXattrRequest& request) {
-  return Change([&](Txn& t) { return meta::SetXattr(t, request); }, [&] { return below_.SetXattr(request); });
-}
-Result<meta::Inode> LeasedMeta::RemoveXattr(InodeId inode, std::string_view name) {
-  return Change([&](Txn& t) { return meta::RemoveXattr(t, inode, name); },
-                [&] { return below_.RemoveXattr(inode, name); });
-}
-Result<std::string> LeasedMeta::GetXattr(InodeId inode, std::string_view name) {
-  return Read([&](const Reader& r) { return meta::GetXattr(r, inode, name); },
-              [&] { return below_.GetXattr(inode, name); });
-}
-Result<std::string> LeasedMeta::ListXattrs(InodeId inode) {
-  return Read([&](const Reader& r) { return meta::ListXattrs(r, inode); },
-              [&] { return below_.ListXattrs(inode); });
 }
 
 Duration LeasedMeta::AttrTtl(const meta::Inode& inode) {
@@ -151,17 +107,18 @@ bool LeasedMeta::DentryLeaseHolds(InodeId parent, std::string_view name, InodeId
   return lease_.Holds() > Duration() || below_.DentryLeaseHolds(parent, name, dir);
 }
 
-// ---- Content
+// ---- File data
 
-Result<std::vector<meta::ChunkRecord>> LeasedMeta::Records(InodeId inode, uint64_t offset, uint64_t len) {
+Result<std::vector<meta::ChunkRecord>> LeasedMeta::GetChunkRecords(InodeId inode, uint64_t offset,
+                                                                   uint64_t len) {
   return Read([&](const Reader& r) { return meta::RecordsInRange(r, inode, offset, len); },
-              [&] { return below_.Records(inode, offset, len); });
+              [&] { return below_.GetChunkRecords(inode, offset, len); });
 }
 Result<std::vector<Result<meta::AppendReply>>> LeasedMeta::AppendChunks(
     const std::vector<meta::AppendRequest>& requests) {
   return Change([&](Txn& t) { return meta::AppendChunks(t, requests); },
                 [&]() -> Result<std::vector<Result<meta::AppendReply>>> {
-                  // The lease was lost on the way here, and with it what their versions count.
+                  // The lease was lost meanwhile, so the versions in these requests are unreliable.
                   if (std::ranges::any_of(requests, [&](const auto& r) { return lease_.IsVoid(r.inode); }))
                     return Fail(Code::kBusy);
                   return below_.AppendChunks(requests);
@@ -171,23 +128,9 @@ Result<std::vector<Status>> LeasedMeta::ReplaceChunks(const std::vector<meta::Re
   return Change([&](Txn& t) { return meta::ReplaceChunks(t, requests); },
                 [&] { return below_.ReplaceChunks(requests); });
 }
-Result<meta::Inode> LeasedMeta::ZeroRange(InodeId inode, uint64_t offset, uint64_t len, bool kill_suid_gid) {
-  RETURN_IF_ERROR(CheckLocks(inode));
-  return Change([&](Txn& t) { return meta::ZeroRange(t, inode, offset, len, kill_suid_gid); },
-                [&] { return below_.ZeroRange(inode, offset, len, kill_suid_gid); });
-}
-Result<meta::Inode> LeasedMeta::Allocate(InodeId inode, uint64_t end, bool extend, bool kill_suid_gid) {
-  return Change([&](Txn& t) { return meta::Allocate(t, inode, end, extend, kill_suid_gid); },
-                [&] { return below_.Allocate(inode, end, extend, kill_suid_gid); });
-}
-Result<meta::CloneReply> LeasedMeta::CloneRange(const meta::CloneRequest& request) {
-  RETURN_IF_ERROR(CheckLocks(request.to));
-  return Change([&](Txn& t) { return meta::CloneRange(t, request); },
-                [&] { return below_.CloneRange(request); });
-}
-Result<ObjectId> LeasedMeta::NewChunks(uint32_t n) {
-  auto first =
-      Change([&](Txn& t) { return t.NewChunks(PartitionId(0), n); }, [&] { return below_.NewChunks(n); });
+Result<ObjectId> LeasedMeta::AllocateObjectIds(uint32_t n) {
+  auto first = Change([&](Txn& t) { return t.AllocateObjectIds(PartitionId(0), n); },
+                      [&] { return below_.AllocateObjectIds(n); });
   if (first) RETURN_IF_ERROR(lease_.Commit());
   return first;
 }
@@ -198,7 +141,7 @@ Result<meta::Inode> LeasedMeta::OpenInode(InodeId inode) {
   return Read([&](const Reader& r) { return r.GetInode(inode); }, [&] { return below_.OpenInode(inode); },
               [&](const meta::Inode& opened) { remote_.NoteOpened(opened.id); });
 }
-Result<meta::Inode> LeasedMeta::CreateOpen(const meta::CreateRequest& request) {
+Result<meta::Inode> LeasedMeta::CreateOpen(const meta::CreateOp& request) {
   return Change(
       [&](Txn& t) {
         return request.name.empty() ? meta::CreateUnnamed(t, request) : meta::Create(t, request);
@@ -207,7 +150,7 @@ Result<meta::Inode> LeasedMeta::CreateOpen(const meta::CreateRequest& request) {
       [&](const meta::Inode& made) { remote_.NoteOpened(made.id); });
 }
 
-// The copyset gives back the space of an orphan that nobody has open; while the lease is held that is ours.
+// The copyset normally purges orphans that are not open. While the lease is held, this mount does.
 void LeasedMeta::ReleaseOrphan(InodeId inode) {
   {
     MutexLock lock(mu_);
@@ -226,15 +169,15 @@ void LeasedMeta::ReclaimOrphans() {
     for (bool gone = lease_.OpenElsewhere(orphan); !gone;) {
       WriteLease::Operation operation(lease_, false);
       if (!operation.own()) break;
-      auto reclaimed = operation.Change([&](Txn& t) { return meta::Reclaim(t, orphan, kReclaimSlice); });
+      auto reclaimed = operation.Change([&](Txn& t) { return meta::PurgeOrphan(t, orphan, kReclaimSlice); });
       gone = !reclaimed || !*reclaimed || **reclaimed;
     }
   }
 }
 
-// ---- Locks: the copyset keeps them, as ever
+// ---- Locks, which the copyset manages even under the lease
 
-// An append to a shared file is a section of the lease: nobody else appends meanwhile.
+// An append to a shared file is a section of the lease, so no other mount appends concurrently.
 Status LeasedMeta::SetLock(InodeId inode, const meta::FileLock& lock) {
   if (lock.kind == meta::LockKind::kAppend) {
     if (lock.type == meta::LockType::kUnlock) {
@@ -250,7 +193,7 @@ Status LeasedMeta::SetLock(InodeId inode, const meta::FileLock& lock) {
       return {};
     }
   }
-  // Of an inode that the copyset must have heard of.
+  // The copyset must know the inode before it can lock it.
   RETURN_IF_ERROR(lease_.Commit());
   return below_.SetLock(inode, lock);
 }
@@ -264,7 +207,7 @@ bool LeasedMeta::ReleaseLocks(InodeId inode, const std::function<bool(const meta
   return below_.ReleaseLocks(inode, which);
 }
 
-// ---- Of all
+// ---- The whole file system
 
 Status LeasedMeta::Sync() {
   Status s = lease_.Sync();
@@ -281,7 +224,7 @@ Result<MetaUsage> LeasedMeta::Usage() {
       },
       [&] { return below_.Usage(); });
 }
-// There is no lease where there are limits.
+// A file system with quotas has no write lease, so no limits apply under one.
 std::vector<Limit> LeasedMeta::LimitsAbove(InodeId inode) {
   return *Read([](const Reader&) { return Result<std::vector<Limit>>(std::in_place); },
                [&] { return Result<std::vector<Limit>>(below_.LimitsAbove(inode)); });

@@ -1,9 +1,8 @@
-// LeasedMeta: the metadata service of a file system in a cluster, for a mount that takes its write lease when
-// it is alone (write_lease.h): then operations are evaluated here, by the same functions as on a metaserver.
-// All else goes to ClusterMeta.
+// LeasedMeta is the MetaClient of a cluster mount that acquires the write lease (write_lease.h) while it is
+// the only user of the file system. Under the lease it evaluates operations locally, with the same functions
+// as a metaserver. Everything else goes to ClusterMeta.
 //
-// What was changed under the lease is committed when Sync returns, or within some ten milliseconds.
-// Thread-safe.
+// Mutations under the lease are committed when Sync returns, and otherwise within about 10 ms. Thread-safe.
 #pragma once
 
 #include <memory>
@@ -21,51 +20,36 @@ namespace curvefs::client {
 
 class LeasedMeta final : public MetaClient {
  public:
-  // `below` outlives it, and has a single partition (ClusterMeta::SoleCopyset).
-  // `lease`: when it is taken, and for how long an operation waits; the rest is filled in.
+  // `below` must have a single partition (ClusterMeta::SoleCopyset) and outlive this object. LeasedMeta sets
+  // the `context`, `before_taking` and `before_giving_back` fields of `lease` itself.
   LeasedMeta(ClusterMeta& below, WriteLease::Options lease);
 
-  // Sends what there is, and gives the lease back; before ClusterMeta::Finish.
+  // Sends the pending mutations and releases the lease. Call before ClusterMeta::Finish.
   void Finish();
-  // Who waits fails: for the end of a process. Before ClusterMeta::Stop.
+  // Fails the calls that are waiting. Used during shutdown, before ClusterMeta::Stop.
   void Stop() { lease_.Stop(); }
-  vfs::KeptBack& kept_back() { return lease_; }
+  DeferredFlush& deferred_flush() { return lease_; }
 
   FsId fs() const override { return below_.fs(); }
   InodeId root() const override { return below_.root(); }
 
-  Result<meta::Inode> Lookup(InodeId parent, std::string_view name) override;
-  Result<meta::Inode> GetInode(InodeId inode) override;
-  Result<std::vector<Listed>> List(InodeId dir, uint64_t cookie, uint32_t max, bool with_inodes) override;
-
-  Result<meta::Inode> Create(const meta::CreateRequest& request) override;
-  Result<meta::Inode> CreateUnnamed(const meta::CreateRequest& request) override;
-  Result<meta::Inode> Link(InodeId inode, InodeId parent, std::string_view name) override;
-  Result<meta::Inode> Unlink(InodeId parent, std::string_view name, InodeId trash) override;
-  Result<meta::Inode> RemoveDirectory(InodeId parent, std::string_view name, InodeId trash) override;
-  Result<meta::RenameReply> Rename(const meta::RenameRequest& request) override;
-
-  Result<meta::Inode> SetAttributes(const meta::SetAttrRequest& request) override;
+  Result<meta::AnyReply> ExecuteAny(const meta::AnyOp& op) override;
   Status NoteAccess(InodeId inode, Timestamp time) override;
-  Result<meta::Inode> SetXattr(const meta::SetXattrRequest& request) override;
-  Result<meta::Inode> RemoveXattr(InodeId inode, std::string_view name) override;
-  Result<std::string> GetXattr(InodeId inode, std::string_view name) override;
-  Result<std::string> ListXattrs(InodeId inode) override;
 
-  Result<std::vector<meta::ChunkRecord>> Records(InodeId inode, uint64_t offset, uint64_t len) override;
+  Result<std::vector<meta::ChunkRecord>> GetChunkRecords(InodeId inode, uint64_t offset,
+                                                         uint64_t len) override;
   Result<std::vector<Result<meta::AppendReply>>> AppendChunks(
       const std::vector<meta::AppendRequest>& requests) override;
   Result<std::vector<Status>> ReplaceChunks(const std::vector<meta::ReplaceRequest>& requests) override;
-  std::vector<meta::SharedObject> TakeSparse(uint32_t max) override { return below_.TakeSparse(max); }
-  Result<meta::Inode> ZeroRange(InodeId inode, uint64_t offset, uint64_t len, bool kill_suid_gid) override;
-  Result<meta::Inode> Allocate(InodeId inode, uint64_t end, bool extend, bool kill_suid_gid) override;
-  Result<meta::CloneReply> CloneRange(const meta::CloneRequest& request) override;
-  // Committed when it returns: objects are named by them before their records are.
-  Result<ObjectId> NewChunks(uint32_t n) override;
+  std::vector<meta::SharedObject> NextUnderusedPacks(uint32_t max) override {
+    return below_.NextUnderusedPacks(max);
+  }
+  // The allocation is committed on return, because objects get these ids before their records are committed.
+  Result<ObjectId> AllocateObjectIds(uint32_t n) override;
 
   Result<meta::Inode> OpenInode(InodeId inode) override;
   void NoteClosed(InodeId inode) override { below_.NoteClosed(inode); }
-  Result<meta::Inode> CreateOpen(const meta::CreateRequest& request) override;
+  Result<meta::Inode> CreateOpen(const meta::CreateOp& request) override;
   bool shared() const override { return true; }
   Duration AttrTtl(const meta::Inode& inode) override;
   bool DentryLeaseHolds(InodeId parent, std::string_view name, InodeId dir) override;
@@ -78,7 +62,7 @@ class LeasedMeta final : public MetaClient {
   bool ReleaseLocks(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) override;
   void ReleaseOrphan(InodeId inode) override;
   Status Sync() override;
-  uint64_t Lost() override { return lease_.counters().lost + below_.Lost(); }
+  uint64_t LostWriteCount() override { return lease_.counters().lost + below_.LostWriteCount(); }
   Result<MetaUsage> Usage() override;
 
   Status TrackUsage() override { return below_.TrackUsage(); }
@@ -95,21 +79,23 @@ class LeasedMeta final : public MetaClient {
 
  private:
   static constexpr auto kNothing = [](const auto&) {};
-  // `f` is evaluated here while the lease is held, and `then` runs with what it gave before that can end;
-  // else `ask` is called.
+  // Under the lease, evaluates `f` locally and passes its result to `then` before the lease can be released.
+  // Otherwise calls `ask`.
   template <typename F, typename Ask, typename Then = decltype(kNothing)>
   auto Read(F f, Ask ask, Then then = kNothing) -> decltype(ask());
   template <typename F, typename Ask, typename Then = decltype(kNothing)>
   auto Change(F f, Ask ask, Then then = kNothing) -> decltype(ask());
+  template <typename Op>
+  Result<typename Op::Reply> Run(const Op& op);
   WriteLease::Options Complete(WriteLease::Options options);
   void ReclaimOrphans();
 
   ClusterMeta& below_;
   RemoteMeta& remote_;
-  Mutex mu_;                                             // a leaf
-  std::set<InodeId> appending_ CURVEFS_GUARDED_BY(mu_);  // whose append lock is a section of the lease
+  Mutex mu_;                                             // A leaf lock.
+  std::set<InodeId> appending_ CURVEFS_GUARDED_BY(mu_);  // Files whose append lock is a section of the lease.
   std::vector<InodeId> orphans_ CURVEFS_GUARDED_BY(mu_);
-  Status failure_ CURVEFS_GUARDED_BY(mu_);  // for whoever syncs next
+  Status failure_ CURVEFS_GUARDED_BY(mu_);  // Reported by the next Sync().
   WriteLease lease_;
   DeferredTask reclaim_;
 };

@@ -13,17 +13,17 @@ namespace {
 
 using proto::MetaCall;
 
-constexpr Duration kLook = std::chrono::milliseconds(50);     // of who waits: whether it is still worth it
-constexpr Duration kInARow = std::chrono::milliseconds(100);  // between two changes, at most
-constexpr Duration kDrain = std::chrono::milliseconds(200);   // of what was asked before
+constexpr Duration kLook = std::chrono::milliseconds(50);     // How often a waiter checks whether to stop.
+constexpr Duration kInARow = std::chrono::milliseconds(100);  // The longest gap between two mutations.
+constexpr Duration kDrain = std::chrono::milliseconds(200);   // How long Take waits for requests in flight.
 constexpr Duration kImpossible = std::chrono::seconds(30);
-constexpr Duration kWantedSoon = std::chrono::seconds(10);  // after it was taken: the pause grows
+constexpr Duration kWantedSoon = std::chrono::seconds(10);  // An earlier recall doubles the pause.
 constexpr Duration kLongestPause = std::chrono::seconds(30);
-constexpr size_t kFullBatch = 256 << 10;  // bytes: sent at once
-constexpr size_t kMostBytes = 2 << 20;    // who changes more waits
+constexpr size_t kFullBatch = 256 << 10;  // A batch of this many bytes is sent at once.
+constexpr size_t kMostBytes = 2 << 20;    // With more unsent bytes, mutations wait.
 
-// The lease is of partition 0, where all is unless the file system has grown since it was mounted.
-bool IsElsewhere(const meta::KeptState::Range& range) {
+// The lease covers partition 0, which holds everything unless the file system has grown since the mount.
+bool IsElsewhere(const meta::RecordCache::Range& range) {
   return meta::PartitionOfKey(range.begin) != PartitionId(0);
 }
 
@@ -71,7 +71,7 @@ bool WriteLease::Begin(bool changes, bool section) {
   RelockableMutexLock lock(mu_);
   for (bool told = false;;) {
     const SteadyTime now = Clock::System().Steady();
-    // A section that is under way comes to its end before the lease is returned; no other begins meanwhile.
+    // A running section finishes before the lease is released, and no new one begins.
     const bool joins = phase_ == Phase::kReturning && Unfinished() && !section;
     if (!lost_ && (phase_ == Phase::kHeld || joins)) {
       ++own_;
@@ -82,7 +82,7 @@ bool WriteLease::Begin(bool changes, bool section) {
       Take();
       continue;
     }
-    // Who need not wait any more asks, and is told that the mount or the process ends.
+    // A caller that should stop waiting goes to the copyset, which fails the call.
     if (phase_ == Phase::kNone || stop_ || (told && CallerWasKilled())) {
       ++asking_;
       return false;
@@ -124,7 +124,7 @@ Status WriteLease::EndSection() {
   MutexLock lock(mu_);
   if (--sections_ == 0) changed_.NotifyAll();
   if (losses_ == section_losses_) return {};
-  return {Code::kIo, "the cluster has given up this mount meanwhile"};
+  return {Code::kIo, "the write lease was lost during the operation; see the mount's log"};
 }
 
 Timestamp WriteLease::Now() {
@@ -140,7 +140,7 @@ Status WriteLease::AwaitRoom(bool changes, bool first) {
         state_.changed_bytes() > kMostBytes || (first && state_.size() > options_.most_records * 5 / 4);
     if (now < until_ && !(changes && full)) return {};
     if (stop_ || (options_.timeout > Duration() && now - begin > options_.timeout) || CallerWasKilled())
-      return {Code::kUnavailable, "the metaservers do not answer"};
+      return {Code::kUnavailable, "the metaservers are not responding"};
     hurry_ = true;
     changed_.NotifyAll();
     if (now == begin) {
@@ -154,7 +154,7 @@ Status WriteLease::AwaitRoom(bool changes, bool first) {
 
 Status WriteLease::Evaluate(bool changes, const Attempt& attempt) {
   for (bool first = true;; first = false) {
-    std::vector<meta::KeptState::Range> missing;
+    std::vector<meta::RecordCache::Range> missing;
     uint64_t generation = 0;
     {
       MutexLock lock(mu_);
@@ -177,13 +177,13 @@ Status WriteLease::Evaluate(bool changes, const Attempt& attempt) {
   }
 }
 
-Status WriteLease::Fetch(const std::vector<meta::KeptState::Range>& ranges, uint64_t generation) {
+Status WriteLease::Fetch(const std::vector<meta::RecordCache::Range>& ranges, uint64_t generation) {
   if (std::ranges::any_of(ranges, IsElsewhere)) {
     MutexLock lock(mu_);
     wanted_ = true;
     pause_ = kLongestPause;
     changed_.NotifyAll();
-    return Code::kFenced;  // the other way knows where
+    return Code::kFenced;  // The caller retries through ClusterMeta, which can route the operation.
   }
   proto::ReadRecordsRequest request;
   for (const auto& range : ranges) {
@@ -191,7 +191,8 @@ Status WriteLease::Fetch(const std::vector<meta::KeptState::Range>& ranges, uint
     wanted->set_begin(range.begin);
     wanted->set_end(range.end);
   }
-  auto response = copyset_.InSession<proto::ReadRecordsResponse>(MetaCall::kReadRecords, std::move(request));
+  auto response =
+      copyset_.CallInSession<proto::ReadRecordsResponse>(MetaCall::kReadRecords, std::move(request));
   MutexLock lock(mu_);
   if (!response && (response.error().code() == Code::kStale || response.error().code() == Code::kFenced)) {
     Lose(response.error());
@@ -199,13 +200,13 @@ Status WriteLease::Fetch(const std::vector<meta::KeptState::Range>& ranges, uint
   }
   if (!response) return response.error();
   if (response->part_size() != static_cast<int>(ranges.size()))
-    return {Code::kIo, "an answer with other records than were asked for"};
+    return {Code::kIo, "malformed reply from a metaserver: wrong number of record ranges"};
   ++counters_.reads;
   if (response->wanted() && !std::exchange(wanted_, true)) changed_.NotifyAll();
-  if (generation != generation_) return {};  // what was changed since is not known any more
+  if (generation != generation_) return {};  // The cache was cleared, so the reply may be stale.
   for (int i = 0; i < response->part_size(); ++i) {
     const auto& part = response->part(i);
-    meta::KeptState::Pairs pairs;
+    meta::RecordCache::Pairs pairs;
     for (const auto& pair : part.pair()) pairs.emplace_back(pair.key(), pair.value());
     state_.Learn({ranges[static_cast<size_t>(i)].begin, part.until()}, pairs);
   }
@@ -216,13 +217,14 @@ Status WriteLease::Fetch(const std::vector<meta::KeptState::Range>& ranges, uint
 Status WriteLease::Commit() {
   MutexLock lock(mu_);
   const uint64_t last = made_, losses = losses_;
-  // Not for what is on its way: an empty batch would follow, and the next fsync would wait for that.
+  // Do not send if everything is in flight already: the next fsync would have to wait for an empty batch.
   if (committed_ < last && state_.changed()) {
     hurry_ = true;
     changed_.NotifyAll();
   }
   for (bool told = false; committed_ < last;) {
-    if (stop_ || CallerWasKilled()) return {Code::kIo, "whether all is stored is not known: the mount ends"};
+    if (stop_ || CallerWasKilled())
+      return {Code::kIo, "interrupted before the pending changes were committed; they may be lost"};
     if (!std::exchange(told, true)) {
       mu_.Unlock();
       AboutToBlock();
@@ -231,7 +233,8 @@ Status WriteLease::Commit() {
     }
     changed_.WaitUntil(mu_, Clock::System().Steady() + kLook);
   }
-  if (losses != losses_) return {Code::kIo, "the cluster has given up this mount meanwhile"};
+  if (losses != losses_)
+    return {Code::kIo, "the write lease was lost before the changes were committed; see the mount's log"};
   return {};
 }
 
@@ -240,7 +243,7 @@ Status WriteLease::Sync() {
   MutexLock lock(mu_);
   if (counters_.lost == lost_told_) return s;
   lost_told_ = counters_.lost;
-  return {Code::kIo, "changes that this mount had made are lost, see the log"};
+  return {Code::kIo, "acknowledged changes were lost with the write lease; see the mount's log"};
 }
 
 bool WriteLease::OpenElsewhere(InodeId inode) {
@@ -248,12 +251,12 @@ bool WriteLease::OpenElsewhere(InodeId inode) {
   return elsewhere_.contains(inode);
 }
 
-// ---- Content of closed files
+// ---- Data of closed files
 
-bool WriteLease::Keep(InodeId inode, uint64_t version) {
+bool WriteLease::TryDefer(InodeId inode, uint64_t version) {
   MutexLock lock(mu_);
   const SteadyTime now = Clock::System().Steady();
-  // What a lease before has kept may be being stored yet.
+  // The files that were deferred under an earlier lease may still be being stored.
   if (phase_ != Phase::kHeld || wanted_ || now >= until_ || now < keeps_from_ ||
       content_ == Content::kStoring || PartitionOf(inode) != PartitionId(0) || elsewhere_.contains(inode))
     return false;
@@ -266,19 +269,19 @@ Status WriteLease::AwaitLease(InodeId inode) {
   Operation operation(*this, /*changes=*/false);
   MutexLock lock(mu_);
   Status s = operation.own() ? AwaitRoom(/*changes=*/true, /*first=*/true)
-                             : Status(Code::kUnavailable, "the mount ends");
+                             : Status(Code::kUnavailable, "the mount is shutting down");
   return IsKept(inode) ? s : Status();
 }
 
 void WriteLease::StoreContent() {
   const bool all = StoreKept(options_.store);
   MutexLock lock(mu_);
-  if (!all) keeps_from_ = Clock::System().Steady() + kLongestPause;  // files are stored as they are closed
+  if (!all) keeps_from_ = Clock::System().Steady() + kLongestPause;  // Stop deferring for a while.
   content_ = Content::kNone;
   changed_.NotifyAll();
 }
 
-// ---- Taking it
+// ---- Acquiring the lease
 
 bool WriteLease::ShouldTake(SteadyTime now) {
   in_a_row_ = now - std::exchange(last_asked_, now) < kInARow ? in_a_row_ + 1 : 1;
@@ -304,11 +307,10 @@ void WriteLease::Take() {
   mu_.Unlock();
   AboutToBlock();
   options_.before_taking();
-  copyset_.leases().Clear();  // the leader forgets them before it decides
+  copyset_.leases().Clear();  // The leader drops this session's read leases before it decides.
   const SteadyTime sent = Clock::System().Steady();
   proto::TakeWriteLeaseRequest request;
-  request.set_knows_layout(true);
-  const auto taken = copyset_.Change<proto::TakeWriteLeaseResponse>(MetaCall::kTakeWriteLease, request);
+  const auto taken = copyset_.Mutate<proto::TakeWriteLeaseResponse>(MetaCall::kTakeWriteLease, request);
   copyset_.leases().Clear();
   mu_.Lock();
   now = Clock::System().Steady();
@@ -322,7 +324,7 @@ void WriteLease::Take() {
     options_.context.hash_seed = taken->hash_seed();
     elsewhere_.clear();
     for (const uint64_t inode : taken->open_inode_id()) elsewhere_.insert(InodeId(inode));
-    state_.LearnUnused(options_.context.fs, PartitionId(0), taken->next_inode(), taken->next_chunk());
+    state_.LearnUnused(options_.context.fs, PartitionId(0), taken->next_inode(), taken->next_object_id());
     taken_at_ = used_ = now;
     phase_ = Phase::kHeld;
   } else if (taken.error().code() == Code::kBusy) {
@@ -330,14 +332,14 @@ void WriteLease::Take() {
   } else if (!IsRetryable(taken.error().code())) {
     refused(kImpossible);
   } else {
-    // Perhaps it was taken.
+    // The lease may have been granted, so release it.
     phase_ = Phase::kReturning;
     until_ = {};
   }
   changed_.NotifyAll();
 }
 
-// ---- Sending, and giving it back
+// ---- Sending mutations and releasing the lease
 
 void WriteLease::Run() {
   MutexLock lock(mu_);
@@ -356,7 +358,7 @@ bool WriteLease::Step(SteadyTime* wake) {
       Leave();
       return true;
     }
-    // It is ours still: what is known here is forgotten, and it is given back.
+    // The lease is still held. Drop the cached records and release it.
     lost_ = false;
     state_.Clear();
     ++generation_;
@@ -384,29 +386,29 @@ bool WriteLease::Step(SteadyTime* wake) {
   return false;
 }
 
-// The records say how it is now, so they may be written twice, as long as nobody else writes.
-void WriteLease::Send(bool give_back) {
+// The records hold absolute values, so resending them is safe while no other mount writes.
+void WriteLease::Send(bool release_lease) {
   const uint64_t last = made_;
   proto::WriteRecordsRequest request;
   request.set_records(std::string(state_.TakeChanges().encoded()));
-  request.set_give_back(give_back);
+  request.set_release_lease(release_lease);
   request.set_some_lost(std::exchange(refused_, false));
   hurry_ = false;
   for (;;) {
     mu_.Unlock();
-    Status s = give_back ? options_.before_giving_back() : Status();
+    Status s = release_lease ? options_.before_giving_back() : Status();
     const SteadyTime sent = Clock::System().Steady();
     Result<proto::WriteRecordsResponse> written = Fail(s);
     if (s.ok() || !IsRetryable(s.code()))
-      written = copyset_.Change<proto::WriteRecordsResponse>(MetaCall::kWriteRecords, request);
+      written = copyset_.Mutate<proto::WriteRecordsResponse>(MetaCall::kWriteRecords, request);
     mu_.Lock();
     if (written) {
       ++counters_.batches;
       committed_ = last;
       until_ = sent + time_;
       wanted_ |= written->wanted();
-      if (give_back) Leave();
-      if (!give_back) Trim();
+      if (release_lease) Leave();
+      if (!release_lease) Trim();
       return changed_.NotifyAll();
     }
     const Code code = written.error().code();
@@ -443,16 +445,15 @@ void WriteLease::Lose(const Status& why) {
   made_ > committed_ ? VoidKept() : ExposeKept();
   if (const uint64_t changes = made_ - committed_; changes > 0) {
     counters_.lost += changes;
-    Log(LogLevel::kError, std::to_string(changes) +
-                              " changes of the last moment are lost: the cluster has given up this mount, " +
-                              "refuses them, or cannot be reached at the mount's end: " + why.ToString());
+    LogError("acknowledged changes were lost because they could not be committed under the write lease",
+             {{"changes", changes}, {"error", why}});
   }
   committed_ = made_;
   until_ = {};
   changed_.NotifyAll();
 }
 
-// Nothing is under way to the copyset, so it can be asked again for whatever is forgotten.
+// No batch is in flight, so dropped records can be read from the copyset again.
 void WriteLease::Trim() {
   if (state_.size() <= options_.most_records || state_.changed()) return;
   const meta::Reader reader(state_, options_.context);
@@ -462,7 +463,7 @@ void WriteLease::Trim() {
   ++generation_;
   if (!counters || counters->next_inode == 0) return;
   state_.LearnUnused(options_.context.fs, PartitionId(0), counters->next_inode,
-                     std::max<uint64_t>(counters->next_chunk, 1));
+                     std::max<uint64_t>(counters->next_object_id, 1));
 }
 
 }  // namespace curvefs::client

@@ -1,13 +1,13 @@
 // WriteLease: a mount that is alone on a file system evaluates its operations itself, over records that it
-// keeps, and sends what they change a moment later (docs/adr/0017-write-leases.md).
+// caches, and sends the changed records shortly afterwards (see ADR 0017).
 //
 //   WriteLease::Operation operation(lease, /*changes=*/true);
-//   if (!operation.own()) return ask the copyset;
+//   if (!operation.own()) return remote.Execute(request);
 //   auto made = operation.Change([&](meta::Txn& txn) { return meta::Create(txn, request); });
-//   if (made) return *made;   // else the lease is lost, and nothing was done: again
+//   if (made) return *made;   // Otherwise the lease was lost and nothing was done; retry.
 //
-// It is taken when there are several changes in a row, and given back when others want to use the file system
-// or nothing has been done for a while. Thread-safe.
+// The lease is acquired after several mutations in a row. It is released when another mount needs the file
+// system, or after an idle period. Thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -23,34 +23,37 @@
 #include "base/mutex.h"
 #include "client/delegation/kept_files.h"
 #include "client/rpc/copyset_client.h"
-#include "meta/kept_state.h"
+#include "meta/record_cache.h"
 #include "meta/txn.h"
 
 namespace curvefs::client {
 
-class WriteLease final : public KeptFiles {
+class WriteLease final : public DeferredFiles {
  public:
   struct Options {
     meta::FsContext context;
-    // The copyset hears of what it has not been told yet: before the lease is taken, and what is open before
-    // it is given back.
+    // These send deferred state to the copyset: pending updates before the lease is acquired, and the open
+    // inodes before it is released.
     std::function<void()> before_taking;
     std::function<Status()> before_giving_back;
-    StoreFiles store;                                 // on a thread of its own; needed if Keep is called
-    int after_changes = 3;                            // so many, each soon after the one before
-    Duration gather = std::chrono::milliseconds(10);  // changes of that time are sent together
-    Duration idle = std::chrono::milliseconds(500);   // after so long without any operation it is given back
-    Duration pause = std::chrono::seconds(1);         // not taken again for so long when others wanted it
-    Duration retry = std::chrono::milliseconds(500);  // nor when it was refused
-    size_t most_records = 1'000'000;                  // kept
-    Duration timeout{};  // of an operation that waits for the copyset; 0: until Stop
+    StoreFiles store;       // Runs on a dedicated thread. Required if TryDefer is called.
+    int after_changes = 3;  // The lease is acquired after this many mutations in a row.
+    Duration gather = std::chrono::milliseconds(10);  // Mutations within this time are sent in one batch.
+    // The lease is released after this long without an operation.
+    Duration idle = std::chrono::milliseconds(500);
+    // The backoff after another mount has recalled the lease, and after a refusal.
+    Duration pause = std::chrono::seconds(1);
+    Duration retry = std::chrono::milliseconds(500);
+    size_t most_records = 1'000'000;  // The limit on cached records.
+    Duration timeout{};               // How long an operation waits for the copyset. Zero waits until Stop().
   };
 
-  // `copyset` outlives it.
+  // `copyset` must outlive this object.
   WriteLease(CopysetClient& copyset, Options options);
   ~WriteLease() override { Finish(); }
 
-  // While it lives the lease is neither taken nor given back; so it is short, and waits for no other.
+  // While one exists, the lease is neither acquired nor released. It must be short and must not wait for
+  // another.
   class Operation {
    public:
     Operation(WriteLease& lease, bool changes) : lease_(lease), own_(lease.Begin(changes)) {}
@@ -59,7 +62,8 @@ class WriteLease final : public KeptFiles {
     Operation& operator=(const Operation&) = delete;
 
     bool own() const { return own_; }
-    // `f` gives a Result, and may run more than once. Empty: the lease is lost, and nothing was done.
+    // `f` returns a Result and may run more than once. Nullopt means that the lease was lost and nothing was
+    // done.
     template <typename F>
     auto Read(F&& f) -> std::optional<decltype(f(std::declval<const meta::Reader&>()))> {
       std::optional<decltype(f(std::declval<const meta::Reader&>()))> result;
@@ -92,26 +96,27 @@ class WriteLease final : public KeptFiles {
     const bool own_;
   };
 
-  // For how long from now nobody else changes anything, unless it is given back. 0: it is not had.
+  // Returns how long the lease excludes other writers unless it is released, or zero if it is not held.
   Duration Holds();
 
-  // Never waits. What is kept is stored before the lease is given back.
-  bool Keep(InodeId inode, uint64_t version) override;
+  // Never blocks. Deferred files are stored before the lease is released.
+  bool TryDefer(InodeId inode, uint64_t version) override;
 
-  // A series of operations that must not be torn apart by others': while there is one, the lease is kept.
-  // False: it is not had.
+  // A section is a series of operations that other mounts must not interleave with. The lease is not released
+  // during one. Returns false if the lease is not held.
   bool BeginSection();
-  Status EndSection();  // kIo: the lease was lost meanwhile
+  Status EndSection();  // Returns kIo if the lease was lost during the section.
 
-  // All that was changed so far is committed. kIo, of Sync once: something was lost since its last call.
+  // Both wait until all mutations so far are committed. Sync also returns kIo, once, if mutations were lost
+  // since its last call.
   Status Sync();
   Status Commit();
-  // Of the inode that lost its last name here; others may have it open.
+  // Returns whether another mount may have the inode open, in which case it must not be purged.
   bool OpenElsewhere(InodeId inode);
-  // Sends what there is and gives the lease back; it is not taken again. Waits for the copyset's answer, or
-  // its client's end.
+  // Sends the pending mutations and releases the lease permanently. Blocks until the copyset replies or its
+  // client is stopped.
   void Finish();
-  // Who waits fails: for the end of a process. Before CopysetClient::Stop.
+  // Fails the calls that are waiting. Used during shutdown, before CopysetClient::Stop.
   void Stop();
 
   struct Counters {
@@ -122,62 +127,64 @@ class WriteLease final : public KeptFiles {
 
  private:
   enum class Phase { kNone, kTaking, kHeld, kReturning };
-  enum class Content { kNone, kKept, kStoring };  // of closed files
+  enum class Content { kNone, kKept, kStoring };  // The state of the deferred data of closed files.
   using Attempt = std::function<kv::WriteBatch(const kv::View&)>;
 
   bool Begin(bool changes, bool section = false);
   void End(bool own);
   // Runs `attempt` until it misses no records. kFenced: the lease is lost.
   Status Evaluate(bool changes, const Attempt& attempt);
-  // kFenced: the lease is lost. kUnavailable: the copyset does not answer.
+  // kFenced: the lease is lost. kUnavailable: the copyset is not responding.
   Status AwaitRoom(bool changes, bool first) CURVEFS_REQUIRES(mu_);
-  Status Fetch(const std::vector<meta::KeptState::Range>& ranges, uint64_t generation);
+  Status Fetch(const std::vector<meta::RecordCache::Range>& ranges, uint64_t generation);
   Timestamp Now() CURVEFS_REQUIRES(mu_);
   bool ShouldTake(SteadyTime now) CURVEFS_REQUIRES(mu_);
   void Take() CURVEFS_REQUIRES(mu_);
   Status AwaitLease(InodeId inode) override;
   void StoreContent();
-  // Operations must still be let in, though the lease is to be given back.
+  // Returns whether operations must still be admitted although the lease is being released.
   bool Unfinished() const CURVEFS_REQUIRES(mu_) { return sections_ > 0 || content_ != Content::kNone; }
   void Run();
-  // What is to be done about the lease now; false: nothing, until *wake.
+  // Performs the next action on the lease. Returns false if there is none until *wake.
   bool Step(SteadyTime* wake) CURVEFS_REQUIRES(mu_);
-  void Send(bool give_back) CURVEFS_REQUIRES(mu_);
+  void Send(bool release_lease) CURVEFS_REQUIRES(mu_);
   void Leave() CURVEFS_REQUIRES(mu_);
   void Lose(const Status& why) CURVEFS_REQUIRES(mu_);
   void Trim() CURVEFS_REQUIRES(mu_);
 
   CopysetClient& copyset_;
-  Options options_;  // what changes is the seed of the context, under mu_
-  Mutex mu_;         // not held over calls; before those of the copyset's client
+  Options options_;  // Only context.hash_seed changes, under `mu_`.
+  Mutex mu_;         // Not held during RPCs. Acquired before the mutexes of the CopysetClient.
   CondVar changed_;
   Phase phase_ CURVEFS_GUARDED_BY(mu_) = Phase::kNone;
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false, finish_ CURVEFS_GUARDED_BY(mu_) = false;
   bool wanted_ CURVEFS_GUARDED_BY(mu_) = false;
-  bool lost_ CURVEFS_GUARDED_BY(mu_) = false;     // the lease, while operations are under way
-  bool refused_ CURVEFS_GUARDED_BY(mu_) = false;  // records, and the lease is had yet
-  bool hurry_ CURVEFS_GUARDED_BY(mu_) = false;    // somebody waits for what has changed
-  // Operations under way: evaluated here, asked of the copyset; and series of them.
+  bool lost_ CURVEFS_GUARDED_BY(mu_) = false;     // The lease was lost while operations were running.
+  bool refused_ CURVEFS_GUARDED_BY(mu_) = false;  // A batch was rejected, but the lease is still held.
+  bool hurry_ CURVEFS_GUARDED_BY(mu_) = false;    // A caller is waiting for the pending changes.
+  // Running operations that are evaluated locally or sent to the copyset, and running sections.
   size_t own_ CURVEFS_GUARDED_BY(mu_) = 0, asking_ CURVEFS_GUARDED_BY(mu_) = 0;
   size_t sections_ CURVEFS_GUARDED_BY(mu_) = 0;
   Content content_ CURVEFS_GUARDED_BY(mu_) = Content::kNone;
   SteadyTime keeps_from_ CURVEFS_GUARDED_BY(mu_){};
 
-  meta::KeptState state_ CURVEFS_GUARDED_BY(mu_);
-  uint64_t generation_ CURVEFS_GUARDED_BY(mu_) = 0;  // of state_: grows when it is cleared
-  Timestamp now_ CURVEFS_GUARDED_BY(mu_);            // of the last change
+  meta::RecordCache state_ CURVEFS_GUARDED_BY(mu_);
+  uint64_t generation_ CURVEFS_GUARDED_BY(mu_) = 0;  // Incremented when `state_` is cleared.
+  Timestamp now_ CURVEFS_GUARDED_BY(mu_);            // The timestamp of the last mutation.
   std::set<InodeId> elsewhere_ CURVEFS_GUARDED_BY(mu_);
-  Duration time_ CURVEFS_GUARDED_BY(mu_){};  // for so long after a request that was answered it holds
+  Duration time_ CURVEFS_GUARDED_BY(mu_){};  // The lease duration, counted from when a request was sent.
   SteadyTime until_ CURVEFS_GUARDED_BY(mu_){}, used_ CURVEFS_GUARDED_BY(mu_){};
-  SteadyTime first_change_ CURVEFS_GUARDED_BY(mu_){};  // that has not been sent
-  // Numbers of changes: made, committed.
+  SteadyTime first_change_ CURVEFS_GUARDED_BY(mu_){};  // The time of the oldest unsent mutation.
+
+  // The numbers of mutations evaluated and committed.
   uint64_t made_ CURVEFS_GUARDED_BY(mu_) = 0, committed_ CURVEFS_GUARDED_BY(mu_) = 0;
 
   SteadyTime last_asked_ CURVEFS_GUARDED_BY(mu_){}, not_before_ CURVEFS_GUARDED_BY(mu_){};
   SteadyTime taken_at_ CURVEFS_GUARDED_BY(mu_){};
   int in_a_row_ CURVEFS_GUARDED_BY(mu_) = 0;
-  uint64_t losses_ CURVEFS_GUARDED_BY(mu_) = 0;          // of leases
-  uint64_t section_losses_ CURVEFS_GUARDED_BY(mu_) = 0;  // as of the first section under way
+  uint64_t losses_ CURVEFS_GUARDED_BY(mu_) = 0;  // How often the lease was lost.
+  // The value of `losses_` when the oldest running section began.
+  uint64_t section_losses_ CURVEFS_GUARDED_BY(mu_) = 0;
   Duration pause_ CURVEFS_GUARDED_BY(mu_){};
   uint64_t lost_told_ CURVEFS_GUARDED_BY(mu_) = 0;
   Counters counters_ CURVEFS_GUARDED_BY(mu_);

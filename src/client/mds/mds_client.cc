@@ -9,6 +9,8 @@
 #include <set>
 #include <utility>
 
+#include "base/format.h"
+#include "base/log.h"
 #include "net/grpc/credentials.h"
 #include "proto/mds.pb.h"
 
@@ -17,10 +19,10 @@ namespace {
 
 constexpr Duration kShortPause = std::chrono::milliseconds(50);
 constexpr Duration kLongPause = std::chrono::seconds(1);
-constexpr size_t kMaxServers = 32;     // named, and learned by hints
-constexpr int kMaxAnswer = 256 << 20;  // a large cluster's lists
+constexpr size_t kMaxServers = 32;         // Configured and hinted servers together.
+constexpr int kMaxReplyBytes = 256 << 20;  // The listings of a large cluster are big.
 constexpr auto kNoSuchService = static_cast<grpc::StatusCode>(12);
-constexpr int kReconnectMs[] = {100, 1'000};  // the least and the most
+constexpr int kReconnectMs[] = {100, 1'000};  // The initial and the maximum backoff.
 
 std::shared_ptr<grpc::Channel> ChannelTo(const std::string& address,
                                          const std::shared_ptr<grpc::ChannelCredentials>& credentials) {
@@ -30,7 +32,7 @@ std::shared_ptr<grpc::Channel> ChannelTo(const std::string& address,
   arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, kReconnectMs[1]);
   arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
   arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
-  arguments.SetMaxReceiveMessageSize(kMaxAnswer);
+  arguments.SetMaxReceiveMessageSize(kMaxReplyBytes);
   return grpc::CreateCustomChannel(address, credentials, arguments);
 }
 
@@ -44,7 +46,7 @@ std::string BytesOf(const grpc::ByteBuffer& buffer) {
 }
 
 proto::ResponseHeader HeaderOf(const std::string& bytes) {
-  proto::UmountFsResponse any;  // has a header and nothing else; other fields are skipped
+  proto::UmountFsResponse any;  // Every response has its header in the same field; parsing skips the rest.
   if (!any.ParseFromString(bytes)) any.mutable_header()->set_status(proto::IO);
   return any.header();
 }
@@ -55,22 +57,22 @@ struct MdsClient::Impl {
   struct Server {
     std::string address;
     std::shared_ptr<grpc::Channel> channel;
-    std::string trouble;  // the last one
+    std::string last_error;  // The last error from this server.
   };
   Impl(std::shared_ptr<grpc::ChannelCredentials> c, bool with_tls)
       : credentials(std::move(c)), tls(with_tls) {}
   const std::shared_ptr<grpc::ChannelCredentials> credentials;
   const bool tls;
-  Mutex mu;  // a leaf
+  Mutex mu;  // No other mutex is acquired while this one is held.
   CondVar changed;
   bool stopped CURVEFS_GUARDED_BY(mu) = false;
-  std::vector<Server> servers CURVEFS_GUARDED_BY(mu);  // only grows
-  size_t guess CURVEFS_GUARDED_BY(mu) = 0;             // who leads
-  bool known CURVEFS_GUARDED_BY(mu) = false;           // the guess has answered as the leader
+  std::vector<Server> servers CURVEFS_GUARDED_BY(mu);  // Only grows, so indexes are stable.
+  size_t guess CURVEFS_GUARDED_BY(mu) = 0;             // The index of the presumed leader.
+  bool known CURVEFS_GUARDED_BY(mu) = false;           // `guess` has replied as the leader.
   std::set<grpc::ClientContext*> open CURVEFS_GUARDED_BY(mu);
 
-  // servers.size() if there can be no more.
-  size_t Find(const std::string& text) {
+  // Returns the server's index, adding it if necessary, or servers.size() if that is not possible.
+  size_t FindOrAddServer(const std::string& text) {
     const auto address = net::ParseAddress(text);
     const MutexLock lock(mu);
     if (!address) return servers.size();
@@ -80,15 +82,15 @@ struct MdsClient::Impl {
     return at;
   }
 
-  Result<std::string> One(const std::shared_ptr<grpc::Channel>& channel, const std::string& method,
-                          const std::string& bytes, Duration limit) {
+  Result<std::string> CallServer(const std::shared_ptr<grpc::Channel>& channel, const std::string& method,
+                                 const std::string& bytes, Duration limit) {
     grpc::ClientContext context;
-    // By gRPC's monotonic clock: a step of the wall clock is no time.
+    // Use the monotonic clock, so that a wall clock step does not affect the deadline.
     context.set_deadline(
         gpr_time_add(gpr_now(GPR_CLOCK_MONOTONIC), gpr_time_from_nanos(limit.count(), GPR_TIMESPAN)));
     {
       const MutexLock lock(mu);
-      if (stopped) return Fail(Code::kInterrupted, "the client of the MDS was stopped");
+      if (stopped) return Fail(Code::kInterrupted, "the MDS client is shutting down");
       open.insert(&context);
     }
     const grpc::Slice slice(bytes);
@@ -106,29 +108,29 @@ struct MdsClient::Impl {
     if (status.ok()) return BytesOf(response);
     switch (status.error_code()) {
       case grpc::StatusCode::DEADLINE_EXCEEDED:
-        return Fail(Code::kTimedOut, "no answer");
+        return Fail(Code::kTimedOut, "request timed out");
       case kNoSuchService:
-        return Fail(Code::kInvalid, "this is no MDS");
+        return Fail(Code::kInvalid, "the server at this address is not an MDS");
       case grpc::StatusCode::CANCELLED:
         return Fail(Code::kInterrupted, "the call was cancelled");
       default:
-        return Fail(Code::kUnavailable, net::WhyUnanswered(status, tls));
+        return Fail(Code::kUnavailable, net::DescribeGrpcFailure(status, tls));
     }
   }
 
-  bool Pause(Duration time) {  // false: stopped
+  bool Pause(Duration time) {  // Returns false if the client was stopped.
     const MutexLock lock(mu);
     const SteadyTime until = Clock::System().Steady() + time;
     while (!stopped && Clock::System().Steady() < until) changed.WaitUntil(mu, until);
     return !stopped;
   }
 
-  std::string Troubles() {
+  std::string DescribeErrors() {
     const MutexLock lock(mu);
     std::string text;
     for (const Server& server : servers) {
-      if (server.trouble.empty()) continue;
-      text += (text.empty() ? "" : "; ") + server.address + ": " + server.trouble;
+      if (server.last_error.empty()) continue;
+      text += (text.empty() ? "" : "; ") + server.address + ": " + server.last_error;
     }
     return text;
   }
@@ -142,23 +144,24 @@ Result<std::vector<net::Address>> ParseMdsList(std::string_view text) {
     servers.push_back(std::move(address));
     text.remove_prefix(std::min(comma + 1, text.size()));
   }
-  if (servers.empty()) return Fail(Code::kInvalid, "no MDS is named");
+  if (servers.empty())
+    return Fail(Code::kInvalid, "no MDS address was given; expected HOST:PORT[,HOST:PORT...]");
   return servers;
 }
 
 MdsClient::MdsClient(MdsClientOptions options, std::unique_ptr<Impl> impl)
     : options_(std::move(options)), impl_(std::move(impl)) {
-  for (const net::Address& address : options_.servers) (void)impl_->Find(address.ToString());
+  for (const net::Address& address : options_.servers) (void)impl_->FindOrAddServer(address.ToString());
 }
 
 MdsClient::~MdsClient() {
   Stop();
 }
 
-Result<std::unique_ptr<MdsClient>> MdsClient::To(MdsClientOptions options) {
-  if (options.servers.empty()) return Fail(Code::kInvalid, "no MDS is named");
+Result<std::unique_ptr<MdsClient>> MdsClient::Create(MdsClientOptions options) {
+  if (options.servers.empty()) return Fail(Code::kInvalid, "no MDS address was given");
   net::SilenceGrpc();
-  ASSIGN_OR_RETURN(auto credentials, net::ChannelCredentialsOf(options.tls));
+  ASSIGN_OR_RETURN(auto credentials, net::MakeChannelCredentials(options.tls));
   auto impl = std::make_unique<Impl>(std::move(credentials), options.tls.given());
   return std::unique_ptr<MdsClient>(new MdsClient(std::move(options), std::move(impl)));
 }
@@ -175,14 +178,14 @@ std::string MdsClient::leader() {
   return impl_->known ? impl_->servers[impl_->guess].address : "";
 }
 
-Result<std::string> MdsClient::Ask(std::string_view method, const std::string& bytes) {
+Result<std::string> MdsClient::CallLeader(std::string_view method, const std::string& bytes) {
   Impl& in = *impl_;
   const std::string path = "/curvefs.proto." + std::string(method);
   const SteadyTime begin = Clock::System().Steady();
-  std::optional<SteadyTime> unavailable;  // since when somebody says so
+  std::optional<SteadyTime> unavailable;  // When an MDS first reported that it is unavailable.
   bool answered = false;
   Duration pause = kShortPause;
-  size_t tried = 0, hints = 0;  // since the last pause
+  size_t tried = 0, hints = 0;  // Since the last pause.
   for (;;) {
     size_t at, count;
     std::shared_ptr<grpc::Channel> channel;
@@ -193,21 +196,22 @@ Result<std::string> MdsClient::Ask(std::string_view method, const std::string& b
       channel = in.servers[at].channel;
     }
     const Duration left = options_.timeout - (Clock::System().Steady() - begin);
-    auto answer = in.One(channel, path, bytes, std::min(options_.attempt_limit, std::max(left, kShortPause)));
+    auto answer =
+        in.CallServer(channel, path, bytes, std::min(options_.attempt_limit, std::max(left, kShortPause)));
     size_t next = (at + 1) % count;
-    Status trouble;
+    Status last_error;
     if (!answer) {
-      trouble = answer.error();
-      if (trouble.code() == Code::kInterrupted) return Fail(std::move(trouble));
+      last_error = answer.error();
+      if (last_error.code() == Code::kInterrupted) return Fail(std::move(last_error));
     } else {
       const proto::ResponseHeader header = HeaderOf(*answer);
-      trouble = StatusOf(header);
-      const bool elsewhere = trouble.code() == Code::kNotLeader;
-      const bool later = trouble.code() == Code::kUnavailable || trouble.code() == Code::kTimedOut;
-      // It may be beginning to serve, or wait for metaservers; whoever says so for long means it.
-      if (later && !unavailable) unavailable = Clock::System().Steady();
-      const bool means_it = later && Clock::System().Steady() - *unavailable > options_.silence;
-      if ((!elsewhere && !later) || means_it) {
+      last_error = StatusOf(header);
+      const bool not_leader = last_error.code() == Code::kNotLeader;
+      const bool transient = last_error.code() == Code::kUnavailable || last_error.code() == Code::kTimedOut;
+      // The leader may be starting, or waiting for metaservers. If the error persists, return it.
+      if (transient && !unavailable) unavailable = Clock::System().Steady();
+      const bool persistent = transient && Clock::System().Steady() - *unavailable > options_.silence;
+      if ((!not_leader && !transient) || persistent) {
         const MutexLock lock(in.mu);
         in.guess = at;
         in.known = true;
@@ -215,24 +219,25 @@ Result<std::string> MdsClient::Ask(std::string_view method, const std::string& b
       }
       answered = true;
       const std::string& leader = header.leader().address();
-      if (elsewhere && !leader.empty()) {
-        const size_t hinted = in.Find(leader);
+      if (not_leader && !leader.empty()) {
+        const size_t hinted = in.FindOrAddServer(leader);
         const MutexLock lock(in.mu);
         if (hinted < in.servers.size() && hinted != at && hints++ < 2) {
           next = hinted;
           tried = 0;
         }
-        trouble = {trouble.code(), "says that " + leader + " leads"};
-      } else if (elsewhere) {
-        trouble = {trouble.code(), "knows of no leader"};
+        last_error = {last_error.code(), fmt::format("reports {} as the leader", leader)};
+      } else if (not_leader) {
+        last_error = {last_error.code(), "reports no leader"};
       }
     }
     {
       const MutexLock lock(in.mu);
-      in.servers[at].trouble = trouble.message().empty() ? trouble.ToString() : trouble.message();
+      in.servers[at].last_error = last_error.message().empty() ? last_error.ToString() : last_error.message();
       in.known = false;
       in.guess = next;
     }
+    LogDebug("MDS request failed", {{"method", method}, {"error", last_error}});
     if (++tried < count) continue;
     tried = hints = 0;
     const SteadyTime now = Clock::System().Steady();
@@ -240,19 +245,21 @@ Result<std::string> MdsClient::Ask(std::string_view method, const std::string& b
     if (silent || now - begin + pause > options_.timeout) {
       if (!answered) {
         return Fail(Code::kUnavailable,
-                    "no MDS answers (" + in.Troubles() +
-                        "); are they running, and are the addresses of --mds, or in mds://, right?");
+                    fmt::format("no MDS is reachable ({}); check that the MDS is running and that the "
+                                "addresses in --mds or mds:// are correct",
+                                in.DescribeErrors()));
       }
-      return Fail(Code::kUnavailable, "no MDS leads (" + in.Troubles() +
-                                          "); without a majority of etcd, or of time to elect one, nothing "
-                                          "can be served: see the log of an MDS");
+      return Fail(Code::kUnavailable,
+                  fmt::format("no MDS is the leader ({}); an election may be in progress, or etcd may have "
+                              "lost its quorum; check the MDS logs",
+                              in.DescribeErrors()));
     }
-    if (!in.Pause(pause)) return Fail(Code::kInterrupted, "the client of the MDS was stopped");
+    if (!in.Pause(pause)) return Fail(Code::kInterrupted, "the MDS client is shutting down");
     pause = std::min<Duration>(2 * pause, kLongPause);
   }
 }
 
-std::vector<MdsSeen> MdsClient::Look() {
+std::vector<MdsProbe> MdsClient::Probe() {
   struct Target {
     std::string address;
     std::shared_ptr<grpc::Channel> channel;
@@ -262,15 +269,15 @@ std::vector<MdsSeen> MdsClient::Look() {
     const MutexLock lock(impl_->mu);
     for (const auto& server : impl_->servers) targets.push_back({server.address, server.channel});
   }
-  // Who leads says that there is no such file system; the others say who does.
+  // The leader answers an empty request with kNotFound. The others reply with the leader's address.
   proto::GetFsInfoRequest nothing;
   const std::string bytes = nothing.SerializeAsString();
-  std::vector<std::future<MdsSeen>> looks;
+  std::vector<std::future<MdsProbe>> looks;
   for (const Target& target : targets) {
     looks.push_back(std::async(std::launch::async, [this, target, &bytes] {
-      MdsSeen seen{.address = target.address};
-      auto answer =
-          impl_->One(target.channel, "/curvefs.proto.MdsService/GetFsInfo", bytes, options_.attempt_limit);
+      MdsProbe seen{.address = target.address};
+      auto answer = impl_->CallServer(target.channel, "/curvefs.proto.MdsService/GetFsInfo", bytes,
+                                      options_.attempt_limit);
       if (!answer) {
         seen.answers = answer.error();
         return seen;
@@ -282,7 +289,7 @@ std::vector<MdsSeen> MdsClient::Look() {
       return seen;
     }));
   }
-  std::vector<MdsSeen> all;
+  std::vector<MdsProbe> all;
   for (auto& look : looks) all.push_back(look.get());
   return all;
 }

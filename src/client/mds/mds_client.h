@@ -1,11 +1,10 @@
-// MdsClient: calls on the MDS of a cluster, over gRPC, in plain blocking code. It finds the one that leads,
-// among those that are named and those that they name, and sends again while nobody answers.
+// MdsClient makes blocking gRPC calls to the MDS of a cluster. It finds the leader among the configured
+// addresses and those that they hint at, and retries while no leader replies.
 //
-// A request may be carried out twice: the services are made so that this does no harm (mds.proto,
-// topology.proto). Only a deletion may find at the second time that there is nothing more: kNotFound, to
-// whoever knows that it was there, is success.
+// A request may be executed twice, so the MDS services are idempotent (mds.proto, topology.proto). A repeated
+// deletion can return kNotFound, which a caller that knows the object existed should treat as success.
 //
-// Thread-safe. gRPC's headers stay in the .cc.
+// Thread-safe. This header does not include gRPC's.
 #pragma once
 
 #include <atomic>
@@ -26,56 +25,59 @@
 namespace curvefs::client {
 
 struct MdsClientOptions {
-  std::vector<net::Address> servers;                 // at least one
-  net::TlsFiles tls;                                 // all three, or none
-  Duration attempt_limit = std::chrono::seconds(3);  // of one attempt at one MDS
-  Duration timeout = std::chrono::seconds(30);  // of a call, all attempts together; longer than an election
-  Duration silence =
-      std::chrono::seconds(5);  // a call is given up earlier if nobody at all answers for so long
+  std::vector<net::Address> servers;                 // At least one.
+  net::TlsFiles tls;                                 // All three files, or none.
+  Duration attempt_limit = std::chrono::seconds(3);  // The timeout of one attempt at one MDS.
+  Duration timeout = std::chrono::seconds(30);       // The timeout of a call. It should exceed an election.
+  // A call fails sooner if, for this long, no MDS replies at all or the leader reports kUnavailable.
+  Duration silence = std::chrono::seconds(5);
 };
 
-// "HOST:PORT,HOST:PORT…". kInvalid: it is none, or empty.
+// Parses "HOST:PORT,HOST:PORT,...". Returns kInvalid if the text is malformed or empty.
 Result<std::vector<net::Address>> ParseMdsList(std::string_view text);
 
-// What one MDS says of itself.
-struct MdsSeen {
+// The result of probing one MDS.
+struct MdsProbe {
   std::string address;
-  Status answers;  // ok: it does
+  Status answers;  // OK if the MDS replied.
   bool leads = false;
-  std::string leader;  // as far as it knows; empty: nobody
+  std::string leader;  // The address of the leader according to this MDS, or empty.
 };
 
 class MdsClient {
  public:
-  static Result<std::unique_ptr<MdsClient>> To(
-      MdsClientOptions options);  // kInvalid: no server, or TLS files that are no good. Asks nothing
+  // Returns kInvalid if no server is given or the TLS files are unusable. Does not connect.
+  static Result<std::unique_ptr<MdsClient>> Create(MdsClientOptions options);
   ~MdsClient();
 
-  // `method`: "MdsService/GetFsInfo". The errors of the call itself, and kUnavailable: nobody answers, or
-  // nobody leads, as the message says; whether something was done is not known then. kInterrupted: Stop.
+  // Calls `method`, such as "MdsService/GetFsInfo". Besides the errors of the operation, returns kUnavailable
+  // if no leader replied, in which case the outcome is unknown, and kInterrupted after Stop().
   template <typename Response, typename Request>
   Result<Response> Call(std::string_view method, const Request& request) {
-    const std::string asked = request.SerializeAsString();
-    if (!Request().ParseFromString(asked)) return Fail(Code::kInvalid, "an MDS takes text in UTF-8 only");
-    ASSIGN_OR_RETURN(const std::string bytes, Ask(method, asked));
+    const std::string encoded = request.SerializeAsString();
+    if (!Request().ParseFromString(encoded))
+      return Fail(Code::kInvalid, "names and paths that are sent to the MDS must be valid UTF-8");
+    ASSIGN_OR_RETURN(const std::string bytes, CallLeader(method, encoded));
     Response response;
-    if (!response.ParseFromString(bytes)) return Fail(Code::kIo, "the answer of an MDS cannot be understood");
+    if (!response.ParseFromString(bytes))
+      return Fail(Code::kIo,
+                  "cannot parse a reply from the MDS; check that it runs the same version of CurveFS");
     if (Status s = StatusOf(response.header()); !s.ok()) return Fail(std::move(s));
     return response;
   }
 
-  // Asks each once, for at most `attempt_limit`, all at the same time.
-  std::vector<MdsSeen> Look();
-  // The one that answered last as the leader; empty if none has.
+  // Probes all known servers in parallel, once each, for at most `attempt_limit`.
+  std::vector<MdsProbe> Probe();
+  // Returns the address of the MDS that served the last call as leader, or an empty string.
   std::string leader();
 
-  // Calls that wait fail, and so do those that come.
+  // Fails all current and future calls.
   void Stop();
 
  private:
   struct Impl;
   MdsClient(MdsClientOptions options, std::unique_ptr<Impl> impl);
-  Result<std::string> Ask(std::string_view method, const std::string& bytes);
+  Result<std::string> CallLeader(std::string_view method, const std::string& bytes);
 
   const MdsClientOptions options_;
   std::unique_ptr<Impl> impl_;

@@ -1,4 +1,4 @@
-// MdsClient and MdsSession against MDS in this process.
+// Tests MdsClient, MdsSession and routing against in-process MDS instances.
 #include "client/mds/mds_client.h"
 
 #include <gtest/gtest.h>
@@ -15,9 +15,9 @@ namespace {
 
 using namespace std::chrono_literals;
 
-std::unique_ptr<MdsClient> To(std::vector<net::Address> servers, Duration timeout = 60s,
-                              Duration silence = 60s) {
-  auto client = MdsClient::To({.servers = std::move(servers), .timeout = timeout, .silence = silence});
+std::unique_ptr<MdsClient> Connect(std::vector<net::Address> servers, Duration timeout = 60s,
+                                   Duration silence = 60s) {
+  auto client = MdsClient::Create({.servers = std::move(servers), .timeout = timeout, .silence = silence});
   EXPECT_TRUE(client);
   return *std::move(client);
 }
@@ -35,7 +35,7 @@ bool Becomes(F f) {
   return false;
 }
 
-TEST(MdsListTest, Addresses) {
+TEST(MdsListTest, ParsesAddresses) {
   auto two = ParseMdsList("a:1,[::1]:2");
   ASSERT_TRUE(two);
   EXPECT_EQ(two->size(), 2u);
@@ -43,9 +43,9 @@ TEST(MdsListTest, Addresses) {
   for (const char* bad : {"", "a", "a:1,,b:2", "a:99999", ",a:1"}) EXPECT_FALSE(ParseMdsList(bad)) << bad;
 }
 
-TEST(MdsClientTest, FindsTheLeaderOfThreeAndTheNextOne) {
+TEST(MdsClientTest, FindsLeaderBeforeAndAfterFailover) {
   InMemoryMds mds(3);
-  auto client = To(mds.addresses());
+  auto client = Connect(mds.addresses());
   ASSERT_TRUE(ListAll(*client));
   const std::string first = client->leader();
   size_t leads = 0, knows = 0, at = 0;
@@ -54,7 +54,7 @@ TEST(MdsClientTest, FindsTheLeaderOfThreeAndTheNextOne) {
   }
   ASSERT_TRUE(Becomes([&] {
     leads = knows = 0;
-    for (const MdsSeen& seen : client->Look()) {
+    for (const MdsProbe& seen : client->Probe()) {
       leads += seen.leads;
       knows += seen.leader == first;
     }
@@ -65,61 +65,61 @@ TEST(MdsClientTest, FindsTheLeaderOfThreeAndTheNextOne) {
   ASSERT_TRUE(list) << list.error().ToString();
   EXPECT_NE(client->leader(), first);
   size_t dead = 0;
-  for (const MdsSeen& seen : client->Look()) dead += !seen.answers.ok();
+  for (const MdsProbe& seen : client->Probe()) dead += !seen.answers.ok();
   EXPECT_EQ(dead, 1u);
 }
 
-TEST(MdsClientTest, FollowsAHintToOneThatWasNotNamed) {
+TEST(MdsClientTest, FollowsHintToUnknownServer) {
   InMemoryMds mds(2);
-  auto all = To(mds.addresses());
+  auto all = Connect(mds.addresses());
   ASSERT_TRUE(ListAll(*all));
   const std::string leader = all->leader();
   const std::string other = mds.address(0) == leader ? mds.address(1) : mds.address(0);
-  auto client = To({*net::ParseAddress(other)});
+  auto client = Connect({*net::ParseAddress(other)});
   auto list = ListAll(*client);
   ASSERT_TRUE(list) << list.error().ToString();
   EXPECT_EQ(client->leader(), leader);
 }
 
-TEST(MdsClientTest, SaysThatNobodyAnswersOrNobodyLeads) {
-  // A port that nobody has: one that was ours a moment ago.
-  net::Address nobody;
+TEST(MdsClientTest, DistinguishesUnreachableFromLeaderless) {
+  // After this block, nothing listens on the address.
+  net::Address closed_port;
   {
     InMemoryMds mds(1);
-    nobody = mds.addresses()[0];
-    auto client = To({nobody}, 60s, 1s);
+    closed_port = mds.addresses()[0];
+    auto client = Connect({closed_port}, 60s, 1s);
     ASSERT_TRUE(ListAll(*client));
     mds.SetDown(true);
-    // It steps down when it cannot read its key.
+    // The leader steps down when it cannot read its election key.
     Status status;
-    auto quick = To({nobody}, 2s, 1s);
+    auto quick = Connect({closed_port}, 2s, 1s);
     EXPECT_TRUE(Becomes([&] {
       auto list = ListAll(*quick);
       status = list ? Status() : list.error();
-      return status.message().starts_with("no MDS leads");
+      return status.message().starts_with("no MDS is the leader");
     })) << status.ToString();
     EXPECT_EQ(status.code(), Code::kUnavailable);
     mds.SetDown(false);
   }
-  auto client = To({nobody}, 60s, 300ms);
+  auto client = Connect({closed_port}, 60s, 300ms);
   auto list = ListAll(*client);
   ASSERT_FALSE(list);
   EXPECT_EQ(list.error().code(), Code::kUnavailable);
-  EXPECT_TRUE(list.error().message().starts_with("no MDS answers (" + nobody.ToString()))
+  EXPECT_TRUE(list.error().message().starts_with("no MDS is reachable (" + closed_port.ToString()))
       << list.error().message();
   client->Stop();
   EXPECT_EQ(ListAll(*client).error().code(), Code::kInterrupted);
 }
 
-TEST(MdsClientTest, AnOperationsErrorIsTheAnswer) {
+TEST(MdsClientTest, ReturnsOperationError) {
   InMemoryMds mds;
-  auto client = To(mds.addresses(), 60s, 200ms);
+  auto client = Connect(mds.addresses(), 60s, 200ms);
   proto::GetFsInfoRequest get;
   get.set_fs_name("nothing");
   auto got = client->Call<proto::GetFsInfoResponse>("MdsService/GetFsInfo", get);
   ASSERT_FALSE(got);
   EXPECT_EQ(got.error().code(), Code::kNotFound);
-  // Without metaservers there is no place for a file system.
+  // Without metaservers, a file system cannot be placed.
   proto::CreateFsRequest create;
   create.set_fs_name("fs");
   create.set_directory("/objects");
@@ -141,30 +141,30 @@ size_t MountsOf(MdsClient& client) {
   return got ? got->fs().mount_num() : 0;
 }
 
-TEST(MdsSessionTest, ALife) {
+TEST(MdsSessionTest, RegistersRenewsAndEndsSession) {
   InMemoryMds mds(1, 3s);
-  auto client = To(mds.addresses());
+  auto client = Connect(mds.addresses());
   EXPECT_EQ(MdsSession::Begin(At(mds, "one")).error().code(), Code::kNotFound);
   auto fs = MakeFs(*client, "fs");
   ASSERT_TRUE(fs) << fs.error().ToString();
-  EXPECT_EQ(MdsSession::Begin(At(mds, "one")).error().code(), Code::kBusy) << "it is NEW";
+  EXPECT_EQ(MdsSession::Begin(At(mds, "one")).error().code(), Code::kBusy) << "the file system is not ready";
   mds.MakeReady(*fs);
   {
-    std::atomic<int> news = 0;
+    std::atomic<int> refreshes = 0;
     auto options = At(mds, "one");
-    options.news = [&](const proto::FsInfo& info) { news += info.fs_name() == "fs"; };
+    options.on_refresh = [&](const proto::FsInfo& info) { refreshes += info.fs_name() == "fs"; };
     auto session = MdsSession::Begin(options);
     ASSERT_TRUE(session) << session.error().ToString();
     EXPECT_EQ((*session)->fs().directory(), "/objects");
     EXPECT_EQ(MountsOf(*client), 1u);
-    EXPECT_EQ(MdsSession::Begin(At(mds, "two")).error().code(), Code::kExists) << "the place is taken";
+    EXPECT_EQ(MdsSession::Begin(At(mds, "two")).error().code(), Code::kExists) << "the mount point is in use";
     proto::DeleteFsInfoRequest remove;
     remove.set_fs_name("fs");
     EXPECT_EQ(client->Call<proto::DeleteFsInfoResponse>("MdsService/DeleteFsInfo", remove).error().code(),
               Code::kBusy);
-    // It lives much longer than its time, and another is begun when it has ended all the same.
+    // Renewals keep the session alive beyond its timeout. If it ends anyway, a new one is opened.
     const uint64_t first = (*session)->id();
-    EXPECT_TRUE(Becomes([&] { return news >= 4; }));
+    EXPECT_TRUE(Becomes([&] { return refreshes >= 4; }));
     mds.EndMount(*fs, first);
     EXPECT_TRUE(Becomes([&] { return (*session)->begun() >= 2 && (*session)->id() != 0; }));
     EXPECT_NE((*session)->id(), first);
@@ -179,12 +179,12 @@ TEST(MdsSessionTest, ALife) {
   EXPECT_NE(gone.error().message().find("was deleted"), std::string::npos) << gone.error().message();
 }
 
-TEST(MdsSessionTest, NewKeysToS3ReachAMountThatRuns) {
+TEST(MdsSessionTest, RunningMountReceivesNewS3Keys) {
   InMemoryMds mds(1, 3s);
-  auto client = To(mds.addresses());
+  auto client = Connect(mds.addresses());
   mds.MakeReady(MakeFs(*client, "fs", /*in_s3=*/true).value());
   auto options = At(mds, "one");
-  options.news = [](const proto::FsInfo&) {};
+  options.on_refresh = [](const proto::FsInfo&) {};
   const auto session = MdsSession::Begin(options).value();
   EXPECT_FALSE(session->s3_keys().has_value());
   for (const char* secret : {"first", "second"}) {
@@ -198,9 +198,9 @@ TEST(MdsSessionTest, NewKeysToS3ReachAMountThatRuns) {
   EXPECT_EQ(MountsOf(*client), 1u);
 }
 
-TEST(MdsSessionTest, WhoIsGoneMakesRoom) {
+TEST(MdsSessionTest, ReplacesSessionOfDeadMount) {
   InMemoryMds mds;
-  auto client = To(mds.addresses());
+  auto client = Connect(mds.addresses());
   auto fs = MakeFs(*client, "fs");
   ASSERT_TRUE(fs);
   mds.MakeReady(*fs);
@@ -221,7 +221,7 @@ TEST(MdsSessionTest, WhoIsGoneMakesRoom) {
 
 TEST(MdsSessionTest, CoexistsWithAnotherContainerWhenMountPointIsVerified) {
   InMemoryMds mds;
-  auto client = To(mds.addresses());
+  auto client = Connect(mds.addresses());
   auto fs = MakeFs(*client, "fs");
   ASSERT_TRUE(fs);
   mds.MakeReady(*fs);
@@ -233,16 +233,16 @@ TEST(MdsSessionTest, CoexistsWithAnotherContainerWhenMountPointIsVerified) {
   auto second = MdsSession::Begin(options);
   ASSERT_TRUE(second) << second.error().ToString();
   EXPECT_EQ(MountsOf(*client), 2u);
-  // A retry finds its own session among those of the same place.
+  // A retry finds its own session among those with the same mount point.
   auto retry = MdsSession::Begin(At(mds, "one"));
   ASSERT_TRUE(retry) << retry.error().ToString();
   EXPECT_EQ((*retry)->id(), (*first)->id());
   EXPECT_NE((*second)->id(), (*first)->id());
 }
 
-TEST(MdsRoutesTest, TheRootAndWhereItIsNow) {
+TEST(MdsRoutesTest, FindRootFollowsMovedMetaserver) {
   InMemoryMds mds;
-  auto client = To(mds.addresses());
+  auto client = Connect(mds.addresses());
   auto fs = MakeFs(*client, "fs");
   ASSERT_TRUE(fs);
   auto route = FindRoot(*client, *fs);
@@ -260,7 +260,7 @@ TEST(MdsRoutesTest, TheRootAndWhereItIsNow) {
   EXPECT_FALSE(RootRoute({}, {}));
 }
 
-TEST(Routes, PartitionsWhoseCopysetKnowsThem) {
+TEST(Routes, IncludeOnlyRootAndFormattedPartitions) {
   proto::ListPartitionResponse partitions;
   proto::ListTopologyResponse topology;
   for (uint32_t id : {0u, 1u, 2u, 3u}) {
@@ -280,7 +280,7 @@ TEST(Routes, PartitionsWhoseCopysetKnowsThem) {
   }
   auto routes = RoutesOf(partitions, topology);
   ASSERT_TRUE(routes.has_value()) << routes.error().ToString();
-  ASSERT_EQ(routes->partitions.size(), 3u) << "of an older program partition 0, and those that are known";
+  ASSERT_EQ(routes->partitions.size(), 3u) << "partition 0 and the formatted partitions";
   EXPECT_EQ(routes->partitions[0].copyset, 10u);
   EXPECT_EQ(routes->partitions[1].copyset, 11u);
   EXPECT_TRUE(routes->partitions[1].grows);

@@ -1,4 +1,4 @@
-// Some MDS in this process, over real gRPC, on a store in memory.
+// In-process MDS instances for tests. They use real gRPC and an in-memory store instead of etcd.
 #pragma once
 
 #include <future>
@@ -37,7 +37,7 @@ class InMemoryMds {
     return all;
   }
   const std::string& address(size_t i) const { return servers_[i].address; }
-  // Its lease lapses as that of one that died.
+  // Simulates a crash: the instance's etcd lease is left to expire.
   void Kill(size_t i) {
     OnLoop([&] {
       if (servers_[i].grpc) servers_[i].grpc->Attach(nullptr);
@@ -52,26 +52,26 @@ class InMemoryMds {
   void SetDown(bool down) {
     OnLoop([&] { store_->SetDown(down); });
   }
-  // A file system's copysets and root are there, for the MDS's part.
+  // Marks the file system as ready, as if its copysets and root had been created.
   void MakeReady(uint32_t fs) {
     std::promise<void> done;
     OnLoop([&] {
       for (Server& server : servers_) {
         if (server.mds && server.mds->serves())
-          server.mds->Change(
-              [fs](mds::StateTxn& draft, mds::OpContext&) { return mds::FsIsReady(draft, fs); },
+          server.mds->Mutate(
+              [fs](mds::StateTxn& draft, mds::OpContext&) { return mds::MarkFsReady(draft, fs); },
               [&done](const Status&) { done.set_value(); });
       }
     });
     done.get_future().get();
   }
-  // The mount's record goes, as if its session had lapsed.
+  // Removes a mount's record, as if its session had expired.
   void EndMount(uint32_t fs, uint64_t session) {
     std::promise<void> done;
     OnLoop([&] {
       for (Server& server : servers_) {
         if (server.mds && server.mds->serves())
-          server.mds->Change(
+          server.mds->Mutate(
               [=](mds::StateTxn& draft, mds::OpContext&) { return mds::EndMount(draft, fs, session); },
               [&done](const Status&) { done.set_value(); });
       }
@@ -124,7 +124,8 @@ class InMemoryMds {
   std::vector<Server> servers_;
 };
 
-// Three zones with a metaserver each (which nobody ever asks), and the file system `name`, not ready. Its id.
+// Registers three zones with one unreachable metaserver each, and creates the file system `name`, which is
+// not ready yet. Returns its id.
 inline Result<uint32_t> MakeFs(MdsClient& mds, const std::string& name, bool in_s3 = false) {
   proto::CreatePoolRequest pool;
   pool.set_name("pool");

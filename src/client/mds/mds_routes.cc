@@ -5,12 +5,14 @@
 #include <string>
 #include <utility>
 
+#include "base/format.h"
+
 namespace curvefs::client {
 
 namespace {
 
-Status Ask(MdsClient& mds, uint32_t fs, proto::ListPartitionResponse* partitions,
-           proto::ListTopologyResponse* topology) {
+Status FetchTopology(MdsClient& mds, uint32_t fs, proto::ListPartitionResponse* partitions,
+                     proto::ListTopologyResponse* topology) {
   proto::ListPartitionRequest request;
   request.set_fs_id(fs);
   ASSIGN_OR_RETURN(*partitions,
@@ -33,7 +35,7 @@ Result<Routes> RoutesOf(const proto::ListPartitionResponse& partitions,
     auto& servers = routes.copysets[copyset.copyset_id()];
     seeds[copyset.copyset_id()] = copyset.hash_seed();
     for (const auto& peer : copyset.peer()) {
-      // A replica's id has that of its metaserver in its low half (copyset.proto).
+      // The low 32 bits of a replica id are the metaserver id (copyset.proto).
       const auto known = addresses.find(static_cast<uint32_t>(peer.replica_id()));
       auto address = net::ParseAddress(known == addresses.end() ? peer.address() : known->second);
       if (address) servers.push_back(*std::move(address));
@@ -44,24 +46,24 @@ Result<Routes> RoutesOf(const proto::ListPartitionResponse& partitions,
     if (p.partition_id() != 0 && !p.formatted()) continue;
     const auto copyset = routes.copysets.find(p.copyset_id());
     if (copyset == routes.copysets.end())
-      return Fail(Code::kNotFound, "the MDS does not know copyset " + std::to_string(p.copyset_id()));
+      return Fail(Code::kNotFound, fmt::format("the MDS has no record of copyset {}", p.copyset_id()));
     if (copyset->second.empty())
       return Fail(Code::kUnavailable,
-                  "no address of a replica of copyset " + std::to_string(p.copyset_id()) + " is known");
+                  fmt::format("the MDS has no address for any replica of copyset {}", p.copyset_id()));
     routes.partitions.push_back({.id = PartitionId(p.partition_id()),
                                  .copyset = p.copyset_id(),
                                  .grows = p.state() == proto::PARTITION_READ_WRITE});
     if (p.partition_id() == 0) routes.hash_seed = seeds[p.copyset_id()];
     root |= p.partition_id() == 0;
   }
-  if (!root) return Fail(Code::kNotFound, "the file system has no partition with a root");
+  if (!root) return Fail(Code::kNotFound, "the MDS lists no root partition for the file system");
   return routes;
 }
 
 Result<Routes> FindRoutes(MdsClient& mds, uint32_t fs) {
   proto::ListPartitionResponse partitions;
   proto::ListTopologyResponse topology;
-  RETURN_IF_ERROR(Ask(mds, fs, &partitions, &topology));
+  RETURN_IF_ERROR(FetchTopology(mds, fs, &partitions, &topology));
   return RoutesOf(partitions, topology);
 }
 
@@ -77,7 +79,7 @@ Result<CopysetRoute> RootRoute(const proto::ListPartitionResponse& partitions,
 Result<CopysetRoute> FindRoot(MdsClient& mds, uint32_t fs) {
   proto::ListPartitionResponse partitions;
   proto::ListTopologyResponse topology;
-  RETURN_IF_ERROR(Ask(mds, fs, &partitions, &topology));
+  RETURN_IF_ERROR(FetchTopology(mds, fs, &partitions, &topology));
   return RootRoute(partitions, topology);
 }
 

@@ -1,4 +1,4 @@
-// Where the metadata of a file system are, by what the MDS says.
+// Builds the routing table of a file system from the MDS's replies.
 #pragma once
 
 #include <cstdint>
@@ -13,7 +13,7 @@
 
 namespace curvefs::client {
 
-// The copyset that holds one partition, and where its replicas are.
+// The copyset that holds a partition, and the addresses of its replicas.
 struct CopysetRoute {
   uint64_t copyset = 0;
   PartitionId partition;
@@ -21,28 +21,30 @@ struct CopysetRoute {
   friend bool operator==(const CopysetRoute&, const CopysetRoute&) = default;
 };
 
-// All that a mount uses of a file system.
+// The routing table of a file system.
 struct Routes {
   struct Partition {
     PartitionId id;
     uint64_t copyset = 0;
-    bool grows = false;  // it makes new inodes
+    bool grows = false;  // The partition accepts new inodes.
   };
-  std::vector<Partition> partitions;  // partition 0 is among them
+  std::vector<Partition> partitions;  // Always includes partition 0.
   std::map<uint64_t, std::vector<net::Address>> copysets;
-  uint64_t hash_seed = 0;  // of the order of directories, in all of them
+  uint64_t hash_seed = 0;  // Determines the order of directory entries. The same in all partitions.
 };
-// As RootRoute. Partitions whose copyset does not know of them yet are left out.
+// Builds the routing table. It omits partitions, other than partition 0, that their copyset has not formatted
+// yet. A replica's address is the current one of its metaserver, or if the topology lacks that metaserver,
+// the one recorded when the replica was created. Returns kNotFound if partition 0 or a copyset is missing,
+// and kUnavailable if a copyset has no usable address.
 Result<Routes> RoutesOf(const proto::ListPartitionResponse& partitions,
                         const proto::ListTopologyResponse& topology);
+// Fetches the partitions and the topology from the MDS, and calls RoutesOf().
 Result<Routes> FindRoutes(MdsClient& mds, uint32_t fs);
 
-// That of the partition with the root (0). Addresses are those at which the metaservers are now, or, of one
-// that the topology does not know, at which its replica was made. kNotFound: it has no such partition;
-// kUnavailable: no address of a replica is known.
+// These two are like RoutesOf() and FindRoutes(), but return only the route of partition 0, which holds the
+// root.
 Result<CopysetRoute> RootRoute(const proto::ListPartitionResponse& partitions,
                                const proto::ListTopologyResponse& topology);
-// The same, asked of the MDS.
 Result<CopysetRoute> FindRoot(MdsClient& mds, uint32_t fs);
 
 }  // namespace curvefs::client

@@ -3,45 +3,48 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/format.h"
 #include "base/log.h"
 
 namespace curvefs::client {
 namespace {
 
-constexpr Duration kGoodbyeSilence = std::chrono::seconds(3);  // if nobody answers …
-constexpr Duration kGoodbye = std::chrono::seconds(15);        // … or somebody does, and none leads yet
-constexpr Duration kLeastTime = std::chrono::milliseconds(300);
-constexpr uint32_t kDataLevel = 2;  // mds.proto, MountFsRequest
+constexpr Duration kUmountSilence =
+    std::chrono::seconds(3);  // The limit on ending the session if no MDS replies.
+constexpr Duration kUmountTimeout =
+    std::chrono::seconds(15);  // The limit if an MDS replies, but none is the leader.
+constexpr Duration kMinSessionTimeout = std::chrono::milliseconds(300);
 
-proto::UmountFsRequest Goodbye(const MdsSessionOptions& options, uint64_t session) {
+proto::UmountFsRequest MakeUmountRequest(const MdsSessionOptions& options, uint64_t session) {
   proto::UmountFsRequest request;
   request.set_fs_name(options.fs);
   request.set_token(options.token);
   request.set_session_id(session);
-  // Nobody knows the number of one whose begin was interrupted.
+  // The id is unknown if opening the session was interrupted.
   if (session == 0) request.set_client_uuid(options.client);
   return request;
 }
 
-// That there is none of this name is not the whole truth if one is being deleted.
-Status Missing(MdsClient& mds, const std::string& name, Status status) {
+// Returns a more helpful error than `status`, which distinguishes a file system that is being deleted.
+Status ExplainNotFound(MdsClient& mds, const std::string& name, Status status) {
   auto all = mds.Call<proto::ListFsInfoResponse>("MdsService/ListFsInfo", proto::ListFsInfoRequest());
   if (!all) return status;
   for (const auto& fs : all->fs()) {
     if (fs.fs_name() == name && fs.state() == proto::FS_DELETING)
-      return {Code::kNotFound,
-              "the file system '" + name +
-                  "' was deleted, and what it has is being removed; it cannot be mounted any more"};
+      return {
+          Code::kNotFound,
+          fmt::format("file system '{}' was deleted and is being cleaned up; it cannot be mounted", name)};
   }
   return {Code::kNotFound,
-          "there is no file system '" + name +
-              "'; 'curvefs fs list' shows those that there are, 'curvefs fs create' makes one"};
+          fmt::format("file system '{}' does not exist; list file systems with 'curvefs fs list', or create "
+                      "one with 'curvefs fs create'",
+                      name)};
 }
 
 }  // namespace
 
 Result<std::unique_ptr<MdsSession>> MdsSession::Begin(MdsSessionOptions options) {
-  ASSIGN_OR_RETURN(auto mds, MdsClient::To({.servers = options.mds, .tls = options.tls}));
+  ASSIGN_OR_RETURN(auto mds, MdsClient::Create({.servers = options.mds, .tls = options.tls}));
   std::unique_ptr<MdsSession> session(new MdsSession(std::move(options), std::move(mds)));
   const SteadyTime deadline = Clock::System().Steady() + MdsClientOptions().timeout;
   Status mounted = session->Mount();
@@ -64,18 +67,18 @@ MdsSession::~MdsSession() {
   mds_->Stop();
   if (thread_.joinable()) thread_.join();
   if (begun() == 0) return;
-  // One that does not answer yet, after a power cut for one, must not use up the time for the others.
-  auto mds = MdsClient::To({.servers = options_.mds,
-                            .tls = options_.tls,
-                            .attempt_limit = kGoodbyeSilence / 3,
-                            .timeout = kGoodbye,
-                            .silence = kGoodbyeSilence});
+  // Use short attempts, so that one unresponsive MDS leaves time to try the others.
+  auto mds = MdsClient::Create({.servers = options_.mds,
+                                .tls = options_.tls,
+                                .attempt_limit = kUmountSilence / 3,
+                                .timeout = kUmountTimeout,
+                                .silence = kUmountSilence});
   if (!mds) return;
-  auto ended = (*mds)->Call<proto::UmountFsResponse>("MdsService/UmountFs", Goodbye(options_, id()));
+  auto ended =
+      (*mds)->Call<proto::UmountFsResponse>("MdsService/UmountFs", MakeUmountRequest(options_, id()));
   if (!ended && ended.error().code() != Code::kNotFound)
-    Log(LogLevel::kWarning,
-        "the MDS could not be told of the end of the mount, which it finds out by itself: " +
-            ended.error().ToString());
+    LogWarning("failed to end the MDS session; it will expire instead",
+               {{"fs", options_.fs}, {"session", id()}, {"error", ended.error()}});
 }
 
 uint64_t MdsSession::id() const {
@@ -88,7 +91,7 @@ Result<proto::S3Keys> MdsSession::s3_keys() const {
   return s3_keys_;
 }
 
-// Of the keys for this mount; 0: there are none.
+// Returns the version of the keys that this mount may use, or 0 if there are none.
 uint64_t MdsSession::KeysVersion(const proto::FsInfo& fs) const {
   return (read_only_ ? fs.s3_read_keys() : fs.s3_keys()).version();
 }
@@ -105,7 +108,6 @@ Result<proto::MountFsResponse> MdsSession::MountOnce() {
   request.set_mount_dir(options_.mount_dir);
   request.set_client_uuid(options_.client);
   request.set_token(options_.token);
-  request.set_data_level(kDataLevel);
   auto mounted = mds_->Call<proto::MountFsResponse>("MdsService/MountFs", request);
   if (mounted || mounted.error().code() != Code::kExists) return mounted;
   // Another session has this host and directory. End it if its process is known to be dead; otherwise it
@@ -117,9 +119,10 @@ Result<proto::MountFsResponse> MdsSession::MountOnce() {
     if (mount.host() != options_.host || mount.mount_dir() != options_.mount_dir || !options_.is_gone ||
         !options_.is_gone(mount.client_uuid()))
       continue;
-    Log(LogLevel::kInfo, "ending the session of a dead mount session=" + std::to_string(mount.session_id()));
+    LogInfo("ending the MDS session of a dead mount", {{"fs", options_.fs}, {"session", mount.session_id()}});
     // Best effort: the session may have expired, or may belong to another token.
-    (void)mds_->Call<proto::UmountFsResponse>("MdsService/UmountFs", Goodbye(options_, mount.session_id()));
+    (void)mds_->Call<proto::UmountFsResponse>("MdsService/UmountFs",
+                                              MakeUmountRequest(options_, mount.session_id()));
   }
   request.set_mount_point_verified(options_.mount_point_verified);
   return mds_->Call<proto::MountFsResponse>("MdsService/MountFs", request);
@@ -128,7 +131,7 @@ Result<proto::MountFsResponse> MdsSession::MountOnce() {
 Status MdsSession::Mount() {
   auto mounted = MountOnce();
   if (!mounted && mounted.error().code() == Code::kNotFound)
-    return Missing(*mds_, options_.fs, mounted.error());
+    return ExplainNotFound(*mds_, options_.fs, mounted.error());
   if (!mounted) return mounted.error();
   const bool first = fs_.fs_id() == 0;
   if (first) {
@@ -139,8 +142,11 @@ Status MdsSession::Mount() {
   }
   if (mounted->fs().fs_id() != fs_.fs_id()) {
     (void)mds_->Call<proto::UmountFsResponse>("MdsService/UmountFs",
-                                              Goodbye(options_, mounted->session_id()));
-    return {Code::kNotFound, "the file system '" + options_.fs + "' was deleted, and another has its name"};
+                                              MakeUmountRequest(options_, mounted->session_id()));
+    return {
+        Code::kNotFound,
+        fmt::format("file system '{}' was deleted, and a new one has the same name; unmount and mount again",
+                    options_.fs)};
   }
   const MutexLock lock(mu_);
   if (std::exchange(id_, mounted->session_id()) != mounted->session_id()) ++begun_;
@@ -148,9 +154,9 @@ Status MdsSession::Mount() {
     s3_keys_ = mounted->s3_keys();
     keys_version_ = KeysVersion(mounted->fs());
   } else if (!s3_keys_) {
-    s3_keys_ = Fail(Code::kNotFound, mounted->why_no_s3_keys());
+    s3_keys_ = Fail(Code::kNotFound, mounted->no_s3_keys_reason());
   }
-  time_ = std::max<Duration>(std::chrono::milliseconds(mounted->session_time_ms()), kLeastTime);
+  time_ = std::max<Duration>(std::chrono::milliseconds(mounted->session_time_ms()), kMinSessionTimeout);
   return {};
 }
 
@@ -163,44 +169,44 @@ Status MdsSession::Refresh() {
     auto refreshed = mds_->Call<proto::RefreshSessionResponse>("MdsService/RefreshSession", request);
     if (!refreshed && refreshed.error().code() != Code::kFenced) return refreshed.error();
     if (refreshed) {
-      if (!options_.news) return {};
+      if (!options_.on_refresh) return {};
       proto::GetFsInfoRequest get;
       get.set_fs_id(fs_.fs_id());
       ASSIGN_OR_RETURN(const auto info, mds_->Call<proto::GetFsInfoResponse>("MdsService/GetFsInfo", get));
-      options_.news(info.fs());
-      // Asked for again it is the same mount, with the keys of now.
+      options_.on_refresh(info.fs());
+      // Repeating MountFs keeps the session, and returns the current keys.
       const uint64_t version = KeysVersion(info.fs());
       if (version == 0 || version == keys_version_) return {};
       RETURN_IF_ERROR(Mount());
       if (version == keys_version_) return {};
-      return {Code::kAccessDenied,
-              "it cannot open the keys to S3 that it keeps; have all MDS the same --master-key-file?"};
+      return {
+          Code::kAccessDenied,
+          "the MDS cannot decrypt the stored S3 keys; check that every MDS has the same --master-key-file"};
     }
     const MutexLock lock(mu_);
     id_ = 0;
   }
   RETURN_IF_ERROR(Mount());
-  Log(LogLevel::kWarning, "session " + std::to_string(request.session_id()) +
-                              " of this mount with the MDS had ended; session " + std::to_string(id()) +
-                              " has begun");
+  LogWarning("MDS session expired; opened a new one",
+             {{"fs", options_.fs}, {"old_session", request.session_id()}, {"session", id()}});
   return {};
 }
 
 void MdsSession::Run() {
-  bool well = true;
+  bool healthy = true;
   for (;;) {
     {
       const MutexLock lock(mu_);
-      const SteadyTime until = Clock::System().Steady() + time_ / (well ? 3 : 12);
+      const SteadyTime until = Clock::System().Steady() + time_ / (healthy ? 3 : 12);
       while (!stopped_ && Clock::System().Steady() < until) changed_.WaitUntil(mu_, until);
       if (stopped_) return;
     }
     const Status status = Refresh();
     if (status.code() == Code::kInterrupted) return;
-    if (!status.ok() && well)
-      Log(LogLevel::kWarning, "the session of this mount with the MDS: " + status.ToString());
-    if (status.ok() && !well) Log(LogLevel::kInfo, "the MDS knows of this mount again");
-    well = status.ok();
+    if (!status.ok() && healthy)
+      LogWarning("failed to renew the MDS session; will retry", {{"fs", options_.fs}, {"error", status}});
+    if (status.ok() && !healthy) LogInfo("MDS session renewal has recovered", {{"fs", options_.fs}});
+    healthy = status.ok();
   }
 }
 

@@ -1,6 +1,5 @@
-// MdsSession: this mount, as the MDS has it recorded: begun, kept alive by a thread of its own, and ended
-// (SPEC M6). When it has ended by itself, because nobody could be reached for longer than a session lasts,
-// another is begun.
+// MdsSession registers this mount with the MDS, renews the registration from a background thread, and removes
+// it on destruction. If the session expires while the MDS is unreachable, it opens a new one. Thread-safe.
 #pragma once
 
 #include <functional>
@@ -17,38 +16,42 @@ namespace curvefs::client {
 
 struct MdsSessionOptions {
   std::vector<net::Address> mds;
-  net::TlsFiles tls;      // all three, or none
-  std::string fs;         // name
-  std::string token;      // if the file system needs one
-  std::string host;       // the mount point, for people and …
-  std::string mount_dir;  // … against a second one at the same place
-  std::string client;     // who mounts; another one each time, never empty
-  // Whether that one, whose mount is recorded at this host and place, is known to be gone: then its record is
-  // taken away. Null: nobody is.
+  net::TlsFiles tls;  // All three files, or none.
+  std::string fs;     // The name of the file system.
+  std::string token;  // The access token, if the file system needs one.
+  // The host and the mount point are shown to operators, and used to detect a duplicate mount.
+  std::string host;
+  std::string mount_dir;
+  std::string client;  // A unique, non-empty id of this mount process.
+  // Returns whether `client`, which is registered for the same host and mount point, is known to be dead. If
+  // so, its session is ended. May be null.
   std::function<bool(const std::string& client)> is_gone;
   // The caller has verified that `mount_dir` is free in its mount namespace (see MountFsRequest).
   bool mount_point_verified = false;
-  // On the session's thread: what the MDS says of the file system now, at each sign of life.
-  std::function<void(const proto::FsInfo&)> news;
+  // Receives the current file system record after each renewal, on the session's thread. May be null.
+  std::function<void(const proto::FsInfo&)> on_refresh;
 };
 
 class MdsSession {
  public:
-  // kNotPermitted: it needs a token, and this is none. kNotFound: no such file system, or it is being
-  // deleted; kBusy: it is still being made; kExists: somebody mounts it at this place; kUnavailable: as
-  // MdsClient.
+  // Registers the mount. Errors:
+  //   kNotPermitted  The file system needs a token, and `options.token` is not valid.
+  //   kNotFound      The file system does not exist, or is being deleted.
+  //   kBusy          The file system is still being created.
+  //   kExists        It is already mounted at this host and mount point.
+  //   kUnavailable   No MDS leader replied.
   static Result<std::unique_ptr<MdsSession>> Begin(MdsSessionOptions options);
-  // Takes the record away, if the MDS answers soon.
+  // Ends the session on a best-effort basis.
   ~MdsSession();
 
-  const proto::FsInfo& fs() const { return fs_; }        // as of the begin
-  bool read_only() const { return read_only_; }          // all that the token allows
-  const std::string& subdir() const { return subdir_; }  // what the token is for; empty: all
-  bool confined() const { return confined_; }            // metaservers refuse what is outside of that
-  // The newest that the MDS has handed out; never waits. kNotFound, with why.
+  const proto::FsInfo& fs() const { return fs_; }        // As of Begin().
+  bool read_only() const { return read_only_; }          // The token allows only reading.
+  const std::string& subdir() const { return subdir_; }  // The token's directory. Empty means the root.
+  bool confined() const { return confined_; }            // The metaservers deny access outside of subdir().
+  // Returns the latest keys from the MDS, or kNotFound with the reason. Never blocks.
   Result<proto::S3Keys> s3_keys() const;
   uint64_t id() const;
-  uint64_t begun() const;  // how many sessions there were
+  uint64_t begun() const;  // Returns how many sessions have been opened.
 
  private:
   MdsSession(MdsSessionOptions options, std::unique_ptr<MdsClient> mds)
@@ -64,13 +67,13 @@ class MdsSession {
   proto::FsInfo fs_;
   bool read_only_ = false, confined_ = false;
   std::string subdir_;
-  uint64_t keys_version_ = 0;  // of s3_keys_; the thread's
+  uint64_t keys_version_ = 0;  // The version of `s3_keys_`. Used only by the session's thread.
   mutable Mutex mu_;
   CondVar changed_;
   bool stopped_ CURVEFS_GUARDED_BY(mu_) = false;
-  uint64_t id_ CURVEFS_GUARDED_BY(mu_) = 0;  // 0: none
+  uint64_t id_ CURVEFS_GUARDED_BY(mu_) = 0;  // Zero while there is no session.
   uint64_t begun_ CURVEFS_GUARDED_BY(mu_) = 0;
-  Duration time_ CURVEFS_GUARDED_BY(mu_){};  // that a session lasts without a sign of life
+  Duration time_ CURVEFS_GUARDED_BY(mu_){};  // The session timeout.
   Result<proto::S3Keys> s3_keys_ CURVEFS_GUARDED_BY(mu_) = Fail(Code::kNotFound);
   std::thread thread_;
 };

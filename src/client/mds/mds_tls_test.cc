@@ -1,5 +1,5 @@
-// The MDS over TLS: who shows a certificate of the cluster's authority is served; all others are told what to
-// do.
+// Tests the MDS over TLS. A client with a certificate from the cluster's CA is served. Any other client gets
+// an error that explains the fix.
 #include <gtest/gtest.h>
 #include <unistd.h>
 
@@ -26,14 +26,15 @@ class MdsTlsTest : public testing::Test {
   }
   ~MdsTlsTest() override { std::filesystem::remove_all(dir_); }
 
-  static Status Ask(const std::vector<net::Address>& servers, const net::TlsFiles& tls,
-                    Duration patience = 3s) {
-    auto mds = MdsClient::To({.servers = servers, .tls = tls, .timeout = 4 * patience, .silence = patience});
+  static Status ListFileSystems(const std::vector<net::Address>& servers, const net::TlsFiles& tls,
+                                Duration silence = 3s) {
+    auto mds =
+        MdsClient::Create({.servers = servers, .tls = tls, .timeout = 4 * silence, .silence = silence});
     if (!mds) return mds.error();
     auto all = (*mds)->Call<proto::ListFsInfoResponse>("MdsService/ListFsInfo", proto::ListFsInfoRequest());
     return all ? Status() : all.error();
   }
-  static void ExpectSays(const Status& status, const std::string& text) {
+  static void ExpectErrorContains(const Status& status, const std::string& text) {
     EXPECT_FALSE(status.ok());
     EXPECT_NE(status.message().find(text), std::string::npos) << status.ToString();
   }
@@ -42,30 +43,33 @@ class MdsTlsTest : public testing::Test {
   std::unique_ptr<test::Authority> ours_, strangers_;
 };
 
-TEST_F(MdsTlsTest, ServesThoseOfItsOwnAuthority) {
+TEST_F(MdsTlsTest, ServesClientOfSameAuthority) {
   InMemoryMds mds(2, 60s, ours_->Issue("127.0.0.1"));
-  const Status served = Ask(mds.addresses(), ours_->Issue("client"), 60s);
+  const Status served = ListFileSystems(mds.addresses(), ours_->Issue("client"), 60s);
   EXPECT_TRUE(served.ok()) << served.ToString();
 }
 
-TEST_F(MdsTlsTest, TellsAllOthersWhatToDo) {
+TEST_F(MdsTlsTest, ExplainsBadClientCredentials) {
   InMemoryMds mds(1, 60s, ours_->Issue("127.0.0.1"));
   const net::TlsFiles client = ours_->Issue("client");
-  ExpectSays(Ask(mds.addresses(), {}), "give --tls-ca, --tls-cert and --tls-key");
-  ExpectSays(Ask(mds.addresses(), strangers_->Issue("client")), "not by the authority of our --tls-ca");
+  ExpectErrorContains(ListFileSystems(mds.addresses(), {}), "pass --tls-ca, --tls-cert and --tls-key");
+  ExpectErrorContains(ListFileSystems(mds.addresses(), strangers_->Issue("client")),
+                      "not issued by the CA in --tls-ca");
   net::TlsFiles unknown = strangers_->Issue("client");
   unknown.ca = client.ca;
-  ExpectSays(Ask(mds.addresses(), unknown), "may not accept our certificate");
-  ExpectSays(Ask(mds.addresses(), {.ca = client.ca}), "go together");
-  ExpectSays(Ask(mds.addresses(), ours_->Issue("client", /*expired=*/true)), "has expired");
+  ExpectErrorContains(ListFileSystems(mds.addresses(), unknown),
+                      "may have rejected this process's certificate");
+  ExpectErrorContains(ListFileSystems(mds.addresses(), {.ca = client.ca}), "must be given together");
+  ExpectErrorContains(ListFileSystems(mds.addresses(), ours_->Issue("client", /*expired=*/true)),
+                      "has expired");
 }
 
-TEST_F(MdsTlsTest, AServerOfAnotherNameOrWithoutTls) {
+TEST_F(MdsTlsTest, ExplainsWrongServerNameOrMissingTls) {
   const net::TlsFiles client = ours_->Issue("client");
   InMemoryMds other(1, 60s, ours_->Issue("elsewhere.example"));
-  ExpectSays(Ask(other.addresses(), client), "another name");
+  ExpectErrorContains(ListFileSystems(other.addresses(), client), "does not cover the name");
   InMemoryMds plain(1);
-  ExpectSays(Ask(plain.addresses(), client), "it speaks no TLS");
+  ExpectErrorContains(ListFileSystems(plain.addresses(), client), "the server does not use TLS");
 }
 
 }  // namespace

@@ -1,10 +1,10 @@
-// WritebackRegistry: what the MDS is told of the cache directories of this mount in which objects wait for
-// their upload
-// (--writeback), and what it says of those of other mounts (mds.proto, WritebackCacheInfo).
+// WritebackRegistry registers this mount's write-back cache directories (--writeback) with the MDS, and looks
+// up those of other mounts (see WritebackCacheInfo in mds.proto).
 //
-// A directory is known by an id of its own, the file `id` in it, since its disk may come back elsewhere. It
-// is recorded before the first object waits there, whoever dies, and until none does: so a mount that does
-// not find an object in the store can tell whether it may still come.
+// Each directory is identified by the file `id` inside it, because its disk may be moved to another host. It
+// is registered before its first pending upload, and stays registered, even across crashes, until it has
+// none. A mount that does not find an object in the data store can therefore tell whether it may still be
+// uploaded.
 #pragma once
 
 #include <atomic>
@@ -26,42 +26,43 @@
 
 namespace curvefs::client {
 
-struct WaitingCachesOptions {
+struct WritebackRegistryOptions {
   std::vector<net::Address> mds;
   net::TlsFiles tls;
-  std::string token;                  // that the mount shows; empty: none
-  std::string host;                   // for people
-  std::vector<std::string> dirs;      // --cache-dir; none: this mount has no cache
-  std::function<uint64_t()> session;  // of this mount with the MDS, now; not called after Stop
-  Duration interval = std::chrono::seconds(2);
+  std::string token;                  // The mount's access token, or empty.
+  std::string host;                   // Shown to operators.
+  std::vector<std::string> dirs;      // The --cache-dir values. Empty if this mount has no disk cache.
+  std::function<uint64_t()> session;  // Returns the mount's current MDS session. Not called after Stop().
+  Duration interval = std::chrono::seconds(2);  // Between progress reports.
 };
 
-// Threads: any.
+// Thread-safe.
 class WritebackRegistry {
  public:
-  // `fs`: as the mount was told. `disk` outlives it.
+  // `fs` is the record that the MDS returned for the mount. `disk` must outlive the registry.
   static Result<std::unique_ptr<WritebackRegistry>> Open(Disk& disk, const proto::FsInfo& fs,
-                                                         WaitingCachesOptions options);
+                                                         WritebackRegistryOptions options);
   ~WritebackRegistry();
 
-  // Has it recorded that objects may wait in the directories of this mount. After a failure it fails at once
-  // for a while, so that nobody waits again and again for an MDS that is away.
+  // Registers this mount's directories. Call before the first pending upload. After a failure, it fails
+  // immediately for a while, so that writers do not each wait for an unreachable MDS.
   Status Announce();
-  // From now on tells the MDS how far the uploads of `cache` are, and when nothing waits any more. `cache` is
-  // there until Stop.
-  void Follow(object::DiskCacheStore& cache);
-  // The same once and now, as the last word of a mount. What could not be said the next mount with the
-  // directories says.
-  void Say(object::DiskCacheStore& cache);
-  // Nothing is asked or said any more.
+  // Starts a thread that calls ReportProgress() periodically. `cache` must stay valid until Stop().
+  void StartReporting(object::DiskCacheStore& cache);
+  // Reports the upload progress of `cache`, and deregisters the directories if it has no pending uploads. If
+  // this fails at unmount, the next mount with these directories reports instead.
+  void ReportProgress(object::DiskCacheStore& cache);
+  // Cancels calls in flight and stops all further calls to the MDS.
   void Stop();
 
-  // Where objects of other mounts may wait, for people; empty: nowhere.
-  std::string Elsewhere();
-  Result<CacheRounds> Others();
+  // Describes, for a message, the caches of other mounts that may have pending uploads. Empty if there are
+  // none.
+  std::string DescribeOtherCaches();
+  // Returns the upload round of each of those caches.
+  Result<CacheRounds> OtherCacheRounds();
 
  private:
-  WritebackRegistry(Disk& disk, const proto::FsInfo& fs, WaitingCachesOptions options)
+  WritebackRegistry(Disk& disk, const proto::FsInfo& fs, WritebackRegistryOptions options)
       : disk_(disk), options_(std::move(options)), fs_(fs.fs_id()), uuid_(fs.uuid()) {}
   std::string IdPath(const std::string& dir) const { return dir + "/" + uuid_ + "/id"; }
   struct Known {
@@ -69,26 +70,25 @@ class WritebackRegistry {
     uint64_t round = 0;
   };
   Status Record() CURVEFS_REQUIRES(mu_);
-  Status Tell(bool done) CURVEFS_REQUIRES(mu_);
+  Status SendUpdate(bool done) CURVEFS_REQUIRES(mu_);
   void EndRound() CURVEFS_REQUIRES(mu_);
-  void SayAgain(object::DiskCacheStore& cache);
-  Result<std::vector<proto::WritebackCacheInfo>> AskOthers();
+  void ReportPeriodically(object::DiskCacheStore& cache);
+  Result<std::vector<proto::WritebackCacheInfo>> FetchOtherCaches();
 
   Disk& disk_;
-  const WaitingCachesOptions options_;
+  const WritebackRegistryOptions options_;
   const uint32_t fs_;
   const std::string uuid_;
   std::unique_ptr<MdsClient> mds_;
-  std::atomic<bool> failing_{false};  // the last thing that was to be said; for the log
+  std::atomic<bool> failing_{false};  // The last report failed. Avoids repeated log lines.
 
-  Mutex mu_;  // held while the MDS is told something: one after the other
+  Mutex mu_;  // Held during updates to the MDS, which keeps them in order.
   bool stopped_ CURVEFS_GUARDED_BY(mu_) = false;
-  bool recorded_ CURVEFS_GUARDED_BY(mu_) = false;  // or perhaps
-  bool round_told_ CURVEFS_GUARDED_BY(mu_) = true;
-  std::map<std::string, Known> known_
-      CURVEFS_GUARDED_BY(mu_);              // by directory; without those that have no id yet
-  Status failure_ CURVEFS_GUARDED_BY(mu_);  // of the last Announce
-  SteadyTime again_at_ CURVEFS_GUARDED_BY(mu_){};
+  bool recorded_ CURVEFS_GUARDED_BY(mu_) = false;  // The MDS may have a record of the directories.
+  bool round_reported_ CURVEFS_GUARDED_BY(mu_) = true;
+  std::map<std::string, Known> known_ CURVEFS_GUARDED_BY(mu_);  // The directories that have an id.
+  Status failure_ CURVEFS_GUARDED_BY(mu_);                      // The result of the last Announce().
+  SteadyTime retry_at_ CURVEFS_GUARDED_BY(mu_){};
   std::unique_ptr<ThreadLoop> loop_;
 };
 

@@ -10,11 +10,11 @@
 namespace curvefs::client {
 namespace {
 
-// A file system of a cluster, of which one mount has a cache directory and another has none.
-class WaitingCachesTest : public testing::Test {
+// A cluster file system with two mounts, of which one has a cache directory.
+class WritebackRegistryTest : public testing::Test {
  protected:
   void SetUp() override {
-    auto client = MdsClient::To({.servers = mds_.addresses()});
+    auto client = MdsClient::Create({.servers = mds_.addresses()});
     ASSERT_TRUE(client);
     client_ = *std::move(client);
     auto fs = MakeFs(*client_, "fs");
@@ -40,7 +40,7 @@ class WaitingCachesTest : public testing::Test {
     EXPECT_TRUE(caches) << caches.error().ToString();
     return *std::move(caches);
   }
-  // The mount with the cache directory begins, again perhaps. The store takes nothing yet.
+  // Starts or restarts the mount with the cache directory. Its uploads fail until the faults are cleared.
   void Begin() {
     store_.reset();
     mine_ = Caches({"/cache"});
@@ -55,13 +55,13 @@ class WaitingCachesTest : public testing::Test {
     ASSERT_TRUE(store) << store.error().ToString();
     store_ = *std::move(store);
   }
-  void Put(uint64_t chunk) {
-    const object::ObjectName name{.chunk = ObjectId(chunk), .fs = FsId(1), .inode = InodeId(2)};
+  void Put(uint64_t object_id) {
+    const object::ObjectName name{.object_id = ObjectId(object_id), .fs = FsId(1), .inode = InodeId(2)};
     ASSERT_TRUE(store_->Put(name, {BufferSlice::CopyOf("some bytes")}));
     ASSERT_TRUE(store_->Sync(std::span(&name, 1)).ok());
   }
   uint64_t Round() {
-    auto rounds = other_->Others();
+    auto rounds = other_->OtherCacheRounds();
     EXPECT_TRUE(rounds && rounds->size() == 1);
     return rounds && !rounds->empty() ? rounds->begin()->second : 0;
   }
@@ -76,47 +76,47 @@ class WaitingCachesTest : public testing::Test {
   std::unique_ptr<object::DiskCacheStore> store_;
 };
 
-TEST_F(WaitingCachesTest, OthersKnowOfThemUntilAllIsUploaded) {
+TEST_F(WritebackRegistryTest, CacheIsRegisteredUntilUploadsFinish) {
   Begin();
-  EXPECT_EQ(other_->Elsewhere(), "");
+  EXPECT_EQ(other_->DescribeOtherCaches(), "");
   Put(1);
-  EXPECT_EQ(other_->Elsewhere(), "the cache disk /cache of here");
-  EXPECT_EQ(mine_->Elsewhere(), "") << "what waits here is read here";
-  mine_->Say(*store_);
-  EXPECT_EQ(other_->Elsewhere(), "the cache disk /cache of here");
+  EXPECT_EQ(other_->DescribeOtherCaches(), "cache directory /cache on host here");
+  EXPECT_EQ(mine_->DescribeOtherCaches(), "") << "a mount does not list its own cache";
+  mine_->ReportProgress(*store_);
+  EXPECT_EQ(other_->DescribeOtherCaches(), "cache directory /cache on host here");
   inner_->SetFaults({});
   ASSERT_TRUE(store_->Drain({}).ok());
-  mine_->Say(*store_);
-  EXPECT_EQ(other_->Elsewhere(), "");
+  mine_->ReportProgress(*store_);
+  EXPECT_EQ(other_->DescribeOtherCaches(), "");
   Put(2);
-  EXPECT_EQ(other_->Elsewhere(), "the cache disk /cache of here") << "it is said anew";
+  EXPECT_EQ(other_->DescribeOtherCaches(), "cache directory /cache on host here") << "it is registered again";
 }
 
-TEST_F(WaitingCachesTest, TheNextMountGoesOnWhereACrashEndedTheOneBefore) {
+TEST_F(WritebackRegistryTest, RegistrationSurvivesCrash) {
   Begin();
   Put(1);
-  mine_->Say(*store_);
+  mine_->ReportProgress(*store_);
   const uint64_t round = Round();
   Begin();
-  mine_->Say(*store_);
-  EXPECT_EQ(Round(), round) << "it waits still";
+  mine_->ReportProgress(*store_);
+  EXPECT_EQ(Round(), round) << "the upload is still pending";
   Put(2);
-  EXPECT_EQ(Round(), round) << "and is the same cache";
+  EXPECT_EQ(Round(), round) << "the cache has the same id";
   inner_->SetFaults({});
   ASSERT_TRUE(store_->Drain({}).ok());
-  mine_->Say(*store_);
-  EXPECT_EQ(other_->Elsewhere(), "");
+  mine_->ReportProgress(*store_);
+  EXPECT_EQ(other_->DescribeOtherCaches(), "");
 }
 
-TEST_F(WaitingCachesTest, WithoutAnMdsNothingWaitsAndNobodyWaitsForItTwice) {
+TEST_F(WritebackRegistryTest, WritesThroughWhenRegistrationFails) {
   Begin();
   mine_->Stop();
   inner_->SetFaults({});
   Put(1);
   EXPECT_EQ(store_->stats().waiting_objects, 0u);
-  EXPECT_EQ(mine_->Elsewhere(), "") << "nobody waits at the end of a mount";
+  EXPECT_EQ(mine_->DescribeOtherCaches(), "") << "a stopped mount does not wait for other caches";
   mds_.Kill(0);
-  EXPECT_EQ(other_->Elsewhere(), "a cache disk that only the MDS knows, which does not answer");
+  EXPECT_EQ(other_->DescribeOtherCaches(), "an unknown cache directory (the MDS is unreachable)");
 }
 
 }  // namespace

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/blocking.h"
+#include "base/format.h"
 #include "base/log.h"
 #include "client/request_context.h"
 
@@ -11,23 +12,27 @@ namespace curvefs::client {
 namespace {
 
 constexpr Duration kShortPause = std::chrono::milliseconds(5);
-constexpr uint32_t kOwnWord = 8;  // so many attempts at one that says that it leads, and does not
-constexpr Duration kWorthALook = std::chrono::milliseconds(250);  // whether the caller still lives
+// A server that names itself as leader while refusing requests is tried this many times in a row.
+constexpr uint32_t kMaxSelfHints = 8;
+// A call that has waited this long checks whether the calling process was killed.
+constexpr Duration kCheckCallerAfter = std::chrono::milliseconds(250);
 // A call that directly follows one that timed out belongs to the same system call: it is the next step of the
 // request, or the kernel's retry. It does not wait for a second timeout.
 constexpr Duration kKernelRetry = std::chrono::milliseconds(20);
 constexpr Duration kRepeatedTimeout = std::chrono::milliseconds(500);
 constexpr Duration kLongPause = std::chrono::milliseconds(500);
-constexpr Duration kGoodbye = std::chrono::milliseconds(500);
-// An idle mount hears of a new leader that soon: until all mounts have, that one grants no locks.
-constexpr Duration kRenewWithin = std::chrono::seconds(2);
-constexpr Duration kNudged = std::chrono::milliseconds(50);  // the soonest, when there seems to be one
-constexpr size_t kMaxServers = 4096;                         // named, and learned since
-constexpr Duration kLookAgain = std::chrono::seconds(1);
-constexpr Duration kTellAgain = std::chrono::milliseconds(500);
+constexpr Duration kCloseSessionTimeout = std::chrono::milliseconds(500);
+// Bounds how long an idle mount takes to notice a new leader, which grants no file locks until every mount
+// has replayed its own.
+constexpr Duration kMaxKeepAliveInterval = std::chrono::seconds(2);
+constexpr Duration kExpeditedKeepAliveInterval = std::chrono::milliseconds(50);
+constexpr size_t kMaxServers = 4096;
+constexpr Duration kMinRefreshInterval = std::chrono::seconds(1);
+constexpr Duration kReplayRetryDelay = std::chrono::milliseconds(500);
 
 proto::ResponseHeader HeaderOf(const std::string& bytes) {
-  proto::CloseSessionResponse any;  // has a header and nothing else; other fields are skipped
+  // Every response has its header in the same field; parsing skips the rest.
+  proto::CloseSessionResponse any;
   if (!any.ParseFromString(bytes)) any.mutable_header()->set_status(proto::IO);
   return any.header();
 }
@@ -35,62 +40,63 @@ proto::ResponseHeader HeaderOf(const std::string& bytes) {
 }  // namespace
 
 Result<std::unique_ptr<CopysetClient>> CopysetClient::Open(CopysetClientOptions options) {
-  if (options.servers.empty()) return Fail(Code::kInvalid, "no metaserver is named");
+  if (options.servers.empty())
+    return Fail(Code::kInvalid,
+                fmt::format("no metaserver address is known for copyset {}", options.copyset));
   std::unique_ptr<CopysetClient> client(new CopysetClient(std::move(options)));
-  RETURN_IF_ERROR(client->Renew(0, client->options_.first_answer));
+  RETURN_IF_ERROR(client->ReopenSession(0, client->options_.open_timeout));
   client->keep_alive_ = std::thread([p = client.get()] { p->RunKeepAlive(); });
   return client;
 }
 
 CopysetClient::CopysetClient(CopysetClientOptions options) : options_(std::move(options)) {
-  for (const net::Address& address : options_.servers) (void)Find(address.ToString());
+  for (const net::Address& address : options_.servers) (void)FindOrAddServer(address.ToString());
 }
 
 CopysetClient::~CopysetClient() {
   Stop();
   if (keep_alive_.joinable()) keep_alive_.join();
-  proto::CloseSessionRequest goodbye;
-  Address(goodbye.mutable_header());
+  proto::CloseSessionRequest request;
+  FillHeader(request.mutable_header());
   {
     MutexLock lock(mu_);
     if (session_ == 0) return;
-    goodbye.mutable_header()->set_session_id(session_);
+    request.mutable_header()->set_session_id(session_);
   }
   (void)server(leader_).Call(static_cast<uint16_t>(proto::MetaCall::kCloseSession),
-                             goodbye.SerializeAsString(), kGoodbye);
+                             request.SerializeAsString(), kCloseSessionTimeout);
 }
 
 void CopysetClient::Stop() {
   MutexLock lock(mu_);
   stopped_ = true;
   changed_.NotifyAll();
-  settled_.NotifyAll();
+}
+
+Status CopysetClient::MalformedReplyError() {
+  return {Code::kIo,
+          "cannot parse a reply from a metaserver; check that it runs the same version of CurveFS"};
 }
 
 CopysetClientCounters CopysetClient::counters() {
-  MutexLock lock(mu_);
   return {.calls = calls_,
           .attempts = attempts_,
           .not_leader = not_leader_,
           .unavailable = unavailable_,
           .unknown = unknown_,
-          .sessions = sessions_,
-          .early = early_,
-          .sent_again = sent_again_,
-          .lost = lost_};
+          .sessions = sessions_};
 }
 
-void CopysetClient::Address(proto::RequestHeader* header) const {
+void CopysetClient::FillHeader(proto::RequestHeader* header) const {
   header->set_fs_id(options_.fs.value);
   header->set_copyset_id(options_.copyset);
   if (header->partition_id() == 0) header->set_partition_id(options_.partition.value);
   if (!options_.token.empty()) header->set_token(options_.token);
-  header->set_early(options_.early);
 }
 
-CopysetClient::Ticket CopysetClient::Number(proto::RequestHeader* header) {
+CopysetClient::Ticket CopysetClient::AssignSequence(proto::RequestHeader* header) {
   MutexLock lock(mu_);
-  const Ticket ticket{session_, ++last_};
+  const Ticket ticket{session_, ++last_sequence_};
   outstanding_.insert(ticket.sequence);
   header->set_session_id(ticket.session);
   header->set_sequence(ticket.sequence);
@@ -98,10 +104,10 @@ CopysetClient::Ticket CopysetClient::Number(proto::RequestHeader* header) {
   return ticket;
 }
 
-uint64_t CopysetClient::Enter(proto::RequestHeader* header) {
+uint64_t CopysetClient::SetSession(proto::RequestHeader* header) {
   MutexLock lock(mu_);
   header->set_session_id(session_);
-  header->set_acknowledged(outstanding_.empty() ? last_ + 1 : *outstanding_.begin());
+  header->set_acknowledged(outstanding_.empty() ? last_sequence_ + 1 : *outstanding_.begin());
   return session_;
 }
 
@@ -110,283 +116,287 @@ uint64_t CopysetClient::session() {
   return session_;
 }
 
-void CopysetClient::TellAgain() {
+void CopysetClient::ScheduleReplay() {
   MutexLock lock(mu_);
-  told_ = false;
+  replayed_ = false;
   changed_.NotifyAll();
 }
 
 void CopysetClient::OnNewLeader(std::function<bool()> f) {
   MutexLock lock(mu_);
-  while (telling_) changed_.Wait(mu_);
+  while (replaying_) changed_.Wait(mu_);
   on_new_leader_ = std::move(f);
 }
 
 void CopysetClient::OnWriteLeaseWanted(std::function<void()> f) {
-  MutexLock lock(wanted_mu_);
+  MutexLock lock(callbacks_mu_);
   on_wanted_ = std::move(f);
 }
 
-void CopysetClient::OnForgetting(std::function<Opened(std::span<const InodeId>)> f) {
-  MutexLock lock(wanted_mu_);
-  on_forgetting_ = std::move(f);
+void CopysetClient::OnRecall(std::function<OpenInodeList(std::span<const InodeId>)> f) {
+  MutexLock lock(callbacks_mu_);
+  on_recall_ = std::move(f);
 }
 
-// The first time is no news.
-void CopysetClient::HeardOf(uint64_t session, uint64_t term) {
+// The first session has no state to replay.
+void CopysetClient::ObserveSession(uint64_t session, uint64_t term) {
   MutexLock lock(mu_);
   const bool first = session_ == 0;
   if (session == session_ && term == term_) return;
   if (session != session_) {
     leases_.Clear();
-    LoseKept();
     session_ = session;
-    last_ = 0;
+    last_sequence_ = 0;
     outstanding_.clear();
   }
   term_ = term;
-  told_ = first;
+  replayed_ = first;
   changed_.NotifyAll();
 }
 
-void CopysetClient::Done(const Ticket& ticket) {
+void CopysetClient::ReleaseSequence(const Ticket& ticket) {
   MutexLock lock(mu_);
   if (ticket.session == session_) outstanding_.erase(ticket.sequence);
 }
 
-// The replicas may have moved. The first one that was not known is asked next.
-Status CopysetClient::LookForOthers() {
-  if (!options_.find_servers || looking_.exchange(true)) return {};
+// The copyset's membership may have changed. A newly discovered server is tried next.
+Status CopysetClient::RefreshServers() {
+  if (!options_.find_servers || refreshing_.exchange(true)) return {};
   bool now = false;
   Status status;
   {
     MutexLock lock(servers_mu_);
-    if (Clock::System().Steady() - looked_ >= kLookAgain) {
-      looked_ = Clock::System().Steady();
+    if (Clock::System().Steady() - refreshed_at_ >= kMinRefreshInterval) {
+      refreshed_at_ = Clock::System().Steady();
       now = true;
     }
   }
   if (now) {
     const auto found = options_.find_servers();
     if (!found) status = found.error();
-    std::vector<size_t> there;
+    std::vector<size_t> members;
     for (const net::Address& address : found.value_or(std::vector<net::Address>())) {
       const size_t known = servers();
-      const size_t at = Find(address.ToString());
-      if (at < kMaxServers) there.push_back(at);
+      const size_t at = FindOrAddServer(address.ToString());
+      if (at < kMaxServers) members.push_back(at);
       if (at == known && at < kMaxServers) leader_.store(at, std::memory_order_relaxed);
     }
     MutexLock lock(servers_mu_);
-    if (!there.empty()) asked_ = std::move(there);
+    if (!members.empty()) rotation_ = std::move(members);
   }
-  looking_ = false;
+  refreshing_ = false;
   return status;
 }
 
-CopysetClient::Asked CopysetClient::Ask(proto::MetaCall call, const std::string& bytes, Duration timeout,
-                                        const Ticket* change) {
-  if (!MayWaitAMoment()) AboutToBlock();  // other requests need not wait for this one
+CopysetClient::CallResult CopysetClient::Call(proto::MetaCall call, const std::string& bytes,
+                                              Duration timeout) {
+  if (!MayWaitBriefly()) AboutToBlock();  // Lets another thread serve other requests.
   calls_.fetch_add(1, std::memory_order_relaxed);
   const SteadyTime begin = Clock::System().Steady();
-  Asked asked{Fail(Code::kUnavailable), false, false};
-  Status last, looked;
+  CallResult result{Fail(Code::kUnavailable), false, false};
+  Status last, refreshed;
   const bool counts_timeout =
       timeout > Duration() && timeout == options_.timeout && call != proto::MetaCall::kRenewSession;
   const bool repeated = counts_timeout && timed_out_at_.load() + kKernelRetry > RequestStart();
   if (repeated) timeout = std::min(timeout, kRepeatedTimeout);
   const auto abandoned = [&] {
     return MetadataTimeLimit::Expired() ||
-           (Clock::System().Steady() - begin >= kWorthALook && CallerWasKilled());
+           (Clock::System().Steady() - begin >= kCheckCallerAfter && CallerWasKilled());
   };
-  uint32_t lost = 0;  // attempts in a row that neither got an outcome nor led to somebody else
+  uint32_t misses = 0;  // Consecutive attempts that got neither a leader's reply nor a useful hint.
   for (uint32_t round = 0;; ++round) {
     const std::optional<Duration> time_left = MetadataTimeLimit::Remaining();
     if (time_left && *time_left <= Duration()) {
-      asked.answer = Fail(Code::kUnavailable, "no metaserver replied within the time limit");
-      return asked;
+      result.reply = Fail(Code::kUnavailable, "no metaserver replied within the time limit");
+      return result;
     }
     attempts_.fetch_add(1, std::memory_order_relaxed);
     size_t at = leader_.load(std::memory_order_relaxed);
-    auto elsewhere = [&] {
-      if (MetadataTimeLimit::Expired()) return;  // the attempt was too short to judge the server
-      size_t of = 0;
-      const size_t next = NextServer(at, &of);
+    auto try_next_server = [&] {
+      if (MetadataTimeLimit::Expired()) return;  // The attempt was too short to judge the server.
+      size_t rotation_size = 0;
+      const size_t next = NextServer(at, &rotation_size);
       leader_.compare_exchange_strong(at, next);
-      if (++lost % of == 0 && !time_left && !abandoned()) looked = LookForOthers();
+      if (++misses % rotation_size == 0 && !time_left && !abandoned()) refreshed = RefreshServers();
     };
     Duration pause = round < 4 ? kShortPause : std::min<Duration>(kShortPause * round, kLongPause);
-    asked.attempt = leases_.Sending(at);
-    BeginAttempt(change);
-    asked.answer = server(at).Call(static_cast<uint16_t>(call), bytes,
+    result.attempt = leases_.BeginAttempt(at);
+    result.reply = server(at).Call(static_cast<uint16_t>(call), bytes,
                                    std::min(options_.attempt_limit, time_left.value_or(Duration::max())));
-    proto::ResponseHeader header;
-    if (asked.answer) header = HeaderOf(*asked.answer);
-    const Noted noted = EndAttempt(at, call, bytes, change, asked.answer ? &header : nullptr);
-    asked.kept = noted == Noted::kKept;
-    if (!asked.answer) {
-      last = asked.answer.error();
-      if (last.code() == Code::kTooBig) return asked;  // for any server
-      // Whether it was sent is known; whether it was carried out is not.
+    if (!result.reply) {
+      last = result.reply.error();
+      if (last.code() == Code::kTooBig) return result;  // Every server would reject it.
+      // kTimedOut means that the request was sent, so it may have been executed.
       if (last.code() == Code::kTimedOut) {
-        asked.unknown = true;
+        result.outcome_unknown = true;
         unknown_.fetch_add(1, std::memory_order_relaxed);
       }
-      elsewhere();
-      Nudge();
+      try_next_server();
+      ExpediteKeepAlive();
     } else {
-      last = noted == Noted::kUnknown ? Status(Code::kTimedOut) : StatusOf(header);
+      const proto::ResponseHeader header = HeaderOf(*result.reply);
+      last = StatusOf(header);
       switch (last.code()) {
         case Code::kNotLeader:
-          Nudge();
+          ExpediteKeepAlive();
           not_leader_.fetch_add(1, std::memory_order_relaxed);
-          if (size_t hinted = Find(header.leader().address()); hinted < servers() && hinted != at) {
-            lost = 0;
+          if (size_t hinted = FindOrAddServer(header.leader().address());
+              hinted < servers() && hinted != at) {
+            misses = 0;
             pause = round < 4 ? Duration::zero() : pause;
             leader_.store(hinted, std::memory_order_relaxed);
-          } else if (hinted >= servers() || round % kOwnWord == kOwnWord - 1) {
-            elsewhere();  // one that means itself is about to lead, mostly
+          } else if (hinted >= servers() || round % kMaxSelfHints == kMaxSelfHints - 1) {
+            try_next_server();  // A server that names itself is usually about to become leader.
           }
           break;
         case Code::kUnavailable:
-          lost = 0;
-          Nudge();
+          misses = 0;
+          ExpediteKeepAlive();
           unavailable_.fetch_add(1, std::memory_order_relaxed);
           break;
         case Code::kTimedOut:
-          lost = 0;
-          asked.unknown = true;
+          misses = 0;
+          result.outcome_unknown = true;
           unknown_.fetch_add(1, std::memory_order_relaxed);
           break;
         default:
-          asked.session_over = last.code() == Code::kFenced;
-          asked.put_off = last.code() == Code::kLocked || last.code() == Code::kWrongPartition;
-          if (last.code() == Code::kLocked) asked.locked = FromWire(header.locked_by());
-          return asked;
+          result.session_expired = last.code() == Code::kFenced;
+          result.deferred = last.code() == Code::kLocked || last.code() == Code::kWrongPartition;
+          if (last.code() == Code::kLocked) result.locked = FromWire(header.locked_by());
+          return result;
       }
     }
-    if (looked.code() == Code::kStale) {
-      asked.answer = Fail(looked);
-      return asked;
+    if (refreshed.code() == Code::kStale) {
+      result.reply = Fail(refreshed);
+      return result;
     }
     AboutToBlock();
+    LogDebug("metadata request failed", {{"copyset", options_.copyset},
+                                         {"method", static_cast<int>(call)},
+                                         {"attempt", round + 1},
+                                         {"error", last}});
     const SteadyTime now = Clock::System().Steady();
     NoteMetadataWait(now - begin);
     const bool late = timeout > Duration() && now - begin + pause > timeout;
     if (late && counts_timeout && !repeated) timed_out_at_ = now;
     if (late || abandoned() || !Pause(pause)) {
-      asked.answer =
-          Fail(asked.unknown ? Code::kIo : Code::kUnavailable,
-               "no leader of copyset " + std::to_string(options_.copyset) + " answers: " + last.ToString());
-      return asked;
+      result.reply =
+          Fail(result.outcome_unknown ? Code::kIo : Code::kUnavailable,
+               fmt::format("the leader of copyset {} is not responding ({}); check the metaservers",
+                           options_.copyset, last));
+      return result;
     }
   }
 }
 
-void CopysetClient::Withdrawn(Asked last, Asked* asked) {
-  if (!last.answer || last.put_off) {  // the latter by a metaserver that is too old to know of it
-    *asked = {.answer = Fail(Code::kIo, "a change had no answer; whether it was done is unknown")};
-  } else if (StatusOf(HeaderOf(*last.answer)).code() != Code::kWouldBlock) {
-    *asked = std::move(last);
-    asked->unknown = true;
+void CopysetClient::ApplyWithdrawal(CallResult withdrawal, CallResult* result) {
+  if (!withdrawal.reply || withdrawal.deferred) {
+    *result = {.reply =
+                   Fail(Code::kIo, "no metaserver replied; the operation may or may not have been applied")};
+  } else if (StatusOf(HeaderOf(*withdrawal.reply)).code() != Code::kWouldBlock) {
+    // kWouldBlock confirms the withdrawal. Anything else is the outcome of an earlier attempt.
+    *result = std::move(withdrawal);
+    result->outcome_unknown = true;
   }
 }
 
-bool CopysetClient::WaitForLock(Asked* asked, meta::LockedBy* by, int round) {
-  if (!asked->locked) return false;
+bool CopysetClient::WaitForLock(CallResult* result, meta::LockedBy* by, int round) {
+  if (!result->locked) return false;
   if (by != nullptr) {
-    *by = *asked->locked;
+    *by = *result->locked;
     return false;
   }
   if (!options_.when_locked) return false;
   AboutToBlock();
-  Status s = options_.when_locked(*asked->locked, round);
-  if (!s.ok()) asked->answer = Fail(std::move(s));
-  return asked->answer.has_value();
+  Status s = options_.when_locked(*result->locked, round);
+  if (!s.ok()) result->reply = Fail(std::move(s));
+  return result->reply.has_value();
 }
 
-Status CopysetClient::Renew(uint64_t ended, Duration timeout) {
+Status CopysetClient::ReopenSession(uint64_t ended, Duration timeout) {
   AboutToBlock();
   if (!LockUnlessCancelled(renewing_)) return CancelledError();
   const AdoptedLock renewing(renewing_);
   {
     MutexLock lock(mu_);
-    if (session_ != ended) return {};  // somebody else has opened one
+    if (session_ != ended) return {};  // Another thread has opened a new session.
   }
   if (ended != 0) {
-    Log(LogLevel::kWarning, "session " + std::to_string(ended) + " with copyset " +
-                                std::to_string(options_.copyset) + " has ended; opening another");
+    LogWarning("metaserver session expired; opening a new one",
+               {{"session", ended}, {"copyset", options_.copyset}});
   }
   proto::OpenSessionRequest request;
   request.set_owner(options_.owner);
-  Address(request.mutable_header());
+  FillHeader(request.mutable_header());
   ASSIGN_OR_RETURN(const proto::OpenSessionResponse opened,
                    Decode<proto::OpenSessionResponse>(
-                       Ask(proto::MetaCall::kOpenSession, request.SerializeAsString(), timeout).answer));
+                       Call(proto::MetaCall::kOpenSession, request.SerializeAsString(), timeout).reply));
   sessions_.fetch_add(1, std::memory_order_relaxed);
   {
     MutexLock lock(mu_);
     lease_ = std::chrono::milliseconds(std::max(opened.lease_ms(), 100U));
   }
-  HeardOf(opened.session_id(), opened.term());
+  ObserveSession(opened.session_id(), opened.term());
   return {};
 }
 
 Status CopysetClient::KeepAlive() {
   proto::RenewSessionRequest request;
-  Address(request.mutable_header());
-  const uint64_t session = Enter(request.mutable_header());
-  Asked asked = Ask(proto::MetaCall::kRenewSession, request.SerializeAsString(), options_.timeout);
-  if (asked.session_over) return Renew(session, options_.timeout);
-  ASSIGN_OR_RETURN(const auto response, Decode<proto::RenewSessionResponse>(std::move(asked.answer)));
-  HeardOf(session, response.term());
+  FillHeader(request.mutable_header());
+  const uint64_t session = SetSession(request.mutable_header());
+  CallResult result = Call(proto::MetaCall::kRenewSession, request.SerializeAsString(), options_.timeout);
+  if (result.session_expired) return ReopenSession(session, options_.timeout);
+  ASSIGN_OR_RETURN(const auto response, Decode<proto::RenewSessionResponse>(std::move(result.reply)));
+  ObserveSession(session, response.term());
   return {};
 }
 
 void CopysetClient::RunKeepAlive() {
   for (;;) {
-    std::function<bool()> tell;
+    std::function<bool()> replay;
     {
       MutexLock lock(mu_);
       const SteadyTime begin = Clock::System().Steady();
       auto until = [&] {
         mu_.AssertHeld();
-        return begin + (nudged_ ? kNudged : std::min(lease_ / 3, kRenewWithin));
+        return begin +
+               (expedited_ ? kExpeditedKeepAliveInterval : std::min(lease_ / 3, kMaxKeepAliveInterval));
       };
-      while (!stopped_ && told_ && Clock::System().Steady() < until()) changed_.WaitUntil(mu_, until());
+      while (!stopped_ && replayed_ && Clock::System().Steady() < until()) changed_.WaitUntil(mu_, until());
       if (stopped_) return;
-      if (!told_) tell = on_new_leader_;
-      told_ = true;
-      telling_ = tell != nullptr;
+      if (!replayed_) replay = on_new_leader_;
+      replayed_ = true;
+      replaying_ = replay != nullptr;
     }
-    if (tell) {
-      const bool told = tell();
+    if (replay) {
+      const bool replayed = replay();
       {
         MutexLock lock(mu_);
-        telling_ = false;
+        replaying_ = false;
         changed_.NotifyAll();
       }
-      if (told) continue;
+      if (replayed) continue;
     }
-    if (Status s = KeepAlive(); !s.ok()) Log(LogLevel::kWarning, "keeping the session: " + s.ToString());
+    if (Status s = KeepAlive(); !s.ok())
+      LogWarning("failed to renew the metaserver session", {{"copyset", options_.copyset}, {"error", s}});
     MutexLock lock(mu_);
-    nudged_ = false;
-    if (!tell) continue;
-    // It is told again: else the leader would give to others, in a while, what this mount has.
-    const SteadyTime until = Clock::System().Steady() + kTellAgain;
+    expedited_ = false;
+    if (!replay) continue;
+    // Retry the replay. Otherwise the leader would eventually grant this mount's locks to other mounts.
+    const SteadyTime until = Clock::System().Steady() + kReplayRetryDelay;
     while (!stopped_ && Clock::System().Steady() < until) changed_.WaitUntil(mu_, until);
-    told_ = false;
+    replayed_ = false;
   }
 }
 
-// Somebody else may lead: the session asks soon.
-void CopysetClient::Nudge() {
+// Called when the leader may have changed, so that the keep-alive thread finds out soon.
+void CopysetClient::ExpediteKeepAlive() {
   MutexLock lock(mu_);
-  if (nudged_) return;
-  nudged_ = true;
+  if (expedited_) return;
+  expedited_ = true;
   changed_.NotifyAll();
 }
 
-// False: there is nobody to wait for any more.
 bool CopysetClient::Pause(Duration time) {
   MutexLock lock(mu_);
   const SteadyTime until = Clock::System().Steady() + time;
@@ -399,12 +409,12 @@ net::BlockingClient& CopysetClient::server(size_t i) {
   return *servers_[i].client;
 }
 
-// Those that have moved away are not asked in turn.
-size_t CopysetClient::NextServer(size_t at, size_t* of) {
+// Skips servers that are no longer members of the copyset.
+size_t CopysetClient::NextServer(size_t at, size_t* rotation_size) {
   MutexLock lock(servers_mu_);
-  *of = asked_.size();
-  const auto it = std::ranges::find(asked_, at);
-  return it == asked_.end() || it + 1 == asked_.end() ? asked_.front() : *(it + 1);
+  *rotation_size = rotation_.size();
+  const auto it = std::ranges::find(rotation_, at);
+  return it == rotation_.end() || it + 1 == rotation_.end() ? rotation_.front() : *(it + 1);
 }
 
 size_t CopysetClient::servers() {
@@ -412,7 +422,7 @@ size_t CopysetClient::servers() {
   return servers_.size();
 }
 
-size_t CopysetClient::Find(const std::string& text) {
+size_t CopysetClient::FindOrAddServer(const std::string& text) {
   auto address = net::ParseAddress(text);
   MutexLock lock(servers_mu_);
   if (!address) return kMaxServers;
@@ -428,48 +438,45 @@ size_t CopysetClient::Find(const std::string& text) {
   net::Client::Events events{.push =
                                  [this, self](net::FrameType type, std::string_view bytes) {
                                    net::BlockingClient* from = self->load();
-                                   if (type == proto::kLeaseNews && from != nullptr) OnNews(*from, bytes);
+                                   if (type == proto::kLeaseRecallFrame && from != nullptr)
+                                     HandleRecall(*from, bytes);
                                  },
                              .up = {},
-                             .down =
-                                 [this, at](const Status&) {
-                                   leases_.Lost(at);
-                                   if (options_.early) Nudge();  // a new leader may wait for this client
-                                 }};
+                             .down = [this, at](const Status&) { leases_.OnDisconnect(at); }};
   servers_.push_back({*address, std::make_unique<net::BlockingClient>(options, std::move(events))});
   *self = servers_.back().client.get();
-  asked_.push_back(at);
+  rotation_.push_back(at);
   return at;
 }
 
-// On whichever thread drives the connection.
-void CopysetClient::OnNews(net::BlockingClient& from, std::string_view bytes) {
-  proto::LeaseRecall news;
-  if (!news.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
-    news.Clear();
-    news.set_all(true);  // whatever it says
+// Runs on the thread that drives the connection.
+void CopysetClient::HandleRecall(net::BlockingClient& from, std::string_view bytes) {
+  proto::LeaseRecall recall;
+  if (!recall.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
+    recall.Clear();
+    recall.set_all(true);  // Dropping every lease is safe for any recall.
   }
-  if (news.copyset_id() != 0 && news.copyset_id() != options_.copyset) return;
-  if (news.write_lease_wanted()) {
-    MutexLock lock(wanted_mu_);
+  if (recall.copyset_id() != 0 && recall.copyset_id() != options_.copyset) return;
+  if (recall.write_lease_wanted()) {
+    MutexLock lock(callbacks_mu_);
     if (on_wanted_) on_wanted_();
     return;
   }
-  leases_.News(news);
-  if (news.number() == 0) return;
+  leases_.ApplyRecall(recall);
+  if (recall.number() == 0) return;
   proto::DropLeasesRequest dropped;
-  Address(dropped.mutable_header());
-  dropped.mutable_header()->set_session_id(news.session_id());
-  dropped.set_number(news.number());
+  FillHeader(dropped.mutable_header());
+  dropped.mutable_header()->set_session_id(recall.session_id());
+  dropped.set_number(recall.number());
   std::vector<InodeId> inodes;
-  for (const uint64_t inode : news.inode_id()) inodes.emplace_back(inode);
-  if (MutexLock lock(wanted_mu_); on_forgetting_ && (news.all() || !inodes.empty())) {
-    const Opened opened = on_forgetting_(inodes);
+  for (const uint64_t inode : recall.inode_id()) inodes.emplace_back(inode);
+  if (MutexLock lock(callbacks_mu_); on_recall_ && (recall.all() || !inodes.empty())) {
+    const OpenInodeList opened = on_recall_(inodes);
     for (const InodeId inode : opened.inodes) dropped.add_open_inode_id(inode.value);
     dropped.set_open_order(opened.order);
   }
-  dropped.set_places_us(static_cast<uint32_t>(
-      std::chrono::duration_cast<std::chrono::microseconds>(leases_.PlacesRelied(news)).count()));
+  dropped.set_dentry_ttl_us(static_cast<uint32_t>(
+      std::chrono::duration_cast<std::chrono::microseconds>(leases_.RemainingDentryTtl(recall)).count()));
   from.Notify(static_cast<uint16_t>(proto::MetaCall::kDropLeases), dropped.SerializeAsString());
 }
 

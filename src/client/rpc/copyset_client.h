@@ -1,17 +1,18 @@
-// CopysetClient: calls on one copyset of a cluster, in plain blocking code. It finds the leader, sends again
-// what may be sent again, and numbers changes within a session, so that each is done exactly once whatever
-// is lost on the way and whoever leads (meta/session.h).
+// CopysetClient makes blocking calls to one copyset (a Raft group of metaservers). It finds the leader,
+// retries failed attempts, and keeps a session alive. Every mutation carries a sequence number within that
+// session, so the server applies it exactly once despite lost messages and leader changes (see
+// meta/session.h).
 //
-// A call ends with the copyset's answer; while nobody answers it waits, up to `timeout`. Thread-safe.
+// While no leader is reachable, a call retries until its timeout expires. Thread-safe.
 #pragma once
 
 #include <atomic>
 #include <cstdint>
 #include <functional>
-#include <map>
 #include <memory>
 #include <optional>
 #include <set>
+#include <span>
 #include <string>
 #include <thread>
 #include <vector>
@@ -29,81 +30,87 @@
 namespace curvefs::client {
 
 struct CopysetClientOptions {
-  std::vector<net::Address> servers;  // where replicas may be; at least one. Others are learned by hints
-  net::ConnectionOptions connection;  // with TLS or without
-  std::string cluster;                // its name, if it has one
+  // The initial replica addresses; at least one. More are learned from leader hints and from `find_servers`.
+  std::vector<net::Address> servers;
+  net::ConnectionOptions connection;  // Includes the TLS settings.
+  std::string cluster;                // The cluster's name, or empty.
   uint64_t copyset = 0;
   FsId fs;
-  PartitionId partition;
-  // Where the replicas are now, for when nobody answers of those that are known: members change. May block
-  // for some seconds, and is called by one thread at a time. kStale: there are none any more, and the calls
-  // that wait fail by that. Null: nobody knows more.
+  PartitionId partition;  // For requests whose header does not name one.
+  // Returns the current replica addresses. Called, by one thread at a time, when none of the known replicas
+  // responds. It may block for several seconds. kStale means that the copyset no longer exists, and fails the
+  // waiting call. May be null.
   std::function<Result<std::vector<net::Address>>()> find_servers;
-  // A transaction between partitions is in the way, for the `round`th time: waits for a while, or settles it.
-  // Ok: the call is made again. Any thread. Null: the call fails by kLocked.
+  // Called on the caller's thread when a cross-partition transaction has locked a record that a request
+  // needs. `round` counts the earlier conflicts of the same call. The function waits or resolves the
+  // transaction, and returns OK to retry the call. If null, the call fails with kLocked.
   std::function<Status(const meta::LockedBy& by, int round)> when_locked;
-  std::string owner;                                 // of the session, for people
-  std::string token;                                 // of the file system, if it needs one
-  Duration attempt_limit = std::chrono::seconds(2);  // of one attempt at one server
-  Duration first_answer = std::chrono::seconds(15);  // of Open: somebody waits for the mount
-  Duration timeout = Duration();                     // of a call, all attempts together; 0: until Stop
-  bool leases = true;                                // what was read is kept (LeaseCache)
-  // A change may be answered before it is committed: it is kept until it is, and sent again to another leader
-  // (docs/adr/0015-early-answers.md). Settle waits until nothing is kept.
-  bool early = false;
+  std::string owner;                                 // Describes the session to operators.
+  std::string token;                                 // The access token, if the file system needs one.
+  Duration attempt_limit = std::chrono::seconds(2);  // The timeout of one attempt at one server.
+  Duration open_timeout = std::chrono::seconds(15);  // The timeout of Open().
+  Duration timeout = Duration();  // The timeout of a call, over all attempts. Zero waits until Stop().
+  bool leases = true;             // Whether to request read leases and cache replies in the LeaseCache.
 };
 
 struct CopysetClientCounters {
-  uint64_t calls = 0, attempts = 0, not_leader = 0, unavailable = 0, unknown = 0, sessions = 0;
-  uint64_t early = 0, sent_again = 0, lost = 0;  // changes answered early; sent to another leader; lost
+  uint64_t calls = 0;
+  uint64_t attempts = 0;
+  uint64_t not_leader = 0;   // Attempts that reached a follower.
+  uint64_t unavailable = 0;  // Attempts that a leader rejected without executing them.
+  uint64_t unknown = 0;      // Attempts that timed out and may have been executed.
+  uint64_t sessions = 0;     // Sessions opened.
 };
 
 class CopysetClient {
  public:
-  // Opens a session, so the copyset answers. kInvalid: no server is named. kUnavailable: nobody answered in
-  // `timeout`.
+  // Connects and opens a session. Returns kInvalid if `options.servers` is empty, and kUnavailable if no
+  // leader replies within `options.open_timeout`.
   static Result<std::unique_ptr<CopysetClient>> Open(CopysetClientOptions options);
-  // Ends the session, if the cluster answers soon.
+  // Closes the session on a best-effort basis.
   ~CopysetClient();
 
-  // `request` has everything but its header, of which it may have the partition. The errors of the call
-  // itself, and:
-  // kUnavailable: nobody answered, and nothing was done. kIo: nobody answered, or the session ended
-  // meanwhile, and a change may have been done or not.
-  // With `by` a lock that is in the way is not waited for: kLocked.
+  // The call functions below fill in the request's header; the caller may preset only its partition. Besides
+  // the errors of the operation itself, they return:
+  //   kUnavailable  No leader replied in time, and the request was not executed.
+  //   kIo           No leader replied in time, or the session expired. A mutation may have been applied.
+
+  // Sends a read-only request. If `by` is not null, a transaction lock is not waited for: the call returns
+  // kLocked and stores the holder in `*by`.
   template <typename Response, typename Request>
   Result<Response> Read(proto::MetaCall call, Request request, meta::LockedBy* by = nullptr) {
-    Address(request.mutable_header());
+    FillHeader(request.mutable_header());
     for (int round = 0;; ++round) {
-      Enter(request.mutable_header());  // so that it is not taken for somebody else's
-      Asked asked = Ask(call, request.SerializeAsString(), options_.timeout);
-      if (!WaitForLock(&asked, by, round)) return Decode<Response>(std::move(asked.answer));
+      SetSession(request.mutable_header());  // Otherwise the leader would recall this client's own leases.
+      CallResult result = Call(call, request.SerializeAsString(), options_.timeout);
+      if (!WaitForLock(&result, by, round)) return Decode<Response>(std::move(result.reply));
     }
   }
-  // As Read, of something that may be kept: `says` tells what the answer says, Ok or kNotFound. With `within`
-  // as InSession.
-  template <typename Response, typename Request, typename Says>
-  Result<Response> ReadKept(proto::MetaCall call, Request request, Says says, bool within = false) {
-    Address(request.mutable_header());
+  // Like Read(), but requests a read lease and caches the reply if the leader grants one. `describe(response,
+  // &facts)` lists what the response proves, which includes a negative lookup. With `within`, the request is
+  // sent in the session even if leases are disabled.
+  template <typename Response, typename Request, typename Describe>
+  Result<Response> ReadAndCache(proto::MetaCall call, Request request, Describe describe,
+                                bool within = false) {
+    FillHeader(request.mutable_header());
     for (int round = 0;; ++round) {
       const LeaseCache::Ticket ticket = leases_.Begin();
       uint64_t session = 0;
-      if (within || options_.leases) session = Enter(request.mutable_header());
-      request.mutable_header()->set_keeps_leases(options_.leases);
-      Asked asked = Ask(call, request.SerializeAsString(), options_.timeout);
-      if (WaitForLock(&asked, nullptr, round)) continue;
-      if (asked.session_over) {
-        RETURN_IF_ERROR(Renew(session, options_.timeout));
+      if (within || options_.leases) session = SetSession(request.mutable_header());
+      request.mutable_header()->set_wants_leases(options_.leases);
+      CallResult result = Call(call, request.SerializeAsString(), options_.timeout);
+      if (WaitForLock(&result, nullptr, round)) continue;
+      if (result.session_expired) {
+        RETURN_IF_ERROR(ReopenSession(session, options_.timeout));
         continue;
       }
-      if (!asked.answer) return Fail(asked.answer.error());
+      if (!result.reply) return Fail(result.reply.error());
       Response response;
-      if (!response.ParseFromString(*asked.answer))
-        return Fail(Code::kIo, "a metaserver's answer cannot be understood");
+      if (!response.ParseFromString(*result.reply)) return Fail(MalformedReplyError());
       if (response.header().lease_epoch() != 0) {
-        LeaseCache::Answer answer;
-        says(response, &answer);
-        leases_.Keep(ticket, asked.attempt, response.header(), answer);
+        LeaseCache::Facts facts;
+        describe(response, &facts);
+        leases_.Insert(ticket, result.attempt, response.header(), facts);
       }
       if (Status s = StatusOf(response.header()); !s.ok()) return Fail(std::move(s));
       return response;
@@ -111,88 +118,95 @@ class CopysetClient {
   }
   LeaseCache& leases() { return leases_; }
   uint64_t copyset() const { return options_.copyset; }
-  bool keeps_leases() const { return options_.leases; }
+  bool wants_leases() const { return options_.leases; }
 
-  // `timeout`: 0 is that of the options. `within`: in that session alone, if it is not 0: kFenced if it is
-  // over, and nothing was done.
+  // Applies a mutation exactly once. A zero `timeout` selects the one in the options. `by` is as for Read().
+  // If `within` is not zero, the mutation is applied only in that session, and kFenced means that the session
+  // has expired and nothing was applied.
   template <typename Response, typename Request>
-  Result<Response> Change(proto::MetaCall call, Request request, Duration timeout = Duration(),
+  Result<Response> Mutate(proto::MetaCall call, Request request, Duration timeout = Duration(),
                           meta::LockedBy* by = nullptr, uint64_t within = 0) {
     if (timeout == Duration()) timeout = options_.timeout;
-    Address(request.mutable_header());
+    FillHeader(request.mutable_header());
     for (int round = 0;; ++round) {
-      if (options_.early) MakeRoom();
-      const Ticket ticket = Number(request.mutable_header());
+      const Ticket ticket = AssignSequence(request.mutable_header());
       if (within != 0 && ticket.session != within) {
-        Done(ticket);
-        return Fail(Code::kFenced, "the session has ended");
+        ReleaseSequence(ticket);
+        return Fail(Code::kFenced, "the session with the metaserver has expired");
       }
-      Asked asked = Ask(call, request.SerializeAsString(), timeout, &ticket);
-      if (asked.unknown && asked.put_off) {
-        Request last = request;
-        last.mutable_header()->set_withdraw(true);
-        Withdrawn(Ask(call, last.SerializeAsString(), timeout, &ticket), &asked);
+      CallResult result = Call(call, request.SerializeAsString(), timeout);
+      if (result.outcome_unknown && result.deferred) {
+        // An earlier attempt may still be in flight. Withdraw the sequence number, so that the attempt cannot
+        // be applied after this call has retried or failed.
+        Request withdrawal = request;
+        withdrawal.mutable_header()->set_withdraw(true);
+        ApplyWithdrawal(Call(call, withdrawal.SerializeAsString(), timeout), &result);
       }
-      if (!asked.kept) Done(ticket);
-      if (WaitForLock(&asked, by, round)) continue;
-      if (!asked.session_over) return Decode<Response>(std::move(asked.answer));
-      const Status renewed = Renew(ticket.session, timeout);
-      if (asked.unknown)
-        return Fail(Code::kIo, "the session with the cluster ended; whether the change was done is unknown");
-      RETURN_IF_ERROR(renewed);  // nothing was done: again, within the new one
+      ReleaseSequence(ticket);
+      if (WaitForLock(&result, by, round)) continue;
+      if (!result.session_expired) return Decode<Response>(std::move(result.reply));
+      const Status renewed = ReopenSession(ticket.session, timeout);
+      if (result.outcome_unknown)
+        return Fail(
+            Code::kIo,
+            "the session with the metaserver expired; the operation may or may not have been applied");
+      RETURN_IF_ERROR(renewed);  // The mutation was not applied, so retry it in the new session.
     }
   }
 
-  // What the leader keeps in its memory for the session, and that may be said twice.
+  // Sends an idempotent request about state that the leader holds in memory for the session, such as open
+  // files. If the session has expired, opens a new one and retries.
   template <typename Response, typename Request>
-  Result<Response> InSession(proto::MetaCall call, Request request) {
-    Address(request.mutable_header());
+  Result<Response> CallInSession(proto::MetaCall call, Request request) {
+    FillHeader(request.mutable_header());
     for (int round = 0;; ++round) {
-      const uint64_t session = Enter(request.mutable_header());
-      Asked asked = Ask(call, request.SerializeAsString(), options_.timeout);
-      if (WaitForLock(&asked, nullptr, round)) continue;
-      if (!asked.session_over) return Decode<Response>(std::move(asked.answer));
-      RETURN_IF_ERROR(Renew(session, options_.timeout));
+      const uint64_t session = SetSession(request.mutable_header());
+      CallResult result = Call(call, request.SerializeAsString(), options_.timeout);
+      if (WaitForLock(&result, nullptr, round)) continue;
+      if (!result.session_expired) return Decode<Response>(std::move(result.reply));
+      RETURN_IF_ERROR(ReopenSession(session, options_.timeout));
     }
   }
-  // The same, in that session alone: kFenced if it is over. For what must not be said in another.
+  // Like CallInSession(), but only in the given session. Returns kFenced if that session has expired.
   template <typename Response, typename Request>
-  Result<Response> Within(uint64_t session, proto::MetaCall call, Request request) {
-    Address(request.mutable_header());
+  Result<Response> CallInGivenSession(uint64_t session, proto::MetaCall call, Request request) {
+    FillHeader(request.mutable_header());
     request.mutable_header()->set_session_id(session);
     for (int round = 0;; ++round) {
-      Asked asked = Ask(call, request.SerializeAsString(), options_.timeout);
-      if (!WaitForLock(&asked, nullptr, round)) return Decode<Response>(std::move(asked.answer));
+      CallResult result = Call(call, request.SerializeAsString(), options_.timeout);
+      if (!WaitForLock(&result, nullptr, round)) return Decode<Response>(std::move(result.reply));
     }
   }
-  uint64_t session();
-  // Opens another in the place of one that is over.
-  Status Renew(uint64_t ended) { return Renew(ended, options_.timeout); }
-  // `f` runs on a thread of the client whenever another leader, or another session, knows nothing of what was
-  // said InSession; once more if it returns false. Null: nothing is called any more once this returns.
-  void OnNewLeader(std::function<bool()> f);
-  // As if there were a new leader: what this mount believes to hold is not surely what the leader does.
-  void TellAgain();
 
-  // `f` runs on a thread that drives a connection, and must not call, whenever others want the write lease
-  // that the session has. Null: nothing is called any more once this returns.
+  // Returns the id of the current session.
+  uint64_t session();
+  // Opens a new session to replace `ended`, unless another thread already has.
+  Status ReopenSession(uint64_t ended) { return ReopenSession(ended, options_.timeout); }
+
+  // The three On...() functions register a callback. Passing null unregisters it, and waits for a running
+  // call to finish.
+
+  // `f` runs on the keep-alive thread after a change of leader or session, to replay the in-memory state that
+  // was sent with CallInSession(). It runs again later if it returns false.
+  void OnNewLeader(std::function<bool()> f);
+  // Schedules the OnNewLeader() callback. Use it when the leader's view of the session may differ from this
+  // client's.
+  void ScheduleReplay();
+
+  // `f` runs when another session requests the write lease that this session holds. It runs on a thread that
+  // drives a connection, so it must not make calls.
   void OnWriteLeaseWanted(std::function<void()> f);
 
-  // The leader wants this mount to forget what it keeps of these inodes (none: of all), and is told in the
-  // answer which of them are open, so that they stay when they lose their last name. `order`: as of
-  // OpenInodeRequest. `f` runs as that of OnWriteLeaseWanted.
-  struct Opened {
+  // `f` runs when the leader recalls the read leases on `inodes` (all inodes if empty). It returns those that
+  // this mount has open, so that the leader does not purge them when they are unlinked. It runs on a thread
+  // that drives a connection, so it must not make calls.
+  struct OpenInodeList {
     std::vector<InodeId> inodes;
-    uint64_t order = 0;
+    uint64_t order = 0;  // Orders this report relative to open and close requests; see OpenInodeRequest.
   };
-  void OnForgetting(std::function<Opened(std::span<const InodeId> inodes)> f);
+  void OnRecall(std::function<OpenInodeList(std::span<const InodeId> inodes)> f);
 
-  // Everything that was answered so far is committed when it returns ok. kIo, once: something that had been
-  // answered was lost since the last call, with the leader and the time to say it again.
-  // kUnavailable: not within `timeout` (0: that of the options).
-  Status Settle(Duration timeout = Duration());
-
-  // Calls that wait fail, and those that come do so after one attempt: for the end of a process.
+  // Fails the calls that are waiting, and limits later calls to one attempt. Used during shutdown.
   void Stop();
   CopysetClientCounters counters();
 
@@ -200,121 +214,87 @@ class CopysetClient {
   struct Ticket {
     uint64_t session = 0, sequence = 0;
   };
-  struct Asked {
-    Result<std::string> answer;
-    bool unknown = false;       // an attempt may have been carried out though its answer did not come
-    bool session_over = false;  // the answer was kFenced
-    std::optional<meta::LockedBy> locked = std::nullopt;  // it was kLocked
-    LeaseCache::Attempt attempt{};                        // the last
-    bool kept = false;                                    // it is not committed yet
-    bool put_off = false;  // it was kLocked or kWrongPartition, which the session does not remember
+  struct CallResult {
+    Result<std::string> reply;
+    bool outcome_unknown = false;  // An attempt got no reply and may have been executed.
+    bool session_expired = false;  // The reply is kFenced.
+    std::optional<meta::LockedBy> locked = std::nullopt;  // Set if the reply is kLocked.
+    LeaseCache::Attempt attempt{};                        // The last attempt.
+    bool deferred = false;  // The reply is kLocked or kWrongPartition, which the reply cache does not store.
   };
-  // What `asked` comes to, by the answer to its withdrawal (RequestHeader.withdraw).
-  static void Withdrawn(Asked last, Asked* asked);
+
   explicit CopysetClient(CopysetClientOptions options);
 
-  void Address(proto::RequestHeader* header) const;
-  Ticket Number(proto::RequestHeader* header);
-  void Done(const Ticket& ticket);
-  uint64_t Enter(proto::RequestHeader* header);  // the session, without a number
-  // `timeout`: 0 is none.
-  Asked Ask(proto::MetaCall call, const std::string& bytes, Duration timeout, const Ticket* change = nullptr);
+  static Status MalformedReplyError();
+  // Updates `result` with the reply to its withdrawal (RequestHeader.withdraw).
+  static void ApplyWithdrawal(CallResult withdrawal, CallResult* result);
 
-  // ---- Changes that were answered early (copyset_early.cc)
-  struct Place {
-    uint64_t term = 0, order = 0;
-    friend auto operator<=>(const Place&, const Place&) = default;
-  };
-  struct Kept {
-    proto::MetaCall call{};
-    std::string bytes;
-    uint64_t sequence = 0;
-    int status = 0;  // of the answer
-    int64_t evaluated_ns = 0;
-    Place answered;  // by the leader that answered it last
-  };
-  void BeginAttempt(const Ticket* change);
-  // What an answer of that server says of them, and whether the change it answers is kept now. kUnknown: what
-  // was done before it, or what a read has seen, is not all known here, so it is to be asked for again until
-  // it is committed.
-  enum class Noted { kNo, kKept, kUnknown };
-  Noted EndAttempt(size_t server, proto::MetaCall call, const std::string& bytes, const Ticket* change,
-                   const proto::ResponseHeader* header);
-  Noted Note(proto::MetaCall call, const std::string& bytes, const Ticket* change,
-             const proto::ResponseHeader& header) CURVEFS_REQUIRES(mu_);
-  void SendAgain(size_t server, uint64_t term);
-  bool SendOneAgain(size_t server, uint64_t term, Place place, const Kept& kept);
-  void DropCommitted(uint64_t term, uint64_t order) CURVEFS_REQUIRES(mu_);
-  void LoseKept() CURVEFS_REQUIRES(mu_);
-  void MakeRoom();
-  Status AwaitCommit(Duration timeout);  // of all that was answered so far, unless it is lost
-  // Whether there was a lock, and the call is to be made again.
-  bool WaitForLock(Asked* asked, meta::LockedBy* by, int round);
-  Status Renew(uint64_t ended, Duration timeout);  // opens a session in the place of that one
+  void FillHeader(proto::RequestHeader* header) const;
+  Ticket AssignSequence(proto::RequestHeader* header);
+  void ReleaseSequence(const Ticket& ticket);
+  // Sets the session, without a sequence number, and returns its id.
+  uint64_t SetSession(proto::RequestHeader* header);
+  // Retries until a leader gives a definite reply. A zero `timeout` waits until Stop().
+  CallResult Call(proto::MetaCall call, const std::string& bytes, Duration timeout);
+  // Returns true if the request hit a transaction lock and should be retried.
+  bool WaitForLock(CallResult* result, meta::LockedBy* by, int round);
+  Status ReopenSession(uint64_t ended, Duration timeout);
   Status KeepAlive();
   void RunKeepAlive();
-  void Nudge();
-  void HeardOf(uint64_t session, uint64_t term);
-  bool Pause(Duration time);  // false: stopped
-  Status LookForOthers();     // kStale: as find_servers
+  void ExpediteKeepAlive();
+  void ObserveSession(uint64_t session, uint64_t term);
+  bool Pause(Duration time);  // Returns false if the client was stopped.
+  Status RefreshServers();    // Returns the error of `find_servers`.
   net::BlockingClient& server(size_t i);
   size_t servers();
-  size_t NextServer(size_t at, size_t* of);  // *of: how many are asked in turn
-  size_t Find(const std::string& address);   // servers() if there can be none
-  void OnNews(net::BlockingClient& from, std::string_view bytes);
+  size_t NextServer(size_t at, size_t* rotation_size);
+  // Returns the server's index, or a value >= servers() if the address is invalid or the table is full.
+  size_t FindOrAddServer(const std::string& address);
+  void HandleRecall(net::BlockingClient& from, std::string_view bytes);
 
   template <typename Response>
   static Result<Response> Decode(Result<std::string> bytes) {
     if (!bytes) return Fail(std::move(bytes).error());
     Response response;
-    if (!response.ParseFromString(*bytes))
-      return Fail(Code::kIo, "a metaserver's answer cannot be understood");
+    if (!response.ParseFromString(*bytes)) return Fail(MalformedReplyError());
     if (Status s = StatusOf(response.header()); !s.ok()) return Fail(std::move(s));
     return response;
   }
 
   const CopysetClientOptions options_;
   LeaseCache leases_;
-  Mutex servers_mu_;  // a leaf
+  Mutex servers_mu_;  // No other mutex is acquired while this one is held.
   struct Server {
     net::Address address;
     std::unique_ptr<net::BlockingClient> client;
   };
-  std::vector<Server> servers_ CURVEFS_GUARDED_BY(servers_mu_);  // only grows
-  // Those that are asked in turn: named in the options, or by find_servers when it was last asked, or learned
-  // since. Never empty.
-  std::vector<size_t> asked_ CURVEFS_GUARDED_BY(servers_mu_);
-  SteadyTime looked_ CURVEFS_GUARDED_BY(servers_mu_){};
-  std::atomic<size_t> leader_{0};  // a guess
+  std::vector<Server> servers_ CURVEFS_GUARDED_BY(servers_mu_);  // Only grows, so indexes are stable.
+  // The indexes of the servers that are tried in turn: the last result of `find_servers` (initially the
+  // configured servers), plus those learned since. Never empty.
+  std::vector<size_t> rotation_ CURVEFS_GUARDED_BY(servers_mu_);
+  SteadyTime refreshed_at_ CURVEFS_GUARDED_BY(servers_mu_){};
+  std::atomic<size_t> leader_{0};  // The index of the presumed leader.
   std::atomic<uint64_t> calls_{0}, attempts_{0}, not_leader_{0}, unavailable_{0}, unknown_{0}, sessions_{0};
 
-  std::atomic<bool> looking_{false};
-  std::atomic<SteadyTime> timed_out_at_{};  // when a call last failed after the whole of `options_.timeout`
+  std::atomic<bool> refreshing_{false};
+  std::atomic<SteadyTime> timed_out_at_{};  // When a call last used up the whole of `options_.timeout`.
 
   Mutex mu_;
   CondVar changed_;
   bool stopped_ CURVEFS_GUARDED_BY(mu_) = false;
   uint64_t session_ CURVEFS_GUARDED_BY(mu_) = 0;
-  uint64_t last_ CURVEFS_GUARDED_BY(mu_) = 0;  // sequence
-  std::set<uint64_t> outstanding_ CURVEFS_GUARDED_BY(mu_);
+  uint64_t last_sequence_ CURVEFS_GUARDED_BY(mu_) = 0;
+  std::set<uint64_t> outstanding_ CURVEFS_GUARDED_BY(mu_);  // Sequence numbers of mutations in flight.
   Duration lease_ CURVEFS_GUARDED_BY(mu_) = std::chrono::seconds(1);
-  uint64_t term_ CURVEFS_GUARDED_BY(mu_) = 0;  // of the leader of whom was heard last
-  bool told_ CURVEFS_GUARDED_BY(mu_) = true;   // on_new_leader_ has run for that leader and session
-  bool nudged_ CURVEFS_GUARDED_BY(mu_) = false;
+  uint64_t term_ CURVEFS_GUARDED_BY(mu_) = 0;     // The last leader term seen.
+  bool replayed_ CURVEFS_GUARDED_BY(mu_) = true;  // `on_new_leader_` has run for `term_` and `session_`.
+  bool expedited_ CURVEFS_GUARDED_BY(mu_) = false;
   std::function<bool()> on_new_leader_ CURVEFS_GUARDED_BY(mu_);
-  bool telling_ CURVEFS_GUARDED_BY(mu_) = false;
-  // In the order in which they were done; the places are those of the last leader that has been sent all.
-  std::map<Place, Kept> kept_ CURVEFS_GUARDED_BY(mu_);
-  Place committed_ CURVEFS_GUARDED_BY(mu_);       // so far, as the last leader says
-  CondVar settled_;                               // of what follows
-  size_t in_flight_ CURVEFS_GUARDED_BY(mu_) = 0;  // attempts at changes
-  bool sends_again_ CURVEFS_GUARDED_BY(mu_) = false;
-  uint64_t early_ CURVEFS_GUARDED_BY(mu_) = 0, sent_again_ CURVEFS_GUARDED_BY(mu_) = 0;
-  uint64_t lost_ CURVEFS_GUARDED_BY(mu_) = 0, lost_told_ CURVEFS_GUARDED_BY(mu_) = 0;
-  Mutex wanted_mu_;  // held while they are called
-  std::function<void()> on_wanted_ CURVEFS_GUARDED_BY(wanted_mu_);
-  std::function<Opened(std::span<const InodeId>)> on_forgetting_ CURVEFS_GUARDED_BY(wanted_mu_);
-  Mutex renewing_;  // held while a session is opened; before mu_
+  bool replaying_ CURVEFS_GUARDED_BY(mu_) = false;  // `on_new_leader_` is running.
+  Mutex callbacks_mu_;                              // Held while the next two callbacks run.
+  std::function<void()> on_wanted_ CURVEFS_GUARDED_BY(callbacks_mu_);
+  std::function<OpenInodeList(std::span<const InodeId>)> on_recall_ CURVEFS_GUARDED_BY(callbacks_mu_);
+  Mutex renewing_;  // Held while a session is being opened. Acquired before `mu_`.
   std::thread keep_alive_;
 };
 

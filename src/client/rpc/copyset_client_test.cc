@@ -1,4 +1,4 @@
-// CopysetClient against servers whose answers are scripted.
+// Tests CopysetClient against servers with scripted replies.
 #include "client/rpc/copyset_client.h"
 
 #include <gtest/gtest.h>
@@ -18,7 +18,7 @@ namespace {
 using namespace std::chrono_literals;
 using proto::MetaCall;
 
-std::unique_ptr<CopysetClient> Open(std::vector<net::Address> servers, Duration timeout = {}) {
+std::unique_ptr<CopysetClient> OpenClient(std::vector<net::Address> servers, Duration timeout = {}) {
   CopysetClientOptions options;
   options.servers = std::move(servers);
   options.copyset = 7;
@@ -32,169 +32,168 @@ std::unique_ptr<CopysetClient> Open(std::vector<net::Address> servers, Duration 
 }
 
 Result<proto::CreateResponse> Create(CopysetClient& client) {
-  return client.Change<proto::CreateResponse>(MetaCall::kCreate, proto::CreateRequest());
+  return client.Mutate<proto::CreateResponse>(MetaCall::kCreate, proto::CreateRequest());
 }
 
-TEST(CopysetClient, NumbersItsChangesAndSaysWhatItHas) {
+TEST(CopysetClient, NumbersAndAcknowledgesMutations) {
   FakeServer server;
-  auto client = Open({server.address()});
+  auto client = OpenClient({server.address()});
   for (int i = 0; i < 3; ++i) ASSERT_TRUE(Create(*client));
-  const auto seen = server.Changes();
+  const auto seen = server.Requests();
   ASSERT_EQ(seen.size(), 3u);
   for (uint64_t i = 0; i < 3; ++i) {
     EXPECT_EQ(seen[i].header.copyset_id(), 7u);
     EXPECT_EQ(seen[i].header.session_id(), 1u);
     EXPECT_EQ(seen[i].header.sequence(), i + 1);
-    EXPECT_EQ(seen[i].header.acknowledged(), i + 1);  // everything below
+    EXPECT_EQ(seen[i].header.acknowledged(), i + 1);  // Acknowledges all lower numbers.
   }
 }
 
-// Or whoever reads the kernel's requests would read no other meanwhile.
-TEST(CopysetClient, SaysThatItWillWait) {
+// Otherwise the FUSE reader would read no other request during the call.
+TEST(CopysetClient, CallsBlockingHookBeforeWaiting) {
   FakeServer server;
-  auto client = Open({server.address()});
-  int told = 0;
-  BlockingHook hook([&] { ++told; });
+  auto client = OpenClient({server.address()});
+  int hook_calls = 0;
+  BlockingHook hook([&] { ++hook_calls; });
   hook.SetAwaited(true);
   ASSERT_TRUE(Create(*client));
-  EXPECT_GE(told, 1);
+  EXPECT_GE(hook_calls, 1);
   hook.SetAwaited(false);
-  told = 0;
-  server.Script({""});  // no answer
+  hook_calls = 0;
+  server.Script({""});  // No reply.
   ASSERT_TRUE(Create(*client));
-  EXPECT_GE(told, 1) << "it takes long";
+  EXPECT_GE(hook_calls, 1) << "a retry is a long wait";
 }
 
-TEST(CopysetClient, SendsTheSameNumberAgain) {
+TEST(CopysetClient, RetriesWithSameSequenceNumber) {
   FakeServer server;
-  auto client = Open({server.address()});
-  // No answer, a lost leadership, an overloaded server: then the answer.
+  auto client = OpenClient({server.address()});
+  // No reply, a lost leadership and an overloaded server, then success.
   server.Script({"", FakeServer::Failure(Code::kTimedOut), FakeServer::Failure(Code::kUnavailable)});
   ASSERT_TRUE(Create(*client));
-  const auto seen = server.Changes();
+  const auto seen = server.Requests();
   ASSERT_EQ(seen.size(), 4u);
-  for (const Seen& s : seen) EXPECT_EQ(s.header.sequence(), 1u);
+  for (const RecordedCall& s : seen) EXPECT_EQ(s.header.sequence(), 1u);
 }
 
 TEST(CopysetClient, AbandonedCallEndsAfterOneUnansweredAttempt) {
   FakeServer server;
-  auto client = Open({server.address()});
+  auto client = OpenClient({server.address()});
   server.Script(std::deque<std::string>(100, ""));
   const std::atomic<bool> gone = true;
   const RequestContext caller(0, &gone);
   EXPECT_FALSE(Create(*client));
-  EXPECT_LE(server.Changes().size(), 1u);
+  EXPECT_LE(server.Requests().size(), 1u);
 }
 
 TEST(CopysetClient, RequestDoesNotWaitForASecondTimeout) {
   FakeServer server;
-  auto client = Open({server.address()}, 2s);
+  auto client = OpenClient({server.address()}, 2s);
   server.Script(std::deque<std::string>(100, ""));
   const RequestContext caller(0);
   EXPECT_FALSE(Create(*client));
-  const size_t attempts = server.Changes().size();
+  const size_t attempts = server.Requests().size();
   EXPECT_FALSE(Create(*client));
-  EXPECT_LE(server.Changes().size(), attempts + 3);
+  EXPECT_LE(server.Requests().size(), attempts + 3);
 }
 
-TEST(CopysetClient, FollowsTheHintToAServerThatWasNotNamed) {
+TEST(CopysetClient, FollowsHintToUnknownServer) {
   FakeServer leader, follower;
-  auto client = Open({follower.address()});
+  auto client = OpenClient({follower.address()});
   follower.Script({FakeServer::Failure(Code::kNotLeader, leader.address().ToString())});
   ASSERT_TRUE(Create(*client));
-  EXPECT_EQ(follower.Changes().size(), 1u);
-  ASSERT_EQ(leader.Changes().size(), 1u);
-  ASSERT_TRUE(Create(*client));  // it is remembered
-  EXPECT_EQ(leader.Changes().size(), 2u);
+  EXPECT_EQ(follower.Requests().size(), 1u);
+  ASSERT_EQ(leader.Requests().size(), 1u);
+  ASSERT_TRUE(Create(*client));  // The client remembers the leader.
+  EXPECT_EQ(leader.Requests().size(), 2u);
 }
 
-TEST(CopysetClient, AnErrorOfTheCallIsTheCallers) {
+TEST(CopysetClient, DoesNotRetryOperationError) {
   FakeServer server;
-  auto client = Open({server.address()});
+  auto client = OpenClient({server.address()});
   server.Script({FakeServer::Failure(Code::kExists)});
   auto made = Create(*client);
   ASSERT_FALSE(made);
   EXPECT_EQ(made.error().code(), Code::kExists);
-  EXPECT_EQ(server.Changes().size(), 1u);
+  EXPECT_EQ(server.Requests().size(), 1u);
 }
 
-TEST(CopysetClient, AnEndedSessionIsReplaced) {
+TEST(CopysetClient, ReplacesExpiredSession) {
   FakeServer server;
-  auto client = Open({server.address()});
+  auto client = OpenClient({server.address()});
   server.Script({FakeServer::Failure(Code::kFenced)});
   ASSERT_TRUE(Create(*client));
-  const auto seen = server.Changes();
+  const auto seen = server.Requests();
   ASSERT_EQ(seen.size(), 2u);
   EXPECT_EQ(seen[1].header.session_id(), 2u);
   EXPECT_EQ(seen[1].header.sequence(), 1u);
 }
 
-// An attempt without an answer may have been carried out before the session ended: doing it again could do it
-// twice.
-TEST(CopysetClient, WhatMayHaveBeenDoneIsNotDoneAgainInAnotherSession) {
+// The unanswered attempt may have been applied before the session expired, so a retry could apply it twice.
+TEST(CopysetClient, DoesNotRetryUnknownOutcomeInNewSession) {
   FakeServer server;
-  auto client = Open({server.address()});
+  auto client = OpenClient({server.address()});
   server.Script({FakeServer::Failure(Code::kTimedOut), FakeServer::Failure(Code::kFenced)});
   auto made = Create(*client);
   ASSERT_FALSE(made);
   EXPECT_EQ(made.error().code(), Code::kIo);
-  EXPECT_EQ(server.Changes().size(), 2u);
-  ASSERT_TRUE(Create(*client));  // the client goes on
+  EXPECT_EQ(server.Requests().size(), 2u);
+  ASSERT_TRUE(Create(*client));  // The client remains usable.
   EXPECT_EQ(server.sessions(), 2u);
 }
 
-TEST(CopysetClient, WhatMayYetBeDoneIsWithdrawnBeforeItIsDoneAnotherWay) {
+TEST(CopysetClient, WithdrawsUnansweredAttemptBeforeRerouting) {
   FakeServer server;
-  auto client = Open({server.address()});
+  auto client = OpenClient({server.address()});
   const auto withdrawn = [&](Code answer) {
     server.Script({FakeServer::Failure(Code::kTimedOut), FakeServer::Failure(Code::kWrongPartition),
                    FakeServer::Failure(answer)});
     const auto made = Create(*client);
-    const auto seen = server.Changes();
+    const auto seen = server.Requests();
     EXPECT_TRUE(seen.back().header.withdraw());
     EXPECT_EQ(seen.back().header.sequence(), seen[seen.size() - 2].header.sequence());
     return made ? Code::kOk : made.error().code();
   };
   EXPECT_EQ(withdrawn(Code::kWouldBlock), Code::kWrongPartition);
-  EXPECT_EQ(withdrawn(Code::kExists), Code::kExists) << "the first attempt has had that outcome";
+  EXPECT_EQ(withdrawn(Code::kExists), Code::kExists) << "that was the outcome of the first attempt";
   EXPECT_EQ(withdrawn(Code::kWrongPartition), Code::kIo);
   EXPECT_EQ(withdrawn(Code::kFenced), Code::kIo);
 }
 
-TEST(CopysetClient, GivesUpInTime) {
+TEST(CopysetClient, FailsAfterTimeout) {
   FakeServer server;
-  auto client = Open({server.address()}, 200ms);
+  auto client = OpenClient({server.address()}, 200ms);
   server.Script(std::deque<std::string>(1000, FakeServer::Failure(Code::kNotLeader)));
   auto made = Create(*client);
   ASSERT_FALSE(made);
-  EXPECT_EQ(made.error().code(), Code::kUnavailable);  // nothing was done
+  EXPECT_EQ(made.error().code(), Code::kUnavailable);  // The mutation was not applied.
 }
 
-TEST(CopysetClient, StopWakesWhoWaits) {
+TEST(CopysetClient, StopFailsWaitingCalls) {
   FakeServer server;
-  auto client = Open({server.address()});
+  auto client = OpenClient({server.address()});
   server.Script(std::deque<std::string>(100'000, FakeServer::Failure(Code::kNotLeader)));
   Result<proto::CreateResponse> made = Fail(Code::kOk);
   std::thread waiting([&] { made = Create(*client); });
-  while (server.Changes().size() < 3) std::this_thread::yield();
+  while (server.Requests().size() < 3) std::this_thread::yield();
   client->Stop();
   waiting.join();
   ASSERT_FALSE(made);
   EXPECT_EQ(made.error().code(), Code::kUnavailable);
 }
 
-TEST(CopysetClient, NobodyIsThere) {
+TEST(CopysetClient, OpenFailsWhenNoServerListens) {
   CopysetClientOptions options;
   options.servers = {{"127.0.0.1", 1}};
   options.copyset = 7;
-  options.first_answer = 200ms;
+  options.open_timeout = 200ms;
   auto client = CopysetClient::Open(options);
   ASSERT_FALSE(client);
   EXPECT_EQ(client.error().code(), Code::kUnavailable);
 }
 
-// All replicas have moved: whoever knows where is asked, and a call that waits goes on there.
-TEST(CopysetClient, AsksWhereTheReplicasAreNowWhenNobodyAnswers) {
+// All replicas have moved. A waiting call looks up the new addresses and continues there.
+TEST(CopysetClient, RefreshesAddressesWhenNoServerReplies) {
   auto old = std::make_unique<FakeServer>();
   FakeServer now;
   std::atomic<int> asked = 0;
@@ -209,16 +208,16 @@ TEST(CopysetClient, AsksWhereTheReplicasAreNowWhenNobodyAnswers) {
   };
   auto client = CopysetClient::Open(std::move(options));
   ASSERT_TRUE(client) << client.error().ToString();
-  EXPECT_EQ(asked, 0) << "while somebody answers nobody is asked";
+  EXPECT_EQ(asked, 0) << "addresses are not refreshed while a server replies";
   old.reset();
-  auto made = (*client)->Change<proto::CreateResponse>(MetaCall::kCreate, proto::CreateRequest());
+  auto made = (*client)->Mutate<proto::CreateResponse>(MetaCall::kCreate, proto::CreateRequest());
   ASSERT_TRUE(made) << made.error().ToString();
   EXPECT_GE(asked, 1);
-  EXPECT_EQ(now.Changes().size(), 1u);
+  EXPECT_EQ(now.Requests().size(), 1u);
 }
 
-// They answer, but the copyset is on none of them any more; or one goes on naming itself.
-TEST(CopysetClient, AsksElsewhereWhereTheCopysetIsNotAnyMore) {
+// The server replies but no longer hosts the copyset. It gives no hint, or keeps naming itself.
+TEST(CopysetClient, RefreshesAddressesWhenCopysetHasMoved) {
   FakeServer left, now;
   for (const std::string& hint : {std::string(), left.address().ToString()}) {
     left.Script(std::deque<std::string>(100, FakeServer::Failure(Code::kNotLeader, hint)));
@@ -230,14 +229,14 @@ TEST(CopysetClient, AsksElsewhereWhereTheCopysetIsNotAnyMore) {
     options.find_servers = [&] { return std::vector{now.address()}; };
     auto client = CopysetClient::Open(std::move(options));
     ASSERT_TRUE(client) << client.error().ToString();
-    auto made = (*client)->Change<proto::CreateResponse>(MetaCall::kCreate, proto::CreateRequest());
+    auto made = (*client)->Mutate<proto::CreateResponse>(MetaCall::kCreate, proto::CreateRequest());
     ASSERT_TRUE(made) << made.error().ToString();
   }
-  EXPECT_EQ(now.Changes().size(), 2u);
+  EXPECT_EQ(now.Requests().size(), 2u);
 }
 
-// Nobody will ever answer: the file system was deleted while this mount was cut off.
-TEST(CopysetClient, FailsWhenThereAreNoReplicasAnyMore) {
+// The file system was deleted while this mount was disconnected.
+TEST(CopysetClient, FailsWhenCopysetNoLongerExists) {
   FakeServer left;
   CopysetClientOptions options;
   options.servers = {left.address()};
@@ -247,7 +246,7 @@ TEST(CopysetClient, FailsWhenThereAreNoReplicasAnyMore) {
   auto client = CopysetClient::Open(std::move(options));
   ASSERT_TRUE(client) << client.error().ToString();
   left.Script(std::deque<std::string>(100, FakeServer::Failure(Code::kNotLeader, "")));
-  auto made = (*client)->Change<proto::CreateResponse>(MetaCall::kCreate, proto::CreateRequest());
+  auto made = (*client)->Mutate<proto::CreateResponse>(MetaCall::kCreate, proto::CreateRequest());
   ASSERT_FALSE(made);
   EXPECT_EQ(made.error().code(), Code::kStale);
 }

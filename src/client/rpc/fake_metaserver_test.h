@@ -1,4 +1,4 @@
-// A metaserver for tests of the client: its answers are scripted.
+// A metaserver with scripted replies, for tests of the client.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -21,15 +21,15 @@
 
 namespace curvefs::client {
 
-struct Seen {
+struct RecordedCall {
   proto::MetaCall call;
   proto::RequestHeader header;
-  std::vector<uint64_t> inodes;  // of OpenInode, CloseInode, TouchInodes and DropLeases
+  std::vector<uint64_t> inodes;  // For OpenInode, CloseInode, TouchInodes and DropLeases.
 };
 
-// A metaserver: sessions are granted and renewed; what a Create is answered the test says, in this order;
-// after that it succeeds. An empty answer is none at all.
-// Inodes are opened and closed as they are asked to.
+// Opens and renews sessions, and opens and closes inodes, as requested. It answers any other request with the
+// next scripted reply, or with success if the script is exhausted. An empty scripted reply means that none is
+// sent.
 class FakeServer {
  public:
   FakeServer()
@@ -49,26 +49,26 @@ class FakeServer {
     thread_.join();
   }
   net::Address address() const { return listener_->address(); }
-  void Script(std::deque<std::string> answers) {
+  void Script(std::deque<std::string> replies) {
     MutexLock lock(mu_);
-    answers_ = std::move(answers);
+    replies_ = std::move(replies);
   }
-  std::vector<Seen> Changes() {
+  std::vector<RecordedCall> Requests() {
     MutexLock lock(mu_);
     return seen_;
   }
-  // The client that asked last is to forget these inodes, or all.
+  // Sends a lease recall for `inodes`, or for everything if it is empty, to the most recent client.
   void Recall(uint64_t copyset, const std::vector<InodeId>& inodes) {
-    proto::LeaseRecall news;
-    news.set_copyset_id(copyset);
-    news.set_number(1);
-    news.set_all(inodes.empty());
-    for (const InodeId inode : inodes) news.add_inode_id(inode.value);
-    loop_.Post([this, bytes = news.SerializeAsString()] {
-      EXPECT_TRUE(session_->Push(proto::kLeaseNews, bytes).ok());
+    proto::LeaseRecall recall;
+    recall.set_copyset_id(copyset);
+    recall.set_number(1);
+    recall.set_all(inodes.empty());
+    for (const InodeId inode : inodes) recall.add_inode_id(inode.value);
+    loop_.Post([this, bytes = recall.SerializeAsString()] {
+      EXPECT_TRUE(session_->Push(proto::kLeaseRecallFrame, bytes).ok());
     });
   }
-  // Nothing is answered any more.
+  // Stops replying to any request.
   void Hang() {
     MutexLock lock(mu_);
     hangs_ = true;
@@ -76,20 +76,6 @@ class FakeServer {
   uint64_t sessions() {
     MutexLock lock(mu_);
     return sessions_;
-  }
-  // RenewSession that asked for it, and the last reclaimed_term.
-  uint64_t settles() {
-    MutexLock lock(mu_);
-    return settles_;
-  }
-  uint64_t reclaimed() {
-    MutexLock lock(mu_);
-    return reclaimed_;
-  }
-  void SetCommitted(uint64_t term, uint64_t order) {
-    MutexLock lock(mu_);
-    committed_term_ = term;
-    committed_order_ = order;
   }
 
   static std::string Failure(Code code, const std::string& leader = "") {
@@ -110,14 +96,6 @@ class FakeServer {
     if (call == proto::MetaCall::kRenewSession) {
       proto::RenewSessionResponse response;
       response.set_lease_ms(60'000);
-      proto::RenewSessionRequest in;
-      CURVEFS_CHECK(in.ParseFromArray(request.bytes.data(), static_cast<int>(request.bytes.size())));
-      if (in.reclaimed_term() != 0) reclaimed_ = in.reclaimed_term();
-      if (in.settle()) {
-        ++settles_;
-        response.mutable_header()->set_term(committed_term_);
-        response.mutable_header()->set_committed_order(committed_order_);
-      }
       return reply(response.SerializeAsString());
     }
     if (call == proto::MetaCall::kCloseSession)
@@ -143,45 +121,43 @@ class FakeServer {
     if (call == proto::MetaCall::kTouchInodes) {
       proto::TouchInodesRequest in;
       CURVEFS_CHECK(in.ParseFromArray(request.bytes.data(), static_cast<int>(request.bytes.size())));
-      Seen& seen = seen_.emplace_back(Seen{call, in.header(), {}});
+      RecordedCall& seen = seen_.emplace_back(RecordedCall{call, in.header(), {}});
       for (const auto& touched : in.touched()) seen.inodes.push_back(touched.inode_id());
       return reply(proto::TouchInodesResponse().SerializeAsString());
     }
     proto::CreateRequest in;
     ASSERT_TRUE(in.ParseFromArray(request.bytes.data(), static_cast<int>(request.bytes.size())));
     seen_.push_back({call, in.header(), {}});
-    if (answers_.empty()) {
+    if (replies_.empty()) {
       proto::CreateResponse response;
       response.mutable_inode()->set_inode_id(42);
       return reply(response.SerializeAsString());
     }
-    std::string answer = std::move(answers_.front());
-    answers_.pop_front();
+    std::string answer = std::move(replies_.front());
+    replies_.pop_front();
     if (!answer.empty()) reply(std::move(answer));
   }
 
   template <typename Request>
-  const Seen& Note(proto::MetaCall call, std::string_view bytes) CURVEFS_REQUIRES(mu_) {
+  const RecordedCall& Note(proto::MetaCall call, std::string_view bytes) CURVEFS_REQUIRES(mu_) {
     Request in;
     CURVEFS_CHECK(in.ParseFromArray(bytes.data(), static_cast<int>(bytes.size())));
-    return seen_.emplace_back(Seen{call, in.header(), {in.inode_id().begin(), in.inode_id().end()}});
+    return seen_.emplace_back(RecordedCall{call, in.header(), {in.inode_id().begin(), in.inode_id().end()}});
   }
 
   net::AsioLoop loop_;
   net::Server server_;
-  net::Session* session_ = nullptr;  // on the loop
+  net::Session* session_ = nullptr;  // Accessed only on the loop.
   std::unique_ptr<net::Listener> listener_;
   Mutex mu_;
-  std::deque<std::string> answers_ CURVEFS_GUARDED_BY(mu_);
-  std::vector<Seen> seen_ CURVEFS_GUARDED_BY(mu_);
+  std::deque<std::string> replies_ CURVEFS_GUARDED_BY(mu_);
+  std::vector<RecordedCall> seen_ CURVEFS_GUARDED_BY(mu_);
   uint64_t sessions_ CURVEFS_GUARDED_BY(mu_) = 0;
-  uint64_t settles_ CURVEFS_GUARDED_BY(mu_) = 0, reclaimed_ CURVEFS_GUARDED_BY(mu_) = 0;
-  uint64_t committed_term_ CURVEFS_GUARDED_BY(mu_) = 0, committed_order_ CURVEFS_GUARDED_BY(mu_) = 0;
   bool hangs_ CURVEFS_GUARDED_BY(mu_) = false;
   std::thread thread_;
 };
 
-// A copyset of one such server, and a client of it.
+// A copyset with one FakeServer, and a client connected to it.
 struct FakeCopyset {
   FakeCopyset() {
     CopysetClientOptions options;
@@ -194,18 +170,18 @@ struct FakeCopyset {
     copyset = *std::move(opened);
   }
   size_t Calls(proto::MetaCall call) {
-    return static_cast<size_t>(std::ranges::count(server.Changes(), call, &Seen::call));
+    return static_cast<size_t>(std::ranges::count(server.Requests(), call, &RecordedCall::call));
   }
-  // The inodes of all calls of this kind, one after another.
-  std::vector<uint64_t> Named(proto::MetaCall call) {
+  // Returns the inodes of all calls of this kind, in order.
+  std::vector<uint64_t> InodesOf(proto::MetaCall call) {
     std::vector<uint64_t> all;
-    for (const Seen& seen : server.Changes())
+    for (const RecordedCall& seen : server.Requests())
       if (seen.call == call) all.insert(all.end(), seen.inodes.begin(), seen.inodes.end());
     return all;
   }
   void Await(proto::MetaCall call, size_t named) {
     const SteadyTime end = Clock::System().Steady() + std::chrono::seconds(30);
-    while (Named(call).size() < named && Clock::System().Steady() < end) std::this_thread::yield();
+    while (InodesOf(call).size() < named && Clock::System().Steady() < end) std::this_thread::yield();
   }
 
   FakeServer server;

@@ -13,13 +13,14 @@ using proto::MetaCall;
 
 namespace {
 
-constexpr size_t kSlice = 1000;                             // of one deletion
-constexpr Duration kOthersTurn = std::chrono::seconds(35);  // longer than a metaserver keeps a mount's turn
+constexpr size_t kDeleteBatch = 1000;  // Objects per delete request.
+constexpr Duration kRetryDelay =
+    std::chrono::seconds(35);  // Longer than a metaserver reserves the deletion work for one mount.
 
 }  // namespace
 
-std::vector<proto::FreedObject> HeldBack::Pass(std::vector<proto::FreedObject> listed,
-                                               const CacheRounds& now) {
+std::vector<proto::FreedObject> DeletionDelay::Admit(std::vector<proto::FreedObject> listed,
+                                                     const CacheRounds& now) {
   if (held_.empty()) {
     if (now.empty()) return listed;
     held_ = std::move(listed);
@@ -61,13 +62,13 @@ Result<size_t> FreedObjects::DeleteSome() {
 }
 
 Result<size_t> FreedObjects::DeleteSome(CopysetClient& copyset) {
-  ASSIGN_OR_RETURN(const auto listed, copyset.InSession<proto::ListFreedResponse>(MetaCall::kListFreed,
-                                                                                  proto::ListFreedRequest()));
+  ASSIGN_OR_RETURN(const auto listed, copyset.CallInSession<proto::ListFreedResponse>(
+                                          MetaCall::kListFreed, proto::ListFreedRequest()));
   if (listed.object_size() == 0) return size_t{0};
   std::vector<proto::FreedObject> freed(listed.object().begin(), listed.object().end());
   if (rounds_) {
     ASSIGN_OR_RETURN(const CacheRounds now, rounds_());
-    freed = held_[copyset.copyset()].Pass(std::move(freed), now);
+    freed = held_[copyset.copyset()].Admit(std::move(freed), now);
     if (freed.empty()) return size_t{0};
   }
   std::vector<object::ObjectName> names;
@@ -75,14 +76,14 @@ Result<size_t> FreedObjects::DeleteSome(CopysetClient& copyset) {
     names.push_back(
         {ObjectId(object.chunk_id()), object.block(), object.compaction(), fs_, InodeId(object.inode_id())});
   }
-  for (size_t at = 0; at < names.size(); at += kSlice) {
-    const size_t end = std::min(names.size(), at + kSlice);
+  for (size_t at = 0; at < names.size(); at += kDeleteBatch) {
+    const size_t end = std::min(names.size(), at + kDeleteBatch);
     RETURN_IF_ERROR(objects_.DeleteMany(std::span(names).subspan(at, end - at)));
     proto::DropFreedRequest drop;
     drop.mutable_object()->Assign(freed.begin() + static_cast<std::ptrdiff_t>(at),
                                   freed.begin() + static_cast<std::ptrdiff_t>(end));
-    const auto dropped = copyset.Change<proto::DropFreedResponse>(MetaCall::kDropFreed, std::move(drop));
-    if (!dropped && dropped.error().code() == Code::kBusy) return at;  // another mount has taken over
+    const auto dropped = copyset.Mutate<proto::DropFreedResponse>(MetaCall::kDropFreed, std::move(drop));
+    if (!dropped && dropped.error().code() == Code::kBusy) return at;  // Another mount has taken over.
     if (!dropped) return Fail(dropped.error());
   }
   return names.size();
@@ -92,16 +93,16 @@ void FreedObjects::Run() {
   bool fails = false;
   for (;;) {
     const Result<size_t> deleted = DeleteSome();
-    meta_.Upkeep();
+    meta_.RunMaintenance();
     if (!deleted && !std::exchange(fails, true))
-      Log(LogLevel::kWarning,
-          "objects cannot be deleted, which is tried again: " + deleted.error().ToString());
-    if (deleted && std::exchange(fails, false)) Log(LogLevel::kInfo, "objects can be deleted again");
+      LogWarning("failed to delete freed objects; will retry", {{"fs", fs_}, {"error", deleted.error()}});
+    if (deleted && std::exchange(fails, false))
+      LogInfo("deletion of freed objects has resumed", {{"fs", fs_}});
     MutexLock lock(mu_);
-    // Perhaps another mount can, which gets its turn when this one has not asked for a while.
+    // After a failure, pause long enough for another mount to take over.
     const SteadyTime until =
-        Clock::System().Steady() + (deleted ? interval_ : std::max(interval_, kOthersTurn));
-    // While there are more it goes on at once.
+        Clock::System().Steady() + (deleted ? interval_ : std::max(interval_, kRetryDelay));
+    // Continue immediately while there is work.
     while (!stop_ && (!deleted || *deleted == 0) && Clock::System().Steady() < until)
       wake_.WaitUntil(mu_, until);
     if (stop_) return;

@@ -1,9 +1,12 @@
-// FreedObjects: deletes objects of a cluster's file system that nothing names any more. The metaservers know
-// them, but have neither the store nor its keys; so one of the mounts does it (metaserver.proto, ListFreed).
-// An object that is freed may still wait for its upload on the cache disk of another mount (mds.proto,
-// WritebackCacheInfo). Deleted now it would come back, and nobody would know it; so it is deleted when that
-// disk is past it, and until then the metaservers remember it. On the way it finishes what other mounts have
-// left of transactions between partitions.
+// FreedObjects deletes the objects of a cluster file system that no extent refers to any more. The
+// metaservers track them but have no access to the data store, so one mount at a time does the deletion (see
+// ListFreed in metaserver.proto).
+//
+// A freed object may still be a pending upload in another mount's write-back cache. If it were deleted now,
+// that upload would recreate it and leak it. Its deletion is therefore delayed until every such cache has
+// moved past it.
+//
+// The same thread runs ClusterMeta's periodic maintenance.
 #pragma once
 
 #include <cstdint>
@@ -22,34 +25,36 @@
 
 namespace curvefs::client {
 
-// Of the caches of other mounts in which objects wait, by id: the round that each is in.
+// The current upload round of each other mount's write-back cache, by cache id.
 using CacheRounds = std::map<std::string, uint64_t>;
 
-// What is freed and may still wait in one of them. Pure.
-class HeldBack {
+// Delays freed objects until no write-back cache can still upload them. Does no I/O. Not thread-safe.
+class DeletionDelay {
  public:
-  // `listed`: what is freed; `now`: asked after it was listed. Those that no cache can have any more.
-  std::vector<proto::FreedObject> Pass(std::vector<proto::FreedObject> listed, const CacheRounds& now);
+  // Returns the objects that are now safe to delete. `listed` is the metaserver's list of freed objects, and
+  // `now` must have been fetched after it.
+  std::vector<proto::FreedObject> Admit(std::vector<proto::FreedObject> listed, const CacheRounds& now);
 
  private:
-  // A cache ends a round when all is uploaded that waited at the end of the one before, and says so a moment
-  // later: what waited when it was last heard to be in round N, or N + 1 by then, has gone in round N + 3.
+  // A cache ends a round once it has uploaded everything that was pending at the end of the previous one, and
+  // reports that slightly later. If it reported round N, it may already be in N + 1, so its pending objects
+  // are uploaded by round N + 3.
   static constexpr uint64_t kRounds = 3;
 
-  std::vector<proto::FreedObject> held_;  // listed first in the rounds `since_`
+  std::vector<proto::FreedObject> held_;  // First listed when the caches were in the rounds `since_`.
   CacheRounds since_;
 };
 
 class FreedObjects {
  public:
-  // Looks for them on a thread of its own, every `interval`. `meta` and `objects` outlive it. `rounds`: null
-  // if no mount has such a cache.
+  // Starts a thread that checks for freed objects every `interval`. `meta` and `objects` must outlive this
+  // object. `rounds` may be null if no mount can have a write-back cache.
   FreedObjects(ClusterMeta& meta, object::ObjectStore& objects, FsId fs, Duration interval,
                std::function<Result<CacheRounds>()> rounds);
-  // Waits for a deletion under way.
+  // Waits for a deletion in progress.
   ~FreedObjects();
 
-  // Deletes some, of each copyset; how many. The first error of the store, or of a call.
+  // Deletes one batch of objects for each copyset. Returns the number deleted, or the first error.
   Result<size_t> DeleteSome();
 
  private:
@@ -61,7 +66,7 @@ class FreedObjects {
   const FsId fs_;
   const Duration interval_;
   const std::function<Result<CacheRounds>()> rounds_;
-  std::map<uint64_t, HeldBack> held_;  // by copyset
+  std::map<uint64_t, DeletionDelay> held_;  // By copyset.
   Mutex mu_;
   CondVar wake_;
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;

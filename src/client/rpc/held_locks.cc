@@ -15,7 +15,7 @@ using proto::MetaCall;
 
 namespace {
 
-void ToWire(const FileLock& lock, proto::FileLock* out) {
+void LockToWire(const FileLock& lock, proto::FileLock* out) {
   out->set_kind(static_cast<proto::LockKind>(lock.kind));
   out->set_type(static_cast<proto::LockType>(lock.type));
   out->set_owner(lock.owner);
@@ -24,15 +24,15 @@ void ToWire(const FileLock& lock, proto::FileLock* out) {
   out->set_pid(lock.pid);
 }
 
-// What is written under it is for whoever has it next.
-bool Guards(const FileLock& lock) {
+// Returns whether the lock protects dirty data, which must be discarded if the lock is lost.
+bool GuardsData(const FileLock& lock) {
   return lock.type == meta::LockType::kWrite && lock.kind != meta::LockKind::kAppend;
 }
 
 }  // namespace
 
 HeldLocks::HeldLocks(CopysetClient& copyset, std::function<void(InodeId)> drop)
-    : copyset_(copyset), drop_(std::move(drop)), drop_later_(Duration(), [this] { Drop(); }) {}
+    : copyset_(copyset), drop_(std::move(drop)), drop_task_(Duration(), [this] { Drop(); }) {}
 
 void HeldLocks::Drop() {
   MutexLock guard(mu_);
@@ -46,13 +46,13 @@ void HeldLocks::Drop() {
   }
 }
 
-void HeldLocks::Lose(InodeId inode, const FileLock& lock) {
-  if (!Guards(lock)) return;
+void HeldLocks::MarkLost(InodeId inode, const FileLock& lock) {
+  if (!GuardsData(lock)) return;
   lost_[inode].Apply(lock);
-  if (dropping_.insert(inode).second) drop_later_.FlushNow();
+  if (dropping_.insert(inode).second) drop_task_.FlushNow();
 }
 
-// Of that owner and range; whether there was any.
+// Forgets the lost locks of this owner in this range. Returns whether there were any.
 bool HeldLocks::ForgetLost(InodeId inode, FileLock lock) {
   MutexLock guard(mu_);
   const auto it = lost_.find(inode);
@@ -68,45 +68,46 @@ bool HeldLocks::ForgetLost(InodeId inode, FileLock lock) {
 Result<uint64_t> HeldLocks::SessionFor(std::span<const InodeId> files) {
   MutexLock guard(mu_);
   if (held_.empty() && lost_.empty() && dropping_.empty()) return 0;
-  Session();
+  SyncSession();
   bool guarded = false;
   for (const InodeId inode : files) {
     if (lost_.contains(inode) || dropping_.contains(inode))
-      return Fail(Code::kFenced, "the lock under which this was written is lost");
+      return Fail(Code::kFenced,
+                  "the file lock was lost when the metaserver session expired; acquire the lock again");
     const auto it = held_.find(inode);
-    guarded |= it != held_.end() && std::ranges::any_of(it->second.all(), Guards);
+    guarded |= it != held_.end() && std::ranges::any_of(it->second.all(), GuardsData);
   }
   return guarded ? session_ : 0;
 }
 
-// `*again`: a new leader was told what is held while this was under way, and perhaps without it.
-Status HeldLocks::SetOnce(InodeId inode, const FileLock& lock, bool* again) {
+// Sets `*again` if the request must be repeated, for example because a concurrent replay may have omitted it.
+Status HeldLocks::TrySet(InodeId inode, const FileLock& lock, bool* again) {
   proto::SetLockRequest request;
   request.set_inode_id(inode.value);
-  ToWire(lock, request.mutable_lock());
+  LockToWire(lock, request.mutable_lock());
   uint64_t session = 0, round = 0;
   {
     MutexLock guard(mu_);
-    session = Session();
-    // Whoever has the lock now reads what is there, and not what is being dropped.
+    session = SyncSession();
+    // The new holder must not read dirty data that is about to be discarded.
     while (lock.type != meta::LockType::kUnlock && dropping_.contains(inode)) dropped_.Wait(mu_);
     request.set_order(++order_);
-    round = rounds_;
+    round = replays_;
   }
-  auto response = copyset_.Within<proto::SetLockResponse>(session, MetaCall::kSetLock, request);
+  auto response = copyset_.CallInGivenSession<proto::SetLockResponse>(session, MetaCall::kSetLock, request);
   const Code code = response ? Code::kOk : response.error().code();
   if (code == Code::kFenced) {
-    RETURN_IF_ERROR(copyset_.Renew(session));
+    RETURN_IF_ERROR(copyset_.ReopenSession(session));
     *again = true;
     return {};
   }
   MutexLock guard(mu_);
-  *again = round != rounds_ || session != session_ || code == Code::kBusy;
+  *again = round != replays_ || session != session_ || code == Code::kBusy;
   if (*again) return {};
   FileLock change = lock;
-  // To change a whole lock is to give the old one up first.
+  // As in flock(2), a conversion releases the old lock even if the new one is not granted.
   if (code == Code::kWouldBlock && lock.kind == meta::LockKind::kWhole) change.type = meta::LockType::kUnlock;
-  // What is given back is not held any more, whether the leader has heard of it or will.
+  // An unlock takes effect locally even without a reply. The leader learns of it from the next replay.
   const bool gone = IsNoReply(code) && lock.type == meta::LockType::kUnlock;
   if (code == Code::kOk || change.type != lock.type || gone) {
     meta::FileLocks& locks = held_[inode];
@@ -117,32 +118,33 @@ Status HeldLocks::SetOnce(InodeId inode, const FileLock& lock, bool* again) {
 }
 
 Status HeldLocks::Set(InodeId inode, const FileLock& lock) {
-  if (!LockUnlessCancelled(saying_)) return CancelledError();
-  const AdoptedLock one_at_a_time(saying_);
+  if (!LockUnlessCancelled(request_mu_)) return CancelledError();
+  const AdoptedLock one_at_a_time(request_mu_);
   return SetLocked(inode, lock);
 }
 
 Status HeldLocks::SetLocked(InodeId inode, const FileLock& lock) {
   for (bool again = true;;) {
-    Status s = SetOnce(inode, lock, &again);
+    Status s = TrySet(inode, lock, &again);
     if (again) continue;
-    // It is not known whether the leader has done it. Saying all again settles it.
-    if (IsNoReply(s.code())) copyset_.TellAgain();
+    // The outcome is unknown. A replay brings the leader back in sync.
+    if (IsNoReply(s.code())) copyset_.ScheduleReplay();
     const bool unlocks = lock.type == meta::LockType::kUnlock;
     const bool was_lost = (s.ok() || unlocks) && ForgetLost(inode, lock);
-    return was_lost && unlocks ? Status(Code::kIo, "the lock had been lost") : s;
+    return was_lost && unlocks ? Status(Code::kIo, "the file lock was lost before it was released") : s;
   }
 }
 
-// What was got under another session is lost: others may have had it meanwhile.
-uint64_t HeldLocks::Session() {
+// Returns the current session. Locks of an earlier session are lost, because other mounts may have held them
+// since.
+uint64_t HeldLocks::SyncSession() {
   const uint64_t before = std::exchange(session_, copyset_.session());
   if (before == session_ || held_.empty()) return session_;
-  Log(LogLevel::kWarning, "advisory locks on " + std::to_string(held_.size()) +
-                              " files are lost with the session that held them; whoever relied on them must "
-                              "take them again");
+  LogWarning(
+      "file locks were lost because the metaserver session expired; applications must acquire them again",
+      {{"session", before}, {"files", held_.size()}});
   for (const auto& [inode, locks] : held_) {
-    for (const FileLock& lock : locks.all()) Lose(inode, lock);
+    for (const FileLock& lock : locks.all()) MarkLost(inode, lock);
   }
   held_.clear();
   return session_;
@@ -151,9 +153,9 @@ uint64_t HeldLocks::Session() {
 Result<std::optional<FileLock>> HeldLocks::Conflict(InodeId inode, const FileLock& wanted) {
   proto::GetLockRequest request;
   request.set_inode_id(inode.value);
-  ToWire(wanted, request.mutable_lock());
+  LockToWire(wanted, request.mutable_lock());
   ASSIGN_OR_RETURN(const auto response,
-                   copyset_.InSession<proto::GetLockResponse>(MetaCall::kGetLock, request));
+                   copyset_.CallInSession<proto::GetLockResponse>(MetaCall::kGetLock, request));
   const proto::FileLock& lock = response.lock();
   if (lock.kind() == proto::LOCK_NONE) return std::optional<FileLock>();
   return FileLock{.kind = static_cast<meta::LockKind>(lock.kind()),
@@ -161,7 +163,7 @@ Result<std::optional<FileLock>> HeldLocks::Conflict(InodeId inode, const FileLoc
                   .owner = lock.owner(),
                   .begin = lock.begin(),
                   .last = lock.last(),
-                  .pid = response.of_session() ? lock.pid() : 0};
+                  .pid = response.same_session() ? lock.pid() : 0};
 }
 
 bool HeldLocks::Holds(InodeId inode, const std::function<bool(const FileLock&)>& which) {
@@ -185,7 +187,7 @@ bool HeldLocks::Release(InodeId inode, const std::function<bool(const FileLock&)
   if (std::ranges::none_of(HeldOrLost(inode), which)) return false;
   // An unlock request names an owner and a range, and the kernel reuses the owner of a closed file at once.
   // No request may run between selecting and unlocking, or the unlock could remove the new file's lock.
-  if (!LockUnlessCancelled(saying_)) {
+  if (!LockUnlessCancelled(request_mu_)) {
     // Another request is stalled. Forget the locks here; the leader learns of it from the next full report.
     {
       MutexLock guard(mu_);
@@ -194,62 +196,61 @@ bool HeldLocks::Release(InodeId inode, const std::function<bool(const FileLock&)
         if (it != locks->end() && it->second.Drop(which) && it->second.empty()) locks->erase(it);
       }
     }
-    copyset_.TellAgain();
+    copyset_.ScheduleReplay();
     return true;
   }
-  const AdoptedLock one_at_a_time(saying_);
-  std::vector<FileLock> going, staying;
-  std::ranges::partition_copy(HeldOrLost(inode), std::back_inserter(going), std::back_inserter(staying),
+  const AdoptedLock one_at_a_time(request_mu_);
+  std::vector<FileLock> released, retained;
+  std::ranges::partition_copy(HeldOrLost(inode), std::back_inserter(released), std::back_inserter(retained),
                               which);
-  for (size_t i = 0; i < going.size();) {
-    FileLock lock = going[i++];
-    // One request for all of an owner who keeps none.
+  for (size_t i = 0; i < released.size();) {
+    FileLock lock = released[i++];
+    // If the owner retains no locks, release all of them with one request.
     const auto same = [&](const FileLock& other) {
       return other.kind == lock.kind && other.owner == lock.owner;
     };
-    for (const bool all = std::ranges::none_of(staying, same); all && i < going.size() && same(going[i]);
-         ++i) {
-      lock.begin = std::min(lock.begin, going[i].begin);
-      lock.last = std::max(lock.last, going[i].last);
+    for (const bool all = std::ranges::none_of(retained, same);
+         all && i < released.size() && same(released[i]); ++i) {
+      lock.begin = std::min(lock.begin, released[i].begin);
+      lock.last = std::max(lock.last, released[i].last);
     }
     lock.type = meta::LockType::kUnlock;
     if (Status s = SetLocked(inode, lock); !s.ok())
-      Log(LogLevel::kWarning,
-          "giving back a lock of inode " + std::to_string(inode.value) + ": " + s.ToString());
+      LogWarning("failed to release a file lock", {{"inode", inode}, {"error", s}});
   }
-  return !going.empty();
+  return !released.empty();
 }
 
-Status HeldLocks::SayAgain() {
+Status HeldLocks::Replay() {
   uint64_t session = 0;
-  proto::SayLocksRequest request;
-  std::vector<std::pair<InodeId, FileLock>> said;
+  proto::ReplayLocksRequest request;
+  std::vector<std::pair<InodeId, FileLock>> replayed;
   {
     MutexLock guard(mu_);
-    session = Session();
+    session = SyncSession();
     request.set_order(++order_);
-    ++rounds_;
+    ++replays_;
     for (const auto& [inode, locks] : held_) {
-      for (const FileLock& lock : locks.all()) said.emplace_back(inode, lock);
+      for (const FileLock& lock : locks.all()) replayed.emplace_back(inode, lock);
     }
   }
-  for (const auto& [inode, lock] : said) {
+  for (const auto& [inode, lock] : replayed) {
     auto* held = request.add_held();
     held->set_inode_id(inode.value);
-    ToWire(lock, held->mutable_lock());
+    LockToWire(lock, held->mutable_lock());
   }
-  // Fenced: there will be another session, which holds nothing.
-  ASSIGN_OR_RETURN(const auto response,
-                   copyset_.Within<proto::SayLocksResponse>(session, MetaCall::kSayLocks, request));
+  // After kFenced, a new session is opened, and it holds no locks.
+  ASSIGN_OR_RETURN(const auto response, copyset_.CallInGivenSession<proto::ReplayLocksResponse>(
+                                            session, MetaCall::kReplayLocks, request));
   MutexLock guard(mu_);
   for (const uint32_t i : response.lost()) {
-    if (i >= said.size()) continue;
-    auto [inode, lock] = said[i];
-    Log(LogLevel::kWarning, "a lock of inode " + std::to_string(inode.value) +
-                                " is lost: another mount has got it while no leader knew of it");
+    if (i >= replayed.size()) continue;
+    auto [inode, lock] = replayed[i];
+    LogWarning("file lock was lost because another mount acquired it during a leader change",
+               {{"inode", inode}});
     auto it = held_.find(inode);
     if (it == held_.end()) continue;
-    if (it->second.Drop([&](const FileLock& held) { return held == lock; })) Lose(inode, lock);
+    if (it->second.Drop([&](const FileLock& held) { return held == lock; })) MarkLost(inode, lock);
     if (it->second.empty()) held_.erase(it);
   }
   return {};

@@ -1,5 +1,5 @@
-// HeldLocks: the advisory locks that this mount holds on files of a cluster. The leader of the copyset keeps
-// them for the mount's session; here is what is said again to a new one. Thread-safe.
+// HeldLocks manages this mount's advisory file locks in one copyset. The leader holds locks only in memory,
+// for the mount's session, so this class keeps a copy and replays it after a failover. Thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -21,50 +21,50 @@ namespace curvefs::client {
 
 class HeldLocks {
  public:
-  // `copyset` outlives it. `drop`: a lock to write the file was lost with its session; what was written under
-  // it, and is not stored, must not come over what others write now. On a thread of its own.
+  // `copyset` must outlive this object. `drop` is called on a background thread for each file whose write
+  // lock was lost. It must discard the file's dirty data, which could otherwise overwrite the next holder's
+  // writes.
   HeldLocks(CopysetClient& copyset, std::function<void(InodeId)> drop);
 
-  // kWouldBlock: somebody else has it; nobody waits here. kNoMemory: there are too many. kIo: it is given up,
-  // and had been lost.
+  // Acquires or releases a lock without waiting for other holders. Returns kWouldBlock on a conflict,
+  // kNoMemory if there are too many locks, and kIo for the release of a lock that had been lost.
   Status Set(InodeId inode, const meta::FileLock& lock);
-  // What is in the way of `wanted`; of another mount's, the pid is 0.
+  // Returns a lock that conflicts with `wanted`. Its pid is 0 if it belongs to another mount.
   Result<std::optional<meta::FileLock>> Conflict(InodeId inode, const meta::FileLock& wanted);
   bool Holds(InodeId inode, const std::function<bool(const meta::FileLock&)>& which);
   // Releases the locks that `which` selects, atomically with respect to Set. Returns whether there were any.
   bool Release(InodeId inode, const std::function<bool(const meta::FileLock&)>& which);
-  // For a leader, or a session, that knows nothing of them. What was got under a session that has ended is
-  // lost: others may have had it meanwhile.
-  Status SayAgain();
+  // Sends all held locks to a new leader. Locks from an expired session are marked as lost instead.
+  Status Replay();
 
-  // Those files are about to be changed: in that session alone; 0: in any. kFenced: a lock to write one of
-  // them is lost, and its owner has neither given it up nor taken it anew.
+  // Returns the session in which a mutation of `files` must be applied, or 0 if no write lock covers them.
+  // Returns kFenced if a write lock on one of them was lost, until its owner releases or reacquires it.
   Result<uint64_t> SessionFor(std::span<const InodeId> files);
 
   size_t size();
 
  private:
   void Drop();
-  void Lose(InodeId inode, const meta::FileLock& lock) CURVEFS_REQUIRES(mu_);
+  void MarkLost(InodeId inode, const meta::FileLock& lock) CURVEFS_REQUIRES(mu_);
   bool ForgetLost(InodeId inode, meta::FileLock lock);
   std::vector<meta::FileLock> HeldOrLost(InodeId inode);
-  Status SetLocked(InodeId inode, const meta::FileLock& lock) CURVEFS_REQUIRES(saying_);
-  Status SetOnce(InodeId inode, const meta::FileLock& lock, bool* again);
-  uint64_t Session() CURVEFS_REQUIRES(mu_);  // the client's of now; takes its lock after mu_
+  Status SetLocked(InodeId inode, const meta::FileLock& lock) CURVEFS_REQUIRES(request_mu_);
+  Status TrySet(InodeId inode, const meta::FileLock& lock, bool* again);
+  uint64_t SyncSession() CURVEFS_REQUIRES(mu_);  // Acquires the CopysetClient's mutex under `mu_`.
 
   CopysetClient& copyset_;
-  Mutex saying_;  // held during a SetLock: the order of requests is that of their numbers. Before mu_
-  Mutex mu_;      // a leaf
+  // Held during a SetLock call, so that requests are sent in `order_`. Acquired before `mu_`.
+  Mutex request_mu_;
+  Mutex mu_;
   uint64_t order_ CURVEFS_GUARDED_BY(mu_) = 0;
-  uint64_t rounds_ CURVEFS_GUARDED_BY(mu_) = 0;   // of SayAgain
-  uint64_t session_ CURVEFS_GUARDED_BY(mu_) = 0;  // under which all of these are held
+  uint64_t replays_ CURVEFS_GUARDED_BY(mu_) = 0;  // Counts calls to Replay().
+  uint64_t session_ CURVEFS_GUARDED_BY(mu_) = 0;  // The session that owns `held_`.
   std::map<InodeId, meta::FileLocks> held_ CURVEFS_GUARDED_BY(mu_);
-  std::map<InodeId, meta::FileLocks> lost_
-      CURVEFS_GUARDED_BY(mu_);  // their owners believe that they have them
+  std::map<InodeId, meta::FileLocks> lost_ CURVEFS_GUARDED_BY(mu_);  // Their owners do not know yet.
   std::set<InodeId> dropping_ CURVEFS_GUARDED_BY(mu_);
   CondVar dropped_;
   const std::function<void(InodeId)> drop_;
-  DeferredTask drop_later_;
+  DeferredTask drop_task_;
 };
 
 }  // namespace curvefs::client

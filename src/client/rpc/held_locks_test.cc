@@ -15,8 +15,8 @@ namespace {
 
 constexpr InodeId kFile{5}, kRead{6}, kAppended{7};
 
-// This mount was not heard of for too long, and others may have the lock.
-TEST(HeldLocks, WhatWasWrittenUnderALostOneIsDroppedBeforeItCanBeStored) {
+// The session has expired, so another mount may hold the lock.
+TEST(HeldLocks, LostWriteLockFencesWritesAndDropsDirtyData) {
   FakeCopyset f;
   std::promise<void> go_on;
   std::vector<InodeId> dropped;
@@ -28,11 +28,11 @@ TEST(HeldLocks, WhatWasWrittenUnderALostOneIsDroppedBeforeItCanBeStored) {
   ASSERT_TRUE(locks.Set(kRead, {.type = meta::LockType::kRead}).ok());
   ASSERT_TRUE(locks.Set(kAppended, {.kind = meta::LockKind::kAppend}).ok());
   const uint64_t session = f.copyset->session();
-  EXPECT_EQ(*locks.SessionFor(std::vector{kRead, kAppended}), 0u) << "in any";
+  EXPECT_EQ(*locks.SessionFor(std::vector{kRead, kAppended}), 0u) << "any session will do";
   EXPECT_EQ(*locks.SessionFor(std::vector{kRead, kFile}), session);
 
-  ASSERT_TRUE(f.copyset->Renew(session).ok());
-  const auto late = f.copyset->Change<proto::CreateResponse>(proto::MetaCall::kCreate, proto::CreateRequest(),
+  ASSERT_TRUE(f.copyset->ReopenSession(session).ok());
+  const auto late = f.copyset->Mutate<proto::CreateResponse>(proto::MetaCall::kCreate, proto::CreateRequest(),
                                                              Duration(), nullptr, session);
   ASSERT_FALSE(late);
   EXPECT_EQ(late.error().code(), Code::kFenced);
@@ -41,22 +41,22 @@ TEST(HeldLocks, WhatWasWrittenUnderALostOneIsDroppedBeforeItCanBeStored) {
   EXPECT_EQ(refused.error().code(), Code::kFenced);
   EXPECT_EQ(*locks.SessionFor(std::vector{kRead}), 0u);
   go_on.set_value();
-  ASSERT_TRUE(locks.Set(kFile, {.type = meta::LockType::kWrite}).ok()) << "it waits for that";
+  ASSERT_TRUE(locks.Set(kFile, {.type = meta::LockType::kWrite}).ok()) << "Set waits for the drop";
   EXPECT_EQ(dropped, std::vector{kFile});
   EXPECT_EQ(*locks.SessionFor(std::vector{kFile}), f.copyset->session());
 }
 
-TEST(HeldLocks, ALossCountsUntilAllThatWasLostIsGivenUp) {
+TEST(HeldLocks, FileIsFencedUntilAllLostLocksAreReleased) {
   FakeCopyset f;
   HeldLocks locks(*f.copyset, nullptr);
   ASSERT_TRUE(locks.Set(kFile, {.begin = 0, .last = 9}).ok());
   ASSERT_TRUE(locks.Set(kFile, {.begin = 20, .last = 29}).ok());
-  ASSERT_TRUE(f.copyset->Renew(f.copyset->session()).ok());
+  ASSERT_TRUE(f.copyset->ReopenSession(f.copyset->session()).ok());
   ASSERT_TRUE(locks.Set(kFile, {.begin = 40, .last = 49}).ok());
   EXPECT_TRUE(locks.Set(kFile, {.type = meta::LockType::kUnlock, .begin = 40}).ok());
   EXPECT_EQ(locks.Set(kFile, {.type = meta::LockType::kUnlock, .begin = 20}).code(), Code::kIo);
   EXPECT_FALSE(locks.SessionFor(std::vector{kFile}));
-  EXPECT_TRUE(locks.Release(kFile, [](const meta::FileLock&) { return true; })) << "as by close";
+  EXPECT_TRUE(locks.Release(kFile, [](const meta::FileLock&) { return true; })) << "as close(2) does";
   EXPECT_TRUE(locks.SessionFor(std::vector{kFile}));
 }
 
@@ -69,7 +69,7 @@ TEST(HeldLocks, ReleaseKeepsLockOfNewHandleWhenOwnerIsReused) {
   });
   ASSERT_TRUE(locks.Set(kFile, {.owner = 7, .handle = 1}).ok());
   // After a session change, Set waits for the drop callback. That holds the new request in flight.
-  ASSERT_TRUE(f.copyset->Renew(f.copyset->session()).ok());
+  ASSERT_TRUE(f.copyset->ReopenSession(f.copyset->session()).ok());
   std::thread locker([&] { EXPECT_TRUE(locks.Set(kFile, {.owner = 7, .handle = 2}).ok()); });
   dropping.get_future().wait();
 

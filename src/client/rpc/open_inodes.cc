@@ -9,22 +9,24 @@
 namespace curvefs::client {
 namespace {
 
-constexpr size_t kAtOnce = 10'000;  // as many as a server takes
-constexpr Duration kTimeToSay = std::chrono::milliseconds(100);
+constexpr size_t kMaxReportedInodes = 10'000;  // The server's limit per request.
+constexpr Duration kMinLeaseLeft = std::chrono::milliseconds(100);
 
 }  // namespace
 
 using proto::MetaCall;
 
 OpenInodes::OpenInodes(CopysetClient& copyset, Duration linger)
-    : copyset_(copyset), later_(linger, [this] { SayClosed(); }), say_(kUnsaid, [this] { SayOpened(); }) {
-  copyset_.OnForgetting([this](std::span<const InodeId> inodes) { return Forgetting(inodes); });
+    : copyset_(copyset),
+      close_task_(linger, [this] { ReportClosed(); }),
+      open_task_(kReportDelay, [this] { ReportOpened(); }) {
+  copyset_.OnRecall([this](std::span<const InodeId> inodes) { return CollectForRecall(inodes); });
 }
 
 OpenInodes::~OpenInodes() {
-  copyset_.OnForgetting(nullptr);
-  say_.Stop();
-  later_.Stop();
+  copyset_.OnRecall(nullptr);
+  open_task_.Stop();
+  close_task_.Stop();
 }
 
 Result<std::optional<meta::Inode>> OpenInodes::Open(InodeId inode) {
@@ -32,58 +34,60 @@ Result<std::optional<meta::Inode>> OpenInodes::Open(InodeId inode) {
     MutexLock lock(mu_);
     Entry& entry = open_[inode];
     ++entry.count;
-    if (entry.held) return std::optional<meta::Inode>();
+    if (entry.confirmed) return std::optional<meta::Inode>();
   }
-  // Counted before: if it is to be forgotten from here on, that finds it. With little time left the leader
-  // might not ask.
-  if (auto kept = copyset_.leases().Inode(inode);
-      kept && kept->nlink > 0 && copyset_.leases().Holds(*kept) > kTimeToSay) {
+  // The count was raised first, so any recall from now on reports the inode. The lease must not be about to
+  // expire, because the leader does not recall an expired lease.
+  if (auto cached = copyset_.leases().Inode(inode);
+      cached && cached->nlink > 0 && copyset_.leases().RemainingTtl(*cached) > kMinLeaseLeft) {
     {
       MutexLock lock(mu_);
-      unsaid_.insert(inode);
+      unreported_.insert(inode);
     }
-    say_.Schedule();
-    return std::optional(*std::move(kept));
+    open_task_.Schedule();
+    return std::optional(*std::move(cached));
   }
-  Result<meta::Inode> said = Say(inode);
-  if (said) return std::optional(*std::move(said));
+  Result<meta::Inode> opened = SendOpen(inode);
+  if (opened) return std::optional(*std::move(opened));
   Close(inode);
-  return Fail(said.error());
+  return Fail(opened.error());
 }
 
-Result<meta::Inode> OpenInodes::Say(InodeId inode) {
+Result<meta::Inode> OpenInodes::SendOpen(InodeId inode) {
   proto::OpenInodeRequest request;
   request.add_inode_id(inode.value);
   request.set_with_inodes(true);
   {
     MutexLock lock(mu_);
     request.set_order(++order_);
-    if (auto it = open_.find(inode); it != open_.end()) it->second.told = true;
+    if (auto it = open_.find(inode); it != open_.end()) it->second.reported = true;
   }
-  ASSIGN_OR_RETURN(const auto response, copyset_.ReadKept<proto::OpenInodeResponse>(
+  ASSIGN_OR_RETURN(const auto response, copyset_.ReadAndCache<proto::OpenInodeResponse>(
                                             MetaCall::kOpenInode, request,
-                                            [](const proto::OpenInodeResponse& r, LeaseCache::Answer* says) {
+                                            [](const proto::OpenInodeResponse& r, LeaseCache::Facts* facts) {
                                               for (const proto::Inode& i : r.inode())
-                                                says->inodes.push_back(FromWire(i));
+                                                facts->inodes.push_back(FromWire(i));
                                             },
                                             true));
-  if (response.status_size() != 1) return Fail(Code::kIo, "an answer for other inodes than were asked about");
+  if (response.status_size() != 1)
+    return Fail(Code::kIo, "malformed OpenInode reply from a metaserver: wrong number of results");
   if (response.status(0) != proto::OK) return Fail(Code::kStale);
-  if (response.inode_size() != 1) return Fail(Code::kIo, "an answer without the attributes asked for");
+  if (response.inode_size() != 1)
+    return Fail(Code::kIo, "malformed OpenInode reply from a metaserver: the attributes are missing");
   meta::Inode found = FromWire(response.inode(0));
   MutexLock lock(mu_);
-  if (auto it = open_.find(inode); it != open_.end()) it->second.held = true;
+  if (auto it = open_.find(inode); it != open_.end()) it->second.confirmed = true;
   return found;
 }
 
-// Of these, or of all, what it is not known that the leader has heard of. Nor is it after this, which may be
-// lost on its way.
-CopysetClient::Opened OpenInodes::Forgetting(std::span<const InodeId> inodes) {
-  CopysetClient::Opened opened;
+// Returns the open inodes among `inodes` (all if it is empty) that the leader has not confirmed. They stay
+// unconfirmed, because the acknowledgment of the recall may be lost.
+CopysetClient::OpenInodeList OpenInodes::CollectForRecall(std::span<const InodeId> inodes) {
+  CopysetClient::OpenInodeList opened;
   MutexLock lock(mu_);
   auto add = [&](InodeId inode, Entry* entry) {
-    if (entry->count == 0 || entry->held) return;
-    entry->told = true;
+    if (entry->count == 0 || entry->confirmed) return;
+    entry->reported = true;
     opened.inodes.push_back(inode);
   };
   if (inodes.empty()) {
@@ -96,35 +100,36 @@ CopysetClient::Opened OpenInodes::Forgetting(std::span<const InodeId> inodes) {
   return opened;
 }
 
-void OpenInodes::SayOpened() {
-  MutexLock saying(saying_);
+void OpenInodes::ReportOpened() {
+  MutexLock report_lock(report_mu_);
   for (;;) {
     proto::OpenInodeRequest request;
     {
       MutexLock lock(mu_);
-      while (!unsaid_.empty() && request.inode_id_size() < static_cast<int>(kAtOnce)) {
-        auto it = open_.find(unsaid_.extract(unsaid_.begin()).value());
-        if (it == open_.end() || it->second.count == 0 || it->second.held) continue;
-        it->second.told = true;
+      while (!unreported_.empty() && request.inode_id_size() < static_cast<int>(kMaxReportedInodes)) {
+        auto it = open_.find(unreported_.extract(unreported_.begin()).value());
+        if (it == open_.end() || it->second.count == 0 || it->second.confirmed) continue;
+        it->second.reported = true;
         request.add_inode_id(it->first.value);
       }
       if (request.inode_id_size() == 0) return;
       request.set_order(++order_);
     }
-    auto response = copyset_.InSession<proto::OpenInodeResponse>(MetaCall::kOpenInode, request);
+    auto response = copyset_.CallInSession<proto::OpenInodeResponse>(MetaCall::kOpenInode, request);
     {
       MutexLock lock(mu_);
       for (const uint64_t id : request.inode_id()) {
         auto it = open_.find(InodeId(id));
         if (it == open_.end()) continue;
-        it->second.held = it->second.held || response.has_value();
-        if (!response) unsaid_.insert(it->first);
+        it->second.confirmed = it->second.confirmed || response.has_value();
+        if (!response) unreported_.insert(it->first);
       }
     }
     if (response) continue;
-    Log(LogLevel::kWarning,
-        "opening " + std::to_string(request.inode_id_size()) + " inodes: " + response.error().ToString());
-    return say_.Schedule();
+    LogWarning(
+        "failed to report open inodes to the metaserver; will retry",
+        {{"copyset", copyset_.copyset()}, {"inodes", request.inode_id_size()}, {"error", response.error()}});
+    return open_task_.Schedule();
   }
 }
 
@@ -133,18 +138,18 @@ void OpenInodes::Close(InodeId inode) {
   auto it = open_.find(inode);
   if (it == open_.end() || it->second.count == 0 || --it->second.count > 0) return;
   closed_.push_back(inode);
-  later_.Schedule();
+  close_task_.Schedule();
 }
 
-// Those that nobody has opened again, at most kAtOnce.
+// Removes a batch of inodes that are still closed, and returns those that the leader may consider open.
 std::vector<InodeId> OpenInodes::TakeClosed(uint64_t* order) {
-  const size_t n = std::min(closed_.size(), kAtOnce);
+  const size_t n = std::min(closed_.size(), kMaxReportedInodes);
   std::vector<InodeId> taken;
   taken.reserve(n);
   for (size_t i = 0; i < n; ++i) {
     auto it = open_.find(closed_[i]);
     if (it == open_.end() || it->second.count > 0) continue;
-    if (it->second.told) taken.push_back(closed_[i]);
+    if (it->second.reported) taken.push_back(closed_[i]);
     open_.erase(it);
   }
   closed_.erase(closed_.begin(), closed_.begin() + static_cast<ptrdiff_t>(n));
@@ -152,8 +157,8 @@ std::vector<InodeId> OpenInodes::TakeClosed(uint64_t* order) {
   return taken;
 }
 
-void OpenInodes::SayClosed() {
-  MutexLock saying(saying_);
+void OpenInodes::ReportClosed() {
+  MutexLock report_lock(report_mu_);
   for (;;) {
     proto::CloseInodeRequest request;
     {
@@ -164,16 +169,17 @@ void OpenInodes::SayClosed() {
       request.set_order(order);
     }
     if (request.inode_id_size() == 0) continue;
-    auto response = copyset_.InSession<proto::CloseInodeResponse>(MetaCall::kCloseInode, request);
+    auto response = copyset_.CallInSession<proto::CloseInodeResponse>(MetaCall::kCloseInode, request);
     if (!response)
-      Log(LogLevel::kWarning,
-          "closing " + std::to_string(request.inode_id_size()) + " inodes: " + response.error().ToString());
+      LogWarning("failed to report closed inodes to the metaserver", {{"copyset", copyset_.copyset()},
+                                                                      {"inodes", request.inode_id_size()},
+                                                                      {"error", response.error()}});
   }
 }
 
 OpenInodes::Creating OpenInodes::BeginCreate() {
   MutexLock lock(mu_);
-  return {++order_, rounds_};
+  return {++order_, replays_};
 }
 
 Status OpenInodes::Created(const Creating& creating, InodeId inode) {
@@ -181,13 +187,13 @@ Status OpenInodes::Created(const Creating& creating, InodeId inode) {
     MutexLock lock(mu_);
     Entry& entry = open_[inode];
     ++entry.count;
-    // SayAgain of a later leader finds it from now on; an earlier one has not.
-    entry.told = true;
-    entry.held = entry.held || rounds_ == creating.round;
-    if (entry.held) return {};
+    // Later replays include the inode. If one ran during the create, it missed the inode.
+    entry.reported = true;
+    entry.confirmed = entry.confirmed || replays_ == creating.round;
+    if (entry.confirmed) return {};
   }
-  auto said = Say(inode);
-  return said ? Status() : said.error();
+  auto opened = SendOpen(inode);
+  return opened ? Status() : opened.error();
 }
 
 size_t OpenInodes::size() {
@@ -200,28 +206,30 @@ void OpenInodes::Note(InodeId inode) {
   ++open_[inode].count;
 }
 
-Status OpenInodes::SayAgain() {
+Status OpenInodes::Replay() {
   std::vector<InodeId> inodes;
   uint64_t order = 0;
   {
     MutexLock lock(mu_);
     for (auto& [inode, entry] : open_) {
       inodes.push_back(inode);
-      entry.told = true;
+      entry.reported = true;
     }
     order = ++order_;
-    ++rounds_;
+    ++replays_;
   }
   Status failure;
-  for (size_t at = 0; at < inodes.size(); at += kAtOnce) {
+  for (size_t at = 0; at < inodes.size(); at += kMaxReportedInodes) {
     proto::OpenInodeRequest request;
     request.set_order(order);
-    request.set_again(true);
-    for (size_t i = at; i < std::min(at + kAtOnce, inodes.size()); ++i) request.add_inode_id(inodes[i].value);
-    auto response = copyset_.InSession<proto::OpenInodeResponse>(MetaCall::kOpenInode, request);
+    request.set_replay(true);
+    for (size_t i = at; i < std::min(at + kMaxReportedInodes, inodes.size()); ++i)
+      request.add_inode_id(inodes[i].value);
+    auto response = copyset_.CallInSession<proto::OpenInodeResponse>(MetaCall::kOpenInode, request);
     if (response) continue;
     failure = response.error();
-    Log(LogLevel::kWarning, "telling the leader what is open: " + failure.ToString());
+    LogWarning("failed to replay open inodes to the new leader",
+               {{"copyset", copyset_.copyset()}, {"error", failure}});
   }
   return failure;
 }

@@ -1,9 +1,10 @@
-// OpenInodes: which inodes this mount has open, said to the copyset, so that one that loses its last name,
-// here or at another mount, stays until it is closed. Thread-safe.
+// OpenInodes reports this mount's open inodes to a copyset, so that an inode that is unlinked, on any mount,
+// is not purged until it is closed. Thread-safe.
 //
-// One whose attributes the mount may rely on (lease_cache.h) is opened without asking. The leader tells the
-// mount to forget them before it lets another take the last name, and hears then what is open; it also hears
-// a moment later by itself. So it never hears of most files, which are closed by then.
+// An inode under a read lease (lease_cache.h) is opened without a request. That is safe because the leader
+// recalls the lease before another mount may unlink the inode, and the acknowledgment lists the open inodes.
+// An inode that stays open is also reported after a short delay. Most files are closed by then, and are never
+// reported.
 #pragma once
 
 #include <cstdint>
@@ -25,25 +26,24 @@ namespace curvefs::client {
 
 class OpenInodes {
  public:
-  // How long one that was closed is kept for whoever opens it next; and closings of that time are said
-  // together.
+  // How long a close is delayed, so that reopening is free and closes are batched.
   static constexpr Duration kLinger = std::chrono::milliseconds(100);
-  // How long one that was opened without asking may be open before that is said.
-  static constexpr Duration kUnsaid = std::chrono::milliseconds(20);
+  // How long an inode that was opened under a lease can stay open before it is reported.
+  static constexpr Duration kReportDelay = std::chrono::milliseconds(20);
 
-  // `copyset` outlives it.
+  // `copyset` must outlive this object.
   explicit OpenInodes(CopysetClient& copyset, Duration linger = kLinger);
-  // What it has not said goes with the session. Waits for a call under way.
+  // Waits for a call in flight. Unreported closes take effect when the session ends.
   ~OpenInodes();
 
-  // Counted. Asks the copyset, or its lease, unless the session has it open: then there are its attributes,
-  // too. kStale: it is gone.
+  // Increments the inode's open count. Returns its attributes, or nullopt if the leader has already confirmed
+  // it as open. Returns kStale if the inode no longer exists.
   Result<std::optional<meta::Inode>> Open(InodeId inode);
-  // Never waits: the copyset hears of it later.
+  // Decrements the open count. Never blocks; the last close is reported in the background.
   void Close(InodeId inode);
 
-  // A request that makes an inode and opens it carries an order (metaserver.proto); once it is answered the
-  // inode counts as opened once.
+  // For a request that creates and opens an inode, call BeginCreate(), send its `order` with the request, and
+  // then call Created(), which counts one open.
   struct Creating {
     uint64_t order = 0;
     uint64_t round = 0;
@@ -51,35 +51,34 @@ class OpenInodes {
   Creating BeginCreate();
   Status Created(const Creating& creating, InodeId inode);
 
-  // Opened once more, by who need not ask since it has the write lease of the file system: the copyset does
-  // not hear of it before SayAgain.
+  // Counts an open without reporting it before the next Replay(). Only for the holder of the write lease.
   void Note(InodeId inode);
 
-  // For a leader, or a session, that knows nothing of them.
-  Status SayAgain();
-  size_t size();  // open, not counting those that linger
+  // Sends all open and lingering inodes to a new leader or session.
+  Status Replay();
+  size_t size();  // Returns the number of open inodes, without the lingering ones.
 
  private:
   struct Entry {
-    uint64_t count = 0;  // 0: closed, and the copyset does not know
-    bool told = false;   // the leader may have heard that the session has it open
-    bool held = false;   // it has
+    uint64_t count = 0;      // Zero means closed, but not reported as closed yet.
+    bool reported = false;   // The leader may consider it open.
+    bool confirmed = false;  // The leader has confirmed that it is open.
   };
-  Result<meta::Inode> Say(InodeId inode);
-  CopysetClient::Opened Forgetting(std::span<const InodeId> inodes);
-  void SayOpened();
-  void SayClosed();
+  Result<meta::Inode> SendOpen(InodeId inode);
+  CopysetClient::OpenInodeList CollectForRecall(std::span<const InodeId> inodes);
+  void ReportOpened();
+  void ReportClosed();
   std::vector<InodeId> TakeClosed(uint64_t* order) CURVEFS_REQUIRES(mu_);
 
   CopysetClient& copyset_;
-  Mutex saying_;  // held over calls of SayOpened and SayClosed, or one would overtake the other; before mu_
-  Mutex mu_;      // before Later's own
+  Mutex report_mu_;  // Keeps background open and close reports in order. Acquired before `mu_`.
+  Mutex mu_;         // Acquired before the mutexes of the DeferredTasks.
   uint64_t order_ CURVEFS_GUARDED_BY(mu_) = 0;
-  uint64_t rounds_ CURVEFS_GUARDED_BY(mu_) = 0;  // of SayAgain
+  uint64_t replays_ CURVEFS_GUARDED_BY(mu_) = 0;  // Counts calls to Replay().
   std::map<InodeId, Entry> open_ CURVEFS_GUARDED_BY(mu_);
-  std::vector<InodeId> closed_ CURVEFS_GUARDED_BY(mu_);  // may be open again, or be named twice
-  std::set<InodeId> unsaid_ CURVEFS_GUARDED_BY(mu_);     // may be closed, or said
-  DeferredTask later_, say_;
+  std::vector<InodeId> closed_ CURVEFS_GUARDED_BY(mu_);   // May contain duplicates and reopened inodes.
+  std::set<InodeId> unreported_ CURVEFS_GUARDED_BY(mu_);  // May contain closed and reported inodes.
+  DeferredTask close_task_, open_task_;
 };
 
 }  // namespace curvefs::client

@@ -13,7 +13,7 @@ namespace {
 using namespace std::chrono_literals;
 using proto::MetaCall;
 
-constexpr InodeId kFile{5}, kOther{6};
+constexpr InodeId kOpenFile{5}, kOther{6};
 
 struct Fixture : FakeCopyset {
   explicit Fixture(Duration linger) : inodes(std::make_unique<OpenInodes>(*copyset, linger)) {}
@@ -24,129 +24,129 @@ struct Fixture : FakeCopyset {
   std::unique_ptr<OpenInodes> inodes;
 };
 
-TEST(OpenInodes, TheCopysetHearsOfTheFirstOpenAndOfTheLastClose) {
+TEST(OpenInodes, ReportsFirstOpenAndLastClose) {
   Fixture f(0ms);
-  ASSERT_TRUE(f.inodes->Open(kFile));
-  ASSERT_TRUE(f.inodes->Open(kFile));
-  f.inodes->Close(kFile);
+  ASSERT_TRUE(f.inodes->Open(kOpenFile));
+  ASSERT_TRUE(f.inodes->Open(kOpenFile));
+  f.inodes->Close(kOpenFile);
   EXPECT_EQ(f.inodes->size(), 1u);
   ASSERT_TRUE(f.inodes->Open(kOther));
   f.inodes->Close(kOther);
   f.Await(MetaCall::kCloseInode, 1);
-  f.inodes->Close(kFile);
+  f.inodes->Close(kOpenFile);
   f.Await(MetaCall::kCloseInode, 2);
-  EXPECT_EQ(f.Named(MetaCall::kOpenInode), (std::vector<uint64_t>{5, 6}));
-  EXPECT_EQ(f.Named(MetaCall::kCloseInode), (std::vector<uint64_t>{6, 5}));
+  EXPECT_EQ(f.InodesOf(MetaCall::kOpenInode), (std::vector<uint64_t>{5, 6}));
+  EXPECT_EQ(f.InodesOf(MetaCall::kCloseInode), (std::vector<uint64_t>{6, 5}));
   EXPECT_EQ(f.inodes->size(), 0u);
 }
 
-TEST(OpenInodes, OneThatLingersIsOpenedWithoutACall) {
+TEST(OpenInodes, ReopensLingeringInodeWithoutCall) {
   Fixture f(1h);
   for (int i = 0; i < 3; ++i) {
-    const auto opened = f.inodes->Open(kFile);
+    const auto opened = f.inodes->Open(kOpenFile);
     ASSERT_TRUE(opened);
-    EXPECT_EQ(opened->has_value(), i == 0) << "the call brings the attributes";
-    f.inodes->Close(kFile);
+    EXPECT_EQ(opened->has_value(), i == 0) << "only a call returns attributes";
+    f.inodes->Close(kOpenFile);
   }
   EXPECT_EQ(f.Calls(MetaCall::kOpenInode), 1u);
   EXPECT_EQ(f.Calls(MetaCall::kCloseInode), 0u);
 }
 
-TEST(OpenInodes, OneThatWasOpenedAgainIsNotClosed) {
+TEST(OpenInodes, DoesNotReportCloseOfReopenedInode) {
   Fixture f(50ms);
-  ASSERT_TRUE(f.inodes->Open(kFile));
-  f.inodes->Close(kFile);
-  ASSERT_TRUE(f.inodes->Open(kFile));
+  ASSERT_TRUE(f.inodes->Open(kOpenFile));
+  f.inodes->Close(kOpenFile);
+  ASSERT_TRUE(f.inodes->Open(kOpenFile));
   ASSERT_TRUE(f.inodes->Open(kOther));
   f.inodes->Close(kOther);
   f.Await(MetaCall::kCloseInode, 1);
-  EXPECT_EQ(f.Named(MetaCall::kCloseInode), (std::vector<uint64_t>{6}));
-  // Closed and opened anew after that, the later order wins.
-  f.inodes->Close(kFile);
+  EXPECT_EQ(f.InodesOf(MetaCall::kCloseInode), (std::vector<uint64_t>{6}));
+  // An open after a reported close needs a new call.
+  f.inodes->Close(kOpenFile);
   f.Await(MetaCall::kCloseInode, 2);
-  ASSERT_TRUE(f.inodes->Open(kFile));
-  EXPECT_EQ(f.Named(MetaCall::kOpenInode), (std::vector<uint64_t>{5, 6, 5}));
+  ASSERT_TRUE(f.inodes->Open(kOpenFile));
+  EXPECT_EQ(f.InodesOf(MetaCall::kOpenInode), (std::vector<uint64_t>{5, 6, 5}));
 }
 
-TEST(OpenInodes, ManyAreClosedTogether) {
+TEST(OpenInodes, BatchesCloses) {
   Fixture f(100ms);
   for (uint64_t i = 0; i < 200; ++i) ASSERT_TRUE(f.inodes->Open(InodeId(i + 10)));
   for (uint64_t i = 0; i < 200; ++i) f.inodes->Close(InodeId(i + 10));
   f.Await(MetaCall::kCloseInode, 200);
-  EXPECT_EQ(f.Named(MetaCall::kCloseInode).size(), 200u);
+  EXPECT_EQ(f.InodesOf(MetaCall::kCloseInode).size(), 200u);
   EXPECT_LT(f.Calls(MetaCall::kCloseInode), 20u);
 }
 
-TEST(OpenInodes, ALaterLeaderIsToldOfThoseThatLinger) {
+TEST(OpenInodes, ReplayIncludesLingeringInodes) {
   Fixture f(1h);
-  ASSERT_TRUE(f.inodes->Open(kFile));
+  ASSERT_TRUE(f.inodes->Open(kOpenFile));
   ASSERT_TRUE(f.inodes->Open(kOther));
-  f.inodes->Close(kOther);  // or Open would count on what the leader does not know
-  (void)f.inodes->SayAgain();
-  EXPECT_EQ(f.Named(MetaCall::kOpenInode), (std::vector<uint64_t>{5, 6, 5, 6}));
+  f.inodes->Close(kOther);  // It must be replayed too, because reopening it makes no call.
+  (void)f.inodes->Replay();
+  EXPECT_EQ(f.InodesOf(MetaCall::kOpenInode), (std::vector<uint64_t>{5, 6, 5, 6}));
 }
 
-// As if a leader had answered so, and given a lease.
-void Rely(CopysetClient& copyset, InodeId inode, Duration time = 1h) {
+// Caches the inode as if a leader had granted a read lease on it.
+void GrantLease(CopysetClient& copyset, InodeId inode, Duration time = 1h) {
   LeaseCache& leases = copyset.leases();
   proto::ResponseHeader header;
   header.set_lease_epoch(1);
   header.set_lease_us(
       static_cast<uint32_t>(std::chrono::duration_cast<std::chrono::microseconds>(time).count()));
-  LeaseCache::Answer answer;
+  LeaseCache::Facts answer;
   answer.inodes.push_back({.id = inode, .nlink = 1});
-  leases.Keep(leases.Begin(), leases.Sending(0), header, answer);
+  leases.Insert(leases.Begin(), leases.BeginAttempt(0), header, answer);
 }
 
-TEST(OpenInodes, OneThatIsReliedOnIsOpenedWithoutACall) {
+TEST(OpenInodes, OpensLeasedInodeWithoutCall) {
   Fixture f(0ms);
-  Rely(*f.copyset, kFile);
+  GrantLease(*f.copyset, kOpenFile);
   for (int i = 0; i < 100; ++i) {
-    const auto opened = f.inodes->Open(kFile);
+    const auto opened = f.inodes->Open(kOpenFile);
     ASSERT_TRUE(opened && *opened);
-    EXPECT_EQ((*opened)->id, kFile);
-    f.inodes->Close(kFile);
+    EXPECT_EQ((*opened)->id, kOpenFile);
+    f.inodes->Close(kOpenFile);
   }
-  // One that stays open is said, and its closing, too.
-  ASSERT_TRUE(f.inodes->Open(kFile));
+  // An inode that stays open is reported, and so is its close.
+  ASSERT_TRUE(f.inodes->Open(kOpenFile));
   f.Await(MetaCall::kOpenInode, 1);
-  f.inodes->Close(kFile);
+  f.inodes->Close(kOpenFile);
   f.Await(MetaCall::kCloseInode, 1);
-  EXPECT_EQ(f.Named(MetaCall::kOpenInode), std::vector<uint64_t>{5});
-  EXPECT_EQ(f.Named(MetaCall::kCloseInode), std::vector<uint64_t>{5});
+  EXPECT_EQ(f.InodesOf(MetaCall::kOpenInode), std::vector<uint64_t>{5});
+  EXPECT_EQ(f.InodesOf(MetaCall::kCloseInode), std::vector<uint64_t>{5});
 }
 
-TEST(OpenInodes, WithLittleTimeLeftTheCopysetIsAsked) {
+TEST(OpenInodes, CallsLeaderWhenLeaseIsAboutToExpire) {
   Fixture f(1h);
-  Rely(*f.copyset, kFile, 50ms);
-  ASSERT_TRUE(f.inodes->Open(kFile));
+  GrantLease(*f.copyset, kOpenFile, 50ms);
+  ASSERT_TRUE(f.inodes->Open(kOpenFile));
   EXPECT_EQ(f.Calls(MetaCall::kOpenInode), 1u);
 }
 
-TEST(OpenInodes, WhoIsToForgetSaysWhatIsOpen) {
+TEST(OpenInodes, RecallAcknowledgmentListsOpenInodes) {
   Fixture f(1h);
-  for (const InodeId inode : {kFile, kOther, InodeId(7)}) {
-    Rely(*f.copyset, inode);
+  for (const InodeId inode : {kOpenFile, kOther, InodeId(7)}) {
+    GrantLease(*f.copyset, inode);
     ASSERT_TRUE(f.inodes->Open(inode));
   }
   f.inodes->Close(kOther);
-  f.server.Recall(7, {kFile, kOther});
+  f.server.Recall(7, {kOpenFile, kOther});
   f.Await(MetaCall::kDropLeases, 1);
-  EXPECT_EQ(f.Named(MetaCall::kDropLeases), std::vector<uint64_t>{5});
-  f.server.Recall(7, {});  // all
+  EXPECT_EQ(f.InodesOf(MetaCall::kDropLeases), std::vector<uint64_t>{5});
+  f.server.Recall(7, {});  // Recalls everything.
   f.Await(MetaCall::kDropLeases, 2);
-  // The first time may have been lost on its way; in the end each is said and acknowledged.
+  // An acknowledgment can be lost, so each inode is also reported with a call.
   f.Await(MetaCall::kOpenInode, 2);
-  auto said = f.Named(MetaCall::kOpenInode);
-  std::ranges::sort(said);
-  EXPECT_EQ(said, (std::vector<uint64_t>{5, 7}));
+  auto reported = f.InodesOf(MetaCall::kOpenInode);
+  std::ranges::sort(reported);
+  EXPECT_EQ(reported, (std::vector<uint64_t>{5, 7}));
 }
 
-TEST(OpenInodes, NobodyWaitsForAClose) {
+TEST(OpenInodes, CloseDoesNotBlock) {
   Fixture f(0ms);
-  ASSERT_TRUE(f.inodes->Open(kFile));
+  ASSERT_TRUE(f.inodes->Open(kOpenFile));
   f.server.Hang();
-  f.inodes->Close(kFile);  // returns
+  f.inodes->Close(kOpenFile);
   EXPECT_EQ(f.inodes->size(), 0u);
 }
 

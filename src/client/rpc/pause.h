@@ -1,4 +1,4 @@
-// Asking again what is far away: when it is worth it, and a wait in between.
+// Helpers for retrying remote calls.
 #pragma once
 
 #include "base/clock.h"
@@ -7,11 +7,12 @@
 
 namespace curvefs::client {
 
-// Nobody answered, or whoever did is no leader any more.
+// Returns whether the call failed because no server replied, or because the server is not the leader.
 constexpr bool IsRetryable(Code code) {
   return code == Code::kNotLeader || IsNoReply(code);
 }
 
+// Blocks the calling thread for `time`.
 inline void PauseFor(Duration time) {
   Mutex mu;
   CondVar never;

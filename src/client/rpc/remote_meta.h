@@ -1,12 +1,17 @@
-// RemoteMeta: the metadata of a file system that are in one copyset of a cluster; what needs others fails by
-// kWrongPartition (ClusterMeta puts them together).
-// Everything is durable when it is acknowledged: a majority of replicas has it on disk.
+// RemoteMeta: the part of a file system's metadata that one copyset holds. It turns operations into RPCs and
+// serves reads from the lease cache where it can. An operation that needs another copyset fails with
+// kWrongPartition; ClusterMeta combines the copysets.
+//
+// Thread-safe. An acknowledged mutation is durable on a majority of the replicas. Methods without a comment
+// behave like their counterparts in client/meta_client.h.
 #pragma once
 
 #include <functional>
 #include <memory>
 #include <optional>
 #include <string>
+#include <tuple>
+#include <utility>
 #include <vector>
 
 #include "client/cache/access_times.h"
@@ -15,55 +20,59 @@
 #include "client/rpc/copyset_client.h"
 #include "client/rpc/held_locks.h"
 #include "client/rpc/open_inodes.h"
+#include "proto/meta_methods.h"
 
 namespace curvefs::client {
 
 class RemoteMeta final {
  public:
-  // `copyset` outlives it.
-  // `lost_lock`: see HeldLocks.
+  // `copyset` must outlive this object. `lost_lock` is called when a write lock is lost; see HeldLocks.
   RemoteMeta(CopysetClient& copyset, std::function<void(InodeId)> lost_lock);
   ~RemoteMeta() { copyset_.OnNewLeader(nullptr); }
 
-  Result<meta::Inode> GetInode(InodeId inode);
-  using Listed = MetaClient::Listed;
-  Result<std::vector<Listed>> List(InodeId dir, uint64_t cookie, uint32_t max, bool with_inodes);
+  // Executes an operation with one RPC.
+  template <proto::HasRpc Op>
+  Result<typename Op::Reply> Execute(const Op& op) {
+    return Call(op, [] {});
+  }
+  // These overloads also consult the lease cache or the buffered access times.
+  Result<meta::Inode> Execute(const meta::GetInodeOp& op);
+  Result<meta::Inode> Execute(const meta::SetAttrOp& op);
+  Result<std::string> Execute(const meta::GetXattrOp& op);
+  Result<std::string> Execute(const meta::ListXattrsOp& op);
 
-  Result<meta::Inode> Create(const meta::CreateRequest& request);
-  Result<meta::Inode> CreateUnnamed(const meta::CreateRequest& request);
-  Result<meta::Inode> Link(InodeId inode, InodeId parent, std::string_view name);
-  Result<meta::Inode> Unlink(InodeId parent, std::string_view name, InodeId trash);
-  Result<meta::Inode> RemoveDirectory(InodeId parent, std::string_view name, InodeId trash);
-  Result<meta::RenameReply> Rename(const meta::RenameRequest& request);
+  // If the dentry's inode is in another copyset, stores its id in `*remote` and returns an empty inode.
+  // Otherwise `*remote` stays 0.
+  Result<meta::Inode> LookupLocal(InodeId parent, std::string_view name, InodeId* remote);
+  // An entry whose inode is in another copyset has `inode.id` 0.
+  Result<std::vector<meta::DirEntry>> List(InodeId dir, uint64_t cookie, uint32_t max, bool with_inodes);
+  // Fetches up to 1,000 inodes. One that this copyset does not have is returned with id 0.
+  Result<std::vector<meta::Inode>> GetInodes(const std::vector<InodeId>& inodes);
+  // Calls meta::ReserveInode. The inode counts as open until NoteClosed.
+  Result<InodeId> Reserve(PartitionId partition, uint32_t mode);
 
-  Result<meta::Inode> SetAttributes(const meta::SetAttrRequest& request);
   Status NoteAccess(InodeId inode, Timestamp time) {
     access_.Note(inode, time);
     return {};
   }
-  Result<meta::Inode> SetXattr(const meta::SetXattrRequest& request);
-  Result<meta::Inode> RemoveXattr(InodeId inode, std::string_view name);
-  Result<std::string> GetXattr(InodeId inode, std::string_view name);
-  Result<std::string> ListXattrs(InodeId inode);
 
-  Result<std::vector<meta::ChunkRecord>> Records(InodeId inode, uint64_t offset, uint64_t len);
+  Result<std::vector<meta::ChunkRecord>> GetChunkRecords(InodeId inode, uint64_t offset, uint64_t len);
   Result<std::vector<Result<meta::AppendReply>>> AppendChunks(
       const std::vector<meta::AppendRequest>& requests);
   Result<std::vector<Status>> ReplaceChunks(const std::vector<meta::ReplaceRequest>& requests);
-  Result<meta::Inode> ZeroRange(InodeId inode, uint64_t offset, uint64_t len, bool kill_suid_gid);
-  Result<meta::Inode> Allocate(InodeId inode, uint64_t end, bool extend, bool kill_suid_gid);
-  Result<meta::CloneReply> CloneRange(const meta::CloneRequest& request);
-  Result<ObjectId> NewChunks(uint32_t n);
-  // A few of them, from *from on, which becomes where to go on; empty: the first, and that there are no more.
-  Result<std::vector<meta::SharedObject>> Sparse(PartitionId partition, std::string* from);
+  Result<ObjectId> AllocateObjectIds(uint32_t n);
+  // Returns the next few underused packs after `*cursor` and advances it. An empty cursor means the start on
+  // entry, and the end on return.
+  Result<std::vector<meta::SharedObject>> ListUnderusedPacks(PartitionId partition, std::string* cursor);
 
   Result<meta::Inode> OpenInode(InodeId inode);
   void NoteClosed(InodeId inode) { open_.Close(inode); }
-  Result<meta::Inode> CreateOpen(const meta::CreateRequest& request);
+  Result<meta::Inode> CreateOpen(const meta::CreateOp& request);
   Status SetLock(InodeId inode, const meta::FileLock& lock) { return locks_.Set(inode, lock); }
   Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& wanted) {
     return locks_.Conflict(inode, wanted);
   }
+  // Returns the session under which the file is write-locked, 0 if it is not, or kFenced if the lock is lost.
   Result<uint64_t> SessionFor(InodeId inode) { return locks_.SessionFor({&inode, 1}); }
   bool HoldsLock(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) {
     return locks_.Holds(inode, which);
@@ -72,43 +81,66 @@ class RemoteMeta final {
     return locks_.Release(inode, which);
   }
 
-  // `*elsewhere` is not 0 if another copyset has the inode: then nothing else is said.
-  Result<meta::Inode> LookupHere(InodeId parent, std::string_view name, InodeId* elsewhere);
-  // At most 1,000; in the place of one that is not here one with id 0. (List has such, too.)
-  Result<std::vector<meta::Inode>> GetInodes(const std::vector<InodeId>& inodes);
   Result<MetaUsage> UsageOf(PartitionId partition);
-  // Of directories. They wait while a new leader counts.
-  struct Figures {
+  // The following calls wait while a new leader recounts the usage of directories.
+  struct UsageAndLimits {
     DirUsage below;
-    std::vector<Limit> limits;  // that hold there, the nearest first
+    std::vector<Limit> limits;  // The quotas that apply to the inode, innermost first.
   };
-  Result<Figures> FiguresOf(InodeId inode);
+  Result<UsageAndLimits> GetDirUsage(InodeId inode);
   Status SetQuota(InodeId dir, const meta::Quota& quota);
   Result<std::vector<Limit>> ListQuotas();
   Result<std::vector<InodeId>> CheckUsage(bool repair);
-  // meta::ReserveInode; it is open until NoteClosed.
-  Result<InodeId> Reserve(PartitionId partition, uint32_t mode);
 
-  // For who has the write lease of the file system, and asks nothing meanwhile. Before it is taken, and
-  // before it is given back: what the copyset has not been told yet.
-  void SayAccessTimes() { access_.Flush(); }
-  Status SayOpen() { return open_.SayAgain(); }
+  // The holder of the write lease sends no ordinary requests. It calls FlushAccessTimes before acquiring the
+  // lease, records opens with NoteOpened, and calls ReportOpenInodes before releasing the lease.
+  void FlushAccessTimes() { access_.Flush(); }
+  Status ReportOpenInodes() { return open_.Replay(); }
   void NoteOpened(InodeId inode) { open_.Note(inode); }
 
   LeaseCache& leases() { return copyset_.leases(); }
   size_t open_inodes() { return open_.size(); }
 
-  // Says what can be said later, if the copyset answers soon: at the end of a mount.
+  // Sends the buffered access times on a best-effort basis. Call it when unmounting.
   void Finish() { access_.Finish(); }
 
  private:
+  // Sends the RPC of `op`. For a mutation, `before_send` runs once the lock check has passed.
+  template <typename Op, typename F>
+  Result<typename Op::Reply> Call(const Op& op, F before_send) {
+    using Rpc = proto::OpRpc<Op>;
+    using Response = typename Rpc::Response;
+    typename Rpc::Request request;
+    Rpc::EncodeRequest(op, &request);
+    if constexpr (meta::kIsMutation<Op>) {
+      uint64_t session = 0;
+      if (op.flags().needs_intact_locks) {
+        ASSIGN_OR_RETURN(session, SessionFor(op.routing_inode()));
+      }
+      const LeaseCache::MutationGuard bypass_cache = std::apply(
+          [this](const auto&... operand) {
+            return LeaseCache::MutationGuard(leases(), {operand.inode...},
+                                             {{operand.inode, operand.affected_entry}...});
+          },
+          op.operands());
+      before_send();
+      auto response = copyset_.Mutate<Response>(Rpc::kCall, std::move(request), Duration(), nullptr, session);
+      if (!response) return Fail(std::move(response).error());
+      return Rpc::DecodeReply(*response);
+    } else {
+      auto response = copyset_.Read<Response>(Rpc::kCall, std::move(request));
+      if (!response) return Fail(std::move(response).error());
+      return Rpc::DecodeReply(*response);
+    }
+  }
+
   bool HasNoXattrs(InodeId inode);
   Result<std::shared_ptr<const LeaseCache::Page>> FetchPage(InodeId dir, uint64_t cookie, uint32_t max,
                                                             bool with_inodes);
   Result<std::vector<meta::ChunkRecord>> FetchInParts(InodeId inode, uint64_t begin, uint64_t end);
   Result<std::vector<meta::ChunkRecord>> FetchRecords(InodeId inode, uint64_t begin, uint64_t end);
-  Status RefreshInodes(std::vector<Listed>* page);
-  Result<meta::Inode> WithAccess(Result<meta::Inode> inode);
+  Status RefreshInodes(std::vector<meta::DirEntry>* page);
+  Result<meta::Inode> WithAccessTime(Result<meta::Inode> inode);
 
   CopysetClient& copyset_;
   AccessTimes access_;

@@ -1,12 +1,13 @@
-// WrittenTimes: when files were written whose content the metadata do not have yet. The time goes with the
-// content, in one change; until then this mount shows it itself. For metadata that are far away: elsewhere a
-// write sets the times at once. Thread-safe.
+// DirtyMtimes holds the modification times of writes whose data is not committed yet. Each time is committed
+// in the same mutation as the data, and this mount reports it until then. Only a shared file system uses it;
+// otherwise a write sets the times directly. Thread-safe.
 #pragma once
 
 #include <atomic>
 #include <limits>
 #include <optional>
 #include <unordered_map>
+#include <utility>
 
 #include "base/clock.h"
 #include "base/ids.h"
@@ -14,17 +15,19 @@
 
 namespace curvefs::vfs {
 
-class WrittenTimes {
+class DirtyMtimes {
  public:
-  // A time for one write of that file alone: it is `now`, or a little later if the last write has that.
+  // Returns a distinct mtime for the next write: `now`, or just after the last write's if the clock has not
+  // passed it.
   Timestamp Next(InodeId inode, Timestamp now) const {
     MutexLock lock(mu_);
     const auto it = times_.find(inode);
     const int64_t last = it == times_.end() ? now.ns - 1 : it->second.last.ns;
-    return {last >= now.ns && last - now.ns <= kMostAhead ? last + 1 : now.ns};
+    return {last >= now.ns && last - now.ns <= kMaxAheadNs ? last + 1 : now.ns};
   }
-  // Before what is written is taken, so that whoever stores it knows. Returns what was noted before.
-  std::optional<Timestamp> Note(InodeId inode, Timestamp now) {
+  // Call before the write enters the cache, so that any flush of it finds the time. Returns the previous
+  // time.
+  std::optional<Timestamp> Record(InodeId inode, Timestamp now) {
     MutexLock lock(mu_);
     std::optional<Timestamp> before;
     auto [it, added] = times_.try_emplace(inode, Times{.last = now});
@@ -32,10 +35,10 @@ class WrittenTimes {
     any_ = true;
     return before;
   }
-  // What was written then can be read now. Before that nobody may see the time: the kernel would take it for
-  // that of what it has just read, which is older. False: something older was stored with that time
-  // meanwhile, so this gets a later one.
-  bool Taken(InodeId inode, Timestamp time) {
+  // Makes `time` visible once the write is readable. Any earlier, the kernel would associate it with older
+  // data. Returns false if a concurrent flush has already committed `time`, possibly without this write, in
+  // which case a later time is recorded.
+  bool Publish(InodeId inode, Timestamp time) {
     MutexLock lock(mu_);
     const Timestamp later{time.ns + 1};
     auto [it, gone] = times_.try_emplace(inode, Times{.last = later, .shown = later});
@@ -43,7 +46,7 @@ class WrittenTimes {
     any_ = true;
     return !gone;
   }
-  // It was not written after all: as before.
+  // Undoes Record() after a failed write. `before` is what Record() returned.
   void Restore(InodeId inode, std::optional<Timestamp> before) {
     MutexLock lock(mu_);
     if (before) {
@@ -58,20 +61,20 @@ class WrittenTimes {
     auto it = times_.find(inode);
     return it == times_.end() ? std::nullopt : std::optional(it->second.last);
   }
-  // For readers: that of what they can read.
-  std::optional<Timestamp> Shown(InodeId inode) const {
+  // Returns the time of the newest write that readers can see.
+  std::optional<Timestamp> GetPublished(InodeId inode) const {
     if (!any_) return std::nullopt;
     MutexLock lock(mu_);
     auto it = times_.find(inode);
     if (it == times_.end() || it->second.shown == kNone) return std::nullopt;
     return it->second.shown;
   }
-  // The metadata have it.
-  void Stored(InodeId inode, Timestamp time) {
+  // Drops the entry after `time` was committed, unless a later write has replaced it.
+  void MarkCommitted(InodeId inode, Timestamp time) {
     MutexLock lock(mu_);
     if (auto it = times_.find(inode); it != times_.end() && it->second.last == time) Erase(inode);
   }
-  // Somebody sets the times, or there is nothing any more to be stored. Returns what was noted.
+  // Drops and returns the entry, after the mtime was set explicitly or the dirty data was discarded.
   std::optional<Timestamp> Forget(InodeId inode) {
     MutexLock lock(mu_);
     auto it = times_.find(inode);
@@ -82,7 +85,8 @@ class WrittenTimes {
   }
 
  private:
-  static constexpr int64_t kMostAhead = 20'000'000;  // ns; a clock that was set back is followed
+  // In nanoseconds. A larger difference means that the clock was set back.
+  static constexpr int64_t kMaxAheadNs = 20'000'000;
   static constexpr Timestamp kNone{std::numeric_limits<int64_t>::min()};
   struct Times {
     Timestamp last{}, shown = kNone;
@@ -93,7 +97,7 @@ class WrittenTimes {
   }
 
   std::atomic<bool> any_{false};
-  mutable Mutex mu_;  // a leaf
+  mutable Mutex mu_;  // No other mutex is acquired while this one is held.
   std::unordered_map<InodeId, Times> times_ CURVEFS_GUARDED_BY(mu_);
 };
 

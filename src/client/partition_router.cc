@@ -1,0 +1,200 @@
+#include "client/partition_router.h"
+
+#include <algorithm>
+#include <optional>
+#include <random>
+#include <set>
+#include <utility>
+
+#include "base/blocking.h"
+#include "base/cancellation.h"
+#include "base/format.h"
+#include "client/request_context.h"
+#include "client/rpc/pause.h"
+
+namespace curvefs::client {
+namespace {
+
+constexpr Duration kRouteRetryDelay = std::chrono::milliseconds(200);
+constexpr Duration kOpenAttemptTimeout = std::chrono::seconds(2);  // For every session but the first.
+constexpr Duration kMinRouteRefreshInterval = std::chrono::seconds(1);
+
+}  // namespace
+
+PartitionRouter::PartitionRouter(RouterOptions options)
+    : options_(std::move(options)), routes_(options_.routes), next_spread_(std::random_device()()) {}
+
+void PartitionRouter::Stop() {
+  stopped_ = true;
+  MutexLock lock(mu_);
+  for (auto& [id, session] : sessions_) session->client->Stop();
+}
+
+void PartitionRouter::Close() {
+  std::map<uint64_t, CopysetSessionPtr> sessions;
+  {
+    MutexLock lock(mu_);
+    sessions.swap(sessions_);
+  }
+  stopped_ = true;
+  for (auto& [id, session] : sessions) session->meta.reset();
+}
+
+// An unknown partition may be new, so wait for the MDS in the same way that calls wait for a leader.
+Result<uint64_t> PartitionRouter::CopysetOf(PartitionId partition) {
+  const Duration timeout = options_.client.timeout;
+  std::optional<SteadyTime> begin;
+  for (bool up_to_date = false;; up_to_date = RefreshRoutes()) {
+    {
+      MutexLock lock(mu_);
+      const auto found = std::ranges::find(routes_.partitions, partition, &Routes::Partition::id);
+      if (found != routes_.partitions.end()) return found->copyset;
+      up_to_date |= fs_deleted_;
+    }
+    if (!options_.find)
+      return Fail(Code::kIo, "the file system has several copysets; mount it by its name (mds://)");
+    const SteadyTime now = Clock::System().Steady();
+    if (up_to_date || stopped_ || CallerWasKilled() ||
+        (begin && timeout != Duration() && now - *begin > timeout)) {
+      return Fail(Code::kIo, fmt::format("cannot find the copyset of partition {}; check that the MDS is "
+                                         "reachable and that the file system still exists",
+                                         partition));
+    }
+    AboutToBlock();
+    if (begin) PauseFor(kRouteRetryDelay);
+    begin = begin.value_or(now);
+  }
+}
+
+bool PartitionRouter::RefreshRoutes() {
+  if (!options_.find) return false;
+  if (!LockUnlessCancelled(refresh_mu_)) return false;
+  const AdoptedLock refresh_lock(refresh_mu_);
+  {
+    MutexLock lock(mu_);
+    if (refreshed_at_ != SteadyTime() && Clock::System().Steady() - refreshed_at_ < kMinRouteRefreshInterval)
+      return false;
+  }
+  auto routes = options_.find();
+  MutexLock lock(mu_);
+  refreshed_at_ = Clock::System().Steady();
+  fs_deleted_ = !routes && routes.error().code() == Code::kNotFound;
+  if (!routes) return false;
+  routes_ = *std::move(routes);
+  return true;
+}
+
+std::vector<Routes::Partition> PartitionRouter::Partitions() {
+  MutexLock lock(mu_);
+  return routes_.partitions;
+}
+
+size_t PartitionRouter::partition_count() {
+  MutexLock lock(mu_);
+  return routes_.partitions.size();
+}
+
+PartitionId PartitionRouter::PartitionForDirectory(InodeId parent) {
+  MutexLock lock(mu_);
+  std::vector<PartitionId> growing;
+  for (const Routes::Partition& p : routes_.partitions) {
+    if (p.grows && p.id == PartitionOf(parent) && parent != kRootInode) return p.id;
+    if (p.grows) growing.push_back(p.id);
+  }
+  return growing.empty() ? PartitionOf(parent) : growing[next_spread_++ % growing.size()];
+}
+
+Result<CopysetSessionPtr> PartitionRouter::SessionFor(PartitionId partition) {
+  ASSIGN_OR_RETURN(const uint64_t copyset, CopysetOf(partition));
+  if (CopysetSessionPtr session = FindSession(copyset)) return session;
+  return OpenSession(copyset);
+}
+
+CopysetSessionPtr PartitionRouter::FindSession(uint64_t copyset) {
+  MutexLock lock(mu_);
+  const auto found = sessions_.find(copyset);
+  return found == sessions_.end() ? nullptr : found->second;
+}
+
+Result<CopysetSessionPtr> PartitionRouter::OpenSession(uint64_t copyset) {
+  AboutToBlock();
+  CopysetClientOptions options = options_.client;
+  bool first = false;
+  {
+    MutexLock lock(mu_);
+    options.servers = routes_.copysets[copyset];
+    first = sessions_.empty();
+  }
+  options.copyset = copyset;
+  options.partition = PartitionId(0);  // Requests for another partition name it in their header.
+  if (!first) options.open_timeout = kOpenAttemptTimeout;
+  if (options_.find) {
+    options.find_servers = [this, copyset]() -> Result<std::vector<net::Address>> {
+      (void)RefreshRoutes();
+      MutexLock lock(mu_);
+      if (fs_deleted_) return Fail(Code::kStale, "the file system was deleted");
+      return routes_.copysets[copyset];
+    };
+  }
+  const SteadyTime begin = Clock::System().Steady();
+  for (;; PauseFor(kRouteRetryDelay)) {
+    Mutex& open_mu = open_mu_[copyset % open_mu_.size()];
+    if (!LockUnlessCancelled(open_mu)) return Fail(CancelledError());
+    const AdoptedLock open_lock(open_mu);
+    if (CopysetSessionPtr session = FindSession(copyset)) return session;
+    if (stopped_) return Fail(Code::kUnavailable, "the mount is shutting down");
+    auto opened = CopysetClient::Open(options);
+    if (opened) {
+      auto session = std::make_shared<CopysetSession>();
+      session->client = *std::move(opened);
+      session->meta =
+          std::make_unique<RemoteMeta>(*session->client, [this](InodeId inode) { NotifyLostLock(inode); });
+      MutexLock lock(mu_);
+      if (watcher_.changed) session->client->leases().Watch(watcher_);
+      sessions_[copyset] = session;
+      return session;
+    }
+    const SteadyTime now = Clock::System().Steady();
+    const bool token_may_be_new = opened.error().code() == Code::kNotPermitted && !options.token.empty() &&
+                                  now - created_at_ < options_.token_propagation;
+    // The first session fails fast, so that mounting does. Later ones wait for a leader like any other call.
+    const bool wait_for_leader = !first && opened.error().code() == Code::kUnavailable &&
+                                 (options.timeout == Duration() || now - begin < options.timeout) &&
+                                 !CallerWasKilled();
+    if (!token_may_be_new && !wait_for_leader) return Fail(opened.error());
+  }
+}
+
+std::map<uint64_t, CopysetSessionPtr> PartitionRouter::OpenSessions() {
+  MutexLock lock(mu_);
+  return sessions_;
+}
+
+std::vector<std::shared_ptr<CopysetClient>> PartitionRouter::ConnectAll() {
+  std::set<uint64_t> ids;
+  for (const Routes::Partition& p : Partitions()) ids.insert(p.copyset);
+  std::vector<std::shared_ptr<CopysetClient>> all;
+  for (const uint64_t id : ids) {
+    if (stopped_) break;
+    if (auto session = OpenSession(id)) all.push_back((*session)->client);
+  }
+  return all;
+}
+
+void PartitionRouter::WatchAttributes(AttributeWatcher watcher) {
+  MutexLock lock(mu_);
+  for (auto& [id, session] : sessions_) session->client->leases().Watch(watcher);
+  watcher_ = std::move(watcher);
+}
+
+void PartitionRouter::WatchLocks(std::function<void(InodeId)> lost) {
+  MutexLock lock(lost_lock_mu_);
+  on_lost_lock_ = std::move(lost);
+}
+
+void PartitionRouter::NotifyLostLock(InodeId inode) {
+  MutexLock lock(lost_lock_mu_);
+  if (on_lost_lock_) on_lost_lock_(inode);
+}
+
+}  // namespace curvefs::client

@@ -1,0 +1,103 @@
+// PartitionRouter maps the partitions of a file system to their copysets, and holds one session with each
+// copyset. It opens a session on first use, and refreshes its routing table from the MDS when a partition or
+// the replicas of a copyset cannot be found. Thread-safe.
+#pragma once
+
+#include <array>
+#include <atomic>
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <memory>
+#include <vector>
+
+#include "base/clock.h"
+#include "base/ids.h"
+#include "base/mutex.h"
+#include "base/status.h"
+#include "client/mds/mds_routes.h"
+#include "client/meta_client.h"
+#include "client/rpc/copyset_client.h"
+#include "client/rpc/remote_meta.h"
+
+namespace curvefs::client {
+
+// This mount's session with one copyset.
+struct CopysetSession {
+  std::shared_ptr<CopysetClient> client;
+  std::unique_ptr<RemoteMeta> meta;  // Uses `client`.
+};
+using CopysetSessionPtr = std::shared_ptr<CopysetSession>;
+
+struct RouterOptions {
+  // The template for each copyset's client. The router sets `servers`, `copyset`, `partition` and
+  // `find_servers`.
+  CopysetClientOptions client;
+  Routes routes;  // The initial routing table.
+  // Fetches the current routing table, and may block for several seconds. kNotFound means that the file
+  // system was deleted. If null, the table never changes.
+  std::function<Result<Routes>()> find;
+  // A new token reaches the metaservers with their next heartbeat. A rejected token is retried for this long
+  // after the router's creation.
+  Duration token_propagation{};
+};
+
+class PartitionRouter {
+ public:
+  explicit PartitionRouter(RouterOptions options);
+
+  // Returns the session with the partition's copyset, and opens it if necessary. If the partition is unknown,
+  // waits for the MDS and returns kIo if the MDS does not know it either. Other errors are those of
+  // CopysetClient::Open().
+  Result<CopysetSessionPtr> SessionFor(PartitionId partition);
+  Result<CopysetSessionPtr> SessionFor(InodeId inode) { return SessionFor(PartitionOf(inode)); }
+  // Returns the sessions that are open now, by copyset id.
+  std::map<uint64_t, CopysetSessionPtr> OpenSessions();
+  // Opens a session with every copyset, and returns the clients of those that are reachable.
+  std::vector<std::shared_ptr<CopysetClient>> ConnectAll();
+
+  std::vector<Routes::Partition> Partitions();
+  size_t partition_count();
+  // Chooses the partition for a new subdirectory of `parent`. That is the parent's, unless the parent is the
+  // root or its partition is full. In those cases it rotates among the partitions that accept new inodes.
+  PartitionId PartitionForDirectory(InodeId parent);
+  // Fetches the routing table, at most once a second. Returns whether it got one.
+  bool RefreshRoutes();
+
+  // These register the callbacks of MetaClient with all current and future sessions.
+  void WatchAttributes(AttributeWatcher watcher);
+  void WatchLocks(std::function<void(InodeId)> lost);
+
+  // Fails the calls that are waiting, limits later calls to one attempt, and opens no more sessions.
+  void Stop();
+  bool stopped() const { return stopped_; }
+  // Ends all sessions and joins their threads. Call it before destruction, while everything that the
+  // callbacks in the options use still exists.
+  void Close();
+
+ private:
+  Result<uint64_t> CopysetOf(PartitionId partition);
+  CopysetSessionPtr FindSession(uint64_t copyset);  // Returns null if it is not open.
+  Result<CopysetSessionPtr> OpenSession(uint64_t copyset);
+  void NotifyLostLock(InodeId inode);
+
+  const RouterOptions options_;
+  const SteadyTime created_at_ = Clock::System().Steady();
+  std::atomic<bool> stopped_{false};
+
+  Mutex lost_lock_mu_;  // Held while `on_lost_lock_` runs.
+  std::function<void(InodeId)> on_lost_lock_ CURVEFS_GUARDED_BY(lost_lock_mu_);
+
+  Mutex refresh_mu_;  // Held during a call to the MDS. Acquired before `mu_`.
+  // Sharded by copyset. Held during one attempt to open a session. Acquired before `mu_`.
+  std::array<Mutex, 64> open_mu_;
+  Mutex mu_;  // Acquired before the mutex of a LeaseCache.
+  AttributeWatcher watcher_ CURVEFS_GUARDED_BY(mu_);
+  Routes routes_ CURVEFS_GUARDED_BY(mu_);
+  SteadyTime refreshed_at_ CURVEFS_GUARDED_BY(mu_){};
+  bool fs_deleted_ CURVEFS_GUARDED_BY(mu_) = false;  // According to the last refresh.
+  uint64_t next_spread_ CURVEFS_GUARDED_BY(mu_);
+  std::map<uint64_t, CopysetSessionPtr> sessions_ CURVEFS_GUARDED_BY(mu_);
+};
+
+}  // namespace curvefs::client

@@ -1,0 +1,139 @@
+// VfsImpl implements the Vfs interface on top of a metadata client and a data store. It serves both
+// standalone and cluster file systems. Thread-safe.
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <memory>
+#include <string_view>
+
+#include "base/clock.h"
+#include "client/meta_client.h"
+#include "data/data_cache.h"
+#include "object/object_store.h"
+#include "vfs/vfs.h"
+
+namespace curvefs::vfs {
+
+// The calls that .stats counts, and their names there.
+enum class Call : uint8_t {
+  kLookup,
+  kMkNod,
+  kMkDir,
+  kSymlink,
+  kLink,
+  kUnlink,
+  kRmDir,
+  kRename,
+  kReadLink,
+  kOpenDir,
+  kReadDir,
+  kFsyncDir,
+  kGetAttr,
+  kSetAttributes,
+  kSetXattr,
+  kGetXattr,
+  kListXattr,
+  kRemoveXattr,
+  kGetStatFs,
+  kCreate,
+  kTmpFile,
+  kOpen,
+  kRead,
+  kWrite,
+  kFsync,
+  kFallocate,
+  kCopyFileRange,
+  kSeek,
+  kCount_
+};
+inline constexpr std::array<std::string_view, static_cast<size_t>(Call::kCount_)> kCallNames = {
+    "lookup",      "mk_nod",         "mk_dir",          "symlink",   "link",       "unlink",
+    "rm_dir",      "rename",         "read_link",       "open_dir",  "read_dir",   "fsync_dir",
+    "get_attr",    "set_attributes", "set_xattr",       "get_xattr", "list_xattr", "remove_xattr",
+    "get_stat_fs", "create",         "tmp_file",        "open",      "read",       "write",
+    "fsync",       "fallocate",      "copy_file_range", "seek"};
+
+class VfsImpl final : public Vfs {
+ public:
+  // `meta`, `objects` and `clock` must outlive this object. Call Shutdown() before destruction, or dirty data
+  // may be lost.
+  VfsImpl(client::MetaClient& meta, object::ObjectStore& objects, data::DataOptions data_options,
+          VfsOptions options, const Clock& clock);
+  ~VfsImpl() override;
+
+  Result<Entry> Lookup(const Caller&, InodeId parent, std::string_view name) override;
+  void Forget(InodeId inode, uint64_t count) override;
+  bool MayAppearExternally(InodeId parent, std::string_view name) override;
+  Result<Entry> MkNod(const Caller&, InodeId parent, std::string_view name, uint32_t mode,
+                      uint32_t rdev) override;
+  Result<Entry> MkDir(const Caller&, InodeId parent, std::string_view name, uint32_t mode) override;
+  Result<Entry> Symlink(const Caller&, InodeId parent, std::string_view name,
+                        std::string_view target) override;
+  Result<Entry> Link(const Caller&, InodeId inode, InodeId parent, std::string_view name) override;
+  Status Unlink(const Caller&, InodeId parent, std::string_view name) override;
+  Status RmDir(const Caller&, InodeId parent, std::string_view name) override;
+  Status Rename(const Caller&, InodeId parent, std::string_view name, InodeId new_parent,
+                std::string_view new_name, RenameMode mode) override;
+  Result<std::string> ReadLink(InodeId inode) override;
+  Result<meta::Inode> GetAttr(InodeId inode) override;
+  Result<meta::Inode> SetAttributes(const Caller&, InodeId inode, const SetAttr& change) override;
+  Status SetXattr(const Caller&, InodeId inode, std::string_view name, std::string_view value, bool create,
+                  bool replace, bool kill_sgid) override;
+  Result<std::string> GetXattr(InodeId inode, std::string_view name) override;
+  Result<std::string> ListXattr(const Caller&, InodeId inode) override;
+  Status RemoveXattr(const Caller&, InodeId inode, std::string_view name) override;
+  Result<StatFs> GetStatFs(InodeId inode) override;
+  Result<Created> Create(const Caller&, InodeId parent, std::string_view name, uint32_t mode,
+                         int flags) override;
+  Result<Created> TmpFile(const Caller&, InodeId parent, uint32_t mode, int flags) override;
+  Result<Opened> Open(const Caller&, InodeId inode, int flags, bool kill_suid_gid = false) override;
+  Result<BufferList> Read(InodeId inode, HandleId handle, uint64_t offset, size_t n) override;
+  Result<size_t> Write(InodeId inode, HandleId handle, uint64_t offset, BufferSlice data,
+                       WriteFlags flags) override;
+  bool WritersMustWait() override;
+  Status ThrottleWriter() override;
+  Status Flush(InodeId inode, HandleId handle) override;
+  Status Store(std::vector<InodeId> inodes) override;
+  Status Fsync(InodeId inode, HandleId handle, bool data_only) override;
+  Status SyncFs() override;
+  bool Release(InodeId inode, HandleId handle) override;
+  Status Fallocate(const Caller&, InodeId inode, uint32_t mode, uint64_t offset, uint64_t len) override;
+  Result<size_t> CopyFileRange(const Caller&, InodeId from, uint64_t from_offset, InodeId to,
+                               uint64_t to_offset, uint64_t len) override;
+  Result<uint64_t> Seek(InodeId inode, uint64_t offset, bool data) override;
+  bool HasWriters(InodeId inode) override;
+  bool SyncsWrites(HandleId handle) override;
+  Status Control(InodeId inode, HandleId handle, std::string_view part) override;
+  Status SetLock(InodeId inode, HandleId handle, meta::FileLock lock) override;
+  Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& wanted) override;
+  bool ReleaseLocks(InodeId inode, uint64_t owner) override;
+  Result<Opened> OpenDir(InodeId inode) override;
+  Status ReadDir(InodeId inode, uint64_t cookie, bool attributes,
+                 const std::function<bool(const DirEntry&)>& visit, bool accessed = true) override;
+  void ReleaseDir(InodeId inode, HandleId handle) override;
+  Status FsyncDir(InodeId inode, HandleId handle) override;
+  std::optional<StalePages> FindStalePages(const meta::Inode& now) override;
+  bool TruncatedSince(const StalePages& stale) override;
+  void NotePagesInvalidated(const StalePages& stale) override;
+  std::optional<Timestamp> MtimeForReader(const meta::Inode& now) override;
+  Duration AttrTtl(const meta::Inode& inode) override;
+  bool DentryLeaseHolds(InodeId parent, std::string_view name, InodeId dir) override;
+  void WatchAttributes(client::AttributeWatcher watcher) override;
+  void WatchDirectories(std::function<void(InodeId)> watcher) override;
+  void SetRemountedReadOnly(bool read_only) override;
+  bool remounted_read_only() const override;
+  void SetTrashRetention(Duration retention) override;
+  Result<size_t> ExpireTrash(size_t max) override;
+  Result<client::DirUsage> DirectoryUsage(InodeId dir) override;
+  Result<ReadCost> CostOfReading(InodeId inode) override;
+  Status Compact(InodeId inode, const std::function<bool()>& cancelled) override;
+  std::string StatsText() override;
+  Status Shutdown() override;
+
+ private:
+  struct Core;
+  std::unique_ptr<Core> core_;
+};
+
+}  // namespace curvefs::vfs
