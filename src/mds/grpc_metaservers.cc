@@ -1,4 +1,4 @@
-// Commands to metaservers, over gRPC.
+// Sends commands to metaservers over gRPC.
 #include <grpcpp/generic/generic_stub.h>
 #include <grpcpp/grpcpp.h>
 #include <grpcpp/impl/codegen/proto_utils.h>
@@ -14,13 +14,14 @@
 namespace curvefs::mds {
 namespace {
 
-constexpr size_t kMostChannels =
-    10'000;  // then they are all made anew: metaservers that are gone are forgotten
+// At this size the channel cache is cleared, which drops the channels of removed metaservers.
+constexpr size_t kMaxChannels = 10'000;
 
 class GrpcMetaservers final : public Metaservers {
  public:
-  GrpcMetaservers(Loop& loop, Duration limit, std::shared_ptr<grpc::ChannelCredentials> credentials, bool tls)
-      : calls_(std::make_shared<EtcdChannels>(loop, limit, Channels())),
+  GrpcMetaservers(Loop& loop, Duration timeout, std::shared_ptr<grpc::ChannelCredentials> credentials,
+                  bool tls)
+      : calls_(std::make_shared<EtcdChannels>(loop, timeout, Channels())),
         credentials_(std::move(credentials)),
         tls_(tls) {}
   ~GrpcMetaservers() override { calls_->Close(); }
@@ -43,32 +44,32 @@ class GrpcMetaservers final : public Metaservers {
 
   template <typename Request, typename Response>
   void Call(const std::string& address, const std::string& method, const Request& request, Done done) {
-    struct One {
+    struct PendingCall {
       std::unique_ptr<grpc::ClientContext> context = std::make_unique<grpc::ClientContext>();
       Request request;
       Response response;
       Done done;
     };
-    auto one = std::make_shared<One>();
-    one->request = request;
-    one->done = std::move(done);
-    SetDeadline(one->context.get(), calls_->attempt());
-    calls_->Enter(one->context.get());
+    auto call = std::make_shared<PendingCall>();
+    call->request = request;
+    call->done = std::move(done);
+    SetDeadline(call->context.get(), calls_->attempt());
+    calls_->Enter(call->context.get());
     grpc::TemplatedGenericStub<Request, Response> stub(ChannelTo(address));
-    stub.UnaryCall(
-        one->context.get(), "/curvefs.proto.CopysetService/" + method, {}, &one->request, &one->response,
-        [one, calls = calls_, address, tls = tls_](grpc::Status status) {
-          calls->Post([one, address, tls, status = std::move(status)] {
-            auto tell = std::exchange(one->done, {});
-            if (status.ok()) return tell(StatusOf(one->response.header()));
-            tell({Code::kTimedOut, "metaserver " + address + ": " + net::WhyUnanswered(status, tls)});
-          });
-          calls->Leave(std::move(one->context));
-        });
+    stub.UnaryCall(call->context.get(), "/curvefs.proto.CopysetService/" + method, {}, &call->request,
+                   &call->response, [call, calls = calls_, address, tls = tls_](grpc::Status status) {
+                     calls->Post([call, address, tls, status = std::move(status)] {
+                       auto callback = std::exchange(call->done, {});
+                       if (status.ok()) return callback(StatusOf(call->response.header()));
+                       callback({Code::kTimedOut,
+                                 "metaserver " + address + ": " + net::DescribeGrpcFailure(status, tls)});
+                     });
+                     calls->Leave(std::move(call->context));
+                   });
   }
 
   const std::shared_ptr<grpc::Channel>& ChannelTo(const std::string& address) {
-    if (channels_.size() >= kMostChannels) channels_.clear();
+    if (channels_.size() >= kMaxChannels) channels_.clear();
     auto& channel = channels_[address];
     if (!channel) {
       grpc::ChannelArguments arguments;
@@ -79,7 +80,8 @@ class GrpcMetaservers final : public Metaservers {
     return channel;
   }
 
-  const std::shared_ptr<EtcdChannels> calls_;  // for its way back to the loop
+  // Tracks the calls in flight and posts their results to the loop.
+  const std::shared_ptr<EtcdChannels> calls_;
   const std::shared_ptr<grpc::ChannelCredentials> credentials_;
   const bool tls_;
   std::map<std::string, std::shared_ptr<grpc::Channel>> channels_;
@@ -87,10 +89,10 @@ class GrpcMetaservers final : public Metaservers {
 
 }  // namespace
 
-Result<std::unique_ptr<Metaservers>> ConnectMetaservers(Loop& loop, Duration limit,
+Result<std::unique_ptr<Metaservers>> ConnectMetaservers(Loop& loop, Duration timeout,
                                                         const net::TlsFiles& tls) {
-  ASSIGN_OR_RETURN(auto credentials, net::ChannelCredentialsOf(tls));
-  return std::make_unique<GrpcMetaservers>(loop, limit, std::move(credentials), tls.given());
+  ASSIGN_OR_RETURN(auto credentials, net::MakeChannelCredentials(tls));
+  return std::make_unique<GrpcMetaservers>(loop, timeout, std::move(credentials), tls.given());
 }
 
 }  // namespace curvefs::mds

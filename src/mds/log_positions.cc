@@ -7,10 +7,10 @@
 
 namespace curvefs::mds {
 
-Status ReportLogPosition(StateTxn& draft, const proto::ReportLogPositionRequest& request,
+Status ReportLogPosition(StateTxn& txn, const proto::ReportLogPositionRequest& request,
                          proto::ReportLogPositionResponse* response) {
   const std::string name = "metaserver " + std::to_string(request.metaserver_id());
-  const auto* row = draft.state().Find<proto::Metaserver>(MetaserverKey(request.metaserver_id()));
+  const auto* row = txn.state().Find<proto::Metaserver>(MetaserverKey(request.metaserver_id()));
   if (row == nullptr) return {Code::kNotFound, name + " is not registered"};
   if (row->token().empty() || row->token() != request.token())
     return {Code::kNotPermitted, name + " is registered with a different token"};
@@ -18,7 +18,7 @@ Status ReportLogPosition(StateTxn& draft, const proto::ReportLogPositionRequest&
   if (!proto::UpdateLogPosition(request.report(), response->mutable_recorded())) return {};
   proto::Metaserver updated = *row;
   *updated.mutable_log_position() = response->recorded();
-  draft.Put(std::move(updated));
+  txn.Put(std::move(updated));
   return {};
 }
 

@@ -1,4 +1,4 @@
-// The MDS as a witness of the metaservers' log positions (docs/adr/0037-rollback-detection.md).
+// Records the metaservers' log positions, so that a rolled-back metaserver can be detected. See ADR 0037.
 #pragma once
 
 #include "base/status.h"
@@ -10,7 +10,7 @@ namespace curvefs::mds {
 // Applies the report to the metaserver's row and returns the position that is recorded afterwards. A report
 // that does not change the position writes nothing. Errors: kNotFound if the metaserver is not registered,
 // kNotPermitted if the token is wrong.
-Status ReportLogPosition(StateTxn& draft, const proto::ReportLogPositionRequest& request,
+Status ReportLogPosition(StateTxn& txn, const proto::ReportLogPositionRequest& request,
                          proto::ReportLogPositionResponse* response);
 
 }  // namespace curvefs::mds

@@ -28,9 +28,11 @@ class LogPositions : public testing::Test {
     request.set_host_name("host");
     request.set_address(address);
     proto::RegisterMetaserverResponse response;
-    EXPECT_TRUE(
-        cluster_.Change([&](StateTxn& d, OpContext& v) { return JoinCluster(d, v, request, &response); })
-            .ok());
+    EXPECT_TRUE(cluster_
+                    .Mutate([&](StateTxn& txn, OpContext& context) {
+                      return JoinCluster(txn, context, request, &response);
+                    })
+                    .ok());
   }
 
   Result<Position> Report(Position current, Position verified = {}, const char* token = kToken,
@@ -43,8 +45,8 @@ class LogPositions : public testing::Test {
     request.mutable_report()->mutable_verified()->set_run(verified.first);
     request.mutable_report()->mutable_verified()->set_seq(verified.second);
     proto::ReportLogPositionResponse response;
-    const Status s =
-        cluster_.Change([&](StateTxn& d, OpContext&) { return ReportLogPosition(d, request, &response); });
+    const Status s = cluster_.Mutate(
+        [&](StateTxn& txn, OpContext&) { return ReportLogPosition(txn, request, &response); });
     if (!s.ok()) return Fail(s);
     return Position{response.recorded().run(), response.recorded().seq()};
   }

@@ -8,11 +8,11 @@
 namespace curvefs::mds {
 namespace {
 
-constexpr Duration kStepDownAfter = std::chrono::seconds(2);  // when the state cannot be loaded
+constexpr Duration kStepDownAfter = std::chrono::seconds(2);  // After a failure to load the state.
 
 MdsOptions WithPrefixes(MdsOptions options) {
   options.election.prefix = options.prefix + "election/";
-  options.ledger.prefix = options.prefix + "state/";
+  options.state_writer.prefix = options.prefix + "state/";
   return options;
 }
 
@@ -28,133 +28,137 @@ Mds::Mds(Loop& loop, Coordinator& coordinator, Metaservers* metaservers, MdsOpti
       coordinator_(coordinator),
       metaservers_(metaservers),
       options_(WithPrefixes(std::move(options))),
-      election_(loop, coordinator, options_.election,
-                {.lead = [this](Revision) { Lead(); }, .stop = [this](const std::string&) { Stop(); }}),
+      election_(
+          loop, coordinator, options_.election,
+          {.lead = [this](Revision) { OnElected(); }, .stop = [this](const std::string&) { StopServing(); }}),
       state_(std::make_unique<State>()) {
   CURVEFS_CHECK(options_.random != nullptr);
 }
 
 Mds::~Mds() {
-  Stop();
+  StopServing();
 }
 
 void Mds::Start() {
   election_.Start();
 }
 
-void Mds::Resign(Duration limit, std::function<void()> done) {
+void Mds::Resign(Duration timeout, std::function<void()> done) {
   CURVEFS_CHECK(!std::exchange(resigning_, true));
-  const SteadyTime end = loop_.clock().Steady() + limit;
+  const SteadyTime end = loop_.clock().Steady() + timeout;
   auto resign = [this, end, done = std::move(done)]() mutable {
     election_.Resign(std::max(end - loop_.clock().Steady(), Duration(1)), std::move(done));
   };
   if (!serves_) return resign();
-  // No new ones from now on; when those that came are durable, the office ends. Or when there is no more
-  // time.
+  // New operations are rejected from now on. Resign when the earlier ones are durable, or at the timeout.
   auto once = std::make_shared<std::function<void()>>(std::move(resign));
   auto run = [once] {
     if (auto f = std::exchange(*once, nullptr)) f();
   };
-  ledger_->Append({}, IfAlive([this, run](const Status&) { loop_.Post(IfAlive(run)); }));
-  loop_.After(limit, IfAlive(run));
+  writer_->Append({}, IfAlive([this, run](const Status&) { loop_.Post(IfAlive(run)); }));
+  loop_.After(timeout, IfAlive(run));
 }
 
-void Mds::Lead() {
-  ++counters_.offices;
+void Mds::OnElected() {
+  ++counters_.elections_won;
   elected_ = loop_.clock().Steady();
   state_ = std::make_unique<State>();
-  volatile_ = {};
-  volatile_.random = options_.random;
-  volatile_.master_key = options_.master_key;
-  volatile_.now_s = [this] { return loop_.clock().Wall().sec(); };
-  volatile_.session_time_ms = static_cast<uint32_t>(
+  context_ = {};
+  context_.random = options_.random;
+  context_.master_key = options_.master_key;
+  context_.now_s = [this] { return loop_.clock().Wall().sec(); };
+  context_.session_time_ms = static_cast<uint32_t>(
       std::chrono::duration_cast<std::chrono::milliseconds>(options_.session_time).count());
-  seen_.clear();
-  ledger_ = std::make_unique<FencedStateWriter>(
-      loop_, coordinator_, options_.ledger, election_.Fence(), IfAlive([this](const Status& status) {
-        // From within the ledger: it goes when it has returned.
-        SetServes(false);
-        loop_.Post(IfAlive(
-            [this, status] { election_.StepDown("the state cannot be written: " + status.ToString()); }));
+  last_refresh_.clear();
+  writer_ = std::make_unique<FencedStateWriter>(
+      loop_, coordinator_, options_.state_writer, election_.Fence(), IfAlive([this](const Status& status) {
+        // This runs inside the writer, which must not be destroyed before it has returned.
+        SetServing(false);
+        loop_.Post(IfAlive([this, status] {
+          election_.StepDown("failed to write the cluster state to etcd: " + status.ToString());
+        }));
       }));
-  ledger_->Load(IfAlive([this](Result<FencedStateWriter::Pairs> pairs) { Loaded(std::move(pairs)); }));
+  writer_->Load(IfAlive([this](Result<FencedStateWriter::Pairs> pairs) { OnStateLoaded(std::move(pairs)); }));
 }
 
-void Mds::Loaded(Result<FencedStateWriter::Pairs> pairs) {
+void Mds::OnStateLoaded(Result<FencedStateWriter::Pairs> pairs) {
   Status status = pairs ? Status() : pairs.error();
   for (size_t i = 0; status.ok() && i < pairs->size(); ++i)
     status = state_->Load((*pairs)[i].first, (*pairs)[i].second);
   if (!status.ok()) {
-    Log(LogLevel::kError, "the state of the cluster cannot be loaded: " + status.ToString());
-    // Another one may be able to (a newer program); if none is, they need not take turns by the millisecond.
-    return loop_.After(kStepDownAfter, IfAlive([this, status, office = counters_.offices] {
-                         if (office == counters_.offices)
-                           election_.StepDown("the state cannot be loaded: " + status.ToString());
+    LogError("failed to load the cluster state from etcd; stepping down", {{"error", status}});
+    // Another MDS, such as a newer version, may succeed. The delay prevents rapid re-elections if none does.
+    return loop_.After(kStepDownAfter, IfAlive([this, status, election = counters_.elections_won] {
+                         if (election == counters_.elections_won)
+                           election_.StepDown("failed to load the cluster state: " + status.ToString());
                        }));
   }
-  // Who has mounted has a whole session time again to say so.
+  // Every mount gets a full session time to reach the new leader.
   for (const auto& [key, mount] : state_->All<proto::Mountpoint>())
-    seen_[{mount.fs_id(), mount.session_id()}] = loop_.clock().Steady();
-  SetServes(true);
+    last_refresh_[{mount.fs_id(), mount.session_id()}] = loop_.clock().Steady();
+  SetServing(true);
   counters_.load_time = loop_.clock().Steady() - elected_;
   ExpireSessions();
-  auto change = [this](const std::function<Status(StateTxn&, OpContext&)>& operation, Done done) {
-    Change(operation, std::move(done));
+  auto mutate = [this](const std::function<Status(StateTxn&, OpContext&)>& operation, Done done) {
+    Mutate(operation, std::move(done));
   };
-  dispatcher_ = std::make_unique<HeartbeatHandler>(
-      loop_, *state_, volatile_, metaservers_, static_cast<uint64_t>(term()), options_.dispatcher, change);
+  heartbeat_handler_ = std::make_unique<HeartbeatHandler>(loop_, *state_, context_, metaservers_,
+                                                          static_cast<uint64_t>(epoch()), options_.heartbeat,
+                                                          options_.schedule, mutate);
   if (metaservers_ != nullptr) {
-    builder_ =
-        std::make_unique<CopysetProvisioner>(loop_, *state_, *metaservers_, static_cast<uint64_t>(term()),
-                                             change, [this] { return dispatcher_->CheckReports().ok(); });
+    provisioner_ = std::make_unique<CopysetProvisioner>(
+        loop_, *state_, *metaservers_, static_cast<uint64_t>(epoch()), mutate,
+        [this] { return heartbeat_handler_->CheckReports().ok(); });
   }
 }
 
-void Mds::SetServes(bool serves) {
+void Mds::SetServing(bool serves) {
   if (std::exchange(serves_, serves) != serves && options_.serves) options_.serves(serves);
 }
 
-void Mds::Stop() {
-  SetServes(false);
-  builder_.reset();
-  dispatcher_.reset();
-  // What waits is told; an answer may ask something else, which is refused.
-  auto ledger = std::move(ledger_);
+void Mds::StopServing() {
+  SetServing(false);
+  provisioner_.reset();
+  heartbeat_handler_.reset();
+  // Destroying the writer runs pending callbacks. New requests from them are rejected.
+  auto writer = std::move(writer_);
 }
 
-Status Mds::Refusal() {
+Status Mds::NotServingError() {
   ++counters_.refused;
-  if (election_.leads()) return {Code::kUnavailable, "this MDS is beginning or ending to serve"};
-  return {Code::kNotLeader, "this MDS does not lead"};
+  if (election_.leads())
+    return {Code::kUnavailable, "the MDS leader is loading its state or shutting down; try again"};
+  return {Code::kNotLeader, "this MDS is not the leader"};
 }
 
-void Mds::Change(const std::function<Status(StateTxn&, OpContext&)>& operation, Done done) {
-  if (!serves_ || resigning_) return done(Refusal());
+void Mds::Mutate(const std::function<Status(StateTxn&, OpContext&)>& operation, Done done) {
+  if (!serves_ || resigning_) return done(NotServingError());
   ++counters_.changes;
-  std::vector<mds::Change> changes;
+  std::vector<KeyChange> changes;
   Status status;
   {
-    volatile_.reports = dispatcher_ != nullptr ? dispatcher_->CheckReports() : Status(Code::kUnavailable);
-    StateTxn draft(*state_);
-    status = operation(draft, volatile_);
-    if (draft.allocated_ids() && !volatile_.reports.ok()) status = volatile_.reports;
+    context_.reports =
+        heartbeat_handler_ != nullptr ? heartbeat_handler_->CheckReports() : Status(Code::kUnavailable);
+    StateTxn txn(*state_);
+    status = operation(txn, context_);
+    if (txn.allocated_ids() && !context_.reports.ok()) status = context_.reports;
     if (status.ok() &&
-        (draft.size() > FencedStateWriter::kMaxAppend || draft.bytes() > FencedStateWriter::kMaxAppendBytes))
-      status = {Code::kTooBig, "too much for one change of the state"};
-    if (status.ok()) changes = draft.Take();
-    if (status.ok() && draft.allocated_ids()) dispatcher_->PublishLastIds();
+        (txn.size() > FencedStateWriter::kMaxAppend || txn.bytes() > FencedStateWriter::kMaxAppendBytes))
+      status = {Code::kTooBig, "the change does not fit into one etcd transaction"};
+    if (status.ok()) changes = txn.TakeChanges();
+    if (status.ok() && txn.allocated_ids()) heartbeat_handler_->PublishLastIds();
   }
-  // A refusal may rest on what is not durable yet, so it waits as well.
-  ledger_->Append(std::move(changes), [status = std::move(status), done = std::move(done)](
+  // An error can depend on state that is not durable yet, so it waits too.
+  writer_->Append(std::move(changes), [status = std::move(status), done = std::move(done)](
                                           const Status& durable) { done(durable.ok() ? status : durable); });
 }
 
 void Mds::Read(const std::function<Status(const State&)>& operation, Done done) {
-  if (!serves_ || resigning_) return done(Refusal());
+  if (!serves_ || resigning_) return done(NotServingError());
   ++counters_.reads;
   Status status = operation(*state_);
-  ledger_->Append({}, [status = std::move(status), done = std::move(done)](const Status& durable) {
-    // Nothing was to be changed, so nothing is unknown.
+  writer_->Append({}, [status = std::move(status), done = std::move(done)](const Status& durable) {
+    // A read has no unknown outcome, so the client can simply retry elsewhere.
     done(durable.ok() ? status : Status(Code::kNotLeader));
   });
 }
@@ -167,55 +171,55 @@ void Mds::RefreshSession(uint32_t fs, uint64_t session, const std::string& token
         if (IsRevoked(state, *mount)) return {Code::kFenced, "the token of the session has been revoked"};
         const auto* info = state.Find<proto::FsInfo>(FsKey(fs));
         if (info == nullptr) return {Code::kFenced, "the file system of the session no longer exists"};
-        RETURN_IF_ERROR(CheckMountToken(state, *info, *mount, token, volatile_.now_s()));
-        seen_[{fs, session}] = loop_.clock().Steady();
+        RETURN_IF_ERROR(CheckMountToken(state, *info, *mount, token, context_.now_s()));
+        last_refresh_[{fs, session}] = loop_.clock().Steady();
         return {};
       },
       std::move(done));
 }
 
 void Mds::Dispatch(const std::function<Status(HeartbeatHandler&)>& operation, Done done) {
-  if (!serves_ || resigning_ || dispatcher_ == nullptr) return done(Refusal());
+  if (!serves_ || resigning_ || heartbeat_handler_ == nullptr) return done(NotServingError());
   ++counters_.reads;
-  Status status = operation(*dispatcher_);
-  // What a metaserver is told rests on what is durable, and on this MDS being the one that leads.
-  ledger_->Append({}, [status = std::move(status), done = std::move(done)](const Status& durable) {
+  Status status = operation(*heartbeat_handler_);
+  // Commands must be based on durable state, and must come from the current leader.
+  writer_->Append({}, [status = std::move(status), done = std::move(done)](const Status& durable) {
     done(durable.ok() ? status : Status(Code::kNotLeader));
   });
 }
 
-// Looks for mounts that have said nothing for a session time, every eighth of it.
+// Removes the mounts whose session has expired. Runs eight times per session time.
 void Mds::ExpireSessions() {
   if (!serves_) return;
   const SteadyTime now = loop_.clock().Steady();
   std::vector<std::pair<uint32_t, uint64_t>> ended;
   for (const auto& [key, mount] : state_->All<proto::Mountpoint>()) {
-    // It says nothing, and may be at work all the same.
+    // A client without a uuid does not refresh its session, so its silence means nothing.
     if (mount.client_uuid().empty() && !IsRevoked(*state_, mount)) continue;
     const std::pair<uint32_t, uint64_t> id{mount.fs_id(), mount.session_id()};
-    // A new one counts from when it is first seen here.
-    if (now - seen_.try_emplace(id, now).first->second >= options_.session_time) ended.push_back(id);
+    // A new session counts from when this loop first sees it.
+    if (now - last_refresh_.try_emplace(id, now).first->second >= options_.session_time) ended.push_back(id);
   }
   for (const auto& id : ended) {
     if (!serves_ || resigning_) return;
-    seen_.erase(id);
+    last_refresh_.erase(id);
     ++counters_.sessions_expired;
-    Change([id](StateTxn& draft, OpContext&) { return EndMount(draft, id.first, id.second); },
+    Mutate([id](StateTxn& txn, OpContext&) { return EndMount(txn, id.first, id.second); },
            [](const Status&) {});
   }
-  std::erase_if(seen_, [&](const auto& s) {
+  std::erase_if(last_refresh_, [&](const auto& s) {
     return state_->Find<proto::Mountpoint>(MountKey(s.first.first, s.first.second)) == nullptr;
   });
-  loop_.After(options_.session_time / 8, IfAlive([this, office = counters_.offices] {
-                if (office == counters_.offices) ExpireSessions();
+  loop_.After(options_.session_time / 8, IfAlive([this, election = counters_.elections_won] {
+                if (election == counters_.elections_won) ExpireSessions();
               }));
 }
 
 MdsCounters Mds::counters() const {
   MdsCounters counters = counters_;
-  if (ledger_) {
-    counters.commits = ledger_->commits();
-    counters.unknown_outcomes = ledger_->unknown();
+  if (writer_) {
+    counters.commits = writer_->commits();
+    counters.unknown_outcomes = writer_->unknown();
   }
   return counters;
 }

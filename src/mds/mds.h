@@ -1,17 +1,15 @@
-// Mds: one MDS of several, without its transports: stands for election, and while it leads holds the state
-// and makes changes to it.
+// One MDS instance, without its network transport. It takes part in the election and, while it is the leader,
+// holds the cluster state and runs operations (ops/operations.h) on it.
 //
-//   mds.Change([&](StateTxn& d, OpContext& v) { return CreateFs(d, v, request, &response); }, [&](Status s) {
-//   …
-//   }); mds.Read([&](const State& s) { return GetFsInfo(s, request, &response); }, [&](Status s) { … });
+//   mds.Mutate([&](StateTxn& txn, OpContext& ctx) { return CreateFs(txn, ctx, request, &reply); }, done);
+//   mds.Read([&](const State& state) { return GetFsInfo(state, request, &reply); }, done);
 //
-// A change is answered when it is durable; so is a read of what a change that is not yet durable has left.
-// Operations run one after another, on the loop, in the order in which they came.
-//
-// Answers besides the operation's own: kNotLeader: nothing happened; leader() may know where to go.
-// kUnavailable: it has just been elected and is loading; nothing happened. kTimedOut: the office ended while
-// the change was in flight; it may have been made. A change that allocates ids also fails with kUnavailable
-// until the metaservers have reported (HeartbeatHandler::CheckReports).
+// Operations run immediately, in order. Their `done` callback runs once everything that they changed or read
+// is durable in etcd. Besides the operation's own status, it can receive:
+//   kNotLeader: nothing was changed. leader() may name the MDS to use instead.
+//   kUnavailable: nothing was changed. The new leader is still loading its state, or the operation
+//     allocates ids and the metaservers have not reported yet (HeartbeatHandler::CheckReports).
+//   kTimedOut: leadership ended while the change was in flight, so it may have been applied.
 #pragma once
 
 #include <functional>
@@ -31,56 +29,58 @@
 namespace curvefs::mds {
 
 struct MdsOptions {
-  ElectionOptions election;         // name: where this MDS serves; prefix is set from the one below
-  std::string prefix = "curvefs/";  // of everything in the store that is this cluster's
-  Duration session_time = std::chrono::seconds(60);  // of a mount that says nothing
-  std::optional<MasterKey> master_key;               // none: it keeps no secrets
-  std::function<uint64_t()> random;
-  std::function<void(bool serves)> serves;  // told when it begins and when it ends; may be none
-  LedgerOptions ledger;                     // prefix is set from the one above
-  DispatcherOptions dispatcher;
+  ElectionOptions election;         // The caller sets `name`. The prefix is derived from the one below.
+  std::string prefix = "curvefs/";  // The prefix of all etcd keys of this cluster.
+  Duration session_time = std::chrono::seconds(60);  // A mount's session expires after this much silence.
+  std::optional<MasterKey> master_key;               // Without it, the MDS cannot store secrets.
+  std::function<uint64_t()> random;                  // Required.
+  std::function<void(bool serves)> serves;           // Optional. Called when serving starts and stops.
+  StateWriterOptions state_writer;                   // The prefix is derived from the one above.
+  HeartbeatOptions heartbeat;
+  ScheduleOptions schedule;
 };
 
 struct MdsCounters {
-  uint64_t changes = 0, reads = 0, refused = 0;  // refused: as not leading
-  uint64_t commits = 0, unknown_outcomes = 0;    // of this office
-  uint64_t offices = 0, sessions_expired = 0;
-  Duration load_time{};  // of the last load of the state
+  uint64_t changes = 0, reads = 0, refused = 0;  // `refused` counts requests received while not serving.
+  uint64_t commits = 0, unknown_outcomes = 0;    // In this leadership epoch.
+  uint64_t elections_won = 0, sessions_expired = 0;
+  Duration load_time{};  // How long loading the state took after the last election.
 };
 
-// On its loop, all of it. The coordinator outlives it.
+// Not thread-safe: all calls and callbacks run on the loop. The coordinator must outlive the Mds.
 class Mds {
  public:
-  // `metaservers`: to whom what is planned is told; none: nothing is made. They outlive it.
+  // `metaservers` must outlive the Mds. If it is null, planned copysets are never created.
   Mds(Loop& loop, Coordinator& coordinator, Metaservers* metaservers, MdsOptions options);
   ~Mds();
 
   void Start();
-  // Waits for what is under way, gives up the office, and tells the store; `done` then, or after `limit`.
-  // Only once.
-  void Resign(Duration limit, std::function<void()> done);
+  // Waits for the commits in flight, gives up leadership, and revokes the lease. Calls `done` then, or after
+  // `timeout`. Call it at most once.
+  void Resign(Duration timeout, std::function<void()> done);
 
   using Done = std::function<void(Status)>;
-  void Change(const std::function<Status(StateTxn&, OpContext&)>& operation, Done done);
+  void Mutate(const std::function<Status(StateTxn&, OpContext&)>& operation, Done done);
   void Read(const std::function<Status(const State&)>& operation, Done done);
-  // kFenced: the session has ended. kNotPermitted: `token` may not act for the mount.
+  // Extends a mount's session. Fails with kFenced if it has ended, or kNotPermitted if `token` may not act
+  // for the mount.
   void RefreshSession(uint32_t fs, uint64_t session, const std::string& token, Done done);
-  // `operation` on what watches over metaservers. It sees what is not durable yet, and changes no state.
+  // Runs `operation` on the heartbeat handler. As for Read, `done` waits until the state is durable.
   void Dispatch(const std::function<Status(HeartbeatHandler&)>& operation, Done done);
 
   bool serves() const { return serves_; }
-  Revision term() const { return election_.term(); }
-  std::string leader() const { return election_.leader(); }  // the name of who leads, as far as is known
-  const State& state() const { return *state_; }             // of one that serves
+  Revision epoch() const { return election_.epoch(); }
+  std::string leader() const { return election_.leader(); }  // The leader's address as last observed, or "".
+  const State& state() const { return *state_; }             // Valid only while serves().
   MdsCounters counters() const;
 
  private:
-  void Lead();
-  void Stop();
-  void Loaded(Result<FencedStateWriter::Pairs> pairs);
-  void SetServes(bool serves);
+  void OnElected();
+  void StopServing();
+  void OnStateLoaded(Result<FencedStateWriter::Pairs> pairs);
+  void SetServing(bool serves);
   void ExpireSessions();
-  Status Refusal();
+  Status NotServingError();
 
   template <typename F>
   auto IfAlive(F f) {
@@ -98,13 +98,14 @@ class Mds {
   bool serves_ = false, resigning_ = false;
   SteadyTime elected_{};
 
-  // Of this office.
+  // The state of the current leadership epoch.
   std::unique_ptr<State> state_;
-  OpContext volatile_;
-  std::map<std::pair<uint32_t, uint64_t>, SteadyTime> seen_;  // sessions, by file system and id
-  std::unique_ptr<FencedStateWriter> ledger_;
-  std::unique_ptr<CopysetProvisioner> builder_;
-  std::unique_ptr<HeartbeatHandler> dispatcher_;
+  OpContext context_;
+  // The last refresh, by file system and session.
+  std::map<std::pair<uint32_t, uint64_t>, SteadyTime> last_refresh_;
+  std::unique_ptr<FencedStateWriter> writer_;
+  std::unique_ptr<CopysetProvisioner> provisioner_;
+  std::unique_ptr<HeartbeatHandler> heartbeat_handler_;
   MdsCounters counters_;
 };
 

@@ -1,4 +1,4 @@
-// Several MDS on one store in memory, and what is asked of them.
+// A test fixture with several MDS instances on one in-memory store.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -28,7 +28,9 @@ class Cluster {
     coordinators_[n] = store_.Connect("mds" + std::to_string(n));
     MdsOptions options{.random = [this] { return random_(); }};
     options.election.name = "mds" + std::to_string(n);
-    options.ledger.canary_unfenced = unfenced;
+#if CURVEFS_INJECTED_BUGS
+    if (unfenced) options.state_writer.bug.Inject(StateWriterOptions::Bug::kUnfenced);
+#endif
     options.session_time = session_time;
     mds_[n] = std::make_unique<Mds>(loop_, *coordinators_[n], metaservers, options);
     mds_[n]->Start();
@@ -39,7 +41,7 @@ class Cluster {
   }
   Mds& At(int n) { return *mds_.at(n); }
   std::map<int, std::unique_ptr<Mds>>& all() { return mds_; }
-  // The one that serves, waited for; null after a minute.
+  // Waits for an MDS to serve and returns it. Returns null after a simulated minute.
   Mds* Leader() {
     for (int i = 0; i < 60'000; ++i) {
       for (auto& [n, mds] : mds_) {
@@ -49,12 +51,12 @@ class Cluster {
     }
     return nullptr;
   }
-  // The operation's answer, from whoever leads. kInterrupted: none came in a minute.
-  Status Change(const std::function<Status(StateTxn&, OpContext&)>& operation) {
+  // Runs the operation on the leader. Returns kInterrupted if there is no reply within a simulated minute.
+  Status Mutate(const std::function<Status(StateTxn&, OpContext&)>& operation) {
     Mds* leader = Leader();
     if (leader == nullptr) return Code::kInterrupted;
     auto result = std::make_shared<std::optional<Status>>();
-    leader->Change(operation, [result](Status s) {
+    leader->Mutate(operation, [result](Status s) {
       EXPECT_FALSE(result->has_value());
       *result = std::move(s);
     });
@@ -63,7 +65,7 @@ class Cluster {
   template <typename Response>
   Result<Response> Do(std::function<Status(StateTxn&, OpContext&, Response*)> operation) {
     Response response;
-    Status s = Change([&](StateTxn& d, OpContext& v) { return operation(d, v, &response); });
+    Status s = Mutate([&](StateTxn& txn, OpContext& context) { return operation(txn, context, &response); });
     if (!s.ok()) return Fail(s);
     return response;
   }
@@ -79,7 +81,7 @@ class Cluster {
     return result->value_or(Status(Code::kInterrupted));
   }
 
-  // What the store has, without the serial.
+  // Returns the state rows in the store, without the serial key.
   std::map<std::string, std::string> Stored() {
     std::map<std::string, std::string> rows;
     for (const auto& [key, entry] : store_.entries()) {
@@ -90,89 +92,88 @@ class Cluster {
   }
   // Zones 1 to `zones` with `each` metaservers.
   void BuildTopology(int zones, int each) {
-    auto pool = Do<proto::CreatePoolResponse>([](StateTxn& d, OpContext&, auto* r) {
+    auto pool = Do<proto::CreatePoolResponse>([](StateTxn& txn, OpContext&, auto* r) {
       proto::CreatePoolRequest q;
       q.set_name("pool");
-      return CreatePool(d, q, r);
+      return CreatePool(txn, q, r);
     });
     ASSERT_TRUE(pool.has_value());
     for (int z = 1; z <= zones; ++z) {
-      auto zone = Do<proto::CreateZoneResponse>([&](StateTxn& d, OpContext&, auto* r) {
+      auto zone = Do<proto::CreateZoneResponse>([&](StateTxn& txn, OpContext&, auto* r) {
         proto::CreateZoneRequest q;
         q.set_pool_id(pool->pool().pool_id());
         q.set_name("zone" + std::to_string(z));
-        return CreateZone(d, q, r);
+        return CreateZone(txn, q, r);
       });
       ASSERT_TRUE(zone.has_value());
       for (int m = 1; m <= each; ++m) {
         const std::string name = std::to_string(z) + "-" + std::to_string(m);
-        auto server = Do<proto::CreateServerResponse>([&](StateTxn& d, OpContext&, auto* r) {
+        auto server = Do<proto::CreateServerResponse>([&](StateTxn& txn, OpContext&, auto* r) {
           proto::CreateServerRequest q;
           q.set_zone_id(zone->zone().zone_id());
           q.set_host_name("host" + name);
-          return CreateServer(d, q, r);
+          return CreateServer(txn, q, r);
         });
         ASSERT_TRUE(server.has_value());
-        auto metaserver = Do<proto::RegisterMetaserverResponse>([&](StateTxn& d, OpContext&, auto* r) {
+        auto metaserver = Do<proto::RegisterMetaserverResponse>([&](StateTxn& txn, OpContext&, auto* r) {
           proto::RegisterMetaserverRequest q;
           q.set_server_id(server->server().server_id());
           q.set_uuid("uuid" + name);
           q.set_address("10.0." + std::to_string(z) + "." + std::to_string(m) + ":8200");
           q.set_grpc_address("grpc" + name);
-          return RegisterMetaserver(d, q, r);
+          return RegisterMetaserver(txn, q, r);
         });
         ASSERT_TRUE(metaserver.has_value());
       }
     }
   }
   Result<proto::FsInfo> MakeFs(const std::string& name, const std::string& uuid = "") {
-    auto made = Do<proto::CreateFsResponse>([&](StateTxn& d, OpContext& v, auto* r) {
+    auto created = Do<proto::CreateFsResponse>([&](StateTxn& txn, OpContext& context, auto* r) {
       proto::CreateFsRequest q;
       q.set_fs_name(name);
       q.set_uuid(uuid);
       q.set_directory("/objects");
-      return CreateFs(d, v, q, r);
+      return CreateFs(txn, context, q, r);
     });
-    if (!made) return Fail(made.error());
-    return made->fs();
+    if (!created) return Fail(created.error());
+    return created->fs();
   }
   Result<proto::MountFsResponse> Mount(const std::string& name, const std::string& dir,
-                                       const std::string& uuid, uint32_t data_level = 0) {
-    return Do<proto::MountFsResponse>([&](StateTxn& d, OpContext& v, auto* r) {
+                                       const std::string& uuid) {
+    return Do<proto::MountFsResponse>([&](StateTxn& txn, OpContext& context, auto* r) {
       proto::MountFsRequest q;
       q.set_fs_name(name);
       q.set_host("host");
       q.set_mount_dir(dir);
       q.set_client_uuid(uuid);
-      q.set_data_level(data_level);
-      return MountFs(d, v, q, r);
+      return MountFs(txn, context, q, r);
     });
   }
-  Status SetCaches(uint32_t fs, uint64_t session, const std::vector<std::string>& waiting,
+  Status SetCaches(uint32_t fs, uint64_t session, const std::vector<std::string>& pending,
                    const std::vector<std::string>& done, uint64_t round = 0) {
-    proto::SetWaitingCachesRequest q;
+    proto::SetWritebackCachesRequest q;
     q.set_fs_id(fs);
     q.set_session_id(session);
     auto fill = [round](const std::string& id, proto::WritebackCacheInfo* cache) {
       cache->set_id(id);
       cache->set_round(round);
     };
-    for (const std::string& id : waiting) fill(id, q.add_cache());
+    for (const std::string& id : pending) fill(id, q.add_cache());
     for (const std::string& id : done) fill(id, q.add_done());
-    return Change([&](StateTxn& d, OpContext& v) { return SetWaitingCaches(d, v, q); });
+    return Mutate([&](StateTxn& txn, OpContext& context) { return SetWritebackCaches(txn, context, q); });
   }
-  Result<uint64_t> Chunks(uint32_t fs, uint32_t count) {
-    auto made = Do<proto::AllocateS3ChunkResponse>([&](StateTxn& d, OpContext& v, auto* r) {
+  Result<uint64_t> AllocateObjectIds(uint32_t fs, uint32_t count) {
+    auto created = Do<proto::AllocateS3ChunkResponse>([&](StateTxn& txn, OpContext& context, auto* r) {
       proto::AllocateS3ChunkRequest q;
       q.set_fs_id(fs);
       q.set_count(count);
-      return AllocateS3Chunk(d, v, q, r);
+      return AllocateS3Chunk(txn, context, q, r);
     });
-    if (!made) return Fail(made.error());
-    return made->first_chunk_id() - proto::kFirstChunkOfMds;
+    if (!created) return Fail(created.error());
+    return created->first_chunk_id() - proto::kFirstMdsObjectId;
   }
   Status Ready(uint32_t fs) {
-    return Change([fs](StateTxn& d, OpContext&) { return FsIsReady(d, fs); });
+    return Mutate([fs](StateTxn& txn, OpContext&) { return MarkFsReady(txn, fs); });
   }
 
   ManualLoop loop_;

@@ -1,5 +1,4 @@
-// The state of the MDS on the store in memory: every operation, every transaction failing in every way,
-// take-overs.
+// Tests the MDS on the in-memory store: its operations, failures of every transaction, and failover.
 #include "mds/mds.h"
 
 #include <gtest/gtest.h>
@@ -16,7 +15,7 @@
 namespace curvefs::mds {
 namespace {
 
-TEST(Mds, PartitionsOwnTheirIdsAndLieInThreeZones) {
+TEST(Mds, GivesPartitionsDisjointIdsAndThreeZones) {
   Cluster c;
   c.Begin(1);
   c.BuildTopology(4, 2);
@@ -25,14 +24,14 @@ TEST(Mds, PartitionsOwnTheirIdsAndLieInThreeZones) {
   proto::CreatePartitionRequest more;
   more.set_fs_id(fs->fs_id());
   more.set_count(10);
-  auto made = c.Do<proto::CreatePartitionResponse>(
-      [&](StateTxn& d, OpContext& v, auto* r) { return CreatePartition(d, v, more, r); });
-  ASSERT_TRUE(made.has_value());
-  EXPECT_EQ(made->partition_size(), 7) << "three were there";
+  auto created = c.Do<proto::CreatePartitionResponse>(
+      [&](StateTxn& txn, OpContext& context, auto* r) { return CreatePartition(txn, context, more, r); });
+  ASSERT_TRUE(created.has_value());
+  EXPECT_EQ(created->partition_size(), 7) << "three partitions already existed";
   for (uint32_t full : {0, 4}) more.add_full(full);
-  made = c.Do<proto::CreatePartitionResponse>(
-      [&](StateTxn& d, OpContext& v, auto* r) { return CreatePartition(d, v, more, r); });
-  EXPECT_EQ(made->partition_size(), 2) << "those that are full do not count";
+  created = c.Do<proto::CreatePartitionResponse>(
+      [&](StateTxn& txn, OpContext& context, auto* r) { return CreatePartition(txn, context, more, r); });
+  EXPECT_EQ(created->partition_size(), 2) << "full partitions do not count";
 
   proto::ListPartitionRequest list;
   list.set_fs_id(fs->fs_id());
@@ -41,7 +40,7 @@ TEST(Mds, PartitionsOwnTheirIdsAndLieInThreeZones) {
   EXPECT_EQ(all.partition_size(), 12);
   uint64_t end = 0;
   for (const auto& p : all.partition()) {
-    EXPECT_GT(p.start(), end) << "no id twice";
+    EXPECT_GT(p.start(), end) << "inode id ranges must not overlap";
     end = p.end();
     EXPECT_EQ(PartitionOf(InodeId(p.start())).value, p.partition_id());
     EXPECT_EQ(PartitionOf(InodeId(p.end())).value, p.partition_id());
@@ -59,45 +58,46 @@ TEST(Mds, PartitionsOwnTheirIdsAndLieInThreeZones) {
     EXPECT_EQ(zones.size(), 3u);
   }
   more.add_full(99);
-  EXPECT_EQ(c.Do<proto::CreatePartitionResponse>(
-                 [&](StateTxn& d, OpContext& v, auto* r) { return CreatePartition(d, v, more, r); })
+  EXPECT_EQ(c.Do<proto::CreatePartitionResponse>([&](StateTxn& txn, OpContext& context, auto* r) {
+               return CreatePartition(txn, context, more, r);
+             })
                 .error()
                 .code(),
             Code::kNotFound);
   more.clear_full();
-  more.set_count(kMostPartitionsAtOnce + 1);
+  more.set_count(kMaxPartitionsPerTxn + 1);
   EXPECT_FALSE(c.Do<proto::CreatePartitionResponse>(
-      [&](StateTxn& d, OpContext& v, auto* r) { return CreatePartition(d, v, more, r); }));
+      [&](StateTxn& txn, OpContext& context, auto* r) { return CreatePartition(txn, context, more, r); }));
 }
 
-TEST(Placement, IsEvenAndKeepsAway) {
+TEST(Placement, BalancesAndAvoidsUnusableMetaservers) {
   State state;
   uint32_t next = 0;
   {
-    StateTxn draft(state);
+    StateTxn txn(state);
     for (uint32_t z = 1; z <= 5; ++z) {
       proto::Zone zone;
       zone.set_zone_id(z);
       zone.set_pool_id(1);
-      draft.Put(zone);
+      txn.Put(zone);
       proto::Server server;
       server.set_server_id(z);
       server.set_zone_id(z);
-      draft.Put(server);
+      txn.Put(server);
       for (int m = 0; m < 6; ++m) {
         proto::Metaserver metaserver;
         metaserver.set_metaserver_id(++next);
         metaserver.set_server_id(z);
         metaserver.set_retired(next == 7);
-        draft.Put(metaserver);
+        txn.Put(metaserver);
       }
     }
-    draft.Take();
+    txn.TakeChanges();
   }
   std::mt19937_64 random(1);
   std::map<uint32_t, int> load;
   for (uint32_t id = 1; id <= 1000; ++id) {
-    auto place = ChoosePlace(state, 3, {9, 10}, random());
+    auto place = ChoosePlacement(state, 3, {9, 10}, random());
     ASSERT_TRUE(place.has_value());
     proto::Copyset copyset;
     copyset.set_copyset_id(id);
@@ -105,22 +105,22 @@ TEST(Placement, IsEvenAndKeepsAway) {
       copyset.add_peer()->set_replica_id(m);
       ++load[m];
     }
-    StateTxn draft(state);
-    draft.Put(copyset);
-    draft.Take();
+    StateTxn txn(state);
+    txn.Put(copyset);
+    txn.TakeChanges();
   }
-  EXPECT_EQ(load.size(), 27u) << "not to the retired one, nor to those out of reach";
+  EXPECT_EQ(load.size(), 27u) << "the retired and unreachable metaservers get none";
   for (auto [id, n] : load) EXPECT_NEAR(n, 3000.0 / 27, 4) << id;
-  std::set<uint32_t> away;
-  for (uint32_t id = 1; id <= 18; ++id) away.insert(id);
-  EXPECT_EQ(ChoosePlace(state, 3, away, 1).error().code(), Code::kUnavailable);
+  std::set<uint32_t> unreachable;
+  for (uint32_t id = 1; id <= 18; ++id) unreachable.insert(id);
+  EXPECT_EQ(ChoosePlacement(state, 3, unreachable, 1).error().code(), Code::kUnavailable);
 }
 
-TEST(Mds, TopologyIsHeldTogether) {
+TEST(Mds, PreservesTopologyConstraints) {
   Cluster c;
   c.Begin(1);
   c.BuildTopology(3, 1);
-  c.BuildTopology(3, 1);  // again: it is there
+  c.BuildTopology(3, 1);  // Creation is idempotent.
   proto::ListTopologyResponse all;
   EXPECT_TRUE(c.Read([&](const State& s) { return ListTopology(s, &all); }).ok());
   EXPECT_EQ(all.pool_size(), 1);
@@ -130,20 +130,26 @@ TEST(Mds, TopologyIsHeldTogether) {
 
   proto::DeletePoolRequest pool;
   pool.set_pool_id(1);
-  EXPECT_EQ(c.Change([&](StateTxn& d, OpContext&) { return DeletePool(d, pool); }).code(), Code::kNotEmpty);
+  EXPECT_EQ(c.Mutate([&](StateTxn& txn, OpContext&) { return DeletePool(txn, pool); }).code(),
+            Code::kNotEmpty);
   proto::DeleteZoneRequest zone;
   zone.set_zone_id(1);
-  EXPECT_EQ(c.Change([&](StateTxn& d, OpContext&) { return DeleteZone(d, zone); }).code(), Code::kNotEmpty);
+  EXPECT_EQ(c.Mutate([&](StateTxn& txn, OpContext&) { return DeleteZone(txn, zone); }).code(),
+            Code::kNotEmpty);
   proto::DeleteServerRequest server;
   server.set_server_id(1);
-  EXPECT_EQ(c.Change([&](StateTxn& d, OpContext&) { return DeleteServer(d, server); }).code(),
+  EXPECT_EQ(c.Mutate([&](StateTxn& txn, OpContext&) { return DeleteServer(txn, server); }).code(),
             Code::kNotEmpty);
   proto::DeleteMetaserverRequest metaserver;
   metaserver.set_metaserver_id(1);
-  EXPECT_EQ(c.Change([&](StateTxn& d, OpContext& v) { return DeleteMetaserver(d, v, metaserver); }).code(),
+  EXPECT_EQ(c.Mutate([&](StateTxn& txn, OpContext& context) {
+               return DeleteMetaserver(txn, context, metaserver);
+             }).code(),
             Code::kBusy);
   metaserver.set_metaserver_id(9);
-  EXPECT_EQ(c.Change([&](StateTxn& d, OpContext& v) { return DeleteMetaserver(d, v, metaserver); }).code(),
+  EXPECT_EQ(c.Mutate([&](StateTxn& txn, OpContext& context) {
+               return DeleteMetaserver(txn, context, metaserver);
+             }).code(),
             Code::kNotFound);
 
   proto::RegisterMetaserverRequest reg;
@@ -151,13 +157,13 @@ TEST(Mds, TopologyIsHeldTogether) {
   reg.set_server_id(1);
   reg.set_address("10.9.9.9:1");
   auto again = c.Do<proto::RegisterMetaserverResponse>(
-      [&](StateTxn& d, OpContext&, auto* r) { return RegisterMetaserver(d, reg, r); });
+      [&](StateTxn& txn, OpContext&, auto* r) { return RegisterMetaserver(txn, reg, r); });
   EXPECT_EQ(again->metaserver().metaserver_id(), 1u);
   EXPECT_EQ(again->metaserver().address(), "10.9.9.9:1");
   reg.set_uuid("stranger");
-  EXPECT_EQ(c.Change([&](StateTxn& d, OpContext&) {
+  EXPECT_EQ(c.Mutate([&](StateTxn& txn, OpContext&) {
                proto::RegisterMetaserverResponse r;
-               return RegisterMetaserver(d, reg, &r);
+               return RegisterMetaserver(txn, reg, &r);
              }).code(),
             Code::kExists);
 }
@@ -182,7 +188,7 @@ TEST(Mds, SessionsExpire) {
   ASSERT_EQ(Info(c, "data").mount_num(), 1u);
   EXPECT_EQ(Info(c, "data").mountpoints(0).mount_dir(), "/alive");
   EXPECT_TRUE(c.Mount("data", "/quiet", "c").has_value()) << "the mount point is free";
-  // Whoever takes over gives everybody a session time from then on.
+  // A new leader gives every mount a full session time.
   c.Begin(2);
   c.loop_.Advance(50s);
   EXPECT_TRUE(refresh(alive->session_id()).ok());
@@ -194,70 +200,71 @@ TEST(Mds, SessionsExpire) {
   EXPECT_EQ(Info(c, "data").mount_num(), 0u);
 }
 
-TEST(Mds, AMountThatNeverSpeaksEndsWithItsToken) {
+TEST(Mds, MountWithoutUuidExpiresOnlyWhenItsTokenIsRevoked) {
   Cluster c;
   c.Begin(1);
   c.BuildTopology(3, 1);
   const uint32_t fs = c.MakeFs("data")->fs_id();
-  const auto two = [&](StateTxn& d, OpContext&) {
+  const auto two = [&](StateTxn& txn, OpContext&) {
     for (const uint32_t token : {0u, 9u}) {
       proto::Mountpoint mount;
       mount.set_fs_id(fs);
-      mount.set_session_id(d.NextIds(kSessionIds));
+      mount.set_session_id(txn.NextIds(kSessionIds));
       mount.set_token_id(token);
-      d.Put(mount);
+      txn.Put(mount);
     }
     return Status();
   };
-  ASSERT_TRUE(c.Change(two).ok());
+  ASSERT_TRUE(c.Mutate(two).ok());
   c.loop_.Advance(100s);
   ASSERT_EQ(Info(c, "data").mount_num(), 1u);
   EXPECT_EQ(Info(c, "data").mountpoints(0).token_id(), 0u);
 }
 
-TEST(Mds, ChunkIdsAreGivenOutOnceAcrossOffices) {
+TEST(Mds, NeverReusesObjectIdsAcrossFailovers) {
   Cluster c;
   c.Begin(1);
   c.BuildTopology(3, 1);
   const uint32_t fs = c.MakeFs("data")->fs_id();
-  EXPECT_EQ(*c.Chunks(fs, 10), 1u);
-  EXPECT_EQ(*c.Chunks(fs, 10), 11u);
+  EXPECT_EQ(*c.AllocateObjectIds(fs, 10), 1u);
+  EXPECT_EQ(*c.AllocateObjectIds(fs, 10), 11u);
   const uint64_t before = c.Leader()->counters().commits;
-  for (int i = 0; i < 100; ++i) ASSERT_TRUE(c.Chunks(fs, 64).has_value());
-  EXPECT_EQ(c.Leader()->counters().commits, before) << "a batch lasts";
-  const uint64_t last = *c.Chunks(fs, 65'536) + 65'535;
+  for (int i = 0; i < 100; ++i) ASSERT_TRUE(c.AllocateObjectIds(fs, 64).has_value());
+  EXPECT_EQ(c.Leader()->counters().commits, before) << "ids from the reserved batch need no commit";
+  const uint64_t last = *c.AllocateObjectIds(fs, 65'536) + 65'535;
   c.Kill(1);
   c.Begin(2);
-  const uint64_t next = *c.Chunks(fs, 1);
+  const uint64_t next = *c.AllocateObjectIds(fs, 1);
   EXPECT_GT(next, last);
   EXPECT_LE(next, (1 << 20) + 1) << "at most a batch is lost";
-  EXPECT_EQ(c.Chunks(fs, 0).error().code(), Code::kInvalid);
-  EXPECT_EQ(c.Chunks(99, 1).error().code(), Code::kNotFound);
+  EXPECT_EQ(c.AllocateObjectIds(fs, 0).error().code(), Code::kInvalid);
+  EXPECT_EQ(c.AllocateObjectIds(99, 1).error().code(), Code::kNotFound);
 }
 
-TEST(Mds, WhatComesTogetherIsCommittedTogether) {
+TEST(Mds, GroupsConcurrentChangesIntoFewCommits) {
   Cluster c;
   c.Begin(1);
   c.BuildTopology(3, 1);
   const uint64_t before = c.Leader()->counters().commits;
   int done = 0;
   for (int i = 0; i < 500; ++i) {
-    c.Leader()->Change(
-        [i](StateTxn& d, OpContext&) {
+    c.Leader()->Mutate(
+        [i](StateTxn& txn, OpContext&) {
           proto::CreatePoolRequest q;
           proto::CreatePoolResponse r;
           q.set_name("pool" + std::to_string(i));
-          return CreatePool(d, q, &r);
+          return CreatePool(txn, q, &r);
         },
         [&](const Status& s) { done += s.ok(); });
   }
   c.loop_.Advance(1s);
   EXPECT_EQ(done, 500);
-  EXPECT_LE(c.Leader()->counters().commits - before, 8u) << "one at once, the others by up to 99 rows each";
+  EXPECT_LE(c.Leader()->counters().commits - before, 8u)
+      << "the first change commits alone, the rest in groups of 99";
   EXPECT_EQ(c.Leader()->state().Dump(), c.Stored());
 }
 
-TEST(Mds, AStandbySaysWhoLeads) {
+TEST(Mds, StandbyNamesTheLeader) {
   Cluster c;
   c.Begin(1);
   ASSERT_NE(c.Leader(), nullptr);
@@ -269,7 +276,7 @@ TEST(Mds, AStandbySaysWhoLeads) {
   EXPECT_EQ(c.At(2).leader(), "mds1");
 }
 
-TEST(Mds, ResigningFinishesWhatHasBegun) {
+TEST(Mds, ResignCompletesChangesInFlight) {
   Cluster c;
   c.Begin(1);
   ASSERT_NE(c.Leader(), nullptr);
@@ -277,16 +284,16 @@ TEST(Mds, ResigningFinishesWhatHasBegun) {
   c.loop_.Advance(1s);
   std::optional<Status> status;
   bool resigned = false;
-  auto make = [](StateTxn& d, OpContext&) {
+  auto make = [](StateTxn& txn, OpContext&) {
     proto::CreatePoolRequest q;
     proto::CreatePoolResponse r;
     q.set_name("p");
-    return CreatePool(d, q, &r);
+    return CreatePool(txn, q, &r);
   };
-  c.At(1).Change(make, [&](Status s) { status = s; });
+  c.At(1).Mutate(make, [&](Status s) { status = s; });
   c.At(1).Resign(2s, [&] { resigned = true; });
   std::optional<Status> late;
-  c.At(1).Change(make, [&](Status s) { late = s; });
+  c.At(1).Mutate(make, [&](Status s) { late = s; });
   EXPECT_EQ(late->code(), Code::kUnavailable);
   c.loop_.Advance(100ms);
   EXPECT_TRUE(status->ok());
@@ -295,21 +302,21 @@ TEST(Mds, ResigningFinishesWhatHasBegun) {
   EXPECT_EQ(c.At(2).state().All<proto::Pool>().size(), 1u);
 }
 
-// Metaservers that remember what they were told.
+// Metaservers that record the commands that they receive.
 class FakeMetaservers final : public Metaservers {
  public:
   explicit FakeMetaservers(Loop& loop) : loop_(loop) {}
   void Create(const std::string& address, const proto::CreateCopysetRequest& request, Done done) override {
-    Answer(address, request.header().office_term(), std::move(done), [=, this]() -> Status {
+    Reply(address, request.header().mds_epoch(), std::move(done), [=, this]() -> Status {
       EXPECT_EQ(request.peer_size(), 3);
-      const auto [there, made] =
+      const auto [existing, created] =
           copysets.emplace(std::pair{address, request.header().copyset_id()}, request.replica_id());
-      EXPECT_EQ(there->second, request.replica_id());
-      return made ? Status() : Status(Code::kExists);
+      EXPECT_EQ(existing->second, request.replica_id());
+      return created ? Status() : Status(Code::kExists);
     });
   }
   void Format(const std::string& address, const proto::FormatCopysetRequest& request, Done done) override {
-    Answer(address, request.header().office_term(), std::move(done), [=, this]() -> Status {
+    Reply(address, request.header().mds_epoch(), std::move(done), [=, this]() -> Status {
       EXPECT_TRUE(copysets.contains({address, request.header().copyset_id()}));
       if (address != "grpc2-1") return Code::kNotLeader;
       bool any = false;
@@ -318,16 +325,18 @@ class FakeMetaservers final : public Metaservers {
       return any ? Status() : Status(Code::kExists);
     });
   }
-  void RequestHeartbeat(const std::string&, Done) override { ADD_FAILURE() << "these send no heartbeats"; }
+  void RequestHeartbeat(const std::string&, Done) override {
+    ADD_FAILURE() << "manually registered metaservers send no heartbeats";
+  }
   std::map<std::pair<std::string, uint64_t>, uint64_t> copysets;
-  std::map<std::pair<uint32_t, uint32_t>, std::set<uint64_t>> formatted;  // (fs, partition), and where
-  std::set<uint64_t> terms;
-  std::function<bool()> lose = [] { return false; };  // the answer
+  std::map<std::pair<uint32_t, uint32_t>, std::set<uint64_t>> formatted;  // Copyset ids by (fs, partition).
+  std::set<uint64_t> epochs;
+  std::function<bool()> lose = [] { return false; };  // Whether to drop the reply.
 
  private:
-  void Answer(const std::string& address, uint64_t term, Done done, const std::function<Status()>& work) {
+  void Reply(const std::string& address, uint64_t epoch, Done done, const std::function<Status()>& work) {
     EXPECT_FALSE(address.empty());
-    terms.insert(term);
+    epochs.insert(epoch);
     Status status = work();
     if (lose()) status = Code::kTimedOut;
     loop_.After(1ms, [=] { done(status); });
@@ -335,7 +344,7 @@ class FakeMetaservers final : public Metaservers {
   Loop& loop_;
 };
 
-TEST(Mds, WhatIsPlannedIsMade) {
+TEST(Mds, ProvisionsPlannedCopysetsAcrossFailover) {
   Cluster c;
   FakeMetaservers fake(c.loop_);
   c.metaservers = &fake;
@@ -348,7 +357,7 @@ TEST(Mds, WhatIsPlannedIsMade) {
   ASSERT_TRUE(fs.has_value());
   c.loop_.Advance(5s);
   EXPECT_EQ(Info(c, "data").state(), proto::FS_NEW);
-  // In the middle of it another one takes over, with a higher term.
+  // Another MDS takes over halfway, with a higher epoch.
   c.Kill(1);
   c.Begin(2);
   ASSERT_NE(c.Leader(), nullptr);
@@ -368,28 +377,27 @@ TEST(Mds, WhatIsPlannedIsMade) {
       const auto* copyset = c.Leader()->state().template Find<proto::Copyset>(CopysetKey(p.copyset_id()));
       ASSERT_NE(copyset, nullptr);
       if (p.partition_id() == 0) seed = copyset->hash_seed();
-      EXPECT_EQ(copyset->hash_seed(), seed) << "directories are in one order";
+      EXPECT_EQ(copyset->hash_seed(), seed) << "all copysets must order dentries alike";
     });
     EXPECT_EQ(found, partitions);
   };
   check(3);
-  // Those that come later are told, too.
+  // Partitions that are added later are formatted too.
   proto::CreatePartitionRequest more;
   more.set_fs_id(fs->fs_id());
   more.set_count(5);
   ASSERT_TRUE(c.Do<proto::CreatePartitionResponse>(
-      [&](StateTxn& d, OpContext& v, auto* r) { return CreatePartition(d, v, more, r); }));
+      [&](StateTxn& txn, OpContext& context, auto* r) { return CreatePartition(txn, context, more, r); }));
   c.loop_.Advance(10s);
   check(5);
-  ASSERT_EQ(fake.terms.size(), 2u);
-  EXPECT_EQ(*fake.terms.rbegin(), static_cast<uint64_t>(c.At(2).term()));
+  ASSERT_EQ(fake.epochs.size(), 2u);
+  EXPECT_EQ(*fake.epochs.rbegin(), static_cast<uint64_t>(c.At(2).epoch()));
   for (const auto& [key, copyset] : c.Leader()->state().All<proto::Copyset>())
     EXPECT_EQ(copyset.state(), proto::COPYSET_READY);
   EXPECT_TRUE(c.Mount("data", "/mnt", "x").has_value());
 }
 
-// A state that a newer program wrote is not touched.
-TEST(Mds, WhatItDoesNotUnderstandItDoesNotServe) {
+TEST(Mds, RefusesToServeStateOfNewerVersion) {
   Cluster c;
   auto writer = c.store_.Connect("writer");
   writer->Commit({.changes = {{"curvefs/state/future/1", "x", {}}}}, 1s, [](auto) {});
@@ -397,60 +405,67 @@ TEST(Mds, WhatItDoesNotUnderstandItDoesNotServe) {
   c.Begin(1);
   c.loop_.Advance(10s);
   EXPECT_FALSE(c.At(1).serves());
-  EXPECT_GT(c.At(1).counters().offices, 1u) << "it tries again";
+  EXPECT_GT(c.At(1).counters().elections_won, 1u) << "the MDS steps down and runs for election again";
 }
 
-// ---- Every transaction fails, once, in every way; the one who leads goes on, or another takes over.
+// ---- Each transaction fails once in each way. The leader either recovers or is replaced.
 
-enum class Fate { kRequestLost, kReplyLost, kLate, kLateAndDead, kReplyLostAndDead, kRequestLostAndDead };
+enum class FaultKind {
+  kRequestLost,
+  kReplyLost,
+  kLate,
+  kLateAndDead,
+  kReplyLostAndDead,
+  kRequestLostAndDead
+};
 
-// A life of a cluster, each step of which may be tried again by a client that had no answer.
-class Life {
+// A fixed sequence of operations. Each step is retried, as a client would after getting no reply.
+class Scenario {
  public:
-  // What happened to the cluster's ids.
-  std::set<uint64_t> chunks;
+  // The ids that have been allocated.
+  std::set<uint64_t> object_ids;
   std::set<uint32_t> file_systems;
   std::set<uint64_t> sessions;
 
   void Run(Cluster& c) {
-    Again([&] { return Pool(c, "pool"); });
-    for (int z = 1; z <= 3; ++z) Again([&] { return ZoneAndServer(c, z); });
+    Retry([&] { return Pool(c, "pool"); });
+    for (int z = 1; z <= 3; ++z) Retry([&] { return ZoneAndServer(c, z); });
     for (const char* name : {"one", "two", "three"}) {
       uint32_t fs = 0;
-      Again([&] {
-        auto made = c.MakeFs(name, std::string("uuid-") + name);
-        if (made) fs = made->fs_id();
-        return made ? Status() : made.error();
+      Retry([&] {
+        auto created = c.MakeFs(name, std::string("uuid-") + name);
+        if (created) fs = created->fs_id();
+        return created ? Status() : created.error();
       });
-      EXPECT_TRUE(file_systems.insert(fs).second) << "an fs id twice";
-      Again([&] {
+      EXPECT_TRUE(file_systems.insert(fs).second) << "a file system id was reused";
+      Retry([&] {
         Status s = c.Ready(fs);
-        return s.code() == Code::kInvalid ? Status() : s;  // it was, the first time
+        return s.code() == Code::kInvalid ? Status() : s;  // An earlier attempt succeeded.
       });
       for (int i = 0; i < 3; ++i) {
-        // Chunk ids that nobody got an answer about are lost, never given again.
-        auto first = c.Chunks(fs, 700'000 / 16);
+        // Object ids whose reply was lost are skipped and never reused.
+        auto first = c.AllocateObjectIds(fs, 700'000 / 16);
         if (!first) continue;
         for (uint64_t id = *first; id < *first + 700'000 / 16; id += 1000)
-          EXPECT_TRUE(chunks.insert(id).second) << "a chunk id twice";
+          EXPECT_TRUE(object_ids.insert(id).second) << "an object id was reused";
       }
       uint64_t session = 0;
-      Again([&] {
+      Retry([&] {
         auto mount = c.Mount(name, "/mnt", "client");
         if (mount) session = mount->session_id();
         return mount ? Status() : mount.error();
       });
-      EXPECT_TRUE(sessions.insert(session).second) << "a session twice";
+      EXPECT_TRUE(sessions.insert(session).second) << "a session id was reused";
     }
     proto::UmountFsRequest umount;
     umount.set_fs_name("two");
     umount.set_session_id(*std::next(sessions.begin()));
-    Again([&] {
-      Status s = c.Change([&](StateTxn& d, OpContext& v) { return UmountFs(d, v, umount); });
+    Retry([&] {
+      Status s = c.Mutate([&](StateTxn& txn, OpContext& context) { return UmountFs(txn, context, umount); });
       return s.code() == Code::kNotFound ? Status() : s;
     });
   }
-  // Nothing that was acknowledged is missing, and what the leader holds is what the store has.
+  // Checks that every acknowledged change is present and that the leader's state equals the store's.
   void Check(Cluster& c) {
     c.loop_.Advance(30s);
     ASSERT_NE(c.Leader(), nullptr);
@@ -464,8 +479,8 @@ class Life {
   }
 
  private:
-  // As a client does.
-  static void Again(const std::function<Status()>& step) {
+  // Retries as a client does.
+  static void Retry(const std::function<Status()>& step) {
     Status s;
     for (int i = 0; i < 20; ++i) {
       s = step();
@@ -475,106 +490,109 @@ class Life {
     EXPECT_TRUE(s.ok()) << s.ToString();
   }
   static Status Pool(Cluster& c, const char* name) {
-    return c.Change([&](StateTxn& d, OpContext&) {
+    return c.Mutate([&](StateTxn& txn, OpContext&) {
       proto::CreatePoolRequest q;
       proto::CreatePoolResponse r;
       q.set_name(name);
-      return CreatePool(d, q, &r);
+      return CreatePool(txn, q, &r);
     });
   }
   static Status ZoneAndServer(Cluster& c, int z) {
-    return c.Change([&](StateTxn& d, OpContext&) -> Status {
+    return c.Mutate([&](StateTxn& txn, OpContext&) -> Status {
       proto::CreateZoneRequest zone;
-      proto::CreateZoneResponse made;
+      proto::CreateZoneResponse created;
       zone.set_pool_id(1);
       zone.set_name("z" + std::to_string(z));
-      RETURN_IF_ERROR(CreateZone(d, zone, &made));
+      RETURN_IF_ERROR(CreateZone(txn, zone, &created));
       proto::CreateServerRequest server;
       proto::CreateServerResponse host;
-      server.set_zone_id(made.zone().zone_id());
+      server.set_zone_id(created.zone().zone_id());
       server.set_host_name("h" + std::to_string(z));
-      RETURN_IF_ERROR(CreateServer(d, server, &host));
+      RETURN_IF_ERROR(CreateServer(txn, server, &host));
       proto::RegisterMetaserverRequest reg;
       proto::RegisterMetaserverResponse registered;
       reg.set_server_id(host.server().server_id());
       reg.set_uuid("u" + std::to_string(z));
       reg.set_address("a" + std::to_string(z) + ":1");
-      return RegisterMetaserver(d, reg, &registered);
+      return RegisterMetaserver(txn, reg, &registered);
     });
   }
 };
 
-// Runs a life in which the `which`th transaction of the state meets its fate. Returns how many there were.
-int LiveWith(Cluster& c, Life& life, int which, Fate fate) {
+// Runs the scenario and injects `fault_kind` into state transaction number `which`. Returns the number of
+// transactions.
+int RunWithFault(Cluster& c, Scenario& scenario, int which, FaultKind fault_kind) {
   int count = 0;
-  bool struck = false;
+  bool injected = false;
   std::string victim;
   c.store_.OnCommit([&](const std::string& client, const Transaction& t) -> MemoryStore::Fault {
     if (!t.changes[0].key.starts_with("curvefs/state/")) return {};
     if (++count != which) return {};
-    struck = true;
-    const bool dead =
-        fate == Fate::kLateAndDead || fate == Fate::kReplyLostAndDead || fate == Fate::kRequestLostAndDead;
+    injected = true;
+    const bool dead = fault_kind == FaultKind::kLateAndDead || fault_kind == FaultKind::kReplyLostAndDead ||
+                      fault_kind == FaultKind::kRequestLostAndDead;
     if (dead) {
-      // It loses its way to the store in the same moment, until long after another leads.
+      // The leader is also disconnected from the store until long after it has been replaced.
       c.loop_.After(1500us, [&c, client] { c.store_.Cut(client, true); });
       c.loop_.After(40s, [&c, client] { c.store_.Cut(client, false); });
     }
-    switch (fate) {
-      case Fate::kRequestLost:
-      case Fate::kRequestLostAndDead:
+    switch (fault_kind) {
+      case FaultKind::kRequestLost:
+      case FaultKind::kRequestLostAndDead:
         return {.lose_request = true};
-      case Fate::kReplyLost:
-      case Fate::kReplyLostAndDead:
+      case FaultKind::kReplyLost:
+      case FaultKind::kReplyLostAndDead:
         return {.lose_reply = true};
-      case Fate::kLate:
-        return {.late = 4s};  // after it has been sent again
-      case Fate::kLateAndDead:
-        return {.late = 60s};  // after the cut, and after another leads
+      case FaultKind::kLate:
+        return {.late = 4s};  // Arrives after its retry.
+      case FaultKind::kLateAndDead:
+        return {.late = 60s};  // Arrives after the failover.
     }
     return {};
   });
   for (int n : {1, 2, 3}) c.Begin(n);
-  life.Run(c);
+  scenario.Run(c);
   c.loop_.Advance(70s);
-  EXPECT_EQ(struck, which != 0 && which <= count);
+  EXPECT_EQ(injected, which != 0 && which <= count);
   c.store_.OnCommit(nullptr);
   return count;
 }
 
-TEST(MdsFailures, EveryTransactionInEveryWay) {
+TEST(MdsFailures, SurvivesEveryFaultInEveryTransaction) {
   int transactions = 0;
   {
     Cluster c;
     c.session_time = 1h;
-    Life life;
-    transactions = LiveWith(c, life, 0, Fate::kReplyLost);
-    life.Check(c);
+    Scenario scenario;
+    transactions = RunWithFault(c, scenario, 0, FaultKind::kReplyLost);
+    scenario.Check(c);
   }
   ASSERT_GE(transactions, 15);
-  for (Fate fate : {Fate::kRequestLost, Fate::kReplyLost, Fate::kLate, Fate::kLateAndDead,
-                    Fate::kReplyLostAndDead, Fate::kRequestLostAndDead}) {
+  for (FaultKind fault_kind :
+       {FaultKind::kRequestLost, FaultKind::kReplyLost, FaultKind::kLate, FaultKind::kLateAndDead,
+        FaultKind::kReplyLostAndDead, FaultKind::kRequestLostAndDead}) {
     for (int which = 1; which <= transactions; ++which) {
-      SCOPED_TRACE("fate " + std::to_string(static_cast<int>(fate)) + ", transaction " +
+      SCOPED_TRACE("fault " + std::to_string(static_cast<int>(fault_kind)) + ", transaction " +
                    std::to_string(which));
       Cluster c;
       c.session_time = 1h;
-      Life life;
-      LiveWith(c, life, which, fate);
-      life.Check(c);
+      Scenario scenario;
+      RunWithFault(c, scenario, which, fault_kind);
+      scenario.Check(c);
       if (testing::Test::HasFailure()) return;
     }
   }
 }
 
-// The checks would notice: without conditions the late write of a dead master is made.
-TEST(MdsFailures, CanaryWithoutTheFenceTheStateIsDamaged) {
+#if CURVEFS_INJECTED_BUGS
+// Without its conditions, a delayed write of a deposed leader is applied.
+TEST(MdsFailures, TestDetectsMissingFence) {
   int damaged = 0;
   for (int which = 1; which <= 20; ++which) {
     Cluster c;
     c.session_time = 1h;
     c.unfenced = true;
-    Life life;
+    Scenario scenario;
     int count = 0;
     c.store_.OnCommit([&](const std::string& client, const Transaction& t) -> MemoryStore::Fault {
       if (!t.changes[0].key.starts_with("curvefs/state/") || ++count != which) return {};
@@ -583,13 +601,14 @@ TEST(MdsFailures, CanaryWithoutTheFenceTheStateIsDamaged) {
       return {.late = 60s};
     });
     for (int n : {1, 2, 3}) c.Begin(n);
-    life.Run(c);
+    scenario.Run(c);
     c.loop_.Advance(70s);
     Mds* leader = c.Leader();
     damaged += leader == nullptr || leader->state().Dump() != c.Stored();
   }
   EXPECT_GT(damaged, 0);
 }
+#endif
 
 TEST(MdsFailures, RandomKillsAndFaults) {
   for (uint32_t seed = 1; seed <= 30; ++seed) {
@@ -604,8 +623,8 @@ TEST(MdsFailures, RandomKillsAndFaults) {
               .late = random() % 4 == 0 ? 12s : 0s};
     });
     for (int n : {1, 2, 3}) c.Begin(n);
-    std::set<uint64_t> chunks;
-    std::map<std::string, uint32_t> made;
+    std::set<uint64_t> object_ids;
+    std::map<std::string, uint32_t> created;
     uint32_t fs = 0;
     for (int step = 0; step < 40; ++step) {
       const int n = 1 + static_cast<int>(random() % 3);
@@ -618,7 +637,7 @@ TEST(MdsFailures, RandomKillsAndFaults) {
           c.store_.Cut("mds" + std::to_string(n), random() % 2 == 0);
           break;
         case 2:
-          if (random() % 4 == 0) c.store_.LapseAll();
+          if (random() % 4 == 0) c.store_.ExpireAllLeases();
           break;
         default:
           break;
@@ -630,22 +649,22 @@ TEST(MdsFailures, RandomKillsAndFaults) {
       proto::CreatePoolRequest q;
       q.set_name(name);
       proto::CreatePoolResponse r;
-      if (c.Change([&](StateTxn& d, OpContext&) { return CreatePool(d, q, &r); }).ok()) {
-        auto [there, fresh] = made.emplace(name, r.pool().pool_id());
-        EXPECT_EQ(there->second, r.pool().pool_id()) << "it has got another id";
+      if (c.Mutate([&](StateTxn& txn, OpContext&) { return CreatePool(txn, q, &r); }).ok()) {
+        auto [existing, fresh] = created.emplace(name, r.pool().pool_id());
+        EXPECT_EQ(existing->second, r.pool().pool_id()) << "the id of an existing pool changed";
       }
       if (fs == 0) {
-        // Enough for chunk ids.
-        Status s = c.Change([&](StateTxn& d, OpContext&) {
+        // Allocating object ids needs a file system.
+        Status s = c.Mutate([&](StateTxn& txn, OpContext&) {
           proto::FsInfo info;
           info.set_fs_id(7);
-          d.Put(info);
+          txn.Put(info);
           return Status();
         });
         if (s.ok()) fs = 7;
       }
-      if (auto first = fs != 0 ? c.Chunks(fs, 1000) : Fail(Code::kNotFound)) {
-        EXPECT_TRUE(chunks.insert(*first).second) << "a chunk id twice";
+      if (auto first = fs != 0 ? c.AllocateObjectIds(fs, 1000) : Fail(Code::kNotFound)) {
+        EXPECT_TRUE(object_ids.insert(*first).second) << "an object id was reused";
       }
     }
     c.store_.OnCommit(nullptr);
@@ -655,10 +674,10 @@ TEST(MdsFailures, RandomKillsAndFaults) {
     EXPECT_TRUE(c.Read([](const State&) { return Status(); }).ok());
     EXPECT_EQ(c.Leader()->state().Dump(), c.Stored());
     std::set<uint32_t> ids;
-    for (const auto& [name, id] : made) {
-      EXPECT_TRUE(ids.insert(id).second) << "a pool id twice";
+    for (const auto& [name, id] : created) {
+      EXPECT_TRUE(ids.insert(id).second) << "a pool id was reused";
       const auto* pool = c.Leader()->state().Find<proto::Pool>(PoolKey(id));
-      EXPECT_TRUE(pool != nullptr && pool->name() == name) << "acknowledged and lost: " << name;
+      EXPECT_TRUE(pool != nullptr && pool->name() == name) << "an acknowledged pool was lost: " << name;
     }
     if (testing::Test::HasFailure()) return;
   }
@@ -666,38 +685,39 @@ TEST(MdsFailures, RandomKillsAndFaults) {
 
 // ---- Rows
 
-TEST(StateTest, ADraftThatIsNotTakenLeavesNothing) {
+TEST(StateTest, RollsBackUncommittedTransaction) {
   State state;
   proto::Pool pool;
   pool.set_pool_id(1);
   pool.set_name("a");
   {
-    StateTxn draft(state);
-    draft.Put(pool);
-    draft.NextIds("x", 5);
-    EXPECT_EQ(draft.Take().size(), 2u);
+    StateTxn txn(state);
+    txn.Put(pool);
+    txn.NextIds("x", 5);
+    EXPECT_EQ(txn.TakeChanges().size(), 2u);
   }
   const auto before = state.Dump();
   {
-    StateTxn draft(state);
+    StateTxn txn(state);
     pool.set_name("b");
-    draft.Put(pool);
-    draft.Put(pool);
-    draft.Remove(pool);
-    EXPECT_EQ(draft.NextIds("x"), 6u);
-    EXPECT_EQ(draft.NextIds("x"), 7u);
-    EXPECT_EQ(draft.NextIds("y", 3), 1u);
+    txn.Put(pool);
+    txn.Put(pool);
+    txn.Remove(pool);
+    EXPECT_EQ(txn.NextIds("x"), 6u);
+    EXPECT_EQ(txn.NextIds("x"), 7u);
+    EXPECT_EQ(txn.NextIds("y", 3), 1u);
     EXPECT_EQ(state.All<proto::Pool>().size(), 0u);
   }
   EXPECT_EQ(state.Dump(), before);
 }
 
-TEST(StateTest, BadRowsAreRefused) {
+TEST(StateTest, RejectsCorruptAndUnknownRows) {
   State state;
   proto::Pool pool;
   pool.set_pool_id(1);
   EXPECT_TRUE(state.Load("pool/00000001", pool.SerializeAsString()).ok());
-  EXPECT_EQ(state.Load("pool/00000002", pool.SerializeAsString()).code(), Code::kCorrupt) << "of another key";
+  EXPECT_EQ(state.Load("pool/00000002", pool.SerializeAsString()).code(), Code::kCorrupt)
+      << "the row does not match its key";
   EXPECT_EQ(state.Load("pool/00000001", "\xff\xff").code(), Code::kCorrupt);
   EXPECT_EQ(state.Load("what/1", "").code(), Code::kUnsupportedVersion);
 }

@@ -1,5 +1,5 @@
-// What the MDS tells metaservers to do: commands that carry its term of office, which one that has seen a
-// higher one refuses.
+// The commands that the MDS sends to metaservers. Each carries the MDS epoch, and a metaserver rejects it if
+// it has seen a higher one.
 #pragma once
 
 #include <functional>
@@ -13,8 +13,9 @@
 
 namespace curvefs::mds {
 
-// On a loop, like a Coordinator: calls back there, later, once. `address`: of the metaserver's gRPC. What the
-// answer's header says; without an answer kTimedOut: it may have been done. All commands may be sent again.
+// Calls and callbacks run on the loop, and each callback runs once, after the call has returned. `address` is
+// the metaserver's gRPC address. The status is the one in the reply, or kTimedOut if there was no reply and
+// the outcome is unknown. All commands are idempotent.
 class Metaservers {
  public:
   using Done = std::function<void(Status)>;
@@ -24,7 +25,9 @@ class Metaservers {
   virtual void RequestHeartbeat(const std::string& address, Done done) = 0;
 };
 
-// Over gRPC. `loop` outlives it; the destructor waits for calls to be cancelled.
-Result<std::unique_ptr<Metaservers>> ConnectMetaservers(Loop& loop, Duration limit, const net::TlsFiles& tls);
+// Returns the gRPC implementation. `timeout` applies to each command. `loop` must outlive the result, whose
+// destructor waits until all calls are cancelled.
+Result<std::unique_ptr<Metaservers>> ConnectMetaservers(Loop& loop, Duration timeout,
+                                                        const net::TlsFiles& tls);
 
 }  // namespace curvefs::mds

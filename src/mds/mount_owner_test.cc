@@ -31,7 +31,8 @@ class MountOwnerTest : public testing::Test {
     request.set_expires_s(expires_s);
     proto::CreateFsTokenResponse response;
     ASSERT_TRUE(
-        cluster_.Change([&](StateTxn& d, OpContext&) { return CreateFsToken(d, request, &response); }).ok());
+        cluster_.Mutate([&](StateTxn& txn, OpContext&) { return CreateFsToken(txn, request, &response); })
+            .ok());
   }
   void Mount(const std::string& token) {
     proto::MountFsRequest request;
@@ -39,11 +40,13 @@ class MountOwnerTest : public testing::Test {
     request.set_host("host");
     request.set_mount_dir("/" + token);
     request.set_client_uuid(token);
-    request.set_data_level(kKnowsWaitingCaches);
     request.set_token(token);
     proto::MountFsResponse response;
-    ASSERT_TRUE(
-        cluster_.Change([&](StateTxn& d, OpContext& v) { return MountFs(d, v, request, &response); }).ok());
+    ASSERT_TRUE(cluster_
+                    .Mutate([&](StateTxn& txn, OpContext& context) {
+                      return MountFs(txn, context, request, &response);
+                    })
+                    .ok());
     sessions_[token] = response.session_id();
   }
   Code Refresh(const std::string& mount, const std::string& token) {
@@ -56,18 +59,21 @@ class MountOwnerTest : public testing::Test {
     request.set_fs_name("data");
     request.set_session_id(sessions_.at(mount));
     request.set_token(token);
-    return cluster_.Change([&](StateTxn& d, OpContext& v) { return UmountFs(d, v, request); }).code();
+    return cluster_.Mutate([&](StateTxn& txn, OpContext& context) { return UmountFs(txn, context, request); })
+        .code();
   }
   // Records the cache "disk" in `round`, or reports that its uploads are complete.
   Code SetCache(const std::string& token, uint64_t round, bool done = false) {
-    proto::SetWaitingCachesRequest request;
+    proto::SetWritebackCachesRequest request;
     request.set_fs_id(fs_);
     request.set_session_id(sessions_.at(token));
     request.set_token(token);
     proto::WritebackCacheInfo* cache = done ? request.add_done() : request.add_cache();
     cache->set_id("disk");
     cache->set_round(round);
-    return cluster_.Change([&](StateTxn& d, OpContext& v) { return SetWaitingCaches(d, v, request); }).code();
+    return cluster_
+        .Mutate([&](StateTxn& txn, OpContext& context) { return SetWritebackCaches(txn, context, request); })
+        .code();
   }
 
   Cluster cluster_;
@@ -90,15 +96,15 @@ TEST_F(MountOwnerTest, CacheRecordBelongsToTokenDirectory) {
   EXPECT_EQ(SetCache("ann", 9), Code::kNotPermitted);
   EXPECT_EQ(SetCache("ann", 9, /*done=*/true), Code::kNotPermitted);
   const proto::FsInfo info = Info(cluster_, "data");
-  ASSERT_EQ(info.waiting_cache_size(), 1);
-  EXPECT_EQ(info.waiting_cache(0).round(), 5u);
-  EXPECT_EQ(info.waiting_cache(0).subdir(), "");
+  ASSERT_EQ(info.writeback_cache_size(), 1);
+  EXPECT_EQ(info.writeback_cache(0).round(), 5u);
+  EXPECT_EQ(info.writeback_cache(0).subdir(), "");
 }
 
 TEST_F(MountOwnerTest, CacheRecordSurvivesTokenRotation) {
   ASSERT_EQ(SetCache("ann", 5), Code::kOk);
   EXPECT_EQ(SetCache("ann renewed", 6, /*done=*/true), Code::kOk);
-  EXPECT_EQ(Info(cluster_, "data").waiting_cache_size(), 0);
+  EXPECT_EQ(Info(cluster_, "data").writeback_cache_size(), 0);
 }
 
 TEST_F(MountOwnerTest, SubtreeTokenCannotCaptureCacheIdWithHighRound) {
@@ -115,7 +121,9 @@ TEST_F(MountOwnerTest, IdAllocationNeedsWriteAccess) {
     request.set_token(token);
     proto::AllocateS3ChunkResponse response;
     return cluster_
-        .Change([&](StateTxn& d, OpContext& v) { return AllocateS3Chunk(d, v, request, &response); })
+        .Mutate([&](StateTxn& txn, OpContext& context) {
+          return AllocateS3Chunk(txn, context, request, &response);
+        })
         .code();
   };
   for (const char* token : {"", "reader", "expired"})

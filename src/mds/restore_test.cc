@@ -50,7 +50,8 @@ class RestoreTest : public testing::Test {
     request.set_address(name);
     request.set_grpc_address(name);
     proto::RegisterMetaserverResponse response;
-    return c_.Change([&](StateTxn& d, OpContext& v) { return JoinCluster(d, v, request, &response); });
+    return c_.Mutate(
+        [&](StateTxn& txn, OpContext& context) { return JoinCluster(txn, context, request, &response); });
   }
   Result<proto::FsInfo> Create(const std::string& name, uint64_t attempt = 0, uint32_t partitions = 1) {
     proto::CreateFsRequest request;
@@ -60,7 +61,8 @@ class RestoreTest : public testing::Test {
     request.set_partitions(partitions);
     request.set_attempt(attempt);
     proto::CreateFsResponse response;
-    RETURN_IF_ERROR(c_.Change([&](StateTxn& d, OpContext& v) { return CreateFs(d, v, request, &response); }));
+    RETURN_IF_ERROR(c_.Mutate(
+        [&](StateTxn& txn, OpContext& context) { return CreateFs(txn, context, request, &response); }));
     return response.fs();
   }
   Code Complete(const std::string& name, uint64_t attempt) {
@@ -68,7 +70,7 @@ class RestoreTest : public testing::Test {
     request.set_fs_name(name);
     request.set_completed_attempt(attempt);
     proto::UpdateFsInfoResponse response;
-    return c_.Change([&](StateTxn& d, OpContext&) { return UpdateFsInfo(d, request, &response); }).code();
+    return c_.Mutate([&](StateTxn& txn, OpContext&) { return UpdateFsInfo(txn, request, &response); }).code();
   }
   uint32_t NewToken(const std::string& text, bool read_only = false) {
     proto::CreateFsTokenRequest request;
@@ -77,14 +79,14 @@ class RestoreTest : public testing::Test {
     request.set_read_only(read_only);
     proto::CreateFsTokenResponse response;
     EXPECT_TRUE(
-        c_.Change([&](StateTxn& d, OpContext&) { return CreateFsToken(d, request, &response); }).ok());
+        c_.Mutate([&](StateTxn& txn, OpContext&) { return CreateFsToken(txn, request, &response); }).ok());
     return response.token().token_id();
   }
   Code Revoke(uint32_t token) {
     proto::RevokeFsTokenRequest request;
     request.set_fs_name("old");
     request.set_token_id(token);
-    return c_.Change([&](StateTxn& d, OpContext&) { return RevokeFsToken(d, request); }).code();
+    return c_.Mutate([&](StateTxn& txn, OpContext&) { return RevokeFsToken(txn, request); }).code();
   }
   Code Mount(const std::string& token) {
     proto::MountFsRequest request;
@@ -93,7 +95,9 @@ class RestoreTest : public testing::Test {
     request.set_mount_dir("/" + token);
     request.set_client_uuid("client");
     request.set_token(token);
-    return c_.Change([&](StateTxn& d, OpContext& v) { return MountFs(d, v, request, &mounted_); }).code();
+    return c_
+        .Mutate([&](StateTxn& txn, OpContext& context) { return MountFs(txn, context, request, &mounted_); })
+        .code();
   }
   Status Dispatch(const std::function<Status(HeartbeatHandler&)>& operation) {
     auto result = std::make_shared<std::optional<Status>>();
@@ -110,7 +114,8 @@ class RestoreTest : public testing::Test {
     for (int i = 0; i < 2; ++i) {
       request.set_access_digest(response.access_digest());
       response.Clear();
-      EXPECT_TRUE(Dispatch([&](HeartbeatHandler& d) { return d.Heartbeat(request, &response); }).ok());
+      EXPECT_TRUE(
+          Dispatch([&](HeartbeatHandler& handler) { return handler.Heartbeat(request, &response); }).ok());
     }
     return response;
   }
@@ -132,7 +137,9 @@ class RestoreTest : public testing::Test {
     proto::GetAccessStatusRequest request;
     request.set_fs_uuid(old_.uuid());
     proto::GetAccessStatusResponse response;
-    EXPECT_TRUE(Dispatch([&](HeartbeatHandler& d) { return d.GetAccessStatus(request, &response); }).ok());
+    EXPECT_TRUE(Dispatch([&](HeartbeatHandler& handler) {
+                  return handler.GetAccessStatus(request, &response);
+                }).ok());
     std::vector<uint32_t> ids;
     for (const auto& metaserver : response.pending()) ids.push_back(metaserver.metaserver_id());
     return ids;
@@ -150,7 +157,7 @@ class RestoreTest : public testing::Test {
     for (const auto& [key, value] : backup)
       transaction.changes.push_back({"curvefs/state/" + key, value, {}});
     const auto store = c_.store_.Connect("operator");
-    store->Commit(transaction, 1s, [](const Result<Outcome>&) {});
+    store->Commit(transaction, 1s, [](const Result<CommitResult>&) {});
     c_.loop_.Advance(1s);
     ASSERT_EQ(c_.Stored(), backup);
     c_.Begin(++mds_);
@@ -170,7 +177,7 @@ TEST_F(RestoreTest, AllocatesNoIdsUntilMetaserversHaveReported) {
   const uint32_t young = Create("young")->fs_id();
   ASSERT_TRUE(Join(4).ok());
   ASSERT_EQ(Mount(""), Code::kOk);
-  const uint64_t session = mounted_.session_id(), chunk = c_.Chunks(old_.fs_id(), 1).value();
+  const uint64_t session = mounted_.session_id(), chunk = c_.AllocateObjectIds(old_.fs_id(), 1).value();
   Restore(backup);
 
   Report(1);
@@ -180,7 +187,7 @@ TEST_F(RestoreTest, AllocatesNoIdsUntilMetaserversHaveReported) {
   EXPECT_TRUE(refused.message().contains("metaserver 2, 3")) << refused.message();
   EXPECT_EQ(Join(5).code(), Code::kUnavailable);
   EXPECT_EQ(Mount(""), Code::kUnavailable);
-  EXPECT_EQ(c_.Chunks(old_.fs_id(), 1).error().code(), Code::kUnavailable);
+  EXPECT_EQ(c_.AllocateObjectIds(old_.fs_id(), 1).error().code(), Code::kUnavailable);
 
   ReportAll();
   c_.loop_.Advance(6s);
@@ -189,7 +196,7 @@ TEST_F(RestoreTest, AllocatesNoIdsUntilMetaserversHaveReported) {
   EXPECT_EQ(state().Find<proto::Metaserver>(MetaserverKey(4)), nullptr);
   ASSERT_EQ(Mount(""), Code::kOk);
   EXPECT_EQ(mounted_.session_id(), session + 1);
-  EXPECT_GT(c_.Chunks(old_.fs_id(), 1).value(), chunk);
+  EXPECT_GT(c_.AllocateObjectIds(old_.fs_id(), 1).value(), chunk);
 }
 
 TEST_F(RestoreTest, RequestsHeartbeatsAfterAllocatingIds) {
@@ -218,7 +225,7 @@ TEST_F(RestoreTest, RetiredMetaserversAreNotAwaited) {
     proto::RetireMetaserverRequest request;
     request.set_metaserver_id(id);
     request.set_retired(true);
-    ASSERT_TRUE(c_.Change([&](StateTxn& d, OpContext&) { return RetireMetaserver(d, request); }).ok());
+    ASSERT_TRUE(c_.Mutate([&](StateTxn& txn, OpContext&) { return RetireMetaserver(txn, request); }).ok());
   }
   EXPECT_EQ(Mount(""), Code::kOk);
 }
@@ -227,7 +234,7 @@ TEST_F(RestoreTest, DestroysOnlyTheDeletedCopysetWhenItsIdWasReused) {
   const proto::CopysetStatus deleted = *AddReplica(old_);
   proto::DeleteFsInfoRequest request;
   request.set_fs_name("old");
-  ASSERT_TRUE(c_.Change([&](StateTxn& d, OpContext&) { return DeleteFsInfo(d, request); }).ok());
+  ASSERT_TRUE(c_.Mutate([&](StateTxn& txn, OpContext&) { return DeleteFsInfo(txn, request); }).ok());
   c_.loop_.Advance(16s);
   const proto::HeartbeatResponse response = Report(1);
   ASSERT_EQ(response.command_size(), 1);
@@ -320,7 +327,7 @@ TEST_F(CreationTest, IncompleteFileSystemIsNotBuiltAndCanBeReplaced) {
   proto::DeleteFsInfoRequest abandon;
   abandon.set_fs_name("new");
   abandon.set_attempt(1);
-  EXPECT_EQ(c_.Change([&](StateTxn& d, OpContext&) { return DeleteFsInfo(d, abandon); }).code(),
+  EXPECT_EQ(c_.Mutate([&](StateTxn& txn, OpContext&) { return DeleteFsInfo(txn, abandon); }).code(),
             Code::kNotFound);
 
   ASSERT_EQ(Complete("new", 2), Code::kOk);

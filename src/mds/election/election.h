@@ -1,10 +1,11 @@
-// Election: the rules of election_rules.h on a Coordinator and a loop, and who leads for whoever asks.
+// Runs the election state machine (election_rules.h) against a Coordinator, and tracks which MDS is the
+// leader.
 //
-//   Election election(loop, coordinator, options, {.lead = [](Revision term) {…}, .stop = [](const
-//   std::string& why) {…}}); election.Start(); … coordinator.Commit({.conditions = {election.Fence()}, …});
-//   // changes something only while this office lasts
+//   Election election(loop, coordinator, options, {.lead = OnElected, .stop = OnDeposed});
+//   election.Start();
+//   coordinator.Commit({.conditions = {election.Fence()}, ...});  // Applies only while this MDS leads.
 //
-// On the loop, like its callbacks. The coordinator outlives it.
+// All calls and callbacks run on the loop. The coordinator must outlive the election.
 #pragma once
 
 #include <functional>
@@ -22,39 +23,40 @@ namespace curvefs::mds {
 class Election {
  public:
   struct Events {
-    std::function<void(Revision term)> lead;
-    // Comes before anything else can happen: nothing may be served from now on.
-    std::function<void(const std::string& why)> stop;
+    // This MDS has become the leader. `epoch` is the etcd revision that created its election key.
+    std::function<void(Revision epoch)> lead;
+    // Leadership has ended. The MDS must stop serving requests before this callback returns.
+    std::function<void(const std::string& reason)> stop;
   };
 
   Election(Loop& loop, Coordinator& coordinator, ElectionOptions options, Events events);
-  ~Election();  // the lease is left to lapse
+  ~Election();  // Does not revoke the lease; it expires.
 
   void Start();
-  // Gives up the office or the candidacy, and tells the store, so that the next one need not wait; `done`
-  // when it knows, or after `limit`.
-  void Resign(Duration limit, std::function<void()> done);
-  // Gives up the office for a reason of the MDS's own, and stands again.
-  void StepDown(const std::string& why) { Run(rules_.StepDown(now(), why)); }
+  // Ends leadership or candidacy and revokes the lease, so that the successor need not wait for it to expire.
+  // Calls `done` when etcd has replied, or after `timeout`.
+  void Resign(Duration timeout, std::function<void()> done);
+  // Ends leadership, for example after a failed commit, and becomes a candidate again.
+  void StepDown(const std::string& reason) { Run(rules_.StepDown(now(), reason)); }
 
   bool leads() const { return rules_.leads(); }
-  Revision term() const { return rules_.term(); }
-  // True of the store as long as this office lasts. Only of a leader.
-  Condition Fence() const { return {rules_.own_key(), Condition::Of::kCreated, rules_.term()}; }
-  // The name of who leads, as far as is known: whose key is the oldest. Empty: nobody.
+  Revision epoch() const { return rules_.epoch(); }
+  // Returns a condition that holds in etcd as long as this leadership epoch lasts. Requires leads().
+  Condition Fence() const { return {rules_.own_key(), Condition::Of::kCreated, rules_.epoch()}; }
+  // Returns the name of the candidate with the oldest key, as last observed, or "" if there is none.
   std::string leader() const;
 
  private:
   using Effects = ElectionRules::Effects;
   using Effect = ElectionRules::Effect;
-  void Tell(const Status& s);
+  void LogCampaignError(const Status& s);
   void Run(Effects effects);
   void RunOne(const Effect& effect);
-  void Enter(const Effect& effect);
+  void PutKey(const Effect& effect);
   void AwaitTick();
   void Observe();
   SteadyTime now() const { return loop_.clock().Steady(); }
-  // What a callback of the coordinator's does, unless this is gone.
+  // Wraps a callback so that it does nothing once this object has been destroyed.
   template <typename F>
   auto IfAlive(F f) {
     return [alive = std::weak_ptr<bool>(alive_), f = std::move(f)](auto&&... args) mutable {
@@ -67,9 +69,9 @@ class Election {
   const ElectionOptions options_;
   const Events events_;
   ElectionRules rules_;
-  std::string told_;  // by Tell
+  std::string last_error_;  // The last error that was logged.
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
-  std::unique_ptr<Watch> before_;  // the end of the candidate before this one
+  std::unique_ptr<Watch> predecessor_watch_;  // Watches the key of the preceding candidate.
   std::optional<SteadyTime> ticks_at_;
 
   std::unique_ptr<Watch> observer_;

@@ -1,17 +1,17 @@
-// The election of one MDS among several (SPEC §2), as a pure state machine: it is told what has happened and
-// what time it is, and answers with what is to be done. No I/O, no clock. election.h drives it.
+// The MDS leader election as a pure state machine. Each method takes an event and the current time, and
+// returns the actions to perform. It does no I/O and reads no clock; election.h drives it. Not thread-safe.
 //
-// The algorithm is that of etcd's concurrency.Election: a candidate puts a key of its own under a common
-// prefix, bound to a lease of its own, and leads when no key under the prefix was created before its own. It
-// waits for the one right before it only, so that the end of one candidate wakes one other. The revision that
-// created the key is the *term of office*: later leaders have higher ones.
+// The algorithm is that of etcd's concurrency.Election. Each candidate puts a key under a common prefix,
+// attached to its own lease. It becomes the leader when no older key exists. A candidate watches only its
+// immediate predecessor, so a departure wakes one other candidate. The revision that created the leader's key
+// identifies the leadership epoch; later leaders have higher revisions.
 //
-//   grant a lease ─► enter (put the key) ─► look who is before us ─► wait for its end ─► look again ─►
-//   nobody: check the own key ─► lead
+//   grant a lease -> put the key -> list the keys -> wait for the predecessor, and list again
+//                                                 -> no predecessor: read the own key -> lead
 //
-// The check is needed: when the store loses all leases at once, everybody's wait ends, and nobody's key is
-// there any more. Whatever goes wrong ends the round: the lease is given up, and after a pause another round
-// begins with another lease.
+// The final read is necessary. If etcd expires all leases at once, every candidate's wait ends although no
+// key is left. Any failure ends the round: the candidate revokes its lease and, after a pause, starts a new
+// round with a new lease.
 #pragma once
 
 #include <cstdint>
@@ -20,86 +20,89 @@
 #include <vector>
 
 #include "base/clock.h"
+#include "base/injected_bug.h"
 #include "mds/etcd/coordinator.h"
 
 namespace curvefs::mds {
 
-// Names and defaults of SPEC §2.
 struct ElectionOptions {
-  std::string prefix = "election/";
-  std::string name;  // the value of the key: where this MDS serves, for who looks for the leader
-  Duration election_timeout = std::chrono::seconds(3);  // etcd's own, of its leader
-  Duration lease_time =
-      std::chrono::seconds(10);  // at least 1.5 times that, or an election of etcd's ends it
-  Duration periodic_get_time =
-      std::chrono::seconds(2);  // how often a leader looks whether its key is still there
-  Duration get_timeout =
-      std::chrono::seconds(10);  // how long it waits for the answer before it gives up its office
-  // For tests that show that they would notice: nobody looks at the own key before it leads.
-  bool canary_no_check = false;
+  enum class Bug { kNone, kSkipKeyCheck };
 
-  Status Check() const;  // kInvalid: what does not fit together
+  std::string prefix = "election/";
+  std::string name;  // The value of the election key: the address at which this MDS serves.
+  // The election timeout of the etcd cluster itself.
+  Duration election_timeout = std::chrono::seconds(3);
+  // At least 1.5 times election_timeout, so that the lease survives an etcd election.
+  Duration lease_time = std::chrono::seconds(10);
+  // How often the leader verifies that its key still exists.
+  Duration periodic_get_time = std::chrono::seconds(2);
+  // How long the leader waits for that read before it gives up leadership.
+  Duration get_timeout = std::chrono::seconds(10);
+  InjectedBug<Bug> bug;
+
+  Status Check() const;  // Returns kInvalid if the options are inconsistent.
 };
 
 class ElectionRules {
  public:
-  // What is to be done. Answers carry the round back; those of an earlier round are ignored.
+  // An action for the driver. The driver passes `round` back with the result; results of earlier rounds are
+  // ignored.
   struct Effect {
     enum class Kind {
-      kGrant,      // a lease                                       → Granted
-      kEnter,      // put own_key() with `lease`, if it is not there → Entered
-      kList,       // all keys of the prefix                        → Listed
-      kAwaitEnd,   // wait until `key` is deleted, from `revision`; the wait before this one ends → Ended
-      kGetOwn,     // get own_key()                                 → Got
-      kKeepAlive,  // `lease`                                       → KeptAlive
-      kRevoke,     // `lease`; no answer is wanted
-      kLead,       // this MDS leads, with term()
-      kStop,       // it does not any more, from this moment; `why`
+      kGrant,             // Grant a lease, then call OnLeaseGranted.
+      kPutKey,            // Put own_key() with `lease` unless it exists, then call OnKeyCreated.
+      kList,              // List the keys under the prefix, then call OnCandidatesListed.
+      kWatchPredecessor,  // Watch `key` from `revision`, replacing any earlier watch; call OnPredecessorGone.
+      kReadOwnKey,        // Read own_key(), then call OnOwnKeyRead.
+      kKeepAlive,         // Renew `lease`, then call OnLeaseRenewed.
+      kRevoke,            // Revoke `lease`. The result is ignored.
+      kLead,              // This MDS is now the leader, with epoch().
+      kStop,              // This MDS is no longer the leader, for the reason `reason`.
     };
     Kind kind;
     uint64_t round = 0;
     LeaseId lease;
     std::string key;
     Revision revision = 0;
-    Duration limit{};
-    std::string why;
+    Duration timeout{};
+    std::string reason;
   };
   using Effects = std::vector<Effect>;
 
   explicit ElectionRules(ElectionOptions options);
 
   Effects Start(SteadyTime now);
-  Effects Granted(SteadyTime now, uint64_t round, const Result<LeaseId>& lease);
-  // The revision that created the own key; kTimedOut where it is not known whether it is there.
-  Effects Entered(SteadyTime now, uint64_t round, const Result<Revision>& created);
-  Effects Listed(SteadyTime now, uint64_t round, const Result<Listing>& listing);
-  Effects Ended(SteadyTime now, uint64_t round);
-  Effects Got(SteadyTime now, uint64_t round, const Result<std::optional<Entry>>& entry);
-  // `asked`: when the request began.
-  Effects KeptAlive(SteadyTime now, uint64_t round, SteadyTime asked, const Result<Duration>& time);
+  Effects OnLeaseGranted(SteadyTime now, uint64_t round, const Result<LeaseId>& lease);
+  // `created` is the revision that created the key, or kTimedOut if the outcome is unknown.
+  Effects OnKeyCreated(SteadyTime now, uint64_t round, const Result<Revision>& created);
+  Effects OnCandidatesListed(SteadyTime now, uint64_t round, const Result<Listing>& listing);
+  Effects OnPredecessorGone(SteadyTime now, uint64_t round);
+  Effects OnOwnKeyRead(SteadyTime now, uint64_t round, const Result<std::optional<Entry>>& entry);
+  // `sent_at` is the time at which the renewal was sent.
+  Effects OnLeaseRenewed(SteadyTime now, uint64_t round, SteadyTime sent_at, const Result<Duration>& time);
   // A watch of the prefix saw the own key deleted at `revision`.
-  Effects OwnKeyDeleted(SteadyTime now, Revision revision);
-  // The time of wake() has come, or not yet.
+  Effects OnOwnKeyDeleted(SteadyTime now, Revision revision);
+  // Performs the actions that are due. Calling it before next_tick() is harmless.
   Effects Tick(SteadyTime now);
-  // Gives up the office, for a reason of the MDS's own, and stands again after a pause.
-  Effects StepDown(SteadyTime now, const std::string& why);
-  // Gives up, for good; Start begins anew.
+  // Ends leadership and starts a new round after a pause.
+  Effects StepDown(SteadyTime now, const std::string& reason);
+  // Ends leadership or candidacy until Start is called again.
   Effects Resign(SteadyTime now);
 
   bool leads() const { return phase_ == Phase::kLead; }
-  Revision term() const { return leads() ? created_ : 0; }
+  Revision epoch() const { return leads() ? created_ : 0; }
   const std::string& own_key() const { return key_; }
   LeaseId lease() const { return lease_; }
-  // When Tick is wanted next.
-  std::optional<SteadyTime> wake() const;
+  // Returns the time of the next Tick, or nullopt if none is needed.
+  std::optional<SteadyTime> next_tick() const;
 
  private:
-  enum class Phase { kIdle, kGrant, kEnter, kLook, kWait, kCheck, kLead, kPause };
+  enum class Phase { kIdle, kGrant, kPutKey, kListCandidates, kWait, kCheck, kLead, kRoundPause };
 
-  void EndRound(SteadyTime now, const std::string& why, Effects* effects);
-  void Do(Effect effect, Effects* effects);
-  bool Stale(uint64_t round) const {
-    return round != round_ || phase_ == Phase::kIdle || phase_ == Phase::kPause;
+  void EndRound(SteadyTime now, const std::string& reason, Effects* effects);
+  void Emit(Effect effect, Effects* effects);
+  bool IsStale(uint64_t round) const {
+    return round != round_ || phase_ == Phase::kIdle || phase_ == Phase::kRoundPause;
   }
 
   const ElectionOptions options_;
@@ -108,10 +111,11 @@ class ElectionRules {
   LeaseId lease_;
   std::string key_;
   Revision created_ = 0;
-  SteadyTime begin_round_{};                      // kPause: when it ends
-  SteadyTime lease_until_{}, keep_alive_at_{};    // from kEnter on
-  bool keeping_alive_ = false, getting_ = false;  // under way
-  SteadyTime get_at_{}, got_until_{};  // kLead: when to get, and until when the answer must be there
+  SteadyTime begin_round_{};  // In kRoundPause, when the pause ends. Otherwise, when the round began.
+  SteadyTime lease_until_{}, keep_alive_at_{};    // Valid from kPutKey on.
+  bool keeping_alive_ = false, getting_ = false;  // A request is in flight.
+  // In kLead: when to read the own key next, and the deadline of that read.
+  SteadyTime get_at_{}, get_deadline_{};
 };
 
 }  // namespace curvefs::mds

@@ -1,5 +1,5 @@
-// SPEC §2, S1 to S10: on the store in memory, with time and faults of our own, and the chief ones on real
-// etcd.
+// Tests the election scenarios S1 to S10 (docs/testing.md) on the in-memory store, with simulated time and
+// faults, and the main ones on a real etcd.
 #include "mds/election/election.h"
 
 #include <gtest/gtest.h>
@@ -19,11 +19,11 @@ namespace {
 
 using namespace std::chrono_literals;
 
-// A candidate, that while it leads writes all the time what its term of office is.
+// A candidate that continually writes its epoch to the store while it is the leader.
 class Candidate {
  public:
   struct Observer {
-    std::function<void(int number, Revision term)> lead;
+    std::function<void(int number, Revision epoch)> lead;
     std::function<void(int number)> stop;
   };
   Candidate(Loop& loop, std::unique_ptr<Coordinator> coordinator, int number, ElectionOptions options,
@@ -33,8 +33,8 @@ class Candidate {
     election_ = std::make_unique<Election>(
         loop, *coordinator_, options,
         Election::Events{.lead =
-                             [=, this](Revision term) {
-                               observer.lead(number, term);
+                             [=, this](Revision epoch) {
+                               observer.lead(number, epoch);
                                Write();
                              },
                          .stop = [=](const std::string&) { observer.stop(number); }});
@@ -49,7 +49,7 @@ class Candidate {
  private:
   void Write() {
     if (!election_->leads()) return;
-    Transaction t{.changes = {{"work", std::to_string(election_->term()), {}}}};
+    Transaction t{.changes = {{"work", std::to_string(election_->epoch()), {}}}};
     if (fenced_) t.conditions = {election_->Fence()};
     coordinator_->Commit(std::move(t), 1s, [](const auto&) {});
     loop_.After(100ms, [this, alive = alive_] {
@@ -63,34 +63,34 @@ class Candidate {
   std::unique_ptr<Election> election_;
 };
 
-// Who led when, and for how long several did.
-class Reigns {
+// Records which candidates lead, and for how long several led at once.
+class LeaderHistory {
  public:
-  explicit Reigns(const Clock& clock) : clock_(clock) {}
+  explicit LeaderHistory(const Clock& clock) : clock_(clock) {}
   Candidate::Observer observer() {
-    return {[this](int n, Revision term) { Lead(n, term); }, [this](int n) { Stop(n); }};
+    return {[this](int n, Revision epoch) { Lead(n, epoch); }, [this](int n) { Stop(n); }};
   }
-  void Lead(int number, Revision term) {
+  void Lead(int number, Revision epoch) {
     Count();
     EXPECT_TRUE(now_.insert(number).second);
-    if (term <= last_term_) ++backwards_;
-    last_term_ = std::max(last_term_, term);
+    if (epoch <= last_epoch_) ++backwards_;
+    last_epoch_ = std::max(last_epoch_, epoch);
     ++begun_;
-    if (now_.size() > 1) ++doubles_;
+    if (now_.size() > 1) ++overlaps_;
   }
   void Stop(int number) {
     Count();
     EXPECT_EQ(now_.erase(number), 1u);
   }
-  void Dead(int number) {
+  void RecordDeath(int number) {
     Count();
     now_.erase(number);
   }
   int leader() const { return now_.size() == 1 ? *now_.begin() : 0; }
   const std::set<int>& now() const { return now_; }
   int begun() const { return begun_; }
-  int doubles() const { return doubles_; }
-  int backwards() const { return backwards_; }  // offices with a term that is not higher than all before
+  int overlaps() const { return overlaps_; }
+  int backwards() const { return backwards_; }  // Epochs that were not higher than all earlier ones.
   Duration overlap() {
     Count();
     return overlap_;
@@ -104,8 +104,8 @@ class Reigns {
   }
   const Clock& clock_;
   std::set<int> now_;
-  Revision last_term_ = 0;
-  int begun_ = 0, doubles_ = 0, backwards_ = 0;
+  Revision last_epoch_ = 0;
+  int begun_ = 0, overlaps_ = 0, backwards_ = 0;
   SteadyTime since_{};
   Duration overlap_{};
 };
@@ -113,49 +113,49 @@ class Reigns {
 class ElectionTest : public testing::Test {
  protected:
   ElectionTest() {
-    store_.Watcher([this](const std::string&, const Transaction& t, Revision) {
-      for (const Change& change : t.changes) {
+    store_.SetCommitObserver([this](const std::string&, const Transaction& t, Revision) {
+      for (const KeyChange& change : t.changes) {
         if (change.key != "work" || !change.value) continue;
-        const Revision term = std::stoll(*change.value);
-        if (term < last_write_) ++late_writes_;
-        last_write_ = std::max(last_write_, term);
+        const Revision epoch = std::stoll(*change.value);
+        if (epoch < last_write_) ++late_writes_;
+        last_write_ = std::max(last_write_, epoch);
         ++writes_;
       }
     });
   }
   ~ElectionTest() override {
-    EXPECT_TRUE(canary_ || late_writes_ == 0) << "a deposed master has changed something";
-    EXPECT_TRUE(canary_ || reigns_.backwards() == 0);
+    EXPECT_TRUE(expect_violations_ || late_writes_ == 0) << "a deposed leader wrote to the store";
+    EXPECT_TRUE(expect_violations_ || leaders_.backwards() == 0);
   }
   static std::string Name(int number) { return "mds" + std::to_string(number); }
   void Begin(int count) {
     for (int n = 1; n <= count; ++n) {
-      Begin1(n);
-      Run(100ms);  // so that they stand in this order
+      StartCandidate(n);
+      Run(100ms);  // Fixes the order of the candidates.
     }
   }
-  void Begin1(int n) {
-    candidates_[n] =
-        std::make_unique<Candidate>(loop_, store_.Connect(Name(n)), n, options_, fenced_, reigns_.observer());
+  void StartCandidate(int n) {
+    candidates_[n] = std::make_unique<Candidate>(loop_, store_.Connect(Name(n)), n, options_, fenced_,
+                                                 leaders_.observer());
   }
   void Kill(int n) {
     candidates_.erase(n);
-    reigns_.Dead(n);
+    leaders_.RecordDeath(n);
   }
   void Run(Duration time) {
     for (const SteadyTime end = loop_.Steady() + time; loop_.Steady() < end;) {
       loop_.Advance(1ms);
-      // A leader whose key is gone and who has had time to notice is none.
-      for (int n : reigns_.now()) {
-        if (!store_.entries().contains(candidates_[n]->election().Fence().key)) masters_without_key_ += 1ms;
+      // Measure how long a candidate leads although its key is gone.
+      for (int n : leaders_.now()) {
+        if (!store_.entries().contains(candidates_[n]->election().Fence().key)) led_without_key_ += 1ms;
       }
     }
   }
-  // How long it took until `n` alone leads; fails after `limit`.
-  Duration Until(int n, Duration limit) {
+  // Returns the time until `n` is the only leader. Fails after `timeout`.
+  Duration AwaitLeader(int n, Duration timeout) {
     const SteadyTime begin = loop_.Steady();
-    while (reigns_.leader() != n && loop_.Steady() < begin + limit) Run(1ms);
-    EXPECT_EQ(reigns_.leader(), n);
+    while (leaders_.leader() != n && loop_.Steady() < begin + timeout) Run(1ms);
+    EXPECT_EQ(leaders_.leader(), n);
     return loop_.Steady() - begin;
   }
   LeaseId LeaseOf(int n) { return store_.entries().at(candidates_[n]->election().Fence().key).lease; }
@@ -163,172 +163,174 @@ class ElectionTest : public testing::Test {
   ManualLoop loop_;
   MemoryStore store_{loop_};
   ElectionOptions options_{};
-  bool fenced_ = true, canary_ = false;
-  Reigns reigns_{loop_};
+  bool fenced_ = true, expect_violations_ = false;
+  LeaderHistory leaders_{loop_};
   std::map<int, std::unique_ptr<Candidate>> candidates_;
   Revision last_write_ = 0;
   int late_writes_ = 0, writes_ = 0;
-  Duration masters_without_key_{};
+  Duration led_without_key_{};
 };
 
-TEST_F(ElectionTest, TheFirstLeadsAndAllKnowIt) {
+TEST_F(ElectionTest, FirstCandidateLeadsAndOthersObserveIt) {
   Begin(3);
   Run(60s);
-  EXPECT_EQ(reigns_.leader(), 1);
-  EXPECT_EQ(reigns_.begun(), 1);
+  EXPECT_EQ(leaders_.leader(), 1);
+  EXPECT_EQ(leaders_.begun(), 1);
   EXPECT_GT(writes_, 500);
   for (int n : {1, 2, 3}) EXPECT_EQ(candidates_[n]->election().leader(), "mds1");
 }
 
-TEST_F(ElectionTest, S1ALeaderThatEndsIsFollowedAtOnce) {
+TEST_F(ElectionTest, S1FailsOverImmediatelyWhenLeaderResigns) {
   Begin(3);
-  bool told = false;
-  candidates_[1]->election().Resign(1s, [&] { told = true; });
-  EXPECT_EQ(reigns_.leader(), 0) << "it has stopped before anybody else knows";
-  EXPECT_LE(Until(2, 1s), 20ms);
-  EXPECT_TRUE(told);
+  bool resigned = false;
+  candidates_[1]->election().Resign(1s, [&] { resigned = true; });
+  EXPECT_EQ(leaders_.leader(), 0) << "the leader must stop before it notifies the store";
+  EXPECT_LE(AwaitLeader(2, 1s), 20ms);
+  EXPECT_TRUE(resigned);
   Run(30s);
-  EXPECT_EQ(reigns_.leader(), 2);
+  EXPECT_EQ(leaders_.leader(), 2);
 }
 
-TEST_F(ElectionTest, S2ALeaderThatDiesIsFollowedWhenItsLeaseLapses) {
+TEST_F(ElectionTest, S2FailsOverWhenDeadLeadersLeaseExpires) {
   Begin(3);
   Run(20s);
   Kill(1);
-  const Duration took = Until(2, 20s);
+  const Duration took = AwaitLeader(2, 20s);
   EXPECT_LE(took, options_.lease_time + 20ms);
-  EXPECT_GE(took, options_.lease_time * 6 / 10) << "the lease was kept alive a third of it ago at most";
+  EXPECT_GE(took, options_.lease_time * 6 / 10) << "the lease was renewed at most a third of its time ago";
 }
 
-TEST_F(ElectionTest, S3AStandbyThatGoesChangesNothing) {
+TEST_F(ElectionTest, S3KeepsLeaderWhenStandbyDies) {
   Begin(3);
   Kill(2);
   Run(30s);
-  EXPECT_EQ(reigns_.leader(), 1);
-  EXPECT_EQ(reigns_.begun(), 1);
+  EXPECT_EQ(leaders_.leader(), 1);
+  EXPECT_EQ(leaders_.begun(), 1);
   candidates_[1]->election().Resign(1s, [] {});
-  EXPECT_LE(Until(3, 1s), 20ms) << "it waits for the first now";
+  EXPECT_LE(AwaitLeader(3, 1s), 20ms) << "the third candidate now watches the first";
 }
 
-TEST_F(ElectionTest, S4AMomentWithoutAnswersChangesNothing) {
+TEST_F(ElectionTest, S4KeepsLeaderDuringBriefDisconnection) {
   Begin(3);
   for (int n : {1, 2, 3}) {
-    store_.Cut(Name(n), true);  // as from a member of the store that died, until the client has found another
+    store_.Cut(Name(n), true);  // As if an etcd member died and the client has to find another.
     Run(2s);
     store_.Cut(Name(n), false);
     Run(10s);
   }
-  EXPECT_EQ(reigns_.leader(), 1);
-  EXPECT_EQ(reigns_.begun(), 1);
+  EXPECT_EQ(leaders_.leader(), 1);
+  EXPECT_EQ(leaders_.begun(), 1);
 }
 
-TEST_F(ElectionTest, S5AnElectionOfTheStoreThatLeasesSurviveChangesNothing) {
+TEST_F(ElectionTest, S5KeepsLeaderDuringStoreElection) {
   Begin(3);
   store_.SetDown(true);
   Run(options_.election_timeout);
   store_.SetDown(false);
   Run(30s);
-  EXPECT_EQ(reigns_.leader(), 1);
-  EXPECT_EQ(reigns_.begun(), 1);
+  EXPECT_EQ(leaders_.leader(), 1);
+  EXPECT_EQ(leaders_.begun(), 1);
 }
 
-// The watch would tell the old leader within milliseconds; here it does not, and the get finds out.
-TEST_F(ElectionTest, S6ALeaderWhoseLeaseLapsedStops) {
+// The watch is disabled, so only the periodic read can detect the loss.
+TEST_F(ElectionTest, S6LeaderStopsWhenLeaseExpires) {
   Begin(3);
   Run(10s);
-  store_.Deafen("mds1", true);
-  const auto before = writes_;
-  store_.Lapse({LeaseOf(1)});
+  store_.PauseWatches("mds1", true);
+  const auto writes_before = writes_;
+  store_.ExpireLeases({LeaseOf(1)});
   Run(500ms);
-  EXPECT_TRUE(reigns_.now().contains(2));
-  Until(2, 5s);
-  EXPECT_LE(reigns_.overlap(), options_.periodic_get_time + 20ms);
-  EXPECT_GT(writes_, before);
+  EXPECT_TRUE(leaders_.now().contains(2));
+  AwaitLeader(2, 5s);
+  EXPECT_LE(leaders_.overlap(), options_.periodic_get_time + 20ms);
+  EXPECT_GT(writes_, writes_before);
 }
 
-TEST_F(ElectionTest, S6AndWithAWatchItStopsAtOnce) {
+TEST_F(ElectionTest, S6WatchStopsLeaderImmediately) {
   Begin(3);
-  store_.Lapse({LeaseOf(1)});
-  EXPECT_LE(Until(2, 5s), 20ms);
-  EXPECT_LE(reigns_.overlap(), 5ms);
+  store_.ExpireLeases({LeaseOf(1)});
+  EXPECT_LE(AwaitLeader(2, 5s), 20ms);
+  EXPECT_LE(leaders_.overlap(), 5ms);
 }
 
-// Leases that lapse while the candidates are in the middle of it.
-class AllLapse : public ElectionTest {
+// All leases expire at once.
+class AllLeasesExpire : public ElectionTest {
  protected:
-  // Everybody's wait ends at once, since all keys go. Nobody may lead on the strength of that.
+  // Every candidate's wait ends because all keys disappear. That must not make any of them the leader.
   void LoseAll() {
     Begin(3);
     Run(1s);
-    EXPECT_EQ(reigns_.leader(), 1);
-    begun_ = reigns_.begun();
-    store_.LapseAll();
-    Run(150ms);  // less than the pause before another round
+    EXPECT_EQ(leaders_.leader(), 1);
+    begun_ = leaders_.begun();
+    store_.ExpireAllLeases();
+    Run(150ms);  // Less than the pause between rounds.
   }
   int begun_ = 0;
 };
 
-TEST_F(AllLapse, S7AllCampaignsSucceedAndNoneLeads) {
+TEST_F(AllLeasesExpire, S7NoCandidateLeadsWithoutItsKey) {
   LoseAll();
-  EXPECT_EQ(reigns_.begun(), begun_);
-  EXPECT_EQ(reigns_.leader(), 0);
+  EXPECT_EQ(leaders_.begun(), begun_);
+  EXPECT_EQ(leaders_.leader(), 0);
   Run(1s);
-  EXPECT_NE(reigns_.leader(), 0) << "a new round elects one";
-  EXPECT_EQ(reigns_.begun(), begun_ + 1);
-  EXPECT_EQ(reigns_.doubles(), 0);
+  EXPECT_NE(leaders_.leader(), 0) << "a new round elects a leader";
+  EXPECT_EQ(leaders_.begun(), begun_ + 1);
+  EXPECT_EQ(leaders_.overlaps(), 0);
 }
 
-TEST_F(AllLapse, S7CanaryWithoutTheCheckSeveralLead) {
-  canary_ = options_.canary_no_check = true;
+#if CURVEFS_INJECTED_BUGS
+TEST_F(AllLeasesExpire, S7DetectsSkippedKeyCheck) {
+  expect_violations_ = true;
+  options_.bug.Inject(ElectionOptions::Bug::kSkipKeyCheck);
   LoseAll();
-  EXPECT_GT(reigns_.begun(), begun_) << "the check of the own key is not what keeps them from it";
+  EXPECT_GT(leaders_.begun(), begun_) << "the scenario does not depend on the key check";
 }
+#endif
 
-// The same without a store: of the check alone.
-TEST(ElectionRulesTest, AWaitThatEndsIsNoVictory) {
+TEST(ElectionRulesTest, VerifiesOwnKeyBeforeLeading) {
   using Kind = ElectionRules::Effect::Kind;
-  for (bool there : {true, false}) {
+  for (bool key_exists : {true, false}) {
     ElectionRules rules({.name = "x"});
     SteadyTime now{1s};
     uint64_t round = rules.Start(now).at(0).round;
-    rules.Granted(now, round, LeaseId(0xab));
+    rules.OnLeaseGranted(now, round, LeaseId(0xab));
     EXPECT_EQ(rules.own_key(), "election/ab");
-    rules.Entered(now, round, 7);
+    rules.OnKeyCreated(now, round, 7);
     Listing listing{.entries = {{"election/1", "a", 3, 3, {}},
                                 {"election/2", "b", 5, 5, {}},
                                 {"election/z", "z", 9, 9, {}}},
                     .revision = 9};
-    auto effects = rules.Listed(now, round, listing);
+    auto effects = rules.OnCandidatesListed(now, round, listing);
     ASSERT_EQ(effects.size(), 1u);
-    EXPECT_EQ(effects[0].kind, Kind::kAwaitEnd);
-    EXPECT_EQ(effects[0].key, "election/2") << "of the smaller ones the largest";
+    EXPECT_EQ(effects[0].kind, Kind::kWatchPredecessor);
+    EXPECT_EQ(effects[0].key, "election/2") << "the immediate predecessor";
     EXPECT_EQ(effects[0].revision, 10);
-    EXPECT_EQ(rules.Ended(now, round).at(0).kind, Kind::kList);
-    effects = rules.Listed(now, round, Listing{.revision = 12});
+    EXPECT_EQ(rules.OnPredecessorGone(now, round).at(0).kind, Kind::kList);
+    effects = rules.OnCandidatesListed(now, round, Listing{.revision = 12});
     ASSERT_EQ(effects.size(), 1u);
-    EXPECT_EQ(effects[0].kind, Kind::kGetOwn);
+    EXPECT_EQ(effects[0].kind, Kind::kReadOwnKey);
     EXPECT_FALSE(rules.leads());
     std::optional<Entry> own;
-    if (there) own = Entry{"election/ab", "x", 7, 7, LeaseId(0xab)};
-    effects = rules.Got(now, round, own);
+    if (key_exists) own = Entry{"election/ab", "x", 7, 7, LeaseId(0xab)};
+    effects = rules.OnOwnKeyRead(now, round, own);
     ASSERT_EQ(effects.size(), 1u);
-    EXPECT_EQ(effects[0].kind, there ? Kind::kLead : Kind::kRevoke);
-    EXPECT_EQ(rules.leads(), there);
-    if (there) {
-      // Each of these ends the office at once.
+    EXPECT_EQ(effects[0].kind, key_exists ? Kind::kLead : Kind::kRevoke);
+    EXPECT_EQ(rules.leads(), key_exists);
+    if (key_exists) {
+      // Each of these events ends leadership immediately.
       for (const auto& end : std::vector<std::function<ElectionRules::Effects(ElectionRules&)>>{
-               [&](auto& r) { return r.Got(now, round, std::optional<Entry>()); },
+               [&](auto& r) { return r.OnOwnKeyRead(now, round, std::optional<Entry>()); },
                [&](auto& r) {
-                 return r.Got(now, round,
-                              std::optional<Entry>(Entry{"election/ab", "x", 8, 8, LeaseId(0xab)}));
+                 return r.OnOwnKeyRead(now, round,
+                                       std::optional<Entry>(Entry{"election/ab", "x", 8, 8, LeaseId(0xab)}));
                },
                [&](auto& r) {
-                 return r.Got(now, round,
-                              std::optional<Entry>(Entry{"election/ab", "y", 7, 9, LeaseId(0xab)}));
+                 return r.OnOwnKeyRead(now, round,
+                                       std::optional<Entry>(Entry{"election/ab", "y", 7, 9, LeaseId(0xab)}));
                },
-               [&](auto& r) { return r.Got(now, round, Fail(Code::kUnavailable)); },
-               [&](auto& r) { return r.KeptAlive(now, round, now, Fail(Code::kNotFound)); },
-               [&](auto& r) { return r.OwnKeyDeleted(now, 8); },
+               [&](auto& r) { return r.OnOwnKeyRead(now, round, Fail(Code::kUnavailable)); },
+               [&](auto& r) { return r.OnLeaseRenewed(now, round, now, Fail(Code::kNotFound)); },
+               [&](auto& r) { return r.OnOwnKeyDeleted(now, 8); },
                [&](auto& r) { return r.Tick(now + 10s); }}) {
         ElectionRules copy = rules;
         effects = end(copy);
@@ -336,42 +338,43 @@ TEST(ElectionRulesTest, AWaitThatEndsIsNoVictory) {
         EXPECT_EQ(effects[0].kind, Kind::kStop);
         EXPECT_FALSE(copy.leads());
       }
-      EXPECT_TRUE(rules.OwnKeyDeleted(now, 6).empty()) << "of an earlier key";
-      EXPECT_TRUE(rules.Got(now, round - 1, std::optional<Entry>()).empty()) << "of an earlier round";
+      EXPECT_TRUE(rules.OnOwnKeyDeleted(now, 6).empty()) << "the deletion of an earlier key is ignored";
+      EXPECT_TRUE(rules.OnOwnKeyRead(now, round - 1, std::optional<Entry>()).empty())
+          << "a result of an earlier round is ignored";
     }
   }
 }
 
-TEST_F(ElectionTest, S8WithoutTheStoreNobodyLeads) {
+TEST_F(ElectionTest, S8NoLeaderWhileStoreIsDown) {
   Begin(3);
   Run(10s);
   store_.SetDown(true);
   const SteadyTime begin = loop_.Steady();
-  while (reigns_.leader() == 1 && loop_.Steady() < begin + 60s) Run(10ms);
+  while (leaders_.leader() == 1 && loop_.Steady() < begin + 60s) Run(10ms);
   EXPECT_LE(loop_.Steady() - begin, options_.lease_time);
   Run(300s);
-  EXPECT_TRUE(reigns_.now().empty());
+  EXPECT_TRUE(leaders_.now().empty());
   store_.SetDown(false);
   Run(30s);
-  EXPECT_NE(reigns_.leader(), 0);
-  EXPECT_EQ(reigns_.begun(), 2);
+  EXPECT_NE(leaders_.leader(), 0);
+  EXPECT_EQ(leaders_.begun(), 2);
 }
 
-TEST_F(ElectionTest, S9ALeaderCutOffStops) {
+TEST_F(ElectionTest, S9PartitionedLeaderStops) {
   Begin(3);
   Run(10s);
   store_.Cut("mds1", true);
-  EXPECT_LE(Until(2, 30s), options_.lease_time + 20ms);
-  EXPECT_EQ(reigns_.overlap(), Duration()) << "it stops before the store can think that its lease has lapsed";
+  EXPECT_LE(AwaitLeader(2, 30s), options_.lease_time + 20ms);
+  EXPECT_EQ(leaders_.overlap(), Duration()) << "the leader must stop before its lease expires in the store";
   store_.Cut("mds1", false);
   Run(60s);
-  EXPECT_EQ(reigns_.leader(), 2);
+  EXPECT_EQ(leaders_.leader(), 2);
 }
 
-// What a leader sent before it was cut off comes late, when another one leads.
+// Writes of a dead leader arrive after its successor has been elected.
 class LateWrites : public ElectionTest {
  protected:
-  void Happen() {
+  void RunScenario() {
     Begin(3);
     Run(10s);
     store_.OnCommit([](const std::string& client, const Transaction& t) {
@@ -381,57 +384,57 @@ class LateWrites : public ElectionTest {
     Run(1s);
     Kill(1);
     Run(30s);
-    EXPECT_EQ(reigns_.leader(), 2);
+    EXPECT_EQ(leaders_.leader(), 2);
   }
 };
 
 TEST_F(LateWrites, AreFenced) {
-  Happen();
+  RunScenario();
   EXPECT_EQ(late_writes_, 0);
 }
 
-TEST_F(LateWrites, CanaryWithoutTheFenceTheyChangeThings) {
-  canary_ = true;
+TEST_F(LateWrites, TestDetectsMissingFence) {
+  expect_violations_ = true;
   fenced_ = false;
-  Happen();
+  RunScenario();
   EXPECT_GT(late_writes_, 0);
 }
 
-TEST_F(ElectionTest, S10AWinnerServesAtOnce) {
+TEST_F(ElectionTest, S10LeadsPromptlyAfterWinning) {
   Begin(1);
-  EXPECT_LE(Until(1, 1s), 500ms);
+  EXPECT_LE(AwaitLeader(1, 1s), 500ms);
   Kill(1);
-  Begin1(2);
-  const Duration took = Until(2, 20s);
-  EXPECT_LE(took, options_.lease_time + 500ms) << "the rest of the dead one's lease, and the moment";
+  StartCandidate(2);
+  const Duration took = AwaitLeader(2, 20s);
+  EXPECT_LE(took, options_.lease_time + 500ms) << "the rest of the dead leader's lease, plus the election";
 }
 
-// An entry whose answer was lost: the key is there, and nobody knows.
-TEST_F(ElectionTest, AnUnknownEntryIsGivenUp) {
+// The reply to the put is lost, so the key exists but the candidate does not know it.
+TEST_F(ElectionTest, StartsNewRoundWhenPutTimesOut) {
   int entries = 0;
   store_.OnCommit([&](const std::string&, const Transaction& t) {
     const bool entry = t.changes[0].key.starts_with("election/");
     return MemoryStore::Fault{.lose_reply = entry && ++entries == 1};
   });
-  Begin1(1);
+  StartCandidate(1);
   Run(30s);
-  EXPECT_EQ(reigns_.leader(), 1);
+  EXPECT_EQ(leaders_.leader(), 1);
   EXPECT_EQ(entries, 2);
   const auto candidates =
       std::ranges::count_if(store_.entries(), [](const auto& e) { return e.first.starts_with("election/"); });
   EXPECT_EQ(candidates, 1);
 }
 
-TEST_F(ElectionTest, SteppingDownStandsAgain) {
+TEST_F(ElectionTest, BecomesCandidateAfterSteppingDown) {
   Begin(2);
   candidates_[1]->election().StepDown("for the test");
-  EXPECT_LE(Until(2, 1s), 20ms);
+  EXPECT_LE(AwaitLeader(2, 1s), 20ms);
   Run(1s);
   candidates_[2]->election().StepDown("for the test");
-  EXPECT_LE(Until(1, 1s), 20ms);
+  EXPECT_LE(AwaitLeader(1, 1s), 20ms);
 }
 
-TEST_F(ElectionTest, OptionsThatDoNotFitAreRefused) {
+TEST_F(ElectionTest, RejectsInconsistentOptions) {
   ElectionOptions options{.name = "x"};
   EXPECT_TRUE(options.Check().ok());
   options.lease_time = 4s;
@@ -442,23 +445,22 @@ TEST_F(ElectionTest, OptionsThatDoNotFitAreRefused) {
   EXPECT_FALSE(options.Check().ok());
 }
 
-// Anything, in any order. In the end one leads; no deposed master has ever changed a thing; nobody led
-// without a key for longer than the get and its timeout allow.
+// After any sequence of faults, exactly one candidate leads, and no deposed leader has written to the store.
 TEST_F(ElectionTest, RandomFaults) {
   for (uint32_t seed = 1; seed <= 60; ++seed) {
     SCOPED_TRACE("seed " + std::to_string(seed));
     ManualLoop loop;
     MemoryStore store(loop);
-    Reigns reigns(loop);
+    LeaderHistory leaders(loop);
     std::mt19937 random(seed);
     auto chance = [&](int percent) { return static_cast<int>(random() % 100) < percent; };
     Revision last = 0;
     int late = 0;
-    store.Watcher([&](const std::string&, const Transaction& t, Revision) {
+    store.SetCommitObserver([&](const std::string&, const Transaction& t, Revision) {
       if (t.changes[0].key != "work") return;
-      const Revision term = std::stoll(*t.changes[0].value);
-      late += term < last;
-      last = std::max(last, term);
+      const Revision epoch = std::stoll(*t.changes[0].value);
+      late += epoch < last;
+      last = std::max(last, epoch);
     });
     bool quiet = false;
     store.OnCommit([&](const std::string&, const Transaction&) {
@@ -469,7 +471,7 @@ TEST_F(ElectionTest, RandomFaults) {
     std::map<int, std::unique_ptr<Candidate>> candidates;
     auto begin = [&](int n) {
       candidates[n] = std::make_unique<Candidate>(loop, store.Connect(Name(n)), n, ElectionOptions{}, true,
-                                                  reigns.observer());
+                                                  leaders.observer());
     };
     for (int n : {1, 2, 3}) begin(n);
     for (int step = 0; step < 60; ++step) {
@@ -482,22 +484,22 @@ TEST_F(ElectionTest, RandomFaults) {
           store.Cut(Name(n), false);
           break;
         case 2:
-          store.Deafen(Name(n), chance(50));
+          store.PauseWatches(Name(n), chance(50));
           break;
         case 3:
           store.SetDown(chance(30));
           break;
         case 4:
-          if (chance(30)) store.LapseAll();
+          if (chance(30)) store.ExpireAllLeases();
           break;
         case 5:
-          if (candidates.erase(n)) reigns.Dead(n);
+          if (candidates.erase(n)) leaders.RecordDeath(n);
           break;
         case 6:
           if (!candidates.contains(n)) begin(n);
           break;
         default:
-          if (!store.leases().empty()) store.Lapse({store.leases()[random() % store.leases().size()]});
+          if (!store.leases().empty()) store.ExpireLeases({store.leases()[random() % store.leases().size()]});
       }
       loop.Advance(std::chrono::milliseconds(random() % 6000));
     }
@@ -505,23 +507,23 @@ TEST_F(ElectionTest, RandomFaults) {
     store.SetDown(false);
     for (int n : {1, 2, 3}) {
       store.Cut(Name(n), false);
-      store.Deafen(Name(n), false);
+      store.PauseWatches(Name(n), false);
       if (!candidates.contains(n)) begin(n);
     }
     loop.Advance(60s);
-    EXPECT_NE(reigns.leader(), 0);
+    EXPECT_NE(leaders.leader(), 0);
     EXPECT_EQ(late, 0);
-    EXPECT_EQ(reigns.backwards(), 0);
-    for (auto& [n, c] : candidates) EXPECT_EQ(c->election().leader(), Name(reigns.leader()));
-    const int leader = reigns.leader(), begun = reigns.begun();
+    EXPECT_EQ(leaders.backwards(), 0);
+    for (auto& [n, c] : candidates) EXPECT_EQ(c->election().leader(), Name(leaders.leader()));
+    const int leader = leaders.leader(), begun = leaders.begun();
     loop.Advance(60s);
-    EXPECT_EQ(reigns.leader(), leader);
-    EXPECT_EQ(reigns.begun(), begun);
+    EXPECT_EQ(leaders.leader(), leader);
+    EXPECT_EQ(leaders.begun(), begun);
     if (HasFailure()) return;
   }
 }
 
-// ---- On etcd, three members.
+// ---- On a real etcd with three members
 
 class EtcdElection : public testing::Test {
  protected:
@@ -541,75 +543,75 @@ class EtcdElection : public testing::Test {
   void Begin(int n) {
     auto coordinator = *ConnectEtcd(loop_, {.endpoints = etcd_.endpoints(), .attempt = 1s});
     candidates_[n] =
-        std::make_unique<Candidate>(loop_, std::move(coordinator), n, options_, true, reigns_.observer());
+        std::make_unique<Candidate>(loop_, std::move(coordinator), n, options_, true, leaders_.observer());
   }
-  Duration Until(int n, Duration limit) {
+  Duration AwaitLeader(int n, Duration timeout) {
     const SteadyTime begin = loop_.clock().Steady();
-    EXPECT_TRUE(loop_.RunUntil([&] { return reigns_.leader() == n; }, limit));
+    EXPECT_TRUE(loop_.RunUntil([&] { return leaders_.leader() == n; }, timeout));
     return loop_.clock().Steady() - begin;
   }
-  static void Say(const char* what, Duration took) {
+  static void PrintDuration(const char* what, Duration took) {
     std::printf("%s: %lld ms\n", what, static_cast<long long>(took / 1ms));
   }
   test::PumpedLoop loop_;
   test::EtcdCluster etcd_{{.members = 3}};
   ElectionOptions options_;
-  Reigns reigns_{Clock::System()};
+  LeaderHistory leaders_{Clock::System()};
   std::map<int, std::unique_ptr<Candidate>> candidates_;
 };
 
 TEST_F(EtcdElection, S1AndS2AndS3) {
-  // S3: the standby in the middle goes; the one behind it waits for the leader from then on.
+  // S3: the second candidate dies, and the third then watches the leader.
   candidates_.erase(2);
   loop_.RunFor(options_.lease_time + 1s);
-  EXPECT_EQ(reigns_.leader(), 1);
-  EXPECT_EQ(reigns_.begun(), 1);
+  EXPECT_EQ(leaders_.leader(), 1);
+  EXPECT_EQ(leaders_.begun(), 1);
   // S1
   candidates_[1]->election().Resign(1s, [] {});
-  const Duration resigned = Until(3, 10s);
-  Say("S1, a leader resigns: the next one leads after", resigned);
+  const Duration resigned = AwaitLeader(3, 10s);
+  PrintDuration("S1, failover time after the leader resigns", resigned);
   EXPECT_LE(resigned, 2s);
   // S2
   Begin(2);
   loop_.RunFor(1s);
   candidates_.erase(3);
-  reigns_.Dead(3);
-  const Duration died = Until(2, 20s);
-  Say("S2, a leader dies: the next one leads after", died);
+  leaders_.RecordDeath(3);
+  const Duration died = AwaitLeader(2, 20s);
+  PrintDuration("S2, failover time after the leader dies", died);
   EXPECT_LE(died, options_.lease_time + 3s);
-  EXPECT_EQ(reigns_.overlap(), Duration());
+  EXPECT_EQ(leaders_.overlap(), Duration());
 }
 
-TEST_F(EtcdElection, S5ANewLeaderOfEtcdChangesNothing) {
+TEST_F(EtcdElection, S5KeepsLeaderDuringEtcdElection) {
   const size_t member = etcd_.Leader();
   ASSERT_LT(member, etcd_.size());
   etcd_.Kill(member);
   loop_.RunFor(8s);
-  EXPECT_EQ(reigns_.leader(), 1);
-  EXPECT_EQ(reigns_.begun(), 1);
+  EXPECT_EQ(leaders_.leader(), 1);
+  EXPECT_EQ(leaders_.begun(), 1);
   etcd_.Start(member);
   ASSERT_TRUE(etcd_.AwaitLeader().ok());
   loop_.RunFor(2s);
-  EXPECT_EQ(reigns_.leader(), 1);
-  EXPECT_EQ(reigns_.begun(), 1);
+  EXPECT_EQ(leaders_.leader(), 1);
+  EXPECT_EQ(leaders_.begun(), 1);
 }
 
-TEST_F(EtcdElection, S8WithoutEtcdNobodyLeads) {
+TEST_F(EtcdElection, S8NoLeaderWhileEtcdIsDown) {
   for (size_t i = 0; i < etcd_.size(); ++i) etcd_.Kill(i);
   const SteadyTime begin = loop_.clock().Steady();
-  ASSERT_TRUE(loop_.RunUntil([&] { return reigns_.now().empty(); }, 20s));
+  ASSERT_TRUE(loop_.RunUntil([&] { return leaders_.now().empty(); }, 20s));
   const Duration stopped = loop_.clock().Steady() - begin;
-  Say("S8, etcd is gone: the leader stops after", stopped);
+  PrintDuration("S8, time until the leader stops without etcd", stopped);
   EXPECT_LE(stopped, options_.lease_time + 500ms);
   loop_.RunFor(2s);
-  EXPECT_TRUE(reigns_.now().empty());
+  EXPECT_TRUE(leaders_.now().empty());
   for (size_t i = 0; i < etcd_.size(); ++i) etcd_.Start(i);
   const SteadyTime back = loop_.clock().Steady();
-  ASSERT_TRUE(loop_.RunUntil([&] { return reigns_.leader() != 0; }, 60s));
-  Say("S8, etcd is back: one leads after", loop_.clock().Steady() - back);
+  ASSERT_TRUE(loop_.RunUntil([&] { return leaders_.leader() != 0; }, 60s));
+  PrintDuration("S8, election time after etcd restarts", loop_.clock().Steady() - back);
   loop_.RunFor(2s);
-  EXPECT_EQ(reigns_.now().size(), 1u);
-  EXPECT_EQ(reigns_.overlap(), Duration());
+  EXPECT_EQ(leaders_.now().size(), 1u);
+  EXPECT_EQ(leaders_.overlap(), Duration());
 }
 
 }  // namespace

@@ -12,8 +12,8 @@ KeyRange KeyRange::Prefix(const std::string& prefix) {
   return {prefix, end};
 }
 
-void Coordinator::Get(const std::string& key, Duration limit, Done<std::optional<Entry>> done) {
-  List(KeyRange::Key(key), 0, 0, limit, [done = std::move(done)](Result<Listing> listing) {
+void Coordinator::Get(const std::string& key, Duration timeout, Done<std::optional<Entry>> done) {
+  List(KeyRange::Key(key), 0, 0, timeout, [done = std::move(done)](Result<Listing> listing) {
     if (!listing) return done(Fail(listing.error()));
     if (listing->entries.empty()) return done(std::optional<Entry>());
     done(std::move(listing->entries.front()));

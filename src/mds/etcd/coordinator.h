@@ -1,18 +1,18 @@
-// Coordinator: the store that several MDS share, and by which one of them is elected. What the MDS wants of
-// it and no more: ordered keys with revisions, transactions conditioned on them, leases and watches.
-// EtcdCoordinator is etcd; MemoryStore is for tests, with a clock and faults of theirs. Both pass
-// coordinator_test.cc. Elections are made of these calls (election.h).
+// The subset of etcd that the MDS uses for its election and its state: ordered keys with revisions,
+// conditional transactions, leases and watches. ConnectEtcd returns the real implementation, and MemoryStore
+// provides a fake with fault injection. coordinator_test.cc tests both.
 //
-// Every change of the store has a revision, 1 and up. A key knows the one that created it and the one that
-// changed it last; deleted and put again, it is created anew.
+// Every change to the store has a revision, starting at 1. Each key records the revision that created it and
+// the one that last modified it. A key that is deleted and put again gets a new creation revision.
 //
-// Thread: a coordinator belongs to a loop. It is called there, and calls back there, later, never from within
-// the call. A callback runs once, except that nothing is called back once the coordinator is gone. `limit` is
-// how long a call may take; then it ends by itself.
+// A coordinator belongs to one loop. Call it on that loop. Each callback runs on the loop exactly once, never
+// from within the call, and not at all after the coordinator has been destroyed. `timeout` bounds the whole
+// call, including retries.
 //
-// Errors of every call: kUnavailable: no answer could be had; a change has not been made. kTimedOut: of a
-// change, the outcome is not known: it may have been made, or may still be. kInvalid, kTooBig, kAccessDenied:
-// the request is refused.
+// Every call can fail with:
+//   kUnavailable: the store could not be reached, and nothing was changed.
+//   kTimedOut: the outcome of a write is unknown. It may have been applied, or may be applied later.
+//   kInvalid, kTooBig, kAccessDenied: the store rejected the request.
 #pragma once
 
 #include <cstdint>
@@ -30,30 +30,30 @@
 namespace curvefs::mds {
 
 using Revision = int64_t;
-using LeaseId = StrongId<struct LeaseIdTag, int64_t>;  // 0: none
+using LeaseId = StrongId<struct LeaseIdTag, int64_t>;  // 0 means no lease.
 
 struct Entry {
   std::string key, value;
   Revision created = 0, changed = 0;
-  LeaseId lease;  // with which it goes
+  LeaseId lease;  // The key is deleted when this lease ends.
 };
 
-// Keys from `begin` to before `end`.
+// The half-open range [begin, end).
 struct KeyRange {
   std::string begin, end;
 
-  static KeyRange Prefix(const std::string& prefix);  // not empty, and not all 0xff
+  static KeyRange Prefix(const std::string& prefix);  // `prefix` must contain a byte other than 0xff.
   static KeyRange Key(const std::string& key) { return {key, key + '\0'}; }
-  bool Holds(const std::string& key) const { return key >= begin && key < end; }
+  bool Contains(const std::string& key) const { return key >= begin && key < end; }
 };
 
 struct Listing {
-  std::vector<Entry> entries;  // by key
-  bool more = false;           // there are others behind the last of them
-  Revision revision = 0;       // of the store at that moment
+  std::vector<Entry> entries;  // Sorted by key.
+  bool more = false;           // The range has further entries.
+  Revision revision = 0;       // The store's revision at the time of the read.
 };
 
-// True if the key was created, or changed last, by exactly that revision; 0: it is not there.
+// Holds if the key's creation or modification revision equals `revision`. A missing key has revision 0.
 struct Condition {
   enum class Of { kCreated, kChanged };
   std::string key;
@@ -61,32 +61,32 @@ struct Condition {
   Revision revision = 0;
 };
 
-struct Change {
+struct KeyChange {
   std::string key;
-  std::optional<std::string> value;  // none: the key is deleted
-  LeaseId lease;                     // of a value
+  std::optional<std::string> value;  // nullopt deletes the key.
+  LeaseId lease;                     // The lease to attach to the key, if any.
 };
 
-// All changes, or none if a condition does not hold. No key twice.
+// Applies all changes if all conditions hold, and none otherwise. The changed keys must be distinct.
 struct Transaction {
   std::vector<Condition> conditions;
-  std::vector<Change> changes;
+  std::vector<KeyChange> changes;
 };
-// etcd's own limits, by default 128 and 1.5 MiB, less what a request costs besides.
+// etcd's default limits are 128 operations and 1.5 MiB. These leave a margin for the request's overhead.
 inline constexpr size_t kMaxTransactionChanges = 100;
 inline constexpr size_t kMaxTransactionBytes = 1 << 20;
 
-struct Outcome {
-  bool made = false;      // the conditions held
-  Revision revision = 0;  // of the store behind it; if made, that of all its changes
+struct CommitResult {
+  bool succeeded = false;  // The conditions held and the changes were applied.
+  Revision revision = 0;   // The store's revision afterwards, which is that of all the changes.
 };
 
 struct Event {
   bool deleted = false;
-  Entry entry;  // deleted: key and the revision (`changed`) that deleted it
+  Entry entry;  // For a deletion, only `key` and `changed` are set.
 };
 
-// Watches as long as it lives.
+// A handle for a watch. Destroying it cancels the watch.
 class Watch {
  public:
   virtual ~Watch() = default;
@@ -99,28 +99,30 @@ class Coordinator {
 
   virtual ~Coordinator() = default;
 
-  // Linearizable. `count`: the most entries; 0: all. `at`: as of that revision; 0: now. kStale: that is
-  // forgotten.
-  virtual void List(const KeyRange& range, size_t count, Revision at, Duration limit, Done<Listing> done) = 0;
-  // One key; nothing if it is not there.
-  void Get(const std::string& key, Duration limit, Done<std::optional<Entry>> done);
+  // A linearizable read of at most `count` entries (0 for all) at revision `at` (0 for the latest). Returns
+  // kStale if that revision has been compacted.
+  virtual void List(const KeyRange& range, size_t count, Revision at, Duration timeout,
+                    Done<Listing> done) = 0;
+  // Reads one key. The result is nullopt if the key does not exist.
+  void Get(const std::string& key, Duration timeout, Done<std::optional<Entry>> done);
 
-  // kNotFound: a lease that it names is not there; nothing was changed.
-  virtual void Commit(Transaction transaction, Duration limit, Done<Outcome> done) = 0;
+  // Returns kNotFound, and changes nothing, if the transaction refers to a lease that has ended.
+  virtual void Commit(Transaction transaction, Duration timeout, Done<CommitResult> done) = 0;
 
-  // A lease ends when it has not been kept alive for `time` (whole seconds, and at least what the store
-  // allows), and its keys go with it. A store that was away gives its leases their full time again.
-  virtual void Grant(Duration time, Duration limit, Done<LeaseId> done) = 0;
-  virtual void KeepAlive(LeaseId lease, Duration limit, Done<Duration> done) = 0;  // kNotFound: it has ended
-  virtual void Revoke(LeaseId lease, Duration limit,
-                      Done<std::monostate> done) = 0;  // kNotFound: it has ended
+  // Creates a lease that expires, with its keys, unless it is renewed within `time`. The store rounds `time`
+  // up to whole seconds and to its minimum. After an outage of the store, every lease restarts with its full
+  // time.
+  virtual void Grant(Duration time, Duration timeout, Done<LeaseId> done) = 0;
+  // KeepAlive and Revoke return kNotFound if the lease has already ended.
+  virtual void KeepAlive(LeaseId lease, Duration timeout, Done<Duration> done) = 0;
+  virtual void Revoke(LeaseId lease, Duration timeout, Done<std::monostate> done) = 0;
 
-  // All changes in `range` with revision `from` (at least 1) or later, in order, each once, however often the
-  // way to the store breaks in between. Events of one transaction may come in several calls. kStale: `from`
-  // is forgotten; it is the last that comes, and one lists anew. Other errors do not come. The watch is
-  // destroyed before its coordinator, and may be in its own callback.
+  // Delivers every change in `range` from revision `from` (at least 1) on, in order and exactly once, even
+  // across reconnections. The events of one transaction may be split over several calls. The only error is
+  // kStale: the revision has been compacted, the watch has ended, and the caller must list the range again.
+  // Destroy the watch before the coordinator. Its own callback may destroy it.
   using Events = std::function<void(Result<std::vector<Event>>)>;
-  virtual std::unique_ptr<Watch> Watching(const KeyRange& range, Revision from, Events events) = 0;
+  virtual std::unique_ptr<Watch> StartWatch(const KeyRange& range, Revision from, Events events) = 0;
 };
 
 }  // namespace curvefs::mds

@@ -46,7 +46,7 @@ void EtcdChannels::After(Duration delay, std::function<void()> task) {
 }
 
 void SetDeadline(grpc::ClientContext* context, Duration from_now) {
-  // By gRPC's monotonic clock: a step of the wall clock is no time.
+  // Use gRPC's monotonic clock, so that a step of the wall clock does not affect the deadline.
   gpr_timespec now = gpr_now(GPR_CLOCK_MONOTONIC);
   context->set_deadline(gpr_time_add(now, gpr_time_from_nanos(from_now.count(), GPR_TIMESPAN)));
 }
@@ -56,7 +56,7 @@ bool IsLost(const grpc::Status& status) {
     case grpc::StatusCode::UNAVAILABLE:
     case grpc::StatusCode::DEADLINE_EXCEEDED:
     case grpc::StatusCode::CANCELLED:
-    case grpc::StatusCode::UNKNOWN:  // what a leader that loses its office answers
+    case grpc::StatusCode::UNKNOWN:  // Returned by an etcd leader that is being deposed.
     case grpc::StatusCode::INTERNAL:
     case grpc::StatusCode::ABORTED:
       return true;
@@ -73,10 +73,9 @@ Status FromGrpc(const grpc::Status& status, Code lost) {
       return {};
     case grpc::StatusCode::NOT_FOUND:
       return {Code::kNotFound, message};
-    case grpc::StatusCode::OUT_OF_RANGE:  // compacted
+    case grpc::StatusCode::OUT_OF_RANGE:  // The revision was compacted.
       return {Code::kStale, message};
-    case grpc::StatusCode::RESOURCE_EXHAUSTED:  // its quota of space is used up, or too many requests:
-                                                // nothing happened
+    case grpc::StatusCode::RESOURCE_EXHAUSTED:  // etcd is full or overloaded. Nothing was changed.
       return {Code::kUnavailable, message};
     case grpc::StatusCode::UNAUTHENTICATED:
     case grpc::StatusCode::PERMISSION_DENIED:

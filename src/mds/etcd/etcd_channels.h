@@ -1,5 +1,5 @@
-// What all calls to etcd share: the endpoints, which of them is used, and the way back to the loop. For
-// etcd_*.cc alone: it shows gRPC.
+// State that all calls to etcd share: the gRPC channels, the current endpoint, and the loop for callbacks.
+// Internal to etcd_*.cc, because it exposes gRPC headers.
 #pragma once
 
 #include <grpcpp/generic/generic_stub.h>
@@ -20,8 +20,8 @@
 
 namespace curvefs::mds {
 
-// Owned by the coordinator and every call under way. Called on the loop, but for Post and Leave, which gRPC's
-// threads call.
+// Owned jointly by the coordinator and every call in flight. Post and Leave may be called from gRPC's
+// threads; all other methods run on the loop.
 class EtcdChannels : public std::enable_shared_from_this<EtcdChannels> {
  public:
   EtcdChannels(Loop& loop, Duration attempt, std::vector<std::shared_ptr<grpc::Channel>> channels)
@@ -32,22 +32,22 @@ class EtcdChannels : public std::enable_shared_from_this<EtcdChannels> {
   size_t size() const { return channels_.size(); }
   size_t current() const { return current_; }
   const std::shared_ptr<grpc::Channel>& channel() const { return channels_[current_]; }
-  // The next endpoint's turn, unless that has happened already since `failed` was the current one.
+  // Switches to the next endpoint, unless another call has already switched away from `failed`.
   void Failed(size_t failed) {
     if (failed == current_) current_ = (current_ + 1) % channels_.size();
   }
 
-  // A call of gRPC's has begun; it ends with Leave, on whatever thread. Close cancels all that are open,
-  // waits for them, and lets go of the endpoints.
+  // Enter registers a gRPC call, and Leave unregisters it from any thread. Close cancels the registered
+  // calls, waits for them, and releases the channels.
   //
-  // A context keeps its channel, and the last channel of the process must not go on a thread of gRPC's: the
-  // queue of completions goes with it, and waits for its threads. So Leave ends the context before Close
-  // ends.
+  // A context holds a reference to its channel. The last channel must not be destroyed on a gRPC thread,
+  // because that destroys the completion queue, which joins those threads. Leave therefore destroys the
+  // context before Close can return.
   void Enter(grpc::ClientContext* context);
   void Leave(std::unique_ptr<grpc::ClientContext> context);
-  void Cancel(grpc::ClientContext* context);  // if it has not left
+  void Cancel(grpc::ClientContext* context);  // Does nothing after Leave.
   void Close();
-  // Runs `task` on the loop, unless it is closed by then.
+  // Runs `task` on the loop, unless Close has been called by then.
   void Post(std::function<void()> task);
   void After(Duration delay, std::function<void()> task);
   bool closed() const { return *closed_; }
@@ -55,20 +55,20 @@ class EtcdChannels : public std::enable_shared_from_this<EtcdChannels> {
  private:
   Loop& loop_;
   const Duration attempt_;
-  std::vector<std::shared_ptr<grpc::Channel>> channels_;  // none, once closed
+  std::vector<std::shared_ptr<grpc::Channel>> channels_;  // Empty after Close.
   size_t current_ = 0;
-  std::shared_ptr<bool> closed_ = std::make_shared<bool>(false);  // of the loop
+  std::shared_ptr<bool> closed_ = std::make_shared<bool>(false);  // Accessed only on the loop.
 
-  Mutex mu_;  // a leaf; TryCancel under it does not call back
+  Mutex mu_;  // Leaf lock. TryCancel is safe under it because it runs no callbacks.
   CondVar changed_;
   std::set<grpc::ClientContext*> open_ CURVEFS_GUARDED_BY(mu_);
   size_t leaving_ CURVEFS_GUARDED_BY(mu_) = 0;
 };
 
 void SetDeadline(grpc::ClientContext* context, Duration from_now);
-// What etcd's refusals mean. `lost`: the code for calls whose answer did not come.
+// Converts an etcd error. `lost` is the code to use if no reply arrived.
 Status FromGrpc(const grpc::Status& status, Code lost);
-// Worth another endpoint or another time.
+// Returns true if no reply arrived, so that the call may succeed later or on another endpoint.
 bool IsLost(const grpc::Status& status);
 
 std::unique_ptr<Watch> WatchEtcd(std::shared_ptr<EtcdChannels> channels, const KeyRange& range, Revision from,

@@ -11,31 +11,30 @@
 namespace curvefs::mds {
 namespace {
 
-constexpr Duration kPause = std::chrono::milliseconds(50);  // between two attempts
-constexpr int kMaxMessage = 64 << 20;                       // of answers: a whole state is listed by pages
+constexpr Duration kEtcdRetryDelay = std::chrono::milliseconds(50);  // Between two attempts.
+constexpr int kMaxMessage = 64 << 20;  // Bytes in a reply. The state is read in pages.
 
-// One request and one answer, tried at one endpoint after another. `repeatable`: no harm is done by one that
-// arrives twice.
+// A unary call. If it is `idempotent`, it is retried on one endpoint after another.
 template <typename Request, typename Response>
 class Unary : public std::enable_shared_from_this<Unary<Request, Response>> {
  public:
   using Done = std::function<void(Result<Response>)>;
 
-  Unary(std::shared_ptr<EtcdChannels> channels, std::string method, bool repeatable, Duration limit,
+  Unary(std::shared_ptr<EtcdChannels> channels, std::string method, bool idempotent, Duration timeout,
         Done done)
       : channels_(std::move(channels)),
         method_(std::move(method)),
-        repeatable_(repeatable),
-        end_(channels_->loop().clock().Steady() + limit),
+        idempotent_(idempotent),
+        end_(channels_->loop().clock().Steady() + timeout),
         done_(std::move(done)) {}
   Request request;
 
   void Start() {
     const Duration left = end_ - channels_->loop().clock().Steady();
-    if (left <= Duration()) return Tell(Fail(last_));
+    if (left <= Duration()) return Complete(Fail(last_));
     endpoint_ = channels_->current();
     context_ = std::make_unique<grpc::ClientContext>();
-    SetDeadline(context_.get(), repeatable_ ? std::min(left, channels_->attempt()) : left);
+    SetDeadline(context_.get(), idempotent_ ? std::min(left, channels_->attempt()) : left);
     channels_->Enter(context_.get());
     response_.Clear();
     grpc::TemplatedGenericStub<Request, Response> stub(channels_->channel());
@@ -50,29 +49,29 @@ class Unary : public std::enable_shared_from_this<Unary<Request, Response>> {
 
  private:
   void End(const grpc::Status& status) {
-    if (status.ok()) return Tell(std::move(response_));
-    last_ = FromGrpc(status, repeatable_ ? Code::kUnavailable : Code::kTimedOut);
-    if (!IsLost(status)) return Tell(Fail(last_));
+    if (status.ok()) return Complete(std::move(response_));
+    last_ = FromGrpc(status, idempotent_ ? Code::kUnavailable : Code::kTimedOut);
+    if (!IsLost(status)) return Complete(Fail(last_));
     channels_->Failed(endpoint_);
-    if (!repeatable_) return Tell(Fail(last_));
-    channels_->After(kPause, [self = this->shared_from_this()] { self->Start(); });
+    if (!idempotent_) return Complete(Fail(last_));
+    channels_->After(kEtcdRetryDelay, [self = this->shared_from_this()] { self->Start(); });
   }
 
-  // The callback goes with it: a thread of gRPC's may hold this a little longer.
-  void Tell(Result<Response> result) { std::exchange(done_, {})(std::move(result)); }
+  // Also destroys the callback here, because a gRPC thread may keep this object alive a little longer.
+  void Complete(Result<Response> result) { std::exchange(done_, {})(std::move(result)); }
 
   const std::shared_ptr<EtcdChannels> channels_;
   const std::string method_;
-  const bool repeatable_;
+  const bool idempotent_;
   const SteadyTime end_;
   Done done_;
   size_t endpoint_ = 0;
   std::unique_ptr<grpc::ClientContext> context_;
   Response response_;
-  Status last_{Code::kUnavailable, "etcd: no time left"};
+  Status last_{Code::kUnavailable, "etcd: the request timed out"};
 };
 
-// A lease is kept alive by a stream; one question and one answer of it do for us, as rarely as we ask.
+// etcd renews leases through a stream. Renewals are rare, so each one opens a stream for a single exchange.
 class KeepAliveCall final : public grpc::ClientBidiReactor<etcdserverpb::LeaseKeepAliveRequest,
                                                            etcdserverpb::LeaseKeepAliveResponse> {
  public:
@@ -80,8 +79,7 @@ class KeepAliveCall final : public grpc::ClientBidiReactor<etcdserverpb::LeaseKe
 
   static void Start(std::shared_ptr<EtcdChannels> channels, LeaseId lease, SteadyTime end, Done done) {
     const Duration left = end - channels->loop().clock().Steady();
-    if (left <= Duration())
-      return done(Fail(Code::kUnavailable, "etcd: the lease could not be kept alive in time"));
+    if (left <= Duration()) return done(Fail(Code::kUnavailable, "etcd: timed out renewing the lease"));
     auto* call = new KeepAliveCall(std::move(channels), lease, end, std::move(done));
     call->Begin(left);
   }
@@ -106,24 +104,24 @@ class KeepAliveCall final : public grpc::ClientBidiReactor<etcdserverpb::LeaseKe
     StartCall();
   }
   void OnReadDone(bool ok) override {
-    answered_ = ok;
+    replied_ = ok;
     if (ok) StartWritesDone();
     context_->TryCancel();
   }
   void OnDone(const grpc::Status& status) override {
     Result<Duration> result = std::chrono::seconds(response_.ttl());
-    if (!answered_) {
-      result = Fail(FromGrpc(status.ok() ? grpc::Status(grpc::StatusCode::UNAVAILABLE, "no answer") : status,
+    if (!replied_) {
+      result = Fail(FromGrpc(status.ok() ? grpc::Status(grpc::StatusCode::UNAVAILABLE, "no reply") : status,
                              Code::kUnavailable));
     } else if (response_.ttl() <= 0) {
-      result = Fail(Code::kNotFound, "the lease has ended");
+      result = Fail(Code::kNotFound, "the etcd lease expired");
     }
-    const bool again = !answered_ && (status.ok() || IsLost(status));
+    const bool retry = !replied_ && (status.ok() || IsLost(status));
     channels_->Post([channels = channels_, lease = lease_, end = end_, done = std::move(done_),
-                     endpoint = endpoint_, again, result = std::move(result)]() mutable {
-      if (!again) return done(std::move(result));
+                     endpoint = endpoint_, retry, result = std::move(result)]() mutable {
+      if (!retry) return done(std::move(result));
       channels->Failed(endpoint);
-      channels->After(kPause, [=] { Start(channels, lease, end, done); });
+      channels->After(kEtcdRetryDelay, [=] { Start(channels, lease, end, done); });
     });
     channels_->Leave(std::move(context_));
     delete this;
@@ -137,7 +135,7 @@ class KeepAliveCall final : public grpc::ClientBidiReactor<etcdserverpb::LeaseKe
   std::unique_ptr<grpc::ClientContext> context_ = std::make_unique<grpc::ClientContext>();
   etcdserverpb::LeaseKeepAliveRequest request_;
   etcdserverpb::LeaseKeepAliveResponse response_;
-  bool answered_ = false;
+  bool replied_ = false;
 };
 
 class EtcdCoordinator final : public Coordinator {
@@ -145,9 +143,9 @@ class EtcdCoordinator final : public Coordinator {
   explicit EtcdCoordinator(std::shared_ptr<EtcdChannels> channels) : channels_(std::move(channels)) {}
   ~EtcdCoordinator() override { channels_->Close(); }
 
-  void List(const KeyRange& range, size_t count, Revision at, Duration limit, Done<Listing> done) override {
+  void List(const KeyRange& range, size_t count, Revision at, Duration timeout, Done<Listing> done) override {
     auto call = Make<etcdserverpb::RangeRequest, etcdserverpb::RangeResponse>(
-        "KV/Range", true, limit, [done = std::move(done)](Result<etcdserverpb::RangeResponse> response) {
+        "KV/Range", true, timeout, [done = std::move(done)](Result<etcdserverpb::RangeResponse> response) {
           if (!response) return done(Fail(response.error()));
           Listing listing{.more = response->more(), .revision = response->header().revision()};
           for (auto& kv : *response->mutable_kvs()) {
@@ -163,11 +161,11 @@ class EtcdCoordinator final : public Coordinator {
     call->Start();
   }
 
-  void Commit(Transaction transaction, Duration limit, Done<Outcome> done) override {
+  void Commit(Transaction transaction, Duration timeout, Done<CommitResult> done) override {
     auto call = Make<etcdserverpb::TxnRequest, etcdserverpb::TxnResponse>(
-        "KV/Txn", false, limit, [done = std::move(done)](Result<etcdserverpb::TxnResponse> response) {
+        "KV/Txn", false, timeout, [done = std::move(done)](Result<etcdserverpb::TxnResponse> response) {
           if (!response) return done(Fail(response.error()));
-          done(Outcome{response->succeeded(), response->header().revision()});
+          done(CommitResult{response->succeeded(), response->header().revision()});
         });
     for (Condition& condition : transaction.conditions) {
       auto* compare = call->request.add_compare();
@@ -180,7 +178,7 @@ class EtcdCoordinator final : public Coordinator {
         compare->set_mod_revision(condition.revision);
       }
     }
-    for (Change& change : transaction.changes) {
+    for (KeyChange& change : transaction.changes) {
       auto* op = call->request.add_success();
       if (change.value) {
         op->mutable_request_put()->set_key(std::move(change.key));
@@ -193,26 +191,26 @@ class EtcdCoordinator final : public Coordinator {
     call->Start();
   }
 
-  void Grant(Duration time, Duration limit, Done<LeaseId> done) override {
+  void Grant(Duration time, Duration timeout, Done<LeaseId> done) override {
     auto call = Make<etcdserverpb::LeaseGrantRequest, etcdserverpb::LeaseGrantResponse>(
-        "Lease/LeaseGrant", true, limit,
+        "Lease/LeaseGrant", true, timeout,
         [done = std::move(done)](Result<etcdserverpb::LeaseGrantResponse> response) {
           if (!response) return done(Fail(response.error()));
           if (!response->error().empty()) return done(Fail(Code::kUnavailable, "etcd: " + response->error()));
           done(LeaseId(response->id()));
         });
-    // One that was granted twice, for an answer that was lost, ends by itself.
+    // A retry may grant a second lease, which is harmless because the first one expires.
     call->request.set_ttl(std::chrono::ceil<std::chrono::seconds>(time).count());
     call->Start();
   }
 
-  void KeepAlive(LeaseId lease, Duration limit, Done<Duration> done) override {
-    KeepAliveCall::Start(channels_, lease, channels_->loop().clock().Steady() + limit, std::move(done));
+  void KeepAlive(LeaseId lease, Duration timeout, Done<Duration> done) override {
+    KeepAliveCall::Start(channels_, lease, channels_->loop().clock().Steady() + timeout, std::move(done));
   }
 
-  void Revoke(LeaseId lease, Duration limit, Done<std::monostate> done) override {
+  void Revoke(LeaseId lease, Duration timeout, Done<std::monostate> done) override {
     auto call = Make<etcdserverpb::LeaseRevokeRequest, etcdserverpb::LeaseRevokeResponse>(
-        "Lease/LeaseRevoke", true, limit,
+        "Lease/LeaseRevoke", true, timeout,
         [done = std::move(done)](Result<etcdserverpb::LeaseRevokeResponse> response) {
           if (!response) return done(Fail(response.error()));
           done(std::monostate());
@@ -221,16 +219,16 @@ class EtcdCoordinator final : public Coordinator {
     call->Start();
   }
 
-  std::unique_ptr<Watch> Watching(const KeyRange& range, Revision from, Events events) override {
+  std::unique_ptr<Watch> StartWatch(const KeyRange& range, Revision from, Events events) override {
     return WatchEtcd(channels_, range, from, std::move(events));
   }
 
  private:
   template <typename Request, typename Response>
-  std::shared_ptr<Unary<Request, Response>> Make(const char* method, bool repeatable, Duration limit,
+  std::shared_ptr<Unary<Request, Response>> Make(const char* method, bool idempotent, Duration timeout,
                                                  std::function<void(Result<Response>)> done) {
     return std::make_shared<Unary<Request, Response>>(channels_, std::string("/etcdserverpb.") + method,
-                                                      repeatable, limit, std::move(done));
+                                                      idempotent, timeout, std::move(done));
   }
   const std::shared_ptr<EtcdChannels> channels_;
 };
@@ -238,22 +236,22 @@ class EtcdCoordinator final : public Coordinator {
 }  // namespace
 
 Result<std::unique_ptr<Coordinator>> ConnectEtcd(Loop& loop, EtcdOptions options) {
-  if (options.endpoints.empty()) return Fail(Code::kInvalid, "no endpoint of etcd is given");
+  if (options.endpoints.empty()) return Fail(Code::kInvalid, "no etcd endpoint was given; set --etcd");
   const net::TlsFiles& tls = options.tls;
   if (tls.given() && (tls.ca.empty() || tls.cert.empty() != tls.key.empty())) {
     return Fail(Code::kInvalid,
-                "TLS to etcd needs the file of its authority, and a certificate and key together or neither");
+                "TLS to etcd needs a CA file, and either both a certificate and a key or neither");
   }
-  ASSIGN_OR_RETURN(const auto credentials, net::ChannelCredentialsOf(tls, /*anonymous=*/true));
+  ASSIGN_OR_RETURN(const auto credentials, net::MakeChannelCredentials(tls, /*anonymous=*/true));
   grpc::ChannelArguments arguments;
   arguments.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, 100);
   arguments.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, 100);
   arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 1000);
-  // A peer whose machine is gone says nothing. etcd takes a ping every 5 s at most.
+  // Pings detect a dead machine. etcd accepts at most one every 5 s.
   arguments.SetInt(GRPC_ARG_KEEPALIVE_TIME_MS, 10'000);
   arguments.SetInt(GRPC_ARG_KEEPALIVE_TIMEOUT_MS, 5'000);
   arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
-  // Several coordinators of a process share nothing, so that one that is closed ends for itself.
+  // Do not share connections between coordinators, so that closing one does not affect the others.
   arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
   arguments.SetMaxReceiveMessageSize(kMaxMessage);
   std::vector<std::shared_ptr<grpc::Channel>> channels;

@@ -1,9 +1,8 @@
-// Coordinator over etcd v3 (3.4 and later), by its gRPC API (src/proto/etcd.proto). gRPC's headers stay in
-// the .cc.
+// A Coordinator on etcd 3.4 or later, using its gRPC API (src/proto/etcd.proto).
 //
-// One endpoint is used at a time. When it does not answer, the next one is tried: a read, a lease kept alive
-// and a watch go on there by themselves until their limit; a commit that may have been sent ends as
-// kTimedOut, and the next call goes elsewhere.
+// It uses one endpoint at a time. If that does not reply, reads, lease renewals and watches fail over to the
+// next endpoint and retry until their timeout. A commit that may have been sent is not retried: it fails with
+// kTimedOut, and the next call uses another endpoint.
 #pragma once
 
 #include <memory>
@@ -17,14 +16,14 @@
 namespace curvefs::mds {
 
 struct EtcdOptions {
-  std::vector<std::string> endpoints;  // HOST:PORT, of etcd's --listen-client-urls; at least one
-  // TLS: ca alone, or with cert and key, for servers that want to know their clients. Empty: plain.
+  std::vector<std::string> endpoints;  // HOST:PORT of etcd's --listen-client-urls; at least one.
+  // Set `ca` for TLS, and also `cert` and `key` for mutual TLS. Leave it empty for plain text.
   net::TlsFiles tls;
-  Duration attempt = std::chrono::seconds(2);  // with one endpoint, before the next is tried
+  Duration attempt = std::chrono::seconds(2);  // The timeout for one endpoint.
 };
 
-// Connects when there is something to ask. `loop` outlives the coordinator. The destructor waits for calls to
-// be cancelled. kInvalid: no endpoints, or a file cannot be read.
+// Returns a coordinator that connects on first use. `loop` must outlive it, and its destructor waits until
+// all calls are cancelled. Returns kInvalid if there are no endpoints or a TLS file cannot be read.
 Result<std::unique_ptr<Coordinator>> ConnectEtcd(Loop& loop, EtcdOptions options);
 
 }  // namespace curvefs::mds

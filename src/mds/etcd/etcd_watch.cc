@@ -1,15 +1,16 @@
-// A watch of etcd: a stream, and another one whenever it breaks, from where the last one got to.
+// An etcd watch. When its stream breaks, a new stream resumes after the last delivered revision.
 #include <utility>
 
+#include "base/format.h"
 #include "mds/etcd/etcd_channels.h"
 #include "proto/etcd.pb.h"
 
 namespace curvefs::mds {
 namespace {
 
-constexpr Duration kPause = std::chrono::milliseconds(100);  // before another stream
+constexpr Duration kWatchRetryDelay = std::chrono::milliseconds(100);  // Before reopening the stream.
 
-class Stream;
+class WatchStream;
 
 class EtcdWatch final : public Watch, public std::enable_shared_from_this<EtcdWatch> {
  public:
@@ -19,16 +20,16 @@ class EtcdWatch final : public Watch, public std::enable_shared_from_this<EtcdWa
   void Open();
   void End();
 
-  // From the stream with that number; an older one says nothing any more.
-  void Received(uint64_t stream, const etcdserverpb::WatchResponse& response) {
+  // Handles a response. Responses from any but the current stream are ignored.
+  void OnResponse(uint64_t stream, const etcdserverpb::WatchResponse& response) {
     if (ended_ || stream != streams_) return;
     if (response.compact_revision() != 0) {
-      // The stream's end is not the watch's beginning any more.
-      const auto keep = shared_from_this();
+      // The callback may destroy the handle.
+      const auto keep_alive = shared_from_this();
       End();
-      return events_(Fail(Code::kStale, "etcd has forgotten revision " + std::to_string(next_)));
+      return events_(Fail(Code::kStale, fmt::format("etcd has compacted revision {}", next_)));
     }
-    if (response.canceled()) return Cancel();  // and OnDone opens another one
+    if (response.canceled()) return Cancel();  // OnDone then opens a new stream.
     std::vector<Event> events;
     for (const auto& event : response.events()) {
       const auto& kv = event.kv();
@@ -39,14 +40,14 @@ class EtcdWatch final : public Watch, public std::enable_shared_from_this<EtcdWa
     }
     if (events.empty()) return;
     next_ = events.back().entry.changed + 1;
-    const auto keep = shared_from_this();
+    const auto keep_alive = shared_from_this();
     events_(std::move(events));
   }
-  void Broken(uint64_t stream, size_t endpoint) {
+  void OnStreamClosed(uint64_t stream, size_t endpoint) {
     if (ended_ || stream != streams_) return;
     stream_ = nullptr;
     channels_->Failed(endpoint);
-    channels_->After(kPause, [weak = weak_from_this()] {
+    channels_->After(kWatchRetryDelay, [weak = weak_from_this()] {
       if (auto self = weak.lock(); self && !self->ended_) self->Open();
     });
   }
@@ -58,27 +59,28 @@ class EtcdWatch final : public Watch, public std::enable_shared_from_this<EtcdWa
   const KeyRange range_;
   Revision next_;
   const Coordinator::Events events_;
-  std::shared_ptr<Stream> stream_;
-  uint64_t streams_ = 0;  // how many there have been
+  std::shared_ptr<WatchStream> stream_;
+  uint64_t streams_ = 0;  // The number of the current stream.
   bool ended_ = false;
 };
 
-class Stream final : public grpc::ClientBidiReactor<etcdserverpb::WatchRequest, etcdserverpb::WatchResponse> {
+class WatchStream final
+    : public grpc::ClientBidiReactor<etcdserverpb::WatchRequest, etcdserverpb::WatchResponse> {
  public:
-  Stream(std::shared_ptr<EtcdChannels> channels, std::weak_ptr<EtcdWatch> watch, uint64_t number)
+  WatchStream(std::shared_ptr<EtcdChannels> channels, std::weak_ptr<EtcdWatch> watch, uint64_t number)
       : channels_(std::move(channels)),
         watch_(std::move(watch)),
         number_(number),
         endpoint_(channels_->current()) {}
 
-  // It keeps itself until it is done.
-  void Begin(std::shared_ptr<Stream> self, const KeyRange& range, Revision from) {
+  // The stream holds a reference to itself until OnDone.
+  void Begin(std::shared_ptr<WatchStream> self, const KeyRange& range, Revision from) {
     self_ = std::move(self);
     auto* create = request_.mutable_create_request();
     create->set_key(range.begin);
     create->set_range_end(range.end);
     create->set_start_revision(from);
-    // A member that has lost its leader ends the stream, instead of being silent.
+    // Makes an etcd member without a leader close the stream instead of stalling.
     context_->AddMetadata("hasleader", "true");
     channels_->Enter(context_.get());
     grpc::TemplatedGenericStub<etcdserverpb::WatchRequest, etcdserverpb::WatchResponse> stub(
@@ -93,14 +95,14 @@ class Stream final : public grpc::ClientBidiReactor<etcdserverpb::WatchRequest, 
   void OnReadDone(bool ok) override {
     if (!ok) return;
     channels_->Post([watch = watch_, number = number_, response = std::move(response_)] {
-      if (auto w = watch.lock()) w->Received(number, response);
+      if (auto w = watch.lock()) w->OnResponse(number, response);
     });
     response_ = {};
     StartRead(&response_);
   }
   void OnDone(const grpc::Status&) override {
     channels_->Post([watch = watch_, number = number_, endpoint = endpoint_] {
-      if (auto w = watch.lock()) w->Broken(number, endpoint);
+      if (auto w = watch.lock()) w->OnStreamClosed(number, endpoint);
     });
     const auto channels = channels_;
     channels->Leave(std::move(context_));
@@ -112,15 +114,16 @@ class Stream final : public grpc::ClientBidiReactor<etcdserverpb::WatchRequest, 
   const std::weak_ptr<EtcdWatch> watch_;
   const uint64_t number_;
   const size_t endpoint_;
-  std::shared_ptr<Stream> self_;
+  std::shared_ptr<WatchStream> self_;
   std::unique_ptr<grpc::ClientContext> context_ = std::make_unique<grpc::ClientContext>();
-  grpc::ClientContext* const call_ = context_.get();  // for Cancel, on the loop: the other may be gone
+  // For Cancel, because OnDone moves context_ on another thread.
+  grpc::ClientContext* const call_ = context_.get();
   etcdserverpb::WatchRequest request_;
   etcdserverpb::WatchResponse response_;
 };
 
 void EtcdWatch::Open() {
-  stream_ = std::make_shared<Stream>(channels_, weak_from_this(), ++streams_);
+  stream_ = std::make_shared<WatchStream>(channels_, weak_from_this(), ++streams_);
   stream_->Begin(stream_, range_, next_);
 }
 
@@ -134,11 +137,11 @@ void EtcdWatch::End() {
   stream_.reset();
 }
 
-// What the caller holds; a call that is just being made holds the other.
-class Handle final : public Watch {
+// The caller's handle. A callback in progress may keep the EtcdWatch alive after it.
+class WatchHandle final : public Watch {
  public:
-  explicit Handle(std::shared_ptr<EtcdWatch> watch) : watch_(std::move(watch)) {}
-  ~Handle() override { watch_->End(); }
+  explicit WatchHandle(std::shared_ptr<EtcdWatch> watch) : watch_(std::move(watch)) {}
+  ~WatchHandle() override { watch_->End(); }
 
  private:
   const std::shared_ptr<EtcdWatch> watch_;
@@ -150,7 +153,7 @@ std::unique_ptr<Watch> WatchEtcd(std::shared_ptr<EtcdChannels> channels, const K
                                  Coordinator::Events events) {
   auto watch = std::make_shared<EtcdWatch>(std::move(channels), range, from, std::move(events));
   watch->Open();
-  return std::make_unique<Handle>(std::move(watch));
+  return std::make_unique<WatchHandle>(std::move(watch));
 }
 
 }  // namespace curvefs::mds

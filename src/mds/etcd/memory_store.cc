@@ -6,7 +6,7 @@
 namespace curvefs::mds {
 namespace {
 
-constexpr Duration kPause = std::chrono::milliseconds(50);  // before a call is tried again
+constexpr Duration kFakeRetryDelay = std::chrono::milliseconds(50);  // Before a retry.
 
 }  // namespace
 
@@ -22,38 +22,38 @@ class MemoryWatch final : public Watch {
         next_(from),
         events_(std::move(events)) {
     store_.watches_.push_back(this);
-    Poke();
+    ScheduleDelivery();
   }
   ~MemoryWatch() override {
     *alive_ = false;
     if (*store_alive_) std::erase(store_.watches_, this);
   }
 
-  // Something may be there to tell; it is told a delay later.
-  void Poke() {
-    if (poked_ || ended_) return;
-    poked_ = true;
+  // Schedules the delivery of any new events after the store's delay.
+  void ScheduleDelivery() {
+    if (scheduled_ || ended_) return;
+    scheduled_ = true;
     store_.loop_.After(store_.options_.delay, [this, alive = alive_, store = store_alive_] {
       if (!*alive || !*store) return;
-      poked_ = false;
-      Tell();
+      scheduled_ = false;
+      Deliver();
     });
   }
 
  private:
-  void Tell() {
-    if (!store_.reachable(client_) || store_.deaf_.contains(client_)) return;
-    const Coordinator::Events tell = events_;  // which may end this watch
-    if (next_ <= store_.forgotten_) {
+  void Deliver() {
+    if (!store_.reachable(client_) || store_.paused_.contains(client_)) return;
+    const Coordinator::Events deliver = events_;  // A copy, because the callback may destroy this watch.
+    if (next_ <= store_.compacted_) {
       ended_ = true;
-      return tell(Fail(Code::kStale, "revision " + std::to_string(next_) + " is forgotten"));
+      return deliver(Fail(Code::kStale, "revision " + std::to_string(next_) + " has been compacted"));
     }
     std::vector<Event> events;
     for (const Event& event : store_.history_) {
-      if (event.entry.changed >= next_ && range_.Holds(event.entry.key)) events.push_back(event);
+      if (event.entry.changed >= next_ && range_.Contains(event.entry.key)) events.push_back(event);
     }
     next_ = std::max(next_, store_.revision_ + 1);
-    if (!events.empty()) tell(std::move(events));
+    if (!events.empty()) deliver(std::move(events));
   }
 
   MemoryStore& store_;
@@ -63,7 +63,7 @@ class MemoryWatch final : public Watch {
   Revision next_;
   const Coordinator::Events events_;
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
-  bool poked_ = false, ended_ = false;
+  bool scheduled_ = false, ended_ = false;
 };
 
 class MemoryCoordinator final : public Coordinator {
@@ -72,51 +72,52 @@ class MemoryCoordinator final : public Coordinator {
       : store_(store), loop_(store.loop_), store_alive_(store.alive_), client_(std::move(client)) {}
   ~MemoryCoordinator() override { *alive_ = false; }
 
-  void List(const KeyRange& range, size_t count, Revision at, Duration limit, Done<Listing> done) override {
-    Ask<Listing>(limit, std::move(done), Code::kUnavailable, {},
-                 [=, this] { return Look(range, count, at); });
+  void List(const KeyRange& range, size_t count, Revision at, Duration timeout, Done<Listing> done) override {
+    StartCall<Listing>(timeout, std::move(done), Code::kUnavailable, {},
+                       [=, this] { return ReadRange(range, count, at); });
   }
-  void Commit(Transaction transaction, Duration limit, Done<Outcome> done) override {
+  void Commit(Transaction transaction, Duration timeout, Done<CommitResult> done) override {
     MemoryStore::Fault fault;
     if (*store_alive_ && store_.fault_ && store_.reachable(client_))
       fault = store_.fault_(client_, transaction);
-    Ask<Outcome>(
-        limit, std::move(done), Code::kTimedOut, fault,
+    StartCall<CommitResult>(
+        timeout, std::move(done), Code::kTimedOut, fault,
         [&store = store_, client = client_, t = std::move(transaction)] { return store.Apply(client, t); });
   }
-  void Grant(Duration time, Duration limit, Done<LeaseId> done) override {
-    Ask<LeaseId>(limit, std::move(done), Code::kTimedOut, {}, [this, time]() -> Result<LeaseId> {
+  void Grant(Duration time, Duration timeout, Done<LeaseId> done) override {
+    StartCall<LeaseId>(timeout, std::move(done), Code::kTimedOut, {}, [this, time]() -> Result<LeaseId> {
       const LeaseId id(++store_.last_lease_);
-      const Duration least = std::max(time, store_.options_.least_lease);
-      store_.leases_[id] = {least, loop_.clock().Steady() + least, {}};
-      store_.AwaitLapse(id);
+      const Duration ttl = std::max(time, store_.options_.min_lease);
+      store_.leases_[id] = {ttl, loop_.clock().Steady() + ttl, {}};
+      store_.ScheduleExpiry(id);
       return id;
     });
   }
-  void KeepAlive(LeaseId lease, Duration limit, Done<Duration> done) override {
-    Ask<Duration>(limit, std::move(done), Code::kUnavailable, {}, [this, lease]() -> Result<Duration> {
-      auto found = store_.leases_.find(lease);
-      if (found == store_.leases_.end()) return Fail(Code::kNotFound);
-      found->second.end = loop_.clock().Steady() + found->second.time;
-      return found->second.time;
-    });
-  }
-  void Revoke(LeaseId lease, Duration limit, Done<std::monostate> done) override {
-    Ask<std::monostate>(limit, std::move(done), Code::kTimedOut, {},
-                        [this, lease]() -> Result<std::monostate> {
-                          if (!store_.leases_.contains(lease)) return Fail(Code::kNotFound);
-                          store_.EndLease(lease);
-                          return std::monostate();
+  void KeepAlive(LeaseId lease, Duration timeout, Done<Duration> done) override {
+    StartCall<Duration>(timeout, std::move(done), Code::kUnavailable, {},
+                        [this, lease]() -> Result<Duration> {
+                          auto found = store_.leases_.find(lease);
+                          if (found == store_.leases_.end()) return Fail(Code::kNotFound);
+                          found->second.end = loop_.clock().Steady() + found->second.time;
+                          return found->second.time;
                         });
   }
-  std::unique_ptr<Watch> Watching(const KeyRange& range, Revision from, Events events) override {
+  void Revoke(LeaseId lease, Duration timeout, Done<std::monostate> done) override {
+    StartCall<std::monostate>(timeout, std::move(done), Code::kTimedOut, {},
+                              [this, lease]() -> Result<std::monostate> {
+                                if (!store_.leases_.contains(lease)) return Fail(Code::kNotFound);
+                                store_.EndLease(lease);
+                                return std::monostate();
+                              });
+  }
+  std::unique_ptr<Watch> StartWatch(const KeyRange& range, Revision from, Events events) override {
     return std::make_unique<MemoryWatch>(store_, client_, range, from, std::move(events));
   }
 
  private:
-  Result<Listing> Look(const KeyRange& range, size_t count, Revision at) {
-    if (at > store_.revision_) return Fail(Code::kInvalid, "a revision that is not yet");
-    if (at != 0 && at <= store_.forgotten_) return Fail(Code::kStale);
+  Result<Listing> ReadRange(const KeyRange& range, size_t count, Revision at) {
+    if (at > store_.revision_) return Fail(Code::kInvalid, "the revision is in the future");
+    if (at != 0 && at <= store_.compacted_) return Fail(Code::kStale);
     std::map<std::string, Entry> entries;
     if (at == 0) {
       entries = store_.entries_;
@@ -139,8 +140,8 @@ class MemoryCoordinator final : public Coordinator {
     return listing;
   }
 
-  // A call under way: `work` is done in the store a delay from now, its answer comes another one later. What
-  // of that does not come about ends with `lost` when the limit has passed.
+  // A call in flight. `work` runs after one delay, and the reply arrives after another. Without a reply, the
+  // call fails with `lost` at its timeout.
   template <typename T>
   struct Call {
     Done<T> done;
@@ -156,39 +157,38 @@ class MemoryCoordinator final : public Coordinator {
   };
 
   template <typename T, typename Work>
-  void Ask(Duration limit, Done<T> done, Code lost, MemoryStore::Fault fault, Work work) {
+  void StartCall(Duration timeout, Done<T> done, Code lost, MemoryStore::Fault fault, Work work) {
     auto call = std::make_shared<Call<T>>(Call<T>{std::move(done), lost, fault, std::move(work)});
-    loop_.After(limit, [call, alive = alive_] {
-      if (*alive) call->End(Fail(call->lost, "the store did not answer in time"));
+    loop_.After(timeout, [call, alive = alive_] {
+      if (*alive) call->End(Fail(call->lost, "the store did not reply in time"));
     });
     if (!fault.lose_request) Attempt(call);
   }
 
   template <typename T>
   void Attempt(const std::shared_ptr<Call<T>>& call) {
-    if (!*store_alive_ || !store_.reachable(client_)) return Again(call);
+    if (!*store_alive_ || !store_.reachable(client_)) return Retry(call);
     const Duration delay = store_.options_.delay;
     loop_.After(delay + call->fault.late,
                 [=, this, alive = alive_, store = store_alive_, &memory = store_, client = client_] {
-                  // A commit on its way arrives, whatever has become of its sender.
-                  if (!*store || (!*alive && !std::is_same_v<T, Outcome>)) return;
-                  if (!memory.reachable(client)) return *alive ? Again(call) : void();
+                  // A commit in flight arrives even if its sender has been destroyed.
+                  if (!*store || (!*alive && !std::is_same_v<T, CommitResult>)) return;
+                  if (!memory.reachable(client)) return *alive ? Retry(call) : void();
                   Result<T> result = call->work();
                   if (call->fault.lose_reply || call->fault.late > Duration()) return;
                   memory.loop_.After(delay, [=, this, &memory] {
                     if (!*alive || !*store) return;
-                    if (!memory.reachable(client)) return Again(call);
+                    if (!memory.reachable(client)) return Retry(call);
                     call->End(result);
                   });
                 });
   }
 
-  // What does no harm if it arrives twice is tried until the limit, as etcd's client does with one endpoint
-  // after another.
+  // Retries an idempotent call until its timeout, as the etcd client does.
   template <typename T>
-  void Again(const std::shared_ptr<Call<T>>& call) {
+  void Retry(const std::shared_ptr<Call<T>>& call) {
     if (call->ended || call->lost == Code::kTimedOut) return;
-    loop_.After(kPause, [this, call, alive = alive_] {
+    loop_.After(kFakeRetryDelay, [this, call, alive = alive_] {
       if (*alive) Attempt(call);
     });
   }
@@ -210,18 +210,18 @@ std::unique_ptr<Coordinator> MemoryStore::Connect(const std::string& client) {
   return std::make_unique<MemoryCoordinator>(*this, client);
 }
 
-Result<Outcome> MemoryStore::Apply(const std::string& client, const Transaction& transaction) {
+Result<CommitResult> MemoryStore::Apply(const std::string& client, const Transaction& transaction) {
   for (const auto& condition : transaction.conditions) {
     const auto found = entries_.find(condition.key);
     Revision is = 0;
     if (found != entries_.end())
       is = condition.of == Condition::Of::kCreated ? found->second.created : found->second.changed;
-    if (is != condition.revision) return Outcome{false, revision_};
+    if (is != condition.revision) return CommitResult{false, revision_};
   }
   std::set<std::string> keys;
   size_t bytes = 0;
-  for (const mds::Change& change : transaction.changes) {
-    if (!keys.insert(change.key).second) return Fail(Code::kInvalid, "a key twice");
+  for (const KeyChange& change : transaction.changes) {
+    if (!keys.insert(change.key).second) return Fail(Code::kInvalid, "duplicate key in a transaction");
     if (change.value && change.lease && !leases_.contains(change.lease))
       return Fail(Code::kNotFound, "no such lease");
     bytes += change.key.size() + change.value.value_or("").size();
@@ -230,14 +230,14 @@ Result<Outcome> MemoryStore::Apply(const std::string& client, const Transaction&
     return Fail(Code::kTooBig);
   const Revision revision = revision_ + 1;
   const size_t before = history_.size();
-  for (const mds::Change& change : transaction.changes) Change(change, revision);
+  for (const KeyChange& change : transaction.changes) ApplyChange(change, revision);
   if (history_.size() > before) revision_ = revision;
   if (watcher_) watcher_(client, transaction, revision_);
-  Poke();
-  return Outcome{true, revision_};
+  ScheduleDelivery();
+  return CommitResult{true, revision_};
 }
 
-void MemoryStore::Change(const mds::Change& change, Revision revision) {
+void MemoryStore::ApplyChange(const KeyChange& change, Revision revision) {
   auto found = entries_.find(change.key);
   if (found != entries_.end() && found->second.lease) leases_[found->second.lease].keys.erase(change.key);
   if (!change.value) {
@@ -254,25 +254,25 @@ void MemoryStore::Change(const mds::Change& change, Revision revision) {
 
 void MemoryStore::EndLease(LeaseId id) {
   const std::set<std::string> keys = leases_.at(id).keys;
-  for (const std::string& key : keys) Change({key, std::nullopt, {}}, revision_ + 1);
+  for (const std::string& key : keys) ApplyChange({key, std::nullopt, {}}, revision_ + 1);
   if (!keys.empty()) ++revision_;
   leases_.erase(id);
-  Poke();
+  ScheduleDelivery();
 }
 
-void MemoryStore::AwaitLapse(LeaseId id) {
+void MemoryStore::ScheduleExpiry(LeaseId id) {
   auto found = leases_.find(id);
   if (found == leases_.end()) return;
   const SteadyTime now = loop_.clock().Steady();
   if (!down_ && found->second.end <= now) return EndLease(id);
   const Duration wait = down_ ? found->second.time : found->second.end - now;
   loop_.After(wait, [this, id, alive = alive_] {
-    if (*alive) AwaitLapse(id);
+    if (*alive) ScheduleExpiry(id);
   });
 }
 
-void MemoryStore::Poke() {
-  for (MemoryWatch* watch : watches_) watch->Poke();
+void MemoryStore::ScheduleDelivery() {
+  for (MemoryWatch* watch : watches_) watch->ScheduleDelivery();
 }
 
 void MemoryStore::Cut(const std::string& client, bool cut) {
@@ -281,16 +281,16 @@ void MemoryStore::Cut(const std::string& client, bool cut) {
   } else {
     cut_.erase(client);
   }
-  Poke();
+  ScheduleDelivery();
 }
 
-void MemoryStore::Deafen(const std::string& client, bool deaf) {
-  if (deaf) {
-    deaf_.insert(client);
+void MemoryStore::PauseWatches(const std::string& client, bool paused) {
+  if (paused) {
+    paused_.insert(client);
   } else {
-    deaf_.erase(client);
+    paused_.erase(client);
   }
-  Poke();
+  ScheduleDelivery();
 }
 
 void MemoryStore::SetDown(bool down) {
@@ -298,21 +298,21 @@ void MemoryStore::SetDown(bool down) {
     for (auto& [id, lease] : leases_) lease.end = loop_.clock().Steady() + lease.time;
   }
   down_ = down;
-  Poke();
+  ScheduleDelivery();
 }
 
-void MemoryStore::Lapse(const std::vector<LeaseId>& leases) {
+void MemoryStore::ExpireLeases(const std::vector<LeaseId>& leases) {
   for (LeaseId id : leases) {
     if (leases_.contains(id)) EndLease(id);
   }
 }
 
-void MemoryStore::LapseAll() {
-  Lapse(leases());
+void MemoryStore::ExpireAllLeases() {
+  ExpireLeases(leases());
 }
 
 void MemoryStore::Compact(Revision revision) {
-  forgotten_ = std::max(forgotten_, revision - 1);
+  compacted_ = std::max(compacted_, revision - 1);
 }
 
 std::vector<LeaseId> MemoryStore::leases() const {

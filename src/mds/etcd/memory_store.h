@@ -1,6 +1,5 @@
-// MemoryStore: a coordination store in memory, for tests: every client has a Coordinator of its own, time is
-// the loop's, and what goes wrong is told from outside. One thread. Never faster than `delay` in each
-// direction, so that a callback comes later than its call.
+// An in-memory fake of etcd with fault injection, for tests and the simulator. Each client gets its own
+// Coordinator. Requests and replies each take `delay` on the loop's clock. Not thread-safe.
 #pragma once
 
 #include <functional>
@@ -19,44 +18,44 @@ class MemoryStore {
  public:
   struct Options {
     Duration delay = std::chrono::milliseconds(1);
-    Duration least_lease = std::chrono::seconds(1);
+    Duration min_lease = std::chrono::seconds(1);
   };
-  // What becomes of one commit on its way.
+  // A fault for one commit.
   struct Fault {
     bool lose_reply = false;
     bool lose_request = false;
-    Duration late = Duration();  // it arrives so much later; nobody waits for the reply any more
+    Duration late = Duration();  // The request is delayed by this much, and its reply is dropped.
   };
 
   explicit MemoryStore(Loop& loop);
   MemoryStore(Loop& loop, Options options);
   ~MemoryStore();
 
-  // A client's. It may be gone before or after the store.
+  // Returns a coordinator for the named client. It may outlive the store.
   std::unique_ptr<Coordinator> Connect(const std::string& client);
 
   // ---- Faults
-  // Nothing gets from the client to the store, nor back. Changes that wait for an answer end unknown.
+  // Disconnects or reconnects a client. Its commits in flight time out.
   void Cut(const std::string& client, bool cut);
-  // The client's watches say nothing, while its calls are answered.
-  void Deafen(const std::string& client, bool deaf);
-  // The store answers nobody, and its leases stand still; when it is back they have their full time again (as
-  // etcd does when a member becomes its leader).
+  // Pauses or resumes the client's watches. Its other calls still work.
+  void PauseWatches(const std::string& client, bool paused);
+  // Starts or ends an outage. Leases do not expire during it and restart with their full time afterwards, as
+  // after an etcd election.
   void SetDown(bool down);
-  // These leases end now: what a store does that lost its clock while it elected a leader.
-  void Lapse(const std::vector<LeaseId>& leases);
-  void LapseAll();
-  void Compact(Revision revision);  // what was before it is forgotten
-  // Asked for every commit that comes from a client that is not cut off.
+  // Expires the leases immediately.
+  void ExpireLeases(const std::vector<LeaseId>& leases);
+  void ExpireAllLeases();
+  void Compact(Revision revision);  // Discards the history before `revision`.
+  // Sets a function that chooses the fault for each commit of a connected client.
   void OnCommit(std::function<Fault(const std::string& client, const Transaction&)> f) {
     fault_ = std::move(f);
   }
-  // Told of every commit that was made.
-  void Watcher(std::function<void(const std::string& client, const Transaction&, Revision)> f) {
+  // Sets a function that observes every applied commit.
+  void SetCommitObserver(std::function<void(const std::string& client, const Transaction&, Revision)> f) {
     watcher_ = std::move(f);
   }
 
-  // ---- What is there
+  // ---- Contents
   const std::map<std::string, Entry>& entries() const { return entries_; }
   std::vector<LeaseId> leases() const;
   Revision revision() const { return revision_; }
@@ -71,23 +70,23 @@ class MemoryStore {
   };
 
   bool reachable(const std::string& client) const { return !down_ && !cut_.contains(client); }
-  Result<Outcome> Apply(const std::string& client, const Transaction& transaction);
-  void Change(const mds::Change& change, Revision revision);
+  Result<CommitResult> Apply(const std::string& client, const Transaction& transaction);
+  void ApplyChange(const KeyChange& change, Revision revision);
   void EndLease(LeaseId id);
-  void AwaitLapse(LeaseId id);
-  void Poke();  // every watch
+  void ScheduleExpiry(LeaseId id);
+  void ScheduleDelivery();  // Schedules delivery for every watch.
 
   Loop& loop_;
   const Options options_;
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
   std::map<std::string, Entry> entries_;
-  std::vector<Event> history_;  // by revision
-  Revision revision_ = 1, forgotten_ = 0;
+  std::vector<Event> history_;  // Ordered by revision.
+  Revision revision_ = 1, compacted_ = 0;
   std::map<LeaseId, Lease> leases_;
   int64_t last_lease_ = 0x1000;
-  std::set<std::string> cut_, deaf_;
+  std::set<std::string> cut_, paused_;
   bool down_ = false;
-  std::vector<class MemoryWatch*> watches_;  // in order of creation, which makes simulations repeatable
+  std::vector<class MemoryWatch*> watches_;  // In order of creation, so that simulations are repeatable.
   std::function<Fault(const std::string&, const Transaction&)> fault_;
   std::function<void(const std::string&, const Transaction&, Revision)> watcher_;
 };

@@ -29,39 +29,39 @@ proto::FsToken RecordOf(uint32_t fs, const proto::AccessRules::Token& rule) {
   return token;
 }
 
-void RestoreToken(StateTxn& draft, proto::FsToken token) {
+void RestoreToken(StateTxn& txn, proto::FsToken token) {
   // A metaserver that reports late may bring a token whose id has been allocated again.
-  if (token.token_id() == 0 || token.token_id() > kMostPlausibleId ||
-      (!token.revoked() && draft.state().Find<proto::FsToken>(KeyOf(token)) != nullptr)) {
+  if (token.token_id() == 0 || token.token_id() > kMaxPlausibleId ||
+      (!token.revoked() && txn.state().Find<proto::FsToken>(KeyOf(token)) != nullptr)) {
     // Not by StateTxn::NextIds, which fails until the reports are complete.
-    const auto* last = draft.state().Find<proto::Counter>(CounterKey(kTokenIds));
+    const auto* last = txn.state().Find<proto::Counter>(CounterKey(kTokenIds));
     token.set_token_id(static_cast<uint32_t>(last == nullptr ? 1 : last->value() + 1));
   }
-  PassOver(draft, kTokenIds, token.token_id());
-  draft.Put(std::move(token));
+  SkipIds(txn, kTokenIds, token.token_id());
+  txn.Put(std::move(token));
 }
 
-bool RestoreRuleOf(StateTxn& draft, const proto::FsInfo& fs, const proto::AccessRules::Fs& reported) {
+bool RestoreRuleOf(StateTxn& txn, const proto::FsInfo& fs, const proto::AccessRules::Fs& reported) {
   if (!fs.require_token()) {
     proto::FsInfo restricted = fs;
     restricted.set_require_token(true);
     restricted.set_require_token_pending(true);
-    draft.Put(std::move(restricted));
+    txn.Put(std::move(restricted));
     return true;
   }
   std::map<std::string, const proto::FsToken*> valid;  // by hash
-  draft.state().ForEach<proto::FsToken>(TokenPrefix(fs.fs_id()),
-                                        [&](const proto::FsToken& t) { valid[t.hash()] = &t; });
+  txn.state().ForEach<proto::FsToken>(TokenPrefix(fs.fs_id()),
+                                      [&](const proto::FsToken& t) { valid[t.hash()] = &t; });
   for (const auto& rule : reported.token()) {
     if (!IsWellFormed(rule)) continue;
-    if (draft.state().Find<proto::FsToken>(RevokedTokenKey(fs.fs_id(), rule.hash())) != nullptr) continue;
+    if (txn.state().Find<proto::FsToken>(RevokedTokenKey(fs.fs_id(), rule.hash())) != nullptr) continue;
     const auto known = valid.find(rule.hash());
     if (known == valid.end()) {
-      RestoreToken(draft, RecordOf(fs.fs_id(), rule));
+      RestoreToken(txn, RecordOf(fs.fs_id(), rule));
       return true;
     }
     if (rule.revoked()) {
-      RevokeToken(draft, *known->second);
+      RevokeToken(txn, *known->second);
       return true;
     }
   }
@@ -103,11 +103,11 @@ std::string AccessDigest(const proto::AccessRules& rules) {
   return net::TokenHash(rules.SerializeAsString());
 }
 
-bool RestoreAccessRule(StateTxn& draft, const proto::AccessRules& reported) {
+bool RestoreAccessRule(StateTxn& txn, const proto::AccessRules& reported) {
   return std::ranges::any_of(reported.fs(), [&](const proto::AccessRules::Fs& rules) {
-    const auto* fs = draft.state().Find<proto::FsInfo>(FsKey(rules.fs_id()));
+    const auto* fs = txn.state().Find<proto::FsInfo>(FsKey(rules.fs_id()));
     return fs != nullptr && fs->uuid() == rules.fs_uuid() && fs->state() != proto::FS_DELETING &&
-           RestoreRuleOf(draft, *fs, rules);
+           RestoreRuleOf(txn, *fs, rules);
   });
 }
 

@@ -1,4 +1,4 @@
-// Cache directories in which objects wait for their upload (docs/adr/0018-write-back-in-a-cluster.md).
+// Records of client write-back caches that hold pending uploads. See ADR 0018.
 #include <algorithm>
 #include <utility>
 
@@ -8,16 +8,16 @@
 namespace curvefs::mds {
 namespace {
 
-constexpr size_t kMostCaches = 1000;  // of a file system
+constexpr size_t kMaxCaches = 1000;  // Per file system.
 
-Status CheckAllKnowCaches(const State& state, uint32_t fs) {
-  std::string older;
-  state.ForEach<proto::Mountpoint>(MountPrefix(fs), [&](const proto::Mountpoint& m) {
-    if (m.data_level() < kKnowsWaitingCaches) older = m.host() + ":" + m.mount_dir();
-  });
-  if (older.empty()) return {};
-  return {Code::kBusy, "the mount at " + older +
-                           " is of an older curvefs, and would take what waits on a cache disk for lost"};
+const proto::WritebackCacheInfo* FindWritebackCache(const State& state, uint32_t fs, const std::string& id) {
+  return state.Find<proto::WritebackCacheInfo>(CacheKey(fs, id));
+}
+
+size_t CountWritebackCaches(const State& state, uint32_t fs) {
+  size_t count = 0;
+  state.ForEach<proto::WritebackCacheInfo>(CacheKey(fs, ""), [&](const auto&) { ++count; });
+  return count;
 }
 
 // A cache record belongs to a directory instead of a token, so that a mount can restart with a new token.
@@ -31,66 +31,53 @@ Status CheckCacheOwner(const proto::WritebackCacheInfo* record, const std::strin
 
 }  // namespace
 
-const proto::WritebackCacheInfo* FindWaitingCache(const State& state, const proto::FsInfo& fs,
-                                                  const std::string& id) {
-  const auto old = std::ranges::find(fs.waiting_cache(), id, &proto::WritebackCacheInfo::id);
-  return old != fs.waiting_cache().end() ? &*old
-                                         : state.Find<proto::WritebackCacheInfo>(CacheKey(fs.fs_id(), id));
+bool DropWritebackCache(StateTxn& txn, uint32_t fs, const std::string& id) {
+  const auto* row = FindWritebackCache(txn.state(), fs, id);
+  if (row == nullptr) return false;
+  txn.Remove(proto::WritebackCacheInfo(*row));
+  return true;
 }
 
-size_t CountWaitingCaches(const State& state, const proto::FsInfo& fs) {
-  auto count = static_cast<size_t>(fs.waiting_cache_size());
-  state.ForEach<proto::WritebackCacheInfo>(CacheKey(fs.fs_id(), ""), [&](const auto&) { ++count; });
-  return count;
-}
-
-void DropWaitingCache(StateTxn& draft, proto::FsInfo* fs, const std::string& id) {
-  auto& old = *fs->mutable_waiting_cache();
-  if (const auto it = std::ranges::find(old, id, &proto::WritebackCacheInfo::id); it != old.end()) {
-    old.erase(it);
-  } else if (const auto* row = draft.state().Find<proto::WritebackCacheInfo>(CacheKey(fs->fs_id(), id))) {
-    draft.Remove(proto::WritebackCacheInfo(*row));
-  }
-}
-
-Status SetWaitingCaches(StateTxn& draft, OpContext& v, const proto::SetWaitingCachesRequest& request) {
-  if (std::cmp_greater(request.cache_size() + request.done_size(), proto::kMostCacheDirs))
-    return {Code::kTooBig, "a mount has 64 cache directories at most"};
-  const State& state = draft.state();
+Status SetWritebackCaches(StateTxn& txn, OpContext& context,
+                          const proto::SetWritebackCachesRequest& request) {
+  if (std::cmp_greater(request.cache_size() + request.done_size(), proto::kMaxCacheDirs))
+    return {Code::kTooBig, "a mount can have at most 64 cache directories"};
+  const State& state = txn.state();
   const proto::FsInfo* found = state.Find<proto::FsInfo>(FsKey(request.fs_id()));
-  if (found == nullptr) return {Code::kNotFound, "there is no such file system"};
+  if (found == nullptr) return FsNotFound(request.fs_id());
   const auto* mount = state.Find<proto::Mountpoint>(MountKey(request.fs_id(), request.session_id()));
-  if (mount == nullptr) return {Code::kFenced, "there is no such mount, or no more"};
-  RETURN_IF_ERROR(CheckMountToken(state, *found, *mount, request.token(), v.now_s()));
+  if (mount == nullptr) return {Code::kFenced, "the mount's session has ended"};
+  RETURN_IF_ERROR(CheckMountToken(state, *found, *mount, request.token(), context.now_s()));
   const auto* token = state.Find<proto::FsToken>(TokenKey(request.fs_id(), mount->token_id()));
-  if (token != nullptr && token->read_only()) return {Code::kNotPermitted, "the token allows to read only"};
-  if (request.cache_size() > 0) RETURN_IF_ERROR(CheckAllKnowCaches(state, request.fs_id()));
+  if (token != nullptr && token->read_only())
+    return {Code::kNotPermitted, "a read-only token cannot register a write-back cache"};
 
   const std::string subdir = token != nullptr ? token->subdir() : std::string();
-  proto::FsInfo fs = *found;
+  const uint32_t fs = request.fs_id();
   for (const proto::WritebackCacheInfo& cache : request.done()) {
-    const auto* known = FindWaitingCache(state, fs, cache.id());
+    const auto* known = FindWritebackCache(state, fs, cache.id());
     RETURN_IF_ERROR(CheckCacheOwner(known, subdir));
-    if (known != nullptr && known->round() <= cache.round()) DropWaitingCache(draft, &fs, cache.id());
+    if (known != nullptr && known->round() <= cache.round()) DropWritebackCache(txn, fs, cache.id());
   }
   for (proto::WritebackCacheInfo cache : request.cache()) {
     if (cache.id().empty() || cache.id().size() > proto::kMaxCacheIdBytes ||
         cache.host().size() + cache.dir().size() > kMaxText)
-      return {Code::kInvalid, "a cache directory has an id, a host and a path"};
-    const auto* known = FindWaitingCache(state, fs, cache.id());
+      return {Code::kInvalid, "the id, host or path of a cache directory is missing or too long"};
+    const auto* known = FindWritebackCache(state, fs, cache.id());
     RETURN_IF_ERROR(CheckCacheOwner(known, subdir));
     // A late request is ignored. A token for a subdirectory cannot retain a record by claiming a high round.
     if (known != nullptr && known->subdir() == subdir && known->round() > cache.round()) continue;
-    if (known != nullptr && known->fs_id() == 0) DropWaitingCache(draft, &fs, cache.id());  // from `fs`
-    cache.set_fs_id(fs.fs_id());
+    cache.set_fs_id(fs);
     cache.set_subdir(subdir);
-    draft.Put(std::move(cache));
+    txn.Put(std::move(cache));
   }
-  if (CountWaitingCaches(state, fs) > kMostCaches)
-    return {Code::kTooBig, "too many cache disks with objects that wait"};
-  draft.Put(std::move(fs));
-  // A record that stayed would keep all freed objects; and no more can go than have come.
-  return request.cache_size() == 0 ? Status() : CheckRate(v, *mount, draft.size(), draft.bytes());
+  if (CountWritebackCaches(state, fs) > kMaxCaches)
+    return {Code::kTooBig,
+            fmt::format("file system '{}' already has {} write-back caches with pending uploads",
+                        found->fs_name(), kMaxCaches)};
+  // Removals are never rate-limited: a leftover record would block the deletion of freed objects, and a mount
+  // cannot remove more records than were added.
+  return request.cache_size() == 0 ? Status() : CheckRate(context, *mount, txn.size(), txn.bytes());
 }
 
 }  // namespace curvefs::mds

@@ -1,10 +1,11 @@
-// File systems, their mounts, and the ids of chunks.
+// Operations on file systems and their mounts, and the allocation of object ids.
 #include <algorithm>
 #include <utility>
 #include <vector>
 
 #include "base/layout.h"
 #include "base/limits.h"
+#include "base/uuid.h"
 #include "mds/ops/operations.h"
 #include "proto/shared_numbers.h"
 
@@ -13,22 +14,22 @@ namespace {
 
 Status CheckName(const std::string& name) {
   if (name.empty() || name.size() > kMaxFsName)
-    return {Code::kInvalid, "the name of a file system has 1 to 255 bytes"};
-  if (name == "." || name == "..") return {Code::kInvalid, "'" + name + "' is no name for a file system"};
+    return {Code::kInvalid, "a file system name must have 1 to 255 bytes"};
+  if (name == "." || name == "..") return {Code::kInvalid, "'" + name + "' is not a valid file system name"};
   for (char c : name) {
     const bool ok = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '-' ||
                     c == '_' || c == '.';
-    if (!ok) return {Code::kInvalid, "the name of a file system is of letters, digits, '-', '_' and '.'"};
+    if (!ok) return {Code::kInvalid, "a file system name may contain only letters, digits, '-', '_' and '.'"};
   }
   return {};
 }
 
 Status CheckTrash(uint64_t seconds) {
   if (seconds <= kMaxTrashSeconds) return {};
-  return {Code::kInvalid, "deleted names are kept for 3650 days at most"};
+  return {Code::kInvalid, "the trash retention must be at most 3650 days"};
 }
 
-// With what answers show besides the record, and without what only a mount needs.
+// Copies a file system's record for a reply. Adds its mounts and write-back caches, and removes its secrets.
 void Fill(const State& state, const proto::FsInfo& fs, proto::FsInfo* out) {
   *out = fs;
   if (out->has_codes()) out->mutable_codes()->clear_wrapped_key();
@@ -37,32 +38,33 @@ void Fill(const State& state, const proto::FsInfo& fs, proto::FsInfo* out) {
   state.ForEach<proto::Mountpoint>(MountPrefix(fs.fs_id()),
                                    [&](const auto& mount) { *out->add_mountpoints() = mount; });
   state.ForEach<proto::WritebackCacheInfo>(CacheKey(fs.fs_id(), ""), [&](const auto& cache) {
-    proto::WritebackCacheInfo* shown = out->add_waiting_cache();
+    proto::WritebackCacheInfo* shown = out->add_writeback_cache();
     *shown = cache;
     shown->clear_subdir();
   });
   out->set_mount_num(static_cast<uint32_t>(out->mountpoints_size()));
 }
 
-Status CheckCodes(const proto::ObjectCodes& codes) {
+Status CheckCodecs(const proto::ObjectCodes& codes) {
   if (codes.compression().size() + codes.encrypted_with().size() + codes.wrapped_key().size() > kMaxText)
-    return {Code::kInvalid, "the codes of the objects are longer than any that there are"};
+    return {Code::kInvalid, "the compression and encryption settings exceed 4096 bytes"};
   if (codes.encrypted_with().empty() != codes.wrapped_key().empty())
-    return {Code::kInvalid, "an encrypted file system has a wrapped key, and what opens it"};
+    return {Code::kInvalid, "encryption needs both a wrapped key and the kind of secret that unwraps it"};
   return {};
 }
 
-// Whether it can be anybody's place for data.
-Status CheckPlace(const proto::CreateFsRequest& request) {
+// Checks the syntax of the data store's location.
+Status CheckStoreLocation(const proto::CreateFsRequest& request) {
   if (request.directory().size() + request.s3().ByteSizeLong() + request.uuid().size() > kMaxText)
-    return {Code::kInvalid, "where its data lie is said in 4096 bytes at most"};
+    return {Code::kInvalid, "the location of the data store exceeds 4096 bytes"};
   if (request.storage_case() == proto::CreateFsRequest::kDirectory && !request.directory().starts_with('/'))
-    return {Code::kInvalid, "the directory for its data, '" + request.directory() + "', is no absolute path"};
-  if (request.has_s3() && request.s3().bucket().empty()) return {Code::kInvalid, "data in S3 need a bucket"};
+    return {Code::kInvalid, "the data directory '" + request.directory() + "' must be an absolute path"};
+  if (request.has_s3() && request.s3().bucket().empty())
+    return {Code::kInvalid, "the S3 data store needs a bucket name"};
   return {};
 }
 
-// The client has verified that the data are there; the MDS never contacts a store.
+// The client has verified that the new endpoint serves the data; the MDS never contacts a store.
 Status ChangeS3Endpoint(const proto::S3Info& s3, proto::FsInfo* fs) {
   if (!fs->has_s3() || s3.bucket() != fs->s3().bucket() || s3.prefix() != fs->s3().prefix()) {
     return {Code::kInvalid, "the bucket and prefix of '" + fs->fs_name() +
@@ -75,27 +77,27 @@ Status ChangeS3Endpoint(const proto::S3Info& s3, proto::FsInfo* fs) {
   return {};
 }
 
-// What a mount is told.
+// Like Fill, but includes the wrapped encryption key, which only mounts receive.
 void FillForMount(const State& state, const proto::FsInfo& fs, proto::FsInfo* out) {
   Fill(state, fs, out);
   if (fs.has_codes()) *out->mutable_codes() = fs.codes();
 }
 
 // Removes an incomplete file system. None of its copysets has been created, so no tombstones are needed.
-void RemoveIncomplete(StateTxn& draft, const proto::FsInfo fs) {
+void RemoveIncomplete(StateTxn& txn, const proto::FsInfo fs) {
   std::vector<proto::Partition> partitions;
-  draft.state().ForEach<proto::Partition>(PartitionPrefix(fs.fs_id()),
-                                          [&](const proto::Partition& p) { partitions.push_back(p); });
+  txn.state().ForEach<proto::Partition>(PartitionPrefix(fs.fs_id()),
+                                        [&](const proto::Partition& p) { partitions.push_back(p); });
   for (const proto::Partition& partition : partitions) {
-    draft.Remove(partition);
+    txn.Remove(partition);
     proto::Copyset copyset;
     copyset.set_copyset_id(partition.copyset_id());
-    draft.Remove(copyset);
+    txn.Remove(copyset);
   }
   proto::Counter counter;
   counter.set_name(PartitionIds(fs.fs_id()));
-  draft.Remove(counter);
-  draft.Remove(fs);
+  txn.Remove(counter);
+  txn.Remove(fs);
 }
 
 Status Superseded(const std::string& name) {
@@ -105,15 +107,13 @@ Status Superseded(const std::string& name) {
 
 }  // namespace
 
-std::string NewUuid(OpContext& v) {
-  char text[37];
-  const uint64_t a = v.random(), b = v.random();
-  // Version 4, variant 1 (RFC 4122).
-  std::snprintf(text, sizeof text, "%08x-%04x-4%03x-%04x-%012llx", static_cast<uint32_t>(a >> 32),
-                static_cast<uint32_t>(a >> 16 & 0xffff), static_cast<uint32_t>(a & 0xfff),
-                static_cast<uint32_t>(0x8000 | (b >> 48 & 0x3fff)),
-                static_cast<unsigned long long>(b & 0xffffffffffff));
-  return text;
+std::string NewUuid(OpContext& context) {
+  const uint64_t high = context.random(), low = context.random();
+  return UuidFromBits(high, low);
+}
+
+Status FsNotFound(uint32_t fs) {
+  return {Code::kNotFound, fmt::format("file system {} does not exist", fs)};
 }
 
 const proto::FsInfo* FindFs(const State& state, const std::string& name) {
@@ -123,17 +123,18 @@ const proto::FsInfo* FindFs(const State& state, const std::string& name) {
   return nullptr;
 }
 
-// One that is deleted, but for its objects.
-static const proto::FsInfo* WithDataLeft(const State& state, const std::string& name) {
+// Returns the deleted file system with this name whose objects are still being deleted, or null.
+static const proto::FsInfo* FindDeletedFsWithData(const State& state, const std::string& name) {
   for (const auto& [key, fs] : state.All<proto::FsInfo>()) {
     if (fs.fs_name() == name && fs.data_left()) return &fs;
   }
   return nullptr;
 }
 
-Result<const proto::FsInfo*> Named(const State& state, const std::string& name) {
+Result<const proto::FsInfo*> GetFsByName(const State& state, const std::string& name) {
   const proto::FsInfo* fs = FindFs(state, name);
-  if (fs == nullptr) return Fail(Code::kNotFound, "there is no file system '" + name + "'");
+  if (fs == nullptr)
+    return Fail(Code::kNotFound, "file system '" + name + "' does not exist; see 'curvefs fs list'");
   return fs;
 }
 
@@ -144,42 +145,45 @@ Status CheckComplete(const proto::FsInfo& fs) {
                            "' with its options, or delete the file system"};
 }
 
-Status CreateFs(StateTxn& draft, OpContext& v, const proto::CreateFsRequest& request,
+Status CreateFs(StateTxn& txn, OpContext& context, const proto::CreateFsRequest& request,
                 proto::CreateFsResponse* response) {
   RETURN_IF_ERROR(CheckName(request.fs_name()));
   if (request.storage_case() == proto::CreateFsRequest::STORAGE_NOT_SET)
-    return {Code::kInvalid, "where its data lie must be said: in S3, in a directory, or on a volume"};
+    return {Code::kInvalid, "a file system needs a data store; specify one with --data"};
   if (request.has_volume())
-    return {Code::kNotSupported, "volumes are not served yet; S3 and directories are"};
+    return {Code::kNotSupported, "block volumes are not supported yet; use S3 or a directory"};
   ASSIGN_OR_RETURN(const Layout layout, Layout::Make(request.block_size(), request.chunk_size()));
   RETURN_IF_ERROR(CheckTrash(request.trash_s()));
-  RETURN_IF_ERROR(CheckCodes(request.codes()));
-  RETURN_IF_ERROR(CheckPlace(request));
-  if (const proto::FsInfo* fs = FindFs(draft.state(), request.fs_name())) {
+  RETURN_IF_ERROR(CheckCodecs(request.codes()));
+  RETURN_IF_ERROR(CheckStoreLocation(request));
+  if (const proto::FsInfo* fs = FindFs(txn.state(), request.fs_name())) {
     if (request.uuid().empty() || fs->uuid() != request.uuid())
-      return {Code::kExists, "there is a file system '" + request.fs_name() + "'"};
+      return {Code::kExists, "file system '" + request.fs_name() + "' already exists"};
     if (request.attempt() == 0 || request.attempt() == fs->creation_attempt()) {
-      Fill(draft.state(), *fs, response->mutable_fs());
+      Fill(txn.state(), *fs, response->mutable_fs());
       return {};
     }
     if (!fs->incomplete()) return Superseded(request.fs_name());
-    RemoveIncomplete(draft, *fs);
+    RemoveIncomplete(txn, *fs);
   }
   // Metaservers may still hold the access rules of the deleted file system.
-  if (draft.state().Find<proto::Counter>(CounterKey(GoneFs(request.uuid()))) != nullptr)
+  if (txn.state().Find<proto::Counter>(CounterKey(FsTombstone(request.uuid()))) != nullptr)
     return {Code::kExists,
             "the uuid " + request.uuid() + " belonged to a deleted file system; use a new one"};
-  if (WithDataLeft(draft.state(), request.fs_name()) != nullptr)
-    return {Code::kExists, "the data of a file system '" + request.fs_name() +
-                               "' are being deleted; if that was interrupted, 'curvefs fs delete " +
-                               request.fs_name() + " --yes --data' goes on"};
-  for (const auto& [key, other] : draft.state().All<proto::FsInfo>()) {
+  if (FindDeletedFsWithData(txn.state(), request.fs_name()) != nullptr)
+    return {Code::kExists,
+            fmt::format("the data of an earlier file system '{0}' is still being deleted; if the deletion "
+                        "was interrupted, resume it with 'curvefs fs delete {0} --yes --data'",
+                        request.fs_name())};
+  for (const auto& [key, other] : txn.state().All<proto::FsInfo>()) {
     if (!request.uuid().empty() && other.uuid() == request.uuid())
-      return {Code::kExists, "the uuid " + request.uuid() + " is that of '" + other.fs_name() +
-                                 "': whose data are whose is told by it; leave it out, and get a new one"};
+      return {Code::kExists,
+              fmt::format("the uuid {} already identifies file system '{}' and its data; omit it to get "
+                          "a new one",
+                          request.uuid(), other.fs_name())};
   }
   proto::FsInfo fs;
-  fs.set_fs_id(static_cast<uint32_t>(draft.NextIds(kFsIds)));
+  fs.set_fs_id(static_cast<uint32_t>(txn.NextIds(kFsIds)));
   fs.set_fs_name(request.fs_name());
   fs.set_root_inode_id(kRootInode.value);
   fs.set_capacity(request.capacity());
@@ -188,7 +192,7 @@ Status CreateFs(StateTxn& draft, OpContext& v, const proto::CreateFsRequest& req
   fs.set_chunk_size(layout.chunk_size);
   if (request.has_s3()) *fs.mutable_s3() = request.s3();
   if (request.storage_case() == proto::CreateFsRequest::kDirectory) fs.set_directory(request.directory());
-  fs.set_uuid(request.uuid().empty() ? NewUuid(v) : request.uuid());
+  fs.set_uuid(request.uuid().empty() ? NewUuid(context) : request.uuid());
   fs.set_state(proto::FS_NEW);
   fs.set_require_token(request.require_token());
   fs.set_trash_s(request.trash_s());
@@ -196,28 +200,28 @@ Status CreateFs(StateTxn& draft, OpContext& v, const proto::CreateFsRequest& req
   fs.set_unclaimed(!request.claims());
   fs.set_creation_attempt(request.attempt());
   fs.set_incomplete(request.attempt() != 0);
-  draft.Put(fs);
-  RETURN_IF_ERROR(EnsurePartitions(draft, v, fs.fs_id(),
-                                   request.partitions() != 0 ? request.partitions() : kFirstPartitions,
+  txn.Put(fs);
+  RETURN_IF_ERROR(EnsurePartitions(txn, context, fs.fs_id(),
+                                   request.partitions() != 0 ? request.partitions() : kInitialPartitions,
                                    [](const proto::Partition&) {}));
-  Fill(draft.state(), fs, response->mutable_fs());
+  Fill(txn.state(), fs, response->mutable_fs());
   return {};
 }
 
-Status FsIsReady(StateTxn& draft, uint32_t id) {
-  const proto::FsInfo* fs = draft.state().Find<proto::FsInfo>(FsKey(id));
+Status MarkFsReady(StateTxn& txn, uint32_t id) {
+  const proto::FsInfo* fs = txn.state().Find<proto::FsInfo>(FsKey(id));
   if (fs == nullptr) return Code::kNotFound;
   if (fs->state() != proto::FS_NEW) return Code::kInvalid;
   proto::FsInfo ready = *fs;
   ready.set_state(proto::FS_INITED);
-  draft.Put(std::move(ready));
+  txn.Put(std::move(ready));
   return {};
 }
 
-Status PartitionsAreKnown(StateTxn& draft, uint32_t id, const std::vector<uint32_t>& partitions) {
+Status MarkPartitionsFormatted(StateTxn& txn, uint32_t id, const std::vector<uint32_t>& partitions) {
   std::vector<proto::Partition> known;
   size_t missing = 0;
-  draft.state().ForEach<proto::Partition>(PartitionPrefix(id), [&](const proto::Partition& partition) {
+  txn.state().ForEach<proto::Partition>(PartitionPrefix(id), [&](const proto::Partition& partition) {
     if (partition.formatted()) return;
     if (std::ranges::find(partitions, partition.partition_id()) == partitions.end()) {
       ++missing;
@@ -226,105 +230,102 @@ Status PartitionsAreKnown(StateTxn& draft, uint32_t id, const std::vector<uint32
     known.push_back(partition);
     known.back().set_formatted(true);
   });
-  for (proto::Partition& partition : known) draft.Put(std::move(partition));
-  const proto::FsInfo* fs = draft.state().Find<proto::FsInfo>(FsKey(id));
+  for (proto::Partition& partition : known) txn.Put(std::move(partition));
+  const proto::FsInfo* fs = txn.state().Find<proto::FsInfo>(FsKey(id));
   if (fs == nullptr) return Code::kNotFound;
-  return missing == 0 && fs->state() == proto::FS_NEW ? FsIsReady(draft, id) : Status();
+  return missing == 0 && fs->state() == proto::FS_NEW ? MarkFsReady(txn, id) : Status();
 }
 
-Status MountFs(StateTxn& draft, OpContext& v, const proto::MountFsRequest& request,
+Status MountFs(StateTxn& txn, OpContext& context, const proto::MountFsRequest& request,
                proto::MountFsResponse* response) {
-  RETURN_IF_ERROR(v.reports);  // the token may have been revoked since the backup
-  ASSIGN_OR_RETURN(const proto::FsInfo* fs, Named(draft.state(), request.fs_name()));
+  RETURN_IF_ERROR(context.reports);  // the token may have been revoked since the backup
+  ASSIGN_OR_RETURN(const proto::FsInfo* fs, GetFsByName(txn.state(), request.fs_name()));
   RETURN_IF_ERROR(CheckComplete(*fs));
   if (request.host().empty() || request.mount_dir().empty() ||
       request.host().size() + request.mount_dir().size() + request.client_uuid().size() > kMaxText)
-    return {Code::kInvalid, "a mount has a host and a directory"};
+    return {Code::kInvalid, "the host name or mount point of the mount is missing or too long"};
   if (fs->state() != proto::FS_INITED)
-    return {Code::kBusy, "the file system '" + request.fs_name() + "' is still being made; try again"};
-  ASSIGN_OR_RETURN(const proto::FsToken* token, CheckToken(draft.state(), *fs, request.token(), v.now_s()));
-  if (fs->has_codes() && request.data_level() < kKnowsCodes)
-    return {Code::kNotSupported, "the objects of '" + request.fs_name() +
-                                     "' are compressed or encrypted, which this client is too old to know; "
-                                     "mount it with a newer curvefs"};
-  if (request.data_level() < kKnowsWaitingCaches && CountWaitingCaches(draft.state(), *fs) > 0)
-    return {Code::kNotSupported,
-            "objects of '" + request.fs_name() +
-                "' wait for their upload on cache disks, which this client is too old to "
-                "know; mount it with a newer curvefs"};
+    return {Code::kBusy, "file system '" + request.fs_name() + "' is still being created; try again"};
+  ASSIGN_OR_RETURN(const proto::FsToken* token,
+                   CheckToken(txn.state(), *fs, request.token(), context.now_s()));
   response->set_read_only(token != nullptr && token->read_only());
   if (token != nullptr) response->set_subdir(token->subdir());
   response->set_confined(token != nullptr && token->confined());
-  if (fs->has_s3()) HandOutS3Keys(v, *fs, response);
+  if (fs->has_s3()) FillS3Keys(context, *fs, response);
   const uint32_t token_id = token == nullptr ? 0 : token->token_id();
-  const proto::Mountpoint* there = nullptr;
+  const proto::Mountpoint* existing = nullptr;
   size_t mounts = 0;
-  draft.state().ForEach<proto::Mountpoint>(MountPrefix(fs->fs_id()), [&](const proto::Mountpoint& m) {
+  txn.state().ForEach<proto::Mountpoint>(MountPrefix(fs->fs_id()), [&](const proto::Mountpoint& m) {
     ++mounts;
     if (m.host() != request.host() || m.mount_dir() != request.mount_dir()) return;
     // Containers may share a host name and a path, and a restarted container finds its old session here.
     const bool coexists = request.mount_point_verified() && !request.client_uuid().empty() &&
                           !m.client_uuid().empty() && m.client_uuid() != request.client_uuid();
-    if (!coexists && (there == nullptr || m.client_uuid() == request.client_uuid())) there = &m;
+    if (!coexists && (existing == nullptr || m.client_uuid() == request.client_uuid())) existing = &m;
   });
-  response->set_session_time_ms(v.session_time_ms);
-  if (there != nullptr) {
-    if (there->client_uuid().empty() || there->client_uuid() != request.client_uuid()) {
+  response->set_session_time_ms(context.session_time_ms);
+  if (existing != nullptr) {
+    if (existing->client_uuid().empty() || existing->client_uuid() != request.client_uuid()) {
       return {Code::kExists,
-              "'" + request.fs_name() + "' is mounted at " + request.host() + ":" + request.mount_dir() +
-                  " already; if that one died, its record " +
-                  (there->client_uuid().empty() ? "is to be ended by UmountFs" : "goes by itself")};
+              fmt::format("file system '{}' is already mounted at {}:{}; if that mount has died, {}",
+                          request.fs_name(), request.host(), request.mount_dir(),
+                          existing->client_uuid().empty() ? "remove its record with UmountFs"
+                                                          : "wait for its session to expire")};
     }
-    response->set_session_id(there->session_id());
-    FillForMount(draft.state(), *fs, response->mutable_fs());
+    response->set_session_id(existing->session_id());
+    FillForMount(txn.state(), *fs, response->mutable_fs());
     return {};
   }
-  if (mounts >= kMaxSessions)  // no copyset would take more
-    return {Code::kNoSpace, "'" + request.fs_name() + "' is mounted " + std::to_string(mounts) +
-                                " times, and can be no more; 'curvefs fs info' says where"};
+  if (mounts >= kMaxSessions)  // Each mount needs a session on the copysets.
+    return {
+        Code::kNoSpace,
+        fmt::format("file system '{0}' has reached the limit of {1} mounts; 'curvefs fs info {0}' lists them",
+                    request.fs_name(), mounts)};
   proto::Mountpoint mount;
   mount.set_fs_id(fs->fs_id());
-  mount.set_session_id(draft.NextIds(kSessionIds));
+  mount.set_session_id(txn.NextIds(kSessionIds));
   mount.set_host(request.host());
   mount.set_mount_dir(request.mount_dir());
   mount.set_client_uuid(request.client_uuid());
   mount.set_token_id(token_id);
-  mount.set_data_level(request.data_level());
-  RETURN_IF_ERROR(CheckRate(v, mount, 1, mount.ByteSizeLong()));
+  RETURN_IF_ERROR(CheckRate(context, mount, 1, mount.ByteSizeLong()));
   response->set_session_id(mount.session_id());
-  draft.Put(std::move(mount));
-  FillForMount(draft.state(), *fs, response->mutable_fs());
+  txn.Put(std::move(mount));
+  FillForMount(txn.state(), *fs, response->mutable_fs());
   return {};
 }
 
-Status UmountFs(StateTxn& draft, OpContext& v, const proto::UmountFsRequest& request) {
-  ASSIGN_OR_RETURN(const proto::FsInfo* fs, Named(draft.state(), request.fs_name()));
+Status UmountFs(StateTxn& txn, OpContext& context, const proto::UmountFsRequest& request) {
+  ASSIGN_OR_RETURN(const proto::FsInfo* fs, GetFsByName(txn.state(), request.fs_name()));
   const bool by_place = !request.host().empty() && !request.mount_dir().empty();
   const bool by_client = !request.client_uuid().empty();
   if (request.session_id() == 0 && !by_client && !by_place)
-    return {Code::kInvalid, "which mount is to end: its session, its client, or its host and directory?"};
+    return {Code::kInvalid,
+            "identify the mount by its session id, its client uuid, or its host and mount point"};
   const proto::Mountpoint* mount = nullptr;
-  draft.state().ForEach<proto::Mountpoint>(MountPrefix(fs->fs_id()), [&](const proto::Mountpoint& m) {
-    const bool is_it = request.session_id() != 0 ? m.session_id() == request.session_id()
-                       : by_client               ? m.client_uuid() == request.client_uuid()
-                                   : m.host() == request.host() && m.mount_dir() == request.mount_dir();
-    if (is_it) mount = &m;
+  txn.state().ForEach<proto::Mountpoint>(MountPrefix(fs->fs_id()), [&](const proto::Mountpoint& m) {
+    const bool matches = request.session_id() != 0 ? m.session_id() == request.session_id()
+                         : by_client               ? m.client_uuid() == request.client_uuid()
+                                     : m.host() == request.host() && m.mount_dir() == request.mount_dir();
+    if (matches) mount = &m;
   });
-  if (mount == nullptr) return {Code::kNotFound, "there is no such mount, or no more"};
+  if (mount == nullptr) return {Code::kNotFound, "the mount does not exist, or its session has ended"};
   const bool known = request.session_id() != 0 || by_client || mount->client_uuid().empty();
   if (!known || (by_client && mount->client_uuid() != request.client_uuid()) ||
       (by_place && (mount->host() != request.host() || mount->mount_dir() != request.mount_dir())))
-    return {Code::kNotPermitted, "the mount at " + mount->host() + ":" + mount->mount_dir() +
-                                     " is another client's; it ends by itself if that one has died"};
-  RETURN_IF_ERROR(CheckMountToken(draft.state(), *fs, *mount, request.token(), v.now_s()));
-  return EndMount(draft, fs->fs_id(), mount->session_id());
+    return {Code::kNotPermitted,
+            fmt::format("the mount at {}:{} belongs to another client; if that client has died, wait "
+                        "for its session to expire",
+                        mount->host(), mount->mount_dir())};
+  RETURN_IF_ERROR(CheckMountToken(txn.state(), *fs, *mount, request.token(), context.now_s()));
+  return EndMount(txn, fs->fs_id(), mount->session_id());
 }
 
-Status EndMount(StateTxn& draft, uint32_t fs, uint64_t session) {
-  const proto::Mountpoint* found = draft.state().Find<proto::Mountpoint>(MountKey(fs, session));
-  if (found == nullptr) return {Code::kNotFound, "there is no such mount, or no more"};
+Status EndMount(StateTxn& txn, uint32_t fs, uint64_t session) {
+  const proto::Mountpoint* found = txn.state().Find<proto::Mountpoint>(MountKey(fs, session));
+  if (found == nullptr) return {Code::kNotFound, "the mount does not exist, or its session has ended"};
   const proto::Mountpoint mount = *found;
-  draft.Remove(mount);
+  txn.Remove(mount);
   return {};
 }
 
@@ -332,8 +333,10 @@ Status GetFsInfo(const State& state, const proto::GetFsInfoRequest& request,
                  proto::GetFsInfoResponse* response) {
   const proto::FsInfo* fs = request.fs_id() != 0 ? state.Find<proto::FsInfo>(FsKey(request.fs_id()))
                                                  : FindFs(state, request.fs_name());
-  if (fs == nullptr || (!request.fs_name().empty() && fs->fs_name() != request.fs_name()))
-    return {Code::kNotFound, "there is no such file system"};
+  if (fs == nullptr || (!request.fs_name().empty() && fs->fs_name() != request.fs_name())) {
+    if (request.fs_id() != 0) return FsNotFound(request.fs_id());
+    return {Code::kNotFound, "file system '" + request.fs_name() + "' does not exist; see 'curvefs fs list'"};
+  }
   Fill(state, *fs, response->mutable_fs());
   return {};
 }
@@ -343,9 +346,9 @@ Status ListFsInfo(const State& state, proto::ListFsInfoResponse* response) {
   return {};
 }
 
-Status UpdateFsInfo(StateTxn& draft, const proto::UpdateFsInfoRequest& request,
+Status UpdateFsInfo(StateTxn& txn, const proto::UpdateFsInfoRequest& request,
                     proto::UpdateFsInfoResponse* response) {
-  ASSIGN_OR_RETURN(const proto::FsInfo* found, Named(draft.state(), request.fs_name()));
+  ASSIGN_OR_RETURN(const proto::FsInfo* found, GetFsByName(txn.state(), request.fs_name()));
   proto::FsInfo fs = *found;
   if (request.has_capacity()) fs.set_capacity(request.capacity());
   if (request.has_inodes()) fs.set_inodes(request.inodes());
@@ -354,9 +357,11 @@ Status UpdateFsInfo(StateTxn& draft, const proto::UpdateFsInfoRequest& request,
     fs.set_trash_s(request.trash_s());
   }
   for (const std::string& id : request.lost_cache()) {
-    if (FindWaitingCache(draft.state(), fs, id) == nullptr)
-      return {Code::kNotFound, "nothing of '" + request.fs_name() + "' waits in a cache '" + id + "'"};
-    DropWaitingCache(draft, &fs, id);
+    if (!DropWritebackCache(txn, fs.fs_id(), id))
+      return {
+          Code::kNotFound,
+          fmt::format("file system '{0}' has no pending uploads in cache '{1}'; see 'curvefs fs info {0}'",
+                      request.fs_name(), id)};
   }
   if (request.has_s3()) RETURN_IF_ERROR(ChangeS3Endpoint(request.s3(), &fs));
   if (request.claimed()) fs.set_unclaimed(false);
@@ -365,63 +370,69 @@ Status UpdateFsInfo(StateTxn& draft, const proto::UpdateFsInfoRequest& request,
     fs.set_incomplete(false);
   }
   if (request.creation_finished() && !fs.incomplete()) fs.clear_creation_attempt();
-  Fill(draft.state(), fs, response->mutable_fs());
-  draft.Put(std::move(fs));
+  Fill(txn.state(), fs, response->mutable_fs());
+  txn.Put(std::move(fs));
   return {};
 }
 
-Status DeleteFsInfo(StateTxn& draft, const proto::DeleteFsInfoRequest& request) {
-  const proto::FsInfo* found = WithDataLeft(draft.state(), request.fs_name());
+Status DeleteFsInfo(StateTxn& txn, const proto::DeleteFsInfoRequest& request) {
+  const proto::FsInfo* found = FindDeletedFsWithData(txn.state(), request.fs_name());
   if (found == nullptr) {
-    ASSIGN_OR_RETURN(found, Named(draft.state(), request.fs_name()));
+    ASSIGN_OR_RETURN(found, GetFsByName(txn.state(), request.fs_name()));
   }
   if ((!request.uuid().empty() && found->uuid() != request.uuid()) ||
       (request.attempt() != 0 && found->creation_attempt() != request.attempt()))
-    return {Code::kNotFound, "the file system of that name is another one"};
+    return {Code::kNotFound,
+            "file system '" + request.fs_name() + "' has been replaced by another one with the same name"};
   size_t mounts = 0;
-  draft.state().ForEach<proto::Mountpoint>(MountPrefix(found->fs_id()), [&](const auto&) { ++mounts; });
+  txn.state().ForEach<proto::Mountpoint>(MountPrefix(found->fs_id()), [&](const auto&) { ++mounts; });
   if (mounts > 0)
-    return {Code::kBusy, "'" + request.fs_name() + "' is mounted " + std::to_string(mounts) + " times"};
+    return {Code::kBusy, fmt::format("file system '{0}' is mounted {1} times; unmount it first ('curvefs fs "
+                                     "info {0}' lists the mounts)",
+                                     request.fs_name(), mounts)};
   proto::FsInfo fs = *found;
   fs.set_state(proto::FS_DELETING);
   fs.set_data_left(request.data_left());
   fs.set_store_generation(std::max(fs.store_generation(), request.store_generation()));
   if (request.objects_deleted()) fs.set_objects_deleted(true);
-  draft.Put(std::move(fs));
+  txn.Put(std::move(fs));
   return {};
 }
 
-Status CheckRate(OpContext& v, const proto::Mountpoint& mount, size_t rows, size_t bytes) {
+Status CheckRate(OpContext& context, const proto::Mountpoint& mount, size_t rows, size_t bytes) {
   if (rows == 0) return {};
-  constexpr int64_t kPerSecond = 1 << 20, kBurst = 16 << 20, kOfAnyRow = 256;
-  OpContext::Written& written = v.written[{mount.fs_id(), mount.token_id()}];
-  const int64_t now = v.now_s(), passed = std::max<int64_t>(now - std::exchange(written.at_s, now), 0);
+  constexpr int64_t kPerSecond = 1 << 20, kBurst = 16 << 20, kRowOverheadBytes = 256;
+  OpContext::Written& written = context.written[{mount.fs_id(), mount.token_id()}];
+  const int64_t now = context.now_s(), passed = std::max<int64_t>(now - std::exchange(written.at_s, now), 0);
   written.bytes = std::max<int64_t>(written.bytes - passed * kPerSecond, 0);
   if (written.bytes > kBurst)
-    return {Code::kUnavailable, "the mounts of this file system change its records too fast; try again"};
-  written.bytes += static_cast<int64_t>(bytes) + static_cast<int64_t>(rows) * kOfAnyRow;
+    return {Code::kUnavailable, "mounts of this file system are updating the MDS too often; try again"};
+  written.bytes += static_cast<int64_t>(bytes) + static_cast<int64_t>(rows) * kRowOverheadBytes;
   return {};
 }
 
-Status AllocateS3Chunk(StateTxn& draft, OpContext& v, const proto::AllocateS3ChunkRequest& request,
+Status AllocateS3Chunk(StateTxn& txn, OpContext& context, const proto::AllocateS3ChunkRequest& request,
                        proto::AllocateS3ChunkResponse* response) {
   const uint32_t count = request.count();
   if (count == 0 || count > kMaxObjectIdsPerRequest)
-    return {Code::kInvalid, "1 to 65536 chunk ids are given out at once"};
-  RETURN_IF_ERROR(v.reports);  // checked here because a discarded draft does not roll back v.next_chunk
-  const auto* fs = draft.state().Find<proto::FsInfo>(FsKey(request.fs_id()));
-  if (fs == nullptr) return {Code::kNotFound, "there is no such file system"};
-  ASSIGN_OR_RETURN(const proto::FsToken* token, CheckToken(draft.state(), *fs, request.token(), v.now_s()));
+    return {Code::kInvalid, "a request must allocate 1 to 65536 object ids"};
+  RETURN_IF_ERROR(
+      context.reports);  // Checked here because a rollback does not restore context.next_object_id.
+  const auto* fs = txn.state().Find<proto::FsInfo>(FsKey(request.fs_id()));
+  if (fs == nullptr) return FsNotFound(request.fs_id());
+  ASSIGN_OR_RETURN(const proto::FsToken* token,
+                   CheckToken(txn.state(), *fs, request.token(), context.now_s()));
   if (token != nullptr && token->read_only())
     return {Code::kNotPermitted, "cannot allocate object ids with a read-only token; use a read-write token"};
-  const auto* counter = draft.state().Find<proto::Counter>(CounterKey(kObjectIds));
-  const uint64_t ours_end = counter == nullptr ? 0 : counter->value();  // the last one
-  if (v.next_chunk == 0) v.next_chunk = ours_end + 1;                   // those before were another's
-  if (v.next_chunk + count - 1 > ours_end)
-    draft.NextIds(kObjectIds, std::max<uint64_t>(v.chunk_batch, count));
-  response->set_first_chunk_id(proto::kFirstChunkOfMds + v.next_chunk);
+  const auto* counter = txn.state().Find<proto::Counter>(CounterKey(kObjectIds));
+  const uint64_t ours_end = counter == nullptr ? 0 : counter->value();  // The last reserved id.
+  if (context.next_object_id == 0)
+    context.next_object_id = ours_end + 1;  // Lower ids belong to earlier leaders.
+  if (context.next_object_id + count - 1 > ours_end)
+    txn.NextIds(kObjectIds, std::max<uint64_t>(context.object_id_batch, count));
+  response->set_first_chunk_id(proto::kFirstMdsObjectId + context.next_object_id);
   response->set_count(count);
-  v.next_chunk += count;
+  context.next_object_id += count;
   return {};
 }
 

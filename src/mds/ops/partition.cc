@@ -9,8 +9,8 @@
 namespace curvefs::mds {
 namespace {
 
-// The copysets of a file system that are not full, with how many partitions each has. (A replica group is
-// told of its file system when it is made (copyset.proto), so it holds partitions of one.)
+// Maps each copyset of a file system that can take more partitions to its number of partitions. A copyset
+// holds partitions of only one file system.
 std::map<uint32_t, size_t> OpenCopysets(const State& state, uint32_t fs) {
   std::map<uint32_t, size_t> partitions;
   std::set<uint32_t> open;
@@ -19,44 +19,45 @@ std::map<uint32_t, size_t> OpenCopysets(const State& state, uint32_t fs) {
     if (p.state() == proto::PARTITION_READ_WRITE) open.insert(p.copyset_id());
   });
   std::erase_if(partitions, [&](const auto& c) {
-    return !open.contains(c.first) || c.second >= kMostPartitionsOfCopyset;
+    return !open.contains(c.first) || c.second >= kMaxPartitionsPerCopyset;
   });
   return partitions;
 }
 
-// It makes no new inodes from now on: its ids, or its copyset, are used up.
-Status PartitionIsFull(StateTxn& draft, uint32_t fs, uint32_t id) {
-  const proto::Partition* found = draft.state().Find<proto::Partition>(PartitionKey(fs, id));
-  if (found == nullptr) return {Code::kNotFound, "there is no partition " + std::to_string(id)};
+// Stops the allocation of inodes in a partition, because its ids or its copyset's capacity are exhausted.
+Status MarkPartitionFull(StateTxn& txn, uint32_t fs, uint32_t id) {
+  const proto::Partition* found = txn.state().Find<proto::Partition>(PartitionKey(fs, id));
+  if (found == nullptr) return {Code::kNotFound, fmt::format("file system {} has no partition {}", fs, id)};
   if (found->state() != proto::PARTITION_READ_WRITE) return {};
   proto::Partition partition = *found;
   partition.set_state(proto::PARTITION_READ_ONLY);
-  draft.Put(std::move(partition));
+  txn.Put(std::move(partition));
   return {};
 }
 
-Result<uint32_t> NewCopyset(StateTxn& draft, OpContext& v, uint32_t fs) {
-  ASSIGN_OR_RETURN(const Place place, ChoosePlace(draft.state(), kReplicas, v.unreachable, v.random()));
+Result<uint32_t> NewCopyset(StateTxn& txn, OpContext& context, uint32_t fs) {
+  ASSIGN_OR_RETURN(const Placement place,
+                   ChoosePlacement(txn.state(), kReplicas, context.unreachable, context.random()));
   proto::Copyset copyset;
-  copyset.set_copyset_id(static_cast<uint32_t>(draft.NextIds(kCopysetIds)));
+  copyset.set_copyset_id(static_cast<uint32_t>(txn.NextIds(kCopysetIds)));
   copyset.set_pool_id(place.pool);
   copyset.set_state(proto::COPYSET_PLANNED);
   copyset.set_fs_id(fs);
-  copyset.set_uuid(NewUuid(v));
-  if (const auto* info = draft.state().Find<proto::FsInfo>(FsKey(fs))) copyset.set_fs_uuid(info->uuid());
-  // Directories are in one order in all partitions: clients write entries of several in one transaction.
-  const auto* root = draft.state().Find<proto::Partition>(PartitionKey(fs, 0));
+  copyset.set_uuid(NewUuid(context));
+  if (const auto* info = txn.state().Find<proto::FsInfo>(FsKey(fs))) copyset.set_fs_uuid(info->uuid());
+  // All copysets need the same hash seed, because one transaction can write dentries in several partitions.
+  const auto* root = txn.state().Find<proto::Partition>(PartitionKey(fs, 0));
   const auto* first =
-      root == nullptr ? nullptr : draft.state().Find<proto::Copyset>(CopysetKey(root->copyset_id()));
-  copyset.set_hash_seed(first != nullptr ? first->hash_seed() : v.random());
+      root == nullptr ? nullptr : txn.state().Find<proto::Copyset>(CopysetKey(root->copyset_id()));
+  copyset.set_hash_seed(first != nullptr ? first->hash_seed() : context.random());
   for (uint32_t id : place.metaservers) {
     auto* peer = copyset.add_peer();
-    // The first replica of this copyset there; a later one would get another id (copyset.proto).
+    // The first replica on a metaserver has generation 0, so its id is the metaserver's (copyset.proto).
     peer->set_replica_id(id);
-    peer->set_address(draft.state().Find<proto::Metaserver>(MetaserverKey(id))->address());
+    peer->set_address(txn.state().Find<proto::Metaserver>(MetaserverKey(id))->address());
   }
   const uint32_t id = copyset.copyset_id();
-  draft.Put(std::move(copyset));
+  txn.Put(std::move(copyset));
   return id;
 }
 
@@ -71,36 +72,36 @@ proto::Partition PartitionRow(uint32_t fs, uint32_t id) {
   return partition;
 }
 
-Status EnsurePartitions(StateTxn& draft, OpContext& v, uint32_t fs, uint32_t wanted,
-                        const std::function<void(const proto::Partition&)>& made) {
-  if (wanted > kMostPartitionsAtOnce)
+Status EnsurePartitions(StateTxn& txn, OpContext& context, uint32_t fs, uint32_t wanted,
+                        const std::function<void(const proto::Partition&)>& on_created) {
+  if (wanted > kMaxPartitionsPerTxn)
     return {Code::kInvalid,
-            "at most " + std::to_string(kMostPartitionsAtOnce) + " partitions are made at once"};
+            fmt::format("at most {} partitions can be created at once", kMaxPartitionsPerTxn)};
   uint32_t have = 0;
-  draft.state().ForEach<proto::Partition>(PartitionPrefix(fs), [&](const proto::Partition& p) {
+  txn.state().ForEach<proto::Partition>(PartitionPrefix(fs), [&](const proto::Partition& p) {
     have += p.state() == proto::PARTITION_READ_WRITE;
   });
-  if (have < wanted) RETURN_IF_ERROR(CheckNoConfinedTokens(draft.state(), fs));
+  if (have < wanted) RETURN_IF_ERROR(CheckNoConfinedTokens(txn.state(), fs));
   for (; have < wanted; ++have) {
-    const auto id = static_cast<uint32_t>(draft.NextIds(PartitionIds(fs)) - 1);  // from 0 on: it has the root
+    const auto id = static_cast<uint32_t>(txn.NextIds(PartitionIds(fs)) - 1);  // Partition 0 holds the root.
     if (id >= kEndOfPartitionIds)
-      return {Code::kNoSpace, "the file system has had all partitions that there can be"};
+      return {Code::kNoSpace, fmt::format("file system {} has used up all partition ids", fs)};
     proto::Partition partition = PartitionRow(fs, id);
-    // Few copysets at first: as many as partitions to begin with, then more only when those are full.
-    if (const auto open = OpenCopysets(draft.state(), fs); open.size() >= kFirstPartitions) {
+    // Create up to kInitialPartitions open copysets, and then share them until they are full.
+    if (const auto open = OpenCopysets(txn.state(), fs); open.size() >= kInitialPartitions) {
       partition.set_copyset_id(
           std::ranges::min_element(open, {}, [](const auto& c) { return c.second; })->first);
     } else {
-      ASSIGN_OR_RETURN(const uint32_t copyset, NewCopyset(draft, v, fs));
+      ASSIGN_OR_RETURN(const uint32_t copyset, NewCopyset(txn, context, fs));
       partition.set_copyset_id(copyset);
     }
-    made(partition);
-    draft.Put(std::move(partition));
+    on_created(partition);
+    txn.Put(std::move(partition));
   }
   return {};
 }
 
-std::map<uint32_t, uint32_t> CopysetsToRelieve(const State& state, const std::set<uint32_t>& full) {
+std::map<uint32_t, uint32_t> CopysetsToSeal(const State& state, const std::set<uint32_t>& full) {
   std::map<uint32_t, uint32_t> found;
   if (full.empty()) return found;
   for (const auto& [key, p] : state.All<proto::Partition>()) {
@@ -110,85 +111,88 @@ std::map<uint32_t, uint32_t> CopysetsToRelieve(const State& state, const std::se
   return found;
 }
 
-Status RelieveCopyset(StateTxn& draft, OpContext& v, uint32_t fs, uint32_t copyset) {
-  const auto* info = draft.state().Find<proto::FsInfo>(FsKey(fs));
+Status SealCopyset(StateTxn& txn, OpContext& context, uint32_t fs, uint32_t copyset) {
+  const auto* info = txn.state().Find<proto::FsInfo>(FsKey(fs));
   if (info == nullptr || info->state() != proto::FS_INITED) return {};
   uint32_t in_use = 0, open = 0;
   std::vector<uint32_t> full;
-  draft.state().ForEach<proto::Partition>(PartitionPrefix(fs), [&](const proto::Partition& p) {
+  txn.state().ForEach<proto::Partition>(PartitionPrefix(fs), [&](const proto::Partition& p) {
     in_use += p.formatted();
     open += p.state() == proto::PARTITION_READ_WRITE;
     if (p.copyset_id() == copyset) full.push_back(p.partition_id());
   });
   if (in_use < 2)
-    return {Code::kNotSupported, "its only one has grown large; 'curvefs fs update " + info->fs_name() +
-                                     " --partitions 3' lets it spread over more metaservers"};
-  for (const uint32_t id : full) RETURN_IF_ERROR(PartitionIsFull(draft, fs, id));
-  return EnsurePartitions(draft, v, fs, std::min(open, kMostPartitionsAtOnce),
+    return {Code::kNotSupported,
+            fmt::format("a single-partition file system does not grow automatically; run "
+                        "'curvefs fs update {} --partitions 3' to spread it over more metaservers",
+                        info->fs_name())};
+  for (const uint32_t id : full) RETURN_IF_ERROR(MarkPartitionFull(txn, fs, id));
+  return EnsurePartitions(txn, context, fs, std::min(open, kMaxPartitionsPerTxn),
                           [](const proto::Partition&) {});
 }
 
-std::vector<uint32_t> CopysetsToPlaceAnew(const State& state, const OpContext& v) {
+std::vector<uint32_t> CopysetsToReplan(const State& state, const OpContext& context) {
   std::vector<uint32_t> ids;
   for (const auto& [key, copyset] : state.All<proto::Copyset>()) {
     if (copyset.state() == proto::COPYSET_PLANNED &&
         std::ranges::any_of(copyset.peer(), [&](const auto& peer) {
-          return v.silent.contains(static_cast<uint32_t>(peer.replica_id()));
+          return context.silent.contains(static_cast<uint32_t>(peer.replica_id()));
         }))
       ids.push_back(copyset.copyset_id());
   }
   return ids;
 }
 
-Status PlaceAnew(StateTxn& draft, OpContext& v, uint32_t id) {
-  const auto* found = draft.state().Find<proto::Copyset>(CopysetKey(id));
-  if (found == nullptr || found->state() != proto::COPYSET_PLANNED) return {};  // it was made after all
+Status ReplanCopyset(StateTxn& txn, OpContext& context, uint32_t id) {
+  const auto* found = txn.state().Find<proto::Copyset>(CopysetKey(id));
+  if (found == nullptr || found->state() != proto::COPYSET_PLANNED)
+    return {};  // It has been created in the meantime.
   const proto::Copyset old = *found;
-  ASSIGN_OR_RETURN(const uint32_t copyset, NewCopyset(draft, v, old.fs_id()));
+  ASSIGN_OR_RETURN(const uint32_t copyset, NewCopyset(txn, context, old.fs_id()));
   std::vector<proto::Partition> partitions;
-  draft.state().ForEach<proto::Partition>(PartitionPrefix(old.fs_id()), [&](const proto::Partition& p) {
+  txn.state().ForEach<proto::Partition>(PartitionPrefix(old.fs_id()), [&](const proto::Partition& p) {
     if (p.copyset_id() == id) partitions.push_back(p);
   });
   for (proto::Partition& partition : partitions) {
     partition.set_copyset_id(copyset);
-    draft.Put(std::move(partition));
+    txn.Put(std::move(partition));
   }
-  DeleteCopyset(draft, old);
+  DeleteCopyset(txn, old);
   return {};
 }
 
-void DeleteCopyset(StateTxn& draft, const proto::Copyset& copyset) {
-  // Its replicas may go; one without such a mark is of a state that this one does not know.
+void DeleteCopyset(StateTxn& txn, const proto::Copyset& copyset) {
+  // Only a tombstone permits destroying replicas. An unknown copyset may be missing because of an etcd
+  // restore.
   proto::Counter gone;
-  gone.set_name(GoneCopyset(copyset.copyset_id(), copyset.uuid()));
+  gone.set_name(CopysetTombstone(copyset.copyset_id(), copyset.uuid()));
   gone.set_value(1);
-  draft.Put(gone);
-  draft.Remove(copyset);
+  txn.Put(gone);
+  txn.Remove(copyset);
 }
 
-void FillHeader(const proto::Copyset& copyset, uint64_t term, proto::CopysetRequestHeader* header) {
+void FillHeader(const proto::Copyset& copyset, uint64_t epoch, proto::CopysetRequestHeader* header) {
   header->set_copyset_id(copyset.copyset_id());
-  header->set_office_term(term);
+  header->set_mds_epoch(epoch);
   header->set_copyset_uuid(copyset.uuid());
   header->set_fs_uuid(copyset.fs_uuid());
 }
 
-Status CreatePartition(StateTxn& draft, OpContext& v, const proto::CreatePartitionRequest& request,
+Status CreatePartition(StateTxn& txn, OpContext& context, const proto::CreatePartitionRequest& request,
                        proto::CreatePartitionResponse* response) {
-  const proto::FsInfo* fs = draft.state().Find<proto::FsInfo>(FsKey(request.fs_id()));
-  if (fs == nullptr || fs->state() == proto::FS_DELETING)
-    return {Code::kNotFound, "there is no such file system"};
-  if (static_cast<size_t>(request.full_size()) > kMostPartitionsAtOnce)
-    return {Code::kInvalid, "too many partitions at once"};
-  for (uint32_t full : request.full()) RETURN_IF_ERROR(PartitionIsFull(draft, request.fs_id(), full));
-  return EnsurePartitions(draft, v, request.fs_id(), request.count(),
+  const proto::FsInfo* fs = txn.state().Find<proto::FsInfo>(FsKey(request.fs_id()));
+  if (fs == nullptr || fs->state() == proto::FS_DELETING) return FsNotFound(request.fs_id());
+  if (static_cast<size_t>(request.full_size()) > kMaxPartitionsPerTxn)
+    return {Code::kInvalid,
+            fmt::format("at most {} partitions can be marked full at once", kMaxPartitionsPerTxn)};
+  for (uint32_t full : request.full()) RETURN_IF_ERROR(MarkPartitionFull(txn, request.fs_id(), full));
+  return EnsurePartitions(txn, context, request.fs_id(), request.count(),
                           [&](const proto::Partition& partition) { *response->add_partition() = partition; });
 }
 
 Status ListPartition(const State& state, const proto::ListPartitionRequest& request,
                      proto::ListPartitionResponse* response) {
-  if (state.Find<proto::FsInfo>(FsKey(request.fs_id())) == nullptr)
-    return {Code::kNotFound, "there is no such file system"};
+  if (state.Find<proto::FsInfo>(FsKey(request.fs_id())) == nullptr) return FsNotFound(request.fs_id());
   std::set<uint32_t> copysets;
   state.ForEach<proto::Partition>(PartitionPrefix(request.fs_id()), [&](const proto::Partition& partition) {
     *response->add_partition() = partition;

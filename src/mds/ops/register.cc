@@ -1,4 +1,4 @@
-// Metaservers that register themselves, and what their copysets say of their members.
+// Self-registration of metaservers, and membership updates that copyset leaders report.
 #include <utility>
 
 #include "mds/ops/operations.h"
@@ -9,111 +9,118 @@ namespace {
 
 constexpr size_t kMinToken = 16;
 
-Result<std::string> ClusterUuid(StateTxn& draft, OpContext& v, const std::string& theirs) {
-  const auto* cluster = draft.state().Find<proto::ClusterInfo>(kClusterKey);
+Result<std::string> ClusterUuid(StateTxn& txn, OpContext& context, const std::string& claimed_uuid) {
+  const auto* cluster = txn.state().Find<proto::ClusterInfo>(kClusterKey);
   std::string uuid = cluster == nullptr ? "" : cluster->uuid();
-  if (!theirs.empty() && theirs != uuid) {
-    return Fail(Code::kNotPermitted, "the metaserver is part of the cluster " + theirs + ", and this is " +
-                                         (uuid.empty() ? std::string("a new one") : uuid));
+  if (!claimed_uuid.empty() && claimed_uuid != uuid) {
+    return Fail(Code::kNotPermitted,
+                fmt::format("the metaserver belongs to cluster {}, but this MDS serves {}; check --mds, "
+                            "or start the metaserver with an empty directory",
+                            claimed_uuid, uuid.empty() ? "a new cluster" : "cluster " + uuid));
   }
   if (uuid.empty()) {
-    uuid = NewUuid(v);
-    proto::ClusterInfo made;
-    made.set_uuid(uuid);
-    draft.Put(std::move(made));
+    uuid = NewUuid(context);
+    proto::ClusterInfo info;
+    info.set_uuid(uuid);
+    txn.Put(std::move(info));
   }
   return uuid;
 }
 
-// Its server, with the zone and the pool around it.
-Result<uint32_t> ServerFor(StateTxn& draft, const proto::RegisterMetaserverRequest& request) {
+// Returns the id of the metaserver's server. Creates the server, its zone and its pool if necessary.
+Result<uint32_t> ServerFor(StateTxn& txn, const proto::RegisterMetaserverRequest& request) {
   proto::CreatePoolRequest pool;
   pool.set_name(request.pool());
-  proto::CreatePoolResponse pool_made;
-  RETURN_IF_ERROR(CreatePool(draft, pool, &pool_made));
+  proto::CreatePoolResponse pool_response;
+  RETURN_IF_ERROR(CreatePool(txn, pool, &pool_response));
   proto::CreateZoneRequest zone;
-  zone.set_pool_id(pool_made.pool().pool_id());
+  zone.set_pool_id(pool_response.pool().pool_id());
   zone.set_name(request.zone());
-  proto::CreateZoneResponse zone_made;
-  RETURN_IF_ERROR(CreateZone(draft, zone, &zone_made));
+  proto::CreateZoneResponse zone_response;
+  RETURN_IF_ERROR(CreateZone(txn, zone, &zone_response));
   proto::CreateServerRequest server;
-  server.set_zone_id(zone_made.zone().zone_id());
+  server.set_zone_id(zone_response.zone().zone_id());
   server.set_host_name(request.host_name());
-  proto::CreateServerResponse server_made;
-  RETURN_IF_ERROR(CreateServer(draft, server, &server_made));
-  return server_made.server().server_id();
+  proto::CreateServerResponse server_response;
+  RETURN_IF_ERROR(CreateServer(txn, server, &server_response));
+  return server_response.server().server_id();
 }
 
-// Somebody new is where a metaserver was that has gone silent: it has lost its disk, say. Its replicas are
-// replaced as those of any other that is offline.
-void GiveUpAddress(StateTxn& draft, const OpContext& v, const proto::RegisterMetaserverRequest& request) {
-  for (const auto& [key, row] : draft.state().All<proto::Metaserver>()) {
+// If a new metaserver registers at the address of a silent one, for example after a disk was replaced, clears
+// the old one's address. Its replicas are then replaced like those of any offline metaserver.
+void ReleaseSilentAddress(StateTxn& txn, const OpContext& context,
+                          const proto::RegisterMetaserverRequest& request) {
+  for (const auto& [key, row] : txn.state().All<proto::Metaserver>()) {
     if (row.address() != request.address() || row.uuid() == request.uuid() ||
-        !v.silent.contains(row.metaserver_id()))
+        !context.silent.contains(row.metaserver_id()))
       continue;
     proto::Metaserver moved = row;
     moved.clear_address();
     moved.clear_grpc_address();
-    return draft.Put(std::move(moved));  // addresses are unique
+    return txn.Put(std::move(moved));  // Addresses are unique.
   }
 }
 
 }  // namespace
 
-Status JoinCluster(StateTxn& draft, OpContext& v, const proto::RegisterMetaserverRequest& request,
+Status JoinCluster(StateTxn& txn, OpContext& context, const proto::RegisterMetaserverRequest& request,
                    proto::RegisterMetaserverResponse* response) {
   if (request.zone().empty()) {
-    for (const auto& [key, row] : draft.state().All<proto::Metaserver>()) {
+    for (const auto& [key, row] : txn.state().All<proto::Metaserver>()) {
       if (row.uuid() == request.uuid() && !row.token().empty())
-        return {Code::kNotPermitted, "that metaserver registers itself"};
+        return {Code::kNotPermitted, "this metaserver registers itself and cannot be registered manually"};
     }
-    return RegisterMetaserver(draft, request, response);
+    return RegisterMetaserver(txn, request, response);
   }
   if (request.server_id() != 0)
-    return {Code::kInvalid, "a metaserver names its server, or its zone and host; not both"};
+    return {Code::kInvalid, "specify either a server id, or a zone and a host name, but not both"};
   if (request.token().size() < kMinToken || request.token().size() > kMaxText)
-    return {Code::kInvalid, "the token of a metaserver has 16 to 4096 bytes"};
-  ASSIGN_OR_RETURN(const std::string cluster, ClusterUuid(draft, v, request.cluster_uuid()));
-  GiveUpAddress(draft, v, request);
+    return {Code::kInvalid, "a metaserver's registration token must have 16 to 4096 bytes"};
+  ASSIGN_OR_RETURN(const std::string cluster, ClusterUuid(txn, context, request.cluster_uuid()));
+  ReleaseSilentAddress(txn, context, request);
   proto::RegisterMetaserverRequest on_server = request;
-  // Where one stands is fixed by its first registration, whatever its machine is called by now.
-  for (const auto& [key, row] : draft.state().All<proto::Metaserver>()) {
+  // The first registration fixes the server, even if the host name changes later.
+  for (const auto& [key, row] : txn.state().All<proto::Metaserver>()) {
     if (row.uuid() != request.uuid() || row.token() != request.token()) continue;
-    const auto* zone = ZoneOf(draft.state(), row);
+    const auto* zone = ZoneOf(txn.state(), row);
     if (zone != nullptr && zone->name() != request.zone())
-      return {Code::kExists, "this metaserver is in zone '" + zone->name() +
-                                 "', and stays there: give it that one, or begin with an empty directory"};
+      return {Code::kExists,
+              fmt::format("this metaserver is registered in zone '{0}' and cannot move; start it with "
+                          "--zone {0}, or with an empty directory",
+                          zone->name())};
     on_server.set_server_id(row.server_id());
   }
   if (on_server.server_id() == 0) {
-    ASSIGN_OR_RETURN(const uint32_t server, ServerFor(draft, request));
+    ASSIGN_OR_RETURN(const uint32_t server, ServerFor(txn, request));
     on_server.set_server_id(server);
   }
-  RETURN_IF_ERROR(RegisterMetaserver(draft, on_server, response));
+  RETURN_IF_ERROR(RegisterMetaserver(txn, on_server, response));
   proto::Metaserver& row = *response->mutable_metaserver();
   if (!row.token().empty() && row.token() != request.token()) {
     return {Code::kNotPermitted,
-            "metaserver " + std::to_string(row.metaserver_id()) +
-                " has registered with another token: this one is a copy, or an impostor"};
+            fmt::format(
+                "metaserver {} is registered with another token, so this process is a copy or an impostor; "
+                "start it with an empty directory",
+                row.metaserver_id())};
   }
   if (row.token().empty()) {
     row.set_token(request.token());
-    draft.Put(row);
+    txn.Put(row);
   }
   row.clear_token();
   response->set_cluster_uuid(cluster);
   return {};
 }
 
-Status MembersChanged(StateTxn& draft, uint32_t id,
-                      const google::protobuf::RepeatedPtrField<proto::CopysetPeer>& peers) {
-  const auto* found = draft.state().Find<proto::Copyset>(CopysetKey(id));
-  if (found == nullptr) return {Code::kNotFound, "there is no copyset " + std::to_string(id)};
+Status RecordMembers(StateTxn& txn, uint32_t id,
+                     const google::protobuf::RepeatedPtrField<proto::CopysetPeer>& peers) {
+  const auto* found = txn.state().Find<proto::Copyset>(CopysetKey(id));
+  if (found == nullptr) return {Code::kNotFound, fmt::format("copyset {} does not exist", id)};
   proto::Copyset copyset = *found;
   *copyset.mutable_peer() = peers;
-  FillAddresses(draft.state(), &copyset);
+  FillAddresses(txn.state(), &copyset);
   copyset.set_epoch(copyset.epoch() + 1);
-  draft.Put(std::move(copyset));
+  txn.Put(std::move(copyset));
   return {};
 }
 

@@ -1,4 +1,4 @@
-// Tokens: by which file systems are mounted.
+// Tokens that authorize mounts of a file system.
 #include "net/token.h"
 
 #include <utility>
@@ -9,11 +9,12 @@
 namespace curvefs::mds {
 namespace {
 
-constexpr size_t kMostTokens = 1000;  // of a file system: metaservers are told of all
+constexpr size_t kMaxTokens = 1000;  // Per file system. Every metaserver receives all of them.
 constexpr size_t kMaxComment = 255;
-constexpr size_t kMountsAtOnce = 90;  // ended with their token: a change has a hundred rows at most
+// Removed with their token. A transaction has at most about 100 rows.
+constexpr size_t kMaxMountsPerTxn = 90;
 
-// "/a/b": absolute, nothing empty, and no way up.
+// Accepts an absolute path such as "/a/b" without empty, "." or ".." components.
 Status CheckSubdir(const std::string& subdir) {
   if (subdir.empty()) return {};
   bool good = subdir.front() == '/' && subdir.size() > 1 && subdir.size() <= kMaxText;
@@ -23,61 +24,68 @@ Status CheckSubdir(const std::string& subdir) {
     at += name.size() + 1;
   }
   if (good) return {};
-  return {Code::kInvalid, "'" + subdir + "' is no directory from the root of the file system on, as /a/b is"};
+  return {Code::kInvalid,
+          fmt::format(
+              "invalid subdirectory '{}': use a normalized path from the file system's root, such as /a/b",
+              subdir)};
 }
 
 template <typename F>
-const proto::FsToken* FindToken(const State& state, uint32_t fs, F is_it) {
+const proto::FsToken* FindToken(const State& state, uint32_t fs, F matches) {
   const proto::FsToken* found = nullptr;
   state.ForEach<proto::FsToken>(TokenPrefix(fs), [&](const proto::FsToken& t) {
-    if (is_it(t)) found = &t;
+    if (matches(t)) found = &t;
   });
   return found;
 }
 
 }  // namespace
 
-Status CreateFsToken(StateTxn& draft, const proto::CreateFsTokenRequest& request,
+Status CreateFsToken(StateTxn& txn, const proto::CreateFsTokenRequest& request,
                      proto::CreateFsTokenResponse* response) {
-  ASSIGN_OR_RETURN(const proto::FsInfo* fs, Named(draft.state(), request.fs_name()));
+  ASSIGN_OR_RETURN(const proto::FsInfo* fs, GetFsByName(txn.state(), request.fs_name()));
   if (request.hash().size() != net::kTokenHashBytes)
-    return {Code::kInvalid, "a token is recorded by its SHA-256"};
-  if (request.comment().size() > kMaxComment) return {Code::kInvalid, "a comment has at most 255 bytes"};
+    return {Code::kInvalid, "the token hash must be a SHA-256 digest"};
+  if (request.comment().size() > kMaxComment)
+    return {Code::kInvalid, "a token's comment must have at most 255 bytes"};
   RETURN_IF_ERROR(CheckSubdir(request.subdir()));
   RETURN_IF_ERROR(CheckComplete(*fs));
   const uint32_t id = fs->fs_id();
-  if (draft.state().Find<proto::FsToken>(RevokedTokenKey(id, request.hash())) != nullptr)
+  if (txn.state().Find<proto::FsToken>(RevokedTokenKey(id, request.hash())) != nullptr)
     return {Code::kNotPermitted, "this token of '" + request.fs_name() + "' was revoked; create a new one"};
   if (const auto* same =
-          FindToken(draft.state(), id, [&](const auto& t) { return t.hash() == request.hash(); })) {
+          FindToken(txn.state(), id, [&](const auto& t) { return t.hash() == request.hash(); })) {
     *response->mutable_token() = *same;
     response->mutable_token()->clear_hash();
     return {};
   }
   const bool confined = !request.subdir().empty() && !request.trust_client();
-  if (confined && draft.state().Find<proto::Partition>(PartitionKey(id, 1)) != nullptr)
+  if (confined && txn.state().Find<proto::Partition>(PartitionKey(id, 1)) != nullptr)
     return {Code::kNotSupported,
-            "'" + request.fs_name() +
-                "' has several partitions, so no metaserver can tell what is below a directory; make a file "
-                "system of its own for it, or add --trust-client"};
+            fmt::format("file system '{}' has several partitions, so metaservers cannot confine a token to a "
+                        "directory; use a separate file system, or add --trust-client",
+                        request.fs_name())};
   size_t tokens = 0, mounts = 0;
-  draft.state().ForEach<proto::FsToken>(TokenPrefix(id), [&](const auto&) { ++tokens; });
-  if (tokens >= kMostTokens)
-    return {Code::kTooBig, "'" + request.fs_name() + "' has 1000 tokens already; revoke some"};
+  txn.state().ForEach<proto::FsToken>(TokenPrefix(id), [&](const auto&) { ++tokens; });
+  if (tokens >= kMaxTokens)
+    return {Code::kTooBig,
+            "file system '" + request.fs_name() + "' has reached the limit of 1000 tokens; revoke some"};
   if (!fs->require_token()) {
-    draft.state().ForEach<proto::Mountpoint>(MountPrefix(id), [&](const auto&) { ++mounts; });
+    txn.state().ForEach<proto::Mountpoint>(MountPrefix(id), [&](const auto&) { ++mounts; });
     if (mounts > 0)
-      return {Code::kBusy, "'" + request.fs_name() + "' is mounted " + std::to_string(mounts) +
-                               " times without a token, and from the first token on it is mounted with one "
-                               "only: unmount it first ('curvefs fs info' shows where)"};
+      return {
+          Code::kBusy,
+          fmt::format("file system '{0}' is mounted {1} times without a token, and creating the first token "
+                      "makes tokens mandatory; unmount it first ('curvefs fs info {0}' lists the mounts)",
+                      request.fs_name(), mounts)};
     proto::FsInfo closed = *fs;
     closed.set_require_token(true);
     closed.set_require_token_pending(true);
-    draft.Put(std::move(closed));
+    txn.Put(std::move(closed));
   }
   proto::FsToken token;
   token.set_fs_id(id);
-  token.set_token_id(static_cast<uint32_t>(draft.NextIds(kTokenIds)));
+  token.set_token_id(static_cast<uint32_t>(txn.NextIds(kTokenIds)));
   token.set_hash(request.hash());
   token.set_read_only(request.read_only());
   token.set_created_s(request.created_s());
@@ -85,7 +93,7 @@ Status CreateFsToken(StateTxn& draft, const proto::CreateFsTokenRequest& request
   token.set_comment(request.comment());
   token.set_subdir(request.subdir());
   token.set_confined(confined);
-  draft.Put(token);
+  txn.Put(token);
   token.clear_hash();
   *response->mutable_token() = std::move(token);
   return {};
@@ -93,7 +101,7 @@ Status CreateFsToken(StateTxn& draft, const proto::CreateFsTokenRequest& request
 
 Status ListFsTokens(const State& state, const proto::ListFsTokensRequest& request,
                     proto::ListFsTokensResponse* response) {
-  ASSIGN_OR_RETURN(const proto::FsInfo* fs, Named(state, request.fs_name()));
+  ASSIGN_OR_RETURN(const proto::FsInfo* fs, GetFsByName(state, request.fs_name()));
   state.ForEach<proto::FsToken>(TokenPrefix(fs->fs_id()), [&](const proto::FsToken& t) {
     auto* out = response->add_token();
     *out = t;
@@ -102,52 +110,59 @@ Status ListFsTokens(const State& state, const proto::ListFsTokensRequest& reques
   return {};
 }
 
-Status RevokeFsToken(StateTxn& draft, const proto::RevokeFsTokenRequest& request) {
-  ASSIGN_OR_RETURN(const proto::FsInfo* fs, Named(draft.state(), request.fs_name()));
+Status RevokeFsToken(StateTxn& txn, const proto::RevokeFsTokenRequest& request) {
+  ASSIGN_OR_RETURN(const proto::FsInfo* fs, GetFsByName(txn.state(), request.fs_name()));
   const uint32_t id = fs->fs_id();
-  const auto* found = draft.state().Find<proto::FsToken>(TokenKey(id, request.token_id()));
+  const auto* found = txn.state().Find<proto::FsToken>(TokenKey(id, request.token_id()));
   if (found != nullptr) {
-    RevokeToken(draft, *found);
+    RevokeToken(txn, *found);
     return {};
   }
   // The command is repeated to confirm a revocation.
   bool revoked = false;
-  draft.state().ForEach<proto::FsToken>(RevokedTokenKey(id, ""), [&](const proto::FsToken& t) {
+  txn.state().ForEach<proto::FsToken>(RevokedTokenKey(id, ""), [&](const proto::FsToken& t) {
     revoked |= t.token_id() == request.token_id();
   });
   if (revoked) return {};
-  return {Code::kNotFound, "'" + request.fs_name() + "' has no token " + std::to_string(request.token_id())};
+  return {Code::kNotFound, fmt::format("file system '{0}' has no token {1}; see 'curvefs fs token list {0}'",
+                                       request.fs_name(), request.token_id())};
 }
 
-void RevokeToken(StateTxn& draft, proto::FsToken token) {
+void RevokeToken(StateTxn& txn, proto::FsToken token) {
   std::vector<proto::Mountpoint> mounts;
-  draft.state().ForEach<proto::Mountpoint>(MountPrefix(token.fs_id()), [&](const proto::Mountpoint& m) {
-    // The others are refused when they refresh their session, and end with it.
-    if (m.token_id() == token.token_id() && mounts.size() < kMountsAtOnce) mounts.push_back(m);
+  txn.state().ForEach<proto::Mountpoint>(MountPrefix(token.fs_id()), [&](const proto::Mountpoint& m) {
+    // Any further mounts are rejected at their next session refresh, and then expire.
+    if (m.token_id() == token.token_id() && mounts.size() < kMaxMountsPerTxn) mounts.push_back(m);
   });
-  for (const proto::Mountpoint& mount : mounts) draft.Remove(mount);
-  draft.Remove(token);
+  for (const proto::Mountpoint& mount : mounts) txn.Remove(mount);
+  txn.Remove(token);
   token.set_revoked(true);
-  draft.Put(std::move(token));
+  txn.Put(std::move(token));
 }
 
 Result<const proto::FsToken*> CheckToken(const State& state, const proto::FsInfo& fs, const std::string& text,
                                          int64_t now_s) {
   if (!fs.require_token()) return nullptr;
   if (text.empty()) {
-    return Fail(Code::kNotPermitted,
-                "'" + fs.fs_name() +
-                    "' is mounted with a token only: --token-file FILE, or CURVEFS_TOKEN "
-                    "in the environment; 'curvefs fs token create' makes one");
+    return Fail(
+        Code::kNotPermitted,
+        fmt::format(
+            "file system '{}' requires a token; create one with 'curvefs fs token create' and pass it "
+            "with --token-file or CURVEFS_TOKEN",
+            fs.fs_name()));
   }
   const std::string hash = net::TokenHash(text);
   const proto::FsToken* token = FindToken(state, fs.fs_id(), [&](const auto& t) { return t.hash() == hash; });
   if (token == nullptr)
-    return Fail(Code::kNotPermitted,
-                "the token is none of '" + fs.fs_name() + "', or was revoked: ask for another one");
+    return Fail(
+        Code::kNotPermitted,
+        fmt::format(
+            "the token is not valid for file system '{}', or was revoked; ask an administrator for a new one",
+            fs.fs_name()));
   if (token->expires_s() != 0 && now_s >= token->expires_s()) {
-    return Fail(Code::kNotPermitted, "the token (" + std::to_string(token->token_id()) + ") of '" +
-                                         fs.fs_name() + "' has expired: ask for another one");
+    return Fail(Code::kNotPermitted,
+                fmt::format("token {} of file system '{}' has expired; ask an administrator for a new one",
+                            token->token_id(), fs.fs_name()));
   }
   return token;
 }
@@ -162,15 +177,17 @@ Status CheckMountToken(const State& state, const proto::FsInfo& fs, const proto:
   if (token != nullptr && token->token_id() == mount.token_id()) return {};
   const auto valid = CheckToken(state, fs, text, now_s);
   if (valid && !(*valid)->read_only() && (*valid)->subdir().empty()) return {};
-  return {Code::kNotPermitted, "the mount of '" + fs.fs_name() + "' was made with another token"};
+  return {Code::kNotPermitted, "the mount of '" + fs.fs_name() + "' was created with another token"};
 }
 
 Status CheckNoConfinedTokens(const State& state, uint32_t fs) {
   const proto::FsToken* token = FindToken(state, fs, [](const auto& t) { return t.confined(); });
   if (token == nullptr) return {};
   return {Code::kNotSupported,
-          "token " + std::to_string(token->token_id()) + " is confined to " + token->subdir() +
-              ", which needs one partition; revoke it, and make another with --trust-client"};
+          fmt::format(
+              "token {} is confined to {}, which requires a single partition; revoke it and create a new one "
+              "with --trust-client",
+              token->token_id(), token->subdir())};
 }
 
 }  // namespace curvefs::mds

@@ -1,4 +1,4 @@
-// Pools of zones of servers with metaservers.
+// The topology: a pool contains zones, a zone contains servers, and a server runs metaservers.
 #include <utility>
 
 #include "mds/ops/operations.h"
@@ -8,11 +8,11 @@ namespace {
 
 Status CheckText(const std::string& text, const char* what) {
   if (text.empty() || text.size() > kMaxText)
-    return {Code::kInvalid, std::string(what) + " has 1 to 4096 bytes"};
+    return {Code::kInvalid, fmt::format("{} must have 1 to 4096 bytes", what)};
   return {};
 }
 
-// The row that `is` it, or none.
+// Returns the first row that satisfies the predicate, or null.
 template <typename Row, typename F>
 const Row* FindIf(const State& state, F is) {
   for (const auto& [key, row] : state.All<Row>()) {
@@ -22,160 +22,169 @@ const Row* FindIf(const State& state, F is) {
 }
 
 template <typename Row>
-Status Delete(StateTxn& draft, const std::string& key, const std::string& what) {
-  const Row* found = draft.state().Find<Row>(key);
-  if (found == nullptr) return {Code::kNotFound, "there is no such " + what};
+Status Delete(StateTxn& txn, const std::string& key, const std::string& what) {
+  const Row* found = txn.state().Find<Row>(key);
+  if (found == nullptr) return {Code::kNotFound, "the " + what + " does not exist"};
   const Row row = *found;
-  draft.Remove(row);
+  txn.Remove(row);
   return {};
 }
 
 }  // namespace
 
-Status CreatePool(StateTxn& draft, const proto::CreatePoolRequest& request,
+Status CreatePool(StateTxn& txn, const proto::CreatePoolRequest& request,
                   proto::CreatePoolResponse* response) {
   RETURN_IF_ERROR(CheckText(request.name(), "the name of a pool"));
-  const auto* there =
-      FindIf<proto::Pool>(draft.state(), [&](const auto& p) { return p.name() == request.name(); });
+  const auto* existing =
+      FindIf<proto::Pool>(txn.state(), [&](const auto& p) { return p.name() == request.name(); });
   proto::Pool& pool = *response->mutable_pool();
-  if (there != nullptr) {
-    pool = *there;
+  if (existing != nullptr) {
+    pool = *existing;
     return {};
   }
-  pool.set_pool_id(static_cast<uint32_t>(draft.NextIds(kPoolIds)));
+  pool.set_pool_id(static_cast<uint32_t>(txn.NextIds(kPoolIds)));
   pool.set_name(request.name());
-  draft.Put(pool);
+  txn.Put(pool);
   return {};
 }
 
-Status DeletePool(StateTxn& draft, const proto::DeletePoolRequest& request) {
-  if (FindIf<proto::Zone>(draft.state(), [&](const auto& z) { return z.pool_id() == request.pool_id(); }))
-    return {Code::kNotEmpty, "the pool has zones"};
-  return Delete<proto::Pool>(draft, PoolKey(request.pool_id()), "pool");
+Status DeletePool(StateTxn& txn, const proto::DeletePoolRequest& request) {
+  if (FindIf<proto::Zone>(txn.state(), [&](const auto& z) { return z.pool_id() == request.pool_id(); }))
+    return {Code::kNotEmpty, "the pool still contains zones; delete them first"};
+  return Delete<proto::Pool>(txn, PoolKey(request.pool_id()), "pool");
 }
 
-Status CreateZone(StateTxn& draft, const proto::CreateZoneRequest& request,
+Status CreateZone(StateTxn& txn, const proto::CreateZoneRequest& request,
                   proto::CreateZoneResponse* response) {
   RETURN_IF_ERROR(CheckText(request.name(), "the name of a zone"));
-  if (draft.state().Find<proto::Pool>(PoolKey(request.pool_id())) == nullptr)
-    return {Code::kNotFound, "there is no such pool"};
-  const auto* there = FindIf<proto::Zone>(draft.state(), [&](const auto& z) {
+  if (txn.state().Find<proto::Pool>(PoolKey(request.pool_id())) == nullptr)
+    return {Code::kNotFound, fmt::format("pool {} does not exist", request.pool_id())};
+  const auto* existing = FindIf<proto::Zone>(txn.state(), [&](const auto& z) {
     return z.pool_id() == request.pool_id() && z.name() == request.name();
   });
   proto::Zone& zone = *response->mutable_zone();
-  if (there != nullptr) {
-    zone = *there;
+  if (existing != nullptr) {
+    zone = *existing;
     return {};
   }
-  zone.set_zone_id(static_cast<uint32_t>(draft.NextIds(kZoneIds)));
+  zone.set_zone_id(static_cast<uint32_t>(txn.NextIds(kZoneIds)));
   zone.set_pool_id(request.pool_id());
   zone.set_name(request.name());
-  draft.Put(zone);
+  txn.Put(zone);
   return {};
 }
 
-Status DeleteZone(StateTxn& draft, const proto::DeleteZoneRequest& request) {
-  if (FindIf<proto::Server>(draft.state(), [&](const auto& s) { return s.zone_id() == request.zone_id(); }))
-    return {Code::kNotEmpty, "the zone has servers"};
-  return Delete<proto::Zone>(draft, ZoneKey(request.zone_id()), "zone");
+Status DeleteZone(StateTxn& txn, const proto::DeleteZoneRequest& request) {
+  if (FindIf<proto::Server>(txn.state(), [&](const auto& s) { return s.zone_id() == request.zone_id(); }))
+    return {Code::kNotEmpty, "the zone still contains servers; delete them first"};
+  return Delete<proto::Zone>(txn, ZoneKey(request.zone_id()), "zone");
 }
 
-Status CreateServer(StateTxn& draft, const proto::CreateServerRequest& request,
+Status CreateServer(StateTxn& txn, const proto::CreateServerRequest& request,
                     proto::CreateServerResponse* response) {
   RETURN_IF_ERROR(CheckText(request.host_name(), "the name of a server"));
-  if (draft.state().Find<proto::Zone>(ZoneKey(request.zone_id())) == nullptr)
-    return {Code::kNotFound, "there is no such zone"};
-  const auto* there = FindIf<proto::Server>(
-      draft.state(), [&](const auto& s) { return s.host_name() == request.host_name(); });
+  if (txn.state().Find<proto::Zone>(ZoneKey(request.zone_id())) == nullptr)
+    return {Code::kNotFound, fmt::format("zone {} does not exist", request.zone_id())};
+  const auto* existing =
+      FindIf<proto::Server>(txn.state(), [&](const auto& s) { return s.host_name() == request.host_name(); });
   proto::Server& server = *response->mutable_server();
-  if (there != nullptr) {
-    // A machine stands in one place.
-    if (there->zone_id() != request.zone_id())
-      return {Code::kExists, "the server '" + request.host_name() + "' is in another zone"};
-    server = *there;
+  if (existing != nullptr) {
+    if (existing->zone_id() != request.zone_id())
+      return {Code::kExists, "server '" + request.host_name() +
+                                 "' is in another zone; all metaservers of a host must use the same zone"};
+    server = *existing;
     return {};
   }
-  server.set_server_id(static_cast<uint32_t>(draft.NextIds(kServerIds)));
+  server.set_server_id(static_cast<uint32_t>(txn.NextIds(kServerIds)));
   server.set_zone_id(request.zone_id());
   server.set_host_name(request.host_name());
-  draft.Put(server);
+  txn.Put(server);
   return {};
 }
 
-Status DeleteServer(StateTxn& draft, const proto::DeleteServerRequest& request) {
-  if (FindIf<proto::Metaserver>(draft.state(),
+Status DeleteServer(StateTxn& txn, const proto::DeleteServerRequest& request) {
+  if (FindIf<proto::Metaserver>(txn.state(),
                                 [&](const auto& m) { return m.server_id() == request.server_id(); }))
-    return {Code::kNotEmpty, "the server has metaservers"};
-  return Delete<proto::Server>(draft, ServerKey(request.server_id()), "server");
+    return {Code::kNotEmpty, "the server still has metaservers; delete them first"};
+  return Delete<proto::Server>(txn, ServerKey(request.server_id()), "server");
 }
 
-Status RegisterMetaserver(StateTxn& draft, const proto::RegisterMetaserverRequest& request,
+Status RegisterMetaserver(StateTxn& txn, const proto::RegisterMetaserverRequest& request,
                           proto::RegisterMetaserverResponse* response) {
   RETURN_IF_ERROR(CheckText(request.uuid(), "the uuid of a metaserver"));
   const bool listens = !request.address().empty() || request.zone().empty();
   if (listens) RETURN_IF_ERROR(CheckText(request.address(), "the address of a metaserver"));
-  if (request.grpc_address().size() > kMaxText) return {Code::kInvalid, "the address is too long"};
-  if (draft.state().Find<proto::Server>(ServerKey(request.server_id())) == nullptr)
-    return {Code::kNotFound, "there is no such server"};
-  const auto* there =
-      FindIf<proto::Metaserver>(draft.state(), [&](const auto& m) { return m.uuid() == request.uuid(); });
-  const auto* other = FindIf<proto::Metaserver>(draft.state(), [&](const auto& m) {
+  if (request.grpc_address().size() > kMaxText)
+    return {Code::kInvalid, "the gRPC address exceeds 4096 bytes"};
+  if (txn.state().Find<proto::Server>(ServerKey(request.server_id())) == nullptr)
+    return {Code::kNotFound, fmt::format("server {} does not exist", request.server_id())};
+  const auto* existing =
+      FindIf<proto::Metaserver>(txn.state(), [&](const auto& m) { return m.uuid() == request.uuid(); });
+  const auto* other = FindIf<proto::Metaserver>(txn.state(), [&](const auto& m) {
     return listens && m.address() == request.address() && m.uuid() != request.uuid();
   });
   if (other != nullptr) {
     return {Code::kExists,
-            "metaserver " + std::to_string(other->metaserver_id()) + " has the address " + request.address() +
-                "; if it is gone for good, try again when it has been silent for half a minute"};
+            fmt::format(
+                "metaserver {} already has the address {}; if it has been removed permanently, retry when "
+                "it has sent no heartbeat for the MDS's --unstable-after time",
+                other->metaserver_id(), request.address())};
   }
   proto::Metaserver& metaserver = *response->mutable_metaserver();
-  if (there != nullptr) {
-    metaserver = *there;
-    if (there->server_id() != request.server_id() && !request.uuid().empty())
+  if (existing != nullptr) {
+    metaserver = *existing;
+    if (existing->server_id() != request.server_id() && !request.uuid().empty())
       return {Code::kExists, "this metaserver is registered on another server"};
     if (!listens) return {};
-    if (there->address() == request.address() && there->grpc_address() == request.grpc_address()) return {};
+    if (existing->address() == request.address() && existing->grpc_address() == request.grpc_address())
+      return {};
   } else if (const uint32_t known = request.known_id();
-             known != 0 && known < kMostPlausibleId && !request.cluster_uuid().empty() &&
-             draft.state().Find<proto::Metaserver>(MetaserverKey(known)) == nullptr) {
-    PassOver(draft, kMetaserverIds, known);
+             known != 0 && known < kMaxPlausibleId && !request.cluster_uuid().empty() &&
+             txn.state().Find<proto::Metaserver>(MetaserverKey(known)) == nullptr) {
+    SkipIds(txn, kMetaserverIds, known);
     metaserver.set_metaserver_id(known);
   } else {
-    metaserver.set_metaserver_id(static_cast<uint32_t>(draft.NextIds(kMetaserverIds)));
+    metaserver.set_metaserver_id(static_cast<uint32_t>(txn.NextIds(kMetaserverIds)));
   }
   metaserver.set_uuid(request.uuid());
   metaserver.set_server_id(request.server_id());
   metaserver.set_address(request.address());
   metaserver.set_grpc_address(request.grpc_address());
-  draft.Put(metaserver);
+  txn.Put(metaserver);
   return {};
 }
 
-Status RetireMetaserver(StateTxn& draft, const proto::RetireMetaserverRequest& request) {
-  const auto* there = draft.state().Find<proto::Metaserver>(MetaserverKey(request.metaserver_id()));
-  if (there == nullptr) return {Code::kNotFound, "there is no such metaserver"};
-  proto::Metaserver changed = *there;
+Status RetireMetaserver(StateTxn& txn, const proto::RetireMetaserverRequest& request) {
+  const auto* existing = txn.state().Find<proto::Metaserver>(MetaserverKey(request.metaserver_id()));
+  if (existing == nullptr)
+    return {Code::kNotFound, fmt::format("metaserver {} does not exist", request.metaserver_id())};
+  proto::Metaserver changed = *existing;
   changed.set_retired(request.retired());
-  draft.Put(std::move(changed));
+  txn.Put(std::move(changed));
   return {};
 }
 
-Status DeleteMetaserver(StateTxn& draft, const OpContext& v, const proto::DeleteMetaserverRequest& request) {
+Status DeleteMetaserver(StateTxn& txn, const OpContext& context,
+                        const proto::DeleteMetaserverRequest& request) {
   const uint32_t id = request.metaserver_id();
-  // A replica's id has that of its metaserver in its low half (copyset.proto).
-  const auto* has = FindIf<proto::Copyset>(draft.state(), [&](const proto::Copyset& c) {
+  // The lower 32 bits of a replica id are the id of its metaserver (copyset.proto).
+  const auto* has = FindIf<proto::Copyset>(txn.state(), [&](const proto::Copyset& c) {
     for (const auto& peer : c.peer()) {
       if (static_cast<uint32_t>(peer.replica_id()) == id) return true;
     }
     return false;
   });
   if (has != nullptr)
-    return {Code::kBusy, "the metaserver has replicas, of copyset " + std::to_string(has->copyset_id())};
-  const auto* row = draft.state().Find<proto::Metaserver>(MetaserverKey(id));
-  if (row != nullptr && !row->token().empty() && !row->address().empty() && !v.silent.contains(id))
-    return {
-        Code::kBusy,
-        "the metaserver runs, and would register itself again: stop it, and try again half a minute later"};
-  return Delete<proto::Metaserver>(draft, MetaserverKey(id), "metaserver");
+    return {Code::kBusy, fmt::format("metaserver {} still has replicas, for example of copyset {}; retire it "
+                                     "and wait until they have moved",
+                                     id, has->copyset_id())};
+  const auto* row = txn.state().Find<proto::Metaserver>(MetaserverKey(id));
+  if (row != nullptr && !row->token().empty() && !row->address().empty() && !context.silent.contains(id))
+    return {Code::kBusy,
+            fmt::format("metaserver {} is running and would register itself again; stop it, and retry when "
+                        "it has sent no heartbeat for the MDS's --unstable-after time",
+                        id)};
+  return Delete<proto::Metaserver>(txn, MetaserverKey(id), "metaserver");
 }
 
 Status ListTopology(const State& state, proto::ListTopologyResponse* response) {

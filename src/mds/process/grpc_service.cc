@@ -21,16 +21,17 @@
 namespace curvefs::mds {
 namespace {
 
-constexpr int kMaxMessage = 4 << 20;                     // of requests
-constexpr int kMaxAnswer = 256 << 20;                    // a large cluster's lists
-constexpr Duration kEndLimit = std::chrono::seconds(2);  // for answers under way
+constexpr int kMaxMessage = 4 << 20;       // Bytes in a request.
+constexpr int kMaxReplyBytes = 256 << 20;  // Bytes in a reply; a large cluster has long lists.
+constexpr Duration kShutdownTimeout =
+    std::chrono::seconds(2);  // The time for requests in progress at shutdown.
 
 using Done = std::function<void(Status)>;
 
-// What a mount asks for, and what anybody may read; all else is for administrators and metaservers.
-bool IsForAll(const std::string& method) {
+// Returns true for the methods that any client may call. The others are for administrators and metaservers.
+bool IsPublicMethod(const std::string& method) {
   static const std::set<std::string> methods{"MountFs",         "UmountFs",      "RefreshSession",
-                                             "GetFsInfo",       "ListFsInfo",    "SetWaitingCaches",
+                                             "GetFsInfo",       "ListFsInfo",    "SetWritebackCaches",
                                              "ListTopology",    "ListPartition", "AllocateS3Chunk",
                                              "ListMetaservers", "ListCopyset",   "GetOperators"};
   return methods.contains(method);
@@ -43,47 +44,47 @@ void Finish(net::LimitedCall* call, const Status& status, Response* response) {
   call->Finish(grpc::Status::OK);
 }
 
-class Running final : public GrpcService {
+class GrpcServiceImpl final : public GrpcService {
  public:
-  explicit Running(Loop& loop)
+  explicit GrpcServiceImpl(Loop& loop)
       : loop_(loop),
         mds_service_(*this),
         topology_service_(*this),
         heartbeat_service_(*this),
         schedule_service_(*this) {
-    mds_service_.Fill();
-    topology_service_.Fill();
-    heartbeat_service_.Fill();
-    schedule_service_.Fill();
+    mds_service_.RegisterMethods();
+    topology_service_.RegisterMethods();
+    heartbeat_service_.RegisterMethods();
+    schedule_service_.RegisterMethods();
   }
 
   Status Listen(const std::string& address, const net::TlsFiles& tls) {
-    ASSIGN_OR_RETURN(port_, net::GrpcPort::Open({address, tls, kMaxMessage, kMaxAnswer, kEndLimit},
+    ASSIGN_OR_RETURN(port_, net::GrpcPort::Open({address, tls, kMaxMessage, kMaxReplyBytes, kShutdownTimeout},
                                                 {&mds_service_, &topology_service_, &heartbeat_service_,
                                                  &schedule_service_}));
-    SetLeads(false);
+    SetServing(false);
     return {};
   }
   int port() const override { return port_->port(); }
   void Attach(Mds* mds) override { mds_ = mds; }
-  void SetLeads(bool leads) override {
+  void SetServing(bool leads) override {
     port_->health().SetServingStatus("curvefs.proto.MdsService", leads);
     port_->health().SetServingStatus("curvefs.proto.TopologyService", leads);
     port_->health().SetServingStatus("curvefs.proto.HeartbeatService", leads);
     port_->health().SetServingStatus("curvefs.proto.ScheduleService", leads);
   }
-  void SetEnding() override { port_->health().SetServingStatus(false); }
+  void SetShuttingDown() override { port_->health().SetServingStatus(false); }
   uint64_t requests() const override { return requests_; }
 
  private:
   // A service whose calls are handed to the loop.
   class Service : public grpc::Service {
    public:
-    explicit Service(Running& running, std::string name)
-        : running_(running), name_("/curvefs.proto." + std::move(name) + "/") {}
+    explicit Service(GrpcServiceImpl& owner, std::string name)
+        : owner_(owner), name_("/curvefs.proto." + std::move(name) + "/") {}
 
    protected:
-    // `work(mds, request, response, done)`, on the loop.
+    // Registers a method. `work(mds, request, response, done)` runs on the loop.
     template <typename Request, typename Response>
     void Add(const std::string& method,
              std::function<void(Mds&, const Request&, const std::shared_ptr<Response>&, Done)> work) {
@@ -93,30 +94,31 @@ class Running final : public GrpcService {
       MarkMethodCallback(
           static_cast<int>(names_.size()) - 1,
           new grpc::internal::CallbackUnaryHandler<Request, Response>(
-              [running = &running_, work = std::move(work), for_all = IsForAll(method)](
+              [owner = &owner_, work = std::move(work), is_public = IsPublicMethod(method)](
                   grpc::CallbackServerContext* context, const Request* request, Response* response) {
-                auto* call = new net::LimitedCall(running->limits_, *context);
-                const Status let_in = for_all || net::PeerMayServe(*context)
-                                          ? call->Begin(request->SpaceUsedLong())
-                                          : Status(Code::kNotPermitted, net::kForMountsAlone);
-                if (let_in.ok()) {
-                  // What we do not know must not get into a row, and from there into everybody's answers.
-                  if (for_all) const_cast<Request*>(request)->DiscardUnknownFields();
-                  running->template Handle<Request, Response>(*request, response, work, call, for_all);
+                auto* call = new net::LimitedCall(owner->limits_, *context);
+                const Status admitted = is_public || net::PeerMayServe(*context)
+                                            ? call->Begin(request->SpaceUsedLong())
+                                            : Status(Code::kNotPermitted, net::kClientOnlyCertificateError);
+                if (admitted.ok()) {
+                  // Unknown fields from a client must not be stored in a row and passed on to others.
+                  if (is_public) const_cast<Request*>(request)->DiscardUnknownFields();
+                  owner->template Handle<Request, Response>(*request, response, work, call, is_public);
                 } else {
-                  Request().Swap(
-                      const_cast<Request*>(request));  // else it stays, uncounted, until the answer is taken
-                  Finish(call, let_in, response);
+                  // Free the request now. It is not counted against any limit while the reply is pending.
+                  Request().Swap(const_cast<Request*>(request));
+                  Finish(call, admitted, response);
                 }
                 return call;
               }));
     }
     template <typename Request, typename Response>
-    void Change(const std::string& method,
+    void Mutate(const std::string& method,
                 Status (*operation)(StateTxn&, OpContext&, const Request&, Response*)) {
       Add<Request, Response>(method, [operation](Mds& mds, const Request& request,
                                                  const std::shared_ptr<Response>& response, Done done) {
-        mds.Change([&](StateTxn& d, OpContext& v) { return operation(d, v, request, response.get()); },
+        mds.Mutate([&](StateTxn& txn,
+                       OpContext& context) { return operation(txn, context, request, response.get()); },
                    std::move(done));
       });
     }
@@ -134,71 +136,74 @@ class Running final : public GrpcService {
       Add<Request, Response>(
           method, [f = std::move(f)](Mds& mds, const Request& request,
                                      const std::shared_ptr<Response>& response, Done done) {
-            mds.Dispatch([&](HeartbeatHandler& d) { return f(d, request, response.get()); }, std::move(done));
+            mds.Dispatch([&](HeartbeatHandler& handler) { return f(handler, request, response.get()); },
+                         std::move(done));
           });
     }
 
    private:
-    Running& running_;
+    GrpcServiceImpl& owner_;
     const std::string name_;
     std::list<std::string> names_;
   };
 
   class MdsService final : public Service {
    public:
-    explicit MdsService(Running& running) : Service(running, "MdsService") {}
-    void Fill();
+    explicit MdsService(GrpcServiceImpl& owner) : Service(owner, "MdsService") {}
+    void RegisterMethods();
   };
   class TopologyService final : public Service {
    public:
-    explicit TopologyService(Running& running) : Service(running, "TopologyService") {}
-    void Fill();
+    explicit TopologyService(GrpcServiceImpl& owner) : Service(owner, "TopologyService") {}
+    void RegisterMethods();
   };
   class HeartbeatService final : public Service {
    public:
-    explicit HeartbeatService(Running& running) : Service(running, "HeartbeatService") {}
-    void Fill();
+    explicit HeartbeatService(GrpcServiceImpl& owner) : Service(owner, "HeartbeatService") {}
+    void RegisterMethods();
   };
   class ScheduleService final : public Service {
    public:
-    explicit ScheduleService(Running& running) : Service(running, "ScheduleService") {}
-    void Fill();
+    explicit ScheduleService(GrpcServiceImpl& owner) : Service(owner, "ScheduleService") {}
+    void RegisterMethods();
   };
 
   template <typename Request, typename Response, typename Work>
   void Handle(const Request& request, Response* response, const Work& work, net::LimitedCall* call,
-              bool for_all) {
+              bool is_public) {
     ++requests_;
     if (++open_ > kMaxOpen) {
       --open_;
-      return Finish(call, {Code::kUnavailable, "too many requests wait already"}, response);
+      return Finish(call, {Code::kUnavailable, "the MDS has too many requests in progress; try again"},
+                    response);
     }
-    // The request and the response are gRPC's until the call is finished.
-    loop_.Post([this, &request, response, work, call, for_all, peer = call->peer()] {
-      auto made = std::make_shared<Response>();
+    // gRPC keeps the request and the response alive until the call is finished.
+    loop_.Post([this, &request, response, work, call, is_public, peer = call->peer()] {
+      auto reply = std::make_shared<Response>();
       auto share = std::make_shared<net::HostLimit::Share>();
-      Done done = [this, made, share, response, call](Status status) {
+      Done done = [this, reply, share, response, call](Status status) {
         share->reset();
-        if (status.ok()) status = call->MayAnswer(made->ByteSizeLong());
-        if (status.ok()) *response = std::move(*made);
+        if (status.ok()) status = call->ReserveReply(reply->ByteSizeLong());
+        if (status.ok()) *response = std::move(*reply);
         if (status.code() == Code::kNotLeader && mds_ != nullptr)
           response->mutable_header()->mutable_leader()->set_address(mds_->leader());
         --open_;
         Finish(call, status, response);
       };
-      if (mds_ == nullptr) return done({Code::kUnavailable, "this MDS is beginning or ending"});
-      if (for_all && !built_.Take(peer, 1))
-        return done({Code::kUnavailable, "too many answers to that machine wait already; try again"});
-      work(*mds_, request, made, std::move(done));
-      if (for_all) *share = built_.Overdraw(peer, made->ByteSizeLong());
+      if (mds_ == nullptr) return done({Code::kUnavailable, "this MDS is starting or shutting down"});
+      if (is_public && !pending_replies_.TryAcquire(peer, 1))
+        return done(
+            {Code::kUnavailable, "the MDS has too many pending replies to this client machine; try again"});
+      work(*mds_, request, reply, std::move(done));
+      if (is_public) *share = pending_replies_.Overdraw(peer, reply->ByteSizeLong());
     });
   }
 
   Loop& loop_;
-  Mds* mds_ = nullptr;  // of the loop
+  Mds* mds_ = nullptr;  // Accessed only on the loop.
   std::atomic<int> open_{0};
   const net::CallLimits limits_;
-  const net::HostLimit built_{32 << 20};  // bytes of answers that wait for the ledger
+  const net::HostLimit pending_replies_{32 << 20};  // Bytes of replies that wait for an etcd commit.
   std::atomic<uint64_t> requests_{0};
   MdsService mds_service_;
   TopologyService topology_service_;
@@ -208,13 +213,12 @@ class Running final : public GrpcService {
 };
 
 // In the order of mds.proto.
-void Running::MdsService::Fill() {
-  Change<proto::CreateFsRequest, proto::CreateFsResponse>("CreateFs", &CreateFs);
-  Change<proto::MountFsRequest, proto::MountFsResponse>("MountFs", &MountFs);
-  Change<proto::UmountFsRequest, proto::UmountFsResponse>(
-      "UmountFs", [](StateTxn& d, OpContext& v, const proto::UmountFsRequest& q, proto::UmountFsResponse*) {
-        return UmountFs(d, v, q);
-      });
+void GrpcServiceImpl::MdsService::RegisterMethods() {
+  Mutate<proto::CreateFsRequest, proto::CreateFsResponse>("CreateFs", &CreateFs);
+  Mutate<proto::MountFsRequest, proto::MountFsResponse>("MountFs", &MountFs);
+  Mutate<proto::UmountFsRequest, proto::UmountFsResponse>(
+      "UmountFs", [](StateTxn& txn, OpContext& context, const proto::UmountFsRequest& q,
+                     proto::UmountFsResponse*) { return UmountFs(txn, context, q); });
   Add<proto::RefreshSessionRequest, proto::RefreshSessionResponse>(
       "RefreshSession", [](Mds& mds, const proto::RefreshSessionRequest& q, const auto&, Done done) {
         mds.RefreshSession(q.fs_id(), q.session_id(), q.token(), std::move(done));
@@ -224,64 +228,65 @@ void Running::MdsService::Fill() {
       "ListFsInfo", [](const State& s, const proto::ListFsInfoRequest&, proto::ListFsInfoResponse* r) {
         return ListFsInfo(s, r);
       });
-  Change<proto::UpdateFsInfoRequest, proto::UpdateFsInfoResponse>(
-      "UpdateFsInfo", [](StateTxn& d, OpContext&, const proto::UpdateFsInfoRequest& q,
-                         proto::UpdateFsInfoResponse* r) { return UpdateFsInfo(d, q, r); });
-  Change<proto::DeleteFsInfoRequest, proto::DeleteFsInfoResponse>(
-      "DeleteFsInfo", [](StateTxn& d, OpContext&, const proto::DeleteFsInfoRequest& q,
-                         proto::DeleteFsInfoResponse*) { return DeleteFsInfo(d, q); });
-  Change<proto::SetWaitingCachesRequest, proto::SetWaitingCachesResponse>(
-      "SetWaitingCaches", [](StateTxn& d, OpContext& v, const proto::SetWaitingCachesRequest& q,
-                             proto::SetWaitingCachesResponse*) { return SetWaitingCaches(d, v, q); });
-  Change<proto::AllocateS3ChunkRequest, proto::AllocateS3ChunkResponse>("AllocateS3Chunk", &AllocateS3Chunk);
-  Change<proto::CreateFsTokenRequest, proto::CreateFsTokenResponse>(
-      "CreateFsToken", [](StateTxn& d, OpContext&, const proto::CreateFsTokenRequest& q,
-                          proto::CreateFsTokenResponse* r) { return CreateFsToken(d, q, r); });
+  Mutate<proto::UpdateFsInfoRequest, proto::UpdateFsInfoResponse>(
+      "UpdateFsInfo", [](StateTxn& txn, OpContext&, const proto::UpdateFsInfoRequest& q,
+                         proto::UpdateFsInfoResponse* r) { return UpdateFsInfo(txn, q, r); });
+  Mutate<proto::DeleteFsInfoRequest, proto::DeleteFsInfoResponse>(
+      "DeleteFsInfo", [](StateTxn& txn, OpContext&, const proto::DeleteFsInfoRequest& q,
+                         proto::DeleteFsInfoResponse*) { return DeleteFsInfo(txn, q); });
+  Mutate<proto::SetWritebackCachesRequest, proto::SetWritebackCachesResponse>(
+      "SetWritebackCaches",
+      [](StateTxn& txn, OpContext& context, const proto::SetWritebackCachesRequest& q,
+         proto::SetWritebackCachesResponse*) { return SetWritebackCaches(txn, context, q); });
+  Mutate<proto::AllocateS3ChunkRequest, proto::AllocateS3ChunkResponse>("AllocateS3Chunk", &AllocateS3Chunk);
+  Mutate<proto::CreateFsTokenRequest, proto::CreateFsTokenResponse>(
+      "CreateFsToken", [](StateTxn& txn, OpContext&, const proto::CreateFsTokenRequest& q,
+                          proto::CreateFsTokenResponse* r) { return CreateFsToken(txn, q, r); });
   Read<proto::ListFsTokensRequest, proto::ListFsTokensResponse>("ListFsTokens", &ListFsTokens);
-  Change<proto::RevokeFsTokenRequest, proto::RevokeFsTokenResponse>(
-      "RevokeFsToken", [](StateTxn& d, OpContext&, const proto::RevokeFsTokenRequest& q,
-                          proto::RevokeFsTokenResponse*) { return RevokeFsToken(d, q); });
-  Change<proto::SetS3KeysRequest, proto::SetS3KeysResponse>("SetS3Keys", &SetS3Keys);
+  Mutate<proto::RevokeFsTokenRequest, proto::RevokeFsTokenResponse>(
+      "RevokeFsToken", [](StateTxn& txn, OpContext&, const proto::RevokeFsTokenRequest& q,
+                          proto::RevokeFsTokenResponse*) { return RevokeFsToken(txn, q); });
+  Mutate<proto::SetS3KeysRequest, proto::SetS3KeysResponse>("SetS3Keys", &SetS3Keys);
 }
 
 // In the order of topology.proto.
-void Running::TopologyService::Fill() {
-  using namespace proto;  // NOLINT: nothing but its messages is named here
-  Change<CreatePoolRequest, CreatePoolResponse>(
-      "CreatePool", [](StateTxn& d, OpContext&, const CreatePoolRequest& q, CreatePoolResponse* r) {
-        return CreatePool(d, q, r);
+void GrpcServiceImpl::TopologyService::RegisterMethods() {
+  using namespace proto;  // NOLINT: this function names only its messages.
+  Mutate<CreatePoolRequest, CreatePoolResponse>(
+      "CreatePool", [](StateTxn& txn, OpContext&, const CreatePoolRequest& q, CreatePoolResponse* r) {
+        return CreatePool(txn, q, r);
       });
-  Change<DeletePoolRequest, DeletePoolResponse>(
-      "DeletePool", [](StateTxn& d, OpContext&, const DeletePoolRequest& q, DeletePoolResponse*) {
-        return DeletePool(d, q);
+  Mutate<DeletePoolRequest, DeletePoolResponse>(
+      "DeletePool", [](StateTxn& txn, OpContext&, const DeletePoolRequest& q, DeletePoolResponse*) {
+        return DeletePool(txn, q);
       });
-  Change<CreateZoneRequest, CreateZoneResponse>(
-      "CreateZone", [](StateTxn& d, OpContext&, const CreateZoneRequest& q, CreateZoneResponse* r) {
-        return CreateZone(d, q, r);
+  Mutate<CreateZoneRequest, CreateZoneResponse>(
+      "CreateZone", [](StateTxn& txn, OpContext&, const CreateZoneRequest& q, CreateZoneResponse* r) {
+        return CreateZone(txn, q, r);
       });
-  Change<DeleteZoneRequest, DeleteZoneResponse>(
-      "DeleteZone", [](StateTxn& d, OpContext&, const DeleteZoneRequest& q, DeleteZoneResponse*) {
-        return DeleteZone(d, q);
+  Mutate<DeleteZoneRequest, DeleteZoneResponse>(
+      "DeleteZone", [](StateTxn& txn, OpContext&, const DeleteZoneRequest& q, DeleteZoneResponse*) {
+        return DeleteZone(txn, q);
       });
-  Change<CreateServerRequest, CreateServerResponse>(
-      "CreateServer", [](StateTxn& d, OpContext&, const CreateServerRequest& q, CreateServerResponse* r) {
-        return CreateServer(d, q, r);
+  Mutate<CreateServerRequest, CreateServerResponse>(
+      "CreateServer", [](StateTxn& txn, OpContext&, const CreateServerRequest& q, CreateServerResponse* r) {
+        return CreateServer(txn, q, r);
       });
-  Change<DeleteServerRequest, DeleteServerResponse>(
-      "DeleteServer", [](StateTxn& d, OpContext&, const DeleteServerRequest& q, DeleteServerResponse*) {
-        return DeleteServer(d, q);
+  Mutate<DeleteServerRequest, DeleteServerResponse>(
+      "DeleteServer", [](StateTxn& txn, OpContext&, const DeleteServerRequest& q, DeleteServerResponse*) {
+        return DeleteServer(txn, q);
       });
-  Change<RegisterMetaserverRequest, RegisterMetaserverResponse>("RegisterMetaserver", &JoinCluster);
-  Change<RetireMetaserverRequest, RetireMetaserverResponse>(
-      "RetireMetaserver", [](StateTxn& d, OpContext&, const RetireMetaserverRequest& q,
-                             RetireMetaserverResponse*) { return RetireMetaserver(d, q); });
-  Change<DeleteMetaserverRequest, DeleteMetaserverResponse>(
-      "DeleteMetaserver", [](StateTxn& d, OpContext& v, const DeleteMetaserverRequest& q,
-                             DeleteMetaserverResponse*) { return DeleteMetaserver(d, v, q); });
+  Mutate<RegisterMetaserverRequest, RegisterMetaserverResponse>("RegisterMetaserver", &JoinCluster);
+  Mutate<RetireMetaserverRequest, RetireMetaserverResponse>(
+      "RetireMetaserver", [](StateTxn& txn, OpContext&, const RetireMetaserverRequest& q,
+                             RetireMetaserverResponse*) { return RetireMetaserver(txn, q); });
+  Mutate<DeleteMetaserverRequest, DeleteMetaserverResponse>(
+      "DeleteMetaserver", [](StateTxn& txn, OpContext& context, const DeleteMetaserverRequest& q,
+                             DeleteMetaserverResponse*) { return DeleteMetaserver(txn, context, q); });
   Read<ListTopologyRequest, ListTopologyResponse>(
       "ListTopology",
       [](const State& s, const ListTopologyRequest&, ListTopologyResponse* r) { return ListTopology(s, r); });
-  Change<CreatePartitionRequest, CreatePartitionResponse>("CreatePartition", &CreatePartition);
+  Mutate<CreatePartitionRequest, CreatePartitionResponse>("CreatePartition", &CreatePartition);
   Read<ListPartitionRequest, ListPartitionResponse>("ListPartition", &ListPartition);
   Read<ListCopysetRequest, ListCopysetResponse>(
       "ListCopyset",
@@ -289,27 +294,27 @@ void Running::TopologyService::Fill() {
 }
 
 // In the order of heartbeat.proto.
-void Running::HeartbeatService::Fill() {
+void GrpcServiceImpl::HeartbeatService::RegisterMethods() {
   Dispatch<proto::HeartbeatRequest, proto::HeartbeatResponse>(
-      "Heartbeat", [](HeartbeatHandler& d, const proto::HeartbeatRequest& q, proto::HeartbeatResponse* r) {
-        return d.Heartbeat(q, r);
-      });
-  Change<proto::ReportLogPositionRequest, proto::ReportLogPositionResponse>(
-      "ReportLogPosition", [](StateTxn& d, OpContext&, const proto::ReportLogPositionRequest& q,
-                              proto::ReportLogPositionResponse* r) { return ReportLogPosition(d, q, r); });
+      "Heartbeat", [](HeartbeatHandler& handler, const proto::HeartbeatRequest& q,
+                      proto::HeartbeatResponse* r) { return handler.Heartbeat(q, r); });
+  Mutate<proto::ReportLogPositionRequest, proto::ReportLogPositionResponse>(
+      "ReportLogPosition", [](StateTxn& txn, OpContext&, const proto::ReportLogPositionRequest& q,
+                              proto::ReportLogPositionResponse* r) { return ReportLogPosition(txn, q, r); });
 }
-void Running::ScheduleService::Fill() {
+void GrpcServiceImpl::ScheduleService::RegisterMethods() {
   Dispatch<proto::GetAccessStatusRequest, proto::GetAccessStatusResponse>(
-      "GetAccessStatus", [](HeartbeatHandler& d, const proto::GetAccessStatusRequest& q,
-                            proto::GetAccessStatusResponse* r) { return d.GetAccessStatus(q, r); });
+      "GetAccessStatus", [](HeartbeatHandler& handler, const proto::GetAccessStatusRequest& q,
+                            proto::GetAccessStatusResponse* r) { return handler.GetAccessStatus(q, r); });
   Dispatch<proto::GetOperatorsRequest, proto::GetOperatorsResponse>(
-      "GetOperators", [](HeartbeatHandler& d, const auto&, proto::GetOperatorsResponse* r) -> Status {
-        d.GetOperators(r);
+      "GetOperators", [](HeartbeatHandler& handler, const auto&, proto::GetOperatorsResponse* r) -> Status {
+        handler.GetOperators(r);
         return {};
       });
   Dispatch<proto::ListMetaserversRequest, proto::ListMetaserversResponse>(
-      "ListMetaservers", [](HeartbeatHandler& d, const auto&, proto::ListMetaserversResponse* r) -> Status {
-        d.ListMetaservers(r);
+      "ListMetaservers",
+      [](HeartbeatHandler& handler, const auto&, proto::ListMetaserversResponse* r) -> Status {
+        handler.ListMetaservers(r);
         return {};
       });
 }
@@ -318,9 +323,9 @@ void Running::ScheduleService::Fill() {
 
 Result<std::unique_ptr<GrpcService>> GrpcService::Listen(Loop& loop, const std::string& address,
                                                          const net::TlsFiles& tls) {
-  auto running = std::make_unique<Running>(loop);
-  RETURN_IF_ERROR(running->Listen(address, tls));
-  return running;
+  auto owner = std::make_unique<GrpcServiceImpl>(loop);
+  RETURN_IF_ERROR(owner->Listen(address, tls));
+  return owner;
 }
 
 }  // namespace curvefs::mds

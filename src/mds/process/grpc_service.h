@@ -1,7 +1,7 @@
-// MdsService and TopologyService over gRPC, with health and reflection. gRPC's headers stay in the .cc.
+// The gRPC services of the MDS, with health checking and reflection.
 //
-// The health service says SERVING for the process (the empty name) from the beginning to the end, and for
-// each of the services while this MDS leads.
+// The health service reports SERVING for the process (the empty service name) while it runs, and for each
+// named service only while this MDS is the leader.
 #pragma once
 
 #include <memory>
@@ -16,21 +16,21 @@ namespace curvefs::mds {
 
 class GrpcService {
  public:
-  // Requests that wait for their answer; more are refused as UNAVAILABLE.
+  // The maximum number of requests in progress. Further requests fail with kUnavailable.
   static constexpr int kMaxOpen = 4096;
 
-  // Serves on "HOST:PORT", port 0: any. Requests are handed to `mds`, on its loop. kUnavailable: the address
-  // is not to be had; kInvalid: `tls` is not all three files, or none for plain gRPC. Before `mds` is there
-  // calls are refused, and after Detach.
+  // Listens on "HOST:PORT"; port 0 chooses a free port. Requests run on `loop`, and are rejected while no Mds
+  // is attached. `tls` must have all three files, or none for plain text. Returns kUnavailable if the address
+  // cannot be bound, and kInvalid for bad TLS files.
   static Result<std::unique_ptr<GrpcService>> Listen(Loop& loop, const std::string& address,
                                                      const net::TlsFiles& tls = {});
-  // Answers what waits and ends. The loop must run until then.
+  // Completes the requests in progress. The loop must keep running until the destructor returns.
   virtual ~GrpcService() = default;
 
   virtual int port() const = 0;
-  virtual void Attach(Mds* mds) = 0;  // on the loop; none: from now on there is none
-  virtual void SetLeads(bool leads) = 0;
-  virtual void SetEnding() = 0;  // for the health service: nobody should come any more
+  virtual void Attach(Mds* mds) = 0;  // Call on the loop. Null detaches the MDS.
+  virtual void SetServing(bool leads) = 0;
+  virtual void SetShuttingDown() = 0;  // Makes all health checks report NOT_SERVING, for a shutdown.
   virtual uint64_t requests() const = 0;
 };
 

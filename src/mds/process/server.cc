@@ -32,15 +32,15 @@ Status MdsServer::Open() {
   }
   MdsOptions mds = options_.mds;
   mds.election.name = address_;
-  // On the loop alone.
+  // Called only on the loop.
   mds.random = [random = std::make_shared<std::mt19937_64>(std::random_device()())] { return (*random)(); };
-  mds.serves = [this](bool serves) { grpc_->SetLeads(serves); };
+  mds.serves = [this](bool serves) { grpc_->SetServing(serves); };
   RETURN_IF_ERROR(mds.election.Check());
-  // All members of etcd can be asked while the lease lasts: it is kept alive every third of it.
+  // The lease is renewed after a third of its time, which leaves time to try every etcd member.
   EtcdOptions etcd = options_.etcd;
   etcd.attempt = std::min(etcd.attempt, mds.election.lease_time / 6);
   ASSIGN_OR_RETURN(coordinator_, ConnectEtcd(loop_, std::move(etcd)));
-  ASSIGN_OR_RETURN(metaservers_, ConnectMetaservers(loop_, options_.metaserver_limit, options_.tls));
+  ASSIGN_OR_RETURN(metaservers_, ConnectMetaservers(loop_, options_.metaserver_timeout, options_.tls));
   OnLoop([&] {
     mds_ = std::make_unique<Mds>(loop_, *coordinator_, metaservers_.get(), std::move(mds));
     grpc_->Attach(mds_.get());
@@ -59,17 +59,17 @@ void MdsServer::OnLoop(const std::function<void()>& f) {
 }
 
 void MdsServer::Shutdown() {
-  grpc_->SetEnding();
+  grpc_->SetShuttingDown();
   auto resigned = std::make_shared<std::promise<void>>();
   auto future = resigned->get_future();
-  OnLoop([&] { mds_->Resign(options_.end_limit, [resigned] { resigned->set_value(); }); });
-  // Resign has the same limit; what it waits for then may take a moment longer.
-  future.wait_for(2 * options_.end_limit);
+  OnLoop([&] { mds_->Resign(options_.shutdown_timeout, [resigned] { resigned->set_value(); }); });
+  // Resign waits for up to shutdown_timeout for commits, and then for etcd.
+  future.wait_for(2 * options_.shutdown_timeout);
 }
 
 MdsServer::~MdsServer() {
   http_.reset();
-  // Who waits is answered by the end of the office; the loop runs until gRPC has given the answers back.
+  // Destroying the MDS completes its pending requests. The loop must run until gRPC has sent those replies.
   OnLoop([&] {
     if (grpc_) grpc_->Attach(nullptr);
     mds_.reset();
@@ -85,13 +85,13 @@ MdsServer::~MdsServer() {
 std::string MdsServer::MetricsText() {
   MdsCounters counters;
   bool serves = false;
-  Revision term = 0;
+  Revision epoch = 0;
   uint64_t file_systems = 0, mounts = 0, metaservers = 0, copysets = 0, partitions = 0;
   OnLoop([&] {
     if (!mds_) return;
     counters = mds_->counters();
     serves = mds_->serves();
-    term = mds_->term();
+    epoch = mds_->epoch();
     if (!serves) return;
     const State& state = mds_->state();
     file_systems = state.All<proto::FsInfo>().size();
@@ -102,27 +102,30 @@ std::string MdsServer::MetricsText() {
   });
   curvefs::MetricsText out;
   const auto uptime = std::chrono::duration_cast<std::chrono::seconds>(Clock::System().Steady() - started_);
-  out.Add("curvefs_uptime_seconds", "gauge", "Since the process began.",
+  out.Add("curvefs_uptime_seconds", "gauge", "Time since the process started.",
           static_cast<uint64_t>(uptime.count()));
-  out.Add("curvefs_mds_leads", "gauge", "1 where the MDS leads and serves.", serves);
-  out.Add("curvefs_mds_term", "gauge", "Its term of office; 0: it leads not.", static_cast<uint64_t>(term));
-  out.Add("curvefs_mds_offices_total", "counter", "How often it was elected.", counters.offices);
-  out.Begin("curvefs_mds_load_seconds", "gauge", "Time to read the state, when it was elected last.");
+  out.Add("curvefs_mds_leads", "gauge", "1 if this MDS is the leader and serves requests.", serves);
+  out.Add("curvefs_mds_term", "gauge", "The leadership epoch, or 0 on a standby.",
+          static_cast<uint64_t>(epoch));
+  out.Add("curvefs_mds_elections_won_total", "counter", "Times this MDS became the leader.",
+          counters.elections_won);
+  out.Begin("curvefs_mds_load_seconds", "gauge", "Time to load the state from etcd after the last election.");
   out.Sample({}, std::chrono::duration<double>(counters.load_time).count());
-  out.Add("curvefs_mds_requests_total", "counter", "Requests over gRPC.", grpc_->requests());
-  out.Add("curvefs_mds_changes_total", "counter", "Requests to change something.", counters.changes);
-  out.Add("curvefs_mds_reads_total", "counter", "Requests to see something.", counters.reads);
-  out.Add("curvefs_mds_refused_total", "counter", "Requests to one that does not lead.", counters.refused);
-  out.Add("curvefs_mds_commits", "gauge", "Transactions in etcd in this office.", counters.commits);
-  out.Add("curvefs_mds_unknown_outcomes", "gauge",
-          "Of those, how often it was asked again what had become of one.", counters.unknown_outcomes);
-  out.Add("curvefs_mds_sessions_expired_total", "counter", "Mounts that said nothing for too long.",
+  out.Add("curvefs_mds_requests_total", "counter", "gRPC requests received.", grpc_->requests());
+  out.Add("curvefs_mds_changes_total", "counter", "Requests that modify the state.", counters.changes);
+  out.Add("curvefs_mds_reads_total", "counter", "Requests that read the state.", counters.reads);
+  out.Add("curvefs_mds_refused_total", "counter", "Requests rejected while not the leader.",
+          counters.refused);
+  out.Add("curvefs_mds_commits", "gauge", "etcd transactions committed in this epoch.", counters.commits);
+  out.Add("curvefs_mds_unknown_outcomes", "gauge", "etcd commit attempts in this epoch that got no reply.",
+          counters.unknown_outcomes);
+  out.Add("curvefs_mds_sessions_expired_total", "counter", "Mount sessions that expired.",
           counters.sessions_expired);
-  out.Add("curvefs_mds_file_systems", "gauge", "File systems, where it leads.", file_systems);
-  out.Add("curvefs_mds_mounts", "gauge", "Mounts, where it leads.", mounts);
-  out.Add("curvefs_mds_metaservers", "gauge", "Metaservers, where it leads.", metaservers);
-  out.Add("curvefs_mds_copysets", "gauge", "Copysets, where it leads.", copysets);
-  out.Add("curvefs_mds_partitions", "gauge", "Partitions, where it leads.", partitions);
+  out.Add("curvefs_mds_file_systems", "gauge", "Number of file systems; 0 on a standby.", file_systems);
+  out.Add("curvefs_mds_mounts", "gauge", "Number of mounts; 0 on a standby.", mounts);
+  out.Add("curvefs_mds_metaservers", "gauge", "Number of metaservers; 0 on a standby.", metaservers);
+  out.Add("curvefs_mds_copysets", "gauge", "Number of copysets; 0 on a standby.", copysets);
+  out.Add("curvefs_mds_partitions", "gauge", "Number of partitions; 0 on a standby.", partitions);
   return out.text();
 }
 

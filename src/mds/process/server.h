@@ -1,5 +1,5 @@
-// MdsServer: an MDS process, without its command line: a loop, the way to etcd, the services, and what it
-// measures.
+// An MDS process without its command line: the event loop, the etcd connection, the gRPC services and the
+// metrics endpoint.
 #pragma once
 
 #include <cstdint>
@@ -15,43 +15,43 @@
 namespace curvefs::mds {
 
 struct MdsServerOptions {
-  std::string listen;  // HOST:PORT of gRPC, port 0: any
-  std::string
-      advertise;  // HOST:PORT at which others reach it; empty: that of listen, with the port that it got
+  std::string listen;     // HOST:PORT for gRPC. Port 0 chooses a free port.
+  std::string advertise;  // HOST:PORT that clients use. The default is the address that was bound.
   std::string metrics_host;
-  int metrics_port = -1;      // of HTTP; 0: any, -1: not served
-  net::TlsFiles metrics_tls;  // all three, or none
+  int metrics_port = -1;      // The HTTP port. 0 chooses a free port, and -1 disables the endpoint.
+  net::TlsFiles metrics_tls;  // All three files, or none.
   EtcdOptions etcd;
-  net::TlsFiles tls;  // of gRPC, from clients and to metaservers; all three, or none
-  MdsOptions mds;     // election.name and random are set here
-  Duration metaserver_limit = std::chrono::seconds(10);  // of one command to a metaserver
-  Duration end_limit = std::chrono::seconds(5);          // for what is under way, and to tell etcd
+  net::TlsFiles tls;  // For gRPC from clients and to metaservers. All three files, or none.
+  MdsOptions mds;     // The server sets election.name, random and serves.
+  Duration metaserver_timeout = std::chrono::seconds(10);  // The timeout of a command to a metaserver.
+  Duration shutdown_timeout = std::chrono::seconds(5);     // At shutdown, for commits and for resigning.
 };
 
 class MdsServer {
  public:
-  // Listens and stands for election. kUnavailable: an address is taken; kInvalid: options that make no sense.
+  // Listens and joins the election. Returns kUnavailable if an address is in use, and kInvalid for bad
+  // options.
   static Result<std::unique_ptr<MdsServer>> Start(MdsServerOptions options);
-  ~MdsServer();  // without Shutdown: as if it were killed
+  ~MdsServer();  // Without a prior Shutdown, the etcd lease is left to expire, as after a crash.
 
-  // Finishes what is under way, resigns, ends. Once.
+  // Completes the commits in flight and resigns. Call it at most once.
   void Shutdown();
 
-  const std::string& address() const { return address_; }  // that is told to others
+  const std::string& address() const { return address_; }  // The advertised address.
   int metrics_port() const { return http_ ? http_->port() : -1; }
   std::string MetricsText();
 
  private:
   explicit MdsServer(MdsServerOptions options);
   Status Open();
-  // Runs on the loop, and is waited for.
+  // Runs `f` on the loop and waits for it.
   void OnLoop(const std::function<void()>& f);
 
   MdsServerOptions options_;
   std::string address_;
   SteadyTime started_;
   ThreadLoop loop_;
-  std::unique_ptr<Coordinator> coordinator_;  // this and the next two: of the loop
+  std::unique_ptr<Coordinator> coordinator_;  // This and the next two members are used only on the loop.
   std::unique_ptr<Metaservers> metaservers_;
   std::unique_ptr<Mds> mds_;
   std::unique_ptr<GrpcService> grpc_;

@@ -9,7 +9,7 @@
 namespace curvefs::mds {
 namespace {
 
-constexpr size_t kMostTold = 1000;
+constexpr size_t kMaxLoggedFailures = 1000;
 
 }  // namespace
 
@@ -42,26 +42,26 @@ Plans PlansOf(const State& state) {
 }
 
 CopysetProvisioner::CopysetProvisioner(Loop& loop, const State& state, Metaservers& metaservers,
-                                       uint64_t term, Change change, std::function<bool()> may_build)
+                                       uint64_t epoch, MutateFn mutate, std::function<bool()> may_provision)
     : loop_(loop),
       state_(state),
       metaservers_(metaservers),
-      term_(term),
-      change_(std::move(change)),
-      may_build_(std::move(may_build)) {
-  Look();
+      epoch_(epoch),
+      mutate_(std::move(mutate)),
+      may_provision_(std::move(may_provision)) {
+  Scan();
 }
 
-void CopysetProvisioner::Look() {
-  const Plans plans = may_build_() ? PlansOf(state_) : Plans();
+void CopysetProvisioner::Scan() {
+  const Plans plans = may_provision_() ? PlansOf(state_) : Plans();
   for (const proto::Copyset& copyset : plans.copysets) {
-    if (copysets_.size() >= kMostAtOnce) break;
-    if (copysets_.insert(copyset.copyset_id()).second) Make(copyset);
+    if (copysets_.size() >= kMaxConcurrent) break;
+    if (copysets_.insert(copyset.copyset_id()).second) CreateCopyset(copyset);
   }
   for (const Plans::Format& format : plans.formats) {
     if (formats_.insert(format.copyset.copyset_id()).second) Format(format, 0);
   }
-  loop_.After(kPause, IfAlive([this] { Look(); }));
+  loop_.After(kScanInterval, IfAlive([this] { Scan(); }));
 }
 
 std::string CopysetProvisioner::GrpcAddress(const proto::CopysetPeer& peer) const {
@@ -70,7 +70,7 @@ std::string CopysetProvisioner::GrpcAddress(const proto::CopysetPeer& peer) cons
   return metaserver == nullptr ? "" : metaserver->grpc_address();
 }
 
-void CopysetProvisioner::Make(const proto::Copyset& copyset) {
+void CopysetProvisioner::CreateCopyset(const proto::Copyset& copyset) {
   struct Round {
     int left = 0;
     Status status;
@@ -81,26 +81,25 @@ void CopysetProvisioner::Make(const proto::Copyset& copyset) {
     if (!s.ok() && s.code() != Code::kExists) round->status = std::move(s);
     if (--round->left > 0) return;
     if (!round->status.ok()) {
-      const std::string text =
-          "copyset " + std::to_string(id) + " cannot be made yet: " + round->status.ToString();
-      if (told_.size() > kMostTold) told_.clear();
-      if (told_.insert(text).second) Log(LogLevel::kWarning, text);
-      copysets_.erase(id);  // the next look tries again
+      if (logged_.size() > kMaxLoggedFailures) logged_.clear();
+      if (logged_.insert(fmt::format("{} {}", id, round->status)).second)
+        LogWarning("failed to create a copyset; retrying", {{"copyset", id}, {"error", round->status}});
+      copysets_.erase(id);  // The next scan retries.
       return;
     }
-    change_(
-        [id](StateTxn& draft, OpContext&) -> Status {
-          const auto* found = draft.state().Find<proto::Copyset>(CopysetKey(id));
+    mutate_(
+        [id](StateTxn& txn, OpContext&) -> Status {
+          const auto* found = txn.state().Find<proto::Copyset>(CopysetKey(id));
           if (found == nullptr) return Code::kNotFound;
           proto::Copyset ready = *found;
           ready.set_state(proto::COPYSET_READY);
-          draft.Put(std::move(ready));
+          txn.Put(std::move(ready));
           return {};
         },
         IfAlive([this, id](const Status&) { copysets_.erase(id); }));
   });
   proto::CreateCopysetRequest request;
-  FillHeader(copyset, CommandTerm(state_, term_), request.mutable_header());
+  FillHeader(copyset, CommandEpoch(state_, epoch_), request.mutable_header());
   FillAccess(state_, copyset.fs_id(), request.mutable_access());
   request.set_fs_id(copyset.fs_id());
   request.set_hash_seed(copyset.hash_seed());
@@ -109,8 +108,8 @@ void CopysetProvisioner::Make(const proto::Copyset& copyset) {
     const std::string address = GrpcAddress(peer);
     if (address.empty()) {
       loop_.Post([one, replica = peer.replica_id()]() mutable {
-        one(Status(Code::kUnavailable, "no gRPC address of metaserver " +
-                                           std::to_string(static_cast<uint32_t>(replica)) + " is known"));
+        one(Status(Code::kUnavailable, fmt::format("metaserver {} has not registered a gRPC address",
+                                                   static_cast<uint32_t>(replica))));
       });
       continue;
     }
@@ -119,15 +118,15 @@ void CopysetProvisioner::Make(const proto::Copyset& copyset) {
   }
 }
 
-// At the replica that leads: one after another is asked.
+// Tries one replica after another until it finds the leader.
 void CopysetProvisioner::Format(const Plans::Format& plan, int peer) {
   const uint32_t id = plan.copyset.copyset_id();
   if (peer >= plan.copyset.peer_size()) {
-    formats_.erase(id);  // the next look tries again
+    formats_.erase(id);  // The next scan retries.
     return;
   }
   proto::FormatCopysetRequest request;
-  FillHeader(plan.copyset, CommandTerm(state_, term_), request.mutable_header());
+  FillHeader(plan.copyset, CommandEpoch(state_, epoch_), request.mutable_header());
   request.set_fs_id(plan.fs.fs_id());
   request.set_fs_name(plan.fs.fs_name());
   request.set_block_size(plan.fs.block_size());
@@ -138,14 +137,15 @@ void CopysetProvisioner::Format(const Plans::Format& plan, int peer) {
     request.set_bytes(plan.fs.capacity());
     request.set_inodes(plan.fs.inodes());
   }
-  metaservers_.Format(
-      GrpcAddress(plan.copyset.peer(peer)), request, IfAlive([=, this](const Status& s) {
-        // EXISTS: it was written, and the answer lost.
-        if (!s.ok() && s.code() != Code::kExists) return Format(plan, peer + 1);
-        change_([fs = plan.fs.fs_id(), partitions = plan.partitions](
-                    StateTxn& draft, OpContext&) { return PartitionsAreKnown(draft, fs, partitions); },
-                IfAlive([this, id](const Status&) { formats_.erase(id); }));
-      }));
+  metaservers_.Format(GrpcAddress(plan.copyset.peer(peer)), request, IfAlive([=, this](const Status& s) {
+                        // kExists means that an earlier attempt succeeded and its reply was lost.
+                        if (!s.ok() && s.code() != Code::kExists) return Format(plan, peer + 1);
+                        mutate_(
+                            [fs = plan.fs.fs_id(), partitions = plan.partitions](StateTxn& txn, OpContext&) {
+                              return MarkPartitionsFormatted(txn, fs, partitions);
+                            },
+                            IfAlive([this, id](const Status&) { formats_.erase(id); }));
+                      }));
 }
 
 }  // namespace curvefs::mds

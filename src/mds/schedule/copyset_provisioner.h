@@ -1,9 +1,10 @@
-// Builder: makes what the state says is planned. A copyset is made on each of its metaservers, then it is
-// READY; it is told which partitions it has, the one with the root among them; when all partitions of a new
-// file system are known to their copysets, it is INITED (SPEC M5). Partitions that are added later are told
-// likewise. Everything may be done twice, so whoever is elected next goes on.
+// Creates planned copysets and partitions on the metaservers.
 //
-// On the loop, of one office: thrown away with it.
+// A PLANNED copyset is created on each of its metaservers and then becomes READY. Its partitions are then
+// formatted, which also creates the root directory. A new file system becomes INITED when all of its
+// partitions are formatted. Every step is idempotent, so the next MDS leader can resume the work.
+//
+// All calls run on the loop. A provisioner serves one leadership epoch.
 #pragma once
 
 #include <functional>
@@ -18,11 +19,11 @@
 
 namespace curvefs::mds {
 
-// What is to be done next; pure.
+// The outstanding work, as derived from the state by PlansOf.
 struct Plans {
   std::vector<proto::Copyset> copysets;  // PLANNED, except those of incomplete file systems
-  // A READY copyset, and the partitions that it does not know of. One that would order directories otherwise
-  // than the root's is left alone: it is of a time when only the root's was used.
+  // A READY copyset and its partitions that are not formatted yet. A copyset with another hash seed than the
+  // root's is skipped, because it would order directory entries differently.
   struct Format {
     proto::FsInfo fs;
     proto::Copyset copyset;
@@ -34,19 +35,19 @@ Plans PlansOf(const State& state);
 
 class CopysetProvisioner {
  public:
-  static constexpr size_t kMostAtOnce = 32;                           // copysets under way
-  static constexpr Duration kPause = std::chrono::milliseconds(200);  // between two looks
+  static constexpr size_t kMaxConcurrent = 32;  // Copysets being created at a time.
+  static constexpr Duration kScanInterval = std::chrono::milliseconds(200);  // Between scans of the state.
 
-  using Change =
+  using MutateFn =
       std::function<void(std::function<Status(StateTxn&, OpContext&)>, std::function<void(Status)>)>;
-  // `change`: makes a change of the state durable, as Mds::Change. `state` and `metaservers` outlive it.
-  // No command is sent while `may_build` returns false.
-  CopysetProvisioner(Loop& loop, const State& state, Metaservers& metaservers, uint64_t term, Change change,
-                     std::function<bool()> may_build);
+  // `mutate` commits a state change, like Mds::Mutate. `state` and `metaservers` must outlive this object.
+  // No command is sent while `may_provision` returns false.
+  CopysetProvisioner(Loop& loop, const State& state, Metaservers& metaservers, uint64_t epoch,
+                     MutateFn mutate, std::function<bool()> may_provision);
 
  private:
-  void Look();
-  void Make(const proto::Copyset& copyset);
+  void Scan();
+  void CreateCopyset(const proto::Copyset& copyset);
   void Format(const Plans::Format& plan, int peer);
   std::string GrpcAddress(const proto::CopysetPeer& peer) const;
 
@@ -60,12 +61,12 @@ class CopysetProvisioner {
   Loop& loop_;
   const State& state_;
   Metaservers& metaservers_;
-  const uint64_t term_;
-  const Change change_;
-  const std::function<bool()> may_build_;
+  const uint64_t epoch_;
+  const MutateFn mutate_;
+  const std::function<bool()> may_provision_;
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
-  std::set<uint32_t> copysets_, formats_;  // under way: copysets
-  std::set<std::string> told_;             // failures that the log knows
+  std::set<uint32_t> copysets_, formats_;  // Ids of the copysets being created or formatted.
+  std::set<std::string> logged_;           // Failures that have been logged.
 };
 
 }  // namespace curvefs::mds

@@ -8,10 +8,10 @@
 namespace curvefs::mds {
 namespace {
 
-constexpr uint64_t kGenerations = 1000;  // reserved at a time
-constexpr size_t kMostTold = 1000;
-constexpr size_t kMostEvents = 200;
-constexpr uint64_t kMostGeneration = (1u << 31) - 1;  // replicas' ids are below 2^63
+constexpr uint64_t kGenerations = 1000;  // Replica generations reserved at a time.
+constexpr size_t kMaxLoggedEvents = 1000;
+constexpr size_t kMaxEvents = 200;
+constexpr uint64_t kMaxGeneration = (1u << 31) - 1;  // Replica ids must be below 2^63.
 // How long a majority of metaservers waits for the rest. Shorter than clients retry kUnavailable.
 constexpr Duration kReportGrace = std::chrono::seconds(3);
 constexpr Duration kPublishPause = std::chrono::seconds(1);
@@ -31,105 +31,113 @@ uint64_t Milliseconds(Duration time) {
 std::string FailureEvent(const proto::CopysetStatus& replica) {
   constexpr size_t kMaxErrorBytes = 512;
   const std::string& error = replica.failure_message();
-  return "replica failed copyset=" + std::to_string(replica.copyset_id()) +
-         " replica=" + std::to_string(replica.replica_id()) +
-         " error=" + (error.size() <= kMaxErrorBytes ? error : "(see the log of its metaserver)");
+  return FormatLogLine(
+      "replica failed",
+      {{"copyset", replica.copyset_id()},
+       {"replica", replica.replica_id()},
+       {"error", error.size() <= kMaxErrorBytes ? error : "(see the log of its metaserver)"}});
 }
 
 }  // namespace
 
-HeartbeatHandler::HeartbeatHandler(Loop& loop, const State& state, OpContext& known, Metaservers* metaservers,
-                                   uint64_t term, DispatcherOptions options, Change change)
+HeartbeatHandler::HeartbeatHandler(Loop& loop, const State& state, OpContext& context,
+                                   Metaservers* metaservers, uint64_t epoch,
+                                   const HeartbeatOptions& heartbeat, const ScheduleOptions& schedule,
+                                   MutateFn mutate)
     : loop_(loop),
       state_(state),
-      known_(known),
+      context_(context),
       metaservers_(metaservers),
-      term_(term),
-      change_(std::move(change)),
-      fleet_(options.fleet, loop.clock().Steady()),
-      schedule_(options.schedule) {
+      epoch_(epoch),
+      mutate_(std::move(mutate)),
+      tracker_(heartbeat, loop.clock().Steady()),
+      schedule_(schedule) {
   Round();
 }
 
-// 0 while some are being reserved.
+// Returns 0 while a new range is being reserved.
 uint32_t HeartbeatHandler::NextGeneration() {
-  if (known_.next_generation < known_.end_generation) return static_cast<uint32_t>(known_.next_generation++);
+  if (context_.next_generation < context_.end_generation)
+    return static_cast<uint32_t>(context_.next_generation++);
   if (std::exchange(reserving_, true)) return 0;
   auto first = std::make_shared<uint64_t>(0);
-  change_(
-      [first](StateTxn& draft, OpContext&) -> Status {
-        *first = draft.NextIds(kReplicaGenerations, kGenerations);
-        if (*first + kGenerations > kMostGeneration)
-          return {Code::kNoSpace, "the cluster has had all replicas that there can be"};
+  mutate_(
+      [first](StateTxn& txn, OpContext&) -> Status {
+        *first = txn.NextIds(kReplicaGenerations, kGenerations);
+        if (*first + kGenerations > kMaxGeneration)
+          return {Code::kNoSpace, "the cluster has used up all replica ids"};
         return {};
       },
       IfAlive([this, first](const Status& s) {
         reserving_ = false;
-        if (!s.ok()) return Log(LogLevel::kWarning, "no ids for new replicas: " + s.ToString());
-        known_.next_generation = *first;
-        known_.end_generation = *first + kGenerations;
+        if (!s.ok()) return LogWarning("failed to reserve ids for new replicas", {{"error", s}});
+        context_.next_generation = *first;
+        context_.end_generation = *first + kGenerations;
       }));
   return 0;
 }
 
 void HeartbeatHandler::RecordMembers() {
-  for (auto& [id, members] : fleet_.MembersToRecord(state_)) {
+  for (auto& [id, members] : tracker_.MembersToRecord(state_)) {
     if (!recording_.insert(id).second) continue;
-    change_([id, members](StateTxn& draft, OpContext&) { return MembersChanged(draft, id, members); },
+    mutate_([id, members](StateTxn& txn, OpContext&) { return mds::RecordMembers(txn, id, members); },
             IfAlive([this, id](const Status&) { recording_.erase(id); }));
   }
 }
 
-void HeartbeatHandler::Tell(Notice notice) {
+void HeartbeatHandler::RecordEvent(Notice notice) {
   Log(notice.warning ? LogLevel::kWarning : LogLevel::kInfo, notice.text);
-  if (events_.size() == kMostEvents) events_.pop_front();
+  if (events_.size() == kMaxEvents) events_.pop_front();
   events_.push_back({loop_.clock().Steady(), std::move(notice)});
 }
 
-void HeartbeatHandler::Extend(uint32_t fs, std::string reason,
-                              std::function<Status(StateTxn&, OpContext&)> change) {
+void HeartbeatHandler::AddPartitions(uint32_t fs, std::string reason,
+                                     std::function<Status(StateTxn&, OpContext&)> change) {
   if (!extending_.insert(fs).second) return;
-  change_(std::move(change), IfAlive([this, fs, reason = std::move(reason)](const Status& s) {
+  mutate_(std::move(change), IfAlive([this, fs, reason = std::move(reason)](const Status& s) {
             extending_.erase(fs);
-            const std::string text =
-                "file system " + std::to_string(fs) + ", " + reason +
-                (s.ok() ? ", gets new partitions" : ", gets no new partition: " + s.ToString());
-            if (told_.size() > kMostTold) told_.clear();
-            if (told_.insert(text).second) Tell({text, !s.ok()});
+            const std::string text = s.ok()
+                                         ? FormatLogLine("added partitions", {{"fs", fs}, {"reason", reason}})
+                                         : FormatLogLine("failed to add partitions",
+                                                         {{"fs", fs}, {"reason", reason}, {"error", s}});
+            if (logged_.size() > kMaxLoggedEvents) logged_.clear();
+            if (logged_.insert(text).second) RecordEvent({text, !s.ok()});
           }));
 }
 
-void HeartbeatHandler::Upkeep() {
-  for (const auto& [fs, id] : CopysetsToRelieve(state_, fleet_.FullCopysets())) {
-    Extend(fs, "whose copyset " + std::to_string(id) + " is full",
-           [fs, id](StateTxn& draft, OpContext& v) { return RelieveCopyset(draft, v, fs, id); });
+void HeartbeatHandler::RunMaintenance() {
+  for (const auto& [fs, id] : CopysetsToSeal(state_, tracker_.FullCopysets())) {
+    AddPartitions(fs, fmt::format("copyset {} is full", id),
+                  [fs, id](StateTxn& txn, OpContext& context) { return SealCopyset(txn, context, fs, id); });
   }
   for (const auto& [fs, wanted] : PartitionsNeeded(state_)) {
-    Extend(fs, "of which few partitions have room", [fs, wanted](StateTxn& draft, OpContext& v) {
-      return EnsurePartitions(draft, v, fs, wanted, [](const proto::Partition&) {});
+    AddPartitions(fs, "too few partitions are writable", [fs, wanted](StateTxn& txn, OpContext& context) {
+      return EnsurePartitions(txn, context, fs, wanted, [](const proto::Partition&) {});
     });
   }
-  for (const uint32_t id : CopysetsToPlaceAnew(state_, known_)) {
-    if (!placing_.insert(id).second) continue;
-    change_([id](StateTxn& draft, OpContext& v) { return PlaceAnew(draft, v, id); },
+  for (const uint32_t id : CopysetsToReplan(state_, context_)) {
+    if (!replanning_.insert(id).second) continue;
+    mutate_([id](StateTxn& txn, OpContext& context) { return ReplanCopyset(txn, context, id); },
             IfAlive([this, id](const Status& s) {
-              placing_.erase(id);
-              const std::string text = "copyset " + std::to_string(id) +
-                                       " was to be made on a metaserver that is silent now: it gets " +
-                                       (s.ok() ? "another place" : "no other place yet: " + s.ToString());
-              if (s.ok() || told_.insert(text).second) Log(LogLevel::kInfo, text);
+              replanning_.erase(id);
+              if (s.ok()) {
+                LogInfo("moved a planned copyset away from a silent metaserver", {{"copyset", id}});
+              } else if (logged_.insert(fmt::format("replan {} {}", id, s)).second) {
+                LogInfo("cannot yet move a planned copyset away from a silent metaserver",
+                        {{"copyset", id}, {"error", s}});
+              }
             }));
   }
-  const auto end = FsToEnd(state_);
-  if (end.empty() || std::exchange(ending_, true)) return;
-  change_([id = end.front()](StateTxn& draft, OpContext&) { return EndFs(draft, id); },
-          IfAlive([this, id = end.front()](const Status& s) {
-            ending_ = false;
+  const auto deleted = FileSystemsToPurge(state_);
+  if (deleted.empty() || std::exchange(purging_, true)) return;
+  mutate_([id = deleted.front()](StateTxn& txn, OpContext&) { return PurgeFs(txn, id); },
+          IfAlive([this, id = deleted.front()](const Status& s) {
+            purging_ = false;
             if (!s.ok()) return;
             if (state_.Find<proto::FsInfo>(FsKey(id)) == nullptr) {
-              Log(LogLevel::kInfo, "of file system " + std::to_string(id) + " no record is left");
+              LogInfo("removed the last record of a deleted file system", {{"fs", id}});
             } else {
-              Upkeep();  // the rest of it
+              RunMaintenance();  // Remove the next batch.
             }
           }));
 }
@@ -138,39 +146,44 @@ void HeartbeatHandler::Round() {
   const SteadyTime now = loop_.clock().Steady();
   if (const Status reports = CheckReports(); !reports.ok()) {
     for (const uint32_t id : Unreported()) RequestHeartbeat(id);
-    if (fleet_.Judges(now) && told_.insert(reports.message()).second) Tell({reports.message(), true});
+    if (tracker_.GracePeriodOver(now) && logged_.insert(reports.message()).second)
+      RecordEvent({reports.message(), true});
   }
   RecordMembers();
-  fleet_.Meet(state_, now);
-  view_ = fleet_.View(state_, now);
-  auto events = fleet_.HealthChanges(view_, now);
-  for (Notice& stuck : fleet_.StuckReplicas(view_, now)) events.push_back(std::move(stuck));
-  known_.unreachable = ClusterView::Unreachable(view_);
-  known_.silent = ClusterView::Silent(view_);
-  if (fleet_.Judges(now)) {
+  tracker_.TrackNewMetaservers(state_, now);
+  view_ = tracker_.View(state_, now);
+  auto events = tracker_.HealthChanges(view_, now);
+  for (Notice& stuck : tracker_.StuckReplicas(view_, now)) events.push_back(std::move(stuck));
+  context_.unreachable = HeartbeatTracker::Unreachable(view_);
+  context_.silent = HeartbeatTracker::Silent(view_);
+  if (tracker_.GracePeriodOver(now)) {
     for (Notice& event : schedule_.Tick(view_, now, [this] { return NextGeneration(); }))
       events.push_back(std::move(event));
-    Upkeep();
+    RunMaintenance();
   }
-  for (Notice& event : events) Tell(std::move(event));
-  loop_.After(fleet_.options().interval, IfAlive([this] { Round(); }));
+  for (Notice& event : events) RecordEvent(std::move(event));
+  loop_.After(tracker_.options().interval, IfAlive([this] { Round(); }));
 }
 
-Status HeartbeatHandler::Heartbeat(const proto::HeartbeatRequest& said, proto::HeartbeatResponse* response) {
+Status HeartbeatHandler::Heartbeat(const proto::HeartbeatRequest& report,
+                                   proto::HeartbeatResponse* response) {
   const SteadyTime now = loop_.clock().Steady();
-  const proto::HeartbeatRequest request = ClusterView::WithoutStrangers(state_, said);
-  RETURN_IF_ERROR(fleet_.Heard(state_, request, now));
+  const proto::HeartbeatRequest request = HeartbeatTracker::WithoutForeignReplicas(state_, report);
+  RETURN_IF_ERROR(tracker_.RecordHeartbeat(state_, request, now));
+  LogDebug("received a heartbeat",
+           {{"metaserver", report.metaserver_id()}, {"replicas", report.copyset_size()}});
   // Without a digest, the metaserver has not yet compared its access rules with ours.
-  if (CatchUpWith(said) && !said.access_digest().empty()) reported_.insert(said.metaserver_id());
+  if (CatchUpWith(report) && !report.access_digest().empty()) reported_.insert(report.metaserver_id());
   ConfirmTokenRequirements();
-  // Of the last round, but for what this one says itself.
+  // Update the view of the last round with this heartbeat.
   for (const auto& replica : request.copyset()) {
     auto copyset = view_.copysets.find(static_cast<uint32_t>(replica.copyset_id()));
     if (copyset == view_.copysets.end()) continue;
     copyset->second.present.push_back(replica.replica_id());
     if (replica.failure() != proto::OK) {
-      if (told_.size() > kMostTold) told_.clear();
-      if (const std::string text = FailureEvent(replica); told_.insert(text).second) Tell({text, true});
+      if (logged_.size() > kMaxLoggedEvents) logged_.clear();
+      if (const std::string text = FailureEvent(replica); logged_.insert(text).second)
+        RecordEvent({text, true});
     }
     if (!replica.leads()) continue;
     copyset->second.leader = request.metaserver_id();
@@ -181,35 +194,35 @@ Status HeartbeatHandler::Heartbeat(const proto::HeartbeatRequest& said, proto::H
           {peer.replica_id(), peer.learner(), known != before.end() && known->failed});
     }
   }
-  fleet_.Answer(state_, view_, schedule_, request.metaserver_id(), CommandTerm(state_, term_),
-                fleet_.Judges(now), response);
+  tracker_.FillReply(state_, view_, schedule_, request.metaserver_id(), CommandEpoch(state_, epoch_),
+                     tracker_.GracePeriodOver(now), response);
   return {};
 }
 
-// After etcd was restored from a backup it counts again what it had counted, and metaservers know of more.
+// After an etcd restore, the counters are too low and the metaservers know of things that the state lacks.
 bool HeartbeatHandler::CatchUpWith(const proto::HeartbeatRequest& heartbeat) {
   for (int step = 0; step < kMaxCatchUpSteps; ++step) {
-    const bool behind = IsBehind(state_, heartbeat, CommandTerm(state_, term_));
+    const bool behind = IsBehind(state_, heartbeat, CommandEpoch(state_, epoch_));
     if (!behind && heartbeat.extra_access().fs().empty()) return true;
     bool changed = false, caught_up = false;
-    // The operation runs before change_ returns. The response to the heartbeat waits until it is durable.
-    change_(
-        [&](StateTxn& draft, OpContext& v) -> Status {
+    // The operation runs before mutate_ returns. The response to the heartbeat waits until it is durable.
+    mutate_(
+        [&](StateTxn& txn, OpContext& context) -> Status {
           if (behind) {
-            RETURN_IF_ERROR(CatchUp(draft, heartbeat, term_));
-            v.next_chunk = v.next_generation = v.end_generation = 0;  // these reservations may be in use
+            RETURN_IF_ERROR(CatchUp(txn, heartbeat, epoch_));
+            context.next_object_id = context.next_generation = context.end_generation =
+                0;  // these reservations may be in use
           } else {
-            caught_up = !RestoreAccessRule(draft, heartbeat.extra_access());
+            caught_up = !RestoreAccessRule(txn, heartbeat.extra_access());
           }
-          changed = draft.size() > 0;
+          changed = txn.size() > 0;
           return {};
         },
         [](const Status&) {});
     if (!changed) return caught_up;
     if (step == 0)
-      Log(LogLevel::kWarning,
-          "recovering state that is missing from etcd, as after a restore from a backup metaserver=" +
-              std::to_string(heartbeat.metaserver_id()));
+      LogWarning("recovering state that is missing from etcd, as after a restore from a backup",
+                 {{"metaserver", heartbeat.metaserver_id()}});
   }
   return false;
 }
@@ -228,8 +241,8 @@ Status HeartbeatHandler::CheckReports() {
   const auto expected = static_cast<size_t>(std::ranges::count_if(
       state_.All<proto::Metaserver>(), [](const auto& row) { return MustReport(row.second); }));
   const bool majority = 2 * missing.size() < expected;
-  const Duration grace = std::min(kReportGrace, 2 * fleet_.options().interval);
-  reports_complete_ = missing.empty() || (majority && loop_.clock().Steady() - fleet_.begun() >= grace);
+  const Duration grace = std::min(kReportGrace, 2 * tracker_.options().interval);
+  reports_complete_ = missing.empty() || (majority && loop_.clock().Steady() - tracker_.begun() >= grace);
   if (reports_complete_) return {};
   std::string list;
   for (const uint32_t id : missing) list += (list.empty() ? "" : ", ") + std::to_string(id);
@@ -265,12 +278,12 @@ void HeartbeatHandler::ConfirmTokenRequirements() {
   std::vector<proto::FsInfo> confirmed;
   for (const auto& [key, fs] : state_.All<proto::FsInfo>()) {
     if (fs.require_token_pending() &&
-        fleet_.AccessPending(state_, schedule_, fs.fs_id(), loop_.clock().Steady()).empty())
+        tracker_.AccessPending(state_, schedule_, fs.fs_id(), loop_.clock().Steady()).empty())
       confirmed.push_back(fs);
   }
   for (proto::FsInfo& fs : confirmed) {
     fs.set_require_token_pending(false);
-    change_([&fs](StateTxn& draft, OpContext&) { return draft.Put(fs), Status(); }, [](const Status&) {});
+    mutate_([&fs](StateTxn& txn, OpContext&) { return txn.Put(fs), Status(); }, [](const Status&) {});
   }
 }
 
@@ -278,7 +291,7 @@ Status HeartbeatHandler::GetAccessStatus(const proto::GetAccessStatusRequest& re
                                          proto::GetAccessStatusResponse* response) {
   for (const auto& [key, fs] : state_.All<proto::FsInfo>()) {
     if (fs.uuid() != request.fs_uuid()) continue;
-    for (const uint32_t id : fleet_.AccessPending(state_, schedule_, fs.fs_id(), loop_.clock().Steady())) {
+    for (const uint32_t id : tracker_.AccessPending(state_, schedule_, fs.fs_id(), loop_.clock().Steady())) {
       proto::Metaserver* pending = response->add_pending();
       pending->set_metaserver_id(id);
       if (const auto* row = state_.Find<proto::Metaserver>(MetaserverKey(id)))
@@ -292,8 +305,9 @@ Status HeartbeatHandler::GetAccessStatus(const proto::GetAccessStatusRequest& re
 
 void HeartbeatHandler::GetOperators(proto::GetOperatorsResponse* response) const {
   const SteadyTime now = loop_.clock().Steady();
-  if (!fleet_.Judges(now))
-    response->set_judges_in_ms(Milliseconds(fleet_.begun() + 2 * fleet_.options().interval - now));
+  if (!tracker_.GracePeriodOver(now))
+    response->set_grace_period_left_ms(
+        Milliseconds(tracker_.begun() + 2 * tracker_.options().interval - now));
   for (const auto& [id, op] : schedule_.operators()) {
     auto* out = response->add_operator_();
     out->set_copyset_id(id);
@@ -319,7 +333,7 @@ void HeartbeatHandler::GetOperators(proto::GetOperatorsResponse* response) const
 }
 
 void HeartbeatHandler::ListMetaservers(proto::ListMetaserversResponse* response) const {
-  fleet_.List(state_, loop_.clock().Steady(), response);
+  tracker_.List(state_, loop_.clock().Steady(), response);
 }
 
 }  // namespace curvefs::mds

@@ -1,5 +1,5 @@
-// HeartbeatHandler: heartbeats in, commands out, for one office of an MDS: the fleet and the schedule, a
-// round of which comes with every interval of heartbeats. On the loop, thrown away with the office.
+// Handles metaserver heartbeats and replies with commands. Once per heartbeat interval it also runs the
+// schedulers and background maintenance. All calls run on the loop. A handler serves one leadership epoch.
 #pragma once
 
 #include <deque>
@@ -12,24 +12,20 @@
 #include "base/loop.h"
 #include "mds/metaservers.h"
 #include "mds/ops/operations.h"
-#include "mds/schedule/cluster_view.h"
+#include "mds/schedule/heartbeat_tracker.h"
 #include "mds/schedule/schedule.h"
 
 namespace curvefs::mds {
 
-struct DispatcherOptions {
-  FleetOptions fleet;
-  ScheduleOptions schedule;
-};
-
 class HeartbeatHandler {
  public:
-  using Change =
+  using MutateFn =
       std::function<void(std::function<Status(StateTxn&, OpContext&)>, std::function<void(Status)>)>;
-  // `change`: makes a change of the state durable, as Mds::Change. `state`, `known` and `metaservers`
-  // outlive it. `metaservers` may be null; heartbeats are then never requested ahead of time.
-  HeartbeatHandler(Loop& loop, const State& state, OpContext& known, Metaservers* metaservers, uint64_t term,
-                   DispatcherOptions options, Change change);
+  // `mutate` commits a state change, like Mds::Mutate. `state`, `context` and `metaservers` must outlive this
+  // object. `metaservers` may be null, in which case heartbeats are never requested ahead of time.
+  HeartbeatHandler(Loop& loop, const State& state, OpContext& context, Metaservers* metaservers,
+                   uint64_t epoch, const HeartbeatOptions& heartbeat, const ScheduleOptions& schedule,
+                   MutateFn mutate);
 
   Status Heartbeat(const proto::HeartbeatRequest& request, proto::HeartbeatResponse* response);
   // A new leader cannot tell whether etcd was restored from a backup. Returns kUnavailable, with the remedy,
@@ -50,10 +46,10 @@ class HeartbeatHandler {
  private:
   void Round();
   void RecordMembers();
-  void Upkeep();
-  // One change of a file system's partitions at a time.
-  void Extend(uint32_t fs, std::string reason, std::function<Status(StateTxn&, OpContext&)> change);
-  void Tell(Notice notice);
+  void RunMaintenance();
+  // Adds partitions to a file system, unless another such change is in flight.
+  void AddPartitions(uint32_t fs, std::string reason, std::function<Status(StateTxn&, OpContext&)> change);
+  void RecordEvent(Notice notice);
   uint32_t NextGeneration();
   // Returns whether the state now contains everything that the heartbeat reports.
   bool CatchUpWith(const proto::HeartbeatRequest& heartbeat);
@@ -70,28 +66,28 @@ class HeartbeatHandler {
 
   Loop& loop_;
   const State& state_;
-  OpContext& known_;
+  OpContext& context_;
   Metaservers* const metaservers_;
-  const uint64_t term_;
-  const Change change_;
+  const uint64_t epoch_;
+  const MutateFn mutate_;
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
-  ClusterView fleet_;
+  HeartbeatTracker tracker_;
   Schedule schedule_;
-  ClusterView view_;  // of the last round
+  ClusterView view_;  // As of the last round.
   struct Event {
     SteadyTime at{};
     Notice notice;
   };
-  std::deque<Event> events_;      // the last ones, for people
-  std::set<uint32_t> recording_;  // copysets
-  bool reserving_ = false, ending_ = false;
+  std::deque<Event> events_;      // Recent events, for `curvefs status`.
+  std::set<uint32_t> recording_;  // Copysets whose members are being recorded.
+  bool reserving_ = false, purging_ = false;
   std::set<uint32_t> reported_;  // metaservers whose knowledge has been merged into the state
   bool reports_complete_ = false;
-  bool publish_paused_ = false, publish_due_ = false;  // of PublishLastIds
+  bool publish_paused_ = false, publish_due_ = false;  // State of PublishLastIds.
   std::set<uint32_t> requesting_;                      // metaservers with a RequestHeartbeat in flight
-  std::set<uint32_t> extending_;                       // file systems
-  std::set<uint32_t> placing_;                         // copysets
-  std::set<std::string> told_;                         // failures that the log knows
+  std::set<uint32_t> extending_;                       // File systems that are getting partitions.
+  std::set<uint32_t> replanning_;                      // Copysets that are being replanned.
+  std::set<std::string> logged_;                       // Events that have been logged.
 };
 
 }  // namespace curvefs::mds

@@ -4,10 +4,12 @@
 #include <map>
 #include <tuple>
 
+#include "base/format.h"
+
 namespace curvefs::mds {
 namespace {
 
-// A number for each choice that looks random, and is the same for the same.
+// A deterministic hash for breaking ties (the SplitMix64 finalizer).
 uint64_t Mix(uint64_t seed, uint64_t id) {
   uint64_t x = seed ^ (id * 0x9e3779b97f4a7c15);
   x = (x ^ (x >> 30)) * 0xbf58476d1ce4e5b9;
@@ -21,9 +23,9 @@ struct ZoneLoad {
   size_t replicas = 0;
 };
 
-// `silent_ones`: also metaservers that send no heartbeats, of which nobody knows whether they are there.
-Result<Place> Choose(const State& state, size_t replicas, const std::set<uint32_t>& unreachable,
-                     uint64_t random, bool silent_ones) {
+// If `include_manual` is true, also considers manually registered metaservers, whose health is unknown.
+Result<Placement> Choose(const State& state, size_t replicas, const std::set<uint32_t>& unreachable,
+                         uint64_t random, bool include_manual) {
   std::map<uint32_t, size_t> load;  // replicas by metaserver
   for (const auto& [key, copyset] : state.All<proto::Copyset>()) {
     for (const auto& peer : copyset.peer()) ++load[static_cast<uint32_t>(peer.replica_id())];
@@ -33,7 +35,7 @@ Result<Place> Choose(const State& state, size_t replicas, const std::set<uint32_
     const uint32_t id = metaserver.metaserver_id();
     const bool sends_heartbeats = !metaserver.token().empty();
     if (metaserver.retired() || unreachable.contains(id) ||
-        (sends_heartbeats ? metaserver.address().empty() : !silent_ones))
+        (sends_heartbeats ? metaserver.address().empty() : !include_manual))
       continue;
     const auto* zone = ZoneOf(state, metaserver);
     if (zone == nullptr) continue;
@@ -43,11 +45,11 @@ Result<Place> Choose(const State& state, size_t replicas, const std::set<uint32_
     z.replicas += load[id];
   }
 
-  // Replicas for each metaserver, as thousandths.
+  // Replicas per metaserver, in thousandths.
   auto density = [](size_t n, size_t servers) { return n * 1000 / servers; };
   std::tuple<size_t, uint64_t> best{};
   const std::map<uint32_t, ZoneLoad>* zones_of_best = nullptr;
-  Place place;
+  Placement place;
   for (const auto& [pool, zones] : pools) {
     if (zones.size() < replicas) continue;
     size_t n = 0, servers = 0;
@@ -62,9 +64,11 @@ Result<Place> Choose(const State& state, size_t replicas, const std::set<uint32_
     place.pool = pool;
   }
   if (zones_of_best == nullptr) {
-    return Fail(Code::kUnavailable,
-                "no pool has metaservers in " + std::to_string(replicas) +
-                    " zones that can be reached and are not retired; a copyset's replicas lie in as many");
+    return Fail(
+        Code::kUnavailable,
+        fmt::format("a copyset needs reachable metaservers in {} different zones of one pool, and no pool "
+                    "has them; start more metaservers, or check 'curvefs status'",
+                    replicas));
   }
   std::vector<ZoneLoad> zones;
   for (const auto& [id, zone] : *zones_of_best) zones.push_back(zone);
@@ -86,8 +90,8 @@ const proto::Zone* ZoneOf(const State& state, const proto::Metaserver& metaserve
   return server == nullptr ? nullptr : state.Find<proto::Zone>(ZoneKey(server->zone_id()));
 }
 
-Result<Place> ChoosePlace(const State& state, size_t replicas, const std::set<uint32_t>& unreachable,
-                          uint64_t random) {
+Result<Placement> ChoosePlacement(const State& state, size_t replicas, const std::set<uint32_t>& unreachable,
+                                  uint64_t random) {
   auto place = Choose(state, replicas, unreachable, random, false);
   return place ? place : Choose(state, replicas, unreachable, random, true);
 }

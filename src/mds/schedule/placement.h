@@ -1,4 +1,4 @@
-// Where the replicas of a new copyset go. Pure.
+// Chooses the metaservers for a new copyset. These are pure functions.
 #pragma once
 
 #include <cstdint>
@@ -9,18 +9,19 @@
 
 namespace curvefs::mds {
 
-struct Place {
+struct Placement {
   uint32_t pool = 0;
-  std::vector<uint32_t> metaservers;  // of different zones
+  std::vector<uint32_t> metaservers;  // Each in a different zone.
 };
 
-// In the pool, and of its zones those, where the fewest replicas are for each metaserver; in a zone the
-// metaserver with the fewest, of equals by chance. Not to retired ones, nor to those of `unreachable`; to
-// those that send no heartbeats only if the others are too few.
-// kUnavailable: no pool has metaservers in `replicas` zones.
-Result<Place> ChoosePlace(const State& state, size_t replicas, const std::set<uint32_t>& unreachable,
-                          uint64_t random);
+// Chooses the pool, then its zones, with the fewest replicas per metaserver, and in each zone the least
+// loaded metaserver. `random` breaks ties. Retired metaservers and those in `unreachable` are never chosen,
+// and manually registered ones only if there are too few others. Returns kUnavailable if no pool has usable
+// metaservers in `replicas` zones.
+Result<Placement> ChoosePlacement(const State& state, size_t replicas, const std::set<uint32_t>& unreachable,
+                                  uint64_t random);
 
-const proto::Zone* ZoneOf(const State& state, const proto::Metaserver& metaserver);  // null: none
+const proto::Zone* ZoneOf(const State& state,
+                          const proto::Metaserver& metaserver);  // Null if it has no zone.
 
 }  // namespace curvefs::mds

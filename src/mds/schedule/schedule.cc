@@ -1,8 +1,9 @@
-// Operators: their steps, and when they end.
+// The steps of operators, and the conditions under which they end.
 #include "mds/schedule/schedule.h"
 
 #include <algorithm>
 
+#include "base/log.h"
 #include "mds/schedule/schedule_round.h"
 
 namespace curvefs::mds {
@@ -18,8 +19,8 @@ bool IsOnline(const ClusterView& view, uint32_t metaserver) {
   return found != view.metaservers.end() && found->second.health == Health::kOnline;
 }
 
-// It has no purpose any more: nothing is begun, and what it was for has gone away.
-bool IsMoot(const Operator& op, const CopysetView& copyset, const ClusterView& view) {
+// Returns true if the metaserver to be replaced has recovered before the new replica joined.
+bool IsObsolete(const Operator& op, const CopysetView& copyset, const ClusterView& view) {
   if (op.by != Scheduler::kRecover || op.remove == 0 || Find(copyset, op.add) != nullptr) return false;
   const Member* member = Find(copyset, op.remove);
   if (member != nullptr && member->failed) return false;
@@ -27,20 +28,20 @@ bool IsMoot(const Operator& op, const CopysetView& copyset, const ClusterView& v
   return old != view.metaservers.end() && old->second.health == Health::kOnline && !old->second.retired;
 }
 
-// The replica that came in its place is not there, so a good one must not go.
+// Returns true if a healthy replica must stay because its replacement is not online.
 bool IsNeeded(uint64_t replica, const Operator& op, const ClusterView& view) {
   return op.add != 0 && !IsOnline(view, MetaserverOfReplica(op.add)) &&
          IsOnline(view, MetaserverOfReplica(replica));
 }
 
-// Another voter has gone since it began: by a command of the MDS before, which was not committed yet.
+// Returns true if another voter has been removed since the start, by a delayed command of the previous MDS.
 bool LeavesTooFew(const Operator& op, const CopysetView& copyset) {
   const Member& member = *Find(copyset, op.remove);
-  return !member.learner && !member.failed && copyset.voters() <= op.keeps;
+  return !member.learner && !member.failed && copyset.voters() <= op.min_voters;
 }
 
-// The metaserver that it needs will not come back soon.
-bool IsHopeless(const Operator& op, const CopysetView& copyset, const ClusterView& view) {
+// Returns true if the new replica has failed or its metaserver is offline.
+bool TargetFailed(const Operator& op, const CopysetView& copyset, const ClusterView& view) {
   const Member* added = op.add == 0 ? nullptr : Find(copyset, op.add);
   if (op.add == 0 || (added != nullptr && !added->learner && !IsNeeded(op.remove, op, view))) return false;
   if (added != nullptr && added->failed) return true;
@@ -48,14 +49,12 @@ bool IsHopeless(const Operator& op, const CopysetView& copyset, const ClusterVie
   return target == view.metaservers.end() || target->second.health == Health::kOffline;
 }
 
-std::string Describe(const Operator& op) {
-  std::string text = "copyset " + std::to_string(op.copyset) + ":";
-  if (op.add != 0)
-    text += " a replica to metaserver " + std::to_string(MetaserverOfReplica(op.add)) +
-            (op.remove != 0 ? "," : "");
-  if (op.remove != 0) text += " away from metaserver " + std::to_string(MetaserverOfReplica(op.remove));
-  if (op.lead != 0) text += " metaserver " + std::to_string(op.lead) + " to lead";
-  return text + " (" + ToString(op.by) + ": " + op.reason + ")";
+std::string Describe(std::string_view event, const Operator& op) {
+  std::string text = FormatLogLine(event, {{"copyset", op.copyset}});
+  if (op.add != 0) text = FormatLogLine(text, {{"to_metaserver", MetaserverOfReplica(op.add)}});
+  if (op.remove != 0) text = FormatLogLine(text, {{"from_metaserver", MetaserverOfReplica(op.remove)}});
+  if (op.lead != 0) text = FormatLogLine(text, {{"new_leader", op.lead}});
+  return FormatLogLine(text, {{"scheduler", ToString(op.by)}, {"reason", op.reason}});
 }
 
 }  // namespace
@@ -86,7 +85,7 @@ NextStep NextStepOf(const Operator& op, const CopysetView& copyset, const Cluste
   if (op.remove != 0 && Find(copyset, op.remove) != nullptr && !LeavesTooFew(op, copyset)) {
     if (IsNeeded(op.remove, op, view)) return {Step::kRemove, 0, op.remove};
     if (copyset.leader != MetaserverOfReplica(op.remove)) return {Step::kRemove, copyset.leader, op.remove};
-    // A leader does not remove itself.
+    // Transfer leadership first, because a leader does not remove itself.
     for (const Member& member : copyset.members) {
       if (!member.learner && !member.failed && member.replica != op.remove &&
           IsOnline(view, MetaserverOfReplica(member.replica)))
@@ -103,36 +102,39 @@ NextStep NextStepOf(const Operator& op, const CopysetView& copyset, const Cluste
   return {};
 }
 
-void Schedule::EndThose(const ClusterView& view, SteadyTime now, std::vector<Notice>* events) {
-  for (auto* until : {&left_alone_, &rest_})
+void Schedule::RemoveFinishedOperators(const ClusterView& view, SteadyTime now, std::vector<Notice>* events) {
+  for (auto* until : {&paused_until_, &no_rebalance_until_})
     std::erase_if(*until, [&](const auto& entry) { return entry.second <= now; });
   for (auto it = operators_.begin(); it != operators_.end();) {
     const Operator& op = it->second;
     auto copyset = view.copysets.find(op.copyset);
-    std::string why;
+    std::string reason;
     bool failed = false;
     if (copyset == view.copysets.end()) {
-      why = "given up: the copyset is gone";
+      reason = "the copyset was deleted";
     } else if (const Step step = NextStepOf(op, copyset->second, view).step; step == Step::kDone) {
-      why = "done";
-    } else if (IsMoot(op, copyset->second, view)) {
-      why = "not needed any more: the metaserver is back";
+      reason = "done";
+    } else if (IsObsolete(op, copyset->second, view)) {
+      reason = "the metaserver is back online";
     } else if (op.lead != 0 && !IsOnline(view, op.lead)) {
-      why = "given up: that metaserver is silent";
-    } else if (failed = IsHopeless(op, copyset->second, view); failed) {
-      why = "given up: the metaserver that was to get it is offline, or it has failed there";
+      reason = "the new leader's metaserver is silent";
+    } else if (failed = TargetFailed(op, copyset->second, view); failed) {
+      reason = "the new replica failed, or its metaserver is offline";
     } else if (failed = now >= op.deadline; failed) {
-      why = std::string("given up: it took too long, the next step would be '") + ToString(step) + "'";
+      reason = fmt::format("timed out at step '{}'", ToString(step));
       if (op.add != 0) too_slow_.emplace(op.copyset, MetaserverOfReplica(op.add));
     }
-    if (why.empty()) {
+    if (reason.empty()) {
       ++it;
       continue;
     }
-    if (op.by == Scheduler::kCopyset) rest_[op.copyset] = now + options_.rest;
-    if (failed) left_alone_[op.copyset] = now + options_.retry_after;
-    ++(why == "done" ? done_ : given_up_)[static_cast<size_t>(op.by)];
-    events->push_back({Describe(op) + ": " + why, failed});
+    if (op.by == Scheduler::kCopyset) no_rebalance_until_[op.copyset] = now + options_.rebalance_interval;
+    if (failed) paused_until_[op.copyset] = now + options_.retry_after;
+    ++(reason == "done" ? done_ : abandoned_)[static_cast<size_t>(op.by)];
+    events->push_back({reason == "done"
+                           ? Describe("finished a copyset change", op)
+                           : FormatLogLine(Describe("abandoned a copyset change", op), {{"cause", reason}}),
+                       failed});
     it = operators_.erase(it);
   }
 }
@@ -140,14 +142,14 @@ void Schedule::EndThose(const ClusterView& view, SteadyTime now, std::vector<Not
 std::vector<Notice> Schedule::Tick(const ClusterView& view, SteadyTime now,
                                    const std::function<uint32_t()>& generation) {
   std::vector<Notice> events;
-  EndThose(view, now, &events);
+  RemoveFinishedOperators(view, now, &events);
   Round round(*this, view, now, generation);
   round.Recover();
-  round.Replicas();
-  if (!round.recovers()) round.BalanceCopysets();
+  round.CheckReplicaCounts();
+  if (!round.is_recovering()) round.BalanceCopysets();
   round.BalanceLeaders();
   for (Operator& op : round.begun()) {
-    events.push_back({Describe(op) + ": begun", false});
+    events.push_back({Describe("started a copyset change", op), false});
   }
   return events;
 }

@@ -1,21 +1,18 @@
-// Schedule: which replicas of copysets should be elsewhere, and which leaders. Pure: what heartbeats say and
-// the time go in, operators come out; no I/O, no clock of its own. One thread.
+// Decides which replicas and leaders of copysets should move. It takes a ClusterView and the time, and
+// produces operators. It does no I/O and is not thread-safe.
 //
-//   Schedule schedule(options);
-//   for (const Notice& event : schedule.Tick(view, now, generations)) Log(event.text);
-//   for (const auto& [copyset, op] : schedule.operators()) … NextStep(op, view) …
+// An operator is a sequence of steps that changes one copyset. The next step is derived from heartbeats
+// alone, so steps may be repeated. If an MDS failover loses an operator halfway, the new leader finds the
+// surplus voter or leftover learner and completes the work.
 //
-// An operator changes one copyset, one step after another. Which step is next follows from what heartbeats
-// say alone, so a step may be done twice, and an operator that is forgotten half-way (another MDS leads) is
-// found again as what it is: too many replicas, or a learner that nobody waits for.
+// There are four schedulers, in order of priority, each with its own concurrency limit:
+//   recover   replaces failed replicas and those on offline or retired metaservers
+//   replica   corrects too few or too many voters, leftover learners, and two replicas in one zone
+//   copyset   balances the number of replicas per metaserver
+//   leader    balances the number of leaders per metaserver
 //
-// Schedulers, in the order of their urgency, each with a limit of its own:
-//   recover   a replica on a metaserver that is offline or retired is replaced, and one that has failed
-//   replica   too few voters, too many, learners left over, two replicas in one zone
-//   copyset   replicas from metaservers with many to those with few
-//   leader    leadership from metaservers that lead many to those that lead few
-// Balance moves only where it brings down the sum of squares of the loads, and stops short of the last step
-// (tolerance), so nothing goes back and forth.
+// Balancing makes only moves that reduce the sum of the squared loads by more than a tolerance, so it cannot
+// oscillate.
 #pragma once
 
 #include <algorithm>
@@ -28,24 +25,26 @@
 #include <vector>
 
 #include "base/clock.h"
+#include "base/injected_bug.h"
 
 namespace curvefs::mds {
 
-enum class Health { kUnknown, kOnline, kUnstable, kOffline };  // kUnknown: not judged
+// kUnknown means that no heartbeat has arrived yet, or that none is expected.
+enum class Health { kUnknown, kOnline, kUnstable, kOffline };
 const char* ToString(Health health);
 
 struct MetaserverView {
   uint32_t id = 0, zone = 0, pool = 0;
   Health health = Health::kUnknown;
-  bool settled = false;  // online for long enough to be given something
-  bool retired = false;  // is to have no replicas
-  bool full = false;     // its disk has no room for more
+  bool stable = false;   // Online for long enough to receive replicas or leaders.
+  bool retired = false;  // An administrator has asked for its replicas to be moved away.
+  bool full = false;     // Its disk has no space for more replicas.
 };
 
 struct Member {
   uint64_t replica = 0;
   bool learner = false;
-  bool failed = false;  // it has stopped, or is not there, and its metaserver lives
+  bool failed = false;  // The replica has stopped or is missing, although its metaserver is alive.
   bool operator==(const Member&) const = default;
 };
 constexpr uint32_t MetaserverOfReplica(uint64_t replica) {
@@ -57,9 +56,9 @@ constexpr uint64_t ReplicaId(uint32_t generation, uint32_t metaserver) {
 
 struct CopysetView {
   uint32_t id = 0, pool = 0;
-  std::vector<Member> members;    // by the word of its leader; none: not heard of, it is left alone
-  uint32_t leader = 0;            // its metaserver; 0: none is heard of
-  std::vector<uint64_t> present;  // replicas that are on their metaservers, members or not
+  std::vector<Member> members;    // As reported by the leader. If empty, the copyset is not scheduled.
+  uint32_t leader = 0;            // The id of the leader's metaserver, or 0 if no leader has reported.
+  std::vector<uint64_t> present;  // The replicas that exist on their metaservers, whether members or not.
 
   size_t voters() const { return static_cast<size_t>(std::ranges::count(members, false, &Member::learner)); }
 };
@@ -73,14 +72,14 @@ enum class Scheduler { kRecover, kReplica, kCopyset, kLeader };
 inline constexpr size_t kSchedulers = 4;
 const char* ToString(Scheduler scheduler);
 
-// Adds a replica, removes one, or both, in this order; or moves the leadership.
+// Adds a replica, removes one, or does both in that order; or transfers leadership.
 struct Operator {
   uint32_t copyset = 0;
   Scheduler by = Scheduler::kRecover;
-  uint64_t add = 0, remove = 0;  // replicas; 0: none
-  uint32_t lead = 0;             // metaserver; 0: as it comes
-  uint32_t source = 0;           // the metaserver that led when it began: it sends the state
-  size_t keeps = 0;              // voters: of so many it removes none that works
+  uint64_t add = 0, remove = 0;  // Replica ids, or 0 for none.
+  uint32_t lead = 0;             // The metaserver that should become the leader, or 0.
+  uint32_t source = 0;           // The leader's metaserver at the start, which sends the Raft snapshot.
+  size_t min_voters = 0;         // No healthy voter is removed if there are only this many.
   std::string reason;
   SteadyTime begun{}, deadline{};
 };
@@ -89,26 +88,28 @@ enum class Step { kCreate, kAddLearner, kPromote, kTransfer, kRemove, kDone };
 const char* ToString(Step step);
 struct NextStep {
   Step step = Step::kDone;
-  uint32_t at = 0;       // the metaserver that is to do it; 0: nobody can for now
-  uint64_t replica = 0;  // that it is about
+  uint32_t at = 0;       // The metaserver that must perform the step, or 0 if none can at present.
+  uint64_t replica = 0;  // The replica that the step applies to.
 };
-// `copyset`: the operator's.
+// `copyset` must be the operator's copyset.
 NextStep NextStepOf(const Operator& op, const CopysetView& copyset, const ClusterView& view);
 
 struct ScheduleOptions {
+  enum class Bug { kNone, kNoTolerance, kUnbounded };
+
   size_t replicas = 3;
-  // Operators under way.
-  size_t most[kSchedulers] = {64, 64, 32, 64};
-  size_t most_per_metaserver = 4;                      // that it receives, and as many that it sends
-  Duration operator_limit = std::chrono::minutes(15);  // then it is given up
-  Duration retry_after = std::chrono::minutes(1);      // a copyset whose operator was given up is left alone
-  Duration rest = std::chrono::hours(2);  // of a copyset that was moved for balance, until it may be again
-  size_t tolerance = 2;                   // replicas, leaders; at least 2
-  double relative_tolerance = 0.05;       // of what a metaserver has on average
-  bool canary_no_tolerance = false, canary_unbounded = false;  // for tests that show that they would notice
+  size_t max_operators[kSchedulers] = {64, 64, 32, 64};  // Concurrent operators per scheduler.
+  size_t max_per_metaserver = 4;  // Concurrent incoming replicas per metaserver, and as many outgoing.
+  Duration operator_timeout = std::chrono::minutes(15);  // An operator is abandoned after this time.
+  Duration retry_after = std::chrono::minutes(1);        // The pause after an abandoned operator.
+  Duration rebalance_interval =
+      std::chrono::hours(2);         // The minimum time between balancing moves of one copyset.
+  size_t tolerance = 2;              // The accepted imbalance in replicas or leaders; at least 2.
+  double relative_tolerance = 0.05;  // The same, as a fraction of the mean load. The larger applies.
+  InjectedBug<Bug> bug;
 };
 
-// What has happened, for the log.
+// An event for the log and for `curvefs status`. The text is formatted by FormatLogLine.
 struct Notice {
   std::string text;
   bool warning = false;
@@ -118,26 +119,26 @@ class Schedule {
  public:
   explicit Schedule(ScheduleOptions options) : options_(options) {}
 
-  // Ends what is done, has no purpose any more or takes too long, and begins what is needed. `generation`:
-  // the upper half of a new replica's id, never given out before for any; 0: none is to be had for now.
+  // Removes the operators that are complete, obsolete or timed out, and starts new ones. `generation` returns
+  // an unused upper half for a new replica id, or 0 if none is available yet.
   std::vector<Notice> Tick(const ClusterView& view, SteadyTime now,
                            const std::function<uint32_t()>& generation);
 
   const std::map<uint32_t, Operator>& operators() const { return operators_; }  // by copyset
   uint64_t done(Scheduler by) const { return done_[static_cast<size_t>(by)]; }
-  uint64_t given_up(Scheduler by) const { return given_up_[static_cast<size_t>(by)]; }
+  uint64_t abandoned(Scheduler by) const { return abandoned_[static_cast<size_t>(by)]; }
 
  private:
   friend class Round;
-  void EndThose(const ClusterView& view, SteadyTime now, std::vector<Notice>* events);
+  void RemoveFinishedOperators(const ClusterView& view, SteadyTime now, std::vector<Notice>* events);
 
   const ScheduleOptions options_;
   std::map<uint32_t, Operator> operators_;
-  std::map<uint32_t, SteadyTime> left_alone_;  // copysets, until then
-  std::map<uint32_t, SteadyTime> rest_;        // from balance alone
-  // Copysets and metaservers that have not managed to get a replica of them in time: others come first.
+  std::map<uint32_t, SteadyTime> paused_until_;  // Copysets that are not scheduled before the given time.
+  std::map<uint32_t, SteadyTime> no_rebalance_until_;  // The same, but only for balancing.
+  // Pairs of a copyset and a metaserver that failed to receive its replica in time. Others are preferred.
   std::set<std::pair<uint32_t, uint32_t>> too_slow_;
-  uint64_t done_[kSchedulers] = {}, given_up_[kSchedulers] = {};
+  uint64_t done_[kSchedulers] = {}, abandoned_[kSchedulers] = {};
 };
 
 }  // namespace curvefs::mds

@@ -1,5 +1,5 @@
-// One round of the schedulers (schedule.h): the loads as they will be when what is under way is done, and
-// what begins now. Made for a tick and thrown away.
+// One run of the schedulers (schedule.h). It computes the load that each metaserver will have when the
+// current operators are complete, and starts new operators. Schedule::Tick creates one for each call.
 #pragma once
 
 #include <cstdint>
@@ -21,41 +21,41 @@ class Round {
   Round(Schedule& schedule, const ClusterView& view, SteadyTime now,
         const std::function<uint32_t()>& generation);
   void Recover();
-  void Replicas();
+  void CheckReplicaCounts();
   void BalanceCopysets();
   void BalanceLeaders();
 
-  bool recovers() const { return under_way_[static_cast<size_t>(Scheduler::kRecover)] > 0; }
+  bool is_recovering() const { return in_progress_[static_cast<size_t>(Scheduler::kRecover)] > 0; }
   std::vector<Operator>& begun() { return begun_; }
 
  private:
   struct Load {
     const MetaserverView* view = nullptr;
     size_t replicas = 0, leaders = 0;
-    size_t receives = 0, sends = 0;  // operators under way
-    std::vector<const CopysetView*> holds;
+    size_t incoming = 0, outgoing = 0;  // Operators in progress.
+    std::vector<const CopysetView*> copysets;
   };
-  // Metaservers that may get a replica, by zone; those with the fewest first.
+  // By zone: the (replica count, id) of each metaserver that can receive a replica.
   using Targets = std::map<uint32_t, std::set<std::pair<size_t, uint32_t>>>;
 
-  bool MayBegin(Scheduler by) const;
-  bool MayTouch(
-      const CopysetView& copyset) const;  // there is a leader, no operator, and it is not left alone
+  bool MayStart(Scheduler by) const;
+  // Returns true if the copyset has a leader, has no operator, and is not pausing after a failure.
+  bool IsSchedulable(const CopysetView& copyset) const;
   bool MaySend(uint32_t metaserver) const;
   bool MayReceive(const Load& load) const;
-  // The metaserver for a replica of `copyset` that is there when `without` is not.
+  // Chooses the metaserver for a new replica of `copyset`, assuming that the replica `without` is removed.
   std::optional<uint32_t> TargetFor(const CopysetView& copyset, uint64_t without) const;
   bool WasTooSlow(const CopysetView& copyset, uint32_t metaserver) const;
-  // Whether a learner that is there already may become the voter in the place of `without`.
-  bool MayStay(const CopysetView& copyset, const Member& learner, uint64_t without) const;
-  uint32_t ZoneOf(const Member& member) const;  // 0: not known
-  const Member* OneOfTwoInAZone(const CopysetView& copyset) const;
-  // False: no number is left for a replica.
+  // Returns true if an existing learner can become the voter that replaces `without`.
+  bool CanPromote(const CopysetView& copyset, const Member& learner, uint64_t without) const;
+  uint32_t ZoneOf(const Member& member) const;  // 0 if unknown.
+  const Member* FindZoneDuplicate(const CopysetView& copyset) const;
+  // Starts an operator. Returns false if no replica id is available.
   bool Begin(Scheduler by, const CopysetView& copyset, uint32_t target, uint64_t remove, uint32_t lead,
              std::string reason);
-  void BeginAdding(Operator op, const CopysetView& copyset);
-  void Enlist(const Load& load), Delist(const Load& load);
-  void Reload(uint32_t metaserver, int replicas, int receives);
+  void AddOperator(Operator op, const CopysetView& copyset);
+  void AddTarget(const Load& load), RemoveTarget(const Load& load);
+  void AdjustLoad(uint32_t metaserver, int replicas, int incoming);
   size_t Tolerance(size_t total, size_t metaservers) const;
 
   Schedule& schedule_;
@@ -65,7 +65,7 @@ class Round {
   const std::function<uint32_t()>& generation_;
   std::unordered_map<uint32_t, Load> loads_;
   std::map<uint32_t, Targets> targets_;  // by pool
-  size_t under_way_[kSchedulers] = {};
+  size_t in_progress_[kSchedulers] = {};
   std::vector<Operator> begun_;
 };
 

@@ -1,5 +1,5 @@
-// The schedulers on a simulated cluster of a thousand metaservers and ten thousand copysets: they come to an
-// end, move no more than is needed, keep their limits and the zones at every step.
+// Runs the schedulers on simulated clusters of up to 1,000 metaservers and 10,000 copysets. They must
+// converge, move no more than necessary, and respect their limits and the zones at every step.
 #include "mds/schedule/schedule.h"
 
 #include <gtest/gtest.h>
@@ -7,21 +7,24 @@
 #include <algorithm>
 #include <array>
 #include <cstdio>
+#include <memory>
 #include <random>
 #include <set>
+#include <utility>
 
 namespace curvefs::mds {
 namespace {
 
 using namespace std::chrono_literals;
 
-constexpr Duration kTick = 5s;  // of heartbeats, all of them at once
-constexpr Duration kUnstable = 20s, kOffline = 600s, kSettle = 60s;
+constexpr Duration kTick = 5s;  // The interval at which all metaservers send heartbeats.
+constexpr Duration kUnstable = 20s, kOffline = 600s, kStableAfter = 60s;
 
-// A cluster that does what operators say, a step or none per tick, and whose leaders are elected.
-class World {
+// A simulated cluster that elects leaders and performs at most one step of each operator per tick.
+class SimulatedCluster {
  public:
-  World(uint32_t zones, uint32_t each, uint32_t copysets, ScheduleOptions options = {}, uint64_t seed = 1)
+  SimulatedCluster(uint32_t zones, uint32_t each, uint32_t copysets, ScheduleOptions options = {},
+                   uint64_t seed = 1)
       : random_(seed), options_(options), schedule_(std::make_unique<Schedule>(options)) {
     for (uint32_t z = 1; z <= zones; ++z)
       for (uint32_t i = 0; i < each; ++i) AddMetaserver(z, true);
@@ -41,17 +44,17 @@ class World {
     }
   }
 
-  uint32_t AddMetaserver(uint32_t zone, bool settled) {
+  uint32_t AddMetaserver(uint32_t zone, bool stable) {
     const auto id = static_cast<uint32_t>(view.metaservers.size() + 1);
-    view.metaservers[id] = {id, zone, 1, Health::kOnline, settled, false, false};
-    heard_[id] = back_[id] = now_;
+    view.metaservers[id] = {id, zone, 1, Health::kOnline, stable, false, false};
+    heartbeats_[id] = back_[id] = now_;
     return id;
   }
   uint32_t ZoneOf(uint32_t metaserver) const { return view.metaservers.at(metaserver).zone; }
   void Kill(uint32_t id) { dead_.insert(id); }
   void Revive(uint32_t id) { dead_.erase(id); }
-  // Another MDS leads: it knows of no operator.
-  void NewOffice() {
+  // Simulates an MDS failover, which loses all operators.
+  void FailOver() {
     Count();
     schedule_ = std::make_unique<Schedule>(options_);
     std::ranges::fill(counted_, 0);
@@ -62,14 +65,14 @@ class World {
     for (auto& [id, metaserver] : view.metaservers) {
       if (!dead_.contains(id)) {
         if (metaserver.health != Health::kOnline) back_[id] = now_;
-        heard_[id] = now_;
+        heartbeats_[id] = now_;
       }
-      const Duration silent = now_ - heard_[id];
+      const Duration silent = now_ - heartbeats_[id];
       metaserver.health = silent >= kOffline    ? Health::kOffline
                           : silent >= kUnstable ? Health::kUnstable
                                                 : Health::kOnline;
-      if (metaserver.health != Health::kOnline) metaserver.settled = false;
-      if (metaserver.health == Health::kOnline && now_ - back_[id] >= kSettle) metaserver.settled = true;
+      if (metaserver.health != Health::kOnline) metaserver.stable = false;
+      if (metaserver.health == Health::kOnline && now_ - back_[id] >= kStableAfter) metaserver.stable = true;
     }
     for (auto& [id, copyset] : view.copysets) Elect(copyset);
     for (const Notice& event : schedule_->Tick(view, now_, [this] { return ++generation_; }))
@@ -77,18 +80,18 @@ class World {
     Check();
     for (const auto& [id, op] : schedule_->operators()) Do(op);
   }
-  // Until nothing is under way for a while, or `limit`; whether it came to that.
-  bool Settle(Duration limit = 6h) {
-    const SteadyTime end = now_ + limit;
+  // Runs until no operator has been active for a while. Returns false if that takes longer than `timeout`.
+  bool RunUntilStable(Duration timeout = 6h) {
+    const SteadyTime end = now_ + timeout;
     SteadyTime busy = now_;
     while (now_ < end) {
       Tick();
       if (!schedule_->operators().empty()) busy = now_;
-      if (now_ - busy > kOffline + kSettle + 1min) return true;
+      if (now_ - busy > kOffline + kStableAfter + 1min) return true;
     }
     return false;
   }
-  // Moves since the last call.
+  // Returns the number of moves since the last call.
   std::array<size_t, kSchedulers> Moves() {
     Count();
     auto moves = std::exchange(moves_, {});
@@ -96,9 +99,9 @@ class World {
     return moves;
   }
   struct Spread {
-    size_t least = SIZE_MAX, most = 0;
+    size_t min = SIZE_MAX, max = 0;
   };
-  // Of those that are online.
+  // Counts only online metaservers.
   Spread Replicas() const {
     std::map<uint32_t, size_t> n;
     for (const auto& [id, copyset] : view.copysets)
@@ -110,7 +113,7 @@ class World {
     for (const auto& [id, copyset] : view.copysets) ++n[copyset.leader];
     return Of(n);
   }
-  // That can be replaced: of copysets that have a majority.
+  // Counts only copysets that have a majority, because the others cannot be repaired.
   size_t ReplicasOnDead() const {
     size_t n = 0;
     for (const auto& [id, copyset] : view.copysets)
@@ -118,21 +121,21 @@ class World {
         for (const Member& m : copyset.members) n += dead_.contains(MetaserverOfReplica(m.replica));
     return n;
   }
-  size_t under_way() const { return schedule_->operators().size(); }
+  size_t in_progress() const { return schedule_->operators().size(); }
   SteadyTime now() const { return now_; }
 
   ClusterView view;
   std::vector<std::string> events;
-  std::vector<std::string> faults;  // what must not be
-  size_t most_at_once = 0;
+  std::vector<std::string> faults;  // Violated invariants.
+  size_t peak_operators = 0;
 
  private:
   Spread Of(std::map<uint32_t, size_t>& n) const {
     Spread spread;
     for (const auto& [id, metaserver] : view.metaservers) {
       if (metaserver.health != Health::kOnline) continue;
-      spread.least = std::min(spread.least, n[id]);
-      spread.most = std::max(spread.most, n[id]);
+      spread.min = std::min(spread.min, n[id]);
+      spread.max = std::max(spread.max, n[id]);
     }
     return spread;
   }
@@ -149,15 +152,16 @@ class World {
     if (copyset.leader != 0 && !dead_.contains(copyset.leader) && HasMajority(copyset)) return;
     copyset.leader = 0;
     if (!HasMajority(copyset)) return;
-    std::vector<uint32_t> can;
+    std::vector<uint32_t> candidates;
     for (const Member& m : copyset.members)
-      if (!m.learner && Alive(m.replica)) can.push_back(MetaserverOfReplica(m.replica));
-    copyset.leader = can[random_() % can.size()];
+      if (!m.learner && Alive(m.replica)) candidates.push_back(MetaserverOfReplica(m.replica));
+    copyset.leader = candidates[random_() % candidates.size()];
   }
   void Do(const Operator& op) {
     CopysetView& copyset = view.copysets.at(op.copyset);
     const NextStep next = NextStepOf(op, copyset, view);
-    if (next.at == 0 || dead_.contains(next.at) || random_() % 4 == 0) return;  // lost, or slow
+    if (next.at == 0 || dead_.contains(next.at) || random_() % 4 == 0)
+      return;  // The command is lost or delayed.
     if (next.step == Step::kCreate) return copyset.present.push_back(next.replica);
     if (next.at != copyset.leader || !HasMajority(copyset)) return;
     auto member = std::ranges::find(copyset.members, next.replica, &Member::replica);
@@ -169,7 +173,8 @@ class World {
         if (!Alive(next.replica) || random_() % 4 != 0) return;  // not yet caught up
         member->learner = false;
         if (left_[copyset.id].contains(MetaserverOfReplica(next.replica)))
-          faults.push_back("copyset " + std::to_string(copyset.id) + " goes back to where it was");
+          faults.push_back("copyset " + std::to_string(copyset.id) +
+                           " moved back to a metaserver that it had left");
         break;
       case Step::kTransfer:
         if (Alive(next.replica)) copyset.leader = MetaserverOfReplica(next.replica);
@@ -189,32 +194,35 @@ class World {
   }
   void Check() {
     size_t by[kSchedulers] = {};
-    std::map<uint32_t, size_t> receives;
+    std::map<uint32_t, size_t> incoming;
     for (const auto& [id, op] : schedule_->operators()) {
       ++by[static_cast<size_t>(op.by)];
-      if (op.add != 0) ++receives[MetaserverOfReplica(op.add)];
+      if (op.add != 0) ++incoming[MetaserverOfReplica(op.add)];
       if (op.reason.empty()) faults.push_back("an operator without a reason");
     }
     for (size_t i = 0; i < kSchedulers; ++i)
-      if (by[i] > ScheduleOptions().most[i]) faults.push_back("more operators than there may be");
-    for (const auto& [id, n] : receives)
-      if (n > ScheduleOptions().most_per_metaserver) faults.push_back("a metaserver gets too many at once");
-    most_at_once = std::max(most_at_once, schedule_->operators().size());
+      if (by[i] > ScheduleOptions().max_operators[i])
+        faults.push_back("a scheduler exceeded its operator limit");
+    for (const auto& [id, n] : incoming)
+      if (n > ScheduleOptions().max_per_metaserver)
+        faults.push_back("a metaserver exceeded its limit of incoming replicas");
+    peak_operators = std::max(peak_operators, schedule_->operators().size());
     for (const auto& [id, copyset] : view.copysets) {
-      if (copyset.members.size() == 3 && !touched_.contains(id)) continue;  // as it was
-      if (copyset.members.size() > 4) faults.push_back("five members");
+      if (copyset.members.size() == 3 && !touched_.contains(id)) continue;  // Unchanged.
+      if (copyset.members.size() > 4) faults.push_back("a copyset has more than four members");
       auto op = schedule_->operators().find(id);
       std::set<uint32_t> zones;
-      size_t settled = 0;
+      size_t stable = 0;
       for (const Member& m : copyset.members) {
-        // One that is on its way in or out is beside the one in whose place it comes.
+        // A replica may share a zone with the one that it replaces.
         if (m.learner || copyset.members.size() > 3 ||
             (op != schedule_->operators().end() && op->second.remove == m.replica))
           continue;
-        ++settled;
+        ++stable;
         zones.insert(ZoneOf(MetaserverOfReplica(m.replica)));
       }
-      if (zones.size() != settled) faults.push_back("copyset " + std::to_string(id) + " has two in one zone");
+      if (zones.size() != stable)
+        faults.push_back("copyset " + std::to_string(id) + " has two replicas in one zone");
     }
     touched_.clear();
     for (const auto& [id, op] : schedule_->operators()) touched_.insert(id);
@@ -231,9 +239,9 @@ class World {
   std::unique_ptr<Schedule> schedule_;
   SteadyTime now_{};
   uint32_t generation_ = 0;
-  std::map<uint32_t, SteadyTime> heard_, back_;
+  std::map<uint32_t, SteadyTime> heartbeats_, back_;
   std::set<uint32_t> dead_, touched_;
-  std::map<uint32_t, std::set<uint32_t>> left_;  // by copyset: metaservers whose replica it gave up alive
+  std::map<uint32_t, std::set<uint32_t>> left_;  // By copyset: live metaservers that lost its replica.
   std::array<size_t, kSchedulers> moves_{};
   size_t counted_[kSchedulers] = {};
 };
@@ -241,45 +249,45 @@ class World {
 size_t Of(const std::array<size_t, kSchedulers>& moves, Scheduler by) {
   return moves[static_cast<size_t>(by)];
 }
-std::string First(const World& w) {
+std::string First(const SimulatedCluster& w) {
   return w.faults.empty() ? "" : w.faults.front() + " (of " + std::to_string(w.faults.size()) + ")";
 }
-// What a phase did, for people who read the test's output.
-std::array<size_t, kSchedulers> Report(World& w, const char* what, SteadyTime since) {
+// Prints a summary of one phase and returns its moves.
+std::array<size_t, kSchedulers> Report(SimulatedCluster& w, const char* what, SteadyTime since) {
   const auto moves = w.Moves();
   const auto replicas = w.Replicas(), leaders = w.Leaders();
   std::printf(
       "%-34s %4lld min  moved: recover %zu, replica %zu, copyset %zu, leader %zu;  replicas %zu-%zu, leaders "
       "%zu-%zu\n",
       what, static_cast<long long>((w.now() - since) / 1min), moves[0], moves[1], moves[2], moves[3],
-      replicas.least, replicas.most, leaders.least, leaders.most);
+      replicas.min, replicas.max, leaders.min, leaders.max);
   return moves;
 }
 
-TEST(Schedule, AThousandMetaserversAndTenThousandCopysets) {
-  World w(10, 100, 10'000);
+TEST(Schedule, ConvergesWithAThousandMetaservers) {
+  SimulatedCluster w(10, 100, 10'000);
   SteadyTime since = w.now();
-  ASSERT_TRUE(w.Settle(48h));
+  ASSERT_TRUE(w.RunUntilStable(48h));
   auto moves = Report(w, "from a random placement", since);
   EXPECT_EQ(First(w), "");
-  EXPECT_LE(w.Replicas().most - w.Replicas().least, 3u);
-  EXPECT_LE(w.Leaders().most - w.Leaders().least, 4u);
+  EXPECT_LE(w.Replicas().max - w.Replicas().min, 3u);
+  EXPECT_LE(w.Leaders().max - w.Leaders().min, 4u);
   // Random loads differ from their mean by 4.4 on average (0.8 σ), half of them above it.
   EXPECT_LE(Of(moves, Scheduler::kCopyset), 3'000u);
 
-  // Nothing happens, and nothing is done.
+  // A balanced cluster needs no moves.
   since = w.now();
   for (int i = 0; i < 100; ++i) w.Tick();
   moves = Report(w, "nothing happens", since);
   EXPECT_EQ(moves, (std::array<size_t, kSchedulers>{}));
 
-  // Away for less than it takes to be offline: no replica moves.
+  // An outage shorter than the offline time moves no replica.
   since = w.now();
   for (uint32_t id = 1; id <= 50; ++id) w.Kill(id);
   for (int i = 0; i < 60; ++i) w.Tick();
   for (uint32_t id = 1; id <= 50; ++id) w.Revive(id);
-  ASSERT_TRUE(w.Settle());
-  moves = Report(w, "50 away for five minutes", since);
+  ASSERT_TRUE(w.RunUntilStable());
+  moves = Report(w, "50 down for five minutes", since);
   EXPECT_EQ(Of(moves, Scheduler::kRecover) + Of(moves, Scheduler::kReplica) + Of(moves, Scheduler::kCopyset),
             0u);
 
@@ -287,22 +295,22 @@ TEST(Schedule, AThousandMetaserversAndTenThousandCopysets) {
   for (uint32_t id = 1; id <= 20; ++id) w.Kill(id * 37);
   for (int i = 0; i < 5; ++i) w.Tick();
   const size_t lost = w.ReplicasOnDead();
-  ASSERT_TRUE(w.Settle());
-  moves = Report(w, "20 lost for good", since);
+  ASSERT_TRUE(w.RunUntilStable());
+  moves = Report(w, "20 lost permanently", since);
   EXPECT_EQ(w.ReplicasOnDead(), 0u);
   EXPECT_EQ(Of(moves, Scheduler::kRecover), lost);
   EXPECT_LE(Of(moves, Scheduler::kCopyset), lost / 2);
 
-  // A whole zone, and in the middle of it another MDS leads.
+  // A whole zone fails, and the MDS fails over during the recovery.
   since = w.now();
   for (const auto& [id, metaserver] : w.view.metaservers)
     if (metaserver.zone == 4) w.Kill(id);
   for (int i = 0; i < 140; ++i) w.Tick();
-  EXPECT_GT(w.under_way(), 0u);
+  EXPECT_GT(w.in_progress(), 0u);
   const size_t left = w.ReplicasOnDead();
-  w.NewOffice();
-  ASSERT_TRUE(w.Settle());
-  moves = Report(w, "a zone lost, another MDS on the way", since);
+  w.FailOver();
+  ASSERT_TRUE(w.RunUntilStable());
+  moves = Report(w, "a zone lost, with an MDS failover", since);
   EXPECT_EQ(w.ReplicasOnDead(), 0u);
   EXPECT_GE(Of(moves, Scheduler::kRecover) + 200, left);
 
@@ -310,62 +318,61 @@ TEST(Schedule, AThousandMetaserversAndTenThousandCopysets) {
   since = w.now();
   for (const auto& [id, metaserver] : w.view.metaservers)
     if (metaserver.zone == 4) w.Revive(id);
-  ASSERT_TRUE(w.Settle());
+  ASSERT_TRUE(w.RunUntilStable());
   moves = Report(w, "the zone is back", since);
   EXPECT_LE(Of(moves, Scheduler::kCopyset), 3'500u) << "about a tenth of all replicas";
-  EXPECT_LE(w.Replicas().most - w.Replicas().least, 3u);
+  EXPECT_LE(w.Replicas().max - w.Replicas().min, 3u);
 
   since = w.now();
   for (uint32_t i = 0; i < 50; ++i) w.AddMetaserver(1 + i % 10, false);
-  ASSERT_TRUE(w.Settle());
-  moves = Report(w, "50 new ones", since);
+  ASSERT_TRUE(w.RunUntilStable());
+  moves = Report(w, "50 metaservers added", since);
   EXPECT_LE(Of(moves, Scheduler::kCopyset), 1'800u) << "a twentieth of all replicas";
   EXPECT_EQ(First(w), "");
-  EXPECT_GT(w.most_at_once, 32u);
+  EXPECT_GT(w.peak_operators, 32u);
 }
 
-TEST(Schedule, InThreeZonesAReplicaStaysInItsOwn) {
-  World w(3, 5, 200);
-  ASSERT_TRUE(w.Settle());
+TEST(Schedule, KeepsReplicaInItsZoneWhenThereAreOnlyThree) {
+  SimulatedCluster w(3, 5, 200);
+  ASSERT_TRUE(w.RunUntilStable());
   w.Moves();
-  // One of a zone: replaced by its neighbours. All of a zone: by nobody.
+  // Replicas of one metaserver move within its zone. If the whole zone fails, nothing can move.
   w.Kill(1);
-  ASSERT_TRUE(w.Settle());
+  ASSERT_TRUE(w.RunUntilStable());
   EXPECT_EQ(w.ReplicasOnDead(), 0u);
   w.Moves();
   for (uint32_t id = 2; id <= 5; ++id) w.Kill(id);
-  ASSERT_TRUE(w.Settle());
+  ASSERT_TRUE(w.RunUntilStable());
   EXPECT_EQ(w.ReplicasOnDead(), 200u);
   EXPECT_EQ(Of(w.Moves(), Scheduler::kRecover), 0u);
   EXPECT_EQ(First(w), "");
 }
 
-// Operators end without purpose: who comes back before anything has begun keeps what it has.
-TEST(Schedule, SomeoneWhoComesBackInTimeKeepsWhatItHas) {
-  World w(4, 2, 1);
+TEST(Schedule, CancelsRecoveryWhenMetaserverReturns) {
+  SimulatedCluster w(4, 2, 1);
   const uint64_t gone = w.view.copysets[1].members[0].replica;
   const uint32_t at = MetaserverOfReplica(gone);
   w.Kill(at);
   std::set<uint32_t> all;
   for (const auto& [id, m] : w.view.metaservers) all.insert(id);
-  for (int i = 0; i < 1000 && w.under_way() == 0; ++i) w.Tick();
-  ASSERT_EQ(w.under_way(), 1u);
+  for (int i = 0; i < 1000 && w.in_progress() == 0; ++i) w.Tick();
+  ASSERT_EQ(w.in_progress(), 1u);
   w.Revive(at);
   w.Tick();
-  EXPECT_EQ(w.under_way(), 0u) << "it is not needed any more";
+  EXPECT_EQ(w.in_progress(), 0u) << "the recovery is obsolete";
   EXPECT_EQ(w.view.copysets[1].members[0].replica, gone);
   EXPECT_NE(w.events.back().find("is back"), std::string::npos) << w.events.back();
 }
 
-// A replica with a damaged state, on a metaserver that lives.
-TEST(Schedule, AReplicaThatFailedIsReplaced) {
-  for (const uint32_t each : {2u, 1u}) {  // by a neighbour; or where it was, since there is no other place
+// The replica's state is damaged, but its metaserver is alive.
+TEST(Schedule, ReplacesFailedReplica) {
+  for (const uint32_t each : {2u, 1u}) {  // On another metaserver of the zone, or in place if there is none.
     SCOPED_TRACE(each);
-    World w(3, each, 1);
+    SimulatedCluster w(3, each, 1);
     Member& member = w.view.copysets[1].members[0];
     const uint64_t failed = member.replica;
     member.failed = true;
-    ASSERT_TRUE(w.Settle());
+    ASSERT_TRUE(w.RunUntilStable());
     const auto& members = w.view.copysets[1].members;
     EXPECT_EQ(members.size(), 3u);
     EXPECT_EQ(std::ranges::count(members, failed, &Member::replica), 0);
@@ -375,9 +382,8 @@ TEST(Schedule, AReplicaThatFailedIsReplaced) {
   }
 }
 
-// What an MDS that is gone has left half-done.
-TEST(Schedule, WhatWasLeftHalfDoneIsCleanedUp) {
-  World w(4, 2, 3);
+TEST(Schedule, CompletesChangesOfPreviousMds) {
+  SimulatedCluster w(4, 2, 3);
   auto member = [&](uint32_t copyset, bool learner) {
     auto& c = w.view.copysets[copyset];
     std::set<uint32_t> zones;
@@ -396,7 +402,7 @@ TEST(Schedule, WhatWasLeftHalfDoneIsCleanedUp) {
   });
   member(3, true);  // a learner that is needed
   const uint64_t needed = c.members.back().replica;
-  ASSERT_TRUE(w.Settle());
+  ASSERT_TRUE(w.RunUntilStable());
   for (const auto& [id, copyset] : w.view.copysets) {
     EXPECT_EQ(copyset.members.size(), 3u) << id;
     for (const Member& m : copyset.members) EXPECT_FALSE(m.learner) << id;
@@ -404,7 +410,7 @@ TEST(Schedule, WhatWasLeftHalfDoneIsCleanedUp) {
   EXPECT_EQ(std::ranges::count(c.members, needed, &Member::replica), 1);
 }
 
-TEST(Schedule, NobodyWaitsForASilentOneToLead) {
+TEST(Schedule, CancelsLeaderTransferToSilentMetaserver) {
   Schedule schedule({});
   ClusterView view;
   for (uint32_t id = 1; id <= 3; ++id)
@@ -419,8 +425,7 @@ TEST(Schedule, NobodyWaitsForASilentOneToLead) {
   for (const auto& [id, op] : schedule.operators()) EXPECT_NE(op.lead, silent);
 }
 
-// An operator that gets nowhere is given up, and its copyset left alone for a while.
-TEST(Schedule, WhatTakesTooLongIsGivenUp) {
+TEST(Schedule, AbandonsOperatorAfterTimeoutAndRetriesLater) {
   ScheduleOptions options;
   Schedule schedule(options);
   ClusterView view;
@@ -438,20 +443,20 @@ TEST(Schedule, WhatTakesTooLongIsGivenUp) {
   EXPECT_EQ(op.reason, "metaserver 1 is offline");
   EXPECT_EQ(NextStepOf(op, view.copysets[7], view).step, Step::kCreate);
   EXPECT_EQ(NextStepOf(op, view.copysets[7], view).at, 4u);
-  now += options.operator_limit;
+  now += options.operator_timeout;
   const auto events = tick();
   ASSERT_EQ(events.size(), 1u);
   EXPECT_TRUE(events[0].warning);
-  EXPECT_NE(events[0].text.find("too long, the next step would be 'create'"), std::string::npos);
+  EXPECT_NE(events[0].text.find("timed out at step 'create'"), std::string::npos);
   EXPECT_TRUE(schedule.operators().empty());
   now += options.retry_after;
   tick();
   ASSERT_EQ(schedule.operators().size(), 1u);
-  EXPECT_EQ(schedule.operators().begin()->second.add, ReplicaId(2, 4)) << "another replica than before";
+  EXPECT_EQ(schedule.operators().begin()->second.add, ReplicaId(2, 4)) << "the retry uses a new replica id";
 }
 
-// Balancing: the new replica is a member, and its host dies before the old one has gone.
-TEST(Schedule, AGoodReplicaStaysUntilTheOneInItsPlaceIsThere) {
+// During balancing, the new replica's metaserver dies before the old replica has been removed.
+TEST(Schedule, KeepsHealthyReplicaUntilReplacementIsOnline) {
   ClusterView view;
   for (uint32_t id = 1; id <= 4; ++id)
     view.metaservers[id] = {id, id, 1, Health::kOnline, true, false, false};
@@ -460,39 +465,39 @@ TEST(Schedule, AGoodReplicaStaysUntilTheOneInItsPlaceIsThere) {
   EXPECT_EQ(NextStepOf(op, copyset, view).at, 2u);
   EXPECT_EQ(NextStepOf(op, copyset, view).step, Step::kRemove);
   view.metaservers[4].health = Health::kUnstable;
-  EXPECT_EQ(NextStepOf(op, copyset, view).at, 0u) << "nobody is told to remove it";
+  EXPECT_EQ(NextStepOf(op, copyset, view).at, 0u) << "no metaserver is asked to remove it";
   view.metaservers[1].health = Health::kOffline;
-  EXPECT_EQ(NextStepOf(op, copyset, view).at, 2u) << "it is no better";
+  EXPECT_EQ(NextStepOf(op, copyset, view).at, 2u) << "an offline replica need not be retained";
 }
 
-// Say it keeps its state in another way, and cannot take this one: another metaserver is asked.
-TEST(Schedule, WhoDoesNotGetAReplicaInTimeIsNotTheFirstToBeAskedAgain) {
+// The first target may be unable to accept the replica, for example because it uses another storage engine.
+TEST(Schedule, PrefersAnotherTargetAfterTimeout) {
   Schedule schedule({});
   ClusterView view;
   for (uint32_t id = 1; id <= 5; ++id)
     view.metaservers[id] = {
-        .id = id, .zone = std::min(id, 3u), .pool = 1, .health = Health::kOnline, .settled = true};
+        .id = id, .zone = std::min(id, 3u), .pool = 1, .health = Health::kOnline, .stable = true};
   view.metaservers[3].health = Health::kOffline;
   view.copysets[1] = {.id = 1, .pool = 1, .members = {{1, false}, {2, false}, {3, false}}, .leader = 1};
   SteadyTime now{1000h};
   uint32_t generation = 0;
-  std::set<uint32_t> asked;
+  std::set<uint32_t> targets;
   CopysetView& copyset = view.copysets[1];
   for (int i = 0; i < 200; ++i, now += 1min) {
     schedule.Tick(view, now, [&] { return ++generation; });
     const auto op = schedule.operators().find(1);
     if (op == schedule.operators().end()) continue;
     if (op->second.add != 0) {
-      asked.insert(MetaserverOfReplica(op->second.add));
-      const bool there =
+      targets.insert(MetaserverOfReplica(op->second.add));
+      const bool is_member =
           std::ranges::find(copyset.members, op->second.add, &Member::replica) != copyset.members.end();
-      if (!there) copyset.members.push_back({op->second.add, true});  // where it stays, and learns nothing
+      if (!is_member) copyset.members.push_back({op->second.add, true});  // It never catches up.
       copyset.present = {op->second.add};
     } else if (op->second.remove != 0) {
       std::erase_if(copyset.members, [&](const Member& m) { return m.replica == op->second.remove; });
     }
   }
-  EXPECT_EQ(asked, (std::set<uint32_t>{4, 5}));
+  EXPECT_EQ(targets, (std::set<uint32_t>{4, 5}));
 }
 
 // Copyset 1 with a member on each of four metaservers, of which the last two share a zone.
@@ -505,7 +510,7 @@ ClusterView FourMembers() {
   return view;
 }
 
-TEST(Schedule, AVoterStaysIfAnotherHasGoneMeanwhile) {
+TEST(Schedule, KeepsVoterIfAnotherWasRemovedMeanwhile) {
   Schedule schedule({});
   ClusterView view = FourMembers();
   schedule.Tick(view, SteadyTime{1h}, [] { return 1; });
@@ -516,7 +521,7 @@ TEST(Schedule, AVoterStaysIfAnotherHasGoneMeanwhile) {
   EXPECT_EQ(NextStepOf(op, copyset, view).step, Step::kDone);
 }
 
-TEST(Schedule, NobodyWaitsForALearnerThatWasDestroyed) {
+TEST(Schedule, RemovesDestroyedLearner) {
   Schedule schedule({});
   ClusterView view = FourMembers();
   view.metaservers[3].health = Health::kOffline;
@@ -526,19 +531,27 @@ TEST(Schedule, NobodyWaitsForALearnerThatWasDestroyed) {
   EXPECT_EQ(schedule.operators().at(1).remove, 4u);
 }
 
-TEST(Schedule, CanaryWithoutToleranceItNeverEnds) {
-  World w(4, 5, 203, {.canary_no_tolerance = true});
-  const bool ended = w.Settle(12h);
+#if CURVEFS_INJECTED_BUGS
+ScheduleOptions WithBug(ScheduleOptions::Bug bug) {
+  ScheduleOptions options;
+  options.bug.Inject(bug);
+  return options;
+}
+
+TEST(Schedule, TestDetectsMissingTolerance) {
+  SimulatedCluster w(4, 5, 203, WithBug(ScheduleOptions::Bug::kNoTolerance));
+  const bool ended = w.RunUntilStable(12h);
   EXPECT_TRUE(!ended || !w.faults.empty());
 }
 
-TEST(Schedule, CanaryWithoutLimitsThereAreTooMany) {
-  World w(10, 20, 2'000, {.canary_unbounded = true});
-  w.Settle();
+TEST(Schedule, TestDetectsMissingLimits) {
+  SimulatedCluster w(10, 20, 2'000, WithBug(ScheduleOptions::Bug::kUnbounded));
+  w.RunUntilStable();
   for (uint32_t id = 1; id <= 20; ++id) w.Kill(id);
   for (int i = 0; i < 130; ++i) w.Tick();
   EXPECT_NE(First(w), "");
 }
+#endif
 
 }  // namespace
 }  // namespace curvefs::mds

@@ -1,12 +1,12 @@
-// FencedStateWriter: the state in the store, written by one MDS at a time. Changes are appended in order and
-// committed in groups: what comes while one transaction is under way shares the next.
+// Writes the MDS state to etcd so that only the current leader can change it. Changes commit in order and in
+// groups: all changes that arrive while a transaction is in flight share the next one.
 //
-// Every transaction is conditioned on the fence (the election key of the office in which it was opened) and
-// on the *serial*: a key that each transaction writes, with its number in this office. So a transaction whose
-// outcome is not known can be sent again: it takes effect once, and the serial tells whether it has. A
-// transaction of a deposed MDS, however late it arrives, does nothing.
+// Every transaction has two conditions. The fence, which is the election key of this leadership epoch, makes
+// a delayed transaction of a deposed leader fail. The serial key, to which each transaction writes its
+// sequence number, makes a retry idempotent and reveals whether a transaction that timed out was committed.
 //
-// On the loop. It is opened for one office, and thrown away with it.
+// All calls and callbacks run on the loop. A writer serves one leadership epoch and is destroyed when it
+// ends.
 #pragma once
 
 #include <cstdint>
@@ -17,58 +17,61 @@
 #include <string>
 #include <vector>
 
+#include "base/injected_bug.h"
 #include "base/loop.h"
 #include "mds/etcd/coordinator.h"
 
 namespace curvefs::mds {
 
-struct LedgerOptions {
-  std::string prefix;                               // of all keys of the state, with a '/' at its end
-  Duration commit_limit = std::chrono::seconds(1);  // of one attempt; what became of it is looked up then
-  Duration read_limit = std::chrono::seconds(10);
-  size_t page = 100;             // entries that are read at a time: so many of the largest fit into an answer
-  bool canary_unfenced = false;  // for tests that show that they would notice
+struct StateWriterOptions {
+  enum class Bug { kNone, kUnfenced };
+
+  std::string prefix;                                 // Prefix of all state keys; ends with '/'.
+  Duration commit_timeout = std::chrono::seconds(1);  // Timeout of one attempt to commit.
+  Duration read_timeout = std::chrono::seconds(10);   // Timeout of one read.
+  size_t page = 100;  // Entries per read. This many of the largest rows must fit into one etcd reply.
+  InjectedBug<Bug> bug;
 };
 
 class FencedStateWriter {
  public:
   using Done = std::function<void(Status)>;
-  // Key without the prefix, and value.
+  // Keys, without the prefix, and their values.
   using Pairs = std::vector<std::pair<std::string, std::string>>;
 
-  // `failed`: called once, when a transaction was refused: somebody else writes, the office has ended. The
-  // coordinator outlives it.
-  FencedStateWriter(Loop& loop, Coordinator& coordinator, LedgerOptions options, Condition fence,
+  // `failed` is called once if a transaction is rejected, which ends this leadership epoch. `coordinator`
+  // must outlive the writer.
+  FencedStateWriter(Loop& loop, Coordinator& coordinator, StateWriterOptions options, Condition fence,
                     std::function<void(const Status&)> failed);
-  // Who waits is told: what is under way is unknown (kTimedOut), what was not begun has not happened
-  // (kNotLeader).
+  // Completes all callbacks: with kTimedOut for changes in flight, whose outcome is unknown, and with
+  // kNotLeader for changes that were not sent.
   ~FencedStateWriter();
 
-  // Reads the whole state, as it was at one moment. Once, before anything else.
+  // Reads a consistent view of the whole state. Call it once, before any Append.
   void Load(std::function<void(Result<Pairs>)> done);
 
-  // Makes the changes in one transaction, after all that was appended before. `changes`: keys without the
-  // prefix, none twice, at most kMaxAppend of them. `done`: with OK once they are durable. With none: once
-  // all before are.
-  void Append(std::vector<Change> changes, Done done);
+  // Commits `changes` atomically, after all earlier ones, and then calls `done`. The keys must be distinct
+  // and without the prefix, and there may be at most kMaxAppend of them. An empty list waits for all earlier
+  // changes.
+  void Append(std::vector<KeyChange> changes, Done done);
   static constexpr size_t kMaxAppend = kMaxTransactionChanges - 1;
-  static constexpr size_t kMaxAppendBytes = kMaxTransactionBytes / 2;  // of keys and values
+  static constexpr size_t kMaxAppendBytes = kMaxTransactionBytes / 2;  // Bytes of keys and values.
 
   uint64_t commits() const { return commits_; }
-  uint64_t unknown() const { return unknown_; }  // how often an outcome was not known at first
+  uint64_t unknown() const { return unknown_; }  // Attempts that timed out or found etcd unavailable.
 
  private:
-  struct Waiting {
-    std::vector<Change> changes;
+  struct QueuedAppend {
+    std::vector<KeyChange> changes;
     Done done;
   };
   void LoadPage(std::shared_ptr<Pairs> pairs, std::string from, Revision at,
                 std::function<void(Result<Pairs>)> done);
-  void Send();
+  void SendNextGroup();
   void Attempt();
-  void Ended(const Result<Outcome>& outcome);
-  void LookAtSerial(bool refused);
-  void Committed(Revision revision);
+  void OnReply(const Result<CommitResult>& outcome);
+  void CheckSerial(bool refused);
+  void OnCommitted(Revision revision);
   void Fail(const Status& status);
   std::string SerialValue() const;
 
@@ -81,17 +84,17 @@ class FencedStateWriter {
 
   Loop& loop_;
   Coordinator& coordinator_;
-  const LedgerOptions options_;
+  const StateWriterOptions options_;
   const Condition fence_;
   const std::function<void(const Status&)> failed_;
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
 
-  std::deque<Waiting> queue_;
-  std::vector<Done> sent_;  // who waits for the one under way
+  std::deque<QueuedAppend> queue_;
+  std::vector<Done> sent_;  // Callbacks of the transaction in flight.
   Transaction transaction_;
-  bool under_way_ = false, unsure_ = false, over_ = false;
-  Revision serial_changed_ = 0;  // the revision at which the serial was written last, by whomever
-  uint64_t number_ = 0;          // of the transaction under way, in this office
+  bool in_flight_ = false, outcome_unknown_ = false, stopped_ = false;
+  Revision serial_changed_ = 0;  // The etcd revision of the last write to the serial key.
+  uint64_t number_ = 0;          // The sequence number of the transaction in flight, within this epoch.
   uint64_t commits_ = 0, unknown_ = 0;
 };
 

@@ -22,7 +22,8 @@ DataKey HmacSha256(std::string_view key, std::string_view message) {
 
 Result<MasterKey> MasterKey::From(std::string_view text) {
   if (text.size() < DataKey::kBytes)
-    return Fail(Code::kInvalid, "a master key has 32 bytes or more; 'openssl rand -hex 32' makes one");
+    return Fail(Code::kInvalid,
+                "the master key must have at least 32 bytes; create one with 'openssl rand -hex 32'");
   while (text.size() > DataKey::kBytes && (text.back() == '\n' || text.back() == '\r')) text.remove_suffix(1);
   return MasterKey(HmacSha256("curvefs master key", text));
 }
@@ -42,7 +43,8 @@ Result<std::string> MasterKey::Open(std::string_view owner, std::string_view sea
     if (gcm.Open(0, owner, sealed.substr(kSaltBytes), secret.data())) return secret;
   }
   return Fail(Code::kAccessDenied,
-              "the leading MDS has another --master-key-file than the one that sealed it");
+              "the MDS leader cannot decrypt the secret because its --master-key-file differs from the one "
+              "that encrypted it; give every MDS the original key");
 }
 
 }  // namespace curvefs::mds

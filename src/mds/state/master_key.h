@@ -1,5 +1,5 @@
-// MasterKey: seals the secrets that the MDS keeps in etcd (docs/FORMATS.md "Sealed secrets"). All MDS of a
-// cluster have the same, in a file; etcd never sees it. Thread-safe.
+// Encrypts the secrets that the MDS stores in etcd (docs/reference/formats.md). Every MDS of a cluster reads
+// the same key from a file, and etcd never sees it. Thread-safe.
 #pragma once
 
 #include <string>
@@ -12,12 +12,14 @@ namespace curvefs::mds {
 
 class MasterKey {
  public:
-  // `text`: 32 random bytes or more, in any encoding; line ends behind them do not count. kInvalid: fewer.
+  // Derives the key from at least 32 random bytes in any encoding. Ignores trailing newlines. Returns
+  // kInvalid if `text` is too short.
   static Result<MasterKey> From(std::string_view text);
 
-  // `owner` says whose secret it is, and for what: it opens for no other. kIo: no random numbers.
+  // Encrypts `secret` and binds it to `owner`, which names its purpose. Returns kIo if no random numbers are
+  // available.
   Result<std::string> Seal(std::string_view owner, std::string_view secret) const;
-  // kAccessDenied: it was sealed with another key or for another owner, or is damaged.
+  // Returns kAccessDenied if `sealed` is damaged, or was encrypted with another key or for another owner.
   Result<std::string> Open(std::string_view owner, std::string_view sealed) const;
 
  private:

@@ -1,19 +1,15 @@
 #include "mds/state/state.h"
 
-#include <cstdio>
+#include "base/format.h"
 
 namespace curvefs::mds {
 namespace {
 
 std::string Hex(uint32_t id) {
-  char text[9];
-  std::snprintf(text, sizeof text, "%08x", id);
-  return text;
+  return fmt::format("{:08x}", id);
 }
 std::string Hex64(uint64_t id) {
-  char text[17];
-  std::snprintf(text, sizeof text, "%016llx", static_cast<unsigned long long>(id));
-  return text;
+  return fmt::format("{:016x}", id);
 }
 
 }  // namespace
@@ -55,9 +51,7 @@ std::string TokenKey(uint32_t fs, uint32_t token) {
   return TokenPrefix(fs) + Hex(token);
 }
 std::string RevokedTokenKey(uint32_t fs, const std::string& hash) {
-  std::string key = "revoked/" + Hex(fs) + "/";
-  for (const char byte : hash) key += Hex(static_cast<unsigned char>(byte)).substr(6);
-  return key;
+  return "revoked/" + Hex(fs) + "/" + HexEncode(hash);
 }
 std::string CacheKey(uint32_t fs, const std::string& id) {
   return "cache/" + Hex(fs) + "/" + id;
@@ -65,10 +59,10 @@ std::string CacheKey(uint32_t fs, const std::string& id) {
 std::string CounterKey(const std::string& name) {
   return "counter/" + name;
 }
-std::string GoneCopyset(uint32_t copyset, const std::string& uuid) {
+std::string CopysetTombstone(uint32_t copyset, const std::string& uuid) {
   return "gone/" + Hex(copyset) + "/" + uuid;
 }
-std::string GoneFs(const std::string& uuid) {
+std::string FsTombstone(const std::string& uuid) {
   return "gone/fs/" + uuid;
 }
 std::string PartitionIds(uint32_t fs) {
@@ -79,7 +73,8 @@ template <typename Row>
 Status State::LoadRow(const std::string& key, const std::string& value) {
   Row row;
   if (!row.ParseFromString(value) || KeyOf(row) != key)
-    return {Code::kCorrupt, "the store's '" + key + "' is no record of its kind"};
+    return {Code::kCorrupt,
+            fmt::format("etcd key '{}' does not hold a valid record; restore etcd from a backup", key)};
   std::get<Table<Row>>(tables_)[key] = std::move(row);
   return {};
 }
@@ -98,7 +93,8 @@ Status State::Load(const std::string& key, const std::string& value) {
   if (table == "token" || table == "revoked") return LoadRow<proto::FsToken>(key, value);
   if (table == "cache") return LoadRow<proto::WritebackCacheInfo>(key, value);
   if (table == "counter") return LoadRow<proto::Counter>(key, value);
-  return {Code::kUnsupportedVersion, "the store's '" + key + "' is of a newer program"};
+  return {Code::kUnsupportedVersion,
+          fmt::format("etcd key '{}' was written by a newer version; upgrade this MDS", key)};
 }
 
 std::map<std::string, std::string> State::Dump() const {
@@ -129,8 +125,8 @@ uint64_t StateTxn::NextIds(const std::string& counter, uint64_t count) {
   return first;
 }
 
-std::vector<Change> StateTxn::Take() {
-  std::vector<Change> changes;
+std::vector<KeyChange> StateTxn::TakeChanges() {
+  std::vector<KeyChange> changes;
   for (auto& [key, value] : changes_) changes.push_back({key, std::move(value), {}});
   changes_.clear();
   undo_.clear();

@@ -1,10 +1,9 @@
-// What the MDS knows of a cluster: rows of records (the messages of mds.proto and topology.proto), each under
-// a key of text. Pure: no I/O, no clock. One thread.
+// The cluster state in the memory of the MDS leader: tables of protobuf rows (mds.proto, topology.proto),
+// each row under a text key. This code does no I/O and is not thread-safe.
 //
-// A change goes through a StateTxn: it puts and removes rows of the state at once, and Take hands out what is
-// to be made durable; a draft that is not taken leaves no trace. The state is thus ahead of the store while a
-// transaction is under way; an MDS that cannot make its changes durable loses its office, and throws the
-// state away.
+// A StateTxn modifies the state immediately and records the changes that must be written to etcd. The state
+// is therefore ahead of etcd while a commit is in flight. An MDS that cannot commit gives up leadership and
+// discards its state.
 #pragma once
 
 #include <cstdint>
@@ -23,8 +22,7 @@
 
 namespace curvefs::mds {
 
-// Keys of rows (docs/FORMATS.md "The state of the MDS"); numbers in 8 or 16 hexadecimal digits, so that they
-// list in order.
+// Row keys (docs/reference/formats.md). Ids have 8 or 16 hexadecimal digits, so that keys sort by id.
 std::string FsKey(uint32_t fs);
 std::string MountKey(uint32_t fs, uint64_t session);
 std::string MountPrefix(uint32_t fs);
@@ -37,8 +35,8 @@ std::string PartitionKey(uint32_t fs, uint32_t partition);
 std::string PartitionPrefix(uint32_t fs);
 std::string TokenKey(uint32_t fs, uint32_t token);
 std::string TokenPrefix(uint32_t fs);
-std::string RevokedTokenKey(uint32_t fs, const std::string& hash);  // with an empty hash: the prefix
-std::string CacheKey(uint32_t fs, const std::string& id);           // without an id: what all begin with
+std::string RevokedTokenKey(uint32_t fs, const std::string& hash);  // An empty hash gives the prefix.
+std::string CacheKey(uint32_t fs, const std::string& id);           // An empty id gives the prefix.
 std::string CounterKey(const std::string& name);
 inline constexpr const char* kClusterKey = "cluster/info";
 
@@ -82,7 +80,7 @@ inline std::string KeyOf(const proto::ClusterInfo&) {
 class State {
  public:
   template <typename Row>
-  using Table = std::map<std::string, Row>;  // by key
+  using Table = std::map<std::string, Row>;  // Indexed by row key.
 
   template <typename Row>
   const Table<Row>& All() const {
@@ -93,17 +91,17 @@ class State {
     auto found = All<Row>().find(key);
     return found == All<Row>().end() ? nullptr : &found->second;
   }
-  // Calls f(row) for those whose keys begin so, in order.
+  // Calls f(row), in key order, for each row whose key starts with `prefix`.
   template <typename Row, typename F>
   void ForEach(const std::string& prefix, F f) const {
     for (auto i = All<Row>().lower_bound(prefix); i != All<Row>().end() && i->first.starts_with(prefix); ++i)
       f(i->second);
   }
 
-  // A row as it is in the store. kCorrupt: it is no record of its table; kUnsupportedVersion: a table that is
-  // not known.
+  // Adds a row that was read from etcd. Returns kCorrupt if it cannot be parsed, and kUnsupportedVersion if
+  // its table is unknown.
   Status Load(const std::string& key, const std::string& value);
-  // All rows, as they would be in the store.
+  // Returns all rows as they would be stored in etcd.
   std::map<std::string, std::string> Dump() const;
 
  private:
@@ -128,23 +126,25 @@ inline constexpr const char* kServerIds = "server";
 inline constexpr const char* kMetaserverIds = "metaserver";
 inline constexpr const char* kCopysetIds = "copyset";
 inline constexpr const char* kObjectIds = "chunk";
-inline constexpr const char* kReplicaGenerations = "replica";  // the upper halves of replicas' ids
-inline constexpr const char* kOfficeTerms = "office";          // see CommandTerm
+inline constexpr const char* kReplicaGenerations = "replica";  // The upper 32 bits of replica ids.
+inline constexpr const char* kEpochOffset = "epoch";           // See CommandEpoch.
 std::string PartitionIds(uint32_t fs);                         // "partition/FS"
-// Not counters, but tombstones with the value 1: the copyset or the file system has been deleted.
-std::string GoneCopyset(uint32_t copyset, const std::string& uuid);  // "gone/COPYSET/UUID"
-std::string GoneFs(const std::string& uuid);                         // "gone/fs/UUID"
+// Tombstones for deleted copysets and file systems. They are stored as counters with the value 1.
+std::string CopysetTombstone(uint32_t copyset, const std::string& uuid);  // "gone/COPYSET/UUID"
+std::string FsTombstone(const std::string& uuid);                         // "gone/fs/UUID"
 
+// A transaction on a State. Its changes are visible at once, and are rolled back unless TakeChanges is
+// called.
 class StateTxn {
  public:
   explicit StateTxn(State& state) : state_(state) {}
-  ~StateTxn();  // takes everything back, unless it was taken
+  ~StateTxn();
   StateTxn(const StateTxn&) = delete;
   StateTxn& operator=(const StateTxn&) = delete;
 
   const State& state() const { return state_; }
   template <typename Row>
-  void Put(Row row) {  // one that is there as it is makes no change
+  void Put(Row row) {  // Records no change if an identical row exists.
     const std::string key = KeyOf(row);
     std::string value = row.SerializeAsString();
     if (const Row* old = state_.Find<Row>(key); old != nullptr && old->SerializeAsString() == value) return;
@@ -161,19 +161,19 @@ class StateTxn {
     Remember(key, &table);
     table.erase(key);
   }
-  // The first of `count` ids that nobody ever got, from 1 on; 0 is none. They are lost if the draft is not
-  // made durable.
+  // Allocates `count` consecutive ids and returns the first. Ids start at 1. They must not be used before the
+  // transaction is durable.
   uint64_t NextIds(const std::string& counter, uint64_t count = 1);
-  bool allocated_ids() const { return allocated_ids_; }  // NextIds has been called
+  bool allocated_ids() const { return allocated_ids_; }  // True if NextIds has been called.
 
   size_t size() const { return changes_.size(); }
-  size_t bytes() const {  // of keys and values
+  size_t bytes() const {  // Bytes of keys and values.
     size_t n = 0;
     for (const auto& [key, value] : changes_) n += key.size() + (value ? value->size() : 0);
     return n;
   }
-  // What is to be made durable.
-  std::vector<Change> Take();
+  // Commits the transaction in memory and returns the changes that the caller must write to etcd.
+  std::vector<KeyChange> TakeChanges();
 
  private:
   template <typename Row>
@@ -188,7 +188,7 @@ class StateTxn {
 
   State& state_;
   std::map<std::string, std::optional<std::string>> changes_;
-  std::vector<std::function<void()>> undo_;  // in order
+  std::vector<std::function<void()>> undo_;  // Run in reverse order to roll back.
   bool allocated_ids_ = false;
 };
 

@@ -1,4 +1,4 @@
-# Real MDS processes on a real etcd.
+# Tests that run MDS processes against a real etcd cluster.
 find_package(PkgConfig REQUIRED)
 pkg_check_modules(CURVEFS_GRPC REQUIRED IMPORTED_TARGET grpc++)
 add_executable(mds_cluster_test mds_cluster_test.cc processes.cc)
@@ -6,20 +6,20 @@ target_link_libraries(mds_cluster_test PRIVATE curvefs_test_etcd curvefs_proto P
 target_compile_definitions(mds_cluster_test PRIVATE CURVEFS_MDS="$<TARGET_FILE:curvefs-mds>")
 add_dependencies(mds_cluster_test curvefs-mds)
 add_test(NAME mds_cluster COMMAND mds_cluster_test)
-# Real elections have real time limits.
-set_tests_properties(mds_cluster PROPERTIES LABELS real TIMEOUT 300 RUN_SERIAL ON)
+# The elections have wall-clock timeouts, so scripts/test.sh does not run these tests beside CPU-bound ones.
+set_tests_properties(mds_cluster PROPERTIES LABELS real TIMEOUT 300)
 if(CURVEFS_RAFT)
   target_compile_definitions(mds_cluster_test PRIVATE CURVEFS_METASERVER="$<TARGET_FILE:curvefs-metaserver>")
   add_dependencies(mds_cluster_test curvefs-metaserver)
 endif()
-# SPEC's scenarios S1 to S10, on a network whose links can be cut. Without namespaces they are skipped (77).
+# Ten failover scenarios on a virtual network whose links can be cut. Skipped (exit code 77) without network namespaces.
 add_executable(mds_scenarios_test scenarios_test.cc history.cc network.cc processes.cc witness.cc)
 target_link_libraries(mds_scenarios_test PRIVATE curvefs_test_etcd curvefs_proto PkgConfig::CURVEFS_GRPC GTest::gtest)
 target_compile_definitions(mds_scenarios_test PRIVATE CURVEFS_MDS="$<TARGET_FILE:curvefs-mds>")
 add_dependencies(mds_scenarios_test curvefs-mds)
-add_test(NAME mds_scenarios COMMAND mds_scenarios_test --gtest_filter=*S4*:*S6*:*S7*:*Partition*/2:*Canary*)
-set_tests_properties(mds_scenarios PROPERTIES LABELS real SKIP_RETURN_CODE 77 TIMEOUT 600 RUN_SERIAL ON)
-add_test(NAME mds_scenarios_full COMMAND ${CMAKE_COMMAND} -E env CURVEFS_MDS_TIMES=spec $<TARGET_FILE:mds_scenarios_test>)
+add_test(NAME mds_scenarios COMMAND mds_scenarios_test --gtest_filter=*S4*:*S6*:*S7*:*Partition*/2:*Detects*)
+set_tests_properties(mds_scenarios PROPERTIES LABELS real SKIP_RETURN_CODE 77 TIMEOUT 600)
+add_test(NAME mds_scenarios_full COMMAND ${CMAKE_COMMAND} -E env CURVEFS_MDS_TIMES=production $<TARGET_FILE:mds_scenarios_test>)
 set_tests_properties(mds_scenarios_full PROPERTIES LABELS "real;full" SKIP_RETURN_CODE 77 TIMEOUT 1800 RUN_SERIAL ON)
 add_executable(mds_history_test history_test.cc history.cc)
 target_link_libraries(mds_history_test PRIVATE curvefs_base GTest::gtest_main)

@@ -8,83 +8,86 @@
 namespace curvefs::test {
 namespace {
 
-bool Rightful(const Effect& effect, int64_t highest_term) {
-  return effect.term == effect.leader_term && effect.term >= highest_term;
+bool WrittenByLeader(const Effect& effect, int64_t highest_epoch) {
+  return effect.epoch == effect.leader_epoch && effect.epoch >= highest_epoch;
 }
 
 }  // namespace
 
-size_t Overlap(const std::vector<Effect>& effects) {
+size_t CountNonLeaderWrites(const std::vector<Effect>& effects) {
   size_t count = 0;
   int64_t highest = 0;
   for (const Effect& effect : effects) {
-    if (!Rightful(effect, highest)) ++count;
-    highest = std::max(highest, effect.term);
+    if (!WrittenByLeader(effect, highest)) ++count;
+    highest = std::max(highest, effect.epoch);
   }
   return count;
 }
 
-std::vector<std::string> Faults(const std::vector<Effect>& effects, const std::vector<Attempt>& attempts) {
+std::vector<std::string> FindViolations(const std::vector<Effect>& effects,
+                                        const std::vector<Attempt>& attempts) {
   std::vector<std::string> faults;
   std::map<std::string, const Effect*> made;
   int64_t highest = 0;
   for (const Effect& effect : effects) {
     const std::string what = "revision " + std::to_string(effect.revision) + " (" + effect.name + ")";
-    if (!Rightful(effect, highest)) {
-      faults.push_back(what + " was made in term " + std::to_string(effect.term) + " while the leader was " +
-                       (effect.leader_term == 0 ? "nobody" : effect.leader) + " of term " +
-                       std::to_string(effect.leader_term) + ", after one of term " + std::to_string(highest));
+    if (!WrittenByLeader(effect, highest)) {
+      faults.push_back(what + " was written in epoch " + std::to_string(effect.epoch) +
+                       ", but the leader was " + (effect.leader_epoch == 0 ? "(none)" : effect.leader) +
+                       " in epoch " + std::to_string(effect.leader_epoch) +
+                       " and the highest epoch written before was " + std::to_string(highest));
     }
-    highest = std::max(highest, effect.term);
-    if (!made.emplace(effect.name, &effect).second) faults.push_back(what + " was made twice");
+    highest = std::max(highest, effect.epoch);
+    if (!made.emplace(effect.name, &effect).second) faults.push_back(what + " was written twice");
   }
   for (const Attempt& attempt : attempts) {
     const auto at = made.find(attempt.name);
-    const std::string what = attempt.name + " of " + attempt.mds;
+    const std::string what = attempt.name + " sent to " + attempt.mds;
     if (at == made.end()) {
       if (attempt.outcome == Attempt::Outcome::kAcknowledged)
-        faults.push_back(what + " was acknowledged and is not there");
+        faults.push_back(what + " was acknowledged, but is not in etcd");
       continue;
     }
-    if (attempt.outcome == Attempt::Outcome::kRefused) faults.push_back(what + " was refused and is there");
+    if (attempt.outcome == Attempt::Outcome::kRefused)
+      faults.push_back(what + " was rejected, but is in etcd");
     if (at->second->leader != attempt.mds)
-      faults.push_back(what + " was made while " + at->second->leader + " led");
+      faults.push_back(what + " was written while " + at->second->leader + " was the leader");
   }
   return faults;
 }
 
-Service Judge(std::vector<Answer> answers) {
-  std::ranges::sort(answers, {}, &Answer::end);
+Availability MeasureAvailability(std::vector<ReadResult> reads) {
+  std::ranges::sort(reads, {}, &ReadResult::end);
   struct Run {
     size_t mds;
     SteadyTime begin, end;
   };
   std::vector<Run> runs;
-  std::map<size_t, size_t> open;  // by MDS: its run that lasts
-  Service service;
+  std::map<size_t, size_t> open;  // For each MDS that is serving, the index of its current run.
+  Availability availability;
   std::optional<SteadyTime> last;
   std::optional<size_t> who;
-  for (const Answer& answer : answers) {
-    if (!answer.served) {
-      open.erase(answer.mds);
+  for (const ReadResult& read : reads) {
+    if (!read.served) {
+      open.erase(read.mds);
       continue;
     }
-    const auto [at, is_new] = open.emplace(answer.mds, runs.size());
-    if (is_new) runs.push_back({answer.mds, answer.begin, answer.end});
-    runs[at->second].end = answer.end;
-    if (last) service.nobody = std::max(service.nobody, answer.end - *last);
-    last = answer.end;
-    if (who && *who != answer.mds) ++service.changes;
-    who = answer.mds;
+    const auto [at, is_new] = open.emplace(read.mds, runs.size());
+    if (is_new) runs.push_back({read.mds, read.begin, read.end});
+    runs[at->second].end = read.end;
+    if (last) availability.longest_outage = std::max(availability.longest_outage, read.end - *last);
+    last = read.end;
+    if (who && *who != read.mds) ++availability.changes;
+    who = read.mds;
   }
   for (size_t i = 0; i < runs.size(); ++i) {
     for (size_t j = i + 1; j < runs.size(); ++j) {
       if (runs[i].mds == runs[j].mds) continue;
       const Duration both = std::min(runs[i].end, runs[j].end) - std::max(runs[i].begin, runs[j].begin);
-      if (both > Duration::zero()) service.two += both;
+      if (both > Duration::zero()) availability.overlap += both;
     }
   }
-  return service;
+  return availability;
 }
 
 }  // namespace curvefs::test

@@ -1,5 +1,5 @@
-// What is checked of an election: who changed the store while whose office lasted, what became of every
-// change that was asked for, and when who served. Pure.
+// Checks a recorded history of MDS failovers: that only the leader wrote to etcd, that every reply to a write
+// was truthful, and how long reads were unavailable. The functions are pure.
 #pragma once
 
 #include <cstdint>
@@ -10,43 +10,47 @@
 
 namespace curvefs::test {
 
-// A change that is in the store.
+// A write that was found in etcd.
 struct Effect {
-  int64_t revision = 0;     // that made it
-  std::string name;         // what was made: each attempt asks for another
-  int64_t term = 0;         // of office, of the MDS that wrote it, by the serial of its transaction
-  int64_t leader_term = 0;  // of the candidate that was first in the election right before; 0: none was
-  std::string leader;       // its name
+  int64_t revision = 0;      // The etcd revision of the write.
+  std::string name;          // The name of the created object, unique to one attempt.
+  int64_t epoch = 0;         // The writer's leadership epoch, from the serial key that it wrote.
+  int64_t leader_epoch = 0;  // The epoch of the elected leader just before the write; 0 if none.
+  std::string leader;        // The name of that leader.
 };
 
-// A change that was asked for.
+// A write request that a client sent.
 struct Attempt {
-  enum class Outcome { kAcknowledged, kRefused, kUnknown };  // kRefused: by the MDS's word nothing happened
-  std::string mds;                                           // the name under which it stands for election
+  // kRefused means that the MDS replied that the request had no effect.
+  enum class Outcome { kAcknowledged, kRefused, kUnknown };
+
+  std::string mds;  // The election name of the MDS that received it.
   std::string name;
   Outcome outcome;
 };
 
-// Effects that were not the rightful leader's: the overlap of two masters that change things. `effects` in
-// the order of their revisions.
-size_t Overlap(const std::vector<Effect>& effects);
+// Returns the number of effects that were not written by the leader at the time. `effects` must be sorted by
+// revision.
+size_t CountNonLeaderWrites(const std::vector<Effect>& effects);
 
-// All that is wrong, one line each.
-std::vector<std::string> Faults(const std::vector<Effect>& effects, const std::vector<Attempt>& attempts);
+// Returns one message for each violation. `effects` must be sorted by revision.
+std::vector<std::string> FindViolations(const std::vector<Effect>& effects,
+                                        const std::vector<Attempt>& attempts);
 
-// An answer to a read; `served`: it was no refusal.
-struct Answer {
+// The result of one read. `served` is false if the MDS rejected it or did not reply.
+struct ReadResult {
   size_t mds = 0;
   SteadyTime begin, end;
   bool served = false;
 };
 
-struct Service {
-  Duration nobody{};  // the longest time between two answers of whomever
-  Duration
-      two{};  // how long in all two of them answered, each from the first to the last of its answers in a row
-  size_t changes = 0;  // of who serves
+struct Availability {
+  Duration longest_outage{};  // The longest time between two served reads.
+  // The total time in which two MDS were serving. An MDS is serving from the first to the last read of an
+  // unbroken run of served reads.
+  Duration overlap{};
+  size_t changes = 0;  // The number of times that the serving MDS changed.
 };
-Service Judge(std::vector<Answer> answers);
+Availability MeasureAvailability(std::vector<ReadResult> reads);
 
 }  // namespace curvefs::test

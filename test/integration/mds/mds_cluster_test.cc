@@ -1,11 +1,11 @@
-// Three MDS processes on a real etcd of three: one leads, it is killed, it is stopped, and what was done is
-// there.
+// Runs three MDS processes against a three-member etcd cluster, and checks that the state survives failovers.
 #include <gtest/gtest.h>
 
 #include <chrono>
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
+#include <functional>
 #include <set>
 #include <string>
 #include <vector>
@@ -25,9 +25,9 @@ namespace {
 using namespace std::chrono_literals;
 
 template <typename Request, typename Response>
-grpc::Status Raw(const std::string& address, const std::string& method, const Request& request,
-                 Response* response) {
-  return Ask(To(address), method, request, response);
+grpc::Status CallAt(const std::string& address, const std::string& method, const Request& request,
+                    Response* response) {
+  return CallRpc(OpenChannel(address), method, request, response);
 }
 
 class MdsCluster : public testing::Test {
@@ -61,13 +61,13 @@ class MdsCluster : public testing::Test {
                                       "2s",          "--offline-after",
                                       "8s"});
     ASSERT_TRUE(line.has_value()) << line.error().ToString();
-    // "mds listens on HOST:PORT, metrics on port N"
+    // The line is "mds listens on HOST:PORT, metrics on port N".
     const size_t begin = line->find("127."), comma = line->find(',');
     addresses_[i] = line->substr(begin, comma - begin);
     metrics_[i] = line->substr(line->rfind(' ') + 1);
     metrics_[i].pop_back();
   }
-  // From whoever leads, as a client does it; how long it took until one answered is in waited_.
+  // Tries each MDS until the leader replies, as a client does. Sets leader_, and waited_ to the time it took.
   template <typename Response, typename Request>
   Response Call(const std::string& method, const Request& request) {
     const SteadyTime begin = Clock::System().Steady();
@@ -76,7 +76,7 @@ class MdsCluster : public testing::Test {
       for (size_t i = 0; i < 3; ++i) {
         if (!processes_->running(i)) continue;
         response.Clear();
-        const grpc::Status status = Raw(addresses_[i], "/curvefs.proto." + method, request, &response);
+        const grpc::Status status = CallAt(addresses_[i], "/curvefs.proto." + method, request, &response);
         EXPECT_TRUE(status.ok()) << status.error_message();
         const auto code = response.header().status();
         if (code == proto::NOT_LEADER || code == proto::UNAVAILABLE || code == proto::TIMED_OUT) continue;
@@ -85,18 +85,18 @@ class MdsCluster : public testing::Test {
         return response;
       }
     }
-    ADD_FAILURE() << method << ": nobody leads";
+    ADD_FAILURE() << method << ": no MDS became the leader";
     return response;
   }
-  // What the health service of gRPC says about `service`: field 1 of HealthCheckRequest is its name, of
-  // HealthCheckResponse the status.
+  // Returns true if the gRPC health service reports `service` as SERVING. The messages are encoded by hand:
+  // field 1 is the service name in HealthCheckRequest, and the status in HealthCheckResponse.
   bool Serves(size_t i, const std::string& service) {
     std::string bytes;
     if (!service.empty()) bytes = std::string("\x0a") + static_cast<char>(service.size()) + service;
     const grpc::Slice slice(bytes);
     const grpc::ByteBuffer request(&slice, 1);
     grpc::ByteBuffer response;
-    const grpc::Status status = Raw(addresses_[i], "/grpc.health.v1.Health/Check", request, &response);
+    const grpc::Status status = CallAt(addresses_[i], "/grpc.health.v1.Health/Check", request, &response);
     EXPECT_TRUE(status.ok()) << status.error_message();
     std::vector<grpc::Slice> slices;
     std::string answer;
@@ -105,7 +105,7 @@ class MdsCluster : public testing::Test {
     }
     return answer == "\x08\x01";
   }
-  // `grpc`: of the metaservers, where there are real ones.
+  // Registers three metaservers in three zones. Pass their addresses if the test runs real metaservers.
   void MakeTopology(const std::vector<std::string>& listen = {}, const std::vector<std::string>& grpc = {}) {
     proto::CreatePoolRequest pool;
     pool.set_name("pool");
@@ -146,7 +146,7 @@ class MdsCluster : public testing::Test {
   Duration waited_{};
 };
 
-TEST_F(MdsCluster, ALeaderIsKilledAndStoppedAndAllIsThere) {
+TEST_F(MdsCluster, StateSurvivesFailoverAndRestart) {
   MakeTopology();
   proto::CreateFsRequest create;
   create.set_fs_name("data");
@@ -156,14 +156,15 @@ TEST_F(MdsCluster, ALeaderIsKilledAndStoppedAndAllIsThere) {
   ASSERT_EQ(made.header().status(), proto::OK) << made.header().message();
   uint64_t chunks = Chunks(made.fs().fs_id());
 
-  // The others say where it is, and the health service which of them it is.
+  // The standbys redirect to the leader, and only the leader reports MdsService as healthy.
   for (size_t i = 0; i < 3; ++i) {
     EXPECT_TRUE(Serves(i, ""));
     EXPECT_EQ(Serves(i, "curvefs.proto.MdsService"), i == leader_);
     if (i == leader_) continue;
     proto::ListFsInfoResponse list;
     ASSERT_TRUE(
-        Raw(addresses_[i], "/curvefs.proto.MdsService/ListFsInfo", proto::ListFsInfoRequest(), &list).ok());
+        CallAt(addresses_[i], "/curvefs.proto.MdsService/ListFsInfo", proto::ListFsInfoRequest(), &list)
+            .ok());
     EXPECT_EQ(list.header().status(), proto::NOT_LEADER);
     EXPECT_EQ(list.header().leader().address(), addresses_[leader_]);
   }
@@ -185,7 +186,7 @@ TEST_F(MdsCluster, ALeaderIsKilledAndStoppedAndAllIsThere) {
     EXPECT_EQ(list.partition_size(), 3);
     EXPECT_EQ(list.copyset_size(), 3);
     const uint64_t next = Chunks(made.fs().fs_id());
-    EXPECT_GT(next, chunks + 99) << "a chunk id twice";
+    EXPECT_GT(next, chunks + 99) << "an object id was allocated twice";
     chunks = next;
   };
   size_t ended = leader_;
@@ -197,19 +198,19 @@ TEST_F(MdsCluster, ALeaderIsKilledAndStoppedAndAllIsThere) {
   ended = leader_;
   EXPECT_EQ(processes_->Stop(ended), 0);
   check("SIGTERM");
-  EXPECT_LE(waited_, 2s) << "it has resigned";
+  EXPECT_LE(waited_, 2s) << "the leader must resign on SIGTERM instead of letting its lease expire";
   Start(ended);
 
-  // All of them, and etcd too: power off and on.
+  // Simulate a power failure of every MDS and etcd member.
   for (size_t i = 0; i < 3; ++i) processes_->Kill(i);
   for (size_t i = 0; i < 3; ++i) etcd_.Kill(i);
   ASSERT_TRUE(etcd_.StartAll().ok());
   leader_ = 3;
   for (size_t i = 0; i < 3; ++i) Start(i);
-  check("everything off and on");
+  check("restart of all processes");
 }
 
-TEST_F(MdsCluster, SaysWhatItMeasures) {
+TEST_F(MdsCluster, ExportsLeadershipMetric) {
   Call<proto::ListFsInfoResponse>("MdsService/ListFsInfo", proto::ListFsInfoRequest());
   for (size_t i = 0; i < 3; ++i) {
     const std::string out = dir_ + "/metrics";
@@ -223,9 +224,9 @@ TEST_F(MdsCluster, SaysWhatItMeasures) {
 }
 
 #ifdef CURVEFS_METASERVER
-// With real metaservers: a new file system's copysets are made and its root is written, though the leader
-// dies in the middle.
-TEST_F(MdsCluster, AFileSystemIsMadeOnMetaserversAndMounted) {
+// The MDS creates a new file system's copysets and root directory on real metaservers, even if the MDS leader
+// dies midway.
+TEST_F(MdsCluster, CreatesAndMountsFileSystemDespiteFailover) {
   const auto ports = FreePorts(6);
   std::vector<std::string> listen, grpc;
   std::string join;
@@ -259,12 +260,12 @@ TEST_F(MdsCluster, AFileSystemIsMadeOnMetaserversAndMounted) {
     mounted = Call<proto::MountFsResponse>("MdsService/MountFs", mount);
   } while (mounted.header().status() == proto::BUSY && Clock::System().Steady() < begin + 60s);
   ASSERT_EQ(mounted.header().status(), proto::OK) << mounted.header().message();
-  std::printf("made and mounted after %lld ms\n",
+  std::printf("created and mounted after %lld ms\n",
               static_cast<long long>((Clock::System().Steady() - begin) / 1ms));
   EXPECT_EQ(mounted.fs().mount_num(), 1u);
   EXPECT_EQ(mounted.fs().state(), proto::FS_INITED);
 
-  // The root is there, by the metaservers' own word.
+  // The metaservers have the root directory.
   proto::ListPartitionRequest partitions;
   partitions.set_fs_id(mounted.fs().fs_id());
   const auto list = Call<proto::ListPartitionResponse>("TopologyService/ListPartition", partitions);
@@ -276,19 +277,19 @@ TEST_F(MdsCluster, AFileSystemIsMadeOnMetaserversAndMounted) {
   bool found = false;
   for (const std::string& address : grpc) {
     proto::GetInodeResponse inode;
-    ASSERT_TRUE(Raw(address, "/curvefs.proto.MetaServerService/GetInode", root, &inode).ok());
+    ASSERT_TRUE(CallAt(address, "/curvefs.proto.MetaServerService/GetInode", root, &inode).ok());
     found |= inode.header().status() == proto::OK && inode.inode().nlink() == 2;
   }
   EXPECT_TRUE(found);
 }
 
-// Metaservers that come by themselves. One is lost for good: what it had is replaced on the fourth, though
-// the leading MDS dies meanwhile; it comes back, and what it had is taken from it.
-TEST_F(MdsCluster, MetaserversRegisterAndALostOneIsReplaced) {
+// Metaservers register themselves. When one fails, its replicas are rebuilt on a fourth, even if the MDS
+// leader dies meanwhile. When it returns, its stale replicas are deleted.
+TEST_F(MdsCluster, ReplacesFailedMetaserver) {
   std::string mds;
   for (const std::string& address : addresses_) mds += (mds.empty() ? "" : ",") + address;
   const auto ports = FreePorts(8);
-  std::string grpc[5];  // by metaserver, from 1 on
+  std::string grpc[5];  // Indexed by metaserver id, from 1.
   auto start = [&](size_t i, const std::string& extra = "") {
     const auto at = [&](size_t n) { return "127.0.0.1:" + std::to_string(ports[n]); };
     const std::string number = std::to_string(i);
@@ -320,7 +321,7 @@ TEST_F(MdsCluster, MetaserversRegisterAndALostOneIsReplaced) {
     const SteadyTime end = Clock::System().Steady() + 120s;
     while (!holds()) {
       if (Clock::System().Steady() > end) return false;
-      // The processes want the processors, too.
+      // Pause, to leave the CPU to the servers.
       Mutex mu;
       CondVar never;
       const MutexLock lock(mu);
@@ -346,7 +347,7 @@ TEST_F(MdsCluster, MetaserversRegisterAndALostOneIsReplaced) {
     return Call<proto::ListPartitionResponse>("TopologyService/ListPartition", partitions);
   };
   const uint64_t root_copyset = where().partition(0).copyset_id();
-  // At whoever of the metaservers leads the copyset of the root.
+  // Sends a request to each metaserver until the leader of the root's copyset accepts it.
   auto at_leader = [&](const std::string& method, auto request, auto* response) {
     request.mutable_header()->set_fs_id(fs);
     request.mutable_header()->set_copyset_id(root_copyset);
@@ -354,7 +355,7 @@ TEST_F(MdsCluster, MetaserversRegisterAndALostOneIsReplaced) {
       for (size_t i = 1; i <= 4; ++i) {
         if (!processes_->running(2 + i)) continue;
         response->Clear();
-        if (Raw(grpc[i], "/curvefs.proto.MetaServerService/" + method, request, response).ok() &&
+        if (CallAt(grpc[i], "/curvefs.proto.MetaServerService/" + method, request, response).ok() &&
             response->header().status() == proto::OK)
           return true;
       }
@@ -366,7 +367,7 @@ TEST_F(MdsCluster, MetaserversRegisterAndALostOneIsReplaced) {
     file.set_parent_inode_id(made.fs().root_inode_id());
     file.set_name("file" + std::to_string(i));
     file.set_mode(0100644);
-    file.set_open_existing(true);  // it may have been made by an attempt without an answer
+    file.set_open_existing(true);  // An earlier attempt may have succeeded without a reply.
     proto::CreateResponse response;
     ASSERT_TRUE(at_leader("Create", file, &response)) << response.header().message();
   }
@@ -381,7 +382,7 @@ TEST_F(MdsCluster, MetaserversRegisterAndALostOneIsReplaced) {
     return online == 4;
   }));
 
-  // Lost for good, and while it is replaced the leading MDS is, too.
+  // Kill metaserver 1, and then the MDS leader while it is replacing the replicas.
   const SteadyTime lost = Clock::System().Steady();
   processes_->Kill(2 + 1);
   std::string seen;
@@ -405,24 +406,24 @@ TEST_F(MdsCluster, MetaserversRegisterAndALostOneIsReplaced) {
     return now.copyset_size() == 3;
   };
   ASSERT_TRUE(eventually(replaced));
-  std::printf("replaced %lld ms after it was killed\n",
+  std::printf("replaced the replicas %lld ms after the metaserver was killed\n",
               static_cast<long long>((Clock::System().Steady() - lost) / 1ms));
 
-  // The replica that is new has what the others have.
+  // The new replica has the same state as the others.
   EXPECT_TRUE(eventually([&] {
     std::set<uint64_t> digests;
     for (size_t i = 2; i <= 4; ++i) {
       proto::GetStateDigestRequest digest;
       digest.mutable_header()->set_copyset_id(root_copyset);
       proto::GetStateDigestResponse response;
-      if (!Raw(grpc[i], "/curvefs.proto.CopysetService/GetStateDigest", digest, &response).ok() ||
+      if (!CallAt(grpc[i], "/curvefs.proto.CopysetService/GetStateDigest", digest, &response).ok() ||
           response.header().status() != proto::OK || response.pairs() < 100)
         return false;
       digests.insert(response.digest());
     }
     return digests.size() == 1;
   }));
-  // And it is enough with one of the old ones.
+  // The new replica and one old replica form a quorum.
   processes_->Kill(2 + 2);
   proto::GetDentryRequest look;
   look.set_parent_inode_id(made.fs().root_inode_id());
@@ -430,22 +431,22 @@ TEST_F(MdsCluster, MetaserversRegisterAndALostOneIsReplaced) {
   proto::GetDentryResponse found;
   EXPECT_TRUE(at_leader("GetDentry", look, &found)) << found.header().message();
 
-  // Both come back as who they were. The first finds that it is a member of nothing: what it had goes.
+  // Both rejoin with their old ids. Metaserver 1 is no longer a member, so its replicas are deleted.
   ASSERT_NO_FATAL_FAILURE(began(2, start(2)));
   ASSERT_NO_FATAL_FAILURE(began(1, start(1)));
   EXPECT_TRUE(eventually([&] {
     proto::ListCopysetsResponse there;
-    if (!Raw(grpc[1], "/curvefs.proto.CopysetService/ListCopysets", proto::ListCopysetsRequest(), &there)
+    if (!CallAt(grpc[1], "/curvefs.proto.CopysetService/ListCopysets", proto::ListCopysetsRequest(), &there)
              .ok())
       return false;
-    // A replica that balance has brought there since is another one.
+    // A replica that rebalancing has placed there since then has a different id.
     for (const auto& replica : there.status()) {
       if (replica.replica_id() == 1) return false;
     }
     return true;
   }));
 
-  // A file system is deleted: nothing of it stays, neither here nor there.
+  // Deleting the file system removes it from the MDS and from all metaservers.
   proto::DeleteFsInfoRequest remove;
   remove.set_fs_name("data");
   ASSERT_EQ(Call<proto::DeleteFsInfoResponse>("MdsService/DeleteFsInfo", remove).header().status(),
@@ -453,7 +454,7 @@ TEST_F(MdsCluster, MetaserversRegisterAndALostOneIsReplaced) {
   EXPECT_TRUE(eventually([&] {
     for (size_t i = 1; i <= 4; ++i) {
       proto::ListCopysetsResponse there;
-      if (!Raw(grpc[i], "/curvefs.proto.CopysetService/ListCopysets", proto::ListCopysetsRequest(), &there)
+      if (!CallAt(grpc[i], "/curvefs.proto.CopysetService/ListCopysets", proto::ListCopysetsRequest(), &there)
                .ok() ||
           there.status_size() > 0)
         return false;
@@ -462,7 +463,7 @@ TEST_F(MdsCluster, MetaserversRegisterAndALostOneIsReplaced) {
            0;
   }));
 
-  // One of another cluster is refused, and told so.
+  // A metaserver from another cluster is rejected with an explanation.
   EXPECT_EQ(processes_->Stop(2 + 4), 0);
   const std::string file = dir_ + "/metaserver4/registration.toml";
   std::ifstream in(file);
@@ -471,21 +472,21 @@ TEST_F(MdsCluster, MetaserversRegisterAndALostOneIsReplaced) {
   std::ofstream(file) << text;
   const auto refused = start(4);
   ASSERT_FALSE(refused.has_value());
-  EXPECT_NE(refused.error().message().find("is part of the cluster deadbeef"), std::string::npos)
+  EXPECT_NE(refused.error().message().find("belongs to cluster deadbeef"), std::string::npos)
       << refused.error().message();
 }
 #endif
 
-TEST(MdsProgram, RefusesWhatMakesNoSense) {
+TEST(MdsProgram, RejectsInvalidOptions) {
   auto run = [](const std::string& flags) {
     const int status = std::system((std::string(CURVEFS_MDS) + " " + flags + " 2>/dev/null").c_str());
     return WEXITSTATUS(status);
   };
-  EXPECT_EQ(run(""), 16) << "no etcd";
+  EXPECT_EQ(run(""), 16) << "--etcd is required";
   EXPECT_EQ(run("--etcd nonsense"), 16);
   EXPECT_EQ(run("--etcd 127.0.0.1:1 --lease-time 2s"), 16) << "less than 1.5 election timeouts";
   EXPECT_EQ(run("--etcd 127.0.0.1:1 --etcd-cert /nowhere"), 16);
-  EXPECT_EQ(run("--etcd 127.0.0.1:1 --unstable-after 1s"), 16) << "less than an interval of heartbeats";
+  EXPECT_EQ(run("--etcd 127.0.0.1:1 --unstable-after 1s"), 16) << "less than the heartbeat interval";
   EXPECT_EQ(run("--what"), 16);
 }
 

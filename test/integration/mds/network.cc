@@ -15,8 +15,8 @@ namespace curvefs::test {
 namespace {
 
 constexpr const char* kNamespaces = "/run/netns";
-// Of nobody: what is sent there goes over the bridge and is taken by no one.
-constexpr const char* kNowhere = "02:00:00:00:00:01";
+// An unused MAC address. Frames sent to it are silently dropped.
+constexpr const char* kUnusedMac = "02:00:00:00:00:01";
 
 bool Run(const std::string& command) {
   return std::system((command + " 2>/dev/null").c_str()) == 0;
@@ -32,17 +32,17 @@ std::string In(size_t node) {
 
 std::string Network::Enter() {
   if (::unshare(CLONE_NEWNET | CLONE_NEWNS) != 0)
-    return std::string("no namespaces of our own (root is needed): ") + std::strerror(errno);
-  // `ip netns` names namespaces by mounts: ours are seen by nobody else.
+    return std::string("cannot create namespaces (run as root): ") + std::strerror(errno);
+  // `ip netns` registers namespaces as mounts. A private tmpfs hides them from other processes.
   ::mkdir(kNamespaces, 0755);
   if (::mount("none", "/", nullptr, MS_REC | MS_PRIVATE, nullptr) != 0 ||
       ::mount("curvefs-test", kNamespaces, "tmpfs", 0, nullptr) != 0)
-    return std::string("nothing can be mounted: ") + std::strerror(errno);
-  if (!Run("ip -V >/dev/null")) return "there is no 'ip' here (Debian: iproute2)";
+    return std::string("cannot mount a private /run/netns: ") + std::strerror(errno);
+  if (!Run("ip -V >/dev/null")) return "'ip' is not installed (Debian: iproute2)";
   if (!Run("ip link set lo up && ip link add probe type bridge && ip link del probe && "
            "ip link add probe0 type veth peer name probe1 && ip link del probe0 && "
            "ip netns add probe && ip netns del probe"))
-    return "'ip' makes no bridge, veth or namespace here";
+    return "'ip' cannot create a bridge, a veth pair or a network namespace";
   return "";
 }
 
@@ -68,23 +68,23 @@ std::vector<std::string> Network::On(size_t node) {
   return {"ip", "netns", "exec", Name(node)};
 }
 
-void Network::Pull(size_t node) {
+void Network::Isolate(size_t node) {
   CURVEFS_CHECK(Run("ip link set port" + std::to_string(node) + " down"));
   pulled_.push_back(node);
 }
 
-void Network::Lose(size_t from, size_t to) {
+void Network::DropTraffic(size_t from, size_t to) {
   CURVEFS_CHECK(
-      Run(In(from) + "neigh replace " + Address(to) + " lladdr " + kNowhere + " nud permanent dev eth0"));
+      Run(In(from) + "neigh replace " + Address(to) + " lladdr " + kUnusedMac + " nud permanent dev eth0"));
   lost_.emplace_back(from, to);
 }
 
-void Network::LoseBoth(size_t a, size_t b) {
-  Lose(a, b);
-  Lose(b, a);
+void Network::DropTrafficBothWays(size_t a, size_t b) {
+  DropTraffic(a, b);
+  DropTraffic(b, a);
 }
 
-void Network::Mend() {
+void Network::Heal() {
   for (size_t node : std::exchange(pulled_, {}))
     CURVEFS_CHECK(Run("ip link set port" + std::to_string(node) + " up"));
   for (const auto& [from, to] : std::exchange(lost_, {}))

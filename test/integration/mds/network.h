@@ -1,6 +1,6 @@
-// A network of its own for a test: a bridge in a network namespace, and nodes, each in a namespace behind a
-// pair of veth. Links are cut silently, as a pulled cable or a filter would: nobody is told anything. All of
-// it, mounts included, belongs to the process, and goes with it however it ends.
+// A private virtual network for a test. Each node is a network namespace that a veth pair connects to a
+// bridge. A cut link drops packets silently, so peers notice only through timeouts. The kernel removes
+// everything when the process exits.
 #pragma once
 
 #include <cstddef>
@@ -11,24 +11,24 @@ namespace curvefs::test {
 
 class Network {
  public:
-  // Takes the process into namespaces of its own (net and mount). Before any thread begins, once. What was
-  // not possible, and why; empty: it is there.
+  // Moves the process into new network and mount namespaces. Call it once, before starting any thread.
+  // Returns an empty string on success, or else the reason for the failure.
   static std::string Enter();
 
-  explicit Network(size_t nodes);  // up to 200; one network at a time. CHECKs that it can be made
-  ~Network();                      // the processes on it have ended
+  explicit Network(size_t nodes);  // At most 200 nodes, and one Network at a time. Aborts on failure.
+  ~Network();                      // All processes on the nodes must have exited.
 
-  // Of a node, as the process itself (which sits at the bridge) and the others reach it.
+  // Returns the IP address of a node. The test process is attached to the bridge and can reach every node.
   static std::string Address(size_t node) { return "10.99.0." + std::to_string(10 + node); }
-  // What runs a command line on the node: to be put before it.
+  // Returns the prefix that makes a command line run on `node`.
   static std::vector<std::string> On(size_t node);
 
-  // The cable: nothing comes from the node or gets there.
-  void Pull(size_t node);
-  // What `from` sends to `to` is lost, from now on; the other way is as it was.
-  void Lose(size_t from, size_t to);
-  void LoseBoth(size_t a, size_t b);
-  void Mend();  // all of it
+  // Drops all traffic to and from `node`.
+  void Isolate(size_t node);
+  // Drops the traffic from `from` to `to`, but not in the other direction.
+  void DropTraffic(size_t from, size_t to);
+  void DropTrafficBothWays(size_t a, size_t b);
+  void Heal();  // Restores all links.
 
  private:
   size_t nodes_;

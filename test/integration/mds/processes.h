@@ -1,4 +1,5 @@
-// Processes of ours, started and ended by number; the kernel ends them should the test die.
+// Starts and stops child processes, which the caller identifies by number. If the test process dies, the
+// kernel kills them.
 #pragma once
 
 #include <sys/types.h>
@@ -13,12 +14,13 @@ namespace curvefs::test {
 class Processes {
  public:
   explicit Processes(std::string log_dir) : dir_(std::move(log_dir)) {}
-  ~Processes();  // kills what runs
+  ~Processes();  // Kills the processes that are still running.
 
-  // Runs `args`, and waits for the first line that it prints: that is what comes back.
+  // Runs `args`, waits for its first line of standard output, and returns that line. Standard error goes to
+  // NUMBER.log in `log_dir`. If no line arrives, returns kUnavailable with the contents of the log.
   Result<std::string> Start(size_t number, std::vector<std::string> args);
-  void Kill(size_t number);  // SIGKILL, and waits
-  int Stop(size_t number);   // SIGTERM; its exit code, or minus the signal that ended it
+  void Kill(size_t number);  // Sends SIGKILL and waits.
+  int Stop(size_t number);   // Sends SIGTERM and waits. Returns the exit code, or the negated signal number.
   bool running(size_t number) const { return number < pids_.size() && pids_[number] != 0; }
 
  private:

@@ -1,4 +1,4 @@
-// One gRPC call from a test, without stubs made from the .proto.
+// Blocking gRPC calls for tests, without generated stubs.
 #pragma once
 
 #include <grpcpp/generic/generic_stub.h>
@@ -13,22 +13,22 @@
 
 namespace curvefs::test {
 
-// A connection of its own, which is tried again soon after it was lost.
-inline std::shared_ptr<grpc::Channel> To(const std::string& address) {
+// Returns a channel that has its own connection and reconnects quickly.
+inline std::shared_ptr<grpc::Channel> OpenChannel(const std::string& address) {
   grpc::ChannelArguments arguments;
   arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
   arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
   arguments.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, 100);
-  arguments.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, 500);  // so long one attempt may take
+  arguments.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, 500);  // This is also the connect timeout.
   arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 500);
   return grpc::CreateCustomChannel(address, grpc::InsecureChannelCredentials(), arguments);
 }
 
-// `method`: "/package.Service/Method". Blocks until the answer or the limit.
+// Calls `method` ("/package.Service/Method"), and blocks until it replies or `limit` expires.
 template <typename Request, typename Response>
-grpc::Status Ask(const std::shared_ptr<grpc::Channel>& channel, const std::string& method,
-                 const Request& request, Response* response,
-                 std::chrono::milliseconds limit = std::chrono::seconds(5)) {
+grpc::Status CallRpc(const std::shared_ptr<grpc::Channel>& channel, const std::string& method,
+                     const Request& request, Response* response,
+                     std::chrono::milliseconds limit = std::chrono::seconds(5)) {
   grpc::TemplatedGenericStub<Request, Response> stub(channel);
   grpc::ClientContext context;
   context.set_deadline(std::chrono::system_clock::now() + limit);

@@ -1,11 +1,13 @@
-// SPEC's scenarios S1 to S10 on real processes: an etcd of three and three MDS, each on a node of its own of
-// a network whose links can be cut. All the time clients ask every MDS to read and to make something; in the
-// end each change that is in etcd is held against whose office it was. Prints a row of a table for each.
+// Ten MDS failover scenarios, S1 to S10. Three etcd members and three MDS processes each run on their own
+// node of a network whose links can be cut. Clients continuously send reads and writes to every MDS. At the
+// end, every write in etcd is checked against the leader at that time. Each scenario prints a row of a
+// Markdown table.
 //
-// CURVEFS_MDS_TIMES=spec: with the times of SPEC §2; otherwise shorter ones.
+// The timeouts are shortened unless CURVEFS_MDS_TIMES=production is set.
 #include <gtest/gtest.h>
 #include <signal.h>
 
+#include <algorithm>
 #include <cstdio>
 #include <cstdlib>
 #include <filesystem>
@@ -28,15 +30,15 @@ namespace {
 
 using namespace std::chrono_literals;
 
-constexpr size_t kMembers = 3;        // of etcd: nodes 0 to 2; the MDS are nodes 3 to 5
-constexpr Duration kPatience = 120s;  // for what must come, on a machine that is busy
+constexpr size_t kMembers = 3;            // etcd runs on nodes 0 to 2, and the MDS on nodes 3 to 5.
+constexpr Duration kAwaitTimeout = 120s;  // Long enough for a busy machine.
 
 struct Times {
   std::chrono::milliseconds election, lease, periodic_get, get;
 };
-Times TheTimes() {
+Times ConfiguredTimes() {
   const char* times = std::getenv("CURVEFS_MDS_TIMES");
-  if (times != nullptr && std::string(times) == "spec") return {3000ms, 10000ms, 2000ms, 10000ms};
+  if (times != nullptr && std::string(times) == "production") return {3000ms, 10000ms, 2000ms, 10000ms};
   return {500ms, 3000ms, 500ms, 2000ms};
 }
 
@@ -47,7 +49,7 @@ double Seconds(Duration d) {
   return std::chrono::duration<double>(d).count();
 }
 
-bool Await(const std::function<bool()>& what, Duration limit = kPatience) {
+bool Await(const std::function<bool()>& what, Duration limit = kAwaitTimeout) {
   Mutex mu;
   CondVar never;
   const SteadyTime end = Now() + limit;
@@ -67,13 +69,13 @@ class Scenario : public testing::Test {
     dir_ = name;
     processes_ = std::make_unique<Processes>(dir_);
     for (size_t i = 0; i < kMembers; ++i) ASSERT_NO_FATAL_FAILURE(StartEtcd(i));
-    for (size_t i = 0; i < kMembers; ++i) etcd_.push_back(To(Network::Address(i) + ":2379"));
+    for (size_t i = 0; i < kMembers; ++i) etcd_.push_back(OpenChannel(Network::Address(i) + ":2379"));
     ASSERT_TRUE(Await([&] { return EtcdLeader() < kMembers; }));
     for (size_t i = 0; i < 3; ++i) ASSERT_NO_FATAL_FAILURE(StartMds(i));
     std::vector<std::string> mds;
     for (size_t i = 0; i < 3; ++i) mds.push_back(MdsAddress(i));
     witness_ = std::make_unique<Witness>(mds);
-    ServesOn(AwaitLeader(), 500ms);
+    ExpectStillServing(AwaitLeader(), 500ms);
   }
   void TearDown() override {
     witness_.reset();
@@ -81,7 +83,7 @@ class Scenario : public testing::Test {
     if (!dir_.empty() && !HasFailure()) {
       std::filesystem::remove_all(dir_);
     } else {
-      std::printf("kept: %s\n", dir_.c_str());
+      std::printf("the logs are in %s\n", dir_.c_str());
     }
   }
 
@@ -94,7 +96,7 @@ class Scenario : public testing::Test {
     const std::string client = "http://" + Network::Address(i) + ":2379";
     const std::string peer = "http://" + Network::Address(i) + ":2380";
     auto args = Network::On(i);
-    // Processes waits for a line.
+    // Processes::Start waits for a line on standard output, which etcd does not print.
     for (const std::string& arg :
          {std::string("sh"), std::string("-c"), std::string("echo begins; exec \"$@\" 1>&2"),
           std::string("sh"), std::string("/usr/bin/etcd"), "--name=m" + std::to_string(i),
@@ -125,33 +127,34 @@ class Scenario : public testing::Test {
   void KillEtcd(size_t i) { processes_->Kill(i); }
   void KillMds(size_t i) { processes_->Kill(kMembers + i); }
 
-  // Of etcd's leader; kMembers: nobody that can be asked is.
+  // Returns the index of etcd's leader, or kMembers if no reachable member is the leader.
   size_t EtcdLeader() {
     for (size_t i = 0; i < kMembers; ++i) {
       if (!processes_->running(i)) continue;
       etcdserverpb::StatusResponse status;
-      if (Ask(etcd_[i], "/etcdserverpb.Maintenance/Status", etcdserverpb::StatusRequest(), &status, 500ms)
+      if (CallRpc(etcd_[i], "/etcdserverpb.Maintenance/Status", etcdserverpb::StatusRequest(), &status, 500ms)
               .ok() &&
           status.leader() == status.header().member_id())
         return i;
     }
     return kMembers;
   }
-  // Asks any member until one answers: only for what may be done twice.
+  // Retries on each member until one replies, so the request must be idempotent.
   template <typename Response, typename Request>
   Response Etcd(const std::string& method, const Request& request) {
     Response response;
     EXPECT_TRUE(Await([&] {
       for (size_t i = 0; i < kMembers; ++i) {
         response.Clear();
-        if (processes_->running(i) && Ask(etcd_[i], "/etcdserverpb." + method, request, &response, 1s).ok())
+        if (processes_->running(i) &&
+            CallRpc(etcd_[i], "/etcdserverpb." + method, request, &response, 1s).ok())
           return true;
       }
       return false;
     })) << method;
     return response;
   }
-  // Keys that begin with `prefix`, as they were at `revision` (0: now).
+  // Returns the keys that start with `prefix`, as of `revision`. Revision 0 is the latest.
   std::vector<etcdserverpb::KeyValue> List(const std::string& prefix, int64_t revision = 0) {
     etcdserverpb::RangeRequest request;
     request.set_key(prefix);
@@ -162,15 +165,15 @@ class Scenario : public testing::Test {
     const auto response = Etcd<etcdserverpb::RangeResponse>("KV/Range", request);
     return {response.kvs().begin(), response.kvs().end()};
   }
-  void DeleteCandidates() {  // all at once
+  void DeleteCandidates() {  // Deletes all election keys atomically.
     etcdserverpb::TxnRequest request;
     auto* range = request.add_success()->mutable_request_delete_range();
     range->set_key("test/election/");
     range->set_range_end("test/election0");
     Etcd<etcdserverpb::TxnResponse>("KV/Txn", request);
   }
-  // Of the MDS, or of all (3): as if the time of its lease had passed.
-  void EndLeases(size_t mds) {
+  // Simulates lease expiry by revoking the etcd lease of `mds`, or of every MDS if `mds` is 3.
+  void RevokeLeases(size_t mds) {
     for (const auto& kv : List("test/election/")) {
       if (mds < 3 && kv.value() != MdsAddress(mds)) continue;
       etcdserverpb::LeaseRevokeRequest request;
@@ -184,29 +187,31 @@ class Scenario : public testing::Test {
     EXPECT_TRUE(Await([&] {
       leader = witness_->Leader();
       return leader && *leader != but;
-    })) << "nobody leads";
+    })) << "no MDS became the leader";
     return leader.value_or(0);
   }
-  // Everybody answers, and says that it does not lead: a leader whose answers only wait leads yet.
-  bool Refuses(size_t mds) const { return witness_->Answers(mds) && !witness_->Serves(mds); }
-  void AwaitNobody() {
-    EXPECT_TRUE(Await([&] { return Refuses(0) && Refuses(1) && Refuses(2); })) << "somebody still leads";
+  // Returns true if `mds` replies and rejects reads. An MDS that does not reply may still act as the leader.
+  bool Refuses(size_t mds) const { return witness_->Replies(mds) && !witness_->Serves(mds); }
+  void AwaitNoLeader() {
+    EXPECT_TRUE(Await([&] { return Refuses(0) && Refuses(1) && Refuses(2); }))
+        << "an MDS is still the leader";
   }
-  // The same one serves on for that long: so long nothing must happen.
-  void ServesOn(size_t mds, Duration time) {
+  // Expects that `mds` serves a read after `time` has passed.
+  void ExpectStillServing(size_t mds, Duration time) {
     const SteadyTime until = Now() + time;
-    EXPECT_TRUE(Await([&] { return witness_->Served(mds) >= until; })) << "mds " << mds << " serves no more";
+    EXPECT_TRUE(Await([&] { return witness_->LastServed(mds) >= until; }))
+        << "MDS " << mds << " stopped serving";
   }
-  // All is well again: everybody answers, one serves.
-  void AwaitWell() {
+  // Waits until every MDS replies and exactly one serves.
+  void AwaitRecovery() {
     EXPECT_TRUE(Await([&] {
       size_t serving = 0, answering = 0;
       for (size_t i = 0; i < 3; ++i) {
         serving += witness_->Serves(i);
-        answering += witness_->Answers(i);
+        answering += witness_->Replies(i);
       }
       return serving == 1 && answering == 3;
-    })) << "it does not get well";
+    })) << "the cluster did not recover";
   }
 
   std::vector<Effect> Effects() {
@@ -218,43 +223,43 @@ class Scenario : public testing::Test {
       effects.push_back({.revision = kv.create_revision(), .name = pool.name()});
     }
     std::ranges::sort(effects, {}, &Effect::revision);
-    int64_t known = 0;  // changes made together share a revision
+    int64_t known = 0;  // Writes in one transaction share a revision.
     for (Effect& effect : effects) {
       if (effect.revision == known) {
         const Effect& before = *(&effect - 1);
-        effect.term = before.term;
-        effect.leader_term = before.leader_term;
+        effect.epoch = before.epoch;
+        effect.leader_epoch = before.leader_epoch;
         effect.leader = before.leader;
         continue;
       }
       known = effect.revision;
       const auto serial = List("test/state/serial", effect.revision);
       if (serial.size() == 1 && serial.at(0).mod_revision() == effect.revision)
-        effect.term = std::atoll(serial.at(0).value().c_str());
+        effect.epoch = std::atoll(serial.at(0).value().c_str());
       for (const auto& candidate : List("test/election/", effect.revision - 1)) {
-        if (effect.leader_term != 0 && candidate.create_revision() > effect.leader_term) continue;
-        effect.leader_term = candidate.create_revision();
+        if (effect.leader_epoch != 0 && candidate.create_revision() > effect.leader_epoch) continue;
+        effect.leader_epoch = candidate.create_revision();
         effect.leader = candidate.value();
       }
     }
     return effects;
   }
-  // Ends the witness, judges what there is, and prints the row. `limit`: what SPEC allows, in words.
-  Service Verdict(const char* what, const char* limit) {
-    ServesOn(AwaitLeader(), 500ms);
+  // Stops the clients, checks the history and prints the table row. `limit` describes the allowed outage.
+  Availability CheckHistory(const char* what, const char* limit) {
+    ExpectStillServing(AwaitLeader(), 500ms);
     witness_->Stop();
     const auto effects = Effects();
     const auto attempts = witness_->attempts();
-    for (const std::string& fault : Faults(effects, attempts)) ADD_FAILURE() << fault;
-    EXPECT_GT(effects.size(), 10U) << "hardly anything was changed: nothing is shown";
-    const Service service = Judge(witness_->answers());
-    std::printf("| %s | %.2f | %s | %.2f | %zu of %zu |\n", what, Seconds(service.nobody), limit,
-                Seconds(service.two), Overlap(effects), effects.size());
+    for (const std::string& fault : FindViolations(effects, attempts)) ADD_FAILURE() << fault;
+    EXPECT_GT(effects.size(), 10U) << "too few writes for a meaningful check";
+    const Availability availability = MeasureAvailability(witness_->reads());
+    std::printf("| %s | %.2f | %s | %.2f | %zu of %zu |\n", what, Seconds(availability.longest_outage), limit,
+                Seconds(availability.overlap), CountNonLeaderWrites(effects), effects.size());
     std::fflush(stdout);
-    return service;
+    return availability;
   }
 
-  const Times times_ = TheTimes();
+  const Times times_ = ConfiguredTimes();
   Network network_{kMembers + 3};
   std::string dir_;
   std::vector<std::shared_ptr<grpc::Channel>> etcd_;
@@ -262,29 +267,29 @@ class Scenario : public testing::Test {
   std::unique_ptr<Witness> witness_;
 };
 
-TEST_F(Scenario, S1TheLeaderEnds) {
+TEST_F(Scenario, S1LeaderExits) {
   const size_t leader = AwaitLeader();
   EXPECT_EQ(processes_->Stop(kMembers + leader), 0);
   AwaitLeader(leader);
   StartMds(leader);
-  AwaitWell();
-  Verdict("S1 the leading MDS ends (SIGTERM)", "moments");
+  AwaitRecovery();
+  CheckHistory("S1 the MDS leader exits (SIGTERM)", "brief");
 }
 
-TEST_F(Scenario, S2TheLeaderDies) {
+TEST_F(Scenario, S2LeaderLosesPower) {
   const size_t leader = AwaitLeader();
-  network_.Pull(kMembers + leader);  // nothing is said any more, no connection is closed
+  network_.Isolate(kMembers + leader);  // Peers must not see the connections close.
   KillMds(leader);
   AwaitLeader(leader);
-  network_.Mend();
+  network_.Heal();
   StartMds(leader);
-  AwaitWell();
-  Verdict("S2 the leading MDS loses its power", "LeaseTime");
+  AwaitRecovery();
+  CheckHistory("S2 the MDS leader loses power", "lease time");
 }
 
-TEST_F(Scenario, S3AStandbyEnds) {
+TEST_F(Scenario, S3StandbyDies) {
   const size_t leader = AwaitLeader();
-  // The standby in the middle of the queue ends; the one behind it watches the leader then.
+  // Kill the standby in the middle of the election queue. The last standby must then watch the leader.
   std::map<int64_t, std::string> queue;
   ASSERT_TRUE(Await([&] {
     queue.clear();
@@ -300,67 +305,67 @@ TEST_F(Scenario, S3AStandbyEnds) {
   ASSERT_LT(ended, 3U);
   ASSERT_NE(ended, leader);
   KillMds(ended);
-  ServesOn(leader, times_.lease + 1s);
+  ExpectStillServing(leader, times_.lease + 1s);
   EXPECT_EQ(processes_->Stop(kMembers + leader), 0);
   EXPECT_EQ(AwaitLeader(leader), next);
   StartMds(ended);
   StartMds(leader);
-  AwaitWell();
-  EXPECT_EQ(Verdict("S3 a standby dies; then the leader ends", "none; moments").changes, 1U);
+  AwaitRecovery();
+  EXPECT_EQ(CheckHistory("S3 a standby dies, then the leader exits", "none, then brief").changes, 1U);
 }
 
-TEST_F(Scenario, S4AFollowerOfEtcdDies) {
+TEST_F(Scenario, S4EtcdFollowerDies) {
   const size_t leader = AwaitLeader();
   const size_t dead = (EtcdLeader() + 1) % kMembers, cut = (dead + 1) % kMembers;
   KillEtcd(dead);
-  ServesOn(leader, times_.lease + 1s);
+  ExpectStillServing(leader, times_.lease + 1s);
   StartEtcd(dead);
   ASSERT_TRUE(Await([&] {
     etcdserverpb::RangeResponse response;
     etcdserverpb::RangeRequest request;
     request.set_key("x");
-    return Ask(etcd_[dead], "/etcdserverpb.KV/Range", request, &response, 500ms).ok();
+    return CallRpc(etcd_[dead], "/etcdserverpb.KV/Range", request, &response, 500ms).ok();
   }));
-  if (EtcdLeader() != cut) network_.Pull(cut);
-  ServesOn(leader, times_.lease + 1s);
-  network_.Mend();
-  AwaitWell();
-  EXPECT_EQ(Verdict("S4 a follower of etcd dies, another is cut off", "none").changes, 0U);
+  if (EtcdLeader() != cut) network_.Isolate(cut);
+  ExpectStillServing(leader, times_.lease + 1s);
+  network_.Heal();
+  AwaitRecovery();
+  EXPECT_EQ(CheckHistory("S4 an etcd follower dies, then another is isolated", "none").changes, 0U);
 }
 
-TEST_F(Scenario, S5EtcdElectsAndLeasesSurvive) {
+TEST_F(Scenario, S5EtcdLeaderDiesAndLeasesSurvive) {
   const size_t leader = AwaitLeader();
   const size_t first = EtcdLeader();
   KillEtcd(first);
   ASSERT_TRUE(Await([&] { return EtcdLeader() < kMembers; }));
-  ServesOn(leader, times_.lease + 1s);
+  ExpectStillServing(leader, times_.lease + 1s);
   StartEtcd(first);
-  AwaitWell();
-  EXPECT_EQ(Verdict("S5 etcd's leader dies, the leases live on", "none").changes, 0U);
+  AwaitRecovery();
+  EXPECT_EQ(CheckHistory("S5 the etcd leader dies and the leases survive", "none").changes, 0U);
 }
 
-TEST_F(Scenario, S6EtcdElectsAndTheLeadersLeaseHasLapsed) {
+TEST_F(Scenario, S6EtcdLeaderDiesAndMdsLeaseExpires) {
   const size_t leader = AwaitLeader();
   const size_t first = EtcdLeader();
   KillEtcd(first);
-  EndLeases(leader);  // as soon as there is somebody who can
+  RevokeLeases(leader);  // Blocks until etcd has a new leader.
   AwaitLeader(leader);
   StartEtcd(first);
-  AwaitWell();
-  const Service service =
-      Verdict("S6 etcd's leader dies, the leading MDS's lease has lapsed", "two for PeriodicGetTime");
-  EXPECT_LE(service.two, times_.periodic_get + 1s);
+  AwaitRecovery();
+  const Availability availability = CheckHistory("S6 the etcd leader dies and the MDS leader's lease expires",
+                                                 "overlap of one periodic get");
+  EXPECT_LE(availability.overlap, times_.periodic_get + 1s);
 }
 
-TEST_F(Scenario, S7AllLeasesHaveLapsed) {
+TEST_F(Scenario, S7AllLeasesExpire) {
   AwaitLeader();
   for (int round = 0; round < 3; ++round) {
     const auto before = List("test/election/");
     int64_t newest = 0;
     for (const auto& kv : before) newest = std::max(newest, kv.create_revision());
-    if (round != 1) DeleteCandidates();  // in one moment, so that every campaign "succeeds"
-    EndLeases(3);
-    // Others, all of them, and one leads.
+    if (round != 1) DeleteCandidates();  // Atomically, so that every candidate sees its predecessor vanish.
+    RevokeLeases(3);
+    // Wait until every MDS has a new election key.
     ASSERT_TRUE(Await([&] {
       const auto now = List("test/election/");
       for (const auto& kv : now) {
@@ -368,93 +373,94 @@ TEST_F(Scenario, S7AllLeasesHaveLapsed) {
       }
       return now.size() == 3;
     }));
-    AwaitWell();
+    AwaitRecovery();
   }
-  Verdict("S7 all leases have lapsed, three times", "a short gap");
+  CheckHistory("S7 all leases expire, three times", "a short gap");
 }
 
-TEST_F(Scenario, S8EtcdIsGone) {
+TEST_F(Scenario, S8EtcdIsUnavailable) {
   AwaitLeader();
   for (size_t i = 0; i < kMembers; ++i) KillEtcd(i);
-  AwaitNobody();
+  AwaitNoLeader();
   for (size_t i = 0; i < kMembers; ++i) StartEtcd(i);
-  AwaitWell();
-  // The same with links: nobody in etcd hears anybody.
-  for (size_t i = 0; i < kMembers; ++i) network_.Pull(i);
-  AwaitNobody();
-  network_.Mend();
-  AwaitWell();
-  Verdict("S8 all of etcd is gone: killed, then cut off (the time it is away is in it)",
-          "nobody leads until it is back");
+  AwaitRecovery();
+  // Repeat with every etcd member isolated instead of killed.
+  for (size_t i = 0; i < kMembers; ++i) network_.Isolate(i);
+  AwaitNoLeader();
+  network_.Heal();
+  AwaitRecovery();
+  CheckHistory("S8 all etcd members are killed, then isolated (includes their downtime)",
+               "no leader until etcd is back");
 }
 
-// The leader reaches etcd no more (or etcd does not reach it), and clients reach the leader.
+// Cuts the links between the MDS leader and etcd, while clients can still reach the leader. The parameter
+// selects the direction: 0 is to etcd, 1 is from etcd, and 2 is both.
 class Partition : public Scenario, public testing::WithParamInterface<int> {};
 TEST_P(Partition, S9EtcdIsCutOffFromTheLeaderOnly) {
   const size_t leader = AwaitLeader(), node = kMembers + leader;
   for (size_t i = 0; i < kMembers; ++i) {
-    if (GetParam() != 1) network_.Lose(node, i);
-    if (GetParam() != 0) network_.Lose(i, node);
+    if (GetParam() != 1) network_.DropTraffic(node, i);
+    if (GetParam() != 0) network_.DropTraffic(i, node);
   }
   AwaitLeader(leader);
-  EXPECT_TRUE(Await([&] { return Refuses(leader); })) << "the old leader leads on";
-  network_.Mend();
-  AwaitWell();
-  // It stands again.
-  EXPECT_TRUE(Await([&] { return List("test/election/").size() == 3; })) << "it does not come back";
-  const char* names[] = {"S9 etcd does not hear the leading MDS", "S9 the leading MDS does not hear etcd",
-                         "S9 etcd and the leading MDS are cut off from each other"};
-  const Service service = Verdict(names[GetParam()], "LeaseTime; two for 5.3 s");
-  EXPECT_LE(service.two, 5300ms);
+  EXPECT_TRUE(Await([&] { return Refuses(leader); })) << "the old leader did not step down";
+  network_.Heal();
+  AwaitRecovery();
+  EXPECT_TRUE(Await([&] { return List("test/election/").size() == 3; }))
+      << "the old leader did not rejoin the election";
+  const char* names[] = {"S9 packets from the MDS leader to etcd are lost",
+                         "S9 packets from etcd to the MDS leader are lost",
+                         "S9 the MDS leader is partitioned from etcd"};
+  const Availability availability = CheckHistory(names[GetParam()], "lease time; overlap of 5.3 s");
+  EXPECT_LE(availability.overlap, 5300ms);
 }
 INSTANTIATE_TEST_SUITE_P(Links, Partition, testing::Values(0, 1, 2));
 
-// The leader and one member of etcd on one side, all others on the other.
-TEST_F(Scenario, S9WithAMinorityOfEtcd) {
+// Partitions the MDS leader and the etcd leader from all other nodes.
+TEST_F(Scenario, S9LeaderIsPartitionedWithEtcdMinority) {
   const size_t leader = AwaitLeader(), node = kMembers + leader;
   const size_t with = EtcdLeader();
   for (size_t i = 0; i < kMembers + 3; ++i) {
     if (i == node || i == with) continue;
-    network_.LoseBoth(i, node);
-    network_.LoseBoth(i, with);
+    network_.DropTrafficBothWays(i, node);
+    network_.DropTrafficBothWays(i, with);
   }
   AwaitLeader(leader);
-  EXPECT_TRUE(Await([&] { return Refuses(leader); })) << "the old leader leads on";
-  network_.Mend();
-  AwaitWell();
-  const Service service = Verdict("S9 the leading MDS is left with etcd's old leader",
-                                  "etcd\'s election and LeaseTime; two for 5.3 s");
-  EXPECT_LE(service.two, 5300ms);
+  EXPECT_TRUE(Await([&] { return Refuses(leader); })) << "the old leader did not step down";
+  network_.Heal();
+  AwaitRecovery();
+  const Availability availability = CheckHistory("S9 the MDS leader can reach only the old etcd leader",
+                                                 "etcd election and lease time; overlap of 5.3 s");
+  EXPECT_LE(availability.overlap, 5300ms);
 }
 
-TEST_F(Scenario, S10ARestartedMdsServes) {
+TEST_F(Scenario, S10RestartedMdsServes) {
   AwaitLeader();
   for (size_t i = 0; i < 3; ++i) EXPECT_EQ(processes_->Stop(kMembers + i), 0);
   EXPECT_TRUE(Await([&] { return !witness_->Leader(); }));
   const SteadyTime begin = Now();
   StartMds(0);
   EXPECT_EQ(AwaitLeader(), 0U);
-  const Duration took = witness_->Served(0) - begin;
+  const Duration took = witness_->LastServed(0) - begin;
   StartMds(1);
   StartMds(2);
-  AwaitWell();
+  AwaitRecovery();
   char what[100];
-  std::snprintf(what, sizeof what, "S10 an MDS is started, wins and serves: %.2f s from its start",
-                Seconds(took));
-  Verdict(what, "0.5 s after winning");
+  std::snprintf(what, sizeof what, "S10 an MDS starts, is elected and serves after %.2f s", Seconds(took));
+  CheckHistory(what, "0.5 s after winning");
 }
 
-// What is checked can fail: an MDS that writes without looking at its fence, played by the test.
-TEST_F(Scenario, CanaryAWriterWithoutAFenceIsFound) {
+// Shows that the check can fail. The test acts as a deposed leader that writes without fencing.
+TEST_F(Scenario, DetectsUnfencedWrite) {
   const size_t leader = AwaitLeader();
-  const auto write = [&](int64_t term, const std::string& name) {
+  const auto write = [&](int64_t epoch, const std::string& name) {
     proto::Pool pool;
     pool.set_pool_id(1 << 30);
     pool.set_name(name);
     etcdserverpb::TxnRequest request;
     auto* put = request.add_success()->mutable_request_put();
     put->set_key("test/state/serial");
-    put->set_value(std::to_string(term) + "/1");
+    put->set_value(std::to_string(epoch) + "/1");
     put = request.add_success()->mutable_request_put();
     put->set_key("test/state/pool/40000000");
     put->set_value(pool.SerializeAsString());
@@ -463,17 +469,17 @@ TEST_F(Scenario, CanaryAWriterWithoutAFenceIsFound) {
   ASSERT_TRUE(Await([&] { return List("test/state/pool/").size() > 5; }));
   const auto serial = List("test/state/serial");
   ASSERT_EQ(serial.size(), 1);
-  const int64_t term = std::atoll(serial.at(0).value().c_str());
+  const int64_t epoch = std::atoll(serial.at(0).value().c_str());
   KillMds(leader);
   const size_t next = AwaitLeader(leader);
-  ASSERT_TRUE(Await([&] { return std::atoll(List("test/state/serial").at(0).value().c_str()) > term; }));
-  write(term, "late");
+  ASSERT_TRUE(Await([&] { return std::atoll(List("test/state/serial").at(0).value().c_str()) > epoch; }));
+  write(epoch, "late");
   EXPECT_TRUE(Await([&] { return witness_->Leader().has_value(); }));
   static_cast<void>(next);
   witness_->Stop();
   const auto effects = Effects();
-  EXPECT_EQ(Overlap(effects), 1U);
-  EXPECT_EQ(Faults(effects, witness_->attempts()).size(), 1U);
+  EXPECT_EQ(CountNonLeaderWrites(effects), 1U);
+  EXPECT_EQ(FindViolations(effects, witness_->attempts()).size(), 1U);
 }
 
 }  // namespace
@@ -482,7 +488,7 @@ TEST_F(Scenario, CanaryAWriterWithoutAFenceIsFound) {
 int main(int argc, char** argv) {
   testing::InitGoogleTest(&argc, argv);
   if (!curvefs::test::EtcdCluster::Installed()) {
-    std::fprintf(stderr, "NOT TESTED: there is no etcd here. scripts/deps.sh test installs it\n");
+    std::fprintf(stderr, "NOT TESTED: etcd is not installed; run 'scripts/deps.sh test'\n");
     return 77;
   }
   const std::string why = curvefs::test::Network::Enter();
@@ -491,7 +497,7 @@ int main(int argc, char** argv) {
     return 77;
   }
   std::printf(
-      "| scenario | s nobody served | allowed | s two answered reads | changes out of office "
+      "| scenario | longest outage (s) | allowed | overlap of two serving MDS (s) | writes by a non-leader "
       "|\n|---|---|---|---|---|\n");
   return RUN_ALL_TESTS();
 }

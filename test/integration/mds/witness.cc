@@ -11,8 +11,8 @@ namespace {
 
 using namespace std::chrono_literals;
 
-constexpr auto kPace = 15ms;     // between two questions of a client
-constexpr auto kLimit = 1500ms;  // of one question
+constexpr auto kPace = 15ms;     // The pause between two requests of one client.
+constexpr auto kLimit = 1500ms;  // The timeout of one request.
 
 }  // namespace
 
@@ -46,32 +46,32 @@ bool Witness::Pause() {
 }
 
 void Witness::Read(size_t mds) {
-  const auto channel = To(mds_[mds]);
+  const auto channel = OpenChannel(mds_[mds]);
   do {
     proto::ListFsInfoResponse response;
     const SteadyTime begin = Clock::System().Steady();
-    const bool answered =
-        Ask(channel, "/curvefs.proto.MdsService/ListFsInfo", proto::ListFsInfoRequest(), &response, kLimit)
-            .ok();
+    const bool answered = CallRpc(channel, "/curvefs.proto.MdsService/ListFsInfo", proto::ListFsInfoRequest(),
+                                  &response, kLimit)
+                              .ok();
     const SteadyTime end = Clock::System().Steady();
     const bool served = answered && response.header().status() == proto::OK;
     MutexLock lock(mu_);
-    answers_.push_back({mds, begin, end, served});
-    newest_[mds].answers = answered;
+    reads_.push_back({mds, begin, end, served});
+    newest_[mds].replies = answered;
     newest_[mds].serves = served;
     if (served) newest_[mds].served = end;
   } while (Pause());
 }
 
 void Witness::Write(size_t mds) {
-  const auto channel = To(mds_[mds]);
+  const auto channel = OpenChannel(mds_[mds]);
   uint64_t number = 0;
   do {
     proto::CreatePoolRequest request;
     request.set_name("m" + std::to_string(mds) + "-" + std::to_string(++number));
     proto::CreatePoolResponse response;
     const bool answered =
-        Ask(channel, "/curvefs.proto.TopologyService/CreatePool", request, &response, kLimit).ok();
+        CallRpc(channel, "/curvefs.proto.TopologyService/CreatePool", request, &response, kLimit).ok();
     const auto status = response.header().status();
     auto outcome = Attempt::Outcome::kUnknown;
     if (answered && status == proto::OK) outcome = Attempt::Outcome::kAcknowledged;
@@ -87,12 +87,12 @@ bool Witness::Serves(size_t mds) const {
   return newest_[mds].serves;
 }
 
-bool Witness::Answers(size_t mds) const {
+bool Witness::Replies(size_t mds) const {
   MutexLock lock(mu_);
-  return newest_[mds].answers;
+  return newest_[mds].replies;
 }
 
-SteadyTime Witness::Served(size_t mds) const {
+SteadyTime Witness::LastServed(size_t mds) const {
   MutexLock lock(mu_);
   return newest_[mds].served;
 }
@@ -106,9 +106,9 @@ std::optional<size_t> Witness::Leader() const {
   return leader;
 }
 
-std::vector<Answer> Witness::answers() const {
+std::vector<ReadResult> Witness::reads() const {
   MutexLock lock(mu_);
-  return answers_;
+  return reads_;
 }
 
 std::vector<Attempt> Witness::attempts() const {

@@ -1,5 +1,5 @@
-// Clients that ask every MDS all the time, whoever leads: to read, and to make something (a pool, whose name
-// is used once). What they were told is what test/integration/mds/history.h judges.
+// Witness continuously sends reads and writes to every MDS, leader or not, and records the replies for the
+// checker in history.h. Each write creates a pool with a unique name. The accessors are thread-safe.
 #pragma once
 
 #include <atomic>
@@ -17,36 +17,36 @@ namespace curvefs::test {
 
 class Witness {
  public:
-  explicit Witness(std::vector<std::string> mds);  // HOST:PORT each; begins
+  explicit Witness(std::vector<std::string> mds);  // Starts a reader and a writer thread per HOST:PORT.
   ~Witness();
-  void Stop();  // idempotent
+  void Stop();  // Idempotent.
 
-  // What the newest answers say.
+  // These describe the latest read from each MDS.
   bool Serves(size_t mds) const;
-  bool Answers(size_t mds) const;        // at all
-  std::optional<size_t> Leader() const;  // the one that served last, if it still does
-  // When it served last; the beginning of all time: never.
-  SteadyTime Served(size_t mds) const;
+  bool Replies(size_t mds) const;        // True if it replied, even with an error.
+  std::optional<size_t> Leader() const;  // Of the MDS that are serving, the one that served last.
+  // Returns the time of the last read that `mds` served, or SteadyTime() if there was none.
+  SteadyTime LastServed(size_t mds) const;
 
-  // After Stop.
-  std::vector<Answer> answers() const;
+  // The complete history. Call these after Stop.
+  std::vector<ReadResult> reads() const;
   std::vector<Attempt> attempts() const;
 
  private:
   void Read(size_t mds);
   void Write(size_t mds);
-  bool Pause();  // false: it is over
+  bool Pause();  // Waits between two requests. Returns false after Stop.
 
   struct Newest {
-    bool answers = false, serves = false;
+    bool replies = false, serves = false;
     SteadyTime served;
   };
   const std::vector<std::string> mds_;
   mutable Mutex mu_;
-  mutable CondVar stopped_;  // stop_
+  mutable CondVar stopped_;  // Signaled when stop_ is set.
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
   std::vector<Newest> newest_ CURVEFS_GUARDED_BY(mu_);
-  std::vector<Answer> answers_ CURVEFS_GUARDED_BY(mu_);
+  std::vector<ReadResult> reads_ CURVEFS_GUARDED_BY(mu_);
   std::vector<Attempt> attempts_ CURVEFS_GUARDED_BY(mu_);
   std::vector<std::thread> threads_;
 };
