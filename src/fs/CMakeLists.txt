@@ -1,1 +1,1 @@
-curvefs_folder(fs USES curvefs_vfs curvefs_metaserver curvefs_config TEST_USES curvefs_test_support)
+curvefs_folder(fs USES curvefs_vfs curvefs_client curvefs_metaserver TEST_USES curvefs_tools)

@@ -6,8 +6,9 @@
 #include <utility>
 #include <vector>
 
+#include "base/format.h"
 #include "base/private_path.h"
-#include "mount/mount_point.h"
+#include "fs/mount_table.h"
 #include "object/codec/data_key.h"
 #include "object/s3/location.h"
 
@@ -24,7 +25,7 @@ std::string DirectoryOf(std::string_view data) {
   return std::string(data.substr(kDirectoryData.size()));
 }
 
-// Directories that are not empty stay: RemoveDir refuses them.
+// Removes the marker and the empty object directories. Fails if objects remain.
 Status UnclaimDirectory(Disk& disk, const std::string& directory) {
   const std::string root = directory + kObjects;
   ASSIGN_OR_RETURN(const auto parts, disk.List(root));
@@ -42,54 +43,56 @@ FsDescription OwnerOf(const proto::FsInfo& fs) {
   return {.uuid = fs.uuid(), .name = fs.fs_name()};
 }
 
-// kNotFound: there is no marker.
+// Returns kNotFound if there is no marker.
 Status CheckMarker(Disk& disk, const std::string& directory, const proto::FsInfo& fs) {
   auto text = disk.ReadWholeFile(directory + kMarker, kMaxMarker);
   if (!text) return text.error();
   const Json j = Json::parse(*text, nullptr, /*allow_exceptions=*/false);
   if (!j.is_object() || !j.contains("uuid") || !j["uuid"].is_string())
-    return {Code::kCorrupt, directory + kMarker +
-                                " does not say whose data lie there; restore it, or, if nothing is in " +
-                                directory + kObjects + ", delete it"};
+    return {Code::kCorrupt,
+            fmt::format("the marker {0}{1} is damaged; restore it from a backup, or delete it if "
+                        "{0}{2} is empty",
+                        directory, kMarker, kObjects)};
   if (j["uuid"] == fs.uuid()) return {};
-  return {Code::kExists,
-          directory + " holds the data of another file system (" + j.value("name", std::string("?")) + ", " +
-              j["uuid"].get<std::string>() +
-              "); give each a directory of its own, or, if that one is deleted, empty this one"};
+  return {
+      Code::kExists,
+      fmt::format("{} holds the data of another file system ({}, {}); use a different directory, or empty "
+                  "this one if that file system has been deleted",
+                  directory, j.value("name", std::string("?")), j["uuid"].get<std::string>())};
 }
 
 Status CheckStorePath(const std::string& directory, const ObjectsOptions& options) {
-  RETURN_IF_ERROR(
-      mount::CheckDisjointFromMount("the data directory", directory + kObjects, options.mount_point));
+  RETURN_IF_ERROR(CheckDisjointFromMount("the data directory", directory + kObjects, options.mount_point));
   return CheckSharedPath(directory + kObjects);
 }
 
 Status ClaimDirectory(Disk& disk, const std::string& directory, const proto::FsInfo& fs) {
   std::error_code error;
   std::filesystem::create_directories(directory, error);
-  if (error) return FromErrno(error.value(), "make " + directory);
+  if (error) return FromErrno(error.value(), "create " + directory);
   Status status = CheckMarker(disk, directory, fs);
   if (status.code() != Code::kNotFound) return status;
-  ASSIGN_OR_RETURN(auto there, disk.List(directory));
-  std::erase(there, "lost+found");  // of a disk that is all theirs
-  // Left by an interrupted claim: the temporary marker, and an empty directory for objects.
-  std::erase_if(there, [&](const std::string& name) {
+  ASSIGN_OR_RETURN(auto entries, disk.List(directory));
+  std::erase(entries, "lost+found");  // The directory may be the root of a dedicated disk.
+  // Ignore what an interrupted claim leaves: the temporary marker and an empty object directory.
+  std::erase_if(entries, [&](const std::string& name) {
     if ("/" + name != kObjects) return ("/" + name).starts_with(std::string(kMarker) + "." + fs.uuid());
     const auto objects = disk.List(directory + kObjects);
     return objects && objects->empty();
   });
-  if (!there.empty())
+  if (!entries.empty())
     return {Code::kExists,
-            directory + " is not empty (" + there.front() + "); data need a directory of their own"};
+            fmt::format("{} is not empty (it contains '{}'); use an empty directory for the data", directory,
+                        entries.front())};
   Json j{{"curvefs", 1}, {"uuid", fs.uuid()}, {"name", fs.fs_name()}};
   if (fs.has_codes()) j["coded"] = true;
   RETURN_IF_ERROR(disk.MakeDir(directory + kObjects));
-  // One of two that come at a time has it: a link is made once.
-  const std::string mine = directory + kMarker + "." + fs.uuid();
+  // link(2) fails if the target exists, so only one of several concurrent claims succeeds.
+  const std::string temporary = directory + kMarker + "." + fs.uuid();
   RETURN_IF_ERROR(
-      disk.WriteFileAtomically(mine, j.dump(2, ' ', false, Json::error_handler_t::replace) + "\n"));
-  status = disk.Link(mine, directory + kMarker);
-  (void)disk.Remove(mine);
+      disk.WriteFileAtomically(temporary, j.dump(2, ' ', false, Json::error_handler_t::replace) + "\n"));
+  status = disk.Link(temporary, directory + kMarker);
+  (void)disk.Remove(temporary);
   RETURN_IF_ERROR(disk.SyncDir(directory));
   if (!status.ok() && status.code() != Code::kExists) return status;
   return CheckMarker(disk, directory, fs);
@@ -97,7 +100,7 @@ Status ClaimDirectory(Disk& disk, const std::string& directory, const proto::FsI
 
 }  // namespace
 
-Result<std::string> MarkedDirectory(Disk& disk, const std::string& path) {
+Result<std::string> FindStoreRoot(Disk& disk, const std::string& path) {
   ASSIGN_OR_RETURN(bool marked, disk.Exists(path + kMarker));
   if (marked) return path;
   const auto normal = (std::filesystem::path(path) / ".").lexically_normal().parent_path();
@@ -107,90 +110,95 @@ Result<std::string> MarkedDirectory(Disk& disk, const std::string& path) {
   }
   if (marked) return parent;
   return Fail(Code::kNotFound,
-              path + kMarker +
-                  " is missing, so this is not the data store of the file system; give the "
-                  "right directory with --data dir:PATH, and check that its disk is mounted");
+              fmt::format("{}{} is missing, so this is not the data store of the file system; give the right "
+                          "directory with --data dir:PATH, and check that its disk is mounted",
+                          path, kMarker));
 }
 
-Result<StoreUrl> S3Place(const proto::FsInfo& fs, ObjectsOptions options) {
-  StoreUrl place;
-  place.data = DataText(fs);
-  place.s3_endpoint = fs.s3().endpoint();
-  place.s3_region = fs.s3().region();
-  place.s3_style = fs.s3().style();
-  place.s3_sse = fs.s3().sse();
-  place.s3_storage_class = fs.s3().storage_class();
+Result<StoreUrl> S3StoreUrl(const proto::FsInfo& fs, ObjectsOptions options) {
+  StoreUrl url;
+  url.data = DataStoreText(fs);
+  url.s3_endpoint = fs.s3().endpoint();
+  url.s3_region = fs.s3().region();
+  url.s3_style = fs.s3().style();
+  url.s3_sse = fs.s3().sse();
+  url.s3_storage_class = fs.s3().storage_class();
   options.data.reset();
-  return ChoosePlace(place, /*fresh=*/false, options, "the file system '" + fs.fs_name() + "'");
+  return ResolveStoreUrl(url, /*fresh=*/false, options, fmt::format("the file system '{}'", fs.fs_name()));
 }
 
-std::string DataText(const proto::FsInfo& fs) {
+std::string DataStoreText(const proto::FsInfo& fs) {
   if (fs.storage_case() == proto::FsInfo::kDirectory) return std::string(kDirectoryData) + fs.directory();
   if (!fs.has_s3()) return "a volume";
   return "s3://" + fs.s3().bucket() + (fs.s3().prefix().empty() ? "" : "/" + fs.s3().prefix());
 }
 
-Status DescribeData(const ObjectsOptions& options, proto::CreateFsRequest* request) {
+Status SetRequestedStore(const ObjectsOptions& options, proto::CreateFsRequest* request) {
   if (!options.data) {
-    return {Code::kInvalid,
-            "--data is needed, the place of the file system's data: dir:PATH, a directory that every machine "
-            "that mounts it "
-            "reaches under this path, or s3://BUCKET/PREFIX"};
+    return {
+        Code::kInvalid,
+        "--data is required; give s3://BUCKET/PREFIX, or dir:PATH for a directory that has the same path on "
+        "every client machine"};
   }
   if (options.data->starts_with(kDirectoryData)) {
     const std::string directory = DirectoryOf(*options.data);
     if (!directory.starts_with('/'))
-      return {Code::kInvalid, "--data dir:PATH: '" + directory + "' is no absolute path"};
+      return {Code::kInvalid, fmt::format("--data dir:PATH needs an absolute path, not '{}'", directory)};
     if (options.has_s3_settings())
-      return {Code::kInvalid, "--s3-… say how to reach a bucket, but the data are to lie in " + directory};
+      return {Code::kInvalid,
+              fmt::format("the --s3-* options do not apply to the data directory {}; omit them", directory)};
     request->set_directory(directory);
     return {};
   }
   if (!options.data->starts_with("s3://"))
-    return {Code::kInvalid, "--data '" + *options.data + "' is neither dir:PATH nor s3://BUCKET/PREFIX"};
-  ASSIGN_OR_RETURN(const StoreUrl place, ChoosePlace({}, /*fresh=*/true, options, "the file system"));
-  ASSIGN_OR_RETURN(const auto location, object::s3::Location::Parse(place.data));
+    return {Code::kInvalid,
+            fmt::format("--data '{}' is neither dir:PATH nor s3://BUCKET/PREFIX", *options.data)};
+  ASSIGN_OR_RETURN(const StoreUrl url, ResolveStoreUrl({}, /*fresh=*/true, options, "the file system"));
+  ASSIGN_OR_RETURN(const auto location, object::s3::Location::Parse(url.data));
   proto::S3Info& s3 = *request->mutable_s3();
-  s3.set_endpoint(place.s3_endpoint);
-  s3.set_region(place.s3_region);
-  s3.set_style(place.s3_style);
-  s3.set_sse(place.s3_sse);
-  s3.set_storage_class(place.s3_storage_class);
+  s3.set_endpoint(url.s3_endpoint);
+  s3.set_region(url.s3_region);
+  s3.set_style(url.s3_style);
+  s3.set_sse(url.s3_sse);
+  s3.set_storage_class(url.s3_storage_class);
   s3.set_bucket(location.bucket);
   s3.set_prefix(location.prefix);
   return {};
 }
 
-Status ClaimData(Disk& disk, const proto::FsInfo& fs, const ObjectsOptions& options) {
+Status ClaimDataStore(Disk& disk, const proto::FsInfo& fs, const ObjectsOptions& options) {
   if (fs.storage_case() == proto::FsInfo::kDirectory) {
-    const bool elsewhere = options.data && options.data->starts_with(kDirectoryData);
-    const std::string directory = elsewhere ? DirectoryOf(*options.data) : fs.directory();
+    const bool overridden = options.data && options.data->starts_with(kDirectoryData);
+    const std::string directory = overridden ? DirectoryOf(*options.data) : fs.directory();
     RETURN_IF_ERROR(CheckStorePath(directory, options));
     return ClaimDirectory(disk, directory, fs);
   }
-  ASSIGN_OR_RETURN(const StoreUrl place, S3Place(fs, options));
+  ASSIGN_OR_RETURN(const StoreUrl url, S3StoreUrl(fs, options));
   ASSIGN_OR_RETURN(const OpenedObjects claimed,
-                   OpenS3Objects(disk, OwnerOf(fs), place, options, ObjectsUse::kMake));
+                   OpenS3Objects(disk, OwnerOf(fs), url, options, ObjectsUse::kCreate));
   return {};
 }
 
-Result<OpenedObjects> OpenData(Disk& disk, const proto::FsInfo& fs, const ObjectsOptions& options,
-                               bool read_only, std::shared_ptr<MetadataGeneration> metadata) {
+Result<OpenedObjects> OpenDataStore(Disk& disk, const proto::FsInfo& fs, const ObjectsOptions& options,
+                                    bool read_only, std::shared_ptr<MetadataGeneration> metadata) {
   if (fs.storage_case() == proto::FsInfo::kDirectory) {
     std::string directory = fs.directory();
     if (options.data) {
       if (!options.data->starts_with(kDirectoryData))
-        return Fail(Code::kInvalid, "the data of '" + fs.fs_name() + "' lie in the directory " + directory +
-                                        "; --data can say where that is on this machine: dir:PATH");
+        return Fail(Code::kInvalid,
+                    fmt::format("the data of '{}' is in the directory {}; --data can only give "
+                                "its path on this machine, as dir:PATH",
+                                fs.fs_name(), directory));
       directory = DirectoryOf(*options.data);
     }
     RETURN_IF_ERROR(CheckStorePath(directory, options));
     Status status = CheckMarker(disk, directory, fs);
     if (status.code() == Code::kNotFound) {
-      return Fail(Code::kNotFound, directory + kMarker + " is missing, so the data of '" + fs.fs_name() +
-                                       "' are not there: is the disk that holds them mounted on this "
-                                       "machine? If they are at another path here, "
-                                       "say so with --data dir:PATH");
+      return Fail(
+          Code::kNotFound,
+          fmt::format("cannot find the data of '{}': {}{} is missing; check that its disk is mounted on "
+                      "this machine, or give the local path with --data dir:PATH",
+                      fs.fs_name(), directory, kMarker));
     }
     RETURN_IF_ERROR(status);
     if (!read_only) RETURN_IF_ERROR(disk.MakeDir(directory + kObjects));
@@ -203,19 +211,20 @@ Result<OpenedObjects> OpenData(Disk& disk, const proto::FsInfo& fs, const Object
   }
   if (!fs.has_s3())
     return Fail(Code::kNotSupported,
-                "the data of '" + fs.fs_name() + "' lie on a volume, which this version cannot read");
+                fmt::format("the data of '{}' is on a block volume, which is not supported", fs.fs_name()));
   if (options.data)
-    return Fail(Code::kInvalid, "the data of '" + fs.fs_name() + "' lie in " + DataText(fs) +
-                                    ", as the MDS knows; leave --data out");
-  ASSIGN_OR_RETURN(const StoreUrl place, S3Place(fs, options));
-  return OpenS3Objects(disk, OwnerOf(fs), place, options, read_only ? ObjectsUse::kRead : ObjectsUse::kUse,
+    return Fail(Code::kInvalid,
+                fmt::format("the data of '{}' is in {}, which a client cannot override; omit --data",
+                            fs.fs_name(), DataStoreText(fs)));
+  ASSIGN_OR_RETURN(const StoreUrl url, S3StoreUrl(fs, options));
+  return OpenS3Objects(disk, OwnerOf(fs), url, options, read_only ? ObjectsUse::kRead : ObjectsUse::kUse,
                        std::move(metadata));
 }
 
-Status DescribeCodes(const DataStackOptions& stack, proto::CreateFsRequest* request) {
+Status SetRequestedCodecs(const DataStackOptions& stack, proto::CreateFsRequest* request) {
   FsDescription fresh{.uuid = request->uuid()};
   std::optional<DataKey> key;
-  RETURN_IF_ERROR(ChooseCodes(stack, &fresh, &key));
+  RETURN_IF_ERROR(InitCodecs(stack, &fresh, &key));
   if (fresh.compress != object::Compression::kNone)
     request->mutable_codes()->set_compression(std::string(object::CompressionName(fresh.compress)));
   if (fresh.wrapped_key.empty()) return {};
@@ -231,14 +240,16 @@ Result<FsDescription> DescriptionOf(const proto::FsInfo& fs) {
   if (fs.codes().compression().empty()) return description;
   auto compress = object::ParseCompression(fs.codes().compression());
   if (!compress)
-    return Fail(Code::kNotSupported, "'" + fs.fs_name() + "' is compressed by " + fs.codes().compression() +
-                                         ", which this version does not know; mount it with a newer curvefs");
+    return Fail(
+        Code::kNotSupported,
+        fmt::format("'{}' is compressed with {}, which this version does not support; upgrade curvefs",
+                    fs.fs_name(), fs.codes().compression()));
   description.compress = *compress;
   return description;
 }
 
-Status CheckUncoded(Disk& disk, const std::string& directory) {
-  // With a last "." the parent of "a/objects" and of "a/objects/" is the same.
+Status CheckNoCodecs(Disk& disk, const std::string& directory) {
+  // Appending "." gives "a/objects" and "a/objects/" the same parent.
   const auto objects = (std::filesystem::path(directory) / ".").lexically_normal().parent_path();
   const std::string marker = objects.parent_path().string() + kMarker;
   auto text = disk.ReadWholeFile(marker, kMaxMarker);
@@ -246,36 +257,36 @@ Status CheckUncoded(Disk& disk, const std::string& directory) {
   const Json j = Json::parse(*text, nullptr, /*allow_exceptions=*/false);
   if (!j.is_object() || !j.contains("coded")) return {};
   return {Code::kNotSupported,
-          marker + " says that the objects in " + directory +
-              " are compressed or encrypted, and only the MDS knows how; mount it by name: "
-              "mds://HOST:PORT/NAME"};
+          fmt::format("the objects in {} are compressed or encrypted (see {}), and only the MDS has the "
+                      "settings; mount the file system by name, as mds://HOST:PORT/NAME",
+                      directory, marker)};
 }
 
-Result<uint64_t> DeleteData(const proto::FsInfo& fs, object::ObjectStore& objects,
-                            const std::function<void(uint64_t)>& progress, uint64_t* foreign) {
-  constexpr size_t kAtOnce = 1'000;
+Result<uint64_t> DeleteAllObjects(const proto::FsInfo& fs, object::ObjectStore& objects,
+                                  const std::function<void(uint64_t)>& progress, uint64_t* foreign) {
+  constexpr size_t kBatchSize = 1'000;
   uint64_t deleted = 0;
   *foreign = 0;
   for (ObjectId from(0);;) {
     std::vector<object::ObjectName> batch;
-    uint64_t strange = 0;
+    uint64_t skipped = 0;
     RETURN_IF_ERROR(objects.List(
         from,
         [&](const object::ObjectName& name) {
           if (name.fs.value == fs.fs_id())
             batch.push_back(name);
           else
-            ++strange;
-          return batch.size() < kAtOnce;
+            ++skipped;
+          return batch.size() < kBatchSize;
         },
-        &strange));
-    *foreign = std::max(*foreign, strange);
+        &skipped));
+    *foreign = std::max(*foreign, skipped);
     if (batch.empty()) break;
     RETURN_IF_ERROR(objects.DeleteMany(batch));
     deleted += batch.size();
     progress(deleted);
-    if (batch.size() < kAtOnce) break;
-    from = batch.back().chunk;
+    if (batch.size() < kBatchSize) break;
+    from = batch.back().object_id;
   }
   return deleted;
 }

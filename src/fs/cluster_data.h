@@ -1,5 +1,7 @@
-// Where a cluster's file system keeps its data: a directory that all its mounts reach, or S3. The MDS knows
-// the place; curvefs.json there says whose it is (docs/FORMATS.md "Data of a cluster's file system").
+// The data store of a cluster file system, which is either a directory that all clients can reach or a prefix
+// in an S3 bucket. The MDS records its location. A marker file in the store, curvefs.json, names the file
+// system that it belongs to; see docs/reference/formats.md. The functions that take a Disk or a store block
+// on I/O.
 #pragma once
 
 #include <cstdint>
@@ -15,40 +17,44 @@
 
 namespace curvefs::fs {
 
-inline constexpr std::string_view kDirectoryData = "dir:";  // what --data begins with
+inline constexpr std::string_view kDirectoryData = "dir:";  // The prefix of --data for a directory.
 
-// What `--data dir:PATH` or `s3://BUCKET/PREFIX` with --s3-… says, for the MDS. kInvalid.
-Status DescribeData(const ObjectsOptions& options, proto::CreateFsRequest* request);
-// The place becomes this file system's, uuid and name as in `fs`: made if it is a directory that is missing;
-// one in S3 is probed. kExists: another one's, or something else is there.
-Status ClaimData(Disk& disk, const proto::FsInfo& fs, const ObjectsOptions& options);
-// Opens the store. `options.data` may say dir:PATH, the way to the same directory on this machine;
-// --s3-endpoint and the like hold for this mount. kNotFound: nobody's data are there; kExists: another one's.
-// Ownership is checked against `metadata`; a caller that passes null must not write or delete objects.
-Result<OpenedObjects> OpenData(Disk& disk, const proto::FsInfo& fs, const ObjectsOptions& options,
-                               bool read_only, std::shared_ptr<MetadataGeneration> metadata = nullptr);
-// The store in S3 that `fs` records, overridden by the --s3-… settings in `options`. kInvalid.
-Result<StoreUrl> S3Place(const proto::FsInfo& fs, ObjectsOptions options);
+// Copies the store that --data and the --s3-* options name into `request`. Returns kInvalid if they are
+// missing or inconsistent.
+Status SetRequestedStore(const ObjectsOptions& options, proto::CreateFsRequest* request);
+// Writes the marker that assigns the store to `fs`. Creates a missing directory, and probes an S3 bucket.
+// Returns kExists if the store belongs to another file system or is not empty.
+Status ClaimDataStore(Disk& disk, const proto::FsInfo& fs, const ObjectsOptions& options);
+// Opens the store of `fs`. `options.data` may be dir:PATH to override the path of the directory on this
+// machine, and the S3 settings in `options` override those in `fs`. Returns kNotFound if the store has no
+// marker, and kExists if it belongs to another file system. Ownership is checked against `metadata`; a caller
+// that passes null must not write or delete objects.
+Result<OpenedObjects> OpenDataStore(Disk& disk, const proto::FsInfo& fs, const ObjectsOptions& options,
+                                    bool read_only, std::shared_ptr<MetadataGeneration> metadata = nullptr);
+// Returns the S3 store that `fs` records, with the S3 settings in `options` applied. Returns kInvalid if
+// those are malformed.
+Result<StoreUrl> S3StoreUrl(const proto::FsInfo& fs, ObjectsOptions options);
 
-// What `stack` wants of a new file system's codes, for the MDS: a fresh data key is wrapped for the uuid that
-// `request` has. Errors as ChooseCodes.
-Status DescribeCodes(const DataStackOptions& stack, proto::CreateFsRequest* request);
-// What the MDS says of a file system, as curvefs.toml would. kNotSupported: codes of a newer version.
+// Copies the compression and encryption settings of a new file system into `request`. Generates a data key if
+// `stack` has a secret. The UUID in `request` must already be set, because the wrapped key is bound to it.
+Status SetRequestedCodecs(const DataStackOptions& stack, proto::CreateFsRequest* request);
+// Converts the record of the MDS to the description that a standalone file system would have. Returns
+// kNotSupported if the compression algorithm is unknown.
 Result<FsDescription> DescriptionOf(const proto::FsInfo& fs);
-// For who mounts the objects below `directory` without an MDS, which alone knows their codes: kNotSupported
-// if they have any.
-Status CheckUncoded(Disk& disk, const std::string& directory);
+// Returns kNotSupported if the objects in `directory` are compressed or encrypted. A client without an MDS
+// cannot learn the codec settings.
+Status CheckNoCodecs(Disk& disk, const std::string& directory);
 
-// Deletes all objects of a file system that nobody has any more, in batches. Foreign files are left alone and
-// counted in *foreign. May be called again after a failure. How many objects there were.
-Result<uint64_t> DeleteData(const proto::FsInfo& fs, object::ObjectStore& objects,
-                            const std::function<void(uint64_t deleted)>& progress, uint64_t* foreign);
+// Deletes all objects of `fs`, which must not be in use, and returns their number. Calls `progress` after
+// each batch. Other files stay, and `*foreign` receives their number. May be repeated after a failure.
+Result<uint64_t> DeleteAllObjects(const proto::FsInfo& fs, object::ObjectStore& objects,
+                                  const std::function<void(uint64_t deleted)>& progress, uint64_t* foreign);
 
-// "dir:PATH" or "s3://BUCKET/PREFIX".
-std::string DataText(const proto::FsInfo& fs);
+// Returns "dir:PATH" or "s3://BUCKET/PREFIX".
+std::string DataStoreText(const proto::FsInfo& fs);
 
 // Returns the directory with curvefs.json that `dir:PATH` refers to, which is PATH or, if PATH is the
-// `objects` subdirectory, its parent. kNotFound: there is none.
-Result<std::string> MarkedDirectory(Disk& disk, const std::string& path);
+// `objects` subdirectory, its parent. Returns kNotFound if neither contains the marker.
+Result<std::string> FindStoreRoot(Disk& disk, const std::string& path);
 
 }  // namespace curvefs::fs

@@ -9,8 +9,8 @@ namespace {
 
 using test::SimDisk;
 
-// What the MDS keeps of a request, and tells a mount.
-proto::FsInfo Made(const proto::CreateFsRequest& request) {
+// Returns the record that the MDS would store for `request`.
+proto::FsInfo RecordFor(const proto::CreateFsRequest& request) {
   proto::FsInfo fs;
   fs.set_fs_name("home");
   fs.set_uuid(request.uuid());
@@ -18,68 +18,70 @@ proto::FsInfo Made(const proto::CreateFsRequest& request) {
   return fs;
 }
 
-proto::CreateFsRequest Request(const DataStackOptions& codes) {
+proto::CreateFsRequest CodecRequest(const DataStackOptions& codes) {
   proto::CreateFsRequest request;
   request.set_uuid("01234567-89ab-4cde-8f01-23456789abcd");
-  Status s = DescribeCodes(codes, &request);
+  Status s = SetRequestedCodecs(codes, &request);
   EXPECT_TRUE(s.ok()) << s.ToString();
   return request;
 }
 
-Result<DataStack> Open(Disk& disk, const proto::FsInfo& fs, const DataStackOptions& options) {
+Result<DataStack> OpenStack(Disk& disk, const proto::FsInfo& fs, const DataStackOptions& options) {
   ASSIGN_OR_RETURN(const FsDescription description, DescriptionOf(fs));
   return MakeDataStack(disk, StackOwner(description, "mds://m:1/home"), object::MakeMemoryObjectStore(),
                        options, StackUse::kMount);
 }
 
-TEST(ClusterCodes, EveryMountOpensThemWithTheSecret) {
+TEST(ClusterCodecs, EveryMountNeedsTheSecret) {
   SimDisk disk;
-  const proto::FsInfo fs =
-      Made(Request({.compress = object::Compression::kZstd, .secret = {.passphrase = "correct horse"}}));
+  const proto::FsInfo fs = RecordFor(
+      CodecRequest({.compress = object::Compression::kZstd, .secret = {.passphrase = "correct horse"}}));
   EXPECT_EQ(fs.codes().compression(), "zstd");
   EXPECT_EQ(fs.codes().encrypted_with(), "passphrase");
 
-  auto stack = Open(disk, fs, {.secret = {.passphrase = "correct horse"}});
+  auto stack = OpenStack(disk, fs, {.secret = {.passphrase = "correct horse"}});
   ASSERT_TRUE(stack) << stack.error().ToString();
-  const object::ObjectName name{.chunk = ObjectId(1), .fs = FsId(1), .inode = InodeId(2)};
+  const object::ObjectName name{.object_id = ObjectId(1), .fs = FsId(1), .inode = InodeId(2)};
   auto digest = stack->objects->Put(name, {BufferSlice::CopyOf("plain")});
   ASSERT_TRUE(digest) << digest.error().ToString();
   EXPECT_EQ((*stack->objects->ReadWhole(name, *digest))->size(), 5u);
 
-  auto refused = Open(disk, fs, {});
+  auto refused = OpenStack(disk, fs, {});
   EXPECT_EQ(refused.error().code(), Code::kAccessDenied);
   EXPECT_NE(refused.error().message().find("mds://m:1/home is encrypted"), std::string::npos)
       << refused.error().message();
-  EXPECT_EQ(Open(disk, fs, {.secret = {.passphrase = "battery"}}).error().code(), Code::kAccessDenied);
-  EXPECT_EQ(Open(disk, fs, {.compress = object::Compression::kLz4, .secret = {.passphrase = "correct horse"}})
-                .error()
-                .code(),
+  EXPECT_EQ(OpenStack(disk, fs, {.secret = {.passphrase = "battery"}}).error().code(), Code::kAccessDenied);
+  EXPECT_EQ(
+      OpenStack(disk, fs, {.compress = object::Compression::kLz4, .secret = {.passphrase = "correct horse"}})
+          .error()
+          .code(),
+      Code::kInvalid);
+}
+
+TEST(ClusterCodecs, PlainFileSystemRecordsNoneAndRejectsASecret) {
+  SimDisk disk;
+  const proto::CreateFsRequest request = CodecRequest({.compress = object::Compression::kNone});
+  EXPECT_FALSE(request.has_codes());
+  EXPECT_TRUE(OpenStack(disk, RecordFor(request), {}));
+  EXPECT_EQ(OpenStack(disk, RecordFor(request), {.secret = {.passphrase = "x"}}).error().code(),
             Code::kInvalid);
 }
 
-TEST(ClusterCodes, AFileSystemWithoutThemIsAsBefore) {
-  SimDisk disk;
-  const proto::CreateFsRequest request = Request({.compress = object::Compression::kNone});
-  EXPECT_FALSE(request.has_codes());
-  EXPECT_TRUE(Open(disk, Made(request), {}));
-  EXPECT_EQ(Open(disk, Made(request), {.secret = {.passphrase = "x"}}).error().code(), Code::kInvalid);
-}
-
-TEST(ClusterCodes, OfANewerVersionAreRefused) {
+TEST(ClusterCodecs, RejectsUnknownCompression) {
   proto::FsInfo fs;
   fs.mutable_codes()->set_compression("brotli");
   EXPECT_EQ(DescriptionOf(fs).error().code(), Code::kNotSupported);
 }
 
-TEST(ClusterCodes, WhoKnowsNoMdsIsToldBeforeItReadsThem) {
+TEST(ClusterCodecs, ClientWithoutMdsRejectsEncodedObjects) {
   SimDisk disk;
   ASSERT_TRUE(disk.MakeDir("/data").ok());
-  EXPECT_TRUE(CheckUncoded(disk, "/data/objects").ok()) << "no marker";
+  EXPECT_TRUE(CheckNoCodecs(disk, "/data/objects").ok()) << "no marker";
   disk.SetContent("/data/curvefs.json", R"({"curvefs": 1, "uuid": "x", "name": "home"})");
-  EXPECT_TRUE(CheckUncoded(disk, "/data/objects").ok());
+  EXPECT_TRUE(CheckNoCodecs(disk, "/data/objects").ok());
   disk.SetContent("/data/curvefs.json", R"({"curvefs": 1, "uuid": "x", "name": "home", "coded": true})");
   for (const char* path : {"/data/objects", "/data/objects/", "/data/./objects"})
-    EXPECT_EQ(CheckUncoded(disk, path).code(), Code::kNotSupported) << path;
+    EXPECT_EQ(CheckNoCodecs(disk, path).code(), Code::kNotSupported) << path;
 }
 
 }  // namespace

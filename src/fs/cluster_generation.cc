@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "admin/admin_client.h"
 #include "client/mds/mds_routes.h"
+#include "client/rpc/admin_client.h"
 #include "client/rpc/pause.h"
 #include "proto/meta_methods.h"
 
@@ -16,7 +16,7 @@ constexpr Duration kElectionTimeout = std::chrono::seconds(20);
 constexpr Duration kRetryPause = std::chrono::milliseconds(100);
 constexpr Duration kStragglerWait = std::chrono::milliseconds(200);  // after a majority has replied
 
-SteadyTime Now() {
+SteadyTime SteadyNow() {
   return Clock::System().Steady();
 }
 
@@ -45,7 +45,7 @@ class ReplicaPoll {
     for (const net::Address& address : servers) {
       options.dialer.address = address;
       auto* client = clients_.emplace_back(std::make_unique<net::BlockingClient>(options)).get();
-      client->Start(static_cast<net::FrameType>(admin::AdminCall::kStatus), request.SerializeAsString(),
+      client->Start(static_cast<net::FrameType>(client::AdminCall::kStatus), request.SerializeAsString(),
                     kAttemptTimeout, [this, address, client](Result<std::string> bytes) {
                       Record(address, client, Decode<proto::GetCopysetStatusResponse>(bytes));
                     });
@@ -55,9 +55,9 @@ class ReplicaPoll {
   // Returns the replicas that replied, the leader first. Fails if there are none.
   Result<std::vector<Replica>> Await() {
     const MutexLock lock(mu_);
-    SteadyTime deadline = Now() + 2 * kAttemptTimeout;
+    SteadyTime deadline = SteadyNow() + 2 * kAttemptTimeout;
     while (finished_ < clients_.size()) {
-      if (2 * replicas_.size() > clients_.size()) deadline = std::min(deadline, Now() + kStragglerWait);
+      if (2 * replicas_.size() > clients_.size()) deadline = std::min(deadline, SteadyNow() + kStragglerWait);
       if (!changed_.WaitUntil(mu_, deadline)) break;
     }
     if (replicas_.empty()) return Fail(error_);
@@ -81,12 +81,12 @@ class ReplicaPoll {
                      {address, client, *reply});
   }
 
-  Mutex mu_;  // a leaf
+  Mutex mu_;  // A leaf lock.
   CondVar changed_;
   size_t finished_ CURVEFS_GUARDED_BY(mu_) = 0;
   std::vector<Replica> replicas_ CURVEFS_GUARDED_BY(mu_);
   Status error_ CURVEFS_GUARDED_BY(mu_){Code::kUnavailable, "no metaserver replied"};
-  std::vector<std::unique_ptr<net::BlockingClient>> clients_;  // last: their callbacks use the fields above
+  std::vector<std::unique_ptr<net::BlockingClient>> clients_;  // Last: their callbacks use the fields above.
 };
 
 using Replicas = std::vector<ReplicaPoll::Replica>;
@@ -134,7 +134,7 @@ class ClusterGeneration final : public MetadataGeneration {
       request.mutable_header()->set_fs_uuid(replica.reply.status().fs_uuid());
       request.set_fs_id(options_.fs.value);
       request.set_store_generation(store_generation);
-      const auto type = static_cast<net::FrameType>(admin::AdminCall::kTakeOverStore);
+      const auto type = static_cast<net::FrameType>(client::AdminCall::kTakeOverStore);
       const auto bytes = replica.client->Call(type, request.SerializeAsString(), kAttemptTimeout);
       ASSIGN_OR_RETURN(const auto response, Decode<proto::TakeOverStoreResponse>(bytes));
       return response.generation();
@@ -147,12 +147,12 @@ class ClusterGeneration final : public MetadataGeneration {
   using Call = std::function<Result<uint64_t>(const Replicas&)>;
 
   Result<State> CallLeader(bool wait, const Call& call) {
-    const SteadyTime deadline = Now() + (wait ? kElectionTimeout : Duration());
+    const SteadyTime deadline = SteadyNow() + (wait ? kElectionTimeout : Duration());
     // The first attempt may use an outdated route.
     for (bool locate = false;; locate = true) {
       auto state = Attempt(locate, call);
       if (state || !client::IsRetryable(state.error().code())) return state;
-      if (locate && Now() >= deadline) {
+      if (locate && SteadyNow() >= deadline) {
         return Fail(Code::kUnavailable, "failed to verify that " + options_.name +
                                             " owns its data store: the metaservers are unavailable (" +
                                             state.error().ToString() + "); see 'curvefs status'");
@@ -170,10 +170,10 @@ class ClusterGeneration final : public MetadataGeneration {
     }
     const bool have_route = !known.servers.empty();
     if (options_.mds.empty() || (have_route && !locate)) return known;
-    ASSIGN_OR_RETURN(const auto mds, client::MdsClient::To({.servers = options_.mds,
-                                                            .tls = options_.tls,
-                                                            .timeout = kAttemptTimeout,
-                                                            .silence = kAttemptTimeout}));
+    ASSIGN_OR_RETURN(const auto mds, client::MdsClient::Create({.servers = options_.mds,
+                                                                .tls = options_.tls,
+                                                                .timeout = kAttemptTimeout,
+                                                                .silence = kAttemptTimeout}));
     auto found = client::FindRoot(*mds, options_.fs.value);
     if (!found && have_route) return known;
     return found;
@@ -217,7 +217,7 @@ class ClusterGeneration final : public MetadataGeneration {
 
   const ClusterGenerationOptions options_;
   const net::ClientOptions connection_;
-  Mutex mu_;  // a leaf
+  Mutex mu_;  // A leaf lock.
   client::CopysetRoute route_ CURVEFS_GUARDED_BY(mu_);
 };
 

@@ -1,4 +1,5 @@
-// The store generation of a cluster's file system, which the copyset with the root directory holds.
+// Access to the store generation of a cluster file system, which is stored in the copyset that holds the root
+// directory. See fs/store_ownership.h.
 #pragma once
 
 #include <cstdint>
@@ -15,22 +16,23 @@
 namespace curvefs::fs {
 
 struct ClusterGenerationOptions {
-  std::string name;  // mds://… or meta://…
+  std::string name;  // The source (mds://... or meta://...), for messages.
   FsId fs;
-  // The MDS, which locate the copyset. If there are none, `copyset` and `metaservers` do.
+  // The MDS addresses, used to locate the copyset. If empty, `copyset` and `metaservers` give its location.
   std::vector<net::Address> mds;
   uint64_t copyset = 0;
   std::vector<net::Address> metaservers;
   std::string cluster;
   net::TlsFiles tls;
-  std::string token;  // needed only to advance the generation, if the file system requires one
+  std::string token;  // Needed only to advance the generation, if the file system requires a token.
 };
 
-// Sends no request. The result opens no session, so it does not disturb the leases of a mount. kInvalid: the
-// TLS files cannot be loaded.
+// Sends no request. The result opens no session, so it does not disturb the leases of a mount. Returns
+// kInvalid if the TLS files cannot be loaded.
 Result<std::shared_ptr<MetadataGeneration>> MakeClusterGeneration(ClusterGenerationOptions options);
 
-// The generation that the MDS recorded when it deleted the metadata. It can neither advance nor take over.
+// Returns the fixed generation that the MDS recorded when it deleted the metadata. It can neither advance nor
+// take over.
 std::shared_ptr<MetadataGeneration> MakeFinalGeneration(std::string name, uint64_t generation);
 
 }  // namespace curvefs::fs

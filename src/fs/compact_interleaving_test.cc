@@ -1,5 +1,5 @@
-// Compaction against everything that can happen in the middle of it: whatever is done between any two of its
-// steps, and wherever the machine stops, no write is lost, and no object is missing or left over (SPEC §7).
+// Interrupts a compaction at each of its steps with another operation or a crash. No write may be lost, and
+// no object may be missing or leaked.
 #include <fcntl.h>
 #include <gtest/gtest.h>
 
@@ -11,16 +11,16 @@
 #include <utility>
 #include <vector>
 
-#include "fs/standalone.h"
+#include "fs/file_system.h"
+#include "fs/support_test.h"
 #include "test/support/sim_disk.h"
 #include "tools/fsck/fsck.h"
 
 namespace curvefs::fs {
 namespace {
 
-const vfs::Caller kRoot;
-
-// Calls a hook before and after each Put and before each Read of one thread: the steps of its compaction.
+// Calls a hook before and after each Put and before each Read of the test thread. These are the steps of a
+// compaction.
 class StepStore final : public object::ObjectStore {
  public:
   StepStore(std::unique_ptr<object::ObjectStore> base, std::function<void(bool reading)>* hook)
@@ -72,11 +72,11 @@ class Scene {
   }
 
   void Open() {
-    StandaloneOptions options;
-    options.seed = 1;
-    options.copyset.background = false;
-    options.copyset.journal.segment_bytes = 256 << 10;
-    options.copyset.journal.prepare_ahead = false;
+    FileSystemOptions options;
+    options.standalone.seed = 1;
+    options.standalone.copyset.background = false;
+    options.standalone.copyset.journal.segment_bytes = 256 << 10;
+    options.standalone.copyset.journal.prepare_ahead = false;
     options.data.inline_max = 0;
     options.data.staged_max = 0;
     options.data.flush_age = std::chrono::hours(1);
@@ -84,15 +84,15 @@ class Scene {
     EXPECT_TRUE(disk_.MakeDir("/objects").ok());
     EXPECT_TRUE(disk_.SyncDir("/").ok());
     auto fs =
-        Standalone::Open(disk_, Clock::System(), "/fs", options,
+        FileSystem::Open(disk_, Clock::System(), "/fs", options,
                          std::make_unique<StepStore>(object::MakeDirectoryStore(disk_, "/objects"), &hook_));
     ASSERT_TRUE(fs) << fs.error().ToString();
     fs_ = *std::move(fs);
   }
   vfs::Vfs& vfs() { return fs_->vfs(); }
 
-  // Compacts, and does `what` at the step. False: there are not so many steps. What reads the file itself may
-  // not come in the middle of a read: it would wait for that one, which is on its own stack.
+  // Compacts the file and runs `what` at the given step. Returns false if there are fewer steps. Set `reads`
+  // if `what` reads the file: it is then not run inside a read, where it would deadlock.
   bool CompactWith(int step, const std::function<void()>& what, bool reads = false) {
     int at = 0;
     bool fired = false;
@@ -120,8 +120,7 @@ class Scene {
     bytes_.resize(size);
   }
   void Punch(uint64_t offset, uint64_t n) {
-    ASSERT_TRUE(
-        vfs().Fallocate(kRoot, id_, client::kFallocPunchHole | client::kFallocKeepSize, offset, n).ok());
+    ASSERT_TRUE(vfs().Fallocate(kRoot, id_, vfs::kFallocPunchHole | vfs::kFallocKeepSize, offset, n).ok());
     bytes_.replace(offset, n, n, '\0');
   }
   void Clone(uint64_t from, uint64_t to, uint64_t n) {
@@ -138,8 +137,8 @@ class Scene {
     ASSERT_TRUE(vfs().Fsync(id_, 0, false).ok());
     Drain();
   }
-  // What is freed goes from the store, also from under a compaction that reads it.
-  void Drain() { ASSERT_TRUE(fs_->copyset().DrainDeletions().ok()); }
+  // Deletes the freed objects, even those that the compaction is reading.
+  void Drain() { ASSERT_TRUE(fs_->copyset()->DrainDeletions().ok()); }
   void CompactToo() { ASSERT_TRUE(vfs().Compact(id_, nullptr).ok()); }
   void Crash() { disk_.Crash(random_()); }
   void Recover() {
@@ -147,7 +146,7 @@ class Scene {
     Open();
   }
 
-  // Empty, or what is wrong.
+  // Returns a description of the first problem, or an empty string.
   std::string Check() {
     if (!deleted_) {
       auto inode = vfs().GetAttr(id_);
@@ -158,7 +157,7 @@ class Scene {
       CopyOut(*read, got.data());
       if (got != bytes_) return "wrong bytes";
     } else if (vfs().GetAttr(id_)) {
-      return "the deleted file is there";
+      return "the deleted file still exists";
     }
     if (Status s = fs_->Shutdown(); !s.ok()) return "shutdown: " + s.ToString();
     fs_.reset();
@@ -173,7 +172,7 @@ class Scene {
  private:
   test::SimDisk disk_;
   std::function<void(bool)> hook_;
-  std::unique_ptr<Standalone> fs_;
+  std::unique_ptr<FileSystem> fs_;
   std::mt19937_64 random_;
   InodeId id_;
   vfs::HandleId handle_ = 0;
@@ -200,7 +199,7 @@ const std::vector<Interruption>& Interruptions() {
       {"a hole", [](Scene& s) { s.Punch(30'000, 30'000), s.Sync(); }},
       {"a clone within the file", [](Scene& s) { s.Clone(0, 60'000, 20'000), s.Sync(); }},
       {"another compaction", [](Scene& s) { s.CompactToo(), s.Drain(); }, true},
-      {"the end of the file", [](Scene& s) { s.Delete(), s.Drain(); }},
+      {"deletion of the file", [](Scene& s) { s.Delete(), s.Drain(); }},
   };
   return all;
 }
@@ -218,7 +217,7 @@ TEST(CompactInterleaving, NoWriteIsLostAtAnyStep) {
   }
 }
 
-TEST(CompactInterleaving, ACrashAtAnyStepLosesNothingAndLeavesNothing) {
+TEST(CompactInterleaving, CrashAtAnyStepLosesAndLeaksNothing) {
   int steps = 0;
   for (;; ++steps) {
     Scene scene;
@@ -229,7 +228,7 @@ TEST(CompactInterleaving, ACrashAtAnyStepLosesNothingAndLeavesNothing) {
   EXPECT_GT(steps, 5);
 }
 
-TEST(CompactInterleaving, WhatIsWrongWouldBeNoticed) {
+TEST(CompactInterleaving, CheckDetectsLostWrite) {
   Scene scene;
   ASSERT_TRUE(scene.CompactWith(3, [&] { scene.Write(50'000, 3'000); }));
   scene.Truncate(100'000);
@@ -237,7 +236,7 @@ TEST(CompactInterleaving, WhatIsWrongWouldBeNoticed) {
   Scene other;
   other.Write(1'000, 10);
   other.Sync();
-  other.Write(1'000, 10);  // lost in the crash: it was never synced
+  other.Write(1'000, 10);  // Never synced, so the crash loses it.
   other.Crash();
   other.Recover();
   EXPECT_EQ(other.Check(), "wrong bytes");

@@ -10,7 +10,8 @@
 #include <cerrno>
 #include <utility>
 
-#include "mount/mounts.h"
+#include "base/format.h"
+#include "fs/mount_table.h"
 #include "vfs/control.h"
 #include "vfs/virtual_names.h"
 
@@ -36,10 +37,10 @@ class Descriptor {
 Result<PathInMount> FindPathInMount(const std::string& path) {
   struct stat st{};
   if (::lstat(path.c_str(), &st) != 0) return Fail(FromErrno(errno, path));
-  // By device, not by name: bind mounts and links lead into a mount as well.
+  // Compare devices instead of names, because bind mounts and symbolic links also lead into a mount.
   const std::string device = std::to_string(major(st.st_dev)) + ":" + std::to_string(minor(st.st_dev));
-  for (const mount::MountEntry& m : mount::CurrentMounts()) {
-    if (m.type == mount::kFsType && m.device == device && m.root == "/")
+  for (const MountEntry& m : CurrentMounts()) {
+    if (m.type == kFsType && m.device == device && m.root == "/")
       return PathInMount{path, m.mount_point, st.st_ino, S_ISDIR(st.st_mode)};
   }
   return Fail(Code::kNotSupported,
@@ -60,11 +61,14 @@ Result<ControlFields> ControlClient::Call(const ControlRequest& request,
   const Descriptor file(fd);
   if (file.get() < 0) {
     if (errno == EACCES)
-      return Fail(Code::kAccessDenied, "only root and the user who mounted " + mount_point_ + " may do this");
+      return Fail(Code::kAccessDenied,
+                  fmt::format("only root and the user who mounted {} may run this command", mount_point_));
     if (errno == ENOENT)
-      return Fail(Code::kNotSupported, "there is no " + name + "; is it a mount of an older curvefs?");
+      return Fail(Code::kNotSupported,
+                  fmt::format("{} does not exist, so this mount does not accept commands", name));
     if (errno == EBUSY)
-      return Fail(Code::kBusy, "too many commands are running on " + mount_point_ + "; try again later");
+      return Fail(Code::kBusy,
+                  fmt::format("too many commands are running on {}; try again later", mount_point_));
     return Fail(FromErrno(errno, name));
   }
   const std::string line = EncodeControlRequest(request) + "\n";
@@ -90,14 +94,15 @@ Result<ControlFields> ControlClient::Call(const ControlRequest& request,
     if (n == 0) break;
     text.append(buffer, 0, static_cast<size_t>(n));
     for (size_t end; (end = text.find('\n')) != std::string::npos; text.erase(0, end + 1)) {
-      if (end == 0) continue;  // still working
+      if (end == 0) continue;  // A keepalive.
       ASSIGN_OR_RETURN(ControlLine answer, DecodeControlLine(std::string_view(text).substr(0, end)));
       if (answer.kind == ControlLine::Kind::kError) return Fail(answer.error);
       if (answer.kind == ControlLine::Kind::kResult) return std::move(answer.fields);
       if (progress) progress(answer.fields);
     }
   }
-  return Fail(Code::kInterrupted, "the mount at " + mount_point_ + " ended before the command did");
+  return Fail(Code::kInterrupted,
+              fmt::format("the mount at {} stopped before the command finished", mount_point_));
 }
 
 }  // namespace curvefs::fs

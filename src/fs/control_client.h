@@ -1,4 +1,5 @@
-// ControlClient: a tool's way to the process of a mount (vfs/control.h, control_server.h).
+// Lets a tool send commands to a mount process through the control file of the mount. See vfs/control.h for
+// the transport and fs/control_server.h for the protocol.
 #pragma once
 
 #include <functional>
@@ -12,16 +13,17 @@ namespace curvefs::fs {
 
 class ControlClient {
  public:
-  // Finds the mount that `path` lies in. kNotSupported: it lies in none; kNotFound: there is no such path.
+  // Returns a client for the mount that contains `path`. Returns kNotSupported if that is not a CurveFS
+  // mount, and kNotFound if the path does not exist.
   static Result<ControlClient> For(const std::string& path);
-  // The mount whose root is `mount_point`.
+  // `mount_point` must be the root of a CurveFS mount.
   explicit ControlClient(std::string mount_point) : mount_point_(std::move(mount_point)) {}
 
   const std::string& mount_point() const { return mount_point_; }
 
-  // Has a command carried out; `progress` (may be null) is called for each line before the result. Blocks
-  // until the end; a signal whose handler ends the process cancels the command. kAccessDenied: not the owner
-  // of the mount, nor root.
+  // Runs a command and blocks until it has finished. Calls `progress`, which may be null, for each progress
+  // line. If this process exits, the mount cancels the command. Returns kAccessDenied unless the caller is
+  // root or the user who mounted the file system.
   Result<ControlFields> Call(const ControlRequest& request,
                              const std::function<void(const ControlFields&)>& progress = nullptr) const;
 
@@ -29,13 +31,14 @@ class ControlClient {
   std::string mount_point_;
 };
 
-// The inode number of a path, links not followed, and the mount it is in.
+// A path, its inode and the mount that contains it.
 struct PathInMount {
   std::string path;
   std::string mount_point;
   uint64_t inode = 0;
   bool is_dir = false;
 };
+// Does not follow a symbolic link in the last component. Returns the errors of ControlClient::For.
 Result<PathInMount> FindPathInMount(const std::string& path);
 
 }  // namespace curvefs::fs

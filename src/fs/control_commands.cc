@@ -6,24 +6,23 @@
 #include <utility>
 #include <vector>
 
-#include "fs/cluster_fs.h"
-#include "fs/standalone.h"
+#include "base/format.h"
+#include "fs/file_system.h"
 #include "fs/walk_tree.h"
 #include "fs/warmup.h"
 
 namespace curvefs::fs {
 namespace {
 
-// compact: "inode", a file or the top of a tree. Tells "path" (below it) and the costs of reading each file
-// that changed; the result is the sums.
+// The command "compact". The argument "inode" is a file or the top of a tree. Reports the relative path and
+// the read costs of each file that changed, and returns the totals.
 Result<ControlFields> Compact(client::MetaClient& meta, vfs::Vfs& vfs, const ControlFields& arguments,
                               ControlProgress& progress) {
-  if (vfs.remounted_read_only()) return Fail(Code::kReadOnly, "the mount is read-only");
   const InodeId top(FieldOr<uint64_t>(arguments, "inode", 0));
-  if (!top) return Fail(Code::kInvalid, "compact needs 'inode'");
+  if (!top) return Fail(Code::kInvalid, "the command 'compact' needs the argument 'inode'");
   ASSIGN_OR_RETURN(curvefs::meta::Inode inode, meta.GetInode(top));
   uint64_t files = 0, changed = 0, failed = 0;
-  Status first;  // the others are compacted all the same
+  Status first;  // The first error. The remaining files are still compacted.
   vfs::ReadCost sum_before, sum_after;
   RETURN_IF_ERROR(
       WalkTree(meta, inode, [&](const std::string& path, const curvefs::meta::Inode& at) -> Status {
@@ -33,7 +32,7 @@ Result<ControlFields> Compact(client::MetaClient& meta, vfs::Vfs& vfs, const Con
         Status s = before ? vfs.Compact(at.id, [&] { return progress.cancelled(); }) : before.error();
         auto after = s.ok() ? vfs.CostOfReading(at.id) : before;
         if (s.ok() && !after) s = after.error();
-        if (s.code() == Code::kNotFound) return {};  // deleted meanwhile
+        if (s.code() == Code::kNotFound) return {};  // The file has been deleted.
         if (s.code() == Code::kInterrupted) return s;
         if (!s.ok()) {
           if (failed++ == 0) first = {s.code(), path + ": " + s.message()};
@@ -44,17 +43,17 @@ Result<ControlFields> Compact(client::MetaClient& meta, vfs::Vfs& vfs, const Con
         sum_after += *after;
         if (*before == *after) return {};
         ++changed;
-        return progress.Tell({{"path", path},
-                              {"objects_before", before->objects},
-                              {"requests_before", before->requests},
-                              {"objects_after", after->objects},
-                              {"requests_after", after->requests}})
+        return progress.Report({{"path", path},
+                                {"objects_before", before->objects},
+                                {"requests_before", before->requests},
+                                {"objects_after", after->objects},
+                                {"requests_after", after->requests}})
                    ? Status()
                    : Status(Code::kInterrupted);
       }));
   if (failed > 0)
-    return Fail(first.code(), std::to_string(failed) + " of " + std::to_string(files + failed) +
-                                  " files could not be compacted; the first: " + first.message());
+    return Fail(first.code(), fmt::format("{} of {} files could not be compacted; the first error was: {}",
+                                          failed, files + failed, first.message()));
   return ControlFields{{"files", files},
                        {"changed", changed},
                        {"objects_before", sum_before.objects},
@@ -63,14 +62,12 @@ Result<ControlFields> Compact(client::MetaClient& meta, vfs::Vfs& vfs, const Con
                        {"requests_after", sum_after.requests}};
 }
 
-// ---- quotas ----
+constexpr uint32_t kNameSearchPage = 256;  // Directory entries per request.
 
-constexpr uint32_t kPage = 256;  // entries of a directory asked for at once
-
-// The name of `child` in its directory; empty if it has none there any more.
+// Returns the name of `child` in `dir`, or an empty string if it is no longer there.
 std::string NameIn(client::MetaClient& meta, InodeId dir, InodeId child) {
   for (uint64_t cookie = 0;;) {
-    auto page = meta.List(dir, cookie, kPage, false);
+    auto page = meta.List(dir, cookie, kNameSearchPage, false);
     if (!page || page->empty()) return {};
     for (const auto& entry : *page) {
       if (entry.dentry.inode == child) return entry.name;
@@ -79,7 +76,8 @@ std::string NameIn(client::MetaClient& meta, InodeId dir, InodeId child) {
   }
 }
 
-// Where a directory is, from the root of the mount: "/a/b". None: it is outside.
+// Returns the path of `dir` from the root of the mount, such as "/a/b", or nullopt if it is outside the
+// mount.
 std::optional<std::string> PathOf(client::MetaClient& meta, InodeId dir) {
   std::string path;
   while (dir != meta.root()) {
@@ -92,8 +90,8 @@ std::optional<std::string> PathOf(client::MetaClient& meta, InodeId dir) {
   return path.empty() ? "/" : path;
 }
 
-// What the commands about quotas work on.
-struct Mounted {
+// The parts of a file system that the commands use.
+struct MountView {
   client::MetaClient& meta;
   vfs::Vfs& vfs;
   bool read_only = false;
@@ -104,32 +102,33 @@ struct Mounted {
   }
 };
 
-ControlFields FieldsOf(const client::Limit& q, const std::string& path) {
+ControlFields QuotaFields(const client::Limit& q, const std::string& path) {
   return {{"inode", q.dir.value},       {"path", path},
           {"bytes", q.quota.bytes},     {"inodes", q.quota.inodes},
           {"used_bytes", q.used.bytes}, {"used_inodes", q.used.entries()}};
 }
 
-Result<meta::Inode> DirectoryOf(const Mounted& fs, const ControlFields& arguments) {
+Result<meta::Inode> QuotaDirectory(const MountView& fs, const ControlFields& arguments) {
   ASSIGN_OR_RETURN(meta::Inode dir, fs.meta.GetInode(InodeId(FieldOr<uint64_t>(arguments, "inode", 0))));
   if (!dir.is_dir()) return Fail(Code::kNotDirectory, "only directories have quotas");
   return dir;
 }
 
-Result<ControlFields> QuotaOf(const Mounted& fs, InodeId dir) {
-  // Tracks usage if it did not, with what is not stored yet.
+Result<ControlFields> QuotaOf(const MountView& fs, InodeId dir) {
+  // This starts usage tracking if necessary, and includes dirty data.
   ASSIGN_OR_RETURN(const client::DirUsage used, fs.vfs.DirectoryUsage(dir));
   client::Limit q{.dir = dir, .quota = {}, .used = used};
   for (const client::Limit& above : fs.meta.LimitsAbove(dir)) {
     if (above.dir == dir) q.quota = above.quota;
   }
-  return FieldsOf(q, PathOf(fs.meta, dir).value_or("?"));
+  return QuotaFields(q, PathOf(fs.meta, dir).value_or("?"));
 }
 
-// quota_set: "inode"; "bytes", "inodes": what is not given stays as it is, 0 takes the limit away.
-Result<ControlFields> SetQuota(const Mounted& fs, const ControlFields& arguments) {
+// The command "quota_set", with the arguments "inode", "bytes" and "inodes". A limit that is not given stays
+// unchanged, and 0 removes it.
+Result<ControlFields> SetQuota(const MountView& fs, const ControlFields& arguments) {
   RETURN_IF_ERROR(fs.CheckWritable());
-  ASSIGN_OR_RETURN(meta::Inode dir, DirectoryOf(fs, arguments));
+  ASSIGN_OR_RETURN(meta::Inode dir, QuotaDirectory(fs, arguments));
   ASSIGN_OR_RETURN(ControlFields now, QuotaOf(fs, dir.id));
   const meta::Quota quota{FieldOr<uint64_t>(arguments, "bytes", FieldOr<uint64_t>(now, "bytes", 0)),
                           FieldOr<uint64_t>(arguments, "inodes", FieldOr<uint64_t>(now, "inodes", 0))};
@@ -137,27 +136,27 @@ Result<ControlFields> SetQuota(const Mounted& fs, const ControlFields& arguments
   return QuotaOf(fs, dir.id);
 }
 
-Result<ControlFields> ListQuotas(const Mounted& fs, ControlProgress& progress) {
+Result<ControlFields> ListQuotas(const MountView& fs, ControlProgress& progress) {
   uint64_t n = 0;
   ASSIGN_OR_RETURN(const std::vector<client::Limit> quotas, fs.meta.ListQuotas());
   for (const client::Limit& q : quotas) {
     const auto path = PathOf(fs.meta, q.dir);
     if (!path) continue;
-    if (!progress.Tell(FieldsOf(q, *path))) return Fail(Code::kInterrupted);
+    if (!progress.Report(QuotaFields(q, *path))) return Fail(Code::kInterrupted);
     ++n;
   }
   return ControlFields{{"quotas", n}};
 }
 
-// quota_check: counts everything anew and tells the directories whose figures were wrong.
-Result<ControlFields> CheckQuotas(const Mounted& fs, const ControlFields& arguments,
+// The command "quota_check". Recounts the usage and reports each directory whose counters were wrong.
+Result<ControlFields> CheckQuotas(const MountView& fs, const ControlFields& arguments,
                                   ControlProgress& progress) {
   const bool repair = FieldOr<bool>(arguments, "repair", false);
   if (repair) RETURN_IF_ERROR(fs.CheckWritable());
   ASSIGN_OR_RETURN(client::DirUsage used, fs.vfs.DirectoryUsage(fs.meta.root()));
   ASSIGN_OR_RETURN(std::vector<InodeId> wrong, fs.meta.CheckUsage(repair));
   for (InodeId dir : wrong) {
-    if (!progress.Tell({{"inode", dir.value}, {"path", PathOf(fs.meta, dir).value_or("?")}}))
+    if (!progress.Report({{"inode", dir.value}, {"path", PathOf(fs.meta, dir).value_or("?")}}))
       return Fail(Code::kInterrupted);
   }
   return ControlFields{{"wrong", uint64_t{wrong.size()}},
@@ -166,12 +165,12 @@ Result<ControlFields> CheckQuotas(const Mounted& fs, const ControlFields& argume
                        {"directories", used.subdirs}};
 }
 
-// `mounted` is called for each request: the mount is not complete yet.
-void AddQuotaCommands(ControlServer& server, const std::function<Mounted()>& mounted) {
+// `mounted` is called for each request, because the file system is still being opened when this runs.
+void AddQuotaCommands(ControlServer& server, const std::function<MountView()>& mounted) {
   server.Add("quota_set", [=](const ControlFields& a, ControlProgress&) { return SetQuota(mounted(), a); });
   server.Add("quota_get", [=](const ControlFields& a, ControlProgress&) -> Result<ControlFields> {
-    const Mounted fs = mounted();
-    ASSIGN_OR_RETURN(meta::Inode dir, DirectoryOf(fs, a));
+    const MountView fs = mounted();
+    ASSIGN_OR_RETURN(meta::Inode dir, QuotaDirectory(fs, a));
     return QuotaOf(fs, dir.id);
   });
   server.Add("quota_list",
@@ -180,7 +179,8 @@ void AddQuotaCommands(ControlServer& server, const std::function<Mounted()>& mou
              [=](const ControlFields& a, ControlProgress& p) { return CheckQuotas(mounted(), a, p); });
 }
 
-// remount: the kernel mount is now "read_only", or writable. In the first case, syncs all earlier writes.
+// The command "remount", sent after the kernel flags have changed. If "read_only" is set, syncs all earlier
+// writes.
 Result<ControlFields> NoteRemount(vfs::Vfs& vfs, const ControlFields& arguments) {
   const bool read_only = FieldOr<bool>(arguments, "read_only", false);
   vfs.SetRemountedReadOnly(read_only);
@@ -190,28 +190,19 @@ Result<ControlFields> NoteRemount(vfs::Vfs& vfs, const ControlFields& arguments)
 
 }  // namespace
 
-void AddControlCommands(ControlServer& server, Standalone& fs) {
-  server.Add("remount", [&fs](const ControlFields& a, ControlProgress&) { return NoteRemount(fs.vfs(), a); });
-  // Its copyset refuses changes by itself if it is read-only.
-  AddQuotaCommands(server, [&fs] { return Mounted{fs.meta(), fs.vfs(), false}; });
-  server.Add("warmup", [&fs](const ControlFields& a, ControlProgress& p) {
-    return Warmup(fs.meta(), fs.cache(), a, p);
-  });
-  server.Add("compact", [&fs](const ControlFields& arguments, ControlProgress& progress) {
-    return Compact(fs.meta(), fs.vfs(), arguments, progress);
-  });
-}
-
-void AddControlCommands(ControlServer& server, ClusterFs& fs) {
+void AddControlCommands(ControlServer& server, FileSystem& fs) {
+  // The copyset of a standalone file system enforces read-only mode itself. Metaservers do not know about it.
+  const auto view = [&fs] { return MountView{fs.meta(), fs.vfs(), fs.is_cluster() && fs.read_only()}; };
   server.Add("remount", [&fs](const ControlFields& a, ControlProgress&) { return NoteRemount(fs.vfs(), a); });
   server.Add("warmup", [&fs](const ControlFields& a, ControlProgress& p) {
     return Warmup(fs.meta(), fs.cache(), a, p);
   });
-  server.Add("compact", [&fs](const ControlFields& a, ControlProgress& p) -> Result<ControlFields> {
-    if (fs.read_only()) return Fail(Code::kReadOnly, "the mount is read-only");
-    return Compact(fs.meta(), fs.vfs(), a, p);
+  server.Add("compact", [view](const ControlFields& a, ControlProgress& p) -> Result<ControlFields> {
+    const MountView mount = view();
+    RETURN_IF_ERROR(mount.CheckWritable());
+    return Compact(mount.meta, mount.vfs, a, p);
   });
-  AddQuotaCommands(server, [&fs] { return Mounted{fs.meta(), fs.vfs(), fs.read_only()}; });
+  AddQuotaCommands(server, view);
 }
 
 }  // namespace curvefs::fs

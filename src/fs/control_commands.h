@@ -1,15 +1,14 @@
-// The commands behind .control of a mount.
+// The commands that a mount accepts through its control file: remount, warmup, compact and the quota
+// commands.
 #pragma once
 
 #include "fs/control_server.h"
 
 namespace curvefs::fs {
 
-class ClusterFs;
-class Standalone;
+class FileSystem;
 
-// `fs` outlives the server's last request.
-void AddControlCommands(ControlServer& server, Standalone& fs);
-void AddControlCommands(ControlServer& server, ClusterFs& fs);
+// Registers the commands. `fs` may still be opening, and must outlive the last request of `server`.
+void AddControlCommands(ControlServer& server, FileSystem& fs);
 
 }  // namespace curvefs::fs

@@ -5,12 +5,14 @@
 #include <type_traits>
 #include <utility>
 
+#include "base/format.h"
+
 namespace curvefs::fs {
 namespace {
 
-using Json = nlohmann::json;
+using WireJson = nlohmann::json;
 
-constexpr int kMaxDepth = 8;  // of nested brackets in a request; the parser itself has no limit
+constexpr int kMaxDepth = 8;  // The maximum nesting of brackets. The JSON parser has no limit of its own.
 
 bool TooDeep(std::string_view text) {
   int depth = 0;
@@ -29,56 +31,60 @@ bool TooDeep(std::string_view text) {
 }
 
 template <typename T>
-std::vector<T> ListOf(const Json& list) {
+std::vector<T> ListOf(const WireJson& list) {
   std::vector<T> out;
   out.reserve(list.size());
-  for (const Json& item : list) out.push_back(item.get<T>());
+  for (const WireJson& item : list) out.push_back(item.get<T>());
   return out;
 }
 
-Result<ControlValue> ValueOf(const std::string& name, const Json& j) {
-  auto texts = [](const Json& item) { return item.is_string(); };
-  auto numbers = [](const Json& item) { return item.is_number_unsigned(); };
+Result<ControlValue> ValueOf(const std::string& name, const WireJson& j) {
+  auto texts = [](const WireJson& item) { return item.is_string(); };
+  auto numbers = [](const WireJson& item) { return item.is_number_unsigned(); };
   if (j.is_boolean()) return ControlValue(j.get<bool>());
   if (j.is_number_unsigned()) return ControlValue(j.get<uint64_t>());
   if (j.is_string()) return ControlValue(j.get<std::string>());
   if (j.is_array() && !j.empty() && std::ranges::all_of(j, numbers)) return ControlValue(ListOf<uint64_t>(j));
   if (j.is_array() && std::ranges::all_of(j, texts)) return ControlValue(ListOf<std::string>(j));
-  return Fail(Code::kInvalid,
-              "the field '" + name + "' is neither a number, a text, yes or no, nor a list of one kind");
+  return Fail(
+      Code::kInvalid,
+      fmt::format("the field '{}' must be an unsigned number, a string, a Boolean, or a list of numbers or "
+                  "of strings",
+                  name));
 }
 
-Result<ControlFields> FieldsOf(const Json& j) {
+Result<ControlFields> FieldsOf(const WireJson& j) {
   ControlFields fields;
-  if (!j.is_object()) return Fail(Code::kInvalid, "an object of fields is expected");
+  if (!j.is_object()) return Fail(Code::kInvalid, "the arguments must be a JSON object");
   for (const auto& [name, value] : j.items()) {
     ASSIGN_OR_RETURN(fields[name], ValueOf(name, value));
   }
   return fields;
 }
 
-Json ToJson(const ControlFields& fields) {
-  Json j = Json::object();
+WireJson ToJson(const ControlFields& fields) {
+  WireJson j = WireJson::object();
   for (const auto& [name, value] : fields) std::visit([&](const auto& v) { j[name] = v; }, value);
   return j;
 }
 
-std::string Line(const char* kind, Json body) {
-  return Json{{kind, std::move(body)}}.dump(-1, ' ', false, Json::error_handler_t::replace);
+std::string EncodeLine(const char* kind, WireJson body) {
+  return WireJson{{kind, std::move(body)}}.dump(-1, ' ', false, WireJson::error_handler_t::replace);
 }
 
-Json Parse(std::string_view text) {
-  if (TooDeep(text)) return Json(Json::value_t::discarded);
-  return Json::parse(text, nullptr, /*allow_exceptions=*/false);
+WireJson ParseJson(std::string_view text) {
+  if (TooDeep(text)) return WireJson(WireJson::value_t::discarded);
+  return WireJson::parse(text, nullptr, /*allow_exceptions=*/false);
 }
 
 }  // namespace
 
 Result<ControlRequest> DecodeControlRequest(std::string_view line) {
-  const Json j = Parse(line);
+  const WireJson j = ParseJson(line);
   auto command = j.is_object() ? j.find("command") : j.end();
   if (!j.is_object() || command == j.end() || !command->is_string())
-    return Fail(Code::kInvalid, "a request is one line of JSON: {\"command\": NAME, \"arguments\": {…}}");
+    return Fail(Code::kInvalid,
+                "a request must be one line of JSON: {\"command\": NAME, \"arguments\": {...}}");
   ControlRequest request{.command = command->get<std::string>(), .arguments = {}};
   if (auto arguments = j.find("arguments"); arguments != j.end()) {
     ASSIGN_OR_RETURN(request.arguments, FieldsOf(*arguments));
@@ -87,24 +93,25 @@ Result<ControlRequest> DecodeControlRequest(std::string_view line) {
 }
 
 std::string EncodeControlRequest(const ControlRequest& request) {
-  return Json{{"command", request.command}, {"arguments", ToJson(request.arguments)}}.dump(
-      -1, ' ', false, Json::error_handler_t::replace);
+  return WireJson{{"command", request.command}, {"arguments", ToJson(request.arguments)}}.dump(
+      -1, ' ', false, WireJson::error_handler_t::replace);
 }
 
 Result<ControlLine> DecodeControlLine(std::string_view text) {
-  const Json j = Parse(text);
-  const Status malformed(Code::kCorrupt,
-                         "the mount's answer makes no sense; is its curvefs of another version?");
+  const WireJson j = ParseJson(text);
+  const Status malformed(
+      Code::kCorrupt,
+      "the mount process sent a malformed reply; check that it runs the same version of curvefs");
   if (!j.is_object() || j.size() != 1) return Fail(malformed);
   const std::string kind = j.begin().key();
-  const Json& body = *j.begin();
+  const WireJson& body = *j.begin();
   ControlLine line;
   if (kind == "error") {
     line.kind = ControlLine::Kind::kError;
     auto code = body.find("code"), message = body.find("message");
     if (!body.is_object() || code == body.end() || !code->is_number_unsigned() || message == body.end() ||
         !message->is_string() || code->get<uint64_t>() == 0 ||
-        code->get<uint64_t>() > static_cast<uint64_t>(Code::kUnsupportedVersion))
+        code->get<uint64_t>() > static_cast<uint64_t>(kLastCode))
       return Fail(malformed);
     line.error = Status(static_cast<Code>(code->get<uint64_t>()), message->get<std::string>());
     return line;
@@ -117,16 +124,17 @@ Result<ControlLine> DecodeControlLine(std::string_view text) {
   return line;
 }
 
-bool ControlProgress::Tell(const ControlFields& fields) {
-  return reply_.Send(Line("progress", ToJson(fields)));
+bool ControlProgress::Report(const ControlFields& fields) {
+  return reply_.Send(EncodeLine("progress", ToJson(fields)));
 }
 
 Result<ControlFields> ControlServer::Run(const std::string& text, ControlProgress& progress) const {
   ASSIGN_OR_RETURN(ControlRequest request, DecodeControlRequest(text));
   auto handler = handlers_.find(request.command);
   if (handler == handlers_.end()) {
-    return Fail(Code::kNotSupported, "this mount's process knows no command '" + request.command +
-                                         "'; is its curvefs of another version?");
+    return Fail(Code::kNotSupported, fmt::format("the mount process does not support the command '{}'; check "
+                                                 "that it runs the same version of curvefs",
+                                                 request.command));
   }
   return handler->second(request.arguments, progress);
 }
@@ -135,11 +143,12 @@ void ControlServer::Serve(const std::string& request, vfs::ControlReply& reply) 
   ControlProgress progress(reply);
   auto result = Run(request, progress);
   if (result) {
-    (void)reply.Send(Line("result", ToJson(*result)));
+    (void)reply.Send(EncodeLine("result", ToJson(*result)));
   } else {
     const Status& s = result.error();
-    (void)reply.Send(Line("error", Json{{"code", static_cast<unsigned>(s.code())},
-                                        {"message", s.message().empty() ? s.ToString() : s.message()}}));
+    (void)reply.Send(
+        EncodeLine("error", WireJson{{"code", static_cast<unsigned>(s.code())},
+                                     {"message", s.message().empty() ? s.ToString() : s.message()}}));
   }
 }
 

@@ -1,9 +1,10 @@
-// ControlServer: the commands that the process of a mount carries out for tools, and their form on the wire.
+// The protocol and the dispatcher for commands that tools send to a mount process. vfs/control.h is the
+// transport, and fs/control_client.h is the client.
 //
-// Request: one line {"command": NAME, "arguments": {…}}, arguments being numbers, texts, yes/no, and lists of
-// numbers or of texts. Answer: lines {"progress": {…}}, then one {"result": {…}} or {"error": {"code": N,
-// "message": TEXT}} (codes of base/status.h); empty lines mean "still working". The transport is
-// vfs/control.h, the other side control_client.h.
+// A request is one line of JSON, {"command": NAME, "arguments": {...}}. An argument is an unsigned number, a
+// string, a Boolean, or a list of numbers or of strings. The reply consists of any number of lines
+// {"progress": {...}}, followed by {"result": {...}} or {"error": {"code": N, "message": TEXT}}, where N is a
+// Code from base/status.h. Empty lines are keepalives.
 #pragma once
 
 #include <cstdint>
@@ -23,7 +24,7 @@ using ControlValue =
     std::variant<bool, uint64_t, std::string, std::vector<uint64_t>, std::vector<std::string>>;
 using ControlFields = std::map<std::string, ControlValue>;
 
-// A field, or `otherwise` if it is missing or of another type.
+// Returns the field `name`, or `otherwise` if it is missing or has another type.
 template <typename T>
 T FieldOr(const ControlFields& fields, const std::string& name, T otherwise) {
   auto found = fields.find(name);
@@ -36,30 +37,32 @@ struct ControlRequest {
   std::string command;
   ControlFields arguments;
 };
-// kInvalid, with what is wrong.
+// Returns kInvalid if `line` is malformed.
 Result<ControlRequest> DecodeControlRequest(std::string_view line);
 std::string EncodeControlRequest(const ControlRequest& request);
 
+// One line of a reply.
 struct ControlLine {
   enum class Kind { kProgress, kResult, kError } kind = Kind::kProgress;
-  ControlFields fields;  // of progress and result
+  ControlFields fields;  // Set for kProgress and kResult.
   Status error;
 };
+// Returns kCorrupt if `line` is malformed.
 Result<ControlLine> DecodeControlLine(std::string_view line);
 
-// What a handler tells while it works.
+// Lets a handler send progress lines to the client.
 class ControlProgress {
  public:
   explicit ControlProgress(vfs::ControlReply& reply) : reply_(reply) {}
-  // False: stop, nobody listens any more.
-  bool Tell(const ControlFields& fields);
+  // Returns false if the client has disconnected. The handler should then stop.
+  bool Report(const ControlFields& fields);
   bool cancelled() const { return reply_.cancelled(); }
 
  private:
   vfs::ControlReply& reply_;
 };
 
-// Commands are added before the first request comes; then any number of threads may call Serve.
+// Dispatches requests to handlers. All calls of Add must precede the first request; Serve is thread-safe.
 class ControlServer {
  public:
   using Handler = std::function<Result<ControlFields>(const ControlFields& arguments, ControlProgress&)>;

@@ -1,4 +1,4 @@
-// The control channel: its wire form, the exchange through the vfs, and the commands.
+// Tests of the control protocol, its transport through the vfs, and the commands.
 #include <fcntl.h>
 #include <gtest/gtest.h>
 
@@ -6,15 +6,14 @@
 #include <thread>
 
 #include "fs/control_server.h"
-#include "fs/standalone.h"
+#include "fs/file_system.h"
+#include "fs/support_test.h"
 #include "test/support/sim_disk.h"
 
 namespace curvefs::fs {
 namespace {
 
-const vfs::Caller kRoot;
-
-TEST(ControlWire, ARequestComesBackAsItWas) {
+TEST(ControlWire, RequestRoundTrips) {
   const ControlRequest request{"do",
                                {{"n", uint64_t{1} << 63},
                                 {"t", "a\n\"b"},
@@ -29,7 +28,7 @@ TEST(ControlWire, ARequestComesBackAsItWas) {
   EXPECT_EQ(back->arguments, request.arguments);
 }
 
-TEST(ControlWire, NonsenseIsRefused) {
+TEST(ControlWire, RejectsMalformedLines) {
   for (const char* text :
        {"", "{", "[]", "1", "{}", "{\"command\":1}", "{\"command\":\"x\",\"arguments\":[]}",
         "{\"command\":\"x\",\"arguments\":{\"a\":-1}}", "{\"command\":\"x\",\"arguments\":{\"a\":null}}",
@@ -48,12 +47,12 @@ TEST(ControlWire, NonsenseIsRefused) {
 class ControlTest : public testing::Test {
  protected:
   void SetUp() override {
-    StandaloneOptions options;
-    options.seed = 1;
-    options.copyset.background = false;
+    FileSystemOptions options;
+    options.standalone.seed = 1;
+    options.standalone.copyset.background = false;
     options.data.inline_max = 0;
     options.data.staged_max = 0;
-    auto fs = Standalone::Open(disk_, Clock::System(), "/fs", options);
+    auto fs = FileSystem::Open(disk_, Clock::System(), "/fs", options);
     ASSERT_TRUE(fs) << fs.error().ToString();
     fs_ = *std::move(fs);
   }
@@ -69,8 +68,8 @@ class ControlTest : public testing::Test {
     EXPECT_TRUE(opened.direct);
     return opened.handle;
   }
-  // One line that is not empty; "" at the end.
-  std::string Line(vfs::HandleId handle) {
+  // Returns the next non-empty line, or an empty string at the end of the reply.
+  std::string ReadLine(vfs::HandleId handle) {
     while (true) {
       if (size_t end = text_.find('\n'); end != std::string::npos) {
         std::string line = text_.substr(0, end);
@@ -84,44 +83,44 @@ class ControlTest : public testing::Test {
       for (const auto& slice : *part) text_ += slice.view();
     }
   }
-  Status Ask(vfs::HandleId handle, const std::string& text) {
+  Status SendRequest(vfs::HandleId handle, const std::string& text) {
     auto n = vfs().Write(inode_, handle, 0, BufferSlice::CopyOf(text), {});
     return n ? Status() : n.error();
   }
 
   test::SimDisk disk_;
-  std::unique_ptr<Standalone> fs_;
+  std::unique_ptr<FileSystem> fs_;
   InodeId inode_;
   std::string text_;
 };
 
-TEST_F(ControlTest, AnUnknownCommandAndBadRequestsAreAnswered) {
+TEST_F(ControlTest, RepliesWithErrorToUnknownCommandOrBadRequest) {
   for (const std::string request : {"{\"command\":\"bake\"}\n", "hello\n", "{\"command\":\"bake\"}", "\n"}) {
     auto handle = OpenControl();
     ASSERT_TRUE(handle);
-    ASSERT_TRUE(Ask(*handle, request).ok());
-    auto line = DecodeControlLine(Line(*handle));
+    ASSERT_TRUE(SendRequest(*handle, request).ok());
+    auto line = DecodeControlLine(ReadLine(*handle));
     ASSERT_TRUE(line) << request;
     EXPECT_EQ(line->kind, ControlLine::Kind::kError);
     EXPECT_EQ(line->error.code(),
               request.find("bake") == std::string::npos ? Code::kInvalid : Code::kNotSupported);
-    EXPECT_EQ(Line(*handle), "");
-    EXPECT_EQ(Ask(*handle, "more").code(), Code::kBusy);
+    EXPECT_EQ(ReadLine(*handle), "");
+    EXPECT_EQ(SendRequest(*handle, "more").code(), Code::kBusy);
     vfs().Release(inode_, *handle);
-    EXPECT_EQ(Ask(*handle, "x").code(), Code::kBadHandle);
+    EXPECT_EQ(SendRequest(*handle, "x").code(), Code::kBadHandle);
     vfs().Forget(inode_, 1);
   }
 }
 
-TEST_F(ControlTest, OnlyTheOwnerAndRootMayOpenIt) {
+TEST_F(ControlTest, OnlyOwnerAndRootMayOpenControlFile) {
   EXPECT_EQ(OpenControl({.uid = 12345}).error().code(), Code::kAccessDenied);
-  EXPECT_TRUE(OpenControl(kRoot, O_RDONLY)) << "of a read-only mount: the request comes by ioctl";
+  EXPECT_TRUE(OpenControl(kRoot, O_RDONLY)) << "a read-only mount receives the request by ioctl";
   EXPECT_EQ(OpenControl(kRoot, O_WRONLY).error().code(), Code::kInvalid);
   EXPECT_EQ(vfs().Create(kRoot, kRootInode, ".control", 0644, O_RDWR).error().code(), Code::kNotPermitted);
   EXPECT_EQ(vfs().Unlink(kRoot, kRootInode, ".control").code(), Code::kNotPermitted);
 }
 
-TEST_F(ControlTest, TheNumberOfExchangesAndTheSizeOfARequestAreBounded) {
+TEST_F(ControlTest, LimitsOpenHandlesAndRequestSize) {
   std::vector<std::pair<InodeId, vfs::HandleId>> open;
   for (size_t i = 0; i < vfs::ControlFiles::kMaxOpen; ++i) {
     auto handle = OpenControl();
@@ -131,13 +130,13 @@ TEST_F(ControlTest, TheNumberOfExchangesAndTheSizeOfARequestAreBounded) {
   EXPECT_EQ(OpenControl().error().code(), Code::kBusy);
   inode_ = open[0].first;
   const std::string megabyte(vfs::ControlFiles::kMaxRequest, 'x');
-  EXPECT_TRUE(Ask(open[0].second, megabyte).ok());
-  EXPECT_EQ(Ask(open[0].second, "y").code(), Code::kTooBig);
+  EXPECT_TRUE(SendRequest(open[0].second, megabyte).ok());
+  EXPECT_EQ(SendRequest(open[0].second, "y").code(), Code::kTooBig);
   for (auto [inode, handle] : open) vfs().Release(inode, handle);
   EXPECT_TRUE(OpenControl());
 }
 
-TEST(ControlFiles, ProgressArrivesInOrderAndASlowReaderHoldsUpTheCommandNotMemory) {
+TEST(ControlFiles, DeliversProgressInOrderWithBackpressure) {
   std::atomic<size_t> sent{0};
   vfs::ControlFiles files([&](const std::string& request, vfs::ControlReply& reply) {
     EXPECT_EQ(request, "go");
@@ -154,12 +153,12 @@ TEST(ControlFiles, ProgressArrivesInOrderAndASlowReaderHoldsUpTheCommandNotMemor
       if (end == 0) continue;
       EXPECT_TRUE(text.starts_with(std::to_string(lines++) + "."));
     }
-    EXPECT_LE(sent * 100, static_cast<size_t>(lines) * 100 + vfs::ControlFiles::kMaxWaiting + 1000);
+    EXPECT_LE(sent * 100, static_cast<size_t>(lines) * 100 + vfs::ControlFiles::kMaxUnreadBytes + 1000);
   }
   EXPECT_EQ(lines, 10'000);
 }
 
-TEST(ControlFiles, ClosingCancelsAndStopWaitsForTheEnd) {
+TEST(ControlFiles, CloseCancelsCommandAndStopWaitsForIt) {
   std::atomic<int> begun{0}, ended{0};
   vfs::ControlFiles files([&](const std::string&, vfs::ControlReply& reply) {
     ++begun;
@@ -183,7 +182,7 @@ TEST(ControlFiles, ClosingCancelsAndStopWaitsForTheEnd) {
   EXPECT_EQ(files.Open(3).code(), Code::kBusy);
 }
 
-TEST_F(ControlTest, CompactingATreeReducesWhatReadingTakes) {
+TEST_F(ControlTest, CompactingATreeReducesReadCost) {
   auto dir = vfs().MkDir(kRoot, kRootInode, "d", 0755);
   ASSERT_TRUE(dir);
   auto file = vfs().Create(kRoot, dir->inode.id, "f", 0644, O_RDWR);
@@ -207,13 +206,13 @@ TEST_F(ControlTest, CompactingATreeReducesWhatReadingTakes) {
 
   auto handle = OpenControl();
   ASSERT_TRUE(handle);
-  ASSERT_TRUE(Ask(*handle, EncodeControlRequest({"compact", {{"inode", kRootInode.value}}})).ok());
-  auto progress = DecodeControlLine(Line(*handle));
+  ASSERT_TRUE(SendRequest(*handle, EncodeControlRequest({"compact", {{"inode", kRootInode.value}}})).ok());
+  auto progress = DecodeControlLine(ReadLine(*handle));
   ASSERT_TRUE(progress);
   EXPECT_EQ(progress->kind, ControlLine::Kind::kProgress);
   EXPECT_EQ(FieldOr<std::string>(progress->fields, "path", ""), "d/f");
   EXPECT_EQ(FieldOr<uint64_t>(progress->fields, "requests_before", 0), before->requests);
-  auto result = DecodeControlLine(Line(*handle));
+  auto result = DecodeControlLine(ReadLine(*handle));
   ASSERT_TRUE(result);
   ASSERT_EQ(result->kind, ControlLine::Kind::kResult) << result->error.ToString();
   EXPECT_EQ(FieldOr<uint64_t>(result->fields, "files", 0), 1u);

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/format.h"
 #include "base/log.h"
 #include "object/codec/data_key.h"
 
@@ -17,14 +18,14 @@ std::string MarkPath(const FsDir& dir) {
   return dir.path() + "/writeback";
 }
 
-std::string Joined(const std::vector<std::string>& dirs) {
+std::string JoinDirs(const std::vector<std::string>& dirs) {
   std::string out;
   for (const std::string& dir : dirs) out += (out.empty() ? "" : ":") + dir;
   return out;
 }
 
-// The cache directories that DIR/writeback names; none if it is not there.
-Result<std::vector<std::string>> ReadMark(Disk& disk, const FsDir& dir) {
+// Returns the cache directories that DIR/writeback lists, or none if the file does not exist.
+Result<std::vector<std::string>> ReadWritebackMark(Disk& disk, const FsDir& dir) {
   ASSIGN_OR_RETURN(const bool there, disk.Exists(MarkPath(dir)));
   if (!there) return std::vector<std::string>();
   ASSIGN_OR_RETURN(const std::string text, disk.ReadWholeFile(MarkPath(dir), kMaxMark));
@@ -33,8 +34,8 @@ Result<std::vector<std::string>> ReadMark(Disk& disk, const FsDir& dir) {
   return dirs;
 }
 
-Status WriteMark(Disk& disk, const FsDir& dir, std::vector<std::string> dirs) {
-  ASSIGN_OR_RETURN(const auto before, ReadMark(disk, dir));
+Status ExtendWritebackMark(Disk& disk, const FsDir& dir, std::vector<std::string> dirs) {
+  ASSIGN_OR_RETURN(const auto before, ReadWritebackMark(disk, dir));
   for (const std::string& d : before) {
     if (std::ranges::find(dirs, d) == dirs.end()) dirs.push_back(d);
   }
@@ -42,58 +43,61 @@ Status WriteMark(Disk& disk, const FsDir& dir, std::vector<std::string> dirs) {
   return disk.WriteFileAtomically(MarkPath(dir), FormatWritebackMark(dirs));
 }
 
-// Every cache directory where something waits must be there.
-Status CheckMark(Disk& disk, const FsDir& dir, const std::vector<std::string>& marked,
-                 const std::vector<std::string>& given) {
+// Checks that each directory in `marked` is among those `given` and still exists.
+Status CheckMarkedDirs(Disk& disk, const FsDir& dir, const std::vector<std::string>& marked,
+                       const std::vector<std::string>& given) {
   for (const std::string& d : marked) {
     if (std::ranges::find(given, d) == given.end()) {
-      return {Code::kInvalid, "objects of " + dir.path() +
-                                  " wait for their upload in the cache directories " + Joined(marked) +
-                                  "; mount it with --cache-dir " + Joined(marked) +
-                                  ", until they are uploaded"};
+      return {Code::kInvalid,
+              fmt::format("{0} has pending uploads in the cache directories {1}; mount it with "
+                          "--cache-dir {1} until they are uploaded",
+                          dir.path(), JoinDirs(marked))};
     }
     const std::string write = d + "/" + dir.description().uuid + "/write";
     ASSIGN_OR_RETURN(const bool there, disk.Exists(write));
     if (!there) {
-      return {
-          Code::kNotFound,
-          "objects of " + dir.path() + " wait for their upload in " + write +
-              ", which is not there; mount the cache disk first. If it is lost, what waited there is lost: "
-              "then remove " +
-              MarkPath(dir) + ", and 'curvefs fsck' names the files"};
+      return {Code::kNotFound,
+              fmt::format(
+                  "{} has pending uploads in {}, which does not exist; mount the cache disk first. If the "
+                  "disk is lost, remove {} and run 'curvefs fsck' to list the files that lost data",
+                  dir.path(), write, MarkPath(dir))};
     }
   }
   return {};
 }
 
-Result<std::optional<DataKey>> OpenKey(const StackOwner& owner, const Secret& secret, bool needed) {
+Result<std::optional<DataKey>> UnwrapDataKey(const StackOwner& owner, const Secret& secret, bool needed) {
   const FsDescription& d = owner.fs;
   if (d.wrapped_key.empty()) {
     if (!secret.given()) return std::nullopt;
     if (secret.from_environment) {
-      Log(LogLevel::kWarning,
-          "ignoring the encryption key in the environment because the file system is not encrypted fs=" +
-              owner.name);
+      LogWarning("ignoring the encryption key in the environment because the file system is not encrypted",
+                 {{"fs", owner.name}});
       return std::nullopt;
     }
     return Fail(Code::kInvalid,
-                owner.name +
-                    " was made without encryption; leave the passphrase or key out. To encrypt "
-                    "its data make a new file system, and copy the files");
+                fmt::format("{} was created without encryption; omit the passphrase or key. To encrypt the "
+                            "data, create a new file system and copy the files",
+                            owner.name));
   }
   auto with = object::WrappedWith(d.wrapped_key);
   if (!with)
-    return Fail(with.error().code(), "the wrapped key of " + owner.name + ": " + with.error().message());
+    return Fail(with.error().code(),
+                fmt::format("cannot read the wrapped key of {}: {}", owner.name, with.error().message()));
   const bool by_passphrase = *with == "passphrase";
   const std::string& given = by_passphrase ? secret.passphrase : secret.rsa_pem;
   if (given.empty()) {
     if (!needed && (!secret.given() || secret.from_environment)) return std::nullopt;
+    if (!by_passphrase) {
+      return Fail(
+          Code::kAccessDenied,
+          fmt::format("{} is encrypted; give its private RSA key with --encrypt-rsa-key PEM", owner.name));
+    }
     return Fail(
         Code::kAccessDenied,
-        owner.name + " is encrypted; give " +
-            (by_passphrase ? "its passphrase with --encrypt-passphrase-file FILE, or in the environment as " +
-                                 std::string(kPassphraseVariable)
-                           : std::string("its private RSA key with --encrypt-rsa-key PEM")));
+        fmt::format("{} is encrypted; give its passphrase with --encrypt-passphrase-file FILE, or in the "
+                    "environment as {}",
+                    owner.name, kPassphraseVariable));
   }
   auto key = object::Unwrap(d.wrapped_key, d.uuid, given);
   if (!key) return Fail(key.error().code(), owner.name + ": " + key.error().message());
@@ -102,16 +106,17 @@ Result<std::optional<DataKey>> OpenKey(const StackOwner& owner, const Secret& se
 
 }  // namespace
 
-void WarnIfUploadsWait(Disk& disk, const FsDir& dir) {
-  const auto dirs = ReadMark(disk, dir);
+void WarnIfUploadsPending(Disk& disk, const FsDir& dir) {
+  const auto dirs = ReadWritebackMark(disk, dir);
   if (!dirs || dirs->empty()) return;
-  Log(LogLevel::kWarning,
-      "objects of " + dir.path() + " wait for their upload in " + Joined(*dirs) +
-          ": what is loaded from this lacks them until it is mounted with that --cache-dir");
+  LogWarning(
+      "the file system has pending uploads; a copy lacks their data until it is mounted with this "
+      "--cache-dir",
+      {{"fs", dir.path()}, {"cache_dir", JoinDirs(*dirs)}});
 }
 
 std::string FormatWritebackMark(const std::vector<std::string>& cache_dirs) {
-  std::string text = "# Objects wait for their upload in these cache directories.\n";
+  std::string text = "# These cache directories may hold objects that have not been uploaded yet.\n";
   for (const std::string& dir : cache_dirs) text += std::string(kMarkLine) + dir + "\n";
   return text;
 }
@@ -120,12 +125,12 @@ Result<std::vector<std::string>> ParseWritebackMark(std::string_view text) {
   std::vector<std::string> dirs;
   while (!text.empty()) {
     const size_t end = text.find('\n');
-    if (end == text.npos) return Fail(Code::kCorrupt, "it is cut short");
+    if (end == text.npos) return Fail(Code::kCorrupt, "the last line is truncated");
     const std::string_view line = text.substr(0, end);
     text.remove_prefix(end + 1);
     if (line.starts_with('#')) continue;
     if (!line.starts_with(kMarkLine) || line.size() == kMarkLine.size()) {
-      return Fail(Code::kCorrupt, "a line makes no sense: " + std::string(line));
+      return Fail(Code::kCorrupt, fmt::format("malformed line '{}'", line));
     }
     dirs.emplace_back(line.substr(kMarkLine.size()));
   }
@@ -150,11 +155,11 @@ Result<Secret> ReadSecret(Disk& disk, const std::string& passphrase_file, const 
   }
   ASSIGN_OR_RETURN(secret.passphrase, disk.ReadWholeFile(passphrase_file, kMaxSecretFile));
   while (secret.passphrase.ends_with('\n') || secret.passphrase.ends_with('\r')) secret.passphrase.pop_back();
-  if (secret.passphrase.empty()) return Fail(Code::kInvalid, passphrase_file + " holds no passphrase");
+  if (secret.passphrase.empty()) return Fail(Code::kInvalid, passphrase_file + " contains no passphrase");
   return secret;
 }
 
-Status ChooseCodes(const DataStackOptions& options, FsDescription* fresh, std::optional<DataKey>* key) {
+Status InitCodecs(const DataStackOptions& options, FsDescription* fresh, std::optional<DataKey>* key) {
   fresh->compress = options.compress.value_or(object::Compression::kNone);
   if (!options.secret.given()) return {};
   ASSIGN_OR_RETURN(*key, DataKey::Random());
@@ -172,18 +177,18 @@ Result<DataStack> MakeDataStack(Disk& disk, const StackOwner& owner,
   const FsDescription& d = owner.fs;
   const bool mounts = use == StackUse::kMount || use == StackUse::kMountReadOnly;
   if (options.compress && *options.compress != d.compress) {
-    return Fail(Code::kInvalid, owner.name + " was made with --compress " +
-                                    std::string(object::CompressionName(d.compress)) +
-                                    ", and keeps it; leave --compress out");
+    return Fail(Code::kInvalid,
+                fmt::format("{} was created with --compress {}, which cannot be changed; omit --compress",
+                            owner.name, object::CompressionName(d.compress)));
   }
   std::optional<DataKey> data_key = key;
   if (!data_key) {
-    ASSIGN_OR_RETURN(data_key, OpenKey(owner, options.secret, mounts));
+    ASSIGN_OR_RETURN(data_key, UnwrapDataKey(owner, options.secret, mounts));
   }
   std::vector<std::string> marked;
   if (owner.dir != nullptr) {
-    ASSIGN_OR_RETURN(marked, ReadMark(disk, *owner.dir));
-    RETURN_IF_ERROR(CheckMark(disk, *owner.dir, marked, mounts ? options.cache_dirs : marked));
+    ASSIGN_OR_RETURN(marked, ReadWritebackMark(disk, *owner.dir));
+    RETURN_IF_ERROR(CheckMarkedDirs(disk, *owner.dir, marked, mounts ? options.cache_dirs : marked));
   }
   const std::vector<std::string>& dirs = mounts ? options.cache_dirs : marked;
 
@@ -197,57 +202,58 @@ Result<DataStack> MakeDataStack(Disk& disk, const StackOwner& owner,
     cache.free_space_ratio = options.free_space_ratio;
     cache.writeback = options.writeback && use == StackUse::kMount;
     cache.read_only = use == StackUse::kCheck;
-    cache.only_waiting = !mounts;
+    cache.pending_only = !mounts;
     cache.upload_threads = use == StackUse::kMount ? options.upload_threads : 0;
     cache.before_writeback = owner.before_writeback;
     if (owner.dir != nullptr)
-      cache.before_writeback = [&disk, dir = owner.dir, dirs] { return WriteMark(disk, *dir, dirs); };
+      cache.before_writeback = [&disk, dir = owner.dir, dirs] {
+        return ExtendWritebackMark(disk, *dir, dirs);
+      };
     ASSIGN_OR_RETURN(auto opened,
                      object::DiskCacheStore::Open(disk, std::move(stack.objects), std::move(cache)));
     stack.cache = opened.get();
     stack.objects = std::move(opened);
     const object::DiskCacheStats stats = stack.cache->stats();
     if (stats.waiting_objects > 0 && mounts) {
-      Log(LogLevel::kInfo, owner.name + ": " + std::to_string(stats.waiting_objects) + " objects (" +
-                               std::to_string(stats.waiting_bytes) + " bytes) wait for their upload");
+      LogInfo("found pending uploads in the write-back cache",
+              {{"fs", owner.name}, {"objects", stats.waiting_objects}, {"bytes", stats.waiting_bytes}});
     }
   }
   if (d.compress != object::Compression::kNone || !d.wrapped_key.empty()) {
-    stack.objects = object::MakeCodedStore(
+    stack.objects = object::MakeCodecStore(
         std::move(stack.objects),
         {.compression = d.compress, .encrypted = !d.wrapped_key.empty(), .key = std::move(data_key)});
   }
   return stack;
 }
 
-std::string CodesText(const FsDescription& fs) {
-  return "fs.compress = \"" + std::string(object::CompressionName(fs.compress)) +
-         "\"\nfs.encrypted = " + (fs.wrapped_key.empty() ? "false" : "true") + "\n";
+std::string CodecConfigText(const FsDescription& fs) {
+  return fmt::format("fs.compress = \"{}\"\nfs.encrypted = {}\n", object::CompressionName(fs.compress),
+                     !fs.wrapped_key.empty());
 }
 
-Result<bool> FinishUploads(object::DiskCacheStore& cache, const std::string& name,
-                           const std::function<bool(uint64_t objects, uint64_t bytes)>& go_on) {
+Result<bool> DrainUploads(object::DiskCacheStore& cache, const std::string& name,
+                          const UploadProgress& keep_waiting) {
   cache.AwaitFills();
-  Status drained = cache.Drain(go_on);
+  Status drained = cache.Drain(keep_waiting);
   cache.SaveOrder();
   if (drained.code() == Code::kInterrupted) {
-    Log(LogLevel::kInfo, name + ": " + drained.message() + "; the next mount does it");
+    LogInfo("leaving the pending uploads to the next mount", {{"fs", name}, {"reason", drained.message()}});
     return false;
   }
   if (!drained.ok()) return Fail(std::move(drained));
   if (cache.stats().waiting_objects == 0) return true;
-  Log(LogLevel::kWarning,
-      name + ": the uploads have ended, but a cache disk does not let go of what lay there");
+  LogWarning("the uploads have finished, but their files could not be removed from a cache disk",
+             {{"fs", name}});
   return false;
 }
 
 Status CheckNoUploadsLost(const object::DiskCacheStore* cache) {
   const uint64_t lost = cache != nullptr ? cache->stats().lost_objects : 0;
   if (lost == 0) return {};
-  return {Code::kIo,
-          std::to_string(lost) +
-              " objects were lost from the write-back cache before their upload; run 'curvefs fsck' "
-              "to list the damaged files"};
+  return {Code::kIo, fmt::format("{} objects were lost from the write-back cache before their upload; run "
+                                 "'curvefs fsck' to list the damaged files",
+                                 lost)};
 }
 
 Status RemoveWritebackMark(Disk& disk, const FsDir& dir) {
@@ -280,11 +286,7 @@ std::string CacheStatsText(const object::DiskCacheStats& s) {
            {"upload_failures", s.upload_failures},
            {"put_through", s.put_through},
        }) {
-    text += "cache_";
-    text += name;
-    text += ' ';
-    text += std::to_string(value);
-    text += '\n';
+    text += fmt::format("cache_{} {}\n", name, value);
   }
   return text;
 }

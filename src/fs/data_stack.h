@@ -1,10 +1,11 @@
-// What lies between a file system and the store of its objects: codes (compression, encryption) and the disk
-// cache, in this order, so that the cache holds coded bytes.
+// Builds the layers between a client and its data store. From the top, they are the codecs (compression and
+// encryption) and the disk cache. The cache therefore holds encoded bytes.
 //
-// Codes are chosen when the file system is made, and kept in curvefs.toml, or by the MDS of a cluster. The
-// cache is chosen at each mount; but what waits in it for its upload belongs to the file system, so
-// DIR/writeback of a standalone one names the cache directories from before the first object waits until none
-// does (docs/FORMATS.md "DIR"). Of a cluster's the MDS knows them (waiting_caches.h).
+// The codecs are chosen when the file system is created, and recorded in curvefs.toml or by the MDS. Each
+// mount chooses its own cache, but the pending uploads in a write-back cache are part of the file system. A
+// standalone file system therefore lists the cache directories in DIR/writeback, the write-back mark, from
+// before the first pending upload until after the last. In a cluster the MDS has that list
+// (client/mds/writeback_registry.h). See docs/reference/formats.md.
 #pragma once
 
 #include <functional>
@@ -22,82 +23,89 @@
 
 namespace curvefs::fs {
 
-// What opens an encrypted file system; both empty: nothing was given.
+// The passphrase or private key that unwraps the data key of an encrypted file system. At most one is set.
 struct Secret {
   std::string passphrase;
   std::string rsa_pem;
-  bool from_environment = false;  // if so, a file system without encryption ignores it with a warning
+  bool from_environment = false;  // If true, an unencrypted file system ignores the secret with a warning.
   bool given() const { return !passphrase.empty() || !rsa_pem.empty(); }
 };
-// Reads the files, those that are named; `environment` (may be null) is the passphrase if no file is named.
-// kInvalid: more than one, or an empty one.
+// Reads the secret from the file whose name is not empty. If both names are empty, `environment`, which may
+// be null, is the passphrase. Returns kInvalid if both files are named or if the file is empty.
 Result<Secret> ReadSecret(Disk& disk, const std::string& passphrase_file, const std::string& rsa_file,
                           const char* environment);
 inline constexpr const char* kPassphraseVariable = "CURVEFS_PASSPHRASE";
 
 struct DataStackOptions {
-  std::vector<std::string> cache_dirs;  // absolute; none: no disk cache
+  std::vector<std::string> cache_dirs;  // Absolute paths. If empty, there is no disk cache.
   uint64_t cache_bytes = uint64_t{100} << 30;
-  double free_space_ratio = 0.1;
-  bool writeback = false;
+  double free_space_ratio = 0.1;  // The fraction of each cache disk that stays free.
+  bool writeback = false;         // Writes go to the cache disk and are uploaded in the background.
   uint32_t upload_threads = 8;
-  std::optional<object::Compression> compress;  // of a new file system; of an existing one it must be this
+  // The compression of a new file system. If set, it must match that of an existing one.
+  std::optional<object::Compression> compress;
   Secret secret;
 };
 
-// The codes of a new file system: a fresh data key, wrapped, if there is a secret.
-Status ChooseCodes(const DataStackOptions& options, FsDescription* fresh, std::optional<DataKey>* key);
+// Sets the codecs of a new file system in `fresh`. If `options` has a secret, generates a data key, returns
+// it in `*key` and stores it wrapped in `fresh`.
+Status InitCodecs(const DataStackOptions& options, FsDescription* fresh, std::optional<DataKey>* key);
 
 enum class StackUse {
   kMount,
-  kMountReadOnly,  // nothing is uploaded
-  kCheck,          // fsck, gc without changes: the cache is only looked at, where DIR/writeback says
-  kRepair,         // fsck --repair, gc --delete: as kCheck, and objects can be deleted
+  kMountReadOnly,  // Like kMount, but uploads nothing.
+  kCheck,          // For fsck and gc. Only reads the pending uploads in the caches that DIR/writeback lists.
+  kRepair,         // For fsck --repair and gc --delete. Like kCheck, but objects can be deleted.
 };
 
-// Whose objects they are.
+// The file system that a data stack belongs to.
 struct StackOwner {
-  StackOwner(const FsDir& directory)  // NOLINT(google-explicit-constructor): a DIR is one
+  StackOwner(const FsDir& directory)  // NOLINT(google-explicit-constructor)
       : fs(directory.description()), name(directory.path()), dir(&directory) {}
-  // A cluster's, by its name for messages. `announce`: notes that objects will wait in the cache directories.
+  // For a cluster file system. `announce` records the cache directories before the first pending upload.
   StackOwner(const FsDescription& description, std::string named, std::function<Status()> announce = nullptr)
       : fs(description), name(std::move(named)), before_writeback(std::move(announce)) {}
 
-  const FsDescription& fs;  // outlives it
-  std::string name;
-  const FsDir* dir = nullptr;  // with DIR/writeback; null: a cluster's
+  const FsDescription& fs;     // Must outlive this object.
+  std::string name;            // For messages.
+  const FsDir* dir = nullptr;  // Null for a cluster file system.
   std::function<Status()> before_writeback;
 };
 
 struct DataStack {
   std::unique_ptr<object::ObjectStore> objects;
-  object::DiskCacheStore* cache = nullptr;  // within `objects`; null: none
+  object::DiskCacheStore* cache = nullptr;  // A layer of `objects`, or null if there is no disk cache.
 };
-// `key`: of ChooseCodes, for a file system that is just being made. kInvalid: the options do not suit the
-// file system, or what waits in a cache would be missed; kAccessDenied: the secret is missing or wrong.
-// The directory of `owner` outlives the stack.
+// Stacks the disk cache and the codecs on `store`. `key` is the result of InitCodecs if the file system is
+// being created. Returns kInvalid if the options conflict with the file system or omit a cache directory with
+// pending uploads, and kAccessDenied if the secret is missing or wrong. `owner.dir` must outlive the result.
 Result<DataStack> MakeDataStack(Disk& disk, const StackOwner& owner,
                                 std::unique_ptr<object::ObjectStore> store, const DataStackOptions& options,
                                 StackUse use, const std::optional<DataKey>& key = std::nullopt);
 
-// Lines "fs.compress = …" and "fs.encrypted = …" for .config.
-std::string CodesText(const FsDescription& fs);
+// Returns the lines "fs.compress = ..." and "fs.encrypted = ..." of .curvefs.config.
+std::string CodecConfigText(const FsDescription& fs);
 
-// The end of a mount: waits for the uploads while `go_on` says so. False: some are left, and wait for the
-// next mount; that is no error. `name` is for messages.
-Result<bool> FinishUploads(object::DiskCacheStore& cache, const std::string& name,
-                           const std::function<bool(uint64_t objects, uint64_t bytes)>& go_on);
-// Nothing waits any more: takes DIR/writeback away.
+// Receives the amount of pending uploads. Returns false to stop waiting and leave them to the next mount.
+using UploadProgress = std::function<bool(uint64_t objects, uint64_t bytes)>;
+
+// Waits for the pending uploads at the end of a mount, as long as `keep_waiting` returns true. Returns false
+// if some remain for the next mount. `name` identifies the file system in the log.
+Result<bool> DrainUploads(object::DiskCacheStore& cache, const std::string& name,
+                          const UploadProgress& keep_waiting);
+// Durably removes DIR/writeback, if it exists. There must be no pending uploads.
 Status RemoveWritebackMark(Disk& disk, const FsDir& dir);
-// For who copies the metadata: logs where objects wait for their upload, if any do.
-void WarnIfUploadsWait(Disk& disk, const FsDir& dir);
+// Logs a warning if DIR/writeback lists a cache, because a copy of the metadata then refers to objects that
+// are not in the store yet.
+void WarnIfUploadsPending(Disk& disk, const FsDir& dir);
 
-// Lines "cache_… N" for .stats.
+// Returns the "cache_* N" lines of .curvefs.stats.
 std::string CacheStatsText(const object::DiskCacheStats& stats);
 
-// The content of DIR/writeback.
+// Convert between a list of cache directories and the contents of DIR/writeback. Parsing returns kCorrupt for
+// malformed text.
 std::string FormatWritebackMark(const std::vector<std::string>& cache_dirs);
-Result<std::vector<std::string>> ParseWritebackMark(std::string_view text);  // kCorrupt
+Result<std::vector<std::string>> ParseWritebackMark(std::string_view text);
 
 // Returns kIo if objects that are still in use were lost before their upload. `cache` may be null.
 Status CheckNoUploadsLost(const object::DiskCacheStore* cache);

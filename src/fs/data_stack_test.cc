@@ -1,4 +1,4 @@
-// The stack above the store: a whole file system with codes and write-back, over restarts and crashes.
+// Tests of codecs and the write-back cache in a complete file system, across restarts and crashes.
 #include "fs/data_stack.h"
 
 #include <fcntl.h>
@@ -6,7 +6,8 @@
 
 #include <thread>
 
-#include "fs/standalone.h"
+#include "fs/file_system.h"
+#include "fs/support_test.h"
 #include "test/support/eventually.h"
 #include "test/support/fault_object_store.h"
 #include "test/support/sim_disk.h"
@@ -18,15 +19,13 @@ namespace {
 
 using test::SimDisk;
 
-const vfs::Caller kRoot;
-
-// A file system on a simulated disk whose store can go away.
+// A file system on a simulated disk, with a store that can be made to fail.
 class DataStackTest : public testing::Test {
  protected:
   DataStackTest() : base_(object::MakeMemoryObjectStore()) {
-    options_.seed = 1;
-    options_.copyset.background = false;
-    options_.copyset.journal.segment_bytes = 256 << 10;
+    options_.standalone.seed = 1;
+    options_.standalone.copyset.background = false;
+    options_.standalone.copyset.journal.segment_bytes = 256 << 10;
     options_.data.inline_max = 0;
     options_.data.staged_max = 0;
     options_.stack.free_space_ratio = 0;
@@ -36,8 +35,8 @@ class DataStackTest : public testing::Test {
     fs_.reset();
     auto inner = std::make_unique<test::FaultObjectStore>(*base_, 1);
     inner_ = inner.get();
-    if (away_) inner_->SetFaults({.put_fails = 1});
-    ASSIGN_OR_RETURN(fs_, Standalone::Open(disk_, Clock::System(), "/fs", options_, std::move(inner)));
+    if (store_down_) inner_->SetFaults({.put_fails = 1});
+    ASSIGN_OR_RETURN(fs_, FileSystem::Open(disk_, Clock::System(), "/fs", options_, std::move(inner)));
     return {};
   }
   void Open() {
@@ -53,24 +52,13 @@ class DataStackTest : public testing::Test {
     Status s = fs_->vfs().SyncFs();
     ASSERT_TRUE(s.ok()) << s.ToString();
   }
-  std::string Read(const std::string& name) {
-    auto entry = fs_->vfs().Lookup(kRoot, kRootInode, name);
-    if (!entry) return "error: " + entry.error().ToString();
-    auto opened = fs_->vfs().Open(kRoot, entry->inode.id, O_RDONLY);
-    if (!opened) return "error: " + opened.error().ToString();
-    auto bytes = fs_->vfs().Read(entry->inode.id, opened->handle, 0, entry->inode.length);
-    fs_->vfs().Release(entry->inode.id, opened->handle);
-    if (!bytes) return "error: " + bytes.error().ToString();
-    std::string out(TotalSize(*bytes), '\0');
-    CopyOut(*bytes, out.data());
-    return out;
-  }
+  std::string Read(const std::string& name) { return ReadTopFile(*fs_, name); }
   void Close() {
     Status s = fs_->Shutdown();
     ASSERT_TRUE(s.ok()) << s.ToString();
     fs_.reset();
   }
-  size_t Inside() {
+  size_t CountStoredObjects() {
     size_t n = 0;
     EXPECT_TRUE(base_->List(ObjectId(0), [&](const auto&) { return ++n > 0; }).ok());
     return n;
@@ -80,25 +68,25 @@ class DataStackTest : public testing::Test {
   SimDisk disk_;
   std::unique_ptr<object::ObjectStore> base_;
   test::FaultObjectStore* inner_ = nullptr;
-  bool away_ = false;
-  StandaloneOptions options_;
-  std::unique_ptr<Standalone> fs_;
+  bool store_down_ = false;
+  FileSystemOptions options_;
+  std::unique_ptr<FileSystem> fs_;
   const std::string large_ = std::string(3 << 20, 'x');
 };
 
-TEST_F(DataStackTest, WriteBackSurvivesACrashWithTheStoreAway) {
+TEST_F(DataStackTest, WriteBackSurvivesCrashWhileStoreIsDown) {
   options_.stack.cache_dirs = {"/cache"};
   options_.stack.writeback = true;
-  away_ = true;
+  store_down_ = true;
   Open();
   Write("file", large_);
-  EXPECT_EQ(Inside(), 0u);
+  EXPECT_EQ(CountStoredObjects(), 0u);
   EXPECT_TRUE(Marked());
   EXPECT_NE(fs_->vfs().StatsText().find("\ncache_waiting_objects 1\n"), std::string::npos)
       << fs_->vfs().StatsText();
   fs_.reset();
   disk_.Crash(1, SimDisk::Keep::kNothing);
-  // Without the cache it must not be mounted: the file would seem lost, and a sweep would be wrong.
+  // A mount without the cache must be refused, because the file would appear to be lost.
   options_.stack.cache_dirs = {};
   options_.stack.writeback = false;
   Status refused = TryOpen();
@@ -107,28 +95,28 @@ TEST_F(DataStackTest, WriteBackSurvivesACrashWithTheStoreAway) {
   options_.stack.cache_dirs = {"/other"};
   EXPECT_EQ(TryOpen().code(), Code::kInvalid);
   options_.stack.cache_dirs = {"/cache", "/other"};
-  options_.draining = [](uint64_t objects, uint64_t) { return objects != 1; };
+  options_.on_pending_uploads = [](uint64_t objects, uint64_t) { return objects != 1; };
   Open();
   EXPECT_EQ(Read("file"), large_);
-  Close();  // as --no-wait
+  Close();  // Like 'umount --no-wait'.
   EXPECT_TRUE(Marked());
-  away_ = false;
-  options_.draining = nullptr;
+  store_down_ = false;
+  options_.on_pending_uploads = nullptr;
   Open();
   Close();
   EXPECT_FALSE(Marked());
-  EXPECT_EQ(Inside(), 1u);
+  EXPECT_EQ(CountStoredObjects(), 1u);
   options_.stack.cache_dirs = {};
   Open();
   EXPECT_EQ(Read("file"), large_);
 }
 
-TEST_F(DataStackTest, ALateUploadOverwritesNothingOfARestoredDirectory) {
+TEST_F(DataStackTest, LateUploadDoesNotOverwriteObjectsOfRestoredDirectory) {
   Open();
   Close();
   const auto backup = disk_.Files();
   options_.stack.cache_dirs = {"/cache"};
-  options_.stack.writeback = away_ = true;
+  options_.stack.writeback = store_down_ = true;
   Open();
   Write("file", std::string(large_.size(), 'o'));
   fs_.reset();
@@ -136,20 +124,20 @@ TEST_F(DataStackTest, ALateUploadOverwritesNothingOfARestoredDirectory) {
     if (path.starts_with("/fs/")) disk_.RemoveDurably(path);
   }
   for (const auto& [path, content] : backup) disk_.SetContent(path, content);
-  options_.stack.writeback = away_ = false;
+  options_.stack.writeback = store_down_ = false;
   for (const bool cached : {false, true, false}) {
     options_.stack.cache_dirs = cached ? std::vector<std::string>{"/cache"} : std::vector<std::string>();
     Open();
-    if (Inside() == 0) Write("file", large_);
+    if (CountStoredObjects() == 0) Write("file", large_);
     EXPECT_TRUE(Read("file") == large_);
     Close();
   }
 }
 
-TEST_F(DataStackTest, AnEmptiedCacheDirectoryIsNoticed) {
+TEST_F(DataStackTest, RefusesMountWhenMarkedCacheIsGone) {
   options_.stack.cache_dirs = {"/cache"};
   options_.stack.writeback = true;
-  away_ = true;
+  store_down_ = true;
   Open();
   Write("file", large_);
   fs_.reset();
@@ -166,7 +154,7 @@ TEST_F(DataStackTest, AnEmptiedCacheDirectoryIsNoticed) {
   EXPECT_NE(s.message().find("mount the cache disk"), std::string::npos) << s.message();
 }
 
-TEST_F(DataStackTest, CompactionFreesWhatAHoleHidesAndWhatIsCutOff) {
+TEST_F(DataStackTest, CompactionFreesPunchedAndTruncatedData) {
   Open();
   const std::string content(kBlockSize, 'x');
   for (const char* name : {"holed", "cut"}) Write(name, content);
@@ -174,8 +162,7 @@ TEST_F(DataStackTest, CompactionFreesWhatAHoleHidesAndWhatIsCutOff) {
   const InodeId holed = vfs.Lookup(kRoot, kRootInode, "holed")->inode.id,
                 cut = vfs.Lookup(kRoot, kRootInode, "cut")->inode.id;
   ASSERT_TRUE(
-      vfs.Fallocate(kRoot, holed, client::kFallocPunchHole | client::kFallocKeepSize, 10, kBlockSize - 20)
-          .ok());
+      vfs.Fallocate(kRoot, holed, vfs::kFallocPunchHole | vfs::kFallocKeepSize, 10, kBlockSize - 20).ok());
   ASSERT_TRUE(vfs.SetAttributes(kRoot, cut, {.what = vfs::SetAttr::kSize, .size = 5}));
   for (const InodeId inode : {holed, cut}) ASSERT_TRUE(vfs.Compact(inode, [] { return false; }).ok());
   EXPECT_TRUE(Read("holed") ==
@@ -188,11 +175,11 @@ TEST_F(DataStackTest, CompactionFreesWhatAHoleHidesAndWhatIsCutOff) {
   EXPECT_EQ(bytes, 25u);
 }
 
-TEST_F(DataStackTest, NoContentOfAnEncryptedFileSystemIsInItsMetadata) {
+TEST_F(DataStackTest, EncryptedFileSystemHasNoFileDataInMetadata) {
   options_.data = {};
   options_.stack.secret.passphrase = "correct horse";
   Open();
-  const std::string secret = "what nobody may read";
+  const std::string secret = "confidential payload";
   Write("small", secret);
   auto file = fs_->vfs().Create(kRoot, kRootInode, "synced", 0644, O_RDWR);
   ASSERT_TRUE(file);
@@ -206,28 +193,28 @@ TEST_F(DataStackTest, NoContentOfAnEncryptedFileSystemIsInItsMetadata) {
   EXPECT_EQ(TryOpen().code(), Code::kInvalid);
 }
 
-// It was synced to the cache disk in the background, so that nothing is left to sync.
-TEST_F(DataStackTest, FsyncSaysWhatWasLostBeforeItsUpload) {
+// The object is already durable on the cache disk, so fsync itself has nothing to flush.
+TEST_F(DataStackTest, FsyncReportsObjectLostBeforeUpload) {
   options_.stack.cache_dirs = {"/cache"};
   options_.stack.writeback = true;
-  away_ = true;
+  store_down_ = true;
   Open();
   auto file = fs_->vfs().Create(kRoot, kRootInode, "file", 0644, O_RDWR);
   ASSERT_TRUE(file);
   const InodeId inode = file->entry.inode.id;
   ASSERT_TRUE(fs_->vfs().Write(inode, file->opened.handle, 0, BufferSlice::CopyOf(large_), {}));
   ASSERT_TRUE(fs_->vfs().Store({inode}).ok());
-  ASSERT_TRUE(fs_->copyset().Sync().ok());
+  ASSERT_TRUE(fs_->copyset()->Sync().ok());
   for (const auto& [path, content] : disk_.Files()) {
     if (path.starts_with("/cache/") && path.find("/write/") != path.npos) disk_.SetContent(path, "damaged");
   }
   while (fs_->cache()->stats().waiting_objects > 0) std::this_thread::yield();
   EXPECT_EQ(fs_->vfs().Fsync(inode, file->opened.handle, false).code(), Code::kIo);
-  EXPECT_TRUE(fs_->vfs().Fsync(inode, file->opened.handle, false).ok()) << "said once";
+  EXPECT_TRUE(fs_->vfs().Fsync(inode, file->opened.handle, false).ok()) << "the error is reported only once";
   fs_->vfs().Release(inode, file->opened.handle);
 }
 
-TEST_F(DataStackTest, FsckReadsInTheStoreThoughThereIsACopy) {
+TEST_F(DataStackTest, FsckReadsFromStoreEvenIfObjectIsCached) {
   options_.stack.cache_dirs = {"/cache"};
   options_.stack.writeback = true;
   Open();
@@ -246,17 +233,17 @@ TEST_F(DataStackTest, FsckReadsInTheStoreThoughThereIsACopy) {
   EXPECT_EQ(report->errors, 1u);
 }
 
-TEST_F(DataStackTest, WhatACrashLeftAndCannotBeDeletedYetStopsNoMount) {
+TEST_F(DataStackTest, MountSucceedsWhenCrashLeftoversCannotBeDeleted) {
   Open();
   fs_.reset();
   ASSERT_TRUE(base_->Put({ObjectId(5), 0, 0, FsId(1), InodeId(9)}, {BufferSlice::CopyOf("left")}));
   auto busy = std::make_unique<test::FaultObjectStore>(*base_, 1, test::ObjectFaults{.delete_fails = 1});
-  EXPECT_TRUE(Standalone::Open(disk_, Clock::System(), "/fs", options_, std::move(busy)));
+  EXPECT_TRUE(FileSystem::Open(disk_, Clock::System(), "/fs", options_, std::move(busy)));
   Open();
-  EXPECT_EQ(Inside(), 0u);
+  EXPECT_EQ(CountStoredObjects(), 0u);
 }
 
-TEST_F(DataStackTest, FsckCountsWhatWaits) {
+TEST_F(DataStackTest, FsckFindsPendingUploadsInCache) {
   options_.stack.cache_dirs = {"/cache"};
   options_.stack.writeback = true;
   Open();
@@ -264,7 +251,7 @@ TEST_F(DataStackTest, FsckCountsWhatWaits) {
   Write("file", large_);
   fs_.reset();
   base_ = object::MakeMemoryObjectStore();
-  // fsck finds the objects' directory empty, and the cache by itself.
+  // The object directory is empty, and fsck must locate the cache through DIR/writeback.
   auto report = tools::Fsck(disk_, "/fs", {.deep = true});
   ASSERT_TRUE(report) << report.error().ToString();
   EXPECT_EQ(report->errors, 0u);
@@ -273,19 +260,19 @@ TEST_F(DataStackTest, FsckCountsWhatWaits) {
   auto repaired = tools::Fsck(disk_, "/fs", {.repair = true});
   ASSERT_TRUE(repaired) << repaired.error().ToString();
   EXPECT_EQ(repaired->errors, 0u);
-  // Canary: without the mark it would be missing.
+  // Without the mark, fsck must report the object as missing.
   disk_.RemoveDurably("/fs/writeback");
   auto blind = tools::Fsck(disk_, "/fs", {});
   ASSERT_TRUE(blind) << blind.error().ToString();
   EXPECT_EQ(blind->counts["missing-object"], 1u);
 }
 
-TEST_F(DataStackTest, CodesAreChosenOnceAndTheSecretIsNeeded) {
+TEST_F(DataStackTest, CodecsAreFixedAtCreationAndNeedTheSecret) {
   options_.stack.compress = object::Compression::kZstd;
   options_.stack.secret.passphrase = "correct horse";
   Open();
   Write("file", large_);
-  EXPECT_EQ(fs_->dir().description().format, 2u);
+  EXPECT_EQ(fs_->dir()->description().format, 2u);
   Close();
   EXPECT_LT(*base_->Size([&] {
     object::ObjectName name;
@@ -308,20 +295,20 @@ TEST_F(DataStackTest, CodesAreChosenOnceAndTheSecretIsNeeded) {
   EXPECT_EQ(TryOpen().code(), Code::kInvalid);
 }
 
-TEST_F(DataStackTest, APlainFileSystemWantsNoSecret) {
+TEST_F(DataStackTest, UnencryptedFileSystemRejectsSecret) {
   Open();
-  EXPECT_EQ(fs_->dir().description().format, 1u) << "older programs can use it";
+  EXPECT_EQ(fs_->dir()->description().format, kDirFormat);
   Close();
   options_.stack.secret.passphrase = "x";
   EXPECT_EQ(TryOpen().code(), Code::kInvalid);
 }
 
-TEST_F(DataStackTest, DumpAndLoadKeepTheCodes) {
+TEST_F(DataStackTest, DumpAndLoadPreserveCodecs) {
   options_.stack.compress = object::Compression::kLz4;
   options_.stack.secret.passphrase = "correct horse";
   Open();
   Write("file", large_);
-  const FsDescription before = fs_->dir().description();
+  const FsDescription before = fs_->dir()->description();
   Close();
   std::vector<std::string> lines;
   auto dumped =
@@ -339,14 +326,14 @@ TEST_F(DataStackTest, DumpAndLoadKeepTheCodes) {
   EXPECT_EQ(after->wrapped_key, before.wrapped_key);
   EXPECT_EQ(after->compress, before.compress);
   fs_.reset();
-  auto fs = Standalone::Open(disk_, Clock::System(), "/loaded", options_,
+  auto fs = FileSystem::Open(disk_, Clock::System(), "/loaded", options_,
                              std::make_unique<test::FaultObjectStore>(*base_, 1));
   ASSERT_TRUE(fs) << fs.error().ToString();
   fs_ = *std::move(fs);
   EXPECT_EQ(Read("file"), large_);
 }
 
-TEST_F(DataStackTest, TheCacheAnswersAfterARestart) {
+TEST_F(DataStackTest, CacheServesReadsAfterRestart) {
   options_.stack.cache_dirs = {"/cache"};
   Open();
   Write("file", large_);
@@ -357,14 +344,14 @@ TEST_F(DataStackTest, TheCacheAnswersAfterARestart) {
   EXPECT_NE(fs_->vfs().StatsText().find("\ncache_hits 1\n"), std::string::npos) << fs_->vfs().StatsText();
 }
 
-TEST(WritebackMark, RoundTripAndNonsense) {
+TEST(WritebackMark, RoundTripsAndRejectsMalformedText) {
   const std::vector<std::string> dirs{"/a b", "/c"};
   EXPECT_EQ(*ParseWritebackMark(FormatWritebackMark(dirs)), dirs);
   for (const char* bad : {"cache_dir", "cache_dir \n", "x\n", "cache_dir /a"})
     EXPECT_FALSE(ParseWritebackMark(bad)) << bad;
 }
 
-TEST(Secrets, FilesAndEnvironment) {
+TEST(Secrets, ReadsFromFileOrEnvironment) {
   SimDisk disk;
   disk.SetContent("/pass", "correct horse\r\n");
   disk.SetContent("/empty", "\n");

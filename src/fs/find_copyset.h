@@ -1,5 +1,5 @@
-// A file system that is named by its metaservers (meta://…): one copyset, and a directory of objects that the
-// command line names.
+// Locates a file system with a meta:// source. Such a file system has one copyset, and the command line names
+// its data directory.
 #pragma once
 
 #include <string>
@@ -17,16 +17,16 @@ namespace curvefs::fs {
 struct FoundCopyset {
   FsId fs;
   client::Routes routes;
-  std::string directory;  // with curvefs.json
+  std::string directory;  // The data directory, which contains curvefs.json.
   OpenedObjects opened;
 };
 // Locates the copyset and opens its data store, after verifying that the store belongs to the file system. A
 // copyset that was created without an MDS and has never been mounted for writing claims an empty directory.
 //
-// `objects.data` is "dir:PATH". kInvalid: it is not set, or the copyset has no file system; kNotFound: PATH
-// is no data store; kExists: it is that of another file system; kUnavailable: no metaserver replies;
-// kNotSupported: the objects are compressed or encrypted.
-Result<FoundCopyset> FindCopyset(Disk& disk, const MountSource& place, const std::string& cluster,
+// `objects.data` must be "dir:PATH". Returns kInvalid if it is not, or if the copyset has no file system.
+// Returns kNotFound if PATH is not a data store, kExists if it belongs to another file system, kUnavailable
+// if no metaserver replies, and kNotSupported if the objects are compressed or encrypted.
+Result<FoundCopyset> FindCopyset(Disk& disk, const MountSource& source, const std::string& cluster,
                                  const net::TlsFiles& tls, const std::string& token,
                                  const ObjectsOptions& objects, bool read_only);
 

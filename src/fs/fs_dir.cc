@@ -8,9 +8,10 @@
 #include <vector>
 
 #include "base/directory_id.h"
+#include "base/format.h"
 #include "base/private_path.h"
 #include "base/toml.h"
-#include "mount/mounts.h"
+#include "base/uuid.h"
 #include "object/codec/data_key.h"
 #include "object/s3/location.h"
 
@@ -19,11 +20,11 @@ namespace {
 
 constexpr std::string_view kDescriptionFile = "/curvefs.toml";
 constexpr std::string_view kLockFile = "/LOCK";
-constexpr std::array<std::string_view, 3> kStates = {"making", "loading", "ready"};  // in the order of State
+constexpr std::array<std::string_view, 3> kStates = {"making", "loading", "ready"};  // Indexed by State.
 
-// What may lie in a directory that counts as empty: the top of a fresh ext4, and what a crash leaves of a
-// file system that was being made.
-bool IsNothing(const std::string& name) {
+// A directory counts as empty if it contains only what a new ext4 file system or an interrupted creation
+// leaves.
+bool IsIgnorableEntry(const std::string& name) {
   return name == "lost+found" || name == "LOCK" || name == "curvefs.toml.tmp";
 }
 
@@ -41,13 +42,12 @@ std::string Quoted(std::string_view text) {
   return out + '"';
 }
 
-std::string FormatUser(const DirUser& user) {
-  return "pid " + std::to_string(user.pid) + "\ncommand " + user.command + "\nmount_point " +
-         user.mount_point + "\n";
+std::string FormatLockHolder(const DirLockHolder& user) {
+  return fmt::format("pid {}\ncommand {}\nmount_point {}\n", user.pid, user.command, user.mount_point);
 }
 
-DirUser ParseUser(std::string_view text) {
-  DirUser user;
+DirLockHolder ParseLockHolder(std::string_view text) {
+  DirLockHolder user;
   while (!text.empty()) {
     size_t end = std::min(text.find('\n'), text.size());
     std::string_view line = text.substr(0, end);
@@ -63,24 +63,17 @@ DirUser ParseUser(std::string_view text) {
   return user;
 }
 
-std::string UserText(const DirUser& user) {
+std::string DescribeLockHolder(const DirLockHolder& user) {
   std::string text = user.pid == 0 ? "another process" : "process " + std::to_string(user.pid);
   if (!user.command.empty()) text += " (curvefs " + user.command + ")";
   if (!user.mount_point.empty()) text += ", mounted at " + user.mount_point;
   return text;
 }
 
-// The oldest format that says all of this: a program that knows only format 1 would look for the objects in
-// DIR/objects, and take coded ones for data.
-uint32_t FormatOf(const FsDescription& d) {
-  const bool coded = d.compress != object::Compression::kNone || !d.wrapped_key.empty();
-  return d.place.data.empty() && !coded ? 1 : 2;
-}
-
-Status CheckPlace(const StoreUrl& place) {
-  if (place.data.empty()) return {};
-  ASSIGN_OR_RETURN(auto location, object::s3::Location::Parse(place.data));
-  ASSIGN_OR_RETURN(auto endpoint, object::s3::Endpoint::Parse(place.s3_endpoint));
+Status ValidateStoreUrl(const StoreUrl& url) {
+  if (url.data.empty()) return {};
+  ASSIGN_OR_RETURN(auto location, object::s3::Location::Parse(url.data));
+  ASSIGN_OR_RETURN(auto endpoint, object::s3::Endpoint::Parse(url.s3_endpoint));
   return {};
 }
 
@@ -92,47 +85,14 @@ std::string ParentOf(const std::string& path) {
 
 }  // namespace
 
-std::string UuidText(std::string_view bytes) {
-  static constexpr char kHex[] = "0123456789abcdef";
-  std::string text;
-  for (size_t i = 0; i < bytes.size(); ++i) {
-    if (i == 4 || i == 6 || i == 8 || i == 10) text += '-';
-    text += kHex[static_cast<unsigned char>(bytes[i]) >> 4];
-    text += kHex[static_cast<unsigned char>(bytes[i]) & 15];
-  }
-  return text;
-}
-
-Result<std::string> UuidBytes(std::string_view text) {
-  std::string bytes;
-  int high = -1;
-  for (char c : text) {
-    if (c == '-') continue;
-    int digit = c >= '0' && c <= '9' ? c - '0' : c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-    if (digit < 0) return Fail(Code::kInvalid, "'" + std::string(text) + "' is not a uuid");
-    if (high < 0) {
-      high = digit;
-    } else {
-      bytes.push_back(static_cast<char>(high << 4 | digit));
-      high = -1;
-    }
-  }
-  if (bytes.size() != 16 || high >= 0)
-    return Fail(Code::kInvalid, "'" + std::string(text) + "' is not a uuid");
-  return bytes;
-}
-
 std::string FormatDescription(const FsDescription& d) {
   std::string text =
-      "# This directory is a CurveFS file system. Mount it: curvefs mount --standalone DIR MNT\n";
-  text += "# Its files are no one else's business; nothing here is meant to be edited.\n";
-  text += "format = " + std::to_string(d.format) + "\n";
-  text += "uuid = " + Quoted(d.uuid) + "\n";
-  text += "name = " + Quoted(d.name) + "\n";
-  text += "engine = " + Quoted(EngineName(d.engine)) + "\n";
-  text += "chunk_size = " + std::to_string(d.chunk_size) + "\n";
-  text += "block_size = " + std::to_string(d.block_size) + "\n";
-  const StoreUrl& p = d.place;
+      "# This directory holds a CurveFS file system. Mount it with: curvefs mount --standalone DIR MNT\n"
+      "# Do not edit or remove the files in it.\n";
+  text += fmt::format("format = {}\nuuid = {}\nname = {}\nengine = {}\nchunk_size = {}\nblock_size = {}\n",
+                      d.format, Quoted(d.uuid), Quoted(d.name), Quoted(EngineName(d.engine)), d.chunk_size,
+                      d.block_size);
+  const StoreUrl& p = d.url;
   if (!p.data.empty()) {
     for (const auto& [key, value] : {std::pair<const char*, const std::string&>{"data", p.data},
                                      {"s3_endpoint", p.s3_endpoint},
@@ -156,23 +116,24 @@ std::string FormatDescription(const FsDescription& d) {
 Result<FsDescription> ParseDescription(std::string_view text, const std::string& path) {
   toml::parse_result parsed = toml::parse(text);
   auto damaged = [&](const std::string& what) {
-    return Fail(Code::kCorrupt, path + ": " + what +
-                                    "; it was changed or damaged: restore it from a backup of the directory");
+    return Fail(Code::kCorrupt, fmt::format("{} is damaged ({}); restore it from a backup", path, what));
   };
   if (!parsed) return damaged(std::string(parsed.error().description()));
   const toml::table& table = parsed.table();
   auto format = table["format"].value<int64_t>();
   if (!format || *format < 1) return damaged("no format version");
   if (*format > kDirFormat) {
-    return Fail(Code::kUnsupportedVersion, path + ": the file system has format " + std::to_string(*format) +
-                                               ", this program knows formats up to " +
-                                               std::to_string(kDirFormat) +
-                                               "; use the version of curvefs that made it, or a newer one");
+    return Fail(
+        Code::kUnsupportedVersion,
+        fmt::format("{}: the file system has format {}, but this program supports formats up to {}; use "
+                    "the version of curvefs that created it, or a newer one",
+                    path, *format, kDirFormat));
   }
   for (const char* key : {"uuid", "name", "engine", "data", "s3_endpoint", "s3_region", "s3_style", "s3_ca",
                           "s3_sse", "s3_storage_class", "compress", "wrapped_key", "state"}) {
-    // Else it would count as absent: objects would be looked for where they are not.
-    if (table.contains(key) && !table[key].is_string()) return damaged(std::string(key) + " is no text");
+    // A value of the wrong type must not be treated as absent, which could select the wrong data store.
+    if (table.contains(key) && !table[key].is_string())
+      return damaged(fmt::format("{} is not a string", key));
   }
   FsDescription d;
   d.format = static_cast<uint32_t>(*format);
@@ -180,17 +141,17 @@ Result<FsDescription> ParseDescription(std::string_view text, const std::string&
   d.name = table["name"].value_or(std::string());
   d.chunk_size = table["chunk_size"].value_or(uint64_t{0});
   d.block_size = table["block_size"].value_or(uint64_t{0});
-  d.place.data = table["data"].value_or(std::string());
-  d.place.s3_endpoint = table["s3_endpoint"].value_or(std::string());
-  d.place.s3_region = table["s3_region"].value_or(std::string());
-  d.place.s3_style = table["s3_style"].value_or(std::string());
-  d.place.s3_ca = table["s3_ca"].value_or(std::string());
-  d.place.s3_sse = table["s3_sse"].value_or(std::string());
-  d.place.s3_storage_class = table["s3_storage_class"].value_or(std::string());
+  d.url.data = table["data"].value_or(std::string());
+  d.url.s3_endpoint = table["s3_endpoint"].value_or(std::string());
+  d.url.s3_region = table["s3_region"].value_or(std::string());
+  d.url.s3_style = table["s3_style"].value_or(std::string());
+  d.url.s3_ca = table["s3_ca"].value_or(std::string());
+  d.url.s3_sse = table["s3_sse"].value_or(std::string());
+  d.url.s3_storage_class = table["s3_storage_class"].value_or(std::string());
   auto compress = object::ParseCompression(table["compress"].value_or(std::string("none")));
   if (!compress) return damaged(compress.error().message());
   d.compress = *compress;
-  if (Status place = CheckPlace(d.place); !place.ok()) return damaged(place.message());
+  if (Status url = ValidateStoreUrl(d.url); !url.ok()) return damaged(url.message());
   d.wrapped_key = table["wrapped_key"].value_or(std::string());
   if (auto with = object::WrappedWith(d.wrapped_key); !d.wrapped_key.empty() && !with)
     return damaged(with.error().message());
@@ -204,34 +165,39 @@ Result<FsDescription> ParseDescription(std::string_view text, const std::string&
   d.engine = *engine;
   if (!UuidBytes(d.uuid)) return damaged("no valid uuid");
   if (d.chunk_size != kChunkSize || d.block_size != kBlockSize) {
-    return damaged("chunks of " + std::to_string(d.chunk_size) + " and blocks of " +
-                   std::to_string(d.block_size) + " bytes, which this format does not have");
+    return damaged(fmt::format("unsupported chunk size {} or block size {}", d.chunk_size, d.block_size));
   }
   return d;
 }
 
 Result<std::unique_ptr<FsDir>> FsDir::Open(Disk& disk, std::string path, Create create,
-                                           const FsDescription& fresh, const DirUser& user, bool read_only) {
+                                           const FsDescription& fresh, const DirLockHolder& user,
+                                           bool read_only) {
   while (path.size() > 1 && path.back() == '/') path.pop_back();
   std::unique_ptr<FsDir> dir(new FsDir(disk, std::move(path)));
   const std::string& name = dir->dir_;
   ASSIGN_OR_RETURN(bool exists, disk.Exists(name));
   bool described = false;
   if (exists) {
-    // Looked at before the lock is made, so that no LOCK is left in somebody else's directory.
+    // This check precedes locking, so that no LOCK file is left in an unrelated directory.
     ASSIGN_OR_RETURN(std::vector<std::string> names, disk.List(name));
     described = std::ranges::find(names, kDescriptionFile.substr(1)) != names.end();
-    auto other = std::ranges::find_if_not(names, IsNothing);
+    auto other = std::ranges::find_if_not(names, IsIgnorableEntry);
     if (!described && other != names.end()) {
       if (create == Create::kNo || read_only)
-        return Fail(Code::kNotFound, name + " is no CurveFS file system (it holds '" + *other + "')");
-      return Fail(Code::kExists, name + " is not a CurveFS file system and not empty (it holds '" + *other +
-                                     "'); give an empty or a new directory");
+        return Fail(Code::kNotFound,
+                    fmt::format("{} is not a CurveFS file system (it contains '{}')", name, *other));
+      return Fail(Code::kExists,
+                  fmt::format("{} is not a CurveFS file system and not empty (it contains '{}'); "
+                              "give an empty or a new directory",
+                              name, *other));
     }
   }
   if (!described && (create == Create::kNo || read_only)) {
-    return Fail(Code::kNotFound, name + " holds no CurveFS file system; 'curvefs mount --standalone " + name +
-                                     " MNT' makes one");
+    return Fail(
+        Code::kNotFound,
+        fmt::format("{0} holds no CurveFS file system; 'curvefs mount --standalone {0} MNT' creates one",
+                    name));
   }
   if (!exists) {
     RETURN_IF_ERROR(MakePrivateDirectory(disk, name));
@@ -240,12 +206,12 @@ Result<std::unique_ptr<FsDir>> FsDir::Open(Disk& disk, std::string path, Create 
   // There may be millions of objects, so the check stops at the directories that contain them.
   RETURN_IF_ERROR(CheckPrivateDirectory(disk, name, {.skip = "objects"}));
   RETURN_IF_ERROR(CheckPrivateDirectory(disk, dir->objects_dir(), {.follow_link = false, .depth = 1}));
-  RETURN_IF_ERROR(dir->TakeLock(user, read_only));
-  RETURN_IF_ERROR(dir->ReadOrMake(create, fresh, read_only));
+  RETURN_IF_ERROR(dir->AcquireLock(user, read_only));
+  RETURN_IF_ERROR(dir->ReadOrCreate(create, fresh, read_only));
   return dir;
 }
 
-Status FsDir::TakeLock(const DirUser& user, bool read_only) {
+Status FsDir::AcquireLock(const DirLockHolder& user, bool read_only) {
   read_only_ = read_only;
   const std::string path = dir_ + std::string(kLockFile);
   auto lock = disk_.Lock(path);
@@ -253,53 +219,52 @@ Status FsDir::TakeLock(const DirUser& user, bool read_only) {
     Code code = lock.error().code();
     if (read_only &&
         (code == Code::kReadOnly || code == Code::kAccessDenied || code == Code::kNotPermitted)) {
-      // A read-only view of a directory that somebody else may well be writing to.
-      auto reads = disk_.LockToRead(path);
-      if (reads) reads_lock_ = *std::move(reads);
+      // Another process may have write access to the same directory, so a shared lock is still needed.
+      auto reads = disk_.LockShared(path);
+      if (reads) shared_lock_ = *std::move(reads);
       code = reads ? Code::kOk : reads.error().code();
       if (code != Code::kBusy) return {};
     }
     if (code != Code::kBusy) return lock.error();
-    auto holder = LastUser(disk_, dir_);
-    return {Code::kBusy, dir_ + " is in use by " + UserText(holder ? *holder : DirUser{}) +
-                             "; unmount it there first ('curvefs umount MNT')"};
+    auto holder = ReadLockHolder(disk_, dir_);
+    return {Code::kBusy, fmt::format("{} is in use by {}; unmount it first with 'curvefs umount MNT'", dir_,
+                                     DescribeLockHolder(holder ? *holder : DirLockHolder{}))};
   }
   lock_ = *std::move(lock);
-  if (auto crashed = LastUser(disk_, dir_)) crashed_user_ = *std::move(crashed);
-  const std::string text = FormatUser(user);
+  if (auto crashed = ReadLockHolder(disk_, dir_)) crashed_holder_ = *std::move(crashed);
+  const std::string text = FormatLockHolder(user);
   Status written = lock_->Write(0, text);
   if (written.ok()) written = lock_->Truncate(text.size());
   if (written.ok() && !read_only) written = lock_->Sync();
-  // On a full disk mounting must still be possible: that is how space is made.
+  // Mounting must work on a full disk, because the user needs the mount to delete files.
   return read_only || written.code() == Code::kNoSpace ? Status() : written;
 }
 
-Status FsDir::ReadOrMake(Create create, const FsDescription& fresh, bool read_only) {
+Status FsDir::ReadOrCreate(Create create, const FsDescription& fresh, bool read_only) {
   const std::string path = dir_ + std::string(kDescriptionFile);
   ASSIGN_OR_RETURN(bool exists, disk_.Exists(path));
   if (exists) {
     ASSIGN_OR_RETURN(std::string text, disk_.ReadWholeFile(path, 1 << 20));
     ASSIGN_OR_RETURN(description_, ParseDescription(text, path));
     if (create == Create::kMustBeEmpty && description_.ready()) {
-      return {Code::kExists, dir_ + " holds a CurveFS file system already; give an empty or a new directory"};
+      return {Code::kExists, dir_ + " already holds a CurveFS file system; give an empty or a new directory"};
     }
     if (description_.state == FsDescription::State::kLoading) {
       return {Code::kExists,
-              dir_ + ": a 'curvefs load' into it did not end; remove the directory and load again"};
+              dir_ + " holds an unfinished 'curvefs load'; remove the directory and load again"};
     }
     if (!description_.ready() && (read_only || create == Create::kNo)) {
       return {Code::kNotFound,
-              dir_ + ": making this file system was interrupted; mount it once for writing to finish it"};
+              fmt::format("the creation of {} was interrupted; mount it read-write once to finish it", dir_)};
     }
   } else {
     description_ = fresh;
     if (description_.directory_id.empty()) description_.directory_id = DirectoryId(disk_, dir_);
-    description_.format = FormatOf(description_);
     RETURN_IF_ERROR(Save());
   }
   if (!description_.ready()) {
     RETURN_IF_ERROR(disk_.MakeDir(meta_dir()));
-    if (description_.place.data.empty()) RETURN_IF_ERROR(disk_.MakeDir(objects_dir()));
+    if (description_.url.data.empty()) RETURN_IF_ERROR(disk_.MakeDir(objects_dir()));
     RETURN_IF_ERROR(disk_.SyncDir(dir_));
   }
   return {};
@@ -309,9 +274,8 @@ Status FsDir::Save() {
   return disk_.WriteFileAtomically(dir_ + std::string(kDescriptionFile), FormatDescription(description_));
 }
 
-Status FsDir::SetPlace(const StoreUrl& place) {
-  description_.place = place;
-  description_.format = std::max(description_.format, FormatOf(description_));
+Status FsDir::SetStoreUrl(const StoreUrl& url) {
+  description_.url = url;
   return Save();
 }
 
@@ -345,19 +309,19 @@ bool FsDir::IsMarkedCopy() const {
   return disk_.Exists(dir_ + "/copy").value_or(true);
 }
 
-Status FsDir::Clean() {
+Status FsDir::MarkClean() {
   if (lock_ == nullptr) return {};
-  const bool settled = !read_only_ && (recovered_ || description_.place.data.empty());
-  if (settled || crashed_user_.pid == 0) return lock_->Truncate(0);
-  const std::string text = FormatUser(crashed_user_);
+  const bool crash_handled = !read_only_ && (recovered_ || description_.url.data.empty());
+  if (crash_handled || crashed_holder_.pid == 0) return lock_->Truncate(0);
+  const std::string text = FormatLockHolder(crashed_holder_);
   RETURN_IF_ERROR(lock_->Write(0, text));
   return lock_->Truncate(text.size());
 }
 
-Result<DirUser> FsDir::LastUser(Disk& disk, const std::string& dir) {
+Result<DirLockHolder> FsDir::ReadLockHolder(Disk& disk, const std::string& dir) {
   ASSIGN_OR_RETURN(std::string text, disk.ReadWholeFile(dir + std::string(kLockFile), 64 << 10));
   if (text.empty()) return Fail(Code::kNotFound);
-  return ParseUser(text);
+  return ParseLockHolder(text);
 }
 
 }  // namespace curvefs::fs

@@ -15,10 +15,10 @@ FsDescription Fresh() {
   d.name = "some \"name\"";
   return d;
 }
-const DirUser kMe{.pid = 42, .command = "mount", .mount_point = "/mnt/my place"};
+const DirLockHolder kMe{.pid = 42, .command = "mount", .mount_point = "/mnt/my place"};
 
-Result<std::unique_ptr<FsDir>> Open(Disk& disk, FsDir::Create create = FsDir::Create::kIfEmpty,
-                                    bool read_only = false) {
+Result<std::unique_ptr<FsDir>> OpenDir(Disk& disk, FsDir::Create create = FsDir::Create::kIfEmpty,
+                                       bool read_only = false) {
   return FsDir::Open(disk, "/d", create, Fresh(), kMe, read_only);
 }
 
@@ -32,18 +32,18 @@ TEST(FsDir, DescriptionRoundTrips) {
   EXPECT_EQ(back->name, d.name);
 }
 
-TEST(FsDir, ANewerFormatIsRefusedWithAdvice) {
+TEST(FsDir, RefusesNewerFormat) {
   std::string text = FormatDescription(Fresh());
-  text.replace(text.find("format = 1"), 10, "format = 3");
+  text.replace(text.find("format = 2"), 10, "format = 3");
   auto parsed = ParseDescription(text, "/d/curvefs.toml");
   ASSERT_FALSE(parsed);
   EXPECT_EQ(parsed.error().code(), Code::kUnsupportedVersion);
   EXPECT_NE(parsed.error().message().find("/d/curvefs.toml"), std::string::npos);
 }
 
-TEST(FsDir, DamagedDescriptionsAreRefused) {
+TEST(FsDir, RefusesDamagedDescription) {
   const std::string good = FormatDescription(Fresh());
-  for (auto [from, to] : {std::pair{"format = 1", "format = \"x\""},
+  for (auto [from, to] : {std::pair{"format = 2", "format = \"x\""},
                           {"state = \"making\"", "state = \"odd\""},
                           {"engine = \"memory\"", "engine = \"punch cards\""},
                           {"uuid = \"01", "uuid = \"zz"},
@@ -63,101 +63,101 @@ TEST(FsDir, DamagedDescriptionsAreRefused) {
   }
 }
 
-TEST(FsDir, AMissingDirectoryBecomesAFileSystemOnlyOnRequest) {
+TEST(FsDir, CreatesMissingDirectoryOnlyOnRequest) {
   SimDisk disk;
-  EXPECT_EQ(Open(disk, FsDir::Create::kNo).error().code(), Code::kNotFound);
-  EXPECT_EQ(Open(disk, FsDir::Create::kIfEmpty, /*read_only=*/true).error().code(), Code::kNotFound);
+  EXPECT_EQ(OpenDir(disk, FsDir::Create::kNo).error().code(), Code::kNotFound);
+  EXPECT_EQ(OpenDir(disk, FsDir::Create::kIfEmpty, /*read_only=*/true).error().code(), Code::kNotFound);
   EXPECT_FALSE(*disk.Exists("/d"));
-  auto dir = Open(disk);
+  auto dir = OpenDir(disk);
   ASSERT_TRUE(dir) << dir.error().ToString();
   EXPECT_FALSE((*dir)->description().ready());
   ASSERT_TRUE((*dir)->MarkReady().ok());
   dir->reset();
-  EXPECT_TRUE((*Open(disk, FsDir::Create::kNo))->description().ready());
-  EXPECT_EQ(Open(disk, FsDir::Create::kMustBeEmpty).error().code(), Code::kExists);
+  EXPECT_TRUE((*OpenDir(disk, FsDir::Create::kNo))->description().ready());
+  EXPECT_EQ(OpenDir(disk, FsDir::Create::kMustBeEmpty).error().code(), Code::kExists);
 }
 
-TEST(FsDir, SomebodyElsesDirectoryIsLeftAlone) {
+TEST(FsDir, LeavesUnrelatedDirectoryUntouched) {
   SimDisk disk;
   ASSERT_TRUE(disk.MakeDir("/d").ok());
   disk.SetContent("/d/thesis.tex", "years of work");
-  auto dir = Open(disk);
+  auto dir = OpenDir(disk);
   ASSERT_FALSE(dir);
   EXPECT_EQ(dir.error().code(), Code::kExists);
   EXPECT_NE(dir.error().message().find("thesis.tex"), std::string::npos);
-  // Who does not want to make a file system is not told how.
+  // The advice to use an empty directory appears only if the caller wants to create a file system.
   for (bool read_only : {false, true}) {
-    dir = Open(disk, read_only ? FsDir::Create::kIfEmpty : FsDir::Create::kNo, read_only);
+    dir = OpenDir(disk, read_only ? FsDir::Create::kIfEmpty : FsDir::Create::kNo, read_only);
     ASSERT_FALSE(dir);
     EXPECT_EQ(dir.error().code(), Code::kNotFound);
-    EXPECT_NE(dir.error().message().find("no CurveFS file system"), std::string::npos);
+    EXPECT_NE(dir.error().message().find("not a CurveFS file system"), std::string::npos);
     EXPECT_EQ(dir.error().message().find("empty"), std::string::npos) << dir.error().message();
   }
   EXPECT_EQ(disk.Files().size(), 1u);
 }
 
-TEST(FsDir, TheTopOfAFreshFileSystemCountsAsEmpty) {
+TEST(FsDir, IgnoresLostAndFound) {
   SimDisk disk;
   ASSERT_TRUE(disk.MakeDir("/d").ok());
   ASSERT_TRUE(disk.MakeDir("/d/lost+found").ok());
-  EXPECT_TRUE(Open(disk));
+  EXPECT_TRUE(OpenDir(disk));
 }
 
-TEST(FsDir, OneAtATimeAndTheOtherIsToldWho) {
+TEST(FsDir, SecondOpenFailsAndNamesLockHolder) {
   SimDisk disk;
-  auto first = Open(disk);
+  auto first = OpenDir(disk);
   ASSERT_TRUE(first);
-  auto second = Open(disk);
+  auto second = OpenDir(disk);
   ASSERT_FALSE(second);
   EXPECT_EQ(second.error().code(), Code::kBusy);
   EXPECT_NE(second.error().message().find("process 42"), std::string::npos) << second.error().message();
   EXPECT_NE(second.error().message().find("/mnt/my place"), std::string::npos);
 }
 
-TEST(FsDir, LockSaysWhetherTheLastUserEndedCleanly) {
+TEST(FsDir, LockRecordsUncleanExit) {
   SimDisk disk;
-  auto dir = *Open(disk);
-  EXPECT_EQ(dir->crashed_user().pid, 0);
-  dir.reset();  // without Clean
-  EXPECT_EQ(FsDir::LastUser(disk, "/d")->pid, 42);
-  dir = *Open(disk);
-  EXPECT_EQ(dir->crashed_user().pid, 42);
+  auto dir = *OpenDir(disk);
+  EXPECT_EQ(dir->crashed_holder().pid, 0);
+  dir.reset();  // Without MarkClean.
+  EXPECT_EQ(FsDir::ReadLockHolder(disk, "/d")->pid, 42);
+  dir = *OpenDir(disk);
+  EXPECT_EQ(dir->crashed_holder().pid, 42);
   ASSERT_TRUE(dir->MarkReady().ok());
   dir.reset();
-  // One who only reads does not hide it.
-  dir = *Open(disk, FsDir::Create::kNo, /*read_only=*/true);
-  ASSERT_TRUE(dir->Clean().ok());
+  // A read-only process preserves the record of the crash.
+  dir = *OpenDir(disk, FsDir::Create::kNo, /*read_only=*/true);
+  ASSERT_TRUE(dir->MarkClean().ok());
   dir.reset();
-  EXPECT_TRUE(FsDir::LastUser(disk, "/d"));
-  dir = *Open(disk);
-  ASSERT_TRUE(dir->Clean().ok());
+  EXPECT_TRUE(FsDir::ReadLockHolder(disk, "/d"));
+  dir = *OpenDir(disk);
+  ASSERT_TRUE(dir->MarkClean().ok());
   dir.reset();
-  EXPECT_EQ(FsDir::LastUser(disk, "/d").error().code(), Code::kNotFound);
+  EXPECT_EQ(FsDir::ReadLockHolder(disk, "/d").error().code(), Code::kNotFound);
 }
 
-TEST(FsDir, ADirectoryThatCannotBeWrittenCanBeRead) {
+TEST(FsDir, OpensUnwritableDirectoryReadOnly) {
   SimDisk disk;
-  ASSERT_TRUE((*Open(disk))->MarkReady().ok());
+  ASSERT_TRUE((*OpenDir(disk))->MarkReady().ok());
   disk.FailNth(SimDisk::Op::kLock, 1, Code::kReadOnly, 1000);
-  EXPECT_FALSE(Open(disk));
-  EXPECT_TRUE(Open(disk, FsDir::Create::kNo, /*read_only=*/true));
+  EXPECT_FALSE(OpenDir(disk));
+  EXPECT_TRUE(OpenDir(disk, FsDir::Create::kNo, /*read_only=*/true));
   disk.ClearFaults();
-  auto writes = Open(disk);
+  auto writes = OpenDir(disk);
   ASSERT_TRUE(writes);
   disk.FailNth(SimDisk::Op::kLock, 1, Code::kReadOnly, 1000);
-  EXPECT_EQ(Open(disk, FsDir::Create::kNo, /*read_only=*/true).error().code(), Code::kBusy)
+  EXPECT_EQ(OpenDir(disk, FsDir::Create::kNo, /*read_only=*/true).error().code(), Code::kBusy)
       << "the same directory, through a read-only view";
 }
 
-// Whatever a crash leaves of a file system in the making can be made again, or is one.
-TEST(FsDir, MakingSurvivesACrashAtAnyPoint) {
+// After a crash during creation, the directory is either a file system or can become one.
+TEST(FsDir, CreationSurvivesCrashAtAnyPoint) {
   for (uint64_t seed = 0; seed < 300; ++seed) {
     SimDisk disk;
     disk.FailNth(static_cast<SimDisk::Op>(seed % static_cast<uint64_t>(SimDisk::Op::kCount_)), 1 + seed / 16,
                  Code::kIo);
-    if (auto dir = Open(disk)) (void)(*dir)->MarkReady();
+    if (auto dir = OpenDir(disk)) (void)(*dir)->MarkReady();
     disk.Crash(seed);
-    auto again = Open(disk);
+    auto again = OpenDir(disk);
     ASSERT_TRUE(again) << "seed " << seed << ": " << again.error().ToString();
     ASSERT_TRUE((*again)->MarkReady().ok());
   }

@@ -2,8 +2,9 @@
 
 #include <initializer_list>
 #include <utility>
+#include <variant>
 
-#include "client/list_page.h"
+#include "base/format.h"
 
 namespace curvefs::fs {
 
@@ -21,97 +22,51 @@ std::vector<client::Limit> ToLimits(const std::vector<metaserver::QuotaUsage>& q
 
 }  // namespace
 
-Result<meta::Inode> LocalMeta::Lookup(InodeId parent, std::string_view name) {
-  return copyset_.Read([&](const Reader& r) { return meta::Lookup(r, parent, name); });
+template <typename Op>
+Result<typename Op::Reply> LocalMeta::Run(const Op& op) {
+  if constexpr (meta::kIsMutation<Op>) {
+    auto reply = copyset_.Mutate([&](Txn& txn) { return op.Evaluate(txn); });
+    if (reply && durable_ && !op.flags().file_data) RETURN_IF_ERROR(copyset_.Sync());
+    return reply;
+  } else {
+    return copyset_.Read([&](const Reader& reader) { return op.Evaluate(reader); });
+  }
 }
 
-Result<meta::Inode> LocalMeta::GetInode(InodeId inode) {
-  return copyset_.Read([&](const Reader& r) { return r.GetInode(inode); });
+Result<meta::AnyReply> LocalMeta::ExecuteAny(const meta::AnyOp& any) {
+  return std::visit([this](const auto& op) -> Result<meta::AnyReply> { return Run(op); }, any);
 }
 
-Result<std::vector<client::MetaClient::Listed>> LocalMeta::List(InodeId dir, uint64_t cookie, uint32_t max,
-                                                                bool with_inodes) {
-  return copyset_.Read([&](const Reader& r) { return client::ListPage(r, dir, cookie, max, with_inodes); });
+Result<meta::Inode> LocalMeta::CreateOpen(const meta::CreateOp& op) {
+  if (!op.name.empty()) return Run(op);
+  auto created = copyset_.Mutate([&](Txn& txn) { return meta::CreateUnnamed(txn, op); });
+  if (created && durable_) RETURN_IF_ERROR(copyset_.Sync());
+  return created;
 }
 
-Result<meta::Inode> LocalMeta::Create(const meta::CreateRequest& request) {
-  return Change([&](Txn& t) { return meta::Create(t, request); });
-}
-
-Result<meta::Inode> LocalMeta::CreateUnnamed(const meta::CreateRequest& request) {
-  return Change([&](Txn& t) { return meta::CreateUnnamed(t, request); });
-}
-
-Result<meta::Inode> LocalMeta::Link(InodeId inode, InodeId parent, std::string_view name) {
-  return Change([&](Txn& t) { return meta::Link(t, inode, parent, name); });
-}
-
-Result<meta::Inode> LocalMeta::Unlink(InodeId parent, std::string_view name, InodeId trash) {
-  return Change([&](Txn& t) { return meta::Unlink(t, parent, name, trash); });
-}
-
-Result<meta::Inode> LocalMeta::RemoveDirectory(InodeId parent, std::string_view name, InodeId trash) {
-  return Change([&](Txn& t) { return meta::RemoveDirectory(t, parent, name, trash); });
-}
-
-Result<meta::RenameReply> LocalMeta::Rename(const meta::RenameRequest& request) {
-  return Change([&](Txn& t) { return meta::Rename(t, request); });
-}
-
-Result<meta::Inode> LocalMeta::SetAttributes(const meta::SetAttrRequest& request) {
-  return Change([&](Txn& t) { return meta::SetAttributes(t, request); });
-}
-
-Result<meta::Inode> LocalMeta::SetXattr(const meta::SetXattrRequest& request) {
-  return Change([&](Txn& t) { return meta::SetXattr(t, request); });
-}
-
-Result<meta::Inode> LocalMeta::RemoveXattr(InodeId inode, std::string_view name) {
-  return Change([&](Txn& t) { return meta::RemoveXattr(t, inode, name); });
-}
-
-Result<std::string> LocalMeta::GetXattr(InodeId inode, std::string_view name) {
-  return copyset_.Read([&](const Reader& r) { return meta::GetXattr(r, inode, name); });
-}
-
-Result<std::string> LocalMeta::ListXattrs(InodeId inode) {
-  return copyset_.Read([&](const Reader& r) { return meta::ListXattrs(r, inode); });
-}
-
-Result<std::vector<meta::ChunkRecord>> LocalMeta::Records(InodeId inode, uint64_t offset, uint64_t len) {
+Result<std::vector<meta::ChunkRecord>> LocalMeta::GetChunkRecords(InodeId inode, uint64_t offset,
+                                                                  uint64_t len) {
   return copyset_.Read([&](const Reader& r) { return meta::RecordsInRange(r, inode, offset, len); });
 }
 
 Result<std::vector<Result<meta::AppendReply>>> LocalMeta::AppendChunks(
     const std::vector<meta::AppendRequest>& requests) {
-  return copyset_.Change([&](Txn& t) {
-    t.PassQuotas();  // the writer was told already: AnnounceLength
+  return copyset_.Mutate([&](Txn& t) {
+    t.BypassQuotas();  // AnnounceLength has already charged this data.
     return meta::AppendChunks(t, requests);
   });
 }
 
 Result<std::vector<Status>> LocalMeta::ReplaceChunks(const std::vector<meta::ReplaceRequest>& requests) {
-  return copyset_.Change([&](Txn& t) { return meta::ReplaceChunks(t, requests); });
+  return copyset_.Mutate([&](Txn& t) { return meta::ReplaceChunks(t, requests); });
 }
 
-std::vector<meta::SharedObject> LocalMeta::TakeSparse(uint32_t max) {
-  return copyset_.TakeSparse(max);
+std::vector<meta::SharedObject> LocalMeta::NextUnderusedPacks(uint32_t max) {
+  return copyset_.NextUnderusedPacks(max);
 }
 
-Result<meta::Inode> LocalMeta::ZeroRange(InodeId inode, uint64_t offset, uint64_t len, bool kill_suid_gid) {
-  return copyset_.Change([&](Txn& t) { return meta::ZeroRange(t, inode, offset, len, kill_suid_gid); });
-}
-
-Result<meta::Inode> LocalMeta::Allocate(InodeId inode, uint64_t end, bool extend, bool kill_suid_gid) {
-  return copyset_.Change([&](Txn& t) { return meta::Allocate(t, inode, end, extend, kill_suid_gid); });
-}
-
-Result<meta::CloneReply> LocalMeta::CloneRange(const meta::CloneRequest& request) {
-  return copyset_.Change([&](Txn& t) { return meta::CloneRange(t, request); });
-}
-
-Result<ObjectId> LocalMeta::NewChunks(uint32_t n) {
-  return copyset_.Change([&](Txn& t) { return t.NewChunks(PartitionOf(root()), n); });
+Result<ObjectId> LocalMeta::AllocateObjectIds(uint32_t n) {
+  return copyset_.Mutate([&](Txn& t) { return t.AllocateObjectIds(PartitionOf(root()), n); });
 }
 
 Result<client::MetaUsage> LocalMeta::Usage() {
@@ -161,10 +116,7 @@ std::string LocalMeta::StatsText() {
            {"objects_freed_waiting", s.freed_objects_waiting},
            {"objects_freed_deleted", s.freed_objects_deleted},
        }) {
-    text += name;
-    text += ' ';
-    text += std::to_string(value);
-    text += '\n';
+    text += fmt::format("{} {}\n", name, value);
   }
   if (more_stats_) text += more_stats_();
   return text;

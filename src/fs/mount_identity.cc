@@ -10,16 +10,16 @@
 namespace curvefs::fs {
 namespace {
 
-constexpr size_t kParts = 6;  // machine/boot/namespace/pid/start/random
+constexpr size_t kIdentityFields = 6;  // machine/boot/namespace/pid/start/random
 
-std::string Line(const std::string& path) {
-  std::ifstream in(path);  // files of /proc do not say how long they are
+std::string ReadFirstLine(const std::string& path) {
+  std::ifstream in(path);  // Files in /proc report a size of 0, so Disk cannot read them.
   std::string line;
   std::getline(in, line);
   return line;
 }
 
-std::string Namespace() {
+std::string PidNamespace() {
   std::array<char, 128> target{};
   const ssize_t n = ::readlink("/proc/self/ns/pid", target.data(), target.size());
   if (n <= 0) return {};
@@ -30,11 +30,11 @@ std::string Namespace() {
   return digits;
 }
 
-// When a process began, in ticks since the boot; empty if there is none.
-std::string StartOf(const std::string& pid) {
-  const std::string stat = Line("/proc/" + pid + "/stat");
-  // Behind the name, which is in brackets and may be anything, come fields 3, 4, …; this is the 22nd. A dead
-  // one whose parent has not looked yet is a zombie: gone.
+// Returns the start time of a process in clock ticks since boot, or an empty string if it has exited.
+std::string ProcessStartTime(const std::string& pid) {
+  const std::string stat = ReadFirstLine("/proc/" + pid + "/stat");
+  // The start time is field 22 (proc(5)). Field 2, the name in parentheses, may contain any character. A
+  // zombie counts as exited.
   size_t at = stat.rfind(") ");
   if (at == std::string::npos || stat[at + 2] == 'Z') return {};
   at += 2;
@@ -51,11 +51,12 @@ std::string StartOf(const std::string& pid) {
 std::string MountIdentity() {
   std::random_device device;
   const std::string pid = std::to_string(::getpid());
-  return Line("/etc/machine-id") + "/" + Line("/proc/sys/kernel/random/boot_id") + "/" + Namespace() + "/" +
-         pid + "/" + StartOf(pid) + "/" + std::to_string(uint64_t{device()} << 32 | device());
+  return ReadFirstLine("/etc/machine-id") + "/" + ReadFirstLine("/proc/sys/kernel/random/boot_id") + "/" +
+         PidNamespace() + "/" + pid + "/" + ProcessStartTime(pid) + "/" +
+         std::to_string(uint64_t{device()} << 32 | device());
 }
 
-bool IsGone(std::string_view identity) {
+bool IsDeadMount(std::string_view identity) {
   std::vector<std::string> parts(1);
   for (char c : identity) {
     if (c == '/') {
@@ -64,15 +65,15 @@ bool IsGone(std::string_view identity) {
       parts.back() += c;
     }
   }
-  if (parts.size() != kParts) return false;
-  const std::string boot = Line("/proc/sys/kernel/random/boot_id");
+  if (parts.size() != kIdentityFields) return false;
+  const std::string boot = ReadFirstLine("/proc/sys/kernel/random/boot_id");
   if (boot.empty() || parts[1].empty()) return false;
-  // Of another boot of this machine; a machine without an id cannot tell it from another machine.
+  // All processes of an earlier boot are dead. Without a machine id, it could also be another machine.
   if (parts[1] != boot)
-    return !parts[0].empty() && parts[0] == Line("/etc/machine-id") && parts[2] == Namespace();
-  // Of this boot: those of one namespace of processes see each other.
-  if (parts[2].empty() || parts[2] != Namespace()) return false;
-  return StartOf(parts[3]) != parts[4];
+    return !parts[0].empty() && parts[0] == ReadFirstLine("/etc/machine-id") && parts[2] == PidNamespace();
+  // Pids are comparable only within one pid namespace.
+  if (parts[2].empty() || parts[2] != PidNamespace()) return false;
+  return ProcessStartTime(parts[3]) != parts[4];
 }
 
 }  // namespace curvefs::fs

@@ -1,6 +1,6 @@
-// Who mounts, for the MDS's record of a mount: the process, so that this machine can tell later whether it
-// still lives. A mount whose process was killed leaves its record until its session lapses; who mounts again
-// at the same place need not wait for that.
+// Identifies a mount process in the MDS's record of the mount. The record of a killed process remains until
+// its session expires. The identity lets the same machine prove that the process is dead, and mount again
+// without waiting.
 #pragma once
 
 #include <string>
@@ -8,11 +8,12 @@
 
 namespace curvefs::fs {
 
-// Machine, boot, namespace of processes, process and its start; and a random number, so that each is another.
-// Call it in the process that mounts.
+// Returns a unique identity for the calling process. It consists of the machine id, the boot id, the pid
+// namespace, the pid, the start time and a random number.
 std::string MountIdentity();
 
-// Whether it names a process of this machine that has ended. False if that cannot be known from here.
-bool IsGone(std::string_view identity);
+// Returns true if `identity` names a process of this machine that has exited. Returns false if that cannot be
+// determined here.
+bool IsDeadMount(std::string_view identity);
 
 }  // namespace curvefs::fs

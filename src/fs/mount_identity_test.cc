@@ -7,10 +7,10 @@
 namespace curvefs::fs {
 namespace {
 
-TEST(MountIdentityTest, TheLivingAndTheDead) {
+TEST(MountIdentityTest, DistinguishesLiveAndDeadProcess) {
   const std::string mine = MountIdentity();
-  EXPECT_NE(mine, MountIdentity()) << "each is another";
-  EXPECT_FALSE(IsGone(mine));
+  EXPECT_NE(mine, MountIdentity()) << "identities must be unique";
+  EXPECT_FALSE(IsDeadMount(mine));
   int ends[2];
   ASSERT_EQ(::pipe(ends), 0);
   const pid_t pid = ::fork();
@@ -27,12 +27,12 @@ TEST(MountIdentityTest, TheLivingAndTheDead) {
   its.resize(static_cast<size_t>(n));
   ::close(ends[0]);
   ASSERT_EQ(::waitpid(pid, nullptr, 0), pid);
-  EXPECT_TRUE(IsGone(its));
+  EXPECT_TRUE(IsDeadMount(its));
 }
 
-TEST(MountIdentityTest, WhatCannotBeKnownIsNotGone) {
+TEST(MountIdentityTest, UnknownIdentityIsNotDead) {
   for (const char* other : {"", "x", "a/b/c/1/2/3", "/////", "a/b/c/1/2/3/4"})
-    EXPECT_FALSE(IsGone(other)) << other;
+    EXPECT_FALSE(IsDeadMount(other)) << other;
 }
 
 }  // namespace

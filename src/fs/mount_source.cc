@@ -4,6 +4,8 @@
 #include <charconv>
 #include <utility>
 
+#include "base/format.h"
+
 namespace curvefs::fs {
 namespace {
 
@@ -12,7 +14,7 @@ constexpr std::string_view kMds = "mds://";
 
 }  // namespace
 
-bool IsClusterPlace(std::string_view text) {
+bool IsClusterSource(std::string_view text) {
   return text.starts_with(kMeta) || text.starts_with(kMds);
 }
 
@@ -22,38 +24,38 @@ std::string MountSource::ToString() const {
   return std::string(by_name() ? kMds : kMeta) + list + "/" + (by_name() ? fs : std::to_string(copyset));
 }
 
-Result<MountSource> ParseClusterPlace(std::string_view text) {
+Result<MountSource> ParseMountSource(std::string_view text) {
   const std::string whole(text);
   const bool by_name = text.starts_with(kMds);
   auto wrong = [&](const std::string& why) {
-    return Fail(Code::kInvalid, "'" + whole + "': " + why + "; it is written " +
-                                    (by_name ? "mds://HOST:PORT[,HOST:PORT...]/NAME"
-                                             : "meta://HOST:PORT[,HOST:PORT...]/COPYSET"));
+    return Fail(Code::kInvalid, fmt::format("invalid source '{}': {}; expected {}", whole, why,
+                                            by_name ? "mds://HOST:PORT[,HOST:PORT...]/NAME"
+                                                    : "meta://HOST:PORT[,HOST:PORT...]/COPYSET"));
   };
-  if (!IsClusterPlace(text)) return wrong("does not begin with mds:// or meta://");
+  if (!IsClusterSource(text)) return wrong("it does not begin with mds:// or meta://");
   text.remove_prefix(by_name ? kMds.size() : kMeta.size());
   const size_t slash = text.rfind('/');
   if (slash == std::string_view::npos)
-    return wrong(by_name ? "no file system is named" : "no copyset is named");
-  MountSource place;
+    return wrong(by_name ? "the file system name is missing" : "the copyset id is missing");
+  MountSource source;
   const std::string_view last = text.substr(slash + 1);
   if (by_name) {
-    if (last.empty()) return wrong("no file system is named");
-    place.fs = last;
+    if (last.empty()) return wrong("the file system name is missing");
+    source.fs = last;
   } else {
-    const auto [end, error] = std::from_chars(last.data(), last.data() + last.size(), place.copyset);
-    if (error != std::errc() || end != last.data() + last.size() || place.copyset == 0)
-      return wrong("'" + std::string(last) + "' is no number of a copyset");
+    const auto [end, error] = std::from_chars(last.data(), last.data() + last.size(), source.copyset);
+    if (error != std::errc() || end != last.data() + last.size() || source.copyset == 0)
+      return wrong(fmt::format("'{}' is not a copyset id", last));
   }
   for (std::string_view list = text.substr(0, slash); !list.empty();) {
     const size_t comma = std::min(list.find(','), list.size());
     auto address = net::ParseAddress(list.substr(0, comma));
     if (!address) return wrong(address.error().message());
-    place.servers.push_back(*std::move(address));
+    source.servers.push_back(*std::move(address));
     list.remove_prefix(std::min(comma + 1, list.size()));
   }
-  if (place.servers.empty()) return wrong(by_name ? "no MDS is named" : "no metaserver is named");
-  return place;
+  if (source.servers.empty()) return wrong("the server address is missing");
+  return source;
 }
 
 }  // namespace curvefs::fs

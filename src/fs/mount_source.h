@@ -1,8 +1,7 @@
-// What is mounted of a cluster, as the command line and fstab say it.
+// The name of a cluster file system on the command line and in fstab. It has one of two forms:
 //
-//   mds://HOST:PORT[,HOST:PORT…]/NAME      a file system by its name: the MDS say where its metadata and its
-//   data are meta://HOST:PORT[,HOST:PORT…]/COPYSET  one copyset of metaservers, without any MDS: for tests
-//   and emergencies
+//   mds://HOST:PORT[,HOST:PORT...]/NAME      The MDS locates the metadata and the data.
+//   meta://HOST:PORT[,HOST:PORT...]/COPYSET  One copyset, without an MDS. For tests and emergencies.
 #pragma once
 
 #include <cstdint>
@@ -16,14 +15,17 @@
 namespace curvefs::fs {
 
 struct MountSource {
-  std::vector<net::Address> servers;  // MDS, or metaservers
-  std::string fs;                     // its name; empty: it is meta://
-  uint64_t copyset = 0;               // of meta://
+  std::vector<net::Address> servers;  // The MDS or metaserver addresses.
+  std::string fs;                     // The file system name. Empty for meta://.
+  uint64_t copyset = 0;               // Set only for meta://.
 
   bool by_name() const { return !fs.empty(); }
   std::string ToString() const;
 };
-bool IsClusterPlace(std::string_view text);                    // begins as one
-Result<MountSource> ParseClusterPlace(std::string_view text);  // kInvalid
+
+// Returns true if `text` starts with mds:// or meta://.
+bool IsClusterSource(std::string_view text);
+// Returns kInvalid if `text` is malformed.
+Result<MountSource> ParseMountSource(std::string_view text);
 
 }  // namespace curvefs::fs

@@ -12,11 +12,12 @@
 #include <random>
 #include <utility>
 
+#include "base/format.h"
 #include "base/log.h"
 #include "base/mutex.h"
+#include "fs/mount_table.h"
 #include "meta/store_generation.h"
-#include "mount/mount_point.h"
-#include "object/late_store.h"
+#include "object/lazy_store.h"
 #include "object/s3/client.h"
 #include "object/s3/credentials.h"
 #include "object/s3/location.h"
@@ -28,38 +29,39 @@ namespace {
 namespace s3 = object::s3;
 using Json = nlohmann::ordered_json;
 
-constexpr Duration kProbeTries = std::chrono::seconds(5);  // somebody waits for the mount
+constexpr Duration kProbeTimeout =
+    std::chrono::seconds(5);  // Short, because a user is waiting for the mount.
 constexpr const char* kMarkerFile = "/curvefs.json";
 constexpr size_t kMaxMarkerBytes = 64 << 10;
 constexpr const char* kDefaultRegion = "us-east-1";
 constexpr uint32_t kRemoteFlushThreads = 8;
-constexpr uint64_t kMostThreads = 128;  // of a kind
+constexpr uint64_t kMaxThreadsPerPool = 128;
 
-s3::Client::CredentialSource Keys(Disk& disk, const ObjectsOptions& options) {
-  return [&disk, other_keys = options.other_keys]() -> Result<s3::Credentials> {
-    auto own = OwnS3Keys(disk);
-    if (own || !other_keys) return own;
-    auto other = other_keys();
+s3::Client::CredentialSource CredentialSourceFor(Disk& disk, const ObjectsOptions& options) {
+  return [&disk, fallback_credentials = options.fallback_credentials]() -> Result<s3::Credentials> {
+    auto own = LocalS3Credentials(disk);
+    if (own || !fallback_credentials) return own;
+    auto other = fallback_credentials();
     return other ? other : Fail(own.error().code(), own.error().message() + ". " + other.error().message());
   };
 }
 
-Result<s3::ClientOptions> ToClientOptions(const StoreUrl& place, const s3::Location& location,
+Result<s3::ClientOptions> ToClientOptions(const StoreUrl& url, const s3::Location& location,
                                           const ObjectsOptions& options) {
   s3::ClientOptions o;
   o.bucket = location.bucket;
-  ASSIGN_OR_RETURN(o.endpoint, s3::Endpoint::Parse(place.s3_endpoint));
-  o.region = place.s3_region;
-  o.style = place.s3_style == "virtual" ? s3::Style::kVirtual : s3::Style::kPath;
+  ASSIGN_OR_RETURN(o.endpoint, s3::Endpoint::Parse(url.s3_endpoint));
+  o.region = url.s3_region;
+  o.style = url.s3_style == "virtual" ? s3::Style::kVirtual : s3::Style::kPath;
   o.sign_payload = options.s3_sign_payload;
-  ASSIGN_OR_RETURN(o.object_settings, s3::ObjectSettings::Parse(place.s3_sse, place.s3_storage_class));
+  ASSIGN_OR_RETURN(o.object_settings, s3::ObjectSettings::Parse(url.s3_sse, url.s3_storage_class));
   o.retry_total = options.s3_timeout;
   o.request_timeout = std::max<Duration>(o.request_timeout, options.s3_timeout);
-  // One that stands still is given up early enough for the whole to end in time.
+  // A stalled request must fail early enough for the operation to meet its timeout.
   o.transport.stall_timeout = std::min<Duration>(o.transport.stall_timeout, options.s3_timeout);
-  o.transport.ca_file = place.s3_ca;
-  o.transport.at_once[static_cast<size_t>(s3::Lane::kUpload)] = options.s3_uploads;
-  o.transport.at_once[static_cast<size_t>(s3::Lane::kDownload)] = options.s3_downloads;
+  o.transport.ca_file = url.s3_ca;
+  o.transport.max_in_flight[static_cast<size_t>(s3::Lane::kUpload)] = options.s3_uploads;
+  o.transport.max_in_flight[static_cast<size_t>(s3::Lane::kDownload)] = options.s3_downloads;
   o.transport.upload_bytes_per_second = options.s3_upload_limit;
   o.transport.download_bytes_per_second = options.s3_download_limit;
   return o;
@@ -68,18 +70,18 @@ Result<s3::ClientOptions> ToClientOptions(const StoreUrl& place, const s3::Locat
 // A client with short timeouts, for the checks that precede the use of a store.
 Result<std::shared_ptr<s3::Client>> MakeProber(Disk& disk, s3::ClientOptions client,
                                                const ObjectsOptions& options) {
-  client.retry_total = std::min(client.retry_total, kProbeTries);
-  client.request_timeout = std::min(client.request_timeout, 2 * kProbeTries);
+  client.retry_total = std::min(client.retry_total, kProbeTimeout);
+  client.request_timeout = std::min(client.request_timeout, 2 * kProbeTimeout);
   ASSIGN_OR_RETURN(std::shared_ptr<s3::Client> prober,
-                   s3::Client::Make(std::move(client), Keys(disk, options), Clock::System()));
-  prober->set_conditional_writes(false);  // until the probe has shown otherwise
+                   s3::Client::Make(std::move(client), CredentialSourceFor(disk, options), Clock::System()));
+  prober->set_conditional_writes(false);  // The probe turns them on if the store supports them.
   return prober;
 }
 
 // Checks that the store works and belongs to the file system. Sets `*writable` to the verdict of `ownership`,
 // which may be null.
-Status Look(s3::Client& prober, const s3::Location& location, const FsDescription& description,
-            ObjectsUse use, StoreOwnership* ownership, Status* writable) {
+Status ProbeStore(s3::Client& prober, const s3::Location& location, const FsDescription& description,
+                  ObjectsUse use, StoreOwnership* ownership, Status* writable) {
   // Ownership comes first, so that a copy does not even write the probe. The steps below explain other
   // errors.
   if (ownership != nullptr && use == ObjectsUse::kUse) {
@@ -87,16 +89,16 @@ Status Look(s3::Client& prober, const s3::Location& location, const FsDescriptio
     const Status claimed = s3::CheckClaim(prober, location, description.uuid, &owner);
     if (claimed.code() == Code::kUnavailable)
       return {claimed.code(),
-              "the object store " + location.ToString() + " cannot be used: " + claimed.message()};
+              fmt::format("the object store {} cannot be used: {}", location.ToString(), claimed.message())};
     if (claimed.ok()) *writable = ownership->Verify({owner.generation, owner.directories});
-    if (writable->code() != Code::kReadOnly) RETURN_IF_ERROR(*writable);
+    if (writable->code() != Code::kNotOwner) RETURN_IF_ERROR(*writable);
   }
   if (Status s = s3::Probe(prober, location, use == ObjectsUse::kRead || !writable->ok()); !s.ok()) {
-    if (!IsOutOfSpace(s.code()) || use == ObjectsUse::kMake) return s;
-    Log(LogLevel::kWarning, s.message() + "; files can be read and deleted meanwhile");
+    if (!IsOutOfSpace(s.code()) || use == ObjectsUse::kCreate) return s;
+    LogWarning("the data store is full; files can still be read and deleted", {{"error", s.message()}});
   }
-  return use == ObjectsUse::kMake ? s3::Claim(prober, location, description.uuid, description.name)
-                                  : s3::CheckClaim(prober, location, description.uuid);
+  return use == ObjectsUse::kCreate ? s3::Claim(prober, location, description.uuid, description.name)
+                                    : s3::CheckClaim(prober, location, description.uuid);
 }
 
 OwnerMarker S3Marker(std::shared_ptr<s3::Client> client, const s3::Location& location,
@@ -209,7 +211,7 @@ class DirGeneration final : public MetadataGeneration {
 
  private:
   FsDir& dir_;
-  Mutex mu_;  // serializes the writes of curvefs.toml
+  Mutex mu_;  // Serializes the writes of curvefs.toml.
 };
 
 }  // namespace
@@ -229,7 +231,7 @@ const std::string& S3CredentialsFile() {
   return file;
 }
 
-Result<s3::Credentials> OwnS3Keys(Disk& disk) {
+Result<s3::Credentials> LocalS3Credentials(Disk& disk) {
   return s3::FindCredentials(
       [](const char* name) -> const char* {
         if (std::string_view(name) == "AWS_SHARED_CREDENTIALS_FILE") return S3CredentialsFile().c_str();
@@ -238,42 +240,44 @@ Result<s3::Credentials> OwnS3Keys(Disk& disk) {
       disk);
 }
 
-Result<StoreUrl> ChoosePlace(const StoreUrl& remembered, bool fresh, const ObjectsOptions& options,
-                             const std::string& dir) {
-  StoreUrl place = remembered;
+Result<StoreUrl> ResolveStoreUrl(const StoreUrl& remembered, bool fresh, const ObjectsOptions& options,
+                                 const std::string& dir) {
+  StoreUrl url = remembered;
   if (options.data) {
     ASSIGN_OR_RETURN(const s3::Location location, s3::Location::Parse(*options.data));
     if (fresh) {
-      place.data = location.ToString();
-    } else if (place.data != location.ToString()) {
+      url.data = location.ToString();
+    } else if (url.data != location.ToString()) {
       return Fail(
           Code::kInvalid,
-          dir + " keeps its data in " + (place.data.empty() ? dir + "/objects" : place.data) + ", not in " +
-              location.ToString() +
-              "; leave --data out. To move the data make a new file system there, and copy the files");
+          fmt::format("{} stores its data in {}, not in {}; omit --data. To move the data, create a new "
+                      "file system there and copy the files",
+                      dir, url.data.empty() ? dir + "/objects" : url.data, location.ToString()));
     }
   }
-  if (place.data.empty()) {
-    if (!options.has_s3_settings()) return place;
-    return Fail(Code::kInvalid,
-                "--s3-… say how to reach a bucket, but the data of " + dir + " are in " + dir +
-                    "/objects; a new file system keeps them in S3 with --data s3://BUCKET/PREFIX");
+  if (url.data.empty()) {
+    if (!options.has_s3_settings()) return url;
+    return Fail(
+        Code::kInvalid,
+        fmt::format("the --s3-* options do not apply, because the data of {0} is in {0}/objects; to use "
+                    "S3, create a new file system with --data s3://BUCKET/PREFIX",
+                    dir));
   }
-  if (options.s3_region) place.s3_region = *options.s3_region;
-  if (place.s3_region.empty()) place.s3_region = kDefaultRegion;
-  if (options.s3_style) place.s3_style = *options.s3_style;
-  if (place.s3_style.empty()) place.s3_style = "path";
-  if (options.s3_ca) place.s3_ca = *options.s3_ca;
-  if (options.s3_sse) place.s3_sse = *options.s3_sse;
-  if (options.s3_storage_class) place.s3_storage_class = *options.s3_storage_class;
-  if (auto valid = s3::ObjectSettings::Parse(place.s3_sse, place.s3_storage_class); !valid)
+  if (options.s3_region) url.s3_region = *options.s3_region;
+  if (url.s3_region.empty()) url.s3_region = kDefaultRegion;
+  if (options.s3_style) url.s3_style = *options.s3_style;
+  if (url.s3_style.empty()) url.s3_style = "path";
+  if (options.s3_ca) url.s3_ca = *options.s3_ca;
+  if (options.s3_sse) url.s3_sse = *options.s3_sse;
+  if (options.s3_storage_class) url.s3_storage_class = *options.s3_storage_class;
+  if (auto valid = s3::ObjectSettings::Parse(url.s3_sse, url.s3_storage_class); !valid)
     return Fail(valid.error());
   if (options.s3_endpoint) {
     ASSIGN_OR_RETURN(const s3::Endpoint endpoint, s3::Endpoint::Parse(*options.s3_endpoint));
-    place.s3_endpoint = endpoint.ToString();
+    url.s3_endpoint = endpoint.ToString();
   }
-  if (place.s3_endpoint.empty()) place.s3_endpoint = s3::Endpoint::OfAws(place.s3_region).ToString();
-  return place;
+  if (url.s3_endpoint.empty()) url.s3_endpoint = s3::Endpoint::OfAws(url.s3_region).ToString();
+  return url;
 }
 
 Status GuardDirectoryStore(Disk& disk, const std::string& directory, const std::string& uuid,
@@ -284,15 +288,15 @@ Status GuardDirectoryStore(Disk& disk, const std::string& directory, const std::
                                                        StoreOwnership::Options());
   opened->store = MakeOwnedStore(std::move(opened->store), opened->ownership);
   opened->writable = opened->ownership->Verify(record);
-  return opened->writable.code() == Code::kReadOnly ? Status() : opened->writable;
+  return opened->writable.code() == Code::kNotOwner ? Status() : opened->writable;
 }
 
-Result<OpenedObjects> OpenObjects(Disk& disk, FsDir& dir, const StoreUrl& place,
-                                  const ObjectsOptions& options, ObjectsUse use, bool may_be_unreachable) {
+Result<OpenedObjects> OpenObjects(Disk& disk, FsDir& dir, const StoreUrl& url, const ObjectsOptions& options,
+                                  ObjectsUse use, bool may_be_unreachable) {
   const FsDescription& description = dir.description();
   auto metadata = std::make_shared<DirGeneration>(dir);
-  if (!place.data.empty())
-    return OpenS3Objects(disk, description, place, options, use, std::move(metadata), may_be_unreachable);
+  if (!url.data.empty())
+    return OpenS3Objects(disk, description, url, options, use, std::move(metadata), may_be_unreachable);
   OpenedObjects opened;
   const std::string objects = dir.objects_dir();
   opened.store = object::MakeDirectoryStore(disk, objects);
@@ -319,27 +323,30 @@ Status TakeOverStore(Disk& disk, const std::string& path) {
                                          /*read_only=*/false));
   auto take_over = [&]() -> Status {
     ASSIGN_OR_RETURN(const OpenedObjects opened,
-                     OpenObjects(disk, *dir, dir->description().place, {}, ObjectsUse::kUse));
+                     OpenObjects(disk, *dir, dir->description().url, {}, ObjectsUse::kUse));
     if (opened.ownership == nullptr) {
       return {Code::kInvalid,
-              "the objects of " + path +
-                  " are inside the directory and are not shared with a copy; it needs no takeover"};
+              fmt::format("the objects of {} are inside the directory and are not shared with a "
+                          "copy; it needs no takeover",
+                          path)};
     }
     return opened.ownership->TakeOver();
   };
   const Status taken = take_over();
-  const Status cleaned = dir->Clean();
+  const Status cleaned = dir->MarkClean();
   return taken.ok() ? cleaned : taken;
 }
 
 void TuneForS3(const ObjectsOptions& objects, data::DataOptions* options) {
   options->flush_threads = kRemoteFlushThreads;
-  // One large file leaves a place for another's upload, and reading ahead half of them to those who wait.
-  options->put_threads = static_cast<uint32_t>(std::clamp<uint64_t>(objects.s3_uploads, 2, kMostThreads) - 2);
+  // One large file must leave upload slots for other files, and read-ahead must leave half of the download
+  // slots for foreground reads.
+  options->put_threads =
+      static_cast<uint32_t>(std::clamp<uint64_t>(objects.s3_uploads, 2, kMaxThreadsPerPool) - 2);
   options->ahead_threads =
-      static_cast<uint32_t>(std::clamp<uint64_t>(objects.s3_downloads / 2, 1, kMostThreads));
+      static_cast<uint32_t>(std::clamp<uint64_t>(objects.s3_downloads / 2, 1, kMaxThreadsPerPool));
   options->readahead_bytes = std::max(options->readahead_bytes, options->ahead_threads * kBlockSize);
-  options->far_objects = true;
+  options->high_latency_store = true;
   options->final_flush_timeout = objects.s3_timeout;
 }
 
@@ -347,56 +354,54 @@ Status TuneForEncryption(data::DataOptions* options) {
   if ((options->inline_max != 0 && options->inline_max != kDefaultInlineMax) ||
       (options->staged_max != 0 && options->staged_max != kStagedInlineMax))
     return {Code::kInvalid,
-            "the file system is encrypted, and keeps no content in the metadata, which are not; leave "
-            "--stage-max and --inline-max out"};
+            "an encrypted file system cannot store file data in its metadata, which is not encrypted; omit "
+            "--stage-max and --inline-max"};
   options->inline_max = options->staged_max = 0;
   options->encrypted = true;
   return {};
 }
 
-Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description, const StoreUrl& place,
+Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description, const StoreUrl& url,
                                     const ObjectsOptions& options, ObjectsUse use,
                                     std::shared_ptr<MetadataGeneration> metadata, bool may_be_unreachable) {
   // Both files are read again while the file system is mounted.
-  RETURN_IF_ERROR(mount::CheckOutsideMount("the S3 CA file", place.s3_ca, options.mount_point));
+  RETURN_IF_ERROR(CheckOutsideMount("the S3 CA file", url.s3_ca, options.mount_point));
   if (const char* key = std::getenv("AWS_ACCESS_KEY_ID"); key == nullptr || *key == '\0')
-    RETURN_IF_ERROR(
-        mount::CheckOutsideMount("the S3 credentials file", S3CredentialsFile(), options.mount_point));
+    RETURN_IF_ERROR(CheckOutsideMount("the S3 credentials file", S3CredentialsFile(), options.mount_point));
   OpenedObjects opened;
-  ASSIGN_OR_RETURN(const s3::Location location, s3::Location::Parse(place.data));
-  ASSIGN_OR_RETURN(const s3::ClientOptions client_options, ToClientOptions(place, location, options));
+  ASSIGN_OR_RETURN(const s3::Location location, s3::Location::Parse(url.data));
+  ASSIGN_OR_RETURN(const s3::ClientOptions client_options, ToClientOptions(url, location, options));
   ASSIGN_OR_RETURN(const std::shared_ptr<s3::Client> prober, MakeProber(disk, client_options, options));
   ASSIGN_OR_RETURN(std::shared_ptr<s3::Client> client,
-                   s3::Client::Make(client_options, Keys(disk, options), Clock::System()));
+                   s3::Client::Make(client_options, CredentialSourceFor(disk, options), Clock::System()));
   opened.store = s3::MakeS3Store(client, location);
   if (metadata != nullptr && use != ObjectsUse::kRead) {
     opened.ownership = std::make_shared<StoreOwnership>(
-        S3Marker(client, location, description), std::move(metadata), place.data, StoreOwnership::Options());
+        S3Marker(client, location, description), std::move(metadata), url.data, StoreOwnership::Options());
     opened.store = MakeOwnedStore(std::move(opened.store), opened.ownership);
   }
   auto look = [prober, client, location, description, use, ownership = opened.ownership](Status* writable) {
-    const Status s = Look(*prober, location, description, use, ownership.get(), writable);
+    const Status s = ProbeStore(*prober, location, description, use, ownership.get(), writable);
     client->set_conditional_writes(prober->conditional_writes());
     return s;
   };
-  Status looked = look(&opened.writable);
-  if (!looked.ok() && !(may_be_unreachable && looked.code() == Code::kUnavailable))
-    return Fail(std::move(looked));
+  Status probed = look(&opened.writable);
+  if (!probed.ok() && !(may_be_unreachable && probed.code() == Code::kUnavailable))
+    return Fail(std::move(probed));
 
   const ObjectsUse later_use =
       use == ObjectsUse::kRead || !opened.writable.ok() ? ObjectsUse::kRead : ObjectsUse::kUse;
   opened.switch_endpoint = [&disk, client, location, description, options, later_use,
-                            current = place](const StoreUrl& to) mutable -> Status {
+                            current = url](const StoreUrl& to) mutable -> Status {
     if (to == current) return {};
     ASSIGN_OR_RETURN(const s3::ClientOptions moved, ToClientOptions(to, location, options));
     ASSIGN_OR_RETURN(const std::shared_ptr<s3::Client> moved_prober, MakeProber(disk, moved, options));
     Status unused;
-    RETURN_IF_ERROR(Look(*moved_prober, location, description, later_use, nullptr, &unused));
+    RETURN_IF_ERROR(ProbeStore(*moved_prober, location, description, later_use, nullptr, &unused));
     client->set_conditional_writes(moved_prober->conditional_writes());
     client->SetEndpoint(moved);
     current = to;
-    Log(LogLevel::kInfo,
-        "switched to a new S3 endpoint endpoint=" + to.s3_endpoint + " region=" + to.s3_region);
+    LogInfo("switched to a new S3 endpoint", {{"endpoint", to.s3_endpoint}, {"region", to.s3_region}});
     return {};
   };
   opened.stats_text = [client] { return s3::StatsText(client->stats()); };
@@ -404,27 +409,26 @@ Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description
     return s3::Unclaim(*client, location, uuid);
   };
   opened.give_up = [client] { client->GiveUp(); };
-  if (looked.ok()) return opened;
+  if (probed.ok()) return opened;
 
   // A copied directory can be recognized without the store.
   if (opened.ownership != nullptr) opened.writable = opened.ownership->Verify({});
-  Log(LogLevel::kWarning, looked.message() +
-                              "; the file system is mounted all the same: what the cache directories hold "
-                              "is served, reads of other data fail until the store is back");
-  auto look_again = [look] {
-    Status writable;  // the store itself refuses writes if it must
+  LogWarning("the data store is unreachable; serving cached data, and other reads fail until it is back",
+             {{"store", url.data}, {"error", probed.message()}});
+  auto probe_again = [look] {
+    Status writable;  // Not needed, because the store itself refuses writes without ownership.
     return look(&writable);
   };
-  auto late = std::make_unique<object::LazyStore>(
-      std::move(opened.store), object::LateStoreOptions{.look = look_again, .patience = options.s3_timeout},
-      std::move(looked));
-  opened.reached = [store = late.get()] { return store->reached(); };
-  opened.give_up = [client, prober, store = late.get()] {
+  auto lazy = std::make_unique<object::LazyStore>(
+      std::move(opened.store), object::LazyStoreOptions{.probe = probe_again, .timeout = options.s3_timeout},
+      std::move(probed));
+  opened.reached = [store = lazy.get()] { return store->reached(); };
+  opened.give_up = [client, prober, store = lazy.get()] {
     prober->GiveUp();
     store->GiveUp();
     client->GiveUp();
   };
-  opened.store = std::move(late);
+  opened.store = std::move(lazy);
   return opened;
 }
 

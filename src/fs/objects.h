@@ -1,5 +1,5 @@
-// Where a file system keeps its objects, and the way there: in DIR/objects, or in an S3 bucket. The one place
-// that opens the store, for mount, fsck and all others.
+// Opens the data store of a file system, which is DIR/objects or a prefix in an S3 bucket. Mounts and tools
+// all use these functions.
 #pragma once
 
 #include <functional>
@@ -18,16 +18,16 @@
 
 namespace curvefs::fs {
 
-// What the knobs of one mount say. What is not given is as remembered, or else by default.
+// The data store options of one mount. An unset option takes the stored value or else the default.
 struct ObjectsOptions {
   std::optional<std::string> data;  // "s3://BUCKET/PREFIX"
   std::optional<std::string> s3_endpoint, s3_region, s3_style, s3_ca, s3_sse, s3_storage_class;
   bool s3_sign_payload = true;
-  uint64_t s3_uploads = 16, s3_downloads = 32;          // at once
-  uint64_t s3_upload_limit = 0, s3_download_limit = 0;  // bytes per second; 0: none
-  Duration s3_timeout = std::chrono::seconds(60);       // of tries, until an operation fails
-  // Where keys come from if this machine has none; asked again when S3 refuses them. May be null.
-  std::function<Result<object::s3::Credentials>()> other_keys;
+  uint64_t s3_uploads = 16, s3_downloads = 32;          // The maximum number of requests in flight.
+  uint64_t s3_upload_limit = 0, s3_download_limit = 0;  // In bytes per second. 0 means no limit.
+  Duration s3_timeout = std::chrono::seconds(60);       // How long an operation is retried.
+  // Provides credentials if this machine has none. Called again when S3 rejects them. May be null.
+  std::function<Result<object::s3::Credentials>()> fallback_credentials;
   // Set by a mount. Opening the store fails with kInvalid if one of its local paths leads into this
   // directory.
   std::string mount_point;
@@ -41,57 +41,61 @@ struct ObjectsOptions {
 // Returns the absolute path of the S3 credentials file, which need not exist; empty if there is no home
 // directory. The first call resolves a relative path, so a daemon calls it before it changes its directory.
 const std::string& S3CredentialsFile();
-// Those of this process's environment, as s3::FindCredentials.
-Result<object::s3::Credentials> OwnS3Keys(Disk& disk);
+// Returns the credentials from the environment or the credentials file; see s3::FindCredentials.
+Result<object::s3::Credentials> LocalS3Credentials(Disk& disk);
 
-// The place of a file system's objects, from what curvefs.toml says and what is given now. `fresh`: none is
-// kept there yet, so the given one counts. Otherwise the way to the store may change (endpoint, region,
-// style, CA), the store may not: kInvalid.
-Result<StoreUrl> ChoosePlace(const StoreUrl& remembered, bool fresh, const ObjectsOptions& options,
-                             const std::string& dir);
+// Applies `options` to the `remembered` store of a file system. `fresh` means that the file system is new, so
+// `options.data` selects the store. Otherwise the connection settings may change, but a different bucket or
+// prefix is kInvalid. `dir` names the file system in errors.
+Result<StoreUrl> ResolveStoreUrl(const StoreUrl& remembered, bool fresh, const ObjectsOptions& options,
+                                 const std::string& dir);
 
-// The store of a file system's objects, opened.
+// An open data store, and the operations on it that object::ObjectStore does not cover.
 struct OpenedObjects {
   std::unique_ptr<object::ObjectStore> store;
   // Guards the writes and deletions of `store`. Null if it was opened for reading or is private to DIR.
   std::shared_ptr<StoreOwnership> ownership;
-  Status writable;  // kReadOnly, with the remedy: another copy of the metadata owns the store
-  // Switches a store in S3 to the endpoint, region and style of `place`, if they differ and the file system
+  Status writable;  // kNotOwner, with the remedy, if another copy of the metadata owns the store.
+  // Switches a store in S3 to the endpoint, region and style of `url`, if they differ and the file system
   // is found there. Blocks for a few requests. Calls must not overlap.
-  std::function<Status(const StoreUrl& place)> switch_endpoint = [](const StoreUrl&) { return Status(); };
-  // False: a store in S3 could not be reached. It is looked for in the background, and used when it is there.
+  std::function<Status(const StoreUrl& url)> switch_endpoint = [](const StoreUrl&) { return Status(); };
+  // Returns false while an S3 store has not been reached yet. A background thread keeps probing it.
   std::function<bool()> reached = [] { return true; };
-  std::function<std::string()> stats_text = [] { return std::string(); };  // lines for .stats
-  // Takes away what says whose the place is, when all objects are deleted.
+  // Returns lines for .curvefs.stats.
+  std::function<std::string()> stats_text = [] { return std::string(); };
+  // Removes the marker of the store. Call it after all objects have been deleted.
   std::function<Status()> unclaim = [] { return Status(); };
-  // Nothing more is waited for, and what the store is asked fails: for the end of a process.
+  // Fails all current and future requests, so that the process can exit.
   std::function<void()> give_up = [] {};
 };
 
-// kMake: the place becomes this file system's. kUse, kRead: it must be. In each case a store in S3 is probed
-// first; with kRead nothing is written to it. kUnavailable: it cannot be reached.
-// With `may_be_unreachable` that is no error, and the store is used once it can be reached.
-enum class ObjectsUse { kMake, kUse, kRead };
-// `dir` outlives the result.
-Result<OpenedObjects> OpenObjects(Disk& disk, FsDir& dir, const StoreUrl& place,
-                                  const ObjectsOptions& options, ObjectsUse use,
-                                  bool may_be_unreachable = false);
-// Those in S3 (`place.data` is not empty) of the file system that is described: its uuid and name. Ownership
-// is checked against `metadata`; a caller that passes null must not write or delete objects.
-Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description, const StoreUrl& place,
+// kCreate claims the store for the file system. kUse and kRead require that the store already belongs to it,
+// and kRead never writes.
+enum class ObjectsUse { kCreate, kUse, kRead };
+
+// Opens the store of a standalone file system. `dir` must outlive the result. An S3 store is probed first. If
+// it cannot be reached, the result is kUnavailable or, with `may_be_unreachable`, a store that starts working
+// when S3 does.
+Result<OpenedObjects> OpenObjects(Disk& disk, FsDir& dir, const StoreUrl& url, const ObjectsOptions& options,
+                                  ObjectsUse use, bool may_be_unreachable = false);
+// Like OpenObjects, for an S3 store and any kind of file system. Uses only the UUID and the name in
+// `description`. Ownership is checked against `metadata`; a caller that passes null must not write or delete
+// objects.
+Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description, const StoreUrl& url,
                                     const ObjectsOptions& options, ObjectsUse use,
                                     std::shared_ptr<MetadataGeneration> metadata = nullptr,
                                     bool may_be_unreachable = false);
 // Verifies and from now on enforces the ownership of `opened->store`, a directory store. `directory` contains
-// its curvefs.json. kExists: that belongs to another file system than `uuid`.
+// its curvefs.json. Returns kExists if that names a file system other than `uuid`.
 Status GuardDirectoryStore(Disk& disk, const std::string& directory, const std::string& uuid,
                            std::shared_ptr<MetadataGeneration> metadata, OpenedObjects* opened);
 // Makes the unmounted standalone file system in `path` the owner of its store; see StoreOwnership::TakeOver.
-// kInvalid: its objects are inside the directory. kBusy: it is in use.
+// Returns kInvalid if its objects are inside the directory, and kBusy if it is in use.
 Status TakeOverStore(Disk& disk, const std::string& path);
-// What suits a store that takes its time for each request, and many at once.
+// Adjusts the data cache to a store with high latency and high parallelism.
 void TuneForS3(const ObjectsOptions& objects, data::DataOptions* options);
-// Objects are encrypted and metadata are not: no content goes there. kInvalid: --inline-max asks for that.
+// Disables inline data, because the metadata is not encrypted. Returns kInvalid if --inline-max or
+// --stage-max asks for inline data.
 Status TuneForEncryption(data::DataOptions* options);
 
 }  // namespace curvefs::fs

@@ -1,4 +1,4 @@
-// A file system whose data are in S3: made, remembered, refused, moved to another endpoint, checked, dumped.
+// Tests of a standalone file system whose data is in S3.
 #include "fs/objects.h"
 
 #include <fcntl.h>
@@ -7,7 +7,8 @@
 #include <cstdlib>
 #include <thread>
 
-#include "fs/standalone.h"
+#include "fs/file_system.h"
+#include "fs/support_test.h"
 #include "object/s3/store.h"
 #include "test/support/s3_server.h"
 #include "test/support/sim_disk.h"
@@ -17,8 +18,6 @@
 
 namespace curvefs::fs {
 namespace {
-
-const vfs::Caller kRoot;
 
 class ObjectsTest : public testing::Test {
  protected:
@@ -37,21 +36,21 @@ class ObjectsTest : public testing::Test {
   ObjectsOptions InS3(const std::string& data = "s3://bucket/fs") const {
     return {.data = data, .s3_endpoint = server_.endpoint(), .s3_region = "test-region-1"};
   }
-  Result<std::unique_ptr<Standalone>> Open(const ObjectsOptions& objects, const std::string& dir = "/fs",
+  Result<std::unique_ptr<FileSystem>> Open(const ObjectsOptions& objects, const std::string& dir = "/fs",
                                            bool read_only = false) {
-    StandaloneOptions options;
-    options.copyset.background = false;
-    options.copyset.journal.segment_bytes = 256 << 10;
-    options.user = {.pid = 42, .command = "mount", .mount_point = "/mnt"};
+    FileSystemOptions options;
+    options.standalone.copyset.background = false;
+    options.standalone.copyset.journal.segment_bytes = 256 << 10;
+    options.standalone.holder = {.pid = 42, .command = "mount", .mount_point = "/mnt"};
     options.objects = objects;
     options.vfs.read_only = read_only;
-    return Standalone::Open(disk_, Clock::System(), dir, std::move(options));
+    return FileSystem::Open(disk_, Clock::System(), dir, std::move(options));
   }
   std::string OpenFails(const ObjectsOptions& objects, const std::string& dir = "/fs") {
     auto fs = Open(objects, dir);
     return fs ? "it opened" : fs.error().message();
   }
-  void Make() {
+  void CreateFs() {
     auto fs = Open(InS3());
     ASSERT_TRUE(fs) << fs.error().ToString();
     auto file = (*fs)->vfs().Create(kRoot, kRootInode, "large", 0644, O_RDWR);
@@ -62,18 +61,7 @@ class ObjectsTest : public testing::Test {
     Status s = (*fs)->Shutdown();
     ASSERT_TRUE(s.ok()) << s.ToString();
   }
-  std::string ReadLarge(Standalone& fs) {
-    auto entry = fs.vfs().Lookup(kRoot, kRootInode, "large");
-    if (!entry) return entry.error().ToString();
-    auto opened = fs.vfs().Open(kRoot, entry->inode.id, O_RDONLY);
-    if (!opened) return opened.error().ToString();
-    auto bytes = fs.vfs().Read(entry->inode.id, opened->handle, 0, entry->inode.length);
-    fs.vfs().Release(entry->inode.id, opened->handle);
-    if (!bytes) return bytes.error().ToString();
-    std::string out(TotalSize(*bytes), '\0');
-    CopyOut(*bytes, out.data());
-    return out;
-  }
+  std::string ReadLarge(FileSystem& fs) { return ReadTopFile(fs, "large"); }
   void ExpectWorks(const ObjectsOptions& objects, const std::string& dir = "/fs") {
     auto fs = Open(objects, dir);
     ASSERT_TRUE(fs) << fs.error().ToString();
@@ -102,9 +90,9 @@ class ObjectsTest : public testing::Test {
     }
     EXPECT_TRUE(tools::Fsck(disk_, dir, {}));
     const auto repair = tools::Fsck(disk_, dir, {.repair = true});
-    EXPECT_TRUE(!repair && repair.error().code() == Code::kReadOnly);
+    EXPECT_TRUE(!repair && repair.error().code() == Code::kNotOwner);
     const auto gc = tools::Gc(disk_, Clock::System(), dir, {.remove = true, .older_than = Duration()});
-    EXPECT_TRUE(!gc && gc.error().code() == Code::kReadOnly);
+    EXPECT_TRUE(!gc && gc.error().code() == Code::kNotOwner);
     EXPECT_EQ(server_.requests("PUT") + server_.requests("POST") + server_.requests("DELETE"), changes);
   }
   static std::string KeyOf(uint64_t chunk) {
@@ -117,8 +105,8 @@ class ObjectsTest : public testing::Test {
   std::string content_ = "begin";
 };
 
-TEST_F(ObjectsTest, ThePlaceIsRememberedAndTheKeysAreNot) {
-  Make();
+TEST_F(ObjectsTest, RemembersStoreButNotCredentials) {
+  CreateFs();
   const auto objects = server_.Objects();
   EXPECT_EQ(objects.size(), 3u) << "two blocks and the marker";
   EXPECT_TRUE(objects.contains("fs/curvefs.json"));
@@ -129,11 +117,11 @@ TEST_F(ObjectsTest, ThePlaceIsRememberedAndTheKeysAreNot) {
     EXPECT_EQ(content.find("TESTACCESSKEY"), std::string::npos) << path;
     EXPECT_EQ(content.find("test/secret+key"), std::string::npos) << path;
   }
-  EXPECT_NE(Toml().find("format = 2"), std::string::npos) << "older programs keep away";
+  EXPECT_NE(Toml().find("format = 2"), std::string::npos);
 }
 
 TEST_F(ObjectsTest, MountsAFullBucketAndAdvancesTheGenerationLater) {
-  Make();
+  CreateFs();
   const std::string marker = server_.Objects().at("fs/curvefs.json");
   server_.Inject({.kind = test::S3Fault::Kind::kFull, .method = "PUT", .count = 1'000'000});
   auto fs = Open({});
@@ -147,41 +135,42 @@ TEST_F(ObjectsTest, MountsAFullBucketAndAdvancesTheGenerationLater) {
   EXPECT_NE(server_.Objects().at("fs/curvefs.json"), marker);
 }
 
-TEST_F(ObjectsTest, ARepairDoesNotHideACrashFromTheNextMount) {
-  Make();
+TEST_F(ObjectsTest, RepairPreservesRecordOfCrash) {
+  CreateFs();
   ASSERT_TRUE(Open({}));
   ASSERT_TRUE(tools::Fsck(disk_, "/fs", {.repair = true}));
-  EXPECT_EQ((*Open({}))->dir().crashed_user().pid, 42) << "what it had sent may yet arrive";
+  EXPECT_EQ((*Open({}))->dir()->crashed_holder().pid, 42) << "its uploads may still arrive";
 }
 
-TEST_F(ObjectsTest, ContradictionsAreRefused) {
-  Make();
-  std::string said = OpenFails({.data = "s3://bucket/other"});
-  EXPECT_NE(said.find("keeps its data in s3://bucket/fs, not in s3://bucket/other"), said.npos) << said;
+TEST_F(ObjectsTest, RefusesConflictingStoreOptions) {
+  CreateFs();
+  std::string message = OpenFails({.data = "s3://bucket/other"});
+  EXPECT_NE(message.find("stores its data in s3://bucket/fs, not in s3://bucket/other"), message.npos)
+      << message;
   {
     ASSERT_TRUE((*Open({}, "/local"))->Shutdown().ok());
   }
-  said = OpenFails(InS3("s3://bucket/local"), "/local");
-  EXPECT_NE(said.find("keeps its data in /local/objects"), said.npos) << said;
-  said = OpenFails({.s3_endpoint = server_.endpoint()}, "/local");
-  EXPECT_NE(said.find("--data s3://BUCKET/PREFIX"), said.npos) << said;
-  said = OpenFails({.data = "/some/dir"}, "/new");
-  EXPECT_NE(said.find("write s3://BUCKET/PREFIX"), said.npos) << said;
+  message = OpenFails(InS3("s3://bucket/local"), "/local");
+  EXPECT_NE(message.find("stores its data in /local/objects"), message.npos) << message;
+  message = OpenFails({.s3_endpoint = server_.endpoint()}, "/local");
+  EXPECT_NE(message.find("--data s3://BUCKET/PREFIX"), message.npos) << message;
+  message = OpenFails({.data = "/some/dir"}, "/new");
+  EXPECT_NE(message.find("use s3://BUCKET/PREFIX"), message.npos) << message;
   ExpectWorks({});
 }
 
-TEST_F(ObjectsTest, APrefixBelongsToOneFileSystem) {
-  Make();
-  std::string said = OpenFails(InS3(), "/second");
-  EXPECT_NE(said.find("holds the data of another file system ('fs'"), said.npos) << said;
+TEST_F(ObjectsTest, PrefixBelongsToOneFileSystem) {
+  CreateFs();
+  std::string message = OpenFails(InS3(), "/second");
+  EXPECT_NE(message.find("holds the data of another file system ('fs'"), message.npos) << message;
   auto fs = Open(InS3("s3://bucket/second"), "/second");
-  ASSERT_TRUE(fs) << "the failed one is made anew: " << fs.error().ToString();
+  ASSERT_TRUE(fs) << "a failed creation can be repeated: " << fs.error().ToString();
   EXPECT_TRUE((*fs)->Shutdown().ok());
   ExpectWorks({});
 }
 
 TEST_F(ObjectsTest, RestoredDirectoryOnlyReadsUntilItTakesOver) {
-  Make();
+  CreateFs();
   const std::string backup = Toml();
   ExpectWorks({});
   server_.SetObject(KeyOf(900), "written after the backup");
@@ -192,7 +181,7 @@ TEST_F(ObjectsTest, RestoredDirectoryOnlyReadsUntilItTakesOver) {
   {
     auto fs = Open({});
     ASSERT_TRUE(fs && (*fs)->store_writable().ok());
-    EXPECT_GE((*fs)->meta().NewChunks(1)->value, uint64_t{1} << 44) << "the ids of a new epoch";
+    EXPECT_GE((*fs)->meta().AllocateObjectIds(1)->value, uint64_t{1} << 44) << "the ids of a new epoch";
     EXPECT_TRUE((*fs)->Shutdown().ok());
   }
   ASSERT_TRUE(tools::Fsck(disk_, "/fs", {.repair = true}));
@@ -211,17 +200,17 @@ TEST_F(ObjectsTest, RestoredDirectoryOnlyReadsUntilItTakesOver) {
 }
 
 TEST_F(ObjectsTest, CopyOfACrashedDirectoryIsNotOwnerButTheOriginalIs) {
-  Make();
-  ASSERT_TRUE(Open({}));  // and killed
+  CreateFs();
+  ASSERT_TRUE(Open({}));  // Destroyed without Shutdown, as in a crash.
   server_.SetObject(KeyOf(900), "x");
   CopyDir("/copy");
   server_.Inject({.kind = test::S3Fault::Kind::kReset, .count = ~uint64_t{0}});
   {
-    StandaloneOptions unreachable{.objects = {.s3_timeout = std::chrono::milliseconds(50)}};
+    FileSystemOptions unreachable{.objects = {.s3_timeout = std::chrono::milliseconds(50)}};
     unreachable.stack.cache_dirs = {"/cache"};
-    auto fs = Standalone::Open(disk_, Clock::System(), "/copy", unreachable);
+    auto fs = FileSystem::Open(disk_, Clock::System(), "/copy", unreachable);
     ASSERT_TRUE(fs) << fs.error().ToString();
-    EXPECT_EQ((*fs)->store_writable().code(), Code::kReadOnly);
+    EXPECT_EQ((*fs)->store_writable().code(), Code::kNotOwner);
     EXPECT_TRUE((*fs)->Shutdown().ok());
   }
   server_.ClearFaults();
@@ -230,34 +219,34 @@ TEST_F(ObjectsTest, CopyOfACrashedDirectoryIsNotOwnerButTheOriginalIs) {
   EXPECT_FALSE(server_.Objects().contains(KeyOf(900)));
 }
 
-TEST_F(ObjectsTest, WrongKeysThenRightOnes) {
-  SetKeys("NOBODY", "x");
-  std::string said = OpenFails(InS3());
-  EXPECT_NE(said.find("InvalidAccessKeyId"), said.npos) << said;
+TEST_F(ObjectsTest, CreationSucceedsAfterCredentialsAreFixed) {
+  SetKeys("UNKNOWNKEY", "x");
+  std::string message = OpenFails(InS3());
+  EXPECT_NE(message.find("InvalidAccessKeyId"), message.npos) << message;
   ::unsetenv("AWS_ACCESS_KEY_ID");
-  EXPECT_NE(OpenFails({}).find("only one of"), said.npos);
+  EXPECT_NE(OpenFails({}).find("only one of"), message.npos);
   SetKeys("TESTACCESSKEY", "test/secret+key");
-  Make();
+  CreateFs();
   ExpectWorks({});
 }
 
-TEST_F(ObjectsTest, AnotherEndpointIsTakenIfTheDataAreThere) {
-  Make();
+TEST_F(ObjectsTest, AcceptsNewEndpointOnlyIfItHasTheData) {
+  CreateFs();
   test::S3Server moved, empty;
   for (const auto& [key, content] : server_.Objects()) moved.SetObject(key, content);
-  std::string said = OpenFails({.s3_endpoint = empty.endpoint()});
-  EXPECT_NE(said.find("curvefs.json is missing"), said.npos) << said;
-  EXPECT_NE(Toml().find(server_.endpoint()), said.npos) << "not remembered";
+  std::string message = OpenFails({.s3_endpoint = empty.endpoint()});
+  EXPECT_NE(message.find("curvefs.json is missing"), message.npos) << message;
+  EXPECT_NE(Toml().find(server_.endpoint()), message.npos) << "not remembered";
   EXPECT_TRUE(empty.Objects().empty());
   ExpectWorks({.s3_endpoint = moved.endpoint()});
   const auto before = server_.requests("");
   ExpectWorks({});
   EXPECT_EQ(server_.requests(""), before);
-  EXPECT_NE(Toml().find(moved.endpoint()), said.npos);
+  EXPECT_NE(Toml().find(moved.endpoint()), message.npos);
 }
 
-TEST_F(ObjectsTest, AReadOnlyMountWritesNothingThere) {
-  Make();
+TEST_F(ObjectsTest, ReadOnlyMountDoesNotWriteToBucket) {
+  CreateFs();
   const auto objects = server_.Objects();
   server_.Deny({"PUT", "POST", "DELETE"});
   auto fs = Open({}, "/fs", /*read_only=*/true);
@@ -269,8 +258,8 @@ TEST_F(ObjectsTest, AReadOnlyMountWritesNothingThere) {
   EXPECT_NE(OpenFails({}).find("s3:PutObject"), std::string::npos);
 }
 
-TEST_F(ObjectsTest, FsckLooksIntoTheBucket) {
-  Make();
+TEST_F(ObjectsTest, FsckChecksObjectsInBucket) {
+  CreateFs();
   auto report = tools::Fsck(disk_, "/fs", {.deep = true});
   ASSERT_TRUE(report) << report.error().ToString();
   EXPECT_EQ(report->errors, 0u);
@@ -288,8 +277,8 @@ TEST_F(ObjectsTest, FsckLooksIntoTheBucket) {
   EXPECT_GT(report->counts.at("damaged-object"), 0u);
 }
 
-TEST_F(ObjectsTest, ADumpKnowsWhereTheDataAre) {
-  Make();
+TEST_F(ObjectsTest, DumpRecordsStore) {
+  CreateFs();
   std::vector<std::string> lines;
   ASSERT_TRUE(tools::Dump(disk_, "/fs", [&](const std::string& line) {
     lines.push_back(line);
@@ -309,7 +298,7 @@ TEST_F(ObjectsTest, ADumpKnowsWhereTheDataAre) {
   ExpectNotOwner("/loaded");
 }
 
-TEST_F(ObjectsTest, TheStoreAwayIsAnErrorAndNothingIsLost) {
+TEST_F(ObjectsTest, FsyncFailsDuringOutageAndLosesNothing) {
   auto fs = Open([&] {
     auto options = InS3();
     options.s3_timeout = std::chrono::milliseconds(50);
@@ -332,27 +321,26 @@ TEST_F(ObjectsTest, TheStoreAwayIsAnErrorAndNothingIsLost) {
   ExpectWorks({});
 }
 
-// ---- mounted while the store is away
-
-class AwayTest : public ObjectsTest {
+// Mounts with a write-back cache while the store can be made unreachable.
+class StoreOutageTest : public ObjectsTest {
  protected:
-  void SetAway(bool away) {
+  void SetUnreachable(bool unreachable) {
     server_.ClearFaults();
-    if (away) server_.Inject({.kind = test::S3Fault::Kind::kReset, .count = ~uint64_t{0}});
+    if (unreachable) server_.Inject({.kind = test::S3Fault::Kind::kReset, .count = ~uint64_t{0}});
   }
   Status TryOpen(bool with_cache = true) {
     fs_.reset();
-    StandaloneOptions options;
-    options.copyset.background = false;
-    options.copyset.journal.segment_bytes = 256 << 10;
+    FileSystemOptions options;
+    options.standalone.copyset.background = false;
+    options.standalone.copyset.journal.segment_bytes = 256 << 10;
     options.data.inline_max = 0;
     options.objects = InS3();
-    options.objects.s3_timeout = patience_;
+    options.objects.s3_timeout = s3_timeout_;
     if (with_cache) options.stack.cache_dirs = {"/cache"};
     options.stack.free_space_ratio = 0;
     options.stack.writeback = with_cache;
-    options.draining = [this](uint64_t, uint64_t) { return wait_; };
-    ASSIGN_OR_RETURN(fs_, Standalone::Open(disk_, Clock::System(), "/fs", std::move(options)));
+    options.on_pending_uploads = [this](uint64_t, uint64_t) { return wait_; };
+    ASSIGN_OR_RETURN(fs_, FileSystem::Open(disk_, Clock::System(), "/fs", std::move(options)));
     return {};
   }
   void Open() {
@@ -381,114 +369,114 @@ class AwayTest : public ObjectsTest {
                ? "none"
                : text.substr(at + name.size() + 2, text.find('\n', at + 1) - at - name.size() - 2);
   }
-  Duration patience_ = std::chrono::milliseconds(50);  // with a store that does not answer
+  Duration s3_timeout_ = std::chrono::milliseconds(50);  // Short, so that outages fail quickly.
   bool wait_ = true;
-  std::unique_ptr<Standalone> fs_;
+  std::unique_ptr<FileSystem> fs_;
 };
 
-TEST_F(AwayTest, WhatTheCacheHoldsIsServedAndWhatIsWrittenWaits) {
+TEST_F(StoreOutageTest, ServesCachedReadsAndQueuesWrites) {
   Open();
   Write("large", content_);
   Write("other", "o");
   Close();
-  SetAway(true);
+  SetUnreachable(true);
   Open();
   EXPECT_TRUE(ReadLarge(*fs_) == content_);
   Write("new", std::string(3 << 20, 'n'));
   EXPECT_EQ(Stat("cache_waiting_objects"), "1");
   wait_ = false;
-  Close();  // as --no-wait: it does not wait for the store
+  Close();  // Like 'umount --no-wait'.
   EXPECT_TRUE(disk_.Files().contains("/fs/writeback"));
-  Open();  // once more
+  Open();
   EXPECT_EQ(Stat("cache_waiting_objects"), "1");
-  SetAway(false);
+  SetUnreachable(false);
   wait_ = true;
-  Close();  // waits until it is back and has taken all
+  Close();  // Waits until the store has received all uploads.
   EXPECT_FALSE(disk_.Files().contains("/fs/writeback"));
   auto report = tools::Fsck(disk_, "/fs", {.deep = true});
   ASSERT_TRUE(report) << report.error().ToString();
   EXPECT_EQ(report->errors, 0u);
   EXPECT_EQ(report->leaked, 0u);
-  EXPECT_EQ(report->verified, 4u);  // the small one has got its object at the first end
+  EXPECT_EQ(report->verified, 4u);  // The first Close moved the small file into an object.
 }
 
-TEST_F(AwayTest, WhatIsNotCachedIsAnErrorUntilTheStoreIsBack) {
-  Make();
-  SetAway(true);
+TEST_F(StoreOutageTest, UncachedReadFailsUntilStoreIsBack) {
+  CreateFs();
+  SetUnreachable(true);
   Open();
-  EXPECT_NE(ReadLarge(*fs_).find("has not been reached since the mount"), std::string::npos);
-  SetAway(false);
+  EXPECT_NE(ReadLarge(*fs_).find("has been unavailable since the file system was mounted"),
+            std::string::npos);
+  SetUnreachable(false);
   std::string read;
   while ((read = ReadLarge(*fs_)) != content_)
-    ASSERT_NE(read.find("has not been reached since the mount"), std::string::npos) << read;
+    ASSERT_NE(read.find("has been unavailable since the file system was mounted"), std::string::npos) << read;
   Close();
 }
 
-TEST_F(AwayTest, OnlyWithACacheAndOnlyIfItIsAway) {
-  Make();
-  SetAway(true);
+TEST_F(StoreOutageTest, MountNeedsCacheAndToleratesOnlyOutages) {
+  CreateFs();
+  SetUnreachable(true);
   Status s = TryOpen(/*with_cache=*/false);
   EXPECT_EQ(s.code(), Code::kUnavailable) << s.ToString();
-  SetAway(false);
+  SetUnreachable(false);
   SetKeys("TESTACCESSKEY", "wrong");
-  EXPECT_EQ(TryOpen().code(), Code::kAccessDenied) << "refused is not away";
+  EXPECT_EQ(TryOpen().code(), Code::kAccessDenied) << "a refusal is not an outage";
   SetKeys("TESTACCESSKEY", "test/secret+key");
-  SetAway(true);
+  SetUnreachable(true);
   ObjectsOptions fresh = InS3("s3://bucket/new");
   fresh.s3_timeout = std::chrono::milliseconds(50);
-  EXPECT_NE(OpenFails(fresh, "/new").find("broke"), std::string::npos) << "a new one needs its store";
+  EXPECT_NE(OpenFails(fresh, "/new").find("lost the connection"), std::string::npos)
+      << "creation needs the store";
 }
 
-TEST_F(AwayTest, RestoredDirectoryChangesNothingWhenTheStoreComesBack) {
-  Make();
+TEST_F(StoreOutageTest, RestoredDirectoryChangesNothingWhenTheStoreComesBack) {
+  CreateFs();
   const std::string backup = Toml();
   ExpectWorks({});
   server_.SetObject(KeyOf(900), "x");
   const auto objects = server_.Objects();
   disk_.SetContent("/fs/curvefs.toml", backup);
-  SetAway(true);
+  SetUnreachable(true);
   Open();
   Write("new", std::string(3 << 20, 'n'));
-  SetAway(false);
+  SetUnreachable(false);
   while (ReadLarge(*fs_) != content_) std::this_thread::yield();
-  (void)fs_->copyset().DrainDeletions();
-  EXPECT_FALSE(fs_->copyset().swept());
-  Close();  // it does not wait for an upload that is refused
+  (void)fs_->copyset()->DrainDeletions();
+  EXPECT_FALSE(fs_->copyset()->swept());
+  Close();  // Does not wait for an upload that is refused.
   EXPECT_TRUE(disk_.Files().contains("/fs/writeback"));
   EXPECT_TRUE(server_.Objects() == objects);
 }
 
-// ---- how much is asked of the store
-
-TEST_F(AwayTest, FsckAndGcAskByTheListAndNotForEachObject) {
+TEST_F(StoreOutageTest, FsckAndGcUseListingInsteadOfPerObjectRequests) {
   Open();
   constexpr uint64_t kFiles = 40;
   for (uint64_t i = 0; i < kFiles; ++i) Write(std::to_string(i).c_str(), std::string(300'000, 'a'));
   Close();
-  for (uint64_t i = 0; i < 30; ++i)  // that nothing names
+  for (uint64_t i = 0; i < 30; ++i)  // Unreferenced objects.
     server_.SetObject("fs/objects/0000000000000/" + std::to_string(1000 + i) + "_0_0_1_9",
                       std::string(37, 'x'));
-  auto asked = [&, before = uint64_t{0}]() mutable {
+  auto new_requests = [&, before = uint64_t{0}]() mutable {
     const uint64_t all = server_.requests("");
     return all - std::exchange(before, all);
   };
-  (void)asked();
+  (void)new_requests();
   auto report = tools::Fsck(disk_, "/fs", {});
   ASSERT_TRUE(report) << report.error().ToString();
   EXPECT_EQ(report->objects, kFiles);
   EXPECT_EQ(report->leaked, 30u);
-  EXPECT_EQ(report->leaked_bytes, 30u * 5) << "of 37 bytes 32 are the checksums and the footer";
-  EXPECT_LE(asked(), 5u);
+  EXPECT_EQ(report->leaked_bytes, 30u * 5) << "32 of the 37 bytes are checksums and the footer";
+  EXPECT_LE(new_requests(), 5u);
   auto gc = tools::Gc(disk_, Clock::System(), "/fs", {.older_than = std::chrono::nanoseconds(1)});
   ASSERT_TRUE(gc) << gc.error().ToString();
   EXPECT_EQ(gc->found, 30u);
   EXPECT_EQ(gc->bytes, 30u * 5);
-  EXPECT_LE(asked(), 5u);
+  EXPECT_LE(new_requests(), 5u);
   report = tools::Fsck(disk_, "/fs", {.deep = true});
   ASSERT_TRUE(report);
   EXPECT_EQ(report->verified, kFiles);
-  EXPECT_LE(asked(), kFiles + 5) << "one for each that is read";
-  // What the list shows is believed only as far as it goes.
+  EXPECT_LE(new_requests(), kFiles + 5) << "one request per object";
+  // The listing alone reveals a wrong size.
   const auto objects = server_.Objects();
   server_.SetObject(objects.rbegin()->first, "short");
   report = tools::Fsck(disk_, "/fs", {});
@@ -496,14 +484,14 @@ TEST_F(AwayTest, FsckAndGcAskByTheListAndNotForEachObject) {
   EXPECT_EQ(report->counts.at("damaged-object"), 1u);
 }
 
-TEST_F(AwayTest, StatsSayWhatWasAskedOfTheStore) {
-  patience_ = std::chrono::seconds(30);  // each try counts, so none may be for a slow machine
+TEST_F(StoreOutageTest, StatsCountStoreRequests) {
+  s3_timeout_ = std::chrono::seconds(30);  // A timeout on a slow machine would add a retry to the counters.
   Open();
   const uint64_t puts = std::stoull(Stat("s3_requests_put"));
   server_.Inject({.kind = test::S3Fault::Kind::kSlowDown, .method = "PUT", .count = 2});
   Write("large", content_);
   ASSERT_TRUE(fs_->cache()->Drain(nullptr).ok());
-  EXPECT_EQ(Stat("s3_requests_put"), std::to_string(puts + 2 + 2)) << "two objects, two tries more";
+  EXPECT_EQ(Stat("s3_requests_put"), std::to_string(puts + 2 + 2)) << "two objects and two retries";
   EXPECT_EQ(Stat("s3_errors_throttled"), "2");
   EXPECT_EQ(Stat("s3_errors_network"), "0");
   EXPECT_EQ(Stat("s3_retries"), "2");

@@ -7,7 +7,6 @@
 #include "base/log.h"
 #include "client/rpc/pause.h"
 #include "meta/store_generation.h"
-#include "object/not_owner.h"
 
 namespace curvefs::fs {
 namespace {
@@ -22,13 +21,15 @@ SteadyTime Now() {
   return Clock::System().Steady();
 }
 
-bool Lists(const OwnerRecord& record, const std::string& directory) {
+bool ListsDirectory(const OwnerRecord& record, const std::string& directory) {
   return std::ranges::find(record.directories, directory) != record.directories.end();
 }
 
 // Callers of a store give kNotFound, kExists and others a meaning that does not apply to the marker.
 Status AsStoreError(const Status& status) {
-  if (status.ok() || status.code() == Code::kReadOnly || status.code() == Code::kInterrupted) return status;
+  const Code code = status.code();
+  if (status.ok() || code == Code::kNotOwner || code == Code::kReadOnly || code == Code::kInterrupted)
+    return status;
   return {Code::kIo, status.message()};
 }
 
@@ -106,16 +107,16 @@ StoreOwnership::~StoreOwnership() {
 
 // `record` must have been read before `state`. In the other order, another mount of the same metadata could
 // advance both generations in between, and the store would seem to be ahead.
-Status StoreOwnership::Judge(const OwnerRecord& record, const MetadataGeneration::State& state) {
-  const auto unlisted = static_cast<size_t>(
-      std::ranges::count_if(state.copies, [&](const std::string& id) { return !Lists(record, id); }));
+Status StoreOwnership::Evaluate(const OwnerRecord& record, const MetadataGeneration::State& state) {
+  const auto unlisted = static_cast<size_t>(std::ranges::count_if(
+      state.copies, [&](const std::string& id) { return !ListsDirectory(record, id); }));
   std::string cause;
   if (meta::StoreEpoch(state.generation) < meta::StoreEpoch(record.generation)) {
     cause = "another copy of its metadata has taken the store over";
   } else if (state.generation < record.generation) {
     cause = "a newer copy of its metadata has used the store";
   } else if (2 * unlisted > state.directories) {
-    cause = "its metadata were copied or restored from a backup";
+    cause = "its metadata was copied or restored from a backup";
   }
   const Verdict verdict = cause.empty() ? Verdict::kOwner : Verdict::kNotOwner;
   Verdict previous;
@@ -128,19 +129,22 @@ Status StoreOwnership::Judge(const OwnerRecord& record, const MetadataGeneration
   }
   const std::string name = metadata_->name();
   if (previous != Verdict::kUnknown && previous != verdict) {
-    Log(cause.empty() ? LogLevel::kInfo : LogLevel::kError, std::string(cause.empty() ? "regained" : "lost") +
-                                                                " ownership of the data store fs=" + name +
-                                                                " store=" + store_);
+    if (cause.empty()) {
+      LogInfo("regained ownership of the data store", {{"fs", name}, {"store", store_}});
+    } else {
+      LogError("lost ownership of the data store", {{"fs", name}, {"store", store_}});
+    }
   }
   if (cause.empty()) return {};
-  return object::NotOwnerError(
-      name, store_ + " because " + cause +
-                ", so it may only read. If no other copy is in use, run 'curvefs takeover " + name + "'");
+  return {Code::kNotOwner,
+          fmt::format("{0} does not own the data store {1} because {2}, so it may only read. If no other "
+                      "copy is in use, run 'curvefs takeover {0}'",
+                      name, store_, cause)};
 }
 
 Status StoreOwnership::Verify(const OwnerRecord& record) {
   ASSIGN_OR_RETURN(const auto state, metadata_->Advance(record.generation, /*step=*/0, /*wait=*/true));
-  return Judge(record, state);
+  return Evaluate(record, state);
 }
 
 uint64_t StoreOwnership::generation() const {
@@ -162,7 +166,7 @@ Status StoreOwnership::Check(bool deleting) {
   }
   if (in_doubt) {
     ASSIGN_OR_RETURN(const auto state, metadata_->Advance(record.generation, /*step=*/0, /*wait=*/false));
-    RETURN_IF_ERROR(Judge(record, state));
+    RETURN_IF_ERROR(Evaluate(record, state));
   }
   const MutexLock lock(mu_);
   modified_at_ = store_generation_ = record.generation;
@@ -197,7 +201,7 @@ Status StoreOwnership::Advance(std::optional<uint64_t> modified_at) {
   const bool due = !modified_at || record.generation <= *modified_at;
   const uint32_t step = due ? 1 + std::random_device()() % meta::kMaxGenerationStep : 0;
   ASSIGN_OR_RETURN(const auto state, metadata_->Advance(record.generation, step, /*wait=*/false));
-  RETURN_IF_ERROR(Judge(record, state));
+  RETURN_IF_ERROR(Evaluate(record, state));
   if (!due) return {};
   // Stores have no portable compare-and-swap. Reading again narrows the window in which the write could undo
   // a takeover, and TakeOver covers the rest.
@@ -205,7 +209,7 @@ Status StoreOwnership::Advance(std::optional<uint64_t> modified_at) {
   if (record.generation >= state.generation) return {};
   record.generation = state.generation;
   for (const std::string& id : state.copies) {
-    if (!Lists(record, id)) record.directories.insert(record.directories.begin(), id);
+    if (!ListsDirectory(record, id)) record.directories.insert(record.directories.begin(), id);
   }
   record.directories.resize(std::min(record.directories.size(), kMaxListedDirectories));
   RETURN_IF_ERROR(marker_.write(record));
@@ -217,9 +221,9 @@ Status StoreOwnership::Advance(std::optional<uint64_t> modified_at) {
 // A failure is not fatal: a file system whose store or metadata disk is full must still allow deletions.
 void StoreOwnership::AdvanceOrRetryLater(std::optional<uint64_t> modified_at) {
   const Status advanced = Advance(modified_at);
-  if (advanced.ok() || advanced.code() == Code::kReadOnly) return;
-  Log(LogLevel::kInfo,
-      "failed to advance the store generation store=" + store_ + " error=" + advanced.ToString());
+  // A retry cannot help if another copy owns the store or if a disk is read-only.
+  if (advanced.ok() || advanced.code() == Code::kNotOwner || advanced.code() == Code::kReadOnly) return;
+  LogInfo("failed to advance the store generation", {{"store", store_}, {"error", advanced}});
   const MutexLock lock(mu_);
   modified_at_ = store_generation_;
 }

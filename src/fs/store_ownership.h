@@ -1,10 +1,9 @@
 // Decides whether this copy of a file system's metadata may write to and delete from the data store
-// (docs/adr/0038-store-ownership.md).
+// (ADR 0038).
 //
-// The metadata own the store unless one of the following holds:
-//   - The store's marker records a higher generation than the metadata (meta/store_generation.h). Another
-//   copy
-//     has then used the store or taken it over.
+// The metadata owns the store unless one of the following holds:
+//   - The store's marker records a higher generation than the metadata (meta/store_generation.h).
+//     Another copy has then used the store or taken it over.
 //   - Most of the metadata directories are copies (base/directory_id.h) that the marker does not list.
 #pragma once
 
@@ -56,7 +55,7 @@ class MetadataGeneration {
   virtual std::string name() const = 0;
 };
 
-// Thread-safe. Every method reports that another copy owns the store with kReadOnly.
+// Thread-safe. Every method reports that another copy owns the store with kNotOwner.
 class StoreOwnership {
  public:
   struct Options {
@@ -86,12 +85,12 @@ class StoreOwnership {
   Status CheckWrite();
   Status CheckDelete();
 
-  // Makes these metadata the owner. When it returns, the former owner starts no more writes or deletions.
+  // Makes this copy the owner. When it returns, the former owner starts no more writes or deletions.
   Status TakeOver();
 
  private:
   Status Check(bool deleting);
-  Status Judge(const OwnerRecord& record, const MetadataGeneration::State& state);
+  Status Evaluate(const OwnerRecord& record, const MetadataGeneration::State& state);
   Status Advance(std::optional<uint64_t> modified_at);
   void AdvanceOrRetryLater(std::optional<uint64_t> modified_at);
   void Run();
@@ -101,7 +100,7 @@ class StoreOwnership {
   const std::string store_;
   const Options options_;
 
-  mutable Mutex mu_;  // a leaf
+  mutable Mutex mu_;  // No other lock is acquired while this one is held.
   CondVar changed_;
   enum class Verdict { kUnknown, kOwner, kNotOwner } verdict_ CURVEFS_GUARDED_BY(mu_) = Verdict::kUnknown;
   uint64_t metadata_generation_ CURVEFS_GUARDED_BY(mu_) = 0;  // the last that was observed

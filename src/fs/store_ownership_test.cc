@@ -75,8 +75,8 @@ class StoreOwnershipTest : public testing::Test {
 };
 
 TEST_F(StoreOwnershipTest, RefusesCopiedDirectoriesBeforeProductionHasWritten) {
-  EXPECT_EQ(Mount(CopyOfProduction({"a", "b", "c"})), Code::kReadOnly);
-  EXPECT_EQ(Mount(CopyOfProduction({"a", "b"})), Code::kReadOnly);
+  EXPECT_EQ(Mount(CopyOfProduction({"a", "b", "c"})), Code::kNotOwner);
+  EXPECT_EQ(Mount(CopyOfProduction({"a", "b"})), Code::kNotOwner);
   EXPECT_EQ(Marker().generation, 0u);
   EXPECT_EQ(Mount(production_), Code::kOk);
 }
@@ -92,7 +92,7 @@ TEST_F(StoreOwnershipTest, RefusesAnImageAfterProductionWasMounted) {
   ASSERT_EQ(Mount(production_), Code::kOk);
   const auto image = CopyOfProduction({});
   ASSERT_EQ(Mount(production_), Code::kOk);
-  for (int attempt = 0; attempt < 3; ++attempt) EXPECT_EQ(Mount(image), Code::kReadOnly);
+  for (int attempt = 0; attempt < 3; ++attempt) EXPECT_EQ(Mount(image), Code::kNotOwner);
   EXPECT_EQ(Mount(production_), Code::kOk);
 }
 
@@ -103,7 +103,7 @@ TEST_F(StoreOwnershipTest, RefusesALiveImageAfterProductionHasWritten) {
   const auto image = CopyOfProduction({});
   ASSERT_TRUE(mount->CheckWrite().ok());
   ASSERT_TRUE(test::Eventually([&] { return Marker().generation > image->generation; }));
-  EXPECT_EQ(Mount(image), Code::kReadOnly);
+  EXPECT_EQ(Mount(image), Code::kNotOwner);
 }
 
 TEST_F(StoreOwnershipTest, StaysOwnerWhenTheMarkerWriteIsLost) {
@@ -135,15 +135,15 @@ TEST_F(StoreOwnershipTest, TakeOverStopsARunningFormerOwnerUntilItTakesBack) {
 
   const auto refused = store->Put(Name(2), {BufferSlice::CopyOf("two")});
   ASSERT_FALSE(refused);
-  EXPECT_EQ(refused.error().code(), Code::kReadOnly);
-  EXPECT_EQ(store->Delete(Name(1)).code(), Code::kReadOnly);
-  EXPECT_EQ(store->DeleteMany(std::vector{Name(1)}).code(), Code::kReadOnly);
+  EXPECT_EQ(refused.error().code(), Code::kNotOwner);
+  EXPECT_EQ(store->Delete(Name(1)).code(), Code::kNotOwner);
+  EXPECT_EQ(store->DeleteMany(std::vector{Name(1)}).code(), Code::kNotOwner);
   EXPECT_FALSE(store->StoreTime());
   EXPECT_TRUE(store->ReadWhole(Name(1), *digest));
 
   ASSERT_TRUE(Open(production_)->TakeOver().ok());
   EXPECT_TRUE(store->Put(Name(2), {BufferSlice::CopyOf("two")}));
-  EXPECT_EQ(Mount(copy), Code::kReadOnly);
+  EXPECT_EQ(Mount(copy), Code::kNotOwner);
 }
 
 }  // namespace

@@ -27,7 +27,7 @@ Result<std::string> ReadToken(const std::string& file) {
     text = *std::move(read);
     struct stat st{};
     if (::stat(file.c_str(), &st) == 0 && (st.st_mode & 077) != 0)
-      Log(LogLevel::kWarning, "others may read the token in " + file + ": chmod 600 it");
+      LogWarning("other users can access the token file; restrict it with 'chmod 600'", {{"path", file}});
   }
   auto token = net::ParseToken(text);
   if (token) return token;
@@ -37,7 +37,7 @@ Result<std::string> ReadToken(const std::string& file) {
 
 Status WriteSecret(const std::string& path, const std::string& secret) {
   const int fd = ::open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-  if (fd < 0) return FromErrno(errno, "make " + path);
+  if (fd < 0) return FromErrno(errno, "create " + path);
   const std::string line = secret + "\n";
   const bool written =
       ::write(fd, line.data(), line.size()) == static_cast<ssize_t>(line.size()) && ::fsync(fd) == 0;

@@ -1,4 +1,4 @@
-// The token of a cluster's file system, as the command line has it.
+// Reads and writes the files that hold access tokens and other secrets.
 #pragma once
 
 #include <string>
@@ -7,11 +7,13 @@
 
 namespace curvefs::fs {
 
-// From the file, or from the environment (CURVEFS_TOKEN), which is not for children; empty: neither is given.
-// kInvalid: there is no such file, or no token in it.
+// Reads the token from `file` or, if that is empty, from CURVEFS_TOKEN. Returns an empty string if neither is
+// given, and kInvalid if the file is missing or the token is malformed. Removes the variable from the
+// environment so that child processes do not inherit it; this is not thread-safe.
 Result<std::string> ReadToken(const std::string& file);
 
-// As one line, durably, to a new file that nobody else can read. kExists.
+// Creates `path` with mode 0600, writes `secret` as one line and syncs it. Returns kExists if the file
+// exists.
 Status WriteSecret(const std::string& path, const std::string& secret);
 
 }  // namespace curvefs::fs

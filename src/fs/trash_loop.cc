@@ -5,8 +5,8 @@
 namespace curvefs::fs {
 namespace {
 
-constexpr size_t kSlice = 1'000;  // names removed before the loop looks at other work
-constexpr Duration kInterval = std::chrono::minutes(1);
+constexpr size_t kTrashBatch = 1'000;  // Entries per call, which bounds the wait at shutdown.
+constexpr Duration kTrashInterval = std::chrono::minutes(1);
 
 }  // namespace
 
@@ -15,9 +15,9 @@ TrashLoop::TrashLoop(vfs::Vfs& vfs) : vfs_(vfs) {
 }
 
 void TrashLoop::Expire() {
-  auto removed = vfs_.ExpireTrash(kSlice);
-  if (!removed) Log(LogLevel::kWarning, "emptying the trash: " + removed.error().ToString());
-  loop_.After(removed && *removed == kSlice ? Duration() : kInterval, [this] { Expire(); });
+  auto removed = vfs_.ExpireTrash(kTrashBatch);
+  if (!removed) LogWarning("failed to remove expired entries from the trash", {{"error", removed.error()}});
+  loop_.After(removed && *removed == kTrashBatch ? Duration() : kTrashInterval, [this] { Expire(); });
 }
 
 }  // namespace curvefs::fs

@@ -1,4 +1,4 @@
-// TrashLoop: empties the trash of a mount, once a minute, on a thread of its own.
+// Removes expired entries from the trash once a minute, on a background thread.
 #pragma once
 
 #include "base/loop.h"
@@ -8,9 +8,9 @@ namespace curvefs::fs {
 
 class TrashLoop {
  public:
-  // `vfs` outlives it.
+  // `vfs` must outlive this object.
   explicit TrashLoop(vfs::Vfs& vfs);
-  // Waits for what is under way.
+  // Waits for the batch in progress.
   ~TrashLoop() { loop_.Stop(); }
 
  private:

@@ -1,4 +1,4 @@
-// The trash: what goes there, how it comes back, how it ends.
+// Tests of the trash: deleting into it, restoring from it, and expiry.
 #include "vfs/trash.h"
 
 #include <fcntl.h>
@@ -7,13 +7,12 @@
 #include <set>
 #include <string>
 
-#include "fs/standalone.h"
+#include "fs/file_system.h"
+#include "fs/support_test.h"
 #include "test/support/sim_disk.h"
 
 namespace curvefs::fs {
 namespace {
-
-const vfs::Caller kRoot;
 
 class DayClock final : public Clock {
  public:
@@ -31,15 +30,15 @@ class TrashTest : public testing::Test {
       ASSERT_TRUE(fs_->Shutdown().ok());
     }
     fs_.reset();
-    StandaloneOptions options;
-    options.seed = 1;
-    options.copyset.background = false;
+    FileSystemOptions options;
+    options.standalone.seed = 1;
+    options.standalone.copyset.background = false;
     options.vfs.trash = keep;
     options.data.inline_max = 0;
-    auto fs = Standalone::Open(disk_, clock_, "/fs", options);
+    auto fs = FileSystem::Open(disk_, clock_, "/fs", options);
     ASSERT_TRUE(fs) << fs.error().ToString();
     fs_ = *std::move(fs);
-    fs_->vfs().Watch([this](InodeId dir) { changed_.insert(dir); });
+    fs_->vfs().WatchDirectories([this](InodeId dir) { changed_.insert(dir); });
   }
   vfs::Vfs& vfs() { return fs_->vfs(); }
   InodeId MkDir(InodeId parent, const std::string& name) {
@@ -81,17 +80,17 @@ class TrashTest : public testing::Test {
   }
   InodeId Top() { return Find(kRootInode, ".trash"); }
   InodeId Hour() { return Find(Top(), meta::HourName(clock_.Wall())); }
-  static std::string Kept(InodeId dir, InodeId inode, const std::string& name) {
+  static std::string TrashName(InodeId dir, InodeId inode, const std::string& name) {
     return std::to_string(dir.value) + "-" + std::to_string(inode.value) + "-" + name;
   }
 
   test::SimDisk disk_;
   DayClock clock_;
-  std::unique_ptr<Standalone> fs_;
+  std::unique_ptr<FileSystem> fs_;
   std::set<InodeId> changed_;
 };
 
-TEST(TrashHours, AreNamedAndRead) {
+TEST(TrashHours, NamesRoundTrip) {
   EXPECT_EQ(meta::HourName({1'700'000'000'000'000'000}), "2023-11-14-22");
   EXPECT_EQ(meta::ParseHourName("2023-11-14-22")->sec(), 1'699'999'200);
   EXPECT_EQ(meta::HourName({1'700'000'000'000'000'000}, PartitionId(12)), "2023-11-14-22.12");
@@ -102,30 +101,31 @@ TEST(TrashHours, AreNamedAndRead) {
     EXPECT_FALSE(meta::ParseHourName(name)) << name;
 }
 
-TEST_F(TrashTest, DeletedFilesAndDirectoriesGoThereAndComeBack) {
+TEST_F(TrashTest, DeletedFilesAndDirectoriesCanBeRestored) {
   const InodeId dir = MkDir(kRootInode, "d");
   const InodeId file = Write(dir, "f", "precious");
   ASSERT_TRUE(vfs().Unlink(kRoot, dir, "f").ok());
   ASSERT_TRUE(vfs().RmDir(kRoot, kRootInode, "d").ok());
-  EXPECT_EQ(Names(Hour()), (std::set{Kept(dir, file, "f"), Kept(kRootInode, dir, "d")}));
+  EXPECT_EQ(Names(Hour()), (std::set{TrashName(dir, file, "f"), TrashName(kRootInode, dir, "d")}));
   EXPECT_TRUE(changed_.contains(Hour()));
   EXPECT_EQ(vfs().GetAttr(Top())->mode, S_IFDIR | 0700u);
-  // What the kernel sees there may change by itself.
-  auto entry = vfs().Lookup(kRoot, Hour(), Kept(dir, file, "f"));
+  // Entries in the trash change without a request from the kernel, so it must not cache them.
+  auto entry = vfs().Lookup(kRoot, Hour(), TrashName(dir, file, "f"));
   ASSERT_TRUE(entry);
   EXPECT_FALSE(entry->cacheable);
   vfs().Forget(file, 1);
 
+  ASSERT_TRUE(vfs()
+                  .Rename(kRoot, Hour(), TrashName(kRootInode, dir, "d"), kRootInode, "d",
+                          vfs::RenameMode::kNoReplace)
+                  .ok());
   ASSERT_TRUE(
-      vfs()
-          .Rename(kRoot, Hour(), Kept(kRootInode, dir, "d"), kRootInode, "d", vfs::RenameMode::kNoReplace)
-          .ok());
-  ASSERT_TRUE(vfs().Rename(kRoot, Hour(), Kept(dir, file, "f"), dir, "f", vfs::RenameMode::kNoReplace).ok());
+      vfs().Rename(kRoot, Hour(), TrashName(dir, file, "f"), dir, "f", vfs::RenameMode::kNoReplace).ok());
   EXPECT_EQ(Read(Find(dir, "f")), "precious");
   EXPECT_EQ(vfs().GetXattr(kRootInode, "curvefs.dir.rfiles"), "1");
 }
 
-TEST_F(TrashTest, AnHourThatIsMovedOutIsMadeAnew) {
+TEST_F(TrashTest, RecreatesHourDirectoryThatWasMovedOut) {
   const InodeId f = Write(kRootInode, "f", "1");
   ASSERT_TRUE(vfs().Unlink(kRoot, kRootInode, "f").ok());
   const std::string hour = meta::HourName(clock_.Wall());
@@ -133,49 +133,49 @@ TEST_F(TrashTest, AnHourThatIsMovedOutIsMadeAnew) {
     ASSERT_TRUE(vfs().Rename(kRoot, Top(), hour, kRootInode, place, vfs::RenameMode::kNoReplace).ok());
     const InodeId g = Write(kRootInode, "g", "2");
     ASSERT_TRUE(vfs().Unlink(kRoot, kRootInode, "g").ok());
-    EXPECT_EQ(Names(Hour()), std::set{Kept(kRootInode, g, "g")});
+    EXPECT_EQ(Names(Hour()), std::set{TrashName(kRootInode, g, "g")});
   }
-  EXPECT_EQ(Names(Find(kRootInode, "recovered")), std::set{Kept(kRootInode, f, "f")});
-  // Over an empty directory, which goes to the hour that moves.
+  EXPECT_EQ(Names(Find(kRootInode, "recovered")), std::set{TrashName(kRootInode, f, "f")});
+  // The rename replaces an empty directory, which lands in the hour directory that is being moved.
   const InodeId empty = MkDir(kRootInode, "empty");
   ASSERT_TRUE(vfs().Rename(kRoot, Top(), hour, kRootInode, "empty", vfs::RenameMode::kReplace).ok());
-  EXPECT_TRUE(Names(Find(kRootInode, "empty")).contains(Kept(kRootInode, empty, "empty")));
+  EXPECT_TRUE(Names(Find(kRootInode, "empty")).contains(TrashName(kRootInode, empty, "empty")));
   EXPECT_EQ(vfs().GetAttr(Find(kRootInode, "empty"))->nlink, 3u);
 }
 
-TEST_F(TrashTest, WhatARenameReplacesGoesThereInTheSameStep) {
+TEST_F(TrashTest, RenameMovesReplacedTargetToTrash) {
   const InodeId old = Write(kRootInode, "a", "old"), fresh = Write(kRootInode, "b", "new");
   ASSERT_TRUE(vfs().Rename(kRoot, kRootInode, "b", kRootInode, "a", vfs::RenameMode::kReplace).ok());
   EXPECT_EQ(Find(kRootInode, "a"), fresh);
-  EXPECT_EQ(Read(Find(Hour(), Kept(kRootInode, old, "a"))), "old");
-  // Restoring over something: that goes to the trash, in the directory that the other leaves.
+  EXPECT_EQ(Read(Find(Hour(), TrashName(kRootInode, old, "a"))), "old");
+  // Restoring over an existing file moves that file to the trash.
   ASSERT_TRUE(
       vfs()
-          .Rename(kRoot, Hour(), Kept(kRootInode, old, "a"), kRootInode, "a", vfs::RenameMode::kReplace)
+          .Rename(kRoot, Hour(), TrashName(kRootInode, old, "a"), kRootInode, "a", vfs::RenameMode::kReplace)
           .ok());
   EXPECT_EQ(Read(Find(kRootInode, "a")), "old");
-  EXPECT_EQ(Names(Hour()), std::set{Kept(kRootInode, fresh, "a")});
-  // Directories, too, if they are empty.
+  EXPECT_EQ(Names(Hour()), std::set{TrashName(kRootInode, fresh, "a")});
+  // The same applies to empty directories.
   const InodeId d = MkDir(kRootInode, "d"), e = MkDir(kRootInode, "e");
   Write(e, "x", "1");
   EXPECT_EQ(vfs().Rename(kRoot, kRootInode, "d", kRootInode, "e", vfs::RenameMode::kReplace).code(),
             Code::kNotEmpty);
   ASSERT_TRUE(vfs().Rename(kRoot, kRootInode, "e", kRootInode, "d", vfs::RenameMode::kReplace).ok());
-  EXPECT_EQ(Find(Hour(), Kept(kRootInode, d, "d")), d);
+  EXPECT_EQ(Find(Hour(), TrashName(kRootInode, d, "d")), d);
 }
 
-TEST_F(TrashTest, WhatStaysElsewhereOrIsThereAlreadyIsReallyDeleted) {
+TEST_F(TrashTest, SkipsTrashForExtraLinksAndTrashEntries) {
   const InodeId file = Write(kRootInode, "f", "x");
   ASSERT_TRUE(vfs().Link(kRoot, file, kRootInode, "g"));
   vfs().Forget(file, 1);
   ASSERT_TRUE(vfs().Unlink(kRoot, kRootInode, "f").ok());
-  EXPECT_FALSE(Hour() && !Names(Hour()).empty());  // it still has a name
+  EXPECT_FALSE(Hour() && !Names(Hour()).empty());  // The file still has a name.
   ASSERT_TRUE(vfs().Unlink(kRoot, kRootInode, "g").ok());
   ASSERT_EQ(Names(Hour()).size(), 1u);
-  ASSERT_TRUE(vfs().Unlink(kRoot, Hour(), Kept(kRootInode, file, "g")).ok());
+  ASSERT_TRUE(vfs().Unlink(kRoot, Hour(), TrashName(kRootInode, file, "g")).ok());
   EXPECT_TRUE(Names(Hour()).empty());
   EXPECT_EQ(vfs().GetAttr(file).error().code(), Code::kNotFound);
-  // The trash itself stays; long names are cut.
+  // The trash directory itself cannot be removed, and long names are truncated.
   EXPECT_EQ(vfs().RmDir(kRoot, kRootInode, ".trash").code(), Code::kNotPermitted);
   EXPECT_EQ(vfs().Rename(kRoot, kRootInode, ".trash", kRootInode, "x", vfs::RenameMode::kReplace).code(),
             Code::kNotPermitted);
@@ -186,7 +186,7 @@ TEST_F(TrashTest, WhatStaysElsewhereOrIsThereAlreadyIsReallyDeleted) {
   EXPECT_EQ(Names(Hour()).begin()->size(), 255u);
 }
 
-TEST_F(TrashTest, WithoutTheDirectoryOfTheHourANewOneIsMade) {
+TEST_F(TrashTest, RecreatesHourDirectoryThatWasRemoved) {
   Write(kRootInode, "f", "");
   Write(kRootInode, "g", "");
   ASSERT_TRUE(vfs().Unlink(kRoot, kRootInode, "f").ok());
@@ -198,7 +198,7 @@ TEST_F(TrashTest, WithoutTheDirectoryOfTheHourANewOneIsMade) {
   EXPECT_EQ(Names(Hour()).size(), 1u);
 }
 
-TEST_F(TrashTest, ItIsEmptiedByTheHourInBoundedStepsAndObjectsGo) {
+TEST_F(TrashTest, ExpiresHoursInBoundedStepsAndFreesObjects) {
   const std::string content(10'000, 'c');
   for (int i = 0; i < 30; ++i) {
     const std::string name = std::to_string(i);
@@ -207,13 +207,13 @@ TEST_F(TrashTest, ItIsEmptiedByTheHourInBoundedStepsAndObjectsGo) {
     ASSERT_TRUE(vfs().Unlink(kRoot, kRootInode, name).ok());
     if (i == 14) clock_.now += 3'600'000'000'000;
   }
-  // A tree somebody moved there.
+  // A user moves a whole tree into the trash.
   const InodeId dir = MkDir(kRootInode, "dir");
   Write(MkDir(dir, "sub"), "leaf", content);
   const InodeId late = Hour();
   ASSERT_TRUE(vfs().Rename(kRoot, kRootInode, "dir", late, "dir", vfs::RenameMode::kReplace).ok());
   auto objects = [&] {
-    EXPECT_TRUE(fs_->copyset().DrainDeletions().ok());
+    EXPECT_TRUE(fs_->copyset()->DrainDeletions().ok());
     uint64_t n = 0;
     EXPECT_TRUE(fs_->objects().List(ObjectId(0), [&](const object::ObjectName&) { return ++n; }).ok());
     return n;
@@ -222,7 +222,7 @@ TEST_F(TrashTest, ItIsEmptiedByTheHourInBoundedStepsAndObjectsGo) {
   EXPECT_EQ(objects(), 31u);
   EXPECT_EQ(Names(Top()).size(), 2u);
   EXPECT_EQ(vfs().ExpireTrash(100), 0u);
-  clock_.now += 24 * int64_t{3'600'000'000'000};  // the first hour is over for a day, the second not yet
+  clock_.now += 24 * int64_t{3'600'000'000'000};  // Only the first hour directory has expired.
   EXPECT_EQ(vfs().ExpireTrash(7), 7u);
   EXPECT_EQ(vfs().ExpireTrash(7), 7u);
   EXPECT_EQ(Names(Top()).size(), 2u);
@@ -233,38 +233,38 @@ TEST_F(TrashTest, ItIsEmptiedByTheHourInBoundedStepsAndObjectsGo) {
   clock_.now += 3'600'000'000'000;
   size_t steps = 0;
   while (*vfs().ExpireTrash(4) > 0) ++steps;
-  EXPECT_EQ(steps, 5u);  // 15 files, the leaf, two directories
+  EXPECT_EQ(steps, 5u);  // 15 files, the leaf and two directories.
   EXPECT_TRUE(Names(Top()).empty());
   EXPECT_EQ(objects(), 0u);
   EXPECT_EQ(vfs().GetXattr(kRootInode, "curvefs.dir.rfiles"), "0");
 }
 
-TEST_F(TrashTest, HowLongIsKeptChangesWhileItIsMounted) {
-  vfs().KeepTrash(Duration());
+TEST_F(TrashTest, RetentionCanChangeWhileMounted) {
+  vfs().SetTrashRetention(Duration());
   Write(kRootInode, "f", "");
   ASSERT_TRUE(vfs().Unlink(kRoot, kRootInode, "f").ok());
   EXPECT_FALSE(Top());
-  vfs().KeepTrash(std::chrono::hours(48));
+  vfs().SetTrashRetention(std::chrono::hours(48));
   Write(kRootInode, "f", "");
   ASSERT_TRUE(vfs().Unlink(kRoot, kRootInode, "f").ok());
   EXPECT_EQ(Names(Hour()).size(), 1u);
   clock_.now += 25 * int64_t{3'600'000'000'000};
   EXPECT_EQ(vfs().ExpireTrash(10), 0u);
-  vfs().KeepTrash(std::chrono::hours(24));
+  vfs().SetTrashRetention(std::chrono::hours(24));
   EXPECT_EQ(vfs().ExpireTrash(10), 1u);
 }
 
-TEST_F(TrashTest, ReplacingSomethingIsNoWayPastAQuota) {
+TEST_F(TrashTest, ReplacingRenameEnforcesQuota) {
   const InodeId dir = MkDir(kRootInode, "dir");
   Write(dir, "small", "");
   Write(kRootInode, "large", std::string(10'000, 'x'));
   ASSERT_TRUE(vfs().SyncFs().ok());
-  ASSERT_TRUE(fs_->copyset().SetQuota(dir, {.bytes = 1000, .inodes = 0}).ok());
+  ASSERT_TRUE(fs_->copyset()->SetQuota(dir, {.bytes = 1000, .inodes = 0}).ok());
   EXPECT_EQ(vfs().Rename(kRoot, kRootInode, "large", dir, "small", vfs::RenameMode::kReplace).code(),
             Code::kQuotaExceeded);
 }
 
-TEST_F(TrashTest, AnHourThatIsBroughtBackIsEmptiedNoFurther) {
+TEST_F(TrashTest, ExpiryStopsWhenHourDirectoryIsRestored) {
   for (int i = 0; i < 600; ++i) {
     Write(kRootInode, "f", "");
     ASSERT_TRUE(vfs().Unlink(kRoot, kRootInode, "f").ok());
@@ -273,24 +273,25 @@ TEST_F(TrashTest, AnHourThatIsBroughtBackIsEmptiedNoFurther) {
   const std::string name = meta::HourName(clock_.Wall());
   clock_.now += 26 * int64_t{3'600'000'000'000};
   size_t rescued = 0;
-  vfs().Watch([&](InodeId) {
-    if (fs_->meta().Rename({.parent = top, .name = name, .new_parent = kRootInode, .new_name = "back"}))
+  vfs().WatchDirectories([&](InodeId) {
+    if (fs_->meta().Execute(
+            meta::RenameOp{.parent = top, .name = name, .new_parent = kRootInode, .new_name = "back"}))
       rescued = Names(hour).size();
   });
   ASSERT_TRUE(vfs().ExpireTrash(1000));
-  vfs().Watch(nullptr);
+  vfs().WatchDirectories(nullptr);
   EXPECT_GT(rescued, 0u);
   EXPECT_EQ(Names(hour).size(), rescued);
 }
 
-TEST_F(TrashTest, WhereNothingMoreFitsDeletingDeletes) {
+TEST_F(TrashTest, DeletesDirectlyWhenQuotaIsFull) {
   Write(kRootInode, "f", "");
-  ASSERT_TRUE(fs_->copyset().SetQuota(kRootInode, {.bytes = 0, .inodes = 1}).ok());
+  ASSERT_TRUE(fs_->copyset()->SetQuota(kRootInode, {.bytes = 0, .inodes = 1}).ok());
   ASSERT_TRUE(vfs().Unlink(kRoot, kRootInode, "f").ok());
   EXPECT_EQ(vfs().GetXattr(kRootInode, "curvefs.dir.rentries"), "0");
 }
 
-TEST_F(TrashTest, SwitchedOffItIsAnOrdinaryDirectory) {
+TEST_F(TrashTest, DisabledTrashIsOrdinaryDirectory) {
   Write(kRootInode, "f", "");
   ASSERT_TRUE(vfs().Unlink(kRoot, kRootInode, "f").ok());
   Open(Duration());

@@ -7,11 +7,11 @@
 namespace curvefs::fs {
 namespace {
 
-constexpr uint32_t kPage = 256;  // entries of a directory asked for at once
+constexpr uint32_t kPage = 256;  // Directory entries per request.
 
 }  // namespace
 
-Status WalkTree(client::MetaClient& meta, const meta::Inode& top,
+Status WalkTree(client::NamespaceClient& meta, const meta::Inode& top,
                 const std::function<Status(const std::string&, const meta::Inode&)>& visit) {
   RETURN_IF_ERROR(visit("", top));
   if (!top.is_dir()) return {};
@@ -20,7 +20,7 @@ Status WalkTree(client::MetaClient& meta, const meta::Inode& top,
     std::string path;
     uint64_t cookie = 0;
     size_t next = 0;
-    std::vector<client::MetaClient::Listed> page;
+    std::vector<meta::DirEntry> page;
   };
   std::vector<Level> levels;
   levels.push_back({.dir = top.id});
@@ -28,7 +28,8 @@ Status WalkTree(client::MetaClient& meta, const meta::Inode& top,
     Level& level = levels.back();
     if (level.next == level.page.size()) {
       auto page = meta.List(level.dir, level.cookie, kPage, true);
-      if (!page && page.error().code() != Code::kNotFound) return page.error();  // removed meanwhile
+      if (!page && page.error().code() != Code::kNotFound)
+        return page.error();  // kNotFound: the directory has been removed.
       if (!page || page->empty()) {
         levels.pop_back();
         continue;

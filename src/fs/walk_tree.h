@@ -1,4 +1,4 @@
-// Going through a tree of a mounted file system by its metadata, without the kernel.
+// Traverses a directory tree through the metadata client, bypassing the kernel.
 #pragma once
 
 #include <functional>
@@ -10,9 +10,9 @@
 
 namespace curvefs::fs {
 
-// Calls visit(path below the starting point, inode) for everything in the tree at `top`, itself included,
-// each directory before what is in it. Holds one page of each directory on the way down.
-Status WalkTree(client::MetaClient& meta, const meta::Inode& top,
+// Calls `visit` with the relative path and the inode of `top` and of everything below it, in pre-order. Stops
+// at the first error and returns it. Holds one page of entries per directory level in memory.
+Status WalkTree(client::NamespaceClient& meta, const meta::Inode& top,
                 const std::function<Status(const std::string&, const meta::Inode&)>& visit);
 
 }  // namespace curvefs::fs

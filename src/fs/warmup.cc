@@ -8,6 +8,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/format.h"
 #include "base/mutex.h"
 #include "fs/walk_tree.h"
 #include "meta/extents.h"
@@ -15,39 +16,40 @@
 namespace curvefs::fs {
 namespace {
 
-constexpr size_t kMaxQueue = 256;  // objects found and not yet dealt with
-constexpr auto kTellEvery = std::chrono::milliseconds(200);
+constexpr size_t kMaxQueue = 256;  // Objects that have been found but not yet processed.
+constexpr auto kProgressInterval = std::chrono::milliseconds(200);
 
-enum class Mode { kFill, kCheck, kEvict };
+enum class WarmupMode { kFill, kCheck, kEvict };
 
-struct Wanted {
+struct WarmupObject {
   object::ObjectName name;
   uint32_t digest = 0;
   uint64_t bytes = 0;
-  InodeId file;         // one that needs it,
-  uint64_t offset = 0;  // there
+  InodeId file;         // A file that references the object.
+  uint64_t offset = 0;  // The offset of the reference in that file.
 };
 
-// Deals with objects on threads of its own, as they are found.
-class Work {
+// Processes objects on its own threads while the caller walks the tree.
+class WarmupPool {
  public:
-  Work(client::MetaClient& meta, object::DiskCacheStore& cache, Mode mode, size_t threads)
+  WarmupPool(client::MetaClient& meta, object::DiskCacheStore& cache, WarmupMode mode, size_t threads)
       : meta_(meta), cache_(cache), mode_(mode) {
-    for (size_t i = 0; i < threads; ++i) threads_.emplace_back([this] { Main(); });
+    for (size_t i = 0; i < threads; ++i) threads_.emplace_back([this] { RunWorker(); });
   }
-  ~Work() { Finish(/*drop=*/true); }
+  ~WarmupPool() { Finish(/*drop=*/true); }
 
-  // Waits while too many are queued; at most so long, then false: ask again.
-  bool Add(const Wanted& wanted) {
+  // Enqueues an object. Returns false if the queue stayed full for kProgressInterval; the caller then
+  // retries.
+  bool Add(const WarmupObject& item) {
     MutexLock lock(mu_);
-    const auto until = std::chrono::steady_clock::now() + kTellEvery;
+    const auto until = std::chrono::steady_clock::now() + kProgressInterval;
     while (queue_.size() >= kMaxQueue) {
-      if (!room_.WaitUntil(mu_, until) && queue_.size() >= kMaxQueue) return false;
+      if (!progress_.WaitUntil(mu_, until) && queue_.size() >= kMaxQueue) return false;
     }
-    if (!seen_.insert(wanted.name.chunk).second) return true;
+    if (!seen_.insert(item.name.object_id).second) return true;
     ++objects_;
-    bytes_ += wanted.bytes;
-    queue_.push_back(wanted);
+    bytes_ += item.bytes;
+    queue_.push_back(item);
     work_.NotifyOne();
     return true;
   }
@@ -55,11 +57,11 @@ class Work {
     MutexLock lock(mu_);
     ++files_;
   }
-  // False: not yet.
+  // Waits up to kProgressInterval. Returns true if all objects have been processed.
   bool AwaitEmpty() {
     MutexLock lock(mu_);
-    const auto until = std::chrono::steady_clock::now() + kTellEvery;
-    while (!(queue_.empty() && busy_ == 0) && room_.WaitUntil(mu_, until)) {
+    const auto until = std::chrono::steady_clock::now() + kProgressInterval;
+    while (!(queue_.empty() && busy_ == 0) && progress_.WaitUntil(mu_, until)) {
     }
     return queue_.empty() && busy_ == 0;
   }
@@ -74,18 +76,18 @@ class Work {
       if (t.joinable()) t.join();
     }
   }
-  // After Finish: what came later may have pushed out what came first.
+  // Counts the objects that later ones have evicted again. Call it after Finish.
   void Recount() {
     MutexLock lock(mu_);
     for (const auto& [name, bytes] : filled_) {
-      if (cache_.Cached(name)) continue;
+      if (cache_.IsCached(name)) continue;
       --cached_objects_;
       cached_bytes_ -= bytes;
       if (failed_++ == 0)
-        failure_ = "it has left the cache again, which may be too small for all; see --cache-size";
+        failure_ = "an object was evicted again, so the cache may be too small; see --cache-size";
     }
   }
-  ControlFields Sums() {
+  ControlFields Totals() {
     MutexLock lock(mu_);
     return {{"files", files_},
             {"objects", objects_},
@@ -100,51 +102,52 @@ class Work {
 
  private:
   // The file may have been deleted or rewritten meanwhile.
-  bool IsNeededYet(const Wanted& wanted) {
-    const auto records = meta_.Records(wanted.file, wanted.offset, 1);
+  bool IsStillReferenced(const WarmupObject& item) {
+    const auto records = meta_.GetChunkRecords(item.file, item.offset, 1);
     if (!records) return records.error().code() != Code::kNotFound;
-    return std::ranges::count(*records, wanted.name.chunk, &meta::ChunkRecord::chunk_id) > 0;
+    return std::ranges::count(*records, item.name.object_id, &meta::ChunkRecord::object_id) > 0;
   }
-  void Main() {
+  void RunWorker() {
     RelockableMutexLock lock(mu_);
     while (true) {
       while (!stop_ && queue_.empty()) work_.Wait(mu_);
       if (queue_.empty()) return;
-      const Wanted wanted = queue_.front();
+      const WarmupObject item = queue_.front();
       queue_.pop_front();
       ++busy_;
       lock.Unlock();
-      const bool before = cache_.Cached(wanted.name);
+      const bool before = cache_.IsCached(item.name);
       Status s;
       bool changed = false;
-      if (mode_ == Mode::kFill && !before) {
-        s = cache_.Warm(wanted.name, wanted.digest);
+      if (mode_ == WarmupMode::kFill && !before) {
+        s = cache_.Warm(item.name, item.digest);
         changed = s.ok();
-        if (s.code() == Code::kNotFound && !IsNeededYet(wanted)) s = {};
-      } else if (mode_ == Mode::kEvict && before) {
-        changed = cache_.Evict(wanted.name);
+        if (s.code() == Code::kNotFound && !IsStillReferenced(item)) s = {};
+      } else if (mode_ == WarmupMode::kEvict && before) {
+        changed = cache_.Evict(item.name);
       }
-      const bool after = mode_ == Mode::kCheck ? before : cache_.Cached(wanted.name);
+      const bool after = mode_ == WarmupMode::kCheck ? before : cache_.IsCached(item.name);
       lock.Lock();
       --busy_;
       ++done_;
       changed_ += changed;
       cached_objects_ += after;
-      cached_bytes_ += after ? wanted.bytes : 0;
-      if (after && mode_ == Mode::kFill) filled_.emplace_back(wanted.name, wanted.bytes);
+      cached_bytes_ += after ? item.bytes : 0;
+      if (after && mode_ == WarmupMode::kFill) filled_.emplace_back(item.name, item.bytes);
       if (!s.ok() && failed_++ == 0) failure_ = s.ToString();
-      room_.NotifyAll();
+      progress_.NotifyAll();
     }
   }
 
   client::MetaClient& meta_;
   object::DiskCacheStore& cache_;
-  const Mode mode_;
+  const WarmupMode mode_;
   Mutex mu_;
-  CondVar work_, room_;
-  std::deque<Wanted> queue_ CURVEFS_GUARDED_BY(mu_);
+  CondVar work_, progress_;
+  std::deque<WarmupObject> queue_ CURVEFS_GUARDED_BY(mu_);
   std::set<ObjectId> seen_ CURVEFS_GUARDED_BY(mu_);
-  std::vector<std::pair<object::ObjectName, uint64_t>> filled_ CURVEFS_GUARDED_BY(mu_);  // with their bytes
+  std::vector<std::pair<object::ObjectName, uint64_t>> filled_
+      CURVEFS_GUARDED_BY(mu_);  // Names and sizes in bytes.
   size_t busy_ CURVEFS_GUARDED_BY(mu_) = 0;
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
   uint64_t files_ CURVEFS_GUARDED_BY(mu_) = 0, objects_ CURVEFS_GUARDED_BY(mu_) = 0,
@@ -155,13 +158,13 @@ class Work {
   std::vector<std::thread> threads_;
 };
 
-// The objects that a file's content is read from.
-Result<std::vector<Wanted>> ObjectsOf(client::MetaClient& meta, const curvefs::meta::Inode& file) {
-  std::vector<Wanted> out;
+// Returns the objects that hold the current data of `file`.
+Result<std::vector<WarmupObject>> ObjectsOf(client::MetaClient& meta, const curvefs::meta::Inode& file) {
+  std::vector<WarmupObject> out;
   if (file.length == 0) return out;
-  auto records = meta.Records(file.id, 0, file.length);
+  auto records = meta.GetChunkRecords(file.id, 0, file.length);
   if (!records) {
-    if (records.error().code() == Code::kNotFound) return out;  // deleted meanwhile
+    if (records.error().code() == Code::kNotFound) return out;  // The file has been deleted.
     return Fail(records.error());
   }
   std::set<size_t> visible;
@@ -171,7 +174,7 @@ Result<std::vector<Wanted>> ObjectsOf(client::MetaClient& meta, const curvefs::m
   for (size_t i : visible) {
     const curvefs::meta::ChunkRecord& r = (*records)[i];
     if (!r.in_object()) continue;
-    out.push_back({{r.chunk_id, r.block, r.compaction, meta.fs(), r.object_inode},
+    out.push_back({{r.object_id, r.block, r.compaction, meta.fs(), r.object_inode},
                    r.digest,
                    r.object_size,
                    file.id,
@@ -189,21 +192,24 @@ Result<ControlFields> Warmup(client::MetaClient& meta, object::DiskCacheStore* c
   }
   const auto inodes = FieldOr<std::vector<uint64_t>>(arguments, "inodes", {});
   const auto mode_name = FieldOr<std::string>(arguments, "mode", "fill");
-  if (inodes.empty()) return Fail(Code::kInvalid, "warmup needs 'inodes'");
+  if (inodes.empty()) return Fail(Code::kInvalid, "the command 'warmup' needs the argument 'inodes'");
   if (mode_name != "fill" && mode_name != "check" && mode_name != "evict") {
-    return Fail(Code::kInvalid, "warmup knows the modes fill, check and evict, not '" + mode_name + "'");
+    return Fail(Code::kInvalid,
+                fmt::format("unknown warmup mode '{}'; expected fill, check or evict", mode_name));
   }
-  const Mode mode = mode_name == "fill" ? Mode::kFill : mode_name == "check" ? Mode::kCheck : Mode::kEvict;
+  const WarmupMode mode = mode_name == "fill"    ? WarmupMode::kFill
+                          : mode_name == "check" ? WarmupMode::kCheck
+                                                 : WarmupMode::kEvict;
   const uint64_t threads =
       std::clamp<uint64_t>(FieldOr<uint64_t>(arguments, "threads", 8), 1, kMaxWarmupThreads);
-  if (mode != Mode::kCheck) cache->AwaitFills();
-  Work work(meta, *cache, mode, mode == Mode::kFill ? threads : 1);
-  SteadyTime told = Clock::System().Steady();
-  auto go_on = [&] {
+  if (mode != WarmupMode::kCheck) cache->AwaitFills();
+  WarmupPool pool(meta, *cache, mode, mode == WarmupMode::kFill ? threads : 1);
+  SteadyTime last_report = Clock::System().Steady();
+  auto report_progress = [&] {
     if (progress.cancelled()) return false;
-    if (Clock::System().Steady() - told < kTellEvery) return true;
-    told = Clock::System().Steady();
-    return progress.Tell(work.Sums());
+    if (Clock::System().Steady() - last_report < kProgressInterval) return true;
+    last_report = Clock::System().Steady();
+    return progress.Report(pool.Totals());
   };
   for (uint64_t id : inodes) {
     auto top = meta.GetInode(InodeId(id));
@@ -212,24 +218,24 @@ Result<ControlFields> Warmup(client::MetaClient& meta, object::DiskCacheStore* c
       return Fail(top.error());
     }
     RETURN_IF_ERROR(WalkTree(meta, *top, [&](const std::string&, const curvefs::meta::Inode& at) -> Status {
-      if (!go_on()) return Code::kInterrupted;
+      if (!report_progress()) return Code::kInterrupted;
       if (!at.is_file()) return {};
-      work.AddFile();
+      pool.AddFile();
       ASSIGN_OR_RETURN(const auto objects, ObjectsOf(meta, at));
-      for (const Wanted& wanted : objects) {
-        while (!work.Add(wanted)) {
-          if (!go_on()) return Code::kInterrupted;
+      for (const WarmupObject& item : objects) {
+        while (!pool.Add(item)) {
+          if (!report_progress()) return Code::kInterrupted;
         }
       }
       return {};
     }));
   }
-  while (!work.AwaitEmpty()) {
-    if (!go_on()) return Fail(Code::kInterrupted);
+  while (!pool.AwaitEmpty()) {
+    if (!report_progress()) return Fail(Code::kInterrupted);
   }
-  work.Finish(/*drop=*/false);
-  work.Recount();
-  return work.Sums();
+  pool.Finish(/*drop=*/false);
+  pool.Recount();
+  return pool.Totals();
 }
 
 }  // namespace curvefs::fs

@@ -1,4 +1,5 @@
-// warmup: the command of .control that brings objects of files into the disk cache, or looks, or evicts.
+// The control command "warmup", which loads the objects of files into the disk cache, checks whether they are
+// cached, or evicts them.
 #pragma once
 
 #include "base/status.h"
@@ -10,10 +11,16 @@ namespace curvefs::fs {
 
 inline constexpr uint64_t kMaxWarmupThreads = 64;
 
-// "inodes": files and tops of trees; "mode": "fill", "check" or "evict"; "threads": reads from the store at
-// once. Tells sums now and then; the result is the sums: "files", "objects", "bytes" (of the objects that the
-// files need), "cached_objects", "cached_bytes" (of them in the cache at the end), "changed" (brought in, or
-// evicted), "failed" and "failure" (the first). kNotSupported: the mount has no disk cache.
+// The arguments are "inodes" (files and tops of trees), "mode" ("fill", "check" or "evict") and "threads"
+// (the number of concurrent reads). The progress lines and the result have these totals:
+//
+//   files, objects, bytes         The files that were found, and the objects that they reference.
+//   done                          The objects that have been processed.
+//   cached_objects, cached_bytes  Those that are in the cache afterward.
+//   changed                       Those that were loaded or evicted.
+//   failed, failure               The number of errors, and the first message.
+//
+// Returns kNotSupported if `cache` is null.
 Result<ControlFields> Warmup(client::MetaClient& meta, object::DiskCacheStore* cache,
                              const ControlFields& arguments, ControlProgress& progress);
 

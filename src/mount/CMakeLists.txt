@@ -1,1 +1,2 @@
-curvefs_folder(mount USES curvefs_fs curvefs_fuse TEST_USES curvefs_test_support)
+curvefs_folder(mount USES curvefs_fs curvefs_fuse curvefs_config)
+target_compile_definitions(curvefs_mount PRIVATE CURVEFS_VERSION="${PROJECT_VERSION}")

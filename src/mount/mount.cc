@@ -18,22 +18,23 @@
 #include <thread>
 #include <vector>
 
+#include "base/daemon.h"
+#include "base/format.h"
 #include "base/log.h"
+#include "base/printable.h"
 #include "base/private_path.h"
-#include "cli/base64.h"
+#include "base/uuid.h"
 #include "config/log.h"
 #include "config/values.h"
 #include "fs/cluster_data.h"
-#include "fs/cluster_fs.h"
 #include "fs/mount_source.h"
+#include "fs/mount_table.h"
 #include "fs/token_file.h"
 #include "fuse/init.h"
 #include "fuse/session.h"
-#include "mount/daemon.h"
 #include "mount/mount_environment.h"
 #include "mount/mount_point.h"
 #include "mount/mount_report.h"
-#include "mount/mounts.h"
 #include "proto/shared_numbers.h"
 #include "vfs/virtual_names.h"
 
@@ -44,8 +45,8 @@ bool IsBelow(const std::string& path, const std::string& top) {
   return path.starts_with(top) && (path.size() == top.size() || path[top.size()] == '/' || top == "/");
 }
 
-// What can be said before anything is done.
-// The file system that `dir` would lie inside the files of; empty if none.
+// Returns the closest ancestor of `dir` that is the directory of a standalone file system, or an empty
+// string.
 std::string EnclosingFileSystem(const std::string& dir) {
   std::error_code ignored;
   std::filesystem::path at = std::filesystem::absolute(dir, ignored).lexically_normal();
@@ -56,28 +57,44 @@ std::string EnclosingFileSystem(const std::string& dir) {
   return {};
 }
 
-std::vector<std::string> CacheDirs(const config::MountConfig& c);
+std::vector<std::string> CacheDirs(const config::MountConfig& c) {
+  std::vector<std::string> dirs;
+  std::string_view list = c.cache_dir;
+  while (!list.empty()) {
+    const size_t end = std::min(list.find(':'), list.size());
+    if (end > 0) dirs.emplace_back(list.substr(0, end));
+    list.remove_prefix(std::min(end + 1, list.size()));
+  }
+  return dirs;
+}
+
+// Whether the mount has the option sync or dirsync.
+bool IsSynchronous(const config::MountConfig& c) {
+  return (c.kernel_flags & (MS_SYNCHRONOUS | MS_DIRSYNC)) != 0;
+}
 
 Status CheckCacheDirs(const MountRequest& r) {
   const std::vector<std::string> dirs = CacheDirs(r.config);
   if (dirs.empty() && r.config.writeback)
-    return {Code::kInvalid, "--writeback needs a disk to write to: give --cache-dir as well"};
-  if (!r.cluster.empty() && r.config.writeback && dirs.size() > proto::kMostCacheDirs) {
-    return {Code::kInvalid, "--cache-dir names " + std::to_string(dirs.size()) +
-                                " directories; with --writeback a cluster takes " +
-                                std::to_string(proto::kMostCacheDirs) + " at most"};
+    return {Code::kInvalid, "--writeback needs a disk cache; give --cache-dir as well"};
+  if (r.is_cluster() && r.config.writeback && dirs.size() > proto::kMaxCacheDirs) {
+    return {Code::kInvalid,
+            fmt::format(
+                "--cache-dir names {} directories, but a cluster mount with --writeback can use at most {}",
+                dirs.size(), proto::kMaxCacheDirs)};
   }
   for (size_t i = 0; i < dirs.size(); ++i) {
     if (std::find(dirs.begin(), dirs.begin() + static_cast<ptrdiff_t>(i), dirs[i]) !=
         dirs.begin() + static_cast<ptrdiff_t>(i))
-      return {Code::kInvalid, "--cache-dir names " + dirs[i] + " twice"};
+      return {Code::kInvalid, fmt::format("--cache-dir names {} twice", dirs[i])};
     if (!r.dir.empty() && IsBelow(dirs[i], r.dir))
-      return {Code::kInvalid, "the cache directory " + dirs[i] + " is inside DIR; choose a path outside it"};
-    RETURN_IF_ERROR(CheckOutsideMount("the cache directory", dirs[i], r.mount_point));
+      return {Code::kInvalid,
+              fmt::format("the cache directory {} is inside DIR; choose a path outside it", dirs[i])};
+    RETURN_IF_ERROR(fs::CheckOutsideMount("the cache directory", dirs[i], r.mount_point));
     // The cache uses only the subdirectory that is named after the file system's UUID.
     const std::filesystem::path below = std::filesystem::path(r.mount_point).lexically_relative(dirs[i]);
-    if (!below.empty() && fs::UuidBytes(below.begin()->string())) {
-      RETURN_IF_ERROR(CheckDisjointFromMount("the cache directory", dirs[i], r.mount_point));
+    if (!below.empty() && UuidBytes(below.begin()->string())) {
+      RETURN_IF_ERROR(fs::CheckDisjointFromMount("the cache directory", dirs[i], r.mount_point));
     }
   }
   return {};
@@ -88,15 +105,16 @@ Status CheckMountPoint(const MountRequest& r) {
     return {Code::kInvalid, "the mount point is empty; name a directory to mount on"};
   RETURN_IF_ERROR(CheckNotMounted(r.mount_point));
   struct stat st{};
-  // A mount whose process died answers ENOTCONN; the session takes it away.
+  // A mount whose process has died returns ENOTCONN. fuse::Session::Mount detaches it.
   if (::stat(r.mount_point.c_str(), &st) != 0 && errno != ENOTCONN) {
     Status status = FromErrno(errno, "mount point " + r.mount_point);
     if (errno == ENOENT)
-      return {status.code(), r.mount_point + " does not exist; make it first: mkdir " + r.mount_point};
+      return {status.code(),
+              fmt::format("the mount point {0} does not exist; create it with 'mkdir {0}'", r.mount_point)};
     return status;
   }
   if (st.st_mode != 0 && !S_ISDIR(st.st_mode))
-    return {Code::kNotDirectory, r.mount_point + " is not a directory"};
+    return {Code::kNotDirectory, fmt::format("the mount point {} is not a directory", r.mount_point)};
   return {};
 }
 
@@ -104,51 +122,55 @@ Status CheckDir(const MountRequest& r) {
   if (r.dir.empty())
     return {Code::kInvalid, "DIR is empty; name the directory that holds, or will hold, the file system"};
   if (std::string outer = EnclosingFileSystem(r.dir); !outer.empty()) {
-    return {Code::kInvalid, "DIR (" + r.dir + ") lies in " + outer +
-                                ", which is itself a CurveFS file system; choose a place outside"};
+    return {Code::kInvalid, fmt::format("DIR ({}) is inside {}, which holds another CurveFS file system; "
+                                        "choose a directory outside it",
+                                        r.dir, outer)};
   }
   if (IsBelow(r.dir, r.mount_point) || IsBelow(r.mount_point, r.dir)) {
     return {Code::kInvalid,
-            "DIR (" + r.dir + ") and the mount point (" + r.mount_point +
-                ") lie one in the other; the mount would hide its own files. Choose another place"};
+            fmt::format("DIR ({}) and the mount point ({}) overlap, so the mount would hide its "
+                        "own files; choose paths that do not contain each other",
+                        r.dir, r.mount_point)};
   }
-  RETURN_IF_ERROR(CheckDisjointFromMount("DIR", r.dir, r.mount_point));
+  RETURN_IF_ERROR(fs::CheckDisjointFromMount("DIR", r.dir, r.mount_point));
   return CheckCacheDirs(r);
 }
 
-// Knobs of what lies in DIR, or is chosen when a file system is made; and what a mount that shares its file
-// system with others cannot have.
-Status CheckClusterKnobs(const MountRequest& r) {
+// Rejects the options that do not apply to a cluster file system.
+Status CheckClusterOptions(const MountRequest& r) {
   for (const std::string_view option : kLocalMetadataOptions) {
-    if (r.config.is_given(std::string(option)))
-      return {Code::kInvalid,
-              "--" + std::string(option) + " is for --standalone; " + r.cluster + " is a cluster's"};
+    if (!r.config.is_given(std::string(option))) continue;
+    return {Code::kInvalid, fmt::format("--{} applies only to --standalone, but {} is a cluster file system",
+                                        option, r.cluster)};
   }
   for (const std::string_view option : kMdsManagedOptions) {
-    if (r.config.is_given(std::string(option)))
-      return {Code::kInvalid, "--" + std::string(option) +
-                                  " is for --standalone; of a cluster's file system it is set by 'curvefs fs "
-                                  "create' and 'curvefs fs update'"};
+    if (!r.config.is_given(std::string(option))) continue;
+    return {Code::kInvalid,
+            fmt::format("--{} applies only to --standalone; for a cluster file system, set it "
+                        "with 'curvefs fs create' or 'curvefs fs update'",
+                        option)};
   }
-  ASSIGN_OR_RETURN(const fs::MountSource place, fs::ParseClusterPlace(r.cluster));
-  if (place.by_name()) return CheckCacheDirs(r);
-  for (const char* knob :
+  ASSIGN_OR_RETURN(const fs::MountSource source, fs::ParseMountSource(r.cluster));
+  if (source.by_name()) return CheckCacheDirs(r);
+  for (const char* option :
        {"cache-dir", "writeback", "upload-threads", "upload-wait", "compress", "encrypt-passphrase-file",
         "encrypt-rsa-key", "s3-endpoint", "s3-region", "s3-style", "s3-ca"}) {
-    if (r.config.is_given(knob))
-      return {Code::kInvalid, std::string("--") + knob + " is not for " + r.cluster +
-                                  ", which names a copyset alone; mount by name: mds://HOST:PORT/NAME"};
+    if (!r.config.is_given(option)) continue;
+    return {Code::kInvalid,
+            fmt::format("--{} needs an MDS and cannot be used with {}; mount the file system by "
+                        "name, as mds://HOST:PORT/NAME",
+                        option, r.cluster)};
   }
   return {};
 }
 
-// And those that say how to reach a cluster.
-Status CheckStandaloneKnobs(const MountRequest& r) {
+// Rejects the options that do not apply to a standalone file system.
+Status CheckStandaloneOptions(const MountRequest& r) {
   for (const std::string_view option : kClusterOnlyOptions) {
-    if (r.config.is_given(std::string(option)))
-      return {Code::kInvalid,
-              "--" + std::string(option) +
-                  " is for a cluster's file system, mds://...; a standalone one has no server"};
+    if (!r.config.is_given(std::string(option))) continue;
+    return {
+        Code::kInvalid,
+        fmt::format("--{} applies only to a cluster file system (mds://...), not to --standalone", option)};
   }
   return {};
 }
@@ -171,34 +193,33 @@ Status CheckFilesOutsideMount(const MountRequest& r) {
       {"the TLS certificate", c.tls_cert},
       {"the TLS key", c.tls_key},
       {"the S3 CA file", c.s3_ca}};
-  for (const auto& [what, path] : files) RETURN_IF_ERROR(CheckOutsideMount(what, path, r.mount_point));
+  for (const auto& [what, path] : files) RETURN_IF_ERROR(fs::CheckOutsideMount(what, path, r.mount_point));
   return {};
 }
 
-Status CheckPlaces(const MountRequest& r) {
+// Runs the checks that are possible before the file system is opened.
+Status CheckRequest(const MountRequest& r) {
   RETURN_IF_ERROR(CheckMountPoint(r));
   RETURN_IF_ERROR(CheckFilesOutsideMount(r));
-  if (r.cluster.empty()) {
-    RETURN_IF_ERROR(CheckStandaloneKnobs(r));
-    RETURN_IF_ERROR(CheckDir(r));
+  if (r.is_cluster()) {
+    RETURN_IF_ERROR(CheckClusterOptions(r));
+    if (IsSynchronous(r.config) && r.config.write_lease)
+      return {Code::kInvalid, "--write-lease cannot be combined with the 'sync' or 'dirsync' mount option"};
   } else {
-    RETURN_IF_ERROR(CheckClusterKnobs(r));
-    if ((r.config.kernel_flags & (MS_SYNCHRONOUS | MS_DIRSYNC)) != 0 &&
-        (r.config.early_answers || r.config.write_lease))
-      return {Code::kInvalid,
-              "'sync' and 'dirsync' wait for each commit, --early-answers and --write-lease for none"};
+    RETURN_IF_ERROR(CheckStandaloneOptions(r));
+    RETURN_IF_ERROR(CheckDir(r));
   }
   if (::access("/dev/fuse", R_OK | W_OK) == 0) return {};
   if (errno == ENOENT) {
     return {Code::kNotFound,
-            "/dev/fuse is missing; load the kernel module (modprobe fuse), in a container give it --device "
-            "/dev/fuse and "
-            "--cap-add SYS_ADMIN"};
+            "/dev/fuse is missing; load the kernel module with 'modprobe fuse', or start the container with "
+            "'--device /dev/fuse --cap-add SYS_ADMIN'"};
   }
-  return FromErrno(errno, "/dev/fuse may not be used; run as root, or let your user open it");
+  return FromErrno(errno,
+                   "cannot open /dev/fuse (run as root, or give your user read and write access to it)");
 }
 
-// Until the log can be opened (DIR may have to be made first), messages wait here.
+// Buffers log lines until the log is open. The default log file is inside DIR, which may not exist yet.
 class EarlyMessages {
  public:
   EarlyMessages() {
@@ -221,7 +242,7 @@ std::string LogTarget(const MountRequest& r) {
   return r.config.read_only || r.dir.empty() ? "syslog" : r.dir + "/curvefs.log";
 }
 
-sigset_t EndSignals() {
+sigset_t TerminationSignals() {
   sigset_t set;
   sigemptyset(&set);
   for (int s : {SIGINT, SIGTERM}) sigaddset(&set, s);
@@ -229,12 +250,12 @@ sigset_t EndSignals() {
 }
 
 sigset_t WatchedSignals() {
-  sigset_t set = EndSignals();
+  sigset_t set = TerminationSignals();
   for (int s : {SIGHUP, SIGUSR2}) sigaddset(&set, s);
   return set;
 }
 
-// 'curvefs umount --no-wait' sends it to a process that may have to wait for uploads at its end.
+// 'curvefs umount --no-wait' sends this signal to stop the wait for pending uploads.
 sigset_t NoWaitSignal() {
   sigset_t set;
   sigemptyset(&set);
@@ -242,25 +263,13 @@ sigset_t NoWaitSignal() {
   return set;
 }
 
-// Whether one of the signals, all of them blocked, has come that say not to wait for uploads: `set`, or
-// SIGUSR1.
-bool AskedToEnd(sigset_t set) {
-  static std::atomic<bool> asked{false};
+// Returns true once SIGUSR1 or a signal in `set` has arrived. All of these signals must be blocked.
+bool ShouldStopWaiting(sigset_t set) {
+  static std::atomic<bool> received{false};
   sigaddset(&set, SIGUSR1);
   const timespec now{};
-  if (::sigtimedwait(&set, nullptr, &now) > 0) asked = true;
-  return asked;
-}
-
-std::vector<std::string> CacheDirs(const config::MountConfig& c) {
-  std::vector<std::string> dirs;
-  std::string_view list = c.cache_dir;
-  while (!list.empty()) {
-    const size_t end = std::min(list.find(':'), list.size());
-    if (end > 0) dirs.emplace_back(list.substr(0, end));
-    list.remove_prefix(std::min(end + 1, list.size()));
-  }
-  return dirs;
+  if (::sigtimedwait(&set, nullptr, &now) > 0) received = true;
+  return received;
 }
 
 // Handles the signals of a mount process, which are blocked in every other thread. SIGINT and SIGTERM end the
@@ -287,11 +296,14 @@ class SignalWatch {
       if (signal == SIGHUP) config::ReopenLog();
       if (signal == SIGUSR2 && !again) reopen_();
       if (signal == SIGHUP || signal == SIGUSR2) continue;
-      Log(LogLevel::kInfo,
-          std::string(::strsignal(signal)) + (again ? ", again: closing what is open" : ": unmounting"));
-      if (again && give_up_) give_up_();  // first: the session waits for what is being served
+      if (again) {
+        LogInfo("received a second signal; aborting open files", {{"signal", ::strsignal(signal)}});
+        if (give_up_) give_up_();  // Must come first, because Stop waits for the requests in flight.
+      } else {
+        LogInfo("received a signal; unmounting", {{"signal", ::strsignal(signal)}});
+      }
       Status status = session.Stop(again ? fuse::Session::StopMode::kAbort : fuse::Session::StopMode::kWait);
-      if (!status.ok()) Log(LogLevel::kError, "unmounting: " + status.ToString());
+      if (!status.ok()) LogError("failed to unmount", {{"error", status}});
       again = true;
     }
   }
@@ -304,31 +316,30 @@ class SignalWatch {
 fuse::SessionOptions ToSessionOptions(const MountRequest& r) {
   fuse::SessionOptions o;
   o.mountpoint = r.mount_point;
-  o.mount.fsname = r.cluster.empty() ? r.dir : r.cluster;
-  o.shared = !r.cluster.empty();
+  o.mount.fsname = r.source();
+  o.shared = r.is_cluster();
   o.root = r.root;
   o.shared_times = {.entry = r.config.entry_cache, .attr = r.config.attr_cache};
   o.mount.allow_other = r.config.allow_other || ::geteuid() == 0;
   o.mount.flags = r.config.kernel_flags;
   o.workers = static_cast<int>(r.config.threads);
-  // Read-ahead and write-back may wait for the store, each with a thread: others are served meanwhile. Few
-  // are ever awake at a time.
+  // Each background request (read-ahead, write-back) can block a thread on the store. The additional threads
+  // serve the foreground requests in the meantime.
   if (o.workers == 0)
     o.workers =
         fuse::kMaxBackground + std::clamp(2 * static_cast<int>(std::thread::hardware_concurrency()), 8, 32);
   o.writeback_cache = !r.config.no_writeback_cache;
   o.flush_on_close = r.config.sync_close || o.shared;
-  o.log = [](std::string_view line) { Log(LogLevel::kWarning, std::string(line)); };
   return o;
 }
 
 // State of a `remount,rw` of a mount that was started read-only (mount/remount.h).
 struct Reopening {
-  std::atomic<bool> requested{false};  // the session is ending, and a writable one should follow
-  std::optional<Status> result;        // to be reported once the file system is mounted again
+  std::atomic<bool> requested{false};  // The session is ending, and a writable one should follow.
+  std::optional<Status> result;        // Reported once the file system is mounted again.
 };
 
-// Who hears how it goes.
+// The parties that follow the progress of the mount process.
 struct Listeners {
   Readiness& starter;
   MountReport& umount;
@@ -353,55 +364,63 @@ void BeginReopening(const MountRequest& r, fuse::Session& session, const Listene
 
 Result<std::unique_ptr<fuse::Session>> MountSession(const MountRequest& r, vfs::Vfs& vfs) {
   const MountPointLock lock(r.mount_point);
-  RETURN_IF_ERROR(CheckNotMounted(r.mount_point));  // again: opening the file system takes time
+  RETURN_IF_ERROR(CheckNotMounted(r.mount_point));  // Another process may have mounted in the meantime.
   return fuse::Session::Mount(vfs, ToSessionOptions(r));
 }
 
-// Whether to go on waiting for so many uploads: neither one of the signals nor SIGUSR1 has come.
-std::function<bool(uint64_t objects, uint64_t bytes)> Draining(MountReport& report, sigset_t signals) {
+// Returns a callback that publishes the pending uploads, and stops the wait on SIGUSR1 or one of `signals`.
+fs::UploadProgress ReportUploads(MountReport& report, sigset_t signals) {
   return [&report, signals](uint64_t objects, uint64_t bytes) {
     report.Waiting(objects, bytes);
-    return !AskedToEnd(signals);
+    return !ShouldStopWaiting(signals);
   };
 }
 
-// Serves until it is unmounted, and stores what is dirty with `shutdown`. With `give_up` it may wait for
-// servers without end, and `give_up` ends that.
-Status ServeSession(const MountRequest& r, vfs::Vfs& vfs, const std::string& what, const Listeners& listeners,
-                    const std::function<Status()>& shutdown, const std::function<void()>& give_up = nullptr) {
-  auto session = MountSession(r, vfs);
+// Serves FUSE requests until the file system is unmounted, and then shuts it down.
+Status ServeSession(const MountRequest& r, fs::FileSystem& file_system, const Listeners& listeners) {
+  auto session = MountSession(r, file_system.vfs());
   if (!session) {
-    (void)shutdown();
+    (void)file_system.Shutdown();
     return session.error();
   }
-  Log(LogLevel::kInfo, what + " is mounted at " + r.mount_point + " (curvefs " CURVEFS_VERSION ")");
-  if (auto mount = FindMount(r.mount_point)) listeners.umount.Mounted(mount->device);
+  const fs::FsDir* dir = file_system.dir();
+  LogInfo("mounted the file system",
+          {{"fs", r.source()},
+           {"mount_point", r.mount_point},
+           {"metadata", dir != nullptr ? std::string(fs::EngineName(dir->description().engine)) : "cluster"},
+           {"version", CURVEFS_VERSION}});
+  if (auto mount = fs::FindMount(r.mount_point)) listeners.umount.Mounted(mount->device);
   if (listeners.reopening.result) listeners.umount.Reopened(*listeners.reopening.result);
   listeners.reopening.result.reset();
   if (!listeners.starter.Ready()) {
-    Log(LogLevel::kWarning, "the command that started this has been ended: unmounting");
+    LogWarning("the mount command was killed before it finished; unmounting");
     (void)(*session)->Stop(fuse::Session::StopMode::kWait);
   }
   if (!r.foreground) config::RedirectStderrToLog();
+
+  // The shutdown of a cluster file system can wait for servers indefinitely, so a second signal must be able
+  // to cancel it. A standalone file system waits only for uploads, and ReportUploads polls the signals.
+  std::function<void()> give_up;
+  if (r.is_cluster()) give_up = [&file_system] { file_system.GiveUp(); };
   std::optional<SignalWatch> watch(std::in_place, **session, give_up,
                                    [&] { BeginReopening(r, **session, listeners); });
   const Status served = (*session)->Run();
   listeners.umount.Unmounted();
-  if (!give_up) watch.reset();  // `shutdown` looks at the signals itself
-  const Status stored = shutdown();
+  if (!give_up) watch.reset();
+  const Status stored = file_system.Shutdown();
   watch.reset();
   session->reset();
   listeners.umount.Ended(stored);
-  if (!served.ok()) Log(LogLevel::kError, "serving the mount: " + served.ToString());
+  if (!served.ok()) LogError("the FUSE session failed", {{"mount_point", r.mount_point}, {"error", served}});
   if (stored.ok()) {
-    Log(LogLevel::kInfo, r.mount_point + " is unmounted, all is stored");
+    LogInfo("unmounted cleanly", {{"mount_point", r.mount_point}});
   } else {
-    Log(LogLevel::kError, "not all could be stored: " + stored.ToString());
+    LogError("unmounted, but failed to store all data", {{"mount_point", r.mount_point}, {"error", stored}});
   }
   return stored.ok() ? served : stored;
 }
 
-Result<fs::Secret> SecretOf(const config::MountConfig& c) {
+Result<fs::Secret> ReadMountSecret(const config::MountConfig& c) {
   ASSIGN_OR_RETURN(fs::Secret secret,
                    fs::ReadSecret(Disk::Posix(), c.encrypt_passphrase_file, c.encrypt_rsa_key,
                                   std::getenv(fs::kPassphraseVariable)));
@@ -419,90 +438,85 @@ MountRequest AsReadOnly(MountRequest request) {
 
 // The user did not ask for a read-only mount, so the reason also goes to the terminal.
 void WarnNotOwner(const MountRequest& r, const Status& refusal) {
-  Log(LogLevel::kWarning, "mounting read-only reason=" + refusal.message());
+  LogWarning("mounting read-only", {{"reason", refusal.message()}});
   if (LogTarget(r) != "-") std::fprintf(stderr, "curvefs mount: warning: %s\n", refusal.message().c_str());
 }
 
-Status ServeStandalone(const MountRequest& r, EarlyMessages& early, const Listeners& listeners) {
-  fs::StandaloneOptions options = ToStandaloneOptions(r);
-  options.draining = Draining(listeners.umount, EndSignals());
-  const config::MountConfig& c = r.config;
-  ASSIGN_OR_RETURN(options.stack.secret, SecretOf(c));
-  ASSIGN_OR_RETURN(auto fs, fs::Standalone::Open(r.dir, std::move(options)));
-  const std::string engine(EngineName(fs->dir().description().engine));
-  if (r.config.is_given("meta-memory") && fs->dir().description().engine == metaserver::MetaEngine::kMemory) {
-    (void)fs->Shutdown();
-    return {Code::kInvalid, "--meta-memory bounds the rocksdb engine, and " + r.dir +
-                                " has the memory engine, which needs what it needs"};
-  }
-  // DIR is there now.
-  if (Status s = LogTarget(r) == "-" ? Status() : config::StartLog(LogTarget(r), r.config.log_level);
-      !s.ok()) {
-    (void)fs->Shutdown();
-    return s;
-  }
-  early.Replay();
-  if (fs->dir().crashed_user().pid != 0) {
-    Log(LogLevel::kWarning, r.dir + " was not closed cleanly by process " +
-                                std::to_string(fs->dir().crashed_user().pid) + "; recovered, " +
-                                std::to_string(fs->copyset().recovery().batches) +
-                                " changes replayed from the journal");
-  }
-  const bool is_owner = fs->store_writable().ok();
-  if (!is_owner) WarnNotOwner(r, fs->store_writable());
-  return ServeSession(is_owner ? r : AsReadOnly(r), fs->vfs(), r.dir + " (" + engine + " engine)", listeners,
-                      [&fs] { return fs->Shutdown(); });
-}
-
-Status ServeCluster(const MountRequest& r, std::string* token, EarlyMessages& early,
-                    const Listeners& listeners) {
-  const fs::StandaloneOptions common = ToStandaloneOptions(r);
-  fs::ClusterFsOptions options{.objects = common.objects,
-                               .stack = common.stack,
-                               .mount_point = r.mount_point,
-                               .cache = common.data,
-                               .vfs = common.vfs};
-  ASSIGN_OR_RETURN(options.place, fs::ParseClusterPlace(r.cluster));
-  ASSIGN_OR_RETURN(options.stack.secret, SecretOf(r.config));
-  options.cluster = r.config.cluster;
-  options.timeout = r.config.timeout;
-  options.early_answers = r.config.early_answers;
-  options.write_lease = r.config.write_lease;
-  options.keep_back = !r.config.store_at_close && !r.config.early_answers &&
-                      (r.config.kernel_flags & (MS_SYNCHRONOUS | MS_DIRSYNC)) == 0;
-  options.vfs.direct_io = r.config.direct_io;
-  options.cache.elsewhere_patience = r.config.upload_wait;
-  // The others are watched for until the end (SignalWatch).
-  options.draining = Draining(listeners.umount, NoWaitSignal());
-  options.tls = {.ca = r.config.tls_ca, .cert = r.config.tls_cert, .key = r.config.tls_key};
-  options.owner = HostName() + " " + std::to_string(::getpid()) + " " + cli::AsText(r.mount_point);
-  options.owner.resize(std::min(options.owner.size(), kMaxSessionOwner));
-  while (!cli::IsPlainUtf8(options.owner)) options.owner.pop_back();  // half a character
-  if (token->empty()) {  // ReadToken removes it from the environment, so it works only once
-    ASSIGN_OR_RETURN(*token, fs::ReadToken(r.config.token_file));
-  }
-  options.token = *token;
+// Starts the log that LogTarget selects, unless that is standard error, and writes the buffered lines to it.
+Status OpenLog(const MountRequest& r, EarlyMessages& early) {
   if (LogTarget(r) != "-") RETURN_IF_ERROR(config::StartLog(LogTarget(r), r.config.log_level));
   early.Replay();
-  ASSIGN_OR_RETURN(auto fs, fs::ClusterFs::Open(Disk::Posix(), std::move(options)));
-  MountRequest as_allowed = fs->read_only() ? AsReadOnly(r) : r;
-  as_allowed.root = fs->root();
-  if (!fs->store_writable().ok()) {
-    WarnNotOwner(r, fs->store_writable());
-  } else if (fs->read_only() && !r.config.read_only) {
-    Log(LogLevel::kInfo, "the token allows to read only: so is the mount");
+  return {};
+}
+
+// The startup steps that need the directory of a standalone file system to be open.
+Status FinishStandaloneStartup(const MountRequest& r, fs::FileSystem& file_system, EarlyMessages& early) {
+  const fs::FsDir& dir = *file_system.dir();
+  if (r.config.is_given("meta-memory") && dir.description().engine == metaserver::MetaEngine::kMemory) {
+    return {Code::kInvalid,
+            fmt::format("--meta-memory limits only the rocksdb engine, but {} uses the memory "
+                        "engine; omit --meta-memory",
+                        r.dir)};
   }
-  return ServeSession(
-      as_allowed, fs->vfs(), r.cluster, listeners, [&fs] { return fs->Shutdown(); }, [&fs] { fs->GiveUp(); });
+  RETURN_IF_ERROR(OpenLog(r, early));
+  if (dir.crashed_holder().pid != 0) {
+    LogWarning("recovered a file system that was not closed cleanly",
+               {{"fs", r.dir},
+                {"pid", dir.crashed_holder().pid},
+                {"replayed_batches", file_system.copyset()->recovery().batches}});
+  }
+  return {};
+}
+
+// Opens the file system, serves one FUSE session and shuts down. `token` caches the token between calls,
+// because ReadToken removes it from the environment.
+Status OpenAndServe(const MountRequest& r, std::string* token, const Listeners& listeners) {
+  EarlyMessages early;
+  if (LogTarget(r) == "-") RETURN_IF_ERROR(config::StartLog("-", r.config.log_level));
+  fs::FileSystemOptions options = ToFileSystemOptions(r);
+  // In a cluster, SignalWatch handles SIGINT and SIGTERM until the end.
+  options.on_pending_uploads =
+      ReportUploads(listeners.umount, r.is_cluster() ? NoWaitSignal() : TerminationSignals());
+  ASSIGN_OR_RETURN(options.stack.secret, ReadMountSecret(r.config));
+  if (r.is_cluster()) {
+    if (token->empty()) {
+      ASSIGN_OR_RETURN(*token, fs::ReadToken(r.config.token_file));
+    }
+    options.cluster.token = *token;
+    RETURN_IF_ERROR(OpenLog(r, early));
+  }
+  ASSIGN_OR_RETURN(const auto file_system, fs::FileSystem::Open(r.source(), std::move(options)));
+  if (Status s = r.is_cluster() ? Status() : FinishStandaloneStartup(r, *file_system, early); !s.ok()) {
+    (void)file_system->Shutdown();
+    return s;
+  }
+
+  MountRequest effective = file_system->read_only() ? AsReadOnly(r) : r;
+  effective.root = file_system->root();
+  if (!file_system->store_writable().ok()) {
+    WarnNotOwner(r, file_system->store_writable());
+  } else if (file_system->read_only() && !r.config.read_only) {
+    LogInfo("mounting read-only because the token allows only reads");
+  }
+  return ServeSession(effective, *file_system, listeners);
+}
+
+// Returns "HOST PID MOUNT_POINT", truncated at a character boundary.
+std::string SessionOwner(const MountRequest& r) {
+  std::string owner = fmt::format("{} {} {}", fs::HostName(), ::getpid(), ToPrintable(r.mount_point));
+  owner.resize(std::min(owner.size(), kMaxSessionOwner));
+  while (!IsPrintableUtf8(owner)) owner.pop_back();
+  return owner;
 }
 
 Result<MountResources> ResourcesOf(const MountRequest& r) {
   MountResources resources{.mount_point = r.mount_point};
-  if (r.cluster.empty()) resources.locks.push_back(r.dir);
   std::string name = r.dir;
-  if (!r.cluster.empty()) {
-    ASSIGN_OR_RETURN(const fs::MountSource place, fs::ParseClusterPlace(r.cluster));
-    name = place.fs;
+  if (r.is_cluster()) {
+    ASSIGN_OR_RETURN(const fs::MountSource source, fs::ParseMountSource(r.cluster));
+    name = source.fs;
+  } else {
+    resources.locks.push_back(r.dir);
   }
   for (const std::string& dir : CacheDirs(r.config)) resources.locks.push_back(dir + ":" + name);
   return resources;
@@ -510,7 +524,8 @@ Result<MountResources> ResourcesOf(const MountRequest& r) {
 
 Status Serve(const MountRequest& r, Readiness& readiness) {
   ASSIGN_OR_RETURN(const MountResources resources, ResourcesOf(r));
-  AwaitPreviousMounts(resources, /*uploads=*/!r.config.read_only);  // while signals can still interrupt it
+  // Signals are not blocked yet, so they can interrupt this wait.
+  AwaitPreviousMounts(resources, /*uploads=*/!r.config.read_only);
   const sigset_t set = WatchedSignals();
   ::pthread_sigmask(SIG_BLOCK, &set, nullptr);
   const sigset_t no_wait = NoWaitSignal();
@@ -520,12 +535,7 @@ Status Serve(const MountRequest& r, Readiness& readiness) {
   Reopening reopening;
   const Listeners listeners{readiness, report, reopening};
   std::string token;
-  const auto serve = [&](const MountRequest& request) -> Status {
-    EarlyMessages early;
-    if (LogTarget(request) == "-") RETURN_IF_ERROR(config::StartLog("-", request.config.log_level));
-    return request.cluster.empty() ? ServeStandalone(request, early, listeners)
-                                   : ServeCluster(request, &token, early, listeners);
-  };
+  const auto serve = [&](const MountRequest& request) { return OpenAndServe(request, &token, listeners); };
   Status status = serve(r);
   while (reopening.requested.exchange(false)) {
     MountRequest writable = r;
@@ -541,12 +551,14 @@ Status Serve(const MountRequest& r, Readiness& readiness) {
   return status;
 }
 
-// The parent's last step: the mount answers as one asks it.
-Status AskMount(const MountRequest& r) {
+// Verifies, in the parent process, that the new mount serves requests.
+Status ProbeMount(const MountRequest& r) {
   struct statfs fs{};
   struct stat st{};
   if (::statfs(r.mount_point.c_str(), &fs) != 0 || ::stat(r.mount_point.c_str(), &st) != 0) {
-    return FromErrno(errno, r.mount_point + " was mounted but does not answer; see " + LogTarget(r));
+    const int error = errno;
+    return FromErrno(error, fmt::format("{} was mounted but does not respond (see the log: {})",
+                                        r.mount_point, LogTarget(r)));
   }
   // The first lookup of a name takes the directory's lock, which a stalled operation may hold later.
   for (const std::string_view name : {vfs::kStatsName, vfs::kConfigName, vfs::kControlName})
@@ -554,7 +566,7 @@ Status AskMount(const MountRequest& r) {
   return {};
 }
 
-// Symbolic links stay as they are: what they lead to may be exchanged while the file system lives.
+// Does not resolve symbolic links, because their targets may be replaced while the file system is mounted.
 std::string Absolute(const std::string& path) {
   std::error_code error;
   std::string absolute = std::filesystem::absolute(path, error).string();
@@ -572,7 +584,7 @@ Status CheckPathOwners(const MountRequest& r) {
 
 void MakePathsAbsolute(MountRequest* request) {
   config::MountConfig& c = request->config;
-  (void)fs::S3CredentialsFile();  // resolves a relative path now
+  (void)fs::S3CredentialsFile();  // Resolves a relative path before the working directory changes.
   for (std::string* file : {&c.encrypt_passphrase_file, &c.encrypt_rsa_key, &c.s3_ca, &c.tls_ca, &c.tls_cert,
                             &c.token_file, &c.tls_key, &c.log_file}) {
     const bool special = file == &c.log_file && (c.log_file == "-" || c.log_file == "syslog");
@@ -582,19 +594,35 @@ void MakePathsAbsolute(MountRequest* request) {
     c.data = std::string(fs::kDirectoryData) + Absolute(c.data.substr(fs::kDirectoryData.size()));
   std::string cache_dirs;
   for (const std::string& dir : CacheDirs(c))
-    cache_dirs += (cache_dirs.empty() ? "" : ":") + AbsolutePath(dir);
+    cache_dirs += (cache_dirs.empty() ? "" : ":") + fs::AbsolutePath(dir);
   c.cache_dir = std::move(cache_dirs);
-  if (!request->dir.empty()) request->dir = AbsolutePath(request->dir);
-  if (!request->mount_point.empty()) request->mount_point = AbsolutePath(request->mount_point);
+  if (!request->dir.empty()) request->dir = fs::AbsolutePath(request->dir);
+  if (!request->mount_point.empty()) request->mount_point = fs::AbsolutePath(request->mount_point);
 }
 
-fs::StandaloneOptions ToStandaloneOptions(const MountRequest& r) {
+fs::FileSystemOptions ToFileSystemOptions(const MountRequest& r) {
   const config::MountConfig& c = r.config;
-  fs::StandaloneOptions o;
-  // Without --meta-engine an existing file system says itself which it has.
-  if (c.is_given("meta-engine")) o.engine = *ParseEngine(c.meta_engine);
-  if (c.is_given("capacity") || c.is_given("inodes")) o.limits = meta::Quota{c.capacity, c.inodes};
-  o.user = {.pid = ::getpid(), .command = "mount", .mount_point = r.mount_point};
+  fs::FileSystemOptions o;
+  if (r.is_cluster()) {
+    o.cluster.name = c.cluster;
+    o.cluster.tls = {.ca = c.tls_ca, .cert = c.tls_cert, .key = c.tls_key};
+    o.cluster.session_owner = SessionOwner(r);
+    o.cluster.timeout = c.timeout;
+    o.cluster.write_lease = c.write_lease;
+    o.cluster.defer_flush = !c.store_at_close && !IsSynchronous(c);
+    o.vfs.direct_io = c.direct_io;
+    o.data.upload_wait_timeout = c.upload_wait;
+  } else {
+    // Options that are not given must not conflict with an existing file system.
+    if (c.is_given("meta-engine")) o.standalone.engine = *fs::ParseEngine(c.meta_engine);
+    if (c.is_given("capacity") || c.is_given("inodes"))
+      o.standalone.limits = meta::Quota{c.capacity, c.inodes};
+    o.standalone.holder = {.pid = ::getpid(), .command = "mount", .mount_point = r.mount_point};
+    o.standalone.sync_metadata = IsSynchronous(c);
+    o.standalone.copyset.rocks.memory_bytes = c.meta_memory;
+    o.standalone.copyset.commit_interval = c.commit_interval;
+    o.standalone.copyset.snapshot_journal_bytes = c.snapshot_journal;
+  }
   auto given = [&c](const char* name, const std::string& value) {
     return c.is_given(name) ? std::optional(value) : std::nullopt;
   };
@@ -612,11 +640,9 @@ fs::StandaloneOptions ToStandaloneOptions(const MountRequest& r) {
                .s3_download_limit = c.s3_download_limit,
                .s3_timeout = c.s3_timeout};
   o.objects.mount_point = r.mount_point;
-  o.copyset.rocks.memory_bytes = c.meta_memory;
-  o.copyset.commit_interval = c.commit_interval;
-  o.copyset.snapshot_journal_bytes = c.snapshot_journal;
-  const bool as_before = c.cache_dir.empty() && !c.is_given("memory-cache-size");
-  const uint64_t memory = as_before ? c.cache_size : c.memory_cache_size;
+  // Without a disk cache, --cache-size sets the size of the memory cache.
+  const bool memory_only = c.cache_dir.empty() && !c.is_given("memory-cache-size");
+  const uint64_t memory = memory_only ? c.cache_size : c.memory_cache_size;
   o.data.write_cache_bytes = memory / 2;
   o.data.read_cache_bytes = memory - memory / 2;
   o.data.staged_total = memory / 4;
@@ -632,32 +658,31 @@ fs::StandaloneOptions ToStandaloneOptions(const MountRequest& r) {
   o.data.inline_max = c.inline_max;
   o.data.staged_max = c.stage_max;
   o.data.flush_age = c.commit_interval;
-  o.durable_names = (c.kernel_flags & (MS_SYNCHRONOUS | MS_DIRSYNC)) != 0;
   o.vfs.read_only = c.read_only;
   o.vfs.dir_atime = (c.kernel_flags & MS_NODIRATIME) == 0;
   o.vfs.trash = c.trash;
   o.vfs.sync_close = c.sync_close;
-  o.vfs.kernel_times = !c.no_writeback_cache && r.cluster.empty();
+  o.vfs.kernel_times = !c.no_writeback_cache && !r.is_cluster();
   o.vfs.atime = c.atime == "noatime"  ? vfs::VfsOptions::Atime::kNoatime
                 : c.atime == "strict" ? vfs::VfsOptions::Atime::kStrict
                                       : vfs::VfsOptions::Atime::kRelatime;
-  o.vfs.config_text = config::ConfigText(c) + "mount.point = \"" + r.mount_point +
-                      "\"\nmount.pid = " + std::to_string(::getpid()) + "\n";
+  o.vfs.config_text = fmt::format("{}mount.point = \"{}\"\nmount.pid = {}\n", config::ConfigText(c),
+                                  r.mount_point, ::getpid());
   return o;
 }
 
 Status Mount(const MountRequest& request) {
-  RETURN_IF_ERROR(CheckPlaces(request));
+  RETURN_IF_ERROR(CheckRequest(request));
   if (request.foreground) {
-    Readiness nobody(-1);
-    return Serve(request, nobody);
+    Readiness no_parent(-1);
+    return Serve(request, no_parent);
   }
   RETURN_IF_ERROR(RunInBackground([&](Readiness& readiness) {
     Status status = Serve(request, readiness);
     readiness.Failed(status);
     return status.ok() ? 0 : 1;
   }));
-  return AskMount(request);
+  return ProbeMount(request);
 }
 
 }  // namespace curvefs::mount

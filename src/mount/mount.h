@@ -1,36 +1,40 @@
-// What `curvefs mount` and mount.curvefs do, once their arguments are understood.
+// Implements `curvefs mount` and mount.curvefs after their arguments have been parsed.
 #pragma once
 
 #include <string>
 
 #include "base/status.h"
 #include "config/config.h"
-#include "fs/standalone.h"
+#include "fs/file_system.h"
 
 namespace curvefs::mount {
 
-// Paths are absolute, those of the knobs too: the process in the background leaves the working directory.
+// Exactly one of `dir` and `cluster` is set. Mount requires all paths to be absolute, including those in
+// `config`, because a background process changes its working directory.
 struct MountRequest {
-  std::string dir;          // DIR of --standalone; empty: it is
-  std::string cluster;      // the place of a cluster's file system, see cluster_fs.h
-  std::string mount_point;  // an existing directory
+  std::string dir;          // The directory of a standalone file system.
+  std::string cluster;      // The source of a cluster file system; see fs/mount_source.h.
+  std::string mount_point;  // An existing directory.
   config::MountConfig config;
   bool foreground = false;
-  InodeId root = kRootInode;  // the directory of the file system that is mounted
+  InodeId root = kRootInode;  // The directory of the file system that appears at the mount point.
+
+  bool is_cluster() const { return !cluster.empty(); }
+  const std::string& source() const { return is_cluster() ? cluster : dir; }
 };
 
-// Returns kNotPermitted if another user controls the way to DIR, a cache directory or the log file. Call it
+// Returns kNotPermitted if another user controls the path to DIR, a cache directory or the log file. Call it
 // before MakePathsAbsolute, which resolves symbolic links.
 Status CheckPathOwners(const MountRequest& request);
 
-// Takes relative paths as from the working directory. To be called once, before Mount.
+// Resolves relative paths against the working directory. Call it once, before Mount.
 void MakePathsAbsolute(MountRequest* request);
 
-// Mounts. In the background: returns once the mount has answered. In the foreground: returns when it has been
-// unmounted.
+// Mounts the file system. In the foreground, returns after it has been unmounted. Otherwise forks a mount
+// process and returns as soon as the mount serves requests. Call it before any thread is started.
 Status Mount(const MountRequest& request);
 
-// The values of the components, from the knobs.
-fs::StandaloneOptions ToStandaloneOptions(const MountRequest& request);
+// Translates the mount options. Does not read the token or the encryption key.
+fs::FileSystemOptions ToFileSystemOptions(const MountRequest& request);
 
 }  // namespace curvefs::mount

@@ -32,7 +32,7 @@ Result<config::MountConfig> ResolveMountConfig(
     const std::vector<std::pair<std::string, std::string>>& flags) {
   std::set<std::string> ignored;  // names of variables
   const auto ignore = [&](std::string_view option) {
-    ignored.insert(config::FindKnob(option)->Environment());
+    ignored.insert(config::FindMountOption(option)->Environment());
   };
   const auto ignore_all = [&](std::span<const std::string_view> options) {
     for (const std::string_view option : options) ignore(option);
@@ -64,9 +64,9 @@ Result<config::MountConfig> ResolveMountConfig(
   if (existing) ignore_all(kCreationOptions);
   // What else applies depends on the store and the engine, which a new file system takes from the options.
   ASSIGN_OR_RETURN(const config::MountConfig config, make_config());
-  if ((existing ? existing->place.data : config.data).empty()) {
-    for (const config::Knob& knob : config::MountKnobs()) {
-      if (knob.name.starts_with("s3-")) ignore(knob.name);
+  if ((existing ? existing->url.data : config.data).empty()) {
+    for (const config::Option& option : config::MountOptionTable()) {
+      if (option.name.starts_with("s3-")) ignore(option.name);
     }
   }
   if ((existing ? EngineName(existing->engine) : config.meta_engine) == "memory") ignore("meta-memory");

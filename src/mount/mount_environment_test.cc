@@ -34,7 +34,7 @@ TEST_F(MountEnvironment, EachKindOfMountIgnoresTheVariablesOfTheOther) {
   EXPECT_EQ(Resolve("/fs"), (Names{"trash", "threads"}));
   EXPECT_EQ(Resolve(""), (Names{"tls-ca", "threads"}));
   EXPECT_EQ(Resolve("/fs", {"tls-ca=/ca"}), (Names{"tls-ca", "trash", "threads"}))
-      << "for the mount to refuse";
+      << "an explicit option is retained, so that the mount can reject it";
 }
 
 TEST_F(MountEnvironment, InvalidValueOfIgnoredVariableAndEmptyVariableAreNoError) {

@@ -18,7 +18,7 @@
 #include <utility>
 
 #include "base/hash.h"
-#include "mount/mounts.h"
+#include "fs/mount_table.h"
 
 namespace curvefs::mount {
 namespace {
@@ -76,8 +76,8 @@ Status ParseStatus(std::istream& in) {
 bool IsAttached(int64_t pid, const std::string& device, const std::string& mount_point_hash) {
   std::ostringstream table;
   table << std::ifstream("/proc/" + std::to_string(pid) + "/mountinfo").rdbuf();
-  return std::ranges::any_of(ParseMountInfo(table.str()), [&](const MountEntry& mount) {
-    return mount.device == device && mount.type == kFsType && Hash(mount.mount_point) == mount_point_hash;
+  return std::ranges::any_of(fs::ParseMountInfo(table.str()), [&](const fs::MountEntry& mount) {
+    return mount.device == device && mount.type == fs::kFsType && Hash(mount.mount_point) == mount_point_hash;
   });
 }
 
@@ -186,7 +186,7 @@ std::vector<MountProcess> MountProcess::List() {
   for (const fs::directory_entry& process : fs::directory_iterator("/proc", ignored)) {
     const std::string pid = process.path().filename();
     if (pid.find_first_not_of("0123456789") != pid.npos) continue;
-    // First: from then on the number means this process.
+    // The pidfd is opened first, so that it cannot refer to a later process with the same pid.
     const int handle = static_cast<int>(::syscall(SYS_pidfd_open, std::stoi(pid), 0));
     if (handle < 0) continue;
     MountProcess found(std::stoi(pid), handle, -1);

@@ -1,10 +1,10 @@
-// What the process of a mount says of itself to `curvefs umount`: how much it still uploads, and how it
-// ended.
+// Lets a mount process publish its state to other processes, such as `curvefs umount`: the amount of pending
+// uploads and the result of its shutdown.
 //
-// It is a file in memory (memfd_create(2)), found among the process's descriptors in /proc by the device
-// number of the mount. So nothing is asked of the mount, whose servers may be away, nothing is left behind by
-// a process that is killed, and whoever has found it reads the last word after the process has ended. Who may
-// not look into the process, or is in another pid namespace, finds nothing.
+// The report is an in-memory file (memfd_create(2)). A reader finds it among the descriptors in /proc, by the
+// device number of the mount. Reading it needs no request to the mount, whose servers may be unreachable. A
+// killed process leaves nothing behind, and a reader that has opened the report can still read it after the
+// process has exited. A reader needs permission to inspect the process and must be in the same pid namespace.
 #pragma once
 
 #include <cstdint>
@@ -21,7 +21,7 @@ namespace curvefs::mount {
 // What a mount process occupies until it exits.
 struct MountResources {
   std::string mount_point;
-  std::vector<std::string> locks;  // one name for DIR and for each cache directory of the file system
+  std::vector<std::string> locks;  // One name for DIR and for each cache directory of the file system.
 };
 
 // Waits for processes of this user that are unmounted but still occupy one of `resources`, which is the case
@@ -30,7 +30,7 @@ struct MountResources {
 // shares no lock or is still serving open files; opening the file system then reports any conflict.
 void AwaitPreviousMounts(const MountResources& resources, bool uploads);
 
-// The process's end. Thread-safe; without a memfd it says nothing.
+// The writing side. Thread-safe. If the memfd cannot be created, the methods have no effect.
 class MountReport {
  public:
   explicit MountReport(const MountResources& resources);
@@ -38,10 +38,11 @@ class MountReport {
   MountReport(const MountReport&) = delete;
   MountReport& operator=(const MountReport&) = delete;
 
-  void Mounted(const std::string& device);  // as /proc/self/mountinfo has it: "0:50"
-  void Unmounted();                         // the number may be another mount's from now on
-  void Waiting(uint64_t objects, uint64_t bytes);
-  void Ended(const Status& stored);
+  // These publish the state of the process, in this order.
+  void Mounted(const std::string& device);         // `device` is as in /proc/self/mountinfo, such as "0:50".
+  void Unmounted();                                // From now on, the kernel may reuse the device number.
+  void Waiting(uint64_t objects, uint64_t bytes);  // The uploads that are still pending.
+  void Ended(const Status& stored);                // The result of FileSystem::Shutdown.
   // Publishes the result of a request to reopen the file system for writing (SIGUSR2).
   void Reopened(const Status& result);
 
@@ -51,33 +52,33 @@ class MountReport {
 
   const int fd_;
   const std::string resources_;
-  Mutex mu_;  // held while the memfd is written
+  Mutex mu_;  // Held while the memfd is written.
   std::string device_ CURVEFS_GUARDED_BY(mu_);
   std::string state_ CURVEFS_GUARDED_BY(mu_);
   uint64_t reopens_ CURVEFS_GUARDED_BY(mu_) = 0;
   Status reopened_ CURVEFS_GUARDED_BY(mu_);
 };
 
-// The other end.
+// The reading side: a handle for a mount process and its report.
 class MountProcess {
  public:
-  // The process that serves the mount with this device number.
+  // Returns the process that serves the mount with this device number, if the caller can see it.
   static std::optional<MountProcess> Find(const std::string& device);
   MountProcess(MountProcess&& other) noexcept;
   ~MountProcess();
 
   struct State {
-    uint64_t waiting_objects = 0, waiting_bytes = 0;
-    std::optional<Status> stored;  // none: it has not come to its end
-    uint64_t reopens = 0;          // completed requests to reopen the file system for writing
-    Status reopened;               // result of the latest one
+    uint64_t waiting_objects = 0, waiting_bytes = 0;  // Pending uploads during the shutdown.
+    std::optional<Status> stored;                     // The result of the shutdown, once it has finished.
+    uint64_t reopens = 0;  // The number of completed requests to reopen the file system for writing.
+    Status reopened;       // The result of the latest such request.
   };
   State Read() const;
   // Returns true if the process has exited or does so within `timeout`.
   bool AwaitExit(Duration timeout) const;
-  void Signal(int signal) const;  // best effort
+  void Signal(int signal) const;  // Best effort.
   int64_t pid() const { return pid_; }
-  // A pidfd: readable once the process has ended.
+  // A pidfd, which becomes readable when the process exits.
   int handle() const { return handle_; }
 
  private:

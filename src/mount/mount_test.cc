@@ -7,7 +7,7 @@
 namespace curvefs::mount {
 namespace {
 
-TEST(Mount, RelativePathsAreThoseOfTheWorkingDirectoryWhereverTheMountRuns) {
+TEST(Mount, ResolvesRelativePathsAgainstWorkingDirectory) {
   const std::string here = std::filesystem::current_path().string();
   MountRequest r{.dir = "fs", .cluster = {}, .mount_point = "mnt", .config = {}};
   config::MountConfig& c = r.config;
@@ -34,7 +34,7 @@ TEST(Mount, RelativePathsAreThoseOfTheWorkingDirectoryWhereverTheMountRuns) {
   EXPECT_EQ(c.cache_dir, here + "/one:/two:" + here + "/three");
 }
 
-TEST(Mount, WhatIsNoPathStaysAsItIs) {
+TEST(Mount, LeavesValuesThatAreNotPathsUnchanged) {
   MountRequest r;
   for (const char* log : {"-", "syslog", ""}) {
     r.config.log_file = log;

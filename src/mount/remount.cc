@@ -14,11 +14,11 @@
 
 #include "fs/control_client.h"
 #include "fs/mount_source.h"
+#include "fs/mount_table.h"
 #include "fuse/channel.h"
 #include "mount/helper_options.h"
 #include "mount/mount.h"
 #include "mount/mount_report.h"
-#include "mount/mounts.h"
 #include "vfs/virtual_names.h"
 
 namespace curvefs::mount {
@@ -41,7 +41,7 @@ std::string ReadText(const std::string& path) {
   return text.str();
 }
 
-uint64_t CurrentFlags(const MountEntry& mount) {
+uint64_t CurrentFlags(const fs::MountEntry& mount) {
   fuse::MountOptions parsed;
   for (const std::string& option : Split(mount.options, ',')) {
     if (option != "rw") (void)fuse::ApplyMountOption(option, &parsed);  // "ro" at either level wins
@@ -93,7 +93,7 @@ Status CheckUnchanged(const config::MountConfig& requested, uint64_t flags,
 }
 
 // Returns kBusy if the file system would stay mounted somewhere after an unmount of `mount`.
-Status CheckSoleMount(const MountEntry& mount) {
+Status CheckSoleMount(const fs::MountEntry& mount) {
   std::error_code ignored;
   const auto own_namespace = std::filesystem::read_symlink("/proc/self/ns/mnt", ignored);
   std::set<std::filesystem::path> seen;
@@ -101,8 +101,8 @@ Status CheckSoleMount(const MountEntry& mount) {
     const auto name_space = std::filesystem::read_symlink(process.path() / "ns/mnt", ignored);
     if (name_space.empty() || !seen.insert(name_space).second) continue;
     const bool own = name_space == own_namespace;
-    for (const MountEntry& other :
-         own ? CurrentMounts() : ParseMountInfo(ReadText(process.path() / "mountinfo"))) {
+    for (const fs::MountEntry& other :
+         own ? fs::CurrentMounts() : fs::ParseMountInfo(ReadText(process.path() / "mountinfo"))) {
       if (other.device != mount.device) continue;
       if (other.mount_point == mount.mount_point && (own || other.propagates)) continue;
       return {Code::kBusy,
@@ -114,8 +114,8 @@ Status CheckSoleMount(const MountEntry& mount) {
 }
 
 // A process that started read-only has not recovered its journal or claimed its store for writing, so it has
-// to reopen the file system. See docs/adr/0035-private-paths.md.
-Status ReopenWritable(const MountEntry& mount) {
+// to reopen the file system. See ADR 0035.
+Status ReopenWritable(const fs::MountEntry& mount) {
   const auto process = MountProcess::Find(mount.device);
   if (!process) return {Code::kNotFound, "its process is not visible from this namespace"};
   RETURN_IF_ERROR(CheckSoleMount(mount));
@@ -127,7 +127,7 @@ Status ReopenWritable(const MountEntry& mount) {
   return {Code::kIo, "its process has exited"};
 }
 
-Status MakeWritable(const MountEntry& mount, const std::string& root, std::set<std::string> running) {
+Status MakeWritable(const fs::MountEntry& mount, const std::string& root, std::set<std::string> running) {
   if (running.contains("mount.read-only = true")) {
     if (const Status status = ReopenWritable(mount); !status.ok()) {
       return {status.code(),
@@ -150,13 +150,13 @@ bool IsRemount(const std::vector<std::string>& option_lists) {
 }
 
 Status Remount(const std::string& mount_point, const std::vector<std::string>& option_lists) {
-  ASSIGN_OR_RETURN(const MountEntry mount, FindMount(AbsolutePath(mount_point)));
+  ASSIGN_OR_RETURN(const fs::MountEntry mount, fs::FindMount(fs::AbsolutePath(mount_point)));
   const std::string& path = mount.mount_point;
   if (::geteuid() != 0) return {Code::kNotPermitted, "only root can remount " + path};
   const uint64_t flags = CurrentFlags(mount);
   // mount(8) passes every restriction that should remain, and omits exec, suid and dev. A cluster mount drops
   // nosuid and nodev only on request, because they are its defaults.
-  uint64_t implied = fs::IsClusterPlace(mount.source) ? uint64_t{MS_NOEXEC} : kChangeableFlags;
+  uint64_t implied = fs::IsClusterSource(mount.source) ? uint64_t{MS_NOEXEC} : kChangeableFlags;
   if (ParentMountCommand().empty()) implied = 0;
   ASSIGN_OR_RETURN(const config::MountConfig requested, RequestedConfig(flags & ~implied, option_lists));
   ASSIGN_OR_RETURN(const fs::ControlClient control,

@@ -1,1 +1,1 @@
-curvefs_folder(tools USES curvefs_fs TEST_USES curvefs_test_support)
+curvefs_folder(tools DIRS . dump fsck gc USES curvefs_fs)

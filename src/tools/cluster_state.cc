@@ -4,6 +4,7 @@
 #include <set>
 #include <utility>
 
+#include "base/format.h"
 #include "client/rpc/pause.h"
 #include "meta/keys.h"
 #include "meta/records.h"
@@ -17,11 +18,13 @@ using meta::KeyKind;
 using proto::MetaCall;
 
 constexpr int kAttempts = 8;
-constexpr Duration kFirstHold = std::chrono::milliseconds(500);  // each attempt has twice that of the last
-constexpr Duration kBetween = std::chrono::milliseconds(200);
-constexpr Duration kLeftBehind = std::chrono::minutes(1);  // mounts finish what is older than ten seconds
+// How long a copyset may pause its mutations. Each further attempt doubles it.
+constexpr Duration kFirstHold = std::chrono::milliseconds(500);
+constexpr Duration kAttemptPause = std::chrono::milliseconds(200);
+// Mounts resolve transactions that are older than 10 s, so one of this age is worth reporting.
+constexpr Duration kReportAge = std::chrono::minutes(1);
 
-// Whether another attempt may do better.
+// Whether another attempt may succeed.
 bool IsRetryable(Code code) {
   return code == Code::kStale || code == Code::kNotFound || code == Code::kUnavailable;
 }
@@ -54,7 +57,8 @@ Result<std::map<PartitionId, client::CopysetClient*>> ClusterState::Copysets() {
   return copysets;
 }
 
-// All copysets at one moment: while the last is pinned, nobody changes the first.
+// Pins the state of every copyset. Each copyset pauses its mutations until the last one is pinned, so all
+// pins show the same instant.
 Status ClusterState::Pin(Duration hold, Pins* pins) {
   for (const auto& partition : options_.routes.partitions) {
     ASSIGN_OR_RETURN((*pins)[partition.copyset].client, ClientOf(partition.copyset));
@@ -63,7 +67,7 @@ Status ClusterState::Pin(Duration hold, Pins* pins) {
   request.set_hold_ms(
       static_cast<uint32_t>(std::chrono::duration_cast<std::chrono::milliseconds>(hold).count()));
   Status failure;
-  leads_ = Duration::max();
+  shortest_tenure_ = Duration::max();
   for (auto& [copyset, pinned] : *pins) {
     auto pin = pinned.client->Read<proto::PinStateResponse>(MetaCall::kPinState, request);
     if (!pin) {
@@ -71,9 +75,9 @@ Status ClusterState::Pin(Duration hold, Pins* pins) {
       break;
     }
     pinned.pin = pin->pin();
-    leads_ = std::min<Duration>(leads_, std::chrono::milliseconds(pin->leads_ms()));
+    shortest_tenure_ = std::min<Duration>(shortest_tenure_, std::chrono::milliseconds(pin->leader_for_ms()));
   }
-  // Whatever came of it, nobody is to wait any longer.
+  // Resume the mutations even after a failure.
   for (auto& [copyset, pinned] : *pins) {
     if (pinned.pin == 0) continue;
     proto::ResumeChangesRequest resume;
@@ -84,8 +88,9 @@ Status ClusterState::Pin(Duration hold, Pins* pins) {
   return failure;
 }
 
-// Partitions that came while the others were pinned may have names there already.
-Status ClusterState::FindMore() {
+// Returns kStale if partitions were added during Pin, because the pinned dentries may already point into
+// them.
+Status ClusterState::RefreshRoutes() {
   if (!options_.find) return {};
   ASSIGN_OR_RETURN(client::Routes routes, options_.find());
   const bool more = PartitionsOf(routes) != PartitionsOf(options_.routes);
@@ -93,7 +98,7 @@ Status ClusterState::FindMore() {
   return more ? Status(Code::kStale, "partitions are being added") : Status();
 }
 
-// A page of each in turn, so that no pin is idle.
+// Reads the partitions round-robin, so that no pin expires for being idle.
 Status ClusterState::ReadPages(const Pins& pins, const Sink& sink) {
   std::vector<std::pair<client::Routes::Partition, std::string>> left;
   for (const auto& partition : options_.routes.partitions) left.emplace_back(partition, "");
@@ -115,82 +120,81 @@ Status ClusterState::ReadPages(const Pins& pins, const Sink& sink) {
   return {};
 }
 
-Status ClusterState::ReadAll(Duration led, const std::function<void()>& begin, const Sink& sink) {
+Status ClusterState::ReadAll(Duration min_tenure, const std::function<void()>& begin, const Sink& sink) {
   Duration hold = kFirstHold;
   Status last;
   for (int attempt = 0; attempt < kAttempts; ++attempt, hold *= 2) {
     begin();
     Pins pins;
-    Duration pause = kBetween;
+    Duration pause = kAttemptPause;
     last = Pin(hold, &pins);
-    if (last.ok()) last = FindMore();
-    if (last.ok() && leads_ < led) {
+    if (last.ok()) last = RefreshRoutes();
+    if (last.ok() && shortest_tenure_ < min_tenure) {
       last = {Code::kUnavailable, "a leader has just been elected"};
-      pause = led - leads_;
+      pause = min_tenure - shortest_tenure_;
     }
     if (last.ok()) last = ReadPages(pins, sink);
     for (auto& [copyset, pinned] : pins) {
       if (pinned.pin == 0) continue;
       proto::UnpinStateRequest unpin;
       unpin.set_pin(pinned.pin);
-      // It would go by itself.
+      // A failure is harmless, because the pin expires.
       (void)pinned.client->Read<proto::UnpinStateResponse>(MetaCall::kUnpinState, unpin);
     }
     if (last.ok() || !IsRetryable(last.code())) return last;
     client::PauseFor(pause);
   }
-  return {Code::kUnavailable, "the metadata cannot be read as they are at one moment: " + last.ToString() +
-                                  "; try again when all metaservers are well ('curvefs status'), or less is "
-                                  "being changed"};
+  return {Code::kUnavailable,
+          fmt::format("cannot read a consistent copy of the metadata: {}; try again when all "
+                      "metaservers are healthy (see 'curvefs status') or the load is lower",
+                      last)};
 }
 
-Result<ClusterState::Taken> ClusterState::Take() {
-  Taken taken;
+Result<ClusterState::Checkpoint> ClusterState::ReadCheckpoint() {
+  Checkpoint checkpoint;
   Seq seq = 0;
   RETURN_IF_ERROR(ReadAll(
       Duration(),
       [&] {
-        taken.store = kv::MakeMemoryStore(Disk::Posix(), "");  // never saved
+        checkpoint.store = kv::MakeMemoryStore(Disk::Posix(), "");  // It is never saved to disk.
         seq = 0;
       },
-      [&](std::string_view records) { return taken.store->Apply(records, ++seq); }));
-  RETURN_IF_ERROR(
-      SettleTransactions(options_.client.fs, Clock::System().Wall(), taken.store.get(), &taken.findings));
-  return taken;
+      [&](std::string_view records) { return checkpoint.store->Apply(records, ++seq); }));
+  RETURN_IF_ERROR(ResolveTransactions(options_.client.fs, Clock::System().Wall(), checkpoint.store.get(),
+                                      &checkpoint.findings));
+  return checkpoint;
 }
 
-Result<std::unordered_set<uint64_t>> ClusterState::NamedObjects(Duration led) {
-  std::unordered_set<uint64_t> chunks;
+Result<std::unordered_set<uint64_t>> ClusterState::ReferencedObjects(Duration min_tenure) {
+  std::unordered_set<uint64_t> object_ids;
   RETURN_IF_ERROR(ReadAll(
-      led, [&] { chunks.clear(); },
+      min_tenure, [&] { object_ids.clear(); },
       [&](std::string_view records) -> Status {
         kv::WriteBatch::ForEachTrusted(
             records, [&](kv::RecordType, std::string_view raw, std::string_view value) {
               meta::ParsedKey key;
               if (!meta::ParseKey(raw, &key) || key.kind != KeyKind::kChunk) return;
               const auto record = meta::DecodeChunk(key.inode, key.sequence, value);
-              if (record && record->in_object()) chunks.insert(record->chunk_id.value);
+              if (record && record->in_object()) object_ids.insert(record->object_id.value);
             });
         return {};
       }));
-  return chunks;
+  return object_ids;
 }
 
-// ---- Transactions
-
-Status SettleTransactions(FsId fs, Timestamp now, kv::KVStore* store, std::vector<Finding>* findings) {
-  struct Left {
+Status ResolveTransactions(FsId fs, Timestamp now, kv::KVStore* store, std::vector<Finding>* findings) {
+  struct PendingIntent {
     PartitionId partition;
     meta::TransactionId id;
     meta::Intent intent;
   };
-  std::vector<Left> intents;
-  std::set<std::pair<uint32_t, meta::TransactionId>> committed;  // and their coordinator
+  std::vector<PendingIntent> intents;
+  std::set<std::pair<uint32_t, meta::TransactionId>> committed;  // With the partition of the coordinator.
   std::vector<std::string> decisions;
   Status failure;
   RETURN_IF_ERROR(store->Scan("", "", [&](std::string_view raw, std::string_view value) {
     meta::ParsedKey key;
-    if (!meta::ParseKey(raw, &key)) return true;  // the Checker's to tell
+    if (!meta::ParseKey(raw, &key)) return true;  // The Checker reports it.
     if (key.kind == KeyKind::kIntent) {
       if (auto intent = meta::DecodeIntent(value))
         intents.push_back({key.partition, key.transaction, *std::move(intent)});
@@ -204,29 +208,32 @@ Status SettleTransactions(FsId fs, Timestamp now, kv::KVStore* store, std::vecto
   Seq seq = store->applied();
   const meta::FsContext context{.fs = fs};
   size_t old = 0;
-  for (const Left& left : intents) {
+  for (const PendingIntent& left : intents) {
     meta::Txn txn(*store, context, now);
     RETURN_IF_ERROR(meta::Finish(txn, left.partition, left.id,
                                  committed.contains({left.intent.coordinator.value, left.id})));
     ASSIGN_OR_RETURN(const kv::WriteBatch batch, txn.ToBatch());
     RETURN_IF_ERROR(store->Apply(batch.encoded(), ++seq));
-    old += now.ns - left.intent.since.ns > kLeftBehind.count();
+    old += now.ns - left.intent.since.ns > kReportAge.count();
   }
   if (old > 0) {
-    findings->push_back({Finding::Level::kNote, "transaction",
-                         std::to_string(old) +
-                             " parts of transactions between partitions that somebody has left; a mount "
-                             "finishes them within seconds"});
+    findings->push_back(
+        {Finding::Level::kNote, "transaction",
+         fmt::format("{} parts of cross-partition transactions were abandoned by their clients; "
+                     "any read-write mount resolves them within seconds",
+                     old)});
   }
-  // What is locked yet no transaction will let go.
+  // A lock that remains now has no transaction that would release it.
   kv::WriteBatch rest;
   for (const std::string& key : decisions) rest.Del(key);
   RETURN_IF_ERROR(store->Scan("", "", [&](std::string_view raw, std::string_view) {
     meta::ParsedKey key;
     if (!meta::ParseKey(raw, &key) || key.kind != KeyKind::kLock) return true;
-    findings->push_back({Finding::Level::kRepairable, "lock",
-                         "partition " + std::to_string(key.partition.value) +
-                             " has a lock without a transaction: who wants what it is on waits for ever"});
+    findings->push_back(
+        {Finding::Level::kRepairable, "lock",
+         fmt::format("partition {} has a lock without a transaction; operations on the locked "
+                     "record block indefinitely",
+                     key.partition)});
     rest.Del(raw);
     return true;
   }));

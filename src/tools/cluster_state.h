@@ -1,8 +1,7 @@
-// ClusterState: the metadata of a cluster's file system as they were at one moment, of all its partitions
-// together, though it is in use: what the Checker of fsck and gc looks at
-// (docs/adr/0016-checks-of-a-cluster.md).
+// Reads a consistent, point-in-time copy of the metadata of a cluster file system across all its partitions,
+// while the file system is in use. fsck and gc check that copy. See ADR 0016.
 //
-// All in memory: some hundred bytes for each file.
+// The copy is held in memory and takes a few hundred bytes per file. Not thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -26,24 +25,25 @@ namespace curvefs::tools {
 class ClusterState {
  public:
   struct Options {
-    client::CopysetClientOptions client;  // but for servers and copyset
+    client::CopysetClientOptions client;  // `servers` and `copyset` are taken from `routes`.
     client::Routes routes;
-    std::function<Result<client::Routes>()> find;  // where things are by now; null: they stay
+    std::function<Result<client::Routes>()> find;  // Fetches the current routes. Null if they never change.
   };
   explicit ClusterState(Options options) : options_(std::move(options)) {}
 
-  // As it is at some moment during the call. kUnavailable: a copyset does not answer, or they cannot be had
-  // at one moment. kNotPermitted: the token does not allow to write, which this takes.
-  struct Taken {
-    std::unique_ptr<kv::KVStore> store;  // as if no transaction between partitions were under way
-    std::vector<Finding> findings;       // about those
+  struct Checkpoint {
+    std::unique_ptr<kv::KVStore> store;  // Cross-partition transactions in progress have been resolved.
+    std::vector<Finding> findings;       // Problems with those transactions.
   };
-  Result<Taken> Take();
-  // The chunks of objects that chunk records name, at some moment during the call at which every leader has
-  // led for `led` at least: that is waited for.
-  Result<std::unordered_set<uint64_t>> NamedObjects(Duration led = Duration());
+  // Returns the metadata as of one instant during the call. Returns kUnavailable if a copyset does not reply
+  // or no consistent copy could be made. Returns kNotPermitted unless the token has write access, which is
+  // needed because mutations are paused briefly.
+  Result<Checkpoint> ReadCheckpoint();
+  // Returns the ids of the objects that extents reference at one instant during the call. Waits until every
+  // leader has been the leader for at least `min_tenure`.
+  Result<std::unordered_set<uint64_t>> ReferencedObjects(Duration min_tenure = Duration());
   FsId fs() const { return options_.client.fs; }
-  // To the copyset of each partition.
+  // Returns the client for the copyset of each partition. This object owns the clients.
   Result<std::map<PartitionId, client::CopysetClient*>> Copysets();
 
  private:
@@ -51,23 +51,23 @@ class ClusterState {
     client::CopysetClient* client = nullptr;
     uint64_t pin = 0;
   };
-  using Pins = std::map<uint64_t, Pinned>;  // by copyset
+  using Pins = std::map<uint64_t, Pinned>;  // Keyed by copyset id.
   using Sink = std::function<Status(std::string_view records)>;
 
-  // `begin` is called whenever it has to begin anew.
-  Status ReadAll(Duration led, const std::function<void()>& begin, const Sink& sink);
+  // Passes all records to `sink`. Calls `begin` before each attempt, to discard the previous one.
+  Status ReadAll(Duration min_tenure, const std::function<void()>& begin, const Sink& sink);
   Result<client::CopysetClient*> ClientOf(uint64_t copyset);
   Status Pin(Duration hold, Pins* pins);
-  Status FindMore();
+  Status RefreshRoutes();
   Status ReadPages(const Pins& pins, const Sink& sink);
 
   Options options_;
   std::map<uint64_t, std::unique_ptr<client::CopysetClient>> clients_;
-  Duration leads_{};  // of the last Pin: for how long the newest leader has led
+  Duration shortest_tenure_{};  // How long the newest leader had been the leader at the last Pin.
 };
 
-// Finishes what transactions are under way in a state that is of one moment: those that are decided have
-// happened, the others have not. Their records go. Exposed for tests.
-Status SettleTransactions(FsId fs, Timestamp now, kv::KVStore* store, std::vector<Finding>* findings);
+// Resolves the cross-partition transactions in a point-in-time copy: applies the committed ones, aborts the
+// others, and removes their records. Exposed for tests.
+Status ResolveTransactions(FsId fs, Timestamp now, kv::KVStore* store, std::vector<Finding>* findings);
 
 }  // namespace curvefs::tools

@@ -1,4 +1,5 @@
-// Transactions between partitions whose client dies at any moment: the state of that moment is sound.
+// A client may crash at any step of a cross-partition transaction. After ResolveTransactions, the metadata
+// must be consistent.
 #include "tools/cluster_state.h"
 
 #include <gtest/gtest.h>
@@ -21,10 +22,10 @@ using meta::PartitionCalls;
 using meta::TransactionId;
 using meta::Txn;
 
-// Its client, which dies after so many changes.
-class Mortal final : public PartitionCalls {
+// A client that crashes after the given number of mutations.
+class CrashingClient final : public PartitionCalls {
  public:
-  Mortal(meta::Partitions& all, int changes) : all_(all), left_(changes) {}
+  CrashingClient(meta::Partitions& all, int changes) : all_(all), left_(changes) {}
   Status Get(const TransactionId& id, std::string_view key, std::string* value, LockedBy*) override {
     if (dead()) return Code::kUnavailable;
     return meta::LockGuard(all_.OfKey(key), all_.fs, Now(), id).Get(key, value);
@@ -42,21 +43,21 @@ class Mortal final : public PartitionCalls {
   }
   Status Prepare(PartitionId p, const TransactionId& id, PartitionId coordinator,
                  const meta::TransactionPart& part, LockedBy* by) override {
-    return Change(p, [&](Txn& t) { return meta::Prepare(t, p, id, coordinator, part, by); });
+    return Mutate(p, [&](Txn& t) { return meta::Prepare(t, p, id, coordinator, part, by); });
   }
   Status Commit(PartitionId p, const TransactionId& id, const meta::TransactionPart& part,
                 const std::vector<PartitionId>& participants, LockedBy* by) override {
-    return Change(p, [&](Txn& t) { return meta::Commit(t, p, id, part, participants, by); });
+    return Mutate(p, [&](Txn& t) { return meta::Commit(t, p, id, part, participants, by); });
   }
   Status Finish(PartitionId p, const TransactionId& id, bool committed) override {
-    return Change(p, [&](Txn& t) { return meta::Finish(t, p, id, committed); });
+    return Mutate(p, [&](Txn& t) { return meta::Finish(t, p, id, committed); });
   }
   Result<meta::Decision> Resolve(PartitionId p, const TransactionId& id) override {
     if (--left_ < 0) return Fail(Code::kTimedOut);
-    return all_.Change(p, [&](Txn& t) { return meta::Resolve(t, p, id); });
+    return all_.Mutate(p, [&](Txn& t) { return meta::Resolve(t, p, id); });
   }
   Status Forget(PartitionId p, const TransactionId& id) override {
-    return Change(p, [&](Txn& t) { return meta::Forget(t, p, id); });
+    return Mutate(p, [&](Txn& t) { return meta::Forget(t, p, id); });
   }
   TransactionId NewId() override { return {1, ++last_}; }
   Timestamp Now() override { return Timestamp{all_.now}; }
@@ -65,9 +66,9 @@ class Mortal final : public PartitionCalls {
 
  private:
   template <typename F>
-  Status Change(PartitionId p, F&& f) {
+  Status Mutate(PartitionId p, F&& f) {
     if (--left_ < 0) return Code::kTimedOut;
-    return all_.Change(p, f);
+    return all_.Mutate(p, f);
   }
   meta::Partitions& all_;
   int left_;
@@ -78,10 +79,10 @@ class ClusterStateTest : public testing::Test {
  protected:
   static constexpr PartitionId kRoot{0}, kFar{1}, kFarther{2};
 
-  InodeId MakeFar(meta::Partitions& all, PartitionId partition, const std::string& name) {
+  InodeId MakeRemoteDir(meta::Partitions& all, PartitionId partition, const std::string& name) {
     const InodeId reserved =
-        all.Change(partition, [&](Txn& t) { return meta::ReserveInode(t, partition, S_IFDIR); })->id;
-    Mortal client(all, 1000);
+        all.Mutate(partition, [&](Txn& t) { return meta::ReserveInode(t, partition, S_IFDIR); })->id;
+    CrashingClient client(all, 1000);
     EXPECT_TRUE(meta::RunTransaction(client, fs_, kRoot, [&](Txn& t) -> Result<bool> {
                   ASSIGN_OR_RETURN(const auto made, meta::Create(t, {.parent = kRootInode,
                                                                      .name = name,
@@ -92,8 +93,8 @@ class ClusterStateTest : public testing::Test {
                 }).ok());
     return reserved;
   }
-  // All partitions in one store, as ClusterState has them.
-  std::unique_ptr<kv::KVStore> Together(meta::Partitions& all) {
+  // Merges all partitions into one store, as ClusterState does.
+  std::unique_ptr<kv::KVStore> MergePartitions(meta::Partitions& all) {
     auto store = kv::MakeMemoryStore(Disk::Posix(), "");
     kv::WriteBatch batch;
     for (const uint32_t p : {0U, 1U, 2U})
@@ -102,8 +103,7 @@ class ClusterStateTest : public testing::Test {
                                  .uuid = std::string(16, 'u'),
                                  .chunk_size = kChunkSize,
                                  .block_size = kBlockSize,
-                                 .hash_seed = fs_.hash_seed,
-                                 .homes = true};
+                                 .hash_seed = fs_.hash_seed};
     batch.Set(meta::SuperBlockKey(fs_.fs), meta::EncodeSuperBlock(super));
     EXPECT_TRUE(store->Apply(batch.encoded(), 1).ok());
     return store;
@@ -121,23 +121,23 @@ class ClusterStateTest : public testing::Test {
   meta::FsContext fs_{.fs = FsId(2), .hash_seed = 7};
 };
 
-TEST_F(ClusterStateTest, IsSoundWhereverAClientDies) {
-  int unsettled = 0, notes = 0;
+TEST_F(ClusterStateTest, IsConsistentAfterClientCrashAtAnyStep) {
+  int inconsistent = 0, notes = 0;
   bool done = false;
   for (int changes = 0; !done; ++changes) {
     ASSERT_LT(changes, 100);
     meta::Partitions all(fs_);
-    const InodeId far = MakeFar(all, kFar, "far"), farther = MakeFar(all, kFarther, "farther");
+    const InodeId far = MakeRemoteDir(all, kFar, "far"), farther = MakeRemoteDir(all, kFarther, "farther");
     for (const char* name : {"file", "other"}) {
-      ASSERT_TRUE(all.Change(kFar, [&](Txn& t) {
+      ASSERT_TRUE(all.Mutate(kFar, [&](Txn& t) {
         return meta::Create(t, {.parent = far, .name = name, .mode = S_IFREG | 0644});
       }));
     }
-    ASSERT_TRUE(all.Change(kFar, [&](Txn& t) {
+    ASSERT_TRUE(all.Mutate(kFar, [&](Txn& t) {
       return meta::Create(t, {.parent = far, .name = "dir", .mode = S_IFDIR | 0755});
     }));
-    Mortal client(all, changes);
-    // A directory, a file, and one more name of another, all into another partition; and a removal.
+    CrashingClient client(all, changes);
+    // Rename a directory and a file into another partition, and create a hard link there.
     auto move = [&](const char* name) {
       return meta::RunTransaction(client, fs_, kFar, [&](Txn& t) -> Result<bool> {
         ASSIGN_OR_RETURN(const auto reply, meta::Rename(t, {.parent = far,
@@ -160,39 +160,39 @@ TEST_F(ClusterStateTest, IsSoundWhereverAClientDies) {
       });
     }
     done = s.ok() && !client.dead();
-    const auto store = Together(all);
-    unsettled += !Errors(*store).empty();
+    const auto store = MergePartitions(all);
+    inconsistent += !Errors(*store).empty();
     std::vector<Finding> findings;
     const Timestamp later{all.now + std::chrono::nanoseconds(std::chrono::hours(1)).count()};
-    ASSERT_TRUE(SettleTransactions(fs_.fs, later, store.get(), &findings).ok());
+    ASSERT_TRUE(ResolveTransactions(fs_.fs, later, store.get(), &findings).ok());
     for (const Finding& f : findings) {
       EXPECT_EQ(f.level, Finding::Level::kNote) << f.what;
       ++notes;
     }
     EXPECT_EQ(Errors(*store), "") << "after " << changes << " changes";
   }
-  EXPECT_GT(unsettled, 3) << "it is not sound by itself";
-  EXPECT_GT(notes, 3) << "what is left for an hour is said";
+  EXPECT_GT(inconsistent, 3) << "unresolved transactions should look inconsistent";
+  EXPECT_GT(notes, 3) << "transactions that are an hour old should be reported";
 }
 
-TEST_F(ClusterStateTest, ALockWithoutATransactionIsFound) {
+TEST_F(ClusterStateTest, DetectsLockWithoutTransaction) {
   meta::Partitions all(fs_);
   const std::string locked = meta::InodeKey(fs_.fs, kRootInode);
   all.Of(kRoot).map[meta::LockKey(locked)] = meta::EncodeLock({.txn = {1, 2}, .coordinator = kFar});
-  const auto store = Together(all);
+  const auto store = MergePartitions(all);
   std::vector<Finding> findings;
-  ASSERT_TRUE(SettleTransactions(fs_.fs, Timestamp{all.now}, store.get(), &findings).ok());
+  ASSERT_TRUE(ResolveTransactions(fs_.fs, Timestamp{all.now}, store.get(), &findings).ok());
   ASSERT_EQ(findings.size(), 1u);
   EXPECT_EQ(findings[0].kind, "lock");
   EXPECT_EQ(findings[0].level, Finding::Level::kRepairable);
   EXPECT_EQ(Errors(*store), "");
 }
 
-TEST_F(ClusterStateTest, DamageInAnyPartitionIsFound) {
+TEST_F(ClusterStateTest, DetectsDamageInAnyPartition) {
   meta::Partitions all(fs_);
-  const InodeId far = MakeFar(all, kFar, "far");
-  ASSERT_EQ(Errors(*Together(all)), "");
-  ASSERT_TRUE(all.Change(kFar,
+  const InodeId far = MakeRemoteDir(all, kFar, "far");
+  ASSERT_EQ(Errors(*MergePartitions(all)), "");
+  ASSERT_TRUE(all.Mutate(kFar,
                          [&](Txn& t) -> Status {
                            ASSIGN_OR_RETURN(meta::Inode inode, t.GetInode(far));
                            ++inode.nlink;
@@ -200,31 +200,31 @@ TEST_F(ClusterStateTest, DamageInAnyPartitionIsFound) {
                            return {};
                          })
                   .ok());
-  EXPECT_NE(Errors(*Together(all)).find("link-count: inode " + std::to_string(far.value) + " (/far)"),
+  EXPECT_NE(Errors(*MergePartitions(all)).find("link-count: inode " + std::to_string(far.value) + " (/far)"),
             std::string::npos);
 }
 
-// Of a file system in use the objects are looked at later than the records.
-TEST_F(ClusterStateTest, AnObjectIsMissingOnlyIfItIsStillNamed) {
+// In a live file system, an object may be deleted between the read of the metadata and the listing.
+TEST_F(ClusterStateTest, ReportsMissingObjectOnlyIfStillReferenced) {
   meta::Partitions all(fs_);
-  const InodeId far = MakeFar(all, kFar, "far");
-  const auto file = all.Change(
+  const InodeId far = MakeRemoteDir(all, kFar, "far");
+  const auto file = all.Mutate(
       kFar, [&](Txn& t) { return meta::Create(t, {.parent = far, .name = "file", .mode = S_IFREG | 0644}); });
   ASSERT_TRUE(file);
-  ASSERT_TRUE(all.Change(kRoot, [&](Txn& t) { return t.NewChunks(kRoot, 9); }));
+  ASSERT_TRUE(all.Mutate(kRoot, [&](Txn& t) { return t.AllocateObjectIds(kRoot, 9); }));
   ASSERT_TRUE(
-      all.Change(kFar,
+      all.Mutate(kFar,
                  [&](Txn& t) -> Status {
                    ASSIGN_OR_RETURN(meta::Inode inode, t.GetInode(file->id));
                    inode.length = 10;
                    t.AddChunk(
                        &inode,
-                       {.len = 10, .chunk_id = ObjectId(9), .object_inode = file->id, .object_size = 10}, 1);
+                       {.len = 10, .object_id = ObjectId(9), .object_inode = file->id, .object_size = 10}, 1);
                    t.PutInode(inode);
                    return {};
                  })
           .ok());
-  const auto store = Together(all);
+  const auto store = MergePartitions(all);
   auto objects = object::MakeMemoryObjectStore();
   for (const bool named : {true, false}) {
     Checker checker(*store, *objects, Checker::Depth::kSizes, nullptr, [&] {
@@ -235,9 +235,9 @@ TEST_F(ClusterStateTest, AnObjectIsMissingOnlyIfItIsStillNamed) {
     EXPECT_EQ(checker.errors(), named ? 1u : 0u);
     EXPECT_EQ(checker.counts().contains("missing-object"), named);
   }
-  // Its name has the number of the file system in it.
+  // The name of an object includes the file system id.
   const object::ObjectName name{
-      .chunk = ObjectId(9), .block = 0, .compaction = 0, .fs = fs_.fs, .inode = file->id};
+      .object_id = ObjectId(9), .block = 0, .compaction = 0, .fs = fs_.fs, .inode = file->id};
   ASSERT_TRUE(objects->Put(name, {BufferSlice::CopyOf("0123456789")}));
   Checker checker(*store, *objects, Checker::Depth::kSizes);
   ASSERT_TRUE(checker.Run().ok());

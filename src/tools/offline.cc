@@ -15,7 +15,7 @@ Result<std::unique_ptr<OfflineStore>> OfflineStore::Open(Disk& disk, const fs::F
   s->store_->SetBarrier([p = s.get()](Seq upto) { return p->journal_ ? p->journal_->Sync(upto) : Status(); });
   RETURN_IF_ERROR(s->store_->Load());
   kv::JournalOptions journal_options;
-  journal_options.segment_bytes = 1 << 20;  // few and small batches come
+  journal_options.segment_bytes = 1 << 20;  // The tools write little.
   journal_options.read_only = !options.write;
   journal_options.truncate_at_corruption = options.truncate_at_corruption;
   ASSIGN_OR_RETURN(s->journal_, kv::Journal::Open(

@@ -1,5 +1,5 @@
-// OfflineStore: the metadata of a file system that nobody uses, for fsck, dump and load: snapshot and journal
-// read, and nothing else begun.
+// Direct access to the metadata of an unmounted standalone file system, for fsck, gc, dump and load. Loads
+// the checkpoint and replays the journal, but starts no background work. Not thread-safe.
 #pragma once
 
 #include <memory>
@@ -15,18 +15,18 @@ namespace curvefs::tools {
 class OfflineStore {
  public:
   struct Options {
-    bool write = false;                   // else nothing on the disk is changed
-    bool truncate_at_corruption = false;  // see kv::JournalOptions; without `write` only in what is read
+    bool write = false;                   // If false, nothing on the disk is modified.
+    bool truncate_at_corruption = false;  // See kv::JournalOptions. Without `write`, only the replay stops.
   };
-  // `disk` and `dir` (whose lock is held) outlive it.
+  // `disk` and `dir` must outlive the result.
   static Result<std::unique_ptr<OfflineStore>> Open(Disk& disk, const fs::FsDir& dir, Options options);
 
   const kv::View& view() const { return *store_; }
   const kv::JournalRecovery& recovery() const { return recovery_; }
 
-  // Logs and applies one batch.
+  // Appends `batch` to the journal and applies it. It is durable after Finish.
   Status Commit(const kv::WriteBatch& batch);
-  // Makes everything durable, as a snapshot.
+  // Syncs the journal and writes a checkpoint.
   Status Finish();
 
  private:

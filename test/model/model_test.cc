@@ -1,9 +1,11 @@
-// The random model test. By default some seconds of fixed seeds; with
-//   CURVEFS_MODEL_SECONDS=600  as long as that, with seeds from the clock (or CURVEFS_MODEL_SEED on)
-//   CURVEFS_MODEL_SEED=7       only this seed, CURVEFS_MODEL_OPS=3000 operations, CURVEFS_MODEL_CRASHES=1
-//   with crashes
-//   CURVEFS_MODEL_ENGINE=rocksdb  with that engine for the metadata
-// A failure prints its seed and the shortest program found that fails.
+// The randomized model test. By default it runs fixed seeds for a few seconds. A failure prints its seed and
+// the shortest failing program that was found. These variables configure Model.LongRun:
+//
+//   CURVEFS_MODEL_SECONDS=600     Run this long, starting at CURVEFS_MODEL_SEED or a seed from the clock.
+//   CURVEFS_MODEL_SEED=7          Without CURVEFS_MODEL_SECONDS, run only this seed.
+//   CURVEFS_MODEL_OPS=3000        The number of operations per seed.
+//   CURVEFS_MODEL_CRASHES=1       Inject crashes when running a single seed.
+//   CURVEFS_MODEL_ENGINE=rocksdb  The metadata engine. This also applies to the fixed seeds.
 #include <gtest/gtest.h>
 
 #include <chrono>
@@ -34,15 +36,15 @@ std::string Print(const RunSetup& setup, const std::vector<Op>& program, const O
   std::string s = "seed " + std::to_string(setup.seed) + (setup.crashes ? " with crashes" : "") +
                   (setup.engine == metaserver::MetaEngine::kRocksdb ? ", rocksdb, " : ", ") +
                   std::to_string(program.size()) + " operations:\n";
-  constexpr size_t kMost = 60;  // of a failure that is a matter of timing much may be left
-  if (program.size() > kMost) s += "  ...\n";
-  for (size_t i = program.size() > kMost ? program.size() - kMost : 0; i < program.size(); i++) {
+  constexpr size_t kMaxShown = 60;  // A timing-dependent failure may not shrink well.
+  if (program.size() > kMaxShown) s += "  ...\n";
+  for (size_t i = program.size() > kMaxShown ? program.size() - kMaxShown : 0; i < program.size(); i++) {
     s += "  " + Describe(program[i]) + "\n";
   }
   return s + outcome.what;
 }
 
-// Runs one seed; a failure is cut down and reported.
+// Runs one seed. Shrinks and reports a failure.
 void RunSeed(const RunSetup& setup, size_t ops) {
   std::vector<Op> program;
   Outcome outcome = RunRandom(setup, ops, &program);
@@ -75,28 +77,29 @@ TEST(Model, LongRun) {
   printf("%llu runs of %zu operations\n", static_cast<unsigned long long>(runs), ops);
 }
 
-// A model with a wrong rule must be contradicted, by a short program.
-class Canary : public testing::TestWithParam<Lie> {};
+// Makes one rule of the model wrong. The test must find the mismatch and shrink it to a short program.
+class WrongModel : public testing::TestWithParam<ModelBug> {};
 
-TEST_P(Canary, IsCaughtAndCutDown) {
+TEST_P(WrongModel, DetectsMismatchAndShrinksProgram) {
   for (uint64_t seed = 1; seed <= 5; seed++) {
-    const bool crashes = GetParam() == Lie::kForgottenSync;
-    const RunSetup setup{.seed = seed, .crashes = crashes, .lie = GetParam()};
+    const bool crashes = GetParam() == ModelBug::kForgottenSync;
+    const RunSetup setup{.seed = seed, .crashes = crashes, .bug = GetParam()};
     std::vector<Op> program;
     Outcome outcome = RunRandom(setup, kOps, &program);
     if (outcome.ok()) continue;
     program = Shrink(setup, program, &outcome);
     EXPECT_LE(program.size(), 6u) << Print(setup, program, outcome);
-    EXPECT_TRUE(RunProgram({.seed = seed, .crashes = crashes}, program).ok()) << "fails without the lie too";
+    EXPECT_TRUE(RunProgram({.seed = seed, .crashes = crashes}, program).ok())
+        << "the program also fails with the correct model";
     return;
   }
-  FAIL() << "the lie was not noticed";
+  FAIL() << "the wrong rule was not detected";
 }
-INSTANTIATE_TEST_SUITE_P(Lies, Canary,
-                         testing::Values(Lie::kRmdirKeepsParentLinks, Lie::kTruncateKeepsBytes,
-                                         Lie::kUnlinkKeepsCtime, Lie::kForgottenSync));
+INSTANTIATE_TEST_SUITE_P(All, WrongModel,
+                         testing::Values(ModelBug::kRmdirKeepsParentLinks, ModelBug::kTruncateKeepsBytes,
+                                         ModelBug::kUnlinkKeepsCtime, ModelBug::kForgottenSync));
 
-TEST(PosixModel, ContentIsSparseAndShared) {
+TEST(PosixModel, ContentIsSparseAndCopyOnWrite) {
   Content a;
   a.Write(5000, "hello");
   EXPECT_EQ(a.length(), 5005u);

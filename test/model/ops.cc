@@ -19,7 +19,7 @@ constexpr const char* kNames[] = {
     "fsyncdir",  "opendir",       "readdir",   "snapshot",        "check-all", "remount",  "crash"};
 static_assert(std::size(kNames) == static_cast<size_t>(Kind::kCount_));
 
-// How often each kind is tried, in the order of Kind.
+// The relative frequency of each Kind.
 constexpr int kWeights[] = {20, 60, 40, 12,  12, 25, 35, 20, 60, 8, 25, 15, 12, 8, 4, 6, 60, 10,
                             12, 50, 80, 120, 25, 30, 30, 20, 12, 4, 6,  15, 30, 1, 3, 1, 4};
 static_assert(std::size(kWeights) == static_cast<size_t>(Kind::kCount_));
@@ -47,7 +47,7 @@ std::string Path(std::mt19937_64* random) {
   return path;
 }
 
-// Offsets near the places where the layout changes: pages, the inline limits, blocks, chunks.
+// Prefers offsets near a boundary of the layout: pages, the inline limits, blocks and chunks.
 uint64_t Offset(std::mt19937_64* random) {
   constexpr std::array<uint64_t, 10> kPlaces = {
       0, 0, 0, 4096, kDefaultInlineMax, 65536, kStagedInlineMax, 1 << 20, kBlockSize, kChunkSize};
@@ -148,7 +148,7 @@ Op RandomOp(std::mt19937_64* random, const Mix& mix) {
       op.mode = Below(random, 10) < 6 ? 0 : 1 + Below(random, 3);
       break;
     case Kind::kSetAttr:
-      op.at = 1 + Below(random, 63);  // which: mode, uid, gid, atime, mtime, atime now
+      op.at = 1 + Below(random, 63);  // A bit mask: mode, uid, gid, atime, mtime, atime now.
       op.n = Below(random, 2'000'000'000'000'000'000);
       break;
     case Kind::kTruncate:
@@ -160,7 +160,7 @@ Op RandomOp(std::mt19937_64* random, const Mix& mix) {
     case Kind::kRemoveXattr:
       op.b = "user." + std::string(1, static_cast<char>('a' + Below(random, 3)));
       op.n = Below(random, 10) == 0 ? kMaxXattrValue : Below(random, 300);
-      op.mode = Below(random, 3);  // 1 create, 2 replace
+      op.mode = Below(random, 3);  // 1 is XATTR_CREATE and 2 is XATTR_REPLACE.
       break;
     case Kind::kRead:
       op.at = Offset(random);
@@ -169,16 +169,16 @@ Op RandomOp(std::mt19937_64* random, const Mix& mix) {
     case Kind::kWrite:
       op.at = Offset(random);
       op.n = Length(random);
-      op.mode = Below(random, 30) == 0 ? 1 : 0;  // 1: synchronous
+      op.mode = Below(random, 30) == 0 ? 1 : 0;  // 1 is a synchronous write.
       if (Below(random, 8) != 0) op.uid = 0;
       break;
     case Kind::kFallocate: {
       constexpr uint32_t kFalloc[] = {0,
-                                      client::kFallocKeepSize,
-                                      client::kFallocKeepSize | client::kFallocPunchHole,
-                                      client::kFallocZeroRange,
-                                      client::kFallocZeroRange | client::kFallocKeepSize,
-                                      client::kFallocPunchHole};
+                                      vfs::kFallocKeepSize,
+                                      vfs::kFallocKeepSize | vfs::kFallocPunchHole,
+                                      vfs::kFallocZeroRange,
+                                      vfs::kFallocZeroRange | vfs::kFallocKeepSize,
+                                      vfs::kFallocPunchHole};
       op.mode = kFalloc[Below(random, std::size(kFalloc))];
       op.at = Offset(random);
       op.n = Length(random);
@@ -192,14 +192,14 @@ Op RandomOp(std::mt19937_64* random, const Mix& mix) {
       break;
     case Kind::kSeek:
       op.at = Offset(random);
-      op.mode = Below(random, 2);  // 1: data
+      op.mode = Below(random, 2);  // 1 is SEEK_DATA.
       break;
     case Kind::kOpenDir:
     case Kind::kReadDir:
       op.slot = Below(random, kDirSlots);
       op.n = 1 + Below(random, 6);
-      op.mode = Below(random, 2);               // 1: with attributes
-      if (Below(random, 4) == 0) op.a.clear();  // the root
+      op.mode = Below(random, 2);               // 1 is READDIRPLUS.
+      if (Below(random, 4) == 0) op.a.clear();  // The root.
       break;
     default:
       break;

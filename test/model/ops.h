@@ -1,5 +1,4 @@
-// The operations of the random test: plain values, so that a program of them can be printed, cut down and run
-// again.
+// The operations of the model test. They are plain values, so a program can be printed, shrunk and replayed.
 #pragma once
 
 #include <cstdint>
@@ -48,30 +47,31 @@ enum class Kind : uint8_t {
   kCount_
 };
 
-inline constexpr uint32_t kSlots = 6;     // open files at once
-inline constexpr uint32_t kDirSlots = 3;  // open listings at once
+inline constexpr uint32_t kSlots = 6;     // The maximum number of open files.
+inline constexpr uint32_t kDirSlots = 3;  // The maximum number of open directories.
 
-// What each field means depends on the kind; see Describe.
+// The meaning of each field depends on `kind`; see RandomOp.
 struct Op {
   Kind kind = Kind::kLookup;
-  std::string a, b;  // paths below the root; b also a symlink's target or an attribute's name
+  std::string a, b;  // Paths relative to the root. `b` can also be a symlink target or an xattr name.
   uint32_t slot = 0, slot2 = 0;
-  uint32_t mode = 0;  // permissions; type for kMkNod; RenameMode; fallocate's mode; bits for kSetAttr
-  int flags = 0;      // of open(2)
+  uint32_t mode = 0;  // Permission bits (with the type for kMkNod), a RenameMode, or a mode of the operation.
+  int flags = 0;      // As for open(2).
   uint64_t at = 0, at2 = 0, n = 0;
   uint32_t uid = 0, gid = 0;
-  uint64_t seed = 0;  // of data; of what a crash keeps
+  uint64_t seed = 0;  // Determines the data that is written, or what survives a crash.
 };
 
 std::string Describe(const Op& op);
 
+// Which disruptive operations RandomOp may return.
 struct Mix {
   bool remounts = true;
   bool crashes = false;
 };
 Op RandomOp(std::mt19937_64* random, const Mix& mix);
 
-// n bytes, none of them zero, that depend on the seed.
+// Returns `n` non-zero bytes that depend on `seed`.
 std::string Fill(uint64_t seed, uint64_t n);
 
 }  // namespace curvefs::test

@@ -8,7 +8,7 @@
 
 namespace curvefs::test {
 
-// ---- Content
+// Content.
 
 Content::Pages& Content::Mutable() {
   if (pages_.use_count() > 1) pages_ = std::make_shared<Pages>(*pages_);
@@ -79,7 +79,7 @@ bool Content::IsZero(uint64_t at, uint64_t n) const {
   return true;
 }
 
-// ---- The tree
+// The namespace.
 
 PosixModel::PosixModel(Timestamp now) : now_(now) {
   ModelInode root;
@@ -131,10 +131,10 @@ void PosixModel::RemoveName(Ino dir, const std::string& name) {
   d->mtime = d->ctime = now_;
 }
 
-void PosixModel::Lose(Ino ino) {
+void PosixModel::DropLink(Ino ino) {
   ModelInode* inode = Get(ino);
   inode->nlink = S_ISDIR(inode->mode) ? 0 : inode->nlink - 1;
-  if (lie_ != Lie::kUnlinkKeepsCtime) inode->ctime = now_;
+  if (bug_ != ModelBug::kUnlinkKeepsCtime) inode->ctime = now_;
   Reap(ino);
 }
 
@@ -199,7 +199,7 @@ Status PosixModel::Unlink(Ino dir, const std::string& name) {
   ASSIGN_OR_RETURN(Ino ino, Lookup(dir, name));
   if (S_ISDIR(Get(ino)->mode)) return Code::kIsDirectory;
   RemoveName(dir, name);
-  Lose(ino);
+  DropLink(ino);
   return {};
 }
 
@@ -208,8 +208,8 @@ Status PosixModel::RmDir(Ino dir, const std::string& name) {
   if (!S_ISDIR(Get(ino)->mode)) return Code::kNotDirectory;
   if (!Get(ino)->names.empty()) return Code::kNotEmpty;
   RemoveName(dir, name);
-  if (lie_ == Lie::kRmdirKeepsParentLinks) Get(dir)->nlink++;
-  Lose(ino);
+  if (bug_ == ModelBug::kRmdirKeepsParentLinks) Get(dir)->nlink++;
+  DropLink(ino);
   return {};
 }
 
@@ -247,7 +247,7 @@ Status PosixModel::Rename(Ino dir, const std::string& name, Ino new_dir, const s
     if (!onto_dir && dir_moves) return Code::kNotDirectory;
     if (onto_dir && !Get(*target)->names.empty()) return Code::kNotEmpty;
     RemoveName(new_dir, new_name);
-    Lose(*target);
+    DropLink(*target);
   }
   RemoveName(dir, name);
   AddName(new_dir, new_name, moved);
@@ -259,7 +259,7 @@ Status PosixModel::Rename(Ino dir, const std::string& name, Ino new_dir, const s
   return {};
 }
 
-// ---- Attributes
+// Attributes.
 
 void PosixModel::DropPrivileges(ModelInode* inode, Kill caller) const {
   if (S_ISDIR(inode->mode)) return;
@@ -280,7 +280,7 @@ Status PosixModel::SetAttributes(Ino ino, const Change& change) {
   }
   if (change.mode) inode->mode = (inode->mode & S_IFMT) | *change.mode;
   if (change.size) {
-    if (lie_ == Lie::kTruncateKeepsBytes) {
+    if (bug_ == ModelBug::kTruncateKeepsBytes) {
       inode->content.SetLength(*change.size);
     } else {
       inode->content.Resize(*change.size);
@@ -326,7 +326,7 @@ Status PosixModel::RemoveXattr(Ino ino, const std::string& name) {
   return {};
 }
 
-// ---- Content of files
+// File data.
 
 Status PosixModel::Write(Ino ino, uint64_t at, std::string_view data, Kill kill) {
   ModelInode* inode = Get(ino);
@@ -389,7 +389,7 @@ void PosixModel::Adopt(Ino ino, Content content, Timestamp mtime, Timestamp ctim
   inode->mode = mode;
 }
 
-// ---- States as text
+// States as text.
 
 std::string DescribeInode(uint32_t mode, uint32_t uid, uint32_t gid, uint32_t nlink, uint64_t length,
                           uint32_t rdev, Timestamp atime, Timestamp mtime, Timestamp ctime,

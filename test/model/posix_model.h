@@ -1,9 +1,7 @@
-// PosixModel: what POSIX says a file system does, in memory and as plainly as possible: the oracle of the
-// random test.
+// A simple in-memory implementation of POSIX file system semantics, used as the oracle of the model test.
 //
-// It is a value: copying it copies the whole file system, so that states can be kept and compared. Inodes are
-// named by numbers of the model's own. Nothing here knows of permissions (the kernel checks them) or of
-// caches.
+// A PosixModel is a value, so the test can save and compare states. It has its own inode numbers. It models
+// neither caches nor permission checks, which the kernel performs.
 #pragma once
 
 #include <cstdint>
@@ -23,23 +21,22 @@ namespace curvefs::test {
 using Ino = uint64_t;
 inline constexpr Ino kModelRoot = 1;
 
-// File content: pages of 4 KiB, missing ones are zeros. Copies share their pages until one of them is
-// changed.
+// Sparse file data in 4 KiB pages. Copies share their pages until one is modified.
 class Content {
  public:
   static constexpr uint64_t kPage = 4096;
 
   uint64_t length() const { return length_; }
   void Write(uint64_t at, std::string_view data);
-  void Zero(uint64_t at, uint64_t n);  // the length stays
+  void Zero(uint64_t at, uint64_t n);  // Does not change the length.
   void Resize(uint64_t length);
-  void SetLength(uint64_t length) { length_ = length; }  // wrong: what is cut off comes back (see Lie)
-  std::string Read(uint64_t at, uint64_t n) const;       // ends at the length
+  void SetLength(uint64_t length) { length_ = length; }  // Retains truncated bytes. Used only by a ModelBug.
+  std::string Read(uint64_t at, uint64_t n) const;       // Stops at the end of the file.
   bool IsZero(uint64_t at, uint64_t n) const;
 
  private:
   using Pages = std::map<uint64_t, std::shared_ptr<std::string>>;
-  Pages& Mutable();  // the map alone; its pages may still be shared
+  Pages& Mutable();  // Unshares the map, but not its pages.
   static std::string& Own(std::shared_ptr<std::string>* page);
 
   uint64_t length_ = 0;
@@ -54,16 +51,16 @@ struct ModelInode {
   std::map<std::string, std::string> xattrs;
   struct Name {
     Ino ino = 0;
-    uint64_t birth = 0;  // tells one entry of a name from a later one
+    uint64_t birth = 0;  // Distinguishes this entry from later ones with the same name.
   };
-  std::map<std::string, Name> names;  // of a directory
-  Ino parent = 0;                     // of a directory
+  std::map<std::string, Name> names;  // Directories only.
+  Ino parent = 0;                     // Directories only.
   uint32_t opens = 0;
 };
 
-// A rule that is wrong on purpose: proves that the test notices (the canary). kForgottenSync: the test does
-// not call fsync, but expects what was promised by it.
-enum class Lie { kNone, kRmdirKeepsParentLinks, kTruncateKeepsBytes, kUnlinkKeepsCtime, kForgottenSync };
+// A deliberately wrong rule in the model, to show that the test detects mismatches. With kForgottenSync, the
+// runner skips fsync but still expects its guarantees.
+enum class ModelBug { kNone, kRmdirKeepsParentLinks, kTruncateKeepsBytes, kUnlinkKeepsCtime, kForgottenSync };
 
 class PosixModel {
  public:
@@ -74,9 +71,9 @@ class PosixModel {
     std::string symlink;
   };
   enum class RenameHow { kReplace, kNoReplace, kExchange, kWhiteout };
-  // Who changes content without the right to keep set-id bits: they go. A setgid bit that is no group's to
-  // execute (mandatory locking, once) goes only if the group is not the caller's own.
-  using Kill = std::optional<uint32_t>;  // the caller's group
+  // Set, to the caller's group, if an unprivileged caller modifies the file, which clears the set-id bits. A
+  // setgid bit without group execute permission is cleared only if the file belongs to another group.
+  using Kill = std::optional<uint32_t>;
   struct Change {
     std::optional<uint32_t> mode, uid, gid;
     std::optional<uint64_t> size;
@@ -85,7 +82,7 @@ class PosixModel {
   };
 
   void SetTime(Timestamp now) { now_ = now; }
-  void SetLie(Lie lie) { lie_ = lie; }
+  void SetBug(ModelBug bug) { bug_ = bug; }
 
   const ModelInode* Find(Ino ino) const;
   Result<Ino> Lookup(Ino dir, std::string_view name) const;
@@ -97,7 +94,7 @@ class PosixModel {
   Status Rename(Ino dir, const std::string& name, Ino new_dir, const std::string& new_name, RenameHow how,
                 uint32_t uid, uint32_t gid);
   Status SetAttributes(Ino ino, const Change& change);
-  void Access(Ino ino);  // relatime
+  void Access(Ino ino);  // Updates atime as with relatime.
   Status SetXattr(Ino ino, const std::string& name, const std::string& value, bool create, bool replace);
   Result<std::string> GetXattr(Ino ino, const std::string& name) const;
   Status RemoveXattr(Ino ino, const std::string& name);
@@ -108,14 +105,15 @@ class PosixModel {
   void Open(Ino ino);
   void Close(Ino ino);
 
-  // After a crash: open files are gone, and inodes without a name with them.
+  // Closes all files and removes the orphans, as a crash does.
   void DropOpen();
-  // Takes over what a crash left of a file's unsynced content.
+  // Replaces the state of a file with what a crash left of its unsynced writes.
   void Adopt(Ino ino, Content content, Timestamp mtime, Timestamp ctime, uint32_t mode);
 
-  // Every inode that has a name, by its first path in order.
+  // Returns each reachable inode with its first path, in breadth-first order.
   std::vector<std::pair<std::string, Ino>> Tree() const;
-  // The state as text, without content; for the inodes in `loose` also without what a write changes.
+  // Returns the state as text, without file data. For the inodes in `loose`, also omits the attributes that a
+  // write changes.
   std::string Dump(const std::set<Ino>& loose) const;
 
  private:
@@ -123,8 +121,8 @@ class PosixModel {
   Result<ModelInode*> Dir(Ino ino);
   void AddName(Ino dir, const std::string& name, Ino ino);
   void RemoveName(Ino dir, const std::string& name);
-  void Lose(Ino ino);  // one name less
-  void Reap(Ino ino);  // ends an inode that nothing holds
+  void DropLink(Ino ino);  // Removes one link.
+  void Reap(Ino ino);      // Removes the inode if it has no links and is not open.
   void DropPrivileges(ModelInode* inode, Kill caller) const;
   bool IsBelow(Ino dir, Ino ancestor) const;
   Ino MakeInode(const ModelInode& dir, Ino dir_ino, const NewInode& what);
@@ -133,10 +131,10 @@ class PosixModel {
   Ino next_ = kModelRoot + 1;
   uint64_t births_ = 0;
   Timestamp now_;
-  Lie lie_ = Lie::kNone;
+  ModelBug bug_ = ModelBug::kNone;
 };
 
-// One inode as text, the same for the model and the real thing.
+// Formats an inode of the model or of the real file system, for comparison.
 std::string DescribeInode(uint32_t mode, uint32_t uid, uint32_t gid, uint32_t nlink, uint64_t length,
                           uint32_t rdev, Timestamp atime, Timestamp mtime, Timestamp ctime,
                           const std::string& symlink, bool loose);

@@ -1,4 +1,4 @@
-// Running programs, and cutting failing ones down.
+// Runs programs and shrinks those that fail.
 #include <algorithm>
 #include <chrono>
 
@@ -28,7 +28,7 @@ Outcome RunRandom(const RunSetup& setup, size_t n, std::vector<Op>* program) {
 
 namespace {
 
-// Background flushes run by the machine's clock, so a program may fail only now and then.
+// Background flushes use the real clock, so a failure may not be reproducible on every run.
 Outcome RunSeveralTimes(const RunSetup& setup, const std::vector<Op>& program, int times) {
   for (int i = 1;; i++) {
     Outcome o = RunProgram(setup, program);

@@ -6,36 +6,17 @@
 
 #include <algorithm>
 
+#include "test/model/compare.h"
+
 namespace curvefs::test {
-namespace {
-
-std::string Text(const Status& s) {
-  return s.ok() ? "ok" : std::string(CodeName(s.code()));
-}
-
-std::string Differ(const std::string& what, const std::string& want, const std::string& got) {
-  return what + ":\n    model: " + want + "\n    real:  " + got;
-}
-
-std::string CompareStatus(const Status& want, const Status& got) {
-  if (want.code() == got.code()) return {};
-  return Differ("result", Text(want), got.ok() ? "ok" : got.ToString());
-}
-
-template <typename T>
-Status StatusOf(const Result<T>& r) {
-  return r ? Status() : r.error();
-}
-
-}  // namespace
 
 Runner::Runner(const RunSetup& setup)
     : setup_(setup), rocks_env_(MakeRocksEnv(disk_)), model_(clock_.Wall()) {
-  model_.SetLie(setup.lie);
+  model_.SetBug(setup.bug);
   fault_ = Open();
   if (!fault_.empty()) return;
   auto root = fs_->vfs().GetAttr(kRootInode);
-  // The root's owner and mode are the file system's choice.
+  // The file system chooses the owner and mode of its root.
   if (root)
     (void)model_.SetAttributes(kModelRoot, {.mode = root->mode & 07777, .uid = root->uid, .gid = root->gid});
   Synced();
@@ -49,15 +30,15 @@ Runner::~Runner() {
 
 std::string Runner::Open() {
   std::mt19937_64 random(setup_.seed);
-  fs::StandaloneOptions options;
-  options.seed = setup_.seed;
-  options.engine = setup_.engine;
-  options.copyset.rocks.env = rocks_env_.get();
-  options.copyset.rocks.memory_bytes = setup_.seed % 2 == 0 ? 1 << 20 : 64 << 20;
-  options.copyset.background = false;
-  options.copyset.journal.segment_bytes = random() % 2 == 0 ? 64 << 10 : 1 << 20;
-  options.copyset.journal.prepare_ahead = false;
-  options.copyset.journal.salt = setup_.seed;
+  fs::FileSystemOptions options;
+  options.standalone.seed = setup_.seed;
+  options.standalone.engine = setup_.engine;
+  options.standalone.copyset.rocks.env = rocks_env_.get();
+  options.standalone.copyset.rocks.memory_bytes = setup_.seed % 2 == 0 ? 1 << 20 : 64 << 20;
+  options.standalone.copyset.background = false;
+  options.standalone.copyset.journal.segment_bytes = random() % 2 == 0 ? 64 << 10 : 1 << 20;
+  options.standalone.copyset.journal.prepare_ahead = false;
+  options.standalone.copyset.journal.salt = setup_.seed;
   options.data.write_cache_bytes = random() % 3 == 0 ? 9 << 20 : 64 << 20;
   options.data.read_cache_bytes = random() % 3 == 0 ? 5 << 20 : 64 << 20;
   constexpr uint64_t kInline[] = {0, 100, 4096, 65536};
@@ -67,8 +48,8 @@ std::string Runner::Open() {
       random() % 2 == 0 ? Duration(std::chrono::hours(1)) : Duration(std::chrono::milliseconds(1));
   options.data.flush_threads = 1 + random() % 2;
   options.data.reserve_bytes = 0;
-  auto fs = fs::Standalone::Open(disk_, clock_, "/fs", options);
-  if (!fs) return "the file system does not open: " + fs.error().ToString();
+  auto fs = fs::FileSystem::Open(disk_, clock_, "/fs", options);
+  if (!fs) return "cannot open the file system: " + fs.error().ToString();
   fs_ = std::move(*fs);
   return {};
 }
@@ -129,7 +110,7 @@ std::string Runner::Apply(const Op& op) {
       return CompareStatus({}, s);
     }
     case Kind::kSnapshot:
-      return CompareStatus({}, fs_->copyset().SnapshotNow());
+      return CompareStatus({}, fs_->copyset()->SnapshotNow());
     case Kind::kCheckAll:
       return CheckAll();
     case Kind::kRemount:
@@ -146,17 +127,17 @@ void Runner::Synced() {
   if (setup_.crashes) history_.push_back(model_);
 }
 
-Runner::Place Runner::Find(const std::string& path) {
-  Place place{.dir = kModelRoot, .dir_id = kRootInode};
+Runner::ResolvedPath Runner::Find(const std::string& path) {
+  ResolvedPath place{.dir = kModelRoot, .dir_id = kRootInode};
   size_t at = 0;
   for (size_t slash; (slash = path.find('/', at)) != path.npos; at = slash + 1) {
     const std::string name = path.substr(at, slash - at);
-    if (!S_ISDIR(model_.Find(place.dir)->mode)) break;  // the kernel asks directories only
+    if (!S_ISDIR(model_.Find(place.dir)->mode)) break;  // The kernel looks up names only in directories.
     auto want = model_.Lookup(place.dir, name);
     auto got = fs_->vfs().Lookup({}, place.dir_id, name);
     if (got) Drop(got->inode.id);
     if (StatusOf(want).code() != StatusOf(got).code()) {
-      fault_ = Differ("lookup of " + path, Text(StatusOf(want)), Text(StatusOf(got)));
+      fault_ = Differ("lookup of " + path, CodeText(StatusOf(want)), CodeText(StatusOf(got)));
     }
     if (!want || !got) {
       place.status = StatusOf(want);
@@ -184,11 +165,11 @@ std::string Runner::Get(const std::string& path, Ino* ino, InodeId* id, Status* 
   if (path.empty()) {
     *ino = kModelRoot;
     *id = kRootInode;
-    auto root = fs_->vfs().Lookup({}, kRootInode, ".");  // a reference, as for any other
+    auto root = fs_->vfs().Lookup({}, kRootInode, ".");  // Takes a reference, as for any other path.
     *status = StatusOf(root);
     return root ? "" : "the root cannot be looked up";
   }
-  const Place place = Find(path);
+  const ResolvedPath place = Find(path);
   *status = place.status;
   if (!fault_.empty()) return fault_;
   if (!place.status.ok()) return {};
@@ -210,7 +191,7 @@ std::string Runner::Get(const std::string& path, Ino* ino, InodeId* id, Status* 
   return wrong;
 }
 
-// The inode at the path and those of the directories above it.
+// Compares the inode at `path` and all its ancestors.
 std::string Runner::CompareAt(const std::string& path) {
   std::string part = path;
   while (true) {
@@ -303,7 +284,7 @@ std::string Runner::CheckAll() {
   return {};
 }
 
-// What the file system says lies below the root, against what was found there.
+// Compares the recursive usage of the root with the totals of the files in `found`.
 std::string Runner::CheckUsage(const std::map<std::string, Real>& found) {
   uint64_t files = 0, dirs = 0, bytes = 0;
   for (const auto& [path, real] : found) {
@@ -340,7 +321,7 @@ std::string Runner::ReadFile(InodeId id, uint64_t length, Content* content) {
   return {};
 }
 
-// The same text as PosixModel::Dump, from the real thing.
+// Produces the text of PosixModel::Dump for the real file system.
 std::string Runner::DumpReal(const std::set<std::string>& loose, std::string* dump,
                              std::map<std::string, Real>* found) {
   vfs::Vfs& vfs = fs_->vfs();

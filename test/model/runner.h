@@ -1,8 +1,10 @@
-// Runner: carries out operations on a real Vfs over a simulated disk and on the model, and compares.
+// Applies operations to both a real file system on a simulated disk and the model, and compares them.
 //
-// Results, attributes of what an operation touched, content and listings must agree after every step. A crash
-// drops what was not synced: the recovered names and attributes must be those of some moment since the last
-// sync, and the content of each file what was synced, apart from the ranges written since.
+// After every step, the results, affected attributes, file data and listings must agree. After a crash, the
+// namespace and attributes must match some state since the last sync, and each file must hold its synced data
+// outside the ranges that were written since.
+//
+// Methods that return a std::string return a description of the mismatch, or an empty string.
 #pragma once
 
 #include <functional>
@@ -13,7 +15,7 @@
 #include <string>
 #include <vector>
 
-#include "fs/standalone.h"
+#include "fs/file_system.h"
 #include "test/model/ops.h"
 #include "test/model/posix_model.h"
 #include "test/support/rocks_disk.h"
@@ -25,10 +27,10 @@ struct RunSetup {
   uint64_t seed = 1;
   bool crashes = false;
   metaserver::MetaEngine engine = metaserver::MetaEngine::kMemory;
-  Lie lie = Lie::kNone;
+  ModelBug bug = ModelBug::kNone;
 };
 
-// Stands still unless it is told to move.
+// Advances only when Step is called.
 class StepClock final : public Clock {
  public:
   Timestamp Wall() const override { return {now_.load()}; }
@@ -44,7 +46,7 @@ class Runner {
   explicit Runner(const RunSetup& setup);
   ~Runner();
 
-  // Carries out one operation. Empty, or what did not agree.
+  // Applies one operation and compares the outcome.
   std::string Step(const Op& op);
   // Compares the whole tree and every byte.
   std::string CheckAll();
@@ -62,17 +64,17 @@ class Runner {
     vfs::HandleId handle = 0;
     uint64_t cookie = 0;
     bool ended = false;
-    std::set<uint64_t> from_start;  // births of the entries that were there when the listing began
+    std::set<uint64_t> from_start;  // The births of the entries that existed when the listing began.
     std::set<uint64_t> seen;
   };
-  // A path taken apart: the directory in both worlds, and the last name.
-  struct Place {
+  // A resolved path: the parent directory in the model and in the file system, and the last component.
+  struct ResolvedPath {
     Status status;
     Ino dir = 0;
     InodeId dir_id;
     std::string name;
   };
-  // What has happened to a file's content since it was last synced.
+  // The changes to a file's data since it was last synced.
   struct Touched {
     Content synced;
     std::vector<std::pair<uint64_t, uint64_t>> ranges;  // [begin, end)
@@ -93,8 +95,8 @@ class Runner {
   std::string Remount();
   std::string Crash(uint64_t seed);
 
-  Place Find(const std::string& path);
-  // The inode at a path, with a reference that Drop gives back.
+  ResolvedPath Find(const std::string& path);
+  // Looks up a path. The caller must release the reference with Drop.
   std::string Get(const std::string& path, Ino* ino, InodeId* id, Status* status);
   void Drop(InodeId id) { fs_->vfs().Forget(id, 1); }
   std::string Compare(Ino ino, const meta::Inode& got);
@@ -104,7 +106,7 @@ class Runner {
   void CloseDir(DirSlot* slot);
   void CloseAll();
   void Touch(Ino ino, uint64_t at, uint64_t n, bool shortened = false);
-  void Synced();  // all metadata so far are durable
+  void Synced();  // Records that all metadata so far is durable.
   std::string ReadFile(InodeId id, uint64_t length, Content* content);
   struct Real {
     InodeId id;
@@ -119,25 +121,26 @@ class Runner {
   SimDisk disk_;
   std::unique_ptr<rocksdb::Env> rocks_env_;
   StepClock clock_;
-  std::unique_ptr<fs::Standalone> fs_;
+  std::unique_ptr<fs::FileSystem> fs_;
   PosixModel model_;
-  std::vector<PosixModel> history_;  // with crashes: the states since the last sync, the first one durable
+  std::vector<PosixModel> history_;  // With crashes, the states since the last sync. The first is durable.
   std::map<Ino, Touched> touched_;
   Slot slots_[kSlots];
   DirSlot dirs_[kDirSlots];
-  std::string fault_;  // of opening the file system
+  std::string fault_;  // A failure that ends the run, such as an error from Open.
 };
 
-// Runs a program on a fresh file system; empty, or the number of the step that failed and why.
+// The step that failed and why. `what` is empty on success.
 struct Outcome {
   size_t step = 0;
   std::string what;
   bool ok() const { return what.empty(); }
 };
+// Runs `program` on a new file system.
 Outcome RunProgram(const RunSetup& setup, const std::vector<Op>& program);
-// Makes and runs a random program of n operations.
+// Generates and runs a random program of `n` operations.
 Outcome RunRandom(const RunSetup& setup, size_t n, std::vector<Op>* program);
-// Leaves out of a failing program whatever it fails without.
+// Removes the operations from a failing program that are not needed to make it fail.
 std::vector<Op> Shrink(const RunSetup& setup, std::vector<Op> program, Outcome* outcome);
 
 }  // namespace curvefs::test

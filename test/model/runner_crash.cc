@@ -1,12 +1,12 @@
-// Crashes: what is left must be a state that existed.
+// Crash handling. The recovered state must be one that existed before the crash.
 #include <algorithm>
 
 #include "test/model/runner.h"
 
 namespace curvefs::test {
 
-// The bytes of a file that had unsynced changes: outside of what was touched since the last sync they are as
-// they were. The model then takes over what is there.
+// Checks that a file with unsynced writes still has its synced data outside the written ranges. The model
+// then adopts the recovered data.
 std::string Runner::CheckTouched(Ino ino, const Real& real, PosixModel* model) {
   const Touched& touched = touched_.at(ino);
   Content content;

@@ -1,29 +1,15 @@
-// The operations one by one, on both sides.
+// Applies each kind of operation to the model and to the real file system.
 #include <fcntl.h>
 #include <string.h>
 
 #include <algorithm>
 
 #include "base/limits.h"
+#include "test/model/compare.h"
 #include "test/model/runner.h"
 
 namespace curvefs::test {
 namespace {
-
-std::string Text(const Status& s) {
-  return s.ok() ? "ok" : s.ToString();
-}
-
-std::string CompareStatus(const Status& want, const Status& got) {
-  if (want.code() == got.code()) return {};
-  return "result:\n    model: " + (want.ok() ? "ok" : std::string(CodeName(want.code()))) +
-         "\n    real:  " + Text(got);
-}
-
-template <typename T>
-Status StatusOf(const Result<T>& r) {
-  return r ? Status() : r.error();
-}
 
 bool Reads(int flags) {
   return (flags & O_ACCMODE) != O_WRONLY;
@@ -51,7 +37,7 @@ std::string Runner::Names(const Op& op) {
       const ModelInode& inode = *model_.Find(ino);
       const bool link = S_ISLNK(inode.mode);
       wrong = CompareStatus(link ? Status() : Status(Code::kInvalid), StatusOf(got));
-      if (wrong.empty() && link && *got != inode.symlink) wrong = "another target";
+      if (wrong.empty() && link && *got != inode.symlink) wrong = "the symlink target differs";
       if (link) model_.Access(ino);
     }
     Drop(id);
@@ -59,7 +45,7 @@ std::string Runner::Names(const Op& op) {
   }
   if (op.kind == Kind::kLink) {
     if (std::string wrong = Get(op.a, &ino, &id, &status); !wrong.empty() || ino == 0) return wrong;
-    const Place to = Find(op.b);
+    const ResolvedPath to = Find(op.b);
     std::string wrong;
     if (to.status.ok()) {
       const Status want = model_.Link(ino, to.dir, to.name);
@@ -73,10 +59,10 @@ std::string Runner::Names(const Op& op) {
     Drop(id);
     return wrong;
   }
-  const Place at = Find(op.a);
+  const ResolvedPath at = Find(op.a);
   if (!fault_.empty()) return fault_;
   if (!at.status.ok()) return {};
-  // The kernel has looked the name up before, and does not ask for what cannot be a name.
+  // The kernel rejects a name that is too long during its lookup, before these operations.
   if (at.name.size() > kMaxName &&
       (op.kind == Kind::kUnlink || op.kind == Kind::kRmDir || op.kind == Kind::kRename))
     return {};
@@ -90,7 +76,7 @@ std::string Runner::Names(const Op& op) {
       return CompareStatus(want, vfs.RmDir(caller, at.dir_id, at.name));
     }
     case Kind::kRename: {
-      const Place to = Find(op.b);
+      const ResolvedPath to = Find(op.b);
       if (!to.status.ok()) return fault_;
       const Status want = model_.Rename(at.dir, at.name, to.dir, to.name,
                                         static_cast<PosixModel::RenameHow>(op.mode), op.uid, op.gid);
@@ -169,7 +155,7 @@ std::string Runner::Xattrs(const Op& op) {
     auto want = model_.GetXattr(ino, op.b);
     auto got = vfs.GetXattr(id, op.b);
     wrong = CompareStatus(StatusOf(want), StatusOf(got));
-    if (wrong.empty() && want && *want != *got) wrong = "another value";
+    if (wrong.empty() && want && *want != *got) wrong = "the xattr value differs";
   } else if (op.kind == Kind::kRemoveXattr) {
     const Status want = model_.RemoveXattr(ino, op.b);
     wrong = CompareStatus(want, vfs.RemoveXattr({}, id, op.b));
@@ -181,7 +167,7 @@ std::string Runner::Xattrs(const Op& op) {
       for (size_t at = 0; at < got->size(); at += strlen(&(*got)[at]) + 1) listed.insert(&(*got)[at]);
     }
     for (const auto& [name, value] : model_.Find(ino)->xattrs) want.insert(name);
-    if (wrong.empty() && listed != want) wrong = "other attributes are listed";
+    if (wrong.empty() && listed != want) wrong = "the xattr names differ";
   }
   Drop(id);
   return wrong;
@@ -196,11 +182,11 @@ std::string Runner::OpenClose(const Op& op) {
     return {};
   }
   if (op.kind == Kind::kLinkSlot) {
-    // As linkat of /proc/self/fd does: the kernel refuses what was unlinked, so only O_TMPFILE files come
-    // without a name.
+    // Like linkat(2) on /proc/self/fd. The kernel refuses unlinked files unless they were opened with
+    // O_TMPFILE.
     if (slot.handle == 0 || (model_.Find(slot.ino)->nlink == 0 && (slot.flags & O_TMPFILE) != O_TMPFILE))
       return {};
-    const Place to = Find(op.a);
+    const ResolvedPath to = Find(op.a);
     if (!to.status.ok()) return fault_;
     const Status want = model_.Link(slot.ino, to.dir, to.name);
     auto got = vfs.Link(caller, slot.id, to.dir_id, to.name);
@@ -228,12 +214,12 @@ std::string Runner::OpenClose(const Op& op) {
     if ((flags & O_TRUNC) != 0) {
       (void)model_.SetAttributes(ino, {.size = 0, .kill = KillBy(op)});
     }
-    if (flags == O_RDONLY) model_.Access(ino);  // what is also open for writing counts with the first read
+    if (flags == O_RDONLY) model_.Access(ino);  // With O_RDWR, the first read updates atime instead.
     model_.Open(ino);
     slot = {ino, id, got->handle, op.flags};
     return {};
   }
-  const Place at = Find(op.a);
+  const ResolvedPath at = Find(op.a);
   if (!at.status.ok()) return fault_;
   const PosixModel::NewInode what{.mode = S_IFREG | op.mode, .uid = op.uid, .gid = op.gid, .umask = 022};
   const bool named = op.kind == Kind::kCreate;
@@ -264,7 +250,8 @@ void Runner::Touch(Ino ino, uint64_t at, uint64_t n, bool shortened) {
 std::string Runner::ReadWrite(const Op& op, Slot& slot) {
   vfs::Vfs& vfs = fs_->vfs();
   if (op.kind == Kind::kFsync) {
-    const Status s = setup_.lie == Lie::kForgottenSync ? Status() : vfs.Fsync(slot.id, 0, op.seed % 2 == 0);
+    const Status s =
+        setup_.bug == ModelBug::kForgottenSync ? Status() : vfs.Fsync(slot.id, 0, op.seed % 2 == 0);
     touched_.erase(slot.ino);
     Synced();
     return CompareStatus({}, s);
@@ -311,9 +298,9 @@ std::string Runner::ReadWrite(const Op& op, Slot& slot) {
 
 std::string Runner::Fallocate(const Op& op, Slot& slot) {
   if (!Writes(slot.flags)) return {};
-  const bool keep = (op.mode & client::kFallocKeepSize) != 0;
-  const bool punch = (op.mode & client::kFallocPunchHole) != 0,
-             zero = punch || (op.mode & client::kFallocZeroRange) != 0;
+  const bool keep = (op.mode & vfs::kFallocKeepSize) != 0;
+  const bool punch = (op.mode & vfs::kFallocPunchHole) != 0,
+             zero = punch || (op.mode & vfs::kFallocZeroRange) != 0;
   Touch(slot.ino, op.at, op.n);
   Status want;
   if (punch && !keep) {
@@ -338,7 +325,7 @@ std::string Runner::Copy(const Op& op, Slot& from, Slot& to) {
   return {};
 }
 
-// Answers may be coarse, but no data may lie in what is called a hole.
+// Results may be coarse, but a reported hole must not contain data.
 std::string Runner::Seek(const Op& op, Slot& slot) {
   const Content& content = model_.Find(slot.ino)->content;
   auto got = fs_->vfs().Seek(slot.id, op.at, op.mode == 1);
@@ -352,7 +339,7 @@ std::string Runner::Seek(const Op& op, Slot& slot) {
     const uint64_t end = got ? *got : content.length();
     if (end < op.at || end > content.length()) return "data found at " + std::to_string(end);
     const uint64_t begin = end == op.at ? end : page_of(op.at);
-    return content.IsZero(begin, end - begin) ? "" : "data passed over before " + std::to_string(end);
+    return content.IsZero(begin, end - begin) ? "" : "SEEK_DATA skipped data before " + std::to_string(end);
   }
   if (!got) return "seek fails: " + got.error().ToString();
   if (*got < op.at || *got > content.length()) return "a hole found at " + std::to_string(*got);

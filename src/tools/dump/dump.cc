@@ -3,7 +3,9 @@
 #include <nlohmann/json.hpp>
 #include <utility>
 
-#include "cli/base64.h"
+#include "base/format.h"
+#include "base/printable.h"
+#include "base/uuid.h"
 #include "fs/data_stack.h"
 #include "meta/keys.h"
 #include "meta/records.h"
@@ -30,14 +32,14 @@ constexpr KindName kKinds[] = {
     {KeyKind::kQuota, "quota"}, {KeyKind::kPartition, "partition"}, {KeyKind::kSuperBlock, "super"}};
 
 void PutBytes(Json* j, const std::string& field, std::string_view bytes) {
-  if (cli::IsPlainUtf8(bytes)) {
+  if (IsPrintableUtf8(bytes)) {
     (*j)[field] = bytes;
   } else {
-    (*j)[field + "_base64"] = cli::ToBase64(bytes);
+    (*j)[field + "_base64"] = Base64Encode(bytes);
   }
 }
 
-// Takes fields out of a line; the first thing wrong is kept.
+// Reads the fields of one line. A missing field is zero or empty. status() returns the first type error.
 class Fields {
  public:
   explicit Fields(const Json& json) : json_(json) {}
@@ -49,7 +51,7 @@ class Fields {
     if (found->is_number_integer()) return static_cast<uint64_t>(found->get<int64_t>());
     return Wrong(field), 0;
   }
-  // An array of pairs of numbers.
+  // Reads an array of pairs of numbers.
   std::vector<std::pair<uint64_t, uint64_t>> Pairs(const char* field) {
     std::vector<std::pair<uint64_t, uint64_t>> pairs;
     auto found = json_.find(field);
@@ -80,7 +82,7 @@ class Fields {
     }
     auto encoded = json_.find(field + "_base64");
     if (encoded == json_.end()) return {};
-    auto bytes = encoded->is_string() ? cli::FromBase64(encoded->get<std::string>()) : Fail(Code::kInvalid);
+    auto bytes = encoded->is_string() ? Base64Decode(encoded->get<std::string>()) : Fail(Code::kInvalid);
     if (!bytes) Wrong(field);
     return bytes ? *std::move(bytes) : std::string();
   }
@@ -88,7 +90,7 @@ class Fields {
 
  private:
   void Wrong(const std::string& field) {
-    if (status_.ok()) status_ = {Code::kInvalid, "field '" + field + "' is not what it should be"};
+    if (status_.ok()) status_ = {Code::kInvalid, fmt::format("field '{}' has an invalid value", field)};
   }
   const Json& json_;
   Status status_;
@@ -111,7 +113,7 @@ Status InodeToJson(const meta::ParsedKey& key, std::string_view value, Json* j) 
   (*j)["ctime_ns"] = i.ctime.ns;
   Put(j, "rdev", i.rdev);
   Put(j, "parent", i.parent.value);
-  Put(j, "former_home", i.former_home.value);
+  Put(j, "former_home", i.former_parent.value);
   if (!i.symlink.empty()) PutBytes(j, "symlink", i.symlink);
   Put(j, "version", i.version);
   Put(j, "flags", i.flags);
@@ -132,7 +134,7 @@ std::string InodeFromJson(InodeId id, Fields& f) {
   i.ctime = f.Time("ctime_ns");
   i.rdev = f.Number32("rdev");
   i.parent = InodeId(f.Number("parent"));
-  i.former_home = InodeId(f.Number("former_home"));
+  i.former_parent = InodeId(f.Number("former_home"));
   i.symlink = f.Bytes("symlink");
   i.version = f.Number("version");
   i.flags = f.Number32("flags");
@@ -145,7 +147,7 @@ Status ChunkToJson(const meta::ParsedKey& key, std::string_view value, Json* j) 
   (*j)["offset"] = c.offset;
   (*j)["len"] = c.len;
   if (c.in_object()) {
-    (*j)["chunk"] = c.chunk_id.value;
+    (*j)["chunk"] = c.object_id.value;
     (*j)["block"] = c.block;
     Put(j, "compaction", c.compaction);
     (*j)["object_inode"] = c.object_inode.value;
@@ -164,7 +166,7 @@ std::string ChunkFromJson(InodeId inode, uint64_t sequence, Fields& f) {
   c.sequence = sequence;
   c.offset = f.Number("offset");
   c.len = f.Number("len");
-  c.chunk_id = ObjectId(f.Number("chunk"));
+  c.object_id = ObjectId(f.Number("chunk"));
   c.block = f.Number32("block");
   c.compaction = f.Number32("compaction");
   c.object_inode = InodeId(f.Number("object_inode"));
@@ -180,7 +182,7 @@ Status SuperToJson(std::string_view value, Json* j) {
   ASSIGN_OR_RETURN(meta::SuperBlock s, meta::DecodeSuperBlock(value));
   (*j)["fs_id"] = s.fs.value;
   PutBytes(j, "name", s.name);
-  (*j)["uuid"] = fs::UuidText(s.uuid);
+  (*j)["uuid"] = UuidText(s.uuid);
   (*j)["root"] = s.root.value;
   (*j)["chunk_size"] = s.chunk_size;
   (*j)["block_size"] = s.block_size;
@@ -188,7 +190,6 @@ Status SuperToJson(std::string_view value, Json* j) {
   (*j)["hash_seed"] = s.hash_seed;
   Put(j, "capacity_bytes", s.capacity_bytes);
   Put(j, "capacity_inodes", s.capacity_inodes);
-  Put(j, "homes", s.homes);
   Put(j, "encrypted", s.encrypted);
   Put(j, "store_generation", s.store_generation);
   return {};
@@ -198,7 +199,7 @@ Result<std::string> SuperFromJson(Fields& f) {
   meta::SuperBlock s;
   s.fs = FsId(f.Number32("fs_id"));
   s.name = f.Bytes("name");
-  ASSIGN_OR_RETURN(s.uuid, fs::UuidBytes(f.Bytes("uuid")));
+  ASSIGN_OR_RETURN(s.uuid, UuidBytes(f.Bytes("uuid")));
   s.root = InodeId(f.Number("root"));
   s.chunk_size = f.Number("chunk_size");
   s.block_size = f.Number("block_size");
@@ -206,7 +207,6 @@ Result<std::string> SuperFromJson(Fields& f) {
   s.hash_seed = f.Number("hash_seed");
   s.capacity_bytes = f.Number("capacity_bytes");
   s.capacity_inodes = f.Number("capacity_inodes");
-  s.homes = f.Flag("homes");
   s.encrypted = f.Flag("encrypted");
   s.store_generation = f.Number("store_generation");
   return meta::EncodeSuperBlock(s);
@@ -214,8 +214,8 @@ Result<std::string> SuperFromJson(Fields& f) {
 
 Status ValueToJson(const meta::ParsedKey& key, std::string_view value, Json* j) {
   switch (key.kind) {
-    case KeyKind::kSession:  // of a copyset, which a standalone file system has none of: raw
-    case KeyKind::kOutcome:
+    case KeyKind::kSession:  // Only clusters have these kinds. They are dumped raw.
+    case KeyKind::kReplyCache:
     case KeyKind::kGrant:
     case KeyKind::kLock:
     case KeyKind::kIntent:
@@ -237,14 +237,14 @@ Status ValueToJson(const meta::ParsedKey& key, std::string_view value, Json* j) 
     case KeyKind::kPartition: {
       ASSIGN_OR_RETURN(meta::PartitionRecord p, meta::DecodePartition(value));
       (*j)["next_inode"] = p.next_inode;
-      (*j)["next_chunk"] = p.next_chunk;
+      (*j)["next_chunk"] = p.next_object_id;
       (*j)["inodes"] = p.inodes;
       (*j)["bytes"] = p.bytes;
       Put(j, "sweep_from", p.sweep_from);
       return {};
     }
     case KeyKind::kFree: {
-      ASSIGN_OR_RETURN(meta::FreeObject o, meta::DecodeFreeObject(key.chunk, value));
+      ASSIGN_OR_RETURN(meta::FreeObject o, meta::DecodeFreeObject(key.object_id, value));
       (*j)["block"] = o.block;
       Put(j, "compaction", o.compaction);
       (*j)["inode"] = o.inode.value;
@@ -257,7 +257,7 @@ Status ValueToJson(const meta::ParsedKey& key, std::string_view value, Json* j) 
       return {};
     }
     case KeyKind::kShared: {
-      ASSIGN_OR_RETURN(const meta::SharedObject object, meta::DecodeShared(key.chunk, value));
+      ASSIGN_OR_RETURN(const meta::SharedObject object, meta::DecodeShared(key.object_id, value));
       (*j)["size"] = object.size;
       for (const auto& user : object.users) (*j)["users"].push_back({user.inode.value, user.chunk_index});
       return {};
@@ -312,12 +312,12 @@ Json KeyToJson(const meta::ParsedKey& key) {
     case KeyKind::kFree:
     case KeyKind::kRefs:
     case KeyKind::kShared:
-      j["chunk"] = key.chunk.value;
+      j["chunk"] = key.object_id.value;
       break;
     case KeyKind::kPartition:
     case KeyKind::kSuperBlock:
     case KeyKind::kSession:
-    case KeyKind::kOutcome:
+    case KeyKind::kReplyCache:
     case KeyKind::kGrant:
     case KeyKind::kLock:
     case KeyKind::kIntent:
@@ -352,18 +352,18 @@ Result<Pair> FieldsToPair(KeyKind kind, Fields& f) {
                   ChunkFromJson(inode, sequence, f)};
     }
     case KeyKind::kFree: {
-      const ObjectId chunk(f.Number("chunk"));
-      return Pair{meta::FreeKey(fs, partition, chunk),
-                  meta::EncodeFreeObject({chunk, f.Number32("block"), f.Number32("compaction"), inode})};
+      const ObjectId object_id(f.Number("chunk"));
+      return Pair{meta::FreeKey(fs, partition, object_id),
+                  meta::EncodeFreeObject({object_id, f.Number32("block"), f.Number32("compaction"), inode})};
     }
     case KeyKind::kRefs:
       return Pair{meta::RefsKey(fs, partition, ObjectId(f.Number("chunk"))),
                   meta::EncodeRefs({f.Number("count"), f.Number("live")})};
     case KeyKind::kShared: {
-      meta::SharedObject object{.chunk = ObjectId(f.Number("chunk")), .size = f.Number("size")};
+      meta::SharedObject object{.object_id = ObjectId(f.Number("chunk")), .size = f.Number("size")};
       for (const auto& [user, index] : f.Pairs("users"))
         object.users.push_back({InodeId(user), static_cast<uint32_t>(index)});
-      return Pair{meta::SharedKey(fs, partition, object.chunk), meta::EncodeShared(object)};
+      return Pair{meta::SharedKey(fs, partition, object.object_id), meta::EncodeShared(object)};
     }
     case KeyKind::kPartition:
       return Pair{meta::PartitionKey(fs, partition),
@@ -374,7 +374,7 @@ Result<Pair> FieldsToPair(KeyKind kind, Fields& f) {
       return Pair{meta::SuperBlockKey(fs), std::move(value)};
     }
     case KeyKind::kSession:
-    case KeyKind::kOutcome:
+    case KeyKind::kReplyCache:
     case KeyKind::kGrant:
     case KeyKind::kLock:
     case KeyKind::kIntent:
@@ -405,7 +405,7 @@ Result<Pair> PairFromObject(const Json& j) {
     RETURN_IF_ERROR(f.status());
     return pair;
   }
-  return Fail(Code::kInvalid, "there is no kind '" + kind + "'");
+  return Fail(Code::kInvalid, fmt::format("unknown record kind '{}'", kind));
 }
 
 }  // namespace
@@ -421,8 +421,8 @@ std::string PairToJson(std::string_view key, std::string_view value) {
   }
   Json j;
   j["kind"] = "raw";
-  j["key_base64"] = cli::ToBase64(key);
-  j["value_base64"] = cli::ToBase64(value);
+  j["key_base64"] = Base64Encode(key);
+  j["value_base64"] = Base64Encode(value);
   return j.dump();
 }
 
@@ -433,25 +433,25 @@ Result<Pair> PairFromJson(std::string_view line) {
 
 Result<uint64_t> Dump(Disk& disk, const std::string& path,
                       const std::function<Status(const std::string&)>& line) {
-  fs::DirUser user{.command = "dump"};
+  fs::DirLockHolder user{.command = "dump"};
   ASSIGN_OR_RETURN(auto dir,
                    fs::FsDir::Open(disk, path, fs::FsDir::Create::kNo, {}, user, /*read_only=*/true));
   ASSIGN_OR_RETURN(auto store, OfflineStore::Open(disk, *dir, {}));
-  fs::WarnIfUploadsWait(disk, *dir);
+  fs::WarnIfUploadsPending(disk, *dir);
   const fs::FsDescription& d = dir->description();
   Json header;
   header["curvefs_dump"] = kDumpVersion;
   header["uuid"] = d.uuid;
   PutBytes(&header, "name", d.name);
   header["engine"] = EngineName(d.engine);
-  if (!d.place.data.empty()) {
-    header["data"] = d.place.data;
-    header["s3_endpoint"] = d.place.s3_endpoint;
-    header["s3_region"] = d.place.s3_region;
-    header["s3_style"] = d.place.s3_style;
-    PutBytes(&header, "s3_ca", d.place.s3_ca);
-    header["s3_sse"] = d.place.s3_sse;
-    header["s3_storage_class"] = d.place.s3_storage_class;
+  if (!d.url.data.empty()) {
+    header["data"] = d.url.data;
+    header["s3_endpoint"] = d.url.s3_endpoint;
+    header["s3_region"] = d.url.s3_region;
+    header["s3_style"] = d.url.s3_style;
+    PutBytes(&header, "s3_ca", d.url.s3_ca);
+    header["s3_sse"] = d.url.s3_sse;
+    header["s3_storage_class"] = d.url.s3_storage_class;
   }
   if (d.compress != object::Compression::kNone) header["compress"] = object::CompressionName(d.compress);
   if (!d.wrapped_key.empty()) header["wrapped_key"] = d.wrapped_key;
@@ -473,7 +473,7 @@ Result<uint64_t> Dump(Disk& disk, const std::string& path,
   end["kind"] = "end";
   end["pairs"] = pairs;
   RETURN_IF_ERROR(line(end.dump()));
-  RETURN_IF_ERROR(dir->Clean());
+  RETURN_IF_ERROR(dir->MarkClean());
   return pairs;
 }
 
@@ -482,7 +482,7 @@ Result<uint64_t> Load(Disk& disk, const std::string& path, const std::function<b
   std::string line;
   uint64_t number = 0;
   auto wrong = [&](const std::string& what) {
-    return Fail(Code::kInvalid, "line " + std::to_string(number) + ": " + what);
+    return Fail(Code::kInvalid, fmt::format("line {}: {}", number, what));
   };
   auto read = [&] {
     ++number;
@@ -495,13 +495,14 @@ Result<uint64_t> Load(Disk& disk, const std::string& path, const std::function<b
   const uint64_t version = f.Number("curvefs_dump");
   if (version == 0) return wrong("not the header of a dump");
   if (version > kDumpVersion)
-    return Fail(Code::kUnsupportedVersion, "the dump was written by a newer curvefs");
+    return Fail(Code::kUnsupportedVersion,
+                "the dump was written by a newer curvefs; load it with that version");
   fs::FsDescription fresh;
   fresh.uuid = f.Bytes("uuid");
   fresh.name = f.Bytes("name");
-  ASSIGN_OR_RETURN(fresh.engine, ParseEngine(engine.empty() ? f.Bytes("engine") : std::string(engine)));
-  fresh.place = {f.Bytes("data"),  f.Bytes("s3_endpoint"), f.Bytes("s3_region"),       f.Bytes("s3_style"),
-                 f.Bytes("s3_ca"), f.Bytes("s3_sse"),      f.Bytes("s3_storage_class")};
+  ASSIGN_OR_RETURN(fresh.engine, fs::ParseEngine(engine.empty() ? f.Bytes("engine") : std::string(engine)));
+  fresh.url = {f.Bytes("data"),  f.Bytes("s3_endpoint"), f.Bytes("s3_region"),       f.Bytes("s3_style"),
+               f.Bytes("s3_ca"), f.Bytes("s3_sse"),      f.Bytes("s3_storage_class")};
   if (header->contains("compress")) {
     ASSIGN_OR_RETURN(fresh.compress, object::ParseCompression(f.Bytes("compress")));
   }
@@ -509,20 +510,21 @@ Result<uint64_t> Load(Disk& disk, const std::string& path, const std::function<b
   fresh.store_generation = f.Number("store_generation");
   fresh.directory_id = f.Bytes("directory_id");
   fresh.state = fs::FsDescription::State::kLoading;
-  if (!f.status().ok() || !fs::UuidBytes(fresh.uuid)) return wrong("not the header of a dump");
+  if (!f.status().ok() || !UuidBytes(fresh.uuid)) return wrong("not the header of a dump");
 
-  fs::DirUser user{.command = "load"};
+  fs::DirLockHolder user{.command = "load"};
   ASSIGN_OR_RETURN(auto dir, fs::FsDir::Open(disk, path, fs::FsDir::Create::kMustBeEmpty, fresh, user,
                                              /*read_only=*/false));
   ASSIGN_OR_RETURN(auto store, OfflineStore::Open(disk, *dir, {.write = true}));
   kv::WriteBatch batch;
   uint64_t pairs = 0;
   while (true) {
-    if (!read()) return wrong("the dump is cut off: its end line is missing");
+    if (!read()) return wrong("the dump is truncated: its end line is missing");
     auto j = ParseLine(line);
     if (!j) return wrong(j.error().message());
     if (Fields(*j).Bytes("kind") == "end") {
-      if (Fields(*j).Number("pairs") != pairs) return wrong("the dump is not whole: pairs are missing");
+      if (Fields(*j).Number("pairs") != pairs)
+        return wrong("the dump is incomplete: the number of records does not match its end line");
       break;
     }
     auto pair = PairFromObject(*j);
@@ -539,7 +541,7 @@ Result<uint64_t> Load(Disk& disk, const std::string& path, const std::function<b
   RETURN_IF_ERROR(store->Commit(batch));
   RETURN_IF_ERROR(store->Finish());
   RETURN_IF_ERROR(dir->MarkReady());
-  RETURN_IF_ERROR(dir->Clean());
+  RETURN_IF_ERROR(dir->MarkClean());
   return pairs;
 }
 

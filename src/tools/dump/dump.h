@@ -1,9 +1,9 @@
-// The metadata of a file system as JSON lines, and back: one header, one line for each key/value pair, one
-// end line.
+// Exports the metadata of a standalone file system as JSON Lines, and imports it again. A dump has a header
+// line, one line for each key-value pair, and an end line.
 //
-// A pair is written in its decoded fields when those give back exactly the same bytes, else as "raw" bytes in
-// base64, so that load gives back what dump was given, whatever it was. Bytes that are not UTF-8 are written
-// as base64 under the field's name + "_base64".
+// A pair is written as decoded fields if those encode back to exactly the same bytes. Otherwise it is written
+// with the kind "raw", in base64, so even damaged metadata survives a round trip. A field that is not
+// printable UTF-8 is written in base64, and its name gets the suffix "_base64".
 #pragma once
 
 #include <cstdint>
@@ -22,15 +22,16 @@ struct Pair {
 };
 
 std::string PairToJson(std::string_view key, std::string_view value);
-Result<Pair> PairFromJson(std::string_view line);  // kInvalid: what is wrong
+Result<Pair> PairFromJson(std::string_view line);  // Returns kInvalid if `line` is malformed.
 
-// Calls line(text) for each line, without line ends. Returns the number of pairs. kNotFound, kBusy, kCorrupt.
+// Calls `line` with each line of the dump, without the newline, and returns the number of pairs. Returns
+// kNotFound if `dir` holds no file system, kBusy if it is in use, and kCorrupt if it cannot be read.
 Result<uint64_t> Dump(Disk& disk, const std::string& dir,
                       const std::function<Status(const std::string&)>& line);
 
-// Makes a file system in `dir`, which is missing or empty, from the lines that next(&line) gives until it
-// returns false. `engine`: instead of the one the dump came from. The objects are not part of it: copy
-// DIR/objects beside. Returns the number of pairs.
+// Creates a file system in the missing or empty directory `dir`, and returns the number of pairs. `next`
+// supplies the lines and returns false at the end. A non-empty `engine` overrides the engine in the dump. A
+// dump contains no objects, so DIR/objects must be copied separately.
 Result<uint64_t> Load(Disk& disk, const std::string& dir, const std::function<bool(std::string*)>& next,
                       std::string_view engine);
 

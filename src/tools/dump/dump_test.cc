@@ -4,8 +4,7 @@
 
 #include "base/bytes.h"
 #include "base/hash.h"
-#include "cli/base64.h"
-#include "fs/standalone.h"
+#include "fs/file_system.h"
 #include "meta/keys.h"
 #include "meta/records.h"
 #include "test/support/sim_disk.h"
@@ -14,33 +13,6 @@ namespace curvefs::tools {
 namespace {
 
 using test::SimDisk;
-
-TEST(Base64, RfcVectorsBothWays) {
-  for (auto [bytes, text] : {std::pair{"", ""},
-                             {"f", "Zg=="},
-                             {"fo", "Zm8="},
-                             {"foo", "Zm9v"},
-                             {"foob", "Zm9vYg=="},
-                             {"fooba", "Zm9vYmE="},
-                             {"foobar", "Zm9vYmFy"}}) {
-    EXPECT_EQ(cli::ToBase64(bytes), text);
-    EXPECT_EQ(*cli::FromBase64(text), bytes);
-  }
-  for (const char* bad : {"Zg", "Zg=", "Z===", "Zh==", "Zm9=", "Zg==Zg==", "Zm9v!", "=AAA"})
-    EXPECT_FALSE(cli::FromBase64(bad)) << bad;
-}
-
-TEST(Base64, PlainUtf8) {
-  for (const char* good : {"", "abc", "grüße", "日本語", "\xf0\x9f\x90\xa7"})
-    EXPECT_TRUE(cli::IsPlainUtf8(good)) << good;
-  for (const char* bad : {"\xff", "\xc3", "\xc0\xaf", "\xe2\x82", "\xed\xa0\x80", "\xf4\x90\x80\x80", "a\nb",
-                          "\x7f", "\x80", "\xe0\x80\xaf"}) {
-    EXPECT_FALSE(cli::IsPlainUtf8(bad)) << bad;
-  }
-  std::string cut = "日本";
-  cut.resize(cut.size() - 1);
-  EXPECT_FALSE(cli::IsPlainUtf8(cut));
-}
 
 void ExpectRoundTrip(std::string_view key, std::string_view value, std::string_view kind) {
   const std::string line = PairToJson(key, value);
@@ -80,7 +52,7 @@ TEST(Dump, EveryKindRoundTripsInItsFields) {
   ExpectRoundTrip(meta::ChunkKey(fs, id, 4, 18), meta::EncodeChunk(id, record), "chunk");
   record.inline_data.clear();
   record.inline_crc = 0;
-  record.chunk_id = ObjectId(5);
+  record.object_id = ObjectId(5);
   record.object_inode = InodeId(77);
   record.object_offset = 3;
   record.object_size = 4096;
@@ -104,14 +76,14 @@ TEST(Dump, EveryKindRoundTripsInItsFields) {
   ExpectRoundTrip(meta::SuperBlockKey(fs), meta::EncodeSuperBlock(super), "super");
 }
 
-TEST(Dump, WhatDoesNotDecodeExactlyIsKeptRaw) {
+TEST(Dump, UndecodablePairsRoundTripRaw) {
   const InodeId id(5);
   meta::Inode inode;
   inode.id = id;
   inode.mode = S_IFREG;
   ExpectRoundTrip("not a key of ours", "value", "raw");
   ExpectRoundTrip(meta::InodeKey(FsId(1), id), "\x01garbage\xff", "raw");
-  // A field of a newer program.
+  // An unknown field from a newer version.
   ExpectRoundTrip(meta::InodeKey(FsId(1), id), meta::EncodeInode(inode) + "\xa0\x06\x01", "raw");
 }
 
@@ -131,7 +103,7 @@ TEST(Dump, RandomPairsRoundTrip) {
   }
 }
 
-TEST(Dump, LinesThatMakeNoSenseAreRefused) {
+TEST(Dump, RejectsMalformedLines) {
   for (const char* line :
        {"", "x", "[]", "{}", "{\"kind\":\"cake\"}", "{\"kind\":\"inode\",\"inode\":\"one\"}", "{\"kind\":7}",
         "{\"kind\":\"raw\",\"key_base64\":\"?\"}", "{\"kind\":\"inode\",\"inode\":1,\"mode\":4294967296}"}) {
@@ -142,11 +114,11 @@ TEST(Dump, LinesThatMakeNoSenseAreRefused) {
 class DumpOfAFileSystem : public ::testing::Test {
  protected:
   void SetUp() override {
-    fs::StandaloneOptions options;
-    options.seed = 1;
-    options.copyset.background = false;
-    options.copyset.journal.segment_bytes = 256 << 10;
-    auto fs = fs::Standalone::Open(disk_, Clock::System(), "/fs", options);
+    fs::FileSystemOptions options;
+    options.standalone.seed = 1;
+    options.standalone.copyset.background = false;
+    options.standalone.copyset.journal.segment_bytes = 256 << 10;
+    auto fs = fs::FileSystem::Open(disk_, Clock::System(), "/fs", options);
     ASSERT_TRUE(fs) << fs.error().ToString();
     const vfs::Caller root;
     auto dir = (*fs)->vfs().MkDir(root, kRootInode, "dir \xff", 0755);
@@ -180,17 +152,17 @@ class DumpOfAFileSystem : public ::testing::Test {
   SimDisk disk_;
 };
 
-TEST_F(DumpOfAFileSystem, LoadedIsTheSameFileSystem) {
+TEST_F(DumpOfAFileSystem, LoadReproducesFileSystem) {
   auto lines = DumpLines("/fs");
   ASSERT_TRUE(LoadLines(lines, "/copy"));
   EXPECT_EQ(DumpLines("/copy"), lines);
-  auto fs = fs::Standalone::Open(disk_, Clock::System(), "/copy", {});
+  auto fs = fs::FileSystem::Open(disk_, Clock::System(), "/copy", {});
   ASSERT_TRUE(fs) << fs.error().ToString();
   EXPECT_TRUE((*fs)->vfs().Lookup({}, kRootInode, "dir \xff"));
   EXPECT_TRUE((*fs)->Shutdown().ok());
 }
 
-TEST_F(DumpOfAFileSystem, NothingIsLoadedOverAnything) {
+TEST_F(DumpOfAFileSystem, LoadRefusesNonEmptyDirectory) {
   auto lines = DumpLines("/fs");
   EXPECT_EQ(LoadLines(lines, "/fs").error().code(), Code::kExists);
   disk_.SetContent("/other/file", "x");
@@ -198,12 +170,12 @@ TEST_F(DumpOfAFileSystem, NothingIsLoadedOverAnything) {
   EXPECT_EQ(LoadLines(lines, "/other").error().code(), Code::kExists);
 }
 
-TEST_F(DumpOfAFileSystem, ACutOrChangedDumpIsRefusedAndNotMountedAfterwards) {
+TEST_F(DumpOfAFileSystem, LoadRefusesDamagedDumpAndResultIsNotMountable) {
   const auto lines = DumpLines("/fs");
   auto cut = lines;
   cut.pop_back();
   EXPECT_EQ(LoadLines(cut, "/cut").error().code(), Code::kInvalid);
-  auto mounted = fs::Standalone::Open(disk_, Clock::System(), "/cut", {});
+  auto mounted = fs::FileSystem::Open(disk_, Clock::System(), "/cut", {});
   ASSERT_FALSE(mounted);
   EXPECT_NE(mounted.error().message().find("load"), std::string::npos);
   EXPECT_EQ(LoadLines(lines, "/cut").error().code(), Code::kExists);

@@ -9,14 +9,14 @@
 #include "meta/txn.h"
 #include "metaserver/local/copyset.h"
 #include "tools/cluster_state.h"
+#include "tools/exclusive_state.h"
 #include "tools/fsck/fsck_checker.h"
 #include "tools/offline.h"
-#include "tools/owned_state.h"
 
 namespace curvefs::tools {
 namespace {
 
-constexpr int kMaxPasses = 8;  // what a pass repairs shows at most a few more things
+constexpr int kMaxPasses = 8;  // Each repair exposes only a short chain of further errors.
 constexpr uint32_t kBatchRecords = 1000;
 constexpr size_t kBatchBytes = 1 << 20;
 
@@ -41,23 +41,23 @@ Status Apply(const Commit& commit, const Checker& checker) {
   return commit(batch);
 }
 
-void KeepFindings(const Checker& checker, FsckReport* report) {
+void CopyFindings(const Checker& checker, FsckReport* report) {
   report->findings = checker.findings();
   report->counts = checker.counts();
   report->errors = checker.errors();
 }
 
-// Passes until one finds nothing more to repair. `view` shows what `commit` has changed. With `keep_objects`
-// those that nothing refers to now stay.
+// Runs passes until one finds nothing to repair. `view` must reflect the batches passed to `commit`. With
+// `keep_objects`, unreferenced objects are not deleted.
 Status Repair(const kv::View& view, const Commit& commit, object::ObjectStore& objects,
-              const FsckOptions& options, bool keep_objects, bool of_cluster, FsckReport* report) {
-  uint64_t damaged = 0;  // found by reading the objects, which only the first pass does
+              const FsckOptions& options, bool keep_objects, bool is_cluster, FsckReport* report) {
+  uint64_t damaged = 0;  // Found by reading the objects, which only the first pass does.
   for (int pass = 1; pass < kMaxPasses; ++pass) {
     Checker checker(view, objects, DepthOf(options.deep && pass == 1), options.progress);
     RETURN_IF_ERROR(checker.Run());
-    if (of_cluster) RETURN_IF_ERROR(checker.CheckComplete());
+    if (is_cluster) RETURN_IF_ERROR(checker.CheckComplete());
     if (pass == 1) {
-      KeepFindings(checker, report);
+      CopyFindings(checker, report);
       damaged = checker.errors_of_deep_reads();
     }
     report->errors_left = checker.errors() + (pass == 1 ? 0 : damaged);
@@ -73,24 +73,25 @@ Status Repair(const kv::View& view, const Commit& commit, object::ObjectStore& o
     report->repaired += leaked.size();
   }
   return {Code::kCorrupt,
-          "repairing did not come to an end; this is a defect of curvefs: keep the directory and report it"};
+          "the repair did not converge; this is a bug in curvefs, so keep the metadata and report it"};
 }
 
-Result<uint64_t> HighestChunk(object::ObjectStore& objects) {
+Result<uint64_t> HighestObjectId(object::ObjectStore& objects) {
   uint64_t highest = 0;
   RETURN_IF_ERROR(objects.List(ObjectId(0), [&](const object::ObjectName& name) {
-    highest = std::max(highest, name.chunk.value);
+    highest = std::max(highest, name.object_id.value);
     return true;
   }));
   return highest;
 }
 
-// The next mount takes what nothing refers to, at the end of the ids, for what a crash has left.
-Status PutOutOfItsReach(OfflineStore& store, uint64_t highest) {
+// The next mount deletes the unreferenced objects with the most recent ids, as leftovers of a crash.
+// Advancing the id counter past `highest` protects them.
+Status ProtectFromSweep(OfflineStore& store, uint64_t highest) {
   const meta::FsContext fs{};
   ASSIGN_OR_RETURN(meta::PartitionRecord counters,
                    meta::Reader(store.view(), fs).GetPartition(PartitionId(0)));
-  counters.next_chunk = std::max(counters.next_chunk, highest + 1 + metaserver::kChunkWindow);
+  counters.next_object_id = std::max(counters.next_object_id, highest + 1 + metaserver::kObjectIdWindow);
   counters.sweep_from = 0;
   kv::WriteBatch batch;
   batch.Set(meta::PartitionKey(fs.fs, PartitionId(0)), meta::EncodePartition(counters));
@@ -103,15 +104,15 @@ Status Checker::Run() {
   RETURN_IF_ERROR(ScanAll());
   CheckSuper();
   RETURN_IF_ERROR(ScanEntries());
-  CheckReach();
+  CheckReachability();
   CheckInodes();
   CheckPartitions();
   RETURN_IF_ERROR(CheckObjects());
-  for (const auto& [id, inode] : mended_) Set(meta::InodeKey(fs_, id), meta::EncodeInode(inode));
+  for (const auto& [id, inode] : edited_inodes_) Set(meta::InodeKey(fs_, id), meta::EncodeInode(inode));
   return {};
 }
 
-void Checker::Found(Finding::Level level, std::string_view kind, std::string what) {
+void Checker::AddFinding(Finding::Level level, std::string_view kind, std::string what) {
   ++counts_[std::string(kind)];
   errors_ += level != Finding::Level::kNote;
   if (findings_.size() < FsckReport::kMaxFindings)
@@ -123,8 +124,8 @@ Checker::InodeFacts* Checker::Find(InodeId id) {
   return found == inodes_.end() ? nullptr : &found->second;
 }
 
-meta::Inode* Checker::Mend(InodeId id) {
-  auto [it, fresh] = mended_.try_emplace(id);
+meta::Inode* Checker::EditInode(InodeId id) {
+  auto [it, fresh] = edited_inodes_.try_emplace(id);
   if (fresh) {
     std::string value;
     if (view_.Get(meta::InodeKey(fs_, id), &value).ok()) {
@@ -142,7 +143,7 @@ void Checker::Describe(FsckReport* report) const {
     report->bytes += facts.chunk_bytes;
   }
   report->objects = 0;
-  for (const auto& [chunk, object] : chunks_) report->objects += object.uses > 0;
+  for (const auto& [object_id, object] : object_facts_) report->objects += object.uses > 0;
   report->orphans = orphans_;
   report->leaked += leaked_.size();
   report->leaked_bytes += leaked_bytes_;
@@ -151,15 +152,15 @@ void Checker::Describe(FsckReport* report) const {
 
 Result<FsckReport> Fsck(Disk& disk, const std::string& path, const FsckOptions& options,
                         object::ObjectStore* objects) {
-  fs::DirUser user{.command = "fsck"};
+  fs::DirLockHolder user{.command = "fsck"};
   ASSIGN_OR_RETURN(auto dir, fs::FsDir::Open(disk, path, fs::FsDir::Create::kNo, {}, user, !options.repair));
   std::unique_ptr<object::ObjectStore> own;
   bool is_copy = false;
   if (objects == nullptr) {
     ASSIGN_OR_RETURN(fs::OpenedObjects opened,
-                     fs::OpenObjects(disk, *dir, dir->description().place, {},
+                     fs::OpenObjects(disk, *dir, dir->description().url, {},
                                      options.repair ? fs::ObjectsUse::kUse : fs::ObjectsUse::kRead));
-    if (!opened.writable.ok()) RETURN_IF_ERROR(dir->Clean());
+    if (!opened.writable.ok()) RETURN_IF_ERROR(dir->MarkClean());
     RETURN_IF_ERROR(opened.writable);
     is_copy = dir->IsMarkedCopy();
     ASSIGN_OR_RETURN(fs::DataStack stack,
@@ -171,20 +172,20 @@ Result<FsckReport> Fsck(Disk& disk, const std::string& path, const FsckOptions& 
   FsckReport report;
   uint64_t highest = 0;
   if (options.repair) {
-    // First a look that changes nothing: metadata that are gone, rather than damaged, cannot be mended, and
-    // what is left must stay as it is for whoever puts them back.
-    ASSIGN_OR_RETURN(auto look,
+    // Start with a read-only pass. Metadata that is missing rather than damaged cannot be repaired, and the
+    // remains must stay untouched so that the operator can restore it.
+    ASSIGN_OR_RETURN(auto preview,
                      OfflineStore::Open(disk, *dir, {.write = false, .truncate_at_corruption = true}));
-    Checker checker(look->view(), *objects, Checker::Depth::kNames);
+    Checker checker(preview->view(), *objects, Checker::Depth::kNames);
     RETURN_IF_ERROR(checker.Run());
-    if (!look->recovery().corruption.empty()) {
-      ASSIGN_OR_RETURN(highest, HighestChunk(*objects));
+    if (!preview->recovery().corruption.empty()) {
+      ASSIGN_OR_RETURN(highest, HighestObjectId(*objects));
     }
     if (!checker.has_super()) {
-      KeepFindings(checker, &report);
+      CopyFindings(checker, &report);
       report.errors_left = report.errors;
       checker.Describe(&report);
-      RETURN_IF_ERROR(dir->Clean());
+      RETURN_IF_ERROR(dir->MarkClean());
       return report;
     }
   }
@@ -194,16 +195,17 @@ Result<FsckReport> Fsck(Disk& disk, const std::string& path, const FsckOptions& 
   report.journal_batches = store->recovery().batches;
   const std::string& cut = store->recovery().corruption;
   if (options.repair) {
-    // What was cut off the journal may have referred to those that nothing refers to now. At once, since this
-    // may not come to its end; and again then, since the counters may need repair first.
-    if (!cut.empty() && PutOutOfItsReach(*store, highest).ok()) RETURN_IF_ERROR(store->Finish());
+    // The discarded part of the journal may have referenced objects that now look leaked. Protect them at
+    // once, because the repair may be interrupted, and again afterward, because the counters may need repair
+    // first.
+    if (!cut.empty() && ProtectFromSweep(*store, highest).ok()) RETURN_IF_ERROR(store->Finish());
     auto commit = [&](const kv::WriteBatch& batch) { return store->Commit(batch); };
     RETURN_IF_ERROR(Repair(store->view(), commit, *objects, options,
-                           /*keep_objects=*/!cut.empty() || is_copy, /*of_cluster=*/false, &report));
+                           /*keep_objects=*/!cut.empty() || is_copy, /*is_cluster=*/false, &report));
     if (!cut.empty()) {
-      RETURN_IF_ERROR(PutOutOfItsReach(*store, highest));
+      RETURN_IF_ERROR(ProtectFromSweep(*store, highest));
       report.findings.insert(report.findings.begin(),
-                             {Finding::Level::kRepairable, "journal", "cut at the corruption: " + cut});
+                             {Finding::Level::kRepairable, "journal", "truncated at the corruption: " + cut});
       ++report.counts["journal"];
       ++report.errors;
       ++report.repaired;
@@ -212,41 +214,41 @@ Result<FsckReport> Fsck(Disk& disk, const std::string& path, const FsckOptions& 
   } else {
     Checker checker(store->view(), *objects, DepthOf(options.deep), options.progress);
     RETURN_IF_ERROR(checker.Run());
-    KeepFindings(checker, &report);
+    CopyFindings(checker, &report);
     report.errors_left = report.errors;
     checker.Describe(&report);
   }
-  RETURN_IF_ERROR(dir->Clean());
+  RETURN_IF_ERROR(dir->MarkClean());
   return report;
 }
 
 Result<FsckReport> FsckCluster(ClusterState& state, object::ObjectStore& objects,
                                const FsckOptions& options) {
   CURVEFS_CHECK(!options.repair);
-  ASSIGN_OR_RETURN(const ClusterState::Taken taken, state.Take());
-  Checker checker(*taken.store, objects, DepthOf(options.deep), options.progress,
-                  [&] { return state.NamedObjects(); });
+  ASSIGN_OR_RETURN(const ClusterState::Checkpoint checkpoint, state.ReadCheckpoint());
+  Checker checker(*checkpoint.store, objects, DepthOf(options.deep), options.progress,
+                  [&] { return state.ReferencedObjects(); });
   RETURN_IF_ERROR(checker.Run());
   RETURN_IF_ERROR(checker.CheckComplete());
   FsckReport report;
-  KeepFindings(checker, &report);
+  CopyFindings(checker, &report);
   checker.Describe(&report);
   report.leaked = report.leaked_bytes = 0;
-  for (const Finding& found : taken.findings) {
+  for (const Finding& found : checkpoint.findings) {
     ++report.counts[found.kind];
     report.errors += found.level != Finding::Level::kNote;
   }
-  report.findings.insert(report.findings.begin(), taken.findings.begin(), taken.findings.end());
+  report.findings.insert(report.findings.begin(), checkpoint.findings.begin(), checkpoint.findings.end());
   report.errors_left = report.errors;
   return report;
 }
 
-Result<FsckReport> RepairCluster(OwnedState& state, object::ObjectStore& objects,
+Result<FsckReport> RepairCluster(ExclusiveState& state, object::ObjectStore& objects,
                                  const FsckOptions& options) {
   FsckReport report;
   auto commit = [&](const kv::WriteBatch& batch) { return state.Commit(batch); };
   RETURN_IF_ERROR(
-      Repair(state.view(), commit, objects, options, /*keep_objects=*/true, /*of_cluster=*/true, &report));
+      Repair(state.view(), commit, objects, options, /*keep_objects=*/true, /*is_cluster=*/true, &report));
   report.leaked = report.leaked_bytes = 0;
   return report;
 }

@@ -1,4 +1,4 @@
-// fsck: is what lies in a directory a sound file system, and if not, make it one (docs/OPERATIONS.md "fsck").
+// Checks the consistency of a file system and repairs it. See docs/operations.md.
 #pragma once
 
 #include <cstdint>
@@ -15,22 +15,23 @@
 namespace curvefs::tools {
 
 class ClusterState;
-class OwnedState;
+class ExclusiveState;
 
 struct FsckOptions {
-  bool repair = false;  // repair what can be repaired; else nothing is changed
-  bool deep = false;    // read and verify every object
-  fs::Secret secret;    // of an encrypted file system; needed to read its objects
-  std::function<void(uint64_t done, uint64_t total)>
-      progress;  // objects looked at, of 0: unknown; may be null
+  bool repair = false;  // If false, nothing is modified.
+  bool deep = false;    // Read every object and verify its checksums.
+  fs::Secret secret;    // Needed to read the objects of an encrypted file system.
+  // Receives the number of objects examined so far. `total` is 0 if unknown. May be null.
+  std::function<void(uint64_t done, uint64_t total)> progress;
 };
 
-// One thing found. `kind` is a fixed word ("link-count"), `what` a sentence with inode and path.
+// One problem or observation. `kind` is a stable keyword such as "link-count", and `what` is a message for
+// the operator.
 struct Finding {
   enum class Level {
-    kNote,        // not wrong: space that can be had back, orphans that the next mount reclaims
-    kRepairable,  // wrong; --repair mends it
-    kLost,        // wrong, and the bytes are gone: nothing here can bring them back
+    kNote,        // Not an error, for example space that can be reclaimed.
+    kRepairable,  // An error that --repair fixes.
+    kLost,        // An error that fsck cannot fix, because the data is gone.
   };
   Level level = Level::kNote;
   std::string kind;
@@ -38,28 +39,30 @@ struct Finding {
 };
 
 struct FsckReport {
-  static constexpr size_t kMaxFindings = 1000;  // kept word for word; the rest are counted
-  std::vector<Finding> findings;                // of the first pass; with repair, also what is left after it
-  std::map<std::string, uint64_t> counts;       // by kind, of the first pass
-  uint64_t errors = 0;                          // in the first pass
-  uint64_t errors_left = 0;                     // after repair; without, as errors
-  uint64_t repaired = 0;                        // errors and removed leaks
+  static constexpr size_t kMaxFindings = 1000;
+  // A repair takes several passes. `findings`, `counts` and `errors` describe the state before it.
+  std::vector<Finding> findings;           // The first kMaxFindings.
+  std::map<std::string, uint64_t> counts;  // The number of findings of each kind.
+  uint64_t errors = 0;
+  uint64_t errors_left = 0;  // The errors after the repair. Equal to `errors` if there was none.
+  uint64_t repaired = 0;     // The records that were rewritten, plus the leaked objects that were deleted.
   uint64_t directories = 0, files = 0, others = 0, orphans = 0, objects = 0, leaked = 0, verified = 0;
-  uint64_t bytes = 0;  // of file content that records hold
+  uint64_t bytes = 0;  // The total length of all data extents.
   uint64_t leaked_bytes = 0;
-  uint64_t journal_batches = 0;
+  uint64_t journal_batches = 0;  // The batches that were replayed from the journal.
 };
 
-// Checks the file system in `dir`, which nobody uses. `objects`: null for the files below it. An error: it
-// could not be checked at all (kNotFound, kBusy, kIo), or its snapshot or journal is corrupt (kCorrupt; a
-// corrupt journal is cut with repair).
+// Checks the unmounted standalone file system in `dir`. A non-null `objects` replaces its data store.
+// Findings are not errors of the call. It fails only if the check cannot run (kNotFound, kBusy, kIo), or with
+// kCorrupt if the checkpoint or the journal is corrupt. A repair truncates a corrupt journal instead.
 Result<FsckReport> Fsck(Disk& disk, const std::string& dir, const FsckOptions& options,
                         object::ObjectStore* objects = nullptr);
 
-// The same of a cluster's file system, which may be in use, without repairing anything. Objects that nothing
-// names are left to gc. Errors as of ClusterState::Take.
+// Checks a cluster file system, which may be in use. `options.repair` must be false. Unreferenced objects are
+// left to gc. Returns the errors of ClusterState::ReadCheckpoint.
 Result<FsckReport> FsckCluster(ClusterState& state, object::ObjectStore& objects, const FsckOptions& options);
-// Repairs one that nobody uses. Errors as of OwnedState::Commit.
-Result<FsckReport> RepairCluster(OwnedState& state, object::ObjectStore& objects, const FsckOptions& options);
+// Repairs a cluster file system. Deletes no objects. Returns the errors of ExclusiveState::Commit.
+Result<FsckReport> RepairCluster(ExclusiveState& state, object::ObjectStore& objects,
+                                 const FsckOptions& options);
 
 }  // namespace curvefs::tools

@@ -1,4 +1,5 @@
-// Objects: how often each is used, which are missing, damaged or used by nobody; the counters of partitions.
+// Checks of the objects (reference counts, and missing, damaged or leaked objects) and of the partition
+// counters.
 #include <algorithm>
 #include <atomic>
 #include <string>
@@ -7,6 +8,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/format.h"
 #include "base/mutex.h"
 #include "tools/fsck/fsck_checker.h"
 
@@ -14,35 +16,35 @@ namespace curvefs::tools {
 
 namespace {
 
-constexpr uint64_t kPiece = 1 << 20;  // bytes read in one go
-constexpr size_t kVerifiers = 16;     // objects looked at, or read, at a time
+constexpr uint64_t kPiece = 1 << 20;  // Bytes per read.
+constexpr size_t kVerifiers = 16;     // Objects that are verified concurrently.
 
 }  // namespace
 
 using Level = Finding::Level;
 
 void Checker::CheckRefs(const ObjectFacts& object) {
-  const ObjectId chunk = object.name.chunk;
+  const ObjectId object_id = object.name.object_id;
   if (object.uses > 0 && object.freed) {
-    Found(Level::kRepairable, "freed-in-use",
-          "object " + object.name.ToString() + " waits for deletion, but " + Named(object.user) + " uses it");
-    Drop(meta::FreeKey(fs_, object.partition, chunk));
+    AddFinding(Level::kRepairable, "freed-in-use",
+               fmt::format("object {} is queued for deletion, but {} uses it", object.name.ToString(),
+                           DescribeInode(object.user)));
+    Drop(meta::FreeKey(fs_, object.partition, object_id));
   }
   if (object.uses == 0 && object.shared) {
-    Found(Level::kRepairable, "reference-count",
-          "chunk " + std::to_string(chunk.value) + " is said to be shared by files, but none uses it");
-    Drop(meta::SharedKey(fs_, object.partition, chunk));
+    AddFinding(Level::kRepairable, "reference-count",
+               fmt::format("object id {} is recorded as a shared pack, but no file uses it", object_id));
+    Drop(meta::SharedKey(fs_, object.partition, object_id));
   }
-  // One use needs no record, unless the object is shared.
+  // An object with one reference has no record, unless it is a pack.
   meta::ObjectRefs expected;
   if (object.uses > 0 && object.shared) expected = {object.uses, object.live};
   if (object.uses > 1 && !object.shared) expected = {object.uses, 0};
   if (object.refs == expected) return;
-  Found(Level::kRepairable, "reference-count",
-        "chunk " + std::to_string(chunk.value) + " is used " + std::to_string(object.uses) + " times (" +
-            std::to_string(expected.live) + " bytes shared), its record says " +
-            std::to_string(object.refs.count) + " (" + std::to_string(object.refs.live) + ")");
-  std::string key = meta::RefsKey(fs_, object.partition, chunk);
+  AddFinding(Level::kRepairable, "reference-count",
+             fmt::format("object id {} has {} references ({} live pack bytes), but its record says {} ({})",
+                         object_id, object.uses, expected.live, object.refs.count, object.refs.live));
+  std::string key = meta::RefsKey(fs_, object.partition, object_id);
   if (expected.count > 0) {
     Set(std::move(key), meta::EncodeRefs(expected));
   } else {
@@ -50,22 +52,22 @@ void Checker::CheckRefs(const ObjectFacts& object) {
   }
 }
 
-// What was found out about one object. Neither ok nor lost: it could not be looked at.
+// The result for one object. An error without a `kind` means that the object could not be examined.
 struct Checker::Verdict {
   const ObjectFacts* object = nullptr;
   Status status;
-  const char* kind = nullptr;  // of the finding; null: none
-  bool deep = false;           // found by reading
+  const char* kind = nullptr;  // The kind of the finding, or null if there is none.
+  bool deep = false;           // The contents were read.
 };
 
 // Called by several threads at once.
 Checker::Verdict Checker::VerifyObject(const ObjectFacts& object) const {
   const auto lost = [](const Status& s) { return s.code() == Code::kNotFound || s.code() == Code::kCorrupt; };
   if (depth_ == Depth::kNames) {
-    if (object.there) return {.object = &object};
+    if (object.listed_in_store) return {.object = &object};
     return {&object, Status(Code::kNotFound, "is missing"), "missing-object"};
   }
-  // What the list has said need not be asked for one by one.
+  // A size from the listing saves a request.
   auto size = object.listed_size ? *object.listed_size : objects_.Size(object.name);
   if (!size) {
     const bool missing = size.error().code() == Code::kNotFound;
@@ -75,9 +77,7 @@ Checker::Verdict Checker::VerifyObject(const ObjectFacts& object) const {
                                  : nullptr};
   }
   if (*size != object.size) {
-    return {&object,
-            Status(Code::kCorrupt,
-                   "has " + std::to_string(*size) + " bytes instead of " + std::to_string(object.size)),
+    return {&object, Status(Code::kCorrupt, fmt::format("has {} bytes instead of {}", *size, object.size)),
             "damaged-object"};
   }
   if (depth_ != Depth::kBytes) return {.object = &object};
@@ -86,18 +86,18 @@ Checker::Verdict Checker::VerifyObject(const ObjectFacts& object) const {
   return {&object, content.error(), lost(content.error()) ? "damaged-object" : nullptr, true};
 }
 
-// Several at a time: a store far away answers many requests as fast as one. What they find is told in the
-// order of the objects, whoever found it first.
+// Verifies objects in parallel to hide the latency of the store. The findings are sorted by object name, so
+// the report is deterministic.
 Status Checker::VerifyObjects() {
   std::vector<const ObjectFacts*> used;
-  for (const auto& [chunk, object] : chunks_) {
+  for (const auto& [object_id, object] : object_facts_) {
     if (object.uses > 0) used.push_back(&object);
   }
   std::ranges::sort(used, {}, [](const ObjectFacts* o) { return o->name; });
   std::atomic<size_t> next{0};
   std::atomic<bool> stop{false};
   Mutex mu;
-  std::vector<Verdict> bad;  // guarded by mu, as what is counted
+  std::vector<Verdict> bad;  // Guarded by `mu`, as are `done` and `verified_`.
   uint64_t done = 0;
   auto work = [&] {
     for (size_t i; !stop && (i = next++) < used.size();) {
@@ -119,34 +119,35 @@ Status Checker::VerifyObjects() {
   for (const Verdict& v : bad) {
     if (v.kind == nullptr) return v.status;
   }
-  if (named_now_ && !bad.empty()) {
-    ASSIGN_OR_RETURN(const auto named, named_now_());
-    std::erase_if(bad, [&](const Verdict& v) { return !named.contains(v.object->name.chunk.value); });
+  if (referenced_now_ && !bad.empty()) {
+    ASSIGN_OR_RETURN(const auto named, referenced_now_());
+    std::erase_if(bad, [&](const Verdict& v) { return !named.contains(v.object->name.object_id.value); });
   }
   ASSIGN_OR_RETURN(const Users affected, FindAffected(bad));
   for (const Verdict& v : bad) {
     const std::string what = v.status.message().empty() ? v.status.ToString() : v.status.message();
-    const auto found = affected.find(v.object->name.chunk.value);
+    const auto found = affected.find(v.object->name.object_id.value);
     if (found == affected.end()) {
-      Found(Level::kNote, "damaged-unused",
-            "object " + v.object->name.ToString() + ": " + what +
-                "; no file has content in the damaged part, and the object goes when it is packed again");
+      AddFinding(Level::kNote, "damaged-unused",
+                 fmt::format("object {}: {}; no file uses the damaged part, and repacking will remove it",
+                             v.object->name.ToString(), what));
       continue;
     }
     deep_errors_ += v.deep;
-    Found(
-        Level::kLost, v.kind,
-        "object " + v.object->name.ToString() + " of " + Named(found->second) + (v.deep ? ": " : " ") + what);
+    AddFinding(Level::kLost, v.kind,
+               fmt::format("object {} of {}{}{}", v.object->name.ToString(), DescribeInode(found->second),
+                           v.deep ? ": " : " ", what));
   }
   return {};
 }
 
-// Whose content is in what is missing or damaged: of an object that files share, those that cannot be read.
+// Returns the files that lose data with each bad object. For a damaged pack, those are only the files whose
+// own range is unreadable.
 Result<Checker::Users> Checker::FindAffected(const std::vector<Verdict>& bad) const {
   Users affected;
   if (bad.empty()) return affected;
-  std::unordered_map<uint64_t, const Verdict*> by_chunk;
-  for (const Verdict& v : bad) by_chunk[v.object->name.chunk.value] = &v;
+  std::unordered_map<uint64_t, const Verdict*> by_object_id;
+  for (const Verdict& v : bad) by_object_id[v.object->name.object_id.value] = &v;
   std::vector<char> bytes;
   Status failure;
   RETURN_IF_ERROR(view_.Scan("", "", [&](std::string_view raw_key, std::string_view value) {
@@ -154,12 +155,12 @@ Result<Checker::Users> Checker::FindAffected(const std::vector<Verdict>& bad) co
     if (!meta::ParseKey(raw_key, &key) || key.kind != meta::KeyKind::kChunk) return true;
     auto record = meta::DecodeChunk(key.inode, key.sequence, value);
     if (!record || !record->in_object()) return true;
-    const auto found = by_chunk.find(record->chunk_id.value);
-    if (found == by_chunk.end()) return true;
-    std::vector<InodeId>& users = affected[record->chunk_id.value];
+    const auto found = by_object_id.find(record->object_id.value);
+    if (found == by_object_id.end()) return true;
+    std::vector<InodeId>& users = affected[record->object_id.value];
     if (std::ranges::find(users, key.inode) != users.end()) return true;
     const Verdict& v = *found->second;
-    bool readable = v.deep;  // what is missing, or has another size, nobody can rely on
+    bool readable = v.deep;  // A missing object, or one of the wrong size, affects all its files.
     for (uint64_t at = 0; readable && at < record->len; at += kPiece) {
       const auto n = static_cast<size_t>(std::min<uint64_t>(kPiece, record->len - at));
       bytes.resize(n);
@@ -179,11 +180,12 @@ Result<Checker::Users> Checker::FindAffected(const std::vector<Verdict>& bad) co
   return affected;
 }
 
-std::string Checker::Named(const std::vector<InodeId>& ids) const {
-  constexpr size_t kMost = 20;
+std::string Checker::DescribeInode(const std::vector<InodeId>& ids) const {
+  constexpr size_t kMaxListed = 20;
   std::string text;
-  for (size_t i = 0; i < std::min(ids.size(), kMost); ++i) text += (i > 0 ? ", " : "") + Named(ids[i]);
-  if (ids.size() > kMost) text += " and " + std::to_string(ids.size() - kMost) + " more";
+  for (size_t i = 0; i < std::min(ids.size(), kMaxListed); ++i)
+    text += (i > 0 ? ", " : "") + DescribeInode(ids[i]);
+  if (ids.size() > kMaxListed) text += fmt::format(" and {} more", ids.size() - kMaxListed);
   return text;
 }
 
@@ -191,10 +193,10 @@ Status Checker::CheckObjects() {
   uint64_t listed = 0;
   RETURN_IF_ERROR(objects_.ListDetails(ObjectId(0), [&](const object::ObjectDetails& object) {
     if (progress_) progress_(++listed, 0);
-    auto found = chunks_.find(object.name.chunk.value);
-    if (found != chunks_.end() && (found->second.uses > 0 || found->second.freed) &&
+    auto found = object_facts_.find(object.name.object_id.value);
+    if (found != object_facts_.end() && (found->second.uses > 0 || found->second.freed) &&
         found->second.name == object.name) {
-      found->second.there = true;
+      found->second.listed_in_store = true;
       found->second.listed_size = object.size;
     } else {
       leaked_.push_back(object);
@@ -205,13 +207,13 @@ Status Checker::CheckObjects() {
     if (!object.size) object.size = objects_.Size(object.name).value_or(0);
     leaked_bytes_ += *object.size;
   }
-  if (!leaked_.empty() && !named_now_) {
-    Found(Level::kNote, "leaked-object",
-          std::to_string(leaked_.size()) + " objects that nothing refers to, the first " +
-              leaked_[0].name.ToString() + "; --repair deletes them");
+  if (!leaked_.empty() && !referenced_now_) {
+    AddFinding(Level::kNote, "leaked-object",
+               fmt::format("{} objects are not referenced by any file, for example {}; --repair deletes them",
+                           leaked_.size(), leaked_[0].name.ToString()));
   }
-  for (auto& [chunk, object] : chunks_) {
-    object.name.chunk = ObjectId(chunk);
+  for (auto& [object_id, object] : object_facts_) {
+    object.name.object_id = ObjectId(object_id);
     CheckRefs(object);
   }
   return VerifyObjects();
@@ -225,22 +227,22 @@ void Checker::CheckPartitions() {
     meta::PartitionRecord right = stored;
     right.inodes = facts.inodes;
     right.bytes = facts.bytes;
-    // A partition that has never handed out an id has no counter.
+    // A partition that has never allocated an inode has no counter.
     if (facts.highest_inode > kRootInode.value)
       right.next_inode = std::max(stored.next_inode, facts.highest_inode + 1);
-    // Chunk ids are handed out by partition 0, for all.
-    if (number == 0 && highest_chunk_ > 0) right.next_chunk = std::max(stored.next_chunk, highest_chunk_ + 1);
+    // Partition 0 allocates the object ids for all partitions.
+    if (number == 0 && highest_object_id_ > 0)
+      right.next_object_id = std::max(stored.next_object_id, highest_object_id_ + 1);
     auto check = [&](const char* what, uint64_t is, uint64_t should) {
       if (is == should) return;
-      Found(Level::kRepairable, "partition",
-            "partition " + std::to_string(number) + ": " + what + " is " + std::to_string(is) +
-                ", should be " + std::to_string(should));
+      AddFinding(Level::kRepairable, "partition",
+                 fmt::format("partition {}: {} is {}, should be {}", number, what, is, should));
       Set(meta::PartitionKey(fs_, PartitionId(number)), meta::EncodePartition(right));
     };
     check("number of inodes", stored.inodes, right.inodes);
     check("number of bytes", stored.bytes, right.bytes);
-    check("next inode", stored.next_inode, right.next_inode);
-    check("next chunk", stored.next_chunk, right.next_chunk);
+    check("next inode id", stored.next_inode, right.next_inode);
+    check("next object id", stored.next_object_id, right.next_object_id);
   }
 }
 

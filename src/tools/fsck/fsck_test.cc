@@ -1,5 +1,5 @@
-// Each test damages a sound file system in one way, and expects fsck to name it, to mend it, and to find
-// nothing the second time. So every check has a canary.
+// Most tests damage a consistent file system in one way. They expect fsck to report the damage, to repair it,
+// and to find nothing on the next run.
 #include "tools/fsck/fsck.h"
 
 #include <fcntl.h>
@@ -8,7 +8,7 @@
 #include <algorithm>
 #include <functional>
 
-#include "fs/standalone.h"
+#include "fs/file_system.h"
 #include "meta/acl.h"
 #include "meta/ops/names.h"
 #include "test/support/fault_object_store.h"
@@ -36,18 +36,18 @@ class FsckTest : public ::testing::Test {
     link_ = vfs.Symlink(kRoot, sub_, "link", "target")->inode.id;
     ASSERT_TRUE(vfs.Link(kRoot, small_, sub_, "second"));
     ASSERT_TRUE(vfs.SetXattr(kRoot, small_, "user.a", "b", false, false, false).ok());
-    hash_seed_ = fs->copyset().fs().hash_seed;
+    hash_seed_ = fs->copyset()->fs().hash_seed;
     ASSERT_TRUE(fs->Shutdown().ok());
     fs.reset();
     pristine_ = disk_.Files();
   }
 
-  std::unique_ptr<fs::Standalone> Open() {
-    fs::StandaloneOptions options;
-    options.seed = 1;
-    options.copyset.background = false;
-    options.copyset.journal.segment_bytes = 256 << 10;
-    auto fs = fs::Standalone::Open(disk_, Clock::System(), "/fs", options);
+  std::unique_ptr<fs::FileSystem> Open() {
+    fs::FileSystemOptions options;
+    options.standalone.seed = 1;
+    options.standalone.copyset.background = false;
+    options.standalone.copyset.journal.segment_bytes = 256 << 10;
+    auto fs = fs::FileSystem::Open(disk_, Clock::System(), "/fs", options);
     EXPECT_TRUE(fs) << fs.error().ToString();
     return *std::move(fs);
   }
@@ -59,14 +59,14 @@ class FsckTest : public ::testing::Test {
     return file->entry.inode.id;
   }
 
-  // The same file system as at first, whatever has become of it.
-  void SetUpAgain() {
+  // Restores the file system to its state after SetUp.
+  void RestorePristine() {
     disk_.Crash(1, SimDisk::Keep::kNothing);
     for (const auto& [path, content] : disk_.Files()) disk_.RemoveDurably(path);
     for (const auto& [path, content] : pristine_) disk_.SetContent(path, content);
   }
 
-  // Changes the metadata behind everybody's back.
+  // Modifies the metadata directly, bypassing all checks.
   void Damage(const std::function<void(const kv::View&, kv::WriteBatch*)>& change) {
     auto dir = fs::FsDir::Open(disk_, "/fs", fs::FsDir::Create::kNo, {}, {}, false);
     ASSERT_TRUE(dir) << dir.error().ToString();
@@ -76,9 +76,10 @@ class FsckTest : public ::testing::Test {
     change((*store)->view(), &batch);
     ASSERT_TRUE((*store)->Commit(batch).ok());
     ASSERT_TRUE((*store)->Finish().ok());
-    ASSERT_TRUE((*dir)->Clean().ok());
+    ASSERT_TRUE((*dir)->MarkClean().ok());
   }
-  // The frame before the last but one: the last says that it was durable, so it is no torn tail.
+  // Corrupts the third frame from the end. Later frames prove that it was durable, so it cannot pass for a
+  // torn tail.
   void DamageJournal() {
     bool damaged = false;
     for (const auto& [path, content] : disk_.Files()) {
@@ -147,8 +148,9 @@ class FsckTest : public ::testing::Test {
     for (const Finding& f : report.findings) text += f.kind + ": " + f.what + "\n";
     return text;
   }
-  // Found without changing anything, mended, and then clean; and what is left can be mounted.
-  void ExpectMended(const std::string& kind) {
+  // Expects that a check reports `kind` without modifying anything, and that a repair leaves a clean,
+  // mountable file system.
+  void ExpectRepaired(const std::string& kind) {
     auto before = disk_.Files();
     FsckReport report = Check();
     EXPECT_TRUE(report.counts.contains(kind)) << Text(report);
@@ -166,7 +168,7 @@ class FsckTest : public ::testing::Test {
     EXPECT_EQ(report.errors, 0u) << Text(report);
     EXPECT_EQ(report.leaked, 0u) << Text(report);
   }
-  // There, and lost: repairing does not pretend.
+  // Expects that a check reports `kind` and that a repair leaves errors.
   void ExpectLost(const std::string& kind, FsckOptions options = {}) {
     FsckReport report = Check(options);
     EXPECT_TRUE(report.counts.contains(kind)) << Text(report);
@@ -180,7 +182,7 @@ class FsckTest : public ::testing::Test {
   uint64_t hash_seed_ = 0;
 };
 
-TEST_F(FsckTest, ASoundFileSystemIsClean) {
+TEST_F(FsckTest, ConsistentFileSystemIsClean) {
   FsckReport report = Check({.deep = true});
   EXPECT_EQ(report.errors, 0u) << Text(report);
   EXPECT_EQ(report.directories, 3u);
@@ -191,70 +193,70 @@ TEST_F(FsckTest, ASoundFileSystemIsClean) {
   EXPECT_EQ(report.repaired, 0u);
 }
 
-TEST_F(FsckTest, WhatIsNoFileSystemIsNotChecked) {
+TEST_F(FsckTest, RefusesMissingOrOpenFileSystem) {
   EXPECT_EQ(Fsck(disk_, "/nowhere", {}).error().code(), Code::kNotFound);
   auto fs = Open();
   EXPECT_EQ(Fsck(disk_, "/fs", {}).error().code(), Code::kBusy);
   EXPECT_TRUE(fs->Shutdown().ok());
 }
 
-TEST_F(FsckTest, ForeignKey) {
+TEST_F(FsckTest, RepairsMalformedKey) {
   Damage([](const kv::View&, kv::WriteBatch* b) { b->Set("zzz", "1"); });
-  ExpectMended("key");
+  ExpectRepaired("key");
 }
-TEST_F(FsckTest, MalformedValue) {
+TEST_F(FsckTest, RepairsMalformedValue) {
   Damage([&](const kv::View&, kv::WriteBatch* b) { b->Set(meta::InodeKey(kFs, link_), "\xff"); });
-  ExpectMended("value");
+  ExpectRepaired("value");
 }
-TEST_F(FsckTest, EntryWithoutInode) {
+TEST_F(FsckTest, RepairsDentryWithoutInode) {
   Damage([&](const kv::View&, kv::WriteBatch* b) { b->Del(meta::InodeKey(kFs, link_)); });
-  ExpectMended("entry-inode");
+  ExpectRepaired("entry-inode");
 }
-TEST_F(FsckTest, EntryOfAPartitionThatAStandaloneOneCannotHave) {
+TEST_F(FsckTest, RepairsDentryIntoUnknownPartition) {
   Damage([&](const kv::View&, kv::WriteBatch* b) {
     b->Set(EntryKey(dir_, "x"), meta::EncodeDentry({MakeInodeId(PartitionId(5), 7), 8}));
   });
-  ExpectMended("entry-inode");
+  ExpectRepaired("entry-inode");
 }
-TEST_F(FsckTest, EntryInSomethingThatIsNoDirectory) {
+TEST_F(FsckTest, RepairsDentryInNonDirectory) {
   Damage([&](const kv::View&, kv::WriteBatch* b) {
     b->Set(EntryKey(small_, "x"), meta::EncodeDentry({large_, 8}));
   });
-  ExpectMended("entry-parent");
+  ExpectRepaired("entry-parent");
 }
-TEST_F(FsckTest, EntryOfTheWrongType) {
+TEST_F(FsckTest, RepairsDentryWithWrongType) {
   Damage([&](const kv::View&, kv::WriteBatch* b) {
     b->Set(EntryKey(dir_, "small"), meta::EncodeDentry({small_, 4}));
   });
-  ExpectMended("entry-type");
+  ExpectRepaired("entry-type");
 }
-TEST_F(FsckTest, EntryAtTheWrongPlace) {
+TEST_F(FsckTest, RepairsDentryWithWrongHash) {
   Damage([&](const kv::View&, kv::WriteBatch* b) {
     b->Del(EntryKey(dir_, "small"));
     b->Set(meta::DentryKey(kFs, dir_, meta::NameHash(hash_seed_, "small") ^ 1, "small"),
            meta::EncodeDentry({small_, 8}));
   });
-  ExpectMended("entry-hash");
+  ExpectRepaired("entry-hash");
   EXPECT_TRUE(Open()->vfs().Lookup(kRoot, dir_, "small"));
 }
-TEST_F(FsckTest, EntryWithABadName) {
+TEST_F(FsckTest, RepairsDentryWithInvalidName) {
   Damage([&](const kv::View&, kv::WriteBatch* b) {
     b->Set(EntryKey(dir_, "a/b"), meta::EncodeDentry({small_, 8}));
   });
-  ExpectMended("entry-name");
+  ExpectRepaired("entry-name");
 }
-TEST_F(FsckTest, DirectoryWithTwoNames) {
+TEST_F(FsckTest, RepairsDirectoryWithTwoNames) {
   Damage([&](const kv::View&, kv::WriteBatch* b) {
     b->Set(EntryKey(kRootInode, "again"), meta::EncodeDentry({sub_, 4}));
   });
-  ExpectMended("directory-links");
+  ExpectRepaired("directory-links");
   EXPECT_TRUE(Open()->vfs().Lookup(kRoot, dir_, "sub"));
 }
-TEST_F(FsckTest, DirectoryWithTheWrongParent) {
+TEST_F(FsckTest, RepairsDirectoryWithWrongParent) {
   DamageInode(sub_, [&](meta::Inode* i) { i->parent = kRootInode; });
-  ExpectMended("directory-parent");
+  ExpectRepaired("directory-parent");
 }
-TEST_F(FsckTest, DirectoryBelowItself) {
+TEST_F(FsckTest, RepairsDirectoryCycle) {
   Damage([&](const kv::View& view, kv::WriteBatch* b) {
     std::string value;
     ASSERT_TRUE(view.Get(meta::InodeKey(kFs, dir_), &value).ok());
@@ -264,15 +266,15 @@ TEST_F(FsckTest, DirectoryBelowItself) {
     b->Del(EntryKey(kRootInode, "dir"));
     b->Set(EntryKey(sub_, "ring"), meta::EncodeDentry({dir_, 4}));
   });
-  ExpectMended("directory-ring");
+  ExpectRepaired("directory-ring");
   auto fs = Open();
   auto lost = fs->vfs().Lookup(kRoot, kRootInode, "lost+found");
   ASSERT_TRUE(lost);
   EXPECT_EQ(lost->inode.length, 1u);
 }
-TEST_F(FsckTest, FileWithoutNameGoesToLostAndFound) {
+TEST_F(FsckTest, MovesUnreachableFileToLostAndFound) {
   Damage([&](const kv::View&, kv::WriteBatch* b) { b->Del(EntryKey(dir_, "large")); });
-  ExpectMended("unreachable");
+  ExpectRepaired("unreachable");
   auto fs = Open();
   auto lost = fs->vfs().Lookup(kRoot, kRootInode, "lost+found");
   ASSERT_TRUE(lost);
@@ -280,9 +282,9 @@ TEST_F(FsckTest, FileWithoutNameGoesToLostAndFound) {
   ASSERT_TRUE(found);
   EXPECT_EQ(found->inode.length, 200'000u);
 }
-TEST_F(FsckTest, DirectoryWithoutNameKeepsWhatIsInIt) {
+TEST_F(FsckTest, PreservesContentsOfUnreachableDirectory) {
   Damage([&](const kv::View&, kv::WriteBatch* b) { b->Del(EntryKey(kRootInode, "dir")); });
-  ExpectMended("unreachable");
+  ExpectRepaired("unreachable");
   auto fs = Open();
   auto lost = fs->vfs().Lookup(kRoot, kRootInode, "lost+found");
   ASSERT_TRUE(lost);
@@ -290,43 +292,43 @@ TEST_F(FsckTest, DirectoryWithoutNameKeepsWhatIsInIt) {
   ASSERT_TRUE(dir);
   EXPECT_TRUE(fs->vfs().Lookup(kRoot, dir->inode.id, "sub"));
 }
-TEST_F(FsckTest, RootMissing) {
+TEST_F(FsckTest, RepairsMissingRoot) {
   Damage([&](const kv::View&, kv::WriteBatch* b) { b->Del(meta::InodeKey(kFs, kRootInode)); });
-  ExpectMended("root");
+  ExpectRepaired("root");
 }
-TEST_F(FsckTest, SuperBlockMissing) {
+TEST_F(FsckTest, ReportsMissingSuperblockAsLost) {
   Damage([&](const kv::View&, kv::WriteBatch* b) { b->Del(meta::SuperBlockKey(kFs)); });
   ExpectLost("super-block");
 }
-TEST_F(FsckTest, LinkCount) {
+TEST_F(FsckTest, RepairsFileLinkCount) {
   DamageInode(small_, [](meta::Inode* i) { i->nlink = 7; });
-  ExpectMended("link-count");
+  ExpectRepaired("link-count");
 }
-TEST_F(FsckTest, LinkCountOfADirectory) {
+TEST_F(FsckTest, RepairsDirectoryLinkCount) {
   DamageInode(dir_, [](meta::Inode* i) { i->nlink = 2; });
-  ExpectMended("link-count");
+  ExpectRepaired("link-count");
 }
-TEST_F(FsckTest, EntryCount) {
+TEST_F(FsckTest, RepairsEntryCount) {
   DamageInode(dir_, [](meta::Inode* i) { i->length = 0; });
-  ExpectMended("entry-count");
+  ExpectRepaired("entry-count");
 }
-TEST_F(FsckTest, ByteCount) {
+TEST_F(FsckTest, RepairsByteCount) {
   DamageInode(large_, [](meta::Inode* i) { i->bytes = 1; });
-  ExpectMended("byte-count");
+  ExpectRepaired("byte-count");
 }
-TEST_F(FsckTest, LengthShorterThanContent) {
+TEST_F(FsckTest, RepairsLengthShorterThanData) {
   DamageInode(large_, [](meta::Inode* i) { i->length = 10; });
-  ExpectMended("length");
+  ExpectRepaired("length");
 }
-TEST_F(FsckTest, SymlinkLength) {
+TEST_F(FsckTest, RepairsSymlinkLength) {
   DamageInode(link_, [](meta::Inode* i) { i->length = 1; });
-  ExpectMended("length");
+  ExpectRepaired("length");
 }
-TEST_F(FsckTest, HomeOfAFile) {
+TEST_F(FsckTest, RepairsPrimaryParent) {
   DamageInode(large_, [](meta::Inode* i) { i->parent = kRootInode == i->parent ? InodeId(99) : kRootInode; });
-  ExpectMended("home");
+  ExpectRepaired("home");
 }
-TEST_F(FsckTest, NamesAndLinkRecordsDisagree) {
+TEST_F(FsckTest, RepairsLinkRecords) {
   {
     auto fs = Open();
     ASSERT_TRUE(fs->vfs().Link({}, large_, kRootInode, "second"));
@@ -336,13 +338,13 @@ TEST_F(FsckTest, NamesAndLinkRecordsDisagree) {
   ExpectClean();
   const std::string second = meta::LinkKey(kFs, large_, kRootInode, "second");
   Damage([&](const kv::View&, kv::WriteBatch* batch) { batch->Del(second); });
-  ExpectMended("link-record");
+  ExpectRepaired("link-record");
   Damage([&](const kv::View&, kv::WriteBatch* batch) {
     batch->Set(meta::LinkKey(kFs, large_, kRootInode, "never"), {});
     batch->Set(meta::LinkKey(kFs, InodeId(999), kRootInode, "second"), {});
   });
-  ExpectMended("link-record");
-  // Every name has a record: none is at home.
+  ExpectRepaired("link-record");
+  // Every dentry has a link record, so none is primary.
   Damage([&](const kv::View& view, kv::WriteBatch* batch) {
     std::string prefix = meta::InodePrefix(kFs, KeyKind::kDentry, kRootInode);
     for (InodeId dir : {kRootInode, dir_}) {
@@ -355,42 +357,42 @@ TEST_F(FsckTest, NamesAndLinkRecordsDisagree) {
       });
     }
   });
-  ExpectMended("home");
+  ExpectRepaired("home");
 }
-TEST_F(FsckTest, QuotaOfNothing) {
+TEST_F(FsckTest, RepairsQuotaWithoutInode) {
   Damage([&](const kv::View&, kv::WriteBatch* batch) {
     batch->Set(meta::QuotaKey(kFs, InodeId(999)), meta::EncodeQuota({.bytes = 1}));
   });
-  ExpectMended("no-inode");
+  ExpectRepaired("no-inode");
 }
-TEST_F(FsckTest, XattrFlags) {
+TEST_F(FsckTest, RepairsXattrFlags) {
   DamageInode(small_, [](meta::Inode* i) { i->flags = meta::kHasDefaultAcl; });
-  ExpectMended("flags");
+  ExpectRepaired("flags");
 }
-TEST_F(FsckTest, XattrWithoutInode) {
+TEST_F(FsckTest, RepairsXattrWithoutInode) {
   Damage(
       [&](const kv::View&, kv::WriteBatch* b) { b->Set(meta::XattrKey(kFs, InodeId(999), "user.x"), "y"); });
-  ExpectMended("no-inode");
+  ExpectRepaired("no-inode");
 }
-TEST_F(FsckTest, OrphanMarkWithoutInode) {
+TEST_F(FsckTest, RepairsOrphanRecordWithoutInode) {
   Damage([&](const kv::View&, kv::WriteBatch* b) { b->Set(meta::OrphanKey(kFs, InodeId(999)), "1"); });
-  ExpectMended("no-inode");
+  ExpectRepaired("no-inode");
 }
-TEST_F(FsckTest, OrphanMarkOfANamedFile) {
+TEST_F(FsckTest, RepairsOrphanRecordOfNamedFile) {
   Damage([&](const kv::View&, kv::WriteBatch* b) { b->Set(meta::OrphanKey(kFs, small_), "1"); });
-  ExpectMended("orphan");
+  ExpectRepaired("orphan");
 }
-TEST_F(FsckTest, ChunkRecordWithoutInode) {
+TEST_F(FsckTest, RepairsExtentWithoutInode) {
   const meta::ChunkRecord record = LargeRecord();
   Damage([&](const kv::View&, kv::WriteBatch* b) {
     b->Set(meta::ChunkKey(kFs, InodeId(999), 0, 1), meta::EncodeChunk(InodeId(999), record));
   });
-  ExpectMended("no-inode");
+  ExpectRepaired("no-inode");
 }
-TEST_F(FsckTest, AFileWithoutItsInodeKeepsNameAndContent) {
+TEST_F(FsckTest, RecreatesLostInodeWithItsNameAndData) {
   const uint64_t length = LargeRecord().end();
   Damage([&](const kv::View&, kv::WriteBatch* b) { b->Set(meta::InodeKey(kFs, large_), "\xff"); });
-  ExpectMended("no-inode");
+  ExpectRepaired("no-inode");
   auto fs = Open();
   auto inode = fs->vfs().GetAttr(large_);
   ASSERT_TRUE(inode) << inode.error().ToString();
@@ -402,16 +404,16 @@ TEST_F(FsckTest, AFileWithoutItsInodeKeepsNameAndContent) {
   fs->vfs().Release(large_, opened->handle);
   EXPECT_TRUE(fs->Shutdown().ok());
 }
-TEST_F(FsckTest, ChunkRecordOutsideItsChunk) {
+TEST_F(FsckTest, RepairsExtentOutsideItsChunk) {
   meta::ChunkRecord record;
   record.offset = kChunkSize;
   record.len = 5;
   Damage([&](const kv::View&, kv::WriteBatch* b) {
     b->Set(meta::ChunkKey(kFs, large_, 0, 1), meta::EncodeChunk(large_, record));
   });
-  ExpectMended("chunk-record");
+  ExpectRepaired("chunk-record");
 }
-TEST_F(FsckTest, InlineDataDamaged) {
+TEST_F(FsckTest, ReportsDamagedInlineDataAsLost) {
   const std::string key = FirstKey(KeyKind::kChunk, small_);
   Damage([&](const kv::View& view, kv::WriteBatch* b) {
     std::string value;
@@ -433,39 +435,39 @@ TEST_F(FsckTest, ReportsInlineDataWhenEncrypted) {
   });
   ExpectLost("chunk-record");
 }
-TEST_F(FsckTest, ReferenceCount) {
+TEST_F(FsckTest, RepairsReferenceCount) {
   const meta::ChunkRecord record = LargeRecord();
   Damage([&](const kv::View&, kv::WriteBatch* b) {
-    b->Set(meta::RefsKey(kFs, PartitionId(0), record.chunk_id), meta::EncodeRefs({5, 0}));
+    b->Set(meta::RefsKey(kFs, PartitionId(0), record.object_id), meta::EncodeRefs({5, 0}));
   });
-  ExpectMended("reference-count");
+  ExpectRepaired("reference-count");
 }
-TEST_F(FsckTest, FreedButInUse) {
+TEST_F(FsckTest, RepairsFreedObjectInUse) {
   const meta::ChunkRecord r = LargeRecord();
   Damage([&](const kv::View&, kv::WriteBatch* b) {
-    b->Set(meta::FreeKey(kFs, PartitionId(0), r.chunk_id),
-           meta::EncodeFreeObject({r.chunk_id, r.block, r.compaction, r.object_inode}));
+    b->Set(meta::FreeKey(kFs, PartitionId(0), r.object_id),
+           meta::EncodeFreeObject({r.object_id, r.block, r.compaction, r.object_inode}));
   });
-  ExpectMended("freed-in-use");
+  ExpectRepaired("freed-in-use");
   EXPECT_EQ(Check({.deep = true}).errors, 0u);
 }
-TEST_F(FsckTest, PartitionCounters) {
+TEST_F(FsckTest, RepairsPartitionCounters) {
   Damage([&](const kv::View&, kv::WriteBatch* b) {
     b->Set(meta::PartitionKey(kFs, PartitionId(0)), meta::EncodePartition({1, 1, 1000, 1}));
   });
-  ExpectMended("partition");
+  ExpectRepaired("partition");
 }
-TEST_F(FsckTest, MissingObject) {
+TEST_F(FsckTest, ReportsMissingObjectWithPath) {
   disk_.RemoveDurably(ObjectFile());
   ExpectLost("missing-object");
   EXPECT_NE(Text(Check()).find("/dir/large"), std::string::npos);
 }
-TEST_F(FsckTest, ObjectCutShort) {
+TEST_F(FsckTest, ReportsTruncatedObject) {
   const std::string path = ObjectFile();
   disk_.SetContent(path, disk_.Files()[path].substr(0, 5000));
   ExpectLost("damaged-object");
 }
-TEST_F(FsckTest, DamageInsideAnObjectIsFoundByReading) {
+TEST_F(FsckTest, OnlyDeepCheckFindsDamageInsideObject) {
   const std::string path = ObjectFile();
   std::string content = disk_.Files()[path];
   content[content.size() / 2] ^= 1;
@@ -473,23 +475,24 @@ TEST_F(FsckTest, DamageInsideAnObjectIsFoundByReading) {
   EXPECT_EQ(Check().errors, 0u);
   ExpectLost("damaged-object", {.deep = true});
 }
-TEST_F(FsckTest, LeakedObjectIsNoErrorAndCanBeReclaimed) {
+TEST_F(FsckTest, LeakedObjectIsNoErrorAndRepairDeletesIt) {
   const meta::ChunkRecord r = LargeRecord();
   auto objects = object::MakeDirectoryStore(disk_, "/fs/objects");
-  const object::ObjectName name{ObjectId(r.chunk_id.value + 100), 0, 0, kFs, large_};
+  const object::ObjectName name{ObjectId(r.object_id.value + 100), 0, 0, kFs, large_};
   ASSERT_TRUE(objects->Put(name, {BufferSlice::CopyOf("leak")}));
   FsckReport report = Check();
   EXPECT_EQ(report.errors, 0u) << Text(report);
   EXPECT_EQ(report.leaked, 1u);
   report = Check({.repair = true});
   EXPECT_EQ(report.repaired, 1u);
-  auto gone = object::MakeDirectoryStore(disk_, "/fs/objects")->Size(name);  // the other one may have it open
+  auto gone = object::MakeDirectoryStore(disk_, "/fs/objects")
+                  ->Size(name);  // `objects` may have cached the open file.
   ASSERT_FALSE(gone);
   EXPECT_EQ(gone.error().code(), Code::kNotFound);
   ExpectClean();
 }
-TEST_F(FsckTest, CorruptJournalIsCutOnlyOnRequest) {
-  Damage([](const kv::View&, kv::WriteBatch*) {});  // leaves all in a snapshot
+TEST_F(FsckTest, TruncatesCorruptJournalOnlyWithRepair) {
+  Damage([](const kv::View&, kv::WriteBatch*) {});  // Moves everything into a checkpoint.
   {
     auto fs = Open();
     for (const char* name : {"a", "b", "c"}) {
@@ -507,8 +510,8 @@ TEST_F(FsckTest, CorruptJournalIsCutOnlyOnRequest) {
   ExpectClean();
   EXPECT_FALSE(Open()->vfs().Lookup(kRoot, kRootInode, "c"));
 }
-// Who has the journal elsewhere may put it back: what it named is there for him.
-TEST_F(FsckTest, WhatACutJournalHadNamedOutlivesTheNextMounts) {
+// The operator may still have an intact copy of the journal, which would need these objects.
+TEST_F(FsckTest, ObjectsOfTruncatedJournalSurviveLaterMounts) {
   Damage([](const kv::View&, kv::WriteBatch*) {});
   const auto objects = [this] {
     return std::ranges::count_if(disk_.Files(),
@@ -528,7 +531,7 @@ TEST_F(FsckTest, WhatACutJournalHadNamedOutlivesTheNextMounts) {
   DamageJournal();
   const auto store = object::MakeDirectoryStore(disk_, "/fs/objects");
   test::FaultObjectStore unreadable(*store, 1, {.read_fails = 1});
-  EXPECT_FALSE(Fsck(disk_, "/fs", {.repair = true, .deep = true}, &unreadable)) << "it ends half way";
+  EXPECT_FALSE(Fsck(disk_, "/fs", {.repair = true, .deep = true}, &unreadable)) << "the repair should abort";
   EXPECT_GT(Check({}).leaked, 0u);
   for (int i = 0; i < 2; ++i) {
     auto fs = Open();
@@ -537,8 +540,8 @@ TEST_F(FsckTest, WhatACutJournalHadNamedOutlivesTheNextMounts) {
   }
   EXPECT_EQ(objects(), before + 2);
 }
-// Metadata that are gone cannot be mended: the objects stay for whoever puts them back.
-TEST_F(FsckTest, WithoutMetadataNothingIsTouched) {
+// Missing metadata cannot be repaired. The objects must stay, so that the operator can restore it.
+TEST_F(FsckTest, RepairModifiesNothingWhenMetadataIsMissing) {
   for (const char* part : {"/fs/meta/journal", "/fs/meta/store"}) {
     auto names = disk_.List(part);
     ASSERT_TRUE(names);
@@ -552,7 +555,7 @@ TEST_F(FsckTest, WithoutMetadataNothingIsTouched) {
   EXPECT_EQ(disk_.Files(), before);
 }
 
-TEST_F(FsckTest, ManyDamagesAtOnce) {
+TEST_F(FsckTest, RepairsSeveralErrorsAtOnce) {
   Damage([&](const kv::View&, kv::WriteBatch* b) {
     b->Del(meta::InodeKey(kFs, sub_));
     b->Del(EntryKey(dir_, "large"));
@@ -565,11 +568,10 @@ TEST_F(FsckTest, ManyDamagesAtOnce) {
   ExpectClean();
 }
 
-// Damages by chance: keys dropped, values of one key put under another. Repair ends, and what it leaves is
-// clean but for what is lost.
-TEST_F(FsckTest, RandomDamageIsAlwaysMended) {
+// Deletes random keys and copies values between keys. The repair must terminate and leave no errors.
+TEST_F(FsckTest, RepairsRandomDamage) {
   for (uint64_t seed = 1; seed <= 200; ++seed) {
-    SetUpAgain();
+    RestorePristine();
     Damage([&](const kv::View& view, kv::WriteBatch* b) {
       uint64_t random = seed * 0x9e3779b97f4a7c15;
       auto next = [&](uint64_t below) {
@@ -601,14 +603,14 @@ TEST_F(FsckTest, RandomDamageIsAlwaysMended) {
   }
 }
 
-// An object that small files share: damage is the matter of those whose content is there, and of nobody else.
-TEST_F(FsckTest, DamageInASharedObjectNamesTheFilesThatHaveItsBytes) {
-  fs::StandaloneOptions options;
-  options.seed = 1;
-  options.copyset.background = false;
+// Damage in a pack affects only the files whose data is in the damaged range.
+TEST_F(FsckTest, DamageInPackNamesOnlyAffectedFiles) {
+  fs::FileSystemOptions options;
+  options.standalone.seed = 1;
+  options.standalone.copyset.background = false;
   options.data.inline_max = 0;
   {
-    auto fs = fs::Standalone::Open(disk_, Clock::System(), "/shared", options);
+    auto fs = fs::FileSystem::Open(disk_, Clock::System(), "/shared", options);
     ASSERT_TRUE(fs);
     for (int i = 0; i < 20; ++i)
       Write((*fs)->vfs(), kRootInode, "f" + std::to_string(i), std::string(8192, static_cast<char>('a' + i)));
@@ -632,9 +634,9 @@ TEST_F(FsckTest, DamageInASharedObjectNamesTheFilesThatHaveItsBytes) {
   for (const char* other : {"(/f0)", "(/f11)", "(/f13)", "(inode"})
     EXPECT_EQ(found.find(other), std::string::npos) << found;
 
-  // Without that file it is nobody's loss.
+  // After that file is deleted, the damage affects no file.
   {
-    auto fs = fs::Standalone::Open(disk_, Clock::System(), "/shared", options);
+    auto fs = fs::FileSystem::Open(disk_, Clock::System(), "/shared", options);
     ASSERT_TRUE(fs);
     ASSERT_TRUE((*fs)->vfs().Unlink({}, kRootInode, "f12").ok());
     ASSERT_TRUE((*fs)->Shutdown().ok());

@@ -1,8 +1,9 @@
-// Names, directories, reachability and the counts that follow from them.
+// Checks of the namespace: dentries, directories, reachability, and the counters that follow from them.
 #include <algorithm>
 #include <string>
 
-#include "cli/base64.h"
+#include "base/format.h"
+#include "base/printable.h"
 #include "meta/acl.h"
 #include "meta/ops/create.h"
 #include "tools/fsck/fsck_checker.h"
@@ -13,7 +14,7 @@ namespace {
 constexpr std::string_view kLostAndFoundName = "lost+found";
 
 std::string Printable(std::string_view name) {
-  return "'" + cli::AsText(name) + "'";
+  return "'" + ToPrintable(name) + "'";
 }
 
 }  // namespace
@@ -21,20 +22,21 @@ std::string Printable(std::string_view name) {
 using meta::KeyKind;
 using Level = Finding::Level;
 
-// The second walk: entries and what else hangs on inodes, now that all inodes are known.
+// The second scan. All inodes are known now, so it checks the records that belong to an inode.
 Status Checker::ScanEntries() {
   RETURN_IF_ERROR(view_.Scan("", "", [&](std::string_view raw_key, std::string_view value) {
     meta::ParsedKey key;
     if (!meta::ParseKey(raw_key, &key) || repairs_.contains(std::string(raw_key))) return true;
     InodeFacts* owner = Find(key.inode);
     auto ownerless = [&](const char* what) {
-      Found(Level::kRepairable, "no-inode",
-            std::string(what) + " of inode " + std::to_string(key.inode.value) + ", which is not there");
+      AddFinding(
+          Level::kRepairable, "no-inode",
+          fmt::format("{} belongs to inode {}, which is missing or has the wrong type", what, key.inode));
       Drop(raw_key);
     };
     switch (key.kind) {
       case KeyKind::kDentry:
-        if (auto dentry = meta::DecodeDentry(value)) TakeEntry(key, raw_key, *dentry, false);
+        if (auto dentry = meta::DecodeDentry(value)) ScanEntry(key, raw_key, *dentry, false);
         break;
       case KeyKind::kXattr:
         if (owner == nullptr) {
@@ -47,7 +49,7 @@ Status Checker::ScanEntries() {
         break;
       case KeyKind::kOrphan:
         if (owner == nullptr) {
-          ownerless("the mark of an orphan");
+          ownerless("an orphan record");
         } else {
           owner->orphan = true;
           ++orphans_;
@@ -62,10 +64,10 @@ Status Checker::ScanEntries() {
             meta::DentryKey(fs_, key.parent, meta::NameHash(hash_seed_, key.name), key.name);
         auto dentry = view_.Get(entry, &ignored).ok() ? meta::DecodeDentry(ignored) : Fail(Code::kNotFound);
         if (owner == nullptr || owner->is_dir() || !dentry || dentry->inode != key.inode) {
-          Found(Level::kRepairable, "link-record",
-                "inode " + std::to_string(key.inode.value) + " has a record of the name " +
-                    Printable(key.name) + " in inode " + std::to_string(key.parent.value) +
-                    ", which is not its name");
+          AddFinding(
+              Level::kRepairable, "link-record",
+              fmt::format("inode {} has a link record for {} in directory {}, but no such hard link exists",
+                          key.inode, Printable(key.name), key.parent));
           Drop(raw_key);
         } else {
           owner->has_links = true;
@@ -73,16 +75,16 @@ Status Checker::ScanEntries() {
         break;
       }
       case KeyKind::kChunk: {
-        if (owner == nullptr) owner = Revive(key.inode);
+        if (owner == nullptr) owner = RecreateInode(key.inode);
         if (!owner->is_file()) {
-          ownerless("a chunk record");
+          ownerless("an extent");
           break;
         }
         if (auto record = meta::DecodeChunk(key.inode, key.sequence, value)) {
           if (!record->is_zeros()) owner->chunk_bytes += record->len;
           owner->chunk_end = std::max(owner->chunk_end, record->end());
-          if (owner->revived && record->end() > owner->length)
-            Mend(key.inode)->length = owner->length = record->end();
+          if (owner->recreated && record->end() > owner->length)
+            EditInode(key.inode)->length = owner->length = record->end();
         }
         break;
       }
@@ -93,7 +95,7 @@ Status Checker::ScanEntries() {
   }));
   for (const auto& [raw_key, dentry] : deferred_) {
     meta::ParsedKey key;
-    if (meta::ParseKey(raw_key, &key)) TakeEntry(key, raw_key, dentry, true);
+    if (meta::ParseKey(raw_key, &key)) ScanEntry(key, raw_key, dentry, true);
   }
   deferred_.clear();
   return {};
@@ -101,133 +103,138 @@ Status Checker::ScanEntries() {
 
 Status Checker::CheckComplete() const {
   if (incomplete_.empty()) return {};
-  return {Code::kUnavailable, incomplete_ +
-                                  ", which was not among those read, so nothing is judged; name the file "
-                                  "system by mds://, and after etcd was restored have all metaservers run"};
+  return {
+      Code::kUnavailable,
+      fmt::format("the metadata is incomplete: {}, which was not read; give the file system as mds://..., "
+                  "and if etcd was restored, start all metaservers first",
+                  incomplete_)};
 }
 
-// Content is worth more than the record that says whose it is: a file of it is made, which keeps the names
-// that it has. Chunk records come before entries.
-Checker::InodeFacts* Checker::Revive(InodeId id) {
-  Found(
+// Preserves the data of a file whose inode record is lost. Extents sort before dentries, so the file also
+// retains its names.
+Checker::InodeFacts* Checker::RecreateInode(InodeId id) {
+  AddFinding(
       Level::kRepairable, "no-inode",
-      "inode " + std::to_string(id.value) + " has content, and its own record is gone: a file is made of it");
+      fmt::format("inode {} has data but no inode record; a repair recreates it as a regular file", id));
   InodeFacts& facts = inodes_[id.value];
   facts.mode = S_IFREG | 0600;
   facts.nlink = 1;
-  facts.revived = true;
-  meta::Inode* inode = Mend(id);
+  facts.recreated = true;
+  meta::Inode* inode = EditInode(id);
   *inode = {.id = id, .mode = facts.mode, .nlink = 1};
   inode->atime = inode->mtime = inode->ctime = Clock::System().Wall();
   return &facts;
 }
 
-void Checker::TakeEntry(const meta::ParsedKey& key, std::string_view raw_key, const meta::Dentry& dentry,
+void Checker::ScanEntry(const meta::ParsedKey& key, std::string_view raw_key, const meta::Dentry& dentry,
                         bool deferred) {
-  const std::string where = Printable(key.name) + " in inode " + std::to_string(key.inode.value);
+  const std::string where = fmt::format("entry {} in inode {}", Printable(key.name), key.inode);
   auto drop = [&](std::string_view kind, const std::string& what) {
-    Found(Level::kRepairable, kind, where + ": " + what);
+    AddFinding(Level::kRepairable, kind, where + ": " + what);
     Drop(raw_key);
   };
   InodeFacts* parent = Find(key.inode);
   InodeFacts* child = Find(dentry.inode);
   if (parent == nullptr || !parent->is_dir())
-    return drop("entry-parent", "an entry of something that is not a directory");
+    return drop("entry-parent", "the parent is missing or is not a directory");
   if (child == nullptr) {
     if (const uint32_t partition = PartitionOf(dentry.inode).value; !partitions_.contains(partition))
-      incomplete_ = where + " is in partition " + std::to_string(partition);
-    return drop("entry-inode", "names inode " + std::to_string(dentry.inode.value) + ", which is not there");
+      incomplete_ = fmt::format("{} points into partition {}", where, partition);
+    return drop("entry-inode", fmt::format("points to inode {}, which does not exist", dentry.inode));
   }
-  if (!meta::CheckName(key.name).ok()) return drop("entry-name", "not a valid name");
-  if (dentry.inode == kRootInode) return drop("entry-inode", "names the root");
+  if (!meta::CheckName(key.name).ok()) return drop("entry-name", "the name is not valid");
+  if (dentry.inode == kRootInode) return drop("entry-inode", "points to the root directory");
   if (child->is_dir() && child->parent != key.inode && !deferred) {
-    // The entry where the directory itself believes to be wins, and may still come.
+    // A dentry that matches the directory's parent field has priority, and may come later in the scan.
     deferred_.push_back({std::string(raw_key), dentry});
     return;
   }
   if (child->is_dir() && child->names > 0) {
-    return drop("directory-links", "a second name of directory " + std::to_string(dentry.inode.value));
+    return drop("directory-links", fmt::format("is a second name of directory {}", dentry.inode));
   }
   if (deferred) {
-    Found(Level::kRepairable, "directory-parent",
-          where + ": directory " + std::to_string(dentry.inode.value) + " believes to be in inode " +
-              std::to_string(child->parent.value));
+    AddFinding(
+        Level::kRepairable, "directory-parent",
+        fmt::format("{}: directory {} records inode {} as its parent", where, dentry.inode, child->parent));
     child->parent = key.inode;
-    Mend(dentry.inode)->parent = key.inode;
+    EditInode(dentry.inode)->parent = key.inode;
   }
   const uint64_t hash = meta::NameHash(hash_seed_, key.name);
   if (super_ && hash != key.name_hash) {
-    drop("entry-hash", "stands at the wrong place of its directory");
+    drop("entry-hash", "is stored under the wrong name hash");
     Set(meta::DentryKey(fs_, key.inode, hash, key.name),
         meta::EncodeDentry({dentry.inode, child->mode >> 12}));
   } else if (dentry.type != child->mode >> 12) {
-    Found(Level::kRepairable, "entry-type",
-          where + ": its type is not that of inode " + std::to_string(dentry.inode.value));
+    AddFinding(Level::kRepairable, "entry-type",
+               fmt::format("{}: the file type differs from that of inode {}", where, dentry.inode));
     Set(std::string(raw_key), meta::EncodeDentry({dentry.inode, child->mode >> 12}));
   }
-  if (!child->is_dir()) TakeHome(key, dentry.inode, child);
+  if (!child->is_dir()) CountPrimaryName(key, dentry.inode, child);
   ++child->names;
   if (child->names == 1) child->named_in = key.inode;
   ++parent->entries;
   if (child->is_dir()) ++parent->subdirs;
 }
 
-// A file's name without a link record is the one at home. Records are dropped and made by what is found here.
-void Checker::TakeHome(const meta::ParsedKey& key, InodeId child_id, InodeFacts* child) {
+// Every dentry of a file has a link record, except for the one in its primary parent.
+void Checker::CountPrimaryName(const meta::ParsedKey& key, InodeId child_id, InodeFacts* child) {
   std::string value;
   const std::string link = meta::LinkKey(fs_, child_id, key.inode, key.name);
   if (view_.Get(link, &value).ok()) return;
-  if (++child->home_names == 1) {
-    child->home = key.inode;
-  } else if (super_ && super_->homes) {
-    Found(Level::kRepairable, "link-record",
-          Printable(key.name) + " in inode " + std::to_string(key.inode.value) +
-              " is a further name of inode " + std::to_string(child_id.value) + " without a record");
+  if (++child->primary_names == 1) {
+    child->primary_parent = key.inode;
+  } else if (super_) {
+    AddFinding(Level::kRepairable, "link-record",
+               fmt::format("entry {} in inode {} is a hard link to inode {} without a link record",
+                           Printable(key.name), key.inode, child_id));
     Set(link, {});
     child->has_links = true;
   }
 }
 
-// Where a file counts. Before a version that keeps homes has mounted the file system there are none.
-void Checker::CheckHome(InodeId id, const InodeFacts& facts) {
-  if (!super_ || !super_->homes || facts.is_dir() || facts.names == 0) return;
-  InodeId home = facts.home;
-  if (facts.home_names == 0) {
-    // All its names have a record: the first of them is made the one at home.
+// Checks the parent field of a file, which names the directory that its usage is charged to.
+void Checker::CheckPrimaryParent(InodeId id, const InodeFacts& facts) {
+  if (!super_ || facts.is_dir() || facts.names == 0) return;
+  InodeId primary_parent = facts.primary_parent;
+  if (facts.primary_names == 0) {
+    // Every dentry has a link record. Make the first one the primary dentry.
     const std::string prefix = meta::InodePrefix(fs_, KeyKind::kLink, id);
     (void)view_.Scan(prefix, kv::PrefixEnd(prefix), [&](std::string_view raw_key, std::string_view) {
       meta::ParsedKey key;
       if (repairs_.contains(std::string(raw_key)) || !meta::ParseKey(raw_key, &key)) return true;
-      home = key.parent;
+      primary_parent = key.parent;
       Drop(raw_key);
       return false;
     });
   }
-  if (home == facts.parent && facts.home_names > 0) return;
-  Found(Level::kRepairable, "home",
-        Named(id) + " counts in inode " + std::to_string(facts.parent.value) + ", should in " +
-            std::to_string(home.value));
-  Mend(id)->parent = home;
+  if (primary_parent == facts.parent && facts.primary_names > 0) return;
+  AddFinding(
+      Level::kRepairable, "home",
+      fmt::format("{} has no primary entry in its recorded parent, inode {}; its usage should be charged to "
+                  "inode {}",
+                  DescribeInode(id), facts.parent, primary_parent));
+  EditInode(id)->parent = primary_parent;
 }
 
 void Checker::CheckSuper() {
   if (!super_)
-    Found(Level::kLost, "super-block",
-          "there is no super block: restore DIR/meta from a backup, or 'curvefs load' a dump");
+    AddFinding(
+        Level::kLost, "super-block",
+        "the superblock is missing; restore DIR/meta from a backup, or load a dump with 'curvefs load'");
   InodeFacts* root = Find(kRootInode);
   if (root != nullptr && root->is_dir()) return;
-  Found(Level::kRepairable, "root", "there is no root directory");
-  meta::Inode& inode = mended_[kRootInode];  // instead of whatever stands there
+  AddFinding(Level::kRepairable, "root", "the root directory is missing");
+  meta::Inode& inode = edited_inodes_[kRootInode];  // Replaces any existing record.
   inode.id = inode.parent = kRootInode;
   inode.mode = S_IFDIR | 0755;
   inode.nlink = 2;
   inodes_[kRootInode.value] = {.mode = inode.mode, .nlink = 2, .parent = kRootInode};
 }
 
-// Whether `dir` hangs below the root, by the names that were found good.
+// Returns true if valid dentries connect `dir` to the root.
 bool Checker::Reaches(InodeId dir) {
   using Reach = InodeFacts::Reach;
-  std::vector<InodeFacts*> way;
+  std::vector<InodeFacts*> ancestors;
   bool reached = false;
   for (InodeId at = dir;;) {
     InodeFacts* facts = Find(at);
@@ -235,21 +242,22 @@ bool Checker::Reaches(InodeId dir) {
       reached = true;
       break;
     }
-    if (facts == nullptr || facts->names == 0 || facts->reach == Reach::kOnTheWay) break;
-    facts->reach = Reach::kOnTheWay;
-    way.push_back(facts);
+    if (facts == nullptr || facts->names == 0 || facts->reach == Reach::kVisiting) break;
+    facts->reach = Reach::kVisiting;
+    ancestors.push_back(facts);
     at = facts->named_in;
   }
-  for (InodeFacts* facts : way) facts->reach = reached ? Reach::kReached : Reach::kUnknown;
+  for (InodeFacts* facts : ancestors) facts->reach = reached ? Reach::kReached : Reach::kUnknown;
   return reached;
 }
 
-// Directories in a ring have names but no way from the root: the ring is opened at one of them.
-void Checker::CheckReach() {
+// Directories in a cycle have dentries but are unreachable from the root. Breaks each cycle at one dentry.
+void Checker::CheckReachability() {
   for (auto& [number, facts] : inodes_) {
     const InodeId id(number);
     if (!facts.is_dir() || facts.names == 0 || Reaches(id)) continue;
-    // Up to the first one met twice (then it is a ring) or the nameless one (rescued by itself).
+    // Walk up to a directory that was seen before, which closes a cycle, or to one without a dentry, which
+    // CheckLinks handles.
     std::map<InodeId, bool> seen;
     InodeId at = id;
     while (Find(at) != nullptr && Find(at)->names > 0 && !seen[at]) {
@@ -262,8 +270,7 @@ void Checker::CheckReach() {
     (void)view_.Scan(prefix, kv::PrefixEnd(prefix), [&](std::string_view key, std::string_view value) {
       auto dentry = meta::DecodeDentry(value);
       if (!dentry || dentry->inode != at) return true;
-      Found(Level::kRepairable, "directory-ring",
-            "directory " + std::to_string(at.value) + " is below itself");
+      AddFinding(Level::kRepairable, "directory-ring", fmt::format("directory {} is its own ancestor", at));
       Drop(key);
       return false;
     });
@@ -275,7 +282,7 @@ void Checker::CheckInodes() {
   for (auto& [number, facts] : inodes_) {
     const InodeId id(number);
     CheckLinks(id, facts);
-    CheckHome(id, facts);
+    CheckPrimaryParent(id, facts);
     CheckAttributes(id, facts);
   }
 }
@@ -283,51 +290,52 @@ void Checker::CheckInodes() {
 void Checker::CheckLinks(InodeId id, const InodeFacts& facts) {
   const bool named = facts.names > 0 || id == kRootInode;
   if (named && facts.orphan) {
-    Found(Level::kRepairable, "orphan", Named(id) + " is marked as an orphan and has a name");
+    AddFinding(Level::kRepairable, "orphan",
+               DescribeInode(id) + " is marked as an orphan but still has a name");
     Drop(meta::OrphanKey(fs_, id));
   }
   if (!named) {
-    if (facts.orphan) return;  // reclaimed at the next mount
-    Found(Level::kRepairable, "unreachable", "inode " + std::to_string(id.value) + " has no name");
-    return Rescue(id, facts);
+    if (facts.orphan) return;  // The next mount purges it.
+    AddFinding(Level::kRepairable, "unreachable",
+               fmt::format("inode {} has no name; a repair moves it to /lost+found", id));
+    return MoveToLostAndFound(id, facts);
   }
   const uint32_t links = facts.is_dir() ? 2 + facts.subdirs : facts.names;
   if (facts.nlink != links) {
-    Found(Level::kRepairable, "link-count",
-          Named(id) + " has link count " + std::to_string(facts.nlink) + ", should be " +
-              std::to_string(links));
-    Mend(id)->nlink = links;
+    AddFinding(Level::kRepairable, "link-count",
+               fmt::format("{} has link count {}, should be {}", DescribeInode(id), facts.nlink, links));
+    EditInode(id)->nlink = links;
   }
   if (!facts.is_dir()) return;
   if (facts.length != facts.entries) {
-    Found(Level::kRepairable, "entry-count",
-          Named(id) + " says it has " + std::to_string(facts.length) + " entries, and has " +
-              std::to_string(facts.entries));
-    Mend(id)->length = facts.entries;
+    AddFinding(
+        Level::kRepairable, "entry-count",
+        fmt::format("{} has entry count {}, should be {}", DescribeInode(id), facts.length, facts.entries));
+    EditInode(id)->length = facts.entries;
   }
   if (id == kRootInode && facts.parent != kRootInode) {
-    Found(Level::kRepairable, "directory-parent", "the root is not its own parent");
-    Mend(id)->parent = kRootInode;
+    AddFinding(Level::kRepairable, "directory-parent", "the root is not its own parent");
+    EditInode(id)->parent = kRootInode;
   }
 }
 
 void Checker::CheckAttributes(InodeId id, const InodeFacts& facts) {
   if (facts.bytes != facts.chunk_bytes) {
-    Found(Level::kRepairable, "byte-count",
-          Named(id) + " says it holds " + std::to_string(facts.bytes) + " bytes, its records hold " +
-              std::to_string(facts.chunk_bytes));
-    Mend(id)->bytes = facts.chunk_bytes;
+    AddFinding(Level::kRepairable, "byte-count",
+               fmt::format("{} has byte count {}, but its extents hold {} bytes", DescribeInode(id),
+                           facts.bytes, facts.chunk_bytes));
+    EditInode(id)->bytes = facts.chunk_bytes;
   }
   if (facts.is_file() && facts.chunk_end > facts.length) {
-    Found(Level::kRepairable, "length",
-          Named(id) + " is " + std::to_string(facts.length) + " bytes long and has content up to " +
-              std::to_string(facts.chunk_end));
-    Mend(id)->length = facts.chunk_end;
+    AddFinding(Level::kRepairable, "length",
+               fmt::format("{} is {} bytes long, but has data up to offset {}", DescribeInode(id),
+                           facts.length, facts.chunk_end));
+    EditInode(id)->length = facts.chunk_end;
   }
   if (S_ISLNK(facts.mode) && (facts.symlink_size == 0 || facts.symlink_size != facts.length)) {
-    Found(Level::kRepairable, "length",
-          Named(id) + " is a symbolic link whose length is not that of its target");
-    Mend(id)->length = facts.symlink_size;
+    AddFinding(Level::kRepairable, "length",
+               DescribeInode(id) + " is a symbolic link whose target is empty or does not match its length");
+    EditInode(id)->length = facts.symlink_size;
   }
   uint32_t flags = facts.flags & ~(meta::kHasAccessAcl | meta::kHasDefaultAcl);
   if (facts.has_xattr) flags |= meta::kHasXattrs;
@@ -335,8 +343,9 @@ void Checker::CheckAttributes(InodeId id, const InodeFacts& facts) {
   if (facts.default_acl) flags |= meta::kHasDefaultAcl;
   if (facts.has_links) flags |= meta::kHasLinks;
   if (flags != facts.flags) {
-    Found(Level::kRepairable, "flags", Named(id) + " has wrong flags for its extended attributes");
-    Mend(id)->flags = flags;
+    AddFinding(Level::kRepairable, "flags",
+               DescribeInode(id) + " has flags that do not match its extended attributes or hard links");
+    EditInode(id)->flags = flags;
   }
 }
 
@@ -349,7 +358,7 @@ std::optional<InodeId> Checker::LostAndFound() {
     auto dentry = meta::DecodeDentry(value);
     if (dentry && Find(dentry->inode) != nullptr && Find(dentry->inode)->is_dir())
       lost_and_found_ = dentry->inode;
-    return lost_and_found_;  // the name is taken by something else: nothing can be rescued
+    return lost_and_found_;  // Unset if the name exists but is not a directory.
   }
   PartitionFacts& partition = partitions_[0];
   uint64_t counter = std::max(partition.highest_inode, kRootInode.value) + 1;
@@ -365,13 +374,13 @@ std::optional<InodeId> Checker::LostAndFound() {
   return lost_and_found_;
 }
 
-void Checker::Rescue(InodeId id, const InodeFacts& facts) {
-  auto home = LostAndFound();
-  if (!home || *home == id) return;
+void Checker::MoveToLostAndFound(InodeId id, const InodeFacts& facts) {
+  auto dir = LostAndFound();
+  if (!dir || *dir == id) return;
   const std::string name = "#" + std::to_string(id.value);
-  Set(meta::DentryKey(fs_, *home, meta::NameHash(hash_seed_, name), name),
+  Set(meta::DentryKey(fs_, *dir, meta::NameHash(hash_seed_, name), name),
       meta::EncodeDentry({id, facts.mode >> 12}));
-  if (facts.is_dir()) Mend(id)->parent = *home;
+  if (facts.is_dir()) EditInode(id)->parent = *dir;
 }
 
 std::string Checker::PathOf(InodeId id) const {
@@ -386,7 +395,7 @@ std::string Checker::PathOf(InodeId id) const {
       auto dentry = meta::DecodeDentry(value);
       meta::ParsedKey key;
       if (!dentry || dentry->inode != id || !meta::ParseKey(raw_key, &key)) return true;
-      name = cli::AsText(key.name);
+      name = ToPrintable(key.name);
       return false;
     });
     path.insert(0, "/" + name);
@@ -395,8 +404,8 @@ std::string Checker::PathOf(InodeId id) const {
   return path.empty() ? "/" : path;
 }
 
-std::string Checker::Named(InodeId id) const {
-  return "inode " + std::to_string(id.value) + " (" + PathOf(id) + ")";
+std::string Checker::DescribeInode(InodeId id) const {
+  return fmt::format("inode {} ({})", id, PathOf(id));
 }
 
 }  // namespace curvefs::tools

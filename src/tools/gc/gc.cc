@@ -5,6 +5,7 @@
 #include <span>
 #include <utility>
 
+#include "base/format.h"
 #include "fs/data_stack.h"
 #include "fs/objects.h"
 #include "tools/cluster_state.h"
@@ -15,28 +16,30 @@ namespace curvefs::tools {
 namespace {
 
 constexpr size_t kDeleteSlice = 1'000;
-constexpr Duration kHeardFromAll = std::chrono::seconds(15);  // mounts try a few times a second
+constexpr Duration kMinLeaderTenure = std::chrono::seconds(
+    15);  // Mounts retry several times a second, so all have reached a leader of this age.
 
 Status WithAdvice(const Status& s) {
   if (s.code() != Code::kNotSupported && !IsOutOfSpace(s.code())) return s;
-  return {s.code(), s.message() + "; if nothing can have been written lately, give --older-than 0s"};
+  return {s.code(), s.message() + "; if nothing has been written recently, give --older-than 0s"};
 }
 
-// Those of the objects that nothing names that are old enough.
+// Returns the unreferenced objects that are old enough.
 Result<std::vector<GcObject>> OldEnough(const Checker& checker, const Clock& clock,
                                         object::ObjectStore& objects, const GcOptions& options,
                                         GcReport* report) {
   std::vector<GcObject> old;
   Timestamp now = clock.Wall();
-  // What is deleted must not depend on how right that is. To ask the store is to write there.
+  // A deletion must not depend on the local clock. Reading the store's clock needs a write, so a dry run does
+  // not.
   if (options.remove && options.older_than.count() > 0 && !checker.leaked().empty()) {
-    auto there = objects.StoreTime();
-    if (!there) return Fail(WithAdvice(there.error()));
-    now = *there;
+    auto store_time = objects.StoreTime();
+    if (!store_time) return Fail(WithAdvice(store_time.error()));
+    now = *store_time;
   }
-  uint64_t looked_at = 0;
+  uint64_t examined = 0;
   for (const auto& leaked : checker.leaked()) {
-    if (options.progress) options.progress(++looked_at, checker.leaked().size());
+    if (options.progress) options.progress(++examined, checker.leaked().size());
     GcObject object{.name = leaked.name, .size = leaked.size.value_or(0)};
     if (options.older_than.count() > 0) {
       Result<Timestamp> written =
@@ -54,11 +57,11 @@ Result<std::vector<GcObject>> OldEnough(const Checker& checker, const Clock& clo
   return old;
 }
 
-// Counts them, and deletes them if that is wanted.
-Status Finish(const Checker& checker, const std::vector<GcObject>& old, object::ObjectStore& objects,
-              const GcOptions& options, GcReport* report) {
+// Adds `old` to the report, and deletes the objects if `options` says so.
+Status ReportAndDelete(const Checker& checker, const std::vector<GcObject>& old, object::ObjectStore& objects,
+                       const GcOptions& options, GcReport* report) {
   report->in_use = checker.objects_in_use();
-  report->waiting = checker.objects_waiting();
+  report->waiting = checker.objects_freed();
   std::vector<object::ObjectName> remove;
   for (const GcObject& object : old) {
     ++report->found;
@@ -81,14 +84,14 @@ Status Finish(const Checker& checker, const std::vector<GcObject>& old, object::
 
 Result<GcReport> Gc(Disk& disk, const Clock& clock, const std::string& path, const GcOptions& options,
                     object::ObjectStore* objects) {
-  fs::DirUser user{.command = "gc"};
+  fs::DirLockHolder user{.command = "gc"};
   ASSIGN_OR_RETURN(auto dir, fs::FsDir::Open(disk, path, fs::FsDir::Create::kNo, {}, user, !options.remove));
   std::unique_ptr<object::ObjectStore> own;
   if (objects == nullptr) {
     ASSIGN_OR_RETURN(fs::OpenedObjects opened,
-                     fs::OpenObjects(disk, *dir, dir->description().place, {},
+                     fs::OpenObjects(disk, *dir, dir->description().url, {},
                                      options.remove ? fs::ObjectsUse::kUse : fs::ObjectsUse::kRead));
-    if (!opened.writable.ok()) RETURN_IF_ERROR(dir->Clean());
+    if (!opened.writable.ok()) RETURN_IF_ERROR(dir->MarkClean());
     RETURN_IF_ERROR(opened.writable);
     ASSIGN_OR_RETURN(fs::DataStack stack,
                      fs::MakeDataStack(disk, *dir, std::move(opened.store), {},
@@ -100,46 +103,49 @@ Result<GcReport> Gc(Disk& disk, const Clock& clock, const std::string& path, con
   Checker checker(store->view(), *objects, Checker::Depth::kNames, options.progress);
   RETURN_IF_ERROR(checker.Run());
   if (!checker.has_super() || checker.metadata_errors() > 0) {
-    RETURN_IF_ERROR(dir->Clean());
-    return Fail(Code::kCorrupt,
-                path +
-                    ": the metadata have errors, so they cannot say which objects are used; run "
-                    "'curvefs fsck --repair' first");
+    RETURN_IF_ERROR(dir->MarkClean());
+    return Fail(
+        Code::kCorrupt,
+        fmt::format("the metadata of {0} has errors, so gc cannot determine which objects are in use; "
+                    "run 'curvefs fsck --repair {0}' first",
+                    path));
   }
   GcReport report;
   ASSIGN_OR_RETURN(const auto old, OldEnough(checker, clock, *objects, options, &report));
-  RETURN_IF_ERROR(Finish(checker, old, *objects, options, &report));
+  RETURN_IF_ERROR(ReportAndDelete(checker, old, *objects, options, &report));
   if (options.remove && report.kept_young == 0) RETURN_IF_ERROR(dir->MarkCopy(false));
-  RETURN_IF_ERROR(dir->Clean());
+  RETURN_IF_ERROR(dir->MarkClean());
   return report;
 }
 
 Result<GcReport> GcCluster(ClusterState& state, const Clock& clock, object::ObjectStore& objects,
                            const GcOptions& options) {
-  ASSIGN_OR_RETURN(const ClusterState::Taken taken, state.Take());
-  Checker checker(*taken.store, objects, Checker::Depth::kNames, options.progress);
+  ASSIGN_OR_RETURN(const ClusterState::Checkpoint checkpoint, state.ReadCheckpoint());
+  Checker checker(*checkpoint.store, objects, Checker::Depth::kNames, options.progress);
   RETURN_IF_ERROR(checker.Run());
   RETURN_IF_ERROR(checker.CheckComplete());
   if (!checker.has_super() || checker.metadata_errors() > 0) {
-    return Fail(Code::kCorrupt,
-                "the metadata have errors, so they cannot say which objects are used; 'curvefs fsck' names "
-                "them");
+    return Fail(
+        Code::kCorrupt,
+        "the metadata has errors, so gc cannot determine which objects are in use; run 'curvefs fsck' to "
+        "list them");
   }
   GcReport report;
   ASSIGN_OR_RETURN(std::vector<GcObject> old, OldEnough(checker, clock, objects, options, &report));
   std::erase_if(old, [&](const GcObject& object) { return object.name.fs != checker.fs(); });
   if (!old.empty() && checker.objects_in_use() > 0 && !checker.found_any_in_use()) {
     return Fail(Code::kInvalid,
-                "none of the objects that the metadata name is there, but others are: is this the place of "
-                "another file system?");
+                "the data store has objects, but none that the metadata references; check that it is not the "
+                "store of another file system");
   }
-  // A mount may have stored them, and waited for the metaservers ever since: it names them as soon as it
-  // finds a leader.
+  // A mount may have uploaded an object and then waited for an election. It commits the extent as soon as it
+  // finds the new leader.
   if (!old.empty()) {
-    ASSIGN_OR_RETURN(const auto named, state.NamedObjects(kHeardFromAll));
-    std::erase_if(old, [&](const GcObject& object) { return named.contains(object.name.chunk.value); });
+    ASSIGN_OR_RETURN(const auto referenced, state.ReferencedObjects(kMinLeaderTenure));
+    std::erase_if(old,
+                  [&](const GcObject& object) { return referenced.contains(object.name.object_id.value); });
   }
-  RETURN_IF_ERROR(Finish(checker, old, objects, options, &report));
+  RETURN_IF_ERROR(ReportAndDelete(checker, old, objects, options, &report));
   return report;
 }
 

@@ -1,5 +1,5 @@
-// gc: objects that no metadata name (docs/OPERATIONS.md "Space"). What a crash leaves behind the next mount
-// removes by itself; gc finds what comes from elsewhere, like metadata restored from an older backup.
+// Finds and deletes objects that the metadata does not reference. A mount cleans up after a crash on its own;
+// gc covers other causes, such as metadata that was restored from an older backup. See docs/operations.md.
 #pragma once
 
 #include <cstdint>
@@ -17,34 +17,37 @@ namespace curvefs::tools {
 class ClusterState;
 
 struct GcOptions {
-  bool remove = false;
-  Duration older_than = std::chrono::hours(1);  // younger ones are kept; 0: the age is not asked for
-  std::function<void(uint64_t done, uint64_t total)> progress;  // objects looked at or deleted; may be null
+  bool remove = false;                          // If false, objects are only listed.
+  Duration older_than = std::chrono::hours(1);  // Younger objects are skipped. With 0, ages are not fetched.
+  // Receives the number of objects that have been examined or deleted. May be null.
+  std::function<void(uint64_t done, uint64_t total)> progress;
 };
 
 struct GcObject {
   object::ObjectName name;
-  uint64_t size = 0;  // 0 if it cannot be read
+  uint64_t size = 0;  // In bytes. 0 if unknown.
   Duration age = Duration();
 };
 
 struct GcReport {
-  static constexpr size_t kMaxListed = 1000;  // the rest are counted
-  std::vector<GcObject> objects;              // old enough
-  uint64_t found = 0, bytes = 0;              // old enough
-  uint64_t kept_young = 0;
+  static constexpr size_t kMaxListed = 1000;
+  std::vector<GcObject> objects;  // The first kMaxListed of those that were found.
+  uint64_t found = 0, bytes = 0;  // The unreferenced objects that are old enough.
+  uint64_t kept_young = 0;        // The unreferenced objects that are too young.
   uint64_t deleted = 0;
-  uint64_t in_use = 0, waiting = 0;  // objects that files use, and that the next mount deletes
+  uint64_t in_use = 0;   // The objects that files reference.
+  uint64_t waiting = 0;  // The freed objects, which a mount will delete.
 };
 
-// The file system in `dir` is used by nobody. `objects`: null for its own. kCorrupt: the metadata have
-// errors, so they cannot say which objects are used. kNotSupported: the store does not know ages, and one was
-// asked for.
+// Collects the garbage of the unmounted standalone file system in `dir`. A non-null `objects` replaces its
+// data store. Returns kCorrupt if the metadata has errors, and kNotSupported if `older_than` is set but the
+// store cannot report ages.
 Result<GcReport> Gc(Disk& disk, const Clock& clock, const std::string& dir, const GcOptions& options,
                     object::ObjectStore* objects = nullptr);
 
-// The same of a cluster's file system, which may be in use. An object counts only if no record has named it
-// before it was seen, nor names it afterwards. Errors also as of ClusterState::Take.
+// Like Gc, for a cluster file system, which may be in use. An object counts as garbage only if it is
+// unreferenced both before and after the store is listed. Also returns the errors of
+// ClusterState::ReadCheckpoint.
 Result<GcReport> GcCluster(ClusterState& state, const Clock& clock, object::ObjectStore& objects,
                            const GcOptions& options);
 

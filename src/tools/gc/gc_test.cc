@@ -6,8 +6,8 @@
 #include <memory>
 #include <string>
 
+#include "fs/file_system.h"
 #include "fs/fs_dir.h"
-#include "fs/standalone.h"
 #include "meta/keys.h"
 #include "test/support/fault_object_store.h"
 #include "test/support/sim_disk.h"
@@ -19,11 +19,11 @@ namespace {
 class GcTest : public testing::Test {
  protected:
   void SetUp() override {
-    fs::StandaloneOptions options;
-    options.seed = 1;
-    options.copyset.background = false;
+    fs::FileSystemOptions options;
+    options.standalone.seed = 1;
+    options.standalone.copyset.background = false;
     options.data.inline_max = 0;
-    auto fs = fs::Standalone::Open(disk_, clock_, "/fs", options, std::make_unique<Shared>(*store_));
+    auto fs = fs::FileSystem::Open(disk_, clock_, "/fs", options, std::make_unique<Shared>(*store_));
     ASSERT_TRUE(fs) << fs.error().ToString();
     for (const char* name : {"a", "b"}) {
       auto file = (*fs)->vfs().Create({}, kRootInode, name, 0644, O_RDWR);
@@ -35,15 +35,16 @@ class GcTest : public testing::Test {
     }
     ASSERT_TRUE((*fs)->Shutdown().ok());
     store_->SetWrittenAt([now = clock_.Wall().ns](const object::ObjectName& name) {
-      // What has no chunk has just been written, to learn the time.
-      const int64_t age_s = !name.chunk ? 0 : name.chunk == ObjectId(90'000) ? 60 : 7200;
+      // The object without an id is the probe that reads the store's clock.
+      const int64_t age_s = !name.object_id ? 0 : name.object_id == ObjectId(90'000) ? 60 : 7200;
       return Timestamp{now - age_s * 1'000'000'000};
     });
-    // Two that nothing names, one of them a minute old.
-    for (uint64_t chunk : {80'000, 90'000})
-      ASSERT_TRUE(store_->Put({ObjectId(chunk), 0, 0, FsId(1), InodeId(9)}, {BufferSlice::CopyOf("stray")}));
+    // Two unreferenced objects: one is two hours old and one a minute.
+    for (uint64_t object_id : {80'000, 90'000})
+      ASSERT_TRUE(
+          store_->Put({ObjectId(object_id), 0, 0, FsId(1), InodeId(9)}, {BufferSlice::CopyOf("stray")}));
   }
-  // The store outlives the file system that is given it.
+  // Forwards to a store that outlives the file system.
   class Shared final : public object::ObjectStore {
    public:
     explicit Shared(object::ObjectStore& base) : base_(base) {}
@@ -80,7 +81,7 @@ class GcTest : public testing::Test {
   InodeId file_;
 };
 
-TEST_F(GcTest, ListsWhatNothingNamesAndDeletesItOnlyWhenAsked) {
+TEST_F(GcTest, ListsUnreferencedObjectsAndDeletesOnlyOnRequest) {
   const uint64_t all = Count();
   auto disk = disk_.Files();
   auto report = Run({});
@@ -90,7 +91,7 @@ TEST_F(GcTest, ListsWhatNothingNamesAndDeletesItOnlyWhenAsked) {
   EXPECT_EQ(report->kept_young, 1u);
   EXPECT_EQ(report->in_use, all - 2);
   ASSERT_EQ(report->objects.size(), 1u);
-  EXPECT_EQ(report->objects[0].name.chunk, ObjectId(80'000));
+  EXPECT_EQ(report->objects[0].name.object_id, ObjectId(80'000));
   EXPECT_EQ(Count(), all);
   EXPECT_EQ(disk_.Files(), disk) << "a dry run has changed something";
   report = Run({.remove = true});
@@ -104,7 +105,7 @@ TEST_F(GcTest, ListsWhatNothingNamesAndDeletesItOnlyWhenAsked) {
   EXPECT_EQ(report->found + report->kept_young, 0u);
 }
 
-TEST_F(GcTest, AClockThatIsAheadMakesNothingOlder) {
+TEST_F(GcTest, DeletionIgnoresFastLocalClock) {
   const uint64_t all = Count();
   clock_.Advance(std::chrono::hours(2));
   auto report = Run({.remove = true});
@@ -114,7 +115,7 @@ TEST_F(GcTest, AClockThatIsAheadMakesNothingOlder) {
   EXPECT_EQ(Count(), all - 1);
 }
 
-TEST_F(GcTest, AStoreWithoutAgesMustBeAskedWithoutAge) {
+TEST_F(GcTest, StoreWithoutAgesNeedsZeroAge) {
   store_->SetWrittenAt(nullptr);
   auto report = Run({.remove = true});
   ASSERT_FALSE(report);
@@ -125,7 +126,7 @@ TEST_F(GcTest, AStoreWithoutAgesMustBeAskedWithoutAge) {
   EXPECT_EQ(report->found, 2u);
 }
 
-TEST_F(GcTest, DamagedMetadataDeleteNothing) {
+TEST_F(GcTest, DeletesNothingWhenMetadataIsDamaged) {
   const uint64_t all = Count();
   {
     auto dir = fs::FsDir::Open(disk_, "/fs", fs::FsDir::Create::kNo, {}, {}, false);
@@ -133,10 +134,10 @@ TEST_F(GcTest, DamagedMetadataDeleteNothing) {
     auto store = OfflineStore::Open(disk_, **dir, {.write = true});
     ASSERT_TRUE(store);
     kv::WriteBatch batch;
-    batch.Set(meta::InodeKey(FsId(1), file_), "nonsense");  // its records belong to nobody now
+    batch.Set(meta::InodeKey(FsId(1), file_), "nonsense");  // Its extents now have no inode.
     ASSERT_TRUE((*store)->Commit(batch).ok());
     ASSERT_TRUE((*store)->Finish().ok());
-    ASSERT_TRUE((*dir)->Clean().ok());
+    ASSERT_TRUE((*dir)->MarkClean().ok());
   }
   auto report = Run({.remove = true, .older_than = Duration()});
   ASSERT_FALSE(report);
@@ -144,7 +145,7 @@ TEST_F(GcTest, DamagedMetadataDeleteNothing) {
   EXPECT_EQ(Count(), all);
 }
 
-TEST_F(GcTest, AMissingObjectIsNoReasonToKeepOthers) {
+TEST_F(GcTest, MissingObjectDoesNotBlockDeletion) {
   object::ObjectName first;
   ASSERT_TRUE(
       store_->List(ObjectId(0), [&](const object::ObjectName& n) { return first = n, false; }, nullptr).ok());

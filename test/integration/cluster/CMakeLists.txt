@@ -1,4 +1,4 @@
-# Real metaserver processes on this machine: what they survive, and how fast they are. See docs/TESTING.md.
+# Fault tests and a benchmark with real metaserver processes on this machine. See docs/testing.md.
 if(NOT CURVEFS_RAFT)
   return()
 endif()
@@ -9,16 +9,16 @@ add_executable(cluster_bench cluster_bench.cc)
 target_link_libraries(cluster_bench PRIVATE curvefs_test_cluster)
 add_dependencies(cluster_bench curvefs-metaserver)
 
-# Mounts' metadata clients against three metaservers in this process.
+# Metadata clients against three in-process metaservers.
 add_executable(write_lease_test large_files_test.cc write_lease_test.cc)
 target_include_directories(write_lease_test PRIVATE ${CMAKE_SOURCE_DIR})
-target_link_libraries(write_lease_test PRIVATE curvefs_toolsent curvefs_metaserver_process curvefs_raft_etcd curvefs_test_support
+target_link_libraries(write_lease_test PRIVATE curvefs_vfs curvefs_metaserver_process curvefs_raft_etcd curvefs_test_support
                       GTest::gtest_main)
 add_test(NAME write_lease COMMAND write_lease_test)
 set_tests_properties(write_lease PROPERTIES TIMEOUT 300 RUN_SERIAL ON)
 
 add_executable(cluster_test cluster_test.cc fsck_test.cc recover_test.cc signals_test.cc tls_test.cc)
-target_link_libraries(cluster_test PRIVATE curvefs_test_cluster curvefs_cli curvefs_test_support GTest::gtest_main)
+target_link_libraries(cluster_test PRIVATE curvefs_test_cluster curvefs_tools curvefs_test_support GTest::gtest_main)
 target_compile_definitions(cluster_test PRIVATE CURVEFS_METASERVER="$<TARGET_FILE:curvefs-metaserver>"
   CURVEFS_PROGRAM="$<TARGET_FILE:curvefs>")
 add_dependencies(cluster_test curvefs-metaserver curvefs)

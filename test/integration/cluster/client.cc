@@ -10,7 +10,7 @@ namespace {
 
 constexpr Duration kPause = std::chrono::milliseconds(10);
 
-// The header of any response.
+// Every response has its header in the same field, so any message type can parse it.
 proto::ResponseHeader HeaderOf(const std::string& bytes) {
   proto::CloseSessionResponse any;
   CURVEFS_CHECK(any.ParseFromString(bytes));
@@ -38,7 +38,7 @@ Client::Client(net::AsioLoop& loop, std::vector<net::Address> servers, Duration 
         std::make_unique<net::Client>(loop_, net::ClientOptions{.dialer = {.address = address}}));
 }
 
-void Client::Ask(size_t server, uint16_t method, const std::string& request, Done done) {
+void Client::CallOnce(size_t server, uint16_t method, const std::string& request, Done done) {
   clients_[server]->Call(method, request, attempt_limit_, std::move(done));
 }
 
@@ -66,23 +66,23 @@ void Client::Attempt(std::shared_ptr<Pending> p) {
   net::Client& client = *clients_[server];
   const std::string bytes = p->bytes;
   const uint16_t method = p->method;
-  client.Call(method, bytes, attempt_limit_, [this, p = std::move(p), server](Result<std::string> answer) {
-    OnAnswer(p, server, std::move(answer));
+  client.Call(method, bytes, attempt_limit_, [this, p = std::move(p), server](Result<std::string> reply) {
+    OnReply(p, server, std::move(reply));
   });
 }
 
-void Client::OnAnswer(const std::shared_ptr<Pending>& p, size_t asked, Result<std::string> answer) {
+void Client::OnReply(const std::shared_ptr<Pending>& p, size_t asked, Result<std::string> reply) {
   size_t& leader = leaders_[p->copyset];
-  // Whoever asked the same server has turned away from it already, perhaps.
-  auto elsewhere = [&] {
+  // Another request may already have moved on from this server.
+  auto try_next_server = [&] {
     if (leader == asked) leader = (asked + 1) % servers_.size();
   };
-  if (!answer) {
+  if (!reply) {
     ++counters_.timed_out;
-    elsewhere();
-    return Again(p, kPause);
+    try_next_server();
+    return Retry(p, kPause);
   }
-  const proto::ResponseHeader header = HeaderOf(*answer);
+  const proto::ResponseHeader header = HeaderOf(*reply);
   switch (FromWire(header.status())) {
     case Code::kNotLeader: {
       ++counters_.not_leader;
@@ -90,25 +90,25 @@ void Client::OnAnswer(const std::shared_ptr<Pending>& p, size_t asked, Result<st
           servers_, [&](const net::Address& a) { return a.ToString() == header.leader().address(); });
       if (hint != servers_.end()) {
         leader = static_cast<size_t>(hint - servers_.begin());
-        return Again(p, leader == asked ? kPause : Duration::zero());
+        return Retry(p, leader == asked ? kPause : Duration::zero());
       }
-      elsewhere();
-      return Again(p, kPause);
+      try_next_server();
+      return Retry(p, kPause);
     }
     case Code::kUnavailable:
       ++counters_.unavailable;
-      return Again(p, kPause);
+      return Retry(p, kPause);
     case Code::kTimedOut:
       ++counters_.timed_out;
-      return Again(p, kPause);
+      return Retry(p, kPause);
     default:
       break;
   }
   if (p->sequence != 0) sessions_[p->copyset].outstanding.erase(p->sequence);
-  p->done(std::move(answer));
+  p->done(std::move(reply));
 }
 
-void Client::Again(const std::shared_ptr<Pending>& p, Duration pause) {
+void Client::Retry(const std::shared_ptr<Pending>& p, Duration pause) {
   loop_.After(pause, [this, p] { Attempt(p); });
 }
 

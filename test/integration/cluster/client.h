@@ -1,7 +1,7 @@
-// A client of a cluster's copysets, for tests and measurements: it finds the leader, sends again what may be
-// sent again, and numbers its changes within a session of each copyset, so that each is done once.
+// A minimal metaserver client for tests and benchmarks. It finds the leader of a copyset and retries
+// requests. It numbers mutations within a session, so that each takes effect exactly once.
 //
-// One thread: everything on the loop.
+// Not thread-safe; use it only on its loop.
 #pragma once
 
 #include <cstdint>
@@ -24,20 +24,20 @@ struct ClientCounters {
 
 class Client {
  public:
-  using Done = std::function<void(Result<std::string>)>;  // an encoded response whose status is definite
+  using Done = std::function<void(Result<std::string>)>;  // Receives an encoded reply with a final status.
 
   Client(net::AsioLoop& loop, std::vector<net::Address> servers,
          Duration attempt_limit = std::chrono::seconds(1));
 
-  // One attempt at one server, with what comes of it.
-  void Ask(size_t server, uint16_t method, const std::string& request, Done done);
+  // Sends one request to one server, without retries.
+  void CallOnce(size_t server, uint16_t method, const std::string& request, Done done);
 
-  // Opens a session in the copyset; before any Change. RunUntil(done) is the caller's.
+  // Opens the session that Mutate needs. The caller runs the loop until `done` is called.
   void OpenSession(uint64_t copyset, std::function<void(Status)> done);
 
-  // Until there is a definite answer. `message` has everything but its header.
+  // Mutate and Read fill in the header of `message`, and retry until the reply has a final status.
   template <typename Request>
-  void Change(uint64_t copyset, uint16_t method, Request message, Done done) {
+  void Mutate(uint64_t copyset, uint16_t method, Request message, Done done) {
     Session& session = sessions_[copyset];
     proto::RequestHeader& header = *message.mutable_header();
     header.set_fs_id(1);
@@ -72,19 +72,19 @@ class Client {
   };
   void Start(uint64_t copyset, uint16_t method, std::string bytes, uint64_t sequence, Done done);
   void Attempt(std::shared_ptr<Pending> p);
-  void OnAnswer(const std::shared_ptr<Pending>& p, size_t asked, Result<std::string> answer);
-  void Again(const std::shared_ptr<Pending>& p, Duration pause);
+  void OnReply(const std::shared_ptr<Pending>& p, size_t asked, Result<std::string> reply);
+  void Retry(const std::shared_ptr<Pending>& p, Duration pause);
 
   net::AsioLoop& loop_;
   const Duration attempt_limit_;
   std::vector<net::Address> servers_;
   std::vector<std::unique_ptr<net::Client>> clients_;
-  std::map<uint64_t, size_t> leaders_;  // by copyset: a guess
+  std::map<uint64_t, size_t> leaders_;  // The presumed leader of each copyset.
   std::map<uint64_t, Session> sessions_;
   ClientCounters counters_;
 };
 
-// Numbers of calls, by their name in the service.
+// Return the wire number of a method. Abort if there is no method with that name.
 uint16_t MetaMethodNumber(std::string_view name);
 uint16_t AdminMethodNumber(std::string_view name);
 

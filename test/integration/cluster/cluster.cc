@@ -25,12 +25,12 @@ Cluster::~Cluster() {
   client_.reset();
 }
 
-Result<std::string> Cluster::Ask(size_t server, uint16_t method, const std::string& request) {
-  auto answer = std::make_shared<std::optional<Result<std::string>>>();
-  client_->Ask(server, method, request, [answer](Result<std::string> got) { *answer = std::move(got); });
-  loop_.RunUntil([&] { return answer->has_value(); }, kLimit);
-  if (!*answer) return Fail(Code::kTimedOut);
-  return **std::move(answer);
+Result<std::string> Cluster::CallOnce(size_t server, uint16_t method, const std::string& request) {
+  auto reply = std::make_shared<std::optional<Result<std::string>>>();
+  client_->CallOnce(server, method, request, [reply](Result<std::string> got) { *reply = std::move(got); });
+  loop_.RunUntil([&] { return reply->has_value(); }, kLimit);
+  if (!*reply) return Fail(Code::kTimedOut);
+  return **std::move(reply);
 }
 
 Status Cluster::CreateCopysets(uint64_t first, uint64_t last) {
@@ -118,7 +118,7 @@ std::string Cluster::CompareReplicas(uint64_t copyset) {
                         : "replicas of copyset " + std::to_string(copyset) + " differ:\n" + seen;
     loop_.RunUntil([] { return false; }, std::chrono::milliseconds(50));
   }
-  return "replicas of copyset " + std::to_string(copyset) + " do not get to the same place:\n" + seen;
+  return "replicas of copyset " + std::to_string(copyset) + " did not reach the same applied index:\n" + seen;
 }
 
 }  // namespace curvefs::cluster

@@ -1,5 +1,6 @@
-// cluster_bench PROGRAM DIR [SECONDS [FLAG…]]: how fast three metaservers with these flags on this machine
-// are, and how fast the disk below them. Prints the tables of docs/PERFORMANCE.md.
+// Usage: cluster_bench PROGRAM DIR [SECONDS [FLAG...]]
+//
+// Measures three local metaservers that run with the given flags, and the disk below them. Prints Markdown.
 #include <fcntl.h>
 #include <signal.h>
 #include <sys/resource.h>
@@ -14,7 +15,7 @@
 namespace curvefs::cluster {
 namespace {
 
-// fdatasync of 4 KiB written over in a file that is there already, as the log does.
+// Measures fdatasync after a 4 KiB overwrite in a preallocated file, which is how the Raft log writes.
 void MeasureDisk(const std::string& dir) {
   const std::string path = dir + "/fsync-probe";
   const int fd = ::open(path.c_str(), O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
@@ -56,8 +57,8 @@ void Row(Cluster& cluster, const char* what, LoadKind kind, size_t copysets, siz
   std::fflush(stdout);
 }
 
-// How far behind followers are: what the leader has applied when a moment of creates ends, and how long it
-// takes until both others say that they have, too. Their answers take a while themselves.
+// Measures follower lag: the time after a burst of creates until both followers have applied as much as the
+// leader. The result includes the latency of the status requests.
 void MeasureFollowers(Cluster& cluster) {
   constexpr int kRounds = 50;
   std::vector<int64_t> micros;
@@ -76,7 +77,7 @@ void MeasureFollowers(Cluster& cluster) {
     micros.push_back((clock.Steady() - begin).count() / 1000);
   }
   std::ranges::sort(micros);
-  std::printf("followers have what the leader has after %.1f ms (median), %.1f ms (worst of %d)\n",
+  std::printf("follower lag: %.1f ms (median), %.1f ms (worst of %d)\n",
               static_cast<double>(micros[kRounds / 2]) / 1e3, static_cast<double>(micros.back()) / 1e3,
               kRounds);
 }
@@ -100,7 +101,7 @@ int Main(int argc, char** argv) {
     return 1;
   }
   std::printf(
-      "| what | copysets | outstanding | per second | p50, us | p99, us | processors, servers | client |\n"
+      "| operation | copysets | in flight | per second | p50, us | p99, us | server CPUs | client CPUs |\n"
       "| --- | --- | --- | --- | --- | --- | --- | --- |\n");
   for (size_t copysets : {1, 10}) {
     for (size_t outstanding : {1, 8, 64})
@@ -110,26 +111,26 @@ int Main(int argc, char** argv) {
     for (size_t outstanding : {1, 64}) Row(cluster, "read", LoadKind::kRead, copysets, outstanding, duration);
   }
   MeasureFollowers(cluster);
-  // Failover: the longest pause of a stream of creates in which the leader dies.
+  // Failover: the longest pause in a stream of creates while the leader is killed.
   for (int round = 0; round < 3; ++round) {
     auto leader = cluster.Leader(1);
     CURVEFS_CHECK(leader.has_value());
     cluster.loop().After(std::chrono::seconds(1), [&] { cluster.servers().Kill(*leader, SIGKILL); });
     const LoadResult r = RunLoad(cluster, LoadKind::kCreate, 1, 8, std::chrono::seconds(4));
-    std::printf("failover: %.2f s without an answer\n", r.longest_gap);
+    std::printf("failover: %.2f s without a reply\n", r.longest_gap);
     CURVEFS_CHECK(cluster.servers().Start(*leader).ok());
     (void)cluster.CompareReplicas(1);
   }
-  // Three hundred copysets with nothing to do.
+  // The cost of 300 idle copysets.
   CURVEFS_CHECK(cluster.CreateCopysets(11, 300).ok());
   CURVEFS_CHECK(cluster.Leader(300).has_value());
   cluster.loop().RunUntil([] { return false; }, std::chrono::seconds(3));
   const double servers = cluster.servers().CpuSeconds();
   cluster.loop().RunUntil([] { return false; }, std::chrono::seconds(10));
-  std::printf("idle, 300 copysets: %.1f %% of a processor, all three servers together\n",
+  std::printf("idle, 300 copysets: %.1f %% of a CPU, all three servers together\n",
               (cluster.servers().CpuSeconds() - servers) * 10);
   std::printf("memory, 300 copysets: %llu MiB, the largest of the three\n",
-              static_cast<unsigned long long>(cluster.servers().MostResident() >> 20));
+              static_cast<unsigned long long>(cluster.servers().MaxResidentBytes() >> 20));
   CURVEFS_CHECK(cluster.servers().Stop(2) == 0);
   const SteadyTime begin = Clock::System().Steady();
   CURVEFS_CHECK(cluster.servers().Start(2).ok());

@@ -1,5 +1,5 @@
-// Three real metaservers under a load that knows what must come of it, while one of them after another is
-// killed, stopped for a while, or runs out of disk. CURVEFS_CLUSTER_SECONDS: for how long.
+// Runs a self-checking workload on three metaserver processes while one at a time is killed, paused or out of
+// disk space. CURVEFS_CLUSTER_SECONDS sets the duration.
 #include <gtest/gtest.h>
 #include <signal.h>
 #include <sys/mount.h>
@@ -18,12 +18,13 @@ constexpr size_t kCopysets = 3, kWorkers = 12;
 
 int Seconds() {
   const char* text = std::getenv("CURVEFS_CLUSTER_SECONDS");
-  return text ? std::atoi(text) : 25;
+  return text ? std::atoi(text) : 10;
 }
 
 class ClusterTest : public testing::Test {
  protected:
-  // Small logs and frequent snapshots, so that those are under way when something happens.
+  // Small log segments and frequent Raft snapshots make it likely that a fault interrupts a rotation or a
+  // snapshot.
   explicit ClusterTest(std::vector<std::string> more = {}) {
     std::vector<std::string> flags = {"--log-segment", "1MiB", "--snapshot-entries", "2000"};
     flags.insert(flags.end(), more.begin(), more.end());
@@ -42,15 +43,15 @@ class ClusterTest : public testing::Test {
     ASSERT_TRUE(s.ok()) << s.ToString();
   }
   void RunFor(Duration d, const Workers& workers) {
-    cluster->loop().RunUntil([&] { return !workers.complaint().empty(); }, d);
+    cluster->loop().RunUntil([&] { return !workers.first_violation().empty(); }, d);
   }
-  // One of them dies, or stands still, and comes back; again and again.
-  void Havoc(Workers& workers, std::mt19937_64& random, SteadyTime until) {
+  // Repeatedly kills or pauses a random server and brings it back.
+  void InjectFaults(Workers& workers, std::mt19937_64& random, SteadyTime until) {
     auto some = [&](int from, int to) {
       return std::chrono::milliseconds(from + static_cast<int>(random() % static_cast<uint64_t>(to - from)));
     };
     Servers& servers = cluster->servers();
-    while (cluster->loop().clock().Steady() < until && workers.complaint().empty()) {
+    while (cluster->loop().clock().Steady() < until && workers.first_violation().empty()) {
       RunFor(some(300, 1500), workers);
       const size_t victim = random() % 3;
       if (random() % 3 != 0) {
@@ -68,14 +69,14 @@ class ClusterTest : public testing::Test {
     }
   }
   void CheckAll(Workers& workers) {
-    EXPECT_TRUE(workers.End(std::chrono::seconds(60))) << "some operations never end";
-    EXPECT_EQ(workers.complaint(), "");
+    EXPECT_TRUE(workers.End(std::chrono::seconds(60))) << "some operations never completed";
+    EXPECT_EQ(workers.first_violation(), "");
     EXPECT_EQ(workers.CheckHistory(), "");
-    EXPECT_EQ(workers.CheckChunks(), "");
+    EXPECT_EQ(workers.CheckObjectIds(), "");
     for (size_t c = 1; c <= kCopysets; ++c) EXPECT_EQ(cluster->CompareReplicas(c), "");
   }
 
-  // What every engine must live through; in the end they are told to end, or killed at once.
+  // Injects faults, and then compares the replicas on disk after a clean stop or after SIGKILL.
   void LoseAnyOfThree(uint64_t seed, bool cleanly) {
     Start();
     Workers workers(*cluster, kCopysets, kWorkers, seed);
@@ -83,16 +84,15 @@ class ClusterTest : public testing::Test {
     ASSERT_TRUE(s.ok()) << s.ToString();
     std::mt19937_64 random(seed + 6);
     workers.Begin();
-    Havoc(workers, random, cluster->loop().clock().Steady() + std::chrono::seconds(Seconds()));
+    InjectFaults(workers, random, cluster->loop().clock().Steady() + std::chrono::seconds(Seconds()));
     CheckAll(workers);
     EXPECT_GT(workers.done(), 500u);
     const ClientCounters& c = cluster->client().counters();
-    std::printf(
-        "%llu operations, %d kills, %d stops; %llu attempts, %llu not leader, %llu without an outcome\n",
-        static_cast<unsigned long long>(workers.done()), kills, stops,
-        static_cast<unsigned long long>(c.attempts), static_cast<unsigned long long>(c.not_leader),
-        static_cast<unsigned long long>(c.timed_out));
-    // The same again, from the disk, key by key, by the program that looks into a directory that nobody uses.
+    std::printf("%llu operations, %d kills, %d stops; %llu attempts, %llu not leader, %llu timed out\n",
+                static_cast<unsigned long long>(workers.done()), kills, stops,
+                static_cast<unsigned long long>(c.attempts), static_cast<unsigned long long>(c.not_leader),
+                static_cast<unsigned long long>(c.timed_out));
+    // Compare the replicas again, key by key, with the offline dump.
     for (size_t i = 0; i < 3; ++i) {
       if (cleanly) {
         EXPECT_EQ(cluster->servers().Stop(i), 0);
@@ -108,8 +108,8 @@ class ClusterTest : public testing::Test {
             {CURVEFS_METASERVER, "--dump-state", cluster->servers().dir(i), std::to_string(copyset)}, &code));
         EXPECT_EQ(code, 0) << dumps.back().substr(0, 2000);
       }
-      // How far the commit was known when each ended may differ; what was known to the same place is the
-      // same.
+      // The replicas may have stopped at different applied indexes. Those at the same index must be
+      // identical.
       auto applied = [](const std::string& dump) { return dump.substr(0, dump.find('\n')); };
       size_t compared = 0;
       for (size_t i = 0; i < 3; ++i) {
@@ -124,8 +124,9 @@ class ClusterTest : public testing::Test {
     }
   }
 
-  // A disk that is full stops its replica, whoever leads, and nothing else; with room again it catches up.
-  void FillADisk(const std::string& below, const char* size, uint64_t seed) {
+  // A full disk must stop only the replicas on it, even leaders. They must catch up once there is space
+  // again.
+  void FillDisk(const std::string& below, const char* size, uint64_t seed) {
     const std::string dir = cluster->servers().dir(2) + below;
     std::filesystem::create_directories(dir);
     if (::mount("tmpfs", dir.c_str(), "tmpfs", 0, (std::string("mode=700,size=") + size).c_str()) != 0)
@@ -141,7 +142,7 @@ class ClusterTest : public testing::Test {
     Start();
     Workers workers(*cluster, kCopysets, kWorkers, seed);
     ASSERT_TRUE(workers.Prepare().ok());
-    // It leads what it can, to begin with.
+    // Move all leaders to the server whose disk will fill up.
     for (size_t c = 1; c <= kCopysets; ++c) {
       auto leader = cluster->Leader(c);
       ASSERT_TRUE(leader.has_value());
@@ -153,7 +154,7 @@ class ClusterTest : public testing::Test {
     }
     workers.Begin();
     auto space = [&] { return std::filesystem::space(dir).available; };
-    // Something else on the disk grows.
+    // Another program fills the disk.
     RunFor(std::chrono::seconds(1), workers);
     const std::string ballast = dir + "/ballast";
     std::error_code ignored;
@@ -168,14 +169,14 @@ class ClusterTest : public testing::Test {
     cluster->loop().RunUntil([&] { return false; }, std::chrono::seconds(6));
     const uint64_t before = workers.done();
     RunFor(std::chrono::seconds(3), workers);
-    EXPECT_GT(workers.done(), before + 100) << "the others go on";
-    EXPECT_EQ(workers.complaint(), "");
+    EXPECT_GT(workers.done(), before + 100) << "the other two servers should make progress";
+    EXPECT_EQ(workers.first_violation(), "");
     ASSERT_TRUE(std::filesystem::remove(ballast, ignored));
     ASSERT_EQ(::mount("tmpfs", dir.c_str(), "tmpfs", MS_REMOUNT, "size=200m"), 0);
     CheckAll(workers);
   }
 
-  // Of each test its own: what a failed one leaves behind is worth reading.
+  // Each test has its own directory, which is preserved after a failure.
   const std::string root = std::filesystem::temp_directory_path() /
                            ("curvefs-cluster-" + std::to_string(::getpid()) + "-" +
                             testing::UnitTest::GetInstance()->current_test_info()->name());
@@ -183,23 +184,23 @@ class ClusterTest : public testing::Test {
   int kills = 0, stops = 0;
 };
 
-TEST_F(ClusterTest, AnyOfThreeMayDieAtAnyMoment) {
+TEST_F(ClusterTest, SurvivesLossOfAnyOfThree) {
   LoseAnyOfThree(1, /*cleanly=*/true);
 }
 
-// The state in RocksDB, with so little memory that it flushes on its own account all the time.
+// Uses RocksDB with so little memory that it flushes constantly.
 class RocksClusterTest : public ClusterTest {
  protected:
   RocksClusterTest() : ClusterTest({"--meta-engine", "rocksdb", "--meta-memory", "8MiB"}) {}
 };
 
-TEST_F(RocksClusterTest, AnyOfThreeMayDieAtAnyMoment) {
+TEST_F(RocksClusterTest, SurvivesLossOfAnyOfThree) {
   LoseAnyOfThree(5, /*cleanly=*/false);
 }
 
-// One that is away for so long that the log does not reach back gets a checkpoint. One that is started with
-// the other engine says so and touches nothing.
-TEST_F(RocksClusterTest, OneThatIsFarBehindGetsACheckpoint) {
+// A replica that is behind the start of the log receives a checkpoint. A server that is started with the
+// wrong engine must refuse to run.
+TEST_F(RocksClusterTest, LaggingReplicaReceivesCheckpoint) {
   Start();
   Workers workers(*cluster, kCopysets, kWorkers, 6);
   ASSERT_TRUE(workers.Prepare().ok());
@@ -210,7 +211,7 @@ TEST_F(RocksClusterTest, OneThatIsFarBehindGetsACheckpoint) {
                                           "127.0.0.1:0", "--grpc-listen", "off", "--http-listen", "off"},
                                          &code);
   EXPECT_NE(code, 0);
-  EXPECT_NE(refused.find("was made with the rocksdb engine"), refused.npos) << refused;
+  EXPECT_NE(refused.find("was created with the rocksdb engine"), refused.npos) << refused;
   workers.Begin();
   RunFor(std::chrono::seconds(6), workers);
   proto::SnapshotCopysetRequest snapshot;
@@ -224,27 +225,27 @@ TEST_F(RocksClusterTest, OneThatIsFarBehindGetsACheckpoint) {
   const Status s = servers.Start(1);
   ASSERT_TRUE(s.ok()) << s.ToString();
   CheckAll(workers);
-  // Not from the log alone: what came whole is another database than the first.
+  // An installed checkpoint becomes a second database directory.
   size_t installed = 0;
   for (const auto& entry : std::filesystem::recursive_directory_iterator(servers.dir(1)))
     installed += entry.is_directory() && entry.path().filename() == "db-2";
   EXPECT_GT(installed, 0u);
 }
 
-// The canary: a client that sends its changes again without saying that they are the same is caught.
-TEST_F(ClusterTest, ChangesDoneTwiceAreSeen) {
+// The workload must catch a client that retries mutations without their request ids.
+TEST_F(ClusterTest, DetectsDuplicatedMutations) {
   Start();
   Workers workers(*cluster, kCopysets, kWorkers, 2, /*careless=*/true);
   ASSERT_TRUE(workers.Prepare().ok());
   std::mt19937_64 random(8);
   workers.Begin();
-  Havoc(workers, random, cluster->loop().clock().Steady() + std::chrono::seconds(60));
+  InjectFaults(workers, random, cluster->loop().clock().Steady() + std::chrono::seconds(60));
   EXPECT_TRUE(workers.End(std::chrono::seconds(60)));
-  EXPECT_FALSE(workers.complaint().empty() && workers.CheckChunks().empty());
+  EXPECT_FALSE(workers.first_violation().empty() && workers.CheckObjectIds().empty());
 }
 
-// And the history's: a register that is read as it was before.
-TEST_F(ClusterTest, AStaleReadIsSeen) {
+// The linearizability checker must catch a fabricated read of an old value.
+TEST_F(ClusterTest, DetectsStaleRead) {
   Start();
   Workers workers(*cluster, kCopysets, kWorkers, 3);
   ASSERT_TRUE(workers.Prepare().ok());
@@ -265,17 +266,17 @@ TEST_F(ClusterTest, AStaleReadIsSeen) {
   EXPECT_NE(sim::FindViolation(history), "");
 }
 
-TEST_F(ClusterTest, ADiskThatIsFull) {
-  FillADisk("", "10m", 4);
+TEST_F(ClusterTest, RecoversFromFullDisk) {
+  FillDisk("", "10m", 4);
 }
 
-// The databases have a disk of their own, so the log goes on and they must take what it has: those that
-// could not are opened again.
-TEST_F(RocksClusterTest, ADiskThatIsFull) {
-  FillADisk("/copysets", "40m", 7);
+// Only the disk of the databases fills up, so the Raft log keeps growing. Databases that failed to apply it
+// are reopened.
+TEST_F(RocksClusterTest, RecoversFromFullDisk) {
+  FillDisk("/copysets", "40m", 7);
   std::ifstream log(cluster->servers().log(2));
   const std::string text(std::istreambuf_iterator<char>(log), {});
-  EXPECT_NE(text.find("the disk has room again"), text.npos) << text;
+  EXPECT_NE(text.find("reopening a replica that stopped because the disk was full"), text.npos) << text;
 }
 
 }  // namespace

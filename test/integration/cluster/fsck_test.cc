@@ -1,4 +1,4 @@
-// `curvefs fsck` of a file system on real metaservers, while it is changed; and that it sees damage there.
+// Tests of `curvefs fsck` and `curvefs gc` against metaserver processes.
 #include "tools/fsck/fsck.h"
 
 #include <gtest/gtest.h>
@@ -16,12 +16,12 @@
 #include "meta/records.h"
 #include "object/object_store.h"
 #include "test/integration/cluster/cluster.h"
-#include "tools/owned_state.h"
+#include "tools/exclusive_state.h"
 
 namespace curvefs::cluster {
 namespace {
 
-constexpr Duration kLimit = std::chrono::seconds(30);
+constexpr Duration kCallLimit = std::chrono::seconds(30);
 
 class FsckTest : public testing::Test {
  protected:
@@ -34,23 +34,23 @@ class FsckTest : public testing::Test {
     cluster.reset();
     if (!HasFailure()) std::filesystem::remove_all(root);
   }
-  // Until it has an outcome.
+  // Retries until the reply has a final status, and expects success.
   template <typename Response, typename Request>
   Response Call(const char* name, const Request& request, bool change, uint64_t copyset = 1) {
-    auto answer = std::make_shared<std::optional<Response>>();
-    auto done = [answer](Result<std::string> bytes) {
+    auto reply = std::make_shared<std::optional<Response>>();
+    auto done = [reply](Result<std::string> bytes) {
       ASSERT_TRUE(bytes);
-      answer->emplace();
-      ASSERT_TRUE((*answer)->ParseFromString(*bytes));
+      reply->emplace();
+      ASSERT_TRUE((*reply)->ParseFromString(*bytes));
     };
     if (change) {
-      cluster->client().Change(copyset, MetaMethodNumber(name), request, done);
+      cluster->client().Mutate(copyset, MetaMethodNumber(name), request, done);
     } else {
       cluster->client().Read(copyset, MetaMethodNumber(name), request, done);
     }
-    cluster->loop().RunUntil([&] { return answer->has_value(); }, kLimit);
-    EXPECT_TRUE(answer->has_value()) << name;
-    const Response response = answer->value_or(Response());
+    cluster->loop().RunUntil([&] { return reply->has_value(); }, kCallLimit);
+    EXPECT_TRUE(reply->has_value()) << name;
+    const Response response = reply->value_or(Response());
     EXPECT_EQ(response.header().status(), proto::OK) << name << ": " << response.header().message();
     return response;
   }
@@ -76,17 +76,17 @@ class FsckTest : public testing::Test {
   std::unique_ptr<Cluster> cluster = std::make_unique<Cluster>(CURVEFS_METASERVER, root);
 };
 
-TEST_F(FsckTest, SeesALinkCountThatIsWrong) {
+TEST_F(FsckTest, DetectsAndRepairsWrongLinkCount) {
   const uint64_t file = Make("file");
   int code = -1;
-  std::string said = Curvefs("fsck", &code);
-  EXPECT_EQ(code, 0) << said;
-  EXPECT_NE(said.find("1 directories, 1 files"), said.npos) << said;
-  EXPECT_NE(said.find("clean"), said.npos) << said;
-  said = Curvefs("gc", &code);
-  EXPECT_EQ(code, 0) << said;
+  std::string output = Curvefs("fsck", &code);
+  EXPECT_EQ(code, 0) << output;
+  EXPECT_NE(output.find("1 directory, 1 file,"), output.npos) << output;
+  EXPECT_NE(output.find("clean"), output.npos) << output;
+  output = Curvefs("gc", &code);
+  EXPECT_EQ(code, 0) << output;
 
-  // As no client of ours does it.
+  // Damage the inode with a raw transaction.
   const std::string key = meta::InodeKey(FsId(1), InodeId(file));
   proto::GetRecordsRequest get;
   get.set_transaction(std::string(16, 't'));
@@ -102,39 +102,40 @@ TEST_F(FsckTest, SeesALinkCountThatIsWrong) {
   damage.set_transaction(std::string(16, 't'));
   damage.mutable_part()->set_writes(std::string(writes.encoded()));
   (void)Call<proto::CommitTransactionResponse>("CommitTransaction", damage, true);
-  said = Curvefs("fsck", &code);
-  EXPECT_EQ(code, 4) << said;
-  EXPECT_NE(said.find("link-count: inode " + std::to_string(file) + " (/file) has link count 3, should be 1"),
-            said.npos)
-      << said;
-  said = Curvefs("gc", &code);
-  EXPECT_EQ(code, 4) << "it does not judge then: " << said;
+  output = Curvefs("fsck", &code);
+  EXPECT_EQ(code, 4) << output;
+  EXPECT_NE(
+      output.find("link-count: inode " + std::to_string(file) + " (/file) has link count 3, should be 1"),
+      output.npos)
+      << output;
+  output = Curvefs("gc", &code);
+  EXPECT_EQ(code, 4) << "gc must refuse damaged metadata: " << output;
 
-  said = Curvefs("fsck", &code, {"--repair"});
-  EXPECT_EQ(code, 1) << said;
-  said = Curvefs("fsck", &code);
-  EXPECT_EQ(code, 0) << said;
+  output = Curvefs("fsck", &code, {"--repair"});
+  EXPECT_EQ(code, 1) << output;
+  output = Curvefs("fsck", &code);
+  EXPECT_EQ(code, 0) << output;
   proto::GetInodeRequest now;
   now.set_inode_id(file);
   EXPECT_EQ(Call<proto::GetInodeResponse>("GetInode", now, false).inode().nlink(), 1u);
-  Make("another");  // the lease has been given back
+  Make("another");  // Succeeds only if fsck has released the write lease.
 }
 
 TEST_F(FsckTest, GcLeavesTheObjectsOfAnotherFileSystem) {
   int code = -1;
-  (void)Curvefs("fsck", &code);  // claims the empty directory
+  (void)Curvefs("fsck", &code);  // Claims the empty directory.
   ASSERT_EQ(code, 0);
   std::filesystem::create_directories(objects + "/objects/0");
   const std::string theirs = objects + "/objects/0/5_0_0_2_9";
   std::ofstream(theirs) << "x";
-  const std::string said = Curvefs("gc", &code, {"--delete", "--older-than", "0s", "--idle"});
-  EXPECT_EQ(code, 0) << said;
-  EXPECT_TRUE(std::filesystem::exists(theirs)) << said;
+  const std::string output = Curvefs("gc", &code, {"--delete", "--older-than", "0s", "--idle"});
+  EXPECT_EQ(code, 0) << output;
+  EXPECT_TRUE(std::filesystem::exists(theirs)) << output;
 }
 
-// A directory of one partition that has lost its name, which is in another: it goes to /lost+found, which is
-// in that one.
-TEST_F(FsckTest, RepairsWhatIsInSeveralPartitions) {
+// A directory in partition 1 has lost its dentry. The repair links it into /lost+found, which is in partition
+// 0.
+TEST_F(FsckTest, RepairsAcrossPartitions) {
   constexpr PartitionId kFar(1);
   Make("file");
   ASSERT_TRUE(cluster->CreateCopysets(2, 2).ok());
@@ -148,7 +149,7 @@ TEST_F(FsckTest, RepairsWhatIsInSeveralPartitions) {
   ASSERT_TRUE(cluster->Admin<proto::FormatCopysetResponse>(*leader, "FormatCopyset", format));
   std::optional<Status> opened;
   cluster->client().OpenSession(2, [&](Status s) { opened = s; });
-  cluster->loop().RunUntil([&] { return opened.has_value(); }, kLimit);
+  cluster->loop().RunUntil([&] { return opened.has_value(); }, kCallLimit);
   ASSERT_TRUE(opened && opened->ok());
 
   const meta::Inode lost{
@@ -174,8 +175,8 @@ TEST_F(FsckTest, RepairsWhatIsInSeveralPartitions) {
   }
   auto store = object::MakeMemoryObjectStore();
   for (const uint64_t errors : {1, 0}) {
-    auto owned =
-        tools::OwnedState::Take({{PartitionId(0), clients[0].get()}, {kFar, clients[1].get()}}, FsId(1));
+    auto owned = tools::ExclusiveState::Acquire(
+        {{PartitionId(0), clients[0].get()}, {kFar, clients[1].get()}}, FsId(1));
     ASSERT_TRUE(owned) << owned.error().ToString();
     const auto report = tools::RepairCluster(**owned, *store, {.repair = true});
     ASSERT_TRUE(report) << report.error().ToString();
@@ -184,18 +185,18 @@ TEST_F(FsckTest, RepairsWhatIsInSeveralPartitions) {
     EXPECT_EQ(report->errors_left, 0u);
     EXPECT_EQ(report->directories, 3u);
   }
-  // Without the other partition its directory would seem to be gone.
+  // A meta:// source shows only one partition, so the directory would appear to be missing.
   for (const auto& [command, option] : {std::pair{"fsck", "--repair"}, {"gc", "--delete"}}) {
     int code = 0;
-    const std::string said = Curvefs(command, &code, {option});
+    const std::string output = Curvefs(command, &code, {option});
     EXPECT_NE(code, 0);
-    EXPECT_NE(said.find("partition 1, which was not among those read"), said.npos) << said;
+    EXPECT_NE(output.find("partition 1, which was not read"), output.npos) << output;
   }
   proto::LookupRequest look;
   look.set_parent_inode_id(kRootInode.value);
   look.set_name("lost+found");
   EXPECT_TRUE(S_ISDIR(Call<proto::LookupResponse>("Lookup", look, false).inode().mode()));
-  Make("another");  // the leases have been given back
+  Make("another");  // Succeeds only if the write leases have been released.
 }
 
 }  // namespace

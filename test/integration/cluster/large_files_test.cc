@@ -1,19 +1,21 @@
-// Files of more records than a request, an answer or a turn of a metaserver's loop can take.
+// Tests of files with more extents than fit into one request, one reply or one iteration of a metaserver's
+// loop.
 #include <gtest/gtest.h>
 
 #include "base/crc32c.h"
 #include "object/object_store.h"
 #include "test/integration/cluster/meta_of_three.h"
-#include "vfs/vfs.h"
+#include "vfs/vfs_impl.h"
 
 namespace curvefs::client {
 namespace {
 
 class LargeFiles : public OneCopyset {
  protected:
-  // Of `n` inline records, `step` bytes apart.
+  // Creates a file with `n` inline extents of `len` bytes, `step` bytes apart.
   static InodeId Make(ClusterMeta& meta, const std::string& name, uint64_t n, uint64_t len, uint64_t step) {
-    const InodeId file = meta.Create({.parent = kRootInode, .name = name, .mode = S_IFREG | 0644})->id;
+    const InodeId file =
+        meta.Execute(meta::CreateOp{.parent = kRootInode, .name = name, .mode = S_IFREG | 0644})->id;
     const std::string bytes(len, 'x');
     meta::AppendRequest request{.inode = file};
     for (uint64_t i = 0; i < n; ++i) {
@@ -27,21 +29,21 @@ class LargeFiles : public OneCopyset {
   }
 };
 
-// As after an outage of the object store, during which each fsync went into the metadata.
-TEST_F(LargeFiles, AChunkWithMoreInlineDataThanAFrameHoldsIsReadAndCompacted) {
+// This state follows an outage of the object store, during which each fsync stores its data inline.
+TEST_F(LargeFiles, ReadsAndCompactsChunkWithMoreInlineDataThanOneFrame) {
   const auto meta = OpenMeta(addresses);
   constexpr uint64_t kRecords = 200, kLen = 100'001;
   const InodeId file = Make(*meta, "staged", kRecords, kLen, kLen);
-  const auto records = meta->Records(file, 0, kChunkSize);
+  const auto records = meta->GetChunkRecords(file, 0, kChunkSize);
   ASSERT_TRUE(records.has_value()) << records.error().ToString();
   ASSERT_EQ(records->size(), kRecords);
   for (uint64_t i = 0; i < kRecords; ++i) EXPECT_EQ((*records)[i].offset, i * kLen);
 
   const auto objects = object::MakeMemoryObjectStore();
-  vfs::Vfs vfs(*meta, *objects, {}, {}, Clock::System());
+  vfs::VfsImpl vfs(*meta, *objects, {}, {}, Clock::System());
   const Status compacted = vfs.Compact(file, nullptr);
   ASSERT_TRUE(compacted.ok()) << compacted.ToString();
-  const auto after = meta->Records(file, 0, kChunkSize);
+  const auto after = meta->GetChunkRecords(file, 0, kChunkSize);
   EXPECT_TRUE(after && std::ranges::all_of(*after, &meta::ChunkRecord::in_object));
   const auto read = vfs.Read(file, 0, 0, kRecords * kLen);
   ASSERT_TRUE(read.has_value());
@@ -50,20 +52,20 @@ TEST_F(LargeFiles, AChunkWithMoreInlineDataThanAFrameHoldsIsReadAndCompacted) {
   EXPECT_TRUE(content == std::string(kRecords * kLen, 'x'));
 }
 
-TEST_F(LargeFiles, ManyRecordsAreListedDescribedAndCut) {
+TEST_F(LargeFiles, ListsDescribesAndTruncatesManyExtents) {
   const auto meta = OpenMeta(addresses);
   constexpr uint64_t kRecords = 60'000;
   const InodeId file = Make(*meta, "long", kRecords, 1, kBlockSize);
-  EXPECT_EQ(meta->Records(file, 0, kMaxFileSize).value().size(), kRecords);
+  EXPECT_EQ(meta->GetChunkRecords(file, 0, kMaxFileSize).value().size(), kRecords);
 
   const auto objects = object::MakeMemoryObjectStore();
-  vfs::Vfs vfs(*meta, *objects, {.tidies = false}, {}, Clock::System());
+  vfs::VfsImpl vfs(*meta, *objects, {.compact_existing_data = false}, {}, Clock::System());
   const std::string described = vfs.GetXattr(file, "curvefs.inode").value();
   EXPECT_LE(described.size(), kMaxXattrValue);
   EXPECT_TRUE(described.ends_with("}],\"truncated\":true}"));
   for (const uint64_t size : {kMaxFileSize, 10 * kBlockSize})
     ASSERT_TRUE(vfs.SetAttributes({}, file, {.what = vfs::SetAttr::kSize, .size = size}).has_value());
-  EXPECT_EQ(meta->Records(file, 0, kMaxFileSize).value().size(), 10u);
+  EXPECT_EQ(meta->GetChunkRecords(file, 0, kMaxFileSize).value().size(), 10u);
 }
 
 }  // namespace

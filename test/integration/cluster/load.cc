@@ -7,7 +7,7 @@
 namespace curvefs::cluster {
 namespace {
 
-uint64_t next_name = 0;  // never one twice
+uint64_t next_name = 0;  // Unique across runs.
 
 struct Load {
   Cluster& cluster;
@@ -26,10 +26,10 @@ struct Load {
     const uint64_t copyset = 1 + worker % copysets;
     const SteadyTime at = cluster.loop().clock().Steady();
     auto done = [this, worker, at](const Result<std::string>& bytes) {
-      proto::CreateResponse response;  // the inode is at the same place in all
+      proto::CreateResponse response;  // Only the header is needed, which is the same in all responses.
       CURVEFS_CHECK(bytes && response.ParseFromString(*bytes));
       if (response.header().status() != proto::OK)
-        CheckFailed(__FILE__, __LINE__, "the answer is ok", StatusOf(response.header()).ToString());
+        CheckFailed(__FILE__, __LINE__, "the reply is ok", StatusOf(response.header()).ToString());
       const SteadyTime now = cluster.loop().clock().Steady();
       result.micros.push_back(static_cast<uint32_t>((now - at).count() / 1000));
       result.longest_gap = std::max(result.longest_gap, static_cast<double>((now - last).count()) / 1e9);
@@ -43,7 +43,7 @@ struct Load {
       request.set_parent_inode_id(1);
       request.set_name("file-" + std::to_string(++next_name));
       request.set_mode(S_IFREG | 0644);
-      cluster.client().Change(copyset, kMethod, std::move(request), done);
+      cluster.client().Mutate(copyset, kMethod, std::move(request), done);
     } else {
       static const uint16_t kMethod = MetaMethodNumber("GetInode");
       proto::GetInodeRequest request;

@@ -1,4 +1,4 @@
-// A closed loop of creates or reads: `outstanding` at any time, over some copysets.
+// A closed-loop load generator that keeps `outstanding` creates or reads in flight.
 #pragma once
 
 #include <cstdint>
@@ -11,15 +11,15 @@ namespace curvefs::cluster {
 struct LoadResult {
   uint64_t done = 0;
   double seconds = 0;
-  std::vector<uint32_t> micros;  // of each, sorted
-  double longest_gap = 0;        // seconds in which nothing was answered
+  std::vector<uint32_t> micros;  // The latency of each request, sorted.
+  double longest_gap = 0;        // The longest time without a reply, in seconds.
   double rate() const { return static_cast<double>(done) / seconds; }
-  uint32_t At(double part) const;  // percentile
+  uint32_t At(double part) const;  // The latency at a quantile between 0 and 1.
 };
 
 enum class LoadKind { kCreate, kRead };
 
-// For `duration`, over copysets 1 … copysets. Files go below the root.
+// Runs for `duration` on the copysets 1 to `copysets`. Files are created in the root directory.
 LoadResult RunLoad(Cluster& cluster, LoadKind kind, size_t copysets, size_t outstanding, Duration duration);
 
 }  // namespace curvefs::cluster

@@ -1,4 +1,4 @@
-// A mount's way to a file system of one partition, in copyset 1 of three metaservers in this process.
+// A metadata client for a single-partition file system in copyset 1 of three in-process metaservers.
 #pragma once
 
 #include "client/cluster_meta.h"

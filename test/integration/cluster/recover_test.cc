@@ -1,4 +1,4 @@
-// The last resort through the program: of three metaservers two are lost for good.
+// Tests unsafe recovery through the command line, after two of three metaservers are permanently lost.
 #include <gtest/gtest.h>
 #include <signal.h>
 #include <sys/stat.h>
@@ -20,7 +20,7 @@ class RecoverTest : public testing::TestWithParam<const char*> {
     cluster.reset();
     if (!HasFailure()) std::filesystem::remove_all(root);
   }
-  // Of a call in copyset 1 that is tried until it has an outcome.
+  // Calls copyset 1, retries until the reply has a final status, and returns its code.
   template <typename Response, typename Request>
   Code Call(const char* name, const Request& request, bool change) {
     auto code = std::make_shared<std::optional<Code>>();
@@ -31,7 +31,7 @@ class RecoverTest : public testing::TestWithParam<const char*> {
       *code = StatusOf(response.header()).code();
     };
     if (change) {
-      cluster->client().Change(1, MetaMethodNumber(name), request, done);
+      cluster->client().Mutate(1, MetaMethodNumber(name), request, done);
     } else {
       cluster->client().Read(1, MetaMethodNumber(name), request, done);
     }
@@ -60,7 +60,7 @@ class RecoverTest : public testing::TestWithParam<const char*> {
     return Curvefs(std::move(more), code);
   }
 
-  uint64_t inode = 0;  // of the last answer
+  uint64_t inode = 0;  // From the latest reply.
   static constexpr const char* kYes = "--yes-i-know-data-may-be-lost";
   const std::string root =
       std::filesystem::temp_directory_path() / ("curvefs-recover-" + std::to_string(::getpid()));
@@ -68,16 +68,16 @@ class RecoverTest : public testing::TestWithParam<const char*> {
       CURVEFS_METASERVER, root, std::vector<std::string>{"--meta-engine", GetParam()});
 };
 
-TEST_P(RecoverTest, OneOfThreeGoesOnAlone) {
+TEST_P(RecoverTest, SoleSurvivorServesAndGrowsAgain) {
   Servers& servers = cluster->servers();
   for (size_t i = 0; i < 3; ++i) ASSERT_TRUE(servers.Start(i).ok());
   ASSERT_TRUE(cluster->MakeCopysets(1).ok());
   for (int i = 0; i < 50; ++i) ASSERT_EQ(Make("f" + std::to_string(i)), Code::kOk);
-  EXPECT_EQ(cluster->CompareReplicas(1), "") << "the survivor has all of it";
+  EXPECT_EQ(cluster->CompareReplicas(1), "") << "the survivor should have all files";
 
   int code = 0;
   EXPECT_NE(Recover({kYes}, &code).find("in use"), std::string::npos);
-  EXPECT_EQ(code, 8) << "it runs";
+  EXPECT_EQ(code, 8) << "the server is still running";
   EXPECT_EQ(servers.Stop(1), 0);
   ASSERT_EQ(Make("lost"), Code::kOk);
   const uint64_t lost_inode = inode;
@@ -85,41 +85,41 @@ TEST_P(RecoverTest, OneOfThreeGoesOnAlone) {
     servers.Kill(lost, SIGKILL);
     std::filesystem::remove_all(servers.dir(lost));
   }
-  std::string said = Recover({}, &code);
-  EXPECT_EQ(code, 16) << said;
-  EXPECT_NE(said.find("WARNING"), said.npos);
-  EXPECT_NE(said.find(kYes), said.npos);
-  said = Curvefs({"copyset", "recover", "1", "3", "--dir", servers.dir(1), kYes}, &code);
-  EXPECT_EQ(code, 16) << said;  // another replica's
-  said = Curvefs({"copyset", "recover", "9", "2", "--dir", servers.dir(1), kYes}, &code);
-  EXPECT_EQ(code, 8) << said;  // no such copyset
-  said = Recover({kYes, "--json"}, &code);
-  ASSERT_EQ(code, 0) << said;
-  EXPECT_NE(said.find("\"survivor\": 2"), said.npos) << said;
-  EXPECT_NE(said.find("\"voters_before\""), said.npos) << said;
-  said = Recover({kYes}, &code);
-  EXPECT_EQ(code, 16) << "it is alone already: " << said;
+  std::string output = Recover({}, &code);
+  EXPECT_EQ(code, 16) << output;
+  EXPECT_NE(output.find("WARNING"), output.npos);
+  EXPECT_NE(output.find(kYes), output.npos);
+  output = Curvefs({"copyset", "recover", "1", "3", "--dir", servers.dir(1), kYes}, &code);
+  EXPECT_EQ(code, 16) << output;  // The directory belongs to another replica.
+  output = Curvefs({"copyset", "recover", "9", "2", "--dir", servers.dir(1), kYes}, &code);
+  EXPECT_EQ(code, 8) << output;  // The copyset does not exist.
+  output = Recover({kYes, "--json"}, &code);
+  ASSERT_EQ(code, 0) << output;
+  EXPECT_NE(output.find("\"survivor\": 2"), output.npos) << output;
+  EXPECT_NE(output.find("\"voters_before\""), output.npos) << output;
+  output = Recover({kYes}, &code);
+  EXPECT_EQ(code, 16) << "it is already the only voter: " << output;
 
   ASSERT_TRUE(servers.Start(1).ok());
   for (int i = 0; i < 50; ++i) EXPECT_EQ(Lookup("f" + std::to_string(i)), Code::kOk);
   EXPECT_EQ(Make("after"), Code::kOk);
   EXPECT_EQ(Lookup("after"), Code::kOk);
-  EXPECT_GT(inode, lost_inode) << "a mount may have that one open";
+  EXPECT_GT(inode, lost_inode) << "a client may still have the lost inode open";
   EXPECT_EQ(Lookup("lost"), Code::kNotFound);
 
-  // And grows again: a new replica on a new disk of metaserver 1.
+  // Add a new replica on the empty disk of metaserver 1.
   ASSERT_TRUE(servers.Start(0).ok());
   const std::string replica = std::to_string((uint64_t{1} << 32) + 1),
                     here = servers.addresses()[1].ToString();
-  said = Curvefs({"copyset", "change-peers", "1", "add", replica, "--address",
-                  servers.addresses()[0].ToString(), "--server", here},
-                 &code);
-  EXPECT_EQ(code, 0) << said;
+  output = Curvefs({"copyset", "change-peers", "1", "add", replica, "--address",
+                    servers.addresses()[0].ToString(), "--server", here},
+                   &code);
+  EXPECT_EQ(code, 0) << output;
   const SteadyTime end = cluster->loop().clock().Steady() + kLimit;
   do {
-    said = Curvefs({"copyset", "change-peers", "1", "promote", replica, "--server", here}, &code);
+    output = Curvefs({"copyset", "change-peers", "1", "promote", replica, "--server", here}, &code);
   } while (code != 0 && cluster->loop().clock().Steady() < end);
-  EXPECT_EQ(code, 0) << said;
+  EXPECT_EQ(code, 0) << output;
   EXPECT_EQ(Make("later"), Code::kOk);
 }
 

@@ -79,13 +79,13 @@ Status Servers::Start(size_t i, const std::vector<std::string>& more) {
   pids_[i] = Spawn(args, out[1], err);
   ::close(out[1]);
   ::close(err);
-  // It says one line when it serves, and nothing if it cannot.
+  // The server prints one line when it is ready, and nothing if it fails to start.
   pollfd wait{.fd = out[0], .events = POLLIN, .revents = 0};
   char line[256];
-  const bool said =
+  const bool output =
       pids_[i] != 0 && ::poll(&wait, 1, kStartLimitMs) == 1 && ::read(out[0], line, sizeof line) > 0;
   ::close(out[0]);
-  if (said) return {};
+  if (output) return {};
   if (pids_[i] != 0) Kill(i, SIGKILL);
   std::ifstream messages(log(i));
   std::string text((std::istreambuf_iterator<char>(messages)), std::istreambuf_iterator<char>());
@@ -120,7 +120,7 @@ double Servers::CpuSeconds() const {
     std::ifstream stat("/proc/" + std::to_string(pid) + "/stat");
     std::string text;
     std::getline(stat, text);
-    // Fields 14 and 15, counted from behind the name.
+    // Fields 14 and 15 are utime and stime. They follow the name, which may contain spaces.
     const size_t name_end = text.rfind(')');
     if (name_end == text.npos) continue;
     unsigned long user = 0, system = 0;
@@ -131,7 +131,7 @@ double Servers::CpuSeconds() const {
   return total;
 }
 
-uint64_t Servers::MostResident() const {
+uint64_t Servers::MaxResidentBytes() const {
   uint64_t most = 0;
   for (pid_t pid : pids_) {
     if (pid == 0) continue;

@@ -1,4 +1,4 @@
-// Real metaserver processes, started and ended by number.
+// Starts and stops metaserver processes, which are identified by their index.
 #pragma once
 
 #include <sys/types.h>
@@ -13,23 +13,24 @@ namespace curvefs::cluster {
 
 class Servers {
  public:
-  // Directories are `root`/1, `root`/2, …; ports are chosen now. `program`: curvefs-metaserver.
+  // `program` is the path of curvefs-metaserver. The servers use the directories `root`/1, `root`/2 and so
+  // on. The constructor chooses their ports.
   Servers(std::string program, std::string root, size_t count, std::vector<std::string> flags = {});
-  ~Servers();  // kills what runs
+  ~Servers();  // Kills the running servers.
 
-  // And waits until it listens. `more`: flags of this one.
+  // Starts a server with the additional flags `more`, and waits until it listens.
   Status Start(size_t i, const std::vector<std::string>& more = {});
-  void Kill(size_t i, int signal);  // of a running one; after SIGKILL it is waited for
-  int Stop(size_t i);               // SIGTERM; its exit code
+  void Kill(size_t i, int signal);  // Signals a running server. After SIGKILL, waits for it.
+  int Stop(size_t i);               // Sends SIGTERM and returns the exit code.
   bool running(size_t i) const { return pids_[i] != 0; }
   pid_t pid(size_t i) const { return pids_[i]; }
 
   const std::vector<net::Address>& addresses() const { return addresses_; }
   std::string dir(size_t i) const { return root_ + "/" + std::to_string(i + 1); }
   std::string log(size_t i) const { return root_ + "/" + std::to_string(i + 1) + ".log"; }
-  // Processor time of all so far, of those that have ended too.
+  // The total CPU time of all servers, including those that have exited.
   double CpuSeconds() const;
-  uint64_t MostResident() const;  // bytes, of the one that has most in memory now
+  uint64_t MaxResidentBytes() const;  // The largest current resident set size, in bytes.
 
  private:
   const std::string program_, root_;
@@ -38,10 +39,10 @@ class Servers {
   std::vector<pid_t> pids_;
 };
 
-// A port of the loopback that was free just now.
+// Returns a loopback port that was free during the call.
 uint16_t FreePort();
 
-// Runs a program to its end; what it printed, both ways. `code`: how it ended.
+// Runs a program and returns its standard output and error. Sets `*code` to its exit code, or to -1.
 std::string RunProgram(const std::vector<std::string>& args, int* code);
 
 }  // namespace curvefs::cluster

@@ -1,4 +1,4 @@
-// How a metaserver is told to end.
+// Tests the signal handling of the metaserver.
 #include <gtest/gtest.h>
 #include <signal.h>
 #include <sys/syscall.h>
@@ -21,8 +21,8 @@ std::vector<pid_t> ThreadsOf(pid_t pid) {
   return threads;
 }
 
-// The kernel may give a process's signal to any thread that does not block it, and some of those are Go's.
-TEST(SignalsTest, WhicheverThreadGetsItTheServerEndsInOrder) {
+// The kernel may deliver a signal to any thread that does not block it, including those of the Go runtime.
+TEST(SignalsTest, ExitsCleanlyWhicheverThreadReceivesSigterm) {
   const std::string root =
       std::filesystem::temp_directory_path() / ("curvefs-signals-" + std::to_string(::getpid()));
   Servers servers(CURVEFS_METASERVER, root, 1);
@@ -32,9 +32,9 @@ TEST(SignalsTest, WhicheverThreadGetsItTheServerEndsInOrder) {
   for (pid_t thread : ThreadsOf(pid)) {
     if (thread == pid) continue;
     ++others;
-    ::syscall(SYS_tgkill, pid, thread, SIGTERM);  // it may be gone: the server ends already
+    ::syscall(SYS_tgkill, pid, thread, SIGTERM);  // May fail if the thread has already exited.
   }
-  EXPECT_GT(others, 3u) << "Go's runtime has some of its own";
+  EXPECT_GT(others, 3u) << "the Go runtime should have started threads";
   EXPECT_EQ(servers.Stop(0), 0);
   std::filesystem::remove_all(root);
 }

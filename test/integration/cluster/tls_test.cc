@@ -1,4 +1,4 @@
-// Three metaservers that trust only their own authority, as an operator would set them up.
+// Tests three metaservers that use mutual TLS with a private certificate authority.
 #include <gtest/gtest.h>
 #include <unistd.h>
 
@@ -37,17 +37,17 @@ class TlsTest : public testing::Test {
     args.insert(args.end(), tls.begin(), tls.end());
     return RunProgram(args, code);
   }
-  // Until the program succeeds and says `text`.
-  bool Comes(const std::vector<std::string>& args, const std::string& text) {
+  // Repeats the command until it succeeds and prints `text`.
+  bool PrintsEventually(const std::vector<std::string>& args, const std::string& text) {
     const SteadyTime end = Clock::System().Steady() + std::chrono::seconds(20);
     int code = 0;
     do {
-      const std::string said = Copyset(args, Flags(mine), &code);
-      if (code == 0 && said.find(text) != said.npos) return true;
+      const std::string output = Copyset(args, Flags(mine), &code);
+      if (code == 0 && output.find(text) != output.npos) return true;
     } while (Clock::System().Steady() < end);
     return false;
   }
-  bool LogSays(size_t i, const std::string& text) {
+  bool LogContains(size_t i, const std::string& text) {
     const SteadyTime end = Clock::System().Steady() + std::chrono::seconds(20);
     do {
       std::ifstream file(servers->log(i));
@@ -70,7 +70,7 @@ class TlsTest : public testing::Test {
   std::unique_ptr<Servers> servers;
 };
 
-TEST_F(TlsTest, ReplicatesAmongThoseWhoTrustOneAnother) {
+TEST_F(TlsTest, ReplicatesWithSharedAuthority) {
   for (size_t i = 0; i < 3; ++i) {
     const Status s = servers->Start(i, Flags(mine));
     ASSERT_TRUE(s.ok()) << s.ToString();
@@ -81,26 +81,26 @@ TEST_F(TlsTest, ReplicatesAmongThoseWhoTrustOneAnother) {
   ASSERT_EQ(code, 0) << made;
   const SteadyTime end = Clock::System().Steady() + std::chrono::seconds(20);
   while (!(Digest(0) == Digest(1) && Digest(1) == Digest(2))) ASSERT_LT(Clock::System().Steady(), end);
-  EXPECT_EQ(Digest(0).find("applied 1,"), std::string::npos) << "more than the beginning: " << Digest(0);
+  EXPECT_EQ(Digest(0).find("applied 1,"), std::string::npos) << "the format should be applied: " << Digest(0);
 
-  // A mount's certificate: it may look, and change nothing.
+  // A client certificate permits queries but no administration.
   const std::vector<std::string> mounts = Flags(own->Issue("client", false, net::Authority::Use::kClient));
   std::string refused = Copyset({"create", "2", "--peers", peers}, mounts, &code);
   EXPECT_EQ(code, 8) << refused;
-  EXPECT_NE(refused.find("for mounts alone"), refused.npos) << refused;
+  EXPECT_NE(refused.find("valid only for mounts"), refused.npos) << refused;
   const std::string listed = Copyset({"list", "--server", Address(0)}, mounts, &code);
   EXPECT_EQ(code, 0) << listed;
 
-  // Clients without a certificate, with a stranger's, and with half of what is needed.
-  std::string said = Copyset({"list", "--server", Address(0), "--timeout", "2s"}, {}, &code);
-  EXPECT_EQ(code, 8) << said;
-  EXPECT_NE(said.find("TLS"), said.npos) << said;
-  said = Copyset({"list", "--server", Address(0), "--timeout", "2s"}, Flags(foreign), &code);
-  EXPECT_EQ(code, 8) << said;
-  EXPECT_NE(said.find("certificate"), said.npos) << said;
-  said = Copyset({"list", "--server", Address(0)}, {"--tls-ca", mine.ca}, &code);
-  EXPECT_EQ(code, 16) << said;
-  EXPECT_NE(said.find("go together"), said.npos) << said;
+  // Clients without a certificate, with one from another authority, and with incomplete flags.
+  std::string output = Copyset({"list", "--server", Address(0), "--timeout", "2s"}, {}, &code);
+  EXPECT_EQ(code, 8) << output;
+  EXPECT_NE(output.find("TLS"), output.npos) << output;
+  output = Copyset({"list", "--server", Address(0), "--timeout", "2s"}, Flags(foreign), &code);
+  EXPECT_EQ(code, 8) << output;
+  EXPECT_NE(output.find("certificate"), output.npos) << output;
+  output = Copyset({"list", "--server", Address(0)}, {"--tls-ca", mine.ca}, &code);
+  EXPECT_EQ(code, 16) << output;
+  EXPECT_NE(output.find("must be given together"), output.npos) << output;
 }
 
 TEST_F(TlsTest, RefusesAMetaserverOfAnotherAuthority) {
@@ -108,21 +108,22 @@ TEST_F(TlsTest, RefusesAMetaserverOfAnotherAuthority) {
     const Status s = servers->Start(i, Flags(i == 2 ? foreign : mine));
     ASSERT_TRUE(s.ok()) << s.ToString();
   }
-  // Without the stranger the other two are a majority of the members.
+  // The two servers that trust each other form a majority.
   const std::string peers = "1=" + Address(0) + ",2=" + Address(1) + ",3=" + Address(2);
   for (size_t i = 0; i < 2; ++i) {
     int code = 0;
-    const std::string said = Copyset({"create", "1", "--peers", peers}, Flags(mine), &code);
-    EXPECT_EQ(code, 8) << said;
-    EXPECT_NE(said.find("certificate"), said.npos) << said;
+    const std::string output = Copyset({"create", "1", "--peers", peers}, Flags(mine), &code);
+    EXPECT_EQ(code, 8) << output;
+    EXPECT_NE(output.find("certificate"), output.npos) << output;
   }
-  EXPECT_TRUE(Comes({"status", "1", "--server", Address(0), "--json"}, "\"leader_address\": \"127.0.0.1:"));
-  EXPECT_TRUE(LogSays(0, "metaserver 3") || LogSays(0, "process 3"));
-  EXPECT_TRUE(LogSays(0, "certificate"));
-  EXPECT_TRUE(LogSays(2, "certificate"));
+  EXPECT_TRUE(PrintsEventually({"status", "1", "--server", Address(0), "--json"},
+                               "\"leader_address\": \"127.0.0.1:"));
+  EXPECT_TRUE(LogContains(0, "metaserver=3") || LogContains(0, "process 3"));
+  EXPECT_TRUE(LogContains(0, "certificate"));
+  EXPECT_TRUE(LogContains(2, "certificate"));
 }
 
-TEST_F(TlsTest, SaysWhichFileIsWrong) {
+TEST_F(TlsTest, StartupErrorNamesBadFile) {
   net::TlsFiles wrong = mine;
   wrong.key = foreign.key;
   Status s = servers->Start(0, Flags(wrong));
@@ -133,7 +134,7 @@ TEST_F(TlsTest, SaysWhichFileIsWrong) {
   s = servers->Start(0, Flags(wrong));
   EXPECT_NE(s.message().find("authority"), std::string::npos) << s.ToString();
   s = servers->Start(0, {"--tls-cert", mine.cert});
-  EXPECT_NE(s.message().find("go together"), std::string::npos) << s.ToString();
+  EXPECT_NE(s.message().find("must be given together"), std::string::npos) << s.ToString();
 }
 
 }  // namespace

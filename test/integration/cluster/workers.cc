@@ -9,7 +9,7 @@ namespace curvefs::cluster {
 struct Workers::Worker {
   size_t number = 0;
   uint64_t copyset = 0, dir = 0, next_name = 0;
-  std::map<std::string, uint64_t> files;  // to inodes
+  std::map<std::string, uint64_t> files;  // Maps names to inodes.
   std::mt19937_64 random;
 
   std::string Any() {
@@ -20,8 +20,8 @@ struct Workers::Worker {
   std::string New() { return "w" + std::to_string(number) + "-" + std::to_string(++next_name); }
 };
 
-Workers::Workers(Cluster& cluster, size_t copysets, size_t workers, uint64_t seed, bool careless)
-    : cluster_(cluster), copysets_(copysets), careless_(careless) {
+Workers::Workers(Cluster& cluster, size_t copysets, size_t workers, uint64_t seed, bool omit_request_ids)
+    : cluster_(cluster), copysets_(copysets), omit_request_ids_(omit_request_ids) {
   for (size_t i = 0; i < workers; ++i) {
     workers_.push_back(std::make_unique<Worker>());
     workers_[i]->number = i;
@@ -36,20 +36,20 @@ uint64_t Workers::Now() const {
   return static_cast<uint64_t>(cluster_.loop().clock().Steady().time_since_epoch().count());
 }
 
-void Workers::Complain(const std::string& what) {
-  if (complaint_.empty()) complaint_ = what;
+void Workers::RecordViolation(const std::string& what) {
+  if (violation_.empty()) violation_ = what;
   stop_ = true;
 }
 
 void Workers::Expect(const Worker& w, const char* what, const std::string& name, Code got, Code wanted) {
   if (got == wanted) return;
-  Complain("worker " + std::to_string(w.number) + ": " + what + " " + name + " in copyset " +
-           std::to_string(w.copyset) + " says '" + std::string(CodeName(got)) + "', and must say '" +
-           std::string(CodeName(wanted)) + "'");
+  RecordViolation("worker " + std::to_string(w.number) + ": " + what + " " + name + " in copyset " +
+                  std::to_string(w.copyset) + " returned '" + std::string(CodeName(got)) + "', expected '" +
+                  std::string(CodeName(wanted)) + "'");
 }
 
 template <typename Response, typename Request>
-void Workers::Change(Worker& w, const char* name, Request request,
+void Workers::Mutate(Worker& w, const char* name, Request request,
                      std::function<void(const Response&)> then) {
   auto done = [this, &w, then = std::move(then)](const Result<std::string>& bytes) {
     Response response;
@@ -58,8 +58,9 @@ void Workers::Change(Worker& w, const char* name, Request request,
     ++done_;
     Step(w);
   };
-  if (careless_) return cluster_.client().Read(w.copyset, MetaMethodNumber(name), std::move(request), done);
-  cluster_.client().Change(w.copyset, MetaMethodNumber(name), std::move(request), done);
+  if (omit_request_ids_)
+    return cluster_.client().Read(w.copyset, MetaMethodNumber(name), std::move(request), done);
+  cluster_.client().Mutate(w.copyset, MetaMethodNumber(name), std::move(request), done);
 }
 
 template <typename Response, typename Request>
@@ -75,7 +76,7 @@ void Workers::Read(Worker& w, const char* name, Request request, std::function<v
 }
 
 Status Workers::Prepare() {
-  // A step ends at once when stopped: so each of these is one change.
+  // While `stop_` is set, a worker does not continue after its current operation.
   stop_ = true;
   auto create = [&](Worker& w, uint64_t parent, const std::string& name, uint32_t mode) -> Result<uint64_t> {
     proto::CreateRequest request;
@@ -84,10 +85,10 @@ Status Workers::Prepare() {
     request.set_mode(mode);
     uint64_t inode = 0;
     ++running_;
-    Change<proto::CreateResponse>(w, "Create", request,
+    Mutate<proto::CreateResponse>(w, "Create", request,
                                   [&](const proto::CreateResponse& r) { inode = r.inode().inode_id(); });
     cluster_.loop().RunUntil([&] { return running_ == 0; }, std::chrono::seconds(30));
-    if (inode == 0) return Fail(Code::kTimedOut, "cannot make " + name);
+    if (inode == 0) return Fail(Code::kTimedOut, "cannot create " + name);
     return inode;
   };
   for (size_t c = 1; c <= copysets_; ++c) {
@@ -128,7 +129,7 @@ void Workers::Step(Worker& w) {
     request.set_parent_inode_id(w.dir);
     request.set_name(name);
     request.set_mode(S_IFREG | 0644);
-    return Change<proto::CreateResponse>(w, "Create", request,
+    return Mutate<proto::CreateResponse>(w, "Create", request,
                                          [this, &w, name](const proto::CreateResponse& r) {
                                            Expect(w, "create", name, StatusOf(r.header()).code(), Code::kOk);
                                            w.files[name] = r.inode().inode_id();
@@ -139,7 +140,7 @@ void Workers::Step(Worker& w) {
     proto::UnlinkRequest request;
     request.set_parent_inode_id(w.dir);
     request.set_name(name);
-    return Change<proto::UnlinkResponse>(w, "Unlink", request,
+    return Mutate<proto::UnlinkResponse>(w, "Unlink", request,
                                          [this, &w, name](const proto::UnlinkResponse& r) {
                                            Expect(w, "unlink", name, StatusOf(r.header()).code(), Code::kOk);
                                            w.files.erase(name);
@@ -152,7 +153,7 @@ void Workers::Step(Worker& w) {
     request.set_name(from);
     request.set_new_parent_inode_id(w.dir);
     request.set_new_name(to);
-    return Change<proto::RenameResponse>(w, "Rename", request,
+    return Mutate<proto::RenameResponse>(w, "Rename", request,
                                          [this, &w, from, to](const proto::RenameResponse& r) {
                                            Expect(w, "rename", from, StatusOf(r.header()).code(), Code::kOk);
                                            auto node = w.files.extract(from);
@@ -161,12 +162,12 @@ void Workers::Step(Worker& w) {
                                          });
   }
   if (dice < 65) {
-    proto::NewChunksRequest request;
+    proto::AllocateObjectIdsRequest request;
     request.set_count(1);
-    return Change<proto::NewChunksResponse>(
-        w, "NewChunks", request, [this, &w](const proto::NewChunksResponse& r) {
+    return Mutate<proto::AllocateObjectIdsResponse>(
+        w, "AllocateObjectIds", request, [this, &w](const proto::AllocateObjectIdsResponse& r) {
           if (!chunks_[w.copyset].insert(r.chunk_id()).second)
-            Complain("chunk id " + std::to_string(r.chunk_id()) + " was handed out twice");
+            RecordViolation("object id " + std::to_string(r.chunk_id()) + " was allocated twice");
         });
   }
   if (dice < 75) {
@@ -179,7 +180,7 @@ void Workers::Step(Worker& w) {
         w, "Lookup", request, [this, &w, name, there](const proto::LookupResponse& r) {
           Expect(w, "lookup", name, StatusOf(r.header()).code(), there ? Code::kOk : Code::kNotFound);
           if (there && r.inode().inode_id() != w.files[name])
-            Complain("lookup " + name + " finds another file");
+            RecordViolation("lookup " + name + " returned the wrong inode");
         });
   }
   if (dice < 78) {
@@ -189,9 +190,9 @@ void Workers::Step(Worker& w) {
       std::map<std::string, uint64_t> listed;
       for (const auto& d : r.dentry()) listed[d.name()] = d.inode_id();
       if (listed != w.files) {
-        Complain("worker " + std::to_string(w.number) + ": the directory has " +
-                 std::to_string(listed.size()) + " entries, and not the " + std::to_string(w.files.size()) +
-                 " that it must have");
+        RecordViolation("worker " + std::to_string(w.number) + ": the directory has " +
+                        std::to_string(listed.size()) + " entries, which differ from the " +
+                        std::to_string(w.files.size()) + " expected ones");
       }
     });
   }
@@ -202,7 +203,7 @@ void Workers::Step(Worker& w) {
     proto::UpdateInodeRequest request;
     request.set_inode_id(registers_[w.copyset][key]);
     request.set_mtime_ns(static_cast<int64_t>(op.value));
-    return Change<proto::UpdateInodeResponse>(
+    return Mutate<proto::UpdateInodeResponse>(
         w, "UpdateInode", request, [this, &w, op](const proto::UpdateInodeResponse& r) mutable {
           Expect(w, "write", "a register", StatusOf(r.header()).code(), Code::kOk);
           op.end = Now();
@@ -215,7 +216,8 @@ void Workers::Step(Worker& w) {
       w, "GetInode", request, [this, &w, op](const proto::GetInodeResponse& r) mutable {
         Expect(w, "read", "a register", StatusOf(r.header()).code(), Code::kOk);
         const auto value = static_cast<uint64_t>(r.inode().mtime_ns());
-        op.value = value > 1'000'000'000'000 ? 0 : value;  // the time of its creation: never written
+        op.value =
+            value > 1'000'000'000'000 ? 0 : value;  // A real timestamp means that it was never written.
         op.end = Now();
         histories_[w.copyset].push_back(op);
       });
@@ -229,23 +231,23 @@ std::string Workers::CheckHistory() const {
   return {};
 }
 
-std::string Workers::CheckChunks() {
+std::string Workers::CheckObjectIds() {
   for (auto& [copyset, drawn] : chunks_) {
-    proto::NewChunksRequest request;
+    proto::AllocateObjectIdsRequest request;
     request.set_count(1);
     std::optional<uint64_t> next;
-    cluster_.client().Change(copyset, MetaMethodNumber("NewChunks"), request,
+    cluster_.client().Mutate(copyset, MetaMethodNumber("AllocateObjectIds"), request,
                              [&](const Result<std::string>& bytes) {
-                               proto::NewChunksResponse response;
+                               proto::AllocateObjectIdsResponse response;
                                CURVEFS_CHECK(bytes && response.ParseFromString(*bytes));
                                next = response.chunk_id();
                              });
     cluster_.loop().RunUntil([&] { return next.has_value(); }, std::chrono::seconds(30));
-    if (!next) return "no chunk id to be had";
+    if (!next) return "cannot allocate an object id";
     if (*next != *drawn.begin() + drawn.size()) {
       return "copyset " + std::to_string(copyset) + ": " + std::to_string(drawn.size()) +
-             " chunk ids were drawn from " + std::to_string(*drawn.begin()) + " on, and the next is " +
-             std::to_string(*next);
+             " object ids were allocated starting at " + std::to_string(*drawn.begin()) +
+             ", but the next is " + std::to_string(*next);
     }
   }
   return {};

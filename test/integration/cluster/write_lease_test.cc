@@ -1,5 +1,5 @@
-// Mounts that take write leases (client/delegation/write_lease.h), on three real metaservers in this process:
-// what one has done the other sees, whoever leads and whatever is under way.
+// Tests clients that use write leases (client/delegation/write_lease.h) against three in-process metaservers.
+// Each client must see the other's mutations, including across leader changes.
 #include <fcntl.h>
 #include <gtest/gtest.h>
 
@@ -12,7 +12,7 @@
 #include "meta/keys.h"
 #include "object/object_store.h"
 #include "test/integration/cluster/meta_of_three.h"
-#include "vfs/vfs.h"
+#include "vfs/vfs_impl.h"
 
 namespace curvefs::client {
 namespace {
@@ -29,10 +29,10 @@ class Mount {
     meta_.reset();
   }
   LeasedMeta* operator->() { return meta_.get(); }
-  // The cluster gives the mount up.
+  // Closes the session, as the cluster does with an unresponsive client.
   Status EndSession() {
     CopysetClient& copyset = *below_->SoleCopyset().copyset;
-    const auto ended = copyset.Within<proto::CloseSessionResponse>(
+    const auto ended = copyset.CallInGivenSession<proto::CloseSessionResponse>(
         copyset.session(), proto::MetaCall::kCloseSession, proto::CloseSessionRequest());
     return ended ? Status() : ended.error();
   }
@@ -43,9 +43,9 @@ class Mount {
     return at == text.npos ? 0 : std::stoull(text.substr(at + line.size()));
   }
   Result<meta::Inode> Make(InodeId parent, const std::string& name, uint32_t mode = S_IFREG | 0644) {
-    return meta_->Create({.parent = parent, .name = name, .mode = mode});
+    return meta_->Execute(meta::CreateOp{.parent = parent, .name = name, .mode = mode});
   }
-  // Names and what they stand for.
+  // Maps each name to a combination of its inode id and link count.
   std::map<std::string, uint64_t> List(InodeId dir) {
     std::map<std::string, uint64_t> all;
     uint64_t cookie = 0;
@@ -68,11 +68,11 @@ class Mount {
 
 using WriteLeaseOfMounts = OneCopyset;
 
-TEST_F(WriteLeaseOfMounts, ManyChangesAreFewRequests) {
+TEST_F(WriteLeaseOfMounts, BatchesManyMutationsIntoFewRequests) {
   Mount one(addresses);
   for (int i = 0; i < 2'000; ++i) ASSERT_TRUE(one.Make(kRootInode, std::to_string(i)).has_value());
   EXPECT_TRUE(one->Sync().ok());
-  // A slow machine may let it go in between, and send more often.
+  // On a slow machine the lease may be released in between, which adds requests.
   EXPECT_GE(one.Counter("taken"), 1u);
   EXPECT_GT(one.Counter("changes"), 1'000u);
   EXPECT_LT(one.Counter("batches"), one.Counter("changes"));
@@ -81,8 +81,8 @@ TEST_F(WriteLeaseOfMounts, ManyChangesAreFewRequests) {
   EXPECT_TRUE(Eventually([&] { return one.Counter("held") == 0; }));
 }
 
-TEST_F(WriteLeaseOfMounts, ADirectoryTooLargeToBeKeptIsListedWhole) {
-  constexpr size_t kNames = ListAhead::kMostKept + 10'000;
+TEST_F(WriteLeaseOfMounts, ListsDirectoryLargerThanCache) {
+  constexpr size_t kNames = ListAhead::kMaxCached + 10'000;
   {
     Mount one(addresses);
     for (size_t i = 0; i < kNames; ++i) ASSERT_TRUE(one.Make(kRootInode, std::to_string(i)).has_value());
@@ -101,8 +101,8 @@ TEST_F(WriteLeaseOfMounts, EachSyncIsOneRequest) {
   EXPECT_LT(one.Counter("batches"), 220u);
 }
 
-// Each does something, many times in a row or once, and the other looks at once.
-TEST_F(WriteLeaseOfMounts, EachSeesWhatTheOtherHasDone) {
+// One client makes one or many mutations, and the other lists the directories immediately.
+TEST_F(WriteLeaseOfMounts, EachClientSeesMutationsOfTheOther) {
   Mount mounts[2] = {Mount(addresses), Mount(addresses)};
   const auto dir = mounts[0].Make(kRootInode, "d", S_IFDIR | 0755);
   ASSERT_TRUE(dir.has_value());
@@ -111,10 +111,10 @@ TEST_F(WriteLeaseOfMounts, EachSeesWhatTheOtherHasDone) {
   const raft::Term term = GroupOf(Leader(1), 1).term;
   for (int round = 0; round < 60; ++round) {
     Mount& mount = mounts[random() % 2];
-    // Now and then under the lease, which is had once the other relies on nothing any more; not from a new
-    // leader, which waits for what sessions have open.
-    const SteadyTime patience = Clock::System().Steady() + std::chrono::seconds(3);
-    for (int i = 0; round % 5 == 0 && mount.Counter("held") == 0 && Clock::System().Steady() < patience; ++i)
+    // In some rounds, wait for the write lease. It is granted once the other client's read leases have ended,
+    // but not during the grace period of a new leader.
+    const SteadyTime deadline = Clock::System().Steady() + std::chrono::seconds(3);
+    for (int i = 0; round % 5 == 0 && mount.Counter("held") == 0 && Clock::System().Steady() < deadline; ++i)
       (void)mount.Make(dir->id, "x" + std::to_string(i % 5));
     for (int i = random() % 3 == 0 ? 1 : 30; i > 0; --i) {
       const InodeId at = dirs[random() % 2], to = dirs[random() % 2];
@@ -126,10 +126,11 @@ TEST_F(WriteLeaseOfMounts, EachSeesWhatTheOtherHasDone) {
           (void)mount.Make(at, name);
           break;
         case 2:
-          (void)mount->Unlink(at, name, InodeId());
+          (void)mount->Execute(meta::UnlinkOp{.parent = at, .name = name});
           break;
         default:
-          (void)mount->Rename({.parent = at, .name = name, .new_parent = to, .new_name = other});
+          (void)mount->Execute(
+              meta::RenameOp{.parent = at, .name = name, .new_parent = to, .new_name = other});
       }
     }
     Mount& looks = &mount == &mounts[0] ? mounts[1] : mounts[0];
@@ -144,7 +145,7 @@ TEST_F(WriteLeaseOfMounts, EachSeesWhatTheOtherHasDone) {
   EXPECT_EQ(mounts[0].Counter("lost") + mounts[1].Counter("lost"), 0u);
 }
 
-TEST_F(WriteLeaseOfMounts, NothingIsLostWithALeader) {
+TEST_F(WriteLeaseOfMounts, LeaderFailureLosesNothing) {
   Mount one(addresses);
   for (int round = 0; round < 4; ++round) {
     for (int i = 0; i < 300; ++i) {
@@ -163,13 +164,13 @@ TEST_F(WriteLeaseOfMounts, NothingIsLostWithALeader) {
   EXPECT_EQ(two.List(kRootInode).size(), 1'200u);
 }
 
-TEST_F(WriteLeaseOfMounts, WhatIsOpenStaysWhenTheLeaseIsGivenBack) {
+TEST_F(WriteLeaseOfMounts, OpenOrphanSurvivesLeaseRelease) {
   Mount one(addresses), two(addresses);
   size_t names = 0;
   while (one.Counter("held") == 0) ASSERT_TRUE(one.Make(kRootInode, std::to_string(names++)).has_value());
   const auto open = one->CreateOpen({.parent = kRootInode, .name = "open", .mode = S_IFREG | 0644});
   ASSERT_TRUE(open.has_value());
-  ASSERT_TRUE(one->Unlink(kRootInode, "open", InodeId()).has_value());
+  ASSERT_TRUE(one->Execute(meta::UnlinkOp{.parent = kRootInode, .name = "open"}).has_value());
   EXPECT_EQ(two.List(kRootInode).size(), names);
   proto::DeleteInodeRequest remove;
   remove.set_inode_id(open->id.value);
@@ -179,22 +180,22 @@ TEST_F(WriteLeaseOfMounts, WhatIsOpenStaysWhenTheLeaseIsGivenBack) {
   EXPECT_TRUE(Eventually([&] { return !one->GetInode(open->id).has_value(); }));
 }
 
-// Files that are removed leave nothing, though the copyset does not look after them meanwhile.
-TEST_F(WriteLeaseOfMounts, OrphansAreReclaimedByWhoHasTheLease) {
+// The leader does not purge orphans while a client holds the write lease.
+TEST_F(WriteLeaseOfMounts, LeaseHolderPurgesOrphans) {
   Mount one(addresses);
   const auto before = one->Usage();
   std::vector<InodeId> removed;
   for (int i = 0; i < 100; ++i) {
     const std::string name = std::to_string(i);
     auto made = one.Make(kRootInode, name);
-    ASSERT_TRUE(made && one->Unlink(kRootInode, name, InodeId()));
+    ASSERT_TRUE(made && one->Execute(meta::UnlinkOp{.parent = kRootInode, .name = name}));
     one->ReleaseOrphan(made->id);
   }
   EXPECT_TRUE(Eventually([&] { return one->Usage()->inodes == before->inodes; }));
 }
 
-// The end of a file is found, and written at, by one mount at a time.
-TEST_F(WriteLeaseOfMounts, AppendsOfBothAreKept) {
+// The append lock lets only one client at a time find the end of the file and write there.
+TEST_F(WriteLeaseOfMounts, ConcurrentAppendsAreNotLost) {
   Mount mounts[2] = {Mount(addresses), Mount(addresses)};
   const auto file = mounts[0].Make(kRootInode, "log");
   ASSERT_TRUE(file.has_value());
@@ -218,8 +219,8 @@ TEST_F(WriteLeaseOfMounts, AppendsOfBothAreKept) {
   EXPECT_EQ(mounts[0]->GetInode(file->id)->length, 2u * 3 * kTimes);
 }
 
-// One section after the other, each before the last one has ended, is no reason to keep the lease.
-TEST_F(WriteLeaseOfMounts, OthersComeInBetweenOverlappingAppends) {
+// A client whose append locks always overlap must still release the lease.
+TEST_F(WriteLeaseOfMounts, OverlappingAppendsDoNotStarveOtherClients) {
   Mount one(addresses), two(addresses);
   InodeId files[2];
   for (int i = 0; i < 2; ++i) files[i] = one.Make(kRootInode, std::to_string(i))->id;
@@ -231,7 +232,7 @@ TEST_F(WriteLeaseOfMounts, OthersComeInBetweenOverlappingAppends) {
       while (!stop) {
         meta::FileLock lock{.kind = meta::LockKind::kAppend, .type = meta::LockType::kWrite};
         while (!one->SetLock(file, lock).ok()) std::this_thread::yield();
-        std::this_thread::sleep_for(std::chrono::milliseconds(20));  // as long as storing takes
+        std::this_thread::sleep_for(std::chrono::milliseconds(20));  // Simulates an upload.
         lock.type = meta::LockType::kUnlock;
         EXPECT_TRUE(one->SetLock(file, lock).ok());
       }
@@ -242,8 +243,8 @@ TEST_F(WriteLeaseOfMounts, OthersComeInBetweenOverlappingAppends) {
   for (std::thread& t : appenders) t.join();
 }
 
-// Records that no copyset takes are lost, and nobody waits for whoever made them.
-TEST_F(WriteLeaseOfMounts, WhatIsRefusedDoesNotKeepTheLease) {
+// Records that the copyset rejects are lost, and must not block other clients.
+TEST_F(WriteLeaseOfMounts, RejectedRecordsReleaseTheLease) {
   Mount one(addresses), two(addresses);
   WriteLease lease(*one.below().SoleCopyset().copyset, {.context = one.below().context(),
                                                         .before_taking = [] {},
@@ -269,24 +270,23 @@ TEST_F(WriteLeaseOfMounts, WhatIsRefusedDoesNotKeepTheLease) {
   EXPECT_EQ(lease.Commit().code(), Code::kIo);
   const auto next = two.Make(kRootInode, "next");
   ASSERT_TRUE(next.has_value());
-  EXPECT_GT(next->id, (*made)->id) << "somebody may have that one open yet";
+  EXPECT_GT(next->id, (*made)->id) << "the lost inode may still be open";
   EXPECT_EQ(two.List(kRootInode).size(), 1u);
   EXPECT_EQ(lease.counters().lost, 2u);
 }
 
-// Each open file tells of it, however many there are, and one that is lost itself every time.
-TEST_F(WriteLeaseOfMounts, EachFileTellsWhatIsLost) {
+// Every open file reports the loss once. A file that was itself lost reports it on every fsync.
+TEST_F(WriteLeaseOfMounts, FsyncOfEachOpenFileReportsLoss) {
   Mount mount(addresses);
   const auto objects = object::MakeMemoryObjectStore();
-  vfs::Vfs vfs(*mount.operator->(), *objects, {}, {}, Clock::System());
+  vfs::VfsImpl vfs(*mount.operator->(), *objects, {}, {}, Clock::System());
   const vfs::Caller root;
   const auto old = vfs.Create(root, kRootInode, "old", 0644, O_RDWR);
   ASSERT_TRUE(old.has_value());
   ASSERT_TRUE(vfs.Fsync(old->entry.inode.id, old->opened.handle, false).ok());
   while (mount.Counter("held") == 0) (void)mount.Make(kRootInode, "x");
   std::vector<vfs::Vfs::Created> files;
-  // The lease is held, and nothing waits for what is made under it: it is lost, but for what was sent
-  // already.
+  // Files that are created under the lease are lost with the session, unless they were already sent.
   for (int i = 0; mount.Counter("lost") == 0 && i < 100; ++i) {
     auto made = vfs.Create(root, kRootInode, "f" + std::to_string(i), 0644, O_RDWR);
     if (!made) continue;
@@ -307,7 +307,7 @@ TEST_F(WriteLeaseOfMounts, EachFileTellsWhatIsLost) {
   }
   EXPECT_GT(gone, 0u);
   EXPECT_EQ(vfs.Fsync(old->entry.inode.id, old->opened.handle, false).code(), Code::kIo);
-  EXPECT_TRUE(vfs.Fsync(old->entry.inode.id, old->opened.handle, false).ok()) << "told once";
+  EXPECT_TRUE(vfs.Fsync(old->entry.inode.id, old->opened.handle, false).ok()) << "reported only once";
 }
 
 }  // namespace

@@ -1,9 +1,10 @@
-#include "tools/owned_state.h"
+#include "tools/exclusive_state.h"
 
 #include <chrono>
 #include <utility>
 
 #include "base/bytes.h"
+#include "base/format.h"
 #include "client/cluster_calls.h"
 #include "client/rpc/pause.h"
 #include "meta/keys.h"
@@ -15,16 +16,15 @@ namespace {
 using meta::KeyKind;
 using proto::MetaCall;
 
-// Who has the lease and is not heard of for some seconds is given up when others want it.
-constexpr Duration kSignOfLife = std::chrono::seconds(1);
+// A metaserver revokes a contended lease if its holder has been silent for a few seconds.
+constexpr Duration kHeartbeatInterval = std::chrono::seconds(1);
 
-// What mounts that have gone leave behind ends with their sessions at the latest, and a new leader gives them
-// that time.
-constexpr Duration kPatience = std::chrono::seconds(45);
-constexpr Duration kPause = std::chrono::milliseconds(500);
+// Long enough for the sessions of crashed mounts to expire, including the grace period of a new leader.
+constexpr Duration kAcquireTimeout = std::chrono::seconds(45);
+constexpr Duration kAcquirePause = std::chrono::milliseconds(500);
 
-// So old is a transaction that nobody will finish (cluster_meta.cc).
-constexpr Duration kLeftBehind = std::chrono::seconds(10);
+// The age at which a transaction counts as abandoned. Mounts use the same value.
+constexpr Duration kAbandonedAfter = std::chrono::seconds(10);
 
 constexpr KeyKind kKinds[] = {KeyKind::kInode,  KeyKind::kDentry,    KeyKind::kChunk, KeyKind::kXattr,
                               KeyKind::kOrphan, KeyKind::kFree,      KeyKind::kRefs,  KeyKind::kLink,
@@ -32,71 +32,71 @@ constexpr KeyKind kKinds[] = {KeyKind::kInode,  KeyKind::kDentry,    KeyKind::kC
 
 }  // namespace
 
-OwnedState::OwnedState(Copysets copysets)
+ExclusiveState::ExclusiveState(Copysets copysets)
     : copysets_(std::move(copysets)),
-      store_(kv::MakeMemoryStore(Disk::Posix(), "")),  // never saved
-      sign_of_life_(kSignOfLife, [this] {
+      store_(kv::MakeMemoryStore(Disk::Posix(), "")),  // It is never saved to disk.
+      heartbeat_(kHeartbeatInterval, [this] {
         for (client::CopysetClient* copyset : all_)
-          (void)copyset->InSession<proto::ReadRecordsResponse>(MetaCall::kReadRecords,
-                                                               proto::ReadRecordsRequest());
-        sign_of_life_.Schedule();
+          (void)copyset->CallInSession<proto::ReadRecordsResponse>(MetaCall::kReadRecords,
+                                                                   proto::ReadRecordsRequest());
+        heartbeat_.Schedule();
       }) {
   for (const auto& [partition, copyset] : copysets_) all_.insert(copyset);
 }
 
-Result<std::unique_ptr<OwnedState>> OwnedState::Take(Copysets copysets, FsId fs) {
-  std::unique_ptr<OwnedState> state(new OwnedState(std::move(copysets)));
-  state->sign_of_life_.Schedule();
-  for (const SteadyTime until = Clock::System().Steady() + kPatience;;) {
-    const Status taken = state->TakeLeases();
-    if (taken.ok()) break;
-    state->GiveBack();  // others wait for them
-    if (taken.code() != Code::kBusy || Clock::System().Steady() >= until) return Fail(taken);
-    client::PauseFor(kPause);
+Result<std::unique_ptr<ExclusiveState>> ExclusiveState::Acquire(Copysets copysets, FsId fs) {
+  std::unique_ptr<ExclusiveState> state(new ExclusiveState(std::move(copysets)));
+  state->heartbeat_.Schedule();
+  for (const SteadyTime until = Clock::System().Steady() + kAcquireTimeout;;) {
+    const Status acquired = state->AcquireLeases();
+    if (acquired.ok()) break;
+    state->ReleaseLeases();  // Do not block other clients while waiting.
+    if (acquired.code() != Code::kBusy || Clock::System().Steady() >= until) return Fail(acquired);
+    client::PauseFor(kAcquirePause);
   }
   RETURN_IF_ERROR(state->ReadAll(fs));
   return state;
 }
 
-Status OwnedState::TakeLeases() {
+Status ExclusiveState::AcquireLeases() {
   if (copysets_.size() > 1) RETURN_IF_ERROR(FinishTransactions());
   proto::TakeWriteLeaseRequest take;
   take.set_repairs(true);
-  take.set_knows_layout(true);
   for (client::CopysetClient* copyset : all_) {
-    const auto taken = copyset->Change<proto::TakeWriteLeaseResponse>(MetaCall::kTakeWriteLease, take);
-    if (!taken) return taken.error();
+    const auto acquired = copyset->Mutate<proto::TakeWriteLeaseResponse>(MetaCall::kTakeWriteLease, take);
+    if (!acquired) return acquired.error();
   }
   return {};
 }
 
-Status OwnedState::FinishTransactions() {
+Status ExclusiveState::FinishTransactions() {
   client::ClusterCalls calls([this](PartitionId partition) -> Result<std::shared_ptr<client::CopysetClient>> {
     const auto found = copysets_.find(partition);
     if (found == copysets_.end())
-      return Fail(Code::kNotFound, "there is no partition " + std::to_string(partition.value));
-    return std::shared_ptr<client::CopysetClient>(std::shared_ptr<void>(), found->second);  // not ours
+      return Fail(Code::kNotFound, fmt::format("partition {} does not exist", partition));
+    return std::shared_ptr<client::CopysetClient>(std::shared_ptr<void>(),
+                                                  found->second);  // A non-owning pointer.
   });
   for (const auto& [partition, copyset] : copysets_) {
-    ASSIGN_OR_RETURN(const size_t finished, calls.FinishLeft(partition, kLeftBehind));
+    ASSIGN_OR_RETURN(const size_t finished, calls.FinishAbandoned(partition, kAbandonedAfter));
     (void)finished;
   }
   return {};
 }
 
-OwnedState::~OwnedState() {
-  sign_of_life_.Stop();
-  GiveBack();
+ExclusiveState::~ExclusiveState() {
+  heartbeat_.Stop();
+  ReleaseLeases();
 }
 
-void OwnedState::GiveBack() {
+void ExclusiveState::ReleaseLeases() {
   proto::WriteRecordsRequest last;
-  last.set_give_back(true);
+  last.set_release_lease(true);
   for (client::CopysetClient* copyset : all_)
-    (void)copyset->Change<proto::WriteRecordsResponse>(MetaCall::kWriteRecords, last);
+    (void)copyset->Mutate<proto::WriteRecordsResponse>(MetaCall::kWriteRecords, last);
 }
 
-Status OwnedState::ReadAll(FsId fs) {
+Status ExclusiveState::ReadAll(FsId fs) {
   for (const auto& [partition, copyset] : copysets_) {
     for (const KeyKind kind : kKinds)
       RETURN_IF_ERROR(ReadKind(*copyset, meta::KindPrefix(fs, partition, kind)));
@@ -104,7 +104,7 @@ Status OwnedState::ReadAll(FsId fs) {
   return {};
 }
 
-Status OwnedState::ReadKind(client::CopysetClient& copyset, const std::string& prefix) {
+Status ExclusiveState::ReadKind(client::CopysetClient& copyset, const std::string& prefix) {
   const std::string end = kv::PrefixEnd(prefix);
   for (std::string begin = prefix; begin < end;) {
     proto::ReadRecordsRequest request;
@@ -112,9 +112,9 @@ Status OwnedState::ReadKind(client::CopysetClient& copyset, const std::string& p
     range->set_begin(begin);
     range->set_end(end);
     ASSIGN_OR_RETURN(const auto page,
-                     copyset.InSession<proto::ReadRecordsResponse>(MetaCall::kReadRecords, request));
+                     copyset.CallInSession<proto::ReadRecordsResponse>(MetaCall::kReadRecords, request));
     if (page.part_size() != 1 || page.part(0).until() <= begin)
-      return {Code::kIo, "an answer with other records than were asked for"};
+      return {Code::kIo, "a metaserver replied with a different key range than was requested"};
     kv::WriteBatch batch;
     for (const auto& pair : page.part(0).pair()) batch.Set(pair.key(), pair.value());
     if (!batch.empty()) RETURN_IF_ERROR(store_->Apply(batch.encoded(), ++seq_));
@@ -123,7 +123,7 @@ Status OwnedState::ReadKind(client::CopysetClient& copyset, const std::string& p
   return {};
 }
 
-Status OwnedState::Commit(const kv::WriteBatch& batch) {
+Status ExclusiveState::Commit(const kv::WriteBatch& batch) {
   std::map<client::CopysetClient*, kv::WriteBatch> parts;
   bool known = true;
   kv::WriteBatch::ForEachTrusted(batch.encoded(),
@@ -138,12 +138,13 @@ Status OwnedState::Commit(const kv::WriteBatch& batch) {
                                    }
                                  });
   if (!known)
-    return {Code::kCorrupt, "a repair of a partition that is not known; this is a defect of curvefs"};
+    return {Code::kCorrupt,
+            "a repair refers to an unknown partition; this is a bug in curvefs, please report it"};
   for (const auto& [copyset, part] : parts) {
     proto::WriteRecordsRequest request;
     request.set_records(std::string(part.encoded()));
     request.set_repairs(true);
-    const auto written = copyset->Change<proto::WriteRecordsResponse>(MetaCall::kWriteRecords, request);
+    const auto written = copyset->Mutate<proto::WriteRecordsResponse>(MetaCall::kWriteRecords, request);
     if (!written) return written.error();
   }
   return batch.empty() ? Status() : store_->Apply(batch.encoded(), ++seq_);

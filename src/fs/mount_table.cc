@@ -1,8 +1,9 @@
-#include "mount/mounts.h"
+#include "fs/mount_table.h"
 
 #include <dirent.h>
 #include <limits.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -13,12 +14,13 @@
 #include <memory>
 #include <sstream>
 
+#include "base/format.h"
 #include "base/private_path.h"
 
-namespace curvefs::mount {
+namespace curvefs::fs {
 namespace {
 
-// Space, tab, newline and backslash are written as \ooo.
+// mountinfo escapes space, tab, newline and backslash as three octal digits.
 std::string Unescaped(std::string_view text) {
   std::string out;
   for (size_t i = 0; i < text.size(); ++i) {
@@ -53,6 +55,19 @@ bool IsBelow(const std::string& path, const std::string& top) {
   return path.starts_with(top) && (path.size() == top.size() || path[top.size()] == '/');
 }
 
+// Compares inodes as well as names, because a mount propagates to bind mounts of its parent directory.
+bool PassesThrough(const std::string& path, const std::string& directory) {
+  struct stat target{};
+  const bool exists = ::stat(directory.c_str(), &target) == 0;
+  bool found = false;
+  (void)WalkPath(path, [&](const std::string& entry, const struct stat* st) -> Status {
+    found = entry == directory ||
+            (exists && st != nullptr && st->st_dev == target.st_dev && st->st_ino == target.st_ino);
+    return found ? Code::kInterrupted : Code::kOk;
+  });
+  return found;
+}
+
 }  // namespace
 
 std::vector<MountEntry> ParseMountInfo(std::string_view text) {
@@ -81,8 +96,7 @@ std::string AbsolutePath(const std::string& path) {
   if (!absolute.has_filename()) absolute = absolute.parent_path();
   std::filesystem::path parent = std::filesystem::weakly_canonical(absolute.parent_path(), error);
   if (error || !absolute.has_filename()) return absolute.string();
-  // A symbolic link to a mount point means the mount point; a mount point itself is no link, and is not
-  // asked: its servers may be away.
+  // A mount point cannot be a symbolic link, and accessing it would block if its servers are unreachable.
   std::filesystem::path whole = parent / absolute.filename();
   if (FindMount(whole.string())) return whole.string();
   if (std::filesystem::is_symlink(whole, error)) {
@@ -109,12 +123,12 @@ Result<MountEntry> FindMount(const std::string& mount_point) {
   for (auto m = mounts.rbegin(); m != mounts.rend(); ++m) {
     if (m->mount_point != mount_point) continue;
     if (m->type == kFsType) return *m;
-    return Fail(Code::kNotFound, mount_point + " is a mount of type " + m->type + ", not of CurveFS");
+    return Fail(Code::kNotFound, fmt::format("{} is a mount of type {}, not CurveFS", mount_point, m->type));
   }
   return Fail(Code::kNotFound, "nothing is mounted at " + mount_point);
 }
 
-Result<std::string> DirectoryOfFs(const std::string& path) {
+Result<std::string> ResolveStandaloneDir(const std::string& path) {
   std::string dir = AbsolutePath(path);
   auto mount = FindMount(dir);
   if (!mount) {
@@ -122,15 +136,17 @@ Result<std::string> DirectoryOfFs(const std::string& path) {
     return dir;
   }
   if (mount->source.find("://") != std::string::npos)
-    return Fail(Code::kInvalid, dir + " is where " + mount->source +
-                                    " is mounted: a file system of a cluster, which fsck and gc take by that "
-                                    "name");
-  return Fail(Code::kInvalid, dir + " is where " + mount->source +
-                                  " is mounted: name that directory, after 'curvefs " + "umount " + dir +
-                                  "'");
+    return Fail(
+        Code::kInvalid,
+        fmt::format("{0} is the mount point of a cluster file system; for fsck, gc and takeover, give its "
+                    "source, {1}, instead (other commands need a standalone file system)",
+                    dir, mount->source));
+  return Fail(Code::kInvalid, fmt::format("{0} is a mount point; run 'curvefs umount {0}', then give the "
+                                          "directory of the file system, {1}, instead",
+                                          dir, mount->source));
 }
 
-std::vector<std::string> UsersOf(const std::string& mount_point, size_t max) {
+std::vector<std::string> ProcessesUsing(const std::string& mount_point, size_t max) {
   std::vector<std::string> users;
   for (const std::string& pid : NamesIn("/proc")) {
     if (pid.find_first_not_of("0123456789") != std::string::npos) continue;
@@ -153,4 +169,20 @@ std::vector<std::string> UsersOf(const std::string& mount_point, size_t max) {
   return users;
 }
 
-}  // namespace curvefs::mount
+Status CheckOutsideMount(std::string_view what, const std::string& path, const std::string& mount_point) {
+  if (path.empty() || mount_point.empty() || !PassesThrough(path, mount_point)) return {};
+  return {Code::kInvalid,
+          fmt::format("{} {} leads into the mount point {}, where the mount process cannot access "
+                      "it; choose a path outside the mount point",
+                      what, path, mount_point)};
+}
+
+Status CheckDisjointFromMount(std::string_view what, const std::string& directory,
+                              const std::string& mount_point) {
+  RETURN_IF_ERROR(CheckOutsideMount(what, directory, mount_point));
+  if (directory.empty() || mount_point.empty() || !PassesThrough(mount_point, directory)) return {};
+  return {Code::kInvalid, fmt::format("the mount point {} is inside {} {}; choose a mount point outside it",
+                                      mount_point, what, directory)};
+}
+
+}  // namespace curvefs::fs

@@ -1,14 +1,14 @@
-#include "mount/mounts.h"
+#include "fs/mount_table.h"
 
 #include <gtest/gtest.h>
 
 #include <cstdlib>
 #include <filesystem>
 
-namespace curvefs::mount {
+namespace curvefs::fs {
 namespace {
 
-TEST(Mounts, ParsesMountInfo) {
+TEST(MountTable, ParsesMountInfo) {
   auto mounts = ParseMountInfo(
       "22 1 8:1 / / rw,relatime shared:1 - ext4 /dev/sda1 rw\n"
       "nonsense\n"
@@ -26,7 +26,7 @@ TEST(Mounts, ParsesMountInfo) {
   EXPECT_EQ(mounts[2].type, "tmpfs");
 }
 
-TEST(Mounts, PathsBecomeAbsolute) {
+TEST(MountTable, AbsolutePathResolvesLinks) {
   const std::string top =
       (std::filesystem::temp_directory_path() / ("curvefs-mounts-test-" + std::to_string(::getpid())))
           .string();
@@ -41,11 +41,11 @@ TEST(Mounts, PathsBecomeAbsolute) {
   std::filesystem::remove_all(top);
 }
 
-TEST(Mounts, WhatIsNotMountedIsNotFound) {
+TEST(MountTable, FindMountFailsWhenNothingIsMounted) {
   auto found = FindMount("/no/such/place");
   ASSERT_FALSE(found);
   EXPECT_EQ(found.error().code(), Code::kNotFound);
 }
 
 }  // namespace
-}  // namespace curvefs::mount
+}  // namespace curvefs::fs

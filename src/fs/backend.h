@@ -1,0 +1,80 @@
+// The part of a FileSystem that differs between standalone and cluster mode: where the metadata is, and how
+// the data store is located. Private to src/fs.
+#pragma once
+
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "fs/file_system.h"
+
+namespace curvefs::fs {
+
+// FileSystem calls the methods of each group in the order of their declaration.
+class Backend {
+ public:
+  struct Store {
+    OpenedObjects opened;
+    std::optional<StackOwner> owner;  // If unset, the store is used without codecs or a disk cache.
+    std::optional<DataKey> new_key;   // The data key of an encrypted file system that is being created.
+    bool read_only = false;           // The token allows only reads.
+    bool in_s3 = false;
+    bool encrypted = false;
+  };
+
+  virtual ~Backend() = default;
+
+  // Startup. In the steps after OpenStore, `options.vfs.read_only` is final.
+
+  // Locates the file system and opens its data store.
+  virtual Result<Store> OpenStore(const FileSystemOptions& options) = 0;
+  // Opens the metadata. `opened` and the objects of `stack` remain valid until CloseMetadata returns.
+  virtual Status OpenMetadata(const FileSystemOptions& options, const OpenedObjects& opened,
+                              const DataStack& stack) = 0;
+  // Sets the vfs and data cache options that depend on the mode. Runs after TuneForS3 and TuneForEncryption.
+  virtual Status ConfigureVfs(FileSystemOptions* options) = 0;
+  // Starts background work. `vfs` remains valid until DetachVfs returns.
+  virtual void AttachVfs(vfs::Vfs& /*vfs*/) {}
+
+  // Accessors, valid after ConfigureVfs.
+
+  // The source, for messages.
+  virtual std::string name() const = 0;
+  // The lines of .curvefs.config that describe the file system.
+  virtual std::string ConfigText() const = 0;
+  // Whether this client should remove expired entries from the trash.
+  virtual bool expires_trash() const = 0;
+  virtual client::MetaClient& meta() = 0;
+  virtual InodeId root() const { return kRootInode; }
+  virtual const FsDir* dir() const { return nullptr; }
+  virtual metaserver::Copyset* copyset() { return nullptr; }
+
+  // Shutdown. The sequence may be repeated after a failure.
+
+  // Called instead of the following steps if the vfs failed to flush.
+  virtual void OnFlushFailed() {}
+  // Makes the metadata durable and stops using it.
+  virtual Status ShutdownMetadata() = 0;
+  // Records that the write-back cache has no pending uploads.
+  virtual Status OnUploadsFinished() = 0;
+  // Records that the shutdown was clean.
+  virtual Status MarkClean() { return {}; }
+
+  // Fails all current and future requests to servers. May be called from any thread.
+  virtual void GiveUp() {}
+
+  // Destruction. Both steps are always called, even after a failed startup.
+
+  // Stops everything that calls the vfs.
+  virtual void DetachVfs() {}
+  // Destroys everything that uses the data stack.
+  virtual void CloseMetadata() = 0;
+};
+
+// `store` replaces the data store of the file system unless it is null.
+std::unique_ptr<Backend> MakeStandaloneBackend(Disk& disk, const Clock& clock, std::string dir,
+                                               std::unique_ptr<object::ObjectStore> store);
+// Returns kInvalid if `source` is malformed.
+Result<std::unique_ptr<Backend>> MakeClusterBackend(Disk& disk, const std::string& source);
+
+}  // namespace curvefs::fs

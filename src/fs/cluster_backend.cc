@@ -1,0 +1,376 @@
+// The backend of a cluster file system. With an mds:// source, the MDS locates the metadata and the data
+// store and records the mount. With a meta:// source, the file system consists of one copyset.
+#include <algorithm>
+#include <functional>
+#include <utility>
+#include <vector>
+
+#include "base/format.h"
+#include "base/limits.h"
+#include "base/log.h"
+#include "base/mutex.h"
+#include "base/printable.h"
+#include "client/cluster_meta.h"
+#include "client/delegation/content_lease.h"
+#include "client/delegation/leased_meta.h"
+#include "client/mds/mds_routes.h"
+#include "client/mds/mds_session.h"
+#include "client/mds/writeback_registry.h"
+#include "client/rpc/freed_objects.h"
+#include "fs/backend.h"
+#include "fs/cluster_data.h"
+#include "fs/cluster_generation.h"
+#include "fs/find_copyset.h"
+#include "fs/mount_identity.h"
+#include "fs/mount_source.h"
+#include "fs/mount_table.h"
+
+namespace curvefs::fs {
+namespace {
+
+constexpr Duration kFreedObjectsInterval = std::chrono::seconds(5);
+// How long a new token may take to reach the metaservers.
+constexpr Duration kTokenPropagationTime = std::chrono::seconds(20);
+// The timeout for refreshing the routes. It is short because a request is waiting for the result.
+constexpr Duration kRouteRefreshTimeout = std::chrono::seconds(4);
+
+Result<object::s3::Credentials> CredentialsFromMds(const client::MdsSession* session) {
+  const auto keys =
+      session != nullptr ? session->s3_keys() : Fail(Code::kNotFound, "the mount is shutting down");
+  if (!keys) return Fail(Code::kNotFound, "The MDS provides no S3 credentials: " + keys.error().message());
+  return object::s3::Credentials{keys->access_key(), keys->secret_key(), keys->session_token()};
+}
+
+class ClusterBackend final : public Backend {
+ public:
+  ClusterBackend(Disk& disk, MountSource source) : disk_(disk), source_(std::move(source)) {}
+
+  Result<Store> OpenStore(const FileSystemOptions& options) override {
+    return source_.by_name() ? OpenStoreByName(options) : OpenStoreByCopyset(options);
+  }
+
+  Status OpenMetadata(const FileSystemOptions& options, const OpenedObjects& opened,
+                      const DataStack& stack) override {
+    opened_ = &opened;
+    objects_ = stack.objects.get();
+    cache_ = stack.cache;
+    read_only_ = options.vfs.read_only;
+
+    client::ClusterMetaOptions to;
+    if (session_) {
+      RETURN_IF_ERROR(OpenWritebackRegistry(options));
+      RETURN_IF_ERROR(FetchRoutes(options));
+      to.find = [this] { return client::FindRoutes(*mds_, fs_.value); };
+      to.token_propagation = kTokenPropagationTime;
+    }
+    to.client.cluster = options.cluster.name;
+    ASSIGN_OR_RETURN(to.client.connection.tls, net::LoadTls(options.cluster.tls));
+    to.client.fs = fs_;
+    to.client.owner = options.cluster.session_owner;
+    to.client.token = options.cluster.token;
+    to.client.timeout = options.cluster.timeout;
+    to.routes = std::move(initial_routes_);
+    ASSIGN_OR_RETURN(meta_, client::ClusterMeta::Open(std::move(to)));
+
+    InodeId top = kRootInode;
+    if (session_) {
+      ASSIGN_OR_RETURN(top, ResolveSubdirectory(session_->subdir()));
+    }
+    meta_->SetRoot(top);
+    if (const auto inode = meta_->GetInode(top); !inode) {
+      return {inode.error().code(),
+              fmt::format("cannot read the root directory of {}: {}", name(), inode.error())};
+    }
+    if (!read_only_) opened.ownership->Start(/*advance_now=*/true);
+    ASSIGN_OR_RETURN(layout_, meta_->FetchLayout());
+    if (session_ && layout_ != Layout{session_->fs().block_size(), session_->fs().chunk_size()}) {
+      return {Code::kNotSupported,
+              fmt::format("the metaservers and the MDS report different block or chunk sizes for {}; check "
+                          "that all servers run the same version of curvefs",
+                          name())};
+    }
+    return {};
+  }
+
+  Status ConfigureVfs(FileSystemOptions* options) override {
+    options->data.layout = layout_;
+    // Compaction would move data that other clients read from the store into this machine's write-back cache.
+    options->data.compact_existing_data = !read_only_ && !options->stack.writeback;
+    if (registry_) options->data.locate_pending_uploads = [this] { return registry_->DescribeOtherCaches(); };
+    options->vfs.gather_appends = options->cluster.defer_flush && !options->cluster.write_lease;
+    options->vfs.stats_text = [this] {
+      return opened_->stats_text() + (content_ ? content_->StatsText() : std::string()) +
+             (cache_ != nullptr ? CacheStatsText(cache_->stats()) : std::string());
+    };
+    if (cache_ != nullptr) options->vfs.lost_objects = [cache = cache_] { return cache->lost(); };
+    options->vfs.store_close = true;  // Close-to-open consistency.
+    ASSIGN_OR_RETURN(options->vfs.deferred_flush, CreateLeases(options->cluster));
+    return {};
+  }
+
+  void AttachVfs(vfs::Vfs& vfs) override {
+    vfs_ = &vfs;
+    (void)vfs.GetAttr(root());  // Caches the root, so that the virtual files work without the metaservers.
+    if (session_) {
+      {
+        const MutexLock lock(mu_);
+        attached_ = true;
+      }
+      ApplySettings(session_->fs());
+    }
+    if (read_only_) return;
+    std::function<Result<client::CacheRounds>()> rounds;
+    if (registry_) rounds = [this] { return registry_->OtherCacheRounds(); };
+    freed_ = std::make_unique<client::FreedObjects>(*meta_, *objects_, fs_, kFreedObjectsInterval,
+                                                    std::move(rounds));
+  }
+
+  std::string name() const override { return source_.ToString(); }
+  std::string ConfigText() const override {
+    return fmt::format("fs.place = \"{}\"\n{}", name(), config_text_);
+  }
+  bool expires_trash() const override { return session_ && !session_->confined(); }
+  client::MetaClient& meta() override {
+    return leased_ ? static_cast<client::MetaClient&>(*leased_) : *meta_;
+  }
+  InodeId root() const override { return meta_->root(); }
+
+  Status ShutdownMetadata() override {
+    if (content_) content_->Finish();
+    if (leased_) leased_->Finish();
+    meta_->Finish();
+    CancelRequests();  // The remaining steps must not wait for unreachable metaservers.
+    freed_.reset();
+    return {};
+  }
+
+  Status OnUploadsFinished() override {
+    if (!read_only_) registry_->ReportProgress(*cache_);
+    return {};
+  }
+
+  void GiveUp() override {
+    CancelRequests();
+    if (registry_) registry_->Stop();
+  }
+
+  void DetachVfs() override {
+    {
+      const MutexLock lock(mu_);
+      attached_ = false;
+    }
+    if (content_ || leased_) CancelRequests();  // Both call the vfs from their own threads.
+    if (content_) content_->Finish();
+    if (leased_) leased_->Finish();
+    if (registry_) registry_->Stop();
+    if (mds_) mds_->Stop();
+    freed_.reset();
+  }
+
+  void CloseMetadata() override {
+    session_.reset();
+    content_.reset();
+    leased_.reset();
+    meta_.reset();
+  }
+
+ private:
+  Result<Store> OpenStoreByCopyset(const FileSystemOptions& options) {
+    const FileSystemOptions::Cluster& cluster = options.cluster;
+    ASSIGN_OR_RETURN(FoundCopyset found, FindCopyset(disk_, source_, cluster.name, cluster.tls, cluster.token,
+                                                     options.objects, options.vfs.read_only));
+    fs_ = found.fs;
+    initial_routes_ = std::move(found.routes);
+    config_text_ = fmt::format("fs.data = \"{}{}\"\n", kDirectoryData, found.directory);
+    Store store;
+    store.opened = std::move(found.opened);
+    return store;
+  }
+
+  Result<Store> OpenStoreByName(const FileSystemOptions& options) {
+    const FileSystemOptions::Cluster& cluster = options.cluster;
+    ASSIGN_OR_RETURN(mds_, client::MdsClient::Create({.servers = source_.servers, .tls = cluster.tls}));
+    auto on_refresh = [this, overrides = options.objects](const proto::FsInfo& fs) {
+      ApplySettings(fs);
+      SwitchEndpoint(fs, overrides);
+    };
+    ASSIGN_OR_RETURN(session_,
+                     client::MdsSession::Begin({.mds = source_.servers,
+                                                .tls = cluster.tls,
+                                                .fs = source_.fs,
+                                                .token = cluster.token,
+                                                .host = HostName(),
+                                                .mount_dir = ToPrintable(options.objects.mount_point),
+                                                .client = MountIdentity(),
+                                                .is_gone = IsDeadMount,
+                                                .mount_point_verified = true,
+                                                .on_refresh = std::move(on_refresh)}));
+    const proto::FsInfo& fs = session_->fs();
+    fs_ = FsId(fs.fs_id());
+    const bool read_only = options.vfs.read_only || session_->read_only();
+    ASSIGN_OR_RETURN(description_, DescriptionOf(fs));
+    ObjectsOptions objects = options.objects;
+    objects.fallback_credentials = [session = std::weak_ptr(session_)] {
+      return CredentialsFromMds(session.lock().get());
+    };
+    if (fs.unclaimed() && !read_only) {
+      RETURN_IF_ERROR(ClaimDataStore(disk_, fs, objects));
+      proto::UpdateFsInfoRequest request;
+      request.set_fs_name(fs.fs_name());
+      request.set_claimed(true);
+      const auto updated = mds_->Call<proto::UpdateFsInfoResponse>("MdsService/UpdateFsInfo", request);
+      if (!updated) return Fail(updated.error());
+    }
+    ASSIGN_OR_RETURN(auto generation, MakeClusterGeneration({.name = name(),
+                                                             .fs = fs_,
+                                                             .mds = source_.servers,
+                                                             .cluster = cluster.name,
+                                                             .tls = cluster.tls,
+                                                             .token = cluster.token}));
+    Store store;
+    ASSIGN_OR_RETURN(store.opened, OpenDataStore(disk_, fs, objects, read_only, std::move(generation)));
+    store.owner.emplace(description_, name(), [this] { return registry_->Announce(); });
+    store.read_only = session_->read_only();
+    store.in_s3 = fs.has_s3();
+    store.encrypted = !description_.wrapped_key.empty();
+    config_text_ = fmt::format("fs.data = \"{}\"\n{}", DataStoreText(fs), CodecConfigText(description_));
+    if (!options.stack.cache_dirs.empty())
+      config_text_ += fmt::format("fs.cache = \"{}/{}\"\n", options.stack.cache_dirs.front(), fs.uuid());
+    return store;
+  }
+
+  Status OpenWritebackRegistry(const FileSystemOptions& options) {
+    ASSIGN_OR_RETURN(registry_,
+                     client::WritebackRegistry::Open(disk_, session_->fs(),
+                                                     {.mds = source_.servers,
+                                                      .tls = options.cluster.tls,
+                                                      .token = options.cluster.token,
+                                                      .host = HostName(),
+                                                      .dirs = options.stack.cache_dirs,
+                                                      .session = [this] { return session_->id(); }}));
+    if (cache_ != nullptr && !read_only_) registry_->StartReporting(*cache_);
+    return {};
+  }
+
+  // Fetches the first routes, and replaces `mds_` with a client for later refreshes.
+  Status FetchRoutes(const FileSystemOptions& options) {
+    ASSIGN_OR_RETURN(initial_routes_, client::FindRoutes(*mds_, fs_.value));
+    ASSIGN_OR_RETURN(mds_, client::MdsClient::Create({.servers = source_.servers,
+                                                      .tls = options.cluster.tls,
+                                                      .timeout = kRouteRefreshTimeout,
+                                                      .silence = kRouteRefreshTimeout}));
+    return {};
+  }
+
+  // Returns the inode of the directory to which the token confines this client.
+  Result<InodeId> ResolveSubdirectory(const std::string& subdir) {
+    InodeId at = kRootInode;
+    for (size_t begin = 1; begin < subdir.size();) {
+      const std::string component = subdir.substr(begin, subdir.find('/', begin) - begin);
+      begin += component.size() + 1;
+      auto inode = meta_->Lookup(at, component);
+      if (inode && !inode->is_dir()) inode = Fail(Code::kNotDirectory);
+      if (!inode) {
+        return Fail(inode.error().code(),
+                    fmt::format("the token is for the directory {}, but the lookup of '{}' failed: {}",
+                                subdir, component, inode.error()));
+      }
+      at = inode->id;
+    }
+    return at;
+  }
+
+  // Sets up the leases that a client can hold while it is the only one. Returns the object that decides which
+  // closed files may stay dirty, or null if close must always flush.
+  Result<client::DeferredFlush*> CreateLeases(const FileSystemOptions::Cluster& options) {
+    const bool confined = session_ && session_->confined();
+    client::CopysetClient* sole = meta_->SoleCopyset().copyset;
+    if (options.write_lease && confined) {
+      return Fail(Code::kNotSupported,
+                  "--write-lease needs access to the whole file system, but the token is for a directory; "
+                  "mount without --write-lease");
+    }
+    if (options.write_lease && sole == nullptr) {
+      return Fail(Code::kNotSupported,
+                  fmt::format("--write-lease needs a file system with one partition, but "
+                              "{} has several; mount without --write-lease",
+                              name()));
+    }
+    if (read_only_ || confined || sole == nullptr) return nullptr;
+    auto store = [this](const std::vector<InodeId>& inodes) { return vfs_->Store(inodes).ok(); };
+    if (options.write_lease) {
+      leased_ = std::make_unique<client::LeasedMeta>(
+          *meta_, client::WriteLease::Options{.store = store, .timeout = options.timeout});
+      return options.defer_flush ? &leased_->deferred_flush() : nullptr;
+    }
+    if (options.defer_flush)
+      content_ = std::make_unique<client::ContentLease>(*sole, client::ContentLease::Options{.store = store});
+    return content_.get();
+  }
+
+  // Applies the settings that the MDS stores for all mounts of the file system.
+  void ApplySettings(const proto::FsInfo& fs) {
+    const MutexLock lock(mu_);
+    if (!attached_) return;
+    meta_->SetLimits({fs.capacity(), fs.inodes()});
+    vfs_->SetTrashRetention(std::chrono::seconds(std::min(fs.trash_s(), kMaxTrashSeconds)));
+  }
+
+  // Applies 'curvefs fs update --s3-endpoint'. After a failure, the next session refresh tries again.
+  void SwitchEndpoint(const proto::FsInfo& fs, const ObjectsOptions& overrides) {
+    {
+      const MutexLock lock(mu_);
+      if (!attached_ || !fs.has_s3()) return;
+    }
+    const auto url = S3StoreUrl(fs, overrides);
+    const Status switched = url ? opened_->switch_endpoint(*url) : url.error();
+    if (!std::exchange(endpoint_failed_, !switched.ok()) && !switched.ok()) {
+      LogWarning("failed to switch to the new S3 endpoint; the previous one stays in use",
+                 {{"endpoint", fs.s3().endpoint()}, {"error", switched}});
+    }
+  }
+
+  void CancelRequests() {
+    if (content_) content_->Stop();
+    if (leased_) leased_->Stop();
+    meta_->Stop();
+    if (mds_) mds_->Stop();
+  }
+
+  Disk& disk_;
+  const MountSource source_;
+  FsId fs_;
+  FsDescription description_;
+  client::Routes initial_routes_;
+  Layout layout_;
+  std::string config_text_;
+  bool read_only_ = false;
+  bool endpoint_failed_ = false;  // A failed switch has been logged. Only the session thread uses this.
+
+  // The FileSystem owns these.
+  const OpenedObjects* opened_ = nullptr;
+  object::ObjectStore* objects_ = nullptr;
+  object::DiskCacheStore* cache_ = nullptr;
+  vfs::Vfs* vfs_ = nullptr;
+
+  Mutex mu_;
+  bool attached_ CURVEFS_GUARDED_BY(mu_) = false;  // The session thread may use `meta_` and `vfs_`.
+
+  // `mds_`, `registry_` and `session_` are null for a meta:// source. The first two outlive the data stack.
+  std::unique_ptr<client::MdsClient> mds_;
+  std::unique_ptr<client::WritebackRegistry> registry_;
+  std::unique_ptr<client::ClusterMeta> meta_;
+  std::unique_ptr<client::LeasedMeta> leased_;     // Null without --write-lease.
+  std::unique_ptr<client::ContentLease> content_;  // Null if close flushes or `leased_` is set.
+  std::shared_ptr<client::MdsSession> session_;    // The store holds a weak pointer, to fetch credentials.
+  std::unique_ptr<client::FreedObjects> freed_;
+};
+
+}  // namespace
+
+Result<std::unique_ptr<Backend>> MakeClusterBackend(Disk& disk, const std::string& source) {
+  ASSIGN_OR_RETURN(MountSource parsed, ParseMountSource(source));
+  return std::make_unique<ClusterBackend>(disk, std::move(parsed));
+}
+
+}  // namespace curvefs::fs

@@ -1,0 +1,131 @@
+// FileSystem opens a standalone or a cluster file system and assembles the layers of a client: the metadata
+// backend, the data stack (fs/data_stack.h) and the vfs on top. It does not depend on FUSE; src/mount
+// connects its vfs to the kernel. See docs/architecture.md.
+#pragma once
+
+#include <atomic>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "base/clock.h"
+#include "base/disk.h"
+#include "base/status.h"
+#include "client/meta_client.h"
+#include "data/data_cache.h"
+#include "fs/control_server.h"
+#include "fs/data_stack.h"
+#include "fs/fs_dir.h"
+#include "fs/objects.h"
+#include "fs/trash_loop.h"
+#include "metaserver/local/copyset.h"
+#include "net/tls.h"
+#include "object/object_store.h"
+#include "vfs/vfs.h"
+
+namespace curvefs::fs {
+
+class Backend;
+
+struct FileSystemOptions {
+  // Used only if the source is a directory.
+  struct Standalone {
+    // `engine` and `limits` configure a new file system. If set, they must match an existing one. The default
+    // is the memory engine and no limits.
+    std::optional<metaserver::MetaEngine> engine;
+    std::optional<meta::Quota> limits;
+    std::string name;            // The name of a new file system. Defaults to the name of the directory.
+    uint64_t seed = 0;           // Seeds the UUID and directory order of a new file system. 0 means random.
+    DirLockHolder holder;        // Identifies this process to others that find the directory locked.
+    bool sync_metadata = false;  // Namespace and attribute mutations are durable when they return.
+    metaserver::CopysetOptions copyset;  // Open overrides `engine` and `read_only`.
+  };
+
+  // Used only if the source is mds://... or meta://....
+  struct Cluster {
+    std::string name;           // The cluster name that the metaservers were started with, if any.
+    net::TlsFiles tls;          // Either all three files or none.
+    std::string token;          // The access token, if the file system requires one.
+    std::string session_owner;  // A description of this client, shown to operators.
+    Duration timeout{};         // How long a request is retried without a reply. 0 means no limit.
+    bool write_lease = false;   // See client/delegation/leased_meta.h.
+    bool defer_flush = true;    // close may return before the data is stored; see content_lease.h.
+  };
+
+  ObjectsOptions objects;  // The data store. A meta:// source requires `objects.data` to be dir:PATH.
+  DataStackOptions stack;  // Compression, encryption and the disk cache. Ignored for a meta:// source.
+  data::DataOptions data;
+  vfs::VfsOptions vfs;  // Open prepends the settings of the file system to `vfs.config_text`.
+  // Called periodically while Shutdown waits for pending uploads. May be null.
+  UploadProgress on_pending_uploads;
+  Standalone standalone;
+  Cluster cluster;
+};
+
+// The accessors and GiveUp are thread-safe. Shutdown must not run concurrently with vfs operations.
+class FileSystem {
+ public:
+  // Opens `source`, which is a cluster source (fs/mount_source.h) or the directory of a standalone file
+  // system.
+  //
+  // A missing or empty directory becomes a new file system, and an existing one is recovered if it was not
+  // shut down cleanly. Returns kBusy if another process has it open, kExists if the directory contains
+  // something else, and kUnsupportedVersion or kCorrupt if it cannot be read.
+  //
+  // For a cluster, returns kUnavailable if no server replies, and the errors of OpenDataStore.
+  static Result<std::unique_ptr<FileSystem>> Open(std::string source, FileSystemOptions options);
+  // For tests. `disk` and `clock` must outlive the result. If `store` is not null, a standalone file system
+  // uses it as its data store.
+  static Result<std::unique_ptr<FileSystem>> Open(Disk& disk, const Clock& clock, std::string source,
+                                                  FileSystemOptions options,
+                                                  std::unique_ptr<object::ObjectStore> store = nullptr);
+
+  // Without a successful Shutdown, destruction acts like a crash: whatever was not synced is lost.
+  ~FileSystem();
+
+  // Flushes dirty data, waits for pending uploads and stops background work. After a success, the object may
+  // only be destroyed. After a failure, the call may be repeated.
+  Status Shutdown();
+  // Fails all current and future requests to the cluster, and makes Shutdown leave pending uploads to the
+  // next mount.
+  void GiveUp();
+
+  vfs::Vfs& vfs() { return *vfs_; }
+  client::MetaClient& meta();
+  object::ObjectStore& objects() { return *stack_.objects; }
+  object::DiskCacheStore* cache() { return stack_.cache; }  // Null if there is no disk cache.
+  const ControlServer& control() const { return control_; }
+
+  bool is_cluster() const { return is_cluster_; }
+  // The top directory. A token may confine a cluster client to a subdirectory.
+  InodeId root() const;
+  // True if the options asked for it, the token allows only reads, or store_writable() is an error.
+  bool read_only() const { return read_only_; }
+  // An error, with the remedy, if another copy of the metadata owned the data store at the time of Open.
+  const Status& store_writable() const { return opened_.writable; }
+
+  // The directory and the metadata store of a standalone file system. Both are null for a cluster.
+  const FsDir* dir() const;
+  metaserver::Copyset* copyset();
+
+ private:
+  FileSystem() = default;
+  Status Init(Disk& disk, const Clock& clock, FileSystemOptions options);
+  Status FinishUploads();
+
+  bool is_cluster_ = false;
+  bool read_only_ = false;
+  std::atomic<bool> gave_up_{false};
+  UploadProgress on_pending_uploads_;
+
+  // Each member uses those above it. The destructor closes the parts of `backend_` that use later members.
+  ControlServer control_;
+  std::unique_ptr<Backend> backend_;
+  OpenedObjects opened_;  // Its `store` has been moved into `stack_`.
+  DataStack stack_;
+  std::unique_ptr<vfs::Vfs> vfs_;
+  std::unique_ptr<TrashLoop> trash_;
+};
+
+}  // namespace curvefs::fs

@@ -1,0 +1,23 @@
+// Helpers for the record that the MDS stores for each file system.
+#pragma once
+
+#include <string>
+
+#include "base/status.h"
+#include "client/mds/mds_client.h"
+#include "proto/mds.pb.h"
+
+namespace curvefs::fs {
+
+// Fetches the record of the file system `name`. Returns kNotFound if there is none.
+Result<proto::FsInfo> FindFs(client::MdsClient& mds, const std::string& name);
+
+// Returns "HOST:DIR".
+std::string DescribeMount(const proto::Mountpoint& mount);
+// Returns a comma-separated list of the mounts of `fs`, for messages.
+std::string DescribeMounts(const proto::FsInfo& fs);
+
+// A sentence to append to errors that are caused by existing mounts.
+inline constexpr char kDeadMountHint[] = "The record of a crashed mount is removed when its session expires";
+
+}  // namespace curvefs::fs

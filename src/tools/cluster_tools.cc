@@ -1,0 +1,179 @@
+#include "tools/cluster_tools.h"
+
+#include <unistd.h>
+
+#include <memory>
+#include <optional>
+#include <utility>
+
+#include "base/format.h"
+#include "client/mds/mds_client.h"
+#include "client/mds/mds_session.h"
+#include "fs/cluster_data.h"
+#include "fs/cluster_generation.h"
+#include "fs/find_copyset.h"
+#include "fs/fs_info.h"
+#include "fs/mount_identity.h"
+#include "fs/mount_table.h"
+#include "fs/token_file.h"
+#include "object/codec/codec_store.h"
+#include "tools/cluster_state.h"
+#include "tools/exclusive_state.h"
+
+namespace curvefs::tools {
+namespace {
+
+constexpr Duration kToolRequestTimeout = std::chrono::seconds(30);
+// A client that can reach its metaservers commits the extents of an object within this time after the upload.
+constexpr Duration kMaxCommitDelay = std::chrono::minutes(10);
+
+struct OpenedCluster {
+  std::unique_ptr<client::MdsClient> mds;  // Null for a meta:// source.
+  std::unique_ptr<ClusterState> state;
+  fs::OpenedObjects opened;
+  bool encrypted = false;
+  bool mounted = true;          // Also true if there is no MDS to ask.
+  std::string mounts;           // For messages.
+  std::string pending_uploads;  // The write-back caches with pending uploads, for messages.
+};
+
+std::optional<std::string> UnlessEmpty(const std::string& text) {
+  return text.empty() ? std::nullopt : std::optional(text);
+}
+
+Result<ClusterState::Options> ToStateOptions(const ClusterAccess& access) {
+  ClusterState::Options options;
+  options.client.cluster = access.cluster;
+  ASSIGN_OR_RETURN(options.client.connection.tls, net::LoadTls(access.tls));
+  ASSIGN_OR_RETURN(options.client.token, fs::ReadToken(access.token_file));
+  options.client.owner = fmt::format("{} {} check", fs::HostName(), ::getpid());
+  options.client.timeout = kToolRequestTimeout;
+  return options;
+}
+
+// The MDS gives the wrapped key only to a client that may mount the file system, so this opens a mount
+// session and closes it again.
+Result<std::string> FetchWrappedKey(const fs::MountSource& source, const ClusterAccess& access,
+                                    const std::string& token) {
+  ASSIGN_OR_RETURN(const auto session,
+                   client::MdsSession::Begin({.mds = source.servers,
+                                              .tls = access.tls,
+                                              .fs = source.fs,
+                                              .token = token,
+                                              .host = fs::HostName(),
+                                              .mount_dir = fmt::format("(fsck {})", ::getpid()),
+                                              .client = fs::MountIdentity()}));
+  return session->fs().codes().wrapped_key();
+}
+
+// Unless `read_only` is set, the caller must check `opened.writable` before it modifies anything.
+Result<OpenedCluster> OpenCluster(Disk& disk, const std::string& name, const ClusterAccess& access,
+                                  bool read_only) {
+  ASSIGN_OR_RETURN(const fs::MountSource source, fs::ParseMountSource(name));
+  ASSIGN_OR_RETURN(ClusterState::Options options, ToStateOptions(access));
+  fs::ObjectsOptions objects;
+  objects.data = UnlessEmpty(access.data);
+  objects.s3_ca = UnlessEmpty(access.s3_ca);
+  OpenedCluster cluster;
+  if (!source.by_name()) {
+    ASSIGN_OR_RETURN(fs::FoundCopyset found, fs::FindCopyset(disk, source, access.cluster, access.tls,
+                                                             options.client.token, objects, read_only));
+    options.client.fs = found.fs;
+    options.routes = std::move(found.routes);
+    cluster.opened = std::move(found.opened);
+    cluster.state = std::make_unique<ClusterState>(std::move(options));
+    return cluster;
+  }
+  ASSIGN_OR_RETURN(cluster.mds, client::MdsClient::Create({.servers = source.servers, .tls = access.tls}));
+  ASSIGN_OR_RETURN(const proto::FsInfo info, fs::FindFs(*cluster.mds, source.fs));
+  if (info.state() != proto::FS_INITED) {
+    return Fail(
+        Code::kUnavailable,
+        fmt::format("file system '{0}' is not ready; 'curvefs fs info {0}' shows its state", source.fs));
+  }
+  ASSIGN_OR_RETURN(auto generation, fs::MakeClusterGeneration({.name = name,
+                                                               .fs = FsId(info.fs_id()),
+                                                               .mds = source.servers,
+                                                               .cluster = access.cluster,
+                                                               .tls = access.tls,
+                                                               .token = options.client.token}));
+  ASSIGN_OR_RETURN(cluster.opened, fs::OpenDataStore(disk, info, objects, read_only, std::move(generation)));
+  ASSIGN_OR_RETURN(fs::FsDescription description, fs::DescriptionOf(info));
+  cluster.mounted = info.mount_num() > 0;
+  cluster.mounts = fs::DescribeMounts(info);
+  cluster.encrypted = !info.codes().encrypted_with().empty();
+  for (const auto& cache : info.writeback_cache()) {
+    cluster.pending_uploads +=
+        (cluster.pending_uploads.empty() ? "" : ", ") + cache.host() + ":" + cache.dir();
+  }
+  if (cluster.encrypted && !access.secret.given()) {
+    // Listing objects and reading their sizes needs no key.
+    cluster.opened.store =
+        object::MakeCodecStore(std::move(cluster.opened.store),
+                               {.compression = description.compress, .encrypted = true, .key = std::nullopt});
+  } else {
+    if (cluster.encrypted) {
+      ASSIGN_OR_RETURN(description.wrapped_key, FetchWrappedKey(source, access, options.client.token));
+    }
+    ASSIGN_OR_RETURN(fs::DataStack stack,
+                     fs::MakeDataStack(disk, {description, name}, std::move(cluster.opened.store),
+                                       {.secret = access.secret}, fs::StackUse::kCheck));
+    cluster.opened.store = std::move(stack.objects);
+  }
+  options.client.fs = FsId(info.fs_id());
+  ASSIGN_OR_RETURN(options.routes, client::FindRoutes(*cluster.mds, info.fs_id()));
+  options.find = [mds = cluster.mds.get(), id = info.fs_id()] { return client::FindRoutes(*mds, id); };
+  cluster.state = std::make_unique<ClusterState>(std::move(options));
+  return cluster;
+}
+
+}  // namespace
+
+Result<FsckReport> RunClusterFsck(Disk& disk, const std::string& source, const ClusterAccess& access,
+                                  const FsckOptions& options) {
+  ASSIGN_OR_RETURN(OpenedCluster cluster, OpenCluster(disk, source, access, !options.repair));
+  RETURN_IF_ERROR(cluster.opened.writable);
+  if (cluster.encrypted && options.deep && !access.secret.given()) {
+    return Fail(Code::kAccessDenied,
+                fmt::format("{} is encrypted, so --deep needs its key; give --encrypt-passphrase-file or "
+                            "--encrypt-rsa-key, or set CURVEFS_PASSPHRASE",
+                            source));
+  }
+  if (!cluster.pending_uploads.empty()) {
+    return Fail(Code::kBusy, fmt::format("{} has pending uploads in {}, which fsck would report as lost; run "
+                                         "fsck after the uploads have finished",
+                                         source, cluster.pending_uploads));
+  }
+  if (!options.repair) return FsckCluster(*cluster.state, *cluster.opened.store, options);
+  if (cluster.mds && cluster.mounted) {
+    return Fail(Code::kBusy, fmt::format("{} is mounted ({}); unmount it everywhere before a repair. {}",
+                                         source, cluster.mounts, fs::kDeadMountHint));
+  }
+  ASSIGN_OR_RETURN(auto copysets, cluster.state->Copysets());
+  auto state = ExclusiveState::Acquire(std::move(copysets), cluster.state->fs());
+  if (!state && state.error().code() == Code::kBusy)
+    return Fail(Code::kBusy, fmt::format("{} cannot be repaired now: {}", source, state.error().message()));
+  if (!state) return Fail(state.error());
+  return RepairCluster(**state, *cluster.opened.store, options);
+}
+
+Result<GcReport> RunClusterGc(Disk& disk, const std::string& source, const ClusterAccess& access,
+                              const GcOptions& options, bool idle) {
+  ASSIGN_OR_RETURN(OpenedCluster cluster, OpenCluster(disk, source, access, !options.remove));
+  RETURN_IF_ERROR(cluster.opened.writable);
+  if (options.remove && cluster.mounted && !idle && options.older_than < kMaxCommitDelay) {
+    return Fail(Code::kInvalid,
+                fmt::format("{} may be mounted, and a recent object may belong to a write in progress; use "
+                            "--older-than 10m or more, unmount the file system everywhere, or pass --idle if "
+                            "no client is writing",
+                            source));
+  }
+  return GcCluster(*cluster.state, Clock::System(), *cluster.opened.store, options);
+}
+
+Status TakeOverClusterStore(Disk& disk, const std::string& source, const ClusterAccess& access) {
+  ASSIGN_OR_RETURN(const OpenedCluster cluster, OpenCluster(disk, source, access, /*read_only=*/false));
+  return cluster.opened.ownership->TakeOver();
+}
+
+}  // namespace curvefs::tools

@@ -1,0 +1,42 @@
+// Entry points of fsck, gc and takeover for a cluster file system. They connect to the cluster and open the
+// data store without mounting the file system. `source` is mds://... or meta://... (fs/mount_source.h). All
+// functions block, and return the errors of fs::OpenDataStore.
+#pragma once
+
+#include <string>
+
+#include "base/disk.h"
+#include "base/status.h"
+#include "fs/data_stack.h"
+#include "net/tls.h"
+#include "tools/fsck/fsck.h"
+#include "tools/gc/gc.h"
+
+namespace curvefs::tools {
+
+// How to reach a cluster and the data store. Empty fields are not used.
+struct ClusterAccess {
+  net::TlsFiles tls;       // Either all three files or none.
+  std::string cluster;     // The cluster name that the metaservers were started with.
+  std::string token_file;  // Holds a token with write access. The default is CURVEFS_TOKEN.
+  std::string data;        // "dir:PATH", if the data directory has a different path on this machine.
+  std::string s3_ca;
+  fs::Secret secret;  // Needed only to read the contents of encrypted objects.
+};
+
+// Checks the file system, or repairs it if `options.repair` is set. Returns kBusy if a write-back cache has
+// pending uploads, or if a repair finds the file system in use. Returns kAccessDenied if `options.deep` needs
+// a missing `access.secret`.
+Result<FsckReport> RunClusterFsck(Disk& disk, const std::string& source, const ClusterAccess& access,
+                                  const FsckOptions& options);
+
+// Finds unreferenced objects, and deletes them if `options.remove` is set. While the file system is mounted,
+// deleting objects younger than 10 minutes is refused with kInvalid, unless the caller asserts with `idle`
+// that no client is writing.
+Result<GcReport> RunClusterGc(Disk& disk, const std::string& source, const ClusterAccess& access,
+                              const GcOptions& options, bool idle);
+
+// Makes this cluster's metadata the owner of the data store. See fs::StoreOwnership::TakeOver.
+Status TakeOverClusterStore(Disk& disk, const std::string& source, const ClusterAccess& access);
+
+}  // namespace curvefs::tools
