@@ -1,1 +1,1 @@
-curvefs_folder(admin USES curvefs_fs TEST_USES curvefs_test_support)
+curvefs_folder(admin USES curvefs_fs curvefs_config TEST_USES curvefs_test_support)

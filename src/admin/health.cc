@@ -1,125 +1,177 @@
 #include "admin/health.h"
 
 #include <algorithm>
+#include <atomic>
+#include <thread>
+#include <utility>
+
+#include "admin/file_systems.h"
+#include "admin/topology.h"
+#include "base/format.h"
 
 namespace curvefs::admin {
 namespace {
 
-class Findings {
- public:
-  explicit Findings(Health* health) : health_(*health) {}
-  ~Findings() {
-    std::ranges::stable_sort(found_, [](const auto& a, const auto& b) { return a.first > b.first; });
-    for (auto& [level, text] : found_) health_.problems.push_back(std::move(text));
-  }
-  void Add(Health::Level level, std::string text) {
-    health_.level = std::max(health_.level, level);
-    found_.emplace_back(level, std::move(text));
-  }
+constexpr Duration kProbeDeadline = std::chrono::seconds(3);  // For one metaserver.
+constexpr size_t kMaxConcurrentProbes = 16;
+constexpr int kVoters = 3;
 
- private:
-  Health& health_;
-  std::vector<std::pair<Health::Level, std::string>> found_;
-};
+using Problems = std::vector<std::pair<Health::Level, std::string>>;
 
-// Where one of a copyset's replicas is, and how it does.
-const proto::CopysetStatus* ReplicaOf(const ClusterView& view, uint32_t copyset, uint64_t replica) {
-  const auto at = view.metaservers.find(static_cast<uint32_t>(replica));
-  if (at == view.metaservers.end() || !at->second) return nullptr;
-  for (const auto& status : at->second->status()) {
+Result<proto::ListCopysetsResponse> ProbeMetaserver(const Cluster& cluster, const std::string& address) {
+  ASSIGN_OR_RETURN(auto metaserver, cluster.ConnectMetaserver(address, kProbeDeadline));
+  return metaserver.Call<proto::ListCopysetsResponse>(client::AdminCall::kList, proto::ListCopysetsRequest());
+}
+
+void ProbeMetaservers(const Cluster& cluster, ClusterReport* report) {
+  const auto& all = report->topology.metaserver();
+  std::vector<Result<proto::ListCopysetsResponse>> replies(static_cast<size_t>(all.size()),
+                                                           Fail(Code::kUnavailable));
+  std::atomic<int> next = 0;
+  std::vector<std::thread> threads;
+  for (size_t t = 0; t < std::min(kMaxConcurrentProbes, replies.size()); ++t) {
+    threads.emplace_back([&] {
+      for (int i = next++; i < all.size(); i = next++)
+        replies[static_cast<size_t>(i)] = ProbeMetaserver(cluster, all.at(i).address());
+    });
+  }
+  for (std::thread& thread : threads) thread.join();
+  for (int i = 0; i < all.size(); ++i)
+    report->metaservers.emplace(all.at(i).metaserver_id(), std::move(replies[static_cast<size_t>(i)]));
+}
+
+// Returns null if the replica's metaserver did not report it. The low 32 bits of a replica ID are the ID of
+// its metaserver.
+const proto::CopysetStatus* FindReplica(const ClusterReport& report, uint32_t copyset, uint64_t replica) {
+  const auto reply = report.metaservers.find(static_cast<uint32_t>(replica));
+  if (reply == report.metaservers.end() || !reply->second) return nullptr;
+  for (const auto& status : reply->second->status()) {
     if (status.copyset_id() == copyset && status.replica_id() == replica) return &status;
   }
   return nullptr;
 }
 
-constexpr int kVoters = 3;
-
-void JudgeCopyset(const ClusterView& view, const proto::Copyset& copyset, Health* health, Findings* found) {
-  const std::string name = "copyset " + std::to_string(copyset.copyset_id());
-  if (std::ranges::any_of(view.file_systems.fs(), [&](const proto::FsInfo& fs) {
+void EvaluateCopyset(const ClusterReport& report, const proto::Copyset& copyset, Health* health,
+                     Problems* problems) {
+  const uint32_t id = copyset.copyset_id();
+  if (std::ranges::any_of(report.file_systems.fs(), [&](const proto::FsInfo& fs) {
         return fs.fs_id() == copyset.fs_id() && fs.incomplete();
       }))
-    return;  // reported once for the file system
-  if (copyset.state() == proto::COPYSET_PLANNED)
-    return found->Add(Health::kDegraded,
-                      name + " is not made yet: not all of its metaservers have answered the MDS");
-  bool led = false;
-  int well = 0;
+    return;  // This is reported once for the whole file system.
+  if (copyset.state() == proto::COPYSET_PLANNED) {
+    problems->emplace_back(
+        Health::kDegraded,
+        fmt::format("copyset {} is not created yet: the MDS has not reached all of its metaservers", id));
+    return;
+  }
+  bool has_leader = false;
+  int replicas_up = 0;
   std::string missing, failures;
   for (const auto& peer : copyset.peer()) {
-    const proto::CopysetStatus* status = ReplicaOf(view, copyset.copyset_id(), peer.replica_id());
-    const bool good = status != nullptr && status->failure() == proto::OK && !status->removed();
-    led |= good && status->leads();
-    well += good;
-    if (!good) {
-      missing += (missing.empty() ? "" : ", ") + std::to_string(peer.replica_id());
-      if (status != nullptr && status->failure() != proto::OK) {
-        missing += " (" + status->failure_message() + ")";
-        failures += "; replica " + std::to_string(peer.replica_id()) + " has stopped (" +
-                    status->failure_message() + ")";
-      }
+    const proto::CopysetStatus* status = FindReplica(report, id, peer.replica_id());
+    const bool up = status != nullptr && status->failure() == proto::OK && !status->removed();
+    has_leader |= up && status->leads();
+    replicas_up += up;
+    if (up) continue;
+    missing += fmt::format("{}{}", missing.empty() ? "" : ", ", peer.replica_id());
+    if (status != nullptr && status->failure() != proto::OK) {
+      missing += fmt::format(" ({})", status->failure_message());
+      failures += fmt::format("; replica {} has stopped ({})", peer.replica_id(), status->failure_message());
     }
   }
-  health->copysets_led += led;
+  health->copysets_with_leader += has_leader;
   const auto voters = std::ranges::count_if(copyset.peer(), [](const auto& peer) { return !peer.learner(); });
-  health->copysets_whole += led && missing.empty() && voters >= kVoters;
-  if (!led) {
-    found->Add(Health::kBroken, name + " has no leader: " + std::to_string(well) + " of its " +
-                                    std::to_string(copyset.peer_size()) +
-                                    " replicas answer, and a majority is needed" + failures);
+  health->copysets_fully_replicated += has_leader && missing.empty() && voters >= kVoters;
+  if (!has_leader) {
+    problems->emplace_back(Health::kBroken,
+                           fmt::format("copyset {} has no leader: {} of {} replicas are up, and an election "
+                                       "needs a majority{}",
+                                       id, replicas_up, copyset.peer_size(), failures));
   } else if (!missing.empty()) {
-    found->Add(Health::kDegraded, name + " lacks its replica " + missing);
+    problems->emplace_back(Health::kDegraded, fmt::format("copyset {} is missing replica {}", id, missing));
   } else if (voters < kVoters) {
-    found->Add(Health::kDegraded,
-               name + " has only " + std::to_string(voters) +
-                   " replicas that vote; 'curvefs status --operators' says what is done about it");
+    problems->emplace_back(Health::kDegraded,
+                           fmt::format("copyset {} has only {} voting replicas; 'curvefs status --operators' "
+                                       "shows the progress of the repair",
+                                       id, voters));
   }
 }
 
+void EvaluateMetadata(const ClusterReport& report, Health* health, Problems* problems) {
+  for (const auto& metaserver : report.topology.metaserver()) {
+    const uint32_t id = metaserver.metaserver_id();
+    const auto reply = report.metaservers.find(id);
+    if (reply != report.metaservers.end() && reply->second) {
+      ++health->metaservers_up;
+    } else if (metaserver.address().empty()) {
+      problems->emplace_back(
+          Health::kDegraded,
+          fmt::format("metaserver {0} has no address: it is starting, or it was replaced. If "
+                      "it was replaced, run 'curvefs topology delete metaserver {0}'",
+                      id));
+    } else {
+      problems->emplace_back(
+          Health::kDegraded,
+          fmt::format("metaserver {} at {} is unreachable{}", id, metaserver.address(),
+                      reply == report.metaservers.end() ? "" : ": " + reply->second.error().message()));
+    }
+  }
+  for (const auto& fs : report.file_systems.fs()) {
+    if (!fs.incomplete() || fs.state() != proto::FS_NEW) continue;
+    problems->emplace_back(
+        Health::kDegraded,
+        fmt::format("the creation of file system '{}' has not completed; repeat 'curvefs fs "
+                    "create', or delete it",
+                    fs.fs_name()));
+  }
+  for (const auto& copyset : report.copysets.copyset()) EvaluateCopyset(report, copyset, health, problems);
+}
+
 }  // namespace
+
+Result<ClusterReport> CollectClusterReport(Cluster& cluster) {
+  ClusterReport report;
+  // This call waits for a leader, so it comes before the probes of the individual MDS servers.
+  auto topology = ListTopology(cluster);
+  report.mds = cluster.mds().Probe();
+  if (!topology) {
+    for (const client::MdsProbe& mds : report.mds) {
+      if (mds.answers.ok()) return report;
+    }
+    return Fail(topology.error());
+  }
+  report.topology = *std::move(topology);
+  ASSIGN_OR_RETURN(report.copysets, ListCopysets(cluster));
+  ASSIGN_OR_RETURN(report.file_systems, ListFileSystems(cluster));
+  ProbeMetaservers(cluster, &report);
+  return report;
+}
 
 const char* LevelName(Health::Level level) {
   return level == Health::kHealthy ? "healthy" : level == Health::kDegraded ? "degraded" : "broken";
 }
 
-Health Judge(const ClusterView& view) {
+Health EvaluateHealth(const ClusterReport& report) {
   Health health;
-  Findings found(&health);
-  for (const client::MdsSeen& mds : view.mds) {
+  Problems problems;
+  for (const client::MdsProbe& mds : report.mds) {
     if (mds.leads) health.leader = mds.address;
-    if (!mds.answers.ok())
-      found.Add(Health::kDegraded, "MDS " + mds.address + " does not answer: " + mds.answers.message());
+    if (!mds.answers.ok()) {
+      problems.emplace_back(Health::kDegraded,
+                            fmt::format("MDS {} is unreachable: {}", mds.address, mds.answers.message()));
+    }
   }
   if (health.leader.empty()) {
-    found.Add(
+    problems.emplace_back(
         Health::kBroken,
-        "no MDS leads: nothing can be made, mounted or changed until etcd has a majority and elects one");
-    return health;
+        "no MDS is the leader, so file systems cannot be created, updated or mounted; check "
+        "that a majority of the etcd members is up");
+  } else {
+    EvaluateMetadata(report, &health, &problems);
   }
-  for (const auto& metaserver : view.topology.metaserver()) {
-    const auto said = view.metaservers.find(metaserver.metaserver_id());
-    if (said != view.metaservers.end() && said->second) {
-      ++health.metaservers_up;
-      continue;
-    }
-    const std::string id = std::to_string(metaserver.metaserver_id());
-    if (metaserver.address().empty()) {
-      found.Add(Health::kDegraded, "metaserver " + id +
-                                       " has no address: it is just starting, or another has taken its "
-                                       "place; then 'curvefs topology delete metaserver " +
-                                       id + "'");
-      continue;
-    }
-    found.Add(Health::kDegraded,
-              "metaserver " + id + " at " + metaserver.address() + " does not answer" +
-                  (said == view.metaservers.end() ? "" : ": " + said->second.error().message()));
-  }
-  for (const auto& fs : view.file_systems.fs()) {
-    if (fs.incomplete() && fs.state() == proto::FS_NEW)
-      found.Add(Health::kDegraded, "the creation of file system '" + fs.fs_name() +
-                                       "' has not completed; repeat 'curvefs fs create', or delete it");
-  }
-  for (const auto& copyset : view.copysets.copyset()) JudgeCopyset(view, copyset, &health, &found);
+  std::ranges::stable_sort(problems, [](const auto& a, const auto& b) { return a.first > b.first; });
+  if (!problems.empty()) health.level = problems.front().first;
+  for (auto& problem : problems) health.problems.push_back(std::move(problem.second));
   return health;
 }
 

@@ -1,67 +1,58 @@
-// The subcommands of curvefs, one file each. Every Add… hangs its command below `app`; when the command is
-// the one that was asked for, its callback runs it and leaves the exit code.
+// The commands of the curvefs program. This directory only declares arguments and prints results; the work is
+// done in admin/, devcluster/, mount/ and tools/.
 #pragma once
 
+#include <memory>
 #include <string>
 #include <string_view>
 #include <vector>
 
-#include "base/status.h"
-
-namespace CLI {
-class App;
-}
+#include "config/command.h"
+#include "config/exit_code.h"
 
 namespace curvefs::cli {
 
-// The table of docs/OPERATIONS.md. fsck's are those of fsck(8), mount.curvefs's those of mount(8).
-enum ExitCode : int {
-  kExitOk = 0,
-  kExitRepaired = 1,      // fsck: there were errors, all are repaired
-  kExitDegraded = 1,      // status: all works, but something is missing
-  kExitErrorsLeft = 4,    // fsck: there are errors; status: something does not work
-  kExitFailed = 8,        // the command could not do what it was asked for
-  kExitUsage = 16,        // the command line makes no sense
-  kExitMountFailed = 32,  // mount
-  kExitMountUsage = 1,    // mount.curvefs, as mount(8) wants it
-};
+using config::Command;
+using enum config::ExitCode;
 
-void AddMount(CLI::App& app, int* exit_code);
-void AddWarmup(CLI::App& app, int* exit_code);
-void AddUmount(CLI::App& app, int* exit_code);
-void AddInfo(CLI::App& app, int* exit_code);
-void AddFsck(CLI::App& app, int* exit_code);
-void AddDump(CLI::App& app, int* exit_code);
-void AddLoad(CLI::App& app, int* exit_code);
-void AddCompact(CLI::App& app, int* exit_code);
-void AddConfig(CLI::App& app, int* exit_code);
-void AddGc(CLI::App& app, int* exit_code);
-void AddTakeover(CLI::App& app, int* exit_code);
-void AddQuota(CLI::App& app, int* exit_code);
-void AddMetaserver(CLI::App& app, int* exit_code);
-void AddFs(CLI::App& app, int* exit_code);
-void AddFsToken(CLI::App& fs, int* exit_code);  // below fs
-void AddFsKeys(CLI::App& fs, int* exit_code);   // below fs
-void AddTopology(CLI::App& app, int* exit_code);
-void AddPartition(CLI::App& app, int* exit_code);
-void AddStatus(CLI::App& app, int* exit_code);
-void AddCluster(CLI::App& app, int* exit_code);
-void AddMds(CLI::App& app, int* exit_code);
-void AddCopyset(CLI::App& app, int* exit_code);
-void AddVersion(CLI::App& app, int* exit_code);
+// Returns the root command with all its subcommands.
+std::unique_ptr<Command> MakeRootCommand();
 
-// `curvefs` and `mount.curvefs`, from arguments to exit code. Catches what the option parser throws.
+// The main function of curvefs. Depending on argv[0], it also acts as the helper of mount(8) or umount(8).
 int CurvefsMain(int argc, char** argv);
-// Called as mount.curvefs SOURCE MNT [-sfnv] [-o LIST] by mount(8).
+// mount.curvefs SOURCE MNT [-fnsv] [-o LIST]
 int MountHelperMain(int argc, char** argv);
+// umount.fuse.curvefs MNT [-flnrv] [-t TYPE] [-N NAMESPACE]
 int UmountHelperMain(int argc, char** argv);
 
-// Replaces this process by curvefs-metaserver, a program of its own because of the runtime in it
-// (docs/adr/0005). Returns only if that fails.
-int BecomeServer(const std::string& server, std::string_view command, std::vector<std::string> args);
+// Each of these adds one command, with its subcommands, to `parent`.
+void AddClusterCommand(Command& parent);
+void AddCompactCommand(Command& parent);
+void AddConfigCommand(Command& parent);
+void AddCopysetCommand(Command& parent);
+void AddDumpCommand(Command& parent);
+void AddFsCommand(Command& parent);
+void AddFsckCommand(Command& parent);
+void AddGcCommand(Command& parent);
+void AddInfoCommand(Command& parent);
+void AddKeysCommand(Command& parent);
+void AddLoadCommand(Command& parent);
+void AddMdsCommand(Command& parent);
+void AddMetaserverCommand(Command& parent);
+void AddMountCommand(Command& parent);
+void AddPartitionCommand(Command& parent);
+void AddQuotaCommand(Command& parent);
+void AddStatusCommand(Command& parent);
+void AddTakeoverCommand(Command& parent);
+void AddTokenCommand(Command& parent);
+void AddTopologyCommand(Command& parent);
+void AddUmountCommand(Command& parent);
+void AddVersionCommand(Command& parent);
+void AddWarmupCommand(Command& parent);
 
-// Prints "curvefs COMMAND: message" ("curvefs: message" if it is empty) to standard error; returns
-// `exit_code`.
-int Complain(std::string_view command, const Status& status, int exit_code);
+// Replaces this process with curvefs-SERVER from the same directory as this program. The servers are separate
+// programs because of the Go runtime; see ADR 0005. Returns an exit code only on failure, which it reports as
+// an error of `command`.
+int ExecServer(const std::string& server, std::string_view command, std::vector<std::string> args);
 
 }  // namespace curvefs::cli

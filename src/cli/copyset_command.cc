@@ -1,439 +1,333 @@
-#include <CLI/CLI.hpp>
-#include <charconv>
-#include <cstdio>
 #include <memory>
-#include <nlohmann/json.hpp>
-#include <vector>
 
-#include "admin/admin_client.h"
-#include "base/hash.h"
+#include "admin/copysets.h"
+#include "admin/topology.h"
 #include "cli/commands.h"
-#include "cli/mds_args.h"
-#include "config/values.h"
+#include "cli/common_options.h"
+#include "cli/output.h"
+#include "cli/table.h"
 
 namespace curvefs::cli {
 namespace {
 
-struct Args {
-  std::string server = "127.0.0.1:8200", cluster, timeout = "10s";
-  bool json = false;
-  uint64_t copyset = 0, replica = 0, fs = 1, office = 0;
-  net::TlsFiles tls;
-  std::string peers, address, change, uuid, name = "curvefs";
-  bool format = false, force = false;
-  std::string mds;           // of list …
-  bool server_given = true;  // … and whether a metaserver was named
+struct CopysetArgs {
+  admin::CopysetAdminOptions options;
+  admin::CopysetSpec spec;
+  uint64_t copyset = 0, replica = 0;
+  std::string change, address, mds, dir;
+  bool json = false, force = false, accept_data_loss = false;
 };
+using CopysetAction = Status (*)(const admin::CopysetAdmin&, const CopysetArgs&);
 
-Result<admin::AdminClient> Connect(const Args& args, const std::string& server) {
-  ASSIGN_OR_RETURN(const Duration deadline, config::ParseDuration(args.timeout));
-  return admin::AdminClient::To(server, args.cluster, args.tls, deadline);
-}
-
-template <typename Request>
-Request Make(const Args& args) {
-  Request request;
-  request.mutable_header()->set_copyset_id(args.copyset);
-  request.mutable_header()->set_office_term(args.office);
-  return request;
-}
-
-// A request that names the copyset by its UUIDs: those of the replica on the metaserver, or the one of
-// --uuid, which the metaserver then checks.
-template <typename Request>
-Result<Request> MakeWithUuids(const Args& args, admin::AdminClient& client) {
-  // Unlike GetCopysetStatus, the list includes replicas that could not be opened.
-  ASSIGN_OR_RETURN(const auto list, client.Call<proto::ListCopysetsResponse>(admin::AdminCall::kList,
-                                                                             proto::ListCopysetsRequest()));
-  auto request = Make<Request>(args);
-  for (const auto& status : list.status()) {
-    if (status.copyset_id() != args.copyset) continue;
-    request.mutable_header()->set_copyset_uuid(args.uuid.empty() ? status.copyset_uuid() : args.uuid);
-    request.mutable_header()->set_fs_uuid(status.fs_uuid());
-  }
-  return request;
-}
-
-Json ToJson(const proto::CopysetStatus& s) {
-  Json j{{"copyset", s.copyset_id()},
-         {"uuid", s.copyset_uuid()},
-         {"fs", s.fs_id()},
-         {"fs_uuid", s.fs_uuid()},
-         {"replica", s.replica_id()},
-         {"leads", s.leads()},
-         {"leader", s.leader().replica_id()},
-         {"leader_address", s.leader().address()},
-         {"term", s.term()},
-         {"commit", s.commit()},
-         {"applied", s.applied()},
-         {"first", s.first()},
-         {"last", s.last()},
-         {"snapshot", s.snapshot()},
-         {"pairs", s.pairs()},
-         {"log_bytes", s.log_bytes()},
-         {"loop", s.loop()},
-         {"removed", s.removed()},
-         {"failure", s.failure() == proto::OK ? "" : s.failure_message()}};
-  j["peers"] = Json::array();
+Json ReplicaToJson(const proto::CopysetStatus& s) {
+  Json json{{"copyset", s.copyset_id()},
+            {"uuid", s.copyset_uuid()},
+            {"fs", s.fs_id()},
+            {"fs_uuid", s.fs_uuid()},
+            {"replica", s.replica_id()},
+            {"leads", s.leads()},
+            {"leader", s.leader().replica_id()},
+            {"leader_address", s.leader().address()},
+            {"term", s.term()},
+            {"commit", s.commit()},
+            {"applied", s.applied()},
+            {"first", s.first()},
+            {"last", s.last()},
+            {"snapshot", s.snapshot()},
+            {"pairs", s.pairs()},
+            {"log_bytes", s.log_bytes()},
+            {"loop", s.loop()},
+            {"removed", s.removed()},
+            {"failure", s.failure() == proto::OK ? "" : s.failure_message()},
+            {"peers", Json::array()}};
   for (const auto& p : s.peer())
-    j["peers"].push_back({{"replica", p.replica_id()}, {"address", p.address()}, {"learner", p.learner()}});
-  return j;
+    json["peers"].push_back(
+        {{"replica", p.replica_id()}, {"address", p.address()}, {"learner", p.learner()}});
+  return json;
 }
 
-const char* StateOf(const proto::CopysetStatus& s) {
+const char* ReplicaStateName(const proto::CopysetStatus& s) {
   if (s.failure() != proto::OK) return "stopped";
   if (s.removed()) return "removed";
-  return s.leads() ? "leads" : s.leader().replica_id() == 0 ? "no leader" : "follows";
+  return s.leads() ? "leader" : s.leader().replica_id() == 0 ? "no leader" : "follower";
 }
 
-void PrintTable(const google::protobuf::RepeatedPtrField<proto::CopysetStatus>& rows) {
-  std::printf("%10s %8s %-10s %8s %12s %12s %12s %12s  %s\n", "copyset", "replica", "state", "term",
-              "applied", "last", "snapshot", "pairs", "peers");
-  for (const auto& s : rows) {
+void PrintReplicas(const proto::ListCopysetsResponse& replicas, bool as_json) {
+  Json json = Json::array();
+  Table table({{"COPYSET", Table::kRight},
+               {"REPLICA", Table::kRight},
+               {"STATE"},
+               {"TERM", Table::kRight},
+               {"APPLIED", Table::kRight},
+               {"LAST", Table::kRight},
+               {"SNAPSHOT", Table::kRight},
+               {"RECORDS", Table::kRight},
+               {"PEERS"}});
+  std::string failures;
+  for (const auto& s : replicas.status()) {
+    json.push_back(ReplicaToJson(s));
     std::string peers;
     for (const auto& p : s.peer())
-      peers += (peers.empty() ? "" : ",") + std::to_string(p.replica_id()) + (p.learner() ? "(learner)" : "");
-    auto number = [](uint64_t n) { return static_cast<unsigned long long>(n); };
-    std::printf("%10llu %8llu %-10s %8llu %12llu %12llu %12llu %12llu  %s\n", number(s.copyset_id()),
-                number(s.replica_id()), StateOf(s), number(s.term()), number(s.applied()), number(s.last()),
-                number(s.snapshot()), number(s.pairs()), peers.c_str());
-    if (s.failure() != proto::OK) std::printf("           %s\n", s.failure_message().c_str());
+      peers +=
+          fmt::format("{}{}{}", peers.empty() ? "" : ",", p.replica_id(), p.learner() ? "(learner)" : "");
+    table.AddRow(s.copyset_id(), s.replica_id(), ReplicaStateName(s), s.term(), s.applied(), s.last(),
+                 s.snapshot(), s.pairs(), peers);
+    if (s.failure() != proto::OK)
+      failures +=
+          fmt::format("the replica of copyset {} has stopped: {}\n", s.copyset_id(), s.failure_message());
   }
+  as_json ? PrintJson(json) : Print("{}{}", table.ToString(), failures);
 }
 
-void Print(const Args& args, const google::protobuf::RepeatedPtrField<proto::CopysetStatus>& rows) {
-  if (!args.json) return PrintTable(rows);
-  Json out = Json::array();
-  for (const auto& s : rows) out.push_back(ToJson(s));
-  std::printf("%s\n", out.dump(2, ' ', false, Json::error_handler_t::replace).c_str());
-}
-
-void Done(const Args& args, const std::string& text) {
-  if (args.json) {
-    std::printf("%s\n", Json{{"done", text}}.dump(2).c_str());
-  } else {
-    std::printf("%s\n", text.c_str());
-  }
-}
-
-Status List(const Args& args) {
-  if (!args.server_given)
-    return ListCopysetsOfMds({.mds = args.mds, .timeout = args.timeout, .json = args.json, .tls = args.tls});
-  ASSIGN_OR_RETURN(admin::AdminClient client, Connect(args, args.server));
-  ASSIGN_OR_RETURN(const auto response, client.Call<proto::ListCopysetsResponse>(
-                                            admin::AdminCall::kList, Make<proto::ListCopysetsRequest>(args)));
-  Print(args, response.status());
+Status PrintDone(const CopysetArgs& args, const std::string& text) {
+  PrintResult(args.json, {{"done", text}}, text);
   return {};
 }
 
-Status ShowStatus(const Args& args) {
-  ASSIGN_OR_RETURN(admin::AdminClient client, Connect(args, args.server));
-  proto::ListCopysetsResponse shown;
-  ASSIGN_OR_RETURN(const auto response,
-                   client.Call<proto::GetCopysetStatusResponse>(admin::AdminCall::kStatus,
-                                                                Make<proto::GetCopysetStatusRequest>(args)));
-  *shown.add_status() = response.status();
-  Print(args, shown.status());
-  return {};
-}
-
-struct Peer {
-  uint64_t replica = 0;
-  std::string address;
-};
-Result<std::vector<Peer>> ParsePeers(const std::string& text) {
-  std::vector<Peer> peers;
-  for (size_t at = 0; at < text.size();) {
-    const std::string item = text.substr(at, text.find(',', at) - at);
-    at += item.size() + 1;
-    const size_t equals = item.find('=');
-    uint64_t id = 0;
-    const auto [end, error] = std::from_chars(item.data(), item.data() + std::min(equals, item.size()), id);
-    if (equals == item.npos || error != std::errc() || end != item.data() + equals || id == 0)
-      return Fail(Code::kInvalid, "'" + item + "' is not REPLICA=HOST:PORT");
-    ASSIGN_OR_RETURN(const net::Address address, net::ParseAddress(item.substr(equals + 1)));
-    peers.push_back({id, address.ToString()});
-  }
-  if (peers.empty()) return Fail(Code::kInvalid, "no replicas are given");
-  return peers;
-}
-
-// On all its metaservers, one after another. Repeating it does no harm: the seed is the same again.
-Status Create(const Args& args) {
-  ASSIGN_OR_RETURN(const auto peers, ParsePeers(args.peers));
-  auto request = Make<proto::CreateCopysetRequest>(args);
-  request.set_fs_id(static_cast<uint32_t>(args.fs));
-  request.set_hash_seed(Xxh3(std::to_string(request.header().copyset_id()) + ":" + args.peers));
-  for (const Peer& peer : peers) {
-    auto* p = request.add_peer();
-    p->set_replica_id(peer.replica);
-    p->set_address(peer.address);
-  }
-  for (const Peer& peer : peers) {
-    ASSIGN_OR_RETURN(admin::AdminClient client, Connect(args, peer.address));
-    request.set_replica_id(peer.replica);
-    if (auto made = client.Call<proto::CreateCopysetResponse>(admin::AdminCall::kCreate, request); !made)
-      return made.error();
-  }
-  if (!args.format) {
-    Done(args, "copyset " + std::to_string(args.copyset) + " is made");
-    return {};
-  }
-  auto format = Make<proto::FormatCopysetRequest>(args);
-  format.set_fs_id(static_cast<uint32_t>(args.fs));
-  format.set_fs_name(args.name);
-  Status last;
-  // Its first leader takes a moment to be found.
-  const Duration limit = *config::ParseDuration(args.timeout);
-  for (const SteadyTime end = Clock::System().Steady() + limit; Clock::System().Steady() < end;) {
-    for (const Peer& peer : peers) {
-      ASSIGN_OR_RETURN(admin::AdminClient client, Connect(args, peer.address));
-      auto made = client.Call<proto::FormatCopysetResponse>(admin::AdminCall::kFormat, format);
-      last = made ? Status() : made.error();
-      if (last.ok()) {
-        Done(args, "copyset " + std::to_string(args.copyset) + " is made, with file system " +
-                       std::to_string(args.fs));
-        return {};
-      }
-      if (last.code() != Code::kNotLeader) return last;
+Status ListCopysetsFromMds(const CopysetArgs& args) {
+  ASSIGN_OR_RETURN(
+      admin::Cluster cluster,
+      admin::Cluster::Connect({.mds = args.mds, .timeout = args.options.timeout, .tls = args.options.tls}));
+  ASSIGN_OR_RETURN(const auto all, admin::ListCopysets(cluster));
+  Json json = Json::array();
+  Table table(
+      {{"COPYSET", Table::kRight}, {"FS", Table::kRight}, {"STATE"}, {"EPOCH", Table::kRight}, {"REPLICAS"}});
+  for (const auto& c : all.copyset()) {
+    std::string replicas;
+    Json peers = Json::array();
+    for (const auto& p : c.peer()) {
+      replicas += fmt::format("{}{} at {}", replicas.empty() ? "" : ", ", p.replica_id(), p.address());
+      peers.push_back({{"replica", p.replica_id()}, {"address", p.address()}});
     }
+    const char* state = c.state() == proto::COPYSET_READY ? "ready" : "planned";
+    json.push_back({{"copyset", c.copyset_id()},
+                    {"uuid", c.uuid()},
+                    {"fs", c.fs_id()},
+                    {"fs_uuid", c.fs_uuid()},
+                    {"state", state},
+                    {"epoch", c.epoch()},
+                    {"pool", c.pool_id()},
+                    {"peers", std::move(peers)}});
+    table.AddRow(c.copyset_id(), c.fs_id(), state, c.epoch(), replicas);
   }
-  return last;
-}
-
-Status ChangePeers(const Args& args) {
-  ASSIGN_OR_RETURN(admin::AdminClient client, Connect(args, args.server));
-  ASSIGN_OR_RETURN(auto request, MakeWithUuids<proto::ChangePeersRequest>(args, client));
-  request.set_change(args.change == "add"       ? proto::ADD_LEARNER
-                     : args.change == "promote" ? proto::PROMOTE
-                                                : proto::REMOVE);
-  request.mutable_peer()->set_replica_id(args.replica);
-  request.mutable_peer()->set_address(args.address);
-  if (request.change() == proto::ADD_LEARNER && !args.address.empty()) {
-    // The replica must be there before it is a member; it joins with nothing, and gets all from the leader.
-    proto::GetCopysetStatusRequest get;
-    *get.mutable_header() = request.header();
-    ASSIGN_OR_RETURN(const auto status,
-                     client.Call<proto::GetCopysetStatusResponse>(admin::AdminCall::kStatus, get));
-    ASSIGN_OR_RETURN(admin::AdminClient other, Connect(args, args.address));
-    proto::CreateCopysetRequest join;
-    *join.mutable_header() = request.header();
-    join.set_hash_seed(status.status().hash_seed());
-    join.set_replica_id(args.replica);
-    join.set_fs_id(status.status().fs_id());
-    if (auto made = other.Call<proto::CreateCopysetResponse>(admin::AdminCall::kCreate, join); !made)
-      return made.error();
-  }
-  if (auto changed = client.Call<proto::ChangePeersResponse>(admin::AdminCall::kChangePeers, request);
-      !changed)
-    return changed.error();
-  Done(args, "replica " + std::to_string(args.replica) +
-                 (args.change == "add"       ? " is a learner"
-                  : args.change == "promote" ? " is a voter"
-                                             : " is no member any more"));
+  args.json ? PrintJson(json) : table.Print();
   return {};
 }
 
-Status Transfer(const Args& args) {
-  ASSIGN_OR_RETURN(admin::AdminClient client, Connect(args, args.server));
-  auto request = Make<proto::TransferLeaderRequest>(args);
-  request.set_replica_id(args.replica);
-  if (auto done = client.Call<proto::TransferLeaderResponse>(admin::AdminCall::kTransfer, request); !done)
-    return done.error();
-  Done(args, "replica " + std::to_string(args.replica) + " is asked to lead");
+Status RunCopysetStatus(const admin::CopysetAdmin& admin, const CopysetArgs& args) {
+  proto::ListCopysetsResponse replicas;
+  ASSIGN_OR_RETURN(*replicas.add_status(), admin.GetStatus(args.copyset));
+  PrintReplicas(replicas, args.json);
   return {};
 }
 
-Status Snapshot(const Args& args) {
-  ASSIGN_OR_RETURN(admin::AdminClient client, Connect(args, args.server));
-  auto done = client.Call<proto::SnapshotCopysetResponse>(admin::AdminCall::kSnapshot,
-                                                          Make<proto::SnapshotCopysetRequest>(args));
-  if (!done) return done.error();
-  Done(args, "a snapshot is being written");
+Status RunCopysetCreate(const admin::CopysetAdmin& admin, const CopysetArgs& args) {
+  RETURN_IF_ERROR(admin.Create(args.copyset, args.spec));
+  return PrintDone(args,
+                   fmt::format("created copyset {}{}", args.copyset,
+                               args.spec.format ? fmt::format(" with file system {}", args.spec.fs_id) : ""));
+}
+
+Status RunCopysetChangePeers(const admin::CopysetAdmin& admin, const CopysetArgs& args) {
+  const bool add = args.change == "add", promote = args.change == "promote";
+  const auto change = add       ? admin::PeerChange::kAddLearner
+                      : promote ? admin::PeerChange::kPromote
+                                : admin::PeerChange::kRemove;
+  RETURN_IF_ERROR(admin.ChangePeers(args.copyset, change, args.replica, args.address));
+  return PrintDone(args, fmt::format("replica {} is {}", args.replica,
+                                     add       ? "a learner"
+                                     : promote ? "a voter"
+                                               : "no longer a member"));
+}
+
+Status RunCopysetTransfer(const admin::CopysetAdmin& admin, const CopysetArgs& args) {
+  RETURN_IF_ERROR(admin.TransferLeader(args.copyset, args.replica));
+  return PrintDone(args, fmt::format("started transferring leadership to replica {}", args.replica));
+}
+
+Status RunCopysetSnapshot(const admin::CopysetAdmin& admin, const CopysetArgs& args) {
+  RETURN_IF_ERROR(admin.StartSnapshot(args.copyset));
+  return PrintDone(args, "started writing a Raft snapshot");
+}
+
+Status RunCopysetDestroy(const admin::CopysetAdmin& admin, const CopysetArgs& args) {
+  RETURN_IF_ERROR(admin.Destroy(args.copyset, args.force));
+  return PrintDone(args, fmt::format("copyset {} is deleted on {}; 'curvefs copyset restore' can restore the "
+                                     "replica for a day",
+                                     args.copyset, args.options.server));
+}
+
+Status RunCopysetDigest(const admin::CopysetAdmin& admin, const CopysetArgs& args) {
+  ASSIGN_OR_RETURN(const auto reply, admin.GetDigest(args.copyset));
+  const std::string digest = fmt::format("{:016x}", reply.digest());
+  PrintResult(
+      args.json, {{"applied", reply.applied()}, {"pairs", reply.pairs()}, {"digest", digest}},
+      fmt::format("applied {}, {}, digest {}", reply.applied(), CountOf(reply.pairs(), "record"), digest));
   return {};
 }
 
-Status Destroy(const Args& args) {
-  ASSIGN_OR_RETURN(admin::AdminClient client, Connect(args, args.server));
-  ASSIGN_OR_RETURN(auto request, MakeWithUuids<proto::DestroyCopysetRequest>(args, client));
-  request.set_force(args.force);
-  if (auto done = client.Call<proto::DestroyCopysetResponse>(admin::AdminCall::kDestroy, request); !done)
-    return done.error();
-  Done(args, "copyset " + std::to_string(args.copyset) + " is deleted on " + args.server +
-                 "; 'curvefs copyset restore' can restore the replica for a day");
-  return {};
+void AddCopysetArgument(Command& command, CopysetArgs* args) {
+  command.AddPositional("COPYSET", &args->copyset, "ID of the copyset.").Required().InRange(1, UINT64_MAX);
 }
 
-Status Digest(const Args& args) {
-  ASSIGN_OR_RETURN(admin::AdminClient client, Connect(args, args.server));
-  ASSIGN_OR_RETURN(const auto digest,
-                   client.Call<proto::GetStateDigestResponse>(admin::AdminCall::kDigest,
-                                                              Make<proto::GetStateDigestRequest>(args)));
-  char hex[17];
-  std::snprintf(hex, sizeof hex, "%016llx", static_cast<unsigned long long>(digest.digest()));
-  if (args.json) {
-    std::printf(
-        "%s\n",
-        Json{{"applied", digest.applied()}, {"pairs", digest.pairs()}, {"digest", hex}}.dump(2).c_str());
-  } else {
-    std::printf("applied %llu, %llu pairs, digest %s\n", static_cast<unsigned long long>(digest.applied()),
-                static_cast<unsigned long long>(digest.pairs()), hex);
-  }
-  return {};
+void AddReplicaArgument(Command& command, CopysetArgs* args, const char* help) {
+  command.AddPositional("REPLICA", &args->replica, help).Required().InRange(1, UINT64_MAX);
 }
 
-// On the disk, not over the net: the log of a metaserver is known to the program that writes it.
-void AddRecover(CLI::App* command, int* exit_code) {
-  struct RecoverArgs {
-    std::string dir;
-    uint64_t copyset = 0, replica = 0;
-    bool yes = false, json = false;
-  };
-  auto args = std::make_shared<RecoverArgs>();
-  CLI::App* sub = command->add_subcommand(
-      "recover", "The last resort: a majority of a copyset is lost for good, and one replica goes on alone");
-  sub->add_option("COPYSET", args->copyset, "Its id")->type_name("")->required()->check(CLI::PositiveNumber);
-  sub->add_option("REPLICA", args->replica, "The replica that goes on; it must be the one in DIR")
-      ->type_name("")
-      ->required()
-      ->check(CLI::PositiveNumber);
-  sub->add_option("--dir", args->dir, "The directory of its metaserver, which must not run")
-      ->type_name("DIR")
-      ->required();
-  sub->add_flag("--yes-i-know-data-may-be-lost", args->yes,
-                "Do it. Changes that only the lost replicas had are lost, though they were acknowledged");
-  sub->add_flag("--json", args->json, "Print JSON");
-  sub->footer(
-      "Without the confirmation it says what would be lost, and changes nothing. Take the replica that has "
-      "applied most:\n'curvefs-metaserver --dump-state DIR COPYSET | head -1' tells. The lost replicas must "
-      "never be started again: wipe\ntheir disks. Then start the metaserver, and add new replicas.\n\n"
-      "Examples:\n"
-      "  curvefs copyset recover 1 2 --dir /srv/ms\n"
-      "  curvefs copyset recover 1 2 --dir /srv/ms --yes-i-know-data-may-be-lost\n"
-      "  curvefs copyset change-peers 1 add 4 --address 10.0.0.4:8200 --server 10.0.0.2:8200");
-  sub->callback([=] {
-    std::vector<std::string> program = {"--recover-copyset", args->dir, std::to_string(args->copyset),
-                                        std::to_string(args->replica)};
-    if (args->yes) program.emplace_back("--yes-i-know-data-may-be-lost");
-    if (args->json) program.emplace_back("--json");
-    *exit_code = BecomeServer("metaserver", "copyset recover", std::move(program));
+// Returns the option --server.
+const config::Argument& AddMetaserverOptions(Command& command, CopysetArgs* args) {
+  AddJsonFlag(command, &args->json);
+  command.BeginSection("Connection");
+  const config::Argument& server =
+      command.AddOption("--server", "HOST:PORT", &args->options.server, "Address of the metaserver.")
+          .OrEnvironment("CURVEFS_SERVER");
+  AddClusterNameOption(command, &args->options.cluster);
+  command.AddOption("--timeout", "TIME", &args->options.timeout, "How long to wait for a reply.");
+  command.AddOption("--mds-epoch", "N", &args->options.mds_epoch,
+                    "Send the request as the MDS leader of this epoch would. For testing.");
+  AddTlsOptions(command, &args->options.tls);
+  return server;
+}
+
+void AddCopysetListCommand(Command& group, const std::shared_ptr<CopysetArgs>& args) {
+  Command& command =
+      group.AddCommand("list", "List the replicas on a metaserver, or all copysets of a cluster");
+  command.SetDescription(
+      "With --mds or CURVEFS_MDS, and without --server, this lists the copysets that the MDS records. "
+      "Otherwise it lists the replicas on one metaserver.");
+  const config::Argument* server = &AddMetaserverOptions(command, args.get());
+  AddMdsAddressOption(command, &args->mds);
+  command.AddExample("curvefs copyset list --server 10.0.0.1:8200");
+  command.AddExample("curvefs copyset list --mds 10.0.0.1:8300");
+  command.SetAction([args, server]() -> Status {
+    if (!args->mds.empty() && !server->given) return ListCopysetsFromMds(*args);
+    ASSIGN_OR_RETURN(const auto replicas, admin::CopysetAdmin(args->options).ListReplicas());
+    PrintReplicas(replicas, args->json);
+    return {};
   });
 }
 
-void AddRestore(CLI::App* command, int* exit_code) {
-  struct RestoreArgs {
-    std::string dir, uuid;
-    uint64_t copyset = 0;
-  };
-  auto args = std::make_shared<RestoreArgs>();
-  CLI::App* sub =
-      command->add_subcommand("restore", "Restore a replica that was destroyed within the last day");
-  sub->add_option("COPYSET", args->copyset, "Its id")->type_name("")->required()->check(CLI::PositiveNumber);
-  sub->add_option("--dir", args->dir, "The directory of its metaserver, which must be stopped")
-      ->type_name("DIR")
-      ->required();
-  sub->add_option("--uuid", args->uuid, "The copyset's UUID; needed only if several copysets have had the id")
-      ->type_name("UUID");
-  sub->footer(
+// These commands work on a metaserver's data directory, which only curvefs-metaserver can open.
+void AddOfflineCopysetCommands(Command& group, const std::shared_ptr<CopysetArgs>& args) {
+  group.BeginSection("On a stopped metaserver");
+  Command& restore = group.AddCommand("restore", "Restore a replica that was destroyed within the last day");
+  Command& recover =
+      group.AddCommand("recover", "Unsafe recovery: continue with one replica after losing a majority");
+  for (Command* command : {&restore, &recover}) {
+    AddCopysetArgument(*command, args.get());
+    command->AddOption("--dir", "DIR", &args->dir, "Data directory of the metaserver, which must be stopped.")
+        .Required();
+  }
+
+  restore.SetDescription(
       "The MDS destroys the replica again if it is not a member of its copyset, or if etcd records its file "
-      "system as\ndeleted. To undo 'curvefs fs delete', first restore an etcd backup from before the "
-      "deletion.\n\nExample:\n  curvefs copyset restore 7 --dir /srv/ms");
-  sub->callback([=] {
-    std::vector<std::string> program = {"--restore-copyset", args->dir, std::to_string(args->copyset)};
-    if (!args->uuid.empty()) program.push_back(args->uuid);
-    *exit_code = BecomeServer("metaserver", "copyset restore", std::move(program));
+      "system as deleted. To undo 'curvefs fs delete', first restore an etcd backup from before the "
+      "deletion.");
+  restore.AddOption("--uuid", "UUID", &args->options.copyset_uuid,
+                    "UUID of the copyset. Needed only if several copysets have had this ID.");
+  restore.AddExample("curvefs copyset restore 7 --dir /srv/ms");
+  restore.SetActionWithExitCode([args] {
+    std::vector<std::string> words = {"--restore-copyset", args->dir, std::to_string(args->copyset)};
+    if (!args->options.copyset_uuid.empty()) words.push_back(args->options.copyset_uuid);
+    return ExecServer("metaserver", "copyset restore", std::move(words));
+  });
+
+  recover.SetDescription(
+      "Use this only if a majority of the replicas is permanently lost. It makes the surviving replica the "
+      "only member of the copyset. Acknowledged updates that only the lost replicas had are lost. Without "
+      "the confirmation, the command only explains the consequences.\n\n"
+      "If several replicas survive, choose the one with the highest applied index, which is the first line "
+      "of 'curvefs metaserver --dump-state DIR COPYSET'. Never start the lost replicas again; wipe their "
+      "disks. Only a replica that 'curvefs status' has already reported as rolled back may stay, because it "
+      "does not vote. Afterwards, start the metaserver and add new replicas.");
+  AddReplicaArgument(recover, args.get(), "ID of the surviving replica, which must be the one in DIR.");
+  recover.AddFlag("--yes-i-know-data-may-be-lost", &args->accept_data_loss, "Confirm the recovery.");
+  AddJsonFlag(recover, &args->json);
+  recover.AddExample("curvefs copyset recover 1 2 --dir /srv/ms");
+  recover.AddExample("curvefs copyset recover 1 2 --dir /srv/ms --yes-i-know-data-may-be-lost");
+  recover.SetActionWithExitCode([args] {
+    std::vector<std::string> words = {"--recover-copyset", args->dir, std::to_string(args->copyset),
+                                      std::to_string(args->replica)};
+    if (args->accept_data_loss) words.emplace_back("--yes-i-know-data-may-be-lost");
+    if (args->json) words.emplace_back("--json");
+    return ExecServer("metaserver", "copyset recover", std::move(words));
   });
 }
 
 }  // namespace
 
-void AddCopyset(CLI::App& app, int* exit_code) {
-  auto args = std::make_shared<Args>();
-  CLI::App* command = app.add_subcommand("copyset", "See and change the copysets of metaservers");
-  command->require_subcommand(1);
-  auto add = [=](const std::string& name, const std::string& help, Status (*run)(const Args&),
-                 bool one = true) {
-    CLI::App* sub = command->add_subcommand(name, help);
-    if (one)
-      sub->add_option("COPYSET", args->copyset, "Its id")
-          ->type_name("")
-          ->required()
-          ->check(CLI::PositiveNumber);
-    OrEnvironment(sub->add_option("--server", args->server, "The metaserver to ask"), &args->server,
-                  "CURVEFS_SERVER")
-        ->type_name("HOST:PORT")
-        ->capture_default_str();
-    OrEnvironment(sub->add_option("--cluster", args->cluster, "The cluster's name, if it has one"),
-                  &args->cluster, "CURVEFS_CLUSTER")
-        ->type_name("NAME");
-    AddTlsOptions(*sub, &args->tls);
-    sub->add_option("--timeout", args->timeout, "How long to wait for an answer")
-        ->type_name("TIME")
-        ->capture_default_str();
-    sub->add_option("--office-term", args->office, "The term of office that the command is given in; 0: none")
-        ->type_name("N");
-    sub->add_flag("--json", args->json, "Print JSON");
-    sub->callback([=] {
-      const Status s = run(*args);
-      *exit_code =
-          s.ok() ? int{kExitOk}
-                 : Complain("copyset " + name, s, s.code() == Code::kInvalid ? kExitUsage : kExitFailed);
-    });
-    return sub;
+void AddCopysetCommand(Command& parent) {
+  constexpr char kReplicaHelp[] = "ID of the replica. Its low 32 bits are the ID of its metaserver.";
+  constexpr char kUuidHelp[] =
+      "Fail unless the copyset has this UUID, which 'curvefs copyset list --json' shows.";
+  constexpr char kNeedsLeader[] = "--server must be the metaserver of the copyset's current leader.";
+  auto args = std::make_shared<CopysetArgs>();
+  Command& group =
+      parent.AddCommand("copyset", "Inspect and repair copysets, the Raft groups that store metadata");
+  group.SetDescription(
+      "The MDS normally creates copysets and moves their replicas. These commands are for diagnosis, for "
+      "recovery, and for clusters without an MDS.");
+  group.AddExample("curvefs copyset list --mds 10.0.0.1:8300");
+  group.AddExample("curvefs copyset status 1 --server 10.0.0.1:8200");
+  const auto add = [&](const char* name, const char* summary, CopysetAction run,
+                       const char* example) -> Command& {
+    Command& command = group.AddCommand(name, summary);
+    AddCopysetArgument(command, args.get());
+    AddMetaserverOptions(command, args.get());
+    command.BeginSection("Options");
+    command.AddExample(example);
+    command.SetAction([args, run] { return run(admin::CopysetAdmin(args->options), *args); });
+    return command;
   };
-  auto replica = [=](CLI::App* sub) {
-    sub->add_option("REPLICA", args->replica, "The replica's id; its low 32 bits are its metaserver's")
-        ->type_name("")
-        ->required()
-        ->check(CLI::PositiveNumber);
-  };
-  CLI::App* list =
-      add("list", "All copysets: of a metaserver, with their state; or, with --mds, of the cluster", &List,
-          false);
-  OrEnvironment(list->add_option("--mds", args->mds, "The MDS of the cluster, or some of them"), &args->mds,
-                "CURVEFS_MDS")
-      ->type_name("HOST:PORT,…");
-  list->parse_complete_callback([=, server = list->get_option("--server")] {
-    args->server_given = args->mds.empty() || server->count() > 0;
-  });
-  add("status", "One copyset, as a metaserver sees it", &ShowStatus);
-  CLI::App* create = add("create", "Make a copyset on all its metaservers", &Create);
-  create->add_option("--peers", args->peers, "Its first replicas, and the metaservers that they are on")
-      ->type_name("REPLICA=HOST:PORT,…")
-      ->required();
-  create->add_option("--fs", args->fs, "The file system that it is for")
-      ->type_name("ID")
-      ->check(CLI::Range(uint64_t{1}, uint64_t{UINT32_MAX}));
-  create->add_flag("--format", args->format, "And the root directory of a new file system in it");
-  create->add_option("--name", args->name, "With --format: the file system's name")->type_name("NAME");
-  replica(add("transfer", "Hand the leadership to a replica; ask the leader", &Transfer));
-  CLI::App* change = add("change-peers", "Add, promote or remove one replica; ask the leader", &ChangePeers);
-  change->add_option("CHANGE", args->change, "add: as a learner; promote: it votes from now on; remove")
-      ->type_name("")
-      ->required()
-      ->check(CLI::IsMember({"add", "promote", "remove"}));
-  replica(change);
+
+  AddCopysetListCommand(group, args);
+  add("status", "Show the state of one replica", &RunCopysetStatus,
+      "curvefs copyset status 1 --server 10.0.0.1:8200");
+  add("digest", "Print a hash of a replica's state", &RunCopysetDigest,
+      "curvefs copyset digest 1 --server 10.0.0.1:8200")
+      .SetDescription("Replicas with the same applied index must have the same digest.");
+
+  Command& create =
+      add("create", "Create a copyset on all of its metaservers", &RunCopysetCreate,
+          "curvefs copyset create 1 --peers 1=10.0.0.1:8200,2=10.0.0.2:8200,3=10.0.0.3:8200 --format");
+  create
+      .AddOption("--peers", "REPLICA=HOST:PORT,...", &args->spec.peers,
+                 "IDs of the initial replicas, and the addresses of their metaservers.")
+      .Required();
+  create.AddOption("--fs", "ID", &args->spec.fs_id, "ID of the file system that the copyset belongs to.")
+      .InRange(1, UINT32_MAX);
+  create.AddFlag("--format", &args->spec.format, "Also create the root directory of a new file system.");
+  create.AddOption("--name", "NAME", &args->spec.fs_name, "With --format, the name of the file system.");
+
+  Command& transfer = add("transfer", "Transfer the leadership to another replica", &RunCopysetTransfer,
+                          "curvefs copyset transfer 1 2 --server 10.0.0.1:8200");
+  transfer.SetDescription(kNeedsLeader);
+  AddReplicaArgument(transfer, args.get(), kReplicaHelp);
+
+  Command& change =
+      add("change-peers", "Add, promote or remove a replica", &RunCopysetChangePeers,
+          "curvefs copyset change-peers 1 add 4 --address 10.0.0.4:8200 --server 10.0.0.1:8200");
+  change.SetDescription(kNeedsLeader);
   change
-      ->add_option("--address", args->address, "With add: where its metaserver is; the replica is made there")
-      ->type_name("HOST:PORT");
-  add("snapshot", "Write a snapshot now, so that the log can be trimmed", &Snapshot);
-  add("digest", "What a replica holds, in short: the same for all replicas that have applied the same",
-      &Digest);
-  CLI::App* destroy = add("destroy", "Delete a replica that is no member any more", &Destroy);
-  destroy->add_flag("--force", args->force, "Also one that is; the copyset loses it");
-  for (CLI::App* sub : {change, destroy})
-    sub->add_option("--uuid", args->uuid,
-                    "Fail unless the copyset has this UUID ('curvefs copyset list --json')")
-        ->type_name("UUID");
-  AddRestore(command, exit_code);
-  AddRecover(command, exit_code);
-  command->footer(
-      "Examples:\n"
-      "  curvefs copyset create 1 --peers 1=10.0.0.1:8200,2=10.0.0.2:8200,3=10.0.0.3:8200 --format\n"
-      "  curvefs copyset list --server 10.0.0.1:8200\n"
-      "  curvefs copyset list --mds 10.0.0.1:8300\n"
-      "  curvefs copyset transfer 1 2 --server 10.0.0.1:8200\n"
-      "  curvefs copyset change-peers 1 add 4 --address 10.0.0.4:8200 --server 10.0.0.1:8200");
+      .AddPositional("CHANGE", &args->change,
+                     "A replica is added as a learner, which does not vote until it is promoted.")
+      .Required()
+      .OneOf({"add", "promote", "remove"});
+  AddReplicaArgument(change, args.get(), kReplicaHelp);
+  change.AddOption("--address", "HOST:PORT", &args->address,
+                   "With add, the metaserver on which to create the new replica.");
+  change.AddOption("--uuid", "UUID", &args->options.copyset_uuid, kUuidHelp);
+  change.AddExample("curvefs copyset change-peers 1 promote 4 --server 10.0.0.1:8200");
+
+  add("snapshot", "Write a Raft snapshot now, so that the log can be truncated", &RunCopysetSnapshot,
+      "curvefs copyset snapshot 1 --server 10.0.0.1:8200");
+
+  Command& destroy = add("destroy", "Delete a replica that is no longer a member of its copyset",
+                         &RunCopysetDestroy, "curvefs copyset destroy 1 --server 10.0.0.3:8200");
+  destroy.AddFlag("--force", &args->force, "Delete the replica even if it is still a member.");
+  destroy.AddOption("--uuid", "UUID", &args->options.copyset_uuid, kUuidHelp);
+
+  AddOfflineCopysetCommands(group, args);
 }
 
 }  // namespace curvefs::cli

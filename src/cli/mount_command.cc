@@ -1,11 +1,11 @@
 #include <sys/mount.h>
 
-#include <CLI/CLI.hpp>
 #include <cstdio>
 #include <cstdlib>
 #include <cstring>
 #include <memory>
 
+#include "base/format.h"
 #include "base/memory.h"
 #include "cli/commands.h"
 #include "config/config.h"
@@ -19,142 +19,123 @@ namespace curvefs::cli {
 namespace {
 
 struct MountArgs {
-  std::string standalone;
-  std::string cluster;
-  std::string mount_point;
+  std::vector<std::string> operands;  // [SOURCE] MNT
+  std::string standalone, cluster, mount_point;
   bool foreground = false;
-  std::vector<std::string> options;
-  std::vector<std::pair<std::string, std::string>> flags;
+  std::vector<std::string> option_lists;
+  config::OptionValues flags;
 };
 
-int RunMount(const MountArgs& args, int usage_code) {
-  if (mount::IsRemount(args.options)) {
-    std::vector<std::string> options = args.options;
-    for (const auto& [name, value] : args.flags) options.push_back(name + "=" + value);
-    const Status status = mount::Remount(args.mount_point, options);
-    return status.ok() ? kExitOk : Complain("mount", status, kExitMountFailed);
+int MountExitCode(const Status& status) {
+  return status.ok() ? int{kExitOk} : config::ReportError("mount", status, kExitMountFailed);
+}
+
+int RunMount(const MountArgs& args, int usage_exit_code) {
+  if (mount::IsRemount(args.option_lists)) {
+    std::vector<std::string> lists = args.option_lists;
+    for (const auto& [name, value] : args.flags) lists.push_back(name + "=" + value);
+    return MountExitCode(mount::Remount(args.mount_point, lists));
   }
   auto config = mount::ResolveMountConfig(
-      Disk::Posix(), args.cluster.empty() ? args.standalone : "",
-      [](const char* name) { return std::getenv(name); }, args.options, args.flags);
-  if (!config) return Complain("mount", config.error(), usage_code);
+      Disk::Posix(), args.standalone, [](const char* name) { return std::getenv(name); }, args.option_lists,
+      args.flags);
+  if (!config) return config::ReportError("mount", config.error(), usage_exit_code);
   // Any client that may write can create setuid programs and device nodes for every other mount.
   if (!args.cluster.empty()) config->kernel_flags |= (MS_NOSUID | MS_NODEV) & ~config->cleared_kernel_flags;
   mount::MountRequest request{
-      .dir = args.cluster.empty() ? args.standalone : "",
+      .dir = args.standalone,
       .cluster = args.cluster,
       .mount_point = args.mount_point,
       .config = *std::move(config),
       .foreground = args.foreground,
   };
-  if (const Status s = mount::CheckPathOwners(request); !s.ok())
-    return Complain("mount", s, kExitMountFailed);
+  if (const Status s = mount::CheckPathOwners(request); !s.ok()) return MountExitCode(s);
   mount::MakePathsAbsolute(&request);
-  KeepFreedMemory();
-  Status status = mount::Mount(request);
-  return status.ok() ? kExitOk : Complain("mount", status, kExitMountFailed);
+  RetainFreedMemory();
+  return MountExitCode(mount::Mount(request));
 }
 
 }  // namespace
 
-void AddMount(CLI::App& app, int* exit_code) {
+void AddMountCommand(Command& parent) {
   auto args = std::make_shared<MountArgs>();
-  CLI::App* command =
-      app.add_subcommand("mount", "Mount a file system; a new one is made if DIR is missing or empty");
-  command->add_option("--standalone", args->standalone, "The directory that holds metadata and data")
-      ->type_name("DIR");
-  auto words = std::make_shared<std::vector<std::string>>();
+  Command& command = parent.AddCommand("mount", "Mount a standalone or cluster file system");
+  command.SetDescription(
+      "The command returns when the mount is ready, and a background process then serves it. That process "
+      "unmounts on SIGTERM or SIGINT, and reopens its log on SIGHUP.\n\n"
+      "Every option from the section General onward can also be given as -o NAME=VALUE, or in the "
+      "environment, such as CURVEFS_CACHE_SIZE for --cache-size.");
   command
-      ->add_option("[PLACE] MNT", *words,
-                   "PLACE: of a cluster's file system, mds://HOST:PORT[,HOST:PORT...]/NAME, in the place of "
-                   "--standalone "
-                   "(or, without any MDS, meta://HOST:PORT[,HOST:PORT...]/COPYSET of metaservers). MNT: "
-                   "where to mount it, an existing directory")
-      ->type_name("")
-      ->required()
-      ->expected(1, 2);
-  command->add_flag("-f,--foreground", args->foreground, "Stay in front, until unmounted or interrupted");
-  command->add_option("-o", args->options, "Mount options, as in fstab: ro,noatime,commit-interval=200ms")
-      ->type_name("LIST")
-      ->allow_extra_args(false);
-  for (const config::Knob& knob : config::MountKnobs()) {
-    const std::string name(knob.name);
-    std::string help(knob.help);
-    if (knob.kind == config::KnobKind::kSwitch) {
-      command->add_flag_callback(
-                 "--" + name, [=] { args->flags.emplace_back(name, "true"); }, help)
-          ->group("Knobs");
-      continue;
-    }
-    if (knob.kind != config::KnobKind::kText)
-      help += " May be " + knob.Values() + ", default " + knob.Default() + ".";
-    command
-        ->add_option_function<std::string>(
-            "--" + name, [=](const std::string& text) { args->flags.emplace_back(name, text); }, help)
-        ->type_name("VALUE")
-        ->group("Knobs");
-  }
-  command->footer(
-      "Every knob can also be given as -o NAME=VALUE or in the environment (curvefs config lists them). "
-      "SIGTERM and SIGINT "
-      "to the mount's process unmount it; SIGHUP reopens the log. The log is DIR/curvefs.log.\n\n"
-      "Examples:\n"
-      "  curvefs mount --standalone /srv/fs /mnt\n"
-      "  curvefs mount --standalone /srv/fs /mnt -f --cache-size 1GiB\n"
-      "  curvefs mount mds://10.0.0.1:8300,10.0.0.2:8300,10.0.0.3:8300/home /mnt\n"
-      "  mount -t curvefs /srv/fs /mnt -o noatime,commit-interval=200ms\n"
-      "  /etc/fstab:  /srv/fs  /mnt  curvefs  defaults,nofail  0  0\n"
-      "  /etc/fstab:  mds://10.0.0.1:8300,10.0.0.2:8300/home  /mnt  curvefs  defaults,nofail,_netdev  0  0");
-  command->callback([=] {
-    args->mount_point = words->back();
-    if (words->size() == 2) args->cluster = words->front();
-    if ((words->size() == 2) != args->standalone.empty() ||
-        (words->size() == 2 && !fs::IsClusterPlace(args->cluster))) {
-      *exit_code = Complain(
-          "mount",
-          {Code::kInvalid, "say what to mount: either --standalone DIR MNT or mds://HOST:PORT/NAME MNT"},
-          kExitUsage);
-      return;
-    }
-    *exit_code = RunMount(*args, kExitUsage);
+      .AddPositional(
+          "[SOURCE] MNT", &args->operands,
+          "SOURCE is a cluster file system, mds://HOST:PORT[,HOST:PORT...]/NAME, or in a cluster "
+          "without an MDS, meta://HOST:PORT[,HOST:PORT...]/COPYSET. Omit it with --standalone. MNT is "
+          "an existing directory.")
+      .Required()
+      .Values(1, 2);
+  command.AddOption("--standalone", "DIR", &args->standalone,
+                    "Mount the standalone file system in DIR. It is created if DIR is missing or empty.");
+  command.AddFlag("-f,--foreground", &args->foreground,
+                  "Stay in the foreground until the file system is unmounted.");
+  command
+      .AddOption("-o", "LIST", &args->option_lists,
+                 "Mount options as in fstab, such as ro,noatime,commit-interval=200ms.")
+      .Repeated();
+  command.AddOptionTable(config::MountOptionTable(), /*bare_switches=*/true, &args->flags);
+  command.AddExample("curvefs mount --standalone /srv/fs /mnt");
+  command.AddExample(
+      "curvefs mount --standalone /srv/fs /mnt --data s3://bucket/fs --cache-dir /var/cache/curvefs");
+  command.AddExample("curvefs mount mds://10.0.0.1:8300,10.0.0.2:8300,10.0.0.3:8300/home /mnt");
+  command.AddExample("mount -t curvefs /srv/fs /mnt -o noatime,commit-interval=200ms");
+  command.AddExample("/srv/fs  /mnt  curvefs  defaults,nofail  0  0", "In /etc/fstab:");
+  command.AddExample("mds://10.0.0.1:8300,10.0.0.2:8300/home  /mnt  curvefs  defaults,nofail,_netdev  0  0");
+  command.SetActionWithExitCode([args]() -> Result<int> {
+    const bool has_source = args->operands.size() == 2;
+    args->mount_point = args->operands.back();
+    if (has_source) args->cluster = args->operands.front();
+    if (has_source != args->standalone.empty() || (has_source && !fs::IsClusterSource(args->cluster)))
+      return Fail(Code::kInvalid, "expected either '--standalone DIR MNT' or 'mds://HOST:PORT/NAME MNT'");
+    return RunMount(*args, kExitUsage);
   });
 }
 
 int MountHelperMain(int argc, char** argv) {
-  auto usage = [](const std::string& what) {
-    std::fprintf(stderr, "mount.curvefs: %s\nusage: mount.curvefs DIR MNT [-fnsv] [-o LIST]\n", what.c_str());
+  auto usage = [](const std::string& problem) {
+    std::fprintf(stderr, "mount.curvefs: %s\nusage: mount.curvefs SOURCE MNT [-fnsv] [-o LIST]\n",
+                 problem.c_str());
     return kExitMountUsage;
   };
   MountArgs args;
-  std::vector<std::string> words;
   bool fake = false;
   for (int i = 1; i < argc; ++i) {
     const std::string arg = argv[i];
     if (arg.size() < 2 || arg[0] != '-') {
-      words.push_back(arg);
+      args.operands.push_back(arg);
       continue;
     }
     for (size_t c = 1; c < arg.size(); ++c) {
-      if (std::strchr("nsv", arg[c]) != nullptr) continue;  // mtab, sloppy, verbose: mount(8)'s own business
+      // -n (no mtab), -s (sloppy) and -v (verbose) have no effect here.
+      if (std::strchr("nsv", arg[c]) != nullptr) continue;
       if (arg[c] == 'f') {
         fake = true;
         continue;
       }
-      if (std::strchr("otN", arg[c]) == nullptr) return usage("unknown flag '" + arg + "'");
+      if (std::strchr("otN", arg[c]) == nullptr) return usage(fmt::format("unknown flag '{}'", arg));
       std::string value = arg.substr(c + 1);
       if (value.empty() && ++i < argc) value = argv[i];
-      if (value.empty()) return usage("flag '" + arg + "' needs a value");
+      if (value.empty()) return usage(fmt::format("flag '{}' needs a value", arg));
       if (arg[c] == 'N') return usage("-N (mount in another namespace) is not supported; use nsenter(1)");
-      if (arg[c] == 'o') args.options.push_back(value);
+      if (arg[c] == 'o') args.option_lists.push_back(value);
       break;
     }
   }
-  if (words.size() != 2) return usage("a directory and a mount point are needed");
-  (fs::IsClusterPlace(words[0]) ? args.cluster : args.standalone) = words[0];
-  args.mount_point = words[1];
+  if (args.operands.size() != 2) return usage("expected a source and a mount point");
+  const std::string& source = args.operands[0];
+  (fs::IsClusterSource(source) ? args.cluster : args.standalone) = source;
+  args.mount_point = args.operands[1];
   // These go first, so that a "nosuid" or "nodev" that mount(8) did pass overrides them.
-  const auto removed = mount::OptionsRemovedByMount(mount::ParentMountCommand(), words[0], words[1]);
-  args.options.insert(args.options.begin(), removed.begin(), removed.end());
+  const auto removed = mount::OptionsRemovedByMount(mount::ParentMountCommand(), source, args.mount_point);
+  args.option_lists.insert(args.option_lists.begin(), removed.begin(), removed.end());
   return fake ? int{kExitOk} : RunMount(args, kExitMountUsage);
 }
 

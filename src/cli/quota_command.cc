@@ -1,184 +1,169 @@
-#include <CLI/CLI.hpp>
-#include <cstdio>
 #include <memory>
-#include <nlohmann/json.hpp>
 #include <optional>
 
 #include "cli/commands.h"
+#include "cli/common_options.h"
+#include "cli/output.h"
+#include "cli/table.h"
 #include "config/values.h"
 #include "fs/control_client.h"
 
 namespace curvefs::cli {
 namespace {
 
-using Json = nlohmann::ordered_json;
-
 struct QuotaArgs {
-  std::string path, bytes;
-  std::optional<uint64_t> inodes;
+  std::string path;
+  std::optional<uint64_t> bytes, inodes;
   bool json = false, repair = false;
 };
 
-Json ToJson(const fs::ControlFields& fields) {
-  Json j = Json::object();
+Json QuotaToJson(const fs::ControlFields& quota) {
+  Json json = Json::object();
   for (const char* name : {"path", "inode", "bytes", "used_bytes", "inodes", "used_inodes"}) {
-    if (auto found = fields.find(name); found != fields.end())
-      std::visit([&](const auto& value) { j[name] = value; }, found->second);
+    if (auto found = quota.find(name); found != quota.end())
+      std::visit([&](const auto& value) { json[name] = value; }, found->second);
   }
-  return j;
+  return json;
 }
 
-void Print(const Json& j) {
-  std::printf("%s\n", j.dump(2, ' ', false, Json::error_handler_t::replace).c_str());
+void PrintQuotaTable(const std::vector<fs::ControlFields>& quotas) {
+  Table table({{"MAX BYTES", Table::kRight},
+               {"USED BYTES", Table::kRight},
+               {"MAX INODES", Table::kRight},
+               {"USED INODES", Table::kRight},
+               {"DIRECTORY"}});
+  for (const fs::ControlFields& quota : quotas) {
+    const auto number = [&](const char* name) { return fs::FieldOr<uint64_t>(quota, name, 0); };
+    table.AddRow(number("bytes") == 0 ? "-" : config::FormatSize(number("bytes")), number("used_bytes"),
+                 number("inodes") == 0 ? "-" : std::to_string(number("inodes")), number("used_inodes"),
+                 fs::FieldOr<std::string>(quota, "path", "?"));
+  }
+  table.Print();
 }
 
-std::string LimitText(uint64_t limit, bool size) {
-  if (limit == 0) return "-";
-  return size ? config::FormatSize(limit) : std::to_string(limit);
+// Sends a control command about args.path to the mount that contains it.
+Result<fs::ControlFields> CallQuotaCommand(
+    const QuotaArgs& args, const std::string& command, fs::ControlFields fields,
+    const std::function<void(const fs::ControlFields&)>& on_row = nullptr) {
+  ASSIGN_OR_RETURN(const fs::PathInMount target, fs::FindPathInMount(args.path));
+  fields["inode"] = target.inode;
+  return fs::ControlClient(target.mount_point).Call({command, std::move(fields)}, on_row);
 }
 
-void PrintHeader() {
-  std::printf("%15s %15s %12s %12s  %s\n", "bytes", "used", "inodes", "used", "directory, in the mount");
-}
-void PrintRow(const fs::ControlFields& f) {
-  auto number = [&](const char* name) { return fs::FieldOr<uint64_t>(f, name, 0); };
-  std::printf("%15s %15llu %12s %12llu  %s\n", LimitText(number("bytes"), true).c_str(),
-              static_cast<unsigned long long>(number("used_bytes")),
-              LimitText(number("inodes"), false).c_str(),
-              static_cast<unsigned long long>(number("used_inodes")),
-              fs::FieldOr<std::string>(f, "path", "?").c_str());
-}
-
-Result<fs::ControlFields> Ask(const QuotaArgs& args, const std::string& command, fs::ControlFields arguments,
-                              const std::function<void(const fs::ControlFields&)>& progress = nullptr) {
-  ASSIGN_OR_RETURN(fs::PathInMount place, fs::FindPathInMount(args.path));
-  arguments["inode"] = place.inode;
-  return fs::ControlClient(place.mount_point).Call({command, std::move(arguments)}, progress);
-}
-
-Status ShowOne(const QuotaArgs& args, const std::string& command, fs::ControlFields arguments) {
-  ASSIGN_OR_RETURN(fs::ControlFields f, Ask(args, command, std::move(arguments)));
+Status CallAndPrintQuota(const QuotaArgs& args, const std::string& command, fs::ControlFields fields) {
+  ASSIGN_OR_RETURN(const fs::ControlFields quota, CallQuotaCommand(args, command, std::move(fields)));
   if (args.json) {
-    Print(ToJson(f));
+    PrintJson(QuotaToJson(quota));
   } else {
-    PrintHeader();
-    PrintRow(f);
+    PrintQuotaTable(std::vector<fs::ControlFields>(1, quota));
   }
   return {};
 }
 
-Status Set(const QuotaArgs& args) {
-  fs::ControlFields arguments;
-  if (!args.bytes.empty()) {
-    ASSIGN_OR_RETURN(arguments["bytes"], config::ParseSize(args.bytes));
-  }
-  if (args.inodes) arguments["inodes"] = *args.inodes;
-  if (arguments.empty()) return {Code::kInvalid, "quota set needs --bytes or --inodes; 0 takes a limit away"};
-  return ShowOne(args, "quota_set", std::move(arguments));
+Status RunQuotaSet(const QuotaArgs& args) {
+  fs::ControlFields limits;
+  if (args.bytes) limits["bytes"] = *args.bytes;
+  if (args.inodes) limits["inodes"] = *args.inodes;
+  if (limits.empty()) return {Code::kInvalid, "give --bytes or --inodes; a value of 0 removes that limit"};
+  return CallAndPrintQuota(args, "quota_set", std::move(limits));
 }
 
-// Says nothing, but for --json.
-Status Remove(const QuotaArgs& args) {
-  fs::ControlFields none = {{"bytes", uint64_t{0}}, {"inodes", uint64_t{0}}};
-  if (args.json) return ShowOne(args, "quota_set", std::move(none));
-  auto gone = Ask(args, "quota_set", std::move(none));
-  return gone ? Status() : gone.error();
+Status RunQuotaRemove(const QuotaArgs& args) {
+  fs::ControlFields no_limits = {{"bytes", uint64_t{0}}, {"inodes", uint64_t{0}}};
+  if (args.json) return CallAndPrintQuota(args, "quota_set", std::move(no_limits));
+  return admin::StatusOnly(CallQuotaCommand(args, "quota_set", std::move(no_limits)));
 }
 
-Status List(const QuotaArgs& args) {
-  Json all = Json::array();
-  if (!args.json) PrintHeader();
-  ASSIGN_OR_RETURN(fs::ControlFields end, Ask(args, "quota_list", {}, [&](const fs::ControlFields& f) {
-                     if (args.json) {
-                       all.push_back(ToJson(f));
-                     } else {
-                       PrintRow(f);
-                     }
-                   }));
-  if (args.json) Print(all);
-  return {};
-}
-
-// Exit codes as those of fsck.
-Result<int> Check(const QuotaArgs& args) {
-  Json paths = Json::array();
-  ASSIGN_OR_RETURN(fs::ControlFields end,
-                   Ask(args, "quota_check", {{"repair", args.repair}}, [&](const fs::ControlFields& f) {
-                     const std::string path = fs::FieldOr<std::string>(f, "path", "?");
-                     if (args.json) {
-                       paths.push_back(path);
-                     } else {
-                       std::printf("wrong: %s\n", path.c_str());
-                     }
-                   }));
-  const uint64_t wrong = fs::FieldOr<uint64_t>(end, "wrong", 0);
-  const int code = wrong == 0 ? kExitOk : args.repair ? kExitRepaired : kExitErrorsLeft;
+Status RunQuotaList(const QuotaArgs& args) {
+  std::vector<fs::ControlFields> quotas;
+  RETURN_IF_ERROR(admin::StatusOnly(CallQuotaCommand(
+      args, "quota_list", {}, [&](const fs::ControlFields& row) { quotas.push_back(row); })));
   if (args.json) {
-    Print({{"exit_code", code},
-           {"files", fs::FieldOr<uint64_t>(end, "files", 0)},
-           {"directories", fs::FieldOr<uint64_t>(end, "directories", 0)},
-           {"wrong", wrong},
-           {"repaired", args.repair ? wrong : 0},
-           {"wrong_directories", std::move(paths)}});
-    return code;
+    Json all = Json::array();
+    for (const fs::ControlFields& quota : quotas) all.push_back(QuotaToJson(quota));
+    PrintJson(all);
+  } else {
+    PrintQuotaTable(quotas);
   }
-  std::printf("%llu files, %llu directories: %s\n",
-              static_cast<unsigned long long>(fs::FieldOr<uint64_t>(end, "files", 0)),
-              static_cast<unsigned long long>(fs::FieldOr<uint64_t>(end, "directories", 0)),
-              wrong == 0    ? "the figures are right"
-              : args.repair ? "the figures were wrong, and are right now"
-                            : "figures are wrong; --repair sets them right");
-  return code;
+  return {};
 }
 
-int ExitCodeOf(const Status& s) {
-  return s.ok() ? kExitOk : Complain("quota", s, s.code() == Code::kInvalid ? kExitUsage : kExitFailed);
+Result<int> RunQuotaCheck(const QuotaArgs& args) {
+  Json paths = Json::array();
+  const auto on_mismatch = [&](const fs::ControlFields& row) {
+    const std::string path = fs::FieldOr<std::string>(row, "path", "?");
+    if (args.json) {
+      paths.push_back(path);
+    } else {
+      Print("incorrect usage counters: {}\n", path);
+    }
+  };
+  ASSIGN_OR_RETURN(const fs::ControlFields result,
+                   CallQuotaCommand(args, "quota_check", {{"repair", args.repair}}, on_mismatch));
+  const uint64_t wrong = fs::FieldOr<uint64_t>(result, "wrong", 0);
+  const uint64_t files = fs::FieldOr<uint64_t>(result, "files", 0);
+  const uint64_t directories = fs::FieldOr<uint64_t>(result, "directories", 0);
+  const int exit_code = wrong == 0 ? kExitOk : args.repair ? kExitRepaired : kExitErrorsLeft;
+  PrintResult(
+      args.json,
+      {{"exit_code", exit_code},
+       {"files", files},
+       {"directories", directories},
+       {"wrong", wrong},
+       {"repaired", args.repair ? wrong : 0},
+       {"wrong_directories", std::move(paths)}},
+      fmt::format("{}, {}: {}", CountOf(files, "file"), CountOf(directories, "directory", "directories"),
+                  wrong == 0    ? "the usage counters are correct"
+                  : args.repair ? "the usage counters have been repaired"
+                                : "some usage counters are incorrect; repair them with --repair"));
+  return exit_code;
 }
 
 }  // namespace
 
-void AddQuota(CLI::App& app, int* exit_code) {
+void AddQuotaCommand(Command& parent) {
   auto args = std::make_shared<QuotaArgs>();
-  CLI::App* quota = app.add_subcommand("quota", "Limit what a directory of a mount, or all of it, may hold");
-  quota->require_subcommand(1);
-  auto add = [&](const char* name, const char* help) {
-    CLI::App* command = quota->add_subcommand(name, help);
-    command->add_option("PATH", args->path, "A directory in a mount; its root means the whole file system")
-        ->type_name("")
-        ->required();
+  Command& quota = parent.AddCommand("quota", "Limit the size of a directory or of a whole file system");
+  quota.SetDescription(
+      "Operations fail with EDQUOT if they exceed a directory's quota, and with ENOSPC if they exceed the "
+      "file system's. Only root and the user who mounted the file system can run these commands.");
+  quota.AddExample("curvefs quota set /mnt/home/ann --bytes 10G");
+  quota.AddExample("curvefs quota list /mnt");
+  const auto add = [&](const char* name, const char* summary, const char* example) -> Command& {
+    Command& command = quota.AddCommand(name, summary);
+    command
+        .AddPositional("PATH", &args->path,
+                       "A directory in a mount. The mount point stands for the whole file system.")
+        .Required();
+    AddJsonFlag(command, &args->json);
+    command.AddExample(example);
     return command;
   };
-  CLI::App* set = add("set", "Set limits; what is not given stays as it is");
-  set->add_option("--bytes", args->bytes,
-                  "The most that files may hold together, by their lengths: 10G; 0: no limit");
-  set->add_option("--inodes", args->inodes, "The most files and directories below it; 0: no limit");
-  set->add_flag("--json", args->json, "Print a JSON object");
-  set->footer(
-      "Examples:\n  curvefs quota set /mnt/home/ann --bytes 10G --inodes 100000\n  curvefs quota set /mnt "
-      "--bytes 1T");
-  set->callback([=] { *exit_code = ExitCodeOf(Set(*args)); });
-  CLI::App* get = add("get", "Show the limits of a directory and what is used");
-  get->add_flag("--json", args->json, "Print a JSON object");
-  get->callback([=] { *exit_code = ExitCodeOf(ShowOne(*args, "quota_get", {})); });
-  CLI::App* list = add("list", "Show all limits of the mount that the path lies in");
-  list->add_flag("--json", args->json, "Print a JSON array");
-  list->callback([=] { *exit_code = ExitCodeOf(List(*args)); });
-  CLI::App* remove = add("remove", "Take all limits of a directory away");
-  remove->add_flag("--json", args->json, "Print a JSON object");
-  remove->callback([=] { *exit_code = ExitCodeOf(Remove(*args)); });
-  CLI::App* check = add("check", "Count everything anew, and compare with the figures that are kept");
-  check->add_flag("--repair", args->repair, "Set wrong figures right");
-  check->add_flag("--json", args->json, "Print a JSON object");
-  check->callback([=] {
-    auto code = Check(*args);
-    *exit_code = code ? *code : ExitCodeOf(code.error());
+
+  Command& set = add("set", "Set the limits of a directory",
+                     "curvefs quota set /mnt/home/ann --bytes 10G --inodes 100000");
+  set.SetDescription("A limit that is not given remains unchanged.");
+  set.AddOption("--bytes", "SIZE", config::ValueSink::Size(&args->bytes),
+                "Limit on the total length of the files below the directory; 0 means no limit.");
+  set.AddOption("--inodes", "N", &args->inodes,
+                "Limit on the number of files and directories below the directory; 0 means no limit.");
+  set.AddExample("curvefs quota set /mnt --bytes 1T", "Limit the whole file system.");
+  set.SetAction([args] { return RunQuotaSet(*args); });
+
+  add("get", "Show the limits and the usage of a directory", "curvefs quota get /mnt/home/ann")
+      .SetAction([args] { return CallAndPrintQuota(*args, "quota_get", {}); });
+  add("list", "List all quotas of a mount", "curvefs quota list /mnt").SetAction([args] {
+    return RunQuotaList(*args);
   });
-  quota->footer(
-      "For the user who mounted and for root. A directory over its quota answers EDQUOT, a full file system "
-      "ENOSPC.\n\n"
-      "Examples:\n  curvefs quota set /mnt/home/ann --bytes 10G\n  curvefs quota list /mnt\n  curvefs quota "
-      "check "
-      "/mnt");
+  add("remove", "Remove all limits of a directory", "curvefs quota remove /mnt/home/ann").SetAction([args] {
+    return RunQuotaRemove(*args);
+  });
+
+  Command& check = add("check", "Recount the usage and compare it with the stored counters",
+                       "curvefs quota check /mnt --repair");
+  check.SetDescription("Exit codes: 0 correct, 1 repaired, 4 incorrect, 8 the check failed, 16 usage error.");
+  check.AddFlag("--repair", &args->repair, "Replace incorrect counters.");
+  check.SetActionWithExitCode([args] { return RunQuotaCheck(*args); });
 }
 
 }  // namespace curvefs::cli

@@ -1,47 +1,45 @@
+// `curvefs mds` and `curvefs metaserver`, which pass their arguments to the server programs. Their options
+// are declared here only for `curvefs help`.
+#include "config/server_commands.h"
+
 #include <unistd.h>
 
-#include <CLI/CLI.hpp>
 #include <cerrno>
 #include <filesystem>
-#include <string>
-#include <vector>
+#include <memory>
 
+#include "base/format.h"
 #include "cli/commands.h"
 
 namespace curvefs::cli {
-// Servers are programs of their own, because of what is in them (docs/adr/0005); they lie beside this one.
-int BecomeServer(const std::string& server, std::string_view command, std::vector<std::string> args) {
-  std::error_code failed;
-  const auto here = std::filesystem::read_symlink("/proc/self/exe", failed);
+
+int ExecServer(const std::string& server, std::string_view command, std::vector<std::string> args) {
+  std::error_code error;
+  const auto self = std::filesystem::read_symlink("/proc/self/exe", error);
   std::string program = "curvefs-" + server;
-  if (!failed) program = (here.parent_path() / program).string();
+  if (!error) program = (self.parent_path() / program).string();
   std::vector<char*> argv = {program.data()};
   for (std::string& arg : args) argv.push_back(arg.data());
   argv.push_back(nullptr);
+  const std::string operation =
+      fmt::format("run {}, which must be in the same directory as curvefs", program);
   ::execv(program.c_str(), argv.data());
-  return Complain(command, FromErrno(errno, "run " + program + ", which belongs beside this program"),
-                  kExitFailed);
+  return config::ReportError(command, FromErrno(errno, operation), kExitFailed);
 }
 
-namespace {
-
-// A command that replaces this process by `curvefs-NAME`. Its arguments are its own business, --help
-// included.
-void AddServer(CLI::App& app, const std::string& name, const std::string& help, int* exit_code) {
-  CLI::App* command = app.add_subcommand(name, help);
-  command->set_help_flag();
-  command->prefix_command();
-  command->callback([=] { *exit_code = BecomeServer(name, name, command->remaining()); });
+void AddMdsCommand(Command& parent) {
+  auto unused = std::make_shared<config::OptionValues>();
+  Command& command = parent.AddCommand("mds", config::kMdsSummary);
+  config::DeclareMdsCommand(command, unused.get());
+  command.SetForwarder([unused](std::vector<std::string> args) { return ExecServer("mds", "mds", args); });
 }
 
-}  // namespace
-
-void AddMetaserver(CLI::App& app, int* exit_code) {
-  AddServer(app, "metaserver", "Serve metadata: run a metaserver of a cluster in the foreground", exit_code);
-}
-
-void AddMds(CLI::App& app, int* exit_code) {
-  AddServer(app, "mds", "Manage a cluster: run an MDS in the foreground", exit_code);
+void AddMetaserverCommand(Command& parent) {
+  auto unused = std::make_shared<config::MetaserverArguments>();
+  Command& command = parent.AddCommand("metaserver", config::kMetaserverSummary);
+  config::DeclareMetaserverCommand(command, unused.get());
+  command.SetForwarder(
+      [unused](std::vector<std::string> args) { return ExecServer("metaserver", "metaserver", args); });
 }
 
 }  // namespace curvefs::cli

@@ -1,133 +1,142 @@
-#include <CLI/CLI.hpp>
-#include <atomic>
-#include <cstdio>
+#include <algorithm>
 #include <memory>
-#include <thread>
-#include <vector>
 
-#include "admin/admin_client.h"
 #include "admin/health.h"
+#include "admin/topology.h"
 #include "cli/commands.h"
-#include "cli/mds_args.h"
-#include "cli/operators.h"
-#include "config/values.h"
+#include "cli/common_options.h"
+#include "cli/output.h"
+#include "cli/table.h"
 #include "fs/cluster_data.h"
 
 namespace curvefs::cli {
 namespace {
 
-constexpr Duration kLook = std::chrono::seconds(3);  // at one metaserver
-constexpr size_t kAtOnce = 16;
+struct StatusArgs : MdsArgs {
+  bool operators = false;
+};
 
-// Asks every metaserver, some at a time.
-void AskMetaservers(const MdsArgs& args, admin::ClusterView* view) {
-  const auto& all = view->topology.metaserver();
-  std::vector<Result<proto::ListCopysetsResponse>> said(static_cast<size_t>(all.size()),
-                                                        Fail(Code::kUnavailable));
-  std::atomic<int> next = 0;
-  std::vector<std::thread> threads;
-  for (size_t i = 0; i < std::min(kAtOnce, said.size()); ++i) {
-    threads.emplace_back([&] {
-      for (int at = next++; at < all.size(); at = next++) {
-        auto client = admin::AdminClient::To(all.at(at).address(), args.cluster, args.tls, kLook);
-        if (client) {
-          said[static_cast<size_t>(at)] = client->Call<proto::ListCopysetsResponse>(
-              admin::AdminCall::kList, proto::ListCopysetsRequest());
-        } else {
-          said[static_cast<size_t>(at)] = Fail(client.error());
-        }
-      }
-    });
-  }
-  for (std::thread& thread : threads) thread.join();
-  for (int at = 0; at < all.size(); ++at)
-    view->metaservers.emplace(all.at(at).metaserver_id(), std::move(said[static_cast<size_t>(at)]));
-}
-
-Result<admin::ClusterView> Look(const MdsArgs& args) {
-  ASSIGN_OR_RETURN(auto mds, ConnectMds(args));
-  // One that leads is waited for; without one the rest cannot be known.
-  admin::ClusterView view;
-  auto topology =
-      mds->Call<proto::ListTopologyResponse>("TopologyService/ListTopology", proto::ListTopologyRequest());
-  view.mds = mds->Look();
-  if (!topology) {
-    for (const client::MdsSeen& seen : view.mds) {
-      if (seen.answers.ok()) return view;
-    }
-    return Fail(topology.error());
-  }
-  view.topology = *std::move(topology);
-  ASSIGN_OR_RETURN(view.copysets, mds->Call<proto::ListCopysetResponse>("TopologyService/ListCopyset",
-                                                                        proto::ListCopysetRequest()));
-  ASSIGN_OR_RETURN(view.file_systems,
-                   mds->Call<proto::ListFsInfoResponse>("MdsService/ListFsInfo", proto::ListFsInfoRequest()));
-  AskMetaservers(args, &view);
-  return view;
-}
-
-Json ToJson(const admin::ClusterView& view, const admin::Health& health) {
-  Json j{
+Json HealthToJson(const admin::ClusterReport& report, const admin::Health& health) {
+  Json json{
       {"health", admin::LevelName(health.level)}, {"problems", health.problems}, {"leader", health.leader}};
-  j["mds"] = Json::array();
-  for (const auto& m : view.mds)
-    j["mds"].push_back({{"address", m.address}, {"answers", m.answers.ok()}, {"leads", m.leads}});
-  j["metaservers"] = Json::array();
-  for (const auto& m : view.topology.metaserver()) {
-    const auto said = view.metaservers.find(m.metaserver_id());
-    const bool up = said != view.metaservers.end() && said->second.has_value();
-    uint32_t leads = 0;
+  json["mds"] = Json::array();
+  for (const auto& m : report.mds)
+    json["mds"].push_back({{"address", m.address}, {"answers", m.answers.ok()}, {"leads", m.leads}});
+  json["metaservers"] = Json::array();
+  for (const auto& m : report.topology.metaserver()) {
+    const auto reply = report.metaservers.find(m.metaserver_id());
+    const bool up = reply != report.metaservers.end() && reply->second.has_value();
+    uint32_t leaders = 0;
     if (up) {
-      for (const auto& s : said->second->status()) leads += s.leads();
+      for (const auto& replica : reply->second->status()) leaders += replica.leads();
     }
-    j["metaservers"].push_back({{"id", m.metaserver_id()},
-                                {"address", m.address()},
-                                {"answers", up},
-                                {"replicas", up ? said->second->status_size() : 0},
-                                {"leads", leads}});
+    json["metaservers"].push_back({{"id", m.metaserver_id()},
+                                   {"address", m.address()},
+                                   {"answers", up},
+                                   {"replicas", up ? reply->second->status_size() : 0},
+                                   {"leads", leaders}});
   }
-  j["copysets"] = {
-      {"all", view.copysets.copyset_size()}, {"led", health.copysets_led}, {"whole", health.copysets_whole}};
-  j["file_systems"] = Json::array();
-  for (const auto& fs : view.file_systems.fs())
-    j["file_systems"].push_back({{"name", fs.fs_name()},
-                                 {"id", fs.fs_id()},
-                                 {"ready", fs.state() == proto::FS_INITED},
-                                 {"mounts", fs.mount_num()}});
-  return j;
+  json["copysets"] = {{"all", report.copysets.copyset_size()},
+                      {"led", health.copysets_with_leader},
+                      {"whole", health.copysets_fully_replicated}};
+  json["file_systems"] = Json::array();
+  for (const auto& fs : report.file_systems.fs()) {
+    json["file_systems"].push_back({{"name", fs.fs_name()},
+                                    {"id", fs.fs_id()},
+                                    {"ready", fs.state() == proto::FS_INITED},
+                                    {"mounts", fs.mount_num()}});
+  }
+  return json;
 }
 
-void PrintText(const admin::ClusterView& view, const admin::Health& health) {
-  std::printf("%s\n", admin::LevelName(health.level));
-  for (const std::string& problem : health.problems) std::printf("  ! %s\n", problem.c_str());
-  size_t up = 0;
-  for (const auto& m : view.mds) up += m.answers.ok();
-  std::printf("mds           %zu of %zu answer", up, view.mds.size());
-  std::printf(health.leader.empty() ? ", none leads\n" : ", %s leads\n", health.leader.c_str());
-  if (health.leader.empty()) return;
-  std::printf("metaservers   %u of %d answer\n", health.metaservers_up, view.topology.metaserver_size());
-  std::printf("copysets      %d, %u with a leader, %u with all replicas\n", view.copysets.copyset_size(),
-              health.copysets_led, health.copysets_whole);
-  std::printf("file systems  %d\n", view.file_systems.fs_size());
-  for (const auto& fs : view.file_systems.fs()) {
-    std::printf("  %-24s %s, mounted %u times, data in %s\n", fs.fs_name().c_str(),
-                fs.state() == proto::FS_INITED ? "ready"
-                : fs.state() != proto::FS_NEW  ? "being deleted"
-                : fs.incomplete()              ? "incomplete"
-                                               : "being made",
-                fs.mount_num(), fs::DataText(fs).c_str());
+void PrintHealth(const admin::ClusterReport& report, const admin::Health& health) {
+  Print("{}\n", admin::LevelName(health.level));
+  for (const std::string& problem : health.problems) Print("  ! {}\n", problem);
+  Table summary = Table::Properties();
+  const auto mds_up = std::ranges::count_if(report.mds, [](const auto& m) { return m.answers.ok(); });
+  summary.AddRow("mds", fmt::format("{} of {} up, {}", mds_up, report.mds.size(),
+                                    health.leader.empty() ? "no leader" : "leader " + health.leader));
+  if (health.leader.empty()) return summary.Print();
+  summary.AddRow("metaservers",
+                 fmt::format("{} of {} up", health.metaservers_up, report.topology.metaserver_size()));
+  summary.AddRow("copysets", fmt::format("{} total, {} with a leader, {} fully replicated",
+                                         report.copysets.copyset_size(), health.copysets_with_leader,
+                                         health.copysets_fully_replicated));
+  summary.AddRow("file systems", report.file_systems.fs_size());
+  summary.Print();
+  Table file_systems = Table::Properties(2);
+  for (const auto& fs : report.file_systems.fs()) {
+    file_systems.AddRow(fs.fs_name(), fmt::format("{}, {}, data in {}", FsStateName(fs),
+                                                  CountOf(fs.mount_num(), "mount"), fs::DataStoreText(fs)));
   }
+  file_systems.Print();
 }
 
-int Run(const MdsArgs& args) {
-  auto view = Look(args);
-  if (!view) return ExitCodeOf("status", view.error());
-  const admin::Health health = admin::Judge(*view);
-  if (args.json) {
-    PrintJson(ToJson(*view, health));
-  } else {
-    PrintText(*view, health);
+// Returns, for example, "add a replica on metaserver 4, remove the replica on metaserver 2".
+std::string OperatorGoal(const proto::OperatorState& op) {
+  std::vector<std::string> parts;
+  // The low 32 bits of a replica ID are the ID of its metaserver.
+  if (op.add_replica() != 0)
+    parts.push_back(fmt::format("add a replica on metaserver {}", static_cast<uint32_t>(op.add_replica())));
+  if (op.remove_replica() != 0)
+    parts.push_back(
+        fmt::format("remove the replica on metaserver {}", static_cast<uint32_t>(op.remove_replica())));
+  if (op.lead_metaserver() != 0)
+    parts.push_back(fmt::format("transfer leadership to metaserver {}", op.lead_metaserver()));
+  return fmt::format("{}", fmt::join(parts, ", "));
+}
+
+Json OperatorsToJson(const proto::GetOperatorsResponse& r) {
+  Json json{{"grace_period_left_ms", r.grace_period_left_ms()},
+            {"operators", Json::array()},
+            {"events", Json::array()}};
+  for (const auto& op : r.operator_()) {
+    json["operators"].push_back({{"copyset", op.copyset_id()},
+                                 {"scheduler", op.scheduler()},
+                                 {"reason", op.reason()},
+                                 {"add_replica", op.add_replica()},
+                                 {"remove_replica", op.remove_replica()},
+                                 {"lead_metaserver", op.lead_metaserver()},
+                                 {"step", op.step()},
+                                 {"step_at", op.step_at()},
+                                 {"age_ms", op.age_ms()},
+                                 {"left_ms", op.left_ms()}});
   }
+  for (const auto& e : r.event())
+    json["events"].push_back({{"age_ms", e.age_ms()}, {"warning", e.warning()}, {"text", e.text()}});
+  return json;
+}
+
+void PrintOperators(const proto::GetOperatorsResponse& r) {
+  if (r.grace_period_left_ms() > 0) {
+    Print("the MDS leader was just elected and is collecting heartbeats; scheduling starts in {}\n",
+          RoundedMilliseconds(r.grace_period_left_ms()));
+  }
+  Print("operators in progress: {}\n", r.operator__size());
+  for (const auto& op : r.operator_()) {
+    Print("  copyset {}, {} scheduler: {}\n    reason: {}\n", op.copyset_id(), op.scheduler(),
+          OperatorGoal(op), op.reason());
+    Print("    next step: {} ({}); started {} ago, times out in {}\n", op.step().empty() ? "none" : op.step(),
+          op.step_at() == 0 ? "no metaserver can run it now" : fmt::format("on metaserver {}", op.step_at()),
+          RoundedMilliseconds(op.age_ms()), RoundedMilliseconds(op.left_ms()));
+  }
+  Print("recent events of this MDS leader:{}\n", r.event_size() == 0 ? " none" : "");
+  Table events({{"", Table::kRight}, {""}, {""}}, 2);
+  for (const auto& e : r.event())
+    events.AddRow(RoundedMilliseconds(e.age_ms()) + " ago", e.warning() ? "!" : "", e.text());
+  events.Print();
+}
+
+Result<int> RunStatus(const StatusArgs& args) {
+  ASSIGN_OR_RETURN(admin::Cluster cluster, admin::Cluster::Connect(args.cluster));
+  if (args.operators) {
+    ASSIGN_OR_RETURN(const auto operators, admin::ListOperators(cluster));
+    args.json ? PrintJson(OperatorsToJson(operators)) : PrintOperators(operators);
+    return kExitOk;
+  }
+  ASSIGN_OR_RETURN(const admin::ClusterReport report, admin::CollectClusterReport(cluster));
+  const admin::Health health = admin::EvaluateHealth(report);
+  args.json ? PrintJson(HealthToJson(report, health)) : PrintHealth(report, health);
   return health.level == admin::Health::kHealthy    ? kExitOk
          : health.level == admin::Health::kDegraded ? kExitDegraded
                                                     : kExitErrorsLeft;
@@ -135,23 +144,22 @@ int Run(const MdsArgs& args) {
 
 }  // namespace
 
-void AddStatus(CLI::App& app, int* exit_code) {
-  auto args = std::make_shared<MdsArgs>();
-  auto operators = std::make_shared<bool>(false);
-  CLI::App* command = app.add_subcommand("status", "Show how a cluster is; the exit code says it too");
-  AddMdsOptions(*command, args.get());
-  AddMetaserverOptions(*command, args.get());
-  command->add_flag("--operators", *operators,
-                    "What the MDS's schedulers do, and what they have done since it leads, with the reasons");
-  command->callback(
-      [=] { *exit_code = *operators ? ExitCodeOf("status", ShowOperators(*args)) : Run(*args); });
-  command->footer(
-      "Exit codes: 0 healthy; 1 degraded: all works, but something is missing; 4 broken: something does not "
-      "work;\n"
-      "8 no MDS answers.\n\nExamples:\n"
-      "  curvefs status --mds 10.0.0.1:8300,10.0.0.2:8300,10.0.0.3:8300\n"
-      "  CURVEFS_MDS=127.0.0.1:8300 curvefs status --json\n"
-      "  curvefs status --operators --mds 10.0.0.1:8300    # which replicas move, and why");
+void AddStatusCommand(Command& parent) {
+  auto args = std::make_shared<StatusArgs>();
+  Command& command = parent.AddCommand("status", "Show the health of a cluster");
+  command.SetDescription(
+      "Exit codes: 0 healthy; 1 degraded (a server or a replica is down, but the cluster works); 4 broken "
+      "(the MDS or a copyset has no leader); 8 no MDS is reachable; 16 usage error.");
+  command.AddFlag(
+      "--operators", &args->operators,
+      "Instead of the health, show the replica moves and leadership transfers that are in progress, "
+      "and the MDS's recent scheduling decisions with their reasons.");
+  AddMdsOptions(command, args.get());
+  AddClusterNameOption(command, &args->cluster.name);
+  command.AddExample("curvefs status --mds 10.0.0.1:8300,10.0.0.2:8300,10.0.0.3:8300");
+  command.AddExample("curvefs status --operators --mds 10.0.0.1:8300",
+                     "Show which replicas are moving, and why.");
+  command.SetActionWithExitCode([args] { return RunStatus(*args); });
 }
 
 }  // namespace curvefs::cli

@@ -18,3 +18,12 @@ if(CURVEFS_RAFT)
                   SOURCES curvefs_metaserver_main.cc metaserver_program.cc recover.cc shutdown_signals.cc state_dump.cc
                   USES curvefs_config curvefs_metaserver_process curvefs_raft_etcd)
 endif()
+
+if(CURVEFS_TESTS AND CURVEFS_RAFT)
+  # The search must find nothing in the servers. Finding the symbols in curvefs shows that it works.
+  set(has_client "nm -C \"$0\" | grep -qE 'curvefs::(client|fuse|vfs)::'")
+  foreach(program curvefs curvefs-mds curvefs-metaserver)
+    add_test(NAME client_in_${program} COMMAND sh -c ${has_client} $<TARGET_FILE:${program}>)
+  endforeach()
+  set_tests_properties(client_in_curvefs-mds client_in_curvefs-metaserver PROPERTIES WILL_FAIL ON)
+endif()

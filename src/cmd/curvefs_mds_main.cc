@@ -1,5 +1,5 @@
 #include "cmd/mds_program.h"
 
 int main(int argc, char** argv) {
-  return curvefs::MdsMain(argc, argv);
+  return curvefs::cmd::MdsMain(argc, argv);
 }

@@ -1,49 +1,49 @@
 #include "cmd/mds_program.h"
 
-#include <CLI/CLI.hpp>
 #include <cstdio>
 #include <cstdlib>
 #include <string>
 #include <utility>
 #include <vector>
 
+#include "base/daemon.h"
 #include "base/disk.h"
 #include "base/log.h"
 #include "base/private_path.h"
-#include "cli/commands.h"
 #include "cmd/shutdown_signals.h"
+#include "config/command_line.h"
 #include "config/config.h"
+#include "config/exit_code.h"
 #include "config/log.h"
+#include "config/server_commands.h"
+#include "config/values.h"
 #include "mds/process/server.h"
-#include "mount/daemon.h"
 #include "net/hello.h"
 
 namespace curvefs::cmd {
 namespace {
 
-using Flags = std::vector<std::pair<std::string, std::string>>;
-
 Result<std::vector<std::string>> ParseEndpoints(const std::string& text) {
   std::vector<std::string> endpoints;
-  for (size_t at = 0; at < text.size();) {
-    const std::string item = text.substr(at, text.find(',', at) - at);
-    at += item.size() + 1;
+  for (const std::string& item : config::SplitList(text)) {
     ASSIGN_OR_RETURN(const net::Address address, net::ParseAddress(item));
     endpoints.push_back(address.ToString());
   }
-  if (endpoints.empty()) return Fail(Code::kInvalid, "--etcd is needed: HOST:PORT of the members of etcd");
+  if (endpoints.empty())
+    return Fail(Code::kInvalid,
+                "--etcd is required; give the addresses of the etcd members as HOST:PORT,...");
   return endpoints;
 }
 
 Result<mds::MasterKey> ReadMasterKey(const std::string& path) {
-  constexpr size_t kMaxFile = 4096;
-  const auto text = Disk::Posix().ReadWholeFile(path, kMaxFile);
+  constexpr size_t kMaxKeyFileBytes = 4096;
+  const auto text = Disk::Posix().ReadWholeFile(path, kMaxKeyFileBytes);
   auto key = text ? mds::MasterKey::From(*text) : Fail(text.error());
   if (!key) return Fail(Code::kInvalid, "--master-key-file: " + key.error().message());
   return key;
 }
 
-Result<mds::MdsServerOptions> MakeOptions(const config::MdsConfig& config) {
+Result<mds::MdsServerOptions> ToMdsServerOptions(const config::MdsConfig& config) {
   mds::MdsServerOptions options;
   ASSIGN_OR_RETURN(options.etcd.endpoints, ParseEndpoints(config.etcd));
   options.etcd.tls = {config.etcd_ca, config.etcd_cert, config.etcd_key};
@@ -65,22 +65,22 @@ Result<mds::MdsServerOptions> MakeOptions(const config::MdsConfig& config) {
     options.metrics_port = metrics.port;
     ASSIGN_OR_RETURN(options.metrics_tls, config::MetricsTls(config.metrics_scheme, options.tls));
   }
-  if (config.cluster.empty()) return Fail(Code::kInvalid, "--cluster is empty");
+  if (config.cluster.empty()) return Fail(Code::kInvalid, "--cluster must not be empty");
   options.mds.prefix = config.cluster + "/";
   options.mds.session_time = config.session_time;
   if (!config.master_key_file.empty()) {
     ASSIGN_OR_RETURN(options.mds.master_key, ReadMasterKey(config.master_key_file));
   }
-  auto& fleet = options.mds.dispatcher.fleet;
-  fleet.interval = config.heartbeat_interval;
-  fleet.unstable_after = config.unstable_after;
-  fleet.offline_after = config.offline_after;
-  fleet.copyset_records = config.copyset_records;
-  fleet.settle_after = 3 * config.unstable_after;
-  if (fleet.interval >= fleet.unstable_after || fleet.unstable_after >= fleet.offline_after)
+  auto& heartbeat = options.mds.heartbeat;
+  heartbeat.interval = config.heartbeat_interval;
+  heartbeat.unstable_after = config.unstable_after;
+  heartbeat.offline_after = config.offline_after;
+  heartbeat.copyset_records = config.copyset_records;
+  heartbeat.stable_after = 3 * config.unstable_after;
+  if (heartbeat.interval >= heartbeat.unstable_after || heartbeat.unstable_after >= heartbeat.offline_after)
     return Fail(Code::kInvalid,
-                "--heartbeat-interval, --unstable-after, --offline-after: each is more than "
-                "the one before");
+                "--heartbeat-interval must be less than --unstable-after, which must be less than "
+                "--offline-after");
   options.mds.election.election_timeout = config.election_timeout;
   options.mds.election.lease_time = config.lease_time;
   options.mds.election.periodic_get_time = config.periodic_get_time;
@@ -93,90 +93,58 @@ Result<mds::MdsServerOptions> MakeOptions(const config::MdsConfig& config) {
 void WarnIfEtcdIsExposed(const config::MdsConfig& config) {
   if (config.tls_ca.empty()) return;
   if (config.etcd_cert.empty()) {
-    return Log(
-        LogLevel::kWarning,
+    return LogWarning(
         "etcd is used without a client certificate, so any host that can reach it controls the cluster; "
         "set --etcd-ca, --etcd-cert and --etcd-key");
   }
   const auto cluster_ca = Disk::Posix().ReadWholeFile(config.tls_ca);
   const auto etcd_ca = Disk::Posix().ReadWholeFile(config.etcd_ca);
   if (cluster_ca && etcd_ca && etcd_ca->contains(*cluster_ca)) {
-    Log(LogLevel::kWarning,
-        "etcd uses the cluster's CA, so a mount's certificate may control the cluster; give etcd its own CA "
-        "etcd_ca=" +
-            config.etcd_ca);
+    LogWarning(
+        "etcd uses the cluster's CA, so a mount's certificate may control the cluster; give etcd its own CA",
+        {{"etcd_ca", config.etcd_ca}});
   }
 }
 
-Result<std::unique_ptr<mds::MdsServer>> Begin(const config::MdsConfig& config) {
-  ASSIGN_OR_RETURN(auto options, MakeOptions(config));
+Result<std::unique_ptr<mds::MdsServer>> StartMds(const config::MdsConfig& config) {
+  ASSIGN_OR_RETURN(auto options, ToMdsServerOptions(config));
   WarnIfEtcdIsExposed(config);
   return mds::MdsServer::Start(std::move(options));
 }
 
-int Serve(const Flags& flags) {
+Result<int> ServeMds(const config::OptionValues& flags) {
   auto config = config::MakeMdsConfig([](const char* name) { return std::getenv(name); }, flags);
-  if (!config) return cli::Complain("mds", config.error(), cli::kExitUsage);
+  if (!config) return config::ReportError("mds", config.error(), config::kExitUsage);
   if (Status s = config::StartLog(config->log_file, config->log_level); !s.ok())
-    return cli::Complain("mds", s, cli::kExitFailed);
-  CatchEndSignals();
+    return config::ReportError("mds", s, config::kExitFailed);
+  InstallShutdownHandlers();
 
-  auto begun = Begin(*config);
-  if (!begun)
-    return cli::Complain("mds", begun.error(),
-                         begun.error().code() == Code::kInvalid ? cli::kExitUsage : cli::kExitFailed);
-  mds::MdsServer& server = **begun;
-  Log(LogLevel::kInfo, "mds listens on " + server.address());
-  std::printf("mds listens on %s", server.address().c_str());
-  if (server.metrics_port() > 0) std::printf(", metrics on port %d", server.metrics_port());
+  ASSIGN_OR_RETURN(auto server, StartMds(*config));
+  LogInfo("MDS started", {{"address", server->address()}});
+  std::printf("mds listens on %s", server->address().c_str());
+  if (server->metrics_port() > 0) std::printf(", metrics on port %d", server->metrics_port());
   std::printf("\n");
   std::fflush(stdout);
 
-  AwaitEndSignal();
-  Log(LogLevel::kInfo, "mds ends");
-  server.Shutdown();
-  begun->reset();
+  AwaitShutdownSignal();
+  LogInfo("MDS is shutting down");
+  server->Shutdown();
+  server.reset();
   config::StopLog();
-  return cli::kExitOk;
+  return config::kExitOk;
 }
 
 }  // namespace
 
 int MdsMain(int argc, char** argv) {
   UsePrivateUmask();
-  mount::AllowManyOpenFiles();
-  Flags flags;
-  CLI::App app("An MDS of CurveFS: file systems, topology and placement of a cluster", "curvefs mds");
-  app.get_formatter()->column_width(34);
-  app.set_version_flag("--version", "curvefs " CURVEFS_VERSION);
-  for (const config::Knob& knob : config::MdsKnobs()) {
-    std::string help(knob.help);
-    if (knob.kind != config::KnobKind::kText)
-      help += " May be " + knob.Values() + ", default " + knob.Default() + ".";
-    app.add_option_function<std::string>(
-           "--" + std::string(knob.name),
-           [&flags, name = std::string(knob.name)](const std::string& text) {
-             flags.emplace_back(name, text);
-           },
-           help)
-        ->type_name("VALUE");
-  }
-  app.add_option_function<std::string>(
-         "--config", [&flags](const std::string& path) { flags.emplace_back("config", path); },
-         "A file (TOML) with knobs, one line NAME = VALUE each; the environment and flags win over it")
-      ->type_name("FILE");
-  app.footer(
-      "Several run, on different machines; etcd elects the one that serves, and the others say where it is.\n"
-      "Every knob can also be given in the environment, as CURVEFS_ETCD for example.\n\n"
-      "Examples:\n"
-      "  curvefs mds --etcd 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 --listen 10.0.0.1:8300\n"
-      "  curl 10.0.0.1:8301/metrics");
-  try {
-    app.parse(argc, argv);
-  } catch (const CLI::ParseError& e) {
-    return app.exit(e) == 0 ? cli::kExitOk : cli::kExitUsage;
-  }
-  return Serve(flags);
+  AllowManyOpenFiles();
+  config::OptionValues flags;
+  config::Command command("mds", config::kMdsSummary);
+  config::DeclareMdsCommand(command, &flags);
+  command.SetVersion(CURVEFS_VERSION);
+  command.SetActionWithExitCode([&] { return ServeMds(flags); });
+  return config::RunCommandLine(command, argc, argv);
 }
 
 }  // namespace curvefs::cmd

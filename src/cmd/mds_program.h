@@ -3,7 +3,7 @@
 
 namespace curvefs::cmd {
 
-// From arguments to exit code.
+// Runs the program and returns its exit code. Serves until SIGTERM or SIGINT.
 int MdsMain(int argc, char** argv);
 
 }  // namespace curvefs::cmd

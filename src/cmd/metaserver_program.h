@@ -1,4 +1,4 @@
-// The program curvefs-metaserver, but for the Raft engine, which its main brings along.
+// The program curvefs-metaserver, which `curvefs metaserver` runs.
 #pragma once
 
 #include <functional>
@@ -8,12 +8,14 @@
 
 namespace curvefs::cmd {
 
+// The Raft engine. main supplies it, so that this code does not depend on the Go runtime.
 struct EngineParts {
   std::function<std::unique_ptr<raft::Engine>()> make_engine;
   std::function<void(std::function<void()>)> start_thread;
 };
 
-// From arguments to exit code; serves until SIGTERM or SIGINT.
+// Runs the program and returns its exit code. Serves until SIGTERM or SIGINT, unless an offline operation is
+// requested.
 int MetaserverMain(int argc, char** argv, const EngineParts& engine);
 
 }  // namespace curvefs::cmd

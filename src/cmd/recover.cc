@@ -1,10 +1,11 @@
 #include "cmd/recover.h"
 
 #include <cstdio>
-#include <cstdlib>
 #include <nlohmann/json.hpp>
 
+#include "base/format.h"
 #include "base/log.h"
+#include "config/values.h"
 #include "metaserver/process/retained_replicas.h"
 #include "metaserver/process/unsafe_recovery.h"
 
@@ -13,10 +14,9 @@ namespace {
 
 using Json = nlohmann::ordered_json;
 
-Result<uint64_t> Id(const std::string& text, const char* what) {
-  char* rest = nullptr;
-  const uint64_t id = std::strtoull(text.c_str(), &rest, 10);
-  if (id == 0 || *rest != '\0') return Fail(Code::kInvalid, "'" + text + "' is not the id of a " + what);
+Result<uint64_t> ParseId(const std::string& text, const char* what) {
+  const uint64_t id = config::ParseCount(text).value_or(0);
+  if (id == 0) return Fail(Code::kInvalid, fmt::format("'{}' is not a valid {} ID", text, what));
   return id;
 }
 
@@ -30,16 +30,16 @@ Json ListOf(const std::vector<raft::ReplicaId>& ids) {
 
 Status Recover(const std::string& dir, const std::string& copyset, const std::string& replica,
                bool yes_lose_data, bool json) {
-  ASSIGN_OR_RETURN(const uint64_t group, Id(copyset, "copyset"));
-  ASSIGN_OR_RETURN(const uint64_t survivor, Id(replica, "replica"));
-  // The warning is part of what is printed.
+  ASSIGN_OR_RETURN(const uint64_t group, ParseId(copyset, "copyset"));
+  ASSIGN_OR_RETURN(const uint64_t survivor, ParseId(replica, "replica"));
+  // The warning is printed with the result, so it must not also go to standard error.
   SetLogSink([](LogLevel, const std::string&) {});
-  const std::string warning(metaserver::kLastResortWarning);
+  const std::string warning(metaserver::kUnsafeRecoveryWarning);
   auto done = metaserver::RecoverCopyset(Disk::Posix(), dir, raft::GroupId(group), raft::ReplicaId(survivor),
                                          yes_lose_data);
   if (!done && !yes_lose_data && done.error().code() == Code::kInvalid) {
     return {Code::kInvalid,
-            done.error().message() + " Nothing was changed: confirm with --yes-i-know-data-may-be-lost"};
+            done.error().message() + " Nothing was changed; confirm with --yes-i-know-data-may-be-lost"};
   }
   if (!done) return done.error();
   if (json) {
@@ -53,23 +53,21 @@ Status Recover(const std::string& dir, const std::string& copyset, const std::st
     std::printf("%s\n", report.dump(2).c_str());
     return {};
   }
-  std::printf(
-      "copyset %llu: replica %llu is its only member now. Its log ends at entry %llu, of which %llu were "
-      "known "
-      "to be committed; the rest count as committed from now on.\n%s\n",
-      static_cast<unsigned long long>(group), static_cast<unsigned long long>(survivor),
-      static_cast<unsigned long long>(done->last), static_cast<unsigned long long>(done->committed),
-      warning.c_str());
+  std::puts(
+      fmt::format("replica {} is now the only member of copyset {}. Its log ends at entry {}, and entries up "
+                  "to {} were known to be committed; the rest now count as committed too.\n{}",
+                  survivor, group, done->last, done->committed, warning)
+          .c_str());
   return {};
 }
 
 Status Restore(const std::string& dir, const std::string& copyset, const std::string& uuid) {
-  ASSIGN_OR_RETURN(const uint64_t group, Id(copyset, "copyset"));
+  ASSIGN_OR_RETURN(const uint64_t group, ParseId(copyset, "copyset"));
   ASSIGN_OR_RETURN(const auto restored,
                    metaserver::RestoreReplica(Disk::Posix(), dir, raft::GroupId(group), uuid));
-  std::printf("restored replica %llu of copyset %llu (file system %u); start the metaserver\n",
-              static_cast<unsigned long long>(restored.self.value), static_cast<unsigned long long>(group),
-              restored.fs.value);
+  std::puts(fmt::format("restored replica {} of copyset {} (file system {}); start the metaserver",
+                        restored.self.value, group, restored.fs.value)
+                .c_str());
   return {};
 }
 

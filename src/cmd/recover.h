@@ -1,4 +1,5 @@
-// The last resort, from the command line (metaserver/process/unsafe_recovery.h).
+// The offline operations `curvefs copyset recover` and `curvefs copyset restore`. See
+// metaserver/process/unsafe_recovery.h.
 #pragma once
 
 #include <string>
@@ -7,8 +8,8 @@
 
 namespace curvefs::cmd {
 
-// Makes `replica` the only member of `copyset`, in the directory of a metaserver that does not run, and
-// prints what it did. Without `yes_lose_data` nothing is changed, and kInvalid says what would be lost.
+// Makes `replica` the only member of `copyset`, in the directory of a stopped metaserver, and prints the
+// result. Without `yes_lose_data`, changes nothing and returns kInvalid with a description of the risk.
 Status Recover(const std::string& dir, const std::string& copyset, const std::string& replica,
                bool yes_lose_data, bool json);
 

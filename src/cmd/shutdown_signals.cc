@@ -9,18 +9,18 @@
 #include "base/status.h"
 #include "config/log.h"
 
-namespace curvefs {
+namespace curvefs::cmd {
 
 namespace {
 
-sem_t came;  // of the process, for the handler can be told nothing
+sem_t signal_received;  // Global, because a signal handler has no context argument.
 
-std::atomic<bool> ending{false};
+std::atomic<bool> shutdown_requested{false};
 
 void OnSignal(int signal) {
   const int saved = errno;
-  if (signal != SIGHUP) ending = true;
-  ::sem_post(&came);
+  if (signal != SIGHUP) shutdown_requested = true;
+  ::sem_post(&signal_received);
   errno = saved;
 }
 
@@ -35,26 +35,27 @@ sigset_t Signals() {
 
 }  // namespace
 
-void CatchEndSignals() {
-  CURVEFS_CHECK(::sem_init(&came, 0, 0) == 0);
+void InstallShutdownHandlers() {
+  CURVEFS_CHECK(::sem_init(&signal_received, 0, 0) == 0);
   const sigset_t signals = Signals();
   ::pthread_sigmask(SIG_BLOCK, &signals, nullptr);
   struct sigaction action{};
   action.sa_handler = OnSignal;
-  action.sa_flags = SA_ONSTACK | SA_RESTART;  // Go's threads have small stacks of their own, and want both
+  // The Go runtime requires both flags. SA_ONSTACK is needed because goroutines have small stacks.
+  action.sa_flags = SA_ONSTACK | SA_RESTART;
   for (int s : {SIGTERM, SIGINT, SIGHUP}) CURVEFS_CHECK(::sigaction(s, &action, nullptr) == 0);
   ::signal(SIGPIPE, SIG_IGN);
 }
 
-void AwaitEndSignal() {
+void AwaitShutdownSignal() {
   const sigset_t signals = Signals();
   ::pthread_sigmask(SIG_UNBLOCK, &signals, nullptr);
   for (;;) {
-    while (::sem_wait(&came) != 0) CURVEFS_CHECK(errno == EINTR);
-    if (ending) break;
+    while (::sem_wait(&signal_received) != 0) CURVEFS_CHECK(errno == EINTR);
+    if (shutdown_requested) break;
     config::ReopenLog();
   }
   ::pthread_sigmask(SIG_BLOCK, &signals, nullptr);
 }
 
-}  // namespace curvefs
+}  // namespace curvefs::cmd

@@ -1,18 +1,18 @@
 // Signal handling for servers: SIGTERM and SIGINT stop the server, and SIGHUP reopens its log.
 //
-// Not sigwait alone: Go's runtime, which a metaserver's Raft engine brings, starts threads before main that
-// block nothing, and the kernel may give a signal that was meant for the process to one of those (it looks
-// at what is pending whenever it preempts itself). Without a handler the process would die of it.
+// sigwait alone is not enough. The Go runtime in a metaserver starts threads before main that block no
+// signals, and the kernel may deliver a process-directed signal to one of them. Without a handler, that would
+// kill the process.
 #pragma once
 
-namespace curvefs {
+namespace curvefs::cmd {
 
-// Before any thread, so that all inherit it: threads of ours are not interrupted by the signals. SIGPIPE is
-// ignored from now on.
-void CatchEndSignals();
+// Call before any thread is started, so that all threads inherit the signal mask and are never interrupted by
+// these signals. Also ignores SIGPIPE.
+void InstallShutdownHandlers();
 
 // Call once, on the main thread. Returns when SIGTERM or SIGINT has arrived, even before this call, and
 // handles SIGHUP until then.
-void AwaitEndSignal();
+void AwaitShutdownSignal();
 
-}  // namespace curvefs
+}  // namespace curvefs::cmd

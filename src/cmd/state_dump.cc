@@ -1,20 +1,17 @@
 #include "cmd/state_dump.h"
 
 #include <cstdio>
-#include <cstdlib>
 
+#include "base/format.h"
+#include "config/values.h"
 #include "metaserver/process/server_dir.h"
-#include "metaserver/replica/replicated_copyset.h"
+#include "metaserver/replica/state_machine.h"
 #include "raft/log_store.h"
 
 namespace curvefs::cmd {
 namespace {
 
-void PutHex(std::string_view bytes) {
-  for (unsigned char c : bytes) std::printf("%02x", c);
-}
-
-// Nothing takes a snapshot here.
+// A dump never writes a Raft snapshot, so it has no background work.
 struct NoBackground final : metaserver::Background {
   void Run(std::function<void()>, std::function<void()>) override { CURVEFS_CHECK(false); }
 };
@@ -22,9 +19,8 @@ struct NoBackground final : metaserver::Background {
 }  // namespace
 
 Status DumpState(const std::string& dir, const std::string& copyset) {
-  char* rest = nullptr;
-  const raft::GroupId id(std::strtoull(copyset.c_str(), &rest, 10));
-  if (!id || *rest != '\0') return {Code::kInvalid, "'" + copyset + "' is not the id of a copyset"};
+  const raft::GroupId id(config::ParseCount(copyset).value_or(0));
+  if (!id) return {Code::kInvalid, fmt::format("'{}' is not a valid copyset ID", copyset)};
   Disk& disk = Disk::Posix();
   ASSIGN_OR_RETURN(auto server, metaserver::ServerDir::OpenToRead(disk, dir));
   raft::LogOptions options;
@@ -32,27 +28,23 @@ Status DumpState(const std::string& dir, const std::string& copyset) {
   kv::JournalRecovery recovery;
   ASSIGN_OR_RETURN(auto log, raft::LogStore::Open(disk, server->log_dir(), options, &recovery));
   const auto info = log->Info(id);
-  if (!info) return {Code::kNotFound, "copyset " + copyset + " is not in " + dir};
-  const meta::FsContext fs;
+  if (!info) return {Code::kNotFound, fmt::format("{} has no replica of copyset {}", dir, copyset)};
   NoBackground background;
-  metaserver::ReplicatedOptions state;
-  state.engine = server->engine();
-  state.rocks.read_only = true;
-  ASSIGN_OR_RETURN(auto replica, metaserver::ReplicatedCopyset::Open(disk, server->CopysetDir(id), {}, fs,
-                                                                     Clock::System(), background, state));
+  kv::RocksOptions rocks;
+  rocks.read_only = true;
+  ASSIGN_OR_RETURN(auto replica,
+                   metaserver::CopysetStateMachine::Open(disk, server->CopysetDir(id), {}, Clock::System(),
+                                                         background, server->engine(), rocks));
   const raft::Index end = std::min(info->hard.commit, info->last);
   while (replica->applied() < end) {
     ASSIGN_OR_RETURN(const auto entries, log->Read(id, replica->applied() + 1, end + 1, 1 << 20));
     RETURN_IF_ERROR(replica->Apply(entries));
   }
   const kv::KVStore& store = replica->store();
-  std::printf("applied %llu\n", static_cast<unsigned long long>(store.applied()));
-  // All keys: the upper end is above any.
+  std::puts(fmt::format("applied {}", store.applied()).c_str());
+  // The upper bound is greater than every key.
   return store.Scan("", std::string(kMaxKey, '\xff'), [](std::string_view key, std::string_view value) {
-    PutHex(key);
-    std::printf(" ");
-    PutHex(value);
-    std::printf("\n");
+    std::puts(fmt::format("{} {}", HexEncode(key), HexEncode(value)).c_str());
     return true;
   });
 }

@@ -1,4 +1,4 @@
-// Looking into a copyset on a disk that no process uses.
+// The offline operation `curvefs metaserver --dump-state`.
 #pragma once
 
 #include <string>
@@ -7,8 +7,9 @@
 
 namespace curvefs::cmd {
 
-// Prints the applied index, and key and value of every pair, in hexadecimal, one a line: the snapshot with
-// the log applied to it, as far as the log itself knows that it is committed. kBusy: in use.
+// Prints the applied index of a replica, and then each key and value in hexadecimal, one pair per line. The
+// state is the Raft snapshot plus the log entries that the replica knows to be committed. Returns kBusy if a
+// metaserver is using `dir`.
 Status DumpState(const std::string& dir, const std::string& copyset);
 
 }  // namespace curvefs::cmd

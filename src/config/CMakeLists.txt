@@ -1,3 +1,2 @@
-curvefs_folder(config USES curvefs_net spdlog TEST_USES curvefs_test_support)
+curvefs_folder(config USES curvefs_net spdlog)
 target_compile_definitions(curvefs_config PRIVATE SPDLOG_SHARED_LIB SPDLOG_COMPILED_LIB SPDLOG_FMT_EXTERNAL)
-target_compile_definitions(config_test PRIVATE CURVEFS_SOURCE_DIR="${CMAKE_SOURCE_DIR}")

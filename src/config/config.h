@@ -1,6 +1,9 @@
-// The knobs of a mount, of a metaserver and of an MDS. One row of a table in config.cc declares a knob: from
-// it come the flag --NAME, a mount's -o key NAME, the environment variable CURVEFS_NAME, the check of its
-// range, its help text and its line in docs/CONFIG.md.
+// The options of a mount, a metaserver and an MDS.
+//
+// Each option is declared once, as a row in mount_options.cc, metaserver_options.cc or mds_options.cc. That
+// row defines the flag --NAME, the key in `-o` lists or in the configuration file, the environment variable
+// CURVEFS_NAME, the valid range, the help text and the entry in docs/reference/configuration.md. The fields
+// of the structs below are documented there. Sizes are in bytes, and ratios are in thousandths.
 #pragma once
 
 #include <cstdint>
@@ -30,7 +33,7 @@ struct MountConfig {
   uint64_t snapshot_journal = 256 << 20;
   uint64_t cache_size = 512 << 20;
   uint64_t memory_cache_size = 512 << 20;
-  std::string cache_dir;  // separated by colons
+  std::string cache_dir;  // Separated by colons.
   uint64_t free_space_ratio = 100;
   bool writeback = false;
   uint64_t upload_threads = 8;
@@ -47,7 +50,6 @@ struct MountConfig {
   bool allow_other = false;
   std::string cluster;
   Duration timeout = Duration();
-  bool early_answers = false;
   bool write_lease = false;
   bool store_at_close = false;
   bool direct_io = false;
@@ -69,16 +71,16 @@ struct MountConfig {
   std::string log_file;
   std::string log_level = "info";
 
-  // Not knobs: what else -o said.
-  uint64_t kernel_flags = 0;  // MS_NODEV and so on, for mount(2)
+  // The remaining fields are not options.
+  uint64_t kernel_flags = 0;  // Flags for mount(2), such as MS_NODEV.
   // Flags that an option such as "suid" cleared explicitly. A default does not set them again.
   uint64_t cleared_kernel_flags = 0;
-  std::set<std::string> given;             // names of knobs that were set, by whatever means
-  std::set<std::string> from_environment;  // those of `given` whose value came from the environment
+  std::set<std::string> given;             // The names of the options that were set, from any source.
+  std::set<std::string> from_environment;  // The subset of `given` whose value came from the environment.
   bool is_given(const std::string& name) const { return given.contains(name); }
 };
 
-struct ServerConfig {
+struct MetaserverConfig {
   std::string dir;
   uint64_t id = 0;
   std::string listen = "127.0.0.1:8200";
@@ -106,8 +108,7 @@ struct ServerConfig {
   std::string log_file = "-";
   std::string log_level = "info";
 
-  std::set<std::string> given;
-  std::set<std::string> from_environment;  // those of `given` whose value came from the environment
+  std::set<std::string> given, from_environment;  // As in MountConfig.
 };
 
 struct MdsConfig {
@@ -132,59 +133,71 @@ struct MdsConfig {
   std::string log_file = "-";
   std::string log_level = "info";
 
-  std::set<std::string> given;
-  std::set<std::string> from_environment;  // those of `given` whose value came from the environment
+  std::set<std::string> given, from_environment;  // As in MountConfig.
 };
 
-enum class KnobKind { kSwitch, kSize, kCount, kRatio, kDuration, kChoice, kText };
+enum class OptionKind { kSwitch, kSize, kCount, kRatio, kDuration, kChoice, kText };
 
-struct Knob {
-  using Member = std::variant<bool MountConfig::*, uint64_t MountConfig::*, Duration MountConfig::*,
-                              std::string MountConfig::*, bool ServerConfig::*, uint64_t ServerConfig::*,
-                              Duration ServerConfig::*, std::string ServerConfig::*, bool MdsConfig::*,
-                              uint64_t MdsConfig::*, Duration MdsConfig::*, std::string MdsConfig::*>;
+// The declaration of one option.
+struct Option {
+  using Member =
+      std::variant<bool MountConfig::*, uint64_t MountConfig::*, Duration MountConfig::*,
+                   std::string MountConfig::*, bool MetaserverConfig::*, uint64_t MetaserverConfig::*,
+                   Duration MetaserverConfig::*, std::string MetaserverConfig::*, bool MdsConfig::*,
+                   uint64_t MdsConfig::*, Duration MdsConfig::*, std::string MdsConfig::*>;
 
-  std::string_view name;  // as in --name
-  KnobKind kind;
-  Member member;
-  uint64_t min, max;  // kSize: bytes, kCount, kRatio: thousandths, kDuration: milliseconds; both included
-  std::string_view choices;  // kChoice: separated by |
-  std::string_view help;     // one or two sentences
+  std::string_view name;  // Without the leading dashes.
+  OptionKind kind;
+  Member member;  // The field that holds the value.
+  // The valid range, inclusive: bytes for kSize, thousandths for kRatio and milliseconds for kDuration.
+  uint64_t min = 0, max = 0;
+  std::string_view choices;     // For kChoice, the valid values, separated by '|'.
+  std::string_view value_name;  // The placeholder for the value in --help, such as "FILE".
+  std::string_view help;        // Complete sentences.
+  std::string_view group;       // The heading under which the option is listed.
 
-  std::string Environment() const;  // "CURVEFS_COMMIT_INTERVAL"
-  std::string Default() const;      // as it would be written; empty if there is none to write
-  std::string Values() const;       // what may be written: "0 to 128KiB", "memory or rocksdb"
+  std::string Environment() const;  // For example, "CURVEFS_COMMIT_INTERVAL".
+  std::string Default() const;      // The default as a user would write it. May be empty.
+  std::string Values() const;       // The valid values, such as "0 to 128KiB" or "memory or rocksdb".
 };
-std::span<const Knob> MountKnobs();
-std::span<const Knob> ServerKnobs();
-std::span<const Knob> MdsKnobs();
-const Knob* FindKnob(std::string_view name);  // underscores count as dashes
 
-// Sets one knob from its text form. kInvalid, naming the knob, what is wrong and what may be written.
-Status SetKnob(MountConfig* config, const Knob& knob, std::string_view text);
+// The options of each program. Options of one group are adjacent.
+std::span<const Option> MountOptionTable();
+std::span<const Option> MetaserverOptionTable();
+std::span<const Option> MdsOptionTable();
 
-// Sets what an fstab-style list says: standard mount options, and name=value (a switch: name alone) for every
-// knob. kInvalid: an unknown one.
+// Pairs of option name and unparsed value.
+using OptionValues = std::vector<std::pair<std::string, std::string>>;
+// Looks up an environment variable, as std::getenv does.
+using GetEnv = std::function<const char*(const char*)>;
+
+// Returns null if there is no such option. Underscores in `name` match dashes.
+const Option* FindMountOption(std::string_view name);
+
+// Parses `text` and sets the option. Returns kInvalid, with the valid values, if the text is not one of them.
+Status SetMountOption(MountConfig* config, const Option& option, std::string_view text);
+
+// Applies a comma-separated list as in fstab(5). An item is a standard mount option, NAME=VALUE, or the name
+// of a switch. Returns kInvalid for an unknown option or an invalid value.
 Status ApplyMountOptions(MountConfig* config, std::string_view list);
 
-// Everything at once; a later source overrides an earlier one: environment, -o lists, flags.
-Result<MountConfig> MakeMountConfig(const std::function<const char*(const char*)>& getenv,
-                                    const std::vector<std::string>& option_lists,
-                                    const std::vector<std::pair<std::string, std::string>>& flags);
+// Builds the configuration of a mount. Flags override `-o` lists, which override the environment. Every name
+// in `flags` must be in the option table.
+Result<MountConfig> MakeMountConfig(const GetEnv& getenv, const std::vector<std::string>& option_lists,
+                                    const OptionValues& flags);
 
-// A later source overrides an earlier one: the file that the flag "config" names, environment, flags.
-Result<ServerConfig> MakeServerConfig(const std::function<const char*(const char*)>& getenv,
-                                      const std::vector<std::pair<std::string, std::string>>& flags);
+// Builds the configuration of a server. Flags override the environment, which overrides the file named by the
+// flag "config". Every other name in `flags` must be in the option table.
+Result<MetaserverConfig> MakeMetaserverConfig(const GetEnv& getenv, const OptionValues& flags);
+Result<MdsConfig> MakeMdsConfig(const GetEnv& getenv, const OptionValues& flags);
 
-Result<MdsConfig> MakeMdsConfig(const std::function<const char*(const char*)>& getenv,
-                                const std::vector<std::pair<std::string, std::string>>& flags);
-
-// What /metrics is served with, by --metrics-scheme and --tls-…. kInvalid: https without those.
+// Returns the TLS files with which to serve /metrics: none if `scheme` is "http", and otherwise `tls`.
+// Returns kInvalid if the scheme is "https" and `tls` is empty.
 Result<net::TlsFiles> MetricsTls(std::string_view scheme, const net::TlsFiles& tls);
 
-// "mount.NAME = VALUE" lines for .config.
+// Returns one line "mount.NAME = VALUE" per option, for the virtual file .curvefs.config.
 std::string ConfigText(const MountConfig& config);
-// docs/CONFIG.md.
+// Returns the contents of docs/reference/configuration.md.
 std::string ConfigMarkdown();
 
 }  // namespace curvefs::config

@@ -3,22 +3,23 @@
 #include <sstream>
 
 #include "base/disk.h"
+#include "base/format.h"
 #include "base/toml.h"
 
 namespace curvefs::config {
 namespace {
 
-constexpr size_t kMaxFile = 1 << 20;
+constexpr size_t kMaxConfigFileBytes = 1 << 20;
 
 }  // namespace
 
-Result<KnobValues> ParseConfigFile(std::string_view text, const std::string& path) {
+Result<OptionValues> ParseConfigFile(std::string_view text, const std::string& path) {
   const toml::parse_result parsed = toml::parse(text);
   if (!parsed) {
-    return Fail(Code::kInvalid, path + ", line " + std::to_string(parsed.error().source().begin.line) + ": " +
-                                    std::string(parsed.error().description()));
+    return Fail(Code::kInvalid, fmt::format("{}, line {}: {}", path, parsed.error().source().begin.line,
+                                            parsed.error().description()));
   }
-  KnobValues values;
+  OptionValues values;
   for (const auto& [key, node] : parsed.table()) {
     const std::string name(key.str());
     if (const auto* s = node.as_string()) {
@@ -29,16 +30,17 @@ Result<KnobValues> ParseConfigFile(std::string_view text, const std::string& pat
       values.emplace_back(name, out.str());
     } else {
       return Fail(Code::kInvalid,
-                  path + ", line " + std::to_string(node.source().begin.line) + ": " + name +
-                      " is neither text, a number nor true or false; each knob is one line NAME = VALUE");
+                  fmt::format("{}, line {}: '{}' must be a string, a number or a boolean; write each option "
+                              "as NAME = VALUE, without tables or arrays",
+                              path, node.source().begin.line, name));
     }
   }
   return values;
 }
 
-Result<KnobValues> ReadConfigFile(const std::string& path) {
-  auto text = Disk::Posix().ReadWholeFile(path, kMaxFile);
-  if (!text) return Fail(Code::kInvalid, "--config: " + text.error().ToString());
+Result<OptionValues> ReadConfigFile(const std::string& path) {
+  auto text = Disk::Posix().ReadWholeFile(path, kMaxConfigFileBytes);
+  if (!text) return Fail(Code::kInvalid, fmt::format("cannot read the --config file: {}", text.error()));
   return ParseConfigFile(*text, path);
 }
 

@@ -1,19 +1,19 @@
-// Knobs in a file (TOML): one line NAME = VALUE for each, as `--NAME VALUE` on the command line.
+// Reads a server's configuration file. The file is TOML, and each line `NAME = VALUE` in it has the effect of
+// `--NAME VALUE`.
 #pragma once
 
 #include <string>
 #include <string_view>
-#include <utility>
-#include <vector>
 
 #include "base/status.h"
+#include "config/config.h"
 
 namespace curvefs::config {
 
-using KnobValues = std::vector<std::pair<std::string, std::string>>;
-
-// `path` is for messages. kInvalid: it is no TOML, or a value is of a kind that no knob has.
-Result<KnobValues> ParseConfigFile(std::string_view text, const std::string& path);
-Result<KnobValues> ReadConfigFile(const std::string& path);
+// Returns kInvalid if the text is not TOML, or if a value is not a string, a number or a boolean. `path` is
+// used only in error messages.
+Result<OptionValues> ParseConfigFile(std::string_view text, const std::string& path);
+// Reads and parses a file. Also returns kInvalid if the file cannot be read.
+Result<OptionValues> ReadConfigFile(const std::string& path);
 
 }  // namespace curvefs::config

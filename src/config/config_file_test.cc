@@ -16,7 +16,7 @@ const char* Nothing(const char*) {
   return nullptr;
 }
 
-TEST(ConfigFileTest, ValuesOfAllKinds) {
+TEST(ConfigFileTest, ParsesScalarsAndRejectsOtherValues) {
   auto values =
       ParseConfigFile("# a comment\ndir = \"/srv\"\nid = 7\nread-lease = false\nclock-drift = 0.1\n", "f");
   ASSERT_TRUE(values) << values.error().ToString();
@@ -29,10 +29,10 @@ TEST(ConfigFileTest, ValuesOfAllKinds) {
   }
 }
 
-TEST(ConfigFileTest, FlagsAndEnvironmentWinOverIt) {
+TEST(ConfigFileTest, FlagsAndEnvironmentOverrideFile) {
   const std::string path = testing::TempDir() + "/curvefs-config-" + std::to_string(::getpid()) + ".toml";
   std::ofstream(path) << "listen = \"1.1.1.1:1\"\nloops = 2\nsession_timeout = \"9s\"\n";
-  auto config = MakeServerConfig(
+  auto config = MakeMetaserverConfig(
       [](const char* name) -> const char* {
         return std::string_view(name) == "CURVEFS_LOOPS" ? "3" : nullptr;
       },
@@ -42,21 +42,21 @@ TEST(ConfigFileTest, FlagsAndEnvironmentWinOverIt) {
   EXPECT_EQ(config->loops, 3u);
   EXPECT_EQ(config->session_timeout, std::chrono::seconds(9));
   std::ofstream(path) << "listens = \"1.1.1.1:1\"\n";
-  auto wrong = MakeServerConfig(Nothing, {{"config", path}});
+  auto wrong = MakeMetaserverConfig(Nothing, {{"config", path}});
   ASSERT_FALSE(wrong);
   EXPECT_NE(wrong.error().message().find("'listens'"), std::string::npos);
   std::filesystem::remove(path);
-  EXPECT_FALSE(MakeServerConfig(Nothing, {{"config", path}}));
+  EXPECT_FALSE(MakeMetaserverConfig(Nothing, {{"config", path}}));
 }
 
-TEST(ConfigFileTest, TheExamplesAreRight) {
+TEST(ConfigFileTest, ExampleFilesAreValid) {
   auto mds = MakeMdsConfig(Nothing, {{"config", CURVEFS_SOURCE_DIR "/dist/mds.toml"}});
   ASSERT_TRUE(mds) << mds.error().ToString();
   EXPECT_EQ(mds->listen, "10.0.0.1:8300");
-  auto metaserver = MakeServerConfig(Nothing, {{"config", CURVEFS_SOURCE_DIR "/dist/metaserver.toml"}});
+  auto metaserver = MakeMetaserverConfig(Nothing, {{"config", CURVEFS_SOURCE_DIR "/dist/metaserver.toml"}});
   ASSERT_TRUE(metaserver) << metaserver.error().ToString();
   EXPECT_EQ(metaserver->zone, "rack1");
-  EXPECT_FALSE(metaserver->mds.empty()) << "it registers itself";
+  EXPECT_FALSE(metaserver->mds.empty()) << "the example must register with the MDS";
 }
 
 }  // namespace

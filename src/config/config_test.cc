@@ -11,10 +11,8 @@
 namespace curvefs::config {
 namespace {
 
-using Flags = std::vector<std::pair<std::string, std::string>>;
-
 Result<MountConfig> Make(std::map<std::string, std::string> environment, std::vector<std::string> lists,
-                         Flags flags) {
+                         OptionValues flags) {
   return MakeMountConfig(
       [&](const char* name) {
         auto found = environment.find(name);
@@ -23,32 +21,32 @@ Result<MountConfig> Make(std::map<std::string, std::string> environment, std::ve
       lists, flags);
 }
 
-// A value that is allowed and is not the default.
-std::string OtherValue(const Knob& knob) {
-  switch (knob.kind) {
-    case KnobKind::kSwitch:
+// Returns a valid value that differs from the default.
+std::string OtherValue(const Option& option) {
+  switch (option.kind) {
+    case OptionKind::kSwitch:
       return "true";
-    case KnobKind::kSize:
-      return std::to_string(knob.min + 1024);
-    case KnobKind::kCount:
-      return std::to_string(knob.min + 3);
-    case KnobKind::kRatio:
+    case OptionKind::kSize:
+      return std::to_string(option.min + 1024);
+    case OptionKind::kCount:
+      return std::to_string(option.min + 3);
+    case OptionKind::kRatio:
       return "0.25";
-    case KnobKind::kDuration:
-      return std::to_string(knob.max) + "ms";
-    case KnobKind::kChoice:
-      return std::string(knob.choices.substr(knob.choices.rfind('|') + 1));
-    case KnobKind::kText:
+    case OptionKind::kDuration:
+      return std::to_string(option.max) + "ms";
+    case OptionKind::kChoice:
+      return std::string(option.choices.substr(option.choices.rfind('|') + 1));
+    case OptionKind::kText:
       return "some text";
   }
   return {};
 }
 
-TEST(Config, EveryKnobCanBeSetInEachOfItsThreeWays) {
+TEST(Config, EveryOptionCanBeSetByFlagListAndEnvironment) {
   const std::string defaults = ConfigText(MountConfig());
-  for (const Knob& knob : MountKnobs()) {
-    const std::string name(knob.name), value = OtherValue(knob);
-    auto from_environment = Make({{knob.Environment(), value}}, {}, {});
+  for (const Option& option : MountOptionTable()) {
+    const std::string name(option.name), value = OtherValue(option);
+    auto from_environment = Make({{option.Environment(), value}}, {}, {});
     auto from_list = Make({}, {name + "=" + value}, {});
     auto from_flag = Make({}, {}, {{name, value}});
     ASSERT_TRUE(from_environment && from_list && from_flag) << name;
@@ -60,13 +58,13 @@ TEST(Config, EveryKnobCanBeSetInEachOfItsThreeWays) {
 }
 
 TEST(Config, DefaultsAreWithinTheirRange) {
-  for (const Knob& knob : MountKnobs()) {
+  for (const Option& option : MountOptionTable()) {
     MountConfig config;
-    EXPECT_TRUE(SetKnob(&config, knob, knob.Default()).ok()) << knob.name;
+    EXPECT_TRUE(SetMountOption(&config, option, option.Default()).ok()) << option.name;
   }
 }
 
-TEST(Config, FlagsWinOverListsAndListsOverTheEnvironment) {
+TEST(Config, FlagsOverrideListsAndListsOverrideEnvironment) {
   auto config = Make({{"CURVEFS_COMMIT_INTERVAL", "3s"}, {"CURVEFS_ATIME", "strict"}},
                      {"commit-interval=2s,ro", "inline_max=0"}, {{"commit-interval", "1500ms"}});
   ASSERT_TRUE(config);
@@ -76,7 +74,7 @@ TEST(Config, FlagsWinOverListsAndListsOverTheEnvironment) {
   EXPECT_EQ(config->inline_max, 0u);
 }
 
-TEST(Config, StandardOptionsAreUnderstood) {
+TEST(Config, AcceptsStandardMountOptions) {
   auto config =
       Make({},
            {"defaults,nosuid,nodev,noatime,_netdev,nofail,x-systemd.automount,comment=hi,rw,allow_other",
@@ -92,7 +90,7 @@ TEST(Config, StandardOptionsAreUnderstood) {
   EXPECT_EQ(config->kernel_flags, uint64_t{MS_RDONLY});
 }
 
-TEST(Config, WhatIsNotKnownIsAnErrorThatSaysSo) {
+TEST(Config, RejectsUnknownOptionsAndInvalidValues) {
   for (const char* list :
        {"bogus", "bogus=1", "commit-interval", "commit-interval=", "commit-interval=1h", "ro=1", "remount",
         "cache-size=1", "threads=257", "threads=x", "atime=never", "sync-close=perhaps"}) {
@@ -105,17 +103,23 @@ TEST(Config, WhatIsNotKnownIsAnErrorThatSaysSo) {
   EXPECT_NE(config.error().message().find("CURVEFS_THREADS"), std::string::npos);
 }
 
-TEST(Config, ThePageInTheDocumentationIsTheTable) {
-  std::ifstream file(CURVEFS_SOURCE_DIR "/docs/CONFIG.md");
-  std::string page{std::istreambuf_iterator<char>(file), {}};
-  EXPECT_EQ(page, ConfigMarkdown()) << "docs/CONFIG.md is not current: make docs";
+TEST(Config, SuggestsOptionWhenNameIsMistyped) {
+  const auto config = Make({}, {"cache-sise=1G"}, {});
+  ASSERT_FALSE(config);
+  EXPECT_TRUE(config.error().message().contains("did you mean 'cache-size'?")) << config.error().message();
 }
 
-TEST(Config, NamesAreDistinctAlsoInTheEnvironment) {
+TEST(Config, ReferencePageMatchesOptionTables) {
+  std::ifstream file(CURVEFS_SOURCE_DIR "/docs/reference/configuration.md");
+  std::string page{std::istreambuf_iterator<char>(file), {}};
+  EXPECT_EQ(page, ConfigMarkdown()) << "docs/reference/configuration.md is out of date; run 'make docs'";
+}
+
+TEST(Config, EnvironmentVariablesAreUnique) {
   std::map<std::string, int> seen;
-  for (const Knob& knob : MountKnobs()) {
-    EXPECT_EQ(++seen[knob.Environment()], 1) << knob.name;
-    EXPECT_FALSE(knob.help.empty());
+  for (const Option& option : MountOptionTable()) {
+    EXPECT_EQ(++seen[option.Environment()], 1) << option.name;
+    EXPECT_FALSE(option.help.empty());
   }
 }
 

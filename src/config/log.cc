@@ -96,13 +96,13 @@ class FileSink final : public spdlog::sinks::base_sink<spdlog::details::null_mut
   }
 
   const std::string path_;
-  Mutex mu_;  // held during file I/O
+  Mutex mu_;  // Held during file I/O.
   int fd_ CURVEFS_GUARDED_BY(mu_);
   bool owns_stderr_ CURVEFS_GUARDED_BY(mu_) = false;
 };
 
 Mutex file_sink_mu;
-std::weak_ptr<FileSink> file_sink CURVEFS_GUARDED_BY(file_sink_mu);  // owned by the logger
+std::weak_ptr<FileSink> file_sink CURVEFS_GUARDED_BY(file_sink_mu);  // The logger owns the sink.
 
 std::shared_ptr<FileSink> CurrentFileSink() {
   const MutexLock lock(file_sink_mu);
@@ -141,9 +141,9 @@ void ReopenLog() {
   const auto file = CurrentFileSink();
   if (!file) return;
   if (const Status status = file->Reopen(); status.ok()) {
-    Log(LogLevel::kInfo, "reopened the log file");
+    LogInfo("reopened the log file");
   } else {
-    Log(LogLevel::kError, "failed to reopen the log file error=" + status.ToString());
+    LogError("failed to reopen the log file", {{"error", status}});
   }
 }
 

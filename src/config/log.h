@@ -9,8 +9,9 @@
 namespace curvefs::config {
 
 // `target` is "-" for standard error, "syslog", or the path of a file. A file is created with mode 0600 and
-// rotated at 10 MiB, with one older file retained. `level` is the lowest level written: info, warn or error.
-// Returns kNotPermitted if the file is a link, or if another user owns it, can write it or can replace it.
+// rotated at 10 MiB, with one older file retained. `level` is the lowest level written: debug, info, warn or
+// error. Returns kNotPermitted if the file is a link, or if another user owns it, can write it or can replace
+// it.
 Status StartLog(const std::string& target, std::string_view level);
 
 // Opens the log file again by name, for use after logrotate has renamed it. On failure, logs the error and

@@ -1,10 +1,12 @@
 #include "config/values.h"
 
+#include <algorithm>
 #include <array>
 #include <cctype>
 #include <charconv>
 #include <cmath>
-#include <cstdio>
+
+#include "base/format.h"
 
 namespace curvefs::config {
 namespace {
@@ -14,8 +16,8 @@ struct Unit {
   double factor;
 };
 
-// A number, perhaps with a fraction, and the unit behind it in lower case.
-bool Split(std::string_view text, double* number, std::string* unit) {
+// Splits `text` into a non-negative decimal number and the unit that follows it, in lower case.
+bool SplitUnit(std::string_view text, double* number, std::string* unit) {
   auto [end, error] =
       std::from_chars(text.data(), text.data() + text.size(), *number, std::chars_format::fixed);
   if (error != std::errc() || !std::isfinite(*number) || *number < 0) return false;
@@ -32,21 +34,22 @@ constexpr std::array<std::string_view, 6> kSizeUnits = {"", "k", "m", "g", "t", 
 Result<uint64_t> ParseSize(std::string_view text) {
   double number = 0;
   std::string unit;
-  if (Split(text, &number, &unit)) {
+  if (SplitUnit(text, &number, &unit)) {
     double factor = 1;
     for (std::string_view name : kSizeUnits) {
       const std::string base(name);
       if (unit == base || unit == base + "b" || (!base.empty() && unit == base + "ib")) {
         double bytes = number * factor;
-        // Beyond 2^53 a double no longer counts ones; with a unit it need not.
+        // A double cannot represent every integer above 2^53.
         if (number > 0x1p53 || bytes > 0x1p62 || bytes != std::floor(bytes)) break;
         return static_cast<uint64_t>(bytes);
       }
       factor *= 1024;
     }
   }
-  return Fail(Code::kInvalid,
-              "'" + std::string(text) + "' is not a size; write for example 65536, 64KiB or 1G");
+  return Fail(
+      Code::kInvalid,
+      fmt::format("'{}' is not a size; use a number with an optional unit, such as 64KiB or 1G", text));
 }
 
 std::string FormatSize(uint64_t bytes) {
@@ -56,18 +59,24 @@ std::string FormatSize(uint64_t bytes) {
     bytes /= 1024;
     ++unit;
   }
-  return std::to_string(bytes) + kNames[unit];
+  return fmt::format("{}{}", bytes, kNames[unit]);
 }
 
 std::string RoundedSize(uint64_t bytes) {
   static constexpr std::array<const char*, 6> kNames = {"B", "KiB", "MiB", "GiB", "TiB", "PiB"};
-  if (bytes < 1024) return std::to_string(bytes) + " B";
+  if (bytes < 1024) return fmt::format("{} B", bytes);
   size_t unit = 0;
   auto value = static_cast<double>(bytes);
   for (; value >= 1024 && unit + 1 < kNames.size(); ++unit) value /= 1024;
-  char text[32];
-  std::snprintf(text, sizeof text, "%.1f %s", value, kNames[unit]);
-  return text;
+  return fmt::format("{:.1f} {}", value, kNames[unit]);
+}
+
+Result<uint64_t> ParseCount(std::string_view text) {
+  uint64_t value = 0;
+  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
+  if (error != std::errc() || end != text.data() + text.size())
+    return Fail(Code::kInvalid, fmt::format("'{}' is not a non-negative integer", text));
+  return value;
 }
 
 Result<Duration> ParseDuration(std::string_view text) {
@@ -82,12 +91,13 @@ Result<Duration> ParseDuration(std::string_view text) {
                                                    {"d", 86400e9},
                                                    {"w", 7 * 86400e9}}};
   const auto invalid = [text](const std::string& problem) {
-    return Fail(Code::kInvalid, "'" + std::string(text) + "' " + problem +
-                                    "; use a number followed by ms, s, m (minutes), h, d or w, such as 30d");
+    return Fail(Code::kInvalid,
+                fmt::format("'{}' {}; use a number followed by ms, s, m (minutes), h, d or w, such as 30d",
+                            text, problem));
   };
   double number = 0;
   std::string unit;
-  if (!Split(text, &number, &unit)) return invalid("is not a duration");
+  if (!SplitUnit(text, &number, &unit)) return invalid("is not a duration");
   if (unit.empty()) return number == 0 ? Result<Duration>(Duration()) : invalid("has no unit");
   // Other programs read "M" as months. Reading it as minutes would cut a retention period short.
   if (unit == "m" && text.contains('M')) return invalid("is ambiguous");
@@ -99,7 +109,7 @@ Result<Duration> ParseDuration(std::string_view text) {
   return invalid("is not a duration");
 }
 
-std::string FormatDuration(Duration duration) {
+std::string FormatExactDuration(Duration duration) {
   struct Exact {
     const char* name;
     int64_t ns;
@@ -113,7 +123,7 @@ std::string FormatDuration(Duration duration) {
                                                    {"ns", 1}}};
   if (duration.count() == 0) return "0s";
   for (const Exact& u : kUnits) {
-    if (duration.count() % u.ns == 0) return std::to_string(duration.count() / u.ns) + u.name;
+    if (duration.count() % u.ns == 0) return fmt::format("{}{}", duration.count() / u.ns, u.name);
   }
   return {};
 }
@@ -125,7 +135,17 @@ Result<bool> ParseBool(std::string_view text) {
   for (std::string_view no : {"false", "no", "off", "0"}) {
     if (text == no) return false;
   }
-  return Fail(Code::kInvalid, "'" + std::string(text) + "' is neither true nor false");
+  return Fail(Code::kInvalid, fmt::format("'{}' is neither true nor false", text));
+}
+
+std::vector<std::string> SplitList(std::string_view text) {
+  std::vector<std::string> items;
+  while (!text.empty()) {
+    const size_t end = std::min(text.find(','), text.size());
+    items.emplace_back(text.substr(0, end));
+    text.remove_prefix(std::min(end + 1, text.size()));
+  }
+  return items;
 }
 
 }  // namespace curvefs::config

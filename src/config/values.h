@@ -1,28 +1,38 @@
-// Sizes, durations and yes/no as people write them.
+// Parses and formats the values of options: sizes, counts, durations, booleans and lists.
 #pragma once
 
 #include <cstdint>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "base/clock.h"
 #include "base/status.h"
 
 namespace curvefs::config {
 
-// "65536", "64KiB", "64K", "1G", "1.5MiB": all units are powers of 1024; case does not matter. kInvalid.
+// Parses "65536", "64KiB", "64K", "1G" or "1.5MiB". Units are powers of 1024 and are case-insensitive.
+// Returns kInvalid for anything else.
 Result<uint64_t> ParseSize(std::string_view text);
-// The shortest exact form: "64KiB", "65537". Zero is "0".
+// Returns the shortest exact form that ParseSize accepts, such as "64KiB" or "65537".
 std::string FormatSize(uint64_t bytes);
-// For people, rounded: "1.5 GiB".
+// Returns a size for display, rounded to one decimal place, such as "1.5 GiB".
+std::string RoundedSize(uint64_t bytes);
+
+// Parses a decimal number without a sign. Returns kInvalid for anything else.
+Result<uint64_t> ParseCount(std::string_view text);
 std::string RoundedSize(uint64_t bytes);
 
 // Parses "200ms", "1.5s", "2m", "1h", "7d" or "4w". Every duration except "0" needs a unit. Returns kInvalid
 // for anything else, including "1M", which could mean minutes or months.
 Result<Duration> ParseDuration(std::string_view text);
-std::string FormatDuration(Duration duration);
+// Returns the shortest exact form that ParseDuration accepts, such as "90s" or "7d".
+std::string FormatExactDuration(Duration duration);
 
-// "true", "yes", "on", "1" and "false", "no", "off", "0". kInvalid.
+// Accepts "true", "yes", "on", "1", "false", "no", "off" and "0". Returns kInvalid for anything else.
 Result<bool> ParseBool(std::string_view text);
+
+// Splits "a,b,c" at the commas. An empty text has no items, and a trailing comma is ignored.
+std::vector<std::string> SplitList(std::string_view text);
 
 }  // namespace curvefs::config

@@ -7,7 +7,7 @@ namespace {
 
 using namespace std::chrono_literals;
 
-TEST(Values, SizesAreRead) {
+TEST(Values, ParsesSizes) {
   EXPECT_EQ(*ParseSize("0"), 0u);
   EXPECT_EQ(*ParseSize("65536"), 65536u);
   EXPECT_EQ(*ParseSize("64KiB"), 65536u);
@@ -18,14 +18,14 @@ TEST(Values, SizesAreRead) {
   EXPECT_EQ(*ParseSize("2TiB"), uint64_t{2} << 40);
 }
 
-TEST(Values, WhatIsNoSizeIsRefused) {
+TEST(Values, RejectsMalformedSizes) {
   for (const char* text :
        {"", "x", "-1", "1X", "64KiBs", "1e3", "0.3", "1..5M", "nan", "inf", "99999999P", "0x10"}) {
     EXPECT_FALSE(ParseSize(text)) << text;
   }
 }
 
-TEST(Values, SizesAreWrittenExactly) {
+TEST(Values, FormattedSizesRoundTrip) {
   for (uint64_t bytes :
        {uint64_t{0}, uint64_t{1}, uint64_t{1023}, uint64_t{65536}, uint64_t{65537}, uint64_t{3} << 29}) {
     EXPECT_EQ(*ParseSize(FormatSize(bytes)), bytes);
@@ -35,7 +35,7 @@ TEST(Values, SizesAreWrittenExactly) {
   EXPECT_EQ(RoundedSize(12), "12 B");
 }
 
-TEST(Values, DurationsAreReadAndWritten) {
+TEST(Values, ParsesAndFormatsDurations) {
   EXPECT_EQ(*ParseDuration("1s"), 1s);
   EXPECT_EQ(*ParseDuration("200ms"), 200ms);
   EXPECT_EQ(*ParseDuration("1.5s"), 1500ms);
@@ -43,7 +43,7 @@ TEST(Values, DurationsAreReadAndWritten) {
   EXPECT_EQ(*ParseDuration("0s"), 0s);
   for (const char* text : {"", "s", "1y", "-1s", "1s2"}) EXPECT_FALSE(ParseDuration(text)) << text;
   for (Duration d : {Duration(0s), Duration(200ms), Duration(90s), Duration(1h), Duration(7ns)}) {
-    EXPECT_EQ(*ParseDuration(FormatDuration(d)), d);
+    EXPECT_EQ(*ParseDuration(FormatExactDuration(d)), d);
   }
 }
 
@@ -58,10 +58,15 @@ TEST(Values, DurationsNeedAnUnambiguousUnit) {
   EXPECT_EQ(*ParseDuration("5min"), 300s);
 }
 
-TEST(Values, Booleans) {
+TEST(Values, ParsesBooleans) {
   EXPECT_TRUE(*ParseBool("yes"));
   EXPECT_FALSE(*ParseBool("0"));
   EXPECT_FALSE(ParseBool("maybe"));
+}
+
+TEST(Values, SplitsListsAtCommas) {
+  EXPECT_TRUE(SplitList("").empty());
+  EXPECT_EQ(SplitList("a,,b,"), (std::vector<std::string>{"a", "", "b"}));
 }
 
 }  // namespace

@@ -1,1 +1,1 @@
-curvefs_folder(devcluster USES curvefs_admin TEST_USES curvefs_test_support)
+curvefs_folder(devcluster USES curvefs_admin)

@@ -9,27 +9,28 @@
 #include <cerrno>
 #include <cstring>
 
+#include "base/format.h"
+
 namespace curvefs::devcluster {
 namespace {
 
 using Json = nlohmann::ordered_json;
 
 constexpr size_t kMaxLine = 1 << 20;
-constexpr int kPatience = 5;  // seconds, of the supervisor with who comes
+constexpr int kSocketTimeoutSeconds = 5;  // Limits how long one client can block the supervisor.
 
-// The name of a socket has 107 bytes at most, that of a directory has no limit: so by way of the open
-// directory.
-struct Name {
-  explicit Name(const std::string& dir) : fd(::open(dir.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC)) {
+// A socket path is limited to 107 bytes, so the socket is addressed through a descriptor of its directory.
+struct SocketAddress {
+  explicit SocketAddress(const std::string& dir) : fd(::open(dir.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC)) {
     address.sun_family = AF_UNIX;
-    const std::string path = "/proc/self/fd/" + std::to_string(fd) + "/control";
+    const std::string path = fmt::format("/proc/self/fd/{}/control", fd);
     path.copy(address.sun_path, sizeof address.sun_path - 1);
   }
-  ~Name() {
+  ~SocketAddress() {
     if (fd >= 0) ::close(fd);
   }
-  Name(const Name&) = delete;
-  Name& operator=(const Name&) = delete;
+  SocketAddress(const SocketAddress&) = delete;
+  SocketAddress& operator=(const SocketAddress&) = delete;
   const sockaddr* get() const { return reinterpret_cast<const sockaddr*>(&address); }
 
   const int fd;
@@ -62,7 +63,7 @@ bool WriteLine(int fd, const Json& json) {
 }  // namespace
 
 Result<std::unique_ptr<ControlSocket>> ControlSocket::Listen(const std::string& dir) {
-  const Name name(dir);
+  const SocketAddress name(dir);
   if (name.fd < 0) return Fail(FromErrno(errno, "open " + dir));
   (void)::unlink((dir + "/control").c_str());
   const int fd = ::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
@@ -80,15 +81,15 @@ ControlSocket::~ControlSocket() {
   (void)::unlink((dir_ + "/control").c_str());
 }
 
-void ControlSocket::Serve(const std::function<std::optional<Json>(const Json&)>& answer) {
+void ControlSocket::Serve(const std::function<std::optional<Json>(const Json&)>& handler) {
   const int fd = ::accept4(fd_, nullptr, nullptr, SOCK_CLOEXEC);
   if (fd < 0) return;
-  const timeval limit{.tv_sec = kPatience, .tv_usec = 0};
+  const timeval limit{.tv_sec = kSocketTimeoutSeconds, .tv_usec = 0};
   for (int option : {SO_RCVTIMEO, SO_SNDTIMEO})
     (void)::setsockopt(fd, SOL_SOCKET, option, &limit, sizeof limit);
   const Json request = Json::parse(ReadLine(fd), nullptr, /*allow_exceptions=*/false);
   if (request.is_object()) {
-    if (auto reply = answer(request)) {
+    if (auto reply = handler(request)) {
       (void)WriteLine(fd, *reply);
     } else {
       waiting_.push_back(fd);
@@ -98,34 +99,37 @@ void ControlSocket::Serve(const std::function<std::optional<Json>(const Json&)>&
   ::close(fd);
 }
 
-void ControlSocket::Release(const Json& answer) {
+void ControlSocket::ReplyToWaiters(const Json& reply) {
   for (int fd : waiting_) {
-    (void)WriteLine(fd, answer);
+    (void)WriteLine(fd, reply);
     ::close(fd);
   }
   waiting_.clear();
 }
 
-Result<Json> AskControl(const std::string& dir, const Json& request) {
-  const Name name(dir);
-  auto nobody = [&] {
+Result<Json> SendControlRequest(const std::string& dir, const Json& request) {
+  const SocketAddress name(dir);
+  auto not_running = [&] {
     return Fail(Code::kNotFound,
-                "no cluster runs in " + dir + "; 'curvefs cluster up " + dir + "' starts one");
+                fmt::format("no cluster is running in {0}; start it with 'curvefs cluster up {0}'", dir));
   };
-  if (name.fd < 0) return nobody();
+  if (name.fd < 0) return not_running();
   const int fd = ::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
   if (fd < 0) return Fail(FromErrno(errno, "socket"));
   Json reply;
-  const bool there = ::connect(fd, name.get(), sizeof name.address) == 0;
-  const int why = errno;
-  if (there && WriteLine(fd, request)) reply = Json::parse(ReadLine(fd), nullptr, /*allow_exceptions=*/false);
+  const bool connected = ::connect(fd, name.get(), sizeof name.address) == 0;
+  const int error = errno;
+  if (connected && WriteLine(fd, request))
+    reply = Json::parse(ReadLine(fd), nullptr, /*allow_exceptions=*/false);
   ::close(fd);
-  if (!there && why != ENOENT && why != ECONNREFUSED)
-    return Fail(FromErrno(why, "ask the supervisor of " + dir));
-  if (!there) return nobody();
-  if (!reply.is_object())
-    return Fail(Code::kIo,
-                "the supervisor of " + dir + " ended before it answered; see " + dir + "/log/supervisor.log");
+  if (!connected && error != ENOENT && error != ECONNREFUSED)
+    return Fail(FromErrno(error, "connect to the supervisor of " + dir));
+  if (!connected) return not_running();
+  if (!reply.is_object()) {
+    return Fail(
+        Code::kIo,
+        fmt::format("the supervisor of {0} exited without replying; see {0}/log/supervisor.log", dir));
+  }
   return reply;
 }
 

@@ -1,5 +1,6 @@
-// The way to the supervisor of a cluster: a socket DIR/control, on which each connection brings one line of
-// JSON and gets one back. Both ends trust one another: DIR is its owner's.
+// The Unix socket DIR/control, through which commands reach the supervisor of a development cluster. Each
+// connection carries one request and one reply, each a line of JSON. There is no authentication, because only
+// its owner can access DIR.
 #pragma once
 
 #include <functional>
@@ -13,18 +14,20 @@
 
 namespace curvefs::devcluster {
 
+// The listening end. Not thread-safe.
 class ControlSocket {
  public:
   using Json = nlohmann::ordered_json;
 
-  // One that is there already is taken away: hold a lock against another listener.
+  // Replaces an existing socket, so the caller must hold a lock that excludes other listeners.
   static Result<std::unique_ptr<ControlSocket>> Listen(const std::string& dir);
   ~ControlSocket();
 
-  int fd() const { return fd_; }  // readable: somebody comes
-  // Serves one who has come. Without an answer it waits for Release.
-  void Serve(const std::function<std::optional<Json>(const Json&)>& answer);
-  void Release(const Json& answer);  // to all who wait
+  int fd() const { return fd_; }  // Becomes readable when a client connects.
+  // Accepts one connection and passes its request to `handler`. If the handler returns nullopt, the client
+  // waits for ReplyToWaiters.
+  void Serve(const std::function<std::optional<Json>(const Json&)>& handler);
+  void ReplyToWaiters(const Json& reply);
 
  private:
   ControlSocket(std::string dir, int fd) : dir_(std::move(dir)), fd_(fd) {}
@@ -33,7 +36,8 @@ class ControlSocket {
   std::vector<int> waiting_;
 };
 
-// Sends a request and waits for the answer. kNotFound: nobody listens there.
-Result<nlohmann::ordered_json> AskControl(const std::string& dir, const nlohmann::ordered_json& request);
+// Sends a request and waits for the reply. Returns kNotFound if no supervisor is listening.
+Result<nlohmann::ordered_json> SendControlRequest(const std::string& dir,
+                                                  const nlohmann::ordered_json& request);
 
 }  // namespace curvefs::devcluster

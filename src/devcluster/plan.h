@@ -1,6 +1,6 @@
-// What `curvefs cluster up DIR` runs: etcd, MDS and metaservers on one machine, on loopback, and where each
-// has its port, its data and its log. Remembered in DIR/cluster.json, so that the same cluster comes up
-// again. Pure.
+// The layout of a development cluster, which runs etcd, MDS servers and metaservers on the loopback interface
+// of one machine. The plan determines the command line, ports, data directory and log of every process. It is
+// stored in DIR/cluster.json, so that a restart brings up the same cluster. All functions are pure.
 #pragma once
 
 #include <cstdint>
@@ -14,45 +14,46 @@
 namespace curvefs::devcluster {
 
 struct ClusterPlan {
-  std::string name;   // tells it from other clusters
-  uint16_t base = 0;  // the first of kPorts ports
+  std::string name;   // The cluster name, chosen at random.
+  uint16_t base = 0;  // The first of kPortCount consecutive ports.
   uint32_t etcd = 3, mds = 3, metaservers = 3;
-  bool tls = false;  // on every wire, with certificates in DIR/tls
+  bool tls = false;  // Whether all connections use TLS, with the certificates in DIR/tls.
   friend bool operator==(const ClusterPlan&, const ClusterPlan&) = default;
 };
-inline constexpr uint16_t kPorts = 55;
-inline constexpr uint32_t kMostEtcd = 5, kMostMds = 5, kMostMetaservers = 9;
+inline constexpr uint16_t kPortCount = 55;
+inline constexpr uint32_t kMaxEtcdMembers = 5, kMaxMdsServers = 5, kMaxMetaservers = 9;
 
-// kInvalid: numbers that make no cluster, and why.
+// Returns kInvalid, with the reason, if a number of servers, the port range or the name is invalid.
 Status CheckPlan(const ClusterPlan& plan);
+// Converts to and from the contents of cluster.json. ParsePlan returns kCorrupt or kUnsupportedVersion.
 std::string FormatPlan(const ClusterPlan& plan);
-Result<ClusterPlan> ParsePlan(std::string_view text);  // kCorrupt, kUnsupportedVersion
+Result<ClusterPlan> ParsePlan(std::string_view text);
 
 enum class ProcessKind { kEtcd, kMds, kMetaserver };
 struct ProcessPlan {
-  std::string name;  // etcd1, mds2, metaserver3
+  std::string name;  // For example, "etcd1", "mds2" or "metaserver3".
   ProcessKind kind = ProcessKind::kEtcd;
-  uint32_t number = 1;               // of its kind
-  std::vector<std::string> command;  // program and arguments
-  std::string address;               // HOST:PORT for clients
-  std::string log;                   // file of what it prints
+  uint32_t number = 1;               // Counts the processes of one kind, from 1.
+  std::vector<std::string> command;  // The program and its arguments.
+  std::string address;               // The HOST:PORT that clients connect to.
+  std::string log;                   // The file that receives its output.
   std::vector<uint16_t> ports;
-  uint16_t health = 0;  // of etcd: where it says by HTTP how it is
+  uint16_t health = 0;  // For etcd, the port that serves /health over plain HTTP.
 };
-// In the order in which they are started. `programs`: the directory of curvefs-mds and curvefs-metaserver.
-std::vector<ProcessPlan> ProcessesOf(const ClusterPlan& plan, const std::string& dir,
-                                     const std::string& programs);
-// "HOST:PORT,HOST:PORT…" of all MDS.
+// Returns the processes in start order. `programs` is the directory of curvefs-mds and curvefs-metaserver.
+std::vector<ProcessPlan> PlanProcesses(const ClusterPlan& plan, const std::string& dir,
+                                       const std::string& programs);
+// Returns the addresses of all MDS servers, separated by commas.
 std::string MdsList(const ClusterPlan& plan);
 
-// What people and tools show to a cluster with TLS; none of one without. Each process has its own.
-net::TlsFiles TlsOfClients(const ClusterPlan& plan, const std::string& dir);
+// Returns the TLS files for administrative commands, or none if the cluster does not use TLS.
+net::TlsFiles ClientTlsFiles(const ClusterPlan& plan, const std::string& dir);
 
 // Appended to the name of an MDS, it names the certificate in DIR/tls that the MDS presents to etcd.
 inline constexpr const char* kEtcdClientSuffix = "-etcd";
 
 inline constexpr const char* kEtcdProgram = "/usr/bin/etcd";
 
-inline constexpr char kMasterKeyFile[] = "/master.key";  // of the MDS, in DIR
+inline constexpr char kMasterKeyFile[] = "/master.key";  // Relative to DIR. The MDS servers share it.
 
 }  // namespace curvefs::devcluster

@@ -8,12 +8,12 @@
 namespace curvefs::devcluster {
 namespace {
 
-ClusterPlan Some() {
+ClusterPlan SamplePlan() {
   return {.name = "cluster-1", .base = 20000};
 }
 
-TEST(ClusterPlanTest, IsReadAsWritten) {
-  ClusterPlan plan = Some();
+TEST(ClusterPlanTest, RoundTripsAndRejectsCorruptFiles) {
+  ClusterPlan plan = SamplePlan();
   plan.mds = 1;
   auto read = ParsePlan(FormatPlan(plan));
   ASSERT_TRUE(read) << read.error().ToString();
@@ -30,26 +30,26 @@ TEST(ClusterPlanTest, IsReadAsWritten) {
   EXPECT_EQ(ParsePlan(R"({"curvefs_cluster": 2})").error().code(), Code::kUnsupportedVersion);
 }
 
-TEST(ClusterPlanTest, NumbersThatMakeNoCluster) {
-  EXPECT_TRUE(CheckPlan(Some()).ok());
+TEST(ClusterPlanTest, RejectsInvalidCountsAndPorts) {
+  EXPECT_TRUE(CheckPlan(SamplePlan()).ok());
   for (auto change : std::initializer_list<void (*)(ClusterPlan&)>{
            [](ClusterPlan& p) { p.etcd = 2; }, [](ClusterPlan& p) { p.etcd = 7; },
            [](ClusterPlan& p) { p.mds = 0; }, [](ClusterPlan& p) { p.metaservers = 2; },
            [](ClusterPlan& p) { p.metaservers = 10; }, [](ClusterPlan& p) { p.base = 80; },
            [](ClusterPlan& p) { p.base = 65530; }}) {
-    ClusterPlan plan = Some();
+    ClusterPlan plan = SamplePlan();
     change(plan);
     EXPECT_EQ(CheckPlan(plan).code(), Code::kInvalid) << FormatPlan(plan);
   }
 }
 
-TEST(ClusterPlanTest, WithTlsNothingIsPlainButWhatSaysHowItIs) {
-  ClusterPlan plan = Some();
-  EXPECT_FALSE(TlsOfClients(plan, "/dir").given());
+TEST(ClusterPlanTest, TlsCoversEverythingExceptEtcdHealth) {
+  ClusterPlan plan = SamplePlan();
+  EXPECT_FALSE(ClientTlsFiles(plan, "/dir").given());
   plan.tls = true;
   EXPECT_EQ(*ParsePlan(FormatPlan(plan)), plan);
-  EXPECT_EQ(TlsOfClients(plan, "/dir").key, "/dir/tls/client.key");
-  for (const ProcessPlan& p : ProcessesOf(plan, "/dir", "/bin")) {
+  EXPECT_EQ(ClientTlsFiles(plan, "/dir").key, "/dir/tls/client.key");
+  for (const ProcessPlan& p : PlanProcesses(plan, "/dir", "/bin")) {
     auto has = [&](const std::string& text) { return std::ranges::find(p.command, text) != p.command.end(); };
     EXPECT_TRUE(has("/dir/tls/" + p.name + ".pem") && has("/dir/tls/" + p.name + ".key")) << p.name;
     for (size_t i = 1; i < p.command.size(); ++i) {
@@ -65,14 +65,14 @@ TEST(ClusterPlanTest, WithTlsNothingIsPlainButWhatSaysHowItIs) {
   }
 }
 
-TEST(ClusterPlanTest, EachHasPortsOfItsOwn) {
-  ClusterPlan plan = Some();
+TEST(ClusterPlanTest, ProcessesHaveDistinctPorts) {
+  ClusterPlan plan = SamplePlan();
   plan.tls = true;
-  plan.etcd = kMostEtcd;
-  plan.mds = kMostMds;
-  plan.metaservers = kMostMetaservers;
-  const auto all = ProcessesOf(plan, "/dir", "/bin");
-  ASSERT_EQ(all.size(), kMostEtcd + kMostMds + kMostMetaservers);
+  plan.etcd = kMaxEtcdMembers;
+  plan.mds = kMaxMdsServers;
+  plan.metaservers = kMaxMetaservers;
+  const auto all = PlanProcesses(plan, "/dir", "/bin");
+  ASSERT_EQ(all.size(), kMaxEtcdMembers + kMaxMdsServers + kMaxMetaservers);
   std::set<uint16_t> ports;
   size_t count = 0;
   for (const ProcessPlan& p : all) {
@@ -80,7 +80,7 @@ TEST(ClusterPlanTest, EachHasPortsOfItsOwn) {
       ports.insert(port);
       ++count;
       EXPECT_GE(port, plan.base);
-      EXPECT_LT(port, plan.base + kPorts);
+      EXPECT_LT(port, plan.base + kPortCount);
     }
     EXPECT_NE(
         std::ranges::find_if(p.command, [&](const std::string& a) { return a.find(p.address) != a.npos; }),
@@ -89,7 +89,7 @@ TEST(ClusterPlanTest, EachHasPortsOfItsOwn) {
   EXPECT_EQ(ports.size(), count);
   EXPECT_EQ(all.front().name, "etcd1");
   EXPECT_EQ(all.back().name, "metaserver9");
-  EXPECT_EQ(MdsList(Some()), "127.0.0.1:20010,127.0.0.1:20012,127.0.0.1:20014");
+  EXPECT_EQ(MdsList(SamplePlan()), "127.0.0.1:20010,127.0.0.1:20012,127.0.0.1:20014");
 }
 
 }  // namespace

@@ -8,11 +8,13 @@
 #include <algorithm>
 #include <random>
 
+#include "base/format.h"
+
 namespace curvefs::devcluster {
 namespace {
 
-constexpr uint16_t kFirst = 20'000, kLast = 30'000;  // below what Linux hands out by default, from 32768 on
-constexpr size_t kMaxAnswer = 64 << 10;
+constexpr uint16_t kFirst = 20'000, kLast = 30'000;  // Linux's ephemeral ports start at 32768.
+constexpr size_t kMaxResponseBytes = 64 << 10;
 
 class Socket {
  public:
@@ -40,7 +42,7 @@ sockaddr_in Loopback(uint16_t port) {
 
 bool PortIsFree(uint16_t port) {
   const Socket socket;
-  // A connection that ended a moment ago does not count; a listener does.
+  // A connection in TIME_WAIT must not count as a user of the port.
   const int on = 1;
   (void)::setsockopt(socket.get(), SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
   const sockaddr_in address = Loopback(port);
@@ -48,7 +50,7 @@ bool PortIsFree(uint16_t port) {
          ::listen(socket.get(), 1) == 0;
 }
 
-Result<uint16_t> FreePorts(uint16_t count) {
+Result<uint16_t> FindFreePorts(uint16_t count) {
   std::random_device device;
   const int rows = (kLast - kFirst) / count, first = static_cast<int>(device() % static_cast<unsigned>(rows));
   for (int i = 0; i < rows; ++i) {
@@ -57,12 +59,12 @@ Result<uint16_t> FreePorts(uint16_t count) {
     for (uint16_t n = 0; free && n < count; ++n) free = PortIsFree(static_cast<uint16_t>(base + n));
     if (free) return base;
   }
-  return Fail(Code::kUnavailable, "no " + std::to_string(count) +
-                                      " ports in a row are free on loopback, from " + std::to_string(kFirst) +
-                                      " to " + std::to_string(kLast));
+  return Fail(Code::kUnavailable,
+              fmt::format("cannot find {} consecutive free ports between {} and {} on the loopback interface",
+                          count, kFirst, kLast));
 }
 
-bool HttpSays(uint16_t port, const std::string& path, const std::string& needle) {
+bool HttpResponseContains(uint16_t port, const std::string& path, const std::string& needle) {
   const Socket socket;
   const timeval limit{.tv_sec = 1, .tv_usec = 0};
   for (int option : {SO_RCVTIMEO, SO_SNDTIMEO})
@@ -73,11 +75,12 @@ bool HttpSays(uint16_t port, const std::string& path, const std::string& needle)
   if (::send(socket.get(), request.data(), request.size(), MSG_NOSIGNAL) !=
       static_cast<ssize_t>(request.size()))
     return false;
-  std::string answer;
+  std::string response;
   char buffer[4096];
-  for (ssize_t n = 0; answer.size() < kMaxAnswer && (n = ::recv(socket.get(), buffer, sizeof buffer, 0)) > 0;)
-    answer.append(buffer, static_cast<size_t>(n));
-  return answer.find(needle) != answer.npos;
+  for (ssize_t n = 0;
+       response.size() < kMaxResponseBytes && (n = ::recv(socket.get(), buffer, sizeof buffer, 0)) > 0;)
+    response.append(buffer, static_cast<size_t>(n));
+  return response.find(needle) != response.npos;
 }
 
 }  // namespace curvefs::devcluster

@@ -1,4 +1,4 @@
-// Ports of loopback.
+// Finds and probes TCP ports on the loopback interface.
 #pragma once
 
 #include <cstdint>
@@ -10,10 +10,11 @@
 namespace curvefs::devcluster {
 
 bool PortIsFree(uint16_t port);
-// The first of `count` ports in a row that are free, outside of those that the kernel hands out by itself.
-// kUnavailable.
-Result<uint16_t> FreePorts(uint16_t count);
-// Whether GET `path` at the port is answered with a text that has `needle` in it; waits a second at most.
-bool HttpSays(uint16_t port, const std::string& path, const std::string& needle);
+// Returns the first of `count` consecutive free ports, below the kernel's ephemeral range. Returns
+// kUnavailable if there are none.
+Result<uint16_t> FindFreePorts(uint16_t count);
+// Returns whether the response to `GET path` contains `needle`. Each socket operation times out after a
+// second.
+bool HttpResponseContains(uint16_t port, const std::string& path, const std::string& needle);
 
 }  // namespace curvefs::devcluster

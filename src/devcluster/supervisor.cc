@@ -15,6 +15,7 @@
 #include <optional>
 
 #include "base/disk.h"
+#include "base/format.h"
 #include "base/log.h"
 #include "config/log.h"
 #include "devcluster/control_socket.h"
@@ -26,9 +27,9 @@ namespace {
 
 using Json = nlohmann::ordered_json;
 
-constexpr Duration kFirstPause = std::chrono::milliseconds(500), kLongestPause = std::chrono::seconds(10);
-constexpr Duration kSettled = std::chrono::seconds(30);   // so long up: the next pause is the first again
-constexpr Duration kEndLimit = std::chrono::seconds(15);  // for those that are asked to end
+constexpr Duration kMinBackoff = std::chrono::milliseconds(500), kMaxBackoff = std::chrono::seconds(10);
+constexpr Duration kBackoffResetUptime = std::chrono::seconds(30);
+constexpr Duration kStopTimeout = std::chrono::seconds(15);  // Of each shutdown phase, until SIGKILL.
 constexpr off_t kLogBytes = 10 << 20;
 
 class Supervisor {
@@ -40,38 +41,41 @@ class Supervisor {
 
   Status Run(int signals) {
     for (Child& child : children_) Start(child);
-    while (!AllEnded()) {
+    while (!AllStopped()) {
       pollfd wait[] = {{.fd = signals, .events = POLLIN, .revents = 0},
                        {.fd = control_.fd(), .events = POLLIN, .revents = 0}};
       if (::poll(wait, 2, Timeout()) < 0 && errno != EINTR) return FromErrno(errno, "poll");
       signalfd_siginfo info{};
       while (::read(signals, &info, sizeof info) == sizeof info) {
         if (info.ssi_signo == SIGHUP) config::ReopenLog();
-        if (info.ssi_signo == SIGTERM || info.ssi_signo == SIGINT) End();
+        if (info.ssi_signo == SIGTERM || info.ssi_signo == SIGINT) BeginShutdown();
       }
       Reap();
       if ((wait[1].revents & POLLIN) != 0)
-        control_.Serve([this](const Json& request) { return Answer(request); });
+        control_.Serve([this](const Json& request) { return HandleRequest(request); });
       Tick();
     }
-    control_.Release(Json{{"ok", true}});
+    control_.ReplyToWaiters(Json{{"ok", true}});
     return {};
   }
 
  private:
+  // The servers stop before etcd, so that the MDS leader can still resign.
+  enum class Phase { kRunning, kStoppingServers, kStoppingEtcd };
+
   struct Child {
     ProcessPlan plan;
     pid_t pid = 0;
-    bool wanted = true;
-    bool told = false;  // to end
+    bool wanted = true;  // False after a "kill" command.
+    bool sigterm_sent = false;
     uint64_t restarts = 0;
-    SteadyTime began{}, retry{};
-    Duration pause = kFirstPause;
-    std::string last_end;
+    SteadyTime started_at{}, restart_at{};
+    Duration backoff = kMinBackoff;
+    std::string last_exit;
   };
   static SteadyTime now() { return Clock::System().Steady(); }
 
-  // The knobs of whoever types `cluster up` are not those of its processes.
+  // Options in the user's environment are meant for the user's commands, not for the servers.
   void MakeEnvironment() {
     for (char** v = environ; *v != nullptr; ++v) {
       const std::string_view text(*v);
@@ -94,7 +98,7 @@ class Supervisor {
     if (pid == 0) {
       ::prctl(PR_SET_PDEATHSIG, SIGKILL);
       if (::getppid() != parent) ::_exit(1);
-      ::setpgid(0, 0);  // Ctrl-C is for the supervisor, which ends them in order
+      ::setpgid(0, 0);  // Ctrl-C must reach only the supervisor, which stops the children in order.
       ::dup2(null, 0);
       ::dup2(log, 1);
       ::dup2(log, 2);
@@ -102,119 +106,128 @@ class Supervisor {
       sigemptyset(&none);
       ::sigprocmask(SIG_SETMASK, &none, nullptr);
       ::execve(argv[0], argv.data(), environment_.data());
-      constexpr std::string_view kWhy =
-          "this program could not be started: it is missing, or may not be run\n";
-      (void)!::write(2, kWhy.data(), kWhy.size());
+      constexpr std::string_view kMessage = "failed to start the program: it is missing or not executable\n";
+      (void)!::write(2, kMessage.data(), kMessage.size());
       ::_exit(127);
     }
     if (log >= 0) ::close(log);
     if (null >= 0) ::close(null);
-    child.began = now();
+    child.started_at = now();
     if (pid > 0) {
       child.pid = pid;
-      Log(LogLevel::kInfo, child.plan.name + " started, process " + std::to_string(pid));
+      LogInfo("started process", {{"name", child.plan.name}, {"pid", pid}});
     } else {
-      Ended(child, "it could not be started: " + FromErrno(errno, "fork").ToString());
+      OnExit(child, fmt::format("failed to start: {}", FromErrno(errno, "fork")));
     }
   }
 
-  void Ended(Child& child, const std::string& how) {
+  void OnExit(Child& child, const std::string& reason) {
     child.pid = 0;
-    child.last_end = how;
-    if (!child.wanted || ending_ != 0) return Log(LogLevel::kInfo, child.plan.name + " has ended: " + how);
-    if (now() - child.began > kSettled) child.pause = kFirstPause;
-    child.retry = now() + child.pause;
-    Log(LogLevel::kWarning,
-        child.plan.name + " has ended: " + how + "; it is started again, its log is " + child.plan.log);
-    child.pause = std::min<Duration>(2 * child.pause, kLongestPause);
+    child.last_exit = reason;
+    if (!child.wanted || phase_ != Phase::kRunning)
+      return LogInfo("process exited", {{"name", child.plan.name}, {"reason", reason}});
+    if (now() - child.started_at > kBackoffResetUptime) child.backoff = kMinBackoff;
+    child.restart_at = now() + child.backoff;
+    LogWarning("process exited unexpectedly and will be restarted",
+               {{"name", child.plan.name}, {"reason", reason}, {"log", child.plan.log}});
+    child.backoff = std::min<Duration>(2 * child.backoff, kMaxBackoff);
   }
 
   void Reap() {
     for (Child& child : children_) {
       int status = 0;
       if (child.pid == 0 || ::waitpid(child.pid, &status, WNOHANG) != child.pid) continue;
-      Ended(child, WIFEXITED(status) ? "exit code " + std::to_string(WEXITSTATUS(status))
-                                     : std::string("signal ") + ::strsignal(WTERMSIG(status)));
+      OnExit(child, WIFEXITED(status) ? fmt::format("exit code {}", WEXITSTATUS(status))
+                                      : fmt::format("signal {}", ::strsignal(WTERMSIG(status))));
     }
   }
 
-  // The servers first, so that they can still tell etcd.
-  bool IsTurn(const Child& child) const { return (child.plan.kind == ProcessKind::kEtcd) == (ending_ == 2); }
-  void End() {
-    if (ending_ != 0) return;
-    Log(LogLevel::kInfo, "the cluster ends");
-    BeginEnding(1);
+  bool StopsInThisPhase(const Child& child) const {
+    return (child.plan.kind == ProcessKind::kEtcd) == (phase_ == Phase::kStoppingEtcd);
   }
-  void BeginEnding(int stage) {
-    ending_ = stage;
-    ending_until_ = now() + kEndLimit;
-    TellTheNext();
+  void BeginShutdown() {
+    if (phase_ != Phase::kRunning) return;
+    LogInfo("stopping the cluster");
+    EnterPhase(Phase::kStoppingServers);
   }
-  // etcd one by one: whoever leads hands over first, and waits seven seconds for one that ends itself.
-  void TellTheNext() {
+  void EnterPhase(Phase phase) {
+    phase_ = phase;
+    phase_deadline_ = now() + kStopTimeout;
+    SendSigterm();
+  }
+  // etcd members are stopped one at a time. The leader transfers its leadership before it exits, and waits
+  // seven seconds if the target is exiting too.
+  void SendSigterm() {
     for (Child& child : children_) {
-      if (child.pid == 0 || !IsTurn(child)) continue;
-      if (!std::exchange(child.told, true)) ::kill(child.pid, SIGTERM);
-      if (ending_ == 2) return;
+      if (child.pid == 0 || !StopsInThisPhase(child)) continue;
+      if (!std::exchange(child.sigterm_sent, true)) ::kill(child.pid, SIGTERM);
+      if (phase_ == Phase::kStoppingEtcd) return;
     }
   }
 
   void Tick() {
-    if (ending_ == 0) {
+    if (phase_ == Phase::kRunning) {
       for (Child& child : children_) {
-        if (!child.wanted || child.pid != 0 || child.retry > now()) continue;
+        if (!child.wanted || child.pid != 0 || child.restart_at > now()) continue;
         ++child.restarts;
         Start(child);
       }
       return;
     }
-    bool left = false;
+    bool any_running = false;
     for (const Child& child : children_) {
-      if (child.pid == 0 || !IsTurn(child)) continue;
-      left = true;
-      if (now() > ending_until_) ::kill(child.pid, SIGKILL);
+      if (child.pid == 0 || !StopsInThisPhase(child)) continue;
+      any_running = true;
+      if (now() > phase_deadline_) ::kill(child.pid, SIGKILL);
     }
-    if (!left && ending_ == 1) return BeginEnding(2);
-    TellTheNext();
+    if (!any_running && phase_ == Phase::kStoppingServers) return EnterPhase(Phase::kStoppingEtcd);
+    SendSigterm();
   }
 
-  bool AllEnded() const {
-    return ending_ == 2 && std::ranges::all_of(children_, [](const Child& c) { return c.pid == 0; });
+  bool AllStopped() const {
+    return phase_ == Phase::kStoppingEtcd &&
+           std::ranges::all_of(children_, [](const Child& c) { return c.pid == 0; });
   }
 
+  // Returns the milliseconds until Tick next has work to do.
   int Timeout() const {
     SteadyTime next = now() + std::chrono::seconds(60);
-    if (ending_ != 0) next = ending_until_;
+    if (phase_ != Phase::kRunning) next = phase_deadline_;
     for (const Child& child : children_) {
-      if (ending_ == 0 && child.wanted && child.pid == 0) next = std::min(next, child.retry);
+      if (phase_ == Phase::kRunning && child.wanted && child.pid == 0)
+        next = std::min(next, child.restart_at);
     }
     const auto ms = std::chrono::duration_cast<std::chrono::milliseconds>(next - now()).count() + 1;
     return static_cast<int>(std::clamp<int64_t>(ms, 1, 60'000));
   }
 
-  // Nothing: the answer comes at the end.
-  std::optional<Json> Answer(const Json& request) {
+  // Returns nullopt to defer the reply until all processes have exited.
+  std::optional<Json> HandleRequest(const Json& request) {
     const std::string command = request.value("command", ""), name = request.value("name", "");
     if (command == "status") {
       Json rows = Json::array();
       for (const Child& c : children_) {
         rows.push_back({{"name", c.plan.name},
-                        {"state", ending_ != 0 ? "ends"
-                                  : c.pid != 0 ? "runs"
-                                  : c.wanted   ? "restarts"
-                                               : "killed"},
+                        {"state", phase_ != Phase::kRunning ? "stopping"
+                                  : c.pid != 0              ? "running"
+                                  : c.wanted                ? "restarting"
+                                                            : "killed"},
                         {"pid", c.pid},
                         {"restarts", c.restarts},
-                        {"last_end", c.last_end}});
+                        {"last_exit", c.last_exit}});
       }
       return Json{{"ok", true}, {"processes", std::move(rows)}};
     }
     if (command == "down") {
-      End();
+      BeginShutdown();
       return std::nullopt;
     }
     const auto child = std::ranges::find(children_, name, [](const Child& c) { return c.plan.name; });
-    if (child == children_.end()) return Json{{"ok", false}, {"error", "there is no process '" + name + "'"}};
+    if (child == children_.end()) {
+      return Json{
+          {"ok", false},
+          {"error", fmt::format("the cluster has no process '{}'; see 'curvefs cluster status'", name)}};
+    }
     if (command == "kill") {
       child->wanted = false;
       if (child->pid != 0) ::kill(child->pid, SIGKILL);
@@ -222,24 +235,24 @@ class Supervisor {
     }
     if (command == "start") {
       child->wanted = true;
-      child->pause = kFirstPause;
-      child->retry = now();
+      child->backoff = kMinBackoff;
+      child->restart_at = now();
       return Json{{"ok", true}};
     }
-    return Json{{"ok", false}, {"error", "there is no command '" + command + "'"}};
+    return Json{{"ok", false}, {"error", fmt::format("unknown supervisor command '{}'", command)}};
   }
 
   ControlSocket& control_;
   std::vector<Child> children_;
   std::vector<char*> environment_;
-  int ending_ = 0;  // 1: the servers end; 2: etcd does
-  SteadyTime ending_until_{};
+  Phase phase_ = Phase::kRunning;
+  SteadyTime phase_deadline_{};
 };
 
-Result<Json> Ask(const std::string& dir, const Json& request) {
-  ASSIGN_OR_RETURN(Json reply, AskControl(dir, request));
+Result<Json> CallSupervisor(const std::string& dir, const Json& request) {
+  ASSIGN_OR_RETURN(Json reply, SendControlRequest(dir, request));
   if (!reply.value("ok", false))
-    return Fail(Code::kNotFound, reply.value("error", std::string("the supervisor refuses")));
+    return Fail(Code::kNotFound, reply.value("error", std::string("the supervisor rejected the request")));
   return reply;
 }
 
@@ -251,7 +264,7 @@ Status Supervise(const std::string& dir, std::vector<ProcessPlan> processes,
   if (!lock) {
     if (lock.error().code() != Code::kBusy) return lock.error();
     return {Code::kBusy,
-            "a cluster runs in " + dir + " already; 'curvefs cluster status " + dir + "' shows it"};
+            fmt::format("a cluster is already running in {0}; see 'curvefs cluster status {0}'", dir)};
   }
   ASSIGN_OR_RETURN(auto control, ControlSocket::Listen(dir));
   sigset_t set;
@@ -268,12 +281,12 @@ Status Supervise(const std::string& dir, std::vector<ProcessPlan> processes,
 }
 
 Result<std::vector<ProcessState>> SupervisorStatus(const std::string& dir) {
-  ASSIGN_OR_RETURN(const Json reply, Ask(dir, {{"command", "status"}}));
+  ASSIGN_OR_RETURN(const Json reply, CallSupervisor(dir, {{"command", "status"}}));
   std::vector<ProcessState> all;
   for (const Json& row : reply.value("processes", Json::array())) {
     all.push_back({.name = row.value("name", ""),
                    .state = row.value("state", ""),
-                   .last_end = row.value("last_end", ""),
+                   .last_exit = row.value("last_exit", ""),
                    .pid = row.value("pid", int64_t{0}),
                    .restarts = row.value("restarts", uint64_t{0})});
   }
@@ -281,17 +294,17 @@ Result<std::vector<ProcessState>> SupervisorStatus(const std::string& dir) {
 }
 
 Status SupervisorKill(const std::string& dir, const std::string& name) {
-  ASSIGN_OR_RETURN(const Json reply, Ask(dir, {{"command", "kill"}, {"name", name}}));
+  ASSIGN_OR_RETURN(const Json reply, CallSupervisor(dir, {{"command", "kill"}, {"name", name}}));
   return {};
 }
 
 Status SupervisorStart(const std::string& dir, const std::string& name) {
-  ASSIGN_OR_RETURN(const Json reply, Ask(dir, {{"command", "start"}, {"name", name}}));
+  ASSIGN_OR_RETURN(const Json reply, CallSupervisor(dir, {{"command", "start"}, {"name", name}}));
   return {};
 }
 
 Status SupervisorDown(const std::string& dir) {
-  ASSIGN_OR_RETURN(const Json reply, Ask(dir, {{"command", "down"}}));
+  ASSIGN_OR_RETURN(const Json reply, CallSupervisor(dir, {{"command", "down"}}));
   return {};
 }
 

@@ -1,6 +1,6 @@
-// The supervisor of a cluster on one machine: starts the processes of a plan, starts those that die again,
-// after a pause that grows, and does what it is told through the socket DIR/control. It is one thread; the
-// processes end with it, whatever ends it.
+// The supervisor of a development cluster. It starts the processes of a plan, restarts them with exponential
+// backoff when they exit, and serves commands on the socket DIR/control. It is single-threaded. If it dies,
+// the kernel kills its children.
 #pragma once
 
 #include <functional>
@@ -13,24 +13,30 @@
 
 namespace curvefs::devcluster {
 
-// Takes DIR/LOCK, listens on DIR/control, calls `ready`, and runs until it is told to end (by {"command":
-// "down"}, SIGTERM or SIGINT). kBusy: another one does. Call it before any thread is started; DIR is
-// absolute.
+// Locks DIR/LOCK, listens on DIR/control, calls `ready`, and runs until SupervisorDown, SIGTERM or SIGINT.
+// Returns kBusy if another supervisor holds the lock. `dir` must be absolute. Call it before any thread is
+// started.
 Status Supervise(const std::string& dir, std::vector<ProcessPlan> processes,
                  const std::function<void()>& ready);
 
-// What one process is at. `state`: "runs"; "restarts", it has died, and is started again soon; "killed", by
-// `cluster kill`; "ends".
 struct ProcessState {
-  std::string name, state, last_end;  // last_end: why it ended the last time; empty: never
-  int64_t pid = 0;
+  std::string name;
+  // "running", "restarting" (it exited and will be started again), "killed" (by SupervisorKill) or "stopping"
+  // (the cluster is shutting down).
+  std::string state;
+  std::string last_exit;  // How it last exited, such as "exit code 3". Empty if it never has.
+  int64_t pid = 0;        // 0 while there is no process.
   uint64_t restarts = 0;
 };
 
-// One command to the supervisor of DIR, from any process. kNotFound: none runs.
+// Each of these sends one command to the supervisor of `dir`, from any process. They return kNotFound if no
+// supervisor is running or if there is no process `name`.
 Result<std::vector<ProcessState>> SupervisorStatus(const std::string& dir);
-Status SupervisorKill(const std::string& dir, const std::string& name);   // kNotFound: no such process
-Status SupervisorStart(const std::string& dir, const std::string& name);  // ok if it runs
-Status SupervisorDown(const std::string& dir);                            // returns when all have ended
+// Sends SIGKILL to a process, which is then not restarted until SupervisorStart.
+Status SupervisorKill(const std::string& dir, const std::string& name);
+// Succeeds without effect if the process is running.
+Status SupervisorStart(const std::string& dir, const std::string& name);
+// Returns when all processes have exited.
+Status SupervisorDown(const std::string& dir);
 
 }  // namespace curvefs::devcluster

@@ -1,4 +1,4 @@
-// The supervisor, with processes that are easy to have.
+// Tests the supervisor with shell commands as its children.
 #include "devcluster/supervisor.h"
 
 #include <gtest/gtest.h>
@@ -23,7 +23,7 @@ class SupervisorTest : public testing::Test {
   void SetUp() override {
     std::string name = testing::TempDir() + "/curvefs-supervisor-XXXXXX";
     ASSERT_NE(::mkdtemp(name.data()), nullptr);
-    // Longer than the name of a socket may be.
+    // The path is longer than a socket address can hold.
     dir_ = name + "/" + std::string(120, 'x');
     ASSERT_TRUE(std::filesystem::create_directories(dir_ + "/log"));
     top_ = name;
@@ -35,7 +35,7 @@ class SupervisorTest : public testing::Test {
           [] {});
       ::_exit(s.ok() ? 0 : 1);
     }
-    ASSERT_TRUE(Becomes([&] { return SupervisorStatus(dir_).has_value(); }));
+    ASSERT_TRUE(Eventually([&] { return SupervisorStatus(dir_).has_value(); }));
   }
   void TearDown() override {
     if (pid_ > 0) {
@@ -51,14 +51,14 @@ class SupervisorTest : public testing::Test {
             .log = dir_ + "/log/" + name};
   }
   template <typename F>
-  static bool Becomes(F f) {
+  static bool Eventually(F f) {
     for (int i = 0; i < 3000; ++i) {
       if (f()) return true;
       client::PauseFor(10ms);
     }
     return false;
   }
-  ProcessState Of(const std::string& name) {
+  ProcessState StateOf(const std::string& name) {
     auto all = SupervisorStatus(dir_);
     if (!all) return {};
     for (const ProcessState& p : *all) {
@@ -71,33 +71,33 @@ class SupervisorTest : public testing::Test {
   pid_t pid_ = 0;
 };
 
-TEST_F(SupervisorTest, StartsAgainWhatDiesAndNotWhatIsKilled) {
-  const ProcessState first = Of("sleeps1");
-  EXPECT_EQ(first.state, "runs");
+TEST_F(SupervisorTest, RestartsCrashedProcessButNotKilledOne) {
+  const ProcessState first = StateOf("sleeps1");
+  EXPECT_EQ(first.state, "running");
   ASSERT_GT(first.pid, 0);
   ::kill(static_cast<pid_t>(first.pid), SIGKILL);
-  EXPECT_TRUE(Becomes([&] { return Of("sleeps1").restarts == 1 && Of("sleeps1").pid > 0; }));
-  EXPECT_EQ(Of("sleeps1").last_end, "signal Killed");
+  EXPECT_TRUE(Eventually([&] { return StateOf("sleeps1").restarts == 1 && StateOf("sleeps1").pid > 0; }));
+  EXPECT_EQ(StateOf("sleeps1").last_exit, "signal Killed");
   ASSERT_TRUE(SupervisorKill(dir_, "sleeps1").ok());
-  EXPECT_TRUE(Becomes([&] { return Of("sleeps1").state == "killed"; }));
-  // One that fails at once is tried again, ever more slowly; its log says why.
-  EXPECT_TRUE(Becomes([&] { return Of("fails1").restarts >= 2; }));
-  EXPECT_EQ(Of("fails1").last_end, "exit code 3");
-  EXPECT_EQ(Of("sleeps1").state, "killed") << "nobody has started it";
+  EXPECT_TRUE(Eventually([&] { return StateOf("sleeps1").state == "killed"; }));
+  // A process that fails immediately is restarted with backoff, and its output goes to its log.
+  EXPECT_TRUE(Eventually([&] { return StateOf("fails1").restarts >= 2; }));
+  EXPECT_EQ(StateOf("fails1").last_exit, "exit code 3");
+  EXPECT_EQ(StateOf("sleeps1").state, "killed") << "a killed process must not be restarted";
   std::ifstream log(dir_ + "/log/fails1");
   EXPECT_TRUE(std::string(std::istreambuf_iterator<char>(log), {}).starts_with("why it fails\n"));
   ASSERT_TRUE(SupervisorStart(dir_, "sleeps1").ok());
-  EXPECT_TRUE(Becomes([&] { return Of("sleeps1").pid > 0; }));
-  EXPECT_EQ(SupervisorKill(dir_, "nobody").code(), Code::kNotFound);
+  EXPECT_TRUE(Eventually([&] { return StateOf("sleeps1").pid > 0; }));
+  EXPECT_EQ(SupervisorKill(dir_, "unknown1").code(), Code::kNotFound);
 }
 
-TEST_F(SupervisorTest, EndsAllOfThemAndIsAlone) {
-  const auto pid = static_cast<pid_t>(Of("sleeps1").pid);
+TEST_F(SupervisorTest, RejectsSecondSupervisorAndStopsAllChildren) {
+  const auto pid = static_cast<pid_t>(StateOf("sleeps1").pid);
   const pid_t second = ::fork();
   if (second == 0) ::_exit(Supervise(dir_, {}, [] {}).code() == Code::kBusy ? 0 : 1);
   int status = 1;
   ASSERT_EQ(::waitpid(second, &status, 0), second);
-  EXPECT_EQ(status, 0) << "a second one is refused";
+  EXPECT_EQ(status, 0) << "a second supervisor must fail with kBusy";
   ASSERT_TRUE(SupervisorDown(dir_).ok());
   ASSERT_EQ(::waitpid(pid_, &status, 0), pid_);
   pid_ = 0;
@@ -106,13 +106,13 @@ TEST_F(SupervisorTest, EndsAllOfThemAndIsAlone) {
   EXPECT_EQ(SupervisorStatus(dir_).error().code(), Code::kNotFound);
 }
 
-TEST_F(SupervisorTest, WhatItStartedEndsWithIt) {
-  const auto pid = static_cast<pid_t>(Of("sleeps1").pid);
+TEST_F(SupervisorTest, ChildrenExitWhenSupervisorIsKilled) {
+  const auto pid = static_cast<pid_t>(StateOf("sleeps1").pid);
   ASSERT_GT(pid, 0);
   ::kill(pid_, SIGKILL);
   ASSERT_EQ(::waitpid(pid_, nullptr, 0), pid_);
   pid_ = 0;
-  EXPECT_TRUE(Becomes([&] {
+  EXPECT_TRUE(Eventually([&] {
     std::ifstream stat("/proc/" + std::to_string(pid) + "/stat");
     std::string text((std::istreambuf_iterator<char>(stat)), {});
     return text.empty() || text.find(") Z") != text.npos;

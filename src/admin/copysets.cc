@@ -1,0 +1,162 @@
+#include "admin/copysets.h"
+
+#include <vector>
+
+#include "admin/cluster.h"
+#include "base/format.h"
+#include "base/hash.h"
+#include "config/values.h"
+
+namespace curvefs::admin {
+namespace {
+
+using client::AdminCall;
+
+struct InitialPeer {
+  uint64_t replica = 0;
+  std::string address;
+};
+
+Result<std::vector<InitialPeer>> ParsePeers(const std::string& text) {
+  std::vector<InitialPeer> peers;
+  for (const std::string& item : config::SplitList(text)) {
+    const size_t equals = item.find('=');
+    const uint64_t id = config::ParseCount(item.substr(0, equals)).value_or(0);
+    if (equals == item.npos || id == 0)
+      return Fail(Code::kInvalid, fmt::format("--peers: '{}' is not REPLICA=HOST:PORT", item));
+    ASSIGN_OR_RETURN(const net::Address address, net::ParseAddress(item.substr(equals + 1)));
+    peers.push_back({id, address.ToString()});
+  }
+  if (peers.empty()) return Fail(Code::kInvalid, "--peers must list at least one replica");
+  return peers;
+}
+
+}  // namespace
+
+Result<client::AdminClient> CopysetAdmin::Connect(const std::string& server) const {
+  return client::AdminClient::To(server, options_.cluster, options_.tls, options_.timeout);
+}
+
+proto::CopysetRequestHeader CopysetAdmin::MakeHeader(uint64_t copyset) const {
+  proto::CopysetRequestHeader header;
+  header.set_copyset_id(copyset);
+  header.set_mds_epoch(options_.mds_epoch);
+  return header;
+}
+
+Result<proto::CopysetRequestHeader> CopysetAdmin::MakeHeaderWithUuids(client::AdminClient& server,
+                                                                      uint64_t copyset) const {
+  // Unlike GetCopysetStatus, the list includes replicas that could not be opened.
+  ASSIGN_OR_RETURN(const auto list,
+                   server.Call<proto::ListCopysetsResponse>(AdminCall::kList, proto::ListCopysetsRequest()));
+  proto::CopysetRequestHeader header = MakeHeader(copyset);
+  for (const auto& status : list.status()) {
+    if (status.copyset_id() != copyset) continue;
+    header.set_copyset_uuid(options_.copyset_uuid.empty() ? status.copyset_uuid() : options_.copyset_uuid);
+    header.set_fs_uuid(status.fs_uuid());
+  }
+  return header;
+}
+
+template <typename Response, typename Request>
+Result<Response> CopysetAdmin::Call(AdminCall call, uint64_t copyset, Request request) const {
+  ASSIGN_OR_RETURN(client::AdminClient server, Connect(options_.server));
+  *request.mutable_header() = MakeHeader(copyset);
+  return server.Call<Response>(call, request);
+}
+
+Result<proto::ListCopysetsResponse> CopysetAdmin::ListReplicas() const {
+  return Call<proto::ListCopysetsResponse>(AdminCall::kList, 0, proto::ListCopysetsRequest());
+}
+
+Result<proto::CopysetStatus> CopysetAdmin::GetStatus(uint64_t copyset) const {
+  ASSIGN_OR_RETURN(const auto reply, Call<proto::GetCopysetStatusResponse>(AdminCall::kStatus, copyset,
+                                                                           proto::GetCopysetStatusRequest()));
+  return reply.status();
+}
+
+Result<proto::GetStateDigestResponse> CopysetAdmin::GetDigest(uint64_t copyset) const {
+  return Call<proto::GetStateDigestResponse>(AdminCall::kDigest, copyset, proto::GetStateDigestRequest());
+}
+
+Status CopysetAdmin::Create(uint64_t copyset, const CopysetSpec& spec) const {
+  ASSIGN_OR_RETURN(const auto peers, ParsePeers(spec.peers));
+  proto::CreateCopysetRequest create;
+  *create.mutable_header() = MakeHeader(copyset);
+  create.set_fs_id(spec.fs_id);
+  // The seed depends only on the arguments, so a repeated call sends identical requests.
+  create.set_hash_seed(Xxh3(fmt::format("{}:{}", copyset, spec.peers)));
+  for (const InitialPeer& peer : peers) {
+    auto* member = create.add_peer();
+    member->set_replica_id(peer.replica);
+    member->set_address(peer.address);
+  }
+  for (const InitialPeer& peer : peers) {
+    ASSIGN_OR_RETURN(client::AdminClient server, Connect(peer.address));
+    create.set_replica_id(peer.replica);
+    RETURN_IF_ERROR(StatusOnly(server.Call<proto::CreateCopysetResponse>(AdminCall::kCreate, create)));
+  }
+  if (!spec.format) return {};
+
+  proto::FormatCopysetRequest format;
+  *format.mutable_header() = MakeHeader(copyset);
+  format.set_fs_id(spec.fs_id);
+  format.set_fs_name(spec.fs_name);
+  // Try each replica in turn until the first election has finished.
+  Status status;
+  for (const SteadyTime end = Clock::System().Steady() + options_.timeout; Clock::System().Steady() < end;) {
+    for (const InitialPeer& peer : peers) {
+      ASSIGN_OR_RETURN(client::AdminClient server, Connect(peer.address));
+      status = StatusOnly(server.Call<proto::FormatCopysetResponse>(AdminCall::kFormat, format));
+      if (status.code() != Code::kNotLeader) return status;
+    }
+  }
+  return status;
+}
+
+Status CopysetAdmin::ChangePeers(uint64_t copyset, PeerChange change, uint64_t replica,
+                                 const std::string& address) const {
+  ASSIGN_OR_RETURN(client::AdminClient leader, Connect(options_.server));
+  proto::ChangePeersRequest request;
+  ASSIGN_OR_RETURN(*request.mutable_header(), MakeHeaderWithUuids(leader, copyset));
+  request.set_change(change == PeerChange::kAddLearner ? proto::ADD_LEARNER
+                     : change == PeerChange::kPromote  ? proto::PROMOTE
+                                                       : proto::REMOVE);
+  request.mutable_peer()->set_replica_id(replica);
+  request.mutable_peer()->set_address(address);
+  if (change == PeerChange::kAddLearner && !address.empty()) {
+    // The replica must exist before it becomes a member. It starts empty and catches up from the leader.
+    proto::GetCopysetStatusRequest get;
+    *get.mutable_header() = request.header();
+    ASSIGN_OR_RETURN(const auto reply, leader.Call<proto::GetCopysetStatusResponse>(AdminCall::kStatus, get));
+    ASSIGN_OR_RETURN(client::AdminClient target, Connect(address));
+    proto::CreateCopysetRequest join;
+    *join.mutable_header() = request.header();
+    join.set_hash_seed(reply.status().hash_seed());
+    join.set_replica_id(replica);
+    join.set_fs_id(reply.status().fs_id());
+    RETURN_IF_ERROR(StatusOnly(target.Call<proto::CreateCopysetResponse>(AdminCall::kCreate, join)));
+  }
+  return StatusOnly(leader.Call<proto::ChangePeersResponse>(AdminCall::kChangePeers, request));
+}
+
+Status CopysetAdmin::TransferLeader(uint64_t copyset, uint64_t replica) const {
+  proto::TransferLeaderRequest request;
+  request.set_replica_id(replica);
+  return StatusOnly(Call<proto::TransferLeaderResponse>(AdminCall::kTransfer, copyset, request));
+}
+
+Status CopysetAdmin::StartSnapshot(uint64_t copyset) const {
+  return StatusOnly(
+      Call<proto::SnapshotCopysetResponse>(AdminCall::kSnapshot, copyset, proto::SnapshotCopysetRequest()));
+}
+
+Status CopysetAdmin::Destroy(uint64_t copyset, bool force) const {
+  ASSIGN_OR_RETURN(client::AdminClient server, Connect(options_.server));
+  proto::DestroyCopysetRequest request;
+  ASSIGN_OR_RETURN(*request.mutable_header(), MakeHeaderWithUuids(server, copyset));
+  request.set_force(force);
+  return StatusOnly(server.Call<proto::DestroyCopysetResponse>(AdminCall::kDestroy, request));
+}
+
+}  // namespace curvefs::admin

@@ -1,0 +1,193 @@
+// `curvefs fs token` and `curvefs fs keys`.
+#include <ctime>
+#include <memory>
+
+#include "admin/access.h"
+#include "cli/commands.h"
+#include "cli/common_options.h"
+#include "cli/output.h"
+#include "cli/table.h"
+#include "config/values.h"
+#include "fs/fs_info.h"
+
+namespace curvefs::cli {
+namespace {
+
+struct TokenArgs : MdsArgs {
+  std::string fs;
+  admin::CreateTokenOptions options;
+  uint32_t id = 0;
+};
+
+struct KeysArgs : MdsArgs {
+  std::string fs;
+  std::optional<std::string> s3_ca;
+  bool read_only = false;
+};
+
+std::string FormatUtcTime(int64_t seconds) {
+  const auto time = static_cast<std::time_t>(seconds);
+  std::tm tm{};
+  char text[32] = "";
+  (void)::gmtime_r(&time, &tm);
+  (void)std::strftime(text, sizeof text, "%Y-%m-%d %H:%M:%SZ", &tm);
+  return text;
+}
+
+std::string TokenAccessText(const proto::FsToken& token) {
+  std::string text = token.read_only() ? "read-only" : "read-write";
+  if (!token.subdir().empty())
+    text += fmt::format(", {} only{}", token.subdir(), token.confined() ? "" : " (enforced by the client)");
+  if (token.expires_s() == 0) return text + ", never expires";
+  return fmt::format("{}, {} {}", text,
+                     token.expires_s() <= Clock::System().Wall().sec() ? "expired" : "expires",
+                     FormatUtcTime(token.expires_s()));
+}
+
+Json TokenToJson(const proto::FsToken& token) {
+  return {{"id", token.token_id()},       {"read_only", token.read_only()}, {"created", token.created_s()},
+          {"expires", token.expires_s()}, {"subdir", token.subdir()},       {"confined", token.confined()},
+          {"comment", token.comment()}};
+}
+
+Status RunTokenCreate(admin::Cluster& cluster, const TokenArgs& args) {
+  ASSIGN_OR_RETURN(const admin::CreatedToken token, admin::CreateToken(cluster, args.fs, args.options));
+  Json json = TokenToJson(token.info);
+  std::string text = fmt::format("created token {} of '{}': {}\n", token.info.token_id(), args.fs,
+                                 TokenAccessText(token.info));
+  if (args.options.output_file.empty()) {
+    json["token"] = token.secret;
+    text += token.secret + "\nThe token cannot be shown again. Store it in a file that only you can read.";
+  } else {
+    text += fmt::format("mount with: curvefs mount mds://{}/{} MNT --token-file {}", args.cluster.mds,
+                        args.fs, args.options.output_file);
+  }
+  // The token is printed even without a confirmation, because it cannot be shown again.
+  PrintResult(args.json, json, text);
+  return token.enforced;
+}
+
+Status RunTokenList(admin::Cluster& cluster, const TokenArgs& args) {
+  ASSIGN_OR_RETURN(const auto all, admin::ListTokens(cluster, args.fs));
+  Json json = Json::array();
+  Table table({{"ID", Table::kRight}, {"CREATED"}, {"ACCESS"}, {"COMMENT"}});
+  for (const auto& token : all.token()) {
+    json.push_back(TokenToJson(token));
+    table.AddRow(token.token_id(), FormatUtcTime(token.created_s()), TokenAccessText(token), token.comment());
+  }
+  if (args.json || !all.token().empty()) {
+    args.json ? PrintJson(json) : table.Print();
+    return {};
+  }
+  ASSIGN_OR_RETURN(const proto::FsInfo fs, fs::FindFs(cluster.mds(), args.fs));
+  Print(
+      "'{}' has no tokens{}\n", args.fs,
+      fs.require_token() ? ", but requires one; create one to mount it" : " and can be mounted without one");
+  return {};
+}
+
+Status RunTokenRevoke(admin::Cluster& cluster, const TokenArgs& args) {
+  RETURN_IF_ERROR(admin::RevokeToken(cluster, args.fs, args.id));
+  PrintResult(args.json, {{"revoked", args.id}, {"fs", args.fs}},
+              fmt::format("token {} of '{}' is revoked; no metaserver accepts it", args.id, args.fs));
+  return {};
+}
+
+void PrintKeysResult(const KeysArgs& args, bool stored) {
+  PrintResult(args.json, {{"fs", args.fs}, {"read_only", args.read_only}, {"keys", stored}},
+              fmt::format("{} mounts of '{}' {}", args.read_only ? "read-only" : "read-write", args.fs,
+                          stored ? "now get their S3 credentials from the MDS"
+                                 : "now need their own S3 credentials; running mounts are not affected"));
+}
+
+Status RunKeysSet(admin::Cluster& cluster, const KeysArgs& args) {
+  RETURN_IF_ERROR(admin::SetS3Keys(cluster, args.fs, args.read_only, args.s3_ca));
+  PrintKeysResult(args, /*stored=*/true);
+  return {};
+}
+
+Status RunKeysRemove(admin::Cluster& cluster, const KeysArgs& args) {
+  RETURN_IF_ERROR(admin::RemoveS3Keys(cluster, args.fs, args.read_only));
+  PrintKeysResult(args, /*stored=*/false);
+  return {};
+}
+
+}  // namespace
+
+void AddTokenCommand(Command& parent) {
+  constexpr char kCreateExample[] =
+      "curvefs fs token create home --out /etc/curvefs/home.token --mds 10.0.0.1:8300";
+  auto args = std::make_shared<TokenArgs>();
+  admin::CreateTokenOptions* options = &args->options;
+  Command& group = parent.AddCommand("token", "Create, list and revoke the access tokens of a file system");
+  group.AddExample(kCreateExample);
+
+  Command& create = group.AddCommand("create", "Create an access token");
+  create.SetDescription(
+      "Once a file system has had a token, every mount needs one, even after all tokens are revoked. The "
+      "cluster stores only a hash of the token, so it cannot show the token again.");
+  AddFsNameArgument(create, &args->fs);
+  create.AddFlag("--read-only", &options->read_only, "Allow only read-only mounts.");
+  const config::ValueSink lifetime([options](const std::string& text) -> Status {
+    if (text.empty()) return {};
+    ASSIGN_OR_RETURN(const Duration time, config::ParseDuration(text));
+    options->lifetime = std::chrono::duration_cast<std::chrono::seconds>(time);
+    return {};
+  });
+  create.AddOption("--expires", "TIME", lifetime,
+                   "Lifetime of the token, such as 12h or 30d. By default, it never expires.");
+  create.AddOption(
+      "--subdir", "PATH", &options->subdir,
+      "Confine the token to this directory, which becomes the root of its mounts. The metaservers "
+      "deny access to everything else.");
+  create
+      .AddFlag("--trust-client", &options->trust_client,
+               "Let only the client enforce --subdir. This prevents mistakes, but does not stop a modified "
+               "client. Needed for a file system with several partitions.")
+      .Needs("--subdir");
+  create.AddOption("--comment", "TEXT", &options->comment, "A note that 'curvefs fs token list' shows.");
+  create.AddOption("--out", "FILE", &options->output_file,
+                   "Write the token to this new file instead of printing it.");
+  SetMdsAction(create, args, &RunTokenCreate);
+  create.AddExample(kCreateExample);
+  create.AddExample("curvefs fs token create home --read-only --expires 30d --comment 'web servers'");
+
+  Command& list = group.AddCommand("list", "List the tokens, without their secrets");
+  AddFsNameArgument(list, &args->fs);
+  SetMdsAction(list, args, &RunTokenList);
+  list.AddExample("curvefs fs token list home --mds 10.0.0.1:8300");
+
+  Command& revoke = group.AddCommand("revoke", "Revoke a token, which cuts off the mounts that use it");
+  AddFsNameArgument(revoke, &args->fs);
+  revoke.AddPositional("ID", &args->id, "ID of the token, from 'curvefs fs token list'.").Required();
+  SetMdsAction(revoke, args, &RunTokenRevoke);
+  revoke.AddExample("curvefs fs token revoke home 3 --mds 10.0.0.1:8300");
+}
+
+void AddKeysCommand(Command& parent) {
+  constexpr char kSetExample[] = "curvefs fs keys set home --mds 10.0.0.1:8300";
+  auto args = std::make_shared<KeysArgs>();
+  Command& group = parent.AddCommand("keys", "Manage the S3 credentials that the MDS distributes to mounts");
+  group.AddExample(kSetExample);
+  Command& set = group.AddCommand("set", "Store your current S3 credentials in the MDS");
+  Command& remove = group.AddCommand("remove", "Remove the stored S3 credentials from the MDS");
+  for (Command* command : {&set, &remove}) {
+    AddFsNameArgument(*command, &args->fs);
+    command->AddFlag(
+        "--read-only", &args->read_only,
+        "Act on the credentials for mounts with a read-only token. Those mounts never receive the "
+        "read-write credentials.");
+  }
+  set.SetDescription(
+      "The credentials are read from the environment or ~/.aws/credentials, and verified against the data "
+      "store. The MDS encrypts them with its --master-key-file. A mount that has its own credentials uses "
+      "those. Running mounts fetch the new credentials when S3 rejects the old ones.");
+  AddS3CaOption(set, &args->s3_ca);
+  SetMdsAction(set, args, &RunKeysSet);
+  set.AddExample(kSetExample);
+  set.AddExample("AWS_PROFILE=reader curvefs fs keys set home --read-only --mds 10.0.0.1:8300");
+  SetMdsAction(remove, args, &RunKeysRemove);
+  remove.AddExample("curvefs fs keys remove home --mds 10.0.0.1:8300");
+}
+
+}  // namespace curvefs::cli

@@ -1,0 +1,53 @@
+#include "cli/common_options.h"
+
+namespace curvefs::cli {
+
+void AddJsonFlag(Command& command, bool* json) {
+  command.AddFlag("--json", json, "Print the result as JSON.");
+}
+
+void AddFsNameArgument(Command& command, std::string* name) {
+  command.AddPositional("NAME", name, "Name of the file system.").Required();
+}
+
+void AddMdsAddressOption(Command& command, std::string* addresses) {
+  command
+      .AddOption("--mds", "HOST:PORT,...", addresses, "Addresses of one or more MDS servers of the cluster.")
+      .OrEnvironment("CURVEFS_MDS");
+}
+
+void AddClusterNameOption(Command& command, std::string* name) {
+  command.AddOption("--cluster", "NAME", name, "Cluster name, if the metaservers were started with one.")
+      .OrEnvironment("CURVEFS_CLUSTER");
+}
+
+void AddTlsOptions(Command& command, net::TlsFiles* tls) {
+  command.AddOption("--tls-ca", "FILE", &tls->ca, "CA certificate (PEM) of a cluster that uses TLS.")
+      .OrEnvironment("CURVEFS_TLS_CA");
+  command.AddOption("--tls-cert", "FILE", &tls->cert, "Client certificate (PEM).")
+      .OrEnvironment("CURVEFS_TLS_CERT");
+  command.AddOption("--tls-key", "FILE", &tls->key, "Private key (PEM) for --tls-cert.")
+      .OrEnvironment("CURVEFS_TLS_KEY");
+}
+
+void AddS3CaOption(Command& command, config::ValueSink path) {
+  command.AddOption("--s3-ca", "FILE", std::move(path),
+                    "CA certificates with which this command verifies the S3 server.");
+}
+
+void AddMdsOptions(Command& command, MdsArgs* args) {
+  command.BeginSection("Options");
+  AddJsonFlag(command, &args->json);
+  command.BeginSection("Connection");
+  AddMdsAddressOption(command, &args->cluster.mds);
+  command.AddOption("--timeout", "TIME", &args->cluster.timeout, "How long to wait for the cluster.");
+  AddTlsOptions(command, &args->cluster.tls);
+}
+
+const char* FsStateName(const proto::FsInfo& fs) {
+  if (fs.state() == proto::FS_DELETING) return fs.data_left() ? "data left" : "deleting";
+  if (fs.incomplete()) return "incomplete";
+  return fs.state() == proto::FS_NEW ? "creating" : "ready";
+}
+
+}  // namespace curvefs::cli

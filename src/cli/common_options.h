@@ -1,0 +1,46 @@
+// Options that several commands share.
+#pragma once
+
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "admin/cluster.h"
+#include "cli/commands.h"
+#include "cli/output.h"
+#include "net/tls.h"
+#include "proto/mds.pb.h"
+
+namespace curvefs::cli {
+
+// The base of the arguments of every command that contacts the MDS.
+struct MdsArgs {
+  admin::ClusterOptions cluster{.on_warning = PrintWarning};
+  bool json = false;
+};
+
+// The variables that these functions receive must outlive parsing.
+void AddJsonFlag(Command& command, bool* json);
+void AddFsNameArgument(Command& command, std::string* name);
+void AddMdsAddressOption(Command& command, std::string* addresses);
+void AddClusterNameOption(Command& command, std::string* name);
+void AddTlsOptions(Command& command, net::TlsFiles* tls);
+void AddS3CaOption(Command& command, config::ValueSink path);
+// Adds --json, and then a section with --mds, --timeout and the TLS options.
+void AddMdsOptions(Command& command, MdsArgs* args);
+
+// Adds the MDS options, and an action that calls `run` with a connection to the cluster. Call it after the
+// command's own options have been added.
+template <typename Args>
+void SetMdsAction(Command& command, std::shared_ptr<Args> args, Status (*run)(admin::Cluster&, const Args&)) {
+  AddMdsOptions(command, args.get());
+  command.SetAction([args, run]() -> Status {
+    ASSIGN_OR_RETURN(admin::Cluster cluster, admin::Cluster::Connect(args->cluster));
+    return run(cluster, *args);
+  });
+}
+
+// Returns "ready", "creating", "incomplete", "deleting" or "data left".
+const char* FsStateName(const proto::FsInfo& fs);
+
+}  // namespace curvefs::cli

@@ -1,0 +1,215 @@
+#include <sys/stat.h>
+#include <sys/xattr.h>
+
+#include <cerrno>
+#include <cstdlib>
+#include <memory>
+#include <optional>
+#include <sstream>
+
+#include "base/disk.h"
+#include "base/ids.h"
+#include "base/limits.h"
+#include "cli/commands.h"
+#include "cli/common_options.h"
+#include "cli/output.h"
+#include "cli/table.h"
+#include "config/values.h"
+#include "fs/control_client.h"
+#include "fs/fs_dir.h"
+#include "object/codec/data_key.h"
+#include "vfs/virtual_names.h"
+
+namespace curvefs::cli {
+namespace {
+
+// A virtual attribute of every inode. listxattr does not show it.
+constexpr const char* kInodeAttribute = "curvefs.inode";
+// The recursive usage of a directory, in the attributes curvefs.dir.NAME.
+constexpr const char* kRecursiveCounters[] = {"rentries", "rfiles", "rsubdirs", "rbytes"};
+constexpr size_t kMaxDescriptionBytes = 1 << 20;
+
+struct InfoArgs {
+  std::vector<std::string> paths;
+  bool json = false;
+};
+
+std::optional<uint64_t> ReadNumberAttribute(const std::string& path, const std::string& name) {
+  char text[32] = {};
+  if (::lgetxattr(path.c_str(), name.c_str(), text, sizeof text - 1) <= 0) return std::nullopt;
+  return std::strtoull(text, nullptr, 10);
+}
+
+uint64_t NumberField(const Json& json, const char* field) {
+  auto found = json.find(field);
+  return found != json.end() && found->is_number_unsigned() ? found->get<uint64_t>() : 0;
+}
+
+std::string TextField(const Json& json, const char* field) {
+  auto found = json.find(field);
+  return found != json.end() && found->is_string() ? found->get<std::string>() : std::string();
+}
+
+Result<Json> DescribeInode(const std::string& path) {
+  std::string text(kMaxXattrValue, '\0');
+  const ssize_t size = ::lgetxattr(path.c_str(), kInodeAttribute, text.data(), text.size());
+  if (size < 0 && errno != ENODATA && errno != EOPNOTSUPP) return Fail(FromErrno(errno, path));
+  if (size < 0) {
+    return Fail(
+        Code::kNotSupported,
+        fmt::format("{} is not in a mounted CurveFS; give a path below a mount point, or the directory "
+                    "of a standalone file system",
+                    path));
+  }
+  text.resize(static_cast<size_t>(size));
+  Json inode = Json::parse(text, nullptr, /*allow_exceptions=*/false);
+  if (!inode.is_object()) {
+    return Fail(
+        Code::kCorrupt,
+        fmt::format("{}: the mount's reply is not JSON; it may run another version of curvefs", path));
+  }
+  struct stat st{};
+  if (::lstat(path.c_str(), &st) == 0 && S_ISDIR(st.st_mode)) {
+    inode["entries"] = NumberField(inode, "length");
+    for (const char* counter : kRecursiveCounters) {
+      if (auto value = ReadNumberAttribute(path, fmt::format("curvefs.dir.{}", counter)))
+        inode[counter] = *value;
+    }
+  }
+  return inode;
+}
+
+// Returns kNotFound or kNotDirectory if `path` is not the directory of a standalone file system.
+Result<Json> DescribeStandaloneDir(const std::string& path) {
+  const std::string file = path + "/curvefs.toml";
+  ASSIGN_OR_RETURN(const std::string text, Disk::Posix().ReadWholeFile(file, kMaxDescriptionBytes));
+  ASSIGN_OR_RETURN(const fs::FsDescription d, fs::ParseDescription(text, file));
+  Json json = {{"uuid", d.uuid}, {"name", d.name}, {"engine", EngineName(d.engine)}, {"format", d.format}};
+  json["compress"] = object::CompressionName(d.compress);
+  json["encrypted"] = !d.wrapped_key.empty();
+  if (!d.wrapped_key.empty()) {
+    ASSIGN_OR_RETURN(json["encrypted_with"], object::WrappedWith(d.wrapped_key));
+  }
+  ASSIGN_OR_RETURN(json["uploads_waiting"], Disk::Posix().Exists(path + "/writeback"));
+  return json;
+}
+
+// Returns the "fs." entries of the virtual configuration file. Fails unless `path` is the root of a mount.
+Result<Json> DescribeMountedFs(const std::string& path) {
+  ASSIGN_OR_RETURN(const fs::PathInMount target, fs::FindPathInMount(path));
+  if (target.inode != kRootInode.value) return Fail(Code::kNotFound);
+  const std::string file = fmt::format("{}/{}", target.mount_point, vfs::kConfigName);
+  ASSIGN_OR_RETURN(const std::string text, Disk::Posix().ReadWholeFile(file, kMaxDescriptionBytes));
+  Json json = Json::object();
+  std::istringstream lines(text);
+  for (std::string line; std::getline(lines, line);) {
+    constexpr std::string_view kPrefix = "fs.";
+    const size_t equals = line.find(" = ");
+    if (!line.starts_with(kPrefix) || equals == line.npos) continue;
+    std::string value = line.substr(equals + 3);
+    if (value.size() >= 2 && value.front() == '"') value = value.substr(1, value.size() - 2);
+    json[line.substr(kPrefix.size(), equals - kPrefix.size())] = value;
+  }
+  return json;
+}
+
+void PrintInode(const Json& inode) {
+  const auto number = [&](const char* field) { return NumberField(inode, field); };
+  Table properties = Table::Properties(2);
+  properties.AddRow("inode", number("inode"));
+  properties.AddRow("partition", number("partition"));
+  if (inode.contains("entries")) {
+    properties.AddRow("entries", number("entries"));
+  } else {
+    properties.AddRow("length",
+                      fmt::format("{} ({})", number("length"), config::RoundedSize(number("length"))));
+  }
+  if (inode.contains("rfiles")) {
+    properties.AddRow("subtree",
+                      fmt::format("{}, {}, {} ({})", CountOf(number("rfiles"), "file"),
+                                  CountOf(number("rsubdirs"), "directory", "directories"),
+                                  CountOf(number("rbytes"), "byte"), config::RoundedSize(number("rbytes"))));
+  }
+  properties.Print();
+  const auto records = inode.find("records");
+  if (records == inode.end() || !records->is_array() || records->empty()) return;
+  Table extents({{"CHUNK", Table::kRight},
+                 {"OFFSET", Table::kRight},
+                 {"LENGTH", Table::kRight},
+                 {"KIND"},
+                 {"OBJECT + OFFSET"}},
+                2);
+  for (const Json& r : *records) {
+    const std::string object = TextField(r, "object");
+    extents.AddRow(NumberField(r, "chunk"), NumberField(r, "offset"), NumberField(r, "len"),
+                   TextField(r, "kind"),
+                   object.empty() ? "" : fmt::format("{} + {}", object, NumberField(r, "object_offset")));
+  }
+  extents.Print();
+  if (inode.contains("truncated")) Print("  (the file has more extents than can be listed)\n");
+}
+
+void PrintFsProperties(const Json& json) {
+  Table table = Table::Properties(2);
+  for (const auto& [name, value] : json.items())
+    table.AddRow(name, value.is_string() ? value.get<std::string>() : value.dump());
+  table.Print();
+}
+
+// Prints the description of `path`, or with `json`, appends it to `results`.
+Status DescribePath(const std::string& path, bool json, Json* results) {
+  Json result = {{"path", path}};
+  if (const auto dir = DescribeStandaloneDir(path)) {
+    result.update(*dir);
+    if (!json) {
+      Print("{}\n", path);
+      PrintFsProperties(*dir);
+    }
+  } else if (dir.error().code() != Code::kNotFound && dir.error().code() != Code::kNotDirectory) {
+    return dir.error();
+  } else {
+    ASSIGN_OR_RETURN(const Json inode, DescribeInode(path));
+    const auto file_system = DescribeMountedFs(path);
+    result.update(inode);
+    if (file_system) result["file_system"] = *file_system;
+    if (!json) {
+      Print("{}\n", path);
+      PrintInode(inode);
+      if (file_system) PrintFsProperties(*file_system);
+    }
+  }
+  if (json) results->push_back(std::move(result));
+  return {};
+}
+
+int RunInfo(const InfoArgs& args) {
+  int exit_code = kExitOk;
+  Json results = Json::array();
+  for (const std::string& path : args.paths) {
+    if (const Status s = DescribePath(path, args.json, &results); !s.ok())
+      exit_code = config::ReportError("info", s, kExitFailed);
+  }
+  if (args.json) PrintJson(results);
+  return exit_code;
+}
+
+}  // namespace
+
+void AddInfoCommand(Command& parent) {
+  auto args = std::make_shared<InfoArgs>();
+  Command& command = parent.AddCommand("info", "Show how a file is stored: its inode, partition and objects");
+  command.SetDescription(
+      "Extents are listed in the order in which they were written. Where they overlap, the later one "
+      "applies.");
+  command
+      .AddPositional("PATH", &args->paths,
+                     "Files or directories in a mount, or the directory of a standalone file system.")
+      .Required()
+      .Repeated();
+  AddJsonFlag(command, &args->json);
+  command.AddExample("curvefs info /mnt/file");
+  command.AddExample("curvefs info --json /mnt/a /mnt/b");
+  command.SetActionWithExitCode([args] { return RunInfo(*args); });
+}
+
+}  // namespace curvefs::cli

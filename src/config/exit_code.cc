@@ -1,0 +1,21 @@
+#include "config/exit_code.h"
+
+#include <cstdio>
+
+#include "base/format.h"
+
+namespace curvefs::config {
+
+int ReportError(std::string_view command, const Status& status, int exit_code) {
+  const std::string line = fmt::format("curvefs{}{}: {}\n", command.empty() ? "" : " ", command,
+                                       status.message().empty() ? status.ToString() : status.message());
+  std::fputs(line.c_str(), stderr);
+  return exit_code;
+}
+
+int ReportStatus(std::string_view command, const Status& status) {
+  if (status.ok()) return kExitOk;
+  return ReportError(command, status, status.code() == Code::kInvalid ? kExitUsage : kExitFailed);
+}
+
+}  // namespace curvefs::config

@@ -1,0 +1,127 @@
+#include "config/config.h"
+#include "config/option_table.h"
+
+namespace curvefs::config {
+namespace {
+
+std::vector<Option> MakeMetaserverTable() {
+  using namespace row;
+  using C = MetaserverConfig;
+  return Table({
+      {"General",
+       {
+           Text("dir", &C::dir, "DIR",
+                "Data directory, which holds the Raft log and the replicas. Required. A missing or empty "
+                "directory is initialized. Only one process at a time can use it."),
+           Text("listen", &C::listen, "HOST:PORT",
+                "Address for clients, other metaservers and 'curvefs copyset'. Port 0 picks a free port."),
+           Text("grpc-listen", &C::grpc_listen, "HOST:PORT",
+                "Address of the gRPC service, through which the MDS manages this metaserver, or 'off'. "
+                "Defaults to the --listen port plus 1."),
+           Text("http-listen", &C::http_listen, "HOST:PORT",
+                "Address for /metrics and /health, or 'off'. Defaults to the --listen port plus 2."),
+           Text("cluster", &C::cluster, "NAME",
+                "Cluster name. Connections from metaservers and clients that give a different name are "
+                "refused."),
+       }},
+      {"Registration with the MDS",
+       {
+           Text("mds", &C::mds, "HOST:PORT,...",
+                "Addresses of the MDS servers. The metaserver registers with them and receives its ID and "
+                "its replicas from them, so --id and --join are not needed."),
+           Text("pool", &C::pool, "NAME",
+                "Pool to register in. The pool, the zone and the server are created if they do not exist."),
+           Text("zone", &C::zone, "NAME",
+                "Failure domain to register in, such as a rack. The three replicas of a copyset are placed "
+                "in three different zones."),
+           Text("host-name", &C::host_name, "NAME",
+                "Name under which this machine is registered. A machine belongs to one zone. Defaults to "
+                "the system's host name."),
+       }},
+      {"Running without an MDS",
+       {
+           Text("join", &C::join, "ID=HOST:PORT,...",
+                "IDs and addresses of the metaservers. The list may include this one."),
+           Count("id", &C::id, 0, UINT32_MAX,
+                 "Permanent ID of this metaserver. With 0, the ID comes from the data directory, or from the "
+                 "--join entry whose address equals --listen."),
+       }},
+      {"TLS",
+       {
+           Text("tls-ca", &C::tls_ca, "FILE",
+                "CA certificate (PEM) of the cluster. Enables mutual TLS on --listen and --grpc-listen, and "
+                "on connections to other metaservers and the MDS. Requires --tls-cert and --tls-key."),
+           Text("tls-cert", &C::tls_cert, "FILE", "Certificate (PEM) of this metaserver."),
+           Text("tls-key", &C::tls_key, "FILE", "Private key (PEM) for --tls-cert."),
+           Choice("metrics-scheme", &C::metrics_scheme, "http|https",
+                  "With https, /metrics and /health are served with --tls-cert, and clients must present a "
+                  "certificate issued by --tls-ca."),
+       }},
+      {"Resources",
+       {
+           Count("loops", &C::loops, 1, 64,
+                 "Number of event loop threads. Each copyset runs on one of them. It can be changed between "
+                 "restarts."),
+           Choice("meta-engine", &C::meta_engine, "memory|rocksdb",
+                  "Metadata engine: memory holds all metadata in RAM; rocksdb needs a bounded amount of "
+                  "memory and starts faster. Fixed when the data directory is created. All replicas of a "
+                  "copyset must use the same engine."),
+           Size("meta-memory", &C::meta_memory, 8 * kMiB, kTiB,
+                "Memory for the block cache and write buffers of the rocksdb engine, shared by all copysets. "
+                "Not allowed with the memory engine."),
+           Count("client-rate", &C::client_rate, 0, 1'000'000'000,
+                 "Maximum requests per second from one mount; 0 means no limit. Further requests are "
+                 "delayed, so that one mount cannot starve the others. A mount never has more than 1,024 "
+                 "requests in flight."),
+       }},
+      {"Raft and sessions",
+       {
+           Time("heartbeat", &C::heartbeat, 5, 10'000,
+                "Raft heartbeat interval. Followers start an election after 10 to 20 intervals without a "
+                "heartbeat. Must be the same on all metaservers."),
+           Time("session-timeout", &C::session_timeout, 1'000, 600'000,
+                "A client that is silent for this long is fenced: its session ends and its open files are "
+                "closed. A new leader also waits this long before it purges deleted files, so that clients "
+                "can report which files they have open. Must be the same on all metaservers."),
+           Switch("read-lease", &C::read_lease,
+                  "Let a leader serve reads locally for about eight heartbeats after a majority has "
+                  "confirmed its leadership. If false, every batch of reads needs a round trip to a "
+                  "majority. Disable it where clocks can stop or jump, as in virtual machines that are "
+                  "paused or live-migrated. Must be the same on all metaservers."),
+           Ratio("clock-drift", &C::clock_drift, 0, 500,
+                 "Upper bound on the rate error of any metaserver's clock, as a fraction. --read-lease "
+                 "relies on it. Must be the same on all metaservers."),
+           Count("snapshot-entries", &C::snapshot_entries, 100, uint64_t{1} << 40,
+                 "Write a Raft snapshot of a copyset when its log has grown by this many entries."),
+           Size("snapshot-log", &C::snapshot_log, 64 << 10, kTiB,
+                "Write a Raft snapshot of a copyset when its log has grown by this many bytes. With the "
+                "memory engine, a large copyset waits until the log is a quarter of its size."),
+           Size("snapshot-rate", &C::snapshot_rate, 0, kTiB,
+                "Total bandwidth at which this metaserver sends Raft snapshots, in bytes per second. All "
+                "peers share it. 0 means no limit."),
+           Size("log-segment", &C::log_segment, kMiB, uint64_t{1} << 30, "Size of one Raft log file."),
+           Size("log-cache", &C::log_cache, kMiB, kTiB, "Memory for caching the newest Raft log entries."),
+           Time("handover", &C::handover, 0, 600'000,
+                "On SIGTERM, how long the metaserver tries to transfer its leaderships before it exits."),
+       }},
+      {"Logging",
+       {
+           Text("log-file", &C::log_file, "FILE",
+                "Log destination: a file, 'syslog', or '-' for standard error."),
+           Choice("log-level", &C::log_level, "debug|info|warn|error", "Lowest severity that is logged."),
+       }},
+  });
+}
+
+}  // namespace
+
+std::span<const Option> MetaserverOptionTable() {
+  static const std::vector<Option> table = MakeMetaserverTable();
+  return table;
+}
+
+Result<MetaserverConfig> MakeMetaserverConfig(const GetEnv& getenv, const OptionValues& flags) {
+  return LoadServerConfig<MetaserverConfig>(MetaserverOptionTable(), getenv, flags);
+}
+
+}  // namespace curvefs::config

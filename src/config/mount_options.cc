@@ -1,0 +1,325 @@
+#include <sys/mount.h>
+
+#include <algorithm>
+#include <array>
+
+#include "base/format.h"
+#include "config/config.h"
+#include "config/option_table.h"
+#include "config/values.h"
+
+namespace curvefs::config {
+namespace {
+
+std::vector<Option> MakeMountTable() {
+  using namespace row;
+  using C = MountConfig;
+  return Table({
+      {"General",
+       {
+           Switch("read-only", &C::read_only,
+                  "Mount read-only. The directory of a standalone file system is not modified either."),
+           Switch("allow-other", &C::allow_other,
+                  "Let other users access the mount. Always on when root mounts. Other users need "
+                  "user_allow_other in /etc/fuse.conf to set it."),
+           Choice("atime", &C::atime, "relatime|noatime|strict",
+                  "When a read updates the access time: only if it is older than the last change or older "
+                  "than a day (relatime), never (noatime), or always (strict)."),
+           Count("threads", &C::threads, 0, 256,
+                 "Number of threads that serve FUSE requests. 0 chooses it from the number of CPUs."),
+           Switch("no-writeback-cache", &C::no_writeback_cache,
+                  "Make the kernel forward each write immediately instead of batching writes in its page "
+                  "cache."),
+           Text("data", &C::data, "URL",
+                "Location of the data store. For a new standalone file system, s3://BUCKET/PREFIX, which "
+                "must not be shared with another file system; the default is DIR/objects, and later mounts "
+                "remember the location. For a cluster file system, dir:PATH, if this machine reaches the "
+                "shared data directory under a different path. S3 credentials are read from the environment "
+                "or ~/.aws/credentials."),
+       }},
+      {"Durability",
+       {
+           Time("commit-interval", &C::commit_interval, 10, 60'000,
+                "Maximum time until an acknowledged write or metadata update is durable without fsync."),
+           Switch("sync-close", &C::sync_close, "Make close as durable as fsync."),
+           Size("inline-max", &C::inline_max, 0, kMaxInlineRecord,
+                "Store files up to this size in the metadata instead of in objects. 0 disables this. "
+                "Encrypted file systems never store data inline."),
+           Size("stage-max", &C::stage_max, 0, kStagedInlineMax,
+                "An fsync of up to this many bytes writes them to the metadata log and returns; the object "
+                "is uploaded a few seconds later. With 0, and on encrypted file systems, fsync always waits "
+                "for the upload."),
+       }},
+      {"Cache",
+       {
+           Text(
+               "cache-dir", &C::cache_dir, "DIR[:DIR...]",
+               "Directories for the disk cache, one per disk. Only one mount at a time can use a directory."),
+           Size("cache-size", &C::cache_size, 16 * kMiB, 1024 * kTiB,
+                "With --cache-dir, the total size of the disk cache, which then defaults to 100GiB. Without "
+                "--cache-dir, the same as --memory-cache-size."),
+           Size("memory-cache-size", &C::memory_cache_size, 16 * kMiB, kTiB,
+                "Memory for file data. Half of it buffers writes, and half caches reads."),
+           Ratio("free-space-ratio", &C::free_space_ratio, 0, 950,
+                 "Fraction of each cache disk that the cache leaves free."),
+           Switch("writeback", &C::writeback,
+                  "Let fsync return once the data is on the local cache disk, and upload it in the "
+                  "background. If the disk fails, data that has not been uploaded is lost. Requires "
+                  "--cache-dir."),
+           Count("upload-threads", &C::upload_threads, 1, 256,
+                 "Number of concurrent uploads from the cache disk, with --writeback."),
+       }},
+      {"Standalone file systems",
+       {
+           Choice("meta-engine", &C::meta_engine, "memory|rocksdb",
+                  "Metadata engine of a new file system: memory is fastest and needs about 300 bytes per "
+                  "file; rocksdb needs a bounded amount of memory. Fixed at creation."),
+           Size("meta-memory", &C::meta_memory, 16 * kMiB, kTiB,
+                "Memory for the block cache and write buffers of the rocksdb engine. Not allowed with the "
+                "memory engine."),
+           Size("snapshot-journal", &C::snapshot_journal, kMiB, kTiB,
+                "Write a checkpoint of the metadata when the journal reaches this size, or the size of the "
+                "metadata if that is larger. A smaller value shortens recovery at the next mount."),
+           Size("capacity", &C::capacity, 0, uint64_t{1} << 60,
+                "Limit on the total length of all files in a new file system; 0 means no limit. Change it "
+                "later with 'curvefs quota'."),
+           Count("inodes", &C::inodes, 0, uint64_t{1} << 40,
+                 "Limit on the number of inodes in a new file system; 0 means no limit. Change it later "
+                 "with 'curvefs quota'."),
+           Time("trash", &C::trash, 0, kMaxTrashSeconds * 1000,
+                "How long deleted files stay in /.trash, in one directory per hour, before they are purged. "
+                "0s disables the trash."),
+       }},
+      {"Cluster file systems",
+       {
+           Text("cluster", &C::cluster, "NAME", "Cluster name, if the metaservers were started with one."),
+           Time("timeout", &C::timeout, 0, 86'400'000,
+                "How long an operation waits for an unreachable cluster before it fails with EIO. With 0s, "
+                "it waits until the cluster is back."),
+           Switch("write-lease", &C::write_lease,
+                  "While no other mount uses the file system, apply metadata updates locally and send them "
+                  "in batches about 10 ms later. This is much faster, but if the mount is killed, the most "
+                  "recent updates are lost unless they were fsynced. See docs/semantics.md."),
+           Switch("store-at-close", &C::store_at_close,
+                  "Always make written data durable before close returns. By default, a mount that is the "
+                  "only user of the file system stores closed files in batches shortly afterwards, and "
+                  "before any other mount can see them. See docs/semantics.md."),
+           Switch("direct-io", &C::direct_io,
+                  "Bypass the kernel's page cache, as O_DIRECT does but without alignment rules. Use it for "
+                  "programs that read files without locking while other mounts change their length. Small "
+                  "reads are much slower, and shared mappings require Linux 6.6."),
+           Time("upload-wait", &C::upload_wait, 0, 86'400'000,
+                "How long a read waits for data that a mount with --writeback has not uploaded yet, before "
+                "it fails with EIO."),
+           Time("attr-cache", &C::attr_cache, 0, 3'600'000,
+                "How long the kernel caches attributes (size, times, owner) without revalidating them. A "
+                "value above 0s is faster, but changes by other mounts can go unseen for that long."),
+           Time("entry-cache", &C::entry_cache, 0, 3'600'000,
+                "How long the kernel caches name lookups, including failed ones, without revalidating them. "
+                "The trade-off is the same as for --attr-cache."),
+           Text("token-file", &C::token_file, "FILE",
+                "File with the access token, if the file system requires one. Only you should be able to "
+                "read the file. Alternatively, set CURVEFS_TOKEN to the token."),
+           Text("tls-ca", &C::tls_ca, "FILE",
+                "CA certificate (PEM) of a cluster that uses TLS. Requires --tls-cert and --tls-key."),
+           Text("tls-cert", &C::tls_cert, "FILE", "Client certificate (PEM) of this mount."),
+           Text("tls-key", &C::tls_key, "FILE", "Private key (PEM) for --tls-cert."),
+       }},
+      {"Compression and encryption",
+       {
+           Choice("compress", &C::compress, "none|lz4|zstd",
+                  "Compression of the objects of a new standalone file system. Fixed at creation. For a "
+                  "cluster, use 'curvefs fs create --compress'."),
+           Text("encrypt-passphrase-file", &C::encrypt_passphrase_file, "FILE",
+                "File with the passphrase that encrypts a new file system or unlocks an encrypted one. "
+                "Alternatively, set CURVEFS_PASSPHRASE. Only file data is encrypted; names, symlink targets "
+                "and other metadata are not."),
+           Text("encrypt-rsa-key", &C::encrypt_rsa_key, "FILE",
+                "RSA key (PEM) to use instead of a passphrase. The public key is enough to create a file "
+                "system; unlocking it requires the private key."),
+       }},
+      {"S3",
+       {
+           Text("s3-endpoint", &C::s3_endpoint, "URL",
+                "S3 server, as https://HOST or http://HOST:PORT. Defaults to Amazon S3 in --s3-region. A "
+                "standalone file system remembers the last value given."),
+           Text("s3-region", &C::s3_region, "REGION",
+                "Region of the bucket. Defaults to us-east-1. Remembered like --s3-endpoint."),
+           Choice("s3-style", &C::s3_style, "path|virtual",
+                  "Bucket addressing: https://HOST/BUCKET (path) or https://BUCKET.HOST (virtual). "
+                  "Remembered like --s3-endpoint."),
+           Text("s3-ca", &C::s3_ca, "FILE",
+                "CA certificates with which to verify the S3 server. Defaults to the system's. Remembered "
+                "like --s3-endpoint."),
+           Text("s3-sse", &C::s3_sse, "MODE",
+                "Server-side encryption of new objects: s3 (SSE-S3), kms or kms:KEY_ID (SSE-KMS), or default "
+                "for the bucket's own setting. A standalone file system remembers it. For a cluster, use "
+                "'curvefs fs update'."),
+           Text("s3-storage-class", &C::s3_storage_class, "CLASS",
+                "Storage class of new objects, such as STANDARD_IA, or default for the bucket's own setting. "
+                "A standalone file system remembers it. For a cluster, use 'curvefs fs update'."),
+           Choice("s3-payload", &C::s3_payload, "signed|unsigned",
+                  "Whether the signature of an upload covers its data. Unsigned payloads need less CPU and "
+                  "are allowed only over HTTPS."),
+           Count("s3-uploads", &C::s3_uploads, 1, 1024, "Maximum number of concurrent uploads."),
+           Count("s3-downloads", &C::s3_downloads, 1, 1024, "Maximum number of concurrent downloads."),
+           Size("s3-upload-limit", &C::s3_upload_limit, 0, kTiB,
+                "Total upload bandwidth in bytes per second; 0 means no limit."),
+           Size("s3-download-limit", &C::s3_download_limit, 0, kTiB,
+                "Total download bandwidth in bytes per second; 0 means no limit."),
+           Time("s3-timeout", &C::s3_timeout, 1'000, 3'600'000,
+                "How long a failing request is retried before the application gets an error. An attempt "
+                "that makes no progress for this long, or for 20s if that is shorter, counts as failed. "
+                "Written data is retained and uploaded when the store is reachable again."),
+       }},
+      {"Logging",
+       {
+           Text("log-file", &C::log_file, "FILE",
+                "Log destination: a file, 'syslog', or '-' for standard error. Defaults to standard error "
+                "with --foreground, to DIR/curvefs.log for a writable standalone mount, and otherwise to "
+                "syslog."),
+           Choice("log-level", &C::log_level, "debug|info|warn|error", "Lowest severity that is logged."),
+       }},
+  });
+}
+
+// An option of mount(8) that sets or clears flags of mount(2).
+struct KernelOption {
+  std::string_view name;
+  uint64_t set, clear;
+};
+constexpr std::array<KernelOption, 14> kKernelOptions = {{
+    {"rw", 0, MS_RDONLY},
+    {"dev", 0, MS_NODEV},
+    {"nodev", MS_NODEV, 0},
+    {"suid", 0, MS_NOSUID},
+    {"nosuid", MS_NOSUID, 0},
+    {"exec", 0, MS_NOEXEC},
+    {"noexec", MS_NOEXEC, 0},
+    {"diratime", 0, MS_NODIRATIME},
+    {"nodiratime", MS_NODIRATIME, 0},
+    {"sync", MS_SYNCHRONOUS, 0},
+    {"async", 0, MS_SYNCHRONOUS},
+    {"dirsync", MS_DIRSYNC, 0},
+    {"silent", MS_SILENT, 0},
+    {"loud", 0, MS_SILENT},
+}};
+
+// An option of mount(8) that is shorthand for one of ours.
+struct OptionAlias {
+  std::string_view name, option, value;
+};
+constexpr std::array<OptionAlias, 6> kOptionAliases = {{
+    {"ro", "read-only", "true"},
+    {"rw", "read-only", "false"},
+    {"atime", "atime", "relatime"},
+    {"noatime", "atime", "noatime"},
+    {"relatime", "atime", "relatime"},
+    {"strictatime", "atime", "strict"},
+}};
+
+// Options that mount(8) or systemd handles, or that request behavior that is always on.
+constexpr std::array<std::string_view, 15> kIgnoredOptions = {
+    "defaults", "auto",       "noauto",    "user",    "nouser",        "users",
+    "owner",    "group",      "nofail",    "_netdev", "nostrictatime", "default_permissions",
+    "acl",      "user_xattr", "norelatime"};
+
+Status ApplyMountOption(MountConfig* config, std::string_view item) {
+  bool known = false;
+  for (const KernelOption& o : kKernelOptions) {
+    if (item != o.name) continue;
+    config->kernel_flags = (config->kernel_flags | o.set) & ~o.clear;
+    config->cleared_kernel_flags = (config->cleared_kernel_flags | o.clear) & ~o.set;
+    known = true;
+  }
+  for (const OptionAlias& alias : kOptionAliases) {
+    if (item != alias.name) continue;
+    RETURN_IF_ERROR(SetMountOption(config, *FindMountOption(alias.option), alias.value));
+    known = true;
+  }
+  if (known || std::ranges::find(kIgnoredOptions, item) != kIgnoredOptions.end() || item.starts_with("x-") ||
+      item.starts_with("X-") || item.starts_with("comment=")) {
+    return {};
+  }
+  const size_t equals = item.find('=');
+  const std::string_view name = item.substr(0, equals);
+  const Option* option = FindMountOption(name);
+  if (option == nullptr) {
+    const std::string suggestion = SuggestOption(MountOptionTable(), name);
+    return {Code::kInvalid, fmt::format("unknown mount option '{}'{}", item,
+                                        suggestion.empty() ? "; see 'curvefs mount --help'" : suggestion)};
+  }
+  if (equals != item.npos) return SetMountOption(config, *option, item.substr(equals + 1));
+  if (option->kind == OptionKind::kSwitch) return SetMountOption(config, *option, "true");
+  return {Code::kInvalid, fmt::format("mount option '{0}' needs a value: {0}={1}", item, option->value_name)};
+}
+
+}  // namespace
+
+std::span<const Option> MountOptionTable() {
+  static const std::vector<Option> table = MakeMountTable();
+  return table;
+}
+
+const Option* FindMountOption(std::string_view name) {
+  return FindOption(MountOptionTable(), name);
+}
+
+Status SetMountOption(MountConfig* config, const Option& option, std::string_view text) {
+  return SetOption(config, option, text);
+}
+
+Status ApplyMountOptions(MountConfig* config, std::string_view list) {
+  for (const std::string& item : SplitList(list)) {
+    if (!item.empty()) RETURN_IF_ERROR(ApplyMountOption(config, item));
+  }
+  return {};
+}
+
+Result<MountConfig> MakeMountConfig(const GetEnv& getenv, const std::vector<std::string>& option_lists,
+                                    const OptionValues& flags) {
+  MountConfig config;
+  RETURN_IF_ERROR(ApplyEnvironment(&config, MountOptionTable(), getenv));
+  for (const std::string& list : option_lists) {
+    if (Status s = ApplyMountOptions(&config, list); !s.ok()) return Fail(s.code(), "-o: " + s.message());
+  }
+  for (const auto& [name, text] : flags) {
+    const Option* option = FindMountOption(name);
+    CURVEFS_CHECK(option != nullptr);
+    if (Status s = SetMountOption(&config, *option, text); !s.ok()) return Fail(s.code(), "--" + s.message());
+  }
+  if (config.atime == "noatime") config.kernel_flags |= MS_NOATIME;
+  if (config.read_only) config.kernel_flags |= MS_RDONLY;
+  return config;
+}
+
+std::string ConfigText(const MountConfig& config) {
+  std::string text;
+  for (const Option& option : MountOptionTable()) {
+    const bool unquoted = option.kind == OptionKind::kSwitch || option.kind == OptionKind::kCount ||
+                          option.kind == OptionKind::kRatio;
+    text += fmt::format("mount.{0} = {1}{2}{1}\n", option.name, unquoted ? "" : "\"",
+                        FormatValue(config, option));
+  }
+  return text;
+}
+
+std::string StandardMountOptionsMarkdown() {
+  std::string kernel, aliases, ignored;
+  for (const KernelOption& option : kKernelOptions) kernel += fmt::format(" `{}`", option.name);
+  for (const OptionAlias& alias : kOptionAliases)
+    aliases +=
+        fmt::format("{} `{}` is `{}={}`", aliases.empty() ? "" : ",", alias.name, alias.option, alias.value);
+  for (const std::string_view name : kIgnoredOptions) ignored += fmt::format(" `{}`", name);
+  return fmt::format(
+      "\n### Standard options of mount(8) and fstab(5)\n\n"
+      "- Passed to the kernel:{}. Cluster mounts default to `nosuid` and `nodev`.\n"
+      "- Shorthand for the options above:{}.\n"
+      "- Accepted without effect, because mount(8) or systemd handles them or they are always on:{} `x-*` "
+      "`X-*` `comment=*`.\n"
+      "- `remount` changes `ro`, `rw`, `[no]suid`, `[no]dev` and `[no]exec` on a running mount.\n"
+      "- Any other option is an error.\n",
+      kernel, aliases, ignored);
+}
+
+}  // namespace curvefs::config

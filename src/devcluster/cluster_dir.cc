@@ -1,0 +1,150 @@
+#include "devcluster/cluster_dir.h"
+
+#include <unistd.h>
+
+#include <algorithm>
+#include <filesystem>
+#include <random>
+
+#include "base/disk.h"
+#include "base/format.h"
+#include "base/private_path.h"
+#include "devcluster/ports.h"
+#include "fs/token_file.h"
+#include "net/authority.h"
+#include "net/token.h"
+
+namespace curvefs::devcluster {
+namespace {
+
+constexpr const char* kPlanFile = "/cluster.json";
+constexpr size_t kMaxPlanBytes = 64 << 10;
+
+Result<ClusterPlan> NewPlan(const ClusterSpec& spec) {
+  auto or_three = [](uint32_t n) { return n == 0 ? 3 : n; };
+  ClusterPlan plan{.name = fmt::format("cluster-{:08x}", std::random_device()()),
+                   .etcd = or_three(spec.etcd),
+                   .mds = or_three(spec.mds),
+                   .metaservers = or_three(spec.metaservers),
+                   .tls = spec.tls};
+  ASSIGN_OR_RETURN(plan.base, FindFreePorts(kPortCount));
+  RETURN_IF_ERROR(CheckPlan(plan));
+  return plan;
+}
+
+// Creates two CAs. The cluster's issues a certificate for each MDS and metaserver, for commands ("client")
+// and for mounts. etcd gives full access to every certificate of the CA that it trusts, so it has a separate
+// CA that issues certificates only to etcd members and the MDS.
+Status CreateCertificates(const ClusterPlan& plan, const std::string& dir) {
+  using Use = net::Authority::Use;
+  constexpr auto kValidity = std::chrono::hours(24 * 3650);
+  const std::string prefix = dir + "/tls/";
+  RETURN_IF_ERROR(Disk::Posix().MakeDir(dir + "/tls"));
+  ASSIGN_OR_RETURN(const auto cluster_ca,
+                   net::Authority::Make(prefix + "cluster", "CurveFS " + plan.name, kValidity));
+  ASSIGN_OR_RETURN(const auto etcd_ca,
+                   net::Authority::Make(prefix + "etcd", "CurveFS etcd " + plan.name, kValidity));
+  auto issue = [&](net::Authority& ca, const std::string& name, Use use) {
+    const auto issued = ca.Issue(prefix + name, {"127.0.0.1", "localhost"}, kValidity, use);
+    return issued ? Status() : issued.error();
+  };
+  RETURN_IF_ERROR(issue(*cluster_ca, "client", Use::kAny));
+  RETURN_IF_ERROR(issue(*cluster_ca, "mount", Use::kClient));
+  for (const ProcessPlan& process : PlanProcesses(plan, dir, "")) {
+    RETURN_IF_ERROR(
+        issue(process.kind == ProcessKind::kEtcd ? *etcd_ca : *cluster_ca, process.name, Use::kAny));
+    if (process.kind == ProcessKind::kMds)
+      RETURN_IF_ERROR(issue(*etcd_ca, process.name + kEtcdClientSuffix, Use::kClient));
+  }
+  return {};
+}
+
+// link(2) publishes the key atomically, and never replaces one that a concurrent command has created.
+Status EnsureMasterKey(const std::string& dir) {
+  Disk& disk = Disk::Posix();
+  const std::string path = dir + kMasterKeyFile, temporary = fmt::format("{}.{}", path, ::getpid());
+  ASSIGN_OR_RETURN(const bool exists, disk.Exists(path));
+  if (exists) return {};
+  ASSIGN_OR_RETURN(const std::string random, net::NewToken());
+  Status s = fs::WriteSecret(temporary, random.substr(random.find('_') + 1));
+  if (s.ok()) s = disk.Link(temporary, path);
+  (void)disk.Remove(temporary);
+  return s.ok() || s.code() == Code::kExists ? disk.SyncDir(dir) : s;
+}
+
+Status CheckSpecMatchesPlan(const std::string& dir, const ClusterSpec& spec, const ClusterPlan& plan) {
+  auto differs = [](uint32_t wanted, uint32_t actual) { return wanted != 0 && wanted != actual; };
+  if (differs(spec.etcd, plan.etcd) || differs(spec.mds, plan.mds) ||
+      differs(spec.metaservers, plan.metaservers)) {
+    return {Code::kInvalid,
+            fmt::format("the cluster in {} has {} etcd, {} MDS and {} metaservers, and cannot be "
+                        "resized; omit the counts, or use another directory",
+                        dir, plan.etcd, plan.mds, plan.metaservers)};
+  }
+  if (spec.tls && !plan.tls) {
+    return {
+        Code::kInvalid,
+        fmt::format("the cluster in {} was created without --tls; omit it, or use another directory", dir)};
+  }
+  return {};
+}
+
+Result<ClusterPlan> LoadOrCreatePlan(const std::string& dir, const ClusterSpec& spec) {
+  auto plan = LoadPlan(dir);
+  if (plan) RETURN_IF_ERROR(CheckSpecMatchesPlan(dir, spec, *plan));
+  if (plan || plan.error().code() != Code::kNotFound) return plan;
+  // An interrupted first start can leave these behind.
+  constexpr std::string_view kLeftovers[] = {"LOCK", "tls", "cluster.json.tmp"};
+  ASSIGN_OR_RETURN(const auto names, Disk::Posix().List(dir));
+  for (const auto& name : names) {
+    if (std::ranges::find(kLeftovers, name) != std::end(kLeftovers)) continue;
+    return Fail(Code::kExists,
+                fmt::format("{} is not empty (it contains '{}') and is not a cluster; use another directory",
+                            dir, name));
+  }
+  auto lock = Disk::Posix().Lock(dir + "/LOCK");
+  if (!lock && lock.error().code() == Code::kBusy) {
+    return Fail(Code::kBusy,
+                fmt::format("another 'curvefs cluster up {}' is in progress; try again in a moment", dir));
+  }
+  if (!lock) return Fail(lock.error());
+  if (auto created = LoadPlan(dir)) return created;  // Another command finished before the lock was taken.
+  ASSIGN_OR_RETURN(plan, NewPlan(spec));
+  if (plan->tls) RETURN_IF_ERROR(CreateCertificates(*plan, dir));
+  RETURN_IF_ERROR(Disk::Posix().WriteFileAtomically(dir + kPlanFile, FormatPlan(*plan)));
+  return plan;
+}
+
+}  // namespace
+
+Result<bool> HasPlan(const std::string& dir) {
+  return Disk::Posix().Exists(dir + kPlanFile);
+}
+
+Result<ClusterPlan> LoadPlan(const std::string& dir) {
+  auto text = Disk::Posix().ReadWholeFile(dir + kPlanFile, kMaxPlanBytes);
+  if (!text && text.error().code() == Code::kNotFound) {
+    return Fail(Code::kNotFound,
+                fmt::format("{0} does not contain a cluster; create one with 'curvefs cluster up {0}'", dir));
+  }
+  if (!text) return Fail(text.error());
+  auto plan = ParsePlan(*text);
+  if (!plan)
+    return Fail(plan.error().code(), fmt::format("{}{}: {}", dir, kPlanFile, plan.error().message()));
+  return plan;
+}
+
+Result<ClusterPlan> PrepareClusterDir(const std::string& dir, const ClusterSpec& spec) {
+  std::error_code error;
+  std::filesystem::create_directories(std::filesystem::path(dir).parent_path(), error);
+  if (error) return Fail(FromErrno(error.value(), "create " + dir));
+  RETURN_IF_ERROR(MakePrivateDirectory(Disk::Posix(), dir));
+  // The data stores in DIR/objects may be shared with other users.
+  RETURN_IF_ERROR(CheckPrivateDirectory(Disk::Posix(), dir, {.skip = "objects"}));
+  ASSIGN_OR_RETURN(ClusterPlan plan, LoadOrCreatePlan(dir, spec));
+  for (const char* subdir : {"/log", "/objects"}) RETURN_IF_ERROR(Disk::Posix().MakeDir(dir + subdir));
+  RETURN_IF_ERROR(EnsureMasterKey(dir));
+  return plan;
+}
+
+}  // namespace curvefs::devcluster

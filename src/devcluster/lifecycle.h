@@ -1,0 +1,60 @@
+// Starts, inspects and stops a development cluster. This implements `curvefs cluster`. Every `dir` must be
+// absolute.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <string>
+#include <vector>
+
+#include "base/clock.h"
+#include "base/status.h"
+#include "devcluster/cluster_dir.h"
+#include "devcluster/plan.h"
+
+namespace curvefs::devcluster {
+
+// Receives the progress of StartCluster. In the foreground, all calls except OnStarting happen in a forked
+// child that exits without flushing stdio.
+class StartObserver {
+ public:
+  enum class Outcome { kReady, kKilled, kFailed };
+
+  virtual ~StartObserver() = default;
+  virtual void OnStarting(bool already_running) = 0;
+  virtual void OnWaiting(const std::vector<ProcessPlan>& processes) = 0;
+  // Called at most once for each index into `processes`.
+  virtual void OnOutcome(size_t index, Outcome outcome, Duration elapsed) = 0;
+  virtual void OnClusterReady(const ClusterPlan& plan) = 0;
+  // Called only in the foreground, where StartCluster cannot return the cause of a failed start.
+  virtual void OnForegroundFailure(const Status& status) = 0;
+};
+
+// Starts the cluster in `dir`, and creates it first if the directory is missing or empty. Returns when all
+// processes are ready, or with `foreground`, when the cluster has been stopped. If a process does not become
+// ready, returns kUnavailable; a new cluster is then stopped, while an existing one continues to run. Forks,
+// so call it before any thread is started.
+Status StartCluster(const std::string& dir, const ClusterSpec& spec, bool foreground,
+                    StartObserver& observer);
+
+// Stops all processes and retains their data. Without `force`, returns kBusy if a file system is mounted.
+Status StopCluster(const std::string& dir, bool force);
+
+// Starts a process that SupervisorKill has killed, and waits up to a minute until it is ready.
+Status StartProcess(const std::string& dir, const std::string& name);
+
+struct ProcessStatus {
+  std::string name, address, log;
+  std::string state;  // As in ProcessState, but "ready" or "starting" instead of "running".
+  int64_t pid = 0;
+  uint64_t restarts = 0;
+  bool is_mds_leader = false;
+};
+struct ClusterStatus {
+  ClusterPlan plan;
+  std::vector<ProcessStatus> processes;
+};
+// Returns kNotFound if the cluster is not running.
+Result<ClusterStatus> GetClusterStatus(const std::string& dir);
+
+}  // namespace curvefs::devcluster
