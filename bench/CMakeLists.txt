@@ -1,13 +1,13 @@
-# fsbench: depends on nothing of ours, for any mounted file system. bench/run.sh builds and uses it.
+# fsbench measures any mounted file system and uses no CurveFS code. bench/run.sh builds and runs it.
 add_executable(fsbench fsbench.cc)
 target_link_libraries(fsbench PRIVATE Threads::Threads)
 
-# What an S3 server gives by itself; bench/s3.sh builds and uses it.
+# s3_limit measures the raw throughput of an S3 server, as a baseline for bench/s3.sh.
 add_executable(s3_limit s3_limit.cc)
 target_link_libraries(s3_limit PRIVATE curvefs_object)
 set_target_properties(fsbench s3_limit PROPERTIES EXCLUDE_FROM_ALL TRUE)
 
-# The wire beside gRPC. The only program here that links gRPC for a comparison: libgrpc++-dev, protobuf-compiler-grpc.
+# net_bench compares the RPC transport with gRPC. It needs libgrpc++-dev and protobuf-compiler-grpc.
 find_program(CURVEFS_GRPC_PLUGIN grpc_cpp_plugin)
 find_package(PkgConfig)
 if(PKG_CONFIG_FOUND)

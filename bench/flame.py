@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""Draws a flame graph (Brendan Gregg's: width = samples, stacked = callers below) as one SVG.
+"""Draws a flame graph as an SVG file. The width of a frame is its share of the samples, and callers are below callees.
 
 perf record -a -g -F 499 -o perf.data -- COMMAND; perf script -i perf.data | bench/flame.py [--only REGEX] "TITLE" > flame.svg
 
---only keeps the threads whose name (comm) matches. Frames under 0.2 % of all samples are left out.
+--only selects the threads whose name (comm) matches. Frames with less than 0.2% of the samples are omitted.
 """
 
 import argparse
@@ -16,7 +16,7 @@ WIDTH, ROW, LEAST = 1200, 15, 0.002
 
 
 def stacks(lines, only):
-    """Yields one stack for each sample: the thread's name, then functions, the outermost first."""
+    """Yields one stack per sample: the thread name, then the functions from the outermost to the innermost."""
     comm, frames = None, []
     for line in lines:
         if not line.strip():
@@ -24,7 +24,7 @@ def stacks(lines, only):
                 yield (comm, *reversed(frames))
             comm, frames = None, []
         elif not line[0].isspace():
-            comm = re.sub(r"[-/:]?\d+$", "", re.match(r"\s*(.+?)\s+\d+\b", line).group(1))  # without its number
+            comm = re.sub(r"[-/:]?\d+$", "", re.match(r"\s*(.+?)\s+\d+\b", line).group(1))  # Strip the thread number.
         else:
             name = line.split(maxsplit=1)[1].rsplit(" (", 1)[0]
             name = re.sub(r"\+0x[0-9a-f]+$", "", name)
@@ -69,7 +69,7 @@ def main():
     args = parser.parse_args()
     root = tree(stacks(list(sys.stdin) + [""], re.compile(args.only)))
     if root["n"] == 0:
-        sys.exit("flame.py: no samples; is the input `perf script`'s, and recorded with -g?")
+        sys.exit("flame.py: the input has no samples; record with `perf record -g` and pass the output of `perf script`")
     out = []
     draw(root, "all", 0, 0, root["n"], out)
     deepest = max(depth for depth, _ in out)

@@ -1,19 +1,17 @@
-// fsbench DIR [options]: measures a mounted file system by what programs do with it, row by row.
+// fsbench DIR [options] measures common workloads on any mounted file system.
 //
-//   --only meta,small,seq,big,tree,million   which groups (default: all but seq, which is a part of big, and
-//   million)
-//   --quick          about a quarter of the work
-//   --divide N       an Nth of the work
-//   --threads N      of the rows with several threads (default 8)
-//   --tar FILE       archive for the tree group
-//   --files N        of the million group (default 1000000)
-//   --pid PID        process whose memory the million group reports (the mount's)
-//   --json           one JSON object on stdout instead of a table
+//   --only GROUPS   Any of meta,small,seq,big,tree,million (default: meta,small,big,tree; big includes seq).
+//   --quick         Same as --divide 4.
+//   --divide N      Do 1/N of the work.
+//   --threads N     The number of threads in the multi-threaded rows (default: 8).
+//   --tar FILE      The archive that the tree group extracts.
+//   --files N       The number of files in the million group (default: 1000000).
+//   --pid PID       The mount process, whose memory use the million group reports.
+//   --json          Print a JSON object instead of a table.
 //
-// A row is the rate of one operation over a fixed amount of work, with the median and 99th percentile of
-// single operations where they are measured. "cold" rows come after sync and dropping the kernel's caches
-// (root only). Works in DIR/fsbench.PID, which is removed at the end. Data read is compared with what was
-// written.
+// Each row reports the rate of one operation over a fixed amount of work and, where measured, its median and
+// 99th percentile latency. Before a "cold" row, the kernel's caches are flushed and dropped, which requires
+// root. The benchmark runs in DIR/fsbench.PID, removes it at the end, and verifies the data that it reads.
 #include <dirent.h>
 #include <fcntl.h>
 #include <sys/stat.h>
@@ -85,20 +83,20 @@ long Scaled(long n) {
   return std::max(1L, n / options.divide);
 }
 
-// Empties the kernel's caches: of names and attributes, with `data` also of pages.
+// Drops the kernel's dentry and inode caches and, if `data` is true, the page cache.
 void DropCaches(bool data) {
   sync();
   std::ofstream drop("/proc/sys/vm/drop_caches");
   drop << (data ? "3" : "2") << std::flush;
-  static bool told = false;
-  if (!drop && !told) {
-    fprintf(stderr, "fsbench: cannot drop caches; the cold rows are warm ones\n");
-    told = true;
+  static bool warned = false;
+  if (!drop && !warned) {
+    fprintf(stderr, "fsbench: cannot drop the kernel's caches, so the cold rows are warm; run as root\n");
+    warned = true;
   }
 }
 
-// Runs op(thread, i) for i in [0, n / threads) on each thread, all starting at once, and adds the row.
-// `unit_size` is what one operation counts for (bytes for MB/s, 1 for ops/s).
+// Runs op(thread, i) for i in [0, n / threads) on each thread, and adds a row. All threads start together.
+// `per_op` is the amount of `unit` that one operation represents: megabytes for MB/s, or 1 for ops/s.
 using Operation = std::function<bool(int thread, long i)>;
 double Measure(const std::string& name, const std::string& unit, int threads, long n, double per_op,
                const Operation& op, const std::function<void()>& finish = nullptr) {
@@ -136,8 +134,8 @@ double Measure(const std::string& name, const std::string& unit, int threads, lo
   return row.value;
 }
 
-// Deterministic bytes that do not compress and tell where they belong: eight of them in each 4 KiB carry the
-// page number.
+// Writes a tag derived from the page number into the first 8 bytes of each 4 KiB page, so that Stamped can
+// detect misplaced data.
 void Stamp(char* buffer, size_t size, uint64_t first_page) {
   for (size_t at = 0; at + 8 <= size; at += 4096) {
     const uint64_t tag = (first_page + at / 4096) * 0x9e3779b97f4a7c15 + 1;
@@ -192,8 +190,8 @@ long ListAll(const std::string& dir, bool attributes) {
   return n;
 }
 
-// Operations on names and attributes, all threads in one directory, where the kernel makes one name after the
-// other, or each in its own.
+// Measures metadata operations. The threads share one directory, where the kernel serializes changes, unless
+// `own_directories` is true.
 void Meta(int threads, bool own_directories = false) {
   const std::string p = "meta." + std::to_string(threads) + (own_directories ? "t_own." : "t."),
                     top = root + "/" + p;
@@ -287,7 +285,7 @@ void Small(size_t size, int threads) {
   if (rmdir(dir.c_str()) != 0) Die(dir);
 }
 
-// A large file, written, made durable, and read. `all`: also in small pieces, in no order.
+// Writes, syncs and reads one large file sequentially. If `all` is true, also measures random 4 KiB I/O.
 void Big(bool all) {
   constexpr size_t kMiB = 1 << 20;
   constexpr double kMb = kMiB / 1e6;
@@ -316,7 +314,7 @@ void Big(bool all) {
   DropCaches(true);
   read_all("big.seq_read_cold");
   read_all("big.seq_read_warm");
-  if (!all && fcntl(fd, F_SETFL, O_DIRECT) == 0) {  // tells what the kernel's page cache costs
+  if (!all && fcntl(fd, F_SETFL, O_DIRECT) == 0) {  // Shows the overhead of the page cache.
     DropCaches(true);
     read_all("big.seq_read_direct");
   }
@@ -326,7 +324,7 @@ void Big(bool all) {
     return;
   }
 
-  // Each page at most once, in an order without order.
+  // Access each page at most once, in random order.
   std::vector<uint32_t> order(pages);
   std::iota(order.begin(), order.end(), 0);
   std::shuffle(order.begin(), order.end(), std::mt19937_64(7));
@@ -378,7 +376,7 @@ bool Run(const std::vector<std::string>& words) {
   }
   int status = 0;
   waitpid(pid, &status, 0);
-  return WIFEXITED(status) && WEXITSTATUS(status) <= 1;  // grep finds nothing: 1
+  return WIFEXITED(status) && WEXITSTATUS(status) <= 1;  // grep exits with 1 if nothing matches.
 }
 
 long CountEntries(const std::string& dir) {
@@ -396,10 +394,10 @@ long CountEntries(const std::string& dir) {
 
 void Tree() {
   if (options.tar.empty()) {
-    fprintf(stderr, "fsbench: no --tar, the tree group is left out\n");
+    fprintf(stderr, "fsbench: skipping the tree group because --tar was not given\n");
     return;
   }
-  std::ifstream warm(options.tar, std::ios::binary);  // into the page cache
+  std::ifstream warm(options.tar, std::ios::binary);  // Load the archive into the page cache.
   std::vector<char> sink(1 << 20);
   while (warm.read(sink.data(), static_cast<std::streamsize>(sink.size()))) {
   }
@@ -431,7 +429,7 @@ long ResidentKib(long pid) {
   return 0;
 }
 
-// Empty files, a thousand to a directory. They stay, for the caller to measure a remount; --only million.
+// Creates empty files, 1000 per directory. They are not removed, so that the caller can time a remount.
 void Million() {
   const long before = options.pid != 0 ? ResidentKib(options.pid) : 0;
   const std::string dir = options.dir + "/million";

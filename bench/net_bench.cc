@@ -1,9 +1,10 @@
-// The latency and throughput of small requests over src/net, beside bare TCP and gRPC, in one run.
+// Compares the latency and throughput of small requests over src/net, plain TCP and gRPC.
 //
-//   cmake --build --preset release --target net_bench && build/release/bench/net_bench [seconds per figure]
+//   cmake --build --preset release --target net_bench && build/release/bench/net_bench [seconds per row]
 //
-// Client and server are two threads (gRPC: as many as it likes) of one process, on the loopback device;
-// requests and replies are 64 bytes. CPU is that of both ends, system calls included, by request.
+// The client and the server run in one process and connect over loopback. Each has one thread, except with
+// gRPC, which starts its own. Requests and replies are 64 bytes. The CPU time is per request, for both ends,
+// and includes system calls.
 #include <arpa/inet.h>
 #include <grpcpp/grpcpp.h>
 #include <netinet/in.h>
@@ -55,7 +56,7 @@ void Require(bool good, const char* what) {
   std::exit(1);
 }
 
-// One at a time: `call` makes a request and waits for its reply.
+// Measures one request at a time. `call` sends a request and waits for the reply.
 void Latency(const char* name, const std::function<void()>& call) {
   for (int i = 0; i < 500; ++i) call();
   std::vector<double> times;
@@ -75,7 +76,8 @@ void Latency(const char* name, const std::function<void()>& call) {
   std::fflush(stdout);
 }
 
-// `done` counts replies; `work` keeps kOutstanding requests going until told to stop.
+// `work` must keep kOutstanding requests in flight until its argument becomes true, and count the replies in
+// `done`.
 void Throughput(const char* name, std::atomic<uint64_t>& done,
                 const std::function<void(std::atomic<bool>&)>& work) {
   std::atomic<bool> stop = false;
@@ -93,7 +95,7 @@ void Throughput(const char* name, std::atomic<uint64_t>& done,
   std::fflush(stdout);
 }
 
-// ---- Bare TCP: what the machine gives
+// ---- Plain TCP, as the baseline
 
 void ReadAll(int fd, char* out, size_t n) {
   while (n > 0) {
@@ -111,7 +113,7 @@ void BenchTcp() {
   address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
   socklen_t size = sizeof address;
   Require(bind(listener, reinterpret_cast<sockaddr*>(&address), size) == 0 && listen(listener, 1) == 0,
-          "no socket");
+          "cannot listen on a TCP socket");
   getsockname(listener, reinterpret_cast<sockaddr*>(&address), &size);
   int one = 1;
   std::thread server([&] {
@@ -123,7 +125,7 @@ void BenchTcp() {
     close(fd);
   });
   int fd = socket(AF_INET, SOCK_STREAM, 0);
-  Require(connect(fd, reinterpret_cast<sockaddr*>(&address), size) == 0, "no connection");
+  Require(connect(fd, reinterpret_cast<sockaddr*>(&address), size) == 0, "cannot connect");
   setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
   char buffer[kSize] = {};
   Latency("TCP, bare, blocking", [&] {
@@ -170,10 +172,10 @@ struct NetServer {
 void BenchNet(const char* name, const std::shared_ptr<net::TlsContext>& tls) {
   NetServer server(tls);
   auto label = [&](const char* what) { return std::string(name) + what; };
-  for (auto shape : {net::BlockingClient::Shape::kCallerRuns, net::BlockingClient::Shape::kOwnThread}) {
+  for (auto shape : {net::BlockingClient::Mode::kCallerRuns, net::BlockingClient::Mode::kOwnThread}) {
     net::BlockingClient client(server.Options(tls), {}, shape);
-    const bool caller = shape == net::BlockingClient::Shape::kCallerRuns;
-    Latency(label(caller ? ", the caller drives" : ", an own thread drives").c_str(),
+    const bool caller = shape == net::BlockingClient::Mode::kCallerRuns;
+    Latency(label(caller ? ", I/O on the caller" : ", I/O thread").c_str(),
             [&] { Require(client.Call(kEcho, std::string(kSize, 'x'), 10s).has_value(), "a call failed"); });
   }
   {
@@ -296,10 +298,10 @@ int main(int argc, char** argv) {
   BenchTcp();
   BenchNet("src/net", nullptr);
   char directory[] = "/tmp/net-bench-XXXXXX";
-  Require(mkdtemp(directory) != nullptr, "no directory for certificates");
+  Require(mkdtemp(directory) != nullptr, "cannot create a directory for the certificates");
   test::Authority authority(directory, "bench");
   auto tls = net::TlsContext::Load(authority.Issue("127.0.0.1"));
-  Require(tls.has_value(), "no TLS");
+  Require(tls.has_value(), "cannot load the TLS certificate");
   BenchNet("src/net, TLS", *tls);
   BenchGrpc();
   return 0;

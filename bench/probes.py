@@ -1,4 +1,4 @@
-"""What read_patterns.py and write_patterns.py share."""
+"""Helpers shared by read_patterns.py and write_patterns.py."""
 
 MIB = 1 << 20
 

@@ -1,6 +1,10 @@
 #!/usr/bin/env python3
-"""read_patterns.py MOUNT [PATTERN...]: ways to read, on a mount with its data in S3: MB/s, GET requests, and bytes fetched for each byte wanted.
-Makes its 2.5 GB of files in MOUNT/patterns unless they are there, and leaves them. Needs root, to drop the kernel's caches."""
+"""usage: read_patterns.py MOUNT [PATTERN...]
+
+Measures read patterns on a mount whose data is in S3. Prints the throughput, the number of GET requests and the read
+amplification. Creates 2.5 GB of files in MOUNT/patterns on the first run and does not remove them. Needs root to drop
+the kernel's caches.
+"""
 import os
 import random
 import sys
@@ -10,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from probes import MIB, counters, drop_caches
 
 LARGE = 1 << 30
-SETS = {"large": (1, LARGE), "medium": (64, 8 * MIB), "small": (8000, 110_000)}  # how many files, of what size
+SETS = {"large": (1, LARGE), "medium": (64, 8 * MIB), "small": (8000, 110_000)}  # (number of files, size in bytes)
 mount = os.path.abspath(sys.argv[1])
 
 
@@ -55,7 +59,7 @@ if not os.listdir():
         for i in range(files):
             with open(f"{kind}{i}", "wb") as f:
                 f.writelines(noise[:size - at] for at in range(0, size, MIB))
-    os.fsync(os.open(mount, os.O_RDONLY))  # everything (docs/SEMANTICS.md)
+    os.fsync(os.open(mount, os.O_RDONLY))  # Syncs the whole file system; see docs/semantics.md.
 for name in sys.argv[2:] or PATTERNS:
     drop_caches()
     before, began = fetched(), time.monotonic()

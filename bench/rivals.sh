@@ -1,20 +1,20 @@
-# Sourced by run.sh. For each rival three functions, build_NAME (once), start_NAME, stop_NAME: with its data below $disk
-# on the mount point $mnt. They end only what they have started.
+# The file systems that run.sh compares; sourced by it. Each defines build_NAME (called once), start_NAME and stop_NAME.
+# start_NAME stores its data under $disk and mounts on $mnt. stop_NAME stops only the processes that start_NAME started.
 
 mounted() { grep -q " $mnt fuse" /proc/mounts; }
-await() { # await SECONDS command...: until it succeeds
+await() { # await SECONDS COMMAND...: retries COMMAND until it succeeds.
   limit=$(($(date +%s) + $1)); shift
   until "$@" >/dev/null 2>&1; do [ "$(date +%s)" -lt $limit ] || return 1; sleep 0.05; done
 }
 detach() { tries=0; while mounted && [ $tries -lt 100 ]; do umount "$mnt" 2>/dev/null || sleep 0.1; tries=$((tries + 1)); done; ! mounted || umount -l "$mnt"; }
-end_process() { # end_process PID: politely, then not
+end_process() { # end_process PID: sends SIGTERM, and SIGKILL after 15 seconds.
   kill "$1" 2>/dev/null || return 0
   await 15 sh -c "! kill -0 $1" || kill -9 "$1" 2>/dev/null || true
   wait "$1" 2>/dev/null || true
 }
 
-# ---- ours
-build_curvefs() { [ -x "$curvefs" ] || { echo "no $curvefs; build it, or name it with --curvefs" >&2; return 1; }; }
+# ---- CurveFS, standalone
+build_curvefs() { [ -x "$curvefs" ] || { echo "$curvefs does not exist; run make, or pass --curvefs" >&2; return 1; }; }
 start_curvefs() {
   # shellcheck disable=SC2086
   "$curvefs" mount -f --standalone "$disk/curvefs" "$mnt" ${CURVEFS_OPTIONS:-} >"$base/curvefs.log" 2>&1 &
@@ -23,7 +23,7 @@ start_curvefs() {
 }
 stop_curvefs() { "$curvefs" umount "$mnt" || detach; wait "$served" 2>/dev/null || true; served=; }
 
-# ---- ours as a whole cluster on this machine: etcd, MDS and metaservers three times each, every change on the disks of two
+# ---- CurveFS, as a local cluster with three each of etcd, MDS and metaserver. A mutation commits on two disks.
 build_cluster() { build_curvefs && { [ -x /usr/bin/etcd ] || { echo "cluster: install etcd-server first" >&2; return 1; }; }; }
 start_cluster() {
   "$curvefs" cluster up "$disk/cluster" >"$base/cluster.log" 2>&1 || return 1
@@ -37,16 +37,7 @@ start_cluster() {
 }
 stop_cluster() { "$curvefs" umount "$mnt" || detach; wait "$served" 2>/dev/null || true; served=; "$curvefs" cluster down "$disk/cluster" >/dev/null 2>&1 || "$curvefs" cluster down --force "$disk/cluster" >/dev/null 2>&1 || true; }
 
-# ---- the same with a mount that takes answers before the commit; fsync waits for it
-build_early() { build_cluster; }
-start_early() {
-  plain=${CLUSTER_OPTIONS:-}; CLUSTER_OPTIONS="--early-answers $plain"; early=0
-  start_cluster || early=1
-  CLUSTER_OPTIONS=$plain; return "$early"
-}
-stop_early() { stop_cluster; }
-
-# The same, mounted with --write-lease.
+# ---- The same cluster, mounted with --write-lease
 build_leased() { build_cluster; }
 start_leased() {
   plain=${CLUSTER_OPTIONS:-}; CLUSTER_OPTIONS="--write-lease $plain"; leased=0
@@ -55,7 +46,7 @@ start_leased() {
 }
 stop_leased() { stop_cluster; }
 
-# ---- libfuse's own example passthrough_hp, from Debian's source package: what FUSE itself costs, over the same disk
+# ---- libfuse's passthrough_hp example, built from Debian's source package. It shows the overhead of FUSE itself.
 build_passthrough() {
   passthrough=$cache/passthrough_hp
   [ ! -x "$passthrough" ] || return 0
@@ -63,7 +54,7 @@ build_passthrough() {
     dpkg-query -W -f '${Status}' $p 2>/dev/null | grep -q 'install ok' || apt-get install -y -qq --no-install-recommends $p >"$base/apt.log" 2>&1 ||
       { echo "cannot install $p, see $base/apt.log" >&2; return 1; }
   done
-  # Sources through a list of our own: the machine's stays as it is.
+  # Use a private sources.list, so that the system's apt configuration does not change.
   lists=$cache/source; mkdir -p "$lists/state/partial"
   release=$(. /etc/os-release && echo "$VERSION_CODENAME")
   mirror=$(apt-get indextargets --format '$(REPO_URI)|$(RELEASE)' | awk -F '|' -v r="$release" '$2 == r {print $1; exit}')
@@ -84,13 +75,13 @@ start_passthrough() {
 }
 stop_passthrough() { detach; end_process "$served"; served=; }
 
-# ---- MooseFS 3, one server of each kind on this machine (only with --rivals ... moosefs; Debian's packages)
+# ---- MooseFS 3 from Debian's packages, with one local master and one chunk server
 build_moosefs() {
   for p in moosefs-master moosefs-chunkserver moosefs-client; do
     dpkg-query -W -f '${Status}' $p 2>/dev/null | grep -q 'install ok' || { echo "moosefs: install $p first" >&2; return 1; }
   done
 }
-# Its chunk server refuses to talk to 127.0.0.0/8: an address for documentation (RFC 5737), in a network namespace of its own.
+# The chunk server rejects 127.0.0.0/8, so use a documentation address (RFC 5737) in a private network namespace.
 moose() { nsenter --net="/run/netns/moosefs-$$" "$@"; }
 start_moosefs() {
   ip netns add "moosefs-$$" && moose ip link set lo up && moose ip address add 192.0.2.1/32 dev lo || return 1
@@ -105,7 +96,7 @@ start_moosefs() {
 }
 stop_moosefs() { detach; mfschunkserver -c "$disk/moosefs/cs.cfg" stop >/dev/null 2>&1 || true; mfsmaster -c "$disk/moosefs/master.cfg" stop >/dev/null 2>&1 || true; ip netns delete "moosefs-$$" 2>/dev/null || true; served=; }
 
-# ---- Ceph 16: one monitor, one manager, three OSDs (bluestore in files), three copies, one MDS, ceph-fuse (only with --rivals ... ceph)
+# ---- CephFS 16 through ceph-fuse: one monitor, one manager, one MDS, and three file-backed BlueStore OSDs with three copies
 build_ceph() {
   for p in ceph-mon ceph-mgr ceph-osd ceph-mds ceph-fuse ceph-common; do
     dpkg-query -W -f '${Status}' $p 2>/dev/null | grep -q 'install ok' || { echo "ceph: install $p first" >&2; return 1; }

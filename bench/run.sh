@@ -1,11 +1,20 @@
 #!/bin/sh
-# run.sh [--quick] [--rounds N] [--curvefs BIN] [--rivals "curvefs passthrough moosefs"] [--only GROUPS] [--work DIR]
-#        [--million] [--out FILE.md]
-# Measures file systems one after the other, N rounds, each time on a fresh ext4 on a preallocated image, and prints a table
-# of medians in Markdown with the first one's ratio to each of the others. There are curvefs (standalone), cluster (curvefs cluster up,
-# all processes on this machine), early and leased (the same, mounted with --early-answers and --write-lease), passthrough (libfuse's passthrough_hp), moosefs and ceph. --million adds memory per file and the time to mount again with
-# 1,000,000 files. Needs root, /dev/fuse, loop devices, g++, jq. What is built once is kept in ~/.cache/curvefs-bench. Leaves
-# nothing mounted or running.
+# usage: run.sh [--quick] [--rounds N] [--curvefs BIN] [--rivals "NAME..."] [--only GROUPS] [--work DIR]
+#               [--million] [--out FILE.md]
+#
+# Runs fsbench on several file systems in turn, each on a fresh ext4 image, for N rounds (default: 3). Prints a
+# Markdown table of the medians, with the ratio of the first file system to each of the others.
+#
+#   --rivals   The file systems to compare (default: "curvefs passthrough"):
+#                curvefs       CurveFS, standalone
+#                cluster       a CurveFS cluster on this machine
+#                leased        the same cluster, mounted with --write-lease
+#                passthrough   libfuse's passthrough_hp
+#                moosefs, ceph
+#   --million  Also measure the memory per file and the remount time with 1,000,000 files.
+#
+# Needs root, /dev/fuse, loop devices, g++ and jq. Caches its tools in ~/.cache/curvefs-bench. Cleans up all mounts
+# and processes on exit.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 curvefs=$here/../build/release/curvefs
@@ -20,12 +29,12 @@ while [ $# -gt 0 ]; do
   --only) only=$2; shift ;;
   --work) work=$2; shift ;;
   --out) out=$2; shift ;;
-  *) sed -n '2,8s/^# //p' "$0" >&2; exit 2 ;;
+  *) sed -n '2,/^set /s/^# \?//p' "$0" >&2; exit 2 ;;
   esac
   shift
 done
 [ "$(id -u)" = 0 ] || { echo "run.sh: needs root" >&2; exit 2; }
-[ -e /dev/fuse ] || { echo "run.sh: no /dev/fuse here" >&2; exit 2; }
+[ -e /dev/fuse ] || { echo "run.sh: /dev/fuse does not exist; load the fuse module" >&2; exit 2; }
 command -v jq >/dev/null || { echo "run.sh: jq is not installed" >&2; exit 2; }
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/curvefs-bench; mkdir -p "$cache"
 base=$(mktemp -d "$work/curvefs-bench.XXXXXX")
@@ -59,7 +68,7 @@ trap cleanup EXIT
 trap 'exit 130' INT TERM
 
 [ "$cache/fsbench" -nt "$here/fsbench.cc" ] || g++ -std=c++20 -O2 -o "$cache/fsbench" "$here/fsbench.cc" -lpthread
-if [ ! -s "$cache/tree.tar" ]; then # the same bytes each time: sorted, one owner, one date; no giants
+if [ ! -s "$cache/tree.tar" ]; then # A reproducible archive of small files: sorted, with a fixed owner and date.
   find /usr/include -xdev \( -type d -o -type f -size -65k \) -print | LC_ALL=C sort |
     tar -C / --no-recursion --format=ustar --owner=root:0 --group=root:0 --mtime='2020-01-01 UTC' --mode=a+r,u+w -P --transform 's,^/,,' -T - -cf "$cache/tree.tar.new"
   mv "$cache/tree.tar.new" "$cache/tree.tar"
@@ -71,12 +80,12 @@ while [ "$round" -le "$rounds" ]; do
   for r in $rivals; do
     fresh_disk
     rival=$r
-    "start_$r" || { echo "run.sh: $r does not start: $(tail -n 3 "$base/$r.log" 2>/dev/null)" >&2; exit 1; }
-    # Settled: nothing of the set-up is left to be written while we measure.
+    "start_$r" || { echo "run.sh: $r failed to start: $(tail -n 3 "$base/$r.log" 2>/dev/null)" >&2; exit 1; }
+    # Flush the writes of the setup, so that they do not affect the measurement.
     sync
     echo "round $round of $rounds: $r" >&2
     # shellcheck disable=SC2086
-    "$cache/fsbench" "$mnt" --json $quick --only "$only" --tar "$cache/tree.tar" >"$base/results/$r.$round.json" || echo "run.sh: $r: rows with errors" >&2
+    "$cache/fsbench" "$mnt" --json $quick --only "$only" --tar "$cache/tree.tar" >"$base/results/$r.$round.json" || echo "run.sh: $r: some operations failed" >&2
     "stop_$r"; rival=
     drop_disk
   done
@@ -94,7 +103,7 @@ if [ -n "$million" ]; then
 fi
 
 table() {
-  echo "$(uname -sr), $(nproc) CPUs, $rounds rounds${quick:+, quick}; medians; ext4 on a loop device below."
+  echo "$(uname -sr), $(nproc) CPUs, $rounds rounds${quick:+, quick}; medians; backed by ext4 on a loop device."
   echo
   first=${rivals%% *} others=${rivals#"$first"}
   printf '| row | unit |'; for r in $rivals; do printf ' %s |' "$r"; done; for r in $others; do printf ' %s / %s |' "$first" "$r"; done; echo

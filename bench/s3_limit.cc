@@ -1,6 +1,6 @@
-// s3_limit ENDPOINT BUCKET THREADS SECONDS: what an S3 server gives to parallel PUTs, then GETs, of 4 MiB
-// objects. Prints two lines, "put MB/s" and "get MB/s". Credentials as of CurveFS. bench/s3.sh builds and
-// uses it; the objects, below the prefix "limit/", are deleted.
+// s3_limit ENDPOINT BUCKET THREADS SECONDS measures the throughput of an S3 server for parallel PUTs and then
+// GETs of 4 MiB objects. It prints "put N" and "get N", in MB/s. It finds credentials as CurveFS does, writes
+// under the prefix "limit/", and deletes its objects afterwards. bench/s3.sh uses it as a baseline.
 #include <atomic>
 #include <cstdio>
 #include <cstdlib>
@@ -22,7 +22,7 @@ std::string Key(size_t i) {
   return "limit/" + std::to_string(i % kObjects);
 }
 
-// Calls request(i) from all threads until the time is over; the rate in MB/s.
+// Calls request(i) on `threads` threads for `seconds` seconds. Returns the throughput in MB/s.
 template <typename F>
 double Measure(int threads, int seconds, F request) {
   std::atomic<size_t> next{0}, done{0};
@@ -48,7 +48,7 @@ int Main(const std::string& endpoint, const std::string& bucket, int threads, in
   auto where = Endpoint::Parse(endpoint);
   if (!where || threads < 1 || seconds < 1) return 2;
   ClientOptions options{.bucket = bucket, .endpoint = *where};
-  for (size_t& lane : options.transport.at_once) lane = static_cast<size_t>(threads);
+  for (size_t& lane : options.transport.max_in_flight) lane = static_cast<size_t>(threads);
   auto client = Client::Make(
       options,
       [] { return FindCredentials([](const char* name) { return std::getenv(name); }, Disk::Posix()); },

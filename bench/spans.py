@@ -1,8 +1,10 @@
 #!/usr/bin/env python3
-"""spans.py MNT [FILES]: where the time of one create goes, on a mount of a cluster that is on this machine (`curvefs cluster up`).
+"""usage: spans.py MNT [FILES]
 
-Makes files one after another while `perf` records the kernel's tracepoints of FUSE, sockets and fdatasync, follows each create from
-process to process, and prints the median of each span in Markdown. Needs root, perf and a kernel that has those. Tracing itself takes some time."""
+Breaks down the latency of a file creation on a local cluster (`curvefs cluster up`). Creates files one at a time while
+`perf` records the FUSE, socket and fdatasync tracepoints, follows each request through the processes, and prints the
+median of each span as a Markdown table. Tracing adds some overhead. Needs root, perf and a kernel with these tracepoints.
+"""
 import collections
 import re
 import statistics
@@ -25,7 +27,7 @@ def record(mount, files):
 
 
 def follow(events):
-    """The spans from one CREATE, the first of the events, to the next, the last. StopIteration: it went another way."""
+    """Returns the spans between two CREATEs, the first and last event. Raises StopIteration if a step is missing."""
     spans, at = {}, events[0]
 
     def first(since, name, which):
@@ -36,17 +38,17 @@ def follow(events):
         spans[text], at = end.us - at.us, end
         return end
 
-    mount = span("the mount wakes, and sends the request", first(at, "sock_send", lambda e: e.thread == "fuse")).pid
-    request = span("the leader wakes, and reads it", first(at, "sock_recv", lambda e: e.thread.startswith("curvefs-meta")))
+    mount = span("the client wakes up and sends the request", first(at, "sock_send", lambda e: e.thread == "fuse")).pid
+    request = span("the leader wakes up and reads it", first(at, "sock_recv", lambda e: e.thread.startswith("curvefs-meta")))
     leader = request.pid
-    span("it evaluates, proposes, and sends the entry", first(at, "sock_send", lambda e: e.pid == leader))
-    follower = span("a follower wakes, takes it, and writes its log", first(at, "enter_fdatasync", lambda e: e.thread == "log-sync" and e.pid != leader)).pid
-    span("**fdatasync** of the follower, and of the leader beside it",
+    span("the leader executes it and sends the log entry", first(at, "sock_send", lambda e: e.pid == leader))
+    follower = span("a follower receives the entry and writes its log", first(at, "enter_fdatasync", lambda e: e.thread == "log-sync" and e.pid != leader)).pid
+    span("**fdatasync** on the follower and, in parallel, on the leader",
          max(first(at, "exit_fdatasync", lambda e: e.pid == follower), first(request, "exit_fdatasync", lambda e: e.pid == leader), key=lambda e: e.us))
-    span("the follower answers; the leader commits, applies and replies", first(at, "sock_recv", lambda e: e.pid == mount))
+    span("the follower acknowledges; the leader commits, applies and replies", first(at, "sock_recv", lambda e: e.pid == mount))
     number = re.search(r"req \d+ ", events[0].text)[0]
-    span("the mount answers the kernel", first(at, "request_end", lambda e: number in e.text))
-    span("close, and the next look-up: requests of the kernel that the mount answers itself", events[-1])
+    span("the client replies to the kernel", first(at, "request_end", lambda e: number in e.text))
+    span("close and the next lookup, which the client serves locally", events[-1])
     return spans | {"all": events[-1].us - events[0].us}
 
 
@@ -62,8 +64,8 @@ def main():
         except StopIteration:
             pass
     if not followed:
-        sys.exit("spans.py: no create went through two metaservers of this machine; is it a cluster's mount, without --early-answers and --write-lease?")
-    print(f"| span; {len(followed)} of {len(creates)} creates could be followed | median, µs |\n|---|---:|")
+        sys.exit("spans.py: no create passed through two local metaservers; MNT must be a mount of a local cluster, without --write-lease")
+    print(f"| span ({len(followed)} of {len(creates)} creates traced) | median, µs |\n|---|---:|")
     for text in followed[0]:
         print(f"| {text} | {statistics.median(spans[text] for spans in followed):.0f} |")
 

@@ -1,7 +1,9 @@
 #!/bin/sh
-# usage.sh [--rounds N] [--curvefs BIN] [--work DIR]: what it costs to keep the recursive usage of directories (docs/OPERATIONS.md
-# "Space"): creates and appends, deep in a tree, on mounts that keep it and on mounts that do not, taking turns; the medians, and
-# the ratio of each row. Needs root, /dev/fuse, python3, getfattr. Leaves nothing behind.
+# usage: usage.sh [--rounds N] [--curvefs BIN] [--work DIR]
+#
+# Measures the overhead of tracking recursive directory usage (see docs/operations.md). Creates, appends to and
+# unlinks files deep in a tree, alternately with tracking off and on, and prints the medians and their ratios.
+# Needs root, /dev/fuse, python3 and getfattr.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 curvefs=$here/../build/release/curvefs work=${TMPDIR:-/tmp} rounds=5
@@ -10,7 +12,7 @@ while [ $# -gt 0 ]; do
   --rounds) rounds=$2; shift ;;
   --curvefs) curvefs=$2; shift ;;
   --work) work=$2; shift ;;
-  *) sed -n '2,4s/^# //p' "$0" >&2; exit 2 ;;
+  *) sed -n '2,/^set /s/^# \?//p' "$0" >&2; exit 2 ;;
   esac
   shift
 done
@@ -41,7 +43,7 @@ row("create", lambda i: os.close(os.open(f"{top}/{i}", os.O_CREAT | os.O_WRONLY)
 fds = [os.open(f"{top}/{i}", os.O_WRONLY | os.O_APPEND) for i in range(100)]
 data = b"x" * 4096
 row("append", lambda i: os.write(fds[i % 100], data), N)
-# Each is told to the server at once: nothing is gathered.
+# With O_DIRECT, the kernel sends each write immediately instead of batching.
 direct = os.open(f"{top}/0", os.O_WRONLY | os.O_APPEND | os.O_DIRECT)
 import mmap
 page = mmap.mmap(-1, 4096)
@@ -61,7 +63,7 @@ while [ "$r" -le "$rounds" ]; do
   r=$((r + 1))
 done
 median() { awk -v m="$1" -v r="$2" '$1 == m && $2 == r {print $3}' "$base/rows" | sort -n | awk '{v[NR] = $1} END {printf "%.0f", v[int((NR + 1) / 2)]}'; }
-echo "| row | unit | not kept | kept | kept / not kept |"
+echo "| row | unit | tracking off | tracking on | on / off |"
 echo "|---|---|---:|---:|---:|"
 for row in create append append_direct unlink; do
   off=$(median off $row) on=$(median on $row)

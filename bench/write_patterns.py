@@ -1,6 +1,10 @@
 #!/usr/bin/env python3
-"""write_patterns.py MOUNT [PATTERN...]: what logs and databases do, for five seconds each: operations per second, and for each of them requests
-to metaservers, GETs, and KiB from and to S3. Works in MOUNT/written, and removes it. Needs root, to drop the kernel's caches."""
+"""usage: write_patterns.py MOUNT [PATTERN...]
+
+Runs the I/O patterns of logs and databases for five seconds each. Prints the operations per second and, per operation,
+the metaserver requests, the GET requests and the KiB transferred from and to S3. Runs in MOUNT/written and removes it
+afterwards. Needs root to drop the kernel's caches.
+"""
 import os
 import random
 import shutil
@@ -14,7 +18,7 @@ PAGE, LINE, SECONDS = os.urandom(4096), b"x" * 99 + b"\n", 5
 SHOWN = {"meta_calls": ("requests", 1), "s3_requests_get": ("GETs", 1), "s3_received_bytes": ("KiB down", 1024), "s3_sent_bytes": ("KiB up", 1024)}
 
 
-# Each pattern is a generator: it prepares, yields, and does one operation between two yields.
+# Each pattern is a generator. It sets up before the first yield, then performs one operation per iteration.
 def log(synced):
     with open("log", "ab", buffering=0) as f:
         while True:
@@ -32,7 +36,7 @@ def reopened_log():
 
 
 def pages(reads, writes, hot=128 * MIB, filled=True):
-    """Transactions on a table of 128 MiB: pages are read anywhere, and written within the first `hot` bytes."""
+    """Simulates transactions on a 128 MiB table. Reads hit any page, and writes hit the first `hot` bytes."""
     with open("table", "w+b", buffering=0) as f:
         f.writelines(PAGE * 256 for _ in range(128 * filled))
         f.truncate(128 * MIB)

@@ -1,16 +1,17 @@
+# Fully optimizing test code takes longer than running it.
+add_compile_options($<$<CONFIG:RelWithDebInfo>:-Og>)
+
 add_subdirectory(support)
 add_subdirectory(posix)
 add_subdirectory(model)
 add_subdirectory(sim)
-add_subdirectory(crash)
 add_subdirectory(fuzz)
-add_subdirectory(cli)
-add_subdirectory(real)
+add_subdirectory(e2e)
 add_subdirectory(integration/cluster)
 add_subdirectory(integration/mds)
 add_subdirectory(integration/wire)
 
-# Without the Raft engine the cluster tests are not even built. The summary must show that.
+# A client-only build has no cluster tests. Report that as a skip.
 if(NOT CURVEFS_RAFT)
   add_test(NAME cluster_tests COMMAND sh -c "echo 'SKIP: the Raft engine is not built'; exit 77")
   set_tests_properties(cluster_tests PROPERTIES SKIP_RETURN_CODE 77)

@@ -1,7 +1,7 @@
-# One fuzz target for each decoder of outside bytes: <name>_fuzz.cc with LLVMFuzzerTestOneInput, and a corpus.
+# Each decoder of untrusted input has a fuzz target: <name>_fuzz.cc, which defines LLVMFuzzerTestOneInput, and corpus/<name>.
 #
-# With CURVEFS_FUZZ (clang, preset "fuzz") the targets are libFuzzer programs, and their tests run them for a while (scripts/test.sh fuzz).
-# Without, they only replay their corpus, as a test like any other.
+# With CURVEFS_FUZZ (clang, preset "fuzz"), the targets are libFuzzer programs, and `scripts/test.sh fuzz` runs each for
+# 15 seconds. In other builds they are ordinary tests that replay their corpus.
 add_custom_target(fuzzers)
 function(curvefs_fuzz name)
   cmake_parse_arguments(ARG "" "" "USES" ${ARGN})
@@ -29,7 +29,7 @@ curvefs_fuzz(wire USES curvefs_raft)
 curvefs_fuzz(fuse_request USES curvefs_fuse)
 curvefs_fuzz(record USES curvefs_meta)
 curvefs_fuzz(packed_dir USES curvefs_kv curvefs_test_support)
-curvefs_fuzz(text USES curvefs_tools)
+curvefs_fuzz(text USES curvefs_tools curvefs_config curvefs_devcluster)
 curvefs_fuzz(object_footer USES curvefs_object)
 curvefs_fuzz(object_name USES curvefs_object)
 curvefs_fuzz(chunk_record USES curvefs_data)
@@ -45,12 +45,12 @@ curvefs_fuzz(s3_location USES curvefs_object)
 curvefs_fuzz(s3_header USES curvefs_object)
 curvefs_fuzz(http_request USES curvefs_http)
 
-# The services have a state, and their requests a structure: those are made up by a seed (random_messages.h).
+# The services are stateful and take structured requests, which these tests generate from a seed (random_messages.h).
 if(CURVEFS_RAFT)
   curvefs_fuzz(server_files USES curvefs_metaserver_process curvefs_test_support)
   add_executable(requests_test random_messages.cc mds_requests_test.cc metaserver_requests_test.cc admin_requests_test.cc
-                 metaserver_answers_test.cc)
-  target_link_libraries(requests_test PRIVATE curvefs_toolsent curvefs_mds curvefs_metaserver_process curvefs_raft_etcd curvefs_test_support
+                 metaserver_replies_test.cc)
+  target_link_libraries(requests_test PRIVATE curvefs_vfs curvefs_mds curvefs_metaserver_process curvefs_raft_etcd curvefs_test_support
                         GTest::gtest_main)
   add_dependencies(fuzzers requests_test)
   add_test(NAME fuzz_requests COMMAND requests_test)

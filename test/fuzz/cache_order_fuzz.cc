@@ -1,5 +1,5 @@
-// Any bytes are refused, or are exactly what writing their objects gives. With a first byte of 1 the checksum
-// is put right first.
+// Fuzzes DecodeCacheOrder. The input must be rejected or re-encode to the same bytes. If the first byte is 1,
+// the checksum is corrected first, so that the fuzzer gets past it.
 #include <cstdint>
 #include <cstring>
 #include <string>

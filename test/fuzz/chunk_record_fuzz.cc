@@ -1,4 +1,5 @@
-// Chunk records: what decodes is within its bounds, survives encoding, and resolves.
+// Fuzzes DecodeChunk. A decoded record must be within its bounds, survive a round trip, and resolve to
+// contiguous extents.
 #include <cstdint>
 #include <string_view>
 #include <vector>

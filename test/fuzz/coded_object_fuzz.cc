@@ -1,6 +1,6 @@
-// Any bytes as a coded object: refused, or every frame decodes to its length or is refused; nothing is read
-// or written out of bounds. With a first byte of 1 they are taken as data instead: what is written is read
-// back.
+// Fuzzes the format of compressed and encrypted objects. If the first byte is even, the rest is parsed as an
+// object, which must not cause an out-of-bounds access. If it is odd, the rest is encoded as data and must
+// decode to the same bytes.
 #include <cstdint>
 #include <string>
 #include <string_view>

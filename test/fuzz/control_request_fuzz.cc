@@ -1,4 +1,4 @@
-// Requests and answers of .control: whatever is understood is written back as the same thing.
+// Fuzzes the decoders of the .control protocol. A decoded request must survive a round trip.
 #include <cstdint>
 #include <string_view>
 

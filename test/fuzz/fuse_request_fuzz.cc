@@ -1,5 +1,6 @@
-// Any bytes are decoded or refused, and every view in what is decoded lies inside the message. The header's
-// length field is put right first, so that the fuzzer gets past it; the first byte picks the dialect.
+// Fuzzes the FUSE request decoder. Every string view in a decoded request must point into the message. The
+// first byte selects the protocol variant. The length in the header is corrected first, so that the fuzzer
+// gets past it.
 #include <cstring>
 
 #include "fuse/decode.h"

@@ -1,4 +1,5 @@
-// Any bytes to the port of /metrics and /health: no answer, or a whole one; pages only for who asks for them.
+// Fuzzes the HTTP server behind /metrics and /health. It must send a well-formed reply or none, and serve a
+// page only for those two paths.
 #include <asio.hpp>
 #include <cstdint>
 #include <string>
@@ -13,7 +14,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   asio::io_context io;
   asio::ip::tcp::socket socket(io);
   socket.connect({asio::ip::address_v4::loopback(), static_cast<uint16_t>(service->port())});
-  socket.set_option(asio::socket_base::linger(true, 0));  // or the ports would run out
+  socket.set_option(asio::socket_base::linger(true, 0));  // Avoids running out of ports in TIME_WAIT.
   asio::error_code error;
   asio::write(socket, asio::buffer(request), error);
   socket.shutdown(asio::socket_base::shutdown_send, error);

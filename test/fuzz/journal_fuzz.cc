@@ -1,6 +1,6 @@
-// Any segment is either refused, or gives a run of batches without gaps, after which the journal works: what
-// is appended next is there after a crash, and nothing else. With a first byte of 1 the checksums are put
-// right first.
+// Fuzzes journal recovery with the input as a segment. Recovery must fail or replay consecutive batches. The
+// journal must then be usable: after an append and a crash, it holds exactly those batches and the new one.
+// If the first byte is 1, the checksums are corrected first.
 #include <algorithm>
 #include <cstring>
 #include <vector>
@@ -21,12 +21,12 @@ using namespace curvefs::kv;
 constexpr size_t kSaltAt = 32, kVersionAt = 8;
 
 void FixChecksums(std::string* bytes) {
-  if (bytes->size() < kSegmentHeader) return;
+  if (bytes->size() < kSegmentHeaderBytes) return;
   if (GetLe<uint32_t>(bytes->data() + kVersionAt) > kJournalVersion) (*bytes)[kVersionAt] = 1;
-  uint64_t checksum = Xxh3(std::string_view(*bytes).substr(0, kSegmentHeader - 8));
-  std::memcpy(bytes->data() + kSegmentHeader - 8, &checksum, sizeof checksum);
+  uint64_t checksum = Xxh3(std::string_view(*bytes).substr(0, kSegmentHeaderBytes - 8));
+  std::memcpy(bytes->data() + kSegmentHeaderBytes - 8, &checksum, sizeof checksum);
   auto salt = GetLe<uint64_t>(bytes->data() + kSaltAt);
-  for (size_t at = kSegmentHeader; at + kFrameHeader < bytes->size();) {
+  for (size_t at = kSegmentHeaderBytes; at + kFrameHeaderBytes < bytes->size();) {
     size_t length = GetLe<uint32_t>(bytes->data() + at + 4);
     if (length > kMaxBatchBytes || at + FrameSize(length) > bytes->size()) return;
     StampFrame(bytes->data() + at, GetLe<uint64_t>(bytes->data() + at + 16), salt);
@@ -75,8 +75,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   std::string bytes(reinterpret_cast<const char*>(data) + 1, size - 1);
   if (data[0] == 1) {
     FixChecksums(&bytes);
-    // The size is an order to reserve that much, which a checked header is trusted with.
-    if (bytes.size() >= kSegmentHeader && GetLe<uint64_t>(bytes.data() + 40) > (1 << 20)) return 0;
+    // The journal trusts a header with a valid checksum and preallocates the size that it states.
+    if (bytes.size() >= kSegmentHeaderBytes && GetLe<uint64_t>(bytes.data() + 40) > (1 << 20)) return 0;
   }
   test::SimDisk disk;
   CURVEFS_CHECK(disk.MakeDir("/d").ok() && disk.SyncDir("/").ok());
@@ -87,7 +87,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   Run first = Open(disk, false, false);
   CURVEFS_CHECK(first.status == looked.status && first.batches == looked.batches);
   if (!first.status.ok()) first = Open(disk, false, /*cut=*/true);
-  if (!first.status.ok()) return 0;  // a batch that was written wrong, or a newer version
+  if (!first.status.ok()) return 0;  // A malformed batch with a valid checksum, or a newer version.
 
   WriteBatch next;
   next.Set("next", "batch");

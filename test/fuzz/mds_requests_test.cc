@@ -1,5 +1,5 @@
-// Clients and metaservers that send an MDS anything: each request is answered, it stays in office, and
-// whoever is elected next can load what it has stored, and says the same.
+// Fuzzes the MDS with random requests from clients and metaservers. Every request must get a reply, the MDS
+// must remain the leader, and its successor must load the same state from the store.
 #include <map>
 
 #include "base/log.h"
@@ -9,18 +9,19 @@
 namespace curvefs::mds {
 namespace {
 
-constexpr int kRequests = 600;  // of one life
+constexpr int kRequestsPerRun = 600;
 constexpr const char* kToken = "the same for all metaservers";
 
-class Life {
+// One MDS with six metaservers and two file systems, and the random requests of one seed.
+class FuzzRun {
  public:
   // `served` counts, by type, the requests that succeeded.
-  Life(uint64_t seed, std::map<std::string, int>* served) : random_(seed), served_(*served) {
+  FuzzRun(uint64_t seed, std::map<std::string, int>* served) : random_(seed), served_(*served) {
     SetLogSink([](LogLevel, const std::string&) {});
     cluster_.Begin(1);
     for (int i = 1; i <= 6; ++i) Join(i);
     EXPECT_TRUE(cluster_.Ready(cluster_.MakeFs("a")->fs_id()).ok());
-    MakeFsInS3("c");
+    CreateS3Fs("c");
     for (const char* field : {"access_key", "secret_key"}) random_.Texts(field, {"k"});
     random_.Texts("fs_name", {"a", "a", "b", "c"});
     random_.Texts("uuid", {"", "", "uuid1", "uuid2", "new", "01234567-89ab-cdef-0123-456789abcdef"});
@@ -32,42 +33,42 @@ class Life {
     for (const char* field : {"compression", "with", "key", "subdir"}) random_.Texts(field, {""});
     for (const char* field : {"size", "known_id", "failure", "hash_seed"}) random_.Numbers(field, {0});
     random_.Numbers("id", {1, 2, 3, 4, 5, 6});
-    AddAll(&CreateFs, &MountFs, &UmountFs, &GetFsInfo, &UpdateFsInfo, &DeleteFsInfo, &SetWaitingCaches,
+    AddAll(&CreateFs, &MountFs, &UmountFs, &GetFsInfo, &UpdateFsInfo, &DeleteFsInfo, &SetWritebackCaches,
            &AllocateS3Chunk, &CreateFsToken, &ListFsTokens, &RevokeFsToken, &SetS3Keys, &CreatePool,
            &DeletePool, &CreateZone, &DeleteZone, &CreateServer, &DeleteServer, &JoinCluster,
            &RetireMetaserver, &DeleteMetaserver, &CreatePartition, &ListPartition);
   }
 
-  void Live() {
-    for (int i = 0; i < kRequests; ++i) {
+  void SendRequests() {
+    for (int i = 0; i < kRequestsPerRun; ++i) {
       random_.OneIn(3) ? Heartbeat() : random_.OneOf(calls_)();
       if (random_.OneIn(10)) cluster_.loop_.Advance(3s);
     }
-    EXPECT_EQ(cluster_.At(1).counters().offices, 1u);
-    cluster_.loop_.Advance(3min);  // sessions end, what was deleted goes
+    EXPECT_EQ(cluster_.At(1).counters().elections_won, 1u);
+    cluster_.loop_.Advance(3min);  // Let sessions expire and deletions finish.
   }
-  bool TheNextSaysTheSame() {
-    const std::string before = Said();
+  bool SuccessorHasSameState() {
+    const std::string before = DumpState();
     cluster_.Kill(1);
     cluster_.Begin(2);
-    return cluster_.Leader() != nullptr && Said() == before;
+    return cluster_.Leader() != nullptr && DumpState() == before;
   }
-  void ChangeInMemoryOnly() {
+  void MutateInMemoryOnly() {
     proto::Pool pool;
     pool.set_pool_id(99);
-    StateTxn draft(const_cast<State&>(cluster_.At(1).state()));
-    draft.Put(pool);
-    (void)draft.Take();
+    StateTxn txn(const_cast<State&>(cluster_.At(1).state()));
+    txn.Put(pool);
+    (void)txn.TakeChanges();
   }
 
  private:
-  // And the MDS can keep keys for it.
-  void MakeFsInS3(const std::string& name) {
+  // Also sets a master key, so that the MDS can store S3 credentials for the file system.
+  void CreateS3Fs(const std::string& name) {
     proto::CreateFsRequest q;
     q.set_fs_name(name);
     q.mutable_s3()->set_bucket("bucket");
     proto::CreateFsResponse made;
-    const Status s = cluster_.Change([&](StateTxn& d, OpContext& v) {
+    const Status s = cluster_.Mutate([&](StateTxn& d, OpContext& v) {
       v.master_key = MasterKey::From(std::string(32, 'k')).value();
       return CreateFs(d, v, q, &made);
     });
@@ -83,11 +84,11 @@ class Life {
     q.set_token(kToken);
     proto::RegisterMetaserverResponse joined;
     const Status s =
-        cluster_.Change([&](StateTxn& d, OpContext& v) { return JoinCluster(d, v, q, &joined); });
+        cluster_.Mutate([&](StateTxn& d, OpContext& v) { return JoinCluster(d, v, q, &joined); });
     EXPECT_TRUE(s.ok()) << s.ToString();
     random_.Texts("cluster_uuid", {joined.cluster_uuid()});
   }
-  std::string Said() {
+  std::string DumpState() {
     proto::ListFsInfoResponse all;
     proto::ListTopologyResponse topology;
     proto::ListCopysetResponse copysets;
@@ -101,52 +102,53 @@ class Life {
   }
 
   template <typename Request, typename Response, typename F>
-  void Ask(F call) {
+  void CallWithRandomRequest(F call) {
     Request request;
     Response response;
     random_.Fill(&request);
     const Status s = call(request, &response);
-    EXPECT_NE(s.code(), Code::kInterrupted) << "no answer to " << request.GetTypeName();
+    EXPECT_NE(s.code(), Code::kInterrupted) << "no reply to " << request.GetTypeName();
     served_[request.GetTypeName()] += s.ok();
     if (s.ok()) random_.Learn(response);
   }
   void Heartbeat() {
-    Ask<proto::HeartbeatRequest, proto::HeartbeatResponse>([this](const auto& request, auto* response) {
-      auto result = std::make_shared<std::optional<Status>>();
-      cluster_.At(1).Dispatch([&](HeartbeatHandler& d) { return d.Heartbeat(request, response); },
-                              [result](Status s) { *result = std::move(s); });
-      return cluster_.Wait(result);
-    });
+    CallWithRandomRequest<proto::HeartbeatRequest, proto::HeartbeatResponse>(
+        [this](const auto& request, auto* response) {
+          auto result = std::make_shared<std::optional<Status>>();
+          cluster_.At(1).Dispatch([&](HeartbeatHandler& d) { return d.Heartbeat(request, response); },
+                                  [result](Status s) { *result = std::move(s); });
+          return cluster_.Wait(result);
+        });
   }
 
-  // Operations come in these shapes.
+  // The overloads of Add adapt each signature that an MDS operation can have.
   template <typename Q, typename R = proto::UmountFsResponse, typename F>
-  void AddChange(F f) {
+  void AddMutation(F f) {
     calls_.push_back([this, f] {
-      Ask<Q, R>([&](const Q& q, R* r) {
-        return cluster_.Change([&](StateTxn& d, OpContext& v) { return f(d, v, q, r); });
+      CallWithRandomRequest<Q, R>([&](const Q& q, R* r) {
+        return cluster_.Mutate([&](StateTxn& d, OpContext& v) { return f(d, v, q, r); });
       });
     });
   }
   template <typename Q, typename R>
   void Add(Status (*f)(StateTxn&, OpContext&, const Q&, R*)) {
-    AddChange<Q, R>(f);
+    AddMutation<Q, R>(f);
   }
   template <typename Q, typename R>
   void Add(Status (*f)(StateTxn&, const Q&, R*)) {
-    AddChange<Q, R>([f](StateTxn& d, OpContext&, const Q& q, R* r) { return f(d, q, r); });
+    AddMutation<Q, R>([f](StateTxn& d, OpContext&, const Q& q, R* r) { return f(d, q, r); });
   }
   template <typename Q, typename R>
   void Add(Status (*f)(const State&, const Q&, R*)) {
-    AddChange<Q, R>([f](StateTxn& d, OpContext&, const Q& q, R* r) { return f(d.state(), q, r); });
+    AddMutation<Q, R>([f](StateTxn& d, OpContext&, const Q& q, R* r) { return f(d.state(), q, r); });
   }
   template <typename Q>
   void Add(Status (*f)(StateTxn&, const Q&)) {
-    AddChange<Q>([f](StateTxn& d, OpContext&, const Q& q, auto*) { return f(d, q); });
+    AddMutation<Q>([f](StateTxn& d, OpContext&, const Q& q, auto*) { return f(d, q); });
   }
   template <typename V, typename Q>
   void Add(Status (*f)(StateTxn&, V&, const Q&)) {
-    AddChange<Q>([f](StateTxn& d, OpContext& v, const Q& q, auto*) { return f(d, v, q); });
+    AddMutation<Q>([f](StateTxn& d, OpContext& v, const Q& q, auto*) { return f(d, v, q); });
   }
   void AddAll(auto... operations) { (Add(operations), ...); }
 
@@ -156,22 +158,22 @@ class Life {
   std::vector<std::function<void()>> calls_;
 };
 
-TEST(MdsRequests, LeaveAStateThatTheNextCanLoad) {
+TEST(MdsRequests, SuccessorLoadsSameState) {
   std::map<std::string, int> served;
   test::ForEachSeed(50, [&](uint64_t seed) {
-    Life life(seed, &served);
-    life.Live();
-    EXPECT_TRUE(life.TheNextSaysTheSame());
+    FuzzRun run(seed, &served);
+    run.SendRequests();
+    EXPECT_TRUE(run.SuccessorHasSameState());
   });
   if (HasFailure()) return;
-  for (const auto& [type, count] : served) EXPECT_GT(count, 0) << "no " << type << " was good enough";
+  for (const auto& [type, count] : served) EXPECT_GT(count, 0) << "no " << type << " succeeded";
 }
 
-TEST(MdsRequests, CanaryWhatIsNotStoredIsMissed) {
+TEST(MdsRequests, DetectsUnpersistedMutation) {
   std::map<std::string, int> served;
-  Life life(1, &served);
-  life.ChangeInMemoryOnly();
-  EXPECT_FALSE(life.TheNextSaysTheSame());
+  FuzzRun run(1, &served);
+  run.MutateInMemoryOnly();
+  EXPECT_FALSE(run.SuccessorHasSameState());
 }
 
 }  // namespace

@@ -1,5 +1,6 @@
-// Clients that send a copyset anything: they may ruin their own file system, and nothing else. Each request
-// is answered once, the replica goes on, and another file system in it is as it was, and is served.
+// Fuzzes a copyset with random client requests. A client may corrupt its own file system, but nothing else:
+// every request must get exactly one reply, the replica must keep running, and another file system in the
+// same copyset must remain unchanged and usable.
 #include <map>
 #include <set>
 
@@ -14,20 +15,21 @@ using test::HeaderOf;
 using test::NewMessage;
 using Pairs = std::vector<std::pair<std::string, std::string>>;
 
-constexpr int kRequests = 2'000;              // of one life
-constexpr uint32_t kBystander = 2, kOwn = 3;  // file systems
+constexpr int kRequestsPerRun = 2'000;
+constexpr uint32_t kBystander = 2, kOwn = 3;  // File system ids. Requests go to kOwn.
 
-struct DeafLink final : ClientLink {
+struct DiscardingLink final : ClientLink {
   uint64_t number() const override { return 1; }
   void Send(uint16_t, std::string) override {}
 };
 
-class Life final : public HandlersTest {
+// One copyset with two file systems, and the random requests of one seed.
+class FuzzRun final : public HandlersTest {
  public:
-  // `served` counts, by call, the requests that succeeded.
-  Life(uint64_t seed, std::map<std::string_view, int>* served) : random_(seed), served_(*served) {
+  // `served` counts, by method, the requests that succeeded.
+  FuzzRun(uint64_t seed, std::map<std::string_view, int>* served) : random_(seed), served_(*served) {
     Open({raft::ReplicaId(1)});
-    target.link = std::make_shared<DeafLink>();
+    target.link = std::make_shared<DiscardingLink>();
     for (const uint32_t id : {kBystander, kOwn}) {
       EXPECT_TRUE(Format(id, std::to_string(id)).ok());
       now = id;
@@ -47,35 +49,35 @@ class Life final : public HandlersTest {
     NewSession();
   }
 
-  void Live() {
-    std::vector<const MetaMethod*> some;  // a few at a time, so that they meet
-    for (int i = 0; i < kRequests; ++i) {
+  void SendRequests() {
+    std::vector<const MetaMethod*> some;  // Use a few methods at a time, so that they interact.
+    for (int i = 0; i < kRequestsPerRun; ++i) {
       if (i % 100 == 0) {
         some.clear();
         for (int n = 0; n < 8; ++n) some.push_back(&random_.OneOf(MetaMethods()));
         if (random_.OneIn(4))
           some = {some[0], FindMetaMethod("TakeWriteLease"), FindMetaMethod("WriteRecords")};
       }
-      if (random_.OneIn(500) && open_.empty()) StartAgain();
+      if (random_.OneIn(500) && open_.empty()) RestartReplica();
       Send(*random_.OneOf(some));
       for (uint64_t turns = random_.Below(6); turns > 0; --turns) Turn();
-      if (random_.OneIn(20)) PassASecond();
+      if (random_.OneIn(20)) AdvanceOneSecond();
       if (random_.OneIn(100) || ended_) NewSession();
     }
-    for (int i = 0; i < 100; ++i) PassASecond();  // sessions end, and what they held
+    for (int i = 0; i < 100; ++i) AdvanceOneSecond();  // Let sessions expire and release what they hold.
   }
-  // What is wrong after it.
-  std::string Harm() {
-    if (!open_.empty()) return "no answer to " + open_.begin()->second;
-    if (!target.group->leads()) return "it leads no more: " + target.group->status().failure.ToString();
+  // Describes the first violated property. Returns an empty string if there is none.
+  std::string FindViolation() {
+    if (!open_.empty()) return "no reply to " + open_.begin()->second;
+    if (!target.group->leads()) return "lost leadership: " + target.group->status().failure.ToString();
     if (RecordsOf(kBystander) != bystander_) return "the other file system was changed";
-    return MakeInTheOther() ? "" : "the other file system is not served";
+    return CreateInBystander() ? "" : "the other file system is not served";
   }
-  // With a token for /a/a, which has the inodes 3, 4 and 7.
+  // Acts as a client whose token is limited to /a/a, which contains inodes 3, 4 and 7.
   void Confine() { target.subdir = std::make_shared<std::string>("/a/a"); }
   bool ChangedOutside() const { return RecordsOutside() != outside_; }
   bool saw_outside() const { return saw_outside_; }
-  bool MakeInTheOther() {
+  bool CreateInBystander() {
     now = kBystander;
     return CodeOf(Make(1, "new")) == Code::kOk;
   }
@@ -83,15 +85,15 @@ class Life final : public HandlersTest {
  private:
   void TestBody() override {}
 
-  void PassASecond() {
+  void AdvanceOneSecond() {
     loop.Advance(std::chrono::seconds(1));
     host->Tick();
-    copyset->TickLeases();
-    copyset->Housekeep();
+    copyset->Tick();
+    copyset->RunMaintenance();
     for (int i = 0; i < 4; ++i) Turn();
   }
-  // Whoever leads next must get along with what is stored.
-  void StartAgain() {
+  // Restarts the replica, which must be able to load whatever the requests have stored.
+  void RestartReplica() {
     for (int i = 0; i < 10; ++i) Turn();
     const auto link = target.link;
     const auto subdir = target.subdir;
@@ -122,8 +124,8 @@ class Life final : public HandlersTest {
     return pairs;
   }
 
-  // What is there, or nearly.
-  std::string Forged(const std::string& key, const std::string& value) {
+  // Returns the stored value, or a slightly modified one.
+  std::string ForgeValue(const std::string& key, const std::string& value) {
     meta::ParsedKey parsed;
     if (!meta::ParseKey(key, &parsed) || random_.OneIn(3)) return random_.Damaged(value);
     if (auto inode = meta::DecodeInode(parsed.inode, value); inode && parsed.kind == meta::KeyKind::kInode) {
@@ -134,9 +136,10 @@ class Life final : public HandlersTest {
       return meta::EncodeInode(*inode);
     }
     if (parsed.kind != meta::KeyKind::kPartition) return value;
-    return meta::EncodePartition({.next_inode = random_.EdgeNumber(), .next_chunk = random_.EdgeNumber()});
+    return meta::EncodePartition(
+        {.next_inode = random_.EdgeNumber(), .next_object_id = random_.EdgeNumber()});
   }
-  // For the calls that take keys and batches, whose checksums no chance would get right.
+  // Supplies existing keys and valid batches to the generator. Random bytes would never pass the checksums.
   void OfferRecords() {
     const Pairs pairs = RecordsOf(random_.OneIn(10) ? kBystander : kOwn);
     if (pairs.empty()) return;
@@ -145,7 +148,7 @@ class Life final : public HandlersTest {
       const auto& [key, value] = random_.OneOf(pairs);
       const std::string at = random_.OneIn(8) ? random_.Damaged(key) : key;
       if (at.empty() || at.size() > kMaxKey) continue;
-      random_.OneIn(5) ? batch.Del(at) : batch.Set(at, Forged(key, value));
+      random_.OneIn(5) ? batch.Del(at) : batch.Set(at, ForgeValue(key, value));
     }
     const auto& [key, value] = random_.OneOf(pairs);
     for (const char* field : {"records", "writes"}) random_.Texts(field, {std::string(batch.encoded())});
@@ -162,27 +165,26 @@ class Life final : public HandlersTest {
     const auto request = NewMessage(method.name, "Request");
     random_.Fill(request.get());
     auto* header = HeaderOf<proto::RequestHeader>(request.get());
-    if (!random_.OneIn(20)) {  // else hardly any would get past it
+    if (!random_.OneIn(20)) {  // Random headers are almost always rejected, so mostly send a valid one.
       header->Clear();
       header->set_session_id(random_.OneIn(10) ? 0 : session_);
       header->set_acknowledged(sequence_);
       header->set_sequence(++sequence_);
-      header->set_early(random_.OneIn(8));
-      header->set_keeps_leases(random_.OneIn(8));
+      header->set_wants_leases(random_.OneIn(8));
     }
     header->set_copyset_id(0);
     header->set_fs_id(kOwn);
     open_[number] = method.name;
     method.run(target, request->SerializeAsString(), [this, &method, number](const std::string& bytes) {
-      EXPECT_EQ(open_.erase(number), 1u) << method.name << " is answered twice";
-      Answered(method, bytes);
+      EXPECT_EQ(open_.erase(number), 1u) << method.name << " got two replies";
+      OnReply(method, bytes);
     });
   }
-  void Answered(const MetaMethod& method, const std::string& bytes) {
+  void OnReply(const MetaMethod& method, const std::string& bytes) {
     const auto response = NewMessage(method.name, "Response");
     ASSERT_TRUE(response->ParseFromString(bytes)) << method.name;
     const Code code = StatusOf(*HeaderOf<proto::ResponseHeader>(response.get())).code();
-    ended_ |= code == Code::kFenced && !copyset->KeepAlive(session_, 0);
+    ended_ |= code == Code::kFenced && !copyset->sessions().KeepAlive(session_, 0);
     if (code != Code::kOk) return;
     ++served_[method.name];
     random_.Learn(*response);
@@ -199,38 +201,38 @@ class Life final : public HandlersTest {
   std::map<std::string_view, int>& served_;
   Pairs bystander_, outside_;
   bool saw_outside_ = false;
-  std::map<uint64_t, std::string> open_;  // calls without an answer
+  std::map<uint64_t, std::string> open_;  // Requests in flight.
   uint64_t sent_ = 0, session_ = 0, sequence_ = 0;
-  bool ended_ = false;  // the session
+  bool ended_ = false;  // True if the session has ended.
 };
 
-TEST(MetaserverRequests, HarmNobodyElse) {
+TEST(MetaserverRequests, DoNotAffectOtherFileSystem) {
   std::map<std::string_view, int> served;
   test::ForEachSeed(50, [&](uint64_t seed) {
-    Life life(seed, &served);
-    life.Live();
-    EXPECT_EQ(life.Harm(), "");
+    FuzzRun run(seed, &served);
+    run.SendRequests();
+    EXPECT_EQ(run.FindViolation(), "");
   });
   if (HasFailure()) return;
   for (const MetaMethod& method : MetaMethods())
-    EXPECT_GT(served[method.name], 0) << "no request was good enough for " << method.name;
+    EXPECT_GT(served[method.name], 0) << "no " << method.name << " request succeeded";
 }
 
-TEST(MetaserverRequests, CanaryAChangeOfTheOtherFileSystemIsFound) {
+TEST(MetaserverRequests, DetectsChangeToOtherFileSystem) {
   std::map<std::string_view, int> served;
-  Life life(1, &served);
-  ASSERT_TRUE(life.MakeInTheOther());
-  EXPECT_EQ(life.Harm(), "the other file system was changed");
+  FuzzRun run(1, &served);
+  ASSERT_TRUE(run.CreateInBystander());
+  EXPECT_EQ(run.FindViolation(), "the other file system was changed");
 }
 
-TEST(MetaserverRequests, ATokenForADirectoryReachesNothingElse) {
+TEST(MetaserverRequests, SubdirTokenCannotReachOutside) {
   std::map<std::string_view, int> served;
   test::ForEachSeed(30, [&](uint64_t seed) {
-    Life life(seed, &served);
-    life.Confine();
-    life.Live();
-    EXPECT_FALSE(life.ChangedOutside());
-    EXPECT_FALSE(life.saw_outside());
+    FuzzRun run(seed, &served);
+    run.Confine();
+    run.SendRequests();
+    EXPECT_FALSE(run.ChangedOutside());
+    EXPECT_FALSE(run.saw_outside());
   });
   for (const char* call : {"Create", "Link", "Rename", "Unlink", "AppendChunks", "SetQuota"})
     EXPECT_GT(served[call], 0) << call;
@@ -238,12 +240,12 @@ TEST(MetaserverRequests, ATokenForADirectoryReachesNothingElse) {
     EXPECT_EQ(served[call], 0) << call;
 }
 
-TEST(MetaserverRequests, CanaryWithATokenForAllTheOutsideIsSeenAndChanged) {
+TEST(MetaserverRequests, DetectsOutsideAccessWithUnrestrictedToken) {
   std::map<std::string_view, int> served;
-  Life life(1, &served);
-  life.Live();
-  EXPECT_TRUE(life.ChangedOutside());
-  EXPECT_TRUE(life.saw_outside());
+  FuzzRun run(1, &served);
+  run.SendRequests();
+  EXPECT_TRUE(run.ChangedOutside());
+  EXPECT_TRUE(run.saw_outside());
 }
 
 }  // namespace

@@ -1,4 +1,4 @@
-// Names of objects: whatever parses is written back as it was.
+// Fuzzes ObjectName::Parse. A name that parses must format to the same text.
 #include <cstdint>
 #include <string_view>
 
@@ -12,6 +12,6 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   auto name = object::ObjectName::Parse(text);
   if (!name) return 0;
   CURVEFS_CHECK(name->ToString() == text);
-  CURVEFS_CHECK(static_cast<bool>(name->chunk));
+  CURVEFS_CHECK(static_cast<bool>(name->object_id));
   return 0;
 }

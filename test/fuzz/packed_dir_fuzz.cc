@@ -1,5 +1,6 @@
-// Any list and content as a peer's packed directory, with a right checksum: nothing is written outside the
-// directory. The first byte is the length of the list, the second that of the pieces in which it comes.
+// Fuzzes the Unpacker, which receives a packed directory from a peer. It must never write outside the target
+// directory. The first byte is the length of the file list, whose checksum is made valid. The second byte
+// determines the size of the pieces in which the stream arrives.
 #include <cstdint>
 #include <string>
 

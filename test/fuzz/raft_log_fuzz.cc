@@ -1,6 +1,6 @@
-// Any run of records in a Raft log is either refused as corrupt, or gives logs that can be read, written to
-// and read again. The input is a sequence of records, each with its length (2 bytes) in front; the frames
-// around them are right.
+// Fuzzes recovery of the Raft log. The store must be rejected as corrupt, or be readable, accept appends, and
+// reopen with the same contents. The input is a sequence of records, each prefixed with a 2-byte length. They
+// are wrapped in valid journal frames.
 #include <algorithm>
 
 #include "base/bytes.h"
@@ -24,11 +24,11 @@ Result<std::unique_ptr<LogStore>> Open(Disk& disk) {
   return LogStore::Open(disk, "/d", options, nullptr);
 }
 
-// Everything in the store as text; every entry must be readable.
+// Returns the contents of the store as text, and checks that every entry is readable.
 std::string Show(const LogStore& store) {
   std::string text;
   for (GroupId group : store.Groups()) {
-    LogInfo info = *store.Info(group);
+    GroupLogInfo info = *store.Info(group);
     text += std::to_string(group.value) + ":" + std::to_string(info.hard.term) + "," +
             std::to_string(info.hard.vote.value) + "," + std::to_string(info.hard.commit) + "," +
             std::to_string(info.base.index) + "," + std::to_string(info.base.term);
@@ -50,8 +50,8 @@ std::string Show(const LogStore& store) {
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   if (size > 64 << 10) return 0;
-  std::string segment =
-      kv::EncodeSegmentHeader({.first = 1, .durable = 0, .salt = kSalt, .size = kSegment, .content = 1});
+  std::string segment = kv::EncodeSegmentHeader(
+      {.first = 1, .durable = 0, .salt = kSalt, .size = kSegment, .payload_format = 1});
   ByteReader in({reinterpret_cast<const char*>(data), size});
   for (Seq seq = 1; in.remaining() > 2; ++seq) {
     std::string_view record = in.Bytes(std::min<size_t>(in.Le<uint16_t>(), in.remaining()));
@@ -75,7 +75,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   store = Open(disk);
   CURVEFS_CHECK(store.has_value() && Show(**store) == before);
   for (GroupId group : (*store)->Groups()) {
-    LogInfo info = *(*store)->Info(group);
+    GroupLogInfo info = *(*store)->Info(group);
     if (info.last > UINT64_MAX - 10) return 0;
     std::vector<Entry> entries{{.term = UINT64_MAX, .index = info.last + 1, .payload = MakePayload("next")}};
     CURVEFS_CHECK((*store)->Append(group, nullptr, entries).ok());

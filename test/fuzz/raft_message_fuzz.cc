@@ -1,4 +1,5 @@
-// Whatever a peer sends is either refused, or understood the same way again after it has been encoded.
+// Fuzzes the decoders of Raft peer messages; the first byte selects one. The input must be rejected or
+// survive a round trip.
 #include "raft/message.h"
 
 namespace {

@@ -11,7 +11,8 @@ namespace {
 using google::protobuf::Message;
 using Field = google::protobuf::FieldDescriptor;
 
-constexpr size_t kMostKnown = 24;  // values of one name: few, so that requests meet
+constexpr size_t kMostKnown =
+    24;  // Values remembered per field name. With few, requests often refer to the same objects.
 
 template <typename T>
 const std::vector<T>* Known(const std::map<std::string, std::vector<T>>& all, std::string field) {
@@ -34,7 +35,8 @@ std::string RandomMessages::Damaged(std::string bytes) {
   if (bytes.empty() || OneIn(4)) return bytes + std::string(size_t{1} << Below(14), 'x');
   if (OneIn(3)) return bytes.substr(0, Below(bytes.size()));
   char& byte = bytes[Below(bytes.size())];
-  byte = static_cast<char>(OneIn(2) ? Below(8) : Below(128));  // what was UTF-8 still is
+  byte = static_cast<char>(OneIn(2) ? Below(8)
+                                    : Below(128));  // ASCII only, so that ASCII text remains valid UTF-8.
   return bytes;
 }
 
@@ -84,11 +86,11 @@ void RandomMessages::FillOne(Message* m, const Field* f) {
     case Field::CPPTYPE_UINT64:
       return put(&R::SetUInt64, &R::AddUInt64, Number(f->name()));
     default:
-      ADD_FAILURE() << f->full_name() << " is of a type that no message has had so far";
+      ADD_FAILURE() << "RandomMessages does not support the type of " << f->full_name();
   }
 }
 
-void RandomMessages::Spoil(Message* m) {
+void RandomMessages::Corrupt(Message* m) {
   const auto* type = m->GetDescriptor();
   if (type->field_count() == 0) return;
   const Field* f = type->field(static_cast<int>(Below(static_cast<uint64_t>(type->field_count()))));
@@ -97,15 +99,15 @@ void RandomMessages::Spoil(Message* m) {
   const auto any = [&] { return static_cast<int>(Below(static_cast<uint64_t>(size))); };
   odd_ = 2;
   if (f->message_type() != nullptr && (size > 0 || !f->is_repeated()) && !OneIn(3))
-    return Spoil(size > 0 ? r->MutableRepeatedMessage(m, f, any()) : r->MutableMessage(m, f));
+    return Corrupt(size > 0 ? r->MutableRepeatedMessage(m, f, any()) : r->MutableMessage(m, f));
   if (size > 1 && OneIn(3)) return r->SwapElements(m, f, any(), any());
   if (size > 0 && OneIn(2)) return r->RemoveLast(m, f);
   OneIn(4) ? r->ClearField(m, f) : FillOne(m, f);
 }
 
-// The first half stays: what the test has given, and what was made first.
+// Never evicts from the first half, which holds the values that the test supplied and the oldest objects.
 template <typename T>
-void RandomMessages::Keep(std::vector<T>* known, T value) {
+void RandomMessages::Remember(std::vector<T>* known, T value) {
   if (std::ranges::find(*known, value) != known->end()) return;
   if (known->size() < kMostKnown) return known->push_back(std::move(value));
   (*known)[kMostKnown / 2 + Below(kMostKnown / 2)] = std::move(value);
@@ -122,11 +124,11 @@ void RandomMessages::Learn(const Message& m) {
     } else if (f->message_type() != nullptr) {
       Learn(r->GetMessage(m, f));
     } else if (f->cpp_type() == Field::CPPTYPE_STRING) {
-      Keep(&texts_[f->name()], r->GetString(m, f));
+      Remember(&texts_[f->name()], r->GetString(m, f));
     } else if (f->cpp_type() == Field::CPPTYPE_UINT64) {
-      Keep(&numbers_[f->name()], r->GetUInt64(m, f));
+      Remember(&numbers_[f->name()], r->GetUInt64(m, f));
     } else if (f->cpp_type() == Field::CPPTYPE_UINT32) {
-      Keep(&numbers_[f->name()], uint64_t{r->GetUInt32(m, f)});
+      Remember(&numbers_[f->name()], uint64_t{r->GetUInt32(m, f)});
     }
   }
 }
@@ -138,16 +140,16 @@ std::unique_ptr<Message> NewMessage(std::string_view method, const char* ending)
       google::protobuf::MessageFactory::generated_factory()->GetPrototype(type)->New());
 }
 
-void ForEachSeed(uint64_t seeds, const std::function<void(uint64_t)>& life) {
+void ForEachSeed(uint64_t seeds, const std::function<void(uint64_t)>& run) {
   auto number = [](const char* name, uint64_t otherwise) -> uint64_t {
     const char* text = std::getenv(name);
     return text != nullptr ? std::strtoull(text, nullptr, 10) : otherwise;
   };
   const uint64_t first = number("CURVEFS_FUZZ_SEED", 1), end = first + number("CURVEFS_FUZZ_SEEDS", seeds);
   for (uint64_t seed = first; seed < end && !testing::Test::HasFailure(); ++seed) {
-    // Before: a crash or an endless loop says nothing any more.
+    // Print the seed first, so that it is known after a crash or a hang.
     std::fprintf(stderr, "CURVEFS_FUZZ_SEED=%llu\n", static_cast<unsigned long long>(seed));
-    life(seed);
+    run(seed);
   }
 }
 

@@ -1,8 +1,8 @@
-// RandomMessages: protobuf messages of any type, for fuzzing a service that has a state.
+// Generates random protobuf messages of any type, for fuzzing stateful services.
 //
-// Random bytes seldom parse, and random numbers name nothing. So fields mostly get values that were seen
-// before in a field of that name (Learn), and now and then one from the edge of their range. The same seed
-// and the same calls give the same messages. For one thread.
+// Random bytes rarely parse, and random ids rarely refer to anything. A field therefore usually gets a value
+// that was seen earlier in a field of the same name (see Learn), and occasionally a boundary value. The
+// output is deterministic for a given seed and sequence of calls. Not thread-safe.
 #pragma once
 
 #include <google/protobuf/message.h>
@@ -22,13 +22,14 @@ class RandomMessages {
  public:
   explicit RandomMessages(uint64_t seed) : random_(seed) {}
 
-  // Sets fields of an empty message.
+  // Fills an empty message with random values.
   void Fill(google::protobuf::Message* message);
-  // Changes one field of it, at any depth: another value, none, or one more or less of those that repeat.
-  void Spoil(google::protobuf::Message* message);
-  // Remembers the values in it, at any depth.
+  // Changes one random field at any depth: sets or clears it, or adds, removes or swaps repeated elements.
+  void Corrupt(google::protobuf::Message* message);
+  // Remembers the message's values, at any depth, for use in later messages.
   void Learn(const google::protobuf::Message& message);
-  // Values for fields of that name; also for those whose name ends so after a '_', if they have none.
+  // Sets the candidate values for fields named `field`. They also apply to fields whose name ends in "_" +
+  // `field` and that have no candidates of their own.
   void Numbers(const std::string& field, std::vector<uint64_t> values) {
     numbers_[field] = std::move(values);
   }
@@ -40,8 +41,8 @@ class RandomMessages {
   const auto& OneOf(const Range& all) {
     return all[Below(std::size(all))];
   }
-  uint64_t EdgeNumber();  // a power of two, or next to one
-  std::string Damaged(std::string bytes);
+  uint64_t EdgeNumber();                   // Returns zero or a power of two, plus -1, 0 or 1.
+  std::string Damaged(std::string bytes);  // Extends or truncates `bytes`, or changes one byte.
 
  private:
   void FillAll(google::protobuf::Message* message);
@@ -49,15 +50,15 @@ class RandomMessages {
   uint64_t Number(const std::string& field);
   std::string Text(const std::string& field);
   template <typename T>
-  void Keep(std::vector<T>* known, T value);
+  void Remember(std::vector<T>* known, T value);
 
   std::mt19937_64 random_;
-  uint64_t odd_ = 1;  // one of so many fields of this message gets an odd value
+  uint64_t odd_ = 1;  // One in this many fields of the current message gets an unusual value.
   std::map<std::string, std::vector<uint64_t>> numbers_;
   std::map<std::string, std::vector<std::string>> texts_;
 };
 
-// An empty one of that call; `ending`: "Request" or "Response".
+// Returns an empty message for the RPC `method`. `ending` is "Request" or "Response".
 std::unique_ptr<google::protobuf::Message> NewMessage(std::string_view method, const char* ending);
 
 template <typename Header>
@@ -66,8 +67,8 @@ Header* HeaderOf(google::protobuf::Message* m) {
       m->GetReflection()->MutableMessage(m, m->GetDescriptor()->FindFieldByName("header")));
 }
 
-// Calls `life` with each of `seeds` seeds until the test has failed; the environment's CURVEFS_FUZZ_SEEDS is
-// another number of them, CURVEFS_FUZZ_SEED the first.
-void ForEachSeed(uint64_t seeds, const std::function<void(uint64_t seed)>& life);
+// Calls `run` with `seeds` consecutive seeds, starting at 1, and stops at the first test failure. The
+// environment variables CURVEFS_FUZZ_SEEDS and CURVEFS_FUZZ_SEED override the count and the first seed.
+void ForEachSeed(uint64_t seeds, const std::function<void(uint64_t seed)>& run);
 
 }  // namespace curvefs::test

@@ -1,5 +1,5 @@
-// Any bytes as a record of the metadata, of each kind: refused, or read as something that is written and read
-// again as the same. The first byte is the length of the key.
+// Fuzzes the decoders of all metadata records. The input must be rejected or survive a round trip. The first
+// byte is the length of the key, and the value follows the key.
 #include <cstdint>
 #include <string_view>
 
@@ -27,15 +27,15 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   ParsedKey key;
   if (ParseKey(all.substr(0, data[0]), &key)) (void)IsWellFormed(key, value);
   RoundTrip(value, [&](auto v) { return DecodeInode(key.inode, v); }, EncodeInode);
-  RoundTrip(value, [&](auto v) { return DecodeFreeObject(key.chunk, v); }, EncodeFreeObject);
-  RoundTrip(value, [&](auto v) { return DecodeShared(key.chunk, v); }, EncodeShared);
+  RoundTrip(value, [&](auto v) { return DecodeFreeObject(key.object_id, v); }, EncodeFreeObject);
+  RoundTrip(value, [&](auto v) { return DecodeShared(key.object_id, v); }, EncodeShared);
   RoundTrip(value, DecodeDentry, EncodeDentry);
   RoundTrip(value, DecodePartition, EncodePartition);
   RoundTrip(value, DecodeSuperBlock, EncodeSuperBlock);
   RoundTrip(value, DecodeQuota, EncodeQuota);
   RoundTrip(value, DecodeRefs, EncodeRefs);
   RoundTrip(value, DecodeSession, EncodeSession);
-  RoundTrip(value, DecodeOutcome, EncodeOutcome);
+  RoundTrip(value, DecodeReplyCacheEntry, EncodeReplyCacheEntry);
   RoundTrip(value, DecodeLock, EncodeLock);
   RoundTrip(value, DecodeIntent, EncodeIntent);
   RoundTrip(value, DecodeDecision, EncodeDecision);

@@ -1,4 +1,4 @@
-// Runs a fuzz target on every file of the directories that are named on the command line.
+// Runs a fuzz target, without libFuzzer, on every file in the directories given on the command line.
 #include <cstddef>
 #include <cstdint>
 #include <cstdio>
@@ -23,7 +23,7 @@ int main(int argc, char** argv) {
         return 1;
       }
       std::printf("%s\n", name.c_str());
-      std::fflush(stdout);  // names the input that ends the process
+      std::fflush(stdout);  // If the target crashes, the last line identifies the input.
       LLVMFuzzerTestOneInput(reinterpret_cast<const uint8_t*>(bytes->data()), bytes->size());
       ++inputs;
     }

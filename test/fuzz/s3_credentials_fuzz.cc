@@ -1,5 +1,5 @@
-// A credentials file of any bytes, asked for a profile of any name (the first line), gives keys that are not
-// empty and have no space or line end in them, or says what it lacks.
+// Fuzzes the parser of AWS credentials files; the first line is the profile name. It must fail, or return
+// non-empty keys without line breaks or surrounding spaces.
 #include <cstdint>
 #include <string_view>
 

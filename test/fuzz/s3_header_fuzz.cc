@@ -1,5 +1,5 @@
-// A line of any bytes is no header, or one with a name in lower case and a value without space around it; a
-// Content-Range of any bytes is none, or one that an object can have.
+// Fuzzes the HTTP header parsers. A parsed header must have a lower-case name and a trimmed value. A parsed
+// Content-Range must satisfy first <= last < total.
 #include <cctype>
 #include <cstdint>
 #include <string_view>

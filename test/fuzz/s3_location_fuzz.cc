@@ -1,5 +1,5 @@
-// A location or an endpoint of any bytes is refused, or comes back as it is written, and its addresses are
-// clean.
+// Fuzzes the parsers of S3 locations and endpoints. A parsed value must survive a round trip, and the request
+// addresses built from it must contain no unescaped special characters.
 #include <cstdint>
 #include <string>
 #include <string_view>

@@ -1,4 +1,5 @@
-// Any bytes are refused as corrupt, or are an answer; what we write ourselves, with any keys in it, is XML.
+// Fuzzes the parsers of S3 XML replies, which may fail only with kCorrupt. Also checks that keys in a
+// generated request cannot inject XML elements.
 #include <cstdint>
 #include <string>
 #include <string_view>

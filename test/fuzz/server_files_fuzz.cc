@@ -1,5 +1,5 @@
-// Any bytes as one of the small files of a metaserver's directory; the first byte says as which. They are
-// understood, or refused with the name of the directory.
+// Fuzzes the small state files in a metaserver's directory; the first byte selects the file. The file must
+// load, or the error must name the directory.
 #include <cstdint>
 #include <string>
 
@@ -12,8 +12,8 @@ namespace curvefs::metaserver {
 namespace {
 
 constexpr const char* kFiles[] = {
-    "curvefs-metaserver.toml", "office", "peers",
-    "registration.toml",       "access", "copysets/0000000000000001/copyset.toml"};
+    "curvefs-metaserver.toml", "mds-epoch", "peers",
+    "registration.toml",       "access",    "copysets/0000000000000001/copyset.toml"};
 
 Status ReadAll(Disk& disk) {
   ASSIGN_OR_RETURN(const auto dir, ServerDir::Open(disk, "/dir", 0));
@@ -22,8 +22,8 @@ Status ReadAll(Disk& disk) {
   for (const CopysetDescription& copyset : copysets)
     CURVEFS_CHECK(ParseCopyset(FormatCopyset(copyset), "").has_value());
   ASSIGN_OR_RETURN(const auto access, Access::Open(disk, "/dir"));
-  (void)access->Check({.fs = 1, .token = "token", .changes = true}, {});
-  const auto registration = Registration::ReadOrMake(disk, "/dir");
+  (void)access->Check({.fs = 1, .token = "token", .mutates = true}, {});
+  const auto registration = Registration::LoadOrCreate(disk, "/dir");
   return registration ? Status() : registration.error();
 }
 
@@ -33,7 +33,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   if (size == 0) return 0;
   test::SimDisk disk;
   const CopysetDescription copyset{.id = raft::GroupId(1), .self = raft::ReplicaId(1), .fs = FsId(1)};
-  CURVEFS_CHECK(ServerDir::Open(disk, "/dir", 1).value()->Describe(copyset).ok());
+  CURVEFS_CHECK(ServerDir::Open(disk, "/dir", 1).value()->WriteDescription(copyset).ok());
   disk.SetContent(std::string("/dir/") + kFiles[data[0] % std::size(kFiles)],
                   {reinterpret_cast<const char*>(data) + 1, size - 1});
   const Status read = ReadAll(disk);

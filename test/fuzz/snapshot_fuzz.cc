@@ -1,5 +1,5 @@
-// Any file is either refused, before a pair of it is handed out, or is exactly what writing its pairs gives.
-// With a first byte of 1 the checksum is put right first.
+// Fuzzes ReadSnapshot. It must reject the file before it returns any pair, or the pairs must re-encode to the
+// same bytes. If the first byte is 1, the checksum is corrected first.
 #include <cstring>
 #include <vector>
 

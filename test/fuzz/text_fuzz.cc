@@ -1,5 +1,5 @@
-// Any text as what people write, or may have edited: files of settings, a line of a dump, values of options.
-// No exception of a library gets out, and a pair that is accepted can be stored.
+// Fuzzes the parsers of text that users write or edit: configuration files, dump lines and option values. No
+// library exception may escape, and an accepted dump line must be storable.
 #include <cstdint>
 #include <string_view>
 
@@ -7,8 +7,8 @@
 #include "config/values.h"
 #include "devcluster/plan.h"
 #include "fs/mount_source.h"
+#include "fs/mount_table.h"
 #include "kv/write_batch.h"
-#include "mount/mounts.h"
 #include "net/token.h"
 #include "tools/dump/dump.h"
 
@@ -18,8 +18,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   (void)config::ParseConfigFile(text, "mds.toml");
   (void)fs::ParseDescription(text, "curvefs.toml");
   (void)devcluster::ParsePlan(text);
-  (void)fs::ParseClusterPlace(text);
-  (void)mount::ParseMountInfo(text);
+  (void)fs::ParseMountSource(text);
+  (void)fs::ParseMountInfo(text);
   (void)config::ParseSize(text);
   (void)config::ParseDuration(text);
   (void)net::ParseToken(text);

@@ -1,4 +1,5 @@
-// Parts of transactions as clients send them: what is taken prepares and finishes without a trace.
+// Fuzzes the transaction parts that clients send. If a part can be prepared, preparing must be idempotent and
+// aborting must leave no records.
 #include <cstdint>
 #include <string_view>
 

@@ -1,5 +1,5 @@
-// Whatever comes over a connection is either refused, or understood the same way again after it has been
-// encoded.
+// Fuzzes the decoders of the RPC transport; the first byte selects one. The input must be rejected or survive
+// a round trip.
 #include "net/frame.h"
 #include "net/hello.h"
 #include "raft/peer_queue.h"
@@ -31,7 +31,7 @@ void CheckFrames(std::string_view bytes) {
       CURVEFS_CHECK(r.error().code() == Code::kCorrupt || r.error().code() == Code::kTooBig);
       return;
     }
-    CURVEFS_CHECK(size >= kFrameHead && size <= kFrameHead + (1 << 16));
+    CURVEFS_CHECK(size >= kFrameHeaderSize && size <= kFrameHeaderSize + (1 << 16));
     if (*r == 0) {
       CURVEFS_CHECK(bytes.size() < size);
       return;

@@ -1,5 +1,5 @@
-// Any text as a wrapped key is refused, or asks for something that we know. Opening it is tried where that is
-// cheap.
+// Fuzzes the parser of wrapped data keys. A key must be rejected or name a known wrapping method. Where
+// unwrapping is cheap, it is attempted and must fail.
 #include <cstdint>
 #include <string_view>
 

@@ -1,5 +1,5 @@
-// Any bytes are either refused or are exactly the encoding of what they decode to. With a first byte of 1 the
-// checksums are put right first, so that the fuzzer gets past them.
+// Fuzzes the WriteBatch decoder. The input must be rejected or re-encode to the same bytes. If the first byte
+// is 1, the checksums are corrected first, so that the fuzzer gets past them.
 #include <cstring>
 
 #include "base/bytes.h"

@@ -1,4 +1,5 @@
-// Any text as DIR/writeback is refused, or names directories that are named again when it is written anew.
+// Fuzzes the parser of DIR/writeback, the list of write-back cache directories. The input must be rejected or
+// survive a round trip.
 #include <cstdint>
 #include <string_view>
 

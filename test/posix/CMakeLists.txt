@@ -1,5 +1,5 @@
-# posix_conformance DIR: checks of POSIX and Linux file semantics on any mounted directory. Depends on nothing of
-# ours, so that it can be tried on other file systems (ext4 passes all of it).
+# posix_conformance DIR checks POSIX and Linux file semantics in any directory. It uses no CurveFS code, so it can
+# also be run on other file systems for comparison.
 file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*.cc)
 add_executable(posix_conformance ${sources})
 target_compile_features(posix_conformance PRIVATE cxx_std_20)

@@ -1,4 +1,4 @@
-// POSIX ACLs, as acl(5) has them, through the attributes that carry them.
+// POSIX ACLs as described in acl(5), accessed through their extended attributes.
 #include <endian.h>
 #include <sys/xattr.h>
 
@@ -34,7 +34,7 @@ int SetAcl(const char* path, const char* kind, const Acl& acl) {
   return setxattr(path, kind, s.data(), s.size(), 0);
 }
 
-// Empty if there is none.
+// Returns an empty list if the file has no such ACL.
 Acl GetAcl(const std::string& path, const char* kind) {
   std::string s(4096, 0);
   const ssize_t n = getxattr(path.c_str(), kind, s.data(), s.size());
@@ -64,7 +64,7 @@ bool Supported() {
   return yes;
 }
 #define NEED_ACL() \
-  if (!Supported()) SKIP_TEST("no POSIX ACLs here")
+  if (!Supported()) SKIP_TEST("POSIX ACLs: not supported")
 
 }  // namespace
 
@@ -78,9 +78,10 @@ POSIX_TEST(acl, set_get_and_mode) {
   Make(Type::kFile, "f");
   EXPECT_ERRNO(ENODATA, getxattr("f", kAccess, nullptr, 0));
   EXPECT_OK(SetAcl("f", kAccess, {{kUserObj, 7}, {kUser, 6, 11}, {kGroupObj, 4}, {kMask, 6}, {kOther, 1}}));
-  EXPECT_EQ(0761u, ModeOf("f"));  // the group bits show the mask
+  EXPECT_EQ(0761u, ModeOf("f"));  // The group bits show the mask.
   EXPECT_ACL("f", kAccess, {{kUserObj, 7}, {kUser, 6, 11}, {kGroupObj, 4}, {kMask, 6}, {kOther, 1}});
-  EXPECT_OK(SetAcl("f", kAccess, {{kUserObj, 6}, {kGroupObj, 4}, {kOther, 0}}));  // no more than a mode
+  EXPECT_OK(
+      SetAcl("f", kAccess, {{kUserObj, 6}, {kGroupObj, 4}, {kOther, 0}}));  // Equivalent to a plain mode.
   EXPECT_EQ(0640u, ModeOf("f"));
   EXPECT_ERRNO(ENODATA, getxattr("f", kAccess, nullptr, 0));
   EXPECT_OK(SetAcl("f", kAccess, {{kUserObj, 6}, {kGroupObj, 4}, {kMask, 7}, {kOther, 0}}));
@@ -133,7 +134,7 @@ POSIX_TEST(acl, inherited_by_files_and_directories) {
                        {kGroup, 7, 12}, {kMask, 7},     {kOther, 5}};
   EXPECT_OK(SetAcl("d", kDefault, inherit));
   EXPECT_EQ(0755u, ModeOf("d"));
-  for (mode_t mask : {0, 022, 077, 0777}) {  // does not matter where a default ACL is
+  for (mode_t mask : {0, 022, 077, 0777}) {  // A default ACL overrides the umask.
     const Scope scope(Fmt("umask %o", mask));
     umask(mask);
     EXPECT_OK(Fd("d/f", O_CREAT | O_WRONLY, 0666));
@@ -183,21 +184,21 @@ POSIX_TEST(acl, tmpfile_inherits) {
   umask(077);
   Fd fd(open("d", O_TMPFILE | O_RDWR, 0660));
   umask(0);
-  if (fd < 0) SKIP_TEST("no O_TMPFILE here");
+  if (fd < 0) SKIP_TEST("O_TMPFILE: not supported");
   EXPECT_EQ(0660u, Fstat(fd).st_mode & 07777);
 }
 
-POSIX_TEST(acl, bad_ones) {
+POSIX_TEST(acl, invalid_acls_are_rejected) {
   NEED_ACL();
   Make(Type::kFile, "f");
   Make(Type::kDir, "d");
   const Acl bad[] = {
-      {{kUserObj, 7}},                                              // entries missing
-      {{kUserObj, 7}, {kUser, 7, 1}, {kGroupObj, 7}, {kOther, 7}},  // no mask
-      {{kUserObj, 7}, {kGroupObj, 7}, {kOther, 7}, {kOther, 7}},    // twice
-      {{kGroupObj, 7}, {kUserObj, 7}, {kOther, 7}},                 // order
-      {{kUserObj, 8}, {kGroupObj, 7}, {kOther, 7}},                 // permission bits
-      {{kUserObj, 7}, {kGroupObj, 7}, {kOther, 7}, {64, 7}},        // tag
+      {{kUserObj, 7}},                                              // Required entries are missing.
+      {{kUserObj, 7}, {kUser, 7, 1}, {kGroupObj, 7}, {kOther, 7}},  // The mask is missing.
+      {{kUserObj, 7}, {kGroupObj, 7}, {kOther, 7}, {kOther, 7}},    // Duplicate entry.
+      {{kGroupObj, 7}, {kUserObj, 7}, {kOther, 7}},                 // Wrong order.
+      {{kUserObj, 8}, {kGroupObj, 7}, {kOther, 7}},                 // Invalid permission bits.
+      {{kUserObj, 7}, {kGroupObj, 7}, {kOther, 7}, {64, 7}},        // Invalid tag.
   };
   for (const Acl& acl : bad) {
     const Scope scope(Text(acl));
@@ -232,8 +233,8 @@ POSIX_ROOT_TEST(acl, decides_access) {
   can({65533, 65533}, EACCES, EACCES);
   can({65533, 65533, {team}}, 0, 0);
   can({65533, team}, 0, 0);
-  can({kBob.uid, kBob.gid, {team}}, 0, EACCES);  // the entry of the user comes first
-  EXPECT_OK(chmod("f", 0640));                   // the mask now allows reading only
+  can({kBob.uid, kBob.gid, {team}}, 0, EACCES);  // A user entry takes precedence over a group entry.
+  EXPECT_OK(chmod("f", 0640));                   // The mask now allows only reading.
   can({65533, team}, 0, EACCES);
   EXPECT_OK(chmod("f", 0600));
   can(kBob, EACCES, EACCES);
@@ -278,14 +279,14 @@ POSIX_ROOT_TEST(acl, only_the_owner_sets) {
   EXPECT_EQ(0644u, ModeOf("f"));
 }
 
-// Who sets an ACL from outside the file's group loses its setgid bit.
+// Setting an ACL clears the setgid bit unless the caller is in the file's group.
 POSIX_ROOT_TEST(acl, clears_setgid) {
   NEED_ACL();
   const Acl acl = {{kUserObj, 7}, {kUser, 5, 5}, {kGroupObj, 5}, {kMask, 5}, {kOther, 5}};
   Make(Type::kFile, "f", 02755, kAlice.uid, kBob.gid);
   As({kAlice.uid, kAlice.gid, {kBob.gid}}, [&] { EXPECT_OK(SetAcl("f", kAccess, acl)); });
   EXPECT_EQ(02755u, ModeOf("f"));
-  EXPECT_OK(SetAcl("f", kAccess, acl));  // root keeps it
+  EXPECT_OK(SetAcl("f", kAccess, acl));  // Root does not clear it.
   EXPECT_EQ(02755u, ModeOf("f"));
   As(kAlice, [&] { EXPECT_OK(SetAcl("f", kAccess, acl)); });
   EXPECT_EQ(0755u, ModeOf("f"));

@@ -1,4 +1,4 @@
-// chmod, chown and what they do to set-id bits and times.
+// chmod, chown and access checks, and their effects on set-id bits and timestamps.
 #include <sys/syscall.h>
 
 #include "harness.h"
@@ -75,7 +75,7 @@ POSIX_ROOT_TEST(chmod, setgid_needs_the_group) {
   EXPECT_EQ(02755u, ModeOf("f"));
   As(kAlice, [] { EXPECT_OK(chmod("f", 06755)); });
   EXPECT_EQ(04755u, ModeOf("f"));
-  EXPECT_OK(chmod("f", 02755));  // root always may
+  EXPECT_OK(chmod("f", 02755));  // Root may always set it.
   EXPECT_EQ(02755u, ModeOf("f"));
   Make(Type::kDir, "d", 0755, kAlice.uid, kBob.gid);
   As(kAlice, [] { EXPECT_OK(chmod("d", 02755)); });
@@ -139,12 +139,12 @@ POSIX_ROOT_TEST(chown, times) {
   }
 }
 
-POSIX_ROOT_TEST(chown, who_may) {
+POSIX_ROOT_TEST(chown, permissions) {
   for (Type type : Types()) {
     const Scope scope(TypeName(type));
     Make(type, "f", 0644, kAlice.uid, kAlice.gid);
     As({kAlice.uid, kAlice.gid, {kBob.gid}}, [] {
-      EXPECT_OK(lchown("f", kAlice.uid, kBob.gid));  // to a group of one's own
+      EXPECT_OK(lchown("f", kAlice.uid, kBob.gid));  // The owner is a member of this group.
       EXPECT_EQ(kBob.gid, Lstat("f").st_gid);
       EXPECT_OK(lchown("f", -1, kAlice.gid));
       EXPECT_ERRNO(EPERM, lchown("f", -1, 12345));
@@ -170,8 +170,7 @@ POSIX_ROOT_TEST(chown, who_may) {
   }
 }
 
-// Change of owner or group takes set-id bits off what can be executed, whoever does it; a directory keeps
-// them.
+// Changing the owner or group clears the set-id bits of an executable, even for root, but not of a directory.
 POSIX_ROOT_TEST(chown, clears_setid) {
   struct Case {
     mode_t before, after;
@@ -193,7 +192,8 @@ POSIX_ROOT_TEST(chown, clears_setid) {
     EXPECT_EQ(c.after, ModeOf("f"));
     unlink("f");
   }
-  Make(Type::kFile, "f", 02644, kAlice.uid, kAlice.gid);  // not executable by the group: no set-id meaning
+  Make(Type::kFile, "f", 02644, kAlice.uid,
+       kAlice.gid);  // Without group execute, the bit does not mean setgid.
   EXPECT_OK(chown("f", kBob.uid, kBob.gid));
   EXPECT_EQ(02644u, ModeOf("f"));
   Make(Type::kDir, "d", 07755, kAlice.uid, kAlice.gid);
@@ -201,8 +201,8 @@ POSIX_ROOT_TEST(chown, clears_setid) {
   EXPECT_EQ(07755u, ModeOf("d"));
 }
 
-// Writing, truncating and allocating by someone without CAP_FSETID clears them too; by root it does not.
-POSIX_ROOT_TEST(setid, cleared_by_content_changes) {
+// Writing, truncating and allocating also clear the set-id bits, unless the caller has CAP_FSETID.
+POSIX_ROOT_TEST(setid, cleared_by_data_changes) {
   struct Change {
     const char* name;
     std::function<void()> run;
@@ -249,7 +249,7 @@ POSIX_ROOT_TEST(setid, cleared_by_content_changes) {
       EXPECT_OK(chown("f", kAlice.uid, kAlice.gid));
       EXPECT_OK(chmod("f", mode));
       As(kBob, change.run);
-      // A setgid bit without group execute goes as well when the writer is not in the group.
+      // Without group execute, the setgid bit is cleared only if the writer is not in the group.
       EXPECT_EQ(mode & 01777u, ModeOf("f"));
       EXPECT_OK(chmod("f", mode));
       As(kAlice, change.run);
@@ -274,21 +274,21 @@ POSIX_ROOT_TEST(setid, runs_with_the_owners_id) {
   });
 }
 
-// A new set-id combination matrix: what a non-owner process sees through access(2).
+// Checks access(2), open and truncate for every class of user and every combination of permission bits.
 POSIX_ROOT_TEST(access, matrix) {
-  struct Who {
+  struct UserClass {
     const char* name;
     User user;
     int shift;
   };
-  const Who whos[] = {{"owner", kAlice, 6},
-                      {"group", {kBob.uid, kAlice.gid}, 3},
-                      {"supplementary group", {kBob.uid, kBob.gid, {5, 6, kAlice.gid}}, 3},
-                      {"other", kBob, 0}};
+  const UserClass whos[] = {{"owner", kAlice, 6},
+                            {"group", {kBob.uid, kAlice.gid}, 3},
+                            {"supplementary group", {kBob.uid, kBob.gid, {5, 6, kAlice.gid}}, 3},
+                            {"other", kBob, 0}};
   for (Type type : {Type::kFile, Type::kDir, Type::kFifo}) {
-    for (const Who& who : whos) {
+    for (const UserClass& who : whos) {
       for (mode_t bits = 0; bits < 8; bits++) {
-        // All others may everything: only this class decides.
+        // Give the other classes full access, to show that only this class's bits apply.
         const mode_t mode = (0777 & ~(7u << who.shift)) | (bits << who.shift);
         const Scope scope(Fmt("%s, %s, mode %o", TypeName(type), who.name, mode));
         Make(type, "f", mode, kAlice.uid, kAlice.gid);
@@ -315,17 +315,17 @@ POSIX_ROOT_TEST(access, matrix) {
   }
   Make(Type::kFile, "f", 0000, kAlice.uid, kAlice.gid);
   EXPECT_OK(access("f", R_OK | W_OK));
-  EXPECT_ERRNO(EACCES, access("f", X_OK));  // even root: no execute bit at all
+  EXPECT_ERRNO(EACCES, access("f", X_OK));  // Even root needs at least one execute bit.
 }
 
-// What may be done to a directory by its permission bits.
+// Checks which directory operations each combination of permission bits allows.
 POSIX_ROOT_TEST(access, directory_matrix) {
-  struct Who {
+  struct UserClass {
     User user;
     int shift;
   };
-  for (const Who& who : {Who{kAlice, 6}, Who{{kBob.uid, kAlice.gid}, 3},
-                         Who{{kBob.uid, kBob.gid, {kAlice.gid}}, 3}, Who{kBob, 0}}) {
+  for (const UserClass& who : {UserClass{kAlice, 6}, UserClass{{kBob.uid, kAlice.gid}, 3},
+                               UserClass{{kBob.uid, kBob.gid, {kAlice.gid}}, 3}, UserClass{kBob, 0}}) {
     for (mode_t bits = 0; bits < 8; bits++) {
       const mode_t mode = (0777 & ~(7u << who.shift)) | (bits << who.shift);
       const Scope scope(Fmt("mode %o", mode));

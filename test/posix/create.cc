@@ -1,4 +1,4 @@
-// Making new names: open with O_CREAT, mkdir, mkfifo, mknod, symlink. Owner, mode, times, limits.
+// Creating files with open(O_CREAT), mkdir, mkfifo, mknod and symlink: owner, mode, timestamps and limits.
 #include <sys/sysmacros.h>
 
 #include "harness.h"
@@ -65,7 +65,7 @@ POSIX_TEST(create, special_mode_bits) {
     const Scope scope(m.name);
     for (mode_t mode : {01755, 02755, 04755, 07777}) {
       EXPECT_OK(m.make("f", mode));
-      // mkdir takes only the permissions and the sticky bit.
+      // mkdir ignores the set-id bits.
       EXPECT_EQ(m.type == S_IFDIR ? mode & 01777u : mode, ModeOf("f"));
       RemoveAny("f");
     }
@@ -128,7 +128,7 @@ POSIX_ROOT_TEST(create, owner_and_group) {
     EXPECT_EQ(kAlice.uid, Lstat("d/f").st_uid);
     EXPECT_EQ(kAlice.gid, Lstat("d/f").st_gid);
     EXPECT_EQ(kAlice.uid, Lstat("g/f").st_uid);
-    EXPECT_EQ(18u, Lstat("g/f").st_gid);  // a setgid directory gives its group
+    EXPECT_EQ(18u, Lstat("g/f").st_gid);  // Inherited from the setgid directory.
     EXPECT_EQ(m.type == S_IFDIR ? 02755u : 0755u, ModeOf("g/f"));
     RemoveAny("d/f");
     RemoveAny("g/f");
@@ -138,8 +138,7 @@ POSIX_ROOT_TEST(create, owner_and_group) {
   EXPECT_EQ(kAlice.uid, Lstat("g/s").st_uid);
 }
 
-// A setgid file that is group-executable, made in a setgid directory by someone outside its group, loses the
-// bit.
+// In a setgid directory, a new group-executable file loses its setgid bit unless the creator is in the group.
 POSIX_ROOT_TEST(create, setgid_file_in_setgid_directory) {
   EXPECT_OK(mkdir("g", 0777));
   EXPECT_OK(chown("g", 17, 18));
@@ -195,7 +194,7 @@ POSIX_TEST(mkdir, link_counts) {
   EXPECT_OK(rename("p/4", "q/4"));
   EXPECT_EQ(10u, Lstat("p").st_nlink);
   EXPECT_EQ(3u, Lstat("q").st_nlink);
-  EXPECT_OK(rename("q/4", "p/5"));  // over an empty directory
+  EXPECT_OK(rename("q/4", "p/5"));  // Replaces an empty directory.
   EXPECT_EQ(10u, Lstat("p").st_nlink);
   EXPECT_EQ(2u, Lstat("q").st_nlink);
 }
@@ -317,7 +316,7 @@ POSIX_TEST(names, every_length) {
 }
 
 POSIX_TEST(names, deep_tree) {
-  // Deeper than PATH_MAX can name: built and taken down by descriptors.
+  // The path would exceed PATH_MAX, so the tree is created and removed through descriptors.
   constexpr int kDepth = 600;
   std::vector<Fd> dirs;
   dirs.emplace_back(".", O_RDONLY | O_DIRECTORY);

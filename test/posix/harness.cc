@@ -20,7 +20,7 @@
 namespace posix {
 namespace {
 
-std::string scope_text;  // of this process
+std::string scope_text;  // The labels of the active Scopes in this process.
 Counters* counters = nullptr;
 const char* current_test = "";
 
@@ -79,7 +79,7 @@ bool CheckTrue(bool ok, const std::string& detail, const char* text, const char*
     SharedCounters().passed++;
     return true;
   }
-  Failure(file, line, std::string(text) + (detail.empty() ? " does not hold" : ": " + detail));
+  Failure(file, line, std::string(text) + (detail.empty() ? " is false" : ": " + detail));
   return false;
 }
 
@@ -121,7 +121,7 @@ void InChild(const std::function<void()>& body) {
   int status = 0;
   while (waitpid(pid, &status, 0) < 0 && errno == EINTR) {
   }
-  if (status != 0) Failure(__FILE__, __LINE__, Fmt("a child process ended with status 0x%x", status));
+  if (status != 0) Failure(__FILE__, __LINE__, Fmt("a child process exited with wait status 0x%x", status));
 }
 
 void As(const User& user, const std::function<void()>& body) {
@@ -263,7 +263,7 @@ std::string Pattern(size_t n, uint32_t seed) {
   uint32_t x = seed * 2654435761u + 1;
   for (char& b : bytes) {
     x ^= x << 13, x ^= x >> 17, x ^= x << 5;
-    b = static_cast<char>(x | 1);  // never zero: holes show
+    b = static_cast<char>(x | 1);  // Never zero, so that holes stand out.
   }
   return bytes;
 }
@@ -319,8 +319,8 @@ void ExpectTimes(std::initializer_list<Touch> paths, const std::function<void()>
       if (bit == kAtime && !want) return;
       const std::string text = std::string(name) + " of " + touch.path;
       CheckTrue(want ? was < is : Same(was, is),
-                Fmt("%s, was %ld.%09ld, is %ld.%09ld", want ? "must move on" : "must stay", long(was.tv_sec),
-                    was.tv_nsec, long(is.tv_sec), is.tv_nsec),
+                Fmt("%s, was %ld.%09ld, is %ld.%09ld", want ? "must advance" : "must not change",
+                    long(was.tv_sec), was.tv_nsec, long(is.tv_sec), is.tv_nsec),
                 text.c_str(), file, line);
     };
     check(kAtime, "atime", old.st_atim, st.st_atim);

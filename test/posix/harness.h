@@ -1,10 +1,10 @@
-// The frame of the conformance suite: tests register themselves, run each in a process and a directory of its
-// own, and count single checks. A failed check prints one line and the test goes on.
+// The test harness of the conformance suite. Tests register themselves, and each runs in its own process. The
+// harness counts individual checks. A failed check prints one line, and the test continues.
 //
 //   POSIX_TEST(unlink, missing_file) { EXPECT_ERRNO(ENOENT, unlink("nothing")); }
 //
-// Tests run with the working directory set to their own empty directory (mode 0777) and umask 0. Those that
-// act as other users (As) need root and are skipped without it.
+// A test starts in an empty working directory (mode 0777) with umask 0. A test that acts as other users (see
+// As) is declared with POSIX_ROOT_TEST, and is skipped unless the suite runs as root.
 #pragma once
 
 #include <errno.h>
@@ -50,7 +50,7 @@ struct Registrar {
 
 // ---- Checks
 
-// Each counts as one and returns whether it held. errno is that of the expression.
+// Each call counts as one check and returns true if it passed. `error` is errno after the expression.
 bool CheckResult(long rc, int error, int expected, const char* text, const char* file, int line);
 bool CheckTrue(bool ok, const std::string& detail, const char* text, const char* file, int line);
 
@@ -70,7 +70,7 @@ bool CheckTrue(bool ok, const std::string& detail, const char* text, const char*
                               ::posix::Describe(want_) + " expected, got " + ::posix::Describe(got_), #got, \
                               __FILE__, __LINE__);                                                          \
   }())
-// For steps that the rest of the test stands on: leaves the test when it fails.
+// Like EXPECT_OK, but returns from the test on failure.
 #define REQUIRE_OK(expr)          \
   do {                            \
     if (!EXPECT_OK(expr)) return; \
@@ -89,7 +89,7 @@ std::string Describe(T v) {
   return std::to_string(static_cast<long long>(v));
 }
 
-// Adds what a loop is at to the lines of failed checks, while it lives.
+// While a Scope exists, its label is appended to every failure message. Use it to identify a loop iteration.
 class Scope {
  public:
   explicit Scope(const std::string& what);
@@ -101,7 +101,7 @@ class Scope {
 };
 std::string Fmt(const char* format, ...) __attribute__((format(printf, 1, 2)));
 
-// Leaves the test, which then counts as skipped for this reason.
+// Returns from the test and reports it as skipped.
 #define SKIP_TEST(reason)      \
   do {                         \
     ::posix::NoteSkip(reason); \
@@ -114,14 +114,14 @@ void NoteSkip(const std::string& reason);
 struct User {
   uid_t uid;
   gid_t gid;
-  std::vector<gid_t> groups = {};  // supplementary
+  std::vector<gid_t> groups = {};  // Supplementary groups.
 };
 inline const User kAlice{65531, 65531};
 inline const User kBob{65532, 65532};
 
-// Runs `body` in a child process as that user, in the same directory; its checks count as usual.
+// Runs `body` in a child process as `user`, in the same directory, and waits for it. Its checks are counted.
 void As(const User& user, const std::function<void()>& body);
-// Runs `body` in a child process, as whoever we are.
+// Like As, but does not change the user.
 void InChild(const std::function<void()>& body);
 
 // ---- Files
@@ -132,29 +132,29 @@ inline constexpr Type kAllTypes[] = {Type::kFile, Type::kDir,   Type::kFifo,   T
 inline constexpr Type kNotDirs[] = {Type::kFile, Type::kFifo,  Type::kSocket,
                                     Type::kChar, Type::kBlock, Type::kSymlink};
 const char* TypeName(Type type);
-// All types; without root those that can be made without it.
+// Returns all file types that the current user can create, optionally without directories or symlinks.
 std::vector<Type> Types(bool dirs = true, bool symlinks = true);
-// Makes one, mode 0644 (directories 0755); symlinks point to a name that does not exist.
+// Creates a file of the given type with mode 0644, or 0755 for a directory. A symlink is dangling.
 bool Make(Type type, const std::string& path);
 bool Make(Type type, const std::string& path, mode_t mode, uid_t uid, gid_t gid);
-// unlink or rmdir, whichever suits.
+// Calls rmdir for a directory and unlink for anything else.
 int RemoveAny(const std::string& path);
 
-struct stat Lstat(const std::string& path);  // zeros, and a failed check, if it cannot
+struct stat Lstat(const std::string& path);  // On error, fails a check and returns zeros.
 struct stat Fstat(int fd);
 inline mode_t ModeOf(const std::string& path) {
   return Lstat(path).st_mode & 07777;
 }
 bool Exists(const std::string& path);
 
-bool WriteFile(const std::string& path, std::string_view content);  // creates or truncates
+bool WriteFile(const std::string& path, std::string_view content);  // Creates or truncates the file.
 std::string ReadAll(const std::string& path);
-std::string ReadAllFd(int fd);  // from offset 0
-// Bytes that differ everywhere and depend on the seed.
+std::string ReadAllFd(int fd);  // Reads from offset 0.
+// Returns `n` pseudo-random nonzero bytes that depend only on `seed`.
 std::string Pattern(size_t n, uint32_t seed = 1);
-std::vector<std::string> List(const std::string& dir);  // sorted, without . and ..
+std::vector<std::string> List(const std::string& dir);  // Sorted, without "." and "..".
 
-// A descriptor that closes itself.
+// Owns a file descriptor.
 class Fd {
  public:
   Fd(int fd = -1) : fd_(fd) {}  // NOLINT
@@ -179,14 +179,14 @@ class Fd {
   int fd_;
 };
 
-// ---- Times
+// ---- Timestamps
 
 enum : int { kNone = 0, kAtime = 1, kMtime = 2, kCtime = 4, kData = kMtime | kCtime };
 struct Touch {
   std::string path;
-  int changed;  // exactly these of kMtime and kCtime change (kAtime is looked at only if given)
+  int changed;  // The timestamps that must advance. Any other mtime or ctime must not change; atime may.
 };
-// Waits until the clock has moved past all times of the paths, runs op, and checks which of them changed.
+// Waits until the clock is past the timestamps of all `paths`, runs `op`, and checks which of them changed.
 void ExpectTimes(std::initializer_list<Touch> paths, const std::function<void()>& op, const char* file,
                  int line);
 #define EXPECT_TIMES(op, ...) ::posix::ExpectTimes({__VA_ARGS__}, op, __FILE__, __LINE__)
@@ -198,16 +198,16 @@ inline bool Same(const timespec& a, const timespec& b) {
   return a.tv_sec == b.tv_sec && a.tv_nsec == b.tv_nsec;
 }
 void WaitClockPast(const timespec& t);
-// Sets atime and mtime by seconds.
+// Sets atime and mtime to whole seconds, without following symlinks.
 int SetTimes(const char* path, time_t atime, time_t mtime);
 
 // ---- The mount under test
 
 bool IsRoot();
-bool AllowsDevices();  // not mounted nodev
-bool AllowsSetid();    // not mounted nosuid
+bool AllowsDevices();  // True unless mounted with nodev.
+bool AllowsSetid();    // True unless mounted with nosuid.
 const std::string& TopDirectory();
-// A directory on another file system, or empty if there is none.
+// Returns a writable directory on another file system, or an empty string if there is none.
 std::string OtherFileSystem();
 
 }  // namespace posix

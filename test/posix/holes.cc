@@ -32,7 +32,7 @@ POSIX_TEST(fallocate, plain) {
   EXPECT_EQ(10000, Fstat(fd).st_size);
   EXPECT_EQ(std::string(10000, 0), ReadAllFd(fd));
   EXPECT_EQ(3, pwrite(fd, "abc", 3, 100));
-  EXPECT_OK(fallocate(fd, 0, 0, 5000));  // within the file: nothing is lost
+  EXPECT_OK(fallocate(fd, 0, 0, 5000));  // Allocating inside the file must not change its data.
   EXPECT_EQ(10000, Fstat(fd).st_size);
   EXPECT_TRUE(ReadAllFd(fd).substr(100, 3) == "abc");
   EXPECT_OK(fallocate(fd, 0, 20000, 1));
@@ -89,7 +89,7 @@ POSIX_TEST(fallocate, punch_hole) {
       const size_t n = std::min<size_t>(r.n, kBytes.size() - r.at);
       EXPECT_EQ(off_t(kBytes.size()), Fstat(fd).st_size);
       EXPECT_TRUE(ReadAllFd(fd) == Zeroed(kBytes, r.at, n));
-      EXPECT_EQ(2, pwrite(fd, "ab", 2, r.at));  // and can be written again
+      EXPECT_EQ(2, pwrite(fd, "ab", 2, r.at));  // The hole can be written again.
       EXPECT_OK(fsync(fd));
       std::string want = Zeroed(kBytes, r.at, n);
       want.replace(r.at, 2, "ab");
@@ -97,15 +97,16 @@ POSIX_TEST(fallocate, punch_hole) {
     }
   }
   Fd fd("f", O_RDWR);
-  EXPECT_OK(fallocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, 1 << 30, 4096));  // past the end
-  EXPECT_ERRNO(EOPNOTSUPP, fallocate(fd, FALLOC_FL_PUNCH_HOLE, 0, 4096));               // must keep the size
+  EXPECT_OK(fallocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, 1 << 30,
+                      4096));                                              // Beyond the end of the file.
+  EXPECT_ERRNO(EOPNOTSUPP, fallocate(fd, FALLOC_FL_PUNCH_HOLE, 0, 4096));  // Requires FALLOC_FL_KEEP_SIZE.
 }
 
 POSIX_TEST(fallocate, zero_range) {
   WriteFile("f", kBytes);
   Fd fd("f", O_RDWR);
   const int rc = fallocate(fd, FALLOC_FL_ZERO_RANGE, 1000, 10000);
-  if (Unsupported(rc)) SKIP_TEST("no FALLOC_FL_ZERO_RANGE here");
+  if (Unsupported(rc)) SKIP_TEST("FALLOC_FL_ZERO_RANGE: not supported");
   EXPECT_TRUE(ReadAllFd(fd) == Zeroed(kBytes, 1000, 10000));
   EXPECT_OK(fallocate(fd, FALLOC_FL_ZERO_RANGE | FALLOC_FL_KEEP_SIZE, kBytes.size() - 100, 1000));
   EXPECT_EQ(off_t(kBytes.size()), Fstat(fd).st_size);
@@ -119,7 +120,7 @@ POSIX_TEST(fallocate, collapse_and_insert) {
   Fd fd("f", O_RDWR);
   EXPECT_OK(fsync(fd));
   const int rc = fallocate(fd, FALLOC_FL_COLLAPSE_RANGE, kPage, 2 * kPage);
-  if (Unsupported(rc)) SKIP_TEST("no FALLOC_FL_COLLAPSE_RANGE here");
+  if (Unsupported(rc)) SKIP_TEST("FALLOC_FL_COLLAPSE_RANGE: not supported");
   EXPECT_OK(rc);
   const std::string collapsed = kBytes.substr(0, kPage) + kBytes.substr(3 * kPage);
   EXPECT_TRUE(ReadAllFd(fd) == collapsed);
@@ -149,7 +150,7 @@ POSIX_TEST(seek, dense_file) {
     const off_t size = off_t(kBytes.size());
     for (off_t at : {off_t{0}, off_t{1}, off_t{5000}, size - 1}) {
       EXPECT_EQ(at, lseek(fd, at, SEEK_DATA));
-      EXPECT_EQ(size, lseek(fd, at, SEEK_HOLE));  // the hole that every file has at its end
+      EXPECT_EQ(size, lseek(fd, at, SEEK_HOLE));  // Every file has an implicit hole at its end.
     }
     EXPECT_ERRNO(ENXIO, lseek(fd, size, SEEK_DATA));
     EXPECT_ERRNO(ENXIO, lseek(fd, size, SEEK_HOLE));
@@ -166,7 +167,7 @@ POSIX_TEST(seek, empty_file) {
 
 POSIX_TEST(seek, sparse_file) {
   constexpr off_t kMiB = 1 << 20;
-  for (bool synced : {false, true}) {  // dirty data in the page cache counts as data at once
+  for (bool synced : {false, true}) {  // Dirty pages must also be reported as data.
     const Scope scope(synced ? "synced" : "dirty");
     unlink("f");
     Fd fd("f", O_CREAT | O_RDWR);
@@ -176,7 +177,7 @@ POSIX_TEST(seek, sparse_file) {
     if (synced) EXPECT_OK(fsync(fd));
     const off_t first = lseek(fd, 0, SEEK_DATA);
     EXPECT_TRUE(first <= 4 * kMiB);
-    // Coarse answers are allowed, wrong ones are not: no data may lie in a reported hole.
+    // POSIX allows reporting a hole as data, but never data as a hole.
     for (off_t at = 0; at < 20 * kMiB && at >= 0;) {
       const off_t data = lseek(fd, at, SEEK_DATA);
       const off_t hole_end = data < 0 ? 20 * kMiB : data;
@@ -189,7 +190,7 @@ POSIX_TEST(seek, sparse_file) {
       at = lseek(fd, data, SEEK_HOLE);
       EXPECT_TRUE(at > data);
     }
-    // What we promise, and ext4 does: exact to the page.
+    // CurveFS, like ext4, is exact at page granularity.
     EXPECT_EQ(4 * kMiB, lseek(fd, 0, SEEK_DATA));
     EXPECT_EQ(0, lseek(fd, 0, SEEK_HOLE));
     EXPECT_EQ(4 * kMiB + kPage, lseek(fd, 4 * kMiB, SEEK_HOLE));
@@ -219,7 +220,7 @@ POSIX_TEST(seek, unaligned_data_is_reported_in_whole_pages) {
     EXPECT_EQ(kFirst + 2 * kPage + 1, lseek(fd, kFirst + 2 * kPage + 1, SEEK_HOLE));
     EXPECT_EQ(kSecond, lseek(fd, kFirst + 2 * kPage, SEEK_DATA));
     EXPECT_EQ(kSize, lseek(fd, kSecond, SEEK_HOLE));
-    // Punching a part of a page leaves no hole.
+    // Punching only parts of pages does not create a hole.
     EXPECT_OK(fallocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, kFirst + 200, kPage));
     EXPECT_EQ(kFirst + 2 * kPage, lseek(fd, kFirst, SEEK_HOLE));
   }
@@ -266,7 +267,7 @@ POSIX_TEST(copy_file_range, ranges) {
     if (model.size() < c.to + want) model.resize(c.to + want);
     model.replace(c.to, want, kBytes.substr(c.from, want));
     EXPECT_TRUE(ReadAllFd(to) == model);
-    // The copy is a copy: changing one does not change the other.
+    // Writing to the copy must not change the source.
     EXPECT_EQ(4, pwrite(to, "COPY", 4, c.to));
     EXPECT_TRUE(ReadAll("a") == kBytes);
   }
@@ -295,7 +296,7 @@ POSIX_TEST(copy_file_range, within_one_file) {
   model.replace(100000, 50000, kBytes.substr(0, 50000));
   EXPECT_TRUE(ReadAllFd(fd) == model);
   in = 0, out = 100;
-  EXPECT_ERRNO(EINVAL, copy_file_range(fd, &in, fd, &out, 1000, 0));  // overlapping
+  EXPECT_ERRNO(EINVAL, copy_file_range(fd, &in, fd, &out, 1000, 0));  // The ranges overlap.
 }
 
 POSIX_TEST(copy_file_range, times_holes_and_positions) {
@@ -310,10 +311,10 @@ POSIX_TEST(copy_file_range, times_holes_and_positions) {
   EXPECT_EQ(1000, lseek(b, 0, SEEK_CUR));
   EXPECT_OK(ftruncate(a, 1 << 20));
   loff_t in = kBytes.size(), out = 2000;
-  EXPECT_EQ(5000, copy_file_range(a, &in, b, &out, 5000, 0));  // a hole
+  EXPECT_EQ(5000, copy_file_range(a, &in, b, &out, 5000, 0));  // The source range is a hole.
   EXPECT_TRUE(ReadAllFd(b) == kBytes.substr(0, 1000) + std::string(6000, 0));
   in = 1 << 20;
-  EXPECT_EQ(0, copy_file_range(a, &in, b, &out, 5000, 0));  // at the end
+  EXPECT_EQ(0, copy_file_range(a, &in, b, &out, 5000, 0));  // At the end of the file.
 }
 
 POSIX_TEST(copy_file_range, errors) {
@@ -341,7 +342,7 @@ POSIX_TEST(sparse, written_backwards_and_scattered) {
   EXPECT_TRUE(ReadAll("f") == model);
 }
 
-POSIX_TEST(statfs, means_something) {
+POSIX_TEST(statfs, values_are_plausible) {
   struct statvfs st;
   EXPECT_OK(statvfs(".", &st));
   EXPECT_TRUE(st.f_blocks > 0 && st.f_bfree > 0 && st.f_bfree <= st.f_blocks && st.f_bavail <= st.f_bfree);

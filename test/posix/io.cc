@@ -22,7 +22,7 @@ POSIX_TEST(open, flags) {
   EXPECT_OK(symlink("target", "l"));
   EXPECT_ERRNO(EEXIST, Fd("l", O_CREAT | O_EXCL | O_WRONLY));
   EXPECT_TRUE(!Exists("target"));
-  EXPECT_OK(Fd("l", O_CREAT | O_WRONLY));  // creates what the link points to
+  EXPECT_OK(Fd("l", O_CREAT | O_WRONLY));  // Creates the target of the symlink.
   EXPECT_TRUE(Exists("target"));
   Make(Type::kSocket, "s");
   EXPECT_ERRNO(ENXIO, Fd("s", O_RDONLY));
@@ -49,13 +49,14 @@ POSIX_TEST(open, trunc) {
   SetTimes("f", 1, 2);
   EXPECT_TIMES([] { EXPECT_OK(Fd("f", O_WRONLY | O_TRUNC)); }, {"f", kData});
   EXPECT_EQ(0, Lstat("f").st_size);
-  EXPECT_TIMES([] { EXPECT_OK(Fd("f", O_WRONLY | O_TRUNC)); }, {"f", kData});  // also when it is empty
+  EXPECT_TIMES([] { EXPECT_OK(Fd("f", O_WRONLY | O_TRUNC)); },
+               {"f", kData});  // Even if the file is already empty.
   EXPECT_TIMES([] { EXPECT_OK(Fd("f", O_WRONLY | O_CREAT)); }, {"f", kNone});
   Fd keep("f", O_RDWR);
   EXPECT_EQ(3, write(keep, "abc", 3));
   EXPECT_OK(Fd("f", O_WRONLY | O_TRUNC));
   EXPECT_EQ(0, Fstat(keep).st_size);
-  EXPECT_EQ(3, write(keep, "def", 3));  // at the old position: a hole before it
+  EXPECT_EQ(3, write(keep, "def", 3));  // The file offset is unchanged, so this leaves a hole.
   EXPECT_EQ(std::string("\0\0\0def", 6), ReadAll("f"));
 }
 
@@ -80,7 +81,7 @@ POSIX_TEST(open, running_program_is_busy) {
   }
   close(ready[1]);
   char c;
-  EXPECT_EQ(0, read(ready[0], &c, 1));  // closed by exec: it runs
+  EXPECT_EQ(0, read(ready[0], &c, 1));  // exec closed the pipe, so the program is running.
   close(ready[0]);
   EXPECT_ERRNO(ETXTBSY, Fd("prog", O_WRONLY));
   EXPECT_ERRNO(ETXTBSY, truncate("prog", 0));
@@ -128,7 +129,8 @@ POSIX_TEST(write, times_and_size) {
   EXPECT_EQ(std::string("Hello"), ReadAll("p/f"));
 }
 
-// Programs take a file without blocks for a hole (tar --sparse), also while somebody writes it.
+// Programs such as `tar --sparse` treat a file with st_blocks == 0 as one hole, even while it is being
+// written.
 POSIX_TEST(write, has_blocks_at_once) {
   Fd fd("f", O_CREAT | O_EXCL | O_WRONLY, 0644);
   const std::string text(100'000, 'x');
@@ -192,7 +194,7 @@ POSIX_TEST(write, append_ignores_the_position) {
   EXPECT_EQ(0, lseek(fd, 0, SEEK_SET));
   EXPECT_EQ(3, write(fd, "def", 3));
   EXPECT_EQ(6, lseek(fd, 0, SEEK_CUR));
-  EXPECT_EQ(1, pwrite(fd, "g", 1, 0));  // Linux appends here too
+  EXPECT_EQ(1, pwrite(fd, "g", 1, 0));  // On Linux, O_APPEND also applies to pwrite.
   EXPECT_EQ(std::string("abcdefg"), ReadAllFd(fd));
   EXPECT_OK(truncate("f", 1));
   EXPECT_EQ(1, write(fd, "z", 1));
@@ -236,7 +238,7 @@ POSIX_TEST(write, sync_flags) {
 
 POSIX_TEST(direct, read_and_write) {
   Fd fd("f", O_CREAT | O_RDWR | O_DIRECT);
-  if (fd < 0 && errno == EINVAL) SKIP_TEST("no O_DIRECT here");
+  if (fd < 0 && errno == EINVAL) SKIP_TEST("O_DIRECT: not supported");
   REQUIRE_OK(fd);
   constexpr size_t kSize = 1 << 20;
   void* memory = nullptr;
@@ -245,12 +247,12 @@ POSIX_TEST(direct, read_and_write) {
   const std::string data = Pattern(kSize);
   memcpy(buffer, data.data(), kSize);
   EXPECT_EQ(ssize_t(kSize), pwrite(fd, buffer, kSize, 0));
-  EXPECT_EQ(data, ReadAll("f"));  // seen by buffered readers
+  EXPECT_EQ(data, ReadAll("f"));  // Buffered reads see the direct write.
   memset(buffer, 0, kSize);
   EXPECT_EQ(ssize_t(kSize), pread(fd, buffer, kSize, 0));
   EXPECT_TRUE(memcmp(buffer, data.data(), kSize) == 0);
   EXPECT_EQ(0, pread(fd, buffer, 4096, kSize));
-  // Buffered writes are seen by direct readers, and the other way round with the page cache warm.
+  // Direct reads see buffered writes, and a direct write replaces cached pages.
   Fd buffered("f", O_RDWR);
   EXPECT_EQ(5, pwrite(buffered, "HELLO", 5, 8192));
   EXPECT_EQ(4096, pread(fd, buffer, 4096, 8192));
@@ -268,10 +270,10 @@ POSIX_TEST(direct, read_and_write) {
   free(memory);
 }
 
-// The length that counts is the one after the buffered write, wherever its bytes are by now.
+// A direct read must use the file size after a buffered write, even if that write has not been flushed.
 POSIX_TEST(direct, hole_below_an_unwritten_tail) {
   Fd fd("f", O_CREAT | O_RDWR | O_DIRECT);
-  if (fd < 0 && errno == EINVAL) SKIP_TEST("no O_DIRECT here");
+  if (fd < 0 && errno == EINVAL) SKIP_TEST("O_DIRECT: not supported");
   REQUIRE_OK(fd);
   alignas(4096) static char buffer[8192];
   Fd buffered("f", O_WRONLY);
@@ -310,8 +312,8 @@ POSIX_TEST(truncate, times) {
   EXPECT_TIMES([] { EXPECT_OK(truncate("f", 50)); }, {"f", kData});
   Fd fd("f", O_RDWR);
   EXPECT_TIMES([&] { EXPECT_OK(ftruncate(fd, 0)); }, {"f", kData});
-  // Not asked for: that ftruncate to the length the file has moves the times. With its write-back cache the
-  // kernel's FUSE keeps the times itself, and leaves them then (docs/SEMANTICS.md).
+  // Deliberately not checked: that ftruncate to the current size updates the timestamps. With the FUSE
+  // write-back cache, the kernel maintains them and does not update them in that case. See docs/semantics.md.
 }
 
 POSIX_TEST(truncate, errors) {
@@ -358,7 +360,7 @@ POSIX_TEST(large, offsets_beyond_4_gib) {
     EXPECT_EQ(mark, std::string(b, mark.size()));
   }
   EXPECT_OK(fsync(fd));
-  EXPECT_TRUE(Fstat(fd).st_blocks < 2048);  // holes take no space
+  EXPECT_TRUE(Fstat(fd).st_blocks < 2048);  // Holes take no space.
   char b[4096];
   EXPECT_EQ(4096, pread(fd, b, 4096, off_t{3} << 30));
   EXPECT_TRUE(std::all_of(b, b + 4096, [](char c) { return c == 0; }));
@@ -458,7 +460,7 @@ POSIX_TEST(fsync, kinds) {
     EXPECT_OK(fsync(fd));
     EXPECT_OK(fdatasync(fd));
     RemoveAny("x");
-    EXPECT_OK(fsync(fd));  // also without a name
+    EXPECT_OK(fsync(fd));  // Also works after the unlink.
   }
   Make(Type::kFifo, "fifo");
   Fd fifo("fifo", O_RDWR);

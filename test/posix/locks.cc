@@ -1,4 +1,4 @@
-// Advisory locks between processes: flock, fcntl records, open-file-description locks.
+// Advisory locks between processes: flock, fcntl record locks and open file description locks.
 #include <sys/file.h>
 #include <sys/wait.h>
 
@@ -18,7 +18,8 @@ int Record(int fd, int command, short type, off_t at, off_t n, struct flock* out
   return rc;
 }
 
-// A child that runs `body`, says so, and stays until the parent has run `then`.
+// Runs `body` in a child process, then runs `then` in the parent while the child, and thus its locks, still
+// exist.
 void WithHolder(const std::function<void()>& body, const std::function<void(pid_t)>& then) {
   int up[2], down[2];
   EXPECT_OK(pipe(up));
@@ -59,7 +60,7 @@ POSIX_TEST(flock, between_processes) {
         EXPECT_ERRNO(EWOULDBLOCK, flock(fd, LOCK_SH | LOCK_NB));
       });
   Fd fd("f", O_RDWR);
-  EXPECT_OK(flock(fd, LOCK_EX | LOCK_NB));  // the other process has ended
+  EXPECT_OK(flock(fd, LOCK_EX | LOCK_NB));  // The other process has exited.
   WithHolder([] {}, [](pid_t) {});
   EXPECT_OK(flock(fd, LOCK_UN));
   WithHolder(
@@ -81,7 +82,7 @@ POSIX_TEST(flock, belongs_to_the_open_file) {
   EXPECT_ERRNO(EWOULDBLOCK, flock(two, LOCK_EX | LOCK_NB));
   Fd copy(dup(one));
   EXPECT_OK(one.Close());
-  EXPECT_ERRNO(EWOULDBLOCK, flock(two, LOCK_EX | LOCK_NB));  // the copy holds it still
+  EXPECT_ERRNO(EWOULDBLOCK, flock(two, LOCK_EX | LOCK_NB));  // The duplicate still holds the lock.
   EXPECT_OK(copy.Close());
   EXPECT_OK(flock(two, LOCK_EX | LOCK_NB));
   Fd dir(".", O_RDONLY);
@@ -136,10 +137,10 @@ POSIX_TEST(fcntl, records_between_processes) {
         EXPECT_EQ(F_UNLCK, l.l_type);
       });
   Fd fd("f", O_RDWR);
-  EXPECT_OK(Record(fd, F_SETLK, F_WRLCK, 0, 0));  // its locks went with the holder
+  EXPECT_OK(Record(fd, F_SETLK, F_WRLCK, 0, 0));  // The holder's locks were released when it exited.
 }
 
-POSIX_TEST(fcntl, records_go_with_any_close) {
+POSIX_TEST(fcntl, any_close_releases_records) {
   WriteFile("f", "x");
   Fd fd("f", O_RDWR);
   EXPECT_OK(Record(fd, F_SETLK, F_WRLCK, 0, 0));
@@ -165,7 +166,7 @@ POSIX_TEST(fcntl, records_split_and_join) {
     EXPECT_ERRNO(EAGAIN, Record(own, F_SETLK, F_WRLCK, 299, 1));
     EXPECT_OK(Record(own, F_SETLK, F_WRLCK, 300, 1));
   });
-  EXPECT_OK(Record(fd, F_SETLK, F_RDLCK, 0, 50));  // downgrade a part
+  EXPECT_OK(Record(fd, F_SETLK, F_RDLCK, 0, 50));  // Downgrades a part of the range.
   InChild([] {
     Fd own("f", O_RDWR);
     EXPECT_OK(Record(own, F_SETLK, F_RDLCK, 0, 50));
@@ -184,8 +185,7 @@ POSIX_TEST(fcntl, waiting_and_deadlock) {
     if (Record(own, F_SETLK, F_WRLCK, 1, 1) != 0) _exit(1);
     _exit(Record(own, F_SETLKW, F_WRLCK, 0, 1) == 0 ? 0 : errno == EDEADLK ? 3 : 2);
   }
-  // Waits for byte 1, which the child holds while it waits for byte 0: one of the two is told of the
-  // deadlock.
+  // Wait for byte 1, which the child holds while it waits for byte 0. One of the two must get EDEADLK.
   const int rc = [&] {
     struct flock l;
     do {
@@ -217,13 +217,13 @@ POSIX_TEST(ofd, belongs_to_the_open_file) {
   EXPECT_ERRNO(EAGAIN, Record(two, F_OFD_SETLK, F_WRLCK, 5, 10));
   {
     Fd other("f", O_RDONLY);
-  }  // another close does not drop it
+  }  // Closing another descriptor does not release the lock.
   EXPECT_ERRNO(EAGAIN, Record(two, F_OFD_SETLK, F_WRLCK, 5, 10));
   struct flock l;
   EXPECT_OK(Record(two, F_OFD_GETLK, F_WRLCK, 5, 10, &l));
   EXPECT_EQ(F_WRLCK, l.l_type);
   EXPECT_EQ(-1, l.l_pid);
-  InChild([&] {  // inherited by a child: the same open file
+  InChild([&] {  // The child inherits the same open file description.
     EXPECT_OK(Record(one, F_OFD_SETLK, F_WRLCK, 0, 10));
     EXPECT_ERRNO(EAGAIN, Record(Fd("f", O_RDWR), F_SETLK, F_WRLCK, 0, 1));
   });
@@ -235,7 +235,7 @@ POSIX_TEST(lease, read_lease) {
   WriteFile("f", "x");
   Fd fd("f", O_RDONLY);
   errno = 0;
-  if (fcntl(fd, F_SETLEASE, F_RDLCK) != 0) SKIP_TEST("no leases here");
+  if (fcntl(fd, F_SETLEASE, F_RDLCK) != 0) SKIP_TEST("leases: not supported");
   EXPECT_EQ(F_RDLCK, fcntl(fd, F_GETLEASE));
   EXPECT_OK(fcntl(fd, F_SETLEASE, F_UNLCK));
 }

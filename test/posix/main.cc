@@ -1,4 +1,4 @@
-// posix_conformance DIR: runs all tests below DIR and says which checks fail.
+// posix_conformance DIR runs all tests in DIR and prints the checks that fail.
 #include <ftw.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
@@ -35,7 +35,7 @@ void RunTest(const TestCase& test, bool verbose) {
   }
   const std::string dir = top + "/" + name;
   if (mkdir(dir.c_str(), 0777) != 0 || chmod(dir.c_str(), 0777) != 0) {
-    Failure(__FILE__, __LINE__, "cannot make " + dir + ": " + strerror(errno));
+    Failure(__FILE__, __LINE__, "cannot create " + dir + ": " + strerror(errno));
     return;
   }
   timespec began, ended;
@@ -52,11 +52,11 @@ void RunTest(const TestCase& test, bool verbose) {
   int status = 0;
   while (waitpid(pid, &status, 0) < 0 && errno == EINTR) {
   }
-  kill(-pid, SIGKILL);  // what the test may have left
+  kill(-pid, SIGKILL);  // Kill any processes that the test left behind.
   if (status != 0) {
     const bool late = WIFSIGNALED(status) && WTERMSIG(status) == SIGALRM;
     Failure(__FILE__, __LINE__,
-            late ? Fmt("did not end within %u s", kTestSeconds) : Fmt("ended with status 0x%x", status));
+            late ? Fmt("timed out after %u s", kTestSeconds) : Fmt("exited with wait status 0x%x", status));
   }
   RemoveTree(dir);
   clock_gettime(CLOCK_MONOTONIC, &ended);
@@ -101,10 +101,12 @@ int main(int argc, char** argv) {
   if (dir.empty() && !list) {
     fprintf(stderr,
             "usage: posix_conformance DIR [--here] [--filter TEXT] [--list] [--verbose] [--canary]\n"
-            "  DIR       a directory on the file system to test\n"
-            "  --here    works in DIR itself, not in a directory of its own in it\n"
-            "  --filter  only tests whose area.name contains TEXT\n"
-            "  --canary  adds one check that must fail: the exit code must be 1\n");
+            "  DIR        a directory on the file system to test\n"
+            "  --here     run directly in DIR instead of in a new subdirectory\n"
+            "  --filter   run only the tests whose area.name contains TEXT\n"
+            "  --list     print the test names and exit\n"
+            "  --verbose  print the duration of each test\n"
+            "  --canary   add a check that always fails, to show that failures give exit code 1\n");
     return 2;
   }
   if (list) {
@@ -122,7 +124,7 @@ int main(int argc, char** argv) {
   signal(SIGPIPE, SIG_IGN);
   top = here ? dir : dir + Fmt("/posix.%d", getpid());
   if (!here && mkdir(top.c_str(), 0755) != 0) {
-    fprintf(stderr, "posix_conformance: cannot make %s: %s\n", top.c_str(), strerror(errno));
+    fprintf(stderr, "posix_conformance: cannot create %s: %s\n", top.c_str(), strerror(errno));
     return 2;
   }
   SharedCounters();

@@ -1,4 +1,4 @@
-// Memory-mapped files: sharing, coherence with read and write, ends of files.
+// Memory-mapped files: sharing, coherence with read and write, and access beyond the end of the file.
 #include <setjmp.h>
 #include <signal.h>
 #include <sys/mman.h>
@@ -29,8 +29,8 @@ void OnBus(int) {
   siglongjmp(jump, 1);
 }
 
-// Whether touching the byte raises SIGBUS.
-bool Bus(volatile char* p, bool write) {
+// Returns true if accessing the byte raises SIGBUS.
+bool RaisesSigbus(volatile char* p, bool write) {
   struct sigaction action = {}, old;
   action.sa_handler = OnBus;
   sigaction(SIGBUS, &action, &old);
@@ -96,7 +96,7 @@ POSIX_TEST(mmap, written_back_after_unmap) {
   EXPECT_TRUE(ReadAll("f") == Pattern(1 << 20));
 }
 
-POSIX_TEST(mmap, private_writes_do_not) {
+POSIX_TEST(mmap, private_writes_do_not_reach_the_file) {
   WriteFile("f", "original");
   Fd fd("f", O_RDONLY);
   Map map(fd, 8, PROT_READ | PROT_WRITE, MAP_PRIVATE);
@@ -125,18 +125,18 @@ POSIX_TEST(mmap, past_the_end) {
   Fd fd("f", O_RDWR);
   Map map(fd, 3 * 4096);
   REQUIRE_OK(map.ok() ? 0 : -1);
-  EXPECT_EQ(0, map.get()[5000]);  // the rest of the last page is zero
-  EXPECT_TRUE(!Bus(map.get() + 8191, false));
-  EXPECT_TRUE(Bus(map.get() + 8192, false));
-  EXPECT_TRUE(Bus(map.get() + 8192, true));
-  map.get()[6000] = 'x';  // goes nowhere
+  EXPECT_EQ(0, map.get()[5000]);  // The rest of the last page reads as zeros.
+  EXPECT_TRUE(!RaisesSigbus(map.get() + 8191, false));
+  EXPECT_TRUE(RaisesSigbus(map.get() + 8192, false));
+  EXPECT_TRUE(RaisesSigbus(map.get() + 8192, true));
+  map.get()[6000] = 'x';  // A store beyond the end of the file is discarded.
   EXPECT_EQ(5000, Fstat(fd).st_size);
   EXPECT_OK(ftruncate(fd, 3 * 4096));
-  EXPECT_TRUE(!Bus(map.get() + 8192, true));
+  EXPECT_TRUE(!RaisesSigbus(map.get() + 8192, true));
   EXPECT_EQ(1, ReadAllFd(fd)[8192]);
   EXPECT_OK(ftruncate(fd, 4096));
-  EXPECT_TRUE(Bus(map.get() + 4096, false));
-  EXPECT_TRUE(!Bus(map.get() + 4095, false));
+  EXPECT_TRUE(RaisesSigbus(map.get() + 4096, false));
+  EXPECT_TRUE(!RaisesSigbus(map.get() + 4095, false));
   EXPECT_OK(ftruncate(fd, 8192));
   EXPECT_EQ(0, map.get()[4096]);
   EXPECT_EQ(0, map.get()[6000]);
@@ -179,7 +179,7 @@ POSIX_TEST(mmap, errors) {
 }
 
 POSIX_TEST(mmap, truncated_then_written) {
-  // A page that was mapped, cut off and grown again must not show its old bytes.
+  // A mapped page that is truncated away and then regrown must not show its old data.
   WriteFile("f", Pattern(3 * 4096));
   Fd fd("f", O_RDWR);
   Map map(fd, 3 * 4096);

@@ -1,5 +1,5 @@
-// What every call that takes a path does with bad paths: one table of calls, one test for each kind of
-// badness.
+// Path resolution errors. Each test applies one kind of invalid path to a table of all system calls that take
+// a path.
 #include <dirent.h>
 #include <sched.h>
 #include <sys/mount.h>
@@ -13,10 +13,10 @@ namespace posix {
 namespace {
 
 enum : int {
-  kCreates = 1,  // makes the name: a missing one is no error, a present one is
-  kFollows = 2,  // follows a symbolic link in the last component
-  kChanges = 4,  // modifies the file system
-  kDirOnly = 8,  // wants a directory
+  kCreates = 1,  // Creates the entry, and fails if it exists.
+  kFollows = 2,  // Follows a symlink in the last component.
+  kChanges = 4,  // Modifies the file system.
+  kDirOnly = 8,  // Requires a directory.
 };
 
 struct PathCall {
@@ -103,8 +103,9 @@ void CleanUp() {
   unlink("made-by-rename");
 }
 
-// For each call: a check with the path, in a child because chdir is among them.
-void All(const std::string& path, int error, const std::function<bool(const PathCall&)>& which = nullptr) {
+// Checks that every call, or every call that `which` selects, fails with `error` for `path`.
+void ExpectAllFail(const std::string& path, int error,
+                   const std::function<bool(const PathCall&)>& which = nullptr) {
   for (const PathCall& c : kCalls) {
     if (which && !which(c)) continue;
     const Scope scope(c.name);
@@ -113,7 +114,7 @@ void All(const std::string& path, int error, const std::function<bool(const Path
   }
 }
 
-bool Missing(const PathCall& c) {
+bool NeedsExistingEntry(const PathCall& c) {
   return (c.flags & kCreates) == 0;
 }
 
@@ -121,18 +122,18 @@ bool Missing(const PathCall& c) {
 
 POSIX_TEST(path, missing_last_component) {
   Make(Type::kFile, "source");
-  All("missing", ENOENT, Missing);
+  ExpectAllFail("missing", ENOENT, NeedsExistingEntry);
 }
 
 POSIX_TEST(path, missing_prefix) {
   Make(Type::kFile, "source");
-  All("missing/name", ENOENT);
-  All("missing/../name", ENOENT);
+  ExpectAllFail("missing/name", ENOENT);
+  ExpectAllFail("missing/../name", ENOENT);
 }
 
 POSIX_TEST(path, empty) {
   Make(Type::kFile, "source");
-  All("", ENOENT);
+  ExpectAllFail("", ENOENT);
 }
 
 POSIX_TEST(path, prefix_not_a_directory) {
@@ -140,9 +141,9 @@ POSIX_TEST(path, prefix_not_a_directory) {
   for (Type type : Types(false, false)) {
     const Scope scope(TypeName(type));
     Make(type, "prefix");
-    All("prefix/name", ENOTDIR);
-    All("prefix/.", ENOTDIR);
-    All("prefix/..", ENOTDIR);
+    ExpectAllFail("prefix/name", ENOTDIR);
+    ExpectAllFail("prefix/.", ENOTDIR);
+    ExpectAllFail("prefix/..", ENOTDIR);
     unlink("prefix");
   }
 }
@@ -150,7 +151,7 @@ POSIX_TEST(path, prefix_not_a_directory) {
 POSIX_TEST(path, prefix_is_dangling_symlink) {
   Make(Type::kFile, "source");
   Make(Type::kSymlink, "prefix");
-  All("prefix/name", ENOENT);
+  ExpectAllFail("prefix/name", ENOENT);
 }
 
 POSIX_TEST(path, loop_in_prefix) {
@@ -158,19 +159,19 @@ POSIX_TEST(path, loop_in_prefix) {
   EXPECT_OK(symlink("two", "one"));
   EXPECT_OK(symlink("one", "two"));
   EXPECT_OK(symlink("self", "self"));
-  All("one/name", ELOOP);
-  All("self/name", ELOOP);
+  ExpectAllFail("one/name", ELOOP);
+  ExpectAllFail("self/name", ELOOP);
 }
 
 POSIX_TEST(path, loop_in_last_component) {
   EXPECT_OK(symlink("two", "one"));
   EXPECT_OK(symlink("one", "two"));
-  All("one", ELOOP, [](const PathCall& c) { return (c.flags & kFollows) != 0; });
+  ExpectAllFail("one", ELOOP, [](const PathCall& c) { return (c.flags & kFollows) != 0; });
 }
 
 POSIX_TEST(path, dangling_last_component) {
   EXPECT_OK(symlink("nowhere", "link"));
-  All("link", ENOENT, [](const PathCall& c) { return (c.flags & kFollows) != 0; });
+  ExpectAllFail("link", ENOENT, [](const PathCall& c) { return (c.flags & kFollows) != 0; });
 }
 
 POSIX_TEST(path, chain_of_40_symlinks_resolves_41_does_not) {
@@ -185,9 +186,9 @@ POSIX_TEST(path, component_of_256_bytes) {
   Make(Type::kFile, "source");
   Make(Type::kDir, "d");
   const std::string name(256, 'n');
-  All(name, ENAMETOOLONG);
-  All("d/" + name, ENAMETOOLONG);
-  All(name + "/x", ENAMETOOLONG);
+  ExpectAllFail(name, ENAMETOOLONG);
+  ExpectAllFail("d/" + name, ENAMETOOLONG);
+  ExpectAllFail(name + "/x", ENAMETOOLONG);
 }
 
 POSIX_TEST(path, component_of_255_bytes) {
@@ -202,15 +203,15 @@ POSIX_TEST(path, component_of_255_bytes) {
     EXPECT_OK(RemoveAny(name));
     unlink("source");
   }
-  All(name, ENOENT, Missing);
+  ExpectAllFail(name, ENOENT, NeedsExistingEntry);
 }
 
 POSIX_TEST(path, path_of_4096_bytes) {
   Make(Type::kFile, "source");
   std::string path;
   while (path.size() < 4094) path += "./";
-  path += "xy";  // 4096 bytes and the terminating zero
-  All(path, ENAMETOOLONG);
+  path += "xy";  // With the terminating NUL, this exceeds PATH_MAX.
+  ExpectAllFail(path, ENAMETOOLONG);
 }
 
 POSIX_TEST(path, path_of_4095_bytes) {
@@ -240,7 +241,7 @@ POSIX_TEST(path, name_exists) {
     const Scope scope(TypeName(type));
     Make(type, "taken");
     Make(Type::kFile, "source");
-    All("taken", EEXIST, [](const PathCall& c) { return (c.flags & kCreates) != 0; });
+    ExpectAllFail("taken", EEXIST, [](const PathCall& c) { return (c.flags & kCreates) != 0; });
     RemoveAny("taken");
     unlink("source");
   }
@@ -250,7 +251,7 @@ POSIX_TEST(path, wants_a_directory) {
   for (Type type : Types(false, false)) {
     const Scope scope(TypeName(type));
     Make(type, "file");
-    All("file", ENOTDIR, [](const PathCall& c) { return (c.flags & kDirOnly) != 0; });
+    ExpectAllFail("file", ENOTDIR, [](const PathCall& c) { return (c.flags & kDirOnly) != 0; });
     unlink("file");
   }
 }
@@ -258,7 +259,7 @@ POSIX_TEST(path, wants_a_directory) {
 POSIX_TEST(path, trailing_slash_on_a_file) {
   Make(Type::kFile, "source");
   Make(Type::kFile, "file");
-  All("file/", ENOTDIR, [](const PathCall& c) { return (c.flags & kCreates) == 0; });
+  ExpectAllFail("file/", ENOTDIR, [](const PathCall& c) { return (c.flags & kCreates) == 0; });
 }
 
 POSIX_ROOT_TEST(path, search_permission_of_the_prefix) {
@@ -271,14 +272,14 @@ POSIX_ROOT_TEST(path, search_permission_of_the_prefix) {
   EXPECT_OK(chmod("closed", 0666));
   for (const User& user : {kAlice, kBob}) {
     As(user, [] {
-      All("closed/file", EACCES);
-      All("closed/dir", EACCES);
-      All("closed/missing", EACCES);
-      All("closed/dir/missing", EACCES);
+      ExpectAllFail("closed/file", EACCES);
+      ExpectAllFail("closed/dir", EACCES);
+      ExpectAllFail("closed/missing", EACCES);
+      ExpectAllFail("closed/dir/missing", EACCES);
     });
   }
   EXPECT_OK(chmod("closed", 0700));
-  As(kBob, [] { All("closed/file", EACCES); });
+  As(kBob, [] { ExpectAllFail("closed/file", EACCES); });
   As(kAlice, [] {
     struct stat st;
     EXPECT_OK(stat("closed/file", &st));
@@ -291,33 +292,33 @@ POSIX_ROOT_TEST(path, write_permission_of_the_parent) {
   Make(Type::kFile, "closed/file", 0666, kAlice.uid, kAlice.gid);
   Make(Type::kDir, "closed/dir", 0777, kAlice.uid, kAlice.gid);
   As(kAlice, [] {
-    All("closed/new", EACCES, [](const PathCall& c) { return (c.flags & kCreates) != 0; });
+    ExpectAllFail("closed/new", EACCES, [](const PathCall& c) { return (c.flags & kCreates) != 0; });
     EXPECT_ERRNO(EACCES, unlink("closed/file"));
     EXPECT_ERRNO(EACCES, rmdir("closed/dir"));
     EXPECT_ERRNO(EACCES, rename("closed/file", "out"));
     EXPECT_ERRNO(EACCES, rename("closed/dir", "out"));
     EXPECT_ERRNO(EACCES, rename("source", "closed/in"));
     EXPECT_ERRNO(EACCES, rename("source", "closed/file"));
-    All("closed/file", EEXIST, [](const PathCall& c) { return (c.flags & kCreates) != 0; });
+    ExpectAllFail("closed/file", EEXIST, [](const PathCall& c) { return (c.flags & kCreates) != 0; });
   });
 }
 
-// A read-only bind mount of the directory itself, in a mount namespace of our own.
+// Uses a read-only bind mount of the working directory in a private mount namespace.
 POSIX_ROOT_TEST(path, read_only) {
   Make(Type::kFile, "source");
   Make(Type::kFile, "file");
   Make(Type::kDir, "dir");
   EXPECT_OK(setxattr("file", "user.x", "v", 1, 0));
-  if (unshare(CLONE_NEWNS) != 0) SKIP_TEST("no mount namespaces here");
+  if (unshare(CLONE_NEWNS) != 0) SKIP_TEST("mount namespaces: not supported");
   EXPECT_OK(mount("none", "/", nullptr, MS_REC | MS_PRIVATE, nullptr));
   char here[PATH_MAX];
   EXPECT_TRUE(getcwd(here, sizeof here) != nullptr);
   REQUIRE_OK(mount(here, here, nullptr, MS_BIND, nullptr));
   REQUIRE_OK(mount("none", here, nullptr, MS_BIND | MS_REMOUNT | MS_RDONLY, nullptr));
   EXPECT_OK(chdir(here));
-  All("file", EROFS,
-      [](const PathCall& c) { return (c.flags & (kChanges | kCreates | kDirOnly)) == kChanges; });
-  All("new", EROFS, [](const PathCall& c) { return (c.flags & kCreates) != 0; });
+  ExpectAllFail("file", EROFS,
+                [](const PathCall& c) { return (c.flags & (kChanges | kCreates | kDirOnly)) == kChanges; });
+  ExpectAllFail("new", EROFS, [](const PathCall& c) { return (c.flags & kCreates) != 0; });
   EXPECT_ERRNO(EROFS, rmdir("dir"));
   EXPECT_ERRNO(EROFS, access("file", W_OK));
   EXPECT_OK(access("file", R_OK));
@@ -344,7 +345,7 @@ POSIX_TEST(path, across_file_systems) {
   EXPECT_ERRNO(EXDEV, rename("dir", there.c_str()));
 }
 
-// A directory descriptor takes the place of the working directory.
+// The *at calls resolve relative paths against a directory descriptor.
 POSIX_TEST(path, relative_to_descriptors) {
   Make(Type::kDir, "d");
   WriteFile("d/file", "x");

@@ -1,4 +1,4 @@
-// Listing directories: completeness while they change, positions, d_type, size.
+// Directory listings: completeness during concurrent changes, positions, d_type and large directories.
 #include <dirent.h>
 
 #include <algorithm>
@@ -14,7 +14,7 @@ struct Seen {
   std::string name;
   unsigned char type;
   ino_t ino;
-  long after;  // telldir after it
+  long after;  // The result of telldir after this entry.
 };
 
 std::vector<Seen> Walk(DIR* d, size_t most = SIZE_MAX) {
@@ -79,7 +79,7 @@ POSIX_TEST(readdir, twenty_thousand_entries) {
   }
   EXPECT_EQ(seen.size(), names.size());
   EXPECT_EQ(seen.size(), places.size());
-  // Any position can be returned to, in any order.
+  // seekdir works for any position, in any order.
   for (size_t at : {size_t{0}, size_t{1}, size_t{2}, size_t{17}, size_t{9999}, size_t{19999}, size_t{5000},
                     size_t{20000}}) {
     seekdir(d, seen[at].after);
@@ -89,7 +89,7 @@ POSIX_TEST(readdir, twenty_thousand_entries) {
   rewinddir(d);
   EXPECT_EQ(seen.size(), Walk(d).size());
   closedir(d);
-  // rm -rf: remove while listing.
+  // Remove entries while listing them, as `rm -rf` does.
   d = opendir(".");
   int removed = 0;
   while (const dirent* e = readdir(d)) {
@@ -100,7 +100,8 @@ POSIX_TEST(readdir, twenty_thousand_entries) {
   EXPECT_EQ(0u, List(".").size());
 }
 
-// What stays is seen exactly once; what comes or goes meanwhile at most once.
+// An entry that exists throughout is listed exactly once. One that is added or removed is listed at most
+// once.
 POSIX_TEST(readdir, stable_while_entries_come_and_go) {
   constexpr int kCount = 3000;
   for (int i = 0; i < kCount; i++) EXPECT_OK(mknod(Fmt("stay-%d", i).c_str(), S_IFREG | 0644, 0));
@@ -131,7 +132,7 @@ POSIX_TEST(readdir, seekdir_to_a_removed_entry) {
   EXPECT_EQ(1002u, seen.size());
   for (size_t at : {500u, 501u, 502u}) unlink(seen[at].name.c_str());
   seekdir(d, seen[499].after);
-  // Whether the removed ones still show is open; all others follow in their order.
+  // The removed entries may or may not be listed. All others must follow in their original order.
   auto rest = Walk(d);
   std::erase_if(rest, [](const Seen& s) { return !Exists(s.name); });
   EXPECT_EQ(seen.size() - 503, rest.size());

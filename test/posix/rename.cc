@@ -40,7 +40,7 @@ POSIX_TEST(rename, every_type_keeps_everything) {
   }
 }
 
-// What may replace what.
+// Renames every file type over every file type.
 POSIX_TEST(rename, over_existing) {
   for (Type from : Types()) {
     for (Type to : Types()) {
@@ -80,7 +80,7 @@ POSIX_TEST(rename, two_names_of_one_file) {
   EXPECT_OK(link("a", "b"));
   Make(Type::kDir, "d");
   EXPECT_OK(link("a", "d/c"));
-  EXPECT_OK(rename("a", "b"));  // nothing happens
+  EXPECT_OK(rename("a", "b"));  // Both names refer to one inode, so this is a no-op.
   EXPECT_TRUE(Exists("a") && Exists("b"));
   EXPECT_OK(rename("a", "d/c"));
   EXPECT_TRUE(Exists("a") && Exists("d/c"));
@@ -181,7 +181,7 @@ POSIX_TEST(rename, trailing_slashes) {
   EXPECT_ERRNO(ENOTDIR, rename("f", "g/"));
 }
 
-// A name that is being replaced is there at every moment.
+// The target exists at all times while it is being replaced.
 POSIX_TEST(rename, replacing_is_atomic) {
   WriteFile("target", "0");
   InChild([] {
@@ -278,7 +278,7 @@ POSIX_TEST(renameat2, bad_flags) {
 POSIX_ROOT_TEST(renameat2, whiteout) {
   WriteFile("a", "content");
   errno = 0;
-  if (Rename2("a", "b", RENAME_WHITEOUT) != 0 && errno == EINVAL) SKIP_TEST("no RENAME_WHITEOUT here");
+  if (Rename2("a", "b", RENAME_WHITEOUT) != 0 && errno == EINVAL) SKIP_TEST("RENAME_WHITEOUT: not supported");
   EXPECT_EQ(std::string("content"), ReadAll("b"));
   const struct stat st = Lstat("a");
   EXPECT_TRUE(S_ISCHR(st.st_mode));
@@ -291,7 +291,7 @@ POSIX_ROOT_TEST(renameat2, whiteout) {
   EXPECT_EQ(std::string("content"), ReadAll("c"));
 }
 
-// In a sticky directory a name may be taken away only by the owner of the file or of the directory.
+// In a sticky directory, only the owner of the file or of the directory may remove or rename an entry.
 POSIX_ROOT_TEST(sticky, matrix) {
   const User users[] = {kAlice, kBob, {65533, 65533}};
   for (Type type : Types()) {
@@ -336,7 +336,7 @@ POSIX_ROOT_TEST(sticky, matrix) {
   }
 }
 
-// A directory moved to another parent changes its "..": its owner's write permission is needed.
+// Moving a directory to another parent changes its "..", which requires write permission on the directory.
 POSIX_ROOT_TEST(rename, directory_of_someone_else) {
   EXPECT_OK(mkdir("a", 0777));
   EXPECT_OK(mkdir("b", 0777));

@@ -1,4 +1,4 @@
-// What the harness and main.cc share.
+// The interface between the harness and main.cc.
 #pragma once
 
 #include <atomic>
@@ -6,7 +6,7 @@
 
 namespace posix {
 
-// In memory that all processes of a run share.
+// Lives in memory that is shared by all processes of a run.
 struct Counters {
   std::atomic<long> passed{0}, failed{0}, skipped{0};
 };

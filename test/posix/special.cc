@@ -1,4 +1,4 @@
-// Fifos, sockets and devices in use; several processes at once; watches.
+// FIFOs, sockets, devices, inotify, and concurrent access by several processes.
 #include <poll.h>
 #include <signal.h>
 #include <sys/inotify.h>
@@ -29,7 +29,7 @@ int Connect(int fd, const char* path) {
   return connect(fd, reinterpret_cast<const sockaddr*>(&a), sizeof a);
 }
 
-// Runs `body` in n processes at once; each says by its exit code whether all was well.
+// Runs `body(i)` in `n` concurrent processes, and checks that each returns true.
 void InParallel(int n, const std::function<bool(int)>& body) {
   std::vector<pid_t> pids;
   for (int i = 0; i < n; i++) {

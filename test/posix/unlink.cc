@@ -1,4 +1,4 @@
-// link, unlink, rmdir; files and directories that are open without a name; O_TMPFILE.
+// link, unlink and rmdir; files and directories that are removed while open; O_TMPFILE.
 #include <dirent.h>
 #include <sys/wait.h>
 #include <sys/xattr.h>
@@ -258,7 +258,7 @@ bool HasTmpFile() {
 }  // namespace
 
 POSIX_TEST(tmpfile, becomes_a_file) {
-  if (!HasTmpFile()) SKIP_TEST("no O_TMPFILE here");
+  if (!HasTmpFile()) SKIP_TEST("O_TMPFILE: not supported");
   Fd fd(TmpFile(".", O_RDWR, 0640));
   REQUIRE_OK(fd);
   EXPECT_EQ(0u, Fstat(fd).st_nlink);
@@ -278,7 +278,7 @@ POSIX_TEST(tmpfile, becomes_a_file) {
 }
 
 POSIX_TEST(tmpfile, excl_can_never_be_linked) {
-  if (!HasTmpFile()) SKIP_TEST("no O_TMPFILE here");
+  if (!HasTmpFile()) SKIP_TEST("O_TMPFILE: not supported");
   Fd fd(TmpFile(".", O_RDWR | O_EXCL, 0600));
   REQUIRE_OK(fd);
   EXPECT_ERRNO(ENOENT, linkat(AT_FDCWD, Fmt("/proc/self/fd/%d", int(fd)).c_str(), AT_FDCWD, "named",
@@ -288,7 +288,7 @@ POSIX_TEST(tmpfile, excl_can_never_be_linked) {
 }
 
 POSIX_TEST(tmpfile, errors_and_times) {
-  if (!HasTmpFile()) SKIP_TEST("no O_TMPFILE here");
+  if (!HasTmpFile()) SKIP_TEST("O_TMPFILE: not supported");
   Make(Type::kFile, "f");
   Make(Type::kDir, "d");
   EXPECT_ERRNO(EINVAL, TmpFile(".", O_RDONLY, 0600));
@@ -299,7 +299,7 @@ POSIX_TEST(tmpfile, errors_and_times) {
 }
 
 POSIX_ROOT_TEST(tmpfile, owner_and_permissions) {
-  if (!HasTmpFile()) SKIP_TEST("no O_TMPFILE here");
+  if (!HasTmpFile()) SKIP_TEST("O_TMPFILE: not supported");
   EXPECT_OK(mkdir("d", 0777));
   EXPECT_OK(mkdir("closed", 0755));
   As(kAlice, [] {

@@ -1,4 +1,4 @@
-// utimensat and futimens; the rules of atime.
+// utimensat, futimens and the rules for updating atime.
 #include <sys/time.h>
 #include <utime.h>
 
@@ -7,7 +7,7 @@
 namespace posix {
 namespace {
 
-int Set(const char* path, timespec atime, timespec mtime, int flags = 0) {
+int Utimens(const char* path, timespec atime, timespec mtime, int flags = 0) {
   const timespec times[2] = {atime, mtime};
   return utimensat(AT_FDCWD, path, times, flags);
 }
@@ -27,7 +27,7 @@ POSIX_TEST(utimens, nanoseconds_of_every_type) {
     const Scope scope(TypeName(type));
     Make(type, "f");
     for (long nsec : {0L, 1L, 123456789L, 999999999L, 500000001L}) {
-      EXPECT_OK(Set("f", {1500000000, nsec}, {1600000000, 999999999 - nsec}, AT_SYMLINK_NOFOLLOW));
+      EXPECT_OK(Utimens("f", {1500000000, nsec}, {1600000000, 999999999 - nsec}, AT_SYMLINK_NOFOLLOW));
       const struct stat st = Lstat("f");
       EXPECT_EQ(1500000000, st.st_atim.tv_sec);
       EXPECT_EQ(nsec, st.st_atim.tv_nsec);
@@ -44,7 +44,7 @@ POSIX_TEST(utimens, seconds_far_and_negative) {
                    8589934591L}) {
     const Scope scope(Fmt("second %ld", sec));
     for (long nsec : {0L, 1L, 999999999L}) {
-      EXPECT_OK(Set("f", {sec, nsec}, {sec, nsec}));
+      EXPECT_OK(Utimens("f", {sec, nsec}, {sec, nsec}));
       const struct stat st = Lstat("f");
       EXPECT_EQ(sec, st.st_mtim.tv_sec);
       EXPECT_EQ(nsec, st.st_mtim.tv_nsec);
@@ -59,21 +59,21 @@ POSIX_TEST(utimens, now_and_omit) {
     const Scope scope(TypeName(type));
     const int flags = AT_SYMLINK_NOFOLLOW;
     Make(type, "f");
-    EXPECT_OK(Set("f", {1000, 1}, {2000, 2}, flags));
-    EXPECT_OK(Set("f", kOmit, {3000, 3}, flags));
+    EXPECT_OK(Utimens("f", {1000, 1}, {2000, 2}, flags));
+    EXPECT_OK(Utimens("f", kOmit, {3000, 3}, flags));
     EXPECT_EQ(1000, Lstat("f").st_atime);
     EXPECT_EQ(3000, Lstat("f").st_mtime);
-    EXPECT_OK(Set("f", {4000, 4}, kOmit, flags));
+    EXPECT_OK(Utimens("f", {4000, 4}, kOmit, flags));
     EXPECT_EQ(4000, Lstat("f").st_atime);
     EXPECT_EQ(3000, Lstat("f").st_mtime);
     EXPECT_EQ(3, Lstat("f").st_mtim.tv_nsec);
-    EXPECT_OK(Set("f", kNow, kOmit, flags));
+    EXPECT_OK(Utimens("f", kNow, kOmit, flags));
     EXPECT_TRUE(IsNow(Lstat("f").st_atim));
     EXPECT_EQ(3000, Lstat("f").st_mtime);
-    EXPECT_OK(Set("f", {1000, 1}, kNow, flags));
+    EXPECT_OK(Utimens("f", {1000, 1}, kNow, flags));
     EXPECT_EQ(1000, Lstat("f").st_atime);
     EXPECT_TRUE(IsNow(Lstat("f").st_mtim));
-    EXPECT_OK(Set("f", {1000, 1}, {2000, 2}, flags));
+    EXPECT_OK(Utimens("f", {1000, 1}, {2000, 2}, flags));
     EXPECT_OK(utimensat(AT_FDCWD, "f", nullptr, flags));
     EXPECT_TRUE(IsNow(Lstat("f").st_atim));
     EXPECT_TRUE(IsNow(Lstat("f").st_mtim));
@@ -88,12 +88,12 @@ POSIX_TEST(utimens, ctime) {
     Make(Type::kDir, "p");
     Make(type, "p/f");
     const int flags = AT_SYMLINK_NOFOLLOW;
-    EXPECT_OK(Set("p/f", {1, 0}, {2, 0}, flags));
-    EXPECT_TIMES([&] { EXPECT_OK(Set("p/f", {5, 0}, {2, 0}, flags)); }, {"p/f", kCtime | kAtime},
+    EXPECT_OK(Utimens("p/f", {1, 0}, {2, 0}, flags));
+    EXPECT_TIMES([&] { EXPECT_OK(Utimens("p/f", {5, 0}, {2, 0}, flags)); }, {"p/f", kCtime | kAtime},
                  {"p", kNone});
-    EXPECT_TIMES([&] { EXPECT_OK(Set("p/f", {5, 0}, {7, 0}, flags)); }, {"p/f", kCtime | kMtime},
+    EXPECT_TIMES([&] { EXPECT_OK(Utimens("p/f", {5, 0}, {7, 0}, flags)); }, {"p/f", kCtime | kMtime},
                  {"p", kNone});
-    EXPECT_TIMES([&] { EXPECT_OK(Set("p/f", kOmit, kOmit, flags)); }, {"p/f", kNone}, {"p", kNone});
+    EXPECT_TIMES([&] { EXPECT_OK(Utimens("p/f", kOmit, kOmit, flags)); }, {"p/f", kNone}, {"p", kNone});
     EXPECT_EQ(5, Lstat("p/f").st_atime);
     RemoveAny("p/f");
     rmdir("p");
@@ -102,10 +102,10 @@ POSIX_TEST(utimens, ctime) {
 
 POSIX_TEST(utimens, bad_arguments) {
   Make(Type::kFile, "f");
-  EXPECT_ERRNO(EINVAL, Set("f", {1, 1000000000}, {1, 0}));
-  EXPECT_ERRNO(EINVAL, Set("f", {1, 0}, {1, -1}));
-  EXPECT_ERRNO(EINVAL, Set("f", {1, -5}, {1, 0}));
-  EXPECT_ERRNO(EINVAL, Set("f", {1, 0}, {1, 0}, 0x40000000));
+  EXPECT_ERRNO(EINVAL, Utimens("f", {1, 1000000000}, {1, 0}));
+  EXPECT_ERRNO(EINVAL, Utimens("f", {1, 0}, {1, -1}));
+  EXPECT_ERRNO(EINVAL, Utimens("f", {1, -5}, {1, 0}));
+  EXPECT_ERRNO(EINVAL, Utimens("f", {1, 0}, {1, 0}, 0x40000000));
   const timespec good[2] = {{1, 0}, {2, 0}};
   EXPECT_ERRNO(EBADF, futimens(1000, good));
 }
@@ -132,46 +132,46 @@ POSIX_TEST(utimens, by_descriptor_and_old_calls) {
 POSIX_TEST(utimens, symlink_itself_or_target) {
   Make(Type::kFile, "f");
   EXPECT_OK(symlink("f", "l"));
-  EXPECT_OK(Set("f", {1, 0}, {2, 0}));
-  EXPECT_OK(Set("l", {3, 0}, {4, 0}, AT_SYMLINK_NOFOLLOW));
+  EXPECT_OK(Utimens("f", {1, 0}, {2, 0}));
+  EXPECT_OK(Utimens("l", {3, 0}, {4, 0}, AT_SYMLINK_NOFOLLOW));
   EXPECT_EQ(2, Lstat("f").st_mtime);
   EXPECT_EQ(4, Lstat("l").st_mtime);
-  EXPECT_OK(Set("l", {5, 0}, {6, 0}));
+  EXPECT_OK(Utimens("l", {5, 0}, {6, 0}));
   EXPECT_EQ(6, Lstat("f").st_mtime);
   EXPECT_EQ(4, Lstat("l").st_mtime);
 }
 
-POSIX_ROOT_TEST(utimens, who_may) {
+POSIX_ROOT_TEST(utimens, permissions) {
   for (Type type : Types(true, false)) {
     const Scope scope(TypeName(type));
     Make(type, "f", 0644, kAlice.uid, kAlice.gid);
-    EXPECT_OK(Set("f", {1, 0}, {2, 0}));
+    EXPECT_OK(Utimens("f", {1, 0}, {2, 0}));
     As(kAlice, [] {
-      EXPECT_OK(Set("f", {3, 0}, {4, 0}));
-      EXPECT_OK(Set("f", kNow, kNow));
-      EXPECT_OK(Set("f", kNow, kOmit));
-      EXPECT_OK(Set("f", {3, 0}, {4, 0}));
+      EXPECT_OK(Utimens("f", {3, 0}, {4, 0}));
+      EXPECT_OK(Utimens("f", kNow, kNow));
+      EXPECT_OK(Utimens("f", kNow, kOmit));
+      EXPECT_OK(Utimens("f", {3, 0}, {4, 0}));
     });
     EXPECT_TIMES(
         [] {
           As(kBob, [] {
-            EXPECT_ERRNO(EPERM, Set("f", {5, 0}, {6, 0}));
-            EXPECT_ERRNO(EPERM, Set("f", kOmit, {6, 0}));
-            EXPECT_ERRNO(EPERM, Set("f", kNow, {6, 0}));
-            EXPECT_ERRNO(EPERM, Set("f", kNow, kOmit));
-            EXPECT_ERRNO(EPERM, Set("f", kOmit, kNow));
-            EXPECT_ERRNO(EACCES, Set("f", kNow, kNow));
+            EXPECT_ERRNO(EPERM, Utimens("f", {5, 0}, {6, 0}));
+            EXPECT_ERRNO(EPERM, Utimens("f", kOmit, {6, 0}));
+            EXPECT_ERRNO(EPERM, Utimens("f", kNow, {6, 0}));
+            EXPECT_ERRNO(EPERM, Utimens("f", kNow, kOmit));
+            EXPECT_ERRNO(EPERM, Utimens("f", kOmit, kNow));
+            EXPECT_ERRNO(EACCES, Utimens("f", kNow, kNow));
             EXPECT_ERRNO(EACCES, utimensat(AT_FDCWD, "f", nullptr, 0));
-            EXPECT_OK(Set("f", kOmit, kOmit));
+            EXPECT_OK(Utimens("f", kOmit, kOmit));
           });
         },
         {"f", kNone});
-    EXPECT_OK(chmod("f", 0666));  // who may write may set the time to now, and only to now
+    EXPECT_OK(chmod("f", 0666));  // Write permission allows only setting both times to now.
     As(kBob, [] {
       EXPECT_OK(utimensat(AT_FDCWD, "f", nullptr, 0));
-      EXPECT_OK(Set("f", kNow, kNow));
-      EXPECT_ERRNO(EPERM, Set("f", {5, 0}, {6, 0}));
-      EXPECT_ERRNO(EPERM, Set("f", kNow, kOmit));
+      EXPECT_OK(Utimens("f", kNow, kNow));
+      EXPECT_ERRNO(EPERM, Utimens("f", {5, 0}, {6, 0}));
+      EXPECT_ERRNO(EPERM, Utimens("f", kNow, kOmit));
     });
     RemoveAny("f");
   }
@@ -185,14 +185,14 @@ POSIX_TEST(utimens, survive_closing_after_write) {
   EXPECT_OK(fsync(fd));
   EXPECT_EQ(2222, Fstat(fd).st_mtime);
   EXPECT_OK(fd.Close());
-  EXPECT_EQ(2222, Lstat("f").st_mtime);  // late write-back must not move it
+  EXPECT_EQ(2222, Lstat("f").st_mtime);  // A delayed write-back must not change it.
   EXPECT_EQ(22, Lstat("f").st_mtim.tv_nsec);
   EXPECT_EQ(1111, Lstat("f").st_atime);
 }
 
 POSIX_TEST(utimens, survive_rename_link_and_reopen) {
   WriteFile("f", "hello");
-  EXPECT_OK(Set("f", {1111, 11}, {2222, 22}));
+  EXPECT_OK(Utimens("f", {1111, 11}, {2222, 22}));
   EXPECT_OK(rename("f", "g"));
   EXPECT_OK(link("g", "h"));
   EXPECT_OK(unlink("g"));
@@ -203,7 +203,7 @@ POSIX_TEST(utimens, survive_rename_link_and_reopen) {
   EXPECT_EQ(1111, Lstat("h").st_atime);
 }
 
-// relatime: a read moves atime on only if it is not newer than mtime or ctime, or is a day old.
+// With relatime, a read updates atime only if it is not newer than mtime or ctime, or is over a day old.
 POSIX_TEST(atime, relatime_file) {
   WriteFile("f", "hello");
   timespec now;
@@ -213,13 +213,14 @@ POSIX_TEST(atime, relatime_file) {
     char b[8];
     EXPECT_EQ(5, read(fd, b, sizeof b));
   };
-  EXPECT_OK(Set("f", {now.tv_sec - 100, 0}, {now.tv_sec - 50, 0}));  // read before the last change
+  EXPECT_OK(Utimens("f", {now.tv_sec - 100, 0}, {now.tv_sec - 50, 0}));  // atime is older than mtime.
   read_once();
   EXPECT_TRUE(IsNow(Lstat("f").st_atim));
-  EXPECT_OK(Set("f", {now.tv_sec - 3 * 86400, 0}, {now.tv_sec - 4 * 86400, 0}));  // more than a day ago
+  EXPECT_OK(
+      Utimens("f", {now.tv_sec - 3 * 86400, 0}, {now.tv_sec - 4 * 86400, 0}));  // atime is over a day old.
   read_once();
   EXPECT_TRUE(IsNow(Lstat("f").st_atim));
-  // A write makes the next read count again.
+  // After a write, the next read updates atime again.
   const struct stat st = Lstat("f");
   WaitClockPast(st.st_atim);
   Fd fd("f", O_WRONLY);
@@ -230,8 +231,9 @@ POSIX_TEST(atime, relatime_file) {
   EXPECT_TRUE(!(Lstat("f").st_atim < Lstat("f").st_mtim));
 }
 
-// The clock of files may run a little ahead of the coarse one when another file system has given fine times.
-POSIX_TEST(atime, is_not_before_what_is_read) {
+// File timestamps may be slightly ahead of the coarse clock after another file system has assigned a
+// fine-grained timestamp (Linux multigrain timestamps).
+POSIX_TEST(atime, is_not_before_mtime_after_a_read) {
   const std::string elsewhere = OtherFileSystem();
   if (elsewhere.empty()) SKIP_TEST("there is no other file system");
   std::string path = elsewhere + "/posix.XXXXXX";
@@ -252,21 +254,21 @@ POSIX_TEST(atime, is_not_before_what_is_read) {
   }
 }
 
-POSIX_TEST(atime, a_fresh_one_stays) {
+POSIX_TEST(atime, recent_atime_is_not_updated) {
   WriteFile("f", "hello");
   timespec now;
   clock_gettime(CLOCK_REALTIME, &now);
-  // atime later than mtime and ctime, and less than a day ago: reading leaves it.
-  EXPECT_OK(Set("f", {now.tv_sec + 1000, 0}, {now.tv_sec - 2000, 0}));
+  // atime is later than mtime and ctime and less than a day old, so a read does not update it.
+  EXPECT_OK(Utimens("f", {now.tv_sec + 1000, 0}, {now.tv_sec - 2000, 0}));
   EXPECT_EQ(std::string("hello"), ReadAll("f"));
   EXPECT_EQ(now.tv_sec + 1000, Lstat("f").st_atime);
 }
 
 POSIX_TEST(atime, reading_changes_nothing_else) {
   WriteFile("f", "hello");
-  EXPECT_OK(Set("f", {1, 0}, {2, 0}));
+  EXPECT_OK(Utimens("f", {1, 0}, {2, 0}));
   EXPECT_TIMES([] { ReadAll("f"); }, {"f", kAtime});
-  EXPECT_OK(Set("f", {1, 0}, {2, 0}));
+  EXPECT_OK(Utimens("f", {1, 0}, {2, 0}));
   EXPECT_TIMES(
       [] {
         Fd fd("f", O_RDONLY | O_NOATIME);
@@ -280,10 +282,10 @@ POSIX_TEST(atime, reading_changes_nothing_else) {
 POSIX_TEST(atime, directory_and_symlink) {
   Make(Type::kDir, "d");
   Make(Type::kFile, "d/x");
-  EXPECT_OK(Set("d", {1, 0}, {2, 0}));
+  EXPECT_OK(Utimens("d", {1, 0}, {2, 0}));
   EXPECT_TIMES([] { List("d"); }, {"d", kAtime});
   EXPECT_OK(symlink("d", "l"));
-  EXPECT_OK(Set("l", {1, 0}, {2, 0}, AT_SYMLINK_NOFOLLOW));
+  EXPECT_OK(Utimens("l", {1, 0}, {2, 0}, AT_SYMLINK_NOFOLLOW));
   char b[8];
   EXPECT_TIMES([&] { EXPECT_EQ(1, readlink("l", b, sizeof b)); }, {"l", kAtime});
 }

@@ -1,14 +1,14 @@
-# Fakes and tools shared by the tests of every folder: a simulated disk, fault injection, an S3 server.
+# Fakes and helpers shared by all tests, such as a simulated disk, fault injection and an S3 server.
 file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*.cc)
 list(FILTER sources EXCLUDE REGEX "_main\\.cc$")
 add_library(curvefs_test_support STATIC ${sources})
 target_include_directories(curvefs_test_support PUBLIC ${CMAKE_SOURCE_DIR})
 find_package(OpenSSL REQUIRED)
 target_link_libraries(curvefs_test_support PUBLIC curvefs_base curvefs_meta curvefs_object curvefs_net rocksdb PRIVATE OpenSSL::Crypto)
-# The S3 server as a process, for the tests on a real mount.
+# The S3 server as a program, for the end-to-end tests.
 add_executable(s3_test_server s3_server_main.cc)
 target_link_libraries(s3_test_server PRIVATE curvefs_test_support)
-# Real etcd servers, and what their tests need besides.
+# Runs real etcd servers. It is a separate library because it needs gRPC.
 find_package(PkgConfig REQUIRED)
 pkg_check_modules(CURVEFS_GRPC REQUIRED IMPORTED_TARGET grpc++)
 add_library(curvefs_test_etcd STATIC etcd/etcd_cluster.cc)

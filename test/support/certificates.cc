@@ -6,7 +6,7 @@
 namespace curvefs::test {
 namespace {
 
-constexpr std::chrono::seconds kDay = std::chrono::hours(24), kOver(-1);
+constexpr std::chrono::seconds kDay = std::chrono::hours(24), kAlreadyExpired(-1);
 
 }  // namespace
 
@@ -18,7 +18,7 @@ Authority::Authority(const std::string& directory, const std::string& name) : st
 
 net::TlsFiles Authority::Issue(const std::string& host, bool expired, net::Authority::Use use) {
   const std::string file = stem_ + "-" + std::to_string(++issued_);
-  auto issued = authority_->Issue(file, {host}, expired ? kOver : kDay, use);
+  auto issued = authority_->Issue(file, {host}, expired ? kAlreadyExpired : kDay, use);
   CURVEFS_CHECK(issued.has_value());
   return *std::move(issued);
 }

@@ -1,4 +1,4 @@
-// Certificates for tests of TLS: an authority that lasts as long as the test, with its files in a directory.
+// A temporary certificate authority for TLS tests.
 #pragma once
 
 #include <memory>
@@ -10,10 +10,11 @@ namespace curvefs::test {
 
 class Authority {
  public:
-  // Writes NAME-ca.pem and NAME-ca.key into `directory`, which exists.
+  // Creates the authority and writes NAME-ca.pem and NAME-ca.key into `directory`, which must exist.
   Authority(const std::string& directory, const std::string& name);
 
-  // A certificate for `host`: a name, or an address. `expired`: since a moment ago.
+  // Issues a certificate for `host`, which is a DNS name or an IP address. It is valid for one day or, if
+  // `expired` is true, expired one second ago.
   net::TlsFiles Issue(const std::string& host, bool expired = false,
                       net::Authority::Use use = net::Authority::Use::kAny);
 

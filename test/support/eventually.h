@@ -1,4 +1,4 @@
-// Waiting for what another thread is to bring about.
+// Waits for a condition that another thread makes true.
 #pragma once
 
 #include <chrono>
@@ -6,7 +6,8 @@
 
 namespace curvefs::test {
 
-// Whether `holds` comes true. The time is so long that only a test that fails waits for it.
+// Polls `holds` until it returns true. Returns false after 20 seconds, which only a failing test should
+// reach.
 template <typename Condition>
 [[nodiscard]] bool Eventually(Condition holds) {
   const auto until = std::chrono::steady_clock::now() + std::chrono::seconds(20);

@@ -10,15 +10,15 @@
 namespace curvefs::test {
 
 object::ObjectName FakeChunkIndex::NameOf(const meta::ChunkRecord& r) const {
-  return {r.chunk_id, r.block, r.compaction, fs(), r.object_inode};
+  return {r.object_id, r.block, r.compaction, fs(), r.object_inode};
 }
 
-void FakeChunkIndex::Use(const meta::ChunkRecord& r) {
+void FakeChunkIndex::AddReference(const meta::ChunkRecord& r) {
   CURVEFS_CHECK(r.object_size <= layout_.block_size);
   if (r.in_object()) ++uses_[NameOf(r)];
 }
 
-void FakeChunkIndex::Unuse(const meta::ChunkRecord& r) {
+void FakeChunkIndex::DropReference(const meta::ChunkRecord& r) {
   if (!r.in_object() || --uses_[NameOf(r)] > 0) return;
   uses_.erase(NameOf(r));
   CURVEFS_CHECK(objects_.Delete(NameOf(r)).ok());
@@ -43,31 +43,31 @@ Result<std::vector<data::ChunkIndex::Appended>> FakeChunkIndex::Append(std::vect
   ++append_calls_;
   if (fail_appends_ > 0) {
     --fail_appends_;
-    return Fail(fail_code_, "an injected failure of the index");
+    return Fail(fail_code_, "injected failure: append to the chunk index");
   }
-  if (std::ranges::find(files, limited_, &FileRecords::inode) != files.end())
+  if (std::ranges::find(files, over_quota_, &FileRecords::inode) != files.end())
     return Fail(Code::kQuotaExceeded);
   size_t records = 0;
-  std::set<InodeId> others;  // that are made of something else by now
-  for (const auto& [inode, added, made_of, version] : files) {
+  std::set<InodeId> conflicting;  // Files whose records no longer match base_fingerprint.
+  for (const auto& [inode, added, base_fingerprint, version] : files) {
     records += added.size();
     if (!files_.contains(inode)) continue;
-    if (made_of) {
+    if (base_fingerprint) {
       auto covered = files_[inode].chunks[layout_.ChunkOf(added.front().offset)];
       const uint64_t begin = added.front().offset, end = added.front().end();
       std::erase_if(covered, [&](const auto& r) { return r.end() <= begin || r.offset >= end; });
-      if (meta::MarkOf(covered) != *made_of) {
-        others.insert(inode);
+      if (meta::FingerprintOf(covered) != *base_fingerprint) {
+        conflicting.insert(inode);
         continue;
       }
     }
-    for (const auto& r : added) Use(r);
+    for (const auto& r : added) AddReference(r);
   }
   CURVEFS_CHECK(records <= 1000);
   std::vector<Appended> appended;
-  for (auto& [inode, added, made_of, version] : files) {
+  for (auto& [inode, added, base_fingerprint, version] : files) {
     auto it = files_.find(inode);
-    if (others.contains(inode)) {
+    if (conflicting.contains(inode)) {
       appended.push_back(Fail(Code::kBusy));
       continue;
     }
@@ -77,7 +77,7 @@ Result<std::vector<data::ChunkIndex::Appended>> FakeChunkIndex::Append(std::vect
       appended.push_back(AppendTo(&it->second, std::move(added)));
     }
   }
-  if (lose_code_ != Code::kOk) return Fail(lose_code_, "an answer that is lost");
+  if (lose_code_ != Code::kOk) return Fail(lose_code_, "injected failure: the reply was lost");
   return appended;
 }
 
@@ -94,7 +94,7 @@ std::vector<data::ChunkLoad> FakeChunkIndex::AppendTo(File* to, std::vector<meta
       if (old.in_object() && old.offset < r.end() && old.end() > r.offset)
         overwritten.insert(layout_.ChunkOf(r.offset));
       const bool covered = old.offset >= r.offset && old.end() <= r.end();
-      if (covered) Unuse(old);
+      if (covered) DropReference(old);
       return covered;
     });
     touched.insert(layout_.ChunkOf(r.offset));
@@ -116,9 +116,9 @@ std::vector<data::ChunkLoad> FakeChunkIndex::AppendTo(File* to, std::vector<meta
 
 Result<std::vector<Status>> FakeChunkIndex::Replace(std::vector<Replacement> chunks) {
   std::lock_guard lock(mu_);
-  // As one change: what they share has all its users before any of them could lose the last one.
+  // Add all new references first, so that an object shared between the chunks is not deleted midway.
   for (const auto& c : chunks) {
-    for (const auto& r : c.after) Use(r);
+    for (const auto& r : c.after) AddReference(r);
   }
   std::vector<Status> statuses;
   for (auto& [inode, before, after] : chunks) {
@@ -126,33 +126,33 @@ Result<std::vector<Status>> FakeChunkIndex::Replace(std::vector<Replacement> chu
     statuses.push_back(it == files_.end() ? Status(Code::kNotFound) : ReplaceIn(&it->second, before, after));
     if (statuses.back().ok()) continue;
     for (const auto& r : after) {
-      if (r.in_object() && --uses_[NameOf(r)] == 0) uses_.erase(NameOf(r));  // its owner deletes it
+      if (r.in_object() && --uses_[NameOf(r)] == 0) uses_.erase(NameOf(r));  // The caller deletes the object.
     }
   }
-  if (lose_code_ != Code::kOk) return Fail(lose_code_, "an answer that is lost");
+  if (lose_code_ != Code::kOk) return Fail(lose_code_, "injected failure: the reply was lost");
   return statuses;
 }
 
-std::vector<meta::SharedObject> FakeChunkIndex::TakeSparse(uint32_t max) {
+std::vector<meta::SharedObject> FakeChunkIndex::NextUnderusedPacks(uint32_t max) {
   std::lock_guard lock(mu_);
-  std::map<ObjectId, std::pair<meta::SharedObject, uint64_t>> used;  // and how many bytes of it
+  std::map<ObjectId, std::pair<meta::SharedObject, uint64_t>> used;  // Each object with its live bytes.
   for (const auto& [inode, file] : files_) {
     for (const auto& [index, records] : file.chunks) {
       for (const auto& r : records) {
         if (!r.in_object()) continue;
-        auto& [object, bytes] = used[r.chunk_id];
-        object.chunk = r.chunk_id;
+        auto& [object, bytes] = used[r.object_id];
+        object.object_id = r.object_id;
         object.size = r.object_size;
         object.users.push_back({inode, index});
         bytes += r.len;
       }
     }
   }
-  std::vector<meta::SharedObject> sparse;
+  std::vector<meta::SharedObject> underused;
   for (auto& [chunk, use] : used) {
-    if (use.second < use.first.size / 2 && sparse.size() < max) sparse.push_back(std::move(use.first));
+    if (use.second < use.first.size / 2 && underused.size() < max) underused.push_back(std::move(use.first));
   }
-  return sparse;
+  return underused;
 }
 
 Status FakeChunkIndex::ReplaceIn(File* file, const std::vector<meta::ChunkRecord>& before,
@@ -162,23 +162,23 @@ Status FakeChunkIndex::ReplaceIn(File* file, const std::vector<meta::ChunkRecord
   ASSIGN_OR_RETURN(const auto plan, meta::PlanReplacement(chunk, before, after));
   for (const auto& old : plan.removed) {
     chunk.erase(std::ranges::find(chunk, old.sequence, &meta::ChunkRecord::sequence));
-    Unuse(old);
+    DropReference(old);
   }
   for (const auto& [record, from, to] : plan.added) {
     if (from == to) {
-      Unuse(record);
+      DropReference(record);
     } else {
-      chunk.push_back(PartOf(record, from, to));
+      chunk.push_back(meta::SliceRecord(record, from, to));
     }
   }
   std::ranges::sort(chunk, {}, &meta::ChunkRecord::sequence);
   return {};
 }
 
-Result<ObjectId> FakeChunkIndex::NewChunks(uint32_t n) {
+Result<ObjectId> FakeChunkIndex::AllocateObjectIds(uint32_t n) {
   std::lock_guard lock(mu_);
-  const ObjectId first(next_chunk_);
-  next_chunk_ += n;
+  const ObjectId first(next_object_id_);
+  next_object_id_ += n;
   return first;
 }
 
@@ -192,12 +192,12 @@ void FakeChunkIndex::Remove(InodeId inode) {
   auto it = files_.find(inode);
   if (it == files_.end()) return;
   for (const auto& [index, records] : it->second.chunks) {
-    for (const auto& r : records) Unuse(r);
+    for (const auto& r : records) DropReference(r);
   }
   files_.erase(it);
 }
 
-void FakeChunkIndex::Cut(File* file, uint64_t begin, uint64_t end) {
+void FakeChunkIndex::RemoveRange(File* file, uint64_t begin, uint64_t end) {
   for (auto& [index, records] : file->chunks) {
     std::vector<meta::ChunkRecord> kept;
     bool split = false;
@@ -205,10 +205,10 @@ void FakeChunkIndex::Cut(File* file, uint64_t begin, uint64_t end) {
       const bool head = r.offset<begin, tail = r.end()> end;
       split |= head && tail;
       if (head || tail) {
-        kept.push_back(
-            PartOf(r, head ? r.offset : std::max(r.offset, end), tail ? r.end() : std::min(r.end(), begin)));
+        kept.push_back(meta::SliceRecord(r, head ? r.offset : std::max(r.offset, end),
+                                         tail ? r.end() : std::min(r.end(), begin)));
       } else {
-        Unuse(r);
+        DropReference(r);
       }
     }
     if (split) kept.push_back({.sequence = next_sequence_++ << 16, .offset = begin, .len = end - begin});
@@ -220,7 +220,7 @@ Status FakeChunkIndex::Truncate(InodeId inode, uint64_t length) {
   std::lock_guard lock(mu_);
   auto it = files_.find(inode);
   if (it == files_.end()) return Code::kNotFound;
-  Cut(&it->second, length, ~uint64_t{0});
+  RemoveRange(&it->second, length, ~uint64_t{0});
   it->second.length = length;
   return {};
 }
@@ -229,7 +229,7 @@ Status FakeChunkIndex::Punch(InodeId inode, uint64_t offset, uint64_t len) {
   std::lock_guard lock(mu_);
   auto it = files_.find(inode);
   if (it == files_.end()) return Code::kNotFound;
-  Cut(&it->second, offset, offset + len);
+  RemoveRange(&it->second, offset, offset + len);
   return {};
 }
 
@@ -262,12 +262,12 @@ void FakeChunkIndex::FailAppends(uint32_t n, Code code) {
   fail_code_ = code;
 }
 
-void FakeChunkIndex::Limit(InodeId inode) {
+void FakeChunkIndex::SetOverQuota(InodeId inode) {
   std::lock_guard lock(mu_);
-  limited_ = inode;
+  over_quota_ = inode;
 }
 
-void FakeChunkIndex::LoseAnswers(Code code) {
+void FakeChunkIndex::LoseReplies(Code code) {
   std::lock_guard lock(mu_);
   lose_code_ = code;
 }

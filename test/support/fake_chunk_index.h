@@ -1,5 +1,5 @@
-// A ChunkIndex in memory, which keeps the promises of the real one in the simplest way: lists of records per
-// chunk, object reference counts, and objects deleted from the store at once when their last record goes.
+// An in-memory ChunkIndex for tests of the data path. It stores a list of records per chunk and a reference
+// count per object, and deletes an object from the store as soon as its last record is removed.
 #pragma once
 
 #include <cstdint>
@@ -24,56 +24,56 @@ class FakeChunkIndex final : public data::ChunkIndex {
   Result<std::vector<meta::ChunkRecord>> Records(InodeId inode, uint64_t offset, uint64_t len) override;
   Result<std::vector<Appended>> Append(std::vector<FileRecords> files) override;
   Result<std::vector<Status>> Replace(std::vector<Replacement> chunks) override;
-  std::vector<meta::SharedObject> TakeSparse(uint32_t max) override;
-  Result<ObjectId> NewChunks(uint32_t n) override;
+  std::vector<meta::SharedObject> NextUnderusedPacks(uint32_t max) override;
+  Result<ObjectId> AllocateObjectIds(uint32_t n) override;
   FsId fs() const override { return FsId(1); }
-  bool durable_at_once() const override { return durable_at_once_; }
-  void SetDurableAtOnce(bool so) { durable_at_once_ = so; }  // before it is used
+  bool commits_durably() const override { return commits_durably_; }
+  void SetCommitsDurably(bool so) { commits_durably_ = so; }  // Call before the first use.
 
   void Create(InodeId inode);
   void Remove(InodeId inode);
-  // Sets the length, cutting off records past it.
+  // Sets the file length and removes the data beyond it.
   Status Truncate(InodeId inode, uint64_t length);
   // Makes a range read as zeros.
   Status Punch(InodeId inode, uint64_t offset, uint64_t len);
   uint64_t Length(InodeId inode) const;
   std::vector<meta::ChunkRecord> All(InodeId inode) const;
-  // The names of all objects that records use.
+  // Returns the names of all objects that a record references.
   std::set<object::ObjectName> Objects() const;
 
-  // The next `n` Appends fail with `code`.
+  // Makes the next `n` calls of Append fail with `code`, without any effect.
   void FailAppends(uint32_t n, Code code);
-  // This file is over a quota: no append that names it succeeds.
-  void Limit(InodeId inode);
-  // What Append and Replace do is done, and they fail with `code` all the same. kOk: no more.
-  void LoseAnswers(Code code);
+  // Makes every Append that includes `inode` fail with kQuotaExceeded. Inode 0 turns this off.
+  void SetOverQuota(InodeId inode);
+  // Simulates lost replies: Append and Replace take effect, but fail with `code`. kOk turns this off.
+  void LoseReplies(Code code);
   uint64_t append_calls() const;
 
  private:
   struct File {
     uint64_t length = 0;
-    std::map<uint32_t, std::vector<meta::ChunkRecord>> chunks;  // by sequence
+    std::map<uint32_t, std::vector<meta::ChunkRecord>> chunks;  // Each list is sorted by sequence.
   };
   object::ObjectName NameOf(const meta::ChunkRecord& r) const;
   std::vector<data::ChunkLoad> AppendTo(File* file, std::vector<meta::ChunkRecord> records);
   Status ReplaceIn(File* file, const std::vector<meta::ChunkRecord>& before,
                    std::vector<meta::ChunkRecord> after);
-  void Use(const meta::ChunkRecord& r);
-  void Unuse(const meta::ChunkRecord& r);
-  void Cut(File* file, uint64_t begin, uint64_t end);
+  void AddReference(const meta::ChunkRecord& r);
+  void DropReference(const meta::ChunkRecord& r);
+  void RemoveRange(File* file, uint64_t begin, uint64_t end);
 
   object::ObjectStore& objects_;
   const Layout layout_;
   mutable std::mutex mu_;
   std::map<InodeId, File> files_;
   std::map<object::ObjectName, uint64_t> uses_;
-  uint64_t next_chunk_ = 1;
+  uint64_t next_object_id_ = 1;
   uint64_t next_sequence_ = 1;
   uint32_t fail_appends_ = 0;
   Code fail_code_ = Code::kOk, lose_code_ = Code::kOk;
-  InodeId limited_{0};
+  InodeId over_quota_{0};
   uint64_t append_calls_ = 0;
-  bool durable_at_once_ = false;
+  bool commits_durably_ = false;
 };
 
 }  // namespace curvefs::test

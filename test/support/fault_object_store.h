@@ -1,4 +1,5 @@
-// An ObjectStore around another one that fails, loses and holds up by seed.
+// An ObjectStore decorator that injects errors, loses unsynced objects and blocks calls. A seed determines
+// which calls fail.
 #pragma once
 
 #include <condition_variable>
@@ -11,14 +12,15 @@
 
 namespace curvefs::test {
 
+// Each double is a probability from 0 to 1 that applies to one call.
 struct ObjectFaults {
-  double put_fails = 0;        // the object is not stored
-  double put_fails_after = 0;  // the object is stored, and yet Put fails
-  double read_fails = 0;       // kIo
-  double delete_fails = 0;     // kIo; the object stays, as do all of one DeleteMany
-  Code code = Code::kIo;       // of the failures of Put
-  std::string message;         // appended to their message
-  double yields = 0;           // the thread gives others a chance first
+  double put_fails = 0;        // Put fails without storing the object.
+  double put_fails_after = 0;  // Put stores the object, and then fails.
+  double read_fails = 0;       // Read fails with kIo.
+  double delete_fails = 0;     // Delete or DeleteMany fails with kIo and deletes nothing.
+  Code code = Code::kIo;       // The error code of a failed Put.
+  std::string message;         // Appended to the error message of `put_fails`.
+  double yields = 0;           // The calling thread yields first, to vary the interleaving.
 };
 
 // Thread-safe.
@@ -49,16 +51,15 @@ class FaultObjectStore final : public object::ObjectStore {
   void SetWrittenAt(std::function<Result<Timestamp>(const object::ObjectName&)> f) {
     written_at_ = std::move(f);
   }
-  // Loses each object that was put and not yet synced with the given probability, as a crash of the machine
-  // does.
+  // Simulates a power failure: deletes each object that was put but not synced, with the given probability.
   void LoseUnsynced(double probability = 1);
-  // While held, Puts wait; blocked_puts tells how many do.
+  // While `hold` is true, every Put blocks. AwaitBlockedPuts waits until at least `n` calls are blocked.
   void HoldPuts(bool hold);
   void AwaitBlockedPuts(uint32_t n);
-  // The same for Reads.
+  // Like HoldPuts and AwaitBlockedPuts, for Read.
   void HoldReads(bool hold);
   void AwaitBlockedReads(uint32_t n);
-  void SetSpace(DiskSpace space);  // what Space answers from now on
+  void SetSpace(DiskSpace space);  // Overrides the result of Space.
 
   uint64_t puts() const;
   uint64_t reads() const;
@@ -66,7 +67,7 @@ class FaultObjectStore final : public object::ObjectStore {
 
  private:
   std::function<Result<Timestamp>(const object::ObjectName&)> written_at_;
-  bool Happens(double probability);  // mu_ held
+  bool Happens(double probability);  // Requires mu_.
   void MaybeYield();
 
   object::ObjectStore& base_;

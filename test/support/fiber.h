@@ -1,6 +1,6 @@
-// Fiber: blocking code in a test that owns the order of events. It has a stack of its own and runs on the
-// thread that resumes it, so a run is the same every time. (Threads that take turns spend most of their time
-// doing so.)
+// A fiber runs blocking code in a deterministic test. It has its own stack but runs on the thread that
+// resumes it, so the test decides the order of events. Switching fibers is much cheaper than handing control
+// between threads.
 #pragma once
 
 #include <ucontext.h>
@@ -13,7 +13,7 @@ namespace curvefs::test {
 
 class Fiber {
  public:
-  // `body` begins with the first Resume.
+  // `body` starts running at the first Resume.
   explicit Fiber(std::function<void()> body) : body_(std::move(body)) {
     getcontext(&inside_);
     inside_.uc_stack.ss_sp = stack_.get();
@@ -21,18 +21,18 @@ class Fiber {
     inside_.uc_link = &outside_;
     makecontext(&inside_, &Main, 0);
   }
-  // Resumes it until it has ended.
+  // Resumes the fiber until its body returns.
   ~Fiber() {
     while (!finished_) Resume();
   }
 
-  // From outside: returns when the body yields or ends.
+  // Runs the body until it yields or returns. Call it from outside the fiber.
   void Resume() {
     resumed_ = this;
     swapcontext(&outside_, &inside_);
     resumed_ = nullptr;
   }
-  // From the body.
+  // Returns control to the caller of Resume. Call it from the body.
   void Yield() { swapcontext(&inside_, &outside_); }
   bool finished() const { return finished_; }
 
@@ -45,7 +45,7 @@ class Fiber {
     fiber.finished_ = true;
   }
 
-  static inline thread_local Fiber* resumed_ = nullptr;  // makecontext passes no pointers
+  static inline thread_local Fiber* resumed_ = nullptr;  // makecontext cannot pass a pointer to Main.
   const std::function<void()> body_;
   const std::unique_ptr<char[]> stack_ = std::make_unique_for_overwrite<char[]>(kStackBytes);
   ucontext_t inside_{}, outside_{};

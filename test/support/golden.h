@@ -1,9 +1,9 @@
-// Golden files: bytes that were once written and must be written, and read, the same way for ever.
+// Golden files pin a serialization format: the code must still produce and parse exactly these bytes.
 //
 //   EXPECT_TRUE(MatchesGolden("snapshot-v1.bin", bytes));
 //
-// A format that changes on purpose gets a new version and a new file; the old file stays, to be read. To
-// write a file anew run the test with CURVEFS_UPDATE_GOLDEN=1.
+// To change a format, add a new version and a new golden file, and keep the old file to test that it can be
+// read. To regenerate a file, run its test with CURVEFS_UPDATE_GOLDEN=1.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -35,8 +35,8 @@ inline testing::AssertionResult MatchesGolden(const std::string& name, std::stri
   if (golden == bytes) return testing::AssertionSuccess();
   size_t at = 0;
   while (at < golden.size() && at < bytes.size() && golden[at] == bytes[at]) ++at;
-  return testing::AssertionFailure() << name << " differs from byte " << at << " on (" << golden.size()
-                                     << " bytes there, " << bytes.size() << " now)";
+  return testing::AssertionFailure() << name << " differs at byte " << at << " (the golden file has "
+                                     << golden.size() << " bytes, the new data " << bytes.size() << ")";
 }
 
 }  // namespace curvefs::test

@@ -14,6 +14,7 @@
 #include <algorithm>
 #include <cctype>
 #include <charconv>
+#include <chrono>
 
 #include "base/status.h"
 
@@ -102,7 +103,7 @@ HttpReply HttpReply::Text(int status, std::string body) {
   return r;
 }
 
-// A connection's bytes, with or without TLS.
+// The byte stream of one connection, with or without TLS.
 class HttpServer::Stream {
  public:
   Stream(int fd, SSL_CTX* tls) : fd_(fd) {
@@ -118,7 +119,7 @@ class HttpServer::Stream {
   Stream& operator=(const Stream&) = delete;
 
   bool ok() const { return ok_; }
-  // Some bytes; 0: the end.
+  // Reads up to `n` bytes. Returns 0 at the end of the stream or on an error.
   size_t Read(char* out, size_t n) {
     const ssize_t got = ssl_ != nullptr ? SSL_read(ssl_, out, static_cast<int>(std::min<size_t>(n, 1 << 20)))
                                         : ::recv(fd_, out, n, 0);
@@ -134,7 +135,7 @@ class HttpServer::Stream {
     }
     return true;
   }
-  // The end of the connection comes to the other side as a reset.
+  // Makes closing the socket send a TCP reset.
   void Reset() {
     const linger hard{1, 0};
     ::setsockopt(fd_, SOL_SOCKET, SO_LINGER, &hard, sizeof hard);
@@ -161,7 +162,7 @@ HttpServer::HttpServer(uint16_t port, Handler handler, FaultChooser faults, cons
     EVP_PKEY_free(key);
     tls_ = tls;
   }
-  ::signal(SIGPIPE, SIG_IGN);  // OpenSSL writes without MSG_NOSIGNAL
+  ::signal(SIGPIPE, SIG_IGN);  // OpenSSL writes without MSG_NOSIGNAL.
   listen_ = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
   const int yes = 1;
   ::setsockopt(listen_, SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes);
@@ -245,7 +246,7 @@ void HttpServer::Serve(int fd) {
   }
 }
 
-// One request and its reply; false: the connection ends.
+// Serves one request. Returns false if the connection must be closed. `left` buffers unparsed input.
 bool HttpServer::ServeOne(Stream& stream, std::string* left) {
   size_t head_end;
   while ((head_end = left->find("\r\n\r\n")) == left->npos) {
@@ -283,7 +284,7 @@ bool HttpServer::ServeOne(Stream& stream, std::string* left) {
     changed_.notify_all();
     lock.unlock();
     char byte;
-    while (stream.Read(&byte, 1) > 0) {  // until the other side, or our end, gives up
+    while (stream.Read(&byte, 1) > 0) {  // Wait until either side closes the connection.
     }
     return false;
   }
@@ -302,7 +303,7 @@ bool HttpServer::ServeOne(Stream& stream, std::string* left) {
   bool has_length = false;
   for (const auto& [name, value] : reply.headers) {
     head += name + ": " + value + "\r\n";
-    has_length |= name == "Content-Length";  // the answer to HEAD
+    has_length |= name == "Content-Length";  // A reply to HEAD sets its own length.
   }
   if (!has_length) head += "Content-Length: " + std::to_string(reply.bytes) + "\r\n";
   head += "\r\n";

@@ -1,4 +1,4 @@
-// A small HTTP/1.1 server for tests, with or without TLS, that can misbehave on the wire.
+// A small HTTP/1.1 server for tests, with optional TLS and injection of connection faults.
 #pragma once
 
 #include <atomic>
@@ -18,8 +18,8 @@ namespace curvefs::test {
 
 struct HttpRequest {
   std::string method;
-  std::string path, query;                                   // as they came: percent-encoded
-  std::vector<std::pair<std::string, std::string>> headers;  // names in lower case
+  std::string path, query;                                   // As received, still percent-encoded.
+  std::vector<std::pair<std::string, std::string>> headers;  // The names are in lower case.
   std::string body;
 
   std::string Header(std::string_view name) const;
@@ -28,42 +28,43 @@ struct HttpRequest {
 struct HttpReply {
   int status = 200;
   std::vector<std::pair<std::string, std::string>> headers;
-  std::shared_ptr<const std::string> body;  // null: none
-  size_t offset = 0, bytes = 0;             // the part of it that is sent
+  std::shared_ptr<const std::string> body;  // Null if there is no body.
+  size_t offset = 0, bytes = 0;             // The range of `body` to send.
   static HttpReply Text(int status, std::string body);
 };
 
-// What happens to a request on the wire.
+// A connection fault to inject into one request.
 enum class WireFault {
   kNone,
-  kReset,      // the connection is reset before the request is looked at
-  kLostReply,  // the request is carried out, then the connection is reset
-  kTruncate,   // half of the body of the reply, then the end
-  kBlackHole,  // the request is read and nothing comes back
-  kHold,       // the reply waits for Release()
-  kTrickle,    // the body of the reply comes in ten pieces, 20 ms apart
+  kReset,      // Reset the connection without executing the request.
+  kLostReply,  // Execute the request, then reset the connection.
+  kTruncate,   // Send half of the reply body, then close the connection.
+  kBlackHole,  // Read the request, but neither execute it nor reply.
+  kHold,       // Execute the request, and delay the reply until Release().
+  kTrickle,    // Send the reply body in ten pieces, 20 ms apart.
 };
 
 struct Certificate {
   std::string certificate, key;  // PEM
 };
-// A new one, signed by itself, for "localhost" and 127.0.0.1.
+// Creates a self-signed certificate for localhost, *.localhost and 127.0.0.1.
 Certificate MakeCertificate();
 
 class HttpServer {
  public:
   using Handler = std::function<HttpReply(const HttpRequest&)>;
-  using FaultChooser = std::function<WireFault(HttpRequest&)>;  // may mark the request
+  using FaultChooser = std::function<WireFault(HttpRequest&)>;  // May modify the request.
 
-  // Listens on 127.0.0.1. Both functions are called by many threads. `certificate`: with TLS.
+  // Listens on 127.0.0.1; port 0 picks a free port. Each connection has its own thread, so `handler` and
+  // `faults` must be thread-safe. Uses TLS if `certificate` is not null.
   HttpServer(uint16_t port, Handler handler, FaultChooser faults, const Certificate* certificate = nullptr);
-  ~HttpServer();  // ends every connection
+  ~HttpServer();  // Closes all connections.
   uint16_t port() const { return port_; }
   uint64_t connections() const { return connections_; }
 
-  void Release();              // lets replies that are held go, and all later ones
-  void AwaitHeld(uint64_t n);  // until that many replies are held, or have been
-  void AwaitBlackHoles(uint64_t n);
+  void Release();                    // Sends all held replies, and stops holding later ones.
+  void AwaitHeld(uint64_t n);        // Waits until kHold has been applied `n` times in total.
+  void AwaitBlackHoles(uint64_t n);  // Waits until kBlackHole has been applied `n` times in total.
 
  private:
   class Stream;

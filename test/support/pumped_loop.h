@@ -1,5 +1,5 @@
-// A loop in real time that runs only while the test waits for something, on the test's own thread: what it
-// calls needs no locks.
+// A real-time Loop that runs its tasks on the test's thread, and only inside RunUntil or RunFor, so the tasks
+// need no locks. Any thread may call After.
 #pragma once
 
 #include <functional>
@@ -19,7 +19,8 @@ class PumpedLoop final : public Loop {
   }
   const Clock& clock() const override { return Clock::System(); }
 
-  // Runs what is due until `condition`, which is looked at after each task. False: the time has passed.
+  // Runs due tasks until `condition`, which is checked after each task, is true. Returns false if `limit`
+  // expires first.
   bool RunUntil(const std::function<bool()>& condition, Duration limit) {
     const SteadyTime end = clock().Steady() + limit;
     while (!condition()) {

@@ -23,8 +23,8 @@ IOStatus Convert(const Status& s) {
   return IOStatus::IOError(s.ToString());
 }
 
-// RocksDB writes a directory with a slash behind it, or two in the middle of a path.
-std::string Plain(const std::string& path) {
+// Removes the trailing and repeated slashes that RocksDB leaves in paths.
+std::string Normalize(const std::string& path) {
   std::string plain;
   for (char c : path) {
     if (c != '/' || plain.empty() || plain.back() != '/') plain += c;
@@ -107,7 +107,7 @@ struct DirLock final : rocksdb::FileLock {
   std::unique_ptr<File> file;
 };
 
-// RocksDB's own, which would write its log to a file here, aborts when a disk fails twice.
+// Replaces RocksDB's default file logger, which aborts after a second disk failure.
 class NoLogger final : public rocksdb::Logger {
  public:
   using Logger::Logv;
@@ -122,7 +122,7 @@ class FileSystem final : public rocksdb::FileSystem {
 
   IOStatus NewSequentialFile(const std::string& path, const FileOptions&,
                              std::unique_ptr<rocksdb::FSSequentialFile>* result, IODebugContext*) override {
-    auto file = disk_.Open(Plain(path), Disk::Mode::kRead);
+    auto file = disk_.Open(Normalize(path), Disk::Mode::kRead);
     if (!file) return Convert(file.error());
     *result = std::make_unique<SequentialFile>(*std::move(file));
     return IOStatus::OK();
@@ -130,14 +130,14 @@ class FileSystem final : public rocksdb::FileSystem {
   IOStatus NewRandomAccessFile(const std::string& path, const FileOptions&,
                                std::unique_ptr<rocksdb::FSRandomAccessFile>* result,
                                IODebugContext*) override {
-    auto file = disk_.Open(Plain(path), Disk::Mode::kRead);
+    auto file = disk_.Open(Normalize(path), Disk::Mode::kRead);
     if (!file) return Convert(file.error());
     *result = std::make_unique<RandomAccessFile>(*std::move(file));
     return IOStatus::OK();
   }
   IOStatus NewWritableFile(const std::string& path, const FileOptions&,
                            std::unique_ptr<rocksdb::FSWritableFile>* result, IODebugContext*) override {
-    auto file = disk_.Open(Plain(path), Disk::Mode::kCreate);
+    auto file = disk_.Open(Normalize(path), Disk::Mode::kCreate);
     if (!file) return Convert(file.error());
     if (Status s = (*file)->Truncate(0); !s.ok()) return Convert(s);
     *result = std::make_unique<WritableFile>(*std::move(file), 0);
@@ -145,7 +145,7 @@ class FileSystem final : public rocksdb::FileSystem {
   }
   IOStatus ReopenWritableFile(const std::string& path, const FileOptions&,
                               std::unique_ptr<rocksdb::FSWritableFile>* result, IODebugContext*) override {
-    auto file = disk_.Open(Plain(path), Disk::Mode::kCreate);
+    auto file = disk_.Open(Normalize(path), Disk::Mode::kCreate);
     if (!file) return Convert(file.error());
     auto size = (*file)->Size();
     if (!size) return Convert(size.error());
@@ -154,30 +154,30 @@ class FileSystem final : public rocksdb::FileSystem {
   }
   IOStatus NewDirectory(const std::string& path, const IOOptions&,
                         std::unique_ptr<rocksdb::FSDirectory>* result, IODebugContext*) override {
-    *result = std::make_unique<Directory>(disk_, Plain(path));
+    *result = std::make_unique<Directory>(disk_, Normalize(path));
     return IOStatus::OK();
   }
 
   IOStatus FileExists(const std::string& path, const IOOptions&, IODebugContext*) override {
-    auto there = disk_.Exists(Plain(path));
+    auto there = disk_.Exists(Normalize(path));
     if (!there) return Convert(there.error());
     return *there ? IOStatus::OK() : IOStatus::NotFound(path);
   }
   IOStatus GetChildren(const std::string& path, const IOOptions&, std::vector<std::string>* result,
                        IODebugContext*) override {
-    auto names = disk_.List(Plain(path));
+    auto names = disk_.List(Normalize(path));
     if (!names) return Convert(names.error());
     *result = *std::move(names);
     return IOStatus::OK();
   }
   IOStatus IsDirectory(const std::string& path, const IOOptions&, bool* is_dir, IODebugContext*) override {
-    auto names = disk_.List(Plain(path));
+    auto names = disk_.List(Normalize(path));
     *is_dir = names.has_value();
     if (names || names.error().code() == Code::kNotDirectory) return IOStatus::OK();
     return Convert(names.error());
   }
   IOStatus GetFileSize(const std::string& path, const IOOptions&, uint64_t* size, IODebugContext*) override {
-    auto file = disk_.Open(Plain(path), Disk::Mode::kRead);
+    auto file = disk_.Open(Normalize(path), Disk::Mode::kRead);
     if (!file) return Convert(file.error());
     auto got = (*file)->Size();
     if (!got) return Convert(got.error());
@@ -186,36 +186,36 @@ class FileSystem final : public rocksdb::FileSystem {
   }
   IOStatus GetFileModificationTime(const std::string&, const IOOptions&, uint64_t* time,
                                    IODebugContext*) override {
-    *time = 0;  // of its own log files only, which are kept by number
+    *time = 0;  // RocksDB needs this only to expire its info logs by age, which is not used here.
     return IOStatus::OK();
   }
   IOStatus GetFreeSpace(const std::string& path, const IOOptions&, uint64_t* free, IODebugContext*) override {
-    auto space = disk_.Space(Plain(path));
+    auto space = disk_.Space(Normalize(path));
     if (!space) return Convert(space.error());
     *free = space->free_bytes;
     return IOStatus::OK();
   }
 
   IOStatus DeleteFile(const std::string& path, const IOOptions&, IODebugContext*) override {
-    return Convert(disk_.Remove(Plain(path)));
+    return Convert(disk_.Remove(Normalize(path)));
   }
   IOStatus CreateDir(const std::string& path, const IOOptions&, IODebugContext*) override {
-    return Convert(disk_.MakeDir(Plain(path)));
+    return Convert(disk_.MakeDir(Normalize(path)));
   }
   IOStatus CreateDirIfMissing(const std::string& path, const IOOptions&, IODebugContext*) override {
-    return Convert(disk_.MakeDir(Plain(path)));
+    return Convert(disk_.MakeDir(Normalize(path)));
   }
   IOStatus DeleteDir(const std::string& path, const IOOptions&, IODebugContext*) override {
-    return Convert(disk_.RemoveDir(Plain(path)));
+    return Convert(disk_.RemoveDir(Normalize(path)));
   }
   IOStatus RenameFile(const std::string& from, const std::string& to, const IOOptions&,
                       IODebugContext*) override {
-    return Convert(disk_.Rename(Plain(from), Plain(to)));
+    return Convert(disk_.Rename(Normalize(from), Normalize(to)));
   }
 
   IOStatus LockFile(const std::string& path, const IOOptions&, rocksdb::FileLock** lock,
                     IODebugContext*) override {
-    auto file = disk_.Lock(Plain(path));
+    auto file = disk_.Lock(Normalize(path));
     if (!file) return Convert(file.error());
     auto taken = std::make_unique<DirLock>();
     taken->file = *std::move(file);

@@ -1,8 +1,9 @@
-// RocksDB's files on a Disk: on a SimDisk it lives through crashes and faults with everything else.
+// A RocksDB Env that stores its files on a Disk. With a SimDisk, RocksDB sees the same simulated crashes and
+// faults as the rest of the code under test.
 //
 //   SimDisk disk;
 //   auto env = MakeRocksEnv(disk);
-//   options.rocks.env = env.get();   // outlives the store
+//   options.rocks.env = env.get();   // `env` must outlive the store.
 #pragma once
 
 #include <rocksdb/env.h>
@@ -13,7 +14,7 @@
 
 namespace curvefs::test {
 
-// `disk` outlives it. Threads and time are those of rocksdb::Env::Default().
+// `disk` must outlive the result. Threads and the clock come from rocksdb::Env::Default().
 std::unique_ptr<rocksdb::Env> MakeRocksEnv(Disk& disk);
 
 }  // namespace curvefs::test

@@ -18,7 +18,7 @@ namespace {
 
 constexpr long kMaxSkewSeconds = 15 * 60;
 
-// ---- its own cryptography and encodings, so that it agrees with the client only if both are right
+// The server has its own hashing and encoding helpers, so that it cannot share a bug with the client.
 
 std::string DigestOf(const EVP_MD* kind, std::string_view bytes) {
   std::string out(EVP_MAX_MD_SIZE, '\0');
@@ -84,7 +84,7 @@ std::vector<std::string> Split(std::string_view text, char at) {
     text.remove_prefix(end + 1);
   }
 }
-// The value after "NAME=" in an Authorization header.
+// Returns the value after "NAME=" in an Authorization header.
 std::string Field(const std::string& text, const std::string& name) {
   const size_t at = text.find(name + "=");
   if (at == text.npos) return {};
@@ -182,7 +182,8 @@ size_t S3Server::unfinished_uploads() const {
   return uploads_.size();
 }
 
-// The fault for this request goes along as a header of our own to where it is carried out.
+// Chooses the fault for a request. A fault above the connection level is passed to Handle in a private
+// header.
 WireFault S3Server::Choose(HttpRequest& request) {
   using Kind = S3Fault::Kind;
   std::lock_guard lock(mu_);
@@ -280,7 +281,7 @@ HttpReply S3Server::Handle(const HttpRequest& request) {
   return reply;
 }
 
-// Signature Version 4, from the request as it came.
+// Verifies AWS Signature Version 4 against the request exactly as it was received.
 HttpReply S3Server::Authorize(const HttpRequest& request) {
   std::string access_key, secret_key;
   {
@@ -301,7 +302,7 @@ HttpReply S3Server::Authorize(const HttpRequest& request) {
                  options_.region);
   }
   const std::string at = request.Header("x-amz-date");
-  if (!at.starts_with(scope[1])) return Error(403, "AccessDenied", "two dates");
+  if (!at.starts_with(scope[1])) return Error(403, "AccessDenied", "x-amz-date does not match the scope");
   if (std::labs(SecondsOf(at) - static_cast<long>(std::time(nullptr))) > kMaxSkewSeconds)
     return Error(403, "RequestTimeTooSkewed",
                  "The difference between the request time and the server's is too large.");
@@ -445,7 +446,7 @@ HttpReply S3Server::List(Bucket& bucket, const Query& query) {
 }
 
 HttpReply S3Server::DeleteMany(const HttpRequest& request, Bucket& bucket) {
-  if (!delete_many_) return Error(501, "NotImplemented", "no such request here");
+  if (!delete_many_) return Error(501, "NotImplemented", "DeleteObjects is not supported");
   if (request.Header("content-md5") != Base64Of(DigestOf(EVP_md5(), request.body)))
     return Error(400, "BadDigest", "The Content-MD5 you specified did not match.");
   pugi::xml_document in;

@@ -1,5 +1,6 @@
-// An S3 server for tests: one process, objects in memory. It checks what a real one checks (signatures,
-// payload hashes, times, keys, permissions, conditions), with its own code, and fails as it is told.
+// An in-memory S3 server for tests, with fault injection. Like a real server, it verifies signatures, payload
+// hashes, timestamps, credentials, permissions and preconditions. It shares no code with the S3 client that
+// it tests.
 #pragma once
 
 #include <atomic>
@@ -19,16 +20,17 @@
 namespace curvefs::test {
 
 struct S3ServerOptions {
-  uint16_t port = 0;  // 0: any
+  uint16_t port = 0;  // 0 picks a free port.
   std::string access_key = "TESTACCESSKEY", secret_key = "test/secret+key";
-  std::string session_token;  // if set, requests must bring it
+  std::string session_token;  // If not empty, every request must carry it.
   std::string region = "test-region-1";
   std::vector<std::string> buckets = {"bucket"};
-  size_t page = 1000;  // keys of a list's page
+  size_t page = 1000;  // The maximum number of keys in one page of a listing.
   const Certificate* certificate = nullptr;
-  uint64_t seed = 1;  // of faults that happen to a share of the requests
+  uint64_t seed = 1;  // Seeds the faults whose `share` is below 1.
 };
 
+// A rule that injects a fault into matching requests. For the kinds without a comment, see WireFault.
 struct S3Fault {
   enum class Kind {
     kReset,
@@ -36,26 +38,27 @@ struct S3Fault {
     kTruncate,
     kBlackHole,
     kHold,
-    kSlowDown,     // 503 with the code SlowDown
-    kInternal,     // 500
-    kThrottled,    // 429 without a body
-    kFlipBit,      // one bit of the body of the reply is wrong
-    kIgnoreRange,  // the whole object in place of the range
-    kPartAs200,    // the range, with the status of the whole
-    kShortSuffix,  // 416 for the last bytes of an object that has fewer
-    kExpired,      // 400 with the code ExpiredToken
-    kFull,         // 403 with the code QuotaExceeded
-    kTrickle,      // slow, but it moves
-    kOtherPage,    // 200 with a page of somebody else; the request is not carried out
+    kSlowDown,     // Reply 503 SlowDown.
+    kInternal,     // Reply 500 InternalError.
+    kThrottled,    // Reply 429 without a body.
+    kFlipBit,      // Flip one bit in the reply body.
+    kIgnoreRange,  // Return the whole object instead of the requested range.
+    kPartAs200,    // Return the requested range with status 200 instead of 206.
+    kShortSuffix,  // Reply 416 to a suffix range that is longer than the object.
+    kExpired,      // Reply 400 ExpiredToken.
+    kFull,         // Reply 403 QuotaExceeded.
+    kTrickle,
+    kOtherPage,  // Reply 200 with an HTML page, as a proxy might, without executing the request.
   };
   Kind kind = Kind::kReset;
-  std::string method;        // empty: any
-  std::string part_of_path;  // of the path and query as they came; empty: any
-  uint64_t after = 0;        // so many matching requests pass first
-  uint64_t count = 1;        // then so many fail
-  double share = 1;          // of those, by chance
+  std::string method;        // The HTTP method to match. Empty matches all.
+  std::string part_of_path;  // A substring of the encoded "path?query" to match. Empty matches all.
+  uint64_t after = 0;        // The number of matching requests to let pass first.
+  uint64_t count = 1;        // The number of times to inject the fault.
+  double share = 1;          // The probability of injecting it into a matching request.
 };
 
+// Thread-safe.
 class S3Server {
  public:
   explicit S3Server(S3ServerOptions options = {});
@@ -68,20 +71,22 @@ class S3Server {
   void Inject(S3Fault fault);
   void ClearFaults();
   void SetKeys(std::string access_key, std::string secret_key);
-  void Deny(std::set<std::string> methods);  // AccessDenied for these from now on
+  void Deny(std::set<std::string> methods);  // Rejects these HTTP methods with AccessDenied.
   // Imitates a bucket rule. The server passes every authenticated request to `rule`, on any of its threads
   // but one at a time, and sends the reply that it returns instead of executing the request. Null removes it.
   using Rule = std::function<std::optional<HttpReply>(const HttpRequest&)>;
   void SetRule(Rule rule);
   static HttpReply ErrorReply(int status, const std::string& code, const std::string& message = "");
-  void set_list_v2(bool on) { list_v2_ = on; }  // off: list-type is ignored, and replies are of version 1
-  void set_conditions(bool on) { conditions_ = on; }    // off: If-None-Match is ignored
-  void set_delete_many(bool on) { delete_many_ = on; }  // off: 501
+  // If off, the server ignores list-type and replies in the format of ListObjects version 1.
+  void set_list_v2(bool on) { list_v2_ = on; }
+  void set_conditions(bool on) { conditions_ = on; }    // If off, If-None-Match is ignored.
+  void set_delete_many(bool on) { delete_many_ = on; }  // If off, DeleteObjects fails with 501.
 
   std::map<std::string, std::string> Objects(const std::string& bucket = "bucket") const;
   void SetObject(const std::string& key, std::string content, const std::string& bucket = "bucket");
-  uint64_t requests(const std::string& method) const;  // that were answered or failed; empty: all
-  uint64_t injected() const { return injected_; }
+  // Returns the number of requests received with this HTTP method, or of all requests if it is empty.
+  uint64_t requests(const std::string& method) const;
+  uint64_t injected() const { return injected_; }  // The number of faults injected so far.
   size_t unfinished_uploads() const;
 
  private:
@@ -98,7 +103,7 @@ class S3Server {
 
   WireFault Choose(HttpRequest& request);
   HttpReply Handle(const HttpRequest& request);
-  HttpReply Authorize(const HttpRequest& request);  // status 200: go on
+  HttpReply Authorize(const HttpRequest& request);  // Returns status 200 if the request may proceed.
   HttpReply OnBucket(const HttpRequest& request, const std::string& bucket, const Query& query);
   HttpReply OnObject(const HttpRequest& request, const std::string& bucket, const std::string& key,
                      const Query& query);

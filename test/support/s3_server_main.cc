@@ -1,5 +1,9 @@
-// s3_test_server [--port N] [--access-key K] [--secret-key K] [--region R] [--bucket B] [--slow-down SHARE]
-// [--reset SHARE]: the S3 server of the tests as a process. Prints its endpoint and serves until SIGTERM.
+// Runs the S3 test server as a process. Prints its endpoint, then serves until SIGTERM or SIGINT.
+//
+//   s3_test_server [--port N] [--access-key K] [--secret-key K] [--region R] [--bucket B]
+//                  [--slow-down SHARE] [--reset SHARE]
+//
+// SHARE is the fraction of requests that get a 503 SlowDown reply or a connection reset.
 #include <signal.h>
 
 #include <cstdio>
@@ -30,7 +34,7 @@ int main(int argc, char** argv) {
     } else if (flag == "--reset") {
       reset = std::strtod(value.c_str(), nullptr);
     } else {
-      std::fprintf(stderr, "s3_test_server: no flag '%s'\n", flag.c_str());
+      std::fprintf(stderr, "s3_test_server: unknown option '%s'\n", flag.c_str());
       return 2;
     }
   }

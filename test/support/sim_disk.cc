@@ -17,14 +17,14 @@ constexpr const char* kOpNames[] = {"open",           "read",   "write", "sync",
 struct SimDisk::Node {
   struct Unsynced {
     enum class Kind { kWrite, kResize } kind;
-    uint64_t offset;    // of a write; the new size of a resize
-    std::string bytes;  // of a write
+    uint64_t offset;    // The offset of a write, or the new size of a resize.
+    std::string bytes;  // The data of a write.
   };
 
   bool is_dir = false;
-  int links = 1;        // names of a file, as programs see them
-  std::string data;     // as a reader sees it
-  std::string durable;  // as on the disk
+  int links = 1;        // The number of entries in names_ that refer to this node.
+  std::string data;     // The contents that reads return.
+  std::string durable;  // The contents that are certain to survive a crash.
   std::vector<Unsynced> unsynced;
 
   void Store(const Unsynced& change) {
@@ -73,7 +73,7 @@ class SimDisk::OpenFile final : public File {
     RETURN_IF_ERROR(Usable(true));
     std::string bytes;
     for (const iovec& piece : pieces) bytes.append(static_cast<const char*>(piece.iov_base), piece.iov_len);
-    if (!injected.ok()) bytes.resize(disk_->Random(bytes.size() + 1));  // a part of it is done
+    if (!injected.ok()) bytes.resize(disk_->Random(bytes.size() + 1));  // A failed write is partly applied.
     RETURN_IF_ERROR(disk_->Grow(*node_, offset + bytes.size(), path_));
     std::memcpy(node_->data.data() + offset, bytes.data(), bytes.size());
     node_->unsynced.push_back({Node::Unsynced::Kind::kWrite, offset, std::move(bytes)});
@@ -84,8 +84,8 @@ class SimDisk::OpenFile final : public File {
     Status injected = disk_->Enter(Op::kSync, path_);
     std::lock_guard guard(disk_->mu_);
     RETURN_IF_ERROR(Usable(false));
-    if (disk_->syncs_are_lies_) return injected;
-    disk_->SettleUnsynced(*node_, injected.ok() ? Keep::kEverything : disk_->failed_sync_keeps_);
+    if (disk_->ignore_syncs_) return injected;
+    disk_->PersistUnsynced(*node_, injected.ok() ? Keep::kEverything : disk_->failed_sync_keeps_);
     return injected;
   }
 
@@ -93,9 +93,9 @@ class SimDisk::OpenFile final : public File {
     Status injected = disk_->Enter(Op::kSync, path_);
     std::lock_guard guard(disk_->mu_);
     RETURN_IF_ERROR(Usable(false));
-    if (disk_->syncs_are_lies_) return injected;
+    if (disk_->ignore_syncs_) return injected;
     for (auto& [name, node] : disk_->names_)
-      disk_->SettleUnsynced(*node, injected.ok() ? Keep::kEverything : disk_->failed_sync_keeps_);
+      disk_->PersistUnsynced(*node, injected.ok() ? Keep::kEverything : disk_->failed_sync_keeps_);
     if (!injected.ok()) return injected;
     for (const auto& [dir, changes] : disk_->unsynced_names_) {
       for (const NameChange& change : changes) disk_->Apply(disk_->durable_names_, change);
@@ -184,7 +184,7 @@ Result<std::unique_ptr<File>> SimDisk::Open(const std::string& path, Mode mode) 
     if (parent == names_.end() || !parent->second->is_dir)
       return Fail(Code::kNotFound, "no directory for " + path);
     auto node = std::make_shared<Node>();
-    Change(DirOf(path), {.erase = {}, .insert = path, .node = node});
+    ApplyUnsynced(DirOf(path), {.erase = {}, .insert = path, .node = node});
     it = names_.find(path);
   } else if (mode == Mode::kCreateNew) {
     return Fail(Code::kExists, "create " + path);
@@ -203,7 +203,7 @@ Status SimDisk::MakeDir(const std::string& path) {
   if (!names_.contains(DirOf(path))) return {Code::kNotFound, "no directory for " + path};
   auto node = std::make_shared<Node>();
   node->is_dir = true;
-  Change(DirOf(path), {.erase = {}, .insert = path, .node = node});
+  ApplyUnsynced(DirOf(path), {.erase = {}, .insert = path, .node = node});
   return {};
 }
 
@@ -214,7 +214,7 @@ Status SimDisk::Remove(const std::string& path) {
   if (it == names_.end()) return {Code::kNotFound, "remove " + path};
   if (it->second->is_dir) return {Code::kIsDirectory, "remove " + path};
   Unlink(path);
-  Change(DirOf(path), {.erase = path, .insert = {}, .node = nullptr});
+  ApplyUnsynced(DirOf(path), {.erase = path, .insert = {}, .node = nullptr});
   return {};
 }
 
@@ -227,7 +227,7 @@ Status SimDisk::RemoveDir(const std::string& path) {
   for (const auto& [name, node] : names_) {
     if (name != path && DirOf(name) == path) return {Code::kNotEmpty, "remove directory " + path};
   }
-  Change(DirOf(path), {.erase = path, .insert = {}, .node = nullptr});
+  ApplyUnsynced(DirOf(path), {.erase = path, .insert = {}, .node = nullptr});
   return {};
 }
 
@@ -240,8 +240,8 @@ Status SimDisk::Rename(const std::string& from, const std::string& to) {
   if (!names_.contains(DirOf(to))) return {Code::kNotFound, "no directory for " + to};
   if (from == to) return {};
   Unlink(to);
-  // One change, so that a crash keeps or drops it whole; it belongs to the directory that it arrives in.
-  Change(DirOf(to), {.erase = from, .insert = to, .node = it->second});
+  // Record a single change in the target directory, so that the rename is atomic across a crash.
+  ApplyUnsynced(DirOf(to), {.erase = from, .insert = to, .node = it->second});
   return {};
 }
 
@@ -254,7 +254,7 @@ Status SimDisk::Link(const std::string& from, const std::string& to) {
   if (!names_.contains(DirOf(to))) return {Code::kNotFound, "no directory for " + to};
   if (names_.contains(to)) return {Code::kExists, "link as " + to};
   ++it->second->links;
-  Change(DirOf(to), {.erase = {}, .insert = to, .node = it->second});
+  ApplyUnsynced(DirOf(to), {.erase = {}, .insert = to, .node = it->second});
   return {};
 }
 
@@ -262,7 +262,7 @@ Status SimDisk::SyncDir(const std::string& path) {
   RETURN_IF_ERROR(Enter(Op::kSyncDir, path));
   std::lock_guard guard(mu_);
   if (!names_.contains(path)) return {Code::kNotFound, "sync directory " + path};
-  if (syncs_are_lies_) return {};
+  if (ignore_syncs_) return {};
   for (const NameChange& change : unsynced_names_[path]) Apply(durable_names_, change);
   unsynced_names_.erase(path);
   return {};
@@ -296,14 +296,14 @@ Result<std::unique_ptr<File>> SimDisk::Lock(const std::string& path) {
   RETURN_IF_ERROR(Enter(Op::kLock, path));
   ASSIGN_OR_RETURN(auto file, Open(path, Mode::kCreate));
   std::lock_guard guard(mu_);
-  if (!locks_.insert(path).second) return Fail(Code::kBusy, path + " is locked: it is in use");
+  if (!locks_.insert(path).second) return Fail(Code::kBusy, path + " is locked because it is in use");
   return std::make_unique<OpenFile>(this, names_.at(path), path, epoch_, true, true);
 }
 
-Result<std::unique_ptr<File>> SimDisk::LockToRead(const std::string& path) {
+Result<std::unique_ptr<File>> SimDisk::LockShared(const std::string& path) {
   {
     std::lock_guard guard(mu_);
-    if (locks_.contains(path)) return Fail(Code::kBusy, path + " is locked: it is in use");
+    if (locks_.contains(path)) return Fail(Code::kBusy, path + " is locked because it is in use");
   }
   return Open(path, Mode::kRead);
 }
@@ -319,7 +319,7 @@ void SimDisk::Crash(uint64_t seed, Keep keep) {
     for (size_t i = 0; i < kept; ++i) Apply(durable_names_, changes[i]);
   }
   unsynced_names_.clear();
-  for (bool changed = true; changed;) {  // names in directories that did not make it
+  for (bool changed = true; changed;) {  // Remove the entries whose parent directory was lost.
     changed = std::erase_if(durable_names_, [&](const auto& entry) {
                 return entry.first != "/" && !durable_names_.contains(DirOf(entry.first));
               }) > 0;
@@ -332,7 +332,7 @@ void SimDisk::Crash(uint64_t seed, Keep keep) {
       ++node->links;
       continue;
     }
-    SettleUnsynced(*node, keep);
+    PersistUnsynced(*node, keep);
     node->data = node->durable;
     node->links = 1;
     used_ += node->data.size();
@@ -356,9 +356,9 @@ void SimDisk::SetFailedSyncKeeps(Keep keep) {
   failed_sync_keeps_ = keep;
 }
 
-void SimDisk::SetSyncsAreLies(bool lies) {
+void SimDisk::SetIgnoreSyncs(bool ignore) {
   std::lock_guard guard(mu_);
-  syncs_are_lies_ = lies;
+  ignore_syncs_ = ignore;
 }
 
 void SimDisk::SetCapacity(uint64_t bytes) {
@@ -418,7 +418,7 @@ Status SimDisk::Grow(Node& node, uint64_t size, const std::string& path) {
   return {};
 }
 
-void SimDisk::Change(const std::string& dir, NameChange change) {
+void SimDisk::ApplyUnsynced(const std::string& dir, NameChange change) {
   Apply(names_, change);
   unsynced_names_[dir].push_back(std::move(change));
 }
@@ -447,13 +447,14 @@ uint64_t SimDisk::Random(uint64_t below) {
   return (z ^ (z >> 31)) % below;
 }
 
-// Moves unsynced changes to the disk: all of them, none, or by chance each of them, a write sector by sector.
-void SimDisk::SettleUnsynced(Node& node, Keep keep) {
+// Makes all, none or a random subset of the unsynced changes durable, and discards the rest. A torn write
+// persists a random subset of its sectors.
+void SimDisk::PersistUnsynced(Node& node, Keep keep) {
   for (const auto& change : node.unsynced) {
     if (keep == Keep::kEverything) {
       node.Store(change);
     } else if (keep == Keep::kSome) {
-      uint64_t fate = Random(4);  // 0: dropped, 1: torn, else kept
+      uint64_t fate = Random(4);  // 0 is lost, 1 is torn, 2 and 3 survive.
       if (fate == 0) continue;
       if (fate != 1 || change.kind == Node::Unsynced::Kind::kResize) {
         node.Store(change);

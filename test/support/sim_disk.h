@@ -1,18 +1,19 @@
-// SimDisk: a Disk in memory that forgets, fails and fills up as a real one does, but by seed.
+// SimDisk is an in-memory Disk that simulates power failures, I/O errors and a full disk.
 //
 //   SimDisk disk;
 //   disk.MakeDir("/d");
 //   ... the code under test writes, syncs, renames ...
-//   disk.Crash(seed);   // what was not synced is kept, dropped or torn; open files go stale
+//   disk.Crash(seed);   // Unsynced writes survive, are lost or are torn. Open files become invalid.
 //   ... the code under test recovers ...
 //
-// What a crash keeps: of a file, the bytes of its last successful Sync, and of the writes after it any
-// subset, torn at sectors of 512 bytes; of a directory, its names as of the last SyncDir and any number of
-// the changes after it, in their order. A file whose Sync failed keeps showing its new bytes, and a later
-// Sync "succeeds", but they are never on the disk: as on Linux, a failed fdatasync drops the dirty pages'
-// claim to be written.
+// After a crash, a file contains the data of its last successful Sync and any subset of the later writes,
+// which may be torn at 512-byte sector boundaries. A directory contains its entries as of the last SyncDir
+// and a prefix of the later changes.
 //
-// Thread-safe. Deterministic: the same calls and seeds give the same bytes.
+// After a failed Sync, reads still return the new data and a later Sync succeeds, but by default that data
+// never becomes durable. This matches Linux, where a failed fdatasync marks the dirty pages clean.
+//
+// Thread-safe. Deterministic: the same calls and seeds produce the same contents.
 #pragma once
 
 #include <array>
@@ -49,8 +50,8 @@ class SimDisk final : public Disk {
     kCount_
   };
 
-  // What of the unsynced state survives a crash.
-  enum class Keep { kNothing, kEverything, kSome /* decided by the seed, with torn writes */ };
+  // How much of the unsynced state survives a crash.
+  enum class Keep { kNothing, kEverything, kSome /* Chosen by the seed; writes may be torn. */ };
 
   SimDisk();
   ~SimDisk() override;
@@ -67,34 +68,35 @@ class SimDisk final : public Disk {
   Result<bool> Exists(const std::string& path) override;
   Result<DiskSpace> Space(const std::string& path) override;
   Result<std::unique_ptr<File>> Lock(const std::string& path) override;
-  Result<std::unique_ptr<File>> LockToRead(const std::string& path) override;  // does not keep Lock out
+  Result<std::unique_ptr<File>> LockShared(const std::string& path) override;  // Does not block a later Lock.
 
   // ---- Crashes
-  // Power off and on. Files opened before answer kIo from now on, locks are gone, injected faults too.
+  // Simulates a power failure and a restart. Files that were open return kIo from now on. Releases all locks
+  // and clears all injected faults.
   void Crash(uint64_t seed, Keep keep = Keep::kSome);
 
   // ---- Faults
-  // The nth call of `op` from now on (1: the next), and the `times - 1` calls after it, fail with `code`. A
-  // failing write may have been done in part; a failing sync drops the unsynced writes of that file.
+  // Makes `times` consecutive calls of `op` fail with `code`, starting with the `nth` call from now (1 is the
+  // next call). A failed write may be partly applied. A failed sync discards the file's unsynced writes.
   void FailNth(Op op, uint64_t nth, Code code, uint64_t times = 1);
   void ClearFaults();
-  // What a failing sync leaves on the disk of the writes it was asked for; kNothing to begin with.
+  // Sets how much of the unsynced data a failed sync makes durable. The default is kNothing.
   void SetFailedSyncKeeps(Keep keep);
-  // Syncs report success and do nothing: to prove that a test of durability can fail.
-  void SetSyncsAreLies(bool lies);
-  // From now on all files together may hold this many bytes.
+  // If true, syncs report success but persist nothing. This shows that a durability test can fail.
+  void SetIgnoreSyncs(bool ignore);
+  // Limits the total size of all files. Growing beyond it fails with kNoSpace.
   void SetCapacity(uint64_t bytes);
-  // Called before each operation is carried out, without locks held, by the thread that asks for it: a test
-  // can hold a sync here until other threads have queued up behind it. Set it while no operation is running.
+  // The hook runs before each operation, on the calling thread and with no lock held. For example, a test can
+  // block a sync in it until other threads have queued up. Set it only while no operation is running.
   using Hook = std::function<void(Op, const std::string& path)>;
   void SetHook(Hook hook);
 
-  // ---- Looking inside
-  uint64_t count(Op op) const;  // calls so far, failed ones included
+  // ---- Inspection
+  uint64_t count(Op op) const;  // The number of calls so far, including failed ones.
   uint64_t used_bytes() const;
-  // Every file with its bytes as a reader sees them now.
+  // Returns the path and the current contents of every file, including unsynced data.
   std::map<std::string, std::string> Files() const;
-  // Puts a file there, or changes it, durably: for damaging files on purpose.
+  // Durably creates or overwrites a file. Tests use it to corrupt files.
   void SetContent(const std::string& path, std::string_view bytes);
   void RemoveDurably(const std::string& path);
 
@@ -102,30 +104,32 @@ class SimDisk final : public Disk {
   struct Node;
   class OpenFile;
   using Names = std::map<std::string, std::shared_ptr<Node>>;
-  struct NameChange {    // of one directory
-    std::string erase;   // path that goes, or empty
-    std::string insert;  // path that comes, or empty
+  struct NameChange {    // A change to the entries of one directory.
+    std::string erase;   // The path to remove, or empty.
+    std::string insert;  // The path to add, or empty.
     std::shared_ptr<Node> node;
   };
 
-  Status Enter(Op op, const std::string& path);  // takes mu_; counts and injects
-  // The rest is called with mu_ held.
+  // Counts the call and returns the injected fault, if any. Acquires mu_.
+  Status Enter(Op op, const std::string& path);
+
+  // The following methods require mu_.
   Status Grow(Node& node, uint64_t size, const std::string& path);
-  void Change(const std::string& dir, NameChange change);
+  void ApplyUnsynced(const std::string& dir, NameChange change);
   static void Apply(Names& names, const NameChange& change);
   static std::string DirOf(const std::string& path);
   uint64_t Random(uint64_t below);
-  void SettleUnsynced(Node& node, Keep keep);
+  void PersistUnsynced(Node& node, Keep keep);
   void Unlink(const std::string& path);
 
   mutable std::mutex mu_;
-  uint64_t epoch_ = 0;  // counts crashes
+  uint64_t epoch_ = 0;  // The number of crashes so far.
   uint64_t random_ = 0;
   uint64_t capacity_;
   uint64_t used_ = 0;
-  Names names_;          // as programs see them; a directory is a node too
-  Names durable_names_;  // as on the disk
-  std::map<std::string, std::vector<NameChange>> unsynced_names_;  // by directory
+  Names names_;          // All files and directories, as programs see them.
+  Names durable_names_;  // The entries that are durable.
+  std::map<std::string, std::vector<NameChange>> unsynced_names_;  // Keyed by directory.
   std::set<std::string> locks_;
   struct Fault {
     uint64_t skip = 0, times = 0;
@@ -134,7 +138,7 @@ class SimDisk final : public Disk {
   std::array<Fault, static_cast<size_t>(Op::kCount_)> faults_{};
   std::array<uint64_t, static_cast<size_t>(Op::kCount_)> counts_{};
   Keep failed_sync_keeps_ = Keep::kNothing;
-  bool syncs_are_lies_ = false;
+  bool ignore_syncs_ = false;
   Hook hook_;
 };
 

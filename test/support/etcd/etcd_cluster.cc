@@ -33,8 +33,8 @@ std::string Read(const std::string& path) {
 }
 
 template <typename Request, typename Response>
-grpc::Status Ask(const std::string& endpoint, const net::TlsFiles& tls, const std::string& method,
-                 const Request& request, Response* response) {
+grpc::Status CallEtcd(const std::string& endpoint, const net::TlsFiles& tls, const std::string& method,
+                      const Request& request, Response* response) {
   std::shared_ptr<grpc::ChannelCredentials> credentials = grpc::InsecureChannelCredentials();
   if (!tls.ca.empty()) credentials = grpc::SslCredentials({Read(tls.ca), Read(tls.key), Read(tls.cert)});
   grpc::ChannelArguments arguments;
@@ -43,7 +43,7 @@ grpc::Status Ask(const std::string& endpoint, const net::TlsFiles& tls, const st
   auto channel = grpc::CreateCustomChannel(endpoint, credentials, arguments);
   grpc::TemplatedGenericStub<Request, Response> stub(channel);
   grpc::ClientContext context;
-  context.set_wait_for_ready(true);  // the time that a member takes to start is waited for here
+  context.set_wait_for_ready(true);  // The member may still be starting.
   context.set_deadline(std::chrono::system_clock::now() + std::chrono::seconds(2));
   std::promise<grpc::Status> done;
   stub.UnaryCall(&context, method, {}, &request, response,
@@ -163,11 +163,11 @@ Status EtcdCluster::AwaitLeader() {
     bool all = true;
     for (size_t i = 0; i < members_.size() && all; ++i) {
       if (!running(i)) continue;
-      // A linearizable read: it needs a leader.
+      // A linearizable read succeeds only if there is a leader.
       etcdserverpb::RangeRequest request;
       request.set_key("x");
       etcdserverpb::RangeResponse response;
-      all = Ask(endpoints()[i], options_.tls, "/etcdserverpb.KV/Range", request, &response).ok();
+      all = CallEtcd(endpoints()[i], options_.tls, "/etcdserverpb.KV/Range", request, &response).ok();
     }
     if (all) return {};
   }
@@ -196,8 +196,8 @@ size_t EtcdCluster::Leader() {
   for (size_t i = 0; i < members_.size(); ++i) {
     if (!running(i)) continue;
     etcdserverpb::StatusResponse status;
-    if (Ask(endpoints()[i], options_.tls, "/etcdserverpb.Maintenance/Status", etcdserverpb::StatusRequest(),
-            &status)
+    if (CallEtcd(endpoints()[i], options_.tls, "/etcdserverpb.Maintenance/Status",
+                 etcdserverpb::StatusRequest(), &status)
             .ok() &&
         status.leader() == status.header().member_id())
       return i;
@@ -209,7 +209,7 @@ Status EtcdCluster::Compact(int64_t revision) {
   etcdserverpb::CompactionRequest request;
   request.set_revision(revision);
   etcdserverpb::CompactionResponse response;
-  const auto status = Ask(endpoints()[0], options_.tls, "/etcdserverpb.KV/Compact", request, &response);
+  const auto status = CallEtcd(endpoints()[0], options_.tls, "/etcdserverpb.KV/Compact", request, &response);
   return status.ok() ? Status() : Status(Code::kUnavailable, status.error_message());
 }
 

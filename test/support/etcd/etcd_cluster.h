@@ -1,5 +1,5 @@
-// Real etcd servers (Debian's etcd-server) on free ports of the loopback, ended by process id. Their data are
-// in a directory that goes with them; should the test die, the kernel ends them.
+// Runs a cluster of real etcd servers (Debian's etcd-server) on free loopback ports, with their data in a
+// temporary directory. If the test process dies, the kernel kills the servers.
 #pragma once
 
 #include <sys/types.h>
@@ -17,34 +17,34 @@ namespace curvefs::test {
 struct EtcdClusterOptions {
   size_t members = 1;
   Duration heartbeat = std::chrono::milliseconds(50);
-  // Of etcd's own leader. A lease lasts at least 1.5 times as long, in whole seconds.
+  // etcd's election timeout. The shortest lease is 1.5 times this, rounded up to whole seconds.
   Duration election = std::chrono::milliseconds(500);
-  net::TlsFiles tls;  // if given, clients must show a certificate
+  net::TlsFiles tls;  // If set, clients must use TLS and present a certificate.
 };
 
-// Ports of the loopback that are free just now, none twice.
+// Returns `count` distinct loopback ports that are free at the time of the call.
 std::vector<uint16_t> FreePorts(size_t count);
 
 class EtcdCluster {
  public:
-  // Null if there is no etcd on this machine: CURVEFS_NEEDS_ETCD() skips the test, and says so.
+  // Returns true if etcd and setpriv are installed. CURVEFS_NEEDS_ETCD() skips a test if they are not.
   static bool Installed();
 
-  explicit EtcdCluster(EtcdClusterOptions options);  // does not start them
-  ~EtcdCluster();                                    // kills what runs, deletes what they wrote
+  explicit EtcdCluster(EtcdClusterOptions options);  // Does not start the members.
+  ~EtcdCluster();                                    // Kills the members and deletes their data.
 
-  Status StartAll();                  // and waits until they have a leader
-  void Start(size_t i);               // anew or again; does not wait
-  void Kill(size_t i);                // SIGKILL, and waits for its end
-  void Signal(size_t i, int signal);  // SIGSTOP, SIGCONT
-  Status AwaitLeader();               // of those that run
+  Status StartAll();                  // Starts all members and waits for a leader.
+  void Start(size_t i);               // Starts or restarts member `i` without waiting.
+  void Kill(size_t i);                // Sends SIGKILL and waits for the process to exit.
+  void Signal(size_t i, int signal);  // For example SIGSTOP or SIGCONT.
+  Status AwaitLeader();               // Waits until every running member serves reads.
 
   size_t size() const { return members_.size(); }
   bool running(size_t i) const { return members_[i].pid != 0; }
   std::vector<std::string> endpoints() const;
-  // Which member leads; size(): none that is known.
+  // Returns the index of the leader, or size() if no running member reports that it is the leader.
   size_t Leader();
-  // Forgets what was before that revision.
+  // Discards the history before `revision`.
   Status Compact(int64_t revision);
 
  private:
@@ -61,7 +61,6 @@ class EtcdCluster {
 
 }  // namespace curvefs::test
 
-#define CURVEFS_NEEDS_ETCD()                                                                      \
-  if (!::curvefs::test::EtcdCluster::Installed())                                                 \
-  GTEST_SKIP() << "NOT TESTED: there is no etcd here. scripts/deps.sh test installs it (Debian: " \
-                  "etcd-server)"
+#define CURVEFS_NEEDS_ETCD()                      \
+  if (!::curvefs::test::EtcdCluster::Installed()) \
+  GTEST_SKIP() << "NOT TESTED: etcd is not installed; run 'scripts/deps.sh test' (Debian: etcd-server)"

@@ -1,0 +1,205 @@
+"""Clusters on the local machine."""
+import itertools
+import json
+import signal
+
+from harness import system
+from harness.filesystem import FileSystem
+from harness.util import DEADLINE, require_programs, retry, wait_until
+
+METASERVERS = ["metaserver1", "metaserver2", "metaserver3"]
+
+
+class Cluster:
+    """etcd, MDS and metaserver processes that `curvefs cluster up` runs under its supervisor."""
+
+    def __init__(self, box, directory=None):
+        box.program("curvefs-mds")
+        box.program("curvefs-metaserver")
+        require_programs("etcd")
+        self.box, self.dir = box, directory or box / "cluster"
+        self.env = {}  # the MDS addresses and certificates that commands need
+        self.mds = self.name = None
+        self.custom_mds = self._custom_mds_command = None
+        self._numbers = itertools.count(1)
+
+    def curvefs(self, *args, env=None, **options):
+        return self.box.curvefs(*args, env={**self.env, **(env or {})}, **options)
+
+    def json(self, *args, **options):
+        return json.loads(self.curvefs(*args, "--json", **options).stdout)
+
+    def up(self, *options):
+        """Starts the cluster. A new one has three processes of each kind unless `options` say otherwise."""
+        info = self.box.json("cluster", "up", *options, self.dir)
+        self.mds, self.name = info["mds"], info["name"]
+        self.env["CURVEFS_MDS"] = self.mds
+        if (self.dir / "tls").exists():
+            self.env.update(CURVEFS_TLS_CA=self.dir / "tls/cluster-ca.pem", **self.certificate("client"))
+        return self
+
+    def up_small(self, *options):
+        """Starts a new cluster with one etcd member and one MDS."""
+        return self.up("--etcd", 1, "--mds", 1, *options)
+
+    def down(self, *options):
+        return self.box.curvefs("cluster", "down", *options, self.dir)
+
+    def certificate(self, name):
+        """Returns the environment that selects one of the cluster's TLS certificates."""
+        return {"CURVEFS_TLS_CERT": self.dir / f"tls/{name}.pem", "CURVEFS_TLS_KEY": self.dir / f"tls/{name}.key"}
+
+    def processes(self):
+        """Returns the rows of `curvefs cluster status` by process name."""
+        return {row["name"]: row for row in self.json("cluster", "status", self.dir, code=(0, 1))["processes"]}
+
+    def pids(self):
+        """Returns the ids of the running processes by name."""
+        return {name: row["pid"] for name, row in self.processes().items() if row.get("pid")}
+
+    def supervisor_pid(self):
+        return system.parent_of(next(iter(self.pids().values())))
+
+    def process_at(self, address):
+        return next(name for name, row in self.processes().items() if row["address"] == address)
+
+    def kill(self, *names):
+        """Kills processes. The supervisor does not restart them."""
+        for name in names:
+            self.curvefs("cluster", "kill", self.dir, name)
+        wait_until(lambda: not self.pids().keys() & set(names), f"{names} have exited")
+
+    def start(self, *names):
+        for name in names:
+            self.curvefs("cluster", "start", self.dir, name)
+
+    def replace_mds(self, *options):
+        """Replaces the only MDS by the process `custom_mds`, which runs with additional options."""
+        pid = self.pids()["mds1"]
+        self._custom_mds_command = [*system.command_line_of(pid), *options]
+        # SIGTERM makes the MDS resign, so that its successor need not wait for the etcd lease to expire.
+        system.send_signal(pid, signal.SIGTERM)
+        assert system.has_exited(pid, DEADLINE)
+        self.kill("mds1")
+        self.start_custom_mds()
+
+    def start_custom_mds(self):
+        self.custom_mds = self.box.spawn(*self._custom_mds_command)
+        retry(lambda: self.json("fs", "list"), "the new MDS serves requests")
+
+    def status(self):
+        """Returns the report of `curvefs status`."""
+        output = self.curvefs("status", "--json", code=None).stdout
+        return json.loads(output) if output else {"health": "unknown", "problems": []}
+
+    def wait_until_healthy(self, timeout=DEADLINE):
+        retry(lambda: self.curvefs("status"), "the cluster is healthy", timeout)
+
+    def metaservers(self):
+        return self.json("topology", "list", "metaserver")
+
+    def events(self):
+        """Returns the MDS's recent events and its operators as text."""
+        return self.curvefs("status", "--operators", code=None).stdout
+
+    def create_fs(self, box, *options, name=None, data=None):
+        """Creates a file system whose mounts belong to the sandbox `box`.
+
+        `data` is the value of --data. The default is a new directory next to the cluster's files.
+        """
+        fs = self.fs(box, name or f"fs{next(self._numbers)}")
+        assert fs.json("fs", "create", fs.name, "--data", data or f"dir:{fs.store}", *options)["state"] == "ready"
+        return fs
+
+    def fs(self, box, name):
+        """Returns a handle of the file system `name`, which need not exist."""
+        return ClusterFileSystem(box, self, name)
+
+
+class ClusterFileSystem(FileSystem):
+    """A file system that is mounted through the MDS."""
+
+    def __init__(self, box, cluster, name):
+        self.cluster, self.name, self.url = cluster, name, f"mds://{cluster.mds}/{name}"
+        self.store = cluster.dir / "objects" / name  # the default data store
+        super().__init__(box, [self.url], [self.url], cluster.env)
+
+    def info(self):
+        return self.json("fs", "info", self.name)
+
+    def update(self, *options, **run_options):
+        return self.curvefs("fs", "update", self.name, *options, **run_options)
+
+    def copysets(self):
+        """Returns the ids of the copysets, starting with the one that holds the root directory."""
+        return list(dict.fromkeys(row["copyset"] for row in self.json("partition", "list", self.name)))
+
+    def replica_addresses(self, copyset):
+        return [peer["address"] for row in self.json("copyset", "list") if row["copyset"] == copyset
+                for peer in row["peers"]]
+
+    def leader_process(self, copyset):
+        """Returns the name of the metaserver process that leads the copyset."""
+        def find():
+            peers = next(row["peers"] for row in self.json("copyset", "list") if row["copyset"] == copyset)
+            addresses = {peer["replica"]: peer["address"] for peer in peers}
+            status = self.json("copyset", "status", copyset, "--server", peers[0]["address"])
+            return addresses.get(status[0]["leader"])
+        return self.cluster.process_at(wait_until(find, "the copyset has a leader", retry_on=AssertionError))
+
+    def create_token(self, name, *options):
+        """Returns the id of a new token and the path of its file."""
+        path = self.box / f"{name}.token"
+        return self.json("fs", "token", "create", self.name, "--out", path, *options)["id"], path
+
+    def without_mds(self, store=None, servers=None):
+        """Returns a handle that names the metaservers directly, with a meta:// URL."""
+        servers = servers or [server["address"] for server in self.cluster.metaservers()]
+        args = [f"meta://{','.join(servers)}/{self.copysets()[0]}", "--data", f"dir:{store or self.store}",
+                "--cluster", self.cluster.name]
+        return FileSystem(self.box, args, args, self.env)
+
+
+class MetaserverGroup:
+    """Three metaservers without an MDS, which hold one copyset with one file system.
+
+    The servers are numbered 1 to 3. Data objects are stored in the directory `store`.
+    """
+
+    def __init__(self, box, session_timeout="30s", store=None):
+        self._program = box.program("curvefs-metaserver")
+        self.box, self.session_timeout = box, session_timeout
+        self.store = store or box.mkdir("store")
+        self._addresses = {i + 1: f"127.0.0.1:{port}" for i, port in enumerate(system.free_ports(3))}
+        self._peers = ",".join(f"{number}={address}" for number, address in self._addresses.items())
+        self.processes = {}
+        self.start(1, 2, 3)
+        retry(lambda: box.curvefs("copyset", "create", 1, "--server", self._addresses[1], "--peers", self._peers,
+                                  "--fs", 1, "--format"), "the copyset is created")
+
+    def start(self, *numbers):
+        for number in numbers:
+            self.processes[number] = self.box.spawn(
+                self._program, "--dir", self.box / f"metaserver{number}", "--listen", self._addresses[number],
+                "--join", self._peers, "--grpc-listen", "off", "--http-listen", "off",
+                "--session-timeout", self.session_timeout, log=f"metaserver{number}")
+
+    def kill(self, *numbers):
+        for number in numbers:
+            self.processes[number].kill()
+            self.processes.pop(number).wait(DEADLINE)
+
+    def leader(self):
+        """Waits until a running server is the leader, and returns its number."""
+        def find():
+            address = self._addresses[min(self.processes)]
+            number = self.box.json("copyset", "status", 1, "--server", address)[0]["leader"] & 0xFFFFFFFF
+            return number in self.processes and number
+        return wait_until(find, "the copyset has a leader", retry_on=AssertionError)
+
+    def fs(self, box):
+        """Returns a handle of the file system whose mounts belong to the sandbox `box`."""
+        args = [f"meta://{','.join(self._addresses.values())}/1", "--data", f"dir:{self.store}"]
+        fs = FileSystem(box, args, args)
+        fs.mount_options, fs.foreground = ["-o", "suid,dev"], True
+        return fs

@@ -1,0 +1,69 @@
+"""Small, read-only and failing disks. The sandbox unmounts them."""
+import contextlib
+
+import pytest
+
+from harness import system
+from harness.util import require_programs, require_root
+
+
+def mount_image(box, image, name):
+    path = box.mkdir(name)
+    result = box.run("mount", "-o", "loop", image, path, code=None)
+    if result.code != 0:
+        pytest.skip(f"cannot mount a loop device: {result.output.strip()}")
+    return path
+
+
+def ext4_disk(box, size, name="disk"):
+    """Mounts a new ext4 file system from the image NAME.img, and returns the mount point."""
+    require_root()
+    require_programs("mkfs.ext4")
+    image = box / f"{name}.img"
+    box.run("truncate", "-s", size, image)
+    box.run("mkfs.ext4", "-q", "-F", "-m", 0, image)
+    return mount_image(box, image, name)
+
+
+def tmpfs_disk(box, size_mib, name):
+    require_root()
+    path = box.mkdir(name)
+    box.run("mount", "-t", "tmpfs", "-o", f"size={size_mib}m,mode=700", "none", path)
+    return path
+
+
+def bind_read_only(box, source, target):
+    box.run("mount", "--bind", source, target)
+    box.run("mount", "-o", "remount,bind,ro", target)
+
+
+@contextlib.contextmanager
+def read_only(box, directory):
+    """Makes writes below `directory` fail for the duration of the block."""
+    bind_read_only(box, directory, directory)
+    try:
+        yield
+    finally:
+        system.detach(directory)
+
+
+@contextlib.contextmanager
+def moved_away(path):
+    """Makes `path` disappear for the duration of the block."""
+    moved = path.rename(path.with_name(path.name + ".moved"))
+    try:
+        yield
+    finally:
+        moved.rename(path)
+
+
+@contextlib.contextmanager
+def immutable(box, path):
+    """Makes the file undeletable for the duration of the block."""
+    require_programs("chattr")
+    if box.run("chattr", "+i", path, code=None).code != 0:
+        pytest.skip("the temporary directory does not support immutable files")
+    try:
+        yield
+    finally:
+        box.run("chattr", "-i", path)

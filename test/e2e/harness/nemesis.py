@@ -1,0 +1,310 @@
+"""A cluster with two loaded mounts, and the faults that test_nemesis.py injects into it."""
+import contextlib
+import fcntl
+import os
+import signal
+import struct
+import time
+from pathlib import Path
+
+import pytest
+
+from harness import disks, system
+from harness.cluster import Cluster
+from harness.crash_writer import CrashWriter
+from harness.s3 import start_test_server
+from harness.util import DEADLINE, retry
+from harness.workloads import RenameStorm
+
+RECOVERY_DEADLINE = 2 * DEADLINE
+SESSION_TIMEOUT = 30  # seconds; the default of the metaservers
+SMALL_DISK_MIB = 256
+
+
+class VolatileDisk:
+    """An ext4 file system on a loop device that can lose what was not synced."""
+
+    def __init__(self, box):
+        self._box, self.path = box, box.mkdir("disk")
+        box.run("truncate", "-s", "64G", box / "disk.img")
+        box.run("mkfs.ext4", "-q", "-J", "size=64", box / "disk.img")
+        result = box.run("losetup", "--find", "--show", box / "disk.img", code=None)
+        if result.code != 0:
+            pytest.skip(f"no loop device is available: {result.output.strip()}")
+        self._device = result.stdout.strip()
+        box.defer(os.close, os.open(self._device, os.O_RDONLY))
+        box.run("losetup", "--detach", self._device)  # takes effect when the last user closes the device
+        self._mount()
+
+    def _mount(self):
+        self._box.run("mount", "-o", "noinit_itable", self._device, self.path)
+
+    def cut_power(self):
+        """Discards unsynced data, and unmounts everything below the disk. No process may be using it."""
+        shutdown, no_log_flush = 0x8004587D, 2  # EXT4_IOC_SHUTDOWN in linux/ext4.h
+        probe = self.path / f"unsynced-{time.monotonic_ns()}"
+        with open(probe, "wb", buffering=0) as file:
+            file.write(b"lost")
+            fcntl.ioctl(file, shutdown, struct.pack("I", no_log_flush))
+        retry(lambda: self._box.run("umount", "-R", self.path), "the disk is unmounted")
+        self._mount()
+        assert not probe.exists() or probe.stat().st_size == 0, "the simulated power failure lost nothing"
+
+
+class WriteThrottle:
+    """Limits the write rate of a process with a control group of either version."""
+
+    def __init__(self, root, device):
+        self._root, self._device = Path(root), device
+        self._group = self._root / f"curvefs-nemesis-{os.getpid()}"
+
+    @classmethod
+    def create(cls, path):
+        """Returns a throttle for the disk that holds `path`, or None if the system does not support one."""
+        number = os.stat(path).st_dev
+        device = f"{os.major(number)}:{os.minor(number)}"
+        for root in ("/sys/fs/cgroup/blkio", "/sys/fs/cgroup"):
+            throttle = cls(root, device)
+            if not (throttle._root / "cgroup.procs").exists():
+                continue
+            with contextlib.suppress(OSError), contextlib.ExitStack() as cleanup:
+                if not root.endswith("blkio"):
+                    (throttle._root / "cgroup.subtree_control").write_text("+io")
+                cleanup.callback(throttle.release)
+                throttle.limit(os.getpid(), 1000)
+                return throttle
+        return None
+
+    def limit(self, pid, writes_per_second):
+        self._group.mkdir(exist_ok=True)
+        if self._root.name == "blkio":
+            (self._group / "blkio.throttle.write_iops_device").write_text(f"{self._device} {writes_per_second}")
+        else:
+            (self._group / "io.max").write_text(f"{self._device} wiops={writes_per_second}")
+        (self._group / "cgroup.procs").write_text(str(pid))
+
+    def release(self):
+        def remove_group():
+            for pid in (self._group / "cgroup.procs").read_text().split():
+                with contextlib.suppress(ProcessLookupError):
+                    (self._root / "cgroup.procs").write_text(pid)
+            self._group.rmdir()
+
+        if self._group.is_dir():
+            retry(remove_group, "the control group is removed")
+
+
+class Client:
+    """A mount and its workloads. Each restart of the workloads uses a new directory."""
+
+    def __init__(self, fs, number, seed, with_storm, *options):
+        self.name, self.path = f"mount{number}", fs.box.mkdir(f"mount{number}")
+        self.uid = 60000 + number  # lets a routing rule match the packets of this mount
+        self.mount = None
+        self.writers = {}  # by the name of their directory
+        self.models = []  # of the rename storms that have stopped
+        self._fs, self._seed, self._with_storm, self._options = fs, seed, with_storm, options
+        self._writer_process = self._storm = None
+
+    def start_mount(self):
+        capabilities = "+sys_admin,+dac_override"
+        wrapper = ["setpriv", "--reuid", self.uid, "--securebits", "+no_setuid_fixup", "--inh-caps", capabilities,
+                   "--ambient-caps", capabilities]
+        self.mount = self._fs.mount("--allow-other", *self._options, at=self.path, foreground=True, wrapper=wrapper)
+
+    def start_load(self):
+        box, name = self._fs.box, f"{self.name}-{len(self.writers) + 1}"
+        retry(lambda: box.run("mkdir", "-p", self.path / name), f"{name} is created", RECOVERY_DEADLINE)
+        box.run("sync", self.path, code=None)
+        self.writers[name] = CrashWriter(box, name)
+        self._writer_process = self.writers[name].start(self.path / name, threads=1,
+                                                        seed=self._seed * 100 + len(self.writers))
+        self._storm = RenameStorm(box, self.path / "storm", name) if self._with_storm else None
+
+    def assert_load_runs(self):
+        assert self._writer_process.poll() is None, f"the writer on {self.name} got an error"
+        if self._storm and not self._storm.running():
+            self._storm.stop()  # reports the error
+
+    def stop_load(self):
+        if self._storm:
+            self.models.append(self._storm.stop(allow_error=True))
+            self._storm = None
+        self._writer_process.kill()
+        self._writer_process.wait(RECOVERY_DEADLINE)
+
+    def kill(self):
+        system.kill_and_wait(self.mount.pid)
+        self.stop_load()
+        self.mount.detach()
+
+    def restart(self):
+        self.start_mount()
+        self.start_load()
+
+
+class Nemesis:
+    """Builds the cluster and injects faults. Each fault is a context manager that ends with the recovery."""
+
+    def __init__(self, box, rng, seed, partitions, use_s3, seconds):
+        self.box, self.rng = box, rng
+        self._disk = VolatileDisk(box)
+        self.cluster = Cluster(box, self._disk.path / "cluster").up()
+        self._small_disks = {}  # a tmpfs for each process whose disk can fill up
+        for name in ("metaserver3", "etcd3"):
+            # The state grows for as long as the load runs, and exists twice during a checkpoint.
+            self._move_to_small_disk(name, SMALL_DISK_MIB + seconds // 5)
+        self._s3 = start_test_server(box, "--slow-down", 0.01, "--reset", 0.01) if use_s3 else None
+        self.cluster.wait_until_healthy()
+        self.fs = self.cluster.create_fs(box, "--partitions", partitions, *(self._s3.options if use_s3 else []),
+                                         data="s3://bucket/fs" if use_s3 else None)
+        self.cluster.wait_until_healthy()
+
+        self.has_storms = partitions > 1
+        cache = self._small_disks["mount2"] = disks.tmpfs_disk(box, SMALL_DISK_MIB, "cache")
+        self.clients = [Client(self.fs, 1, seed, self.has_storms),
+                        Client(self.fs, 2, seed, self.has_storms, "--writeback", "--cache-dir", cache)]
+        for client in self.clients:
+            client.start_mount()
+        if self.has_storms:  # directories in the root are spread over the partitions, and stay there when moved
+            root = self.clients[0].path
+            RenameStorm.create_directories(root)
+            for path in list(root.glob("d?")):
+                os.renames(path, root / "storm" / path.name)
+        for client in self.clients:
+            client.start_load()
+
+        self.faults = {"kill": self._kill_server, "stop": self._stop_server, "partition": self._partition_server,
+                       "full-disk": self._fill_disk, "kill-mount": self._kill_mount, "stop-mount": self._stop_mount,
+                       "partition-mount": self._partition_mount, "expire-session": self._expire_session,
+                       "power": self._cut_power}
+        if use_s3:
+            self.faults["stop-s3"] = self._stop_s3
+        self._throttle = WriteThrottle.create(self.cluster.dir)
+        if self._throttle:
+            self.faults["slow-disk"] = self._slow_disk
+            box.defer(self._throttle.release)
+        self._began = time.monotonic()
+
+    def _move_to_small_disk(self, name, size_mib):
+        self.cluster.kill(name)
+        self._small_disks[name] = disks.tmpfs_disk(self.box, size_mib, f"{name}-disk")
+        self.box.run("cp", "-a", f"{self.cluster.dir / name}/.", self._small_disks[name])
+        self.box.run("mount", "--bind", self._small_disks[name], self.cluster.dir / name)
+        self.cluster.start(name)
+
+    def _log(self, text):
+        print(f"{time.monotonic() - self._began:7.1f} s  {text}", flush=True)
+
+    def run_round(self, names, max_seconds):
+        """Injects the faults together for a few seconds, and waits for the cluster to recover."""
+        with contextlib.ExitStack() as recovery:
+            for name in names:
+                recovery.enter_context(self.faults[name]())
+            time.sleep(self.rng.uniform(1, max_seconds))
+        self._log("faults removed")
+        for client in self.clients:
+            client.assert_load_runs()
+        self.cluster.wait_until_healthy(RECOVERY_DEADLINE)
+        time.sleep(self.rng.uniform(0.5, max(0.5, max_seconds / 4)))
+
+    def _pick_server(self):
+        return self.rng.choice(sorted(self.cluster.pids().items()))
+
+    @contextlib.contextmanager
+    def _dropping_packets(self, selectors):
+        def apply(verb):
+            for selector in selectors:
+                self.box.run("ip", "rule", verb, "pref", 10, *selector.split(), "blackhole")
+
+        apply("add")
+        yield
+        apply("del")
+
+    def _kill_server(self):
+        name, pid = self._pick_server()
+        self._log(f"kill {name}")
+        system.send_signal(pid, signal.SIGKILL)  # the supervisor restarts it
+        return contextlib.nullcontext()
+
+    def _stop_server(self):
+        name, pid = self._pick_server()
+        self._log(f"stop {name}")
+        return system.frozen(pid)
+
+    def _partition_server(self):
+        name, pid = self._pick_server()
+        directions = self.rng.choice([["dport"], ["sport"], ["dport", "sport"]])
+        self._log(f"drop the packets of {name} by {' and '.join(directions)}")
+        sockets = [line.split() for line in self.box.run("ss", "-Hltnp").stdout.splitlines() if f"pid={pid}," in line]
+        ports = sorted({row[3].rsplit(":", 1)[1] for row in sockets})
+        return self._dropping_packets([f"ipproto tcp {direction} {port}" for port in ports for direction in directions])
+
+    @contextlib.contextmanager
+    def _fill_disk(self):
+        name = self.rng.choice(sorted(self._small_disks))
+        self._log(f"fill the disk of {name}")
+        filler = self._small_disks[name] / "filler"
+        with open(filler, "wb", buffering=0) as file, contextlib.suppress(OSError):
+            while True:
+                file.write(bytes(1 << 16))
+        yield
+        filler.unlink(missing_ok=True)
+
+    @contextlib.contextmanager
+    def _slow_disk(self):
+        pids = self.cluster.pids() | {client.name: client.mount.pid for client in self.clients}
+        name = self.rng.choice([name for name in sorted(pids)
+                                if not name.startswith("mds") and name not in self._small_disks])
+        rate = self.rng.choice([5, 20, 60])
+        self._log(f"limit {name} to {rate} writes per second")
+        self._throttle.limit(pids[name], rate)
+        yield
+        self._throttle.release()
+
+    @contextlib.contextmanager
+    def _kill_mount(self):
+        client = self.rng.choice(self.clients)
+        self._log(f"kill {client.name}")
+        client.kill()
+        yield
+        client.restart()
+
+    def _stop_mount(self, client=None):
+        client = client or self.rng.choice(self.clients)
+        self._log(f"stop {client.name}")
+        return system.frozen(client.mount.pid)
+
+    def _partition_mount(self, client=None):
+        client = client or self.rng.choice(self.clients)
+        self._log(f"drop the packets of {client.name}")
+        return self._dropping_packets([f"uidrange {client.uid}-{client.uid}"])
+
+    @contextlib.contextmanager
+    def _expire_session(self):
+        client = self.rng.choice(self.clients)
+        with self.rng.choice([self._stop_mount, self._partition_mount])(client):
+            self._log("wait until its session expires")
+            time.sleep(SESSION_TIMEOUT + 2)
+            yield
+        client.stop_load()  # the operations that were in flight may fail, because their outcome is unknown
+        client.start_load()
+
+    def _stop_s3(self):
+        self._log("stop the S3 server")
+        return system.frozen(self._s3.pid)
+
+    @contextlib.contextmanager
+    def _cut_power(self):
+        self._log("cut the power")
+        for pid in [self.cluster.supervisor_pid(), *self.cluster.pids().values()]:
+            system.send_signal(pid, signal.SIGKILL)
+        for client in self.clients:
+            client.kill()
+        self._disk.cut_power()
+        for name in ("metaserver3", "etcd3"):
+            self.box.run("mount", "--bind", self._small_disks[name], self.cluster.dir / name)
+        yield
+        retry(self.cluster.up, "the cluster starts", RECOVERY_DEADLINE)
+        for client in self.clients:
+            client.restart()

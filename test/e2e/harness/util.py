@@ -1,0 +1,162 @@
+"""Waiting, prerequisites and small file operations."""
+import contextlib
+import os
+import shutil
+import time
+from pathlib import Path
+
+import pytest
+
+KIB, MIB, GIB = 1 << 10, 1 << 20, 1 << 30
+GUEST = 65534  # the id of an unprivileged user and group
+
+# The time in seconds that a test waits for an event that must happen. It only matters when a test fails,
+# so it is generous enough for an overloaded machine.
+DEADLINE = 90
+
+# Exit codes of the curvefs command.
+FSCK_ERRORS_LEFT, OPERATION_FAILED, USAGE_ERROR, MOUNT_FAILED = 4, 8, 16, 32
+
+
+def full(*values, **options):
+    """Returns a test parameter that only runs in the full set."""
+    return pytest.param(*values, marks=pytest.mark.full, **options)
+
+
+def wait_until(condition, what, timeout=DEADLINE, retry_on=(), interval=0.05):
+    """Polls `condition` and returns its first true result. Exceptions in `retry_on` count as false.
+
+    `what` describes the awaited event. It is a string or a function that returns one.
+    """
+    deadline = time.monotonic() + timeout
+    while True:
+        detail = ""
+        try:
+            if result := condition():
+                return result
+        except retry_on as error:
+            detail = f"; last error: {error}"
+        if time.monotonic() > deadline:
+            raise AssertionError(f"timed out after {timeout} s waiting until "
+                                 f"{what() if callable(what) else what}{detail}")
+        time.sleep(interval)
+
+
+def retry(action, what, timeout=DEADLINE):
+    """Calls `action` until it raises neither OSError nor AssertionError, and returns its result."""
+    return wait_until(lambda: [action()], what, timeout, retry_on=(OSError, AssertionError))[0]
+
+
+def require_programs(*names):
+    for name in names:
+        if not shutil.which(name):
+            pytest.skip(f"{name} is not installed")
+
+
+def require_root():
+    if os.geteuid() != 0:
+        pytest.skip("requires root")
+
+
+def require_fuse():
+    require_root()
+    if not os.access("/dev/fuse", os.R_OK | os.W_OK):
+        pytest.skip("/dev/fuse is not available")
+
+
+def sample_tree(size="small"):
+    """Returns a tree of real files: "small" has about 100, "medium" about 800 and "large" thousands."""
+    path = Path({"small": "/usr/include/linux/netfilter", "medium": "/usr/include/linux",
+                 "large": "/usr/include"}[size])
+    if not path.is_dir():
+        pytest.skip(f"{path} is missing (install linux-libc-dev)")
+    return path
+
+
+@contextlib.contextmanager
+def raises_errno(*codes):
+    """Expects an OSError with one of the error codes."""
+    with pytest.raises(OSError) as error:
+        yield
+    assert error.value.errno in codes, error.value
+
+
+@contextlib.contextmanager
+def opened(path, flags=os.O_RDWR | os.O_CREAT, mode=0o644):
+    """Yields a file descriptor."""
+    fd = os.open(path, flags, mode)
+    try:
+        yield fd
+    finally:
+        os.close(fd)
+
+
+def write_synced(path, data):
+    with open(path, "wb") as file:
+        file.write(data)
+        file.flush()
+        os.fsync(file.fileno())
+
+
+def write_in_synced_pieces(path, data, piece_size):
+    """Writes with O_SYNC, which fragments the file into one extent per piece."""
+    with opened(path, os.O_WRONLY | os.O_CREAT | os.O_SYNC) as fd:
+        for offset in range(0, len(data), piece_size):
+            os.write(fd, data[offset:offset + piece_size])
+
+
+def fsync(path):
+    with opened(path, os.O_RDONLY) as fd:
+        os.fsync(fd)
+
+
+def has_data(path, data):
+    """Compares a file with `data`. Unlike `==` in an assertion, it does not make pytest diff megabytes."""
+    return Path(path).read_bytes() == data
+
+
+def create_empty_files(directory, count):
+    for i in range(count):
+        os.close(os.open(f"{directory}/{i}", os.O_WRONLY | os.O_CREAT, 0o644))
+
+
+def mode_of(path):
+    return os.stat(path).st_mode & 0o7777
+
+
+def partition_of(path):
+    """Returns the partition that holds the inode. Each partition has a range of 2^40 inode numbers."""
+    return os.stat(path).st_ino >> 40
+
+
+def total_space(path):
+    stats = os.statvfs(path)
+    return stats.f_blocks * stats.f_frsize
+
+
+def directory_usage(path, name):
+    """Returns a recursive counter of a directory: "rfiles", "rsubdirs" or "rbytes"."""
+    return int(os.getxattr(path, f"curvefs.dir.{name}"))
+
+
+def files_below(directory):
+    """Returns the regular files below `directory`. Tolerates concurrent deletions."""
+    paths = (Path(parent, name) for parent, _, names in os.walk(directory) for name in names)
+    return sorted(path for path in paths if path.is_file() and not path.is_symlink())
+
+
+def disk_usage(directory):
+    """Returns the bytes allocated to the files below `directory`. Tolerates concurrent deletions."""
+    total = 0
+    for path in files_below(directory):
+        with contextlib.suppress(FileNotFoundError):
+            total += path.stat().st_blocks * 512
+    return total
+
+
+def read_log(path):
+    """Returns the text of a log file, which is empty if the file does not exist yet."""
+    try:
+        return Path(path).read_text(errors="replace")
+    except FileNotFoundError:
+        return ""

@@ -1,0 +1,135 @@
+"""`curvefs cluster`: starting and stopping a cluster, killed servers, and power failures."""
+import shutil
+import signal
+
+import pytest
+
+from harness import system
+from harness.cluster import METASERVERS, Cluster
+from harness.messages import expect_message, mentions
+from harness.sandbox import ANY_FAILURE
+from harness.util import (DEADLINE, OPERATION_FAILED, USAGE_ERROR, has_data, retry, sample_tree, wait_until,
+                          write_synced)
+from harness.workloads import SyncedFiles
+
+
+@pytest.fixture
+def large_cluster(box):
+    """A cluster with three processes of each kind."""
+    return Cluster(box).up()
+
+
+def test_status_of_a_missing_cluster_fails(box):
+    box.curvefs("cluster", "status", box / "cluster", code=OPERATION_FAILED, says="does not contain a cluster")
+
+
+def test_new_cluster_becomes_healthy_and_keeps_its_configuration(box):
+    cluster = Cluster(box)
+    box.curvefs("cluster", "up", cluster.dir, says="metaserver3 .*ready after")
+    box.curvefs("cluster", "up", cluster.dir, says="already running")
+    cluster.env["CURVEFS_MDS"] = box.json("cluster", "status", cluster.dir)["mds"]
+    cluster.curvefs("status", says="healthy")
+    box.curvefs("cluster", "up", cluster.dir, "--metaservers", 5, code=USAGE_ERROR, says="cannot be resized")
+
+    wait_until(lambda: len(cluster.json("status", "--operators")["events"]) >= 3, "the MDS has judged the servers")
+    assert cluster.json("status", "--operators")["operators"] == []
+    for number in (1, 2, 3):
+        expect_message(cluster.events(), rf"metaserver is online metaserver={number}\b")
+    assert [server["health"] for server in cluster.metaservers()] == ["online"] * 3
+    cluster.curvefs("topology", "list", "metaserver", says="zone2 +online")
+
+    cluster.down()
+    box.curvefs("cluster", "up", "--tls", cluster.dir, code=USAGE_ERROR, says="without --tls")
+    wait_until(lambda: not box.running_pids(), "all processes have exited")
+
+
+def test_loss_of_the_mds_leader_and_a_metaserver_causes_no_error(box, large_cluster):
+    cluster = large_cluster
+    fs = cluster.create_fs(box)
+    a, b = fs.mount(), fs.mount()
+    (a / "f").write_text("one")
+    load = SyncedFiles(box, a / "load")
+    load.wait_for_progress()
+    mds_leader = next(name for name, row in cluster.processes().items() if row["leads"])
+    cluster.kill(mds_leader, "metaserver2")
+
+    retry(lambda: cluster.curvefs("fs", "list", says=fs.name), "another MDS leads")
+    cluster.curvefs("status", code=1, says="degraded")
+    box.curvefs("cluster", "status", cluster.dir, code=1, says="killed")
+    for _ in range(3):
+        fs.fsck()
+    with fs.mount() as third:
+        assert (third / "f").read_text() == "one"
+    load.wait_for_progress()
+    load.stop()
+    load.verify(b / "load")
+    cluster.start(mds_leader, "metaserver2")
+    cluster.wait_until_healthy()
+
+
+def test_metaservers_restart_without_an_mds(box, private_cluster):
+    mount = private_cluster.create_fs(box).mount()
+    (mount / "before").mkdir()
+    private_cluster.kill("mds1", *METASERVERS)
+    private_cluster.start(*METASERVERS)
+    box.run("mkdir", mount / "after")
+    private_cluster.start("mds1")
+    private_cluster.wait_until_healthy()
+
+
+def test_data_survives_a_restart_and_a_power_failure(box, large_cluster):
+    cluster = large_cluster
+    fs = cluster.create_fs(box)
+    with fs.mount() as mount:
+        box.run("cp", "-r", sample_tree(), mount / "tree")
+        load = SyncedFiles(box, mount / "load")
+        load.wait_for_progress(50)
+        load.stop()
+        box.curvefs("cluster", "down", cluster.dir, code=OPERATION_FAILED, says="would hang")
+    assert fs.info()["mounts"] == []
+    cluster.curvefs("fs", "info", fs.name, says="mounts +0")
+    expect_message(cluster.down().output, "is down")
+    cluster.curvefs("fs", "list", "--timeout", "1s", code=OPERATION_FAILED, says="no MDS is reachable")
+
+    cluster.up()
+    with fs.mount() as mount:
+        box.assert_same_tree(sample_tree(), mount / "tree")
+        load.verify(mount / "load")
+        (mount / "f").write_text("one")
+        system.kill_and_wait(cluster.supervisor_pid())  # the kernel then kills all servers
+        box.curvefs("cluster", "status", cluster.dir, code=ANY_FAILURE)
+        retry(cluster.up, "the cluster starts after the power failure")
+        assert (mount / "f").read_text() == "one"
+        (mount / "f").write_text("two")
+    fs.assert_clean_after_gc()
+
+
+def test_rolled_back_metaserver_cannot_outvote_synced_changes(box, private_cluster):
+    """A metaserver is restored from an old copy while the only other up-to-date replica is down."""
+    cluster = private_cluster
+    cluster.replace_mds("--heartbeat-interval", "200ms", "--unstable-after", "1s")
+    fs = retry(lambda: cluster.create_fs(box, name="fs"), "the file system is created")
+    files = {f"file{i}": bytes([i]) * 100_000 for i in range(5)}
+    directory, backup = cluster.dir / "metaserver2", box / "backup"
+    with fs.mount(foreground=True) as mount:
+        cluster.kill("metaserver3")
+        retry(lambda: box.run("cp", "-aT", directory, backup), "the running server's directory is copied")
+        for name, data in files.items():
+            write_synced(mount / name, data)
+    cluster.kill("metaserver2", "metaserver1")
+    cluster.custom_mds.send_signal(signal.SIGTERM)
+    cluster.custom_mds.wait(DEADLINE)
+    shutil.rmtree(directory)
+    backup.rename(directory)
+
+    cluster.start_custom_mds()
+    cluster.start("metaserver2", "metaserver3")
+    wait_until(lambda: mentions("\n".join(cluster.status()["problems"]), "rolled back"), "status reports the rollback")
+    assert cluster.status()["copysets"]["led"] == 0, "the rolled-back and the lagging replica elected a leader"
+
+    cluster.start("metaserver1")
+    wait_until(lambda: cluster.status()["health"] == "healthy", "the replica is rebuilt")
+    expect_message(cluster.events(), "rolled back")
+    cluster.kill("metaserver1")  # the quorum now needs the rebuilt replica
+    with fs.mount(foreground=True) as mount:
+        assert all(has_data(mount / name, data) for name, data in files.items())

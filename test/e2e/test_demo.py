@@ -1,0 +1,50 @@
+"""The scripts behind `make demo`, and the test suite's own reporting."""
+import os
+import sys
+from pathlib import Path
+
+import pytest
+
+from harness import system
+from harness.sandbox import ANY_FAILURE
+from harness.util import require_fuse, require_programs, sample_tree
+
+HERE = Path(__file__).resolve().parent
+SCRIPTS = HERE.parents[1] / "scripts"
+
+
+@pytest.fixture
+def run_demo(box):
+    """Returns a function that runs a demo script and checks that it leaves nothing behind."""
+    require_fuse()
+    temporary = box.mkdir("tmp")
+
+    def run(script, curvefs, **options):
+        box.run(SCRIPTS / script, curvefs, env={"TMPDIR": temporary, "DEMO_SOURCE": sample_tree()}, **options)
+        assert os.listdir(temporary) == []
+        assert not [path for path, _, _ in system.mount_table() if path.is_relative_to(temporary)]
+
+    return run
+
+
+def test_standalone_demo_succeeds(box, run_demo):
+    run_demo("demo.sh", box.program("curvefs"))
+
+
+def test_standalone_demo_reports_a_failed_mount(box, run_demo):
+    broken = box.write("broken", '#!/bin/sh\ncase $1 in mount) echo "simulated failure" >&2; exit 32;; esac\n'
+                                 f'exec {box.program("curvefs")} "$@"\n')
+    broken.chmod(0o755)
+    run_demo("demo.sh", broken, code=ANY_FAILURE, says="simulated failure")
+
+
+def test_cluster_demo_succeeds(box, run_demo):
+    box.program("curvefs-metaserver")
+    require_programs("etcd")
+    run_demo("demo_cluster.sh", box.program("curvefs"))
+
+
+def test_missing_program_is_reported_as_skipped(box):
+    (box.mkdir("build") / "curvefs").symlink_to(box.program("curvefs"))
+    box.run(sys.executable, "-m", "pytest", HERE / "test_posix.py", "--build-dir", box / "build", "-n", 0,
+            "-k", "standalone", says=r"^=+ \d+ skipped(, \d+ deselected)? in")

@@ -1,0 +1,243 @@
+"""Mounts stay responsive while the data store or the metaservers are down, and survive a deleted cache directory."""
+import errno
+import fcntl
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import time
+
+import pytest
+
+from harness import system
+from harness.filesystem import Standalone, parse_stats
+from harness.messages import mentions
+from harness.sandbox import ANY_FAILURE
+from harness.system import frozen
+from harness.util import DEADLINE, MIB, full, has_data, raises_errno, wait_until, write_synced
+
+LONG_TIMEOUT = ["--s3-timeout", "10m"]  # far above DEADLINE, so a call that waits for it fails the test
+
+# Writes numbered blocks, and prints the number of each block that write(2) has accepted.
+WRITER = """
+import os, sys
+fd = os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT)
+for i in range(2000):
+    os.write(fd, bytes([i % 251]) * (1 << 20))
+    print(i, flush=True)
+"""
+# Modifies more data through a mapping than the write cache holds.
+MAPPER = """
+import mmap, os, sys, time
+fd = os.open(sys.argv[1], os.O_RDWR | os.O_CREAT)
+os.ftruncate(fd, 12 << 20)
+with mmap.mmap(fd, 12 << 20) as m:
+    m[:] = b"m" * (12 << 20)
+    print("written", flush=True)
+    m.flush()
+    time.sleep(600)
+"""
+# Holds a read lock until it receives SIGUSR1.
+LOCKER = """
+import fcntl, signal, sys, time
+f = open(sys.argv[1], "w+")
+signal.signal(signal.SIGUSR1, lambda *_: fcntl.lockf(f, fcntl.LOCK_UN))
+fcntl.lockf(f, fcntl.LOCK_SH)
+print("locked", flush=True)
+time.sleep(600)
+"""
+
+
+@pytest.fixture
+def fs(request, box, s3):
+    """A file system with data in S3. It is standalone unless the test's parameter is "cluster"."""
+    if getattr(request, "param", "standalone") == "cluster":
+        return request.getfixturevalue("cluster").create_fs(box, "--partitions", 2, *s3.options, data="s3://bucket/fs")
+    result = Standalone(box)
+    result.mount_options = ["--data", "s3://bucket/fs", *s3.options]
+    return result
+
+
+@pytest.fixture
+def writeback(box):
+    return ["--cache-dir", box / "cache", "--writeback", "--free-space-ratio", 0]
+
+
+def start_script(box, script, path):
+    return box.spawn(sys.executable, "-c", script, path, stdout=subprocess.PIPE)
+
+
+def stats_of(mount):
+    """Reads the counters in another process, so that the test fails instead of hanging if that blocks."""
+    return parse_stats(mount.box.run("cat", mount / ".curvefs.stats", timeout=DEADLINE).stdout)
+
+
+def dirty_bytes(mount):
+    stats = stats_of(mount)
+    return stats["data_dirty_bytes"] + stats["data_flushing_bytes"]
+
+
+def are_blocked(*processes):
+    """Returns whether the processes sleep and use no CPU time for a moment."""
+    def sample():
+        return [(system.read_proc(process.pid, "schedstat"), system.state_of(process.pid)) for process in processes]
+
+    for process in processes:
+        assert process.poll() is None, f"{process.args} did not block"
+    before = sample()
+    time.sleep(0.2)
+    return before == sample() and all(state != "R" for _, state in before)
+
+
+def kill_and_expect_exit(*processes):
+    for process in processes:
+        process.kill()
+    for process in processes:
+        process.wait(DEADLINE)
+
+
+def test_killed_processes_exit_while_the_store_is_frozen(box, fs, s3):
+    options, data = ["--memory-cache-size", "16MiB", *LONG_TIMEOUT, "--threads", 4], os.urandom(MIB)
+    with fs.mount(*options) as mount:
+        for name in ("cold", "direct"):
+            write_synced(mount / name, data)
+    mount = fs.mount(*options)
+    (mount / "dir").mkdir()
+    with frozen(s3.pid):
+        held = {name: open(mount / name, "wb", buffering=0) for name in ("synced", "dir/truncated", "renamed")}
+        for file in held.values():
+            file.write(data)
+            file.write(data)
+        syncers = [box.spawn("sync", mount / name) for name in held]
+        wait_until(lambda: dirty_bytes(mount) >= 6 * MIB, "the files have reached the write cache")
+        wait_until(lambda: are_blocked(*syncers), "fsync blocks")
+        kill_and_expect_exit(*syncers)
+
+        mapper = start_script(box, MAPPER, mount / "mapped")
+        assert mapper.stdout.readline() == "written\n"
+        wait_until(lambda: dirty_bytes(mount) >= 18 * MIB, "the mapping has been written back")
+        blocked = [start_script(box, WRITER, mount / "dir/big"),
+                   box.spawn("truncate", "-s", 1, mount / "dir/truncated"),
+                   box.spawn("cat", mount / "cold"),
+                   *(box.spawn("dd", f"if={mount}/direct", "iflag=direct", "bs=64K", f"skip={i}") for i in range(8))]
+        wait_until(lambda: are_blocked(*blocked), "all processes block")
+        # This rename holds the lock of the root directory, and more requests wait than there are threads.
+        blocked.append(box.spawn("mv", mount / "renamed", mount / "other"))
+        wait_until(lambda: are_blocked(blocked[-1]), "the rename blocks")
+        assert stats_of(mount)["s3_in_flight"] > 0
+        kill_and_expect_exit(*blocked, mapper)
+    for file in held.values():
+        file.close()
+    mount.umount()
+    mount = fs.mount()
+    for name in held:
+        assert has_data(mount / name, data * 2), name
+    assert has_data(mount / "mapped", b"m" * (12 * MIB))
+
+
+@pytest.mark.parametrize("fs", ["standalone", "cluster"], indirect=True)
+def test_killed_writer_loses_nothing(box, fs, s3):
+    with fs.mount("--memory-cache-size", "16MiB", *LONG_TIMEOUT) as mount, frozen(s3.pid):
+        writer = start_script(box, WRITER, mount / "big")
+        wait_until(lambda: stats_of(mount)["data_writer_waits"] > 0 and are_blocked(writer), "the writer blocks")
+        kill_and_expect_exit(writer)
+    accepted = len(writer.stdout.readlines())
+    assert accepted >= 7
+    with open(fs.mount() / "big", "rb") as file:
+        assert [i for i in range(accepted) if file.read(MIB) != bytes([i % 251]) * MIB] == []
+
+
+@pytest.mark.parametrize("fs", ["cluster"], indirect=True)
+def test_killed_appender_exits(box, fs, s3):
+    mount = fs.mount(*LONG_TIMEOUT)
+    write_synced(mount / "log", b"first")
+    with frozen(s3.pid):
+        appender = box.spawn("dd", "if=/dev/zero", f"of={mount}/log", "bs=1M", "count=2", "oflag=append",
+                             "conv=notrunc")
+        wait_until(lambda: stats_of(mount)["s3_in_flight"] > 0 and are_blocked(appender), "the appender blocks")
+        kill_and_expect_exit(appender)
+    assert (mount / "log").read_bytes() == b"first"
+
+
+@pytest.mark.parametrize("fs", ["standalone", full("cluster")], indirect=True)
+def test_calls_fail_after_one_timeout(box, fs, s3, scale):
+    timeout = scale(3, 6)
+    with fs.mount() as mount:
+        write_synced(mount / "cold", os.urandom(8 * MIB))
+    with fs.mount("--memory-cache-size", "16MiB", "--s3-timeout", f"{timeout}s") as mount, frozen(s3.pid):
+        began = time.monotonic()
+        processes = [box.spawn("cat", mount / "cold"),
+                     box.spawn("dd", "if=/dev/zero", f"of={mount}/synced", "bs=1M", "count=5", "conv=fsync"),
+                     box.spawn("dd", "if=/dev/zero", f"of={mount}/big", "bs=1M", "count=2000")]
+        for process in processes:
+            assert process.wait(DEADLINE) == 1, process.args
+            assert timeout <= time.monotonic() - began < scale(DEADLINE, 2 * timeout), process.args
+
+
+def test_deleted_cache_recovers(box, fs, s3, writeback):
+    mount = fs.mount(*writeback, *LONG_TIMEOUT)
+    data, path = os.urandom(5 * MIB), mount / "file"
+
+    def cached_objects():
+        return box.json("warmup", "--check", path, code=None)["cached_objects"]
+
+    with frozen(s3.pid):
+        write_synced(path, data)
+        box.run("rm", "-rf", box / "cache", code=None)
+        wait_until(lambda: mentions(mount.log(), "pending_uploads_restored="), "the pending objects are restored")
+    wait_until(lambda: stats_of(mount)["cache_waiting_objects"] == 0, "the uploads have finished")
+    assert cached_objects() == 2
+    box.run("find", box / "cache", "-type", "f", "-delete")
+    assert cached_objects() == 0
+    box.curvefs("warmup", path)
+    assert cached_objects() == 2
+    mount.umount()
+    assert has_data(fs.mount() / "file", data)
+
+
+def test_cache_is_not_recreated_inside_the_mount(box, fs, writeback):
+    mount = fs.mount(*writeback)
+    (mount / "inside").mkdir(0o700)
+    with frozen(mount.pid):
+        shutil.rmtree(box / "cache")
+        (box / "cache").symlink_to(mount / "inside")
+    wait_until(lambda: mentions(mount.log(), "symbolic link"), "the mount rejects the link")
+    box.run("dd", "if=/dev/zero", f"of={mount}/file", "bs=1M", "count=5", "conv=fsync")
+    assert os.listdir(mount / "inside") == []
+    (box / "cache").unlink()
+
+
+@pytest.mark.parametrize("fs", ["standalone", full("cluster")], indirect=True)
+def test_lost_upload_is_reported(box, fs, s3, writeback):
+    mount = fs.mount(*writeback, *LONG_TIMEOUT, "--inline-max", 0, "--stage-max", 0, "--upload-threads", 1)
+    with open(mount / "witness", "wb") as witness:
+        with frozen(s3.pid):
+            for i in range(270):  # more objects than the cache holds open
+                write_synced(mount / f"lost{i}", b"x")
+            box.run("rm", "-rf", box / "cache", code=None)
+            wait_until(lambda: mentions(mount.log(), "data lost"), "the loss is logged")
+        with raises_errno(errno.EIO):
+            os.fsync(witness.fileno())
+    mount.umount(code=ANY_FAILURE, says="lost from the write-back cache")
+
+
+def test_killed_processes_exit_while_the_servers_are_frozen(box, private_cluster, s3):
+    mount = private_cluster.create_fs(box, "--partitions", 2, *s3.options, data="s3://bucket/fs").mount()
+    servers = [pid for name, pid in private_cluster.pids().items() if not name.startswith("etcd")]
+    lockers = [start_script(box, LOCKER, mount / f"lock{i}") for i in range(2)]
+    assert [locker.stdout.readline() for locker in lockers] == ["locked\n"] * 2
+    with open(mount / "open", "wb", buffering=0) as file:
+        with frozen(*servers):
+            lockers[0].send_signal(signal.SIGUSR1)  # its unlock request stalls all other lock requests
+            blocked = [box.spawn("mkdir", mount / "dir"), box.spawn("ls", "-l", mount), lockers[1]]
+            attempts = stats_of(mount)["meta_unknown"]
+            wait_until(lambda: stats_of(mount)["meta_unknown"] > attempts + 2, "the leases have expired")
+            assert "mount.pid" in box.run("cat", mount / ".curvefs.config", timeout=DEADLINE).stdout
+            assert all(process.poll() is None for process in blocked)
+            kill_and_expect_exit(*blocked)
+            kill_and_expect_exit(*lockers)
+        file.write(b"after")
+    with open(mount / "lock1", "w") as file:
+        fcntl.lockf(file, fcntl.LOCK_EX)  # blocks if the lock of the killed process has survived
+    assert (mount / "open").read_bytes() == b"after"
