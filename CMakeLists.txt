@@ -7,6 +7,7 @@ set(CMAKE_CXX_EXTENSIONS OFF)
 set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
 
 set(CURVEFS_SANITIZE "" CACHE STRING "Sanitizers to build with: address,undefined or thread")
+option(CURVEFS_TESTS "Build the tests and benchmarks" ON)
 option(CURVEFS_INJECTED_BUGS "Compile the deliberate bugs that mutation tests turn on (src/base/injected_bug.h)" OFF)
 option(CURVEFS_FUZZ "Build the libFuzzer targets (clang only)" OFF)
 
@@ -20,11 +21,13 @@ endif()
 add_compile_definitions(CURVEFS_INJECTED_BUGS=$<BOOL:${CURVEFS_INJECTED_BUGS}>)
 add_compile_options(-Wall -Wextra -Wno-missing-field-initializers -fno-omit-frame-pointer)
 if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
-  # The annotations of src/base/thread_annotations.h; beta: the lock order, ACQUIRED_BEFORE and _AFTER.
+  # Checks the annotations of src/base/thread_annotations.h. The beta checks cover the lock order.
   add_compile_options(-Wthread-safety -Wthread-safety-beta -Werror=thread-safety -Werror=thread-safety-beta)
 else()
-  # KiB: the compiler collects no garbage before it has so much, which saves a tenth of its time.
+  # Delays GCC's garbage collection until it uses this many KiB, which saves about 10% of the compile time.
   add_compile_options(--param=ggc-min-heapsize=600000)
+  # In a unity build, GCC mistakes the included .cc files for headers.
+  add_compile_options(-Wno-subobject-linkage)
 endif()
 if(CURVEFS_SANITIZE)
   add_compile_options(-fsanitize=${CURVEFS_SANITIZE} -fno-sanitize-recover=all)
@@ -34,46 +37,98 @@ if(CURVEFS_FUZZ)
   add_compile_options(-fsanitize=fuzzer-no-link)
 endif()
 
-find_package(Threads REQUIRED)
-find_package(GTest REQUIRED)
-
-# The Raft engine of a cluster's metaserver is written in Go. Without a Go compiler, or its sources, everything else is
-# still built: the client, the standalone mount and the tools never link it.
-option(CURVEFS_RAFT "Build the Raft engine, curvefs-metaserver and their tests (needs Go)" ON)
-set(CURVEFS_RAFT_SOURCES ${CMAKE_SOURCE_DIR}/build/raft-engine/gocode CACHE PATH "GOPATH with the sources of the Raft engine")
-find_program(CURVEFS_GO go)
-if(CURVEFS_RAFT AND (NOT CURVEFS_GO OR NOT EXISTS ${CURVEFS_RAFT_SOURCES}/src/go.etcd.io/etcd/raft))
-  message(STATUS "CURVEFS_RAFT is off: there is no Go compiler, or no ${CURVEFS_RAFT_SOURCES}. What a cluster's "
-                 "metaserver needs is not built; scripts/deps.sh build gets both")
-  set(CURVEFS_RAFT OFF)
+find_program(MOLD mold)
+if(MOLD)
+  add_link_options(-fuse-ld=mold)
 endif()
 
-# Each folder under src/ is one static library, made of its .cc files, and one test program,
-# made of its *_test.cc files. What a folder may link is what it may include (docs/ARCHITECTURE.md).
-# WITHOUT: a regular expression for files that are of neither.
-function(curvefs_folder name)
-  cmake_parse_arguments(ARG "" "WITHOUT" "USES;TEST_USES" ${ARGN})
-  file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*.cc)
-  if(ARG_WITHOUT)
-    list(FILTER sources EXCLUDE REGEX ${ARG_WITHOUT})
+find_package(absl REQUIRED)
+find_package(OpenSSL REQUIRED)
+find_package(PkgConfig REQUIRED)
+find_package(Protobuf REQUIRED)
+find_package(Threads REQUIRED)
+pkg_check_modules(CURVEFS_GRPC REQUIRED IMPORTED_TARGET grpc++)
+if(CURVEFS_TESTS)
+  find_package(GTest REQUIRED)
+  pkg_check_modules(CURVEFS_HTTPLIB REQUIRED IMPORTED_TARGET cpp-httplib)
+endif()
+
+# Only curvefs-metaserver and its tests link the Raft engine, which is written in Go. CURVEFS_RAFT tells the other
+# CMakeLists.txt files whether to build them.
+option(CURVEFS_CLIENT_ONLY "Leave out curvefs-metaserver and its tests, so that the build does not need Go" OFF)
+if(CURVEFS_CLIENT_ONLY)
+  set(CURVEFS_RAFT OFF)
+else()
+  set(CURVEFS_RAFT ON)
+  include(src/raft/shim/find_go.cmake)
+endif()
+
+# Sets `result` to the .cc files in the given directories, which are relative to the current one.
+function(curvefs_sources result)
+  list(TRANSFORM ARGN PREPEND ${CMAKE_CURRENT_SOURCE_DIR}/)
+  list(TRANSFORM ARGN APPEND /*.cc)
+  list(TRANSFORM ARGN REPLACE "/\\./" /)
+  file(GLOB sources CONFIGURE_DEPENDS ${ARGN})
+  set(${result} ${sources} PARENT_SCOPE)
+endfunction()
+
+# Defines the static library curvefs_NAME from the sources in DIRS (default: the current directory), without the tests.
+# It links the libraries in USES; docs/architecture.md lists the allowed dependencies.
+function(curvefs_library name)
+  cmake_parse_arguments(ARG "" "" "DIRS;USES" ${ARGN})
+  if(NOT ARG_DIRS)
+    set(ARG_DIRS .)
   endif()
-  set(tests ${sources})
-  list(FILTER sources EXCLUDE REGEX "_(test|fuzz|main)\\.cc$")
-  list(FILTER tests INCLUDE REGEX "_test\\.cc$")
+  curvefs_sources(sources ${ARG_DIRS})
+  list(FILTER sources EXCLUDE REGEX "_(test|main|bench)\\.cc$")
   add_library(curvefs_${name} STATIC ${sources})
   target_include_directories(curvefs_${name} PUBLIC ${CMAKE_SOURCE_DIR}/src)
   target_link_libraries(curvefs_${name} PUBLIC ${ARG_USES} Threads::Threads)
-  if(tests)
-    add_executable(${name}_test ${tests})
-    target_include_directories(${name}_test PRIVATE ${CMAKE_SOURCE_DIR})
-    target_link_libraries(${name}_test PRIVATE curvefs_${name} ${ARG_TEST_USES} GTest::gtest_main)
-    add_test(NAME ${name} COMMAND ${name}_test)
-    set_tests_properties(${name} PROPERTIES TIMEOUT 600)
+endfunction()
+
+# Defines the program NAME_test from the *_test.cc files in DIRS (default: the current directory), and registers it with
+# CTest as NAME. PROTO names a file in src/proto whose generated classes only this test needs.
+function(curvefs_test name)
+  cmake_parse_arguments(ARG "" "PROTO" "DIRS;USES" ${ARGN})
+  if(NOT CURVEFS_TESTS)
+    return()
   endif()
+  if(NOT ARG_DIRS)
+    set(ARG_DIRS .)
+  endif()
+  curvefs_sources(sources ${ARG_DIRS})
+  list(FILTER sources INCLUDE REGEX "_test\\.cc$")
+  if(ARG_PROTO)
+    protobuf_generate_cpp(generated generated_header ${CMAKE_SOURCE_DIR}/src/proto/${ARG_PROTO})
+    list(APPEND sources ${generated})
+    list(APPEND ARG_USES protobuf::libprotobuf)
+  endif()
+  add_executable(${name}_test ${sources})
+  target_include_directories(${name}_test PRIVATE ${CMAKE_SOURCE_DIR} ${CMAKE_CURRENT_BINARY_DIR})
+  target_compile_definitions(${name}_test PRIVATE CURVEFS_SOURCE_DIR="${CMAKE_SOURCE_DIR}"
+                             CURVEFS_GOLDEN_DIR="${CMAKE_SOURCE_DIR}/test/support/golden")
+  # Optimizing assertions takes longer than running them. The exceptions are tests with large simulations.
+  if(name MATCHES "^(data|mds|meta)$")
+    target_compile_options(${name}_test PRIVATE -Og)
+  else()
+    target_compile_options(${name}_test PRIVATE -O0)
+  endif()
+  target_link_libraries(${name}_test PRIVATE ${ARG_USES} curvefs_test_support GTest::gtest_main)
+  add_test(NAME ${name} COMMAND ${name}_test)
+  set_tests_properties(${name} PROPERTIES TIMEOUT 600)
+endfunction()
+
+# Defines a library and its test. Arguments after TEST_USES are linked only by the test.
+function(curvefs_folder name)
+  cmake_parse_arguments(ARG "" "PROTO" "DIRS;USES;TEST_USES" ${ARGN})
+  curvefs_library(${name} DIRS ${ARG_DIRS} USES ${ARG_USES})
+  curvefs_test(${name} DIRS ${ARG_DIRS} USES curvefs_${name} ${ARG_TEST_USES} PROTO ${ARG_PROTO})
 endfunction()
 
 enable_testing()
 add_subdirectory(src)
-add_subdirectory(test)
-add_subdirectory(bench)
+if(CURVEFS_TESTS)
+  add_subdirectory(test)
+  add_subdirectory(bench)
+endif()
 include(scripts/unity_build.cmake)

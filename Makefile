@@ -1,16 +1,21 @@
-# A thin front on the CMake presets (CMakePresets.json). Everything is built below build/.
+# Entry points for building and testing. All output goes to build/.
 #
-#   make            build build/release/curvefs
-#   make demo       the same, then show what it does: a file system, a real tree, every byte compared; then a whole cluster
-#   make test       build and run the fast tests; the last line is "N passed, N failed"
-#   make test-full  sanitizers, long random runs, crash loops, real programs on a real mount
-#   make install    to PREFIX (/usr/local), with the helpers of mount(8) and umount(8) in /sbin; DESTDIR is honoured
-#   make deps       install the Debian packages that the build needs (make demo and make test do it too)
+#   make            Build the programs: build/release/curvefs, curvefs-mds and curvefs-metaserver.
+#   make demo       Build, then demonstrate a standalone file system and a cluster.
+#   make test       Build and run the tests. The last line is "N passed, N failed".
+#   make test-full  Also run the sanitizers, the fuzzers and the long random and crash tests.
+#   make install    Install to PREFIX (default /usr/local), with the mount(8) helpers in /sbin. Honors DESTDIR.
+#   make deps       Install the build dependencies. The targets above do this as needed.
+#   make docs       Regenerate the reference pages that are derived from the code.
+#   make format     Format the C++ sources.
+#
+# Add CLIENT_ONLY=1 to leave out the metaserver, which needs Go.
 
 PRESET ?= release
 PREFIX ?= /usr/local
 JOBS ?= $(shell nproc)
 BUILD = build/$(PRESET)
+export JOBS CLIENT_ONLY
 
 .PHONY: all build demo test test-full install uninstall clean deps docs format
 
@@ -20,26 +25,24 @@ deps:
 	@scripts/deps.sh build
 
 build: deps
-	@cmake --preset $(PRESET) > build-configure.log 2>&1 || { cat build-configure.log; rm -f build-configure.log; exit 1; }
-	@rm -f build-configure.log
-	@cmake --build --preset $(PRESET) -j $(JOBS)
+	@scripts/build.sh $(PRESET) curvefs-programs
 
 demo:
 	@scripts/deps.sh build demo
-	@cmake --preset $(PRESET) > /dev/null
-	@cmake --build --preset $(PRESET) -j $(JOBS) --target curvefs-programs
+	@scripts/build.sh $(PRESET) curvefs-programs
 	@scripts/demo.sh $(BUILD)/curvefs
 	@scripts/demo_cluster.sh $(BUILD)/curvefs || [ $$? -eq 77 ]
 
+# EXTRA_TESTS names further groups of scripts/test.sh.
 test:
-	@scripts/deps.sh build test
-	@scripts/test.sh fast
+	@scripts/deps.sh build test $(if $(filter lint,$(EXTRA_TESTS)),lint)
+	@scripts/test.sh unit e2e $(EXTRA_TESTS)
 
 test-full:
-	@scripts/deps.sh build test full
+	@scripts/deps.sh build test lint full
 	@scripts/test.sh full
 
-# curvefs-metaserver is left out where it could not be built (make deps). The units are started by hand, once /etc/curvefs has their files.
+# The systemd units are not enabled. Start them after creating their configuration files in /etc/curvefs.
 SYSTEMD ?= /lib/systemd/system
 install: build
 	install -D -m 755 $(BUILD)/curvefs $(DESTDIR)$(PREFIX)/bin/curvefs
@@ -52,19 +55,18 @@ install: build
 	  sed 's#/usr/local/#$(PREFIX)/#' dist/curvefs-$$p.service > $(DESTDIR)$(SYSTEMD)/curvefs-$$p.service; \
 	  install -m 644 dist/$$p.toml $(DESTDIR)$(PREFIX)/share/doc/curvefs/examples/$$p.toml; \
 	done
-	install -m 644 docs/OPERATIONS.md docs/CONFIG.md $(DESTDIR)$(PREFIX)/share/doc/curvefs
+	cp -r docs/. $(DESTDIR)$(PREFIX)/share/doc/curvefs
 
 uninstall:
 	rm -f $(DESTDIR)$(PREFIX)/bin/curvefs $(DESTDIR)/sbin/mount.curvefs $(DESTDIR)/sbin/mount.fuse.curvefs $(DESTDIR)/sbin/umount.fuse.curvefs
 	for p in mds metaserver; do rm -f $(DESTDIR)$(PREFIX)/bin/curvefs-$$p $(DESTDIR)$(SYSTEMD)/curvefs-$$p.service; done
 	rm -rf $(DESTDIR)$(PREFIX)/share/doc/curvefs
 
-# docs/CONFIG.md is made from the table of knobs in src/config/config.cc.
 docs: build
-	$(BUILD)/curvefs config --markdown > docs/CONFIG.md
+	$(BUILD)/curvefs config --markdown > docs/reference/configuration.md
 
 format:
-	git ls-files '*.h' '*.cc' | xargs clang-format-19 -i
+	find src test bench -name '*.h' -o -name '*.cc' | xargs clang-format-19 -i
 
 clean:
 	rm -rf build

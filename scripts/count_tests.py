@@ -1,8 +1,11 @@
 #!/usr/bin/env python3
-"""Adds up test runs of scripts/test.sh: single GoogleTest cases, and for other tests one each.
+"""Adds up the results of scripts/test.sh. Each GoogleTest case, pytest test and other check counts as one test.
 
-count_tests.py BROKEN DIR...   BROKEN: builds that failed. Each DIR: tests.json, ctest.xml, gtest/*.xml of one run.
-Prints what failed and was skipped, then "N passed, N failed"; exits 1 if anything failed or nothing ran.
+Usage: count_tests.py RESULTS_DIR
+
+RESULTS_DIR contains one ctest.* or pytest.* directory for each run, and the files "passed" and "failed", which list
+other checks by name. Prints the failed and skipped tests, then "N passed, N failed". Exits with status 1 if a test
+failed or none ran.
 """
 import glob
 import json
@@ -12,7 +15,7 @@ import xml.etree.ElementTree as xml
 
 
 def gtest_cases(path):
-    """(passed, names failed, names skipped) of one GoogleTest result; None if the program died while writing it."""
+    """Returns (number passed, failed names, skipped names) for a GoogleTest report, or None if it is truncated."""
     try:
         root = xml.parse(path).getroot()
     except xml.ParseError:
@@ -30,8 +33,10 @@ def gtest_cases(path):
     return passed, failed, skipped
 
 
-def count(directory):
-    """(passed, names failed, names skipped) of one ctest run."""
+def count_ctest(directory):
+    """Returns (number passed, failed names, skipped names) for one ctest run."""
+    if not os.path.exists(os.path.join(directory, "ctest.xml")):
+        return 0, ["ctest (no report)"], []
     commands = {}
     with open(os.path.join(directory, "tests.json"), encoding="utf-8") as f:
         for test in json.load(f)["tests"]:
@@ -59,28 +64,52 @@ def count(directory):
                 skipped.append(name)
         elif status == "fail":
             if not any(f for _, f, _ in runs):
-                failed.append(f"{name} (the program ended badly)")
+                failed.append(f"{name} (the test program crashed or timed out)")
         elif not runs:
             passed += 1
     return passed, failed, skipped
 
 
+def count_pytest(directory):
+    """Returns (number passed, failed names, skipped names) for one pytest run."""
+    report = os.path.join(directory, "pytest.xml")
+    if not os.path.exists(report):
+        return 0, ["pytest (no report)"], []
+    passed, failed, skipped = 0, [], []
+    for case in xml.parse(report).getroot().iter("testcase"):
+        name = f"{case.get('classname')}::{case.get('name')}"
+        if case.find("failure") is not None or case.find("error") is not None:
+            failed.append(name)
+        elif case.find("skipped") is not None:
+            skipped.append(f"{name} ({case.find('skipped').get('message')})")
+        else:
+            passed += 1
+    if not failed and read_lines(directory, "exit_code") != ["0"]:
+        failed.append("pytest (it exited with an error)")
+    return passed, failed, skipped
+
+
+def read_lines(directory, name):
+    try:
+        with open(os.path.join(directory, name), encoding="utf-8") as f:
+            return f.read().splitlines()
+    except FileNotFoundError:
+        return []
+
+
 def main():
-    broken = int(sys.argv[1])
-    passed, failed, skipped = 0, ["build"] * broken, []
-    for directory in sys.argv[2:]:
-        if not os.path.exists(os.path.join(directory, "ctest.xml")):
-            if not broken:
-                failed.append("ctest")
-            continue
-        p, f, s = count(directory)
-        passed, failed, skipped = passed + p, failed + f, skipped + s
+    results = sys.argv[1]
+    passed, failed, skipped = len(read_lines(results, "passed")), read_lines(results, "failed"), []
+    for pattern, count in (("ctest.*", count_ctest), ("pytest.*", count_pytest)):
+        for directory in glob.glob(os.path.join(results, pattern)):
+            p, f, s = count(directory)
+            passed, failed, skipped = passed + p, failed + f, skipped + s
     for name in failed:
         print(f"FAILED: {name}")
     for name in skipped:
         print(f"SKIPPED: {name}")
     if skipped:
-        print(f"{len(skipped)} skipped; run a test with 'ctest -V' to see what it needs")
+        print(f"{len(skipped)} skipped")
     print(f"{passed} passed, {len(failed)} failed")
     return 1 if failed or passed == 0 else 0
 

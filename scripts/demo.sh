@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Shows a standalone CurveFS at work: makes one, mounts it, copies a real tree in, compares every byte, before and after
-# a new mount, unpacks a tarball, walks it and removes it. Leaves nothing mounted, running or on the disk.
-#   scripts/demo.sh [CURVEFS]       DEMO_SOURCE: the tree to copy, default /usr/include
+# Demonstrates a standalone file system: creates and mounts one, copies a directory tree into it, verifies the copy before
+# and after a remount, unpacks a tarball, and deletes it. Removes everything that it has created.
+#
+#   scripts/demo.sh [CURVEFS]       DEMO_SOURCE names the tree to copy (default /usr/include).
 set -euo pipefail
 
 curvefs=$(readlink -f "${1:-build/release/curvefs}")
@@ -11,10 +12,10 @@ fail() {
   echo "demo: $1" >&2
   exit 1
 }
-[ -x "$curvefs" ] || fail "$curvefs is not there; run 'make' first"
-[ -d "$source" ] || fail "there is no $source to copy; set DEMO_SOURCE to another directory"
+[ -x "$curvefs" ] || fail "$curvefs does not exist; run 'make' first"
+[ -d "$source" ] || fail "$source does not exist; set DEMO_SOURCE to another directory"
 [ -e /dev/fuse ] || fail "/dev/fuse is missing. Load the kernel module (modprobe fuse); in a container: --device /dev/fuse --cap-add SYS_ADMIN"
-if [ ! -r /dev/fuse ] || [ ! -w /dev/fuse ]; then fail "/dev/fuse may not be opened by $(id -un); run as root"; fi
+if [ ! -r /dev/fuse ] || [ ! -w /dev/fuse ]; then fail "$(id -un) cannot open /dev/fuse; run as root"; fi
 if [ "$(id -u)" -ne 0 ] && ! command -v fusermount3 >/dev/null; then
   fail "mounting without root needs fusermount3 (apt-get install fuse3); or run as root"
 fi
@@ -41,7 +42,7 @@ trap cleanup EXIT
 trap 'exit 130' INT
 trap 'exit 143' TERM
 
-# step TEXT COMMAND…: runs it, and says how long it took; $seconds is for the line after it.
+# step TEXT COMMAND…: runs the command and prints its duration, which it also leaves in $ms.
 step() {
   local text=$1 start end
   shift
@@ -65,10 +66,10 @@ pack
 echo "CurveFS demo: $("$curvefs" version)"
 echo "tree: $source, $entries entries, $mib MiB"
 
-step "make a file system and mount it" "$curvefs" mount --standalone "$dir" "$mnt"; echo
+step "create a file system and mount it" "$curvefs" mount --standalone "$dir" "$mnt"; echo
 step "copy the tree in (cp -a)" cp -a "$source" "$mnt/copy"; rate "$entries" entries
 step "compare every byte (diff -r)" same "$mnt/copy"; rate "$entries" entries
-step "unmount; all is stored" "$curvefs" umount "$mnt"; echo
+step "unmount (flushes all data)" "$curvefs" umount "$mnt"; echo
 step "mount again" "$curvefs" mount --standalone "$dir" "$mnt"; echo
 step "compare every byte, now read from disk" same "$mnt/copy"; rate "$entries" entries
 step "unpack a tarball of it" unpack; rate "$entries" entries
@@ -78,6 +79,6 @@ step "rm -rf" rm -rf "$mnt/$(basename "$source")"; rate "$entries" entries
 step "unmount" "$curvefs" umount "$mnt"; echo
 step "check it (curvefs fsck)" quiet "$curvefs" fsck "$dir"; echo
 
-echo "all bytes were the same. To have your own:"
+echo "All bytes were the same. To mount a file system of your own:"
 echo
 echo "  mkdir -p ~/mnt && $curvefs mount --standalone ~/curvefs ~/mnt      # and: $curvefs umount ~/mnt"

@@ -1,19 +1,24 @@
 #!/usr/bin/env bash
-# Installs the Debian packages that are missing. The one place that lists them.
-#   scripts/deps.sh build          to build curvefs and its tests
-#   scripts/deps.sh build demo     and to run the demo's cluster
-#   scripts/deps.sh build test     and to run the fast tests
-#   scripts/deps.sh build test full   and the slow ones
+# Installs missing Debian packages. This is the only list of the project's dependencies.
+#
+#   scripts/deps.sh GROUP...
+#
+#   build   to build the programs
+#   demo    to run the demo's cluster
+#   test    to build and run the tests of `make test`
+#   lint    for the format check and the lock analysis
+#   full    for the remaining tests of `make test-full`
 set -euo pipefail
 
 build=(g++ cmake ninja-build ccache pkg-config libabsl-dev librocksdb-dev libxxhash-dev libisal-dev libcli11-dev libspdlog-dev
-       libfmt-dev nlohmann-json3-dev libtomlplusplus-dev protobuf-compiler libprotobuf-dev libgtest-dev
-       libcurl4-openssl-dev libssl-dev libpugixml-dev golang-go liblz4-dev libzstd-dev libasio-dev libgrpc++-dev libcpp-httplib-dev)
+       libfmt-dev nlohmann-json3-dev libtomlplusplus-dev protobuf-compiler libprotobuf-dev
+       libcurl4-openssl-dev libssl-dev libpugixml-dev ca-certificates curl unzip liblz4-dev libzstd-dev libasio-dev libgrpc++-dev mold)
 run=(fuse3)
 demo=(etcd-server)
-test=(python3 attr acl rsync sqlite3 git util-linux curl etcd-server iproute2)
-test+=(fio dbench stress-ng gcc make binutils e2fsprogs procps openssl postgresql clang-19)
-full=(clang-tidy-19 libclang-rt-19-dev ceph-mon ceph-osd ceph-common radosgw)
+test=(libgtest-dev libcpp-httplib-dev python3-pytest python3-pytest-timeout python3-pytest-xdist attr acl rsync sqlite3 git
+      util-linux curl etcd-server etcd-client iproute2 fio dbench stress-ng gcc make binutils e2fsprogs procps openssl postgresql)
+lint=(clang-19 clang-format-19)
+full=(libclang-rt-19-dev ceph-mon ceph-osd ceph-common radosgw)
 
 wanted=("${run[@]}")
 for group in "$@"; do
@@ -21,13 +26,14 @@ for group in "$@"; do
     build) wanted+=("${build[@]}") ;;
     demo) wanted+=("${demo[@]}") ;;
     test) wanted+=("${test[@]}") ;;
+    lint) wanted+=("${lint[@]}") ;;
     full) wanted+=("${full[@]}") ;;
-    *) echo "deps.sh: no group '$group'; there are build, demo, test and full" >&2; exit 2 ;;
+    *) echo "deps.sh: unknown group '$group'; use build, demo, test, lint or full" >&2; exit 2 ;;
   esac
 done
 
 if ! command -v dpkg-query >/dev/null || ! command -v apt-get >/dev/null; then
-  echo "deps.sh: not a Debian system, so nothing is installed; these packages' likes are needed: ${wanted[*]}" >&2
+  echo "deps.sh: this is not a Debian system, so install the equivalents of these packages yourself: ${wanted[*]}" >&2
   exit 0
 fi
 
@@ -37,21 +43,21 @@ for package in "${wanted[@]}"; do
   grep -qxF "$package" <<<"$installed" || missing+=("$package")
 done
 
-# What is downloaded, not installed. Without it all is built but what a cluster's metaserver needs.
-engine() {
+# The metaserver needs a recent Go, which not every Debian release has.
+setup_go() {
   case " $* " in
-    *" build "*) "$(dirname "$0")/raft_engine.sh" || echo "deps.sh: the Raft engine is left out of the build" >&2 ;;
+    *" build "*) [ "${CLIENT_ONLY:-}" = 1 ] || "$(dirname "$0")/setup_go.sh" ;;
   esac
 }
 if [ ${#missing[@]} -eq 0 ]; then
-  engine "$@"
+  setup_go "$@"
   exit 0
 fi
 
 sudo=()
 if [ "$(id -u)" -ne 0 ]; then
   if ! command -v sudo >/dev/null; then
-    echo "deps.sh: these Debian packages are missing, and neither root nor sudo is there to install them." >&2
+    echo "deps.sh: Debian packages are missing, and installing them needs root or sudo." >&2
     echo "As root:  apt-get install -y --no-install-recommends ${missing[*]}" >&2
     exit 1
   fi
@@ -59,14 +65,19 @@ if [ "$(id -u)" -ne 0 ]; then
 fi
 echo "installing Debian packages: ${missing[*]}"
 export DEBIAN_FRONTEND=noninteractive
-install() { "${sudo[@]}" apt-get install -y -q --no-install-recommends "${missing[@]}"; }
+# Prints one line per package. The rest of apt's output is shown only after a failure.
+install() {
+  "${sudo[@]}" apt-get install -y -q --no-install-recommends "${missing[@]}" 2>&1 | tee "$log" |
+    sed -un 's/^Get:[0-9]* [^ ]* [^ ]* [^ ]* \([^ ]*\) .*/  downloading \1/p; s/^Setting up \([^ :]*\).*/  installing \1/p'
+}
 log=$(mktemp)
 trap 'rm -f "$log"' EXIT
-if ! install >"$log" 2>&1; then
-  { "${sudo[@]}" apt-get update -q && install; } >"$log" 2>&1 || {
+if ! install; then
+  echo "updating the package lists"
+  { "${sudo[@]}" apt-get update -q >"$log" 2>&1 && install; } || {
     cat "$log" >&2
     echo "deps.sh: apt-get failed; see above" >&2
     exit 1
   }
 fi
-engine "$@"
+setup_go "$@"

@@ -1,71 +1,111 @@
 #!/usr/bin/env bash
-# Builds and runs the tests, and ends with one line: "N passed, N failed".
-#   scripts/test.sh fast   the fast tests, release build
-#   scripts/test.sh full   those, the slow ones (ctest label "full"), and the fast ones under the sanitizers and built
-#                          with clang, which checks the lock annotations; and each fuzzer for a while
-#   scripts/test.sh asan | tsan | clang | slow | fuzz   one part of full
-#   scripts/test.sh libraries   the tests of the libraries that take input from others, under the address sanitizer
+# Builds and runs groups of tests, and ends with the line "N passed, N failed".
+#
+#   scripts/test.sh [GROUP...]     The default is "unit e2e", which is what `make test` runs.
+#
+#   unit       C++ unit and integration tests, in the release build
+#   e2e        end-to-end tests on real mounts (pytest)
+#   lint       formatting, source rules, documentation links and clang's lock analysis
+#   nemesis    one minute of random faults in a cluster
+#   libraries  unit tests of the libraries that parse untrusted input, under AddressSanitizer
+#   mutation   the tests that inject bugs into Raft and the MDS, under AddressSanitizer
+#   asan, tsan all unit tests under a sanitizer, including the mutation tests
+#   debug      all unit tests, with each file compiled separately, which detects missing includes
+#   slow       the long runs of the C++ and end-to-end tests
+#   fuzz       each fuzzer for 15 seconds
+#   full       all of the above, which is what `make test-full` runs
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
 
 jobs=${JOBS:-$(nproc)}
+python=${PYTHON:-/usr/bin/python3}
 results=$(mktemp -d)
 trap 'rm -rf "$results"' EXIT
-broken=0
-
 export TSAN_OPTIONS="suppressions=$PWD/test/tsan.supp${TSAN_OPTIONS:+ $TSAN_OPTIONS}"
 
-targets=(all)
-# run PRESET CTEST-ARGUMENTS…
-run() {
-  local preset=$1 out=$results/$1-$RANDOM
+# check NAME COMMAND...: runs a command that counts as one test.
+check() {
+  local name=$1
   shift
-  mkdir -p "$out"
+  echo "== $name"
+  if "$@"; then echo "$name" >>"$results/passed"; else echo "$name" >>"$results/failed"; fi
+}
+
+# build PRESET TARGET...: a failed build counts as a failed test.
+build() {
+  local preset=$1
+  shift
   echo "== $preset: build"
-  if ! cmake --preset "$preset" >"$out/configure.log" 2>&1; then
-    cat "$out/configure.log"
-    broken=$((broken + 1))
-    return
-  fi
-  if ! cmake --build --preset "$preset" -j "$jobs" --target "${targets[@]}"; then
-    broken=$((broken + 1))
-    return
-  fi
-  echo "== $preset: test $*"
+  WITH_TESTS=ON scripts/build.sh "$preset" "$@" && return
+  echo "build of $preset" >>"$results/failed"
+  return 1
+}
+
+# run_ctest PRESET CTEST-ARGUMENT...
+run_ctest() {
+  local preset=$1 out
+  shift
+  out=$(mktemp -d "$results/ctest.XXXXXX")
+  echo "== $preset: ctest $*"
   ctest --test-dir "build/$preset" --show-only=json-v1 "$@" >"$out/tests.json"
   GTEST_OUTPUT="xml:$out/gtest/" ctest --test-dir "build/$preset" -j "$jobs" --output-on-failure \
     --output-junit "$out/ctest.xml" "$@"
 }
 
-fuzz() {
-  targets=(fuzzers)
-  run fuzz -R "^fuzz_"
+# run_pytest PYTEST-ARGUMENT...
+run_pytest() {
+  local out
+  build release curvefs-programs e2e-tools || return
+  out=$(mktemp -d "$results/pytest.XXXXXX")
+  echo "== pytest $*"
+  "$python" -m pytest test/e2e --build-dir build/release --junitxml "$out/pytest.xml" "$@"
+  echo $? >"$out/exit_code"
 }
 
-case ${1:-fast} in
-  fast) run release -LE full ;;
-  libraries)
-    libraries=(base kv net http proto meta object data fuse client)
-    targets=("${libraries[@]/%/_test}")
-    run asan -R "^($(IFS='|' && echo "${libraries[*]}"))\$"
-    ;;
-  asan) run asan -LE "full|real" ;;
-  tsan) run tsan -LE "full|real" ;;
-  clang) run clang -LE "full|real" ;;
-  slow) run release -L full ;;
-  fuzz) fuzz ;;
-  full)
-    run release -LE full
-    run asan -LE "full|real"
-    run tsan -LE "full|real"
-    run clang -LE "full|real"
-    run release -L full
-    fuzz
-    ;;
-  *)
-    echo "test.sh: there are fast, full, libraries, asan, tsan, clang, slow and fuzz" >&2
-    exit 2
-    ;;
-esac
+check_format() {
+  find src test bench -name '*.h' -o -name '*.cc' | xargs -P "$jobs" -n 100 clang-format-19 --dry-run --Werror
+}
 
-python3 scripts/count_tests.py "$broken" "$results"/*/
+run_group() {
+  case $1 in
+    unit)
+      build release all || return
+      run_ctest release -LE "full|real"
+      # These tests mostly wait for real election timeouts. They can share the CPU with each other, but not with the rest.
+      run_ctest release -L real -LE full -j 3
+      ;;
+    e2e) run_pytest ;;
+    nemesis) run_pytest -m "nemesis and not full" -n 0 ;;
+    lint)
+      check "format" check_format
+      check "source rules" "$python" scripts/lint/tidy.py .
+      check "source rules detect bad samples" "$python" scripts/lint/tidy.py --self-test
+      check "lock analysis detects bad samples" sh scripts/lint/lock_analysis_self_test.sh .
+      build release curvefs-programs && check "lock analysis" "$python" scripts/lint/lock_analysis.py build/release
+      ;;
+    libraries)
+      local libraries=(base kv net http proto meta object data fuse client)
+      build asan "${libraries[@]/%/_test}" && run_ctest asan -R "^($(IFS='|' && echo "${libraries[*]}"))\$"
+      ;;
+    mutation) build asan mds_test sim_test && run_ctest asan -R "_mutation$" ;;
+    asan | tsan | debug) build "$1" all && run_ctest "$1" -LE "full|real" ;;
+    slow)
+      build release all && run_ctest release -L full
+      run_pytest -m full -n 0
+      ;;
+    fuzz) build fuzz fuzzers && run_ctest fuzz -R "^fuzz_" ;;
+    full) for group in unit e2e lint nemesis asan tsan debug slow fuzz; do run_group "$group"; done ;;
+    *)
+      echo "test.sh: unknown test group '$1'; the comment at the top of $0 lists the groups" >&2
+      exit 2
+      ;;
+  esac
+}
+
+[ $# -gt 0 ] || set -- unit e2e
+for group in "$@"; do
+  start=$SECONDS
+  run_group "$group"
+  echo "== $group took $((SECONDS - start)) s"
+done
+"$python" scripts/count_tests.py "$results"

@@ -1,5 +1,5 @@
 # Compiles the sources of each directory of a target as one translation unit. Most of the compile time goes into
-# templates that every file instantiates again, so this makes a cold build several times faster.
+# templates that every file instantiates again, so this shortens a cold build.
 #
 # The price is that names in anonymous namespaces must be unique within a directory. The `debug` preset compiles files
 # separately, which is faster for incremental builds and detects missing includes.

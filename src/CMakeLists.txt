@@ -1,4 +1,9 @@
-foreach(folder base net kv raft meta proto object data metaserver mds client vfs fuse config fs tools mount admin devcluster
-               cli cmd)
+foreach(folder base net kv raft meta proto object data metaserver mds client vfs fuse fs tools)
+  add_subdirectory(${folder})
+endforeach()
+
+# The remaining folders only start programs and run commands. Light optimization shortens their compile time.
+add_compile_options($<$<CONFIG:RelWithDebInfo>:-Og>)
+foreach(folder config mount admin devcluster cli cmd)
   add_subdirectory(${folder})
 endforeach()

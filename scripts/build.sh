@@ -1,0 +1,19 @@
+#!/usr/bin/env bash
+# Configures and builds targets of a CMake preset in build/PRESET.
+#
+#   scripts/build.sh PRESET TARGET...
+#
+# JOBS sets the number of parallel jobs. CLIENT_ONLY=1 leaves out the metaserver, which needs Go. WITH_TESTS=ON
+# also defines the test targets, which need the "test" packages of scripts/deps.sh.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+preset=$1
+shift
+client_only=OFF
+[ "${CLIENT_ONLY:-0}" = 0 ] || client_only=ON
+if ! output=$(cmake --preset "$preset" "-DCURVEFS_CLIENT_ONLY=$client_only" "-DCURVEFS_TESTS=${WITH_TESTS:-OFF}" 2>&1); then
+  echo "$output" >&2
+  exit 1
+fi
+cmake --build --preset "$preset" -j "${JOBS:-$(nproc)}" --target "$@"
