@@ -1,2 +1,2 @@
-find_package(OpenSSL REQUIRED)
-curvefs_folder(base USES xxhash OpenSSL::Crypto TEST_USES curvefs_test_support)
+find_package(fmt REQUIRED)
+curvefs_folder(base USES absl::strings absl::time fmt::fmt isal xxhash OpenSSL::Crypto)

@@ -19,10 +19,10 @@ TEST(StatusTest, CodeAndMessage) {
   EXPECT_EQ(Status(Code::kNotFound).ToString(), "not found");
 }
 
-// The numbers are on the wire.
-TEST(StatusTest, EveryCodeHasANameOfItsOwn) {
+// The numbers are part of the wire protocol.
+TEST(StatusTest, CodesHaveUniqueNamesAndStableNumbers) {
   std::set<std::string_view> names;
-  for (int code = 0; code <= static_cast<int>(Code::kLocked); ++code) {
+  for (int code = 0; code <= static_cast<int>(kLastCode); ++code) {
     std::string_view name = CodeName(static_cast<Code>(code));
     EXPECT_NE(name, "unknown code") << code;
     EXPECT_TRUE(names.insert(name).second) << name;
@@ -30,7 +30,7 @@ TEST(StatusTest, EveryCodeHasANameOfItsOwn) {
   EXPECT_EQ(CodeName(static_cast<Code>(250)), "unknown code");
   EXPECT_EQ(static_cast<int>(Code::kUnsupportedVersion), 33);
   EXPECT_EQ(static_cast<int>(Code::kFenced), 34);
-  EXPECT_EQ(static_cast<int>(Code::kElsewhere), 35);
+  EXPECT_EQ(static_cast<int>(Code::kWrongPartition), 35);
   EXPECT_EQ(static_cast<int>(Code::kLocked), 36);
   EXPECT_EQ(static_cast<int>(Code::kCorrupt), 23);
 }
@@ -49,13 +49,13 @@ Result<int> Half(int n) {
   return n / 2;
 }
 Result<std::string> Quarter(int n) {
-  CURVEFS_TRY(int half, Half(n));
-  CURVEFS_TRY(half, Half(half));
+  ASSIGN_OR_RETURN(int half, Half(n));
+  ASSIGN_OR_RETURN(half, Half(half));
   return std::to_string(half);
 }
 Status IsQuarter(int n) {
-  CURVEFS_TRY(auto text, Quarter(n));
-  CURVEFS_CHECK_OK(text.empty() ? Status(Code::kInvalid) : Status());
+  ASSIGN_OR_RETURN(auto text, Quarter(n));
+  RETURN_IF_ERROR(text.empty() ? Status(Code::kInvalid) : Status());
   return {};
 }
 
@@ -66,7 +66,7 @@ TEST(StatusTest, PropagationBetweenStatusAndResult) {
   EXPECT_EQ(IsQuarter(3).message(), "odd");
 }
 
-TEST(StatusTest, CheckEndsTheProcess) {
+TEST(StatusTest, FailedCheckAborts) {
   EXPECT_DEATH(CURVEFS_CHECK(1 + 1 == 3), "check failed: 1 \\+ 1 == 3");
 }
 

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <string>
 
+#include "base/format.h"
 #include "meta/keys.h"
 #include "meta/lock_guard.h"
 #include "meta/records.h"
@@ -10,13 +11,13 @@
 namespace curvefs::meta {
 namespace {
 
-constexpr int kEpochShift = 40;          // in a generation
-constexpr int kObjectIdEpochShift = 44;  // in an object id
-constexpr uint64_t kEpochs = 4096;       // keeps object ids below 2^56
+constexpr int kEpochShift = 40;          // In a generation.
+constexpr int kObjectIdEpochShift = 44;  // In an object id.
+constexpr uint64_t kEpochs = 4096;       // Keeps object ids below 2^56.
 
 Result<SuperBlock> ReadSuperBlock(const Txn& txn) {
   std::string value;
-  CURVEFS_CHECK_OK(txn.view().Get(SuperBlockKey(txn.fs().fs), &value));
+  RETURN_IF_ERROR(txn.view().Get(SuperBlockKey(txn.fs().fs), &value));
   return DecodeSuperBlock(value);
 }
 
@@ -25,8 +26,9 @@ Result<SuperBlock> ReadSuperBlock(const Txn& txn) {
 Result<uint64_t> NextStoreEpoch(uint64_t metadata_generation, uint64_t store_generation) {
   const uint64_t epoch = StoreEpoch(std::max(metadata_generation, store_generation)) + 1;
   if (epoch >= kEpochs) {
-    return Fail(Code::kInvalid, "the data store has reached the limit of " + std::to_string(kEpochs - 1) +
-                                    " takeovers; copy the files into a new file system");
+    return Fail(Code::kInvalid, fmt::format("the data store has reached the limit of {} takeovers; copy the "
+                                            "files into a new file system",
+                                            kEpochs - 1));
   }
   return epoch << kEpochShift;
 }
@@ -37,15 +39,15 @@ uint64_t StoreEpoch(uint64_t generation) {
 
 Status SkipObjectIdsToEpoch(Txn& txn, uint64_t generation) {
   const uint64_t first = StoreEpoch(generation) << kObjectIdEpochShift;
-  CURVEFS_TRY(PartitionRecord counters, txn.GetPartition(PartitionId(0)));
-  if (counters.next_chunk >= first) return {};
-  counters.next_chunk = first;
+  ASSIGN_OR_RETURN(PartitionRecord counters, txn.GetPartition(PartitionId(0)));
+  if (counters.next_object_id >= first) return {};
+  counters.next_object_id = first;
   txn.Set(PartitionKey(txn.fs().fs, PartitionId(0)), EncodePartition(counters));
   return {};
 }
 
 Result<uint64_t> AdvanceStoreGeneration(Txn& txn, uint64_t store_generation, uint32_t step) {
-  CURVEFS_TRY(SuperBlock super, ReadSuperBlock(txn));
+  ASSIGN_OR_RETURN(SuperBlock super, ReadSuperBlock(txn));
   if (step == 0 || super.store_generation < store_generation) return super.store_generation;
   super.store_generation += std::min(step, kMaxGenerationStep);
   txn.Set(SuperBlockKey(super.fs), EncodeSuperBlock(super));
@@ -53,10 +55,10 @@ Result<uint64_t> AdvanceStoreGeneration(Txn& txn, uint64_t store_generation, uin
 }
 
 Result<uint64_t> TakeOverStore(Txn& txn, uint64_t store_generation) {
-  CURVEFS_TRY(SuperBlock super, ReadSuperBlock(txn));
-  CURVEFS_CHECK_OK(CheckHere(txn.view(), super.fs, PartitionId(0)));
-  CURVEFS_TRY(super.store_generation, NextStoreEpoch(super.store_generation, store_generation));
-  CURVEFS_CHECK_OK(SkipObjectIdsToEpoch(txn, super.store_generation));
+  ASSIGN_OR_RETURN(SuperBlock super, ReadSuperBlock(txn));
+  RETURN_IF_ERROR(CheckPartitionPresent(txn.view(), super.fs, PartitionId(0)));
+  ASSIGN_OR_RETURN(super.store_generation, NextStoreEpoch(super.store_generation, store_generation));
+  RETURN_IF_ERROR(SkipObjectIdsToEpoch(txn, super.store_generation));
   txn.Set(SuperBlockKey(super.fs), EncodeSuperBlock(super));
   return super.store_generation;
 }

@@ -1,5 +1,4 @@
-// The store generation decides which copy of a file system's metadata owns the data store
-// (docs/adr/0038-store-ownership.md).
+// The store generation decides which copy of a file system's metadata owns the data store. See ADR 0038.
 //
 // The metadata and the store each record a generation. The owner advances it in the metadata first and in the
 // store second, so metadata_generation >= store_generation holds for the owner at all times. The upper bits
@@ -31,7 +30,7 @@ Status SkipObjectIdsToEpoch(Txn& txn, uint64_t generation);
 Result<uint64_t> AdvanceStoreGeneration(Txn& txn, uint64_t store_generation, uint32_t step);
 
 // Moves SuperBlock::store_generation and the object ids of partition 0 into the next epoch. Returns the new
-// generation. Errors as above; kElsewhere: partition 0 is in another copyset.
+// generation. Errors as above; kWrongPartition: partition 0 is in another copyset.
 Result<uint64_t> TakeOverStore(Txn& txn, uint64_t store_generation);
 
 }  // namespace curvefs::meta

@@ -2,12 +2,24 @@
 
 #include <random>
 
+#include "base/format.h"
+
 namespace curvefs::object {
 
 Status NameConflict(const ObjectName& name) {
-  return {Code::kExists, "failed to store object " + name.ToString() +
-                             ": the store already has different data under this name; check whether another "
-                             "copy of the file system uses the same store"};
+  return {Code::kExists,
+          fmt::format("failed to store object {}: the store already has different data under this name; "
+                      "check whether another copy of the file system uses the same store",
+                      name.ToString())};
+}
+
+Status ObjectTooLarge(const ObjectName& name) {
+  return {Code::kTooBig,
+          fmt::format("failed to store object {}: it is larger than a block", name.ToString())};
+}
+
+Status WithObjectName(const ObjectName& name, const Status& error) {
+  return {error.code(), fmt::format("object {}: {}", name.ToString(), error.message())};
 }
 
 Status ObjectStore::DeleteMany(std::span<const ObjectName> names) {
@@ -18,34 +30,36 @@ Status ObjectStore::DeleteMany(std::span<const ObjectName> names) {
   return first;
 }
 
-Status ObjectStore::ListDetails(ChunkId from, const std::function<bool(const ObjectDetails&)>& visit,
+Status ObjectStore::ListDetails(ObjectId from, const std::function<bool(const ObjectDetails&)>& visit,
                                 uint64_t* foreign) {
   return List(from, [&](const ObjectName& name) { return visit({.name = name}); }, foreign);
 }
 
 Result<Timestamp> ObjectStore::WrittenAt(const ObjectName& name) {
-  return Fail(Code::kNotSupported, "the object store cannot say when " + name.ToString() + " was written");
+  return Fail(Code::kNotSupported,
+              fmt::format("the data store does not report when object {} was written", name.ToString()));
 }
 
 Result<Timestamp> ObjectStore::StoreTime() {
-  // No file system has chunk 0, so no list shows this one. Others may ask at the same time.
-  const ObjectName probe{ChunkId(0), 0, 0, FsId(0), InodeId(std::random_device()())};
-  CURVEFS_TRY(const uint32_t digest, Put(probe, {BufferSlice::CopyOf("now")}));
+  // Object id 0 is never allocated, so listings skip this object. The random inode avoids conflicts with
+  // concurrent callers.
+  const ObjectName probe{ObjectId(0), 0, 0, FsId(0), InodeId(std::random_device()())};
+  ASSIGN_OR_RETURN(const uint32_t digest, Put(probe, {BufferSlice::CopyOf("now")}));
   (void)digest;
   auto now = WrittenAt(probe);
-  CURVEFS_CHECK_OK(Delete(probe));
+  RETURN_IF_ERROR(Delete(probe));
   return now;
 }
 
 Result<uint64_t> ObjectStore::Size(const ObjectName& name) {
-  CURVEFS_TRY(const ObjectStat stat, Stat(name));
+  ASSIGN_OR_RETURN(const ObjectStat stat, Stat(name));
   return stat.size;
 }
 
 Result<std::shared_ptr<Buffer>> ObjectStore::ReadWhole(const ObjectName& name, uint32_t digest) {
-  CURVEFS_TRY(const ObjectStat stat, Stat(name));
+  ASSIGN_OR_RETURN(const ObjectStat stat, Stat(name));
   auto bytes = Buffer::Make(stat.size);
-  CURVEFS_CHECK_OK(Read(name, digest, 0, bytes->data(), stat.size));
+  RETURN_IF_ERROR(Read(name, digest, 0, bytes->data(), stat.size));
   return bytes;
 }
 

@@ -5,8 +5,8 @@
 namespace curvefs::meta {
 namespace {
 
-// Permissions, owner and ACLs of a new inode below `parent`.
-Status Inherit(Txn& txn, const Inode& parent, const CreateRequest& request, Inode* inode) {
+// Sets the mode, owner and ACLs of a new inode in `parent`.
+Status Inherit(Txn& txn, const Inode& parent, const CreateOp& request, Inode* inode) {
   inode->mode = request.mode;
   inode->uid = request.uid;
   inode->gid = request.gid;
@@ -20,8 +20,8 @@ Status Inherit(Txn& txn, const Inode& parent, const CreateRequest& request, Inod
     return Status();
   }
   std::string value;
-  CURVEFS_CHECK_OK(txn.view().Get(XattrKey(txn.fs().fs, parent.id, kAclDefault), &value));
-  CURVEFS_TRY(Acl acl, ParseAcl(value));
+  RETURN_IF_ERROR(txn.view().Get(XattrKey(txn.fs().fs, parent.id, kAclDefault), &value));
+  ASSIGN_OR_RETURN(Acl acl, ParseAcl(value));
   if (inode->is_dir()) {
     txn.Set(XattrKey(txn.fs().fs, inode->id, kAclDefault), value);
     inode->flags |= kHasDefaultAcl | kHasXattrs;
@@ -34,32 +34,32 @@ Status Inherit(Txn& txn, const Inode& parent, const CreateRequest& request, Inod
   return Status();
 }
 
-// What does not depend on where it is.
-void FillNew(const Txn& txn, const CreateRequest& request, Inode* inode) {
+// Sets the attributes that do not depend on the parent.
+void FillNew(const Txn& txn, const CreateOp& request, Inode* inode) {
   inode->atime = inode->mtime = inode->ctime = txn.now();
   if (inode->is_symlink()) {
-    inode->symlink = request.symlink;
+    inode->symlink = request.symlink.view();
     inode->length = request.symlink.size();
   }
   if (S_ISBLK(inode->mode) || S_ISCHR(inode->mode)) inode->rdev = request.rdev;
 }
 
-Result<Inode> MakeInode(Txn& txn, const Inode& parent, const CreateRequest& request) {
+Result<Inode> MakeInode(Txn& txn, const Inode& parent, const CreateOp& request) {
   Inode inode;
   if (request.reserved) {
-    CURVEFS_TRY(inode, txn.GetInode(request.reserved));
+    ASSIGN_OR_RETURN(inode, txn.GetInode(request.reserved));
     if (inode.nlink != 0 || ((inode.mode ^ request.mode) & S_IFMT) != 0) return Fail(Code::kInvalid);
     txn.DeleteOrphan(inode.id);
   } else {
-    CURVEFS_TRY(inode.id, txn.NewInode(PartitionOf(parent.id)));
+    ASSIGN_OR_RETURN(inode.id, txn.NewInode(PartitionOf(parent.id)));
   }
-  CURVEFS_CHECK_OK(Inherit(txn, parent, request, &inode));
+  RETURN_IF_ERROR(Inherit(txn, parent, request, &inode));
   inode.nlink = inode.is_dir() ? 2 : 1;
   FillNew(txn, request, &inode);
   return inode;
 }
 
-Status CheckRequest(const CreateRequest& request) {
+Status CheckRequest(const CreateOp& request) {
   if ((request.mode & ~uint32_t{S_IFMT | 07777}) != 0) return Code::kInvalid;
   switch (request.mode & S_IFMT) {
     case S_IFREG:
@@ -70,8 +70,7 @@ Status CheckRequest(const CreateRequest& request) {
     case S_IFSOCK:
       return Status();
     case S_IFLNK:
-      if (request.symlink.empty() || request.symlink.find('\0') != request.symlink.npos)
-        return Code::kInvalid;
+      if (request.symlink.empty() || request.symlink.view().contains('\0')) return Code::kInvalid;
       if (request.symlink.size() > kMaxSymlink) return Code::kNameTooLong;
       return Status();
     default:
@@ -90,42 +89,42 @@ Status CheckName(std::string_view name) {
   return Status();
 }
 
-Status CheckFree(const Reader& reader, InodeId parent, std::string_view name) {
+Status CheckNameUnused(const Reader& reader, InodeId parent, std::string_view name) {
   auto existing = reader.GetDentry(parent, name);
   if (existing) return Code::kExists;
   return existing.error().code() == Code::kNotFound ? Status() : existing.error();
 }
 
-Result<Inode> Create(Txn& txn, const CreateRequest& request) {
-  CURVEFS_CHECK_OK(CheckName(request.name));
-  CURVEFS_CHECK_OK(CheckRequest(request));
-  CURVEFS_TRY(Inode parent, txn.GetDirectory(request.parent));
-  if (parent.nlink == 0) return Fail(Code::kNotFound);  // removed, but still somebody's working directory
-  CURVEFS_CHECK_OK(CheckFree(txn, parent.id, request.name));
+Result<Inode> Create(Txn& txn, const CreateOp& request) {
+  RETURN_IF_ERROR(CheckName(request.name));
+  RETURN_IF_ERROR(CheckRequest(request));
+  ASSIGN_OR_RETURN(Inode parent, txn.GetDirectory(request.parent));
+  if (parent.nlink == 0) return Fail(Code::kNotFound);  // Removed, but still open as a working directory.
+  RETURN_IF_ERROR(CheckNameUnused(txn, parent.id, request.name));
   if (S_ISDIR(request.mode) && parent.nlink >= kMaxLinks) return Fail(Code::kTooManyLinks);
-  CURVEFS_TRY(Inode inode, MakeInode(txn, parent, request));
+  ASSIGN_OR_RETURN(Inode inode, MakeInode(txn, parent, request));
   txn.AddDentry(&parent, request.name, &inode);
   txn.PutInode(inode);
   txn.PutInode(parent);
   return inode;
 }
 
-Result<Inode> CreateUnnamed(Txn& txn, const CreateRequest& request) {
-  CURVEFS_CHECK_OK(CheckRequest(request));
+Result<Inode> CreateUnnamed(Txn& txn, const CreateOp& request) {
+  RETURN_IF_ERROR(CheckRequest(request));
   if (!S_ISREG(request.mode)) return Fail(Code::kInvalid);
-  CURVEFS_TRY(Inode parent, txn.GetDirectory(request.parent));
+  ASSIGN_OR_RETURN(Inode parent, txn.GetDirectory(request.parent));
   if (parent.nlink == 0) return Fail(Code::kNotFound);
-  CURVEFS_TRY(Inode inode, MakeInode(txn, parent, request));
+  ASSIGN_OR_RETURN(Inode inode, MakeInode(txn, parent, request));
   inode.nlink = 0;
   txn.PutInode(inode);
   txn.PutOrphan(inode.id);
   return inode;
 }
 
-Result<Inode> CreateLoose(Txn& txn, PartitionId partition, const CreateRequest& request) {
-  CURVEFS_CHECK_OK(CheckRequest(request));
+Result<Inode> CreateDetached(Txn& txn, PartitionId partition, const CreateOp& request) {
+  RETURN_IF_ERROR(CheckRequest(request));
   Inode inode;
-  CURVEFS_TRY(inode.id, txn.NewInode(partition));
+  ASSIGN_OR_RETURN(inode.id, txn.NewInode(partition));
   inode.mode = request.mode;
   inode.uid = request.uid;
   inode.gid = request.gid;
@@ -137,7 +136,7 @@ Result<Inode> CreateLoose(Txn& txn, PartitionId partition, const CreateRequest& 
 
 Result<Inode> ReserveInode(Txn& txn, PartitionId partition, uint32_t mode) {
   if (!S_ISDIR(mode) && !S_ISCHR(mode)) return Fail(Code::kInvalid);
-  return CreateLoose(txn, partition, {.mode = mode & S_IFMT});
+  return CreateDetached(txn, partition, {.mode = mode & S_IFMT});
 }
 
 Inode MakeRoot(Txn& txn, uint32_t mode, uint32_t uid, uint32_t gid) {

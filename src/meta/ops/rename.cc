@@ -8,7 +8,7 @@
 namespace curvefs::meta {
 namespace {
 
-// A rename works on two directories that may be one. Both names of it must then be the same copy.
+// The two parents of a rename. If they are the same directory, both accessors return the same copy.
 struct Parents {
   Inode from_copy, to_copy;
   bool same = false;
@@ -16,8 +16,7 @@ struct Parents {
   Inode& to() { return same ? from_copy : to_copy; }
 };
 
-// Counts the target's name as gone, as unlink or rmdir would. The caller removes the entry and puts the
-// inode.
+// Drops the target's link, as unlink or rmdir would. The caller removes the dentry and stores the inode.
 void RemoveTarget(Txn& txn, Inode* target) {
   if (target->is_dir()) {
     target->nlink = 0;
@@ -29,41 +28,41 @@ void RemoveTarget(Txn& txn, Inode* target) {
   if (target->nlink == 0) txn.PutOrphan(target->id);
 }
 
-Status AddWhiteout(Txn& txn, const RenameRequest& request, Inode* parent) {
-  CreateRequest whiteout{.parent = parent->id,
-                         .name = request.name,
-                         .mode = S_IFCHR,
-                         .uid = request.uid,
-                         .gid = request.gid,
-                         .reserved = request.whiteout};
+Status AddWhiteout(Txn& txn, const RenameOp& request, Inode* parent) {
+  CreateOp whiteout{.parent = parent->id,
+                    .name = request.name,
+                    .mode = S_IFCHR,
+                    .uid = request.uid,
+                    .gid = request.gid,
+                    .reserved = request.whiteout};
   txn.PutInode(*parent);
-  CURVEFS_TRY(Inode made, Create(txn, whiteout));
-  CURVEFS_TRY(*parent, txn.GetInode(parent->id));
+  ASSIGN_OR_RETURN(Inode made, Create(txn, whiteout));
+  ASSIGN_OR_RETURN(*parent, txn.GetInode(parent->id));
   return Status();
 }
 
 }  // namespace
 
-Result<RenameReply> Rename(Txn& txn, const RenameRequest& request) {
-  CURVEFS_CHECK_OK(CheckName(request.name));
-  CURVEFS_CHECK_OK(CheckName(request.new_name));
+Result<RenameReply> Rename(Txn& txn, const RenameOp& request) {
+  RETURN_IF_ERROR(CheckName(request.name));
+  RETURN_IF_ERROR(CheckName(request.new_name));
   Parents parents;
   parents.same = request.parent == request.new_parent;
-  CURVEFS_TRY(parents.from_copy, txn.GetDirectory(request.parent));
+  ASSIGN_OR_RETURN(parents.from_copy, txn.GetDirectory(request.parent));
   if (!parents.same) {
-    CURVEFS_TRY(parents.to_copy, txn.GetDirectory(request.new_parent));
+    ASSIGN_OR_RETURN(parents.to_copy, txn.GetDirectory(request.new_parent));
   }
   if (parents.to().nlink == 0) return Fail(Code::kNotFound);
   const bool exchange = request.kind == RenameKind::kExchange;
 
-  CURVEFS_TRY(Dentry dentry, txn.GetDentry(request.parent, request.name));
-  CURVEFS_TRY(Inode moved, txn.GetInode(dentry.inode));
+  ASSIGN_OR_RETURN(Dentry dentry, txn.GetDentry(request.parent, request.name));
+  ASSIGN_OR_RETURN(Inode moved, txn.GetInode(dentry.inode));
   std::optional<Inode> target;
   auto target_dentry = txn.GetDentry(request.new_parent, request.new_name);
   if (target_dentry) {
     if (request.kind == RenameKind::kNoReplace || request.kind == RenameKind::kWhiteoutNoReplace)
       return Fail(Code::kExists);
-    CURVEFS_TRY(target, txn.GetInode(target_dentry->inode));
+    ASSIGN_OR_RETURN(target, txn.GetInode(target_dentry->inode));
   } else if (target_dentry.error().code() != Code::kNotFound) {
     return Fail(target_dentry.error());
   } else if (exchange) {
@@ -71,16 +70,17 @@ Result<RenameReply> Rename(Txn& txn, const RenameRequest& request) {
   }
   if (target && target->id == moved.id) return RenameReply{moved, std::nullopt};
 
-  std::optional<Inode> replaced;  // to the trash
-  // No loops: neither may end up below itself.
+  std::optional<Inode> replaced;  // Set here if the target moves to the trash.
+
+  // Prevent cycles: neither directory may end up below itself.
   if (!parents.same) {
     if (moved.is_dir() || (exchange && target->is_dir())) txn.NoteDirectoryMove();
     if (moved.is_dir()) {
-      CURVEFS_TRY(bool below, IsBelow(txn, request.new_parent, moved.id));
+      ASSIGN_OR_RETURN(bool below, IsBelow(txn, request.new_parent, moved.id));
       if (below) return Fail(Code::kInvalid);
     }
     if (exchange && target->is_dir()) {
-      CURVEFS_TRY(bool below, IsBelow(txn, request.parent, target->id));
+      ASSIGN_OR_RETURN(bool below, IsBelow(txn, request.parent, target->id));
       if (below) return Fail(Code::kInvalid);
     }
   }
@@ -88,16 +88,17 @@ Result<RenameReply> Rename(Txn& txn, const RenameRequest& request) {
     if (target->is_dir() && !moved.is_dir()) return Fail(Code::kIsDirectory);
     if (!target->is_dir() && moved.is_dir()) return Fail(Code::kNotDirectory);
     if (target->is_dir()) {
-      CURVEFS_TRY(bool has_entries, txn.HasEntries(target->id));
+      ASSIGN_OR_RETURN(bool has_entries, txn.HasEntries(target->id));
       if (has_entries) return Fail(Code::kNotEmpty);
     }
-    CURVEFS_TRY(bool kept, MoveToTrash(txn, &parents.to(), request.new_name, &*target, request.trash));
-    if (kept) {
-      // The trash may be one of the parents, or what moves.
-      CURVEFS_TRY(moved, txn.GetInode(moved.id));
-      CURVEFS_TRY(parents.from_copy, txn.GetDirectory(request.parent));
+    ASSIGN_OR_RETURN(bool trashed,
+                     MoveToTrash(txn, &parents.to(), request.new_name, &*target, request.trash));
+    if (trashed) {
+      // MoveToTrash modified the trash directory, which may be a parent or the moved inode. Reload them.
+      ASSIGN_OR_RETURN(moved, txn.GetInode(moved.id));
+      ASSIGN_OR_RETURN(parents.from_copy, txn.GetDirectory(request.parent));
       if (!parents.same) {
-        CURVEFS_TRY(parents.to_copy, txn.GetDirectory(request.new_parent));
+        ASSIGN_OR_RETURN(parents.to_copy, txn.GetDirectory(request.new_parent));
       }
       replaced = std::exchange(target, std::nullopt);
     } else {
@@ -108,9 +109,9 @@ Result<RenameReply> Rename(Txn& txn, const RenameRequest& request) {
     return Fail(Code::kTooManyLinks);
   }
 
-  // A directory's "..", and the link that this is in its parent, follow its entry.
-  CURVEFS_CHECK_OK(txn.RemoveDentry(&parents.from(), request.name, &moved));
-  if (target) CURVEFS_CHECK_OK(txn.RemoveDentry(&parents.to(), request.new_name, &*target));
+  // These calls also update a moved directory's ".." and the link counts of its parents.
+  RETURN_IF_ERROR(txn.RemoveDentry(&parents.from(), request.name, &moved));
+  if (target) RETURN_IF_ERROR(txn.RemoveDentry(&parents.to(), request.new_name, &*target));
   txn.AddDentry(&parents.to(), request.new_name, &moved);
   moved.ctime = txn.now();
   if (exchange) {
@@ -119,7 +120,7 @@ Result<RenameReply> Rename(Txn& txn, const RenameRequest& request) {
   }
   if (target) txn.PutInode(*target);
   if (request.kind == RenameKind::kWhiteout || request.kind == RenameKind::kWhiteoutNoReplace)
-    CURVEFS_CHECK_OK(AddWhiteout(txn, request, &parents.from()));
+    RETURN_IF_ERROR(AddWhiteout(txn, request, &parents.from()));
   txn.PutInode(moved);
   txn.PutInode(parents.from());
   if (!parents.same) txn.PutInode(parents.to());

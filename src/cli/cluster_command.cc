@@ -1,0 +1,217 @@
+// `curvefs cluster`, which runs a development cluster on one machine.
+#include <unistd.h>
+
+#include <algorithm>
+#include <cstdio>
+#include <memory>
+
+#include "base/disk.h"
+#include "base/private_path.h"
+#include "cli/commands.h"
+#include "cli/common_options.h"
+#include "cli/output.h"
+#include "cli/table.h"
+#include "devcluster/lifecycle.h"
+#include "devcluster/supervisor.h"
+#include "fs/mount_table.h"
+
+namespace curvefs::cli {
+namespace {
+
+struct DevClusterArgs {
+  std::string dir, process;
+  devcluster::ClusterSpec spec;
+  bool foreground = false, force = false, json = false;
+};
+
+// On a terminal, redraws the table of processes after each change. Otherwise prints each row once it is
+// final. Every method flushes, because the process may fork or call _exit afterwards.
+class StartPrinter final : public devcluster::StartObserver {
+ public:
+  explicit StartPrinter(const DevClusterArgs& args) : args_(args) {}
+
+  void OnStarting(bool already_running) override {
+    if (args_.json) return;
+    Print("{} {}\n", already_running ? "The cluster is already running in" : "Starting a cluster in",
+          args_.dir);
+    std::fflush(stdout);
+  }
+
+  void OnWaiting(const std::vector<devcluster::ProcessPlan>& processes) override {
+    processes_ = processes;
+    states_.assign(processes.size(), "starting");
+    if (!args_.json && terminal_) Print("{}", FormatProcesses());
+    std::fflush(stdout);
+  }
+
+  void OnOutcome(size_t index, Outcome outcome, Duration elapsed) override {
+    if (args_.json) return;
+    states_[index] = outcome == Outcome::kReady
+                         ? fmt::format("ready after {:.1f} s", std::chrono::duration<double>(elapsed).count())
+                     : outcome == Outcome::kKilled ? "killed"
+                                                   : "failed";
+    const std::string rows = FormatProcesses();
+    if (terminal_) {
+      Print("\033[{}A\033[J{}", processes_.size(), rows);  // Move the cursor up, and erase the old table.
+    } else {
+      size_t begin = 0;
+      for (size_t i = 0; i < index; ++i) begin = rows.find('\n', begin) + 1;
+      Print("{}", rows.substr(begin, rows.find('\n', begin) + 1 - begin));
+    }
+    std::fflush(stdout);
+  }
+
+  void OnClusterReady(const devcluster::ClusterPlan& plan) override {
+    const std::string mds = devcluster::MdsList(plan);
+    const net::TlsFiles tls = devcluster::ClientTlsFiles(plan, args_.dir);
+    Json json{{"dir", args_.dir}, {"mds", mds}, {"name", plan.name}, {"logs", args_.dir + "/log"}};
+    std::string tls_exports;
+    if (tls.given()) {
+      json["tls"] = {{"ca", tls.ca}, {"cert", tls.cert}, {"key", tls.key}};
+      tls_exports = fmt::format("  export CURVEFS_TLS_CA={} CURVEFS_TLS_CERT={} CURVEFS_TLS_KEY={}\n", tls.ca,
+                                tls.cert, tls.key);
+    }
+    PrintResult(args_.json, json,
+                fmt::format("\n"
+                            "The cluster is up{0}.\n"
+                            "  MDS   {1}\n"
+                            "  data  {2}\n"
+                            "  logs  {2}/log\n\n"
+                            "Create a file system and mount it:\n"
+                            "  export CURVEFS_MDS={1}\n"
+                            "{3}  curvefs fs create demo --data dir:{2}/objects/demo\n"
+                            "  mkdir -p ~/mnt && curvefs mount mds://{1}/demo ~/mnt\n\n"
+                            "Try a failure:\n"
+                            "  curvefs cluster kill {2} mds1\n"
+                            "  curvefs status\n"
+                            "  curvefs cluster start {2} mds1\n\n"
+                            "Stop the cluster:\n"
+                            "  curvefs umount ~/mnt && curvefs cluster down {2}",
+                            args_.foreground ? "; press Ctrl-C to stop it" : " and runs in the background",
+                            mds, args_.dir, tls_exports));
+    std::fflush(stdout);
+  }
+
+  void OnForegroundFailure(const Status& status) override {
+    config::ReportError("cluster up", status, kExitFailed);
+  }
+
+ private:
+  std::string FormatProcesses() const {
+    Table table(std::vector<Table::Column>(3), 2);
+    for (size_t i = 0; i < processes_.size(); ++i)
+      table.AddRow(processes_[i].name, processes_[i].address, states_[i]);
+    return table.ToString();
+  }
+
+  const DevClusterArgs& args_;
+  const bool terminal_ = ::isatty(STDOUT_FILENO) == 1;
+  std::vector<devcluster::ProcessPlan> processes_;
+  std::vector<std::string> states_;
+};
+
+Result<int> RunClusterUp(const DevClusterArgs& args) {
+  StartPrinter printer(args);
+  RETURN_IF_ERROR(devcluster::StartCluster(args.dir, args.spec, args.foreground, printer));
+  return kExitOk;
+}
+
+Result<int> RunClusterStatus(const DevClusterArgs& args) {
+  ASSIGN_OR_RETURN(const devcluster::ClusterStatus status, devcluster::GetClusterStatus(args.dir));
+  Json rows = Json::array();
+  Table table(
+      {{"NAME"}, {"STATE"}, {"PID", Table::kRight}, {"RESTARTS", Table::kRight}, {"ADDRESS"}, {"ROLE"}});
+  for (const devcluster::ProcessStatus& p : status.processes) {
+    rows.push_back({{"name", p.name},
+                    {"state", p.state},
+                    {"pid", p.pid},
+                    {"restarts", p.restarts},
+                    {"address", p.address},
+                    {"leads", p.is_mds_leader},
+                    {"log", p.log}});
+    table.AddRow(p.name, p.state, p.pid, p.restarts, p.address, p.is_mds_leader ? "leader" : "");
+  }
+  const std::string mds = devcluster::MdsList(status.plan);
+  PrintResult(
+      args.json, {{"dir", args.dir}, {"mds", mds}, {"processes", std::move(rows)}},
+      fmt::format("{}\nlogs:    {}/log\nhealth:  curvefs status --mds {}", table.ToString(), args.dir, mds));
+  const bool ready = std::ranges::all_of(status.processes, [](const auto& p) { return p.state == "ready"; });
+  return ready ? kExitOk : kExitDegraded;
+}
+
+Result<int> RunClusterDown(const DevClusterArgs& args) {
+  RETURN_IF_ERROR(devcluster::StopCluster(args.dir, args.force));
+  PrintResult(args.json, {{"down", args.dir}},
+              fmt::format("the cluster in {0} is down; 'curvefs cluster up {0}' restarts it with its data",
+                          args.dir));
+  return kExitOk;
+}
+
+Result<int> RunClusterKill(const DevClusterArgs& args) {
+  RETURN_IF_ERROR(devcluster::SupervisorKill(args.dir, args.process));
+  PrintResult(
+      args.json, {{"killed", args.process}},
+      fmt::format("killed {1}; restart it with 'curvefs cluster start {0} {1}'", args.dir, args.process));
+  return kExitOk;
+}
+
+Result<int> RunClusterStart(const DevClusterArgs& args) {
+  RETURN_IF_ERROR(devcluster::StartProcess(args.dir, args.process));
+  PrintResult(args.json, {{"started", args.process}}, fmt::format("{} is ready", args.process));
+  return kExitOk;
+}
+
+}  // namespace
+
+void AddClusterCommand(Command& parent) {
+  auto args = std::make_shared<DevClusterArgs>();
+  Command& group =
+      parent.AddCommand("cluster", "Run a complete cluster on this machine, for trials and tests");
+  group.AddExample("curvefs cluster up ~/cluster");
+  group.AddExample("curvefs cluster kill ~/cluster mds1");
+  group.AddExample("curvefs cluster down ~/cluster");
+  const auto add = [&](const char* name, const char* summary, Result<int> (*run)(const DevClusterArgs&),
+                       const char* example) -> Command& {
+    Command& command = group.AddCommand(name, summary);
+    command.AddPositional("DIR", &args->dir, "Directory that holds the cluster's settings, data and logs.")
+        .Required();
+    AddJsonFlag(command, &args->json);
+    command.AddExample(example);
+    command.SetActionWithExitCode([args, run]() -> Result<int> {
+      RETURN_IF_ERROR(CheckPrivateDirectory(Disk::Posix(), args->dir, {.depth = 0}));
+      args->dir = fs::AbsolutePath(args->dir);
+      return run(*args);
+    });
+    return command;
+  };
+
+  Command& up = add("up", "Start the cluster and wait until it is ready", &RunClusterUp,
+                    "curvefs cluster up ~/cluster");
+  up.SetDescription(
+      "A new cluster is created if DIR is missing or empty. All processes listen on the loopback interface, "
+      "and a supervisor restarts them if they crash. etcd must be installed; the Debian package is "
+      "etcd-server.");
+  up.AddFlag("-f,--foreground", &args->foreground, "Stay in the foreground. Ctrl-C stops the cluster.");
+  up.BeginSection("For a new cluster");
+  up.AddOption("--metaservers", "N", &args->spec.metaservers, "Number of metaservers, 3 to 9. Default: 3.");
+  up.AddOption("--mds", "N", &args->spec.mds, "Number of MDS servers, 1 to 5. Default: 3.");
+  up.AddOption("--etcd", "N", &args->spec.etcd, "Number of etcd members: 1, 3 or 5. Default: 3.");
+  up.AddFlag("--tls", &args->spec.tls,
+             "Use TLS on every connection. The certificates are created in DIR/tls.");
+  up.AddExample("curvefs cluster up ~/cluster --tls --metaservers 5");
+
+  add("status", "Show the state of each process", &RunClusterStatus, "curvefs cluster status ~/cluster")
+      .SetDescription("The exit code is 0 if all processes are ready, and 1 if some are not.");
+  add("down", "Stop all processes without deleting their data", &RunClusterDown,
+      "curvefs cluster down ~/cluster")
+      .AddFlag("--force", &args->force, "Stop even if file systems are mounted. Access to them then hangs.");
+  for (Command* command : {&add("kill", "Kill one process with SIGKILL, and do not restart it",
+                                &RunClusterKill, "curvefs cluster kill ~/cluster metaserver2"),
+                           &add("start", "Restart a killed process and wait until it is ready",
+                                &RunClusterStart, "curvefs cluster start ~/cluster metaserver2")}) {
+    command->AddPositional("NAME", &args->process, "Name of the process, such as mds1, metaserver2 or etcd3.")
+        .Required();
+  }
+}
+
+}  // namespace curvefs::cli

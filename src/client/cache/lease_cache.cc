@@ -1,0 +1,374 @@
+#include "client/cache/lease_cache.h"
+
+#include <algorithm>
+#include <tuple>
+#include <unordered_set>
+
+#include "proto/meta_wire.h"
+
+namespace curvefs::client {
+namespace {
+
+// Renew when less than this remains. A leader grants 500 ms, or half of that just before it renews its own
+// lease.
+constexpr Duration kRenewBefore = std::chrono::milliseconds(240);
+// An idle leader has little lease time to grant, but has more after one round of Raft messages.
+constexpr Duration kFirstPause = std::chrono::milliseconds(1), kLongestPause = std::chrono::milliseconds(50);
+
+// Returns the memory use, in units of about one dentry.
+size_t SizeOf(const LeaseCache::Extents& content) {
+  size_t size = 1;
+  for (const meta::ChunkRecord& record : content.records) size += 1 + record.inline_data.size() / 256;
+  return size;
+}
+
+// Returns whether stat(2) would show the same. The access time may be later, because this mount's updates are
+// delayed.
+bool ShowsTheSame(const meta::Inode& cached, const meta::Inode& now) {
+  const auto shown = [](const meta::Inode& i) {
+    return std::tie(i.length, i.mtime, i.ctime, i.mode, i.uid, i.gid, i.nlink, i.bytes, i.rdev);
+  };
+  return shown(cached) == shown(now) && cached.atime <= now.atime;
+}
+
+}  // namespace
+
+LeaseCache::Ticket LeaseCache::Begin() const {
+  MutexLock lock(mu_);
+  return {sequence_};
+}
+
+LeaseCache::Attempt LeaseCache::BeginAttempt(size_t server) const {
+  MutexLock lock(mu_);
+  auto it = disconnects_.find(server);
+  return {.server = server, .connection = it == disconnects_.end() ? 0 : it->second, .sent = clock_.Steady()};
+}
+
+void LeaseCache::Insert(const Ticket& ticket, const Attempt& attempt, const proto::ResponseHeader& header,
+                        const Facts& facts) {
+  if (header.lease_epoch() == 0) return;
+  MutexLock lock(mu_);
+  auto lost = disconnects_.find(attempt.server);
+  if (ticket.sequence < floor_ || (lost != disconnects_.end() && lost->second != attempt.connection)) return;
+  const SteadyTime until = attempt.sent + std::chrono::microseconds(header.lease_us());
+  if (epoch_ != header.lease_epoch() || server_ != attempt.server) {
+    DropLease();
+    epoch_ = header.lease_epoch();
+    server_ = attempt.server;
+    until_ = until;
+    floor_ = ticket.sequence;  // This reply comes from the new leader, and reflects all of its recalls.
+  }
+  until_ = std::max(until_, until);
+  const std::unordered_set<uint64_t> busy_inodes(header.busy_inode_id().begin(),
+                                                 header.busy_inode_id().end());
+  auto busy = [&](InodeId inode) { return busy_inodes.contains(inode.value); };
+  const auto cache_inode = [&](const meta::Inode& inode) CURVEFS_REQUIRES(mu_) {
+    if (SlotOf(inode_slots_, inode.id) <= ticket.sequence && !busy(inode.id)) Put(inode);
+  };
+  const auto names_of = [&](InodeId dir) CURVEFS_REQUIRES(mu_) {
+    return SlotOf(name_slots_, dir) <= ticket.sequence && !busy(dir) ? &directories_[dir] : nullptr;
+  };
+  for (const meta::Inode& inode : facts.inodes) cache_inode(inode);
+  for (const Name& name : facts.names) {
+    if (Directory* directory = names_of(name.dir))
+      PutName(directory, name.name, {.inode = name.inode, .remote = name.remote});
+  }
+  if (facts.page) {
+    Directory* directory = names_of(facts.page_of);
+    for (const meta::DirEntry& entry : facts.page->entries) {
+      const bool remote = !entry.inode.id;
+      if (!remote) cache_inode(entry.inode);
+      if (directory != nullptr)
+        PutName(directory, entry.name, {.inode = entry.dentry.inode, .remote = remote});
+    }
+    if (directory != nullptr) PutPage(directory, facts.page);
+  }
+  if (facts.extents && SlotOf(inode_slots_, facts.extents_of) <= ticket.sequence && !busy(facts.extents_of)) {
+    auto& cached = extents_[facts.extents_of];
+    std::erase_if(cached, [&](const auto& old) CURVEFS_REQUIRES(mu_) {
+      if (old->begin < facts.extents->begin || old->end > facts.extents->end) return false;
+      records_ -= SizeOf(*old);
+      return true;
+    });
+    cached.push_back(facts.extents);
+    records_ += SizeOf(*facts.extents);
+  }
+  EvictIfFull();
+}
+
+std::shared_ptr<const LeaseCache::Extents> LeaseCache::FindExtents(InodeId inode, uint64_t begin,
+                                                                   uint64_t end) {
+  MutexLock lock(mu_);
+  auto it = extents_.find(inode);
+  if (it == extents_.end() || !Usable(inode)) return nullptr;
+  for (const auto& cached : it->second) {
+    if (cached->begin <= begin && end <= cached->end) return cached;
+  }
+  return nullptr;
+}
+
+std::shared_ptr<const LeaseCache::Page> LeaseCache::PageAfter(InodeId dir, uint64_t cookie) {
+  MutexLock lock(mu_);
+  auto it = directories_.find(dir);
+  if (it == directories_.end() || !Usable(dir)) return nullptr;
+  for (const auto& page : it->second.pages) {
+    if (page->after > cookie) continue;
+    if (page->last || (!page->entries.empty() && cookie < page->entries.back().cookie)) return page;
+  }
+  return nullptr;
+}
+
+bool LeaseCache::Usable(InodeId inode) const {
+  return paused_ == 0 && clock_.Steady() < until_ && !mutating_.contains(inode);
+}
+
+bool LeaseCache::ShouldRenew() {
+  const SteadyTime now = clock_.Steady();
+  if (until_ - now > kRenewBefore || now < renew_at_) return false;
+  const bool futile = now - renew_at_ < kLongestPause;  // The last renewal did not gain enough time.
+  renew_pause_ = std::clamp(futile ? 2 * renew_pause_ : Duration(), kFirstPause, kLongestPause);
+  renew_at_ = now + renew_pause_;
+  return true;
+}
+
+std::optional<meta::Inode> LeaseCache::Inode(InodeId inode) {
+  MutexLock lock(mu_);
+  auto it = inodes_.find(inode);
+  if (it == inodes_.end() || !Usable(inode) || ShouldRenew()) {
+    ++counters_.misses;
+    return std::nullopt;
+  }
+  ++counters_.hits;
+  return it->second;
+}
+
+std::optional<LeaseCache::Found> LeaseCache::Lookup(InodeId dir, std::string_view name) {
+  MutexLock lock(mu_);
+  auto it = directories_.find(dir);
+  if (it == directories_.end() || !Usable(dir)) return std::nullopt;
+  auto entry = it->second.names.find(name);
+  if (entry != it->second.names.end())
+    return Found{.inode = entry->second.inode, .remote = entry->second.remote};
+  if (!it->second.complete) return std::nullopt;
+  return Found{};
+}
+
+void LeaseCache::Put(const meta::Inode& inode) {
+  inodes_[inode.id] = inode;
+}
+
+void LeaseCache::PutName(Directory* directory, std::string_view name, const CachedName& cached) {
+  names_ += directory->names.insert_or_assign(std::string(name), cached).second ? 1 : 0;
+}
+
+void LeaseCache::PutPage(Directory* directory, const std::shared_ptr<const Page>& page) {
+  std::erase_if(directory->pages, [&](const auto& old) CURVEFS_REQUIRES(mu_) {
+    if (old->after != page->after) return false;
+    names_ -= old->entries.size();
+    return true;
+  });
+  directory->pages.push_back(page);
+  names_ += page->entries.size();
+}
+
+void LeaseCache::Drop(InodeId inode) {
+  SlotOf(inode_slots_, inode) = sequence_;
+  inodes_.erase(inode);
+  DropExtents(inode);
+}
+
+void LeaseCache::DropExtents(InodeId inode) {
+  auto it = extents_.find(inode);
+  if (it == extents_.end()) return;
+  constexpr size_t kFew = 32, kMaxChurn = 256;
+  for (const auto& content : it->second) {
+    const size_t size = SizeOf(*content);
+    records_ -= size;
+    if (size > kFew) SlotOf(churn_, inode) = std::max(SlotOf(churn_, inode), std::min(size / 8, kMaxChurn));
+  }
+  extents_.erase(it);
+}
+
+bool LeaseCache::ExtentsChurn(InodeId inode) {
+  MutexLock lock(mu_);
+  uint64_t& left = SlotOf(churn_, inode);
+  return left > 0 && left-- > 0;
+}
+
+void LeaseCache::DropNames(InodeId dir) {
+  SlotOf(name_slots_, dir) = sequence_;
+  auto it = directories_.find(dir);
+  if (it == directories_.end()) return;
+  DropPages(&it->second);
+  names_ -= it->second.names.size();
+  directories_.erase(it);
+}
+
+void LeaseCache::DropPages(Directory* directory) {
+  for (const auto& page : directory->pages) names_ -= page->entries.size();
+  directory->pages.clear();
+}
+
+Duration LeaseCache::RemainingTtl(const meta::Inode& inode) const {
+  MutexLock lock(mu_);
+  const auto cached = inodes_.find(inode.id);
+  const bool holds = Usable(inode.id) && cached != inodes_.end() && ShowsTheSame(cached->second, inode);
+  return holds ? until_ - clock_.Steady() : Duration();
+}
+
+void LeaseCache::Watch(AttributeWatcher watcher) {
+  MutexLock lock(mu_);
+  watcher_ = std::move(watcher);
+}
+
+// An empty list means all inodes.
+void LeaseCache::NotifyWatcher(const std::vector<InodeId>& changed) {
+  if (watcher_.changed) watcher_.changed(changed);
+}
+
+Duration LeaseCache::RemainingDentryTtl(const proto::LeaseRecall& recall) const {
+  const std::unordered_set<uint64_t> unmoved(recall.unmoved_inode_id().begin(),
+                                             recall.unmoved_inode_id().end());
+  std::vector<InodeId> moved;
+  for (const uint64_t inode : recall.inode_id()) {
+    if (!unmoved.contains(inode)) moved.emplace_back(inode);
+  }
+  if (moved.empty() && !recall.all()) return {};
+  MutexLock lock(mu_);
+  return watcher_.dentries_recalled ? watcher_.dentries_recalled(moved) : Duration();
+}
+
+void LeaseCache::ApplyRecall(const proto::LeaseRecall& recall) {
+  MutexLock lock(mu_);
+  ++sequence_;
+  ++counters_.recalls;
+  if (recall.all()) return DropLease();
+  const bool current = epoch_ != 0 && recall.lease_epoch() == epoch_;
+  std::vector<InodeId> changed;
+  for (const uint64_t inode : recall.inode_id()) changed.emplace_back(inode);
+  for (const proto::Inode& inode : recall.inode()) changed.emplace_back(inode.inode_id());
+  if (!changed.empty()) NotifyWatcher(changed);
+  for (const uint64_t inode : recall.inode_id()) Drop(InodeId(inode));
+  for (const uint64_t dir : recall.dir_inode_id()) DropNames(InodeId(dir));
+  for (const proto::Inode& inode : recall.inode()) {
+    Drop(InodeId(inode.inode_id()));
+    if (current) Put(FromWire(inode));
+  }
+  for (const uint64_t dir : recall.empty_dir_inode_id()) {
+    DropNames(InodeId(dir));
+    if (current) directories_[InodeId(dir)].complete = true;
+  }
+  for (const proto::LeaseName& changed : recall.name()) {
+    const InodeId dir(changed.dir_inode_id());
+    SlotOf(name_slots_, dir) = sequence_;
+    auto it = directories_.find(dir);
+    if (it == directories_.end()) {
+      if (!current) continue;
+      it = directories_.try_emplace(dir).first;
+    }
+    if (!current) {
+      DropNames(dir);
+      continue;
+    }
+    Directory& directory = it->second;
+    DropPages(&directory);
+    if (changed.inode_id() == 0 && directory.complete) {
+      names_ -= directory.names.erase(changed.name());
+      continue;
+    }
+    PutName(&directory, changed.name(), {.inode = InodeId(changed.inode_id()), .remote = false});
+  }
+  EvictIfFull();
+}
+
+void LeaseCache::OnDisconnect(size_t server) {
+  MutexLock lock(mu_);
+  ++disconnects_[server];
+  if (server == server_ && epoch_ != 0) DropLease();
+}
+
+bool LeaseCache::active() const {
+  MutexLock lock(mu_);
+  return epoch_ != 0;
+}
+
+void LeaseCache::Clear() {
+  MutexLock lock(mu_);
+  DropLease();
+}
+
+void LeaseCache::DropEntries() {
+  inodes_.clear();
+  directories_.clear();
+  extents_.clear();
+  names_ = records_ = 0;
+}
+
+void LeaseCache::DropLease() {
+  DropEntries();
+  epoch_ = 0;
+  until_ = {};
+  floor_ = ++sequence_;
+  NotifyWatcher({});
+}
+
+void LeaseCache::EvictIfFull() {
+  if (inodes_.size() + names_ + directories_.size() + records_ > kMaxEntries) DropEntries();
+}
+
+void LeaseCache::Pause() {
+  MutexLock lock(mu_);
+  ++paused_;
+  NotifyWatcher({});
+}
+
+void LeaseCache::Resume() {
+  MutexLock lock(mu_);
+  --paused_;
+  DropEntries();
+  floor_ = ++sequence_;
+}
+
+LeaseCache::Counters LeaseCache::counters() const {
+  MutexLock lock(mu_);
+  Counters c = counters_;
+  c.entries = inodes_.size() + names_ + records_;
+  return c;
+}
+
+// ---- MutationGuard
+
+LeaseCache::MutationGuard::MutationGuard(LeaseCache& cache, std::initializer_list<InodeId> inodes,
+                                         std::initializer_list<Entry> names)
+    : cache_(cache), inodes_(inodes) {
+  MutexLock lock(cache_.mu_);
+  for (const Entry& entry : names) {
+    auto it = cache_.directories_.find(entry.dir);
+    if (it == cache_.directories_.end()) continue;
+    auto cached = it->second.names.find(entry.name);
+    if (cached != it->second.names.end() && cached->second.inode) inodes_.push_back(cached->second.inode);
+  }
+  Mark();
+}
+
+LeaseCache::MutationGuard::MutationGuard(LeaseCache& cache, std::vector<InodeId> inodes)
+    : cache_(cache), inodes_(std::move(inodes)) {
+  MutexLock lock(cache_.mu_);
+  Mark();
+}
+
+void LeaseCache::MutationGuard::Mark() {
+  for (const InodeId inode : inodes_) ++cache_.mutating_[inode];
+  if (!inodes_.empty())
+    cache_.NotifyWatcher(inodes_);  // Other mounts may see the mutation before this one gets the reply.
+}
+
+LeaseCache::MutationGuard::~MutationGuard() {
+  MutexLock lock(cache_.mu_);
+  for (const InodeId inode : inodes_) {
+    auto it = cache_.mutating_.find(inode);
+    if (--it->second == 0) cache_.mutating_.erase(it);
+  }
+}
+
+}  // namespace curvefs::client

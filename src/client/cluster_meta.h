@@ -1,0 +1,149 @@
+// ClusterMeta is the MetaClient of a cluster file system, whose partitions are stored in one or more
+// copysets.
+//
+// It sends each operation to the copyset that holds its inode or parent directory (PartitionRouter). An
+// operation that needs records from several copysets runs as a transaction (TransactionClient). Directories
+// directly below the root are spread over the partitions; every other inode is created in its parent's
+// partition. A mutation is durable when it is acknowledged.
+//
+// Thread-safe, except where a function says otherwise.
+#pragma once
+
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "client/meta_client.h"
+#include "client/partition_router.h"
+#include "client/space_limits.h"
+#include "client/transaction_client.h"
+#include "client/trash_resolver.h"
+
+namespace curvefs::client {
+
+// ClusterMeta sets `client.when_locked` itself.
+using ClusterMetaOptions = RouterOptions;
+
+class ClusterMeta final : public MetaClient {
+ public:
+  // Opens a session with the copyset of the root directory. Returns the errors of CopysetClient::Open().
+  static Result<std::unique_ptr<ClusterMeta>> Open(ClusterMetaOptions options);
+  ~ClusterMeta() override;
+
+  // Fails the calls that are waiting, and limits later calls to one attempt. Used during shutdown.
+  void Stop();
+  // Sends deferred updates, such as access times, on a best-effort basis. Call at unmount.
+  void Finish();
+  // Fetches the block and chunk size of the file system. Call before other threads use this object.
+  Result<Layout> FetchLayout();
+  // Sets the directory that is mounted. Call before other threads use this object.
+  void SetRoot(InodeId root) { root_ = root; }
+  // Sets the limits of the whole file system; see SpaceLimits.
+  void SetLimits(const meta::Quota& limits) { limits_.Set(limits); }
+  // Returns the clients of all reachable copysets, and opens sessions as needed.
+  std::vector<std::shared_ptr<CopysetClient>> Copysets() { return router_.ConnectAll(); }
+  // The session of a file system with a single partition. The pointers are valid for the lifetime of the
+  // ClusterMeta. They are null if there are several partitions.
+  struct Sole {
+    CopysetClient* copyset = nullptr;
+    RemoteMeta* meta = nullptr;
+  };
+  Sole SoleCopyset();
+  const meta::FsContext& context() const { return context_; }
+  // Discovers new partitions and finishes abandoned transactions. Call it every few seconds from a single
+  // thread; most calls do nothing.
+  void RunMaintenance();
+
+  FsId fs() const override { return context_.fs; }
+  InodeId root() const override { return root_; }
+
+  Result<meta::AnyReply> ExecuteAny(const meta::AnyOp& op) override;
+  Result<meta::Inode> CreateIn(PartitionId partition, const meta::CreateOp& request) override;
+  Status NoteAccess(InodeId inode, Timestamp time) override;
+
+  Result<std::vector<meta::ChunkRecord>> GetChunkRecords(InodeId inode, uint64_t offset,
+                                                         uint64_t len) override;
+  // Returns kCrossDevice unless all files are in one partition. So does ReplaceChunks().
+  Result<std::vector<Result<meta::AppendReply>>> AppendChunks(
+      const std::vector<meta::AppendRequest>& requests) override;
+  Result<std::vector<Status>> ReplaceChunks(const std::vector<meta::ReplaceRequest>& requests) override;
+  // Scans the partitions in turn, one batch per call, and pauses after a full pass. Call from a single
+  // thread.
+  std::vector<meta::SharedObject> NextUnderusedPacks(uint32_t max) override;
+  // Allocates from partition 0, so that ids are unique in the file system.
+  Result<ObjectId> AllocateObjectIds(uint32_t n) override;
+
+  Result<meta::Inode> OpenInode(InodeId inode) override;
+  void NoteClosed(InodeId inode) override;
+  Result<meta::Inode> CreateOpen(const meta::CreateOp& request) override;
+  bool shared() const override { return true; }
+  Duration AttrTtl(const meta::Inode& inode) override;
+  bool DentryLeaseHolds(InodeId parent, std::string_view name, InodeId dir) override;
+  void WatchAttributes(AttributeWatcher watcher) override { router_.WatchAttributes(std::move(watcher)); }
+  void WatchLocks(std::function<void(InodeId)> lost) override { router_.WatchLocks(std::move(lost)); }
+  Status SetLock(InodeId inode, const meta::FileLock& lock) override;
+  Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& wanted) override;
+  bool HoldsLock(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) override;
+  Status CheckLocks(InodeId inode) override;
+  bool ReleaseLocks(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) override;
+  void ReleaseOrphan(InodeId) override {}
+  // A mutation is committed before it is acknowledged, so there is nothing to wait for.
+  Status Sync() override { return {}; }
+  Result<MetaUsage> Usage() override { return limits_.FetchUsage(); }
+
+  // Directory usage and quotas need a file system with a single partition, and return kNotSupported
+  // otherwise. The copyset tracks them for committed data only, so lengths are not announced.
+  Status TrackUsage() override;
+  bool tracks_usage() const override { return false; }
+  Result<DirUsage> UsageBelow(InodeId dir) override;
+  Status AnnounceLength(InodeId, uint64_t, bool) override { return {}; }
+  std::vector<Limit> LimitsAbove(InodeId inode) override;
+  // Returns kNotPermitted for the mounted directory, and kNotSupported for the root, whose limits the MDS
+  // stores.
+  Status SetQuota(InodeId dir, const meta::Quota& quota) override;
+  Result<std::vector<Limit>> ListQuotas() override;
+  Result<std::vector<InodeId>> CheckUsage(bool repair) override;
+  std::string StatsText() override;
+
+ private:
+  explicit ClusterMeta(ClusterMetaOptions options);
+
+  // Sends `op` to the copyset of its routing inode. If the operation turns out to span partitions, runs it as
+  // a transaction.
+  template <typename Op>
+  Result<typename Op::Reply> Route(const Op& op);
+  // Executes one operation. Only operations that need more than Route have an overload.
+  template <typename Op>
+  Result<typename Op::Reply> Run(const Op& op);
+  Result<meta::Inode> Run(const meta::LookupOp& op);
+  Result<std::vector<meta::DirEntry>> Run(const meta::ReadDirOp& op);
+  Result<meta::Inode> Run(const meta::CreateOp& op);
+  Result<meta::Inode> Run(const meta::LinkOp& op);
+  Result<meta::RenameReply> Run(const meta::RenameOp& op);
+  // Returns kCrossDevice for files in different partitions, which cannot share objects.
+  Result<meta::CloneReply> Run(const meta::CloneRangeOp& op);
+  Result<InodeId> TrashFor(InodeId dir, InodeId trash);
+  // Creates an inode in a partition other than its parent's.
+  Result<meta::Inode> CreateRemote(const meta::CreateOp& request, PartitionId partition);
+  // Fetches the attributes of the entries whose inodes are in other copysets.
+  Status FillInodes(std::vector<meta::DirEntry>* page);
+  Result<std::vector<Limit>> QuotasAbove(InodeId inode);
+
+  meta::FsContext context_;
+  InodeId root_ = kRootInode;
+  PartitionRouter router_;
+  TransactionClient transactions_{router_, context_};
+  SpaceLimits limits_{router_};
+  TrashResolver trash_{*this};
+
+  // Used only by RunMaintenance().
+  SteadyTime maintained_at_{};
+  SteadyTime routes_refreshed_at_ = Clock::System().Steady();
+
+  // The position of the scan for underused packs.
+  PartitionId scan_partition_;
+  std::string scan_cursor_;
+  SteadyTime scan_paused_until_{};
+};
+
+}  // namespace curvefs::client

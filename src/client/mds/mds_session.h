@@ -1,0 +1,81 @@
+// MdsSession registers this mount with the MDS, renews the registration from a background thread, and removes
+// it on destruction. If the session expires while the MDS is unreachable, it opens a new one. Thread-safe.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <string>
+#include <thread>
+
+#include "base/mutex.h"
+#include "base/status.h"
+#include "client/mds/mds_client.h"
+#include "proto/mds.pb.h"
+
+namespace curvefs::client {
+
+struct MdsSessionOptions {
+  std::vector<net::Address> mds;
+  net::TlsFiles tls;  // All three files, or none.
+  std::string fs;     // The name of the file system.
+  std::string token;  // The access token, if the file system needs one.
+  // The host and the mount point are shown to operators, and used to detect a duplicate mount.
+  std::string host;
+  std::string mount_dir;
+  std::string client;  // A unique, non-empty id of this mount process.
+  // Returns whether `client`, which is registered for the same host and mount point, is known to be dead. If
+  // so, its session is ended. May be null.
+  std::function<bool(const std::string& client)> is_gone;
+  // The caller has verified that `mount_dir` is free in its mount namespace (see MountFsRequest).
+  bool mount_point_verified = false;
+  // Receives the current file system record after each renewal, on the session's thread. May be null.
+  std::function<void(const proto::FsInfo&)> on_refresh;
+};
+
+class MdsSession {
+ public:
+  // Registers the mount. Errors:
+  //   kNotPermitted  The file system needs a token, and `options.token` is not valid.
+  //   kNotFound      The file system does not exist, or is being deleted.
+  //   kBusy          The file system is still being created.
+  //   kExists        It is already mounted at this host and mount point.
+  //   kUnavailable   No MDS leader replied.
+  static Result<std::unique_ptr<MdsSession>> Begin(MdsSessionOptions options);
+  // Ends the session on a best-effort basis.
+  ~MdsSession();
+
+  const proto::FsInfo& fs() const { return fs_; }        // As of Begin().
+  bool read_only() const { return read_only_; }          // The token allows only reading.
+  const std::string& subdir() const { return subdir_; }  // The token's directory. Empty means the root.
+  bool confined() const { return confined_; }            // The metaservers deny access outside of subdir().
+  // Returns the latest keys from the MDS, or kNotFound with the reason. Never blocks.
+  Result<proto::S3Keys> s3_keys() const;
+  uint64_t id() const;
+  uint64_t begun() const;  // Returns how many sessions have been opened.
+
+ private:
+  MdsSession(MdsSessionOptions options, std::unique_ptr<MdsClient> mds)
+      : options_(std::move(options)), mds_(std::move(mds)) {}
+  Result<proto::MountFsResponse> MountOnce();
+  Status Mount();
+  Status Refresh();
+  uint64_t KeysVersion(const proto::FsInfo& fs) const;
+  void Run();
+
+  const MdsSessionOptions options_;
+  const std::unique_ptr<MdsClient> mds_;
+  proto::FsInfo fs_;
+  bool read_only_ = false, confined_ = false;
+  std::string subdir_;
+  uint64_t keys_version_ = 0;  // The version of `s3_keys_`. Used only by the session's thread.
+  mutable Mutex mu_;
+  CondVar changed_;
+  bool stopped_ CURVEFS_GUARDED_BY(mu_) = false;
+  uint64_t id_ CURVEFS_GUARDED_BY(mu_) = 0;  // Zero while there is no session.
+  uint64_t begun_ CURVEFS_GUARDED_BY(mu_) = 0;
+  Duration time_ CURVEFS_GUARDED_BY(mu_){};  // The session timeout.
+  Result<proto::S3Keys> s3_keys_ CURVEFS_GUARDED_BY(mu_) = Fail(Code::kNotFound);
+  std::thread thread_;
+};
+
+}  // namespace curvefs::client

@@ -1,0 +1,483 @@
+#include "client/rpc/copyset_client.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/blocking.h"
+#include "base/format.h"
+#include "base/log.h"
+#include "client/request_context.h"
+
+namespace curvefs::client {
+namespace {
+
+constexpr Duration kShortPause = std::chrono::milliseconds(5);
+// A server that names itself as leader while refusing requests is tried this many times in a row.
+constexpr uint32_t kMaxSelfHints = 8;
+// A call that has waited this long checks whether the calling process was killed.
+constexpr Duration kCheckCallerAfter = std::chrono::milliseconds(250);
+// A call that directly follows one that timed out belongs to the same system call: it is the next step of the
+// request, or the kernel's retry. It does not wait for a second timeout.
+constexpr Duration kKernelRetry = std::chrono::milliseconds(20);
+constexpr Duration kRepeatedTimeout = std::chrono::milliseconds(500);
+constexpr Duration kLongPause = std::chrono::milliseconds(500);
+constexpr Duration kCloseSessionTimeout = std::chrono::milliseconds(500);
+// Bounds how long an idle mount takes to notice a new leader, which grants no file locks until every mount
+// has replayed its own.
+constexpr Duration kMaxKeepAliveInterval = std::chrono::seconds(2);
+constexpr Duration kExpeditedKeepAliveInterval = std::chrono::milliseconds(50);
+constexpr size_t kMaxServers = 4096;
+constexpr Duration kMinRefreshInterval = std::chrono::seconds(1);
+constexpr Duration kReplayRetryDelay = std::chrono::milliseconds(500);
+
+proto::ResponseHeader HeaderOf(const std::string& bytes) {
+  // Every response has its header in the same field; parsing skips the rest.
+  proto::CloseSessionResponse any;
+  if (!any.ParseFromString(bytes)) any.mutable_header()->set_status(proto::IO);
+  return any.header();
+}
+
+}  // namespace
+
+Result<std::unique_ptr<CopysetClient>> CopysetClient::Open(CopysetClientOptions options) {
+  if (options.servers.empty())
+    return Fail(Code::kInvalid,
+                fmt::format("no metaserver address is known for copyset {}", options.copyset));
+  std::unique_ptr<CopysetClient> client(new CopysetClient(std::move(options)));
+  RETURN_IF_ERROR(client->ReopenSession(0, client->options_.open_timeout));
+  client->keep_alive_ = std::thread([p = client.get()] { p->RunKeepAlive(); });
+  return client;
+}
+
+CopysetClient::CopysetClient(CopysetClientOptions options) : options_(std::move(options)) {
+  for (const net::Address& address : options_.servers) (void)FindOrAddServer(address.ToString());
+}
+
+CopysetClient::~CopysetClient() {
+  Stop();
+  if (keep_alive_.joinable()) keep_alive_.join();
+  proto::CloseSessionRequest request;
+  FillHeader(request.mutable_header());
+  {
+    MutexLock lock(mu_);
+    if (session_ == 0) return;
+    request.mutable_header()->set_session_id(session_);
+  }
+  (void)server(leader_).Call(static_cast<uint16_t>(proto::MetaCall::kCloseSession),
+                             request.SerializeAsString(), kCloseSessionTimeout);
+}
+
+void CopysetClient::Stop() {
+  MutexLock lock(mu_);
+  stopped_ = true;
+  changed_.NotifyAll();
+}
+
+Status CopysetClient::MalformedReplyError() {
+  return {Code::kIo,
+          "cannot parse a reply from a metaserver; check that it runs the same version of CurveFS"};
+}
+
+CopysetClientCounters CopysetClient::counters() {
+  return {.calls = calls_,
+          .attempts = attempts_,
+          .not_leader = not_leader_,
+          .unavailable = unavailable_,
+          .unknown = unknown_,
+          .sessions = sessions_};
+}
+
+void CopysetClient::FillHeader(proto::RequestHeader* header) const {
+  header->set_fs_id(options_.fs.value);
+  header->set_copyset_id(options_.copyset);
+  if (header->partition_id() == 0) header->set_partition_id(options_.partition.value);
+  if (!options_.token.empty()) header->set_token(options_.token);
+}
+
+CopysetClient::Ticket CopysetClient::AssignSequence(proto::RequestHeader* header) {
+  MutexLock lock(mu_);
+  const Ticket ticket{session_, ++last_sequence_};
+  outstanding_.insert(ticket.sequence);
+  header->set_session_id(ticket.session);
+  header->set_sequence(ticket.sequence);
+  header->set_acknowledged(*outstanding_.begin());
+  return ticket;
+}
+
+uint64_t CopysetClient::SetSession(proto::RequestHeader* header) {
+  MutexLock lock(mu_);
+  header->set_session_id(session_);
+  header->set_acknowledged(outstanding_.empty() ? last_sequence_ + 1 : *outstanding_.begin());
+  return session_;
+}
+
+uint64_t CopysetClient::session() {
+  MutexLock lock(mu_);
+  return session_;
+}
+
+void CopysetClient::ScheduleReplay() {
+  MutexLock lock(mu_);
+  replayed_ = false;
+  changed_.NotifyAll();
+}
+
+void CopysetClient::OnNewLeader(std::function<bool()> f) {
+  MutexLock lock(mu_);
+  while (replaying_) changed_.Wait(mu_);
+  on_new_leader_ = std::move(f);
+}
+
+void CopysetClient::OnWriteLeaseWanted(std::function<void()> f) {
+  MutexLock lock(callbacks_mu_);
+  on_wanted_ = std::move(f);
+}
+
+void CopysetClient::OnRecall(std::function<OpenInodeList(std::span<const InodeId>)> f) {
+  MutexLock lock(callbacks_mu_);
+  on_recall_ = std::move(f);
+}
+
+// The first session has no state to replay.
+void CopysetClient::ObserveSession(uint64_t session, uint64_t term) {
+  MutexLock lock(mu_);
+  const bool first = session_ == 0;
+  if (session == session_ && term == term_) return;
+  if (session != session_) {
+    leases_.Clear();
+    session_ = session;
+    last_sequence_ = 0;
+    outstanding_.clear();
+  }
+  term_ = term;
+  replayed_ = first;
+  changed_.NotifyAll();
+}
+
+void CopysetClient::ReleaseSequence(const Ticket& ticket) {
+  MutexLock lock(mu_);
+  if (ticket.session == session_) outstanding_.erase(ticket.sequence);
+}
+
+// The copyset's membership may have changed. A newly discovered server is tried next.
+Status CopysetClient::RefreshServers() {
+  if (!options_.find_servers || refreshing_.exchange(true)) return {};
+  bool now = false;
+  Status status;
+  {
+    MutexLock lock(servers_mu_);
+    if (Clock::System().Steady() - refreshed_at_ >= kMinRefreshInterval) {
+      refreshed_at_ = Clock::System().Steady();
+      now = true;
+    }
+  }
+  if (now) {
+    const auto found = options_.find_servers();
+    if (!found) status = found.error();
+    std::vector<size_t> members;
+    for (const net::Address& address : found.value_or(std::vector<net::Address>())) {
+      const size_t known = servers();
+      const size_t at = FindOrAddServer(address.ToString());
+      if (at < kMaxServers) members.push_back(at);
+      if (at == known && at < kMaxServers) leader_.store(at, std::memory_order_relaxed);
+    }
+    MutexLock lock(servers_mu_);
+    if (!members.empty()) rotation_ = std::move(members);
+  }
+  refreshing_ = false;
+  return status;
+}
+
+CopysetClient::CallResult CopysetClient::Call(proto::MetaCall call, const std::string& bytes,
+                                              Duration timeout) {
+  if (!MayWaitBriefly()) AboutToBlock();  // Lets another thread serve other requests.
+  calls_.fetch_add(1, std::memory_order_relaxed);
+  const SteadyTime begin = Clock::System().Steady();
+  CallResult result{Fail(Code::kUnavailable), false, false};
+  Status last, refreshed;
+  const bool counts_timeout =
+      timeout > Duration() && timeout == options_.timeout && call != proto::MetaCall::kRenewSession;
+  const bool repeated = counts_timeout && timed_out_at_.load() + kKernelRetry > RequestStart();
+  if (repeated) timeout = std::min(timeout, kRepeatedTimeout);
+  const auto abandoned = [&] {
+    return MetadataTimeLimit::Expired() ||
+           (Clock::System().Steady() - begin >= kCheckCallerAfter && CallerWasKilled());
+  };
+  uint32_t misses = 0;  // Consecutive attempts that got neither a leader's reply nor a useful hint.
+  for (uint32_t round = 0;; ++round) {
+    const std::optional<Duration> time_left = MetadataTimeLimit::Remaining();
+    if (time_left && *time_left <= Duration()) {
+      result.reply = Fail(Code::kUnavailable, "no metaserver replied within the time limit");
+      return result;
+    }
+    attempts_.fetch_add(1, std::memory_order_relaxed);
+    size_t at = leader_.load(std::memory_order_relaxed);
+    auto try_next_server = [&] {
+      if (MetadataTimeLimit::Expired()) return;  // The attempt was too short to judge the server.
+      size_t rotation_size = 0;
+      const size_t next = NextServer(at, &rotation_size);
+      leader_.compare_exchange_strong(at, next);
+      if (++misses % rotation_size == 0 && !time_left && !abandoned()) refreshed = RefreshServers();
+    };
+    Duration pause = round < 4 ? kShortPause : std::min<Duration>(kShortPause * round, kLongPause);
+    result.attempt = leases_.BeginAttempt(at);
+    result.reply = server(at).Call(static_cast<uint16_t>(call), bytes,
+                                   std::min(options_.attempt_limit, time_left.value_or(Duration::max())));
+    if (!result.reply) {
+      last = result.reply.error();
+      if (last.code() == Code::kTooBig) return result;  // Every server would reject it.
+      // kTimedOut means that the request was sent, so it may have been executed.
+      if (last.code() == Code::kTimedOut) {
+        result.outcome_unknown = true;
+        unknown_.fetch_add(1, std::memory_order_relaxed);
+      }
+      try_next_server();
+      ExpediteKeepAlive();
+    } else {
+      const proto::ResponseHeader header = HeaderOf(*result.reply);
+      last = StatusOf(header);
+      switch (last.code()) {
+        case Code::kNotLeader:
+          ExpediteKeepAlive();
+          not_leader_.fetch_add(1, std::memory_order_relaxed);
+          if (size_t hinted = FindOrAddServer(header.leader().address());
+              hinted < servers() && hinted != at) {
+            misses = 0;
+            pause = round < 4 ? Duration::zero() : pause;
+            leader_.store(hinted, std::memory_order_relaxed);
+          } else if (hinted >= servers() || round % kMaxSelfHints == kMaxSelfHints - 1) {
+            try_next_server();  // A server that names itself is usually about to become leader.
+          }
+          break;
+        case Code::kUnavailable:
+          misses = 0;
+          ExpediteKeepAlive();
+          unavailable_.fetch_add(1, std::memory_order_relaxed);
+          break;
+        case Code::kTimedOut:
+          misses = 0;
+          result.outcome_unknown = true;
+          unknown_.fetch_add(1, std::memory_order_relaxed);
+          break;
+        default:
+          result.session_expired = last.code() == Code::kFenced;
+          result.deferred = last.code() == Code::kLocked || last.code() == Code::kWrongPartition;
+          if (last.code() == Code::kLocked) result.locked = FromWire(header.locked_by());
+          return result;
+      }
+    }
+    if (refreshed.code() == Code::kStale) {
+      result.reply = Fail(refreshed);
+      return result;
+    }
+    AboutToBlock();
+    LogDebug("metadata request failed", {{"copyset", options_.copyset},
+                                         {"method", static_cast<int>(call)},
+                                         {"attempt", round + 1},
+                                         {"error", last}});
+    const SteadyTime now = Clock::System().Steady();
+    NoteMetadataWait(now - begin);
+    const bool late = timeout > Duration() && now - begin + pause > timeout;
+    if (late && counts_timeout && !repeated) timed_out_at_ = now;
+    if (late || abandoned() || !Pause(pause)) {
+      result.reply =
+          Fail(result.outcome_unknown ? Code::kIo : Code::kUnavailable,
+               fmt::format("the leader of copyset {} is not responding ({}); check the metaservers",
+                           options_.copyset, last));
+      return result;
+    }
+  }
+}
+
+void CopysetClient::ApplyWithdrawal(CallResult withdrawal, CallResult* result) {
+  if (!withdrawal.reply || withdrawal.deferred) {
+    *result = {.reply =
+                   Fail(Code::kIo, "no metaserver replied; the operation may or may not have been applied")};
+  } else if (StatusOf(HeaderOf(*withdrawal.reply)).code() != Code::kWouldBlock) {
+    // kWouldBlock confirms the withdrawal. Anything else is the outcome of an earlier attempt.
+    *result = std::move(withdrawal);
+    result->outcome_unknown = true;
+  }
+}
+
+bool CopysetClient::WaitForLock(CallResult* result, meta::LockedBy* by, int round) {
+  if (!result->locked) return false;
+  if (by != nullptr) {
+    *by = *result->locked;
+    return false;
+  }
+  if (!options_.when_locked) return false;
+  AboutToBlock();
+  Status s = options_.when_locked(*result->locked, round);
+  if (!s.ok()) result->reply = Fail(std::move(s));
+  return result->reply.has_value();
+}
+
+Status CopysetClient::ReopenSession(uint64_t ended, Duration timeout) {
+  AboutToBlock();
+  if (!LockUnlessCancelled(renewing_)) return CancelledError();
+  const AdoptedLock renewing(renewing_);
+  {
+    MutexLock lock(mu_);
+    if (session_ != ended) return {};  // Another thread has opened a new session.
+  }
+  if (ended != 0) {
+    LogWarning("metaserver session expired; opening a new one",
+               {{"session", ended}, {"copyset", options_.copyset}});
+  }
+  proto::OpenSessionRequest request;
+  request.set_owner(options_.owner);
+  FillHeader(request.mutable_header());
+  ASSIGN_OR_RETURN(const proto::OpenSessionResponse opened,
+                   Decode<proto::OpenSessionResponse>(
+                       Call(proto::MetaCall::kOpenSession, request.SerializeAsString(), timeout).reply));
+  sessions_.fetch_add(1, std::memory_order_relaxed);
+  {
+    MutexLock lock(mu_);
+    lease_ = std::chrono::milliseconds(std::max(opened.lease_ms(), 100U));
+  }
+  ObserveSession(opened.session_id(), opened.term());
+  return {};
+}
+
+Status CopysetClient::KeepAlive() {
+  proto::RenewSessionRequest request;
+  FillHeader(request.mutable_header());
+  const uint64_t session = SetSession(request.mutable_header());
+  CallResult result = Call(proto::MetaCall::kRenewSession, request.SerializeAsString(), options_.timeout);
+  if (result.session_expired) return ReopenSession(session, options_.timeout);
+  ASSIGN_OR_RETURN(const auto response, Decode<proto::RenewSessionResponse>(std::move(result.reply)));
+  ObserveSession(session, response.term());
+  return {};
+}
+
+void CopysetClient::RunKeepAlive() {
+  for (;;) {
+    std::function<bool()> replay;
+    {
+      MutexLock lock(mu_);
+      const SteadyTime begin = Clock::System().Steady();
+      auto until = [&] {
+        mu_.AssertHeld();
+        return begin +
+               (expedited_ ? kExpeditedKeepAliveInterval : std::min(lease_ / 3, kMaxKeepAliveInterval));
+      };
+      while (!stopped_ && replayed_ && Clock::System().Steady() < until()) changed_.WaitUntil(mu_, until());
+      if (stopped_) return;
+      if (!replayed_) replay = on_new_leader_;
+      replayed_ = true;
+      replaying_ = replay != nullptr;
+    }
+    if (replay) {
+      const bool replayed = replay();
+      {
+        MutexLock lock(mu_);
+        replaying_ = false;
+        changed_.NotifyAll();
+      }
+      if (replayed) continue;
+    }
+    if (Status s = KeepAlive(); !s.ok())
+      LogWarning("failed to renew the metaserver session", {{"copyset", options_.copyset}, {"error", s}});
+    MutexLock lock(mu_);
+    expedited_ = false;
+    if (!replay) continue;
+    // Retry the replay. Otherwise the leader would eventually grant this mount's locks to other mounts.
+    const SteadyTime until = Clock::System().Steady() + kReplayRetryDelay;
+    while (!stopped_ && Clock::System().Steady() < until) changed_.WaitUntil(mu_, until);
+    replayed_ = false;
+  }
+}
+
+// Called when the leader may have changed, so that the keep-alive thread finds out soon.
+void CopysetClient::ExpediteKeepAlive() {
+  MutexLock lock(mu_);
+  if (expedited_) return;
+  expedited_ = true;
+  changed_.NotifyAll();
+}
+
+bool CopysetClient::Pause(Duration time) {
+  MutexLock lock(mu_);
+  const SteadyTime until = Clock::System().Steady() + time;
+  while (!stopped_ && Clock::System().Steady() < until) changed_.WaitUntil(mu_, until);
+  return !stopped_;
+}
+
+net::BlockingClient& CopysetClient::server(size_t i) {
+  MutexLock lock(servers_mu_);
+  return *servers_[i].client;
+}
+
+// Skips servers that are no longer members of the copyset.
+size_t CopysetClient::NextServer(size_t at, size_t* rotation_size) {
+  MutexLock lock(servers_mu_);
+  *rotation_size = rotation_.size();
+  const auto it = std::ranges::find(rotation_, at);
+  return it == rotation_.end() || it + 1 == rotation_.end() ? rotation_.front() : *(it + 1);
+}
+
+size_t CopysetClient::servers() {
+  MutexLock lock(servers_mu_);
+  return servers_.size();
+}
+
+size_t CopysetClient::FindOrAddServer(const std::string& text) {
+  auto address = net::ParseAddress(text);
+  MutexLock lock(servers_mu_);
+  if (!address) return kMaxServers;
+  auto it = std::ranges::find(servers_, *address, &Server::address);
+  const auto at = static_cast<size_t>(it - servers_.begin());
+  if (it != servers_.end()) return at;
+  if (servers_.size() >= kMaxServers) return kMaxServers;
+  net::ClientOptions options;
+  options.dialer.address = *address;
+  options.dialer.connection = options_.connection;
+  options.dialer.hello.cluster = options_.cluster;
+  auto self = std::make_shared<std::atomic<net::BlockingClient*>>();
+  net::Client::Events events{.push =
+                                 [this, self](net::FrameType type, std::string_view bytes) {
+                                   net::BlockingClient* from = self->load();
+                                   if (type == proto::kLeaseRecallFrame && from != nullptr)
+                                     HandleRecall(*from, bytes);
+                                 },
+                             .up = {},
+                             .down = [this, at](const Status&) { leases_.OnDisconnect(at); }};
+  servers_.push_back({*address, std::make_unique<net::BlockingClient>(options, std::move(events))});
+  *self = servers_.back().client.get();
+  rotation_.push_back(at);
+  return at;
+}
+
+// Runs on the thread that drives the connection.
+void CopysetClient::HandleRecall(net::BlockingClient& from, std::string_view bytes) {
+  proto::LeaseRecall recall;
+  if (!recall.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
+    recall.Clear();
+    recall.set_all(true);  // Dropping every lease is safe for any recall.
+  }
+  if (recall.copyset_id() != 0 && recall.copyset_id() != options_.copyset) return;
+  if (recall.write_lease_wanted()) {
+    MutexLock lock(callbacks_mu_);
+    if (on_wanted_) on_wanted_();
+    return;
+  }
+  leases_.ApplyRecall(recall);
+  if (recall.number() == 0) return;
+  proto::DropLeasesRequest dropped;
+  FillHeader(dropped.mutable_header());
+  dropped.mutable_header()->set_session_id(recall.session_id());
+  dropped.set_number(recall.number());
+  std::vector<InodeId> inodes;
+  for (const uint64_t inode : recall.inode_id()) inodes.emplace_back(inode);
+  if (MutexLock lock(callbacks_mu_); on_recall_ && (recall.all() || !inodes.empty())) {
+    const OpenInodeList opened = on_recall_(inodes);
+    for (const InodeId inode : opened.inodes) dropped.add_open_inode_id(inode.value);
+    dropped.set_open_order(opened.order);
+  }
+  dropped.set_dentry_ttl_us(static_cast<uint32_t>(
+      std::chrono::duration_cast<std::chrono::microseconds>(leases_.RemainingDentryTtl(recall)).count()));
+  from.Notify(static_cast<uint16_t>(proto::MetaCall::kDropLeases), dropped.SerializeAsString());
+}
+
+}  // namespace curvefs::client

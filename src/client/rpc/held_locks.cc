@@ -1,0 +1,266 @@
+#include "client/rpc/held_locks.h"
+
+#include <algorithm>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "base/cancellation.h"
+#include "base/log.h"
+
+namespace curvefs::client {
+
+using meta::FileLock;
+using proto::MetaCall;
+
+namespace {
+
+void LockToWire(const FileLock& lock, proto::FileLock* out) {
+  out->set_kind(static_cast<proto::LockKind>(lock.kind));
+  out->set_type(static_cast<proto::LockType>(lock.type));
+  out->set_owner(lock.owner);
+  out->set_begin(lock.begin);
+  out->set_last(lock.last);
+  out->set_pid(lock.pid);
+}
+
+// Returns whether the lock protects dirty data, which must be discarded if the lock is lost.
+bool GuardsData(const FileLock& lock) {
+  return lock.type == meta::LockType::kWrite && lock.kind != meta::LockKind::kAppend;
+}
+
+}  // namespace
+
+HeldLocks::HeldLocks(CopysetClient& copyset, std::function<void(InodeId)> drop)
+    : copyset_(copyset), drop_(std::move(drop)), drop_task_(Duration(), [this] { Drop(); }) {}
+
+void HeldLocks::Drop() {
+  MutexLock guard(mu_);
+  while (!dropping_.empty()) {
+    const InodeId inode = *dropping_.begin();
+    mu_.Unlock();
+    if (drop_) drop_(inode);
+    mu_.Lock();
+    dropping_.erase(inode);
+    dropped_.NotifyAll();
+  }
+}
+
+void HeldLocks::MarkLost(InodeId inode, const FileLock& lock) {
+  if (!GuardsData(lock)) return;
+  lost_[inode].Apply(lock);
+  if (dropping_.insert(inode).second) drop_task_.FlushNow();
+}
+
+// Forgets the lost locks of this owner in this range. Returns whether there were any.
+bool HeldLocks::ForgetLost(InodeId inode, FileLock lock) {
+  MutexLock guard(mu_);
+  const auto it = lost_.find(inode);
+  if (it == lost_.end()) return false;
+  const std::vector<FileLock> before = it->second.all();
+  lock.type = meta::LockType::kUnlock;
+  it->second.Apply(lock);
+  const bool any = it->second.all() != before;
+  if (it->second.empty()) lost_.erase(it);
+  return any;
+}
+
+Result<uint64_t> HeldLocks::SessionFor(std::span<const InodeId> files) {
+  MutexLock guard(mu_);
+  if (held_.empty() && lost_.empty() && dropping_.empty()) return 0;
+  SyncSession();
+  bool guarded = false;
+  for (const InodeId inode : files) {
+    if (lost_.contains(inode) || dropping_.contains(inode))
+      return Fail(Code::kFenced,
+                  "the file lock was lost when the metaserver session expired; acquire the lock again");
+    const auto it = held_.find(inode);
+    guarded |= it != held_.end() && std::ranges::any_of(it->second.all(), GuardsData);
+  }
+  return guarded ? session_ : 0;
+}
+
+// Sets `*again` if the request must be repeated, for example because a concurrent replay may have omitted it.
+Status HeldLocks::TrySet(InodeId inode, const FileLock& lock, bool* again) {
+  proto::SetLockRequest request;
+  request.set_inode_id(inode.value);
+  LockToWire(lock, request.mutable_lock());
+  uint64_t session = 0, round = 0;
+  {
+    MutexLock guard(mu_);
+    session = SyncSession();
+    // The new holder must not read dirty data that is about to be discarded.
+    while (lock.type != meta::LockType::kUnlock && dropping_.contains(inode)) dropped_.Wait(mu_);
+    request.set_order(++order_);
+    round = replays_;
+  }
+  auto response = copyset_.CallInGivenSession<proto::SetLockResponse>(session, MetaCall::kSetLock, request);
+  const Code code = response ? Code::kOk : response.error().code();
+  if (code == Code::kFenced) {
+    RETURN_IF_ERROR(copyset_.ReopenSession(session));
+    *again = true;
+    return {};
+  }
+  MutexLock guard(mu_);
+  *again = round != replays_ || session != session_ || code == Code::kBusy;
+  if (*again) return {};
+  FileLock change = lock;
+  // As in flock(2), a conversion releases the old lock even if the new one is not granted.
+  if (code == Code::kWouldBlock && lock.kind == meta::LockKind::kWhole) change.type = meta::LockType::kUnlock;
+  // An unlock takes effect locally even without a reply. The leader learns of it from the next replay.
+  const bool gone = IsNoReply(code) && lock.type == meta::LockType::kUnlock;
+  if (code == Code::kOk || change.type != lock.type || gone) {
+    meta::FileLocks& locks = held_[inode];
+    locks.Apply(change);
+    if (locks.empty()) held_.erase(inode);
+  }
+  return response ? Status() : response.error();
+}
+
+Status HeldLocks::Set(InodeId inode, const FileLock& lock) {
+  if (!LockUnlessCancelled(request_mu_)) return CancelledError();
+  const AdoptedLock one_at_a_time(request_mu_);
+  return SetLocked(inode, lock);
+}
+
+Status HeldLocks::SetLocked(InodeId inode, const FileLock& lock) {
+  for (bool again = true;;) {
+    Status s = TrySet(inode, lock, &again);
+    if (again) continue;
+    // The outcome is unknown. A replay brings the leader back in sync.
+    if (IsNoReply(s.code())) copyset_.ScheduleReplay();
+    const bool unlocks = lock.type == meta::LockType::kUnlock;
+    const bool was_lost = (s.ok() || unlocks) && ForgetLost(inode, lock);
+    return was_lost && unlocks ? Status(Code::kIo, "the file lock was lost before it was released") : s;
+  }
+}
+
+// Returns the current session. Locks of an earlier session are lost, because other mounts may have held them
+// since.
+uint64_t HeldLocks::SyncSession() {
+  const uint64_t before = std::exchange(session_, copyset_.session());
+  if (before == session_ || held_.empty()) return session_;
+  LogWarning(
+      "file locks were lost because the metaserver session expired; applications must acquire them again",
+      {{"session", before}, {"files", held_.size()}});
+  for (const auto& [inode, locks] : held_) {
+    for (const FileLock& lock : locks.all()) MarkLost(inode, lock);
+  }
+  held_.clear();
+  return session_;
+}
+
+Result<std::optional<FileLock>> HeldLocks::Conflict(InodeId inode, const FileLock& wanted) {
+  proto::GetLockRequest request;
+  request.set_inode_id(inode.value);
+  LockToWire(wanted, request.mutable_lock());
+  ASSIGN_OR_RETURN(const auto response,
+                   copyset_.CallInSession<proto::GetLockResponse>(MetaCall::kGetLock, request));
+  const proto::FileLock& lock = response.lock();
+  if (lock.kind() == proto::LOCK_NONE) return std::optional<FileLock>();
+  return FileLock{.kind = static_cast<meta::LockKind>(lock.kind()),
+                  .type = static_cast<meta::LockType>(lock.type()),
+                  .owner = lock.owner(),
+                  .begin = lock.begin(),
+                  .last = lock.last(),
+                  .pid = response.same_session() ? lock.pid() : 0};
+}
+
+bool HeldLocks::Holds(InodeId inode, const std::function<bool(const FileLock&)>& which) {
+  MutexLock guard(mu_);
+  auto it = held_.find(inode);
+  return it != held_.end() && std::ranges::any_of(it->second.all(), which);
+}
+
+std::vector<FileLock> HeldLocks::HeldOrLost(InodeId inode) {
+  std::vector<FileLock> all;
+  MutexLock guard(mu_);
+  for (const auto* locks : {&held_, &lost_}) {
+    if (const auto it = locks->find(inode); it != locks->end())
+      all.insert(all.end(), it->second.all().begin(), it->second.all().end());
+  }
+  return all;
+}
+
+bool HeldLocks::Release(InodeId inode, const std::function<bool(const FileLock&)>& which) {
+  // Closing a file without locks must not wait for the lock requests of other processes.
+  if (std::ranges::none_of(HeldOrLost(inode), which)) return false;
+  // An unlock request names an owner and a range, and the kernel reuses the owner of a closed file at once.
+  // No request may run between selecting and unlocking, or the unlock could remove the new file's lock.
+  if (!LockUnlessCancelled(request_mu_)) {
+    // Another request is stalled. Forget the locks here; the leader learns of it from the next full report.
+    {
+      MutexLock guard(mu_);
+      for (auto* locks : {&held_, &lost_}) {
+        const auto it = locks->find(inode);
+        if (it != locks->end() && it->second.Drop(which) && it->second.empty()) locks->erase(it);
+      }
+    }
+    copyset_.ScheduleReplay();
+    return true;
+  }
+  const AdoptedLock one_at_a_time(request_mu_);
+  std::vector<FileLock> released, retained;
+  std::ranges::partition_copy(HeldOrLost(inode), std::back_inserter(released), std::back_inserter(retained),
+                              which);
+  for (size_t i = 0; i < released.size();) {
+    FileLock lock = released[i++];
+    // If the owner retains no locks, release all of them with one request.
+    const auto same = [&](const FileLock& other) {
+      return other.kind == lock.kind && other.owner == lock.owner;
+    };
+    for (const bool all = std::ranges::none_of(retained, same);
+         all && i < released.size() && same(released[i]); ++i) {
+      lock.begin = std::min(lock.begin, released[i].begin);
+      lock.last = std::max(lock.last, released[i].last);
+    }
+    lock.type = meta::LockType::kUnlock;
+    if (Status s = SetLocked(inode, lock); !s.ok())
+      LogWarning("failed to release a file lock", {{"inode", inode}, {"error", s}});
+  }
+  return !released.empty();
+}
+
+Status HeldLocks::Replay() {
+  uint64_t session = 0;
+  proto::ReplayLocksRequest request;
+  std::vector<std::pair<InodeId, FileLock>> replayed;
+  {
+    MutexLock guard(mu_);
+    session = SyncSession();
+    request.set_order(++order_);
+    ++replays_;
+    for (const auto& [inode, locks] : held_) {
+      for (const FileLock& lock : locks.all()) replayed.emplace_back(inode, lock);
+    }
+  }
+  for (const auto& [inode, lock] : replayed) {
+    auto* held = request.add_held();
+    held->set_inode_id(inode.value);
+    LockToWire(lock, held->mutable_lock());
+  }
+  // After kFenced, a new session is opened, and it holds no locks.
+  ASSIGN_OR_RETURN(const auto response, copyset_.CallInGivenSession<proto::ReplayLocksResponse>(
+                                            session, MetaCall::kReplayLocks, request));
+  MutexLock guard(mu_);
+  for (const uint32_t i : response.lost()) {
+    if (i >= replayed.size()) continue;
+    auto [inode, lock] = replayed[i];
+    LogWarning("file lock was lost because another mount acquired it during a leader change",
+               {{"inode", inode}});
+    auto it = held_.find(inode);
+    if (it == held_.end()) continue;
+    if (it->second.Drop([&](const FileLock& held) { return held == lock; })) MarkLost(inode, lock);
+    if (it->second.empty()) held_.erase(it);
+  }
+  return {};
+}
+
+size_t HeldLocks::size() {
+  MutexLock guard(mu_);
+  size_t n = 0;
+  for (const auto& [inode, locks] : held_) n += locks.size();
+  return n;
+}
+
+}  // namespace curvefs::client

@@ -1,0 +1,70 @@
+// HeldLocks manages this mount's advisory file locks in one copyset. The leader holds locks only in memory,
+// for the mount's session, so this class keeps a copy and replays it after a failover. Thread-safe.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <optional>
+#include <set>
+#include <span>
+#include <vector>
+
+#include "base/deferred_task.h"
+#include "base/ids.h"
+#include "base/mutex.h"
+#include "base/status.h"
+#include "client/rpc/copyset_client.h"
+#include "meta/file_locks.h"
+
+namespace curvefs::client {
+
+class HeldLocks {
+ public:
+  // `copyset` must outlive this object. `drop` is called on a background thread for each file whose write
+  // lock was lost. It must discard the file's dirty data, which could otherwise overwrite the next holder's
+  // writes.
+  HeldLocks(CopysetClient& copyset, std::function<void(InodeId)> drop);
+
+  // Acquires or releases a lock without waiting for other holders. Returns kWouldBlock on a conflict,
+  // kNoMemory if there are too many locks, and kIo for the release of a lock that had been lost.
+  Status Set(InodeId inode, const meta::FileLock& lock);
+  // Returns a lock that conflicts with `wanted`. Its pid is 0 if it belongs to another mount.
+  Result<std::optional<meta::FileLock>> Conflict(InodeId inode, const meta::FileLock& wanted);
+  bool Holds(InodeId inode, const std::function<bool(const meta::FileLock&)>& which);
+  // Releases the locks that `which` selects, atomically with respect to Set. Returns whether there were any.
+  bool Release(InodeId inode, const std::function<bool(const meta::FileLock&)>& which);
+  // Sends all held locks to a new leader. Locks from an expired session are marked as lost instead.
+  Status Replay();
+
+  // Returns the session in which a mutation of `files` must be applied, or 0 if no write lock covers them.
+  // Returns kFenced if a write lock on one of them was lost, until its owner releases or reacquires it.
+  Result<uint64_t> SessionFor(std::span<const InodeId> files);
+
+  size_t size();
+
+ private:
+  void Drop();
+  void MarkLost(InodeId inode, const meta::FileLock& lock) CURVEFS_REQUIRES(mu_);
+  bool ForgetLost(InodeId inode, meta::FileLock lock);
+  std::vector<meta::FileLock> HeldOrLost(InodeId inode);
+  Status SetLocked(InodeId inode, const meta::FileLock& lock) CURVEFS_REQUIRES(request_mu_);
+  Status TrySet(InodeId inode, const meta::FileLock& lock, bool* again);
+  uint64_t SyncSession() CURVEFS_REQUIRES(mu_);  // Acquires the CopysetClient's mutex under `mu_`.
+
+  CopysetClient& copyset_;
+  // Held during a SetLock call, so that requests are sent in `order_`. Acquired before `mu_`.
+  Mutex request_mu_;
+  Mutex mu_;
+  uint64_t order_ CURVEFS_GUARDED_BY(mu_) = 0;
+  uint64_t replays_ CURVEFS_GUARDED_BY(mu_) = 0;  // Counts calls to Replay().
+  uint64_t session_ CURVEFS_GUARDED_BY(mu_) = 0;  // The session that owns `held_`.
+  std::map<InodeId, meta::FileLocks> held_ CURVEFS_GUARDED_BY(mu_);
+  std::map<InodeId, meta::FileLocks> lost_ CURVEFS_GUARDED_BY(mu_);  // Their owners do not know yet.
+  std::set<InodeId> dropping_ CURVEFS_GUARDED_BY(mu_);
+  CondVar dropped_;
+  const std::function<void(InodeId)> drop_;
+  DeferredTask drop_task_;
+};
+
+}  // namespace curvefs::client

@@ -1,0 +1,237 @@
+#include "client/rpc/open_inodes.h"
+
+#include <algorithm>
+#include <utility>
+#include <vector>
+
+#include "base/log.h"
+
+namespace curvefs::client {
+namespace {
+
+constexpr size_t kMaxReportedInodes = 10'000;  // The server's limit per request.
+constexpr Duration kMinLeaseLeft = std::chrono::milliseconds(100);
+
+}  // namespace
+
+using proto::MetaCall;
+
+OpenInodes::OpenInodes(CopysetClient& copyset, Duration linger)
+    : copyset_(copyset),
+      close_task_(linger, [this] { ReportClosed(); }),
+      open_task_(kReportDelay, [this] { ReportOpened(); }) {
+  copyset_.OnRecall([this](std::span<const InodeId> inodes) { return CollectForRecall(inodes); });
+}
+
+OpenInodes::~OpenInodes() {
+  copyset_.OnRecall(nullptr);
+  open_task_.Stop();
+  close_task_.Stop();
+}
+
+Result<std::optional<meta::Inode>> OpenInodes::Open(InodeId inode) {
+  {
+    MutexLock lock(mu_);
+    Entry& entry = open_[inode];
+    ++entry.count;
+    if (entry.confirmed) return std::optional<meta::Inode>();
+  }
+  // The count was raised first, so any recall from now on reports the inode. The lease must not be about to
+  // expire, because the leader does not recall an expired lease.
+  if (auto cached = copyset_.leases().Inode(inode);
+      cached && cached->nlink > 0 && copyset_.leases().RemainingTtl(*cached) > kMinLeaseLeft) {
+    {
+      MutexLock lock(mu_);
+      unreported_.insert(inode);
+    }
+    open_task_.Schedule();
+    return std::optional(*std::move(cached));
+  }
+  Result<meta::Inode> opened = SendOpen(inode);
+  if (opened) return std::optional(*std::move(opened));
+  Close(inode);
+  return Fail(opened.error());
+}
+
+Result<meta::Inode> OpenInodes::SendOpen(InodeId inode) {
+  proto::OpenInodeRequest request;
+  request.add_inode_id(inode.value);
+  request.set_with_inodes(true);
+  {
+    MutexLock lock(mu_);
+    request.set_order(++order_);
+    if (auto it = open_.find(inode); it != open_.end()) it->second.reported = true;
+  }
+  ASSIGN_OR_RETURN(const auto response, copyset_.ReadAndCache<proto::OpenInodeResponse>(
+                                            MetaCall::kOpenInode, request,
+                                            [](const proto::OpenInodeResponse& r, LeaseCache::Facts* facts) {
+                                              for (const proto::Inode& i : r.inode())
+                                                facts->inodes.push_back(FromWire(i));
+                                            },
+                                            true));
+  if (response.status_size() != 1)
+    return Fail(Code::kIo, "malformed OpenInode reply from a metaserver: wrong number of results");
+  if (response.status(0) != proto::OK) return Fail(Code::kStale);
+  if (response.inode_size() != 1)
+    return Fail(Code::kIo, "malformed OpenInode reply from a metaserver: the attributes are missing");
+  meta::Inode found = FromWire(response.inode(0));
+  MutexLock lock(mu_);
+  if (auto it = open_.find(inode); it != open_.end()) it->second.confirmed = true;
+  return found;
+}
+
+// Returns the open inodes among `inodes` (all if it is empty) that the leader has not confirmed. They stay
+// unconfirmed, because the acknowledgment of the recall may be lost.
+CopysetClient::OpenInodeList OpenInodes::CollectForRecall(std::span<const InodeId> inodes) {
+  CopysetClient::OpenInodeList opened;
+  MutexLock lock(mu_);
+  auto add = [&](InodeId inode, Entry* entry) {
+    if (entry->count == 0 || entry->confirmed) return;
+    entry->reported = true;
+    opened.inodes.push_back(inode);
+  };
+  if (inodes.empty()) {
+    for (auto& [inode, entry] : open_) add(inode, &entry);
+  }
+  for (const InodeId inode : inodes) {
+    if (auto it = open_.find(inode); it != open_.end()) add(inode, &it->second);
+  }
+  if (!opened.inodes.empty()) opened.order = ++order_;
+  return opened;
+}
+
+void OpenInodes::ReportOpened() {
+  MutexLock report_lock(report_mu_);
+  for (;;) {
+    proto::OpenInodeRequest request;
+    {
+      MutexLock lock(mu_);
+      while (!unreported_.empty() && request.inode_id_size() < static_cast<int>(kMaxReportedInodes)) {
+        auto it = open_.find(unreported_.extract(unreported_.begin()).value());
+        if (it == open_.end() || it->second.count == 0 || it->second.confirmed) continue;
+        it->second.reported = true;
+        request.add_inode_id(it->first.value);
+      }
+      if (request.inode_id_size() == 0) return;
+      request.set_order(++order_);
+    }
+    auto response = copyset_.CallInSession<proto::OpenInodeResponse>(MetaCall::kOpenInode, request);
+    {
+      MutexLock lock(mu_);
+      for (const uint64_t id : request.inode_id()) {
+        auto it = open_.find(InodeId(id));
+        if (it == open_.end()) continue;
+        it->second.confirmed = it->second.confirmed || response.has_value();
+        if (!response) unreported_.insert(it->first);
+      }
+    }
+    if (response) continue;
+    LogWarning(
+        "failed to report open inodes to the metaserver; will retry",
+        {{"copyset", copyset_.copyset()}, {"inodes", request.inode_id_size()}, {"error", response.error()}});
+    return open_task_.Schedule();
+  }
+}
+
+void OpenInodes::Close(InodeId inode) {
+  MutexLock lock(mu_);
+  auto it = open_.find(inode);
+  if (it == open_.end() || it->second.count == 0 || --it->second.count > 0) return;
+  closed_.push_back(inode);
+  close_task_.Schedule();
+}
+
+// Removes a batch of inodes that are still closed, and returns those that the leader may consider open.
+std::vector<InodeId> OpenInodes::TakeClosed(uint64_t* order) {
+  const size_t n = std::min(closed_.size(), kMaxReportedInodes);
+  std::vector<InodeId> taken;
+  taken.reserve(n);
+  for (size_t i = 0; i < n; ++i) {
+    auto it = open_.find(closed_[i]);
+    if (it == open_.end() || it->second.count > 0) continue;
+    if (it->second.reported) taken.push_back(closed_[i]);
+    open_.erase(it);
+  }
+  closed_.erase(closed_.begin(), closed_.begin() + static_cast<ptrdiff_t>(n));
+  *order = ++order_;
+  return taken;
+}
+
+void OpenInodes::ReportClosed() {
+  MutexLock report_lock(report_mu_);
+  for (;;) {
+    proto::CloseInodeRequest request;
+    {
+      MutexLock lock(mu_);
+      if (closed_.empty()) return;
+      uint64_t order = 0;
+      for (InodeId inode : TakeClosed(&order)) request.add_inode_id(inode.value);
+      request.set_order(order);
+    }
+    if (request.inode_id_size() == 0) continue;
+    auto response = copyset_.CallInSession<proto::CloseInodeResponse>(MetaCall::kCloseInode, request);
+    if (!response)
+      LogWarning("failed to report closed inodes to the metaserver", {{"copyset", copyset_.copyset()},
+                                                                      {"inodes", request.inode_id_size()},
+                                                                      {"error", response.error()}});
+  }
+}
+
+OpenInodes::Creating OpenInodes::BeginCreate() {
+  MutexLock lock(mu_);
+  return {++order_, replays_};
+}
+
+Status OpenInodes::Created(const Creating& creating, InodeId inode) {
+  {
+    MutexLock lock(mu_);
+    Entry& entry = open_[inode];
+    ++entry.count;
+    // Later replays include the inode. If one ran during the create, it missed the inode.
+    entry.reported = true;
+    entry.confirmed = entry.confirmed || replays_ == creating.round;
+    if (entry.confirmed) return {};
+  }
+  auto opened = SendOpen(inode);
+  return opened ? Status() : opened.error();
+}
+
+size_t OpenInodes::size() {
+  MutexLock lock(mu_);
+  return static_cast<size_t>(std::ranges::count_if(open_, [](const auto& e) { return e.second.count > 0; }));
+}
+
+void OpenInodes::Note(InodeId inode) {
+  MutexLock lock(mu_);
+  ++open_[inode].count;
+}
+
+Status OpenInodes::Replay() {
+  std::vector<InodeId> inodes;
+  uint64_t order = 0;
+  {
+    MutexLock lock(mu_);
+    for (auto& [inode, entry] : open_) {
+      inodes.push_back(inode);
+      entry.reported = true;
+    }
+    order = ++order_;
+    ++replays_;
+  }
+  Status failure;
+  for (size_t at = 0; at < inodes.size(); at += kMaxReportedInodes) {
+    proto::OpenInodeRequest request;
+    request.set_order(order);
+    request.set_replay(true);
+    for (size_t i = at; i < std::min(at + kMaxReportedInodes, inodes.size()); ++i)
+      request.add_inode_id(inodes[i].value);
+    auto response = copyset_.CallInSession<proto::OpenInodeResponse>(MetaCall::kOpenInode, request);
+    if (response) continue;
+    failure = response.error();
+    LogWarning("failed to replay open inodes to the new leader",
+               {{"copyset", copyset_.copyset()}, {"error", failure}});
+  }
+  return failure;
+}
+
+}  // namespace curvefs::client

@@ -1,0 +1,84 @@
+// OpenInodes reports this mount's open inodes to a copyset, so that an inode that is unlinked, on any mount,
+// is not purged until it is closed. Thread-safe.
+//
+// An inode under a read lease (lease_cache.h) is opened without a request. That is safe because the leader
+// recalls the lease before another mount may unlink the inode, and the acknowledgment lists the open inodes.
+// An inode that stays open is also reported after a short delay. Most files are closed by then, and are never
+// reported.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <set>
+#include <span>
+#include <vector>
+
+#include "base/clock.h"
+#include "base/deferred_task.h"
+#include "base/ids.h"
+#include "base/mutex.h"
+#include "base/status.h"
+#include "client/rpc/copyset_client.h"
+#include "meta/records.h"
+
+namespace curvefs::client {
+
+class OpenInodes {
+ public:
+  // How long a close is delayed, so that reopening is free and closes are batched.
+  static constexpr Duration kLinger = std::chrono::milliseconds(100);
+  // How long an inode that was opened under a lease can stay open before it is reported.
+  static constexpr Duration kReportDelay = std::chrono::milliseconds(20);
+
+  // `copyset` must outlive this object.
+  explicit OpenInodes(CopysetClient& copyset, Duration linger = kLinger);
+  // Waits for a call in flight. Unreported closes take effect when the session ends.
+  ~OpenInodes();
+
+  // Increments the inode's open count. Returns its attributes, or nullopt if the leader has already confirmed
+  // it as open. Returns kStale if the inode no longer exists.
+  Result<std::optional<meta::Inode>> Open(InodeId inode);
+  // Decrements the open count. Never blocks; the last close is reported in the background.
+  void Close(InodeId inode);
+
+  // For a request that creates and opens an inode, call BeginCreate(), send its `order` with the request, and
+  // then call Created(), which counts one open.
+  struct Creating {
+    uint64_t order = 0;
+    uint64_t round = 0;
+  };
+  Creating BeginCreate();
+  Status Created(const Creating& creating, InodeId inode);
+
+  // Counts an open without reporting it before the next Replay(). Only for the holder of the write lease.
+  void Note(InodeId inode);
+
+  // Sends all open and lingering inodes to a new leader or session.
+  Status Replay();
+  size_t size();  // Returns the number of open inodes, without the lingering ones.
+
+ private:
+  struct Entry {
+    uint64_t count = 0;      // Zero means closed, but not reported as closed yet.
+    bool reported = false;   // The leader may consider it open.
+    bool confirmed = false;  // The leader has confirmed that it is open.
+  };
+  Result<meta::Inode> SendOpen(InodeId inode);
+  CopysetClient::OpenInodeList CollectForRecall(std::span<const InodeId> inodes);
+  void ReportOpened();
+  void ReportClosed();
+  std::vector<InodeId> TakeClosed(uint64_t* order) CURVEFS_REQUIRES(mu_);
+
+  CopysetClient& copyset_;
+  Mutex report_mu_;  // Keeps background open and close reports in order. Acquired before `mu_`.
+  Mutex mu_;         // Acquired before the mutexes of the DeferredTasks.
+  uint64_t order_ CURVEFS_GUARDED_BY(mu_) = 0;
+  uint64_t replays_ CURVEFS_GUARDED_BY(mu_) = 0;  // Counts calls to Replay().
+  std::map<InodeId, Entry> open_ CURVEFS_GUARDED_BY(mu_);
+  std::vector<InodeId> closed_ CURVEFS_GUARDED_BY(mu_);   // May contain duplicates and reopened inodes.
+  std::set<InodeId> unreported_ CURVEFS_GUARDED_BY(mu_);  // May contain closed and reported inodes.
+  DeferredTask close_task_, open_task_;
+};
+
+}  // namespace curvefs::client

@@ -1,0 +1,481 @@
+#include "client/rpc/remote_meta.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/limits.h"
+#include "base/log.h"
+#include "client/request_context.h"
+#include "meta/extents.h"
+
+namespace curvefs::client {
+
+using proto::MetaCall;
+
+namespace {
+
+// A ReadDir reply is the last page if it is smaller than both of these and than the requested count.
+constexpr size_t kFullPageBytes = 512 << 10;
+constexpr uint32_t kMaxPageEntries = 10'000;
+constexpr size_t kMaxInodesPerRequest = 1'000;
+// Chunk records are fetched for aligned ranges of this many bytes of a file. A file that changes often gets
+// the smaller range, because its cached records are soon recalled.
+constexpr uint64_t kRecordFetchBytes = 16 << 20;
+constexpr uint64_t kChurningRecordFetchBytes = 16 << 10;
+
+template <typename Response>
+Result<meta::Inode> InodeOf(Result<Response> response) {
+  if (!response) return Fail(std::move(response).error());
+  return FromWire(response->inode());
+}
+
+template <typename Request>
+Request RequestFor(InodeId inode) {
+  Request request;
+  request.set_inode_id(inode.value);
+  return request;
+}
+
+DirUsage UsageFrom(const proto::DirUsage& in) {
+  return {.files = in.files(), .subdirs = in.subdirs(), .bytes = in.bytes()};
+}
+
+template <typename Limits>
+void AppendLimits(std::vector<Limit>* limits, const Limits& in) {
+  for (const proto::DirLimit& l : in)
+    limits->push_back({InodeId(l.inode_id()), {l.bytes(), l.inodes()}, UsageFrom(l.used())});
+}
+
+}  // namespace
+
+RemoteMeta::RemoteMeta(CopysetClient& copyset, std::function<void(InodeId)> lost_lock)
+    : copyset_(copyset), access_(copyset), open_(copyset), locks_(copyset, std::move(lost_lock)) {
+  copyset_.OnNewLeader([this] {
+    // kFenced needs no retry: a new session will be opened, and this callback will run again.
+    auto should_retry = [](const Status& s) {
+      return !s.ok() && s.code() != Code::kFenced && s.code() != Code::kTooBig;
+    };
+    const Status opened = open_.Replay();  // Logs its own failures.
+    const Status locked = locks_.Replay();
+    if (!locked.ok() && locked.code() != Code::kFenced) {
+      LogWarning("failed to replay file locks to the new leader",
+                 {{"copyset", copyset_.copyset()}, {"error", locked}});
+    }
+    return !should_retry(opened) && !should_retry(locked);
+  });
+}
+
+Result<meta::Inode> RemoteMeta::WithAccessTime(Result<meta::Inode> inode) {
+  if (inode) access_.Apply(&*inode);
+  return inode;
+}
+
+Result<meta::Inode> RemoteMeta::LookupLocal(InodeId parent, std::string_view name, InodeId* remote) {
+  if (name.size() > kMaxName) return Fail(Code::kNameTooLong);
+  if (const auto cached = leases().Lookup(parent, name)) {
+    if (!cached->inode) return Fail(Code::kNotFound);
+    if (cached->remote) {
+      *remote = cached->inode;
+      return meta::Inode();
+    }
+    if (auto inode = leases().Inode(cached->inode)) return WithAccessTime(*std::move(inode));
+  }
+  auto describe = [&](const proto::LookupResponse& r, LeaseCache::Facts* facts) {
+    const InodeId remote_id(r.remote_inode_id());
+    const InodeId inode = remote_id ? remote_id : InodeId(r.inode().inode_id());
+    facts->names.push_back({parent, std::string(name), inode, static_cast<bool>(remote_id)});
+    if (r.has_inode()) facts->inodes.push_back(FromWire(r.inode()));
+  };
+  proto::LookupRequest request;
+  request.set_parent_inode_id(parent.value);
+  request.set_name(std::string(name));
+  ASSIGN_OR_RETURN(const auto response, copyset_.ReadAndCache<proto::LookupResponse>(
+                                            MetaCall::kLookup, std::move(request), describe));
+  *remote = InodeId(response.remote_inode_id());
+  return WithAccessTime(FromWire(response.inode()));
+}
+
+Result<std::vector<meta::Inode>> RemoteMeta::GetInodes(const std::vector<InodeId>& inodes) {
+  proto::GetInodesRequest request;
+  for (const InodeId inode : inodes) request.add_inode_id(inode.value);
+  auto describe = [](const proto::GetInodesResponse& r, LeaseCache::Facts* facts) {
+    for (const proto::Inode& inode : r.inode()) {
+      if (inode.inode_id() != 0) facts->inodes.push_back(FromWire(inode));
+    }
+  };
+  ASSIGN_OR_RETURN(const auto response,
+                   copyset_.ReadAndCache<proto::GetInodesResponse>(MetaCall::kGetInodes, request, describe));
+  if (static_cast<size_t>(response.inode_size()) != inodes.size())
+    return Fail(Code::kIo, "malformed GetInodes reply from the metaserver: wrong number of inodes");
+  std::vector<meta::Inode> found;
+  found.reserve(inodes.size());
+  for (const proto::Inode& inode : response.inode()) {
+    found.push_back(FromWire(inode));
+    access_.Apply(&found.back());
+  }
+  return found;
+}
+
+Result<InodeId> RemoteMeta::Reserve(PartitionId partition, uint32_t mode) {
+  const OpenInodes::Creating creating = open_.BeginCreate();
+  proto::CreateInodeRequest request;
+  request.mutable_header()->set_partition_id(partition.value);
+  request.set_mode(mode & S_IFMT);
+  request.set_reserve(true);
+  request.set_open_order(creating.order);
+  ASSIGN_OR_RETURN(const meta::Inode created, InodeOf(copyset_.Mutate<proto::CreateInodeResponse>(
+                                                  MetaCall::kCreateInode, std::move(request))));
+  RETURN_IF_ERROR(open_.Created(creating, created.id));
+  return created.id;
+}
+
+Result<meta::Inode> RemoteMeta::Execute(const meta::GetInodeOp& op) {
+  const InodeId inode = op.inode;
+  if (auto cached = leases().Inode(inode)) return WithAccessTime(*std::move(cached));
+  auto describe = [](const proto::GetInodeResponse& r, LeaseCache::Facts* facts) {
+    facts->inodes.push_back(FromWire(r.inode()));
+  };
+  return WithAccessTime(InodeOf(copyset_.ReadAndCache<proto::GetInodeResponse>(
+      MetaCall::kGetInode, RequestFor<proto::GetInodeRequest>(inode), describe)));
+}
+
+// Fetches up to `max` entries after `cookie` with one request. The page is cached only if it has attributes.
+Result<std::shared_ptr<const LeaseCache::Page>> RemoteMeta::FetchPage(InodeId dir, uint64_t cookie,
+                                                                      uint32_t max, bool with_inodes) {
+  proto::ReadDirRequest request;
+  request.set_dir_inode_id(dir.value);
+  request.set_cookie(cookie);
+  request.set_count(max);
+  request.set_with_inodes(with_inodes);
+  auto page = std::make_shared<LeaseCache::Page>();
+  auto fill_page = [&](const proto::ReadDirResponse& r) {
+    page->after = cookie;
+    page->entries.clear();
+    page->entries.reserve(static_cast<size_t>(r.dentry_size()));
+    for (int i = 0; i < r.dentry_size(); ++i) {
+      const proto::Dentry& d = r.dentry(i);
+      meta::DirEntry& entry = page->entries.emplace_back();
+      entry.name = d.name();
+      entry.dentry.inode = InodeId(d.inode_id());
+      entry.dentry.type = static_cast<decltype(entry.dentry.type)>(d.type());
+      entry.cookie = d.cookie();
+      if (i < r.inode_size()) entry.inode = FromWire(r.inode(i));
+    }
+    // The server shortens a page only because of its size; see ReadDirRequest.
+    const auto listed = static_cast<uint32_t>(r.dentry_size());
+    page->last = listed < std::min(max, kMaxPageEntries) && r.ByteSizeLong() < kFullPageBytes;
+  };
+  auto describe = [&](const proto::ReadDirResponse& r, LeaseCache::Facts* facts) {
+    if (!with_inodes || r.inode_size() != r.dentry_size()) return;  // Leases require attributes.
+    fill_page(r);
+    facts->page = page;
+    facts->page_of = dir;
+  };
+  ASSIGN_OR_RETURN(const auto response,
+                   copyset_.ReadAndCache<proto::ReadDirResponse>(MetaCall::kReadDir, request, describe));
+  if (with_inodes && response.inode_size() != response.dentry_size())
+    return Fail(Code::kIo, "malformed ReadDir reply from the metaserver: attributes are missing");
+  if (!with_inodes || response.header().lease_epoch() == 0) fill_page(response);
+  return std::shared_ptr<const LeaseCache::Page>(std::move(page));
+}
+
+// The attributes in a cached page may be outdated. Replaces them with current ones.
+Status RemoteMeta::RefreshInodes(std::vector<meta::DirEntry>* page) {
+  std::vector<meta::DirEntry*> unknown;
+  for (meta::DirEntry& entry : *page) {
+    if (!entry.inode.id) continue;  // In another copyset.
+    if (auto cached = leases().Inode(entry.dentry.inode)) {
+      entry.inode = *std::move(cached);
+      access_.Apply(&entry.inode);
+    } else {
+      unknown.push_back(&entry);
+    }
+  }
+  for (size_t at = 0; at < unknown.size(); at += kMaxInodesPerRequest) {
+    const size_t n = std::min(kMaxInodesPerRequest, unknown.size() - at);
+    std::vector<InodeId> ids;
+    for (size_t i = 0; i < n; ++i) ids.push_back(unknown[at + i]->dentry.inode);
+    ASSIGN_OR_RETURN(auto inodes, GetInodes(ids));
+    for (size_t i = 0; i < n; ++i) unknown[at + i]->inode = std::move(inodes[i]);
+  }
+  return {};
+}
+
+Result<std::vector<meta::DirEntry>> RemoteMeta::List(InodeId dir, uint64_t cookie, uint32_t max,
+                                                     bool with_inodes) {
+  const bool use_leases = copyset_.wants_leases();
+  std::vector<meta::DirEntry> listed;
+  bool from_cache = false;
+  while (listed.size() < max) {
+    auto page = leases().PageAfter(dir, cookie);
+    if (page) {
+      from_cache = true;
+    } else {
+      const auto left = max - static_cast<uint32_t>(listed.size());
+      const uint32_t ahead = list_ahead_.Count(dir, cookie, with_inodes);
+      const uint32_t count = leases().active() ? std::max(left, ahead) : left;
+      ASSIGN_OR_RETURN(page, FetchPage(dir, cookie, count, with_inodes || (use_leases && ahead > 0)));
+      if (!page->entries.empty()) list_ahead_.Fetched(dir, cookie, page->entries.back().cookie, count);
+    }
+    auto from = std::ranges::upper_bound(page->entries, cookie, {}, &meta::DirEntry::cookie);
+    const auto n =
+        std::min<ptrdiff_t>(page->entries.end() - from, static_cast<ptrdiff_t>(max - listed.size()));
+    listed.insert(listed.end(), from, from + n);
+    if (!listed.empty()) cookie = listed.back().cookie;
+    if (page->last && from + n == page->entries.end()) break;
+  }
+  if (with_inodes && from_cache) RETURN_IF_ERROR(RefreshInodes(&listed));
+  if (with_inodes && !from_cache) {
+    for (meta::DirEntry& entry : listed) access_.Apply(&entry.inode);
+  }
+  return listed;
+}
+
+Result<meta::Inode> RemoteMeta::Execute(const meta::SetAttrOp& op) {
+  return WithAccessTime(Call(op, [&] {
+    if (op.atime) access_.Forget(op.inode);
+  }));
+}
+
+// Returns true only if the cached inode proves it.
+bool RemoteMeta::HasNoXattrs(InodeId inode) {
+  constexpr uint32_t kAny = meta::kHasXattrs | meta::kHasDefaultAcl | meta::kHasAccessAcl;
+  const auto cached = leases().Inode(inode);
+  return cached && (cached->flags & kAny) == 0;
+}
+
+Result<std::string> RemoteMeta::Execute(const meta::GetXattrOp& op) {
+  if (HasNoXattrs(op.inode)) return Fail(Code::kNoAttribute);
+  return Call(op, [] {});
+}
+
+Result<std::string> RemoteMeta::Execute(const meta::ListXattrsOp& op) {
+  if (HasNoXattrs(op.inode)) return std::string();
+  return Call(op, [] {});
+}
+
+Result<std::vector<meta::ChunkRecord>> RemoteMeta::GetChunkRecords(InodeId inode, uint64_t offset,
+                                                                   uint64_t len) {
+  // Version 0 means that the file has never been written.
+  if (const auto cached = leases().Inode(inode); cached && cached->version == 0)
+    return std::vector<meta::ChunkRecord>();
+  const uint64_t end = len > kMaxFileSize ? kMaxFileSize : offset + len;
+  const auto within = [&](const std::vector<meta::ChunkRecord>& all) {
+    std::vector<meta::ChunkRecord> records;
+    std::ranges::copy_if(all, std::back_inserter(records),
+                         [&](const auto& r) { return r.offset < end && r.end() > offset; });
+    return records;
+  };
+  if (const auto cached = leases().FindExtents(inode, offset, end)) return within(cached->records);
+  // Fetch the surrounding range too, because later reads are likely to be nearby.
+  const uint64_t unit = !leases().active()             ? 1
+                        : leases().ExtentsChurn(inode) ? kChurningRecordFetchBytes
+                                                       : kRecordFetchBytes;
+  const uint64_t from = offset / unit * unit, to = (end + unit - 1) / unit * unit;
+  if (from == offset && to == end) return FetchInParts(inode, offset, end);
+  const auto near = FetchRecords(inode, from, to);
+  if (near) return within(*near);
+  return near.error().code() == Code::kTooBig ? FetchInParts(inode, offset, end) : near;
+}
+
+Result<std::vector<meta::ChunkRecord>> RemoteMeta::FetchInParts(InodeId inode, uint64_t begin, uint64_t end) {
+  for (;;) {
+    auto all = FetchRecords(inode, begin, end);
+    if (all || all.error().code() != Code::kTooBig || end - begin < 2) return all;
+    const uint64_t middle = begin + (end - begin) / 2;
+    ASSIGN_OR_RETURN(auto left, FetchInParts(inode, begin, middle));
+    ASSIGN_OR_RETURN(auto right, FetchInParts(inode, middle, end));
+    if (auto joined = meta::Join(std::move(left), std::move(right), middle)) return *std::move(joined);
+    if (CallerWasKilled()) return Fail(Code::kInterrupted);
+  }
+}
+
+// Fetches the records with one request, and caches them if the leader grants a lease.
+Result<std::vector<meta::ChunkRecord>> RemoteMeta::FetchRecords(InodeId inode, uint64_t begin, uint64_t end) {
+  auto content = std::make_shared<LeaseCache::Extents>(LeaseCache::Extents{.begin = begin, .end = end});
+  auto request = RequestFor<proto::ListChunksRequest>(inode);
+  request.set_offset(content->begin);
+  request.set_len(content->end - content->begin);
+  Result<std::vector<meta::ChunkRecord>> result;
+  auto describe = [&](const proto::ListChunksResponse& r, LeaseCache::Facts* facts) {
+    result = FromWire(inode, r.chunk());
+    if (!result) return;
+    content->records = *result;
+    facts->extents = content;
+    facts->extents_of = inode;
+  };
+  ASSIGN_OR_RETURN(const auto response, copyset_.ReadAndCache<proto::ListChunksResponse>(
+                                            MetaCall::kListChunks, request, describe));
+  if (response.header().lease_epoch() == 0) result = FromWire(inode, response.chunk());
+  return result;
+}
+
+Result<std::vector<Result<meta::AppendReply>>> RemoteMeta::AppendChunks(
+    const std::vector<meta::AppendRequest>& requests) {
+  std::vector<InodeId> files;
+  for (const meta::AppendRequest& r : requests) files.push_back(r.inode);
+  ASSIGN_OR_RETURN(const uint64_t session, locks_.SessionFor(files));
+  const LeaseCache::MutationGuard bypass_cache(leases(), std::move(files));
+  proto::AppendChunksRequest request;
+  for (const meta::AppendRequest& r : requests) {
+    auto* file = request.add_file();
+    file->set_inode_id(r.inode.value);
+    if (r.written) file->set_written_ns(r.written->ns);
+    if (r.base_fingerprint) file->set_base_fingerprint(*r.base_fingerprint);
+    if (r.length) file->set_length(*r.length);
+    if (r.version) file->set_version(*r.version);
+    if (r.attributes) ToWire(*r.attributes, file->mutable_attributes());
+    if (r.attributes && r.attributes->atime) access_.Forget(r.inode);
+    for (const meta::ChunkRecord& record : r.records) ToWire(r.inode, record, file->add_chunk());
+  }
+  ASSIGN_OR_RETURN(const proto::AppendChunksResponse response,
+                   copyset_.Mutate<proto::AppendChunksResponse>(MetaCall::kAppendChunks, std::move(request),
+                                                                Duration(), nullptr, session));
+  if (static_cast<size_t>(response.file_size()) != requests.size())
+    return Fail(Code::kIo, "malformed AppendChunks reply from the metaserver: wrong number of files");
+  std::vector<Result<meta::AppendReply>> replies;
+  for (const auto& file : response.file()) {
+    if (file.status() != proto::OK) {
+      replies.emplace_back(Fail(FromWire(file.status())));
+      continue;
+    }
+    meta::AppendReply reply{.inode = FromWire(file.inode()), .chunks = {}};
+    for (const auto& chunk : file.chunk()) {
+      reply.chunks.push_back({.chunk_index = chunk.chunk_index(),
+                              .records = chunk.records(),
+                              .live_bytes = chunk.live_bytes(),
+                              .inline_bytes = chunk.inline_bytes(),
+                              .overwritten = chunk.overwritten()});
+    }
+    replies.emplace_back(std::move(reply));
+  }
+  return replies;
+}
+
+Result<std::vector<Status>> RemoteMeta::ReplaceChunks(const std::vector<meta::ReplaceRequest>& requests) {
+  std::vector<InodeId> files;
+  for (const meta::ReplaceRequest& r : requests) files.push_back(r.inode);
+  const LeaseCache::MutationGuard bypass_cache(leases(), std::move(files));
+  proto::ReplaceChunksRequest request;
+  for (const meta::ReplaceRequest& r : requests) {
+    auto* file = request.add_file();
+    file->set_inode_id(r.inode.value);
+    for (const meta::ChunkRecord& record : r.before) ToWire(r.inode, record, file->add_before());
+    for (const meta::ChunkRecord& record : r.after) ToWire(r.inode, record, file->add_after());
+  }
+  ASSIGN_OR_RETURN(
+      const proto::ReplaceChunksResponse response,
+      copyset_.Mutate<proto::ReplaceChunksResponse>(MetaCall::kReplaceChunks, std::move(request)));
+  if (static_cast<size_t>(response.status_size()) != requests.size())
+    return Fail(Code::kIo, "malformed ReplaceChunks reply from the metaserver: wrong number of files");
+  std::vector<Status> statuses;
+  for (int status : response.status())
+    statuses.emplace_back(FromWire(static_cast<proto::MetaStatusCode>(status)));
+  return statuses;
+}
+
+Result<std::vector<meta::SharedObject>> RemoteMeta::ListUnderusedPacks(PartitionId partition,
+                                                                       std::string* cursor) {
+  proto::ListUnderusedPacksRequest request;
+  request.mutable_header()->set_partition_id(partition.value);
+  request.set_after(*cursor);
+  ASSIGN_OR_RETURN(auto response, copyset_.CallInSession<proto::ListUnderusedPacksResponse>(
+                                      MetaCall::kListUnderusedPacks, request));
+  *cursor = std::move(*response.mutable_last());
+  std::vector<meta::SharedObject> objects;
+  for (const proto::UnderusedPack& in : response.object()) {
+    meta::SharedObject object{.object_id = ObjectId(in.chunk_id()), .size = in.size(), .users = {}};
+    for (int i = 0; i < std::min(in.inode_id_size(), in.chunk_index_size()); ++i)
+      object.users.push_back({InodeId(in.inode_id(i)), in.chunk_index(i)});
+    objects.push_back(std::move(object));
+  }
+  return objects;
+}
+
+Result<ObjectId> RemoteMeta::AllocateObjectIds(uint32_t n) {
+  proto::AllocateObjectIdsRequest request;
+  request.set_count(n);
+  ASSIGN_OR_RETURN(
+      const proto::AllocateObjectIdsResponse response,
+      copyset_.Mutate<proto::AllocateObjectIdsResponse>(MetaCall::kAllocateObjectIds, std::move(request)));
+  return ObjectId(response.chunk_id());
+}
+
+Result<meta::Inode> RemoteMeta::OpenInode(InodeId inode) {
+  ASSIGN_OR_RETURN(std::optional<meta::Inode> opened, open_.Open(inode));
+  if (opened) return WithAccessTime(*std::move(opened));
+  Result<meta::Inode> found = Execute(meta::GetInodeOp{inode});
+  if (!found) open_.Close(inode);
+  return found;
+}
+
+Result<meta::Inode> RemoteMeta::CreateOpen(const meta::CreateOp& in) {
+  const LeaseCache::MutationGuard bypass_cache(leases(), {in.parent});
+  const OpenInodes::Creating creating = open_.BeginCreate();
+  Result<meta::Inode> created = Fail(Code::kInvalid);
+  if (in.name.empty()) {
+    proto::CreateInodeRequest request;
+    proto::EncodeNewInode(in, &request);
+    request.set_open_order(creating.order);
+    created =
+        InodeOf(copyset_.Mutate<proto::CreateInodeResponse>(MetaCall::kCreateInode, std::move(request)));
+  } else {
+    proto::CreateRequest request;
+    proto::OpRpc<meta::CreateOp>::EncodeRequest(in, &request);
+    request.set_open_order(creating.order);
+    created = InodeOf(copyset_.Mutate<proto::CreateResponse>(MetaCall::kCreate, std::move(request)));
+  }
+  if (created) RETURN_IF_ERROR(open_.Created(creating, created->id));
+  return created;
+}
+
+Result<MetaUsage> RemoteMeta::UsageOf(PartitionId partition) {
+  proto::GetUsageRequest request;
+  request.mutable_header()->set_partition_id(partition.value);
+  ASSIGN_OR_RETURN(const proto::GetUsageResponse response,
+                   copyset_.Read<proto::GetUsageResponse>(MetaCall::kGetUsage, request));
+  return MetaUsage{.inodes = response.inodes(), .bytes = response.bytes()};
+}
+
+Result<RemoteMeta::UsageAndLimits> RemoteMeta::GetDirUsage(InodeId inode) {
+  ASSIGN_OR_RETURN(const auto response,
+                   copyset_.Read<proto::GetDirUsageResponse>(MetaCall::kGetDirUsage,
+                                                             RequestFor<proto::GetDirUsageRequest>(inode)));
+  UsageAndLimits result{.below = UsageFrom(response.usage()), .limits = {}};
+  AppendLimits(&result.limits, response.limit());
+  return result;
+}
+
+Status RemoteMeta::SetQuota(InodeId dir, const meta::Quota& quota) {
+  const LeaseCache::MutationGuard bypass_cache(leases(), {dir});
+  auto request = RequestFor<proto::SetQuotaRequest>(dir);
+  request.set_bytes(quota.bytes);
+  request.set_inodes(quota.inodes);
+  // SetQuota is idempotent, so it needs no sequence number.
+  auto set = copyset_.Read<proto::SetQuotaResponse>(MetaCall::kSetQuota, request);
+  return set ? Status() : set.error();
+}
+
+Result<std::vector<Limit>> RemoteMeta::ListQuotas() {
+  std::vector<Limit> limits;
+  for (;;) {
+    proto::ListQuotasRequest request;
+    if (!limits.empty()) request.set_after_inode_id(limits.back().dir.value);
+    ASSIGN_OR_RETURN(const auto response,
+                     copyset_.Read<proto::ListQuotasResponse>(MetaCall::kListQuotas, request));
+    if (response.limit().empty()) return limits;
+    AppendLimits(&limits, response.limit());
+  }
+}
+
+Result<std::vector<InodeId>> RemoteMeta::CheckUsage(bool repair) {
+  proto::CheckUsageRequest request;
+  request.set_repair(repair);
+  ASSIGN_OR_RETURN(const auto response,
+                   copyset_.Read<proto::CheckUsageResponse>(MetaCall::kCheckUsage, request));
+  std::vector<InodeId> wrong;
+  for (const uint64_t inode : response.wrong_inode_id()) wrong.emplace_back(inode);
+  return wrong;
+}
+
+}  // namespace curvefs::client

@@ -1,0 +1,237 @@
+#include "cmd/metaserver_program.h"
+
+#include <unistd.h>
+
+#include <cstdio>
+#include <cstdlib>
+#include <map>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "base/daemon.h"
+#include "base/log.h"
+#include "base/memory.h"
+#include "base/private_path.h"
+#include "cmd/recover.h"
+#include "cmd/shutdown_signals.h"
+#include "cmd/state_dump.h"
+#include "config/command_line.h"
+#include "config/config.h"
+#include "config/exit_code.h"
+#include "config/log.h"
+#include "config/server_commands.h"
+#include "config/values.h"
+#include "metaserver/process/grpc_service.h"
+#include "metaserver/process/heartbeats.h"
+#include "metaserver/process/mds_witness.h"
+#include "metaserver/process/server.h"
+#include "net/http/http_service.h"
+
+namespace curvefs::cmd {
+namespace {
+
+using metaserver::MetaServer;
+
+// Parses "1=HOST:PORT,2=HOST:PORT".
+Result<std::map<metaserver::MetaserverId, net::Address>> ParseJoin(const std::string& text) {
+  std::map<metaserver::MetaserverId, net::Address> peers;
+  for (const std::string& item : config::SplitList(text)) {
+    const size_t equals = item.find('=');
+    const uint64_t id = config::ParseCount(item.substr(0, equals)).value_or(0);
+    if (equals == item.npos || id == 0 || id > UINT32_MAX)
+      return Fail(Code::kInvalid, fmt::format("--join: '{}' is not ID=HOST:PORT", item));
+    ASSIGN_OR_RETURN(const net::Address address, net::ParseAddress(item.substr(equals + 1)));
+    if (!peers.emplace(id, address).second)
+      return Fail(Code::kInvalid, fmt::format("--join lists ID {} twice", id));
+  }
+  return peers;
+}
+
+// Returns the address of an auxiliary service: `text`, or by default the port `step` above `listen`. Returns
+// nullopt if `text` is "off".
+Result<std::optional<net::Address>> ServiceAddress(const std::string& text, const net::Address& listen,
+                                                   uint16_t step) {
+  if (text == "off") return std::nullopt;
+  if (!text.empty()) return net::ParseAddress(text);
+  net::Address address = listen;
+  if (address.port != 0) address.port = static_cast<uint16_t>(address.port + step);
+  return address;
+}
+
+net::TlsFiles TlsOf(const config::MetaserverConfig& config) {
+  return {.ca = config.tls_ca, .cert = config.tls_cert, .key = config.tls_key};
+}
+
+Result<metaserver::ServerOptions> ToServerOptions(const config::MetaserverConfig& config,
+                                                  const EngineParts& engine) {
+  metaserver::ServerOptions options;
+  if (config.dir.empty())
+    return Fail(Code::kInvalid, "--dir is required; give the data directory of this metaserver");
+  options.dir = config.dir;
+  options.id = config.id;
+  ASSIGN_OR_RETURN(options.listen, net::ParseAddress(config.listen));
+  ASSIGN_OR_RETURN(options.peers, ParseJoin(config.join));
+  for (const auto& [id, address] : options.peers) {
+    if (options.id == 0 && options.listen.port != 0 && address == options.listen) options.id = id;
+  }
+  options.cluster = config.cluster;
+  ASSIGN_OR_RETURN(options.tls, net::LoadTls(TlsOf(config)));
+  options.loops = config.loops;
+  options.tick = config.heartbeat;
+  options.copyset.session_timeout = config.session_timeout;
+  ASSIGN_OR_RETURN(options.copyset.engine, metaserver::ParseEngine(config.meta_engine));
+  if (config.given.contains("meta-memory") && !config.from_environment.contains("meta-memory") &&
+      options.copyset.engine != metaserver::MetaEngine::kRocksdb)
+    return Fail(Code::kInvalid, "--meta-memory applies only to --meta-engine rocksdb");
+  options.meta_memory = config.meta_memory;
+  options.lease_drift.reset();
+  if (config.read_lease) options.lease_drift = static_cast<double>(config.clock_drift) / 1000;
+  options.group.snapshot_entries = config.snapshot_entries;
+  options.group.snapshot_bytes = options.log.eager_copy_bytes = config.snapshot_log;
+  options.snapshot_bytes_per_second = config.snapshot_rate;
+  options.log.journal.segment_bytes = config.log_segment;
+  options.log.cache_bytes = config.log_cache;
+  options.client_rate = config.client_rate;
+  options.handover_limit = config.handover;
+  options.make_engine = engine.make_engine;
+  options.start_thread = engine.start_thread;
+  return options;
+}
+
+// Without --mds, the result has no addresses.
+Result<metaserver::MdsOptions> MakeMdsOptions(const config::MetaserverConfig& config) {
+  metaserver::MdsOptions options;
+  if (config.mds.empty()) return options;
+  for (const std::string& item : config::SplitList(config.mds)) {
+    auto address = net::ParseAddress(item);
+    if (!address) return Fail(Code::kInvalid, "--mds: " + address.error().message());
+    options.mds.push_back(address->ToString());
+  }
+  if (config.grpc_listen == "off") {
+    return Fail(
+        Code::kInvalid,
+        "--grpc-listen cannot be off with --mds, because the MDS reaches the metaserver through gRPC");
+  }
+  options.dir = config.dir;
+  options.tls = TlsOf(config);
+  options.pool = config.pool;
+  options.zone = config.zone;
+  options.host_name = config.host_name;
+  options.version = CURVEFS_VERSION;
+  if (options.host_name.empty()) {
+    char name[256] = {};
+    if (::gethostname(name, sizeof name - 1) != 0 || name[0] == '\0')
+      return Fail(Code::kInvalid, "cannot determine the host name; set it with --host-name");
+    options.host_name = name;
+  }
+  return options;
+}
+
+struct Services {
+  std::unique_ptr<MetaServer> server;
+  std::unique_ptr<metaserver::GrpcService> grpc;
+  std::unique_ptr<net::HttpService> http;
+  std::unique_ptr<metaserver::Heartbeats> heartbeats;
+};
+
+Result<Services> StartAll(const config::MetaserverConfig& config, const EngineParts& engine) {
+  Services s;
+  ASSIGN_OR_RETURN(auto options, ToServerOptions(config, engine));
+  ASSIGN_OR_RETURN(auto mds, MakeMdsOptions(config));
+  if (!mds.mds.empty()) {
+    ASSIGN_OR_RETURN(const metaserver::MetaserverId id, metaserver::Heartbeats::Identify(mds));
+    if (options.id != 0 && options.id != id) {
+      return Fail(Code::kInvalid,
+                  fmt::format("the MDS has registered this metaserver with ID {}, but --id or "
+                              "--join gives it ID {}",
+                              id, options.id));
+    }
+    options.id = id;
+    ASSIGN_OR_RETURN(options.rollback.mds, metaserver::MakeMdsWitness(mds));
+  }
+  ASSIGN_OR_RETURN(s.server, MetaServer::Start(std::move(options)));
+  const net::Address& listen = s.server->address();
+  std::string addresses = "listen " + listen.ToString() + "\n";
+  ASSIGN_OR_RETURN(auto grpc, ServiceAddress(config.grpc_listen, listen, 1));
+  if (grpc) {
+    ASSIGN_OR_RETURN(s.grpc, metaserver::GrpcService::Start(*s.server, grpc->ToString(), TlsOf(config)));
+    addresses += "grpc " + net::Address{grpc->host, static_cast<uint16_t>(s.grpc->port())}.ToString() + "\n";
+  }
+  ASSIGN_OR_RETURN(auto http, ServiceAddress(config.http_listen, listen, 2));
+  if (http) {
+    MetaServer& server = *s.server;
+    ASSIGN_OR_RETURN(const net::TlsFiles tls, config::MetricsTls(config.metrics_scheme, TlsOf(config)));
+    ASSIGN_OR_RETURN(s.http, net::HttpService::Start(
+                                 http->host, http->port, [&server] { return server.MetricsText(); },
+                                 [] { return std::string("serving\n"); }, tls));
+    addresses += "http " + net::Address{http->host, static_cast<uint16_t>(s.http->port())}.ToString() + "\n";
+  }
+  RETURN_IF_ERROR(s.server->WriteLockInfo(addresses));
+  if (!mds.mds.empty()) {
+    const std::string grpc_address =
+        net::Address{grpc->host, static_cast<uint16_t>(s.grpc->port())}.ToString();
+    ASSIGN_OR_RETURN(s.heartbeats, metaserver::Heartbeats::Start(std::move(mds), *s.server, grpc_address));
+  }
+  return s;
+}
+
+Result<int> ServeMetaserver(const config::OptionValues& flags, const EngineParts& engine) {
+  auto config = config::MakeMetaserverConfig([](const char* name) { return std::getenv(name); }, flags);
+  if (!config) return config::ReportError("metaserver", config.error(), config::kExitUsage);
+  if (Status s = config::StartLog(config->log_file, config->log_level); !s.ok())
+    return config::ReportError("metaserver", s, config::kExitFailed);
+  InstallShutdownHandlers();
+
+  ASSIGN_OR_RETURN(Services s, StartAll(*config, engine));
+  const std::string address = s.server->address().ToString();
+  LogInfo("metaserver started",
+          {{"metaserver", s.server->id()}, {"path", s.server->dir()}, {"address", address}});
+  std::puts(fmt::format("metaserver {} listens on {}", s.server->id(), address).c_str());
+  std::fflush(stdout);
+
+  AwaitShutdownSignal();
+  LogInfo("metaserver is shutting down", {{"metaserver", s.server->id()}});
+  s.heartbeats.reset();
+  if (s.grpc) s.grpc->SetServing(false);
+  s.server->HandOver();
+  s.grpc.reset();
+  s.http.reset();
+  s.server->Shutdown();
+  s.server.reset();
+  config::StopLog();
+  return config::kExitOk;
+}
+
+Result<int> RunMetaserver(const config::MetaserverArguments& args, const EngineParts& engine) {
+  if (!args.dump.empty()) {
+    const Status s = DumpState(args.dump[0], args.dump[1]);
+    return s.ok() ? int{config::kExitOk} : config::ReportError("metaserver", s, config::kExitFailed);
+  }
+  if (!args.restore.empty()) {
+    const std::string uuid = args.restore.size() > 2 ? args.restore[2] : "";
+    return config::ReportStatus("copyset restore", Restore(args.restore[0], args.restore[1], uuid));
+  }
+  if (!args.recover.empty()) {
+    return config::ReportStatus("copyset recover", Recover(args.recover[0], args.recover[1], args.recover[2],
+                                                           args.accept_data_loss, args.json));
+  }
+  return ServeMetaserver(args.flags, engine);
+}
+
+}  // namespace
+
+int MetaserverMain(int argc, char** argv, const EngineParts& engine) {
+  RetainFreedMemory();
+  UsePrivateUmask();
+  AllowManyOpenFiles();
+  config::MetaserverArguments args;
+  config::Command command("metaserver", config::kMetaserverSummary);
+  config::DeclareMetaserverCommand(command, &args);
+  command.SetVersion(CURVEFS_VERSION);
+  command.SetActionWithExitCode([&] { return RunMetaserver(args, engine); });
+  return config::RunCommandLine(command, argc, argv);
+}
+
+}  // namespace curvefs::cmd

@@ -1,0 +1,20 @@
+// The offline operations `curvefs copyset recover` and `curvefs copyset restore`. See
+// metaserver/process/unsafe_recovery.h.
+#pragma once
+
+#include <string>
+
+#include "base/status.h"
+
+namespace curvefs::cmd {
+
+// Makes `replica` the only member of `copyset`, in the directory of a stopped metaserver, and prints the
+// result. Without `yes_lose_data`, changes nothing and returns kInvalid with a description of the risk.
+Status Recover(const std::string& dir, const std::string& copyset, const std::string& replica,
+               bool yes_lose_data, bool json);
+
+// Restores a destroyed replica in the directory of a stopped metaserver, and prints what it did. `uuid` may
+// be empty. Errors as for metaserver::RestoreReplica.
+Status Restore(const std::string& dir, const std::string& copyset, const std::string& uuid);
+
+}  // namespace curvefs::cmd

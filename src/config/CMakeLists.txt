@@ -1,0 +1,2 @@
+curvefs_folder(config USES curvefs_net spdlog)
+target_compile_definitions(curvefs_config PRIVATE SPDLOG_SHARED_LIB SPDLOG_COMPILED_LIB SPDLOG_FMT_EXTERNAL)

@@ -1,0 +1,203 @@
+// The options of a mount, a metaserver and an MDS.
+//
+// Each option is declared once, as a row in mount_options.cc, metaserver_options.cc or mds_options.cc. That
+// row defines the flag --NAME, the key in `-o` lists or in the configuration file, the environment variable
+// CURVEFS_NAME, the valid range, the help text and the entry in docs/reference/configuration.md. The fields
+// of the structs below are documented there. Sizes are in bytes, and ratios are in thousandths.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <set>
+#include <span>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <variant>
+#include <vector>
+
+#include "base/clock.h"
+#include "base/limits.h"
+#include "base/status.h"
+#include "net/tls.h"
+
+namespace curvefs::config {
+
+struct MountConfig {
+  bool read_only = false;
+  std::string meta_engine = "memory";
+  uint64_t capacity = 0;
+  uint64_t inodes = 0;
+  uint64_t meta_memory = 128 << 20;
+  Duration commit_interval = std::chrono::seconds(1);
+  uint64_t snapshot_journal = 256 << 20;
+  uint64_t cache_size = 512 << 20;
+  uint64_t memory_cache_size = 512 << 20;
+  std::string cache_dir;  // Separated by colons.
+  uint64_t free_space_ratio = 100;
+  bool writeback = false;
+  uint64_t upload_threads = 8;
+  std::string compress = "none";
+  std::string encrypt_passphrase_file;
+  std::string encrypt_rsa_key;
+  uint64_t inline_max = kDefaultInlineMax;
+  uint64_t stage_max = kStagedInlineMax;
+  bool sync_close = false;
+  Duration trash = Duration();
+  std::string atime = "relatime";
+  uint64_t threads = 0;
+  bool no_writeback_cache = false;
+  bool allow_other = false;
+  std::string cluster;
+  Duration timeout = Duration();
+  bool write_lease = false;
+  bool store_at_close = false;
+  bool direct_io = false;
+  Duration upload_wait = std::chrono::seconds(60);
+  Duration attr_cache = Duration(), entry_cache = Duration();
+  std::string tls_ca, tls_cert, tls_key, token_file;
+  std::string data;
+  std::string s3_endpoint;
+  std::string s3_region;
+  std::string s3_style = "path";
+  std::string s3_ca;
+  std::string s3_sse, s3_storage_class;
+  std::string s3_payload = "signed";
+  uint64_t s3_uploads = 16;
+  uint64_t s3_downloads = 32;
+  uint64_t s3_upload_limit = 0;
+  uint64_t s3_download_limit = 0;
+  Duration s3_timeout = std::chrono::seconds(60);
+  std::string log_file;
+  std::string log_level = "info";
+
+  // The remaining fields are not options.
+  uint64_t kernel_flags = 0;  // Flags for mount(2), such as MS_NODEV.
+  // Flags that an option such as "suid" cleared explicitly. A default does not set them again.
+  uint64_t cleared_kernel_flags = 0;
+  std::set<std::string> given;             // The names of the options that were set, from any source.
+  std::set<std::string> from_environment;  // The subset of `given` whose value came from the environment.
+  bool is_given(const std::string& name) const { return given.contains(name); }
+};
+
+struct MetaserverConfig {
+  std::string dir;
+  uint64_t id = 0;
+  std::string listen = "127.0.0.1:8200";
+  std::string join;
+  std::string grpc_listen;
+  std::string http_listen;
+  std::string metrics_scheme = "http";
+  std::string cluster;
+  std::string mds, pool = "default", zone = "default", host_name;
+  std::string tls_ca, tls_cert, tls_key;
+  uint64_t loops = 1;
+  std::string meta_engine = "memory";
+  uint64_t meta_memory = 256 << 20;
+  Duration heartbeat = std::chrono::milliseconds(60);
+  Duration session_timeout = std::chrono::seconds(30);
+  bool read_lease = true;
+  uint64_t clock_drift = 50;
+  uint64_t snapshot_entries = 100'000;
+  uint64_t snapshot_log = 64 << 20;
+  uint64_t log_segment = 64 << 20;
+  uint64_t log_cache = 64 << 20;
+  uint64_t snapshot_rate = 64 << 20;
+  uint64_t client_rate = 0;
+  Duration handover = std::chrono::seconds(3);
+  std::string log_file = "-";
+  std::string log_level = "info";
+
+  std::set<std::string> given, from_environment;  // As in MountConfig.
+};
+
+struct MdsConfig {
+  std::string etcd;
+  std::string listen = "127.0.0.1:8300";
+  std::string advertise;
+  std::string metrics;
+  std::string metrics_scheme = "http";
+  std::string cluster = "curvefs";
+  std::string tls_ca, tls_cert, tls_key;
+  std::string etcd_ca, etcd_cert, etcd_key;
+  std::string master_key_file;
+  Duration election_timeout = std::chrono::seconds(3);
+  Duration lease_time = std::chrono::seconds(10);
+  Duration periodic_get_time = std::chrono::seconds(2);
+  Duration get_timeout = std::chrono::seconds(10);
+  Duration session_time = std::chrono::seconds(60);
+  Duration heartbeat_interval = std::chrono::seconds(5);
+  Duration unstable_after = std::chrono::seconds(20);
+  Duration offline_after = std::chrono::minutes(10);
+  uint64_t copyset_records = 16'000'000;
+  std::string log_file = "-";
+  std::string log_level = "info";
+
+  std::set<std::string> given, from_environment;  // As in MountConfig.
+};
+
+enum class OptionKind { kSwitch, kSize, kCount, kRatio, kDuration, kChoice, kText };
+
+// The declaration of one option.
+struct Option {
+  using Member =
+      std::variant<bool MountConfig::*, uint64_t MountConfig::*, Duration MountConfig::*,
+                   std::string MountConfig::*, bool MetaserverConfig::*, uint64_t MetaserverConfig::*,
+                   Duration MetaserverConfig::*, std::string MetaserverConfig::*, bool MdsConfig::*,
+                   uint64_t MdsConfig::*, Duration MdsConfig::*, std::string MdsConfig::*>;
+
+  std::string_view name;  // Without the leading dashes.
+  OptionKind kind;
+  Member member;  // The field that holds the value.
+  // The valid range, inclusive: bytes for kSize, thousandths for kRatio and milliseconds for kDuration.
+  uint64_t min = 0, max = 0;
+  std::string_view choices;     // For kChoice, the valid values, separated by '|'.
+  std::string_view value_name;  // The placeholder for the value in --help, such as "FILE".
+  std::string_view help;        // Complete sentences.
+  std::string_view group;       // The heading under which the option is listed.
+
+  std::string Environment() const;  // For example, "CURVEFS_COMMIT_INTERVAL".
+  std::string Default() const;      // The default as a user would write it. May be empty.
+  std::string Values() const;       // The valid values, such as "0 to 128KiB" or "memory or rocksdb".
+};
+
+// The options of each program. Options of one group are adjacent.
+std::span<const Option> MountOptionTable();
+std::span<const Option> MetaserverOptionTable();
+std::span<const Option> MdsOptionTable();
+
+// Pairs of option name and unparsed value.
+using OptionValues = std::vector<std::pair<std::string, std::string>>;
+// Looks up an environment variable, as std::getenv does.
+using GetEnv = std::function<const char*(const char*)>;
+
+// Returns null if there is no such option. Underscores in `name` match dashes.
+const Option* FindMountOption(std::string_view name);
+
+// Parses `text` and sets the option. Returns kInvalid, with the valid values, if the text is not one of them.
+Status SetMountOption(MountConfig* config, const Option& option, std::string_view text);
+
+// Applies a comma-separated list as in fstab(5). An item is a standard mount option, NAME=VALUE, or the name
+// of a switch. Returns kInvalid for an unknown option or an invalid value.
+Status ApplyMountOptions(MountConfig* config, std::string_view list);
+
+// Builds the configuration of a mount. Flags override `-o` lists, which override the environment. Every name
+// in `flags` must be in the option table.
+Result<MountConfig> MakeMountConfig(const GetEnv& getenv, const std::vector<std::string>& option_lists,
+                                    const OptionValues& flags);
+
+// Builds the configuration of a server. Flags override the environment, which overrides the file named by the
+// flag "config". Every other name in `flags` must be in the option table.
+Result<MetaserverConfig> MakeMetaserverConfig(const GetEnv& getenv, const OptionValues& flags);
+Result<MdsConfig> MakeMdsConfig(const GetEnv& getenv, const OptionValues& flags);
+
+// Returns the TLS files with which to serve /metrics: none if `scheme` is "http", and otherwise `tls`.
+// Returns kInvalid if the scheme is "https" and `tls` is empty.
+Result<net::TlsFiles> MetricsTls(std::string_view scheme, const net::TlsFiles& tls);
+
+// Returns one line "mount.NAME = VALUE" per option, for the virtual file .curvefs.config.
+std::string ConfigText(const MountConfig& config);
+// Returns the contents of docs/reference/configuration.md.
+std::string ConfigMarkdown();
+
+}  // namespace curvefs::config

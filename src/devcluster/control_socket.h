@@ -1,0 +1,43 @@
+// The Unix socket DIR/control, through which commands reach the supervisor of a development cluster. Each
+// connection carries one request and one reply, each a line of JSON. There is no authentication, because only
+// its owner can access DIR.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <nlohmann/json.hpp>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "base/status.h"
+
+namespace curvefs::devcluster {
+
+// The listening end. Not thread-safe.
+class ControlSocket {
+ public:
+  using Json = nlohmann::ordered_json;
+
+  // Replaces an existing socket, so the caller must hold a lock that excludes other listeners.
+  static Result<std::unique_ptr<ControlSocket>> Listen(const std::string& dir);
+  ~ControlSocket();
+
+  int fd() const { return fd_; }  // Becomes readable when a client connects.
+  // Accepts one connection and passes its request to `handler`. If the handler returns nullopt, the client
+  // waits for ReplyToWaiters.
+  void Serve(const std::function<std::optional<Json>(const Json&)>& handler);
+  void ReplyToWaiters(const Json& reply);
+
+ private:
+  ControlSocket(std::string dir, int fd) : dir_(std::move(dir)), fd_(fd) {}
+  const std::string dir_;
+  const int fd_;
+  std::vector<int> waiting_;
+};
+
+// Sends a request and waits for the reply. Returns kNotFound if no supervisor is listening.
+Result<nlohmann::ordered_json> SendControlRequest(const std::string& dir,
+                                                  const nlohmann::ordered_json& request);
+
+}  // namespace curvefs::devcluster

@@ -1,0 +1,311 @@
+#include "devcluster/supervisor.h"
+
+#include <fcntl.h>
+#include <poll.h>
+#include <signal.h>
+#include <sys/prctl.h>
+#include <sys/signalfd.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <cstring>
+#include <optional>
+
+#include "base/disk.h"
+#include "base/format.h"
+#include "base/log.h"
+#include "config/log.h"
+#include "devcluster/control_socket.h"
+
+extern char** environ;
+
+namespace curvefs::devcluster {
+namespace {
+
+using Json = nlohmann::ordered_json;
+
+constexpr Duration kMinBackoff = std::chrono::milliseconds(500), kMaxBackoff = std::chrono::seconds(10);
+constexpr Duration kBackoffResetUptime = std::chrono::seconds(30);
+constexpr Duration kStopTimeout = std::chrono::seconds(15);  // Of each shutdown phase, until SIGKILL.
+constexpr off_t kLogBytes = 10 << 20;
+
+class Supervisor {
+ public:
+  Supervisor(std::vector<ProcessPlan> plans, ControlSocket& control) : control_(control) {
+    for (ProcessPlan& plan : plans) children_.push_back({.plan = std::move(plan)});
+    MakeEnvironment();
+  }
+
+  Status Run(int signals) {
+    for (Child& child : children_) Start(child);
+    while (!AllStopped()) {
+      pollfd wait[] = {{.fd = signals, .events = POLLIN, .revents = 0},
+                       {.fd = control_.fd(), .events = POLLIN, .revents = 0}};
+      if (::poll(wait, 2, Timeout()) < 0 && errno != EINTR) return FromErrno(errno, "poll");
+      signalfd_siginfo info{};
+      while (::read(signals, &info, sizeof info) == sizeof info) {
+        if (info.ssi_signo == SIGHUP) config::ReopenLog();
+        if (info.ssi_signo == SIGTERM || info.ssi_signo == SIGINT) BeginShutdown();
+      }
+      Reap();
+      if ((wait[1].revents & POLLIN) != 0)
+        control_.Serve([this](const Json& request) { return HandleRequest(request); });
+      Tick();
+    }
+    control_.ReplyToWaiters(Json{{"ok", true}});
+    return {};
+  }
+
+ private:
+  // The servers stop before etcd, so that the MDS leader can still resign.
+  enum class Phase { kRunning, kStoppingServers, kStoppingEtcd };
+
+  struct Child {
+    ProcessPlan plan;
+    pid_t pid = 0;
+    bool wanted = true;  // False after a "kill" command.
+    bool sigterm_sent = false;
+    uint64_t restarts = 0;
+    SteadyTime started_at{}, restart_at{};
+    Duration backoff = kMinBackoff;
+    std::string last_exit;
+  };
+  static SteadyTime now() { return Clock::System().Steady(); }
+
+  // Options in the user's environment are meant for the user's commands, not for the servers.
+  void MakeEnvironment() {
+    for (char** v = environ; *v != nullptr; ++v) {
+      const std::string_view text(*v);
+      if (!text.starts_with("CURVEFS_") && !text.starts_with("ETCD_")) environment_.push_back(*v);
+    }
+    environment_.push_back(nullptr);
+  }
+
+  void Start(Child& child) {
+    std::vector<char*> argv;
+    for (std::string& arg : child.plan.command) argv.push_back(arg.data());
+    argv.push_back(nullptr);
+    struct stat st{};
+    if (::stat(child.plan.log.c_str(), &st) == 0 && st.st_size > kLogBytes)
+      (void)::rename(child.plan.log.c_str(), (child.plan.log + ".1").c_str());
+    const int log =
+        ::open(child.plan.log.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_NOFOLLOW | O_CLOEXEC, 0600);
+    const int null = ::open("/dev/null", O_RDONLY | O_CLOEXEC);
+    const pid_t parent = ::getpid(), pid = ::fork();
+    if (pid == 0) {
+      ::prctl(PR_SET_PDEATHSIG, SIGKILL);
+      if (::getppid() != parent) ::_exit(1);
+      ::setpgid(0, 0);  // Ctrl-C must reach only the supervisor, which stops the children in order.
+      ::dup2(null, 0);
+      ::dup2(log, 1);
+      ::dup2(log, 2);
+      sigset_t none;
+      sigemptyset(&none);
+      ::sigprocmask(SIG_SETMASK, &none, nullptr);
+      ::execve(argv[0], argv.data(), environment_.data());
+      constexpr std::string_view kMessage = "failed to start the program: it is missing or not executable\n";
+      (void)!::write(2, kMessage.data(), kMessage.size());
+      ::_exit(127);
+    }
+    if (log >= 0) ::close(log);
+    if (null >= 0) ::close(null);
+    child.started_at = now();
+    if (pid > 0) {
+      child.pid = pid;
+      LogInfo("started process", {{"name", child.plan.name}, {"pid", pid}});
+    } else {
+      OnExit(child, fmt::format("failed to start: {}", FromErrno(errno, "fork")));
+    }
+  }
+
+  void OnExit(Child& child, const std::string& reason) {
+    child.pid = 0;
+    child.last_exit = reason;
+    if (!child.wanted || phase_ != Phase::kRunning)
+      return LogInfo("process exited", {{"name", child.plan.name}, {"reason", reason}});
+    if (now() - child.started_at > kBackoffResetUptime) child.backoff = kMinBackoff;
+    child.restart_at = now() + child.backoff;
+    LogWarning("process exited unexpectedly and will be restarted",
+               {{"name", child.plan.name}, {"reason", reason}, {"log", child.plan.log}});
+    child.backoff = std::min<Duration>(2 * child.backoff, kMaxBackoff);
+  }
+
+  void Reap() {
+    for (Child& child : children_) {
+      int status = 0;
+      if (child.pid == 0 || ::waitpid(child.pid, &status, WNOHANG) != child.pid) continue;
+      OnExit(child, WIFEXITED(status) ? fmt::format("exit code {}", WEXITSTATUS(status))
+                                      : fmt::format("signal {}", ::strsignal(WTERMSIG(status))));
+    }
+  }
+
+  bool StopsInThisPhase(const Child& child) const {
+    return (child.plan.kind == ProcessKind::kEtcd) == (phase_ == Phase::kStoppingEtcd);
+  }
+  void BeginShutdown() {
+    if (phase_ != Phase::kRunning) return;
+    LogInfo("stopping the cluster");
+    EnterPhase(Phase::kStoppingServers);
+  }
+  void EnterPhase(Phase phase) {
+    phase_ = phase;
+    phase_deadline_ = now() + kStopTimeout;
+    SendSigterm();
+  }
+  // etcd members are stopped one at a time. The leader transfers its leadership before it exits, and waits
+  // seven seconds if the target is exiting too.
+  void SendSigterm() {
+    for (Child& child : children_) {
+      if (child.pid == 0 || !StopsInThisPhase(child)) continue;
+      if (!std::exchange(child.sigterm_sent, true)) ::kill(child.pid, SIGTERM);
+      if (phase_ == Phase::kStoppingEtcd) return;
+    }
+  }
+
+  void Tick() {
+    if (phase_ == Phase::kRunning) {
+      for (Child& child : children_) {
+        if (!child.wanted || child.pid != 0 || child.restart_at > now()) continue;
+        ++child.restarts;
+        Start(child);
+      }
+      return;
+    }
+    bool any_running = false;
+    for (const Child& child : children_) {
+      if (child.pid == 0 || !StopsInThisPhase(child)) continue;
+      any_running = true;
+      if (now() > phase_deadline_) ::kill(child.pid, SIGKILL);
+    }
+    if (!any_running && phase_ == Phase::kStoppingServers) return EnterPhase(Phase::kStoppingEtcd);
+    SendSigterm();
+  }
+
+  bool AllStopped() const {
+    return phase_ == Phase::kStoppingEtcd &&
+           std::ranges::all_of(children_, [](const Child& c) { return c.pid == 0; });
+  }
+
+  // Returns the milliseconds until Tick next has work to do.
+  int Timeout() const {
+    SteadyTime next = now() + std::chrono::seconds(60);
+    if (phase_ != Phase::kRunning) next = phase_deadline_;
+    for (const Child& child : children_) {
+      if (phase_ == Phase::kRunning && child.wanted && child.pid == 0)
+        next = std::min(next, child.restart_at);
+    }
+    const auto ms = std::chrono::duration_cast<std::chrono::milliseconds>(next - now()).count() + 1;
+    return static_cast<int>(std::clamp<int64_t>(ms, 1, 60'000));
+  }
+
+  // Returns nullopt to defer the reply until all processes have exited.
+  std::optional<Json> HandleRequest(const Json& request) {
+    const std::string command = request.value("command", ""), name = request.value("name", "");
+    if (command == "status") {
+      Json rows = Json::array();
+      for (const Child& c : children_) {
+        rows.push_back({{"name", c.plan.name},
+                        {"state", phase_ != Phase::kRunning ? "stopping"
+                                  : c.pid != 0              ? "running"
+                                  : c.wanted                ? "restarting"
+                                                            : "killed"},
+                        {"pid", c.pid},
+                        {"restarts", c.restarts},
+                        {"last_exit", c.last_exit}});
+      }
+      return Json{{"ok", true}, {"processes", std::move(rows)}};
+    }
+    if (command == "down") {
+      BeginShutdown();
+      return std::nullopt;
+    }
+    const auto child = std::ranges::find(children_, name, [](const Child& c) { return c.plan.name; });
+    if (child == children_.end()) {
+      return Json{
+          {"ok", false},
+          {"error", fmt::format("the cluster has no process '{}'; see 'curvefs cluster status'", name)}};
+    }
+    if (command == "kill") {
+      child->wanted = false;
+      if (child->pid != 0) ::kill(child->pid, SIGKILL);
+      return Json{{"ok", true}};
+    }
+    if (command == "start") {
+      child->wanted = true;
+      child->backoff = kMinBackoff;
+      child->restart_at = now();
+      return Json{{"ok", true}};
+    }
+    return Json{{"ok", false}, {"error", fmt::format("unknown supervisor command '{}'", command)}};
+  }
+
+  ControlSocket& control_;
+  std::vector<Child> children_;
+  std::vector<char*> environment_;
+  Phase phase_ = Phase::kRunning;
+  SteadyTime phase_deadline_{};
+};
+
+Result<Json> CallSupervisor(const std::string& dir, const Json& request) {
+  ASSIGN_OR_RETURN(Json reply, SendControlRequest(dir, request));
+  if (!reply.value("ok", false))
+    return Fail(Code::kNotFound, reply.value("error", std::string("the supervisor rejected the request")));
+  return reply;
+}
+
+}  // namespace
+
+Status Supervise(const std::string& dir, std::vector<ProcessPlan> processes,
+                 const std::function<void()>& ready) {
+  auto lock = Disk::Posix().Lock(dir + "/LOCK");
+  if (!lock) {
+    if (lock.error().code() != Code::kBusy) return lock.error();
+    return {Code::kBusy,
+            fmt::format("a cluster is already running in {0}; see 'curvefs cluster status {0}'", dir)};
+  }
+  ASSIGN_OR_RETURN(auto control, ControlSocket::Listen(dir));
+  sigset_t set;
+  sigemptyset(&set);
+  for (int s : {SIGCHLD, SIGTERM, SIGINT, SIGHUP}) sigaddset(&set, s);
+  ::sigprocmask(SIG_BLOCK, &set, nullptr);
+  ::signal(SIGPIPE, SIG_IGN);
+  const int signals = ::signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK);
+  if (signals < 0) return FromErrno(errno, "signalfd");
+  ready();
+  const Status status = Supervisor(std::move(processes), *control).Run(signals);
+  ::close(signals);
+  return status;
+}
+
+Result<std::vector<ProcessState>> SupervisorStatus(const std::string& dir) {
+  ASSIGN_OR_RETURN(const Json reply, CallSupervisor(dir, {{"command", "status"}}));
+  std::vector<ProcessState> all;
+  for (const Json& row : reply.value("processes", Json::array())) {
+    all.push_back({.name = row.value("name", ""),
+                   .state = row.value("state", ""),
+                   .last_exit = row.value("last_exit", ""),
+                   .pid = row.value("pid", int64_t{0}),
+                   .restarts = row.value("restarts", uint64_t{0})});
+  }
+  return all;
+}
+
+Status SupervisorKill(const std::string& dir, const std::string& name) {
+  ASSIGN_OR_RETURN(const Json reply, CallSupervisor(dir, {{"command", "kill"}, {"name", name}}));
+  return {};
+}
+
+Status SupervisorStart(const std::string& dir, const std::string& name) {
+  ASSIGN_OR_RETURN(const Json reply, CallSupervisor(dir, {{"command", "start"}, {"name", name}}));
+  return {};
+}
+
+Status SupervisorDown(const std::string& dir) {
+  ASSIGN_OR_RETURN(const Json reply, CallSupervisor(dir, {{"command", "down"}}));
+  return {};
+}
+
+}  // namespace curvefs::devcluster

@@ -1,0 +1,42 @@
+// The supervisor of a development cluster. It starts the processes of a plan, restarts them with exponential
+// backoff when they exit, and serves commands on the socket DIR/control. It is single-threaded. If it dies,
+// the kernel kills its children.
+#pragma once
+
+#include <functional>
+#include <string>
+#include <vector>
+
+#include "base/clock.h"
+#include "base/status.h"
+#include "devcluster/plan.h"
+
+namespace curvefs::devcluster {
+
+// Locks DIR/LOCK, listens on DIR/control, calls `ready`, and runs until SupervisorDown, SIGTERM or SIGINT.
+// Returns kBusy if another supervisor holds the lock. `dir` must be absolute. Call it before any thread is
+// started.
+Status Supervise(const std::string& dir, std::vector<ProcessPlan> processes,
+                 const std::function<void()>& ready);
+
+struct ProcessState {
+  std::string name;
+  // "running", "restarting" (it exited and will be started again), "killed" (by SupervisorKill) or "stopping"
+  // (the cluster is shutting down).
+  std::string state;
+  std::string last_exit;  // How it last exited, such as "exit code 3". Empty if it never has.
+  int64_t pid = 0;        // 0 while there is no process.
+  uint64_t restarts = 0;
+};
+
+// Each of these sends one command to the supervisor of `dir`, from any process. They return kNotFound if no
+// supervisor is running or if there is no process `name`.
+Result<std::vector<ProcessState>> SupervisorStatus(const std::string& dir);
+// Sends SIGKILL to a process, which is then not restarted until SupervisorStart.
+Status SupervisorKill(const std::string& dir, const std::string& name);
+// Succeeds without effect if the process is running.
+Status SupervisorStart(const std::string& dir, const std::string& name);
+// Returns when all processes have exited.
+Status SupervisorDown(const std::string& dir);
+
+}  // namespace curvefs::devcluster

@@ -1,0 +1,155 @@
+#include "fs/control_server.h"
+
+#include <algorithm>
+#include <nlohmann/json.hpp>
+#include <type_traits>
+#include <utility>
+
+#include "base/format.h"
+
+namespace curvefs::fs {
+namespace {
+
+using WireJson = nlohmann::json;
+
+constexpr int kMaxDepth = 8;  // The maximum nesting of brackets. The JSON parser has no limit of its own.
+
+bool TooDeep(std::string_view text) {
+  int depth = 0;
+  bool quoted = false;
+  for (size_t i = 0; i < text.size(); ++i) {
+    if (text[i] == '"') quoted = !quoted;
+    if (quoted) {
+      i += text[i] == '\\';
+    } else if (text[i] == '[' || text[i] == '{') {
+      if (++depth > kMaxDepth) return true;
+    } else if (text[i] == ']' || text[i] == '}') {
+      --depth;
+    }
+  }
+  return false;
+}
+
+template <typename T>
+std::vector<T> ListOf(const WireJson& list) {
+  std::vector<T> out;
+  out.reserve(list.size());
+  for (const WireJson& item : list) out.push_back(item.get<T>());
+  return out;
+}
+
+Result<ControlValue> ValueOf(const std::string& name, const WireJson& j) {
+  auto texts = [](const WireJson& item) { return item.is_string(); };
+  auto numbers = [](const WireJson& item) { return item.is_number_unsigned(); };
+  if (j.is_boolean()) return ControlValue(j.get<bool>());
+  if (j.is_number_unsigned()) return ControlValue(j.get<uint64_t>());
+  if (j.is_string()) return ControlValue(j.get<std::string>());
+  if (j.is_array() && !j.empty() && std::ranges::all_of(j, numbers)) return ControlValue(ListOf<uint64_t>(j));
+  if (j.is_array() && std::ranges::all_of(j, texts)) return ControlValue(ListOf<std::string>(j));
+  return Fail(
+      Code::kInvalid,
+      fmt::format("the field '{}' must be an unsigned number, a string, a Boolean, or a list of numbers or "
+                  "of strings",
+                  name));
+}
+
+Result<ControlFields> FieldsOf(const WireJson& j) {
+  ControlFields fields;
+  if (!j.is_object()) return Fail(Code::kInvalid, "the arguments must be a JSON object");
+  for (const auto& [name, value] : j.items()) {
+    ASSIGN_OR_RETURN(fields[name], ValueOf(name, value));
+  }
+  return fields;
+}
+
+WireJson ToJson(const ControlFields& fields) {
+  WireJson j = WireJson::object();
+  for (const auto& [name, value] : fields) std::visit([&](const auto& v) { j[name] = v; }, value);
+  return j;
+}
+
+std::string EncodeLine(const char* kind, WireJson body) {
+  return WireJson{{kind, std::move(body)}}.dump(-1, ' ', false, WireJson::error_handler_t::replace);
+}
+
+WireJson ParseJson(std::string_view text) {
+  if (TooDeep(text)) return WireJson(WireJson::value_t::discarded);
+  return WireJson::parse(text, nullptr, /*allow_exceptions=*/false);
+}
+
+}  // namespace
+
+Result<ControlRequest> DecodeControlRequest(std::string_view line) {
+  const WireJson j = ParseJson(line);
+  auto command = j.is_object() ? j.find("command") : j.end();
+  if (!j.is_object() || command == j.end() || !command->is_string())
+    return Fail(Code::kInvalid,
+                "a request must be one line of JSON: {\"command\": NAME, \"arguments\": {...}}");
+  ControlRequest request{.command = command->get<std::string>(), .arguments = {}};
+  if (auto arguments = j.find("arguments"); arguments != j.end()) {
+    ASSIGN_OR_RETURN(request.arguments, FieldsOf(*arguments));
+  }
+  return request;
+}
+
+std::string EncodeControlRequest(const ControlRequest& request) {
+  return WireJson{{"command", request.command}, {"arguments", ToJson(request.arguments)}}.dump(
+      -1, ' ', false, WireJson::error_handler_t::replace);
+}
+
+Result<ControlLine> DecodeControlLine(std::string_view text) {
+  const WireJson j = ParseJson(text);
+  const Status malformed(
+      Code::kCorrupt,
+      "the mount process sent a malformed reply; check that it runs the same version of curvefs");
+  if (!j.is_object() || j.size() != 1) return Fail(malformed);
+  const std::string kind = j.begin().key();
+  const WireJson& body = *j.begin();
+  ControlLine line;
+  if (kind == "error") {
+    line.kind = ControlLine::Kind::kError;
+    auto code = body.find("code"), message = body.find("message");
+    if (!body.is_object() || code == body.end() || !code->is_number_unsigned() || message == body.end() ||
+        !message->is_string() || code->get<uint64_t>() == 0 ||
+        code->get<uint64_t>() > static_cast<uint64_t>(kLastCode))
+      return Fail(malformed);
+    line.error = Status(static_cast<Code>(code->get<uint64_t>()), message->get<std::string>());
+    return line;
+  }
+  if (kind != "result" && kind != "progress") return Fail(malformed);
+  if (kind == "result") line.kind = ControlLine::Kind::kResult;
+  auto fields = FieldsOf(body);
+  if (!fields) return Fail(malformed);
+  line.fields = *std::move(fields);
+  return line;
+}
+
+bool ControlProgress::Report(const ControlFields& fields) {
+  return reply_.Send(EncodeLine("progress", ToJson(fields)));
+}
+
+Result<ControlFields> ControlServer::Run(const std::string& text, ControlProgress& progress) const {
+  ASSIGN_OR_RETURN(ControlRequest request, DecodeControlRequest(text));
+  auto handler = handlers_.find(request.command);
+  if (handler == handlers_.end()) {
+    return Fail(Code::kNotSupported, fmt::format("the mount process does not support the command '{}'; check "
+                                                 "that it runs the same version of curvefs",
+                                                 request.command));
+  }
+  return handler->second(request.arguments, progress);
+}
+
+void ControlServer::Serve(const std::string& request, vfs::ControlReply& reply) const {
+  ControlProgress progress(reply);
+  auto result = Run(request, progress);
+  if (result) {
+    (void)reply.Send(EncodeLine("result", ToJson(*result)));
+  } else {
+    const Status& s = result.error();
+    (void)reply.Send(
+        EncodeLine("error", WireJson{{"code", static_cast<unsigned>(s.code())},
+                                     {"message", s.message().empty() ? s.ToString() : s.message()}}));
+  }
+}
+
+}  // namespace curvefs::fs

@@ -1,0 +1,78 @@
+// The protocol and the dispatcher for commands that tools send to a mount process. vfs/control.h is the
+// transport, and fs/control_client.h is the client.
+//
+// A request is one line of JSON, {"command": NAME, "arguments": {...}}. An argument is an unsigned number, a
+// string, a Boolean, or a list of numbers or of strings. The reply consists of any number of lines
+// {"progress": {...}}, followed by {"result": {...}} or {"error": {"code": N, "message": TEXT}}, where N is a
+// Code from base/status.h. Empty lines are keepalives.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <string>
+#include <string_view>
+#include <variant>
+#include <vector>
+
+#include "base/status.h"
+#include "vfs/control.h"
+
+namespace curvefs::fs {
+
+using ControlValue =
+    std::variant<bool, uint64_t, std::string, std::vector<uint64_t>, std::vector<std::string>>;
+using ControlFields = std::map<std::string, ControlValue>;
+
+// Returns the field `name`, or `otherwise` if it is missing or has another type.
+template <typename T>
+T FieldOr(const ControlFields& fields, const std::string& name, T otherwise) {
+  auto found = fields.find(name);
+  if (found == fields.end()) return otherwise;
+  const T* value = std::get_if<T>(&found->second);
+  return value != nullptr ? *value : otherwise;
+}
+
+struct ControlRequest {
+  std::string command;
+  ControlFields arguments;
+};
+// Returns kInvalid if `line` is malformed.
+Result<ControlRequest> DecodeControlRequest(std::string_view line);
+std::string EncodeControlRequest(const ControlRequest& request);
+
+// One line of a reply.
+struct ControlLine {
+  enum class Kind { kProgress, kResult, kError } kind = Kind::kProgress;
+  ControlFields fields;  // Set for kProgress and kResult.
+  Status error;
+};
+// Returns kCorrupt if `line` is malformed.
+Result<ControlLine> DecodeControlLine(std::string_view line);
+
+// Lets a handler send progress lines to the client.
+class ControlProgress {
+ public:
+  explicit ControlProgress(vfs::ControlReply& reply) : reply_(reply) {}
+  // Returns false if the client has disconnected. The handler should then stop.
+  bool Report(const ControlFields& fields);
+  bool cancelled() const { return reply_.cancelled(); }
+
+ private:
+  vfs::ControlReply& reply_;
+};
+
+// Dispatches requests to handlers. All calls of Add must precede the first request; Serve is thread-safe.
+class ControlServer {
+ public:
+  using Handler = std::function<Result<ControlFields>(const ControlFields& arguments, ControlProgress&)>;
+  void Add(std::string command, Handler handler) { handlers_[std::move(command)] = std::move(handler); }
+  void Serve(const std::string& request, vfs::ControlReply& reply) const;
+
+ private:
+  Result<ControlFields> Run(const std::string& request, ControlProgress& progress) const;
+
+  std::map<std::string, Handler> handlers_;
+};
+
+}  // namespace curvefs::fs

@@ -1,0 +1,62 @@
+// LocalMeta: the metadata service of a standalone mount. It calls the copyset in this process directly.
+#pragma once
+
+#include <functional>
+#include <string>
+#include <utility>
+
+#include "client/meta_client.h"
+#include "metaserver/local/copyset.h"
+
+namespace curvefs::fs {
+
+class LocalMeta final : public client::MetaClient {
+ public:
+  // `copyset` must outlive this object. `more_stats` returns additional lines for StatsText. If `durable` is
+  // set, namespace and attribute mutations are synced before they return. `lost` returns the number of stored
+  // objects that were lost.
+  explicit LocalMeta(metaserver::Copyset& copyset, std::function<std::string()> more_stats = nullptr,
+                     bool durable = false, std::function<uint64_t()> lost = nullptr)
+      : copyset_(copyset), more_stats_(std::move(more_stats)), durable_(durable), lost_(std::move(lost)) {}
+
+  FsId fs() const override { return copyset_.fs().fs; }
+  InodeId root() const override { return copyset_.super().root; }
+
+  Result<meta::AnyReply> ExecuteAny(const meta::AnyOp& op) override;
+  Result<meta::Inode> CreateOpen(const meta::CreateOp& op) override;
+
+  Result<std::vector<meta::ChunkRecord>> GetChunkRecords(InodeId inode, uint64_t offset,
+                                                         uint64_t len) override;
+  Result<std::vector<Result<meta::AppendReply>>> AppendChunks(
+      const std::vector<meta::AppendRequest>& requests) override;
+  Result<std::vector<Status>> ReplaceChunks(const std::vector<meta::ReplaceRequest>& requests) override;
+  std::vector<meta::SharedObject> NextUnderusedPacks(uint32_t max) override;
+  Result<ObjectId> AllocateObjectIds(uint32_t n) override;
+
+  void ReleaseOrphan(InodeId inode) override { copyset_.ReleaseOrphan(inode); }
+  Status Sync() override { return copyset_.Sync(); }
+  uint64_t LostWriteCount() override { return lost_ ? lost_() : 0; }
+  Result<client::MetaUsage> Usage() override;
+  Status TrackUsage() override { return copyset_.TrackUsage(); }
+  bool tracks_usage() const override { return copyset_.tracks_usage(); }
+  Result<client::DirUsage> UsageBelow(InodeId dir) override;
+  Status AnnounceLength(InodeId file, uint64_t end, bool exactly) override {
+    return copyset_.AnnounceLength(file, end, exactly);
+  }
+  std::vector<client::Limit> LimitsAbove(InodeId inode) override;
+  Status SetQuota(InodeId dir, const meta::Quota& quota) override;
+  Result<std::vector<client::Limit>> ListQuotas() override;
+  Result<std::vector<InodeId>> CheckUsage(bool repair) override { return copyset_.CheckUsage(repair); }
+  std::string StatsText() override;
+
+ private:
+  template <typename Op>
+  Result<typename Op::Reply> Run(const Op& op);
+
+  metaserver::Copyset& copyset_;
+  const std::function<std::string()> more_stats_;
+  const bool durable_;
+  const std::function<uint64_t()> lost_;
+};
+
+}  // namespace curvefs::fs

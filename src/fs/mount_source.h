@@ -1,0 +1,31 @@
+// The name of a cluster file system on the command line and in fstab. It has one of two forms:
+//
+//   mds://HOST:PORT[,HOST:PORT...]/NAME      The MDS locates the metadata and the data.
+//   meta://HOST:PORT[,HOST:PORT...]/COPYSET  One copyset, without an MDS. For tests and emergencies.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "base/status.h"
+#include "net/hello.h"
+
+namespace curvefs::fs {
+
+struct MountSource {
+  std::vector<net::Address> servers;  // The MDS or metaserver addresses.
+  std::string fs;                     // The file system name. Empty for meta://.
+  uint64_t copyset = 0;               // Set only for meta://.
+
+  bool by_name() const { return !fs.empty(); }
+  std::string ToString() const;
+};
+
+// Returns true if `text` starts with mds:// or meta://.
+bool IsClusterSource(std::string_view text);
+// Returns kInvalid if `text` is malformed.
+Result<MountSource> ParseMountSource(std::string_view text);
+
+}  // namespace curvefs::fs

@@ -1,0 +1,101 @@
+// Opens the data store of a file system, which is DIR/objects or a prefix in an S3 bucket. Mounts and tools
+// all use these functions.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "base/clock.h"
+#include "base/disk.h"
+#include "base/status.h"
+#include "data/data_cache.h"
+#include "fs/fs_dir.h"
+#include "fs/store_ownership.h"
+#include "object/object_store.h"
+#include "object/s3/credentials.h"
+
+namespace curvefs::fs {
+
+// The data store options of one mount. An unset option takes the stored value or else the default.
+struct ObjectsOptions {
+  std::optional<std::string> data;  // "s3://BUCKET/PREFIX"
+  std::optional<std::string> s3_endpoint, s3_region, s3_style, s3_ca, s3_sse, s3_storage_class;
+  bool s3_sign_payload = true;
+  uint64_t s3_uploads = 16, s3_downloads = 32;          // The maximum number of requests in flight.
+  uint64_t s3_upload_limit = 0, s3_download_limit = 0;  // In bytes per second. 0 means no limit.
+  Duration s3_timeout = std::chrono::seconds(60);       // How long an operation is retried.
+  // Provides credentials if this machine has none. Called again when S3 rejects them. May be null.
+  std::function<Result<object::s3::Credentials>()> fallback_credentials;
+  // Set by a mount. Opening the store fails with kInvalid if one of its local paths leads into this
+  // directory.
+  std::string mount_point;
+
+  // Whether one of the options that only apply to a store in S3 is set.
+  bool has_s3_settings() const {
+    return s3_endpoint || s3_region || s3_style || s3_ca || s3_sse || s3_storage_class;
+  }
+};
+
+// Returns the absolute path of the S3 credentials file, which need not exist; empty if there is no home
+// directory. The first call resolves a relative path, so a daemon calls it before it changes its directory.
+const std::string& S3CredentialsFile();
+// Returns the credentials from the environment or the credentials file; see s3::FindCredentials.
+Result<object::s3::Credentials> LocalS3Credentials(Disk& disk);
+
+// Applies `options` to the `remembered` store of a file system. `fresh` means that the file system is new, so
+// `options.data` selects the store. Otherwise the connection settings may change, but a different bucket or
+// prefix is kInvalid. `dir` names the file system in errors.
+Result<StoreUrl> ResolveStoreUrl(const StoreUrl& remembered, bool fresh, const ObjectsOptions& options,
+                                 const std::string& dir);
+
+// An open data store, and the operations on it that object::ObjectStore does not cover.
+struct OpenedObjects {
+  std::unique_ptr<object::ObjectStore> store;
+  // Guards the writes and deletions of `store`. Null if it was opened for reading or is private to DIR.
+  std::shared_ptr<StoreOwnership> ownership;
+  Status writable;  // kNotOwner, with the remedy, if another copy of the metadata owns the store.
+  // Switches a store in S3 to the endpoint, region and style of `url`, if they differ and the file system
+  // is found there. Blocks for a few requests. Calls must not overlap.
+  std::function<Status(const StoreUrl& url)> switch_endpoint = [](const StoreUrl&) { return Status(); };
+  // Returns false while an S3 store has not been reached yet. A background thread keeps probing it.
+  std::function<bool()> reached = [] { return true; };
+  // Returns lines for .curvefs.stats.
+  std::function<std::string()> stats_text = [] { return std::string(); };
+  // Removes the marker of the store. Call it after all objects have been deleted.
+  std::function<Status()> unclaim = [] { return Status(); };
+  // Fails all current and future requests, so that the process can exit.
+  std::function<void()> give_up = [] {};
+};
+
+// kCreate claims the store for the file system. kUse and kRead require that the store already belongs to it,
+// and kRead never writes.
+enum class ObjectsUse { kCreate, kUse, kRead };
+
+// Opens the store of a standalone file system. `dir` must outlive the result. An S3 store is probed first. If
+// it cannot be reached, the result is kUnavailable or, with `may_be_unreachable`, a store that starts working
+// when S3 does.
+Result<OpenedObjects> OpenObjects(Disk& disk, FsDir& dir, const StoreUrl& url, const ObjectsOptions& options,
+                                  ObjectsUse use, bool may_be_unreachable = false);
+// Like OpenObjects, for an S3 store and any kind of file system. Uses only the UUID and the name in
+// `description`. Ownership is checked against `metadata`; a caller that passes null must not write or delete
+// objects.
+Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description, const StoreUrl& url,
+                                    const ObjectsOptions& options, ObjectsUse use,
+                                    std::shared_ptr<MetadataGeneration> metadata = nullptr,
+                                    bool may_be_unreachable = false);
+// Verifies and from now on enforces the ownership of `opened->store`, a directory store. `directory` contains
+// its curvefs.json. Returns kExists if that names a file system other than `uuid`.
+Status GuardDirectoryStore(Disk& disk, const std::string& directory, const std::string& uuid,
+                           std::shared_ptr<MetadataGeneration> metadata, OpenedObjects* opened);
+// Makes the unmounted standalone file system in `path` the owner of its store; see StoreOwnership::TakeOver.
+// Returns kInvalid if its objects are inside the directory, and kBusy if it is in use.
+Status TakeOverStore(Disk& disk, const std::string& path);
+// Adjusts the data cache to a store with high latency and high parallelism.
+void TuneForS3(const ObjectsOptions& objects, data::DataOptions* options);
+// Disables inline data, because the metadata is not encrypted. Returns kInvalid if --inline-max or
+// --stage-max asks for inline data.
+Status TuneForEncryption(data::DataOptions* options);
+
+}  // namespace curvefs::fs

@@ -1,0 +1,19 @@
+// Reads and writes the files that hold access tokens and other secrets.
+#pragma once
+
+#include <string>
+
+#include "base/status.h"
+
+namespace curvefs::fs {
+
+// Reads the token from `file` or, if that is empty, from CURVEFS_TOKEN. Returns an empty string if neither is
+// given, and kInvalid if the file is missing or the token is malformed. Removes the variable from the
+// environment so that child processes do not inherit it; this is not thread-safe.
+Result<std::string> ReadToken(const std::string& file);
+
+// Creates `path` with mode 0600, writes `secret` as one line and syncs it. Returns kExists if the file
+// exists.
+Status WriteSecret(const std::string& path, const std::string& secret);
+
+}  // namespace curvefs::fs

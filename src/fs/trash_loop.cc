@@ -1,0 +1,23 @@
+#include "fs/trash_loop.h"
+
+#include "base/log.h"
+
+namespace curvefs::fs {
+namespace {
+
+constexpr size_t kTrashBatch = 1'000;  // Entries per call, which bounds the wait at shutdown.
+constexpr Duration kTrashInterval = std::chrono::minutes(1);
+
+}  // namespace
+
+TrashLoop::TrashLoop(vfs::Vfs& vfs) : vfs_(vfs) {
+  loop_.Post([this] { Expire(); });
+}
+
+void TrashLoop::Expire() {
+  auto removed = vfs_.ExpireTrash(kTrashBatch);
+  if (!removed) LogWarning("failed to remove expired entries from the trash", {{"error", removed.error()}});
+  loop_.After(removed && *removed == kTrashBatch ? Duration() : kTrashInterval, [this] { Expire(); });
+}
+
+}  // namespace curvefs::fs

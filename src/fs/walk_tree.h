@@ -1,0 +1,18 @@
+// Traverses a directory tree through the metadata client, bypassing the kernel.
+#pragma once
+
+#include <functional>
+#include <string>
+
+#include "base/status.h"
+#include "client/meta_client.h"
+#include "meta/records.h"
+
+namespace curvefs::fs {
+
+// Calls `visit` with the relative path and the inode of `top` and of everything below it, in pre-order. Stops
+// at the first error and returns it. Holds one page of entries per directory level in memory.
+Status WalkTree(client::NamespaceClient& meta, const meta::Inode& top,
+                const std::function<Status(const std::string&, const meta::Inode&)>& visit);
+
+}  // namespace curvefs::fs

@@ -1,0 +1,241 @@
+#include "fs/warmup.h"
+
+#include <algorithm>
+#include <deque>
+#include <set>
+#include <string>
+#include <thread>
+#include <utility>
+#include <vector>
+
+#include "base/format.h"
+#include "base/mutex.h"
+#include "fs/walk_tree.h"
+#include "meta/extents.h"
+
+namespace curvefs::fs {
+namespace {
+
+constexpr size_t kMaxQueue = 256;  // Objects that have been found but not yet processed.
+constexpr auto kProgressInterval = std::chrono::milliseconds(200);
+
+enum class WarmupMode { kFill, kCheck, kEvict };
+
+struct WarmupObject {
+  object::ObjectName name;
+  uint32_t digest = 0;
+  uint64_t bytes = 0;
+  InodeId file;         // A file that references the object.
+  uint64_t offset = 0;  // The offset of the reference in that file.
+};
+
+// Processes objects on its own threads while the caller walks the tree.
+class WarmupPool {
+ public:
+  WarmupPool(client::MetaClient& meta, object::DiskCacheStore& cache, WarmupMode mode, size_t threads)
+      : meta_(meta), cache_(cache), mode_(mode) {
+    for (size_t i = 0; i < threads; ++i) threads_.emplace_back([this] { RunWorker(); });
+  }
+  ~WarmupPool() { Finish(/*drop=*/true); }
+
+  // Enqueues an object. Returns false if the queue stayed full for kProgressInterval; the caller then
+  // retries.
+  bool Add(const WarmupObject& item) {
+    MutexLock lock(mu_);
+    const auto until = std::chrono::steady_clock::now() + kProgressInterval;
+    while (queue_.size() >= kMaxQueue) {
+      if (!progress_.WaitUntil(mu_, until) && queue_.size() >= kMaxQueue) return false;
+    }
+    if (!seen_.insert(item.name.object_id).second) return true;
+    ++objects_;
+    bytes_ += item.bytes;
+    queue_.push_back(item);
+    work_.NotifyOne();
+    return true;
+  }
+  void AddFile() {
+    MutexLock lock(mu_);
+    ++files_;
+  }
+  // Waits up to kProgressInterval. Returns true if all objects have been processed.
+  bool AwaitEmpty() {
+    MutexLock lock(mu_);
+    const auto until = std::chrono::steady_clock::now() + kProgressInterval;
+    while (!(queue_.empty() && busy_ == 0) && progress_.WaitUntil(mu_, until)) {
+    }
+    return queue_.empty() && busy_ == 0;
+  }
+  void Finish(bool drop) {
+    {
+      MutexLock lock(mu_);
+      if (drop) queue_.clear();
+      stop_ = true;
+    }
+    work_.NotifyAll();
+    for (auto& t : threads_) {
+      if (t.joinable()) t.join();
+    }
+  }
+  // Counts the objects that later ones have evicted again. Call it after Finish.
+  void Recount() {
+    MutexLock lock(mu_);
+    for (const auto& [name, bytes] : filled_) {
+      if (cache_.IsCached(name)) continue;
+      --cached_objects_;
+      cached_bytes_ -= bytes;
+      if (failed_++ == 0)
+        failure_ = "an object was evicted again, so the cache may be too small; see --cache-size";
+    }
+  }
+  ControlFields Totals() {
+    MutexLock lock(mu_);
+    return {{"files", files_},
+            {"objects", objects_},
+            {"bytes", bytes_},
+            {"done", done_},
+            {"cached_objects", cached_objects_},
+            {"cached_bytes", cached_bytes_},
+            {"changed", changed_},
+            {"failed", failed_},
+            {"failure", failure_}};
+  }
+
+ private:
+  // The file may have been deleted or rewritten meanwhile.
+  bool IsStillReferenced(const WarmupObject& item) {
+    const auto records = meta_.GetChunkRecords(item.file, item.offset, 1);
+    if (!records) return records.error().code() != Code::kNotFound;
+    return std::ranges::count(*records, item.name.object_id, &meta::ChunkRecord::object_id) > 0;
+  }
+  void RunWorker() {
+    RelockableMutexLock lock(mu_);
+    while (true) {
+      while (!stop_ && queue_.empty()) work_.Wait(mu_);
+      if (queue_.empty()) return;
+      const WarmupObject item = queue_.front();
+      queue_.pop_front();
+      ++busy_;
+      lock.Unlock();
+      const bool before = cache_.IsCached(item.name);
+      Status s;
+      bool changed = false;
+      if (mode_ == WarmupMode::kFill && !before) {
+        s = cache_.Warm(item.name, item.digest);
+        changed = s.ok();
+        if (s.code() == Code::kNotFound && !IsStillReferenced(item)) s = {};
+      } else if (mode_ == WarmupMode::kEvict && before) {
+        changed = cache_.Evict(item.name);
+      }
+      const bool after = mode_ == WarmupMode::kCheck ? before : cache_.IsCached(item.name);
+      lock.Lock();
+      --busy_;
+      ++done_;
+      changed_ += changed;
+      cached_objects_ += after;
+      cached_bytes_ += after ? item.bytes : 0;
+      if (after && mode_ == WarmupMode::kFill) filled_.emplace_back(item.name, item.bytes);
+      if (!s.ok() && failed_++ == 0) failure_ = s.ToString();
+      progress_.NotifyAll();
+    }
+  }
+
+  client::MetaClient& meta_;
+  object::DiskCacheStore& cache_;
+  const WarmupMode mode_;
+  Mutex mu_;
+  CondVar work_, progress_;
+  std::deque<WarmupObject> queue_ CURVEFS_GUARDED_BY(mu_);
+  std::set<ObjectId> seen_ CURVEFS_GUARDED_BY(mu_);
+  std::vector<std::pair<object::ObjectName, uint64_t>> filled_
+      CURVEFS_GUARDED_BY(mu_);  // Names and sizes in bytes.
+  size_t busy_ CURVEFS_GUARDED_BY(mu_) = 0;
+  bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
+  uint64_t files_ CURVEFS_GUARDED_BY(mu_) = 0, objects_ CURVEFS_GUARDED_BY(mu_) = 0,
+                  bytes_ CURVEFS_GUARDED_BY(mu_) = 0, done_ CURVEFS_GUARDED_BY(mu_) = 0;
+  uint64_t cached_objects_ CURVEFS_GUARDED_BY(mu_) = 0, cached_bytes_ CURVEFS_GUARDED_BY(mu_) = 0,
+                           changed_ CURVEFS_GUARDED_BY(mu_) = 0, failed_ CURVEFS_GUARDED_BY(mu_) = 0;
+  std::string failure_ CURVEFS_GUARDED_BY(mu_);
+  std::vector<std::thread> threads_;
+};
+
+// Returns the objects that hold the current data of `file`.
+Result<std::vector<WarmupObject>> ObjectsOf(client::MetaClient& meta, const curvefs::meta::Inode& file) {
+  std::vector<WarmupObject> out;
+  if (file.length == 0) return out;
+  auto records = meta.GetChunkRecords(file.id, 0, file.length);
+  if (!records) {
+    if (records.error().code() == Code::kNotFound) return out;  // The file has been deleted.
+    return Fail(records.error());
+  }
+  std::set<size_t> visible;
+  for (const curvefs::meta::Piece& piece : curvefs::meta::Resolve(*records, 0, file.length)) {
+    if (piece.record >= 0) visible.insert(static_cast<size_t>(piece.record));
+  }
+  for (size_t i : visible) {
+    const curvefs::meta::ChunkRecord& r = (*records)[i];
+    if (!r.in_object()) continue;
+    out.push_back({{r.object_id, r.block, r.compaction, meta.fs(), r.object_inode},
+                   r.digest,
+                   r.object_size,
+                   file.id,
+                   r.offset});
+  }
+  return out;
+}
+
+}  // namespace
+
+Result<ControlFields> Warmup(client::MetaClient& meta, object::DiskCacheStore* cache,
+                             const ControlFields& arguments, ControlProgress& progress) {
+  if (cache == nullptr) {
+    return Fail(Code::kNotSupported, "this mount has no disk cache; mount it with --cache-dir");
+  }
+  const auto inodes = FieldOr<std::vector<uint64_t>>(arguments, "inodes", {});
+  const auto mode_name = FieldOr<std::string>(arguments, "mode", "fill");
+  if (inodes.empty()) return Fail(Code::kInvalid, "the command 'warmup' needs the argument 'inodes'");
+  if (mode_name != "fill" && mode_name != "check" && mode_name != "evict") {
+    return Fail(Code::kInvalid,
+                fmt::format("unknown warmup mode '{}'; expected fill, check or evict", mode_name));
+  }
+  const WarmupMode mode = mode_name == "fill"    ? WarmupMode::kFill
+                          : mode_name == "check" ? WarmupMode::kCheck
+                                                 : WarmupMode::kEvict;
+  const uint64_t threads =
+      std::clamp<uint64_t>(FieldOr<uint64_t>(arguments, "threads", 8), 1, kMaxWarmupThreads);
+  if (mode != WarmupMode::kCheck) cache->AwaitFills();
+  WarmupPool pool(meta, *cache, mode, mode == WarmupMode::kFill ? threads : 1);
+  SteadyTime last_report = Clock::System().Steady();
+  auto report_progress = [&] {
+    if (progress.cancelled()) return false;
+    if (Clock::System().Steady() - last_report < kProgressInterval) return true;
+    last_report = Clock::System().Steady();
+    return progress.Report(pool.Totals());
+  };
+  for (uint64_t id : inodes) {
+    auto top = meta.GetInode(InodeId(id));
+    if (!top) {
+      if (top.error().code() == Code::kNotFound) continue;
+      return Fail(top.error());
+    }
+    RETURN_IF_ERROR(WalkTree(meta, *top, [&](const std::string&, const curvefs::meta::Inode& at) -> Status {
+      if (!report_progress()) return Code::kInterrupted;
+      if (!at.is_file()) return {};
+      pool.AddFile();
+      ASSIGN_OR_RETURN(const auto objects, ObjectsOf(meta, at));
+      for (const WarmupObject& item : objects) {
+        while (!pool.Add(item)) {
+          if (!report_progress()) return Code::kInterrupted;
+        }
+      }
+      return {};
+    }));
+  }
+  while (!pool.AwaitEmpty()) {
+    if (!report_progress()) return Fail(Code::kInterrupted);
+  }
+  pool.Finish(/*drop=*/false);
+  pool.Recount();
+  return pool.Totals();
+}
+
+}  // namespace curvefs::fs

@@ -1,0 +1,27 @@
+// The control command "warmup", which loads the objects of files into the disk cache, checks whether they are
+// cached, or evicts them.
+#pragma once
+
+#include "base/status.h"
+#include "client/meta_client.h"
+#include "fs/control_server.h"
+#include "object/cache/disk_cache_store.h"
+
+namespace curvefs::fs {
+
+inline constexpr uint64_t kMaxWarmupThreads = 64;
+
+// The arguments are "inodes" (files and tops of trees), "mode" ("fill", "check" or "evict") and "threads"
+// (the number of concurrent reads). The progress lines and the result have these totals:
+//
+//   files, objects, bytes         The files that were found, and the objects that they reference.
+//   done                          The objects that have been processed.
+//   cached_objects, cached_bytes  Those that are in the cache afterward.
+//   changed                       Those that were loaded or evicted.
+//   failed, failure               The number of errors, and the first message.
+//
+// Returns kNotSupported if `cache` is null.
+Result<ControlFields> Warmup(client::MetaClient& meta, object::DiskCacheStore* cache,
+                             const ControlFields& arguments, ControlProgress& progress);
+
+}  // namespace curvefs::fs

@@ -1,0 +1,73 @@
+// ReaderPool decides which workers read requests from the kernel (see ADR 0002).
+//
+// Waking a thread costs more than most operations, and the kernel wakes one per request if several sleep in
+// read(2). So the pool keeps as few readers as possible, initially one, and a reader polls briefly before it
+// sleeps; under load it never sleeps. A reader that is about to block leaves the pool. The most recently
+// parked worker replaces it, because its stack is still in the CPU caches. The pool grows while requests
+// queue up, and shrinks to one reader when idle.
+#pragma once
+
+#include <atomic>
+#include <chrono>
+#include <vector>
+
+#include "base/mutex.h"
+
+namespace curvefs::fuse {
+
+// Thread-safe.
+class ReaderPool {
+ public:
+  explicit ReaderPool(int max_readers) : max_readers_(max_readers) {}  // `max_readers` must be at least 1.
+
+  // Blocks until the calling thread becomes a reader. Returns false after Stop().
+  bool Enter();
+  // Ends the calling thread's turn as a reader, so that another worker can take over.
+  void Leave();
+  // Called by an idle reader. Leaves and returns true, unless it is the only reader.
+  bool LeaveIfSpare();
+  // Allows one more reader, up to the limit.
+  void Grow();
+  // Makes all current and future calls to Enter() return false.
+  void Stop();
+  // Returns the number of threads that are blocked in Enter().
+  size_t waiting() const {
+    MutexLock lock(mu_);
+    return waiting_.size();
+  }
+
+ private:
+  struct Waiter {
+    CondVar wake;
+    bool promoted = false;  // The thread has become a reader.
+  };
+  void PromoteWaiters() CURVEFS_REQUIRES(mu_);
+
+  const int max_readers_;
+  mutable Mutex mu_;
+  // A LIFO stack. Each Waiter is on its thread's stack.
+  std::vector<Waiter*> waiting_ CURVEFS_GUARDED_BY(mu_);
+  int readers_ CURVEFS_GUARDED_BY(mu_) = 0;
+  int wanted_ CURVEFS_GUARDED_BY(mu_) = 1;
+  bool stopped_ CURVEFS_GUARDED_BY(mu_) = false;
+};
+
+// Predicts whether a small READ finishes faster than another thread could wake up. If so, a reader serves it
+// without leaving the ReaderPool. Thread-safe.
+class QuickReads {
+ public:
+  static constexpr uint32_t kMaxBytes = 64 << 10;  // The largest READ that counts as small.
+  static constexpr std::chrono::nanoseconds kQuick = std::chrono::microseconds(200);
+
+  bool Likely() const { return average_ns_.load(std::memory_order_relaxed) <= kQuick.count(); }
+  // Records the duration of a small READ. Concurrent calls may lose a sample.
+  void Record(std::chrono::nanoseconds time) {
+    const int64_t average = average_ns_.load(std::memory_order_relaxed);
+    average_ns_.store(average + (time.count() - average) / 8, std::memory_order_relaxed);
+  }
+
+ private:
+  std::atomic<int64_t> average_ns_ = 0;  // An exponentially weighted moving average.
+};
+
+}  // namespace curvefs::fuse

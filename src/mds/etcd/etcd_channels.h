@@ -1,0 +1,77 @@
+// State that all calls to etcd share: the gRPC channels, the current endpoint, and the loop for callbacks.
+// Internal to etcd_*.cc, because it exposes gRPC headers.
+#pragma once
+
+#include <grpcpp/generic/generic_stub.h>
+#include <grpcpp/grpcpp.h>
+#include <grpcpp/impl/codegen/proto_utils.h>
+
+#include <functional>
+#include <memory>
+#include <set>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "base/loop.h"
+#include "base/mutex.h"
+#include "mds/etcd/coordinator.h"
+#include "mds/etcd/etcd_coordinator.h"
+
+namespace curvefs::mds {
+
+// Owned jointly by the coordinator and every call in flight. Post and Leave may be called from gRPC's
+// threads; all other methods run on the loop.
+class EtcdChannels : public std::enable_shared_from_this<EtcdChannels> {
+ public:
+  EtcdChannels(Loop& loop, Duration attempt, std::vector<std::shared_ptr<grpc::Channel>> channels)
+      : loop_(loop), attempt_(attempt), channels_(std::move(channels)) {}
+
+  Loop& loop() { return loop_; }
+  Duration attempt() const { return attempt_; }
+  size_t size() const { return channels_.size(); }
+  size_t current() const { return current_; }
+  const std::shared_ptr<grpc::Channel>& channel() const { return channels_[current_]; }
+  // Switches to the next endpoint, unless another call has already switched away from `failed`.
+  void Failed(size_t failed) {
+    if (failed == current_) current_ = (current_ + 1) % channels_.size();
+  }
+
+  // Enter registers a gRPC call, and Leave unregisters it from any thread. Close cancels the registered
+  // calls, waits for them, and releases the channels.
+  //
+  // A context holds a reference to its channel. The last channel must not be destroyed on a gRPC thread,
+  // because that destroys the completion queue, which joins those threads. Leave therefore destroys the
+  // context before Close can return.
+  void Enter(grpc::ClientContext* context);
+  void Leave(std::unique_ptr<grpc::ClientContext> context);
+  void Cancel(grpc::ClientContext* context);  // Does nothing after Leave.
+  void Close();
+  // Runs `task` on the loop, unless Close has been called by then.
+  void Post(std::function<void()> task);
+  void After(Duration delay, std::function<void()> task);
+  bool closed() const { return *closed_; }
+
+ private:
+  Loop& loop_;
+  const Duration attempt_;
+  std::vector<std::shared_ptr<grpc::Channel>> channels_;  // Empty after Close.
+  size_t current_ = 0;
+  std::shared_ptr<bool> closed_ = std::make_shared<bool>(false);  // Accessed only on the loop.
+
+  Mutex mu_;  // Leaf lock. TryCancel is safe under it because it runs no callbacks.
+  CondVar changed_;
+  std::set<grpc::ClientContext*> open_ CURVEFS_GUARDED_BY(mu_);
+  size_t leaving_ CURVEFS_GUARDED_BY(mu_) = 0;
+};
+
+void SetDeadline(grpc::ClientContext* context, Duration from_now);
+// Converts an etcd error. `lost` is the code to use if no reply arrived.
+Status FromGrpc(const grpc::Status& status, Code lost);
+// Returns true if no reply arrived, so that the call may succeed later or on another endpoint.
+bool IsLost(const grpc::Status& status);
+
+std::unique_ptr<Watch> WatchEtcd(std::shared_ptr<EtcdChannels> channels, const KeyRange& range, Revision from,
+                                 Coordinator::Events events);
+
+}  // namespace curvefs::mds

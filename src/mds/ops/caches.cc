@@ -1,0 +1,83 @@
+// Records of client write-back caches that hold pending uploads. See ADR 0018.
+#include <algorithm>
+#include <utility>
+
+#include "mds/ops/operations.h"
+#include "proto/shared_numbers.h"
+
+namespace curvefs::mds {
+namespace {
+
+constexpr size_t kMaxCaches = 1000;  // Per file system.
+
+const proto::WritebackCacheInfo* FindWritebackCache(const State& state, uint32_t fs, const std::string& id) {
+  return state.Find<proto::WritebackCacheInfo>(CacheKey(fs, id));
+}
+
+size_t CountWritebackCaches(const State& state, uint32_t fs) {
+  size_t count = 0;
+  state.ForEach<proto::WritebackCacheInfo>(CacheKey(fs, ""), [&](const auto&) { ++count; });
+  return count;
+}
+
+// A cache record belongs to a directory instead of a token, so that a mount can restart with a new token.
+// `subdir` is the directory of the caller's token; empty for the whole file system.
+Status CheckCacheOwner(const proto::WritebackCacheInfo* record, const std::string& subdir) {
+  if (record == nullptr || (record->subdir() + "/").starts_with(subdir + "/")) return {};
+  return {Code::kNotPermitted, "cache " + record->id() +
+                                   " was recorded with a token for another directory; mount it with a token "
+                                   "for that directory until its uploads are complete"};
+}
+
+}  // namespace
+
+bool DropWritebackCache(StateTxn& txn, uint32_t fs, const std::string& id) {
+  const auto* row = FindWritebackCache(txn.state(), fs, id);
+  if (row == nullptr) return false;
+  txn.Remove(proto::WritebackCacheInfo(*row));
+  return true;
+}
+
+Status SetWritebackCaches(StateTxn& txn, OpContext& context,
+                          const proto::SetWritebackCachesRequest& request) {
+  if (std::cmp_greater(request.cache_size() + request.done_size(), proto::kMaxCacheDirs))
+    return {Code::kTooBig, "a mount can have at most 64 cache directories"};
+  const State& state = txn.state();
+  const proto::FsInfo* found = state.Find<proto::FsInfo>(FsKey(request.fs_id()));
+  if (found == nullptr) return FsNotFound(request.fs_id());
+  const auto* mount = state.Find<proto::Mountpoint>(MountKey(request.fs_id(), request.session_id()));
+  if (mount == nullptr) return {Code::kFenced, "the mount's session has ended"};
+  RETURN_IF_ERROR(CheckMountToken(state, *found, *mount, request.token(), context.now_s()));
+  const auto* token = state.Find<proto::FsToken>(TokenKey(request.fs_id(), mount->token_id()));
+  if (token != nullptr && token->read_only())
+    return {Code::kNotPermitted, "a read-only token cannot register a write-back cache"};
+
+  const std::string subdir = token != nullptr ? token->subdir() : std::string();
+  const uint32_t fs = request.fs_id();
+  for (const proto::WritebackCacheInfo& cache : request.done()) {
+    const auto* known = FindWritebackCache(state, fs, cache.id());
+    RETURN_IF_ERROR(CheckCacheOwner(known, subdir));
+    if (known != nullptr && known->round() <= cache.round()) DropWritebackCache(txn, fs, cache.id());
+  }
+  for (proto::WritebackCacheInfo cache : request.cache()) {
+    if (cache.id().empty() || cache.id().size() > proto::kMaxCacheIdBytes ||
+        cache.host().size() + cache.dir().size() > kMaxText)
+      return {Code::kInvalid, "the id, host or path of a cache directory is missing or too long"};
+    const auto* known = FindWritebackCache(state, fs, cache.id());
+    RETURN_IF_ERROR(CheckCacheOwner(known, subdir));
+    // A late request is ignored. A token for a subdirectory cannot retain a record by claiming a high round.
+    if (known != nullptr && known->subdir() == subdir && known->round() > cache.round()) continue;
+    cache.set_fs_id(fs);
+    cache.set_subdir(subdir);
+    txn.Put(std::move(cache));
+  }
+  if (CountWritebackCaches(state, fs) > kMaxCaches)
+    return {Code::kTooBig,
+            fmt::format("file system '{}' already has {} write-back caches with pending uploads",
+                        found->fs_name(), kMaxCaches)};
+  // Removals are never rate-limited: a leftover record would block the deletion of freed objects, and a mount
+  // cannot remove more records than were added.
+  return request.cache_size() == 0 ? Status() : CheckRate(context, *mount, txn.size(), txn.bytes());
+}
+
+}  // namespace curvefs::mds

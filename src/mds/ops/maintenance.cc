@@ -1,0 +1,257 @@
+// Background changes to the state: spare partitions, recovery after an etcd restore, and the removal of
+// deleted file systems.
+#include <algorithm>
+#include <optional>
+#include <utility>
+
+#include "mds/ops/operations.h"
+#include "mds/schedule/placement.h"
+#include "proto/shared_numbers.h"
+
+namespace curvefs::mds {
+namespace {
+
+constexpr size_t kMaxRowsPerTxn = 60;  // Bounds the size of one transaction.
+// The cluster-wide counters. Partition ids are recovered from the reported replicas instead.
+constexpr const char* kSharedCounters[] = {kFsIds,     kSessionIds,        kTokenIds,      kPoolIds,
+                                           kZoneIds,   kServerIds,         kMetaserverIds, kCopysetIds,
+                                           kObjectIds, kReplicaGenerations};
+constexpr uint64_t kMaxPlausibleWideId = uint64_t{1} << 60;  // For counters of 64-bit ids.
+
+uint64_t Value(const State& state, const char* counter) {
+  const auto* row = state.Find<proto::Counter>(CounterKey(counter));
+  return row == nullptr ? 0 : row->value();
+}
+
+// Returns true if the metaserver has seen a later MDS epoch that is small enough to skip past.
+bool KnowsLaterEpoch(const proto::HeartbeatRequest& heartbeat, uint64_t epoch) {
+  return heartbeat.mds_epoch() > epoch && heartbeat.mds_epoch() < proto::kMaxMdsEpoch / 2;
+}
+
+std::optional<uint32_t> PoolOf(const State& state, uint32_t metaserver) {
+  const auto* row = state.Find<proto::Metaserver>(MetaserverKey(metaserver));
+  const proto::Zone* zone = row == nullptr ? nullptr : ZoneOf(state, *row);
+  return zone == nullptr ? std::nullopt : std::optional(zone->pool_id());
+}
+
+// Returns the highest id that the metaserver has seen, for each counter.
+std::map<const char*, uint64_t> HighestIds(const proto::HeartbeatRequest& heartbeat) {
+  std::map<const char*, uint64_t> highest;
+  const auto note = [&](const char* counter, uint64_t id) {
+    if (id <= kMaxPlausibleId) highest[counter] = std::max(highest[counter], id);
+  };
+  const auto note_replica = [&](uint64_t replica) {
+    note(kMetaserverIds, replica & 0xffffffff);
+    note(kReplicaGenerations, replica >> 32);
+  };
+  for (const auto& replica : heartbeat.copyset()) {
+    note(kCopysetIds, replica.copyset_id());
+    note(kFsIds, replica.fs_id());
+    note_replica(replica.replica_id());
+    for (const auto& peer : replica.peer()) {
+      if (!peer.learner())
+        note_replica(peer.replica_id());  // A learner's id may be an administrator's typing error.
+    }
+  }
+  for (const char* counter : kSharedCounters) {
+    const auto last = heartbeat.last_ids().find(counter);
+    if (last == heartbeat.last_ids().end()) continue;
+    const bool wide = counter == kSessionIds || counter == kObjectIds;
+    if (last->second <= (wide ? kMaxPlausibleWideId : kMaxPlausibleId))
+      highest[counter] = std::max<uint64_t>(highest[counter], last->second);
+  }
+  return highest;
+}
+
+// Returns some copysets that the metaserver leads, that belong to known file systems, and that are missing
+// from the state. All copysets of a file system share a hash seed, which distinguishes it from an earlier
+// file system with the same id.
+std::vector<proto::Copyset> MissingCopysets(const State& state, const proto::HeartbeatRequest& heartbeat) {
+  std::vector<proto::Copyset> found;
+  for (const auto& replica : heartbeat.copyset()) {
+    if (found.size() == kMaxRowsPerTxn / 4) break;
+    const auto id = static_cast<uint32_t>(replica.copyset_id());
+    if (!replica.leads() || replica.copyset_id() > kMaxPlausibleId ||
+        state.Find<proto::Copyset>(CopysetKey(id)) != nullptr ||
+        Value(state, CopysetTombstone(id, replica.copyset_uuid()).c_str()) != 0)
+      continue;
+    const auto* info = state.Find<proto::FsInfo>(FsKey(replica.fs_id()));
+    const auto* root = state.Find<proto::Partition>(PartitionKey(replica.fs_id(), 0));
+    const auto* first =
+        root == nullptr ? nullptr : state.Find<proto::Copyset>(CopysetKey(root->copyset_id()));
+    if (info == nullptr || info->state() != proto::FS_INITED || first == nullptr ||
+        first->hash_seed() != replica.hash_seed())
+      continue;
+    proto::Copyset& copyset = found.emplace_back();
+    copyset.set_copyset_id(id);
+    copyset.set_pool_id(PoolOf(state, heartbeat.metaserver_id()).value_or(first->pool_id()));
+    copyset.set_state(proto::COPYSET_READY);
+    copyset.set_fs_id(replica.fs_id());
+    copyset.set_hash_seed(replica.hash_seed());
+    copyset.set_uuid(replica.copyset_uuid());
+    copyset.set_fs_uuid(replica.fs_uuid());
+    *copyset.mutable_peer() = replica.peer();
+  }
+  return found;
+}
+
+// Returns a copyset that is recorded as PLANNED although it is formatted, or null. The backup was taken
+// during its creation; it must be neither created again nor placed elsewhere.
+const proto::Copyset* CopysetCreatedSinceBackup(const State& state,
+                                                const proto::HeartbeatRequest& heartbeat) {
+  for (const auto& replica : heartbeat.copyset()) {
+    const auto* copyset = state.Find<proto::Copyset>(CopysetKey(static_cast<uint32_t>(replica.copyset_id())));
+    if (copyset != nullptr && copyset->state() == proto::COPYSET_PLANNED &&
+        copyset->uuid() == replica.copyset_uuid() && replica.partition_id_size() > 0)
+      return copyset;
+  }
+  return nullptr;
+}
+
+void MarkCreated(StateTxn& txn, proto::Copyset copyset) {
+  if (const auto* found = txn.state().Find<proto::FsInfo>(FsKey(copyset.fs_id()))) {
+    proto::FsInfo fs = *found;
+    fs.set_incomplete(false);
+    txn.Put(std::move(fs));
+  }
+  copyset.set_state(proto::COPYSET_READY);
+  txn.Put(std::move(copyset));
+}
+
+// Returns some partitions that the metaserver has and the state lacks. If the copyset of one is unknown too,
+// its copyset id is 0, and it is returned only so that its partition id is skipped.
+std::vector<proto::Partition> MissingPartitions(const State& state,
+                                                const proto::HeartbeatRequest& heartbeat) {
+  std::vector<proto::Partition> found;
+  for (const auto& replica : heartbeat.copyset()) {
+    const uint32_t fs = replica.fs_id();
+    const auto* info = state.Find<proto::FsInfo>(FsKey(fs));
+    if (info == nullptr || info->state() != proto::FS_INITED) continue;
+    const auto* copyset = state.Find<proto::Copyset>(CopysetKey(static_cast<uint32_t>(replica.copyset_id())));
+    const bool known =
+        copyset != nullptr && copyset->fs_id() == fs && copyset->hash_seed() == replica.hash_seed();
+    for (const uint32_t id : replica.partition_id()) {
+      if (found.size() == kMaxRowsPerTxn / 4) return found;
+      if (id >= kEndOfPartitionIds || state.Find<proto::Partition>(PartitionKey(fs, id)) != nullptr) continue;
+      if (!known && id < Value(state, PartitionIds(fs).c_str())) continue;
+      proto::Partition& partition = found.emplace_back(PartitionRow(fs, id));
+      partition.set_copyset_id(known ? copyset->copyset_id() : 0);
+      partition.set_formatted(true);
+    }
+  }
+  return found;
+}
+
+// Removes as many rows with the prefix as fit into the transaction.
+template <typename Row>
+void RemoveSome(StateTxn& txn, const std::string& prefix) {
+  std::vector<Row> rows;
+  txn.state().ForEach<Row>(prefix, [&](const Row& row) {
+    if (txn.size() + rows.size() + 2 < kMaxRowsPerTxn) rows.push_back(row);
+  });
+  for (const Row& row : rows) txn.Remove(row);
+}
+
+}  // namespace
+
+std::vector<std::pair<uint32_t, uint32_t>> PartitionsNeeded(const State& state) {
+  std::vector<std::pair<uint32_t, uint32_t>> needed;
+  for (const auto& [key, fs] : state.All<proto::FsInfo>()) {
+    if (fs.state() != proto::FS_INITED) continue;
+    uint32_t open = 0, all = 0;
+    state.ForEach<proto::Partition>(PartitionPrefix(fs.fs_id()), [&](const proto::Partition& partition) {
+      ++all;
+      open += partition.state() == proto::PARTITION_READ_WRITE;
+    });
+    if (open < all && open < kInitialPartitions) needed.emplace_back(fs.fs_id(), kInitialPartitions);
+  }
+  return needed;
+}
+
+uint64_t CommandEpoch(const State& state, uint64_t elected) {
+  return elected + Value(state, kEpochOffset);
+}
+
+bool IsBehind(const State& state, const proto::HeartbeatRequest& heartbeat, uint64_t command_epoch) {
+  if (KnowsLaterEpoch(heartbeat, command_epoch) || CopysetCreatedSinceBackup(state, heartbeat) != nullptr)
+    return true;
+  if (!MissingCopysets(state, heartbeat).empty() || !MissingPartitions(state, heartbeat).empty()) return true;
+  return std::ranges::any_of(HighestIds(heartbeat),
+                             [&](const auto& id) { return id.second > Value(state, id.first); });
+}
+
+Status CatchUp(StateTxn& txn, const proto::HeartbeatRequest& heartbeat, uint64_t elected) {
+  const uint64_t epoch = CommandEpoch(txn.state(), elected);
+  if (KnowsLaterEpoch(heartbeat, epoch)) SkipIds(txn, kEpochOffset, heartbeat.mds_epoch() - elected + 1);
+  if (const auto* created = CopysetCreatedSinceBackup(txn.state(), heartbeat)) MarkCreated(txn, *created);
+  for (const auto& [counter, id] : HighestIds(heartbeat)) SkipIds(txn, counter, id);
+  for (const proto::Copyset& copyset : MissingCopysets(txn.state(), heartbeat)) txn.Put(copyset);
+  for (const proto::Partition& partition : MissingPartitions(txn.state(), heartbeat)) {
+    SkipIds(txn, PartitionIds(partition.fs_id()).c_str(), partition.partition_id() + 1);
+    if (partition.copyset_id() != 0) txn.Put(partition);
+  }
+  return {};
+}
+
+void FillLastIds(const State& state, proto::HeartbeatResponse* response) {
+  for (const char* counter : kSharedCounters)
+    (*response->mutable_last_ids())[counter] = Value(state, counter);
+}
+
+// Does not use StateTxn::NextIds, because skipping ids is allowed while allocating them is not.
+void SkipIds(StateTxn& txn, const char* counter, uint64_t id) {
+  if (id <= Value(txn.state(), counter)) return;
+  proto::Counter row;
+  row.set_name(counter);
+  row.set_value(id);
+  txn.Put(std::move(row));
+}
+
+std::vector<uint32_t> FileSystemsToPurge(const State& state) {
+  std::vector<uint32_t> ids;
+  for (const auto& [key, fs] : state.All<proto::FsInfo>()) {
+    if (fs.state() != proto::FS_DELETING) continue;
+    // The partition counter is the last row to be removed before the file system's own record.
+    if (!fs.data_left() || Value(state, PartitionIds(fs.fs_id()).c_str()) != 0) ids.push_back(fs.fs_id());
+  }
+  return ids;
+}
+
+Status PurgeFs(StateTxn& txn, uint32_t id) {
+  const auto* found = txn.state().Find<proto::FsInfo>(FsKey(id));
+  if (found == nullptr) return FsNotFound(id);
+  if (found->state() != proto::FS_DELETING) return {Code::kInvalid, "the file system is not being deleted"};
+  const proto::FsInfo fs = *found;
+  std::vector<proto::Partition> partitions;
+  txn.state().ForEach<proto::Partition>(PartitionPrefix(id), [&](const proto::Partition& partition) {
+    if (partitions.size() < kMaxRowsPerTxn) partitions.push_back(partition);
+  });
+  for (const auto& partition : partitions) txn.Remove(partition);
+  if (partitions.size() == kMaxRowsPerTxn) return {};
+  // Next, delete its copysets, except those that hold partitions of another file system.
+  std::set<uint32_t> used;
+  for (const auto& [key, partition] : txn.state().All<proto::Partition>())
+    used.insert(partition.copyset_id());
+  std::vector<proto::Copyset> copysets;
+  for (const auto& [key, copyset] : txn.state().All<proto::Copyset>()) {
+    if (copyset.fs_id() != id || used.contains(copyset.copyset_id())) continue;
+    if (txn.size() + 2 * copysets.size() + 1 >= kMaxRowsPerTxn) break;
+    copysets.push_back(copyset);
+  }
+  for (const auto& copyset : copysets) DeleteCopyset(txn, copyset);
+  RemoveSome<proto::FsToken>(txn, TokenPrefix(id));
+  RemoveSome<proto::FsToken>(txn, RevokedTokenKey(id, ""));
+  RemoveSome<proto::WritebackCacheInfo>(txn, CacheKey(id, ""));
+  if (txn.size() + 2 >= kMaxRowsPerTxn) return {};
+  if (const auto* counter = txn.state().Find<proto::Counter>(CounterKey(PartitionIds(id)))) {
+    const proto::Counter row = *counter;
+    txn.Remove(row);
+  }
+  if (fs.data_left()) return {};
+  // Lets metaservers drop its access rules.
+  if (fs.require_token()) SkipIds(txn, FsTombstone(fs.uuid()).c_str(), 1);
+  txn.Remove(fs);
+  return {};
+}
+
+}  // namespace curvefs::mds

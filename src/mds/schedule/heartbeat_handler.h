@@ -1,0 +1,93 @@
+// Handles metaserver heartbeats and replies with commands. Once per heartbeat interval it also runs the
+// schedulers and background maintenance. All calls run on the loop. A handler serves one leadership epoch.
+#pragma once
+
+#include <deque>
+#include <functional>
+#include <memory>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "base/loop.h"
+#include "mds/metaservers.h"
+#include "mds/ops/operations.h"
+#include "mds/schedule/heartbeat_tracker.h"
+#include "mds/schedule/schedule.h"
+
+namespace curvefs::mds {
+
+class HeartbeatHandler {
+ public:
+  using MutateFn =
+      std::function<void(std::function<Status(StateTxn&, OpContext&)>, std::function<void(Status)>)>;
+  // `mutate` commits a state change, like Mds::Mutate. `state`, `context` and `metaservers` must outlive this
+  // object. `metaservers` may be null, in which case heartbeats are never requested ahead of time.
+  HeartbeatHandler(Loop& loop, const State& state, OpContext& context, Metaservers* metaservers,
+                   uint64_t epoch, const HeartbeatOptions& heartbeat, const ScheduleOptions& schedule,
+                   MutateFn mutate);
+
+  Status Heartbeat(const proto::HeartbeatRequest& request, proto::HeartbeatResponse* response);
+  // A new leader cannot tell whether etcd was restored from a backup. Returns kUnavailable, with the remedy,
+  // until the metaservers have reported what they know: all that are not retired or, after a short grace
+  // period, a majority of them. Once it has returned OK, it always does.
+  Status CheckReports();
+  // Called after ids were allocated. Requests a heartbeat from all metaservers, at most once a second, so
+  // that they store the new counters without waiting for the next interval.
+  void PublishLastIds();
+  // Lists the metaservers that do not yet enforce the current access rules of a file system, and requests a
+  // heartbeat from each. kNotFound: no file system has that UUID.
+  Status GetAccessStatus(const proto::GetAccessStatusRequest& request,
+                         proto::GetAccessStatusResponse* response);
+  void GetOperators(proto::GetOperatorsResponse* response) const;
+  void ListMetaservers(proto::ListMetaserversResponse* response) const;
+  const Schedule& schedule() const { return schedule_; }
+
+ private:
+  void Round();
+  void RecordMembers();
+  void RunMaintenance();
+  // Adds partitions to a file system, unless another such change is in flight.
+  void AddPartitions(uint32_t fs, std::string reason, std::function<Status(StateTxn&, OpContext&)> change);
+  void RecordEvent(Notice notice);
+  uint32_t NextGeneration();
+  // Returns whether the state now contains everything that the heartbeat reports.
+  bool CatchUpWith(const proto::HeartbeatRequest& heartbeat);
+  void ConfirmTokenRequirements();
+  std::vector<uint32_t> Unreported() const;
+  void RequestHeartbeat(uint32_t metaserver);
+
+  template <typename F>
+  auto IfAlive(F f) {
+    return [alive = std::weak_ptr<bool>(alive_), f = std::move(f)](auto&&... args) mutable {
+      if (!alive.expired()) f(std::forward<decltype(args)>(args)...);
+    };
+  }
+
+  Loop& loop_;
+  const State& state_;
+  OpContext& context_;
+  Metaservers* const metaservers_;
+  const uint64_t epoch_;
+  const MutateFn mutate_;
+  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  HeartbeatTracker tracker_;
+  Schedule schedule_;
+  ClusterView view_;  // As of the last round.
+  struct Event {
+    SteadyTime at{};
+    Notice notice;
+  };
+  std::deque<Event> events_;      // Recent events, for `curvefs status`.
+  std::set<uint32_t> recording_;  // Copysets whose members are being recorded.
+  bool reserving_ = false, purging_ = false;
+  std::set<uint32_t> reported_;  // metaservers whose knowledge has been merged into the state
+  bool reports_complete_ = false;
+  bool publish_paused_ = false, publish_due_ = false;  // State of PublishLastIds.
+  std::set<uint32_t> requesting_;                      // metaservers with a RequestHeartbeat in flight
+  std::set<uint32_t> extending_;                       // File systems that are getting partitions.
+  std::set<uint32_t> replanning_;                      // Copysets that are being replanned.
+  std::set<std::string> logged_;                       // Events that have been logged.
+};
+
+}  // namespace curvefs::mds

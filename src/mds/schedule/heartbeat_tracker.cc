@@ -1,0 +1,407 @@
+#include "mds/schedule/heartbeat_tracker.h"
+
+#include <algorithm>
+
+#include "base/log.h"
+#include "mds/ops/operations.h"
+#include "mds/schedule/placement.h"
+
+namespace curvefs::mds {
+namespace {
+
+constexpr int kMaxPeers = 64;
+
+bool SamePeers(const google::protobuf::RepeatedPtrField<proto::CopysetPeer>& a,
+               const google::protobuf::RepeatedPtrField<proto::CopysetPeer>& b) {
+  auto ids = [](const auto& peers) {
+    std::set<std::pair<uint64_t, bool>> set;
+    for (const auto& peer : peers) set.emplace(peer.replica_id(), peer.learner());
+    return set;
+  };
+  return ids(a) == ids(b);
+}
+
+bool Has(const google::protobuf::RepeatedPtrField<proto::CopysetPeer>& peers, uint64_t replica) {
+  return std::ranges::any_of(peers, [&](const auto& peer) { return peer.replica_id() == replica; });
+}
+
+bool IsVoter(const google::protobuf::RepeatedPtrField<proto::CopysetPeer>& peers, uint64_t replica) {
+  return std::ranges::any_of(
+      peers, [&](const auto& peer) { return peer.replica_id() == replica && !peer.learner(); });
+}
+
+void FillAccessReply(const State& state, const proto::HeartbeatRequest& heartbeat,
+                     proto::HeartbeatResponse* response) {
+  FillAccess(state, response->mutable_access());
+  response->set_access_digest(AccessDigest(response->access()));
+  if (heartbeat.access_digest() == response->access_digest()) response->clear_access();
+  for (const auto& fs : heartbeat.extra_access().fs()) {
+    if (state.Find<proto::Counter>(CounterKey(FsTombstone(fs.fs_uuid()))) != nullptr)
+      response->add_deleted_fs_uuid(fs.fs_uuid());
+  }
+}
+
+}  // namespace
+
+Status HeartbeatTracker::RecordHeartbeat(const State& state, const proto::HeartbeatRequest& heartbeat,
+                                         SteadyTime now) {
+  const auto* row = state.Find<proto::Metaserver>(MetaserverKey(heartbeat.metaserver_id()));
+  const auto* cluster = state.Find<proto::ClusterInfo>(kClusterKey);
+  if (cluster == nullptr || cluster->uuid() != heartbeat.cluster_uuid())
+    return {Code::kNotPermitted, "the metaserver belongs to another cluster; check its --mds option"};
+  if (row == nullptr)
+    return {Code::kNotFound, fmt::format("metaserver {} is not registered", heartbeat.metaserver_id())};
+  if (row->token().empty() || row->token() != heartbeat.token())
+    return {Code::kNotPermitted,
+            fmt::format("the heartbeat does not carry the registration token of metaserver {}",
+                        row->metaserver_id())};
+  if (std::ranges::any_of(heartbeat.copyset(), [](const auto& r) { return r.peer_size() > kMaxPeers; }))
+    return {Code::kInvalid, "the heartbeat reports a copyset with too many members"};
+  Heartbeats& entry = heartbeats_[row->metaserver_id()];
+  // A metaserver that reports at the start of an epoch is assumed to have been online before it.
+  const SteadyTime before = entry.last == SteadyTime{} ? begun_ : entry.last;
+  if (now - before >= options_.unstable_after) {
+    entry.online_since = now;
+  } else if (entry.last == SteadyTime{}) {
+    entry.online_since = GracePeriodOver(now) ? now : begun_ - options_.stable_after;
+  }
+  entry.last = now;
+  entry.report = heartbeat;
+  for (const auto& replica : heartbeat.copyset()) {
+    const auto id = static_cast<uint32_t>(replica.copyset_id());
+    uint64_t& term = terms_[id];
+    term = std::max(term, replica.term());
+    if (!replica.leads() || replica.failure() != proto::OK) continue;
+    Leader& leader = leaders_[id];
+    // Ignore a deposed leader, or a report that a newer one has overtaken.
+    if (std::pair{replica.term(), replica.applied()} < std::pair{leader.term, leader.applied}) continue;
+    const auto* copyset = state.Find<proto::Copyset>(CopysetKey(id));
+    const bool ready = copyset != nullptr && copyset->state() == proto::COPYSET_READY;
+    const SteadyTime since = ready && SamePeers(leader.members, replica.peer()) ? leader.members_since : now;
+    leader = {row->metaserver_id(), replica.term(), replica.applied(), now,
+              replica.peer(),       since,          replica.pairs()};
+  }
+  return {};
+}
+
+std::set<uint32_t> HeartbeatTracker::FullCopysets() const {
+  std::set<uint32_t> full;
+  for (const auto& [id, leader] : leaders_) {
+    if (leader.records >= options_.copyset_records) full.insert(id);
+  }
+  return full;
+}
+
+proto::HeartbeatRequest HeartbeatTracker::WithoutForeignReplicas(const State& state,
+                                                                 proto::HeartbeatRequest heartbeat) {
+  auto& replicas = *heartbeat.mutable_copyset();
+  const auto foreign = std::remove_if(replicas.begin(), replicas.end(), [&](const auto& replica) {
+    const auto* ours = state.Find<proto::Copyset>(CopysetKey(static_cast<uint32_t>(replica.copyset_id())));
+    if (ours == nullptr) return false;
+    return (!replica.copyset_uuid().empty() && replica.copyset_uuid() != ours->uuid()) ||
+           (replica.hash_seed() != 0 && replica.hash_seed() != ours->hash_seed());
+  });
+  replicas.erase(foreign, replicas.end());
+  return heartbeat;
+}
+
+Duration HeartbeatTracker::Silence(uint32_t metaserver, SteadyTime now) const {
+  if (const auto entry = heartbeats_.find(metaserver); entry != heartbeats_.end())
+    return now - entry->second.last;
+  const auto first_seen = first_seen_.find(metaserver);
+  return now - (first_seen == first_seen_.end() ? begun_ : first_seen->second);
+}
+
+Health HeartbeatTracker::HealthOf(const proto::Metaserver& metaserver, SteadyTime now) const {
+  if (metaserver.token().empty()) return Health::kUnknown;
+  const Duration silence = Silence(metaserver.metaserver_id(), now);
+  if (silence >= options_.offline_after) return Health::kOffline;
+  if (silence >= options_.unstable_after) return Health::kUnstable;
+  return heartbeats_.contains(metaserver.metaserver_id()) ? Health::kOnline : Health::kUnknown;
+}
+
+std::vector<std::pair<uint32_t, google::protobuf::RepeatedPtrField<proto::CopysetPeer>>>
+HeartbeatTracker::MembersToRecord(const State& state) const {
+  std::vector<std::pair<uint32_t, google::protobuf::RepeatedPtrField<proto::CopysetPeer>>> changed;
+  for (const auto& [id, leader] : leaders_) {
+    const auto* copyset = state.Find<proto::Copyset>(CopysetKey(id));
+    if (copyset == nullptr || copyset->state() != proto::COPYSET_READY || leader.members.empty() ||
+        SamePeers(copyset->peer(), leader.members))
+      continue;
+    changed.emplace_back(id, leader.members);
+  }
+  return changed;
+}
+
+ClusterView HeartbeatTracker::View(const State& state, SteadyTime now) const {
+  ClusterView view;
+  for (const auto& [key, row] : state.All<proto::Metaserver>()) {
+    MetaserverView one{.id = row.metaserver_id(), .health = HealthOf(row, now), .retired = row.retired()};
+    const auto* zone = ZoneOf(state, row);
+    if (zone != nullptr) {
+      one.zone = zone->zone_id();
+      one.pool = zone->pool_id();
+    }
+    if (auto entry = heartbeats_.find(one.id); entry != heartbeats_.end()) {
+      one.stable = one.health == Health::kOnline && now - entry->second.online_since >= options_.stable_after;
+      const auto& report = entry->second.report;
+      one.full = static_cast<double>(report.disk_free_bytes()) <
+                 static_cast<double>(report.disk_bytes()) * (1 - options_.full_at);
+    }
+    view.metaservers[one.id] = one;
+  }
+  for (const auto& [key, row] : state.All<proto::Copyset>()) {
+    const auto* fs = state.Find<proto::FsInfo>(FsKey(row.fs_id()));
+    if (row.state() != proto::COPYSET_READY || fs == nullptr || fs->state() == proto::FS_DELETING) continue;
+    CopysetView& copyset = view.copysets[row.copyset_id()];
+    copyset.id = row.copyset_id();
+    copyset.pool = row.pool_id();
+    auto leader = leaders_.find(copyset.id);
+    if (leader == leaders_.end()) continue;
+    for (const auto& peer : leader->second.members)
+      copyset.members.push_back({peer.replica_id(), peer.learner()});
+    auto host = view.metaservers.find(leader->second.metaserver);
+    if (now - leader->second.at < options_.unstable_after && host != view.metaservers.end() &&
+        host->second.health == Health::kOnline)
+      copyset.leader = leader->second.metaserver;
+  }
+  for (const auto& [id, entry] : heartbeats_) {
+    for (const auto& replica : entry.report.copyset()) {
+      auto copyset = view.copysets.find(static_cast<uint32_t>(replica.copyset_id()));
+      if (copyset == view.copysets.end()) continue;
+      copyset->second.present.push_back(replica.replica_id());
+      // A full disk can recover, so it does not count as a failure.
+      if (replica.failure() == proto::OK || replica.failure() == proto::NO_SPACE) continue;
+      for (Member& member : copyset->second.members) member.failed |= member.replica == replica.replica_id();
+    }
+  }
+  // A voter has also failed if its metaserver no longer has it, for example after a restore of its directory.
+  for (auto& [id, copyset] : view.copysets) {
+    for (Member& member : copyset.members) {
+      const auto entry = heartbeats_.find(MetaserverOfReplica(member.replica));
+      member.failed |= !member.learner && entry != heartbeats_.end() &&
+                       entry->second.last >= leaders_.at(id).members_since + options_.unstable_after &&
+                       std::ranges::find(copyset.present, member.replica) == copyset.present.end();
+    }
+  }
+  return view;
+}
+
+void HeartbeatTracker::TrackNewMetaservers(const State& state, SteadyTime now) {
+  for (const auto& [key, row] : state.All<proto::Metaserver>())
+    first_seen_.try_emplace(row.metaserver_id(), now);
+}
+
+std::vector<Notice> HeartbeatTracker::StuckReplicas(const ClusterView& view, SteadyTime now) {
+  std::vector<Notice> events;
+  std::map<std::pair<uint32_t, uint64_t>, Behind> behind;
+  for (const auto& [metaserver, entry] : heartbeats_) {
+    for (const auto& replica : entry.report.copyset()) {
+      const auto id = static_cast<uint32_t>(replica.copyset_id());
+      const auto leader = leaders_.find(id);
+      if (!view.copysets.contains(id) || leader == leaders_.end() || replica.failure() != proto::OK ||
+          replica.applied() >= leader->second.applied ||
+          !IsVoter(leader->second.members, replica.replica_id()))
+        continue;
+      const std::pair key{id, replica.replica_id()};
+      const auto before = behind_.find(key);
+      const bool same = before != behind_.end() && before->second.applied == replica.applied();
+      Behind& it = behind[key] = same ? before->second : Behind{.applied = replica.applied(), .since = now};
+      if (entry.last - it.since < options_.stable_after || std::exchange(it.logged, true)) continue;
+      // The replica may be receiving a Raft snapshot, be unable to reach its leader, or have a divergent log.
+      events.push_back(
+          {FormatLogLine("replica is not catching up with its leader; check its metaserver's log",
+                         {{"copyset", id},
+                          {"replica", replica.replica_id()},
+                          {"applied", it.applied},
+                          {"leader_applied", leader->second.applied},
+                          {"stalled_for", now - it.since}}),
+           true});
+    }
+  }
+  behind_ = std::move(behind);
+  return events;
+}
+
+std::vector<Notice> HeartbeatTracker::HealthChanges(const ClusterView& view, SteadyTime now) {
+  std::vector<Notice> events;
+  for (const auto& [id, metaserver] : view.metaservers) {
+    Health& logged = logged_[id];
+    if (logged == metaserver.health) continue;
+    const bool bad = metaserver.health == Health::kUnstable || metaserver.health == Health::kOffline;
+    const LogFields fields = {{"metaserver", id}, {"silent_for", Silence(id, now)}};
+    std::string text = metaserver.health == Health::kOffline
+                           ? FormatLogLine("metaserver is offline; replacing its replicas", fields)
+                       : bad ? FormatLogLine("metaserver is unstable", fields)
+                             : FormatLogLine(fmt::format("metaserver is {}", ToString(metaserver.health)),
+                                             {{"metaserver", id}});
+    logged = metaserver.health;
+    events.push_back({std::move(text), bad});
+  }
+  return events;
+}
+
+std::set<uint32_t> HeartbeatTracker::Unreachable(const ClusterView& view) {
+  std::set<uint32_t> ids;
+  for (const auto& [id, metaserver] : view.metaservers) {
+    if (metaserver.health == Health::kUnstable || metaserver.health == Health::kOffline || metaserver.full)
+      ids.insert(id);
+  }
+  return ids;
+}
+
+std::set<uint32_t> HeartbeatTracker::Silent(const ClusterView& view) {
+  std::set<uint32_t> ids;
+  for (const auto& [id, metaserver] : view.metaservers) {
+    if (metaserver.health == Health::kUnstable || metaserver.health == Health::kOffline) ids.insert(id);
+  }
+  return ids;
+}
+
+// Replica ids are never reused, so a replica that the leader no longer lists can never be a member again.
+// That conclusion requires a leader with the highest known term that has reported after the replica did.
+bool HeartbeatTracker::IsOrphan(const State& state, const Schedule& schedule,
+                                const proto::CopysetStatus& replica, SteadyTime report) const {
+  const auto id = static_cast<uint32_t>(replica.copyset_id());
+  const auto* copyset = state.Find<proto::Copyset>(CopysetKey(id));
+  // Destroy the replica of an unknown copyset only if there is a tombstone. Without one, the state may have
+  // been restored from a backup that predates the copyset.
+  if (copyset == nullptr)
+    return state.Find<proto::Counter>(CounterKey(CopysetTombstone(id, replica.copyset_uuid()))) != nullptr;
+  if (copyset->state() != proto::COPYSET_READY || Has(copyset->peer(), replica.replica_id())) return false;
+  auto op = schedule.operators().find(id);
+  if (op != schedule.operators().end() && op->second.add == replica.replica_id()) return false;
+  auto leader = leaders_.find(id);
+  return leader != leaders_.end() && leader->second.term >= terms_.at(id) && leader->second.at >= report &&
+         !Has(leader->second.members, replica.replica_id());
+}
+
+void HeartbeatTracker::FillReply(const State& state, const ClusterView& view, const Schedule& schedule,
+                                 uint32_t metaserver, uint64_t epoch, bool grace_period_over,
+                                 proto::HeartbeatResponse* response) const {
+  response->set_interval_ms(static_cast<uint32_t>(
+      std::chrono::duration_cast<std::chrono::milliseconds>(options_.interval).count()));
+  FillLastIds(state, response);
+  auto peer_of = [&](uint64_t replica, proto::CopysetPeer* peer) {
+    peer->set_replica_id(replica);
+    const auto* row = state.Find<proto::Metaserver>(MetaserverKey(MetaserverOfReplica(replica)));
+    if (row != nullptr) peer->set_address(row->address());
+  };
+  std::set<uint32_t> neighbors;
+  auto neighbor = [&](uint64_t replica) {
+    const uint32_t id = MetaserverOfReplica(replica);
+    if (id != metaserver && neighbors.insert(id).second) peer_of(id, response->add_peer());
+  };
+  auto entry = heartbeats_.find(metaserver);
+  if (entry == heartbeats_.end()) return;
+  FillAccessReply(state, entry->second.report, response);
+  for (const auto& replica : entry->second.report.copyset()) {
+    const auto* copyset = state.Find<proto::Copyset>(CopysetKey(static_cast<uint32_t>(replica.copyset_id())));
+    if (copyset != nullptr) {
+      for (const auto& peer : copyset->peer()) neighbor(peer.replica_id());
+    }
+    for (const auto& peer : replica.peer()) neighbor(peer.replica_id());
+    if (!grace_period_over || !IsOrphan(state, schedule, replica, entry->second.last - options_.interval))
+      continue;
+    auto* destroy = response->add_command()->mutable_destroy();
+    proto::Copyset deleted;  // IsOrphan has found the tombstone of this UUID
+    deleted.set_copyset_id(static_cast<uint32_t>(replica.copyset_id()));
+    deleted.set_uuid(replica.copyset_uuid());
+    deleted.set_fs_uuid(replica.fs_uuid());
+    FillHeader(copyset != nullptr ? *copyset : deleted, epoch, destroy->mutable_header());
+    destroy->set_replica_id(replica.replica_id());
+    destroy->set_force(true);
+  }
+  for (const auto& [id, op] : schedule.operators()) {
+    auto copyset = view.copysets.find(id);
+    const auto* row = state.Find<proto::Copyset>(CopysetKey(id));
+    if (copyset == view.copysets.end() || row == nullptr) continue;
+    const NextStep next = NextStepOf(op, copyset->second, view);
+    if (next.at != metaserver || next.step == Step::kDone) continue;
+    if (op.add != 0) neighbor(op.add);
+    auto* command = response->add_command();
+    if (next.step == Step::kCreate) {
+      auto* create = command->mutable_create();
+      FillHeader(*row, epoch, create->mutable_header());
+      FillAccess(state, row->fs_id(), create->mutable_access());
+      create->set_replica_id(next.replica);
+      create->set_fs_id(row->fs_id());
+      create->set_hash_seed(row->hash_seed());
+      for (const auto& peer : row->peer()) neighbor(peer.replica_id());
+    } else if (next.step == Step::kTransfer) {
+      auto* transfer = command->mutable_transfer();
+      FillHeader(*row, epoch, transfer->mutable_header());
+      transfer->set_replica_id(next.replica);
+    } else {
+      auto* change = command->mutable_change();
+      FillHeader(*row, epoch, change->mutable_header());
+      change->set_change(next.step == Step::kAddLearner ? proto::ADD_LEARNER
+                         : next.step == Step::kPromote  ? proto::PROMOTE
+                                                        : proto::REMOVE);
+      peer_of(next.replica, change->mutable_peer());
+      // Guards against a command of the previous MDS leader that is still in flight.
+      change->set_voters(static_cast<uint32_t>(copyset->second.voters()));
+    }
+  }
+}
+
+std::set<uint32_t> HeartbeatTracker::AccessPending(const State& state, const Schedule& schedule, uint32_t fs,
+                                                   SteadyTime now) const {
+  std::set<uint32_t> pending;
+  for (const auto& [key, copyset] : state.All<proto::Copyset>()) {
+    if (copyset.fs_id() != fs) continue;
+    for (const auto& peer : copyset.peer()) pending.insert(MetaserverOfReplica(peer.replica_id()));
+    if (const auto leader = leaders_.find(copyset.copyset_id()); leader != leaders_.end()) {
+      for (const auto& peer : leader->second.members) pending.insert(MetaserverOfReplica(peer.replica_id()));
+    }
+    const auto op = schedule.operators().find(copyset.copyset_id());
+    if (op != schedule.operators().end() && op->second.add != 0)
+      pending.insert(MetaserverOfReplica(op->second.add));
+  }
+  // A replica that is not a member yet may be joining on the command of an operator or of an earlier MDS.
+  for (const auto& [id, entry] : heartbeats_) {
+    if (now - entry.last < options_.unstable_after &&
+        std::ranges::any_of(
+            entry.report.copyset(), [&](const auto& replica) { return replica.fs_id() == fs; }))
+      pending.insert(id);
+  }
+  proto::AccessRules rules;
+  FillAccess(state, &rules);
+  const std::string digest = AccessDigest(rules);
+  std::erase_if(pending, [&](uint32_t id) {
+    const auto entry = heartbeats_.find(id);
+    return entry != heartbeats_.end() && entry->second.report.access_digest() == digest;
+  });
+  return pending;
+}
+
+void HeartbeatTracker::List(const State& state, SteadyTime now,
+                            proto::ListMetaserversResponse* response) const {
+  std::map<uint32_t, uint32_t> replicas, leaders;
+  for (const auto& [key, row] : state.All<proto::Copyset>()) {
+    for (const auto& peer : row.peer()) ++replicas[MetaserverOfReplica(peer.replica_id())];
+  }
+  for (const auto& [id, leader] : leaders_) ++leaders[leader.metaserver];
+  for (const auto& [key, row] : state.All<proto::Metaserver>()) {
+    auto* out = response->add_metaserver();
+    *out->mutable_metaserver() = row;
+    out->mutable_metaserver()->clear_token();
+    const uint32_t id = row.metaserver_id();
+    const auto* zone = ZoneOf(state, row);
+    if (zone != nullptr) out->set_zone(zone->name());
+    out->set_health(static_cast<proto::MetaserverHealth>(HealthOf(row, now)));
+    out->set_replicas(replicas[id]);
+    out->set_leaders(leaders[id]);
+    if (row.token().empty()) continue;
+    out->set_silent_ms(static_cast<uint64_t>(
+        std::chrono::duration_cast<std::chrono::milliseconds>(Silence(id, now)).count()));
+    if (auto entry = heartbeats_.find(id); entry != heartbeats_.end()) {
+      out->set_version(entry->second.report.version());
+      out->set_disk_bytes(entry->second.report.disk_bytes());
+      out->set_disk_free_bytes(entry->second.report.disk_free_bytes());
+      out->set_sessions(entry->second.report.sessions());
+    }
+  }
+}
+
+}  // namespace curvefs::mds

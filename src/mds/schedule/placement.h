@@ -1,0 +1,27 @@
+// Chooses the metaservers for a new copyset. These are pure functions.
+#pragma once
+
+#include <cstdint>
+#include <set>
+#include <vector>
+
+#include "mds/state/state.h"
+
+namespace curvefs::mds {
+
+struct Placement {
+  uint32_t pool = 0;
+  std::vector<uint32_t> metaservers;  // Each in a different zone.
+};
+
+// Chooses the pool, then its zones, with the fewest replicas per metaserver, and in each zone the least
+// loaded metaserver. `random` breaks ties. Retired metaservers and those in `unreachable` are never chosen,
+// and manually registered ones only if there are too few others. Returns kUnavailable if no pool has usable
+// metaservers in `replicas` zones.
+Result<Placement> ChoosePlacement(const State& state, size_t replicas, const std::set<uint32_t>& unreachable,
+                                  uint64_t random);
+
+const proto::Zone* ZoneOf(const State& state,
+                          const proto::Metaserver& metaserver);  // Null if it has no zone.
+
+}  // namespace curvefs::mds

@@ -1,0 +1,157 @@
+// The steps of operators, and the conditions under which they end.
+#include "mds/schedule/schedule.h"
+
+#include <algorithm>
+
+#include "base/log.h"
+#include "mds/schedule/schedule_round.h"
+
+namespace curvefs::mds {
+namespace {
+
+const Member* Find(const CopysetView& copyset, uint64_t replica) {
+  auto found = std::ranges::find(copyset.members, replica, &Member::replica);
+  return found == copyset.members.end() ? nullptr : &*found;
+}
+
+bool IsOnline(const ClusterView& view, uint32_t metaserver) {
+  auto found = view.metaservers.find(metaserver);
+  return found != view.metaservers.end() && found->second.health == Health::kOnline;
+}
+
+// Returns true if the metaserver to be replaced has recovered before the new replica joined.
+bool IsObsolete(const Operator& op, const CopysetView& copyset, const ClusterView& view) {
+  if (op.by != Scheduler::kRecover || op.remove == 0 || Find(copyset, op.add) != nullptr) return false;
+  const Member* member = Find(copyset, op.remove);
+  if (member != nullptr && member->failed) return false;
+  auto old = view.metaservers.find(MetaserverOfReplica(op.remove));
+  return old != view.metaservers.end() && old->second.health == Health::kOnline && !old->second.retired;
+}
+
+// Returns true if a healthy replica must stay because its replacement is not online.
+bool IsNeeded(uint64_t replica, const Operator& op, const ClusterView& view) {
+  return op.add != 0 && !IsOnline(view, MetaserverOfReplica(op.add)) &&
+         IsOnline(view, MetaserverOfReplica(replica));
+}
+
+// Returns true if another voter has been removed since the start, by a delayed command of the previous MDS.
+bool LeavesTooFew(const Operator& op, const CopysetView& copyset) {
+  const Member& member = *Find(copyset, op.remove);
+  return !member.learner && !member.failed && copyset.voters() <= op.min_voters;
+}
+
+// Returns true if the new replica has failed or its metaserver is offline.
+bool TargetFailed(const Operator& op, const CopysetView& copyset, const ClusterView& view) {
+  const Member* added = op.add == 0 ? nullptr : Find(copyset, op.add);
+  if (op.add == 0 || (added != nullptr && !added->learner && !IsNeeded(op.remove, op, view))) return false;
+  if (added != nullptr && added->failed) return true;
+  auto target = view.metaservers.find(MetaserverOfReplica(op.add));
+  return target == view.metaservers.end() || target->second.health == Health::kOffline;
+}
+
+std::string Describe(std::string_view event, const Operator& op) {
+  std::string text = FormatLogLine(event, {{"copyset", op.copyset}});
+  if (op.add != 0) text = FormatLogLine(text, {{"to_metaserver", MetaserverOfReplica(op.add)}});
+  if (op.remove != 0) text = FormatLogLine(text, {{"from_metaserver", MetaserverOfReplica(op.remove)}});
+  if (op.lead != 0) text = FormatLogLine(text, {{"new_leader", op.lead}});
+  return FormatLogLine(text, {{"scheduler", ToString(op.by)}, {"reason", op.reason}});
+}
+
+}  // namespace
+
+const char* ToString(Health health) {
+  static constexpr const char* kNames[] = {"unknown", "online", "unstable", "offline"};
+  return kNames[static_cast<size_t>(health)];
+}
+const char* ToString(Scheduler scheduler) {
+  static constexpr const char* kNames[] = {"recover", "replica", "copyset", "leader"};
+  return kNames[static_cast<size_t>(scheduler)];
+}
+const char* ToString(Step step) {
+  static constexpr const char* kNames[] = {"create", "add learner", "promote", "transfer", "remove", "done"};
+  return kNames[static_cast<size_t>(step)];
+}
+
+NextStep NextStepOf(const Operator& op, const CopysetView& copyset, const ClusterView& view) {
+  if (op.add != 0) {
+    const Member* member = Find(copyset, op.add);
+    if (member == nullptr) {
+      if (std::ranges::find(copyset.present, op.add) == copyset.present.end())
+        return {Step::kCreate, MetaserverOfReplica(op.add), op.add};
+      return {Step::kAddLearner, copyset.leader, op.add};
+    }
+    if (member->learner) return {Step::kPromote, copyset.leader, op.add};
+  }
+  if (op.remove != 0 && Find(copyset, op.remove) != nullptr && !LeavesTooFew(op, copyset)) {
+    if (IsNeeded(op.remove, op, view)) return {Step::kRemove, 0, op.remove};
+    if (copyset.leader != MetaserverOfReplica(op.remove)) return {Step::kRemove, copyset.leader, op.remove};
+    // Transfer leadership first, because a leader does not remove itself.
+    for (const Member& member : copyset.members) {
+      if (!member.learner && !member.failed && member.replica != op.remove &&
+          IsOnline(view, MetaserverOfReplica(member.replica)))
+        return {Step::kTransfer, copyset.leader, member.replica};
+    }
+    return {Step::kTransfer, 0, 0};
+  }
+  if (op.lead != 0 && op.lead != copyset.leader) {
+    for (const Member& member : copyset.members) {
+      if (!member.learner && MetaserverOfReplica(member.replica) == op.lead)
+        return {Step::kTransfer, copyset.leader, member.replica};
+    }
+  }
+  return {};
+}
+
+void Schedule::RemoveFinishedOperators(const ClusterView& view, SteadyTime now, std::vector<Notice>* events) {
+  for (auto* until : {&paused_until_, &no_rebalance_until_})
+    std::erase_if(*until, [&](const auto& entry) { return entry.second <= now; });
+  for (auto it = operators_.begin(); it != operators_.end();) {
+    const Operator& op = it->second;
+    auto copyset = view.copysets.find(op.copyset);
+    std::string reason;
+    bool failed = false;
+    if (copyset == view.copysets.end()) {
+      reason = "the copyset was deleted";
+    } else if (const Step step = NextStepOf(op, copyset->second, view).step; step == Step::kDone) {
+      reason = "done";
+    } else if (IsObsolete(op, copyset->second, view)) {
+      reason = "the metaserver is back online";
+    } else if (op.lead != 0 && !IsOnline(view, op.lead)) {
+      reason = "the new leader's metaserver is silent";
+    } else if (failed = TargetFailed(op, copyset->second, view); failed) {
+      reason = "the new replica failed, or its metaserver is offline";
+    } else if (failed = now >= op.deadline; failed) {
+      reason = fmt::format("timed out at step '{}'", ToString(step));
+      if (op.add != 0) too_slow_.emplace(op.copyset, MetaserverOfReplica(op.add));
+    }
+    if (reason.empty()) {
+      ++it;
+      continue;
+    }
+    if (op.by == Scheduler::kCopyset) no_rebalance_until_[op.copyset] = now + options_.rebalance_interval;
+    if (failed) paused_until_[op.copyset] = now + options_.retry_after;
+    ++(reason == "done" ? done_ : abandoned_)[static_cast<size_t>(op.by)];
+    events->push_back({reason == "done"
+                           ? Describe("finished a copyset change", op)
+                           : FormatLogLine(Describe("abandoned a copyset change", op), {{"cause", reason}}),
+                       failed});
+    it = operators_.erase(it);
+  }
+}
+
+std::vector<Notice> Schedule::Tick(const ClusterView& view, SteadyTime now,
+                                   const std::function<uint32_t()>& generation) {
+  std::vector<Notice> events;
+  RemoveFinishedOperators(view, now, &events);
+  Round round(*this, view, now, generation);
+  round.Recover();
+  round.CheckReplicaCounts();
+  if (!round.is_recovering()) round.BalanceCopysets();
+  round.BalanceLeaders();
+  for (Operator& op : round.begun()) {
+    events.push_back({Describe("started a copyset change", op), false});
+  }
+  return events;
+}
+
+}  // namespace curvefs::mds

@@ -1,0 +1,178 @@
+#include "metaserver/handlers/confinement.h"
+
+#include <functional>
+#include <map>
+
+#include "meta/subtree.h"
+#include "proto/meta_methods.h"
+#include "proto/metaserver.pb.h"
+
+namespace curvefs::metaserver {
+namespace {
+
+using google::protobuf::Descriptor;
+using google::protobuf::Message;
+using namespace proto;  // NOLINT: the table names most of its messages
+
+// A mount reports an open file with a delay of up to this long, and may have deleted the file by then.
+constexpr Duration kOpenReportDelay = std::chrono::seconds(10);
+constexpr Timestamp kAlways{INT64_MIN};
+
+struct Scope {
+  const meta::Subtree& tree;
+  const MetaTarget& target;
+  uint64_t session;
+  Timestamp now;
+
+  // A session retains access to its open files wherever they move. A new leader does not know them during its
+  // grace period, so it accepts any file that was deleted inside the subtree.
+  Status Has(uint64_t inode) const {
+    const Timestamp trashed_since =
+        target.copyset->sessions().in_grace_period() ? kAlways : Timestamp{now.ns - kOpenReportDelay.count()};
+    const Status s = tree.CheckInode(InodeId(inode), trashed_since);
+    return s.code() == Code::kAccessDenied &&
+                   target.copyset->session_table().HasOpen(session, {target.fs, InodeId(inode)})
+               ? Status()
+               : s;
+  }
+  Status HasDirectory(uint64_t dir) const { return tree.CheckDirectory(InodeId(dir)); }
+
+  Status Check(const meta::Operand& operand) const {
+    switch (operand.role) {
+      case meta::Role::kInode:
+        return Has(operand.inode.value);
+      case meta::Role::kInodeOrAncestor:
+        return tree.IsAncestorOfTop(operand.inode) ? Status() : Has(operand.inode.value);
+      case meta::Role::kLinkSource:
+        return tree.CheckInode(operand.inode, std::nullopt);
+      case meta::Role::kDirectory:
+        return tree.CheckDirectory(operand.inode);
+      case meta::Role::kTrash:
+        return {};
+    }
+    return Code::kAccessDenied;
+  }
+
+  // What to do with the id of an inode that does not exist. The id may later belong to an inode outside the
+  // subtree, so it must be hidden from requests whose effect outlasts them.
+  enum class Missing { kHide, kPass };
+  Result<uint64_t> Hide(uint64_t inode, Missing missing) const {
+    const Status s = Has(inode);
+    if (s.ok() || (s.code() == Code::kNotFound && missing == Missing::kPass)) return inode;
+    if (s.code() == Code::kAccessDenied || s.code() == Code::kNotFound) return 0;
+    return Fail(s);
+  }
+  Status HideEach(google::protobuf::RepeatedField<uint64_t>* inodes) const {
+    for (uint64_t& inode : *inodes) {
+      ASSIGN_OR_RETURN(inode, Hide(inode, Missing::kHide));
+    }
+    return {};
+  }
+  template <typename Item>
+  Status HideEach(google::protobuf::RepeatedPtrField<Item>* items, Missing missing = Missing::kHide) const {
+    for (Item& item : *items) {
+      ASSIGN_OR_RETURN(const uint64_t inode, Hide(item.inode_id(), missing));
+      item.set_inode_id(inode);
+    }
+    return {};
+  }
+};
+
+using Rules = std::map<const Descriptor*, std::function<Status(const Scope&, Message&)>>;
+
+// Adds a rule for the request types that do not have one yet.
+template <typename... Request, typename Rule>
+void Allow(Rules& rules, Rule rule) {
+  (rules.emplace(Request::descriptor(),
+                 [rule](const Scope& s, Message& m) -> Status { return rule(s, static_cast<Request&>(m)); }),
+   ...);
+}
+
+Status NeedsFullTokenError() {
+  return {Code::kAccessDenied,
+          "the token is confined to a directory; this operation needs a token for the whole file system"};
+}
+
+void AllowNames(Rules& rules) {
+  Allow<LookupRequest, GetDentryRequest>(rules, [](const Scope& s, auto& in) {
+    return s.tree.CheckLookup(InodeId(in.parent_inode_id()), in.name(), s.now);
+  });
+  Allow<ReadDirRequest, ListDentryRequest>(
+      rules, [](const Scope& s, auto& in) { return s.HasDirectory(in.dir_inode_id()); });
+  Allow<CreateRequest>(rules, [](const Scope& s, auto& in) {
+    if (in.umask() != 0 || in.gid() != 0 || in.open_order() != 0) return s.HasDirectory(in.parent_inode_id());
+    return s.tree.CheckCreate(InodeId(in.parent_inode_id()), in.name(), in.mode(), in.uid(), s.now);
+  });
+  Allow<DeleteDentryRequest, CreateInodeRequest>(
+      rules, [](const Scope& s, auto& in) { return s.HasDirectory(in.parent_inode_id()); });
+  const auto link = [](const Scope& s, const auto& in) -> Status {
+    RETURN_IF_ERROR(s.tree.CheckInode(InodeId(in.inode_id()), std::nullopt));
+    return s.HasDirectory(in.parent_inode_id());
+  };
+  Allow<CreateDentryRequest, UpdateDentryRequest>(
+      rules, [link](const Scope& s, auto& in) { return link(s, in.dentry()); });
+}
+
+void AllowInodes(Rules& rules) {
+  Allow<DeleteInodeRequest, ListChunksRequest, GetLockRequest, GetDirUsageRequest>(
+      rules, [](const Scope& s, auto& in) { return s.Has(in.inode_id()); });
+  Allow<AppendChunksRequest, ReplaceChunksRequest>(
+      rules, [](const Scope& s, auto& in) { return s.HideEach(in.mutable_file(), Scope::Missing::kPass); });
+  Allow<SetLockRequest>(rules, [](const Scope& s, auto& in) {
+    return in.lock().type() == UNLOCK ? Status() : s.Has(in.inode_id());
+  });
+  Allow<SetQuotaRequest>(rules, [](const Scope& s, auto& in) {
+    return InodeId(in.inode_id()) == s.tree.top() ? NeedsFullTokenError() : s.HasDirectory(in.inode_id());
+  });
+  Allow<GetInodesRequest, OpenInodeRequest>(
+      rules, [](const Scope& s, auto& in) { return s.HideEach(in.mutable_inode_id()); });
+  Allow<DropLeasesRequest>(rules,
+                           [](const Scope& s, auto& in) { return s.HideEach(in.mutable_open_inode_id()); });
+  Allow<TouchInodesRequest>(rules, [](const Scope& s, auto& in) { return s.HideEach(in.mutable_touched()); });
+  Allow<ReplayLocksRequest>(rules, [](const Scope& s, auto& in) { return s.HideEach(in.mutable_held()); });
+}
+
+void AllowDescribedOps(Rules& rules) {
+  meta::ForEachOpType([&rules]<typename Op>() {
+    if constexpr (HasRpc<Op>) {
+      Allow<typename OpRpc<Op>::Request>(rules, [](const Scope& s, auto& in) -> Status {
+        const Op op = OpRpc<Op>::DecodeRequest(in);
+        for (const meta::Operand& operand : op.operands()) RETURN_IF_ERROR(s.Check(operand));
+        return {};
+      });
+    }
+  });
+}
+
+const Rules& AllRules() {
+  static const Rules all = [] {
+    Rules rules;
+    AllowNames(rules);
+    AllowInodes(rules);
+    AllowDescribedOps(rules);  // After the hand-written rules, which take precedence.
+    // These neither reveal nor modify a file. ListQuotas filters its own result.
+    Allow<OpenSessionRequest, RenewSessionRequest, CloseSessionRequest, CloseInodeRequest,
+          AllocateObjectIdsRequest, GetUsageRequest, ListFreedRequest, DropFreedRequest, ListQuotasRequest,
+          AdvanceStoreGenerationRequest>(rules, [](const Scope&, auto&) { return Status(); });
+    return rules;
+  }();
+  return all;
+}
+
+}  // namespace
+
+Status CheckConfinedCall(const Message& request) {
+  return AllRules().contains(request.GetDescriptor()) ? Status() : NeedsFullTokenError();
+}
+
+Result<InodeId> Confine(const MetaTarget& target, const meta::Reader& reader, uint64_t session,
+                        Message* request) {
+  if (!target.subdir) return InodeId();
+  RETURN_IF_ERROR(CheckConfinedCall(*request));
+  ASSIGN_OR_RETURN(const meta::Subtree tree, meta::Subtree::At(reader, *target.subdir));
+  RETURN_IF_ERROR(
+      AllRules().at(request->GetDescriptor())({tree, target, session, target.copyset->now()}, *request));
+  return tree.top();
+}
+
+}  // namespace curvefs::metaserver

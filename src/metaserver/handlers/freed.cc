@@ -1,0 +1,93 @@
+#include "metaserver/handlers/freed.h"
+
+#include "meta/keys.h"
+#include "meta/store_generation.h"
+#include "metaserver/handlers/handler_call.h"
+#include "metaserver/space.h"
+
+namespace curvefs::metaserver::calls {
+namespace {
+
+Status ServeListFreed(const MetaTarget& target, const meta::Reader&, const proto::ListFreedRequest& in,
+                      proto::ListFreedResponse* out) {
+  const uint64_t session = in.header().session_id();
+  RETURN_IF_ERROR(TouchSession(target, in.header()));
+  ASSIGN_OR_RETURN(const auto names,
+                   target.copyset->object_jobs().ListFreed(session, target.fs, kMaxListedFreed));
+  for (const object::ObjectName& name : names) {
+    proto::FreedObject* object = out->add_object();
+    object->set_chunk_id(name.object_id.value);
+    object->set_block(name.block);
+    object->set_compaction(name.compaction);
+    object->set_inode_id(name.inode.value);
+  }
+  return {};
+}
+
+Status ServeListUnderusedPacks(const MetaTarget& target, const meta::Reader& reader,
+                               const proto::ListUnderusedPacksRequest& in,
+                               proto::ListUnderusedPacksResponse* out) {
+  const PartitionId partition(in.header().partition_id());
+  const uint64_t session = in.header().session_id();
+  RETURN_IF_ERROR(TouchSession(target, in.header()));
+  RETURN_IF_ERROR(meta::CheckPartitionPresent(reader.view(), target.fs, partition));
+  if (!target.copyset->object_jobs().Claim(session, target.fs, ObjectJobs::Job::kRepack)) return {};
+  std::string next = in.after();
+  std::vector<meta::SharedObject> found;
+  RETURN_IF_ERROR(FindUnderusedPacks(reader.view(), target.fs, partition, kPackScanSlice, &next, &found));
+  out->set_last(next);
+  for (const meta::SharedObject& shared : found) {
+    proto::UnderusedPack* object = out->add_object();
+    object->set_chunk_id(shared.object_id.value);
+    object->set_size(shared.size);
+    for (const auto& user : shared.users) {
+      object->add_inode_id(user.inode.value);
+      object->add_chunk_index(user.chunk_index);
+    }
+  }
+  return {};
+}
+
+}  // namespace
+
+void ListUnderusedPacks(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+  RunAtLeader(&ServeListUnderusedPacks, target, bytes, std::move(reply), kControlRequest);
+}
+
+void ListFreed(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+  RunAtLeader(&ServeListFreed, target, bytes, std::move(reply), kControlRequest);
+}
+
+void DropFreed(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+  auto drop = [target](meta::Txn& txn, const proto::DropFreedRequest& in,
+                       proto::DropFreedResponse*) -> Status {
+    if (in.object_size() > static_cast<int>(kMaxListedFreed)) return TooManyItems("objects", kMaxListedFreed);
+    // The list covers the whole file system. A subtree token must not remove entries that another session
+    // is still deleting.
+    const uint64_t session = in.header().session_id();
+    if (target.subdir && (session == 0 || !target.copyset->object_jobs().Claim(session, txn.fs().fs,
+                                                                               ObjectJobs::Job::kDelete)))
+      return {Code::kBusy, "the freed objects are not assigned to this session; call ListFreed again"};
+    for (const proto::FreedObject& object : in.object())
+      txn.Del(
+          meta::FreeKey(txn.fs().fs, PartitionOf(InodeId(object.inode_id())), ObjectId(object.chunk_id())));
+    return {};
+  };
+  RunMutation<proto::DropFreedRequest, proto::DropFreedResponse>(drop, target, bytes, std::move(reply),
+                                                                 kControlRequest);
+}
+
+// This is a control request: the generation is not covered by write leases, so none is recalled.
+void AdvanceStoreGeneration(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+  auto advance = [](meta::Txn& txn, const proto::AdvanceStoreGenerationRequest& in,
+                    proto::AdvanceStoreGenerationResponse* out) -> Status {
+    ASSIGN_OR_RETURN(const uint64_t generation,
+                     meta::AdvanceStoreGeneration(txn, in.store_generation(), in.step()));
+    out->set_generation(generation);
+    return {};
+  };
+  RunMutation<proto::AdvanceStoreGenerationRequest, proto::AdvanceStoreGenerationResponse>(
+      advance, target, bytes, std::move(reply), kControlRequest);
+}
+
+}  // namespace curvefs::metaserver::calls

@@ -1,0 +1,68 @@
+// The dispatch table of MetaServerService. A handler decodes a request, checks it, evaluates it in the
+// copyset and encodes the response. Handlers know nothing about the transport, so gRPC and the RPC transport
+// share them.
+//
+// An operation with a descriptor gets its row automatically (ADR 0040). The other methods have hand-written
+// handlers, which handlers.cc lists.
+//
+// Handlers run on the copyset's event loop.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <span>
+#include <string>
+#include <string_view>
+
+#include "base/status.h"
+#include "metaserver/replica/replicated_copyset.h"
+#include "raft/types.h"
+
+namespace curvefs::metaserver {
+
+// The copyset that a request is addressed to, and what its sender may do there. Cheap to copy. The copyset
+// and the group outlive every request.
+struct MetaTarget {
+  ReplicatedCopyset* copyset = nullptr;
+  raft::Group* group = nullptr;
+  // The file system that the copyset was created for. Decoding replaces it with the one in the request,
+  // because a copyset can hold several.
+  FsId fs;
+  // Returns the address of a replica, or an empty string if it is unknown.
+  std::function<std::string(raft::ReplicaId)> address_of;
+  // The file system for which the token was verified. If set, the request must name the same one.
+  std::optional<FsId> authorized_fs;
+  // The directory to which the token is confined, such as "/a/b" (see confinement.h), or null.
+  std::shared_ptr<const std::string> subdir;
+  bool read_only = false;            // The token is read-only.
+  std::shared_ptr<ClientLink> link;  // Sends lease recalls to the client. Null if the transport cannot.
+  // Identifies the token of the request; 0: it has none. Sessions, pins and object grants belong to a
+  // principal. Set when the request is decoded.
+  uint64_t principal = 0;
+};
+
+// Receives the encoded response. Called exactly once, possibly before the handler returns.
+using ReplyCallback = std::function<void(std::string)>;
+
+struct MetaMethod {
+  uint16_t number;        // A proto::MetaCall.
+  std::string_view name;  // The name in MetaServerService.
+  bool mutates;           // The method may modify replicated state.
+  void (*run)(const MetaTarget& target, std::string_view request, ReplyCallback reply);
+};
+// Returns all methods, ordered by number.
+std::span<const MetaMethod> MetaMethods();
+// These return null for an unknown method.
+const MetaMethod* FindMetaMethod(uint16_t number);
+const MetaMethod* FindMetaMethod(std::string_view name);
+
+// The limits of one page of a listing. The client requests the rest with another call.
+inline constexpr size_t kMaxListed = 10'000;
+inline constexpr size_t kMaxListedBytes = 1 << 20;
+
+// Encodes an error response, with the leader hint for kNotLeader or the lock holder for kLocked.
+std::string FailureOf(const MetaTarget& target, const Status& status);
+
+}  // namespace curvefs::metaserver

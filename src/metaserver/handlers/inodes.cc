@@ -1,0 +1,202 @@
+#include "metaserver/handlers/inodes.h"
+
+#include <algorithm>
+
+#include "base/crc32c.h"
+#include "base/format.h"
+#include "meta/ops/attributes.h"
+#include "meta/ops/create.h"
+#include "meta/ops/file_data.h"
+#include "metaserver/handlers/handler_call.h"
+#include "proto/meta_wire.h"
+
+namespace curvefs::metaserver::calls {
+namespace {
+
+// Limits per request.
+constexpr int kMaxGetInodes = 1'000;
+constexpr uint32_t kMaxObjectIdsPerRequest = 1'000'000;
+constexpr int kMaxTouched = 2'000;
+constexpr int kMaxFiles = 10'000;   // In AppendChunks and ReplaceChunks.
+constexpr int kMaxChunks = 10'000;  // Per file.
+
+Result<std::vector<meta::ChunkRecord>> DecodeChunkRecords(
+    InodeId file, const google::protobuf::RepeatedPtrField<proto::S3ChunkInfo>& in) {
+  if (in.size() > kMaxChunks) return Fail(TooManyItems("chunk records", kMaxChunks));
+  ASSIGN_OR_RETURN(auto records, FromWire(file, in));
+  for (meta::ChunkRecord& record : records) {
+    // The reference count is stored in the partition that the object's name refers to. Confinement replaces
+    // the id of an unreachable file with 0.
+    if (file && record.in_object() && PartitionOf(record.object_inode) != PartitionOf(file)) {
+      return Fail(Code::kInvalid,
+                  fmt::format("object id {} is named after an inode outside the partition of inode {}",
+                              record.object_id, file));
+    }
+    if (!record.is_inline()) continue;
+    const uint32_t crc = Crc32c(record.inline_data);
+    if (record.inline_crc != 0 && record.inline_crc != crc)
+      return Fail(Code::kInvalid, fmt::format("inline data for inode {} does not match its checksum", file));
+    record.inline_crc = crc;
+  }
+  return records;
+}
+
+}  // namespace
+
+Status GetInodes(const Reader& reader, const proto::GetInodesRequest& in, proto::GetInodesResponse* out) {
+  if (in.inode_id_size() > kMaxGetInodes) return TooManyItems("inodes", kMaxGetInodes);
+  for (const uint64_t id : in.inode_id()) {
+    proto::Inode* encoded = out->add_inode();
+    auto inode = reader.GetInode(InodeId(id));
+    if (inode) ToWire(reader.fs().fs, *inode, encoded);
+    if (!inode && inode.error().code() != Code::kNotFound && inode.error().code() != Code::kWrongPartition)
+      return inode.error();
+  }
+  return {};
+}
+
+namespace {
+
+Status EvaluateCreateInode(Txn& txn, const proto::CreateInodeRequest& in, proto::CreateInodeResponse* out) {
+  if (in.reserve()) {
+    ASSIGN_OR_RETURN(const meta::Inode inode,
+                     meta::ReserveInode(txn, PartitionId(in.header().partition_id()), in.mode()));
+    ToWire(txn.fs().fs, inode, out->mutable_inode());
+    return {};
+  }
+  const InodeId parent(in.parent_inode_id());
+  const meta::CreateOp request{.parent = parent,
+                               .mode = in.mode(),
+                               .uid = in.uid(),
+                               .gid = in.gid(),
+                               .umask = in.umask(),
+                               .rdev = in.rdev(),
+                               .symlink = in.symlink()};
+  const PartitionId partition = parent ? PartitionOf(parent) : PartitionId(in.header().partition_id());
+  const bool inherits = S_ISREG(in.mode()) && parent;
+  ASSIGN_OR_RETURN(const meta::Inode inode, inherits ? meta::CreateUnnamed(txn, request)
+                                                     : meta::CreateDetached(txn, partition, request));
+  ToWire(txn.fs().fs, inode, out->mutable_inode());
+  return {};
+}
+
+}  // namespace
+
+void CreateInode(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+  // The new inode is an orphan. Unless it is open, delay its purge so that the client has time to link it.
+  auto delay_purge = [target, reply = std::move(reply)](std::string encoded) {
+    proto::CreateInodeResponse created;
+    if (created.ParseFromString(encoded) && created.has_inode()) {
+      const OpenFile file{FsId(created.inode().fs_id()), InodeId(created.inode().inode_id())};
+      if (!target.copyset->session_table().IsOpen(file)) target.copyset->orphans().WaitForLink(file);
+    }
+    reply(std::move(encoded));
+  };
+  RunMutation<proto::CreateInodeRequest, proto::CreateInodeResponse>(&EvaluateCreateInode, target, bytes,
+                                                                     std::move(delay_purge));
+}
+
+Status TouchInodes(Txn& txn, const proto::TouchInodesRequest& in, proto::TouchInodesResponse*) {
+  if (in.touched_size() > kMaxTouched) return TooManyItems("inodes", kMaxTouched);
+  for (const auto& touched : in.touched())
+    RETURN_IF_ERROR(meta::RaiseAccessTime(txn, InodeId(touched.inode_id()), Timestamp{touched.atime_ns()}));
+  return {};
+}
+
+Status ListChunks(const Reader& reader, const proto::ListChunksRequest& in, proto::ListChunksResponse* out) {
+  constexpr uint64_t kMaxReplyBytes = 6 << 20;  // Fits easily into a frame and does not stall the event loop.
+  const InodeId file(in.inode_id());
+  ASSIGN_OR_RETURN(const auto records,
+                   meta::RecordsInRange(reader, file, in.offset(), in.len(), kMaxReplyBytes));
+  for (const meta::ChunkRecord& record : records) ToWire(file, record, out->add_chunk());
+  return {};
+}
+
+Status AppendChunks(Txn& txn, const proto::AppendChunksRequest& in, proto::AppendChunksResponse* out) {
+  if (in.file_size() > kMaxFiles) return TooManyItems("files", kMaxFiles);
+  std::vector<meta::AppendRequest> requests;
+  for (const auto& file : in.file()) {
+    const InodeId inode(file.inode_id());
+    ASSIGN_OR_RETURN(auto records, DecodeChunkRecords(inode, file.chunk()));
+    std::optional<Timestamp> written;
+    if (file.has_written_ns()) written = Timestamp{file.written_ns()};
+    std::optional<uint64_t> base_fingerprint;
+    if (file.has_base_fingerprint()) base_fingerprint = file.base_fingerprint();
+    std::optional<uint64_t> length;
+    if (file.has_length()) length = file.length();
+    std::optional<meta::SetAttrOp> attributes;
+    if (file.has_attributes()) attributes = FromWire(file.attributes());
+    requests.push_back({.inode = inode,
+                        .records = std::move(records),
+                        .written = written,
+                        .base_fingerprint = base_fingerprint,
+                        .length = length,
+                        .version = file.has_version() ? std::optional(file.version()) : std::nullopt,
+                        .attributes = attributes});
+  }
+  ASSIGN_OR_RETURN(const auto replies, meta::AppendChunks(txn, requests));
+  for (const auto& reply : replies) {
+    auto* file = out->add_file();
+    if (!reply) {
+      const bool hidden = in.file(out->file_size() - 1).inode_id() == 0;  // See Confine().
+      file->set_status(ToWire(hidden ? Code::kAccessDenied : reply.error().code()));
+      continue;
+    }
+    ToWire(txn.fs().fs, reply->inode, file->mutable_inode());
+    for (const meta::ChunkState& state : reply->chunks) {
+      auto* chunk = file->add_chunk();
+      chunk->set_chunk_index(state.chunk_index);
+      chunk->set_records(state.records);
+      chunk->set_live_bytes(state.live_bytes);
+      chunk->set_inline_bytes(state.inline_bytes);
+      chunk->set_overwritten(state.overwritten);
+    }
+  }
+  return {};
+}
+
+Status ReplaceChunks(Txn& txn, const proto::ReplaceChunksRequest& in, proto::ReplaceChunksResponse* out) {
+  if (in.file_size() > kMaxFiles) return TooManyItems("files", kMaxFiles);
+  std::vector<meta::ReplaceRequest> requests;
+  for (const auto& file : in.file()) {
+    const InodeId inode(file.inode_id());
+    ASSIGN_OR_RETURN(auto before, DecodeChunkRecords(inode, file.before()));
+    ASSIGN_OR_RETURN(auto after, DecodeChunkRecords(inode, file.after()));
+    requests.push_back({.inode = inode, .before = std::move(before), .after = std::move(after)});
+  }
+  ASSIGN_OR_RETURN(const auto statuses, meta::ReplaceChunks(txn, requests));
+  for (const Status& status : statuses) out->add_status(ToWire(status.code()));
+  return {};
+}
+
+void AllocateObjectIds(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+  auto allocate = [target](Txn& txn, const proto::AllocateObjectIdsRequest& in,
+                           proto::AllocateObjectIdsResponse* out) -> Status {
+    if (in.count() == 0 || in.count() > kMaxObjectIdsPerRequest)
+      return {Code::kInvalid, fmt::format("cannot allocate {} object ids: count must be 1 to {}", in.count(),
+                                          kMaxObjectIdsPerRequest)};
+    ASSIGN_OR_RETURN(const ObjectId first,
+                     txn.AllocateObjectIds(PartitionId(in.header().partition_id()), in.count()));
+    out->set_chunk_id(first.value);
+    if (!target.subdir) return {};  // The caller can reach every object of the file system.
+    return meta::GrantObjectIds(txn, PrincipalOf(in.header()), first, in.count(), target.copyset->now());
+  };
+  RunMutation<proto::AllocateObjectIdsRequest, proto::AllocateObjectIdsResponse>(allocate, target, bytes,
+                                                                                 std::move(reply));
+}
+
+Status GetUsage(const Reader& reader, const proto::GetUsageRequest& in, proto::GetUsageResponse* out) {
+  ASSIGN_OR_RETURN(const meta::PartitionRecord counters,
+                   reader.GetPartition(PartitionId(in.header().partition_id())));
+  out->set_inodes(counters.inodes);
+  out->set_bytes(counters.bytes);
+  std::string value;
+  if (Status s = reader.view().Get(meta::SuperBlockKey(reader.fs().fs), &value); !s.ok())
+    return s.code() == Code::kNotFound ? Status() : s;
+  ASSIGN_OR_RETURN(const meta::SuperBlock super, meta::DecodeSuperBlock(value));
+  out->set_block_size(super.block_size);
+  out->set_chunk_size(super.chunk_size);
+  return {};
+}
+
+}  // namespace curvefs::metaserver::calls

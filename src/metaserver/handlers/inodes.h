@@ -1,0 +1,23 @@
+// Hand-written handlers for inodes and chunk records. metaserver.proto documents each method.
+#pragma once
+
+#include "meta/txn.h"
+#include "metaserver/handlers/handlers.h"
+#include "proto/metaserver.pb.h"
+
+namespace curvefs::metaserver::calls {
+
+using meta::Reader;
+using meta::Txn;
+
+Status GetInodes(const Reader&, const proto::GetInodesRequest&, proto::GetInodesResponse*);
+void CreateInode(const MetaTarget& target, std::string_view request, ReplyCallback reply);
+Status TouchInodes(Txn&, const proto::TouchInodesRequest&, proto::TouchInodesResponse*);
+
+Status ListChunks(const Reader&, const proto::ListChunksRequest&, proto::ListChunksResponse*);
+Status AppendChunks(Txn&, const proto::AppendChunksRequest&, proto::AppendChunksResponse*);
+Status ReplaceChunks(Txn&, const proto::ReplaceChunksRequest&, proto::ReplaceChunksResponse*);
+void AllocateObjectIds(const MetaTarget& target, std::string_view request, ReplyCallback reply);
+Status GetUsage(const Reader&, const proto::GetUsageRequest&, proto::GetUsageResponse*);
+
+}  // namespace curvefs::metaserver::calls

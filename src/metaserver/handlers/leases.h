@@ -1,0 +1,34 @@
+// Read leases: the DropLeases handler, and the leases that each kind of response carries.
+#pragma once
+
+#include <cstdint>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "metaserver/handlers/handlers.h"
+#include "proto/metaserver.pb.h"
+
+namespace curvefs::metaserver::calls {
+
+void DropLeases(const MetaTarget& target, std::string_view request, ReplyCallback reply);
+
+}  // namespace curvefs::metaserver::calls
+
+namespace curvefs::metaserver {
+
+using LeasedParts = std::vector<std::pair<InodeId, uint8_t>>;
+
+// Return the inodes that a client may cache from a response, each with a mask of LeaseTable::Part.
+LeasedParts LeasedPartsOf(const proto::LookupRequest& in, const proto::LookupResponse& out);
+LeasedParts LeasedPartsOf(const proto::GetInodeRequest& in, const proto::GetInodeResponse& out);
+LeasedParts LeasedPartsOf(const proto::GetInodesRequest& in, const proto::GetInodesResponse& out);
+LeasedParts LeasedPartsOf(const proto::ReadDirRequest& in, const proto::ReadDirResponse& out);
+LeasedParts LeasedPartsOf(const proto::OpenInodeRequest& in, const proto::OpenInodeResponse& out);
+LeasedParts LeasedPartsOf(const proto::ListChunksRequest& in, const proto::ListChunksResponse& out);
+
+// Grants the leases and describes the grant in `out`. Must be called while the read is being evaluated.
+void GrantLeases(const MetaTarget& target, const proto::RequestHeader& in, const LeasedParts& parts,
+                 proto::ResponseHeader* out);
+
+}  // namespace curvefs::metaserver

@@ -1,0 +1,170 @@
+#include "metaserver/replica/replicated_copyset.h"
+
+#include "base/format.h"
+#include "meta/keys.h"
+#include "meta/ops/create.h"
+#include "metaserver/usage_tracker.h"
+
+namespace curvefs::metaserver {
+namespace {
+
+// The mutation of ReplicatedCopyset::Format.
+Status AddPartitions(meta::Txn& txn, const meta::SuperBlock& super,
+                     const std::vector<PartitionId>& partitions, uint32_t mode, uint32_t uid, uint32_t gid) {
+  std::string value;
+  const Status found = txn.view().Get(meta::SuperBlockKey(super.fs), &value);
+  if (!found.ok() && found.code() != Code::kNotFound) return found;
+  const bool fs_exists = found.ok();
+  for (const PartitionId partition : partitions) {
+    if (fs_exists) {
+      const Status present = meta::CheckPartitionPresent(txn.view(), super.fs, partition);
+      if (present.ok()) continue;
+      if (present.code() != Code::kWrongPartition) return present;
+    }
+    txn.Set(meta::PartitionKey(super.fs, partition), meta::EncodePartition({}));
+    if (partition == PartitionId(0)) meta::MakeRoot(txn, mode, uid, gid);
+  }
+  if (!fs_exists) {
+    txn.Set(meta::SuperBlockKey(super.fs), meta::EncodeSuperBlock(super));
+    return {};
+  }
+  if (!txn.empty()) return {};
+  ASSIGN_OR_RETURN(const meta::SuperBlock existing, meta::DecodeSuperBlock(value));
+  if (existing.uuid == super.uuid) return {};
+  return {Code::kExists,
+          fmt::format("file system {} already exists in this copyset with a different UUID", super.fs)};
+}
+
+}  // namespace
+
+ReplicatedCopyset::ReplicatedCopyset(std::unique_ptr<CopysetStateMachine> state_machine,
+                                     const meta::FsContext& default_fs, const Clock& clock,
+                                     ReplicatedOptions options)
+    : clock_(clock),
+      options_(std::move(options)),
+      state_machine_(std::move(state_machine)),
+      proposals_(state_machine_->view()),
+      pins_(state_machine_->view()),
+      object_jobs_(state_machine_->view(), clock),
+      write_lease_table_(clock),
+      file_systems_(default_fs, proposals_, write_lease_table_, clock),
+      read_leases_(proposals_, file_systems_, write_lease_table_, session_table_, clock),
+      pipeline_(proposals_, file_systems_, write_lease_table_, read_leases_, pins_, clock,
+                [this](InodeRef orphan) { orphans_.AddOrphan(orphan); }),
+      sessions_(session_table_, pipeline_, proposals_, file_systems_, write_lease_table_, read_leases_, pins_,
+                clock, options_.session_timeout, [this] { return options_.handle_salt(); }),
+      write_leases_(write_lease_table_, pipeline_, proposals_, file_systems_, read_leases_, sessions_,
+                    session_table_, clock),
+      orphans_(pipeline_, proposals_, file_systems_, write_lease_table_, session_table_, pins_) {
+  state_machine_->set_observer(this);
+}
+
+ReplicatedCopyset::~ReplicatedCopyset() = default;
+
+Result<std::unique_ptr<ReplicatedCopyset>> ReplicatedCopyset::Open(Disk& disk, std::string dir,
+                                                                   const raft::Members& initial_members,
+                                                                   const meta::FsContext& default_fs,
+                                                                   const Clock& clock, Background& background,
+                                                                   ReplicatedOptions options) {
+  ASSIGN_OR_RETURN(auto state_machine, CopysetStateMachine::Open(disk, std::move(dir), initial_members, clock,
+                                                                 background, options.engine, options.rocks));
+  return std::unique_ptr<ReplicatedCopyset>(
+      new ReplicatedCopyset(std::move(state_machine), default_fs, clock, std::move(options)));
+}
+
+void ReplicatedCopyset::Attach(raft::Group* group) {
+  proposals_.Attach(group);
+  if (group != nullptr) write_lease_table_.set_copyset(group->id());
+}
+
+void ReplicatedCopyset::BeforeApply(std::string_view batch) {
+  if (!pins_.empty()) pins_.BeforeApply(batch);
+}
+
+void ReplicatedCopyset::LeadershipChanged(bool leads, raft::Term term) {
+  if (!leads) {
+    CURVEFS_CHECK(proposals_.empty());  // The group has failed all proposals by now.
+    sessions_.StepDown();
+    file_systems_.StepDown();
+    object_jobs_.Clear();
+    orphans_.StepDown();
+    read_leases_.StepDown();
+    write_leases_.StepDown();
+    pins_.Clear();
+    return;
+  }
+  // Lease epochs and pin ids contain the term, so that no two leaders use the same value.
+  constexpr int kCounterBits = 24;
+  const uint64_t first_id = (term << kCounterBits) + 1;
+  read_leases_.BecomeLeader(first_id);
+  pins_.Start(first_id);
+  Status s = sessions_.BecomeLeader();
+  write_leases_.BecomeLeader();
+  if (s.ok()) s = file_systems_.BecomeLeader();
+  // Without its reply cache, the leader could execute a request twice.
+  if (!s.ok()) CheckFailed(__FILE__, __LINE__, "the new leader failed to load its state:", s.ToString());
+}
+
+void ReplicatedCopyset::Tick() {
+  read_leases_.Tick();
+  if (!pins_.empty()) pins_.Tick(clock_.Steady());
+}
+
+void ReplicatedCopyset::RunMaintenance() {
+  if (!proposals_.leads()) return;
+  write_leases_.RevokeExpired();
+  sessions_.RunMaintenance();
+  file_systems_.ContinueCounting();
+  if (!sessions_.in_grace_period()) orphans_.Scan();
+}
+
+void ReplicatedCopyset::Format(meta::SuperBlock super, const std::vector<PartitionId>& partitions,
+                               uint32_t mode, uint32_t uid, uint32_t gid, std::function<void(Status)> done) {
+  if (!proposals_.leads()) return done(Code::kNotLeader);
+  if (!super.fs || super.chunk_size == 0 || super.block_size == 0 || super.uuid.empty() ||
+      partitions.empty()) {
+    return done({Code::kInvalid,
+                 "cannot create the file system: it needs an id, a UUID, a chunk size, a block size and at "
+                 "least one partition"});
+  }
+  // Mutate cannot be used, because file_systems_ has no context for the new file system yet.
+  const meta::FsContext context = FileSystemTable::MakeContext(super);
+  meta::Txn txn(proposals_.proposed_state(), context, clock_.Wall());
+  Status s = AddPartitions(txn, super, partitions, mode, uid, gid);
+  auto reload = [this, done](const Status& result) { done(result.ok() ? file_systems_.Reload() : result); };
+  if (!s.ok() || txn.empty()) return pipeline_.ReplyAfterPending(std::move(s), std::move(reload));
+  if (Status rejected = pipeline_.Commit(txn, nullptr, 0, reload); !rejected.ok()) done(rejected);
+}
+
+void ReplicatedCopyset::SetQuota(FsId fs, InodeId dir, const meta::Quota& quota,
+                                 std::function<void(Status)> done) {
+  if (!proposals_.leads()) return done(Code::kNotLeader);
+  auto current = file_systems_.PrepareQuotaChange(fs);
+  if (!current) return done(current.error());
+  auto super = std::make_shared<meta::SuperBlock>(*std::move(current));
+  Mutate(
+      fs, [dir, quota, super](meta::Txn& txn) { return WriteQuota(txn, dir, quota, super.get()); },
+      [this, fs, dir, quota, super, done = std::move(done)](const Status& s) {
+        if (s.ok()) file_systems_.CommitQuotaChange(fs, dir, quota, *super);
+        done(s);
+      });
+}
+
+void ReplicatedCopyset::PinState(PinOwner owner, Duration max_pause,
+                                 std::function<void(Result<uint64_t>)> done) {
+  if (!proposals_.leads()) return done(Fail(Code::kNotLeader));
+  if (Status s = write_lease_table_.AdmitOrRecall(owner.fs, 0, Origin::kClient); !s.ok())
+    return done(Fail(s));
+  const auto pin = pins_.Pause(owner, max_pause, clock_.Steady(), options_.handle_salt());
+  if (!pin) return done(pin);
+  proposals_.WaitForPending([this, id = *pin, owner, done = std::move(done)](const Status& s) {
+    if (s.ok()) {
+      pins_.Capture(id);
+      return done(id);
+    }
+    pins_.Drop(id, owner);
+    done(Fail(s));
+  });
+}
+
+}  // namespace curvefs::metaserver

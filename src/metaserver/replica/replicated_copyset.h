@@ -1,0 +1,179 @@
+// ReplicatedCopyset is one replica of a copyset whose log is a Raft group. local/copyset.h is the standalone
+// counterpart.
+//
+// Only the leader evaluates requests. It replicates the resulting puts and deletes, and replies once they are
+// applied. This class owns the parts that do this, connects them, and is the entry point for the request
+// handlers:
+//
+//   CopysetStateMachine   the applied state and its Raft snapshots; the only part that followers use
+//   ProposalQueue         batches that are proposed but not yet applied
+//   RequestPipeline       the stages of a read and of a mutation
+//   SessionManager        sessions, the reply cache and advisory locks
+//   ReadLeaseManager      read leases and their recall
+//   WriteLeaseManager     write leases
+//   FileSystemTable       super blocks, directory usage and quotas
+//   OrphanCollector       purging of deleted files
+//   ObjectJobs            which client deletes and repacks objects
+//   ReadViews             point-in-time views for fsck, gc and dump
+//
+// Not thread-safe: all methods run on the event loop of the Raft group. A callback may run before the call
+// returns.
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "base/clock.h"
+#include "base/disk.h"
+#include "base/ids.h"
+#include "kv/store.h"
+#include "meta/lock_guard.h"
+#include "meta/session.h"
+#include "meta/txn.h"
+#include "metaserver/engine.h"
+#include "metaserver/replica/background.h"
+#include "metaserver/replica/file_system_table.h"
+#include "metaserver/replica/object_jobs.h"
+#include "metaserver/replica/orphan_collector.h"
+#include "metaserver/replica/proposal_queue.h"
+#include "metaserver/replica/read_lease_manager.h"
+#include "metaserver/replica/read_views.h"
+#include "metaserver/replica/request_mode.h"
+#include "metaserver/replica/request_pipeline.h"
+#include "metaserver/replica/session_manager.h"
+#include "metaserver/replica/state_machine.h"
+#include "metaserver/replica/write_lease_manager.h"
+#include "metaserver/replica/write_lease_table.h"
+#include "metaserver/session/session_table.h"
+#include "raft/group.h"
+
+namespace curvefs::metaserver {
+
+struct ReplicatedOptions {
+  MetaEngine engine = MetaEngine::kMemory;
+  kv::RocksOptions rocks;  // Used only with MetaEngine::kRocksdb.
+  // A session is fenced if its client sends no request for this long.
+  Duration session_timeout = std::chrono::seconds(30);
+  // Added to the ids of sessions and pins so that they cannot be guessed. Random except in simulations.
+  std::function<uint64_t()> handle_salt = [] { return uint64_t{0}; };
+};
+
+class ReplicatedCopyset final : private CopysetStateMachine::Observer {
+ public:
+  // Opens or creates the replica in `dir`; see CopysetStateMachine::Open. `default_fs` is the file system
+  // that the copyset was created for. `disk`, `default_fs`, `clock` and `background` must outlive the
+  // copyset.
+  static Result<std::unique_ptr<ReplicatedCopyset>> Open(Disk& disk, std::string dir,
+                                                         const raft::Members& initial_members,
+                                                         const meta::FsContext& default_fs,
+                                                         const Clock& clock, Background& background,
+                                                         ReplicatedOptions options = {});
+  ~ReplicatedCopyset() override;
+
+  // Sets the Raft group that was created with state_machine(). Call it before any request.
+  void Attach(raft::Group* group);
+
+  // Completes the recalls of read leases that have expired. Also drops idle point-in-time views ("pins", see
+  // ReadViews) and ends the mutation pauses of PinState that have timed out. Call it every few milliseconds.
+  void Tick();
+  // Fences expired sessions, trims the reply cache, counts usage and purges orphans. Call it about once a
+  // second. It does nothing on a follower.
+  void RunMaintenance();
+
+  // See RequestPipeline::Mutate, SessionManager::MutateOnce and RequestPipeline::Read. The overloads without
+  // `fs` use the default file system.
+  template <typename F, typename Done>
+  void Mutate(FsId fs, F&& f, Done done, RequestMode mode = kClientRequest) {
+    pipeline_.Mutate(fs, std::forward<F>(f), std::move(done), mode);
+  }
+  template <typename F, typename Done>
+  void Mutate(F&& f, Done done) {
+    Mutate(file_systems_.default_fs(), std::forward<F>(f), std::move(done));
+  }
+  void MutateOnce(FsId fs, const RequestId& id, SessionManager::Evaluate f, SessionManager::Done done,
+                  RequestMode mode = kClientRequest) {
+    sessions_.MutateOnce(fs, id, std::move(f), std::move(done), mode);
+  }
+  void MutateOnce(const RequestId& id, SessionManager::Evaluate f, SessionManager::Done done) {
+    MutateOnce(file_systems_.default_fs(), id, std::move(f), std::move(done));
+  }
+  template <typename F, typename Done>
+  void Read(FsId fs, F f, Done done, RequestMode mode = kClientRequest, uint64_t session = 0) {
+    pipeline_.Read(fs, std::move(f), std::move(done), mode, session);
+  }
+  template <typename F, typename Done>
+  void Read(F f, Done done) {
+    Read(file_systems_.default_fs(), std::move(f), std::move(done));
+  }
+
+  // Returns the leader's state including uncommitted mutations. Do not reveal what it shows to a client.
+  meta::Reader ProposedState(FsId fs) const {
+    return {proposals_.proposed_state(), file_systems_.ContextOf(fs)};
+  }
+  // See RequestPipeline::locked_by.
+  const meta::LockedBy& locked_by() const { return pipeline_.locked_by(); }
+  void set_locked_by(const meta::LockedBy& by) { pipeline_.set_locked_by(by); }
+
+  // Adds the given partitions of file system super.fs to this copyset. Partition 0 comes with the root
+  // directory, which gets `mode`, `uid` and `gid`. The call is idempotent. Fails with kExists if the
+  // partitions already exist under another UUID.
+  void Format(meta::SuperBlock super, const std::vector<PartitionId>& partitions, uint32_t mode, uint32_t uid,
+              uint32_t gid, std::function<void(Status)> done);
+  // Sets the quota of a directory; see WriteQuota.
+  void SetQuota(FsId fs, InodeId dir, const meta::Quota& quota, std::function<void(Status)> done);
+
+  // Pauses client mutations for at most `max_pause`, waits for pending proposals, and returns a pin on the
+  // resulting state. See ReadViews.
+  void PinState(PinOwner owner, Duration max_pause, std::function<void(Result<uint64_t>)> done);
+  // See ReadViews::Find.
+  const kv::View* FindPinnedState(uint64_t pin, PinOwner owner) {
+    return pins_.Find(pin, owner, clock_.Steady());
+  }
+
+  CopysetStateMachine& state_machine() { return *state_machine_; }
+  const CopysetStateMachine& state_machine() const { return *state_machine_; }
+  SessionManager& sessions() { return sessions_; }
+  SessionTable& session_table() { return session_table_; }
+  ReadLeaseManager& read_leases() { return read_leases_; }
+  WriteLeaseManager& write_leases() { return write_leases_; }
+  FileSystemTable& file_systems() { return file_systems_; }
+  OrphanCollector& orphans() { return orphans_; }
+  ObjectJobs& object_jobs() { return object_jobs_; }
+  ReadViews& pins() { return pins_; }
+
+  const kv::KVStore& store() const { return state_machine_->store(); }
+  const ReplicatedOptions& options() const { return options_; }
+  Timestamp now() const { return clock_.Wall(); }
+
+ private:
+  ReplicatedCopyset(std::unique_ptr<CopysetStateMachine> state_machine, const meta::FsContext& default_fs,
+                    const Clock& clock, ReplicatedOptions options);
+
+  // CopysetStateMachine::Observer:
+  void BeforeApply(std::string_view batch) override;
+  void LeadershipChanged(bool leads, raft::Term term) override;
+
+  const Clock& clock_;
+  const ReplicatedOptions options_;
+
+  // Each part holds references only to parts above it.
+  const std::unique_ptr<CopysetStateMachine> state_machine_;
+  ProposalQueue proposals_;
+  ReadViews pins_;
+  ObjectJobs object_jobs_;
+  SessionTable session_table_;
+  WriteLeaseTable write_lease_table_;
+  FileSystemTable file_systems_;
+  ReadLeaseManager read_leases_;
+  RequestPipeline pipeline_;
+  SessionManager sessions_;
+  WriteLeaseManager write_leases_;
+  OrphanCollector orphans_;
+};
+
+}  // namespace curvefs::metaserver

@@ -1,0 +1,346 @@
+#include "metaserver/replica/state_files.h"
+
+#include <charconv>
+#include <optional>
+#include <utility>
+#include <vector>
+
+#include "base/bytes.h"
+#include "base/format.h"
+#include "base/log.h"
+#include "kv/packed_dir.h"
+#include "kv/snapshot.h"
+#include "metaserver/replica/state_machine.h"
+#include "raft/message.h"
+
+namespace curvefs::metaserver {
+
+Result<raft::SnapshotMeta> PositionOf(const kv::KVStore& store) {
+  std::string value;
+  Status s = store.Get(CopysetStateMachine::kMembersKey, &value);
+  if (s.code() == Code::kNotFound) {
+    if (store.applied() == 0) return raft::SnapshotMeta();
+    return Fail(Code::kCorrupt, "the state of the copyset has no Raft membership record");
+  }
+  RETURN_IF_ERROR(s);
+  ASSIGN_OR_RETURN(raft::SnapshotMeta meta, raft::DecodeMeta(value));
+  meta.index = store.applied();
+  return meta;
+}
+
+namespace {
+
+Status WrongEngineError(const std::string& where) {
+  return {Code::kInvalid,
+          fmt::format("cannot receive a Raft snapshot into {}: it is from another metadata engine; all "
+                      "replicas of a copyset need the same --meta-engine",
+                      where)};
+}
+
+bool MatchesMagic(std::string_view bytes, std::string_view magic) {
+  return bytes.substr(0, magic.size()) == magic.substr(0, bytes.size());
+}
+
+Status WrongSnapshotError(const std::string& where) {
+  return {Code::kCorrupt,
+          fmt::format("the Raft snapshot received into {} does not have the index, term and members that the "
+                      "leader announced",
+                      where)};
+}
+
+// ---- Memory engine
+
+class FileReader final : public raft::SnapshotReader {
+ public:
+  FileReader(raft::SnapshotMeta meta, std::unique_ptr<File> file)
+      : meta_(std::move(meta)), file_(std::move(file)) {}
+  const raft::SnapshotMeta& meta() const override { return meta_; }
+  Result<std::string> Read(uint64_t offset, size_t n) override {
+    std::string bytes(n, '\0');
+    ASSIGN_OR_RETURN(size_t got, file_->Read(offset, bytes.data(), n));
+    bytes.resize(got);
+    return bytes;
+  }
+
+ private:
+  raft::SnapshotMeta meta_;
+  std::unique_ptr<File> file_;
+};
+
+class FileSink final : public raft::SnapshotSink {
+ public:
+  FileSink(std::unique_ptr<File> file, std::string path) : file_(std::move(file)), path_(std::move(path)) {}
+  Status Append(std::string_view bytes) override {
+    if (size_ == 0 && !MatchesMagic(bytes, kv::kSnapshotMagic)) return WrongEngineError(path_);
+    RETURN_IF_ERROR(file_->Write(size_, bytes));
+    size_ += bytes.size();
+    return {};
+  }
+  Status Sync() { return file_->Sync(); }
+
+ private:
+  std::unique_ptr<File> file_;
+  const std::string path_;
+  uint64_t size_ = 0;
+};
+
+// Verifies a whole snapshot file and returns its index, term and membership.
+Result<raft::SnapshotMeta> PositionOfFile(Disk& disk, const std::string& path) {
+  std::string members, applied;
+  RETURN_IF_ERROR(kv::ReadSnapshot(disk, path, [&](std::string_view key, std::string_view value) {
+    if (key == CopysetStateMachine::kMembersKey) members = value;
+    if (key == kv::kAppliedKey) applied = value;
+  }));
+  if (members.empty() || applied.size() != sizeof(raft::Index))
+    return Fail(
+        Code::kCorrupt,
+        fmt::format("{} is not a copyset snapshot: it has no Raft membership or applied index", path));
+  ASSIGN_OR_RETURN(raft::SnapshotMeta meta, raft::DecodeMeta(members));
+  meta.index = GetLe<raft::Index>(applied.data());
+  return meta;
+}
+
+class MemoryFiles final : public StateFiles {
+ public:
+  MemoryFiles(Disk& disk, const std::string& dir)
+      : disk_(disk), dir_(dir), store_dir_(dir + "/store"), incoming_(dir + "/incoming/snapshot") {}
+
+  Result<std::unique_ptr<kv::KVStore>> Load() override {
+    ASSIGN_OR_RETURN(const bool other, disk_.Exists(dir_ + "/db"));
+    if (other) {
+      return Fail(Code::kInvalid,
+                  fmt::format("{} was created by the rocksdb engine; use --meta-engine rocksdb", dir_));
+    }
+    for (const std::string& path : {store_dir_, dir_ + "/incoming"}) RETURN_IF_ERROR(disk_.MakeDir(path));
+    RETURN_IF_ERROR(disk_.SyncDir(dir_));
+    auto store = kv::MakeMemoryStore(disk_, store_dir_);
+    RETURN_IF_ERROR(store->Load());
+    return store;
+  }
+
+  Result<std::unique_ptr<raft::SnapshotReader>> OpenSnapshot(const raft::SnapshotMeta& saved) override {
+    ASSIGN_OR_RETURN(auto file, disk_.Open(store_dir_ + "/snapshot", Disk::Mode::kRead));
+    return std::make_unique<FileReader>(saved, std::move(file));
+  }
+  Status PrepareSnapshot(kv::KVStore&) override { return {}; }
+
+  Result<std::unique_ptr<raft::SnapshotSink>> ReceiveSnapshot() override {
+    // Never truncate the old file. After a crash during Install, it could be the installed snapshot under its
+    // former name.
+    if (Status s = disk_.Remove(incoming_); !s.ok() && s.code() != Code::kNotFound) return Fail(s);
+    ASSIGN_OR_RETURN(auto file, disk_.Open(incoming_, Disk::Mode::kCreateNew));
+    return std::make_unique<FileSink>(std::move(file), incoming_);
+  }
+
+  Result<std::unique_ptr<kv::KVStore>> Install(raft::SnapshotSink& sink,
+                                               const raft::SnapshotMeta& announced) override {
+    RETURN_IF_ERROR(static_cast<FileSink&>(sink).Sync());
+    ASSIGN_OR_RETURN(const raft::SnapshotMeta received, PositionOfFile(disk_, incoming_));
+    if (received != announced) return Fail(WrongSnapshotError(incoming_));
+    RETURN_IF_ERROR(disk_.Rename(incoming_, store_dir_ + "/snapshot"));
+    RETURN_IF_ERROR(disk_.SyncDir(store_dir_));
+    auto store = kv::MakeMemoryStore(disk_, store_dir_);
+    RETURN_IF_ERROR(store->Load());
+    return store;
+  }
+  void Discard(std::unique_ptr<kv::KVStore> old) override { old.reset(); }
+
+ private:
+  Disk& disk_;
+  const std::string dir_, store_dir_, incoming_;
+};
+
+// ---- RocksDB engine
+
+constexpr std::string_view kDbPrefix = "db-", kCheckpointPrefix = "copy-";
+
+// Removes a directory that contains only files.
+Status RemoveTree(Disk& disk, const std::string& dir) {
+  auto names = disk.List(dir);
+  if (!names) return names.error().code() == Code::kNotFound ? Status() : names.error();
+  for (const std::string& name : *names) RETURN_IF_ERROR(disk.Remove(dir + "/" + name));
+  return disk.RemoveDir(dir);
+}
+
+void RemoveTreeOrWarn(Disk& disk, const std::string& dir) {
+  if (Status s = RemoveTree(disk, dir); !s.ok())
+    LogWarning("failed to remove an obsolete state directory; the next start will retry",
+               {{"path", dir}, {"error", s}});
+}
+
+// Owns a checkpoint directory, which is shared by its readers and deleted with the last of them.
+class CheckpointDir {
+ public:
+  CheckpointDir(Disk& disk, std::string dir, raft::SnapshotMeta meta)
+      : disk_(disk), dir_(std::move(dir)), meta_(std::move(meta)) {}
+  ~CheckpointDir() { RemoveTreeOrWarn(disk_, dir_); }
+  CheckpointDir(const CheckpointDir&) = delete;
+  CheckpointDir& operator=(const CheckpointDir&) = delete;
+  const std::string& dir() const { return dir_; }
+  const raft::SnapshotMeta& meta() const { return meta_; }
+
+ private:
+  Disk& disk_;
+  const std::string dir_;
+  const raft::SnapshotMeta meta_;
+};
+
+class CheckpointReader final : public raft::SnapshotReader {
+ public:
+  CheckpointReader(std::shared_ptr<CheckpointDir> copy, std::unique_ptr<kv::PackReader> pack)
+      : copy_(std::move(copy)), pack_(std::move(pack)) {}
+  const raft::SnapshotMeta& meta() const override { return copy_->meta(); }
+  Result<std::string> Read(uint64_t offset, size_t n) override { return pack_->Read(offset, n); }
+
+ private:
+  const std::shared_ptr<CheckpointDir> copy_;
+  const std::unique_ptr<kv::PackReader> pack_;
+};
+
+class DirSink final : public raft::SnapshotSink {
+ public:
+  DirSink(Disk& disk, const std::string& dir) : unpacker_(disk, dir), dir_(dir) {}
+  Status Append(std::string_view bytes) override {
+    if (!std::exchange(begun_, true) && !MatchesMagic(bytes, kv::kPackMagic)) return WrongEngineError(dir_);
+    return unpacker_.Append(bytes);
+  }
+  Status Finish() { return unpacker_.Finish(); }
+
+ private:
+  kv::Unpacker unpacker_;
+  const std::string dir_;
+  bool begun_ = false;
+};
+
+class RocksFiles final : public StateFiles {
+ public:
+  RocksFiles(Disk& disk, const std::string& dir, kv::RocksOptions rocks)
+      : disk_(disk), dir_(dir), current_(dir + "/db"), rocks_(std::move(rocks)) {}
+
+  Result<std::unique_ptr<kv::KVStore>> Load() override {
+    ASSIGN_OR_RETURN(const bool other, disk_.Exists(dir_ + "/store/snapshot"));
+    if (other) {
+      return Fail(Code::kInvalid,
+                  fmt::format("{} was created by the memory engine; use --meta-engine memory", dir_));
+    }
+    auto text = disk_.ReadWholeFile(current_, 64);
+    if (!text && text.error().code() != Code::kNotFound) return Fail(text.error());
+    if (text) {
+      const auto number = ParseNumber(*text, kDbPrefix);
+      if (!number)
+        return Fail(Code::kCorrupt,
+                    fmt::format("{} is corrupt: it must contain a name such as db-1", current_));
+      number_ = *number;
+    }
+    if (!rocks_.read_only) RETURN_IF_ERROR(RemoveLeftovers());
+    ASSIGN_OR_RETURN(auto store, Open(number_));
+    // The name must be durable before any entry is acknowledged.
+    if (!text && !rocks_.read_only)
+      RETURN_IF_ERROR(disk_.WriteFileAtomically(current_, Name(kDbPrefix, number_)));
+    return store;
+  }
+
+  Result<std::unique_ptr<raft::SnapshotReader>> OpenSnapshot(const raft::SnapshotMeta& saved) override {
+    // Share a checkpoint that is being sent already, unless the log has been trimmed past it.
+    std::shared_ptr<CheckpointDir> copy = ready_ ? std::exchange(ready_, nullptr) : in_use_.lock();
+    if (!copy || copy->meta().index < saved.index)
+      return Fail(Code::kBusy, "a checkpoint of the state is being created; retry later");
+    ASSIGN_OR_RETURN(auto pack, kv::PackReader::Open(disk_, copy->dir()));
+    in_use_ = copy;
+    return std::make_unique<CheckpointReader>(std::move(copy), std::move(pack));
+  }
+
+  Status PrepareSnapshot(kv::KVStore& store) override {
+    ready_.reset();
+    const std::string dir = dir_ + "/" + Name(kCheckpointPrefix, ++checkpoints_);
+    RETURN_IF_ERROR(store.Checkpoint(dir));
+    // Entries were applied concurrently, so read the position from the checkpoint itself.
+    Result<raft::SnapshotMeta> meta = [&]() -> Result<raft::SnapshotMeta> {
+      kv::RocksOptions options = rocks_;
+      options.read_only = true;
+      auto copy = kv::MakeRocksStore(dir, options);
+      RETURN_IF_ERROR(copy->Load());
+      return PositionOf(*copy);
+    }();
+    if (meta) {
+      ready_ = std::make_shared<CheckpointDir>(disk_, dir, *std::move(meta));
+      return {};
+    }
+    RemoveTreeOrWarn(disk_, dir);
+    return meta.error();
+  }
+
+  Result<std::unique_ptr<raft::SnapshotSink>> ReceiveSnapshot() override {
+    const std::string dir = dir_ + "/" + Name(kDbPrefix, number_ + 1);
+    RETURN_IF_ERROR(RemoveTree(disk_, dir));
+    RETURN_IF_ERROR(disk_.MakeDir(dir));
+    return std::make_unique<DirSink>(disk_, dir);
+  }
+
+  Result<std::unique_ptr<kv::KVStore>> Install(raft::SnapshotSink& sink,
+                                               const raft::SnapshotMeta& announced) override {
+    const std::string dir = dir_ + "/" + Name(kDbPrefix, number_ + 1);
+    RETURN_IF_ERROR(static_cast<DirSink&>(sink).Finish());
+    RETURN_IF_ERROR(disk_.SyncDir(dir_));
+    ASSIGN_OR_RETURN(auto store, Open(number_ + 1));
+    RETURN_IF_ERROR(store->Verify());
+    ASSIGN_OR_RETURN(const raft::SnapshotMeta received, PositionOf(*store));
+    if (received != announced) return Fail(WrongSnapshotError(dir));
+    RETURN_IF_ERROR(disk_.WriteFileAtomically(current_, Name(kDbPrefix, number_ + 1)));
+    ++number_;
+    return store;
+  }
+
+  void Discard(std::unique_ptr<kv::KVStore> old) override {
+    old.reset();
+    RemoveTreeOrWarn(disk_, dir_ + "/" + Name(kDbPrefix, number_ - 1));
+  }
+
+ private:
+  static std::string Name(std::string_view prefix, uint64_t number) {
+    return std::string(prefix) + std::to_string(number);
+  }
+  static std::optional<uint64_t> ParseNumber(std::string_view name, std::string_view prefix) {
+    if (!name.starts_with(prefix)) return std::nullopt;
+    name.remove_prefix(prefix.size());
+    uint64_t number = 0;
+    auto [end, error] = std::from_chars(name.data(), name.data() + name.size(), number);
+    if (error != std::errc() || end != name.data() + name.size() || number == 0) return std::nullopt;
+    return number;
+  }
+
+  Result<std::unique_ptr<kv::KVStore>> Open(uint64_t number) {
+    auto store = kv::MakeRocksStore(dir_ + "/" + Name(kDbPrefix, number), rocks_);
+    RETURN_IF_ERROR(store->Load());
+    if (!rocks_.read_only) RETURN_IF_ERROR(disk_.SyncDir(dir_));
+    return store;
+  }
+
+  Status RemoveLeftovers() {
+    ASSIGN_OR_RETURN(const auto names, disk_.List(dir_));
+    for (const std::string& name : names) {
+      const auto db = ParseNumber(name, kDbPrefix);
+      // The prefix also matches unfinished checkpoints, which end in .tmp.
+      if ((db && *db != number_) || name.starts_with(kCheckpointPrefix))
+        RETURN_IF_ERROR(RemoveTree(disk_, dir_ + "/" + name));
+    }
+    return {};
+  }
+
+  Disk& disk_;
+  const std::string dir_, current_;
+  const kv::RocksOptions rocks_;
+  uint64_t number_ = 1, checkpoints_ = 0;
+  std::shared_ptr<CheckpointDir> ready_;  // Retains a new checkpoint until its first reader opens it.
+  std::weak_ptr<CheckpointDir> in_use_;
+};
+
+}  // namespace
+
+std::unique_ptr<StateFiles> MakeStateFiles(MetaEngine engine, Disk& disk, const std::string& dir,
+                                           const kv::RocksOptions& rocks) {
+  if (engine == MetaEngine::kRocksdb) return std::make_unique<RocksFiles>(disk, dir, rocks);
+  return std::make_unique<MemoryFiles>(disk, dir);
+}
+
+}  // namespace curvefs::metaserver

@@ -1,0 +1,688 @@
+#include "mount/mount.h"
+
+#include <fcntl.h>
+#include <pthread.h>
+#include <signal.h>
+#include <sys/mount.h>
+#include <sys/stat.h>
+#include <sys/statfs.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <atomic>
+#include <cerrno>
+#include <cstdio>
+#include <cstdlib>
+#include <filesystem>
+#include <functional>
+#include <thread>
+#include <vector>
+
+#include "base/daemon.h"
+#include "base/format.h"
+#include "base/log.h"
+#include "base/printable.h"
+#include "base/private_path.h"
+#include "base/uuid.h"
+#include "config/log.h"
+#include "config/values.h"
+#include "fs/cluster_data.h"
+#include "fs/mount_source.h"
+#include "fs/mount_table.h"
+#include "fs/token_file.h"
+#include "fuse/init.h"
+#include "fuse/session.h"
+#include "mount/mount_environment.h"
+#include "mount/mount_point.h"
+#include "mount/mount_report.h"
+#include "proto/shared_numbers.h"
+#include "vfs/virtual_names.h"
+
+namespace curvefs::mount {
+namespace {
+
+bool IsBelow(const std::string& path, const std::string& top) {
+  return path.starts_with(top) && (path.size() == top.size() || path[top.size()] == '/' || top == "/");
+}
+
+// Returns the closest ancestor of `dir` that is the directory of a standalone file system, or an empty
+// string.
+std::string EnclosingFileSystem(const std::string& dir) {
+  std::error_code ignored;
+  std::filesystem::path at = std::filesystem::absolute(dir, ignored).lexically_normal();
+  while (at.has_relative_path()) {
+    at = at.parent_path();
+    if (std::filesystem::exists(at / "curvefs.toml", ignored)) return at.string();
+  }
+  return {};
+}
+
+std::vector<std::string> CacheDirs(const config::MountConfig& c) {
+  std::vector<std::string> dirs;
+  std::string_view list = c.cache_dir;
+  while (!list.empty()) {
+    const size_t end = std::min(list.find(':'), list.size());
+    if (end > 0) dirs.emplace_back(list.substr(0, end));
+    list.remove_prefix(std::min(end + 1, list.size()));
+  }
+  return dirs;
+}
+
+// Whether the mount has the option sync or dirsync.
+bool IsSynchronous(const config::MountConfig& c) {
+  return (c.kernel_flags & (MS_SYNCHRONOUS | MS_DIRSYNC)) != 0;
+}
+
+Status CheckCacheDirs(const MountRequest& r) {
+  const std::vector<std::string> dirs = CacheDirs(r.config);
+  if (dirs.empty() && r.config.writeback)
+    return {Code::kInvalid, "--writeback needs a disk cache; give --cache-dir as well"};
+  if (r.is_cluster() && r.config.writeback && dirs.size() > proto::kMaxCacheDirs) {
+    return {Code::kInvalid,
+            fmt::format(
+                "--cache-dir names {} directories, but a cluster mount with --writeback can use at most {}",
+                dirs.size(), proto::kMaxCacheDirs)};
+  }
+  for (size_t i = 0; i < dirs.size(); ++i) {
+    if (std::find(dirs.begin(), dirs.begin() + static_cast<ptrdiff_t>(i), dirs[i]) !=
+        dirs.begin() + static_cast<ptrdiff_t>(i))
+      return {Code::kInvalid, fmt::format("--cache-dir names {} twice", dirs[i])};
+    if (!r.dir.empty() && IsBelow(dirs[i], r.dir))
+      return {Code::kInvalid,
+              fmt::format("the cache directory {} is inside DIR; choose a path outside it", dirs[i])};
+    RETURN_IF_ERROR(fs::CheckOutsideMount("the cache directory", dirs[i], r.mount_point));
+    // The cache uses only the subdirectory that is named after the file system's UUID.
+    const std::filesystem::path below = std::filesystem::path(r.mount_point).lexically_relative(dirs[i]);
+    if (!below.empty() && UuidBytes(below.begin()->string())) {
+      RETURN_IF_ERROR(fs::CheckDisjointFromMount("the cache directory", dirs[i], r.mount_point));
+    }
+  }
+  return {};
+}
+
+Status CheckMountPoint(const MountRequest& r) {
+  if (r.mount_point.empty())
+    return {Code::kInvalid, "the mount point is empty; name a directory to mount on"};
+  RETURN_IF_ERROR(CheckNotMounted(r.mount_point));
+  struct stat st{};
+  // A mount whose process has died returns ENOTCONN. fuse::Session::Mount detaches it.
+  if (::stat(r.mount_point.c_str(), &st) != 0 && errno != ENOTCONN) {
+    Status status = FromErrno(errno, "mount point " + r.mount_point);
+    if (errno == ENOENT)
+      return {status.code(),
+              fmt::format("the mount point {0} does not exist; create it with 'mkdir {0}'", r.mount_point)};
+    return status;
+  }
+  if (st.st_mode != 0 && !S_ISDIR(st.st_mode))
+    return {Code::kNotDirectory, fmt::format("the mount point {} is not a directory", r.mount_point)};
+  return {};
+}
+
+Status CheckDir(const MountRequest& r) {
+  if (r.dir.empty())
+    return {Code::kInvalid, "DIR is empty; name the directory that holds, or will hold, the file system"};
+  if (std::string outer = EnclosingFileSystem(r.dir); !outer.empty()) {
+    return {Code::kInvalid, fmt::format("DIR ({}) is inside {}, which holds another CurveFS file system; "
+                                        "choose a directory outside it",
+                                        r.dir, outer)};
+  }
+  if (IsBelow(r.dir, r.mount_point) || IsBelow(r.mount_point, r.dir)) {
+    return {Code::kInvalid,
+            fmt::format("DIR ({}) and the mount point ({}) overlap, so the mount would hide its "
+                        "own files; choose paths that do not contain each other",
+                        r.dir, r.mount_point)};
+  }
+  RETURN_IF_ERROR(fs::CheckDisjointFromMount("DIR", r.dir, r.mount_point));
+  return CheckCacheDirs(r);
+}
+
+// Rejects the options that do not apply to a cluster file system.
+Status CheckClusterOptions(const MountRequest& r) {
+  for (const std::string_view option : kLocalMetadataOptions) {
+    if (!r.config.is_given(std::string(option))) continue;
+    return {Code::kInvalid, fmt::format("--{} applies only to --standalone, but {} is a cluster file system",
+                                        option, r.cluster)};
+  }
+  for (const std::string_view option : kMdsManagedOptions) {
+    if (!r.config.is_given(std::string(option))) continue;
+    return {Code::kInvalid,
+            fmt::format("--{} applies only to --standalone; for a cluster file system, set it "
+                        "with 'curvefs fs create' or 'curvefs fs update'",
+                        option)};
+  }
+  ASSIGN_OR_RETURN(const fs::MountSource source, fs::ParseMountSource(r.cluster));
+  if (source.by_name()) return CheckCacheDirs(r);
+  for (const char* option :
+       {"cache-dir", "writeback", "upload-threads", "upload-wait", "compress", "encrypt-passphrase-file",
+        "encrypt-rsa-key", "s3-endpoint", "s3-region", "s3-style", "s3-ca"}) {
+    if (!r.config.is_given(option)) continue;
+    return {Code::kInvalid,
+            fmt::format("--{} needs an MDS and cannot be used with {}; mount the file system by "
+                        "name, as mds://HOST:PORT/NAME",
+                        option, r.cluster)};
+  }
+  return {};
+}
+
+// Rejects the options that do not apply to a standalone file system.
+Status CheckStandaloneOptions(const MountRequest& r) {
+  for (const std::string_view option : kClusterOnlyOptions) {
+    if (!r.config.is_given(std::string(option))) continue;
+    return {
+        Code::kInvalid,
+        fmt::format("--{} applies only to a cluster file system (mds://...), not to --standalone", option)};
+  }
+  return {};
+}
+
+bool LogsToFile(const config::MountConfig& c) {
+  return !c.log_file.empty() && c.log_file != "-" && c.log_file != "syslog";
+}
+
+// Paths that come from the file system's own settings are checked when its store is opened.
+Status CheckFilesOutsideMount(const MountRequest& r) {
+  const config::MountConfig& c = r.config;
+  const std::pair<std::string_view, std::string> files[] = {
+      {"the log file", LogsToFile(c) && !IsDescriptorPath(c.log_file) ? c.log_file : ""},
+      {"the data directory",
+       c.data.starts_with(fs::kDirectoryData) ? c.data.substr(fs::kDirectoryData.size()) : ""},
+      {"the passphrase file", c.encrypt_passphrase_file},
+      {"the RSA key", c.encrypt_rsa_key},
+      {"the token file", c.token_file},
+      {"the TLS CA file", c.tls_ca},
+      {"the TLS certificate", c.tls_cert},
+      {"the TLS key", c.tls_key},
+      {"the S3 CA file", c.s3_ca}};
+  for (const auto& [what, path] : files) RETURN_IF_ERROR(fs::CheckOutsideMount(what, path, r.mount_point));
+  return {};
+}
+
+// Runs the checks that are possible before the file system is opened.
+Status CheckRequest(const MountRequest& r) {
+  RETURN_IF_ERROR(CheckMountPoint(r));
+  RETURN_IF_ERROR(CheckFilesOutsideMount(r));
+  if (r.is_cluster()) {
+    RETURN_IF_ERROR(CheckClusterOptions(r));
+    if (IsSynchronous(r.config) && r.config.write_lease)
+      return {Code::kInvalid, "--write-lease cannot be combined with the 'sync' or 'dirsync' mount option"};
+  } else {
+    RETURN_IF_ERROR(CheckStandaloneOptions(r));
+    RETURN_IF_ERROR(CheckDir(r));
+  }
+  if (::access("/dev/fuse", R_OK | W_OK) == 0) return {};
+  if (errno == ENOENT) {
+    return {Code::kNotFound,
+            "/dev/fuse is missing; load the kernel module with 'modprobe fuse', or start the container with "
+            "'--device /dev/fuse --cap-add SYS_ADMIN'"};
+  }
+  return FromErrno(errno,
+                   "cannot open /dev/fuse (run as root, or give your user read and write access to it)");
+}
+
+// Buffers log lines until the log is open. The default log file is inside DIR, which may not exist yet.
+class EarlyMessages {
+ public:
+  EarlyMessages() {
+    SetLogSink(
+        [this](LogLevel level, const std::string& message) { messages_.emplace_back(level, message); });
+  }
+  ~EarlyMessages() { SetLogSink(nullptr); }
+  void Replay() {
+    for (const auto& [level, message] : messages_) Log(level, message);
+    messages_.clear();
+  }
+
+ private:
+  std::vector<std::pair<LogLevel, std::string>> messages_;
+};
+
+std::string LogTarget(const MountRequest& r) {
+  if (!r.config.log_file.empty()) return r.config.log_file;
+  if (r.foreground) return "-";
+  return r.config.read_only || r.dir.empty() ? "syslog" : r.dir + "/curvefs.log";
+}
+
+sigset_t TerminationSignals() {
+  sigset_t set;
+  sigemptyset(&set);
+  for (int s : {SIGINT, SIGTERM}) sigaddset(&set, s);
+  return set;
+}
+
+sigset_t WatchedSignals() {
+  sigset_t set = TerminationSignals();
+  for (int s : {SIGHUP, SIGUSR2}) sigaddset(&set, s);
+  return set;
+}
+
+// 'curvefs umount --no-wait' sends this signal to stop the wait for pending uploads.
+sigset_t NoWaitSignal() {
+  sigset_t set;
+  sigemptyset(&set);
+  sigaddset(&set, SIGUSR1);
+  return set;
+}
+
+// Returns true once SIGUSR1 or a signal in `set` has arrived. All of these signals must be blocked.
+bool ShouldStopWaiting(sigset_t set) {
+  static std::atomic<bool> received{false};
+  sigaddset(&set, SIGUSR1);
+  const timespec now{};
+  if (::sigtimedwait(&set, nullptr, &now) > 0) received = true;
+  return received;
+}
+
+// Handles the signals of a mount process, which are blocked in every other thread. SIGINT and SIGTERM end the
+// session; the second one also calls `give_up`, if it is set. SIGHUP reopens the log. SIGUSR2 calls `reopen`.
+class SignalWatch {
+ public:
+  SignalWatch(fuse::Session& session, std::function<void()> give_up, std::function<void()> reopen)
+      : give_up_(std::move(give_up)),
+        reopen_(std::move(reopen)),
+        thread_([this, &session] { Watch(session); }) {}
+  ~SignalWatch() {
+    done_ = true;
+    ::pthread_kill(thread_.native_handle(), SIGTERM);
+    thread_.join();
+  }
+
+ private:
+  void Watch(fuse::Session& session) {
+    const sigset_t set = WatchedSignals();
+    for (bool again = false;;) {
+      int signal = 0;
+      if (::sigwait(&set, &signal) != 0) continue;
+      if (done_) return;
+      if (signal == SIGHUP) config::ReopenLog();
+      if (signal == SIGUSR2 && !again) reopen_();
+      if (signal == SIGHUP || signal == SIGUSR2) continue;
+      if (again) {
+        LogInfo("received a second signal; aborting open files", {{"signal", ::strsignal(signal)}});
+        if (give_up_) give_up_();  // Must come first, because Stop waits for the requests in flight.
+      } else {
+        LogInfo("received a signal; unmounting", {{"signal", ::strsignal(signal)}});
+      }
+      Status status = session.Stop(again ? fuse::Session::StopMode::kAbort : fuse::Session::StopMode::kWait);
+      if (!status.ok()) LogError("failed to unmount", {{"error", status}});
+      again = true;
+    }
+  }
+
+  const std::function<void()> give_up_, reopen_;
+  std::atomic<bool> done_{false};
+  std::thread thread_;
+};
+
+fuse::SessionOptions ToSessionOptions(const MountRequest& r) {
+  fuse::SessionOptions o;
+  o.mountpoint = r.mount_point;
+  o.mount.fsname = r.source();
+  o.shared = r.is_cluster();
+  o.root = r.root;
+  o.shared_times = {.entry = r.config.entry_cache, .attr = r.config.attr_cache};
+  o.mount.allow_other = r.config.allow_other || ::geteuid() == 0;
+  o.mount.flags = r.config.kernel_flags;
+  o.workers = static_cast<int>(r.config.threads);
+  // Each background request (read-ahead, write-back) can block a thread on the store. The additional threads
+  // serve the foreground requests in the meantime.
+  if (o.workers == 0)
+    o.workers =
+        fuse::kMaxBackground + std::clamp(2 * static_cast<int>(std::thread::hardware_concurrency()), 8, 32);
+  o.writeback_cache = !r.config.no_writeback_cache;
+  o.flush_on_close = r.config.sync_close || o.shared;
+  return o;
+}
+
+// State of a `remount,rw` of a mount that was started read-only (mount/remount.h).
+struct Reopening {
+  std::atomic<bool> requested{false};  // The session is ending, and a writable one should follow.
+  std::optional<Status> result;        // Reported once the file system is mounted again.
+};
+
+// The parties that follow the progress of the mount process.
+struct Listeners {
+  Readiness& starter;
+  MountReport& umount;
+  Reopening& reopening;
+};
+
+// Ends a read-only session so that Serve can start a writable one. Fails if the mount is in use.
+void BeginReopening(const MountRequest& r, fuse::Session& session, const Listeners& listeners) {
+  Status status;
+  if (r.config.read_only) {
+    listeners.reopening.requested = true;
+    if (::umount2(r.mount_point.c_str(), UMOUNT_NOFOLLOW) == 0) {
+      (void)session.Stop(fuse::Session::StopMode::kAbort);
+      return;
+    }
+    status = errno == EBUSY ? Status(Code::kBusy, "it is in use; close its files and directories first")
+                            : FromErrno(errno, "unmount " + r.mount_point);
+    listeners.reopening.requested = false;
+  }
+  listeners.umount.Reopened(status);
+}
+
+Result<std::unique_ptr<fuse::Session>> MountSession(const MountRequest& r, vfs::Vfs& vfs) {
+  const MountPointLock lock(r.mount_point);
+  RETURN_IF_ERROR(CheckNotMounted(r.mount_point));  // Another process may have mounted in the meantime.
+  return fuse::Session::Mount(vfs, ToSessionOptions(r));
+}
+
+// Returns a callback that publishes the pending uploads, and stops the wait on SIGUSR1 or one of `signals`.
+fs::UploadProgress ReportUploads(MountReport& report, sigset_t signals) {
+  return [&report, signals](uint64_t objects, uint64_t bytes) {
+    report.Waiting(objects, bytes);
+    return !ShouldStopWaiting(signals);
+  };
+}
+
+// Serves FUSE requests until the file system is unmounted, and then shuts it down.
+Status ServeSession(const MountRequest& r, fs::FileSystem& file_system, const Listeners& listeners) {
+  auto session = MountSession(r, file_system.vfs());
+  if (!session) {
+    (void)file_system.Shutdown();
+    return session.error();
+  }
+  const fs::FsDir* dir = file_system.dir();
+  LogInfo("mounted the file system",
+          {{"fs", r.source()},
+           {"mount_point", r.mount_point},
+           {"metadata", dir != nullptr ? std::string(fs::EngineName(dir->description().engine)) : "cluster"},
+           {"version", CURVEFS_VERSION}});
+  if (auto mount = fs::FindMount(r.mount_point)) listeners.umount.Mounted(mount->device);
+  if (listeners.reopening.result) listeners.umount.Reopened(*listeners.reopening.result);
+  listeners.reopening.result.reset();
+  if (!listeners.starter.Ready()) {
+    LogWarning("the mount command was killed before it finished; unmounting");
+    (void)(*session)->Stop(fuse::Session::StopMode::kWait);
+  }
+  if (!r.foreground) config::RedirectStderrToLog();
+
+  // The shutdown of a cluster file system can wait for servers indefinitely, so a second signal must be able
+  // to cancel it. A standalone file system waits only for uploads, and ReportUploads polls the signals.
+  std::function<void()> give_up;
+  if (r.is_cluster()) give_up = [&file_system] { file_system.GiveUp(); };
+  std::optional<SignalWatch> watch(std::in_place, **session, give_up,
+                                   [&] { BeginReopening(r, **session, listeners); });
+  const Status served = (*session)->Run();
+  listeners.umount.Unmounted();
+  if (!give_up) watch.reset();
+  const Status stored = file_system.Shutdown();
+  watch.reset();
+  session->reset();
+  listeners.umount.Ended(stored);
+  if (!served.ok()) LogError("the FUSE session failed", {{"mount_point", r.mount_point}, {"error", served}});
+  if (stored.ok()) {
+    LogInfo("unmounted cleanly", {{"mount_point", r.mount_point}});
+  } else {
+    LogError("unmounted, but failed to store all data", {{"mount_point", r.mount_point}, {"error", stored}});
+  }
+  return stored.ok() ? served : stored;
+}
+
+Result<fs::Secret> ReadMountSecret(const config::MountConfig& c) {
+  ASSIGN_OR_RETURN(fs::Secret secret,
+                   fs::ReadSecret(Disk::Posix(), c.encrypt_passphrase_file, c.encrypt_rsa_key,
+                                  std::getenv(fs::kPassphraseVariable)));
+  secret.from_environment |= c.from_environment.contains("encrypt-passphrase-file") ||
+                             c.from_environment.contains("encrypt-rsa-key");
+  return secret;
+}
+
+// Returns `request` for a mount that turned out to be read-only.
+MountRequest AsReadOnly(MountRequest request) {
+  request.config.read_only = true;
+  request.config.kernel_flags |= MS_RDONLY;
+  return request;
+}
+
+// The user did not ask for a read-only mount, so the reason also goes to the terminal.
+void WarnNotOwner(const MountRequest& r, const Status& refusal) {
+  LogWarning("mounting read-only", {{"reason", refusal.message()}});
+  if (LogTarget(r) != "-") std::fprintf(stderr, "curvefs mount: warning: %s\n", refusal.message().c_str());
+}
+
+// Starts the log that LogTarget selects, unless that is standard error, and writes the buffered lines to it.
+Status OpenLog(const MountRequest& r, EarlyMessages& early) {
+  if (LogTarget(r) != "-") RETURN_IF_ERROR(config::StartLog(LogTarget(r), r.config.log_level));
+  early.Replay();
+  return {};
+}
+
+// The startup steps that need the directory of a standalone file system to be open.
+Status FinishStandaloneStartup(const MountRequest& r, fs::FileSystem& file_system, EarlyMessages& early) {
+  const fs::FsDir& dir = *file_system.dir();
+  if (r.config.is_given("meta-memory") && dir.description().engine == metaserver::MetaEngine::kMemory) {
+    return {Code::kInvalid,
+            fmt::format("--meta-memory limits only the rocksdb engine, but {} uses the memory "
+                        "engine; omit --meta-memory",
+                        r.dir)};
+  }
+  RETURN_IF_ERROR(OpenLog(r, early));
+  if (dir.crashed_holder().pid != 0) {
+    LogWarning("recovered a file system that was not closed cleanly",
+               {{"fs", r.dir},
+                {"pid", dir.crashed_holder().pid},
+                {"replayed_batches", file_system.copyset()->recovery().batches}});
+  }
+  return {};
+}
+
+// Opens the file system, serves one FUSE session and shuts down. `token` caches the token between calls,
+// because ReadToken removes it from the environment.
+Status OpenAndServe(const MountRequest& r, std::string* token, const Listeners& listeners) {
+  EarlyMessages early;
+  if (LogTarget(r) == "-") RETURN_IF_ERROR(config::StartLog("-", r.config.log_level));
+  fs::FileSystemOptions options = ToFileSystemOptions(r);
+  // In a cluster, SignalWatch handles SIGINT and SIGTERM until the end.
+  options.on_pending_uploads =
+      ReportUploads(listeners.umount, r.is_cluster() ? NoWaitSignal() : TerminationSignals());
+  ASSIGN_OR_RETURN(options.stack.secret, ReadMountSecret(r.config));
+  if (r.is_cluster()) {
+    if (token->empty()) {
+      ASSIGN_OR_RETURN(*token, fs::ReadToken(r.config.token_file));
+    }
+    options.cluster.token = *token;
+    RETURN_IF_ERROR(OpenLog(r, early));
+  }
+  ASSIGN_OR_RETURN(const auto file_system, fs::FileSystem::Open(r.source(), std::move(options)));
+  if (Status s = r.is_cluster() ? Status() : FinishStandaloneStartup(r, *file_system, early); !s.ok()) {
+    (void)file_system->Shutdown();
+    return s;
+  }
+
+  MountRequest effective = file_system->read_only() ? AsReadOnly(r) : r;
+  effective.root = file_system->root();
+  if (!file_system->store_writable().ok()) {
+    WarnNotOwner(r, file_system->store_writable());
+  } else if (file_system->read_only() && !r.config.read_only) {
+    LogInfo("mounting read-only because the token allows only reads");
+  }
+  return ServeSession(effective, *file_system, listeners);
+}
+
+// Returns "HOST PID MOUNT_POINT", truncated at a character boundary.
+std::string SessionOwner(const MountRequest& r) {
+  std::string owner = fmt::format("{} {} {}", fs::HostName(), ::getpid(), ToPrintable(r.mount_point));
+  owner.resize(std::min(owner.size(), kMaxSessionOwner));
+  while (!IsPrintableUtf8(owner)) owner.pop_back();
+  return owner;
+}
+
+Result<MountResources> ResourcesOf(const MountRequest& r) {
+  MountResources resources{.mount_point = r.mount_point};
+  std::string name = r.dir;
+  if (r.is_cluster()) {
+    ASSIGN_OR_RETURN(const fs::MountSource source, fs::ParseMountSource(r.cluster));
+    name = source.fs;
+  } else {
+    resources.locks.push_back(r.dir);
+  }
+  for (const std::string& dir : CacheDirs(r.config)) resources.locks.push_back(dir + ":" + name);
+  return resources;
+}
+
+Status Serve(const MountRequest& r, Readiness& readiness) {
+  ASSIGN_OR_RETURN(const MountResources resources, ResourcesOf(r));
+  // Signals are not blocked yet, so they can interrupt this wait.
+  AwaitPreviousMounts(resources, /*uploads=*/!r.config.read_only);
+  const sigset_t set = WatchedSignals();
+  ::pthread_sigmask(SIG_BLOCK, &set, nullptr);
+  const sigset_t no_wait = NoWaitSignal();
+  ::pthread_sigmask(SIG_BLOCK, &no_wait, nullptr);
+  ::signal(SIGPIPE, SIG_IGN);
+  MountReport report(resources);
+  Reopening reopening;
+  const Listeners listeners{readiness, report, reopening};
+  std::string token;
+  const auto serve = [&](const MountRequest& request) { return OpenAndServe(request, &token, listeners); };
+  Status status = serve(r);
+  while (reopening.requested.exchange(false)) {
+    MountRequest writable = r;
+    writable.config.read_only = false;
+    writable.config.kernel_flags &= ~uint64_t{MS_RDONLY};
+    reopening.result = Status();
+    status = serve(writable);
+    if (!reopening.result) continue;
+    // The writable mount did not start. Restore the read-only one.
+    reopening.result = status;
+    status = serve(r);
+  }
+  return status;
+}
+
+// Verifies, in the parent process, that the new mount serves requests.
+Status ProbeMount(const MountRequest& r) {
+  struct statfs fs{};
+  struct stat st{};
+  if (::statfs(r.mount_point.c_str(), &fs) != 0 || ::stat(r.mount_point.c_str(), &st) != 0) {
+    const int error = errno;
+    return FromErrno(error, fmt::format("{} was mounted but does not respond (see the log: {})",
+                                        r.mount_point, LogTarget(r)));
+  }
+  // The first lookup of a name takes the directory's lock, which a stalled operation may hold later.
+  for (const std::string_view name : {vfs::kStatsName, vfs::kConfigName, vfs::kControlName})
+    (void)::stat((r.mount_point + "/" + std::string(name)).c_str(), &st);
+  return {};
+}
+
+// Does not resolve symbolic links, because their targets may be replaced while the file system is mounted.
+std::string Absolute(const std::string& path) {
+  std::error_code error;
+  std::string absolute = std::filesystem::absolute(path, error).string();
+  return error ? path : absolute;
+}
+
+}  // namespace
+
+Status CheckPathOwners(const MountRequest& r) {
+  if (!r.dir.empty()) RETURN_IF_ERROR(CheckTrustedPath(r.dir));
+  for (const std::string& dir : CacheDirs(r.config)) RETURN_IF_ERROR(CheckTrustedPath(dir));
+  if (!LogsToFile(r.config) || IsDescriptorPath(r.config.log_file)) return {};
+  return CheckTrustedPath(r.config.log_file);
+}
+
+void MakePathsAbsolute(MountRequest* request) {
+  config::MountConfig& c = request->config;
+  (void)fs::S3CredentialsFile();  // Resolves a relative path before the working directory changes.
+  for (std::string* file : {&c.encrypt_passphrase_file, &c.encrypt_rsa_key, &c.s3_ca, &c.tls_ca, &c.tls_cert,
+                            &c.token_file, &c.tls_key, &c.log_file}) {
+    const bool special = file == &c.log_file && (c.log_file == "-" || c.log_file == "syslog");
+    if (!file->empty() && !special) *file = Absolute(*file);
+  }
+  if (c.data.starts_with(fs::kDirectoryData) && c.data.size() > fs::kDirectoryData.size())
+    c.data = std::string(fs::kDirectoryData) + Absolute(c.data.substr(fs::kDirectoryData.size()));
+  std::string cache_dirs;
+  for (const std::string& dir : CacheDirs(c))
+    cache_dirs += (cache_dirs.empty() ? "" : ":") + fs::AbsolutePath(dir);
+  c.cache_dir = std::move(cache_dirs);
+  if (!request->dir.empty()) request->dir = fs::AbsolutePath(request->dir);
+  if (!request->mount_point.empty()) request->mount_point = fs::AbsolutePath(request->mount_point);
+}
+
+fs::FileSystemOptions ToFileSystemOptions(const MountRequest& r) {
+  const config::MountConfig& c = r.config;
+  fs::FileSystemOptions o;
+  if (r.is_cluster()) {
+    o.cluster.name = c.cluster;
+    o.cluster.tls = {.ca = c.tls_ca, .cert = c.tls_cert, .key = c.tls_key};
+    o.cluster.session_owner = SessionOwner(r);
+    o.cluster.timeout = c.timeout;
+    o.cluster.write_lease = c.write_lease;
+    o.cluster.defer_flush = !c.store_at_close && !IsSynchronous(c);
+    o.vfs.direct_io = c.direct_io;
+    o.data.upload_wait_timeout = c.upload_wait;
+  } else {
+    // Options that are not given must not conflict with an existing file system.
+    if (c.is_given("meta-engine")) o.standalone.engine = *fs::ParseEngine(c.meta_engine);
+    if (c.is_given("capacity") || c.is_given("inodes"))
+      o.standalone.limits = meta::Quota{c.capacity, c.inodes};
+    o.standalone.holder = {.pid = ::getpid(), .command = "mount", .mount_point = r.mount_point};
+    o.standalone.sync_metadata = IsSynchronous(c);
+    o.standalone.copyset.rocks.memory_bytes = c.meta_memory;
+    o.standalone.copyset.commit_interval = c.commit_interval;
+    o.standalone.copyset.snapshot_journal_bytes = c.snapshot_journal;
+  }
+  auto given = [&c](const char* name, const std::string& value) {
+    return c.is_given(name) ? std::optional(value) : std::nullopt;
+  };
+  o.objects = {.data = given("data", c.data),
+               .s3_endpoint = given("s3-endpoint", c.s3_endpoint),
+               .s3_region = given("s3-region", c.s3_region),
+               .s3_style = given("s3-style", c.s3_style),
+               .s3_ca = given("s3-ca", c.s3_ca),
+               .s3_sse = given("s3-sse", c.s3_sse),
+               .s3_storage_class = given("s3-storage-class", c.s3_storage_class),
+               .s3_sign_payload = c.s3_payload == "signed",
+               .s3_uploads = c.s3_uploads,
+               .s3_downloads = c.s3_downloads,
+               .s3_upload_limit = c.s3_upload_limit,
+               .s3_download_limit = c.s3_download_limit,
+               .s3_timeout = c.s3_timeout};
+  o.objects.mount_point = r.mount_point;
+  // Without a disk cache, --cache-size sets the size of the memory cache.
+  const bool memory_only = c.cache_dir.empty() && !c.is_given("memory-cache-size");
+  const uint64_t memory = memory_only ? c.cache_size : c.memory_cache_size;
+  o.data.write_cache_bytes = memory / 2;
+  o.data.read_cache_bytes = memory - memory / 2;
+  o.data.staged_total = memory / 4;
+  // By default Linux lets a FUSE mount have 1% of its dirty page limit, which is about 0.2% of the memory.
+  const auto machine_memory = static_cast<uint64_t>(::sysconf(_SC_PHYS_PAGES) * ::sysconf(_SC_PAGESIZE));
+  o.data.overdraft_bytes = std::max(o.data.overdraft_bytes, machine_memory / 128);
+  o.stack.cache_dirs = CacheDirs(c);
+  if (c.is_given("cache-size")) o.stack.cache_bytes = c.cache_size;
+  o.stack.free_space_ratio = static_cast<double>(c.free_space_ratio) / 1000;
+  o.stack.writeback = c.writeback;
+  o.stack.upload_threads = static_cast<uint32_t>(c.upload_threads);
+  if (c.is_given("compress")) o.stack.compress = *object::ParseCompression(c.compress);
+  o.data.inline_max = c.inline_max;
+  o.data.staged_max = c.stage_max;
+  o.data.flush_age = c.commit_interval;
+  o.vfs.read_only = c.read_only;
+  o.vfs.dir_atime = (c.kernel_flags & MS_NODIRATIME) == 0;
+  o.vfs.trash = c.trash;
+  o.vfs.sync_close = c.sync_close;
+  o.vfs.kernel_times = !c.no_writeback_cache && !r.is_cluster();
+  o.vfs.atime = c.atime == "noatime"  ? vfs::VfsOptions::Atime::kNoatime
+                : c.atime == "strict" ? vfs::VfsOptions::Atime::kStrict
+                                      : vfs::VfsOptions::Atime::kRelatime;
+  o.vfs.config_text = fmt::format("{}mount.point = \"{}\"\nmount.pid = {}\n", config::ConfigText(c),
+                                  r.mount_point, ::getpid());
+  return o;
+}
+
+Status Mount(const MountRequest& request) {
+  RETURN_IF_ERROR(CheckRequest(request));
+  if (request.foreground) {
+    Readiness no_parent(-1);
+    return Serve(request, no_parent);
+  }
+  RETURN_IF_ERROR(RunInBackground([&](Readiness& readiness) {
+    Status status = Serve(request, readiness);
+    readiness.Failed(status);
+    return status.ok() ? 0 : 1;
+  }));
+  return ProbeMount(request);
+}
+
+}  // namespace curvefs::mount

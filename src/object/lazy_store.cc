@@ -1,0 +1,133 @@
+#include "object/lazy_store.h"
+
+#include <pthread.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "base/blocking.h"
+#include "base/cancellation.h"
+#include "base/log.h"
+
+namespace curvefs::object {
+
+LazyStore::LazyStore(std::unique_ptr<ObjectStore> inner, LazyStoreOptions options, Status why)
+    : inner_(std::move(inner)), options_(std::move(options)), last_error_(std::move(why)) {
+  prober_ = std::thread([this] {
+    ::pthread_setname_np(::pthread_self(), "store-probe");
+    RunProbes();
+  });
+}
+
+LazyStore::~LazyStore() {
+  GiveUp();
+  prober_.join();
+}
+
+void LazyStore::GiveUp() {
+  MutexLock lock(mu_);
+  stop_ = true;
+  changed_.NotifyAll();
+}
+
+bool LazyStore::Sleep(Duration pause) {
+  const SteadyTime until = Clock::System().Steady() + pause;
+  MutexLock lock(mu_);
+  while (!stop_ && changed_.WaitUntil(mu_, until)) {
+  }
+  return !stop_;
+}
+
+void LazyStore::RunProbes() {
+  bool logged = false;
+  for (Duration pause = options_.initial_backoff; Sleep(pause);
+       pause = std::min(2 * pause, options_.max_backoff)) {
+    Status s = options_.probe();
+    MutexLock lock(mu_);
+    if (s.ok()) {
+      LogInfo("the data store is now reachable");
+      reached_.store(true, std::memory_order_release);
+      changed_.NotifyAll();
+      return;
+    }
+    // The store is reachable but unusable, which needs an operator.
+    if (s.code() != Code::kUnavailable && !std::exchange(logged, true))
+      LogError("the data store is reachable but cannot be used", {{"error", s}});
+    last_error_ = std::move(s);
+  }
+}
+
+Status LazyStore::WaitUntilReachable() {
+  if (reached()) return {};
+  AboutToBlock();
+  // Retries that directly follow a timeout, by the kernel or by the data cache, do not wait again.
+  constexpr Duration kImmediateRetry = std::chrono::milliseconds(500);
+  const SteadyTime began = Clock::System().Steady(), until = began + options_.timeout;
+  MutexLock lock(mu_);
+  const bool repeated = began < timed_out_at_ + kImmediateRetry;
+  while (!repeated && !stop_ && !reached() && Clock::System().Steady() < until) {
+    if (!WaitUnlessCancelled(changed_, mu_, until)) return CancelledError();
+  }
+  if (reached()) return {};
+  if (!repeated) timed_out_at_ = Clock::System().Steady();
+  return {Code::kIo,
+          "the data store has been unavailable since the file system was mounted: " + last_error_.message()};
+}
+
+Result<uint32_t> LazyStore::Put(const ObjectName& name, const BufferList& data) {
+  RETURN_IF_ERROR(WaitUntilReachable());
+  return inner_->Put(name, data);
+}
+
+Status LazyStore::Sync(std::span<const ObjectName> names) {
+  RETURN_IF_ERROR(WaitUntilReachable());
+  return inner_->Sync(names);
+}
+
+Status LazyStore::Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) {
+  RETURN_IF_ERROR(WaitUntilReachable());
+  return inner_->Read(name, digest, offset, out, n);
+}
+
+Result<std::shared_ptr<Buffer>> LazyStore::ReadWhole(const ObjectName& name, uint32_t digest) {
+  RETURN_IF_ERROR(WaitUntilReachable());
+  return inner_->ReadWhole(name, digest);
+}
+
+void LazyStore::Prefetch(const ObjectName& name, uint64_t offset, size_t n) {
+  if (reached()) inner_->Prefetch(name, offset, n);
+}
+
+Status LazyStore::Delete(const ObjectName& name) {
+  RETURN_IF_ERROR(WaitUntilReachable());
+  return inner_->Delete(name);
+}
+
+Status LazyStore::DeleteMany(std::span<const ObjectName> names) {
+  RETURN_IF_ERROR(WaitUntilReachable());
+  return inner_->DeleteMany(names);
+}
+
+Result<ObjectStat> LazyStore::Stat(const ObjectName& name) {
+  RETURN_IF_ERROR(WaitUntilReachable());
+  return inner_->Stat(name);
+}
+
+Result<Timestamp> LazyStore::WrittenAt(const ObjectName& name) {
+  RETURN_IF_ERROR(WaitUntilReachable());
+  return inner_->WrittenAt(name);
+}
+
+Status LazyStore::List(ObjectId from, const std::function<bool(const ObjectName&)>& visit,
+                       uint64_t* foreign) {
+  RETURN_IF_ERROR(WaitUntilReachable());
+  return inner_->List(from, visit, foreign);
+}
+
+Status LazyStore::ListDetails(ObjectId from, const std::function<bool(const ObjectDetails&)>& visit,
+                              uint64_t* foreign) {
+  RETURN_IF_ERROR(WaitUntilReachable());
+  return inner_->ListDetails(from, visit, foreign);
+}
+
+}  // namespace curvefs::object

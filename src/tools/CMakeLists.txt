@@ -1,0 +1,1 @@
+curvefs_folder(tools DIRS . dump fsck gc USES curvefs_fs)

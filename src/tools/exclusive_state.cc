@@ -1,0 +1,153 @@
+#include "tools/exclusive_state.h"
+
+#include <chrono>
+#include <utility>
+
+#include "base/bytes.h"
+#include "base/format.h"
+#include "client/cluster_calls.h"
+#include "client/rpc/pause.h"
+#include "meta/keys.h"
+#include "proto/metaserver.pb.h"
+
+namespace curvefs::tools {
+namespace {
+
+using meta::KeyKind;
+using proto::MetaCall;
+
+// A metaserver revokes a contended lease if its holder has been silent for a few seconds.
+constexpr Duration kHeartbeatInterval = std::chrono::seconds(1);
+
+// Long enough for the sessions of crashed mounts to expire, including the grace period of a new leader.
+constexpr Duration kAcquireTimeout = std::chrono::seconds(45);
+constexpr Duration kAcquirePause = std::chrono::milliseconds(500);
+
+// The age at which a transaction counts as abandoned. Mounts use the same value.
+constexpr Duration kAbandonedAfter = std::chrono::seconds(10);
+
+constexpr KeyKind kKinds[] = {KeyKind::kInode,  KeyKind::kDentry,    KeyKind::kChunk, KeyKind::kXattr,
+                              KeyKind::kOrphan, KeyKind::kFree,      KeyKind::kRefs,  KeyKind::kLink,
+                              KeyKind::kShared, KeyKind::kPartition, KeyKind::kQuota, KeyKind::kSuperBlock};
+
+}  // namespace
+
+ExclusiveState::ExclusiveState(Copysets copysets)
+    : copysets_(std::move(copysets)),
+      store_(kv::MakeMemoryStore(Disk::Posix(), "")),  // It is never saved to disk.
+      heartbeat_(kHeartbeatInterval, [this] {
+        for (client::CopysetClient* copyset : all_)
+          (void)copyset->CallInSession<proto::ReadRecordsResponse>(MetaCall::kReadRecords,
+                                                                   proto::ReadRecordsRequest());
+        heartbeat_.Schedule();
+      }) {
+  for (const auto& [partition, copyset] : copysets_) all_.insert(copyset);
+}
+
+Result<std::unique_ptr<ExclusiveState>> ExclusiveState::Acquire(Copysets copysets, FsId fs) {
+  std::unique_ptr<ExclusiveState> state(new ExclusiveState(std::move(copysets)));
+  state->heartbeat_.Schedule();
+  for (const SteadyTime until = Clock::System().Steady() + kAcquireTimeout;;) {
+    const Status acquired = state->AcquireLeases();
+    if (acquired.ok()) break;
+    state->ReleaseLeases();  // Do not block other clients while waiting.
+    if (acquired.code() != Code::kBusy || Clock::System().Steady() >= until) return Fail(acquired);
+    client::PauseFor(kAcquirePause);
+  }
+  RETURN_IF_ERROR(state->ReadAll(fs));
+  return state;
+}
+
+Status ExclusiveState::AcquireLeases() {
+  if (copysets_.size() > 1) RETURN_IF_ERROR(FinishTransactions());
+  proto::TakeWriteLeaseRequest take;
+  take.set_repairs(true);
+  for (client::CopysetClient* copyset : all_) {
+    const auto acquired = copyset->Mutate<proto::TakeWriteLeaseResponse>(MetaCall::kTakeWriteLease, take);
+    if (!acquired) return acquired.error();
+  }
+  return {};
+}
+
+Status ExclusiveState::FinishTransactions() {
+  client::ClusterCalls calls([this](PartitionId partition) -> Result<std::shared_ptr<client::CopysetClient>> {
+    const auto found = copysets_.find(partition);
+    if (found == copysets_.end())
+      return Fail(Code::kNotFound, fmt::format("partition {} does not exist", partition));
+    return std::shared_ptr<client::CopysetClient>(std::shared_ptr<void>(),
+                                                  found->second);  // A non-owning pointer.
+  });
+  for (const auto& [partition, copyset] : copysets_) {
+    ASSIGN_OR_RETURN(const size_t finished, calls.FinishAbandoned(partition, kAbandonedAfter));
+    (void)finished;
+  }
+  return {};
+}
+
+ExclusiveState::~ExclusiveState() {
+  heartbeat_.Stop();
+  ReleaseLeases();
+}
+
+void ExclusiveState::ReleaseLeases() {
+  proto::WriteRecordsRequest last;
+  last.set_release_lease(true);
+  for (client::CopysetClient* copyset : all_)
+    (void)copyset->Mutate<proto::WriteRecordsResponse>(MetaCall::kWriteRecords, last);
+}
+
+Status ExclusiveState::ReadAll(FsId fs) {
+  for (const auto& [partition, copyset] : copysets_) {
+    for (const KeyKind kind : kKinds)
+      RETURN_IF_ERROR(ReadKind(*copyset, meta::KindPrefix(fs, partition, kind)));
+  }
+  return {};
+}
+
+Status ExclusiveState::ReadKind(client::CopysetClient& copyset, const std::string& prefix) {
+  const std::string end = kv::PrefixEnd(prefix);
+  for (std::string begin = prefix; begin < end;) {
+    proto::ReadRecordsRequest request;
+    auto* range = request.add_range();
+    range->set_begin(begin);
+    range->set_end(end);
+    ASSIGN_OR_RETURN(const auto page,
+                     copyset.CallInSession<proto::ReadRecordsResponse>(MetaCall::kReadRecords, request));
+    if (page.part_size() != 1 || page.part(0).until() <= begin)
+      return {Code::kIo, "a metaserver replied with a different key range than was requested"};
+    kv::WriteBatch batch;
+    for (const auto& pair : page.part(0).pair()) batch.Set(pair.key(), pair.value());
+    if (!batch.empty()) RETURN_IF_ERROR(store_->Apply(batch.encoded(), ++seq_));
+    begin = page.part(0).until();
+  }
+  return {};
+}
+
+Status ExclusiveState::Commit(const kv::WriteBatch& batch) {
+  std::map<client::CopysetClient*, kv::WriteBatch> parts;
+  bool known = true;
+  kv::WriteBatch::ForEachTrusted(batch.encoded(),
+                                 [&](kv::RecordType type, std::string_view key, std::string_view value) {
+                                   const auto at = copysets_.find(meta::PartitionOfKey(key));
+                                   if (at == copysets_.end()) {
+                                     known = false;
+                                   } else if (type == kv::RecordType::kDel) {
+                                     parts[at->second].Del(key);
+                                   } else {
+                                     parts[at->second].Set(key, value);
+                                   }
+                                 });
+  if (!known)
+    return {Code::kCorrupt,
+            "a repair refers to an unknown partition; this is a bug in curvefs, please report it"};
+  for (const auto& [copyset, part] : parts) {
+    proto::WriteRecordsRequest request;
+    request.set_records(std::string(part.encoded()));
+    request.set_repairs(true);
+    const auto written = copyset->Mutate<proto::WriteRecordsResponse>(MetaCall::kWriteRecords, request);
+    if (!written) return written.error();
+  }
+  return batch.empty() ? Status() : store_->Apply(batch.encoded(), ++seq_);
+}
+
+}  // namespace curvefs::tools

@@ -1,0 +1,256 @@
+#include "tools/fsck/fsck.h"
+
+#include <algorithm>
+#include <functional>
+#include <memory>
+#include <utility>
+
+#include "fs/objects.h"
+#include "meta/txn.h"
+#include "metaserver/local/copyset.h"
+#include "tools/cluster_state.h"
+#include "tools/exclusive_state.h"
+#include "tools/fsck/fsck_checker.h"
+#include "tools/offline.h"
+
+namespace curvefs::tools {
+namespace {
+
+constexpr int kMaxPasses = 8;  // Each repair exposes only a short chain of further errors.
+constexpr uint32_t kBatchRecords = 1000;
+constexpr size_t kBatchBytes = 1 << 20;
+
+using Commit = std::function<Status(const kv::WriteBatch&)>;
+
+Checker::Depth DepthOf(bool deep) {
+  return deep ? Checker::Depth::kBytes : Checker::Depth::kSizes;
+}
+
+Status Apply(const Commit& commit, const Checker& checker) {
+  kv::WriteBatch batch;
+  for (const auto& [key, value] : checker.repairs()) {
+    if (value) {
+      batch.Set(key, *value);
+    } else {
+      batch.Del(key);
+    }
+    if (batch.count() < kBatchRecords && batch.encoded().size() < kBatchBytes) continue;
+    RETURN_IF_ERROR(commit(batch));
+    batch.Clear();
+  }
+  return commit(batch);
+}
+
+void CopyFindings(const Checker& checker, FsckReport* report) {
+  report->findings = checker.findings();
+  report->counts = checker.counts();
+  report->errors = checker.errors();
+}
+
+// Runs passes until one finds nothing to repair. `view` must reflect the batches passed to `commit`. With
+// `keep_objects`, unreferenced objects are not deleted.
+Status Repair(const kv::View& view, const Commit& commit, object::ObjectStore& objects,
+              const FsckOptions& options, bool keep_objects, bool is_cluster, FsckReport* report) {
+  uint64_t damaged = 0;  // Found by reading the objects, which only the first pass does.
+  for (int pass = 1; pass < kMaxPasses; ++pass) {
+    Checker checker(view, objects, DepthOf(options.deep && pass == 1), options.progress);
+    RETURN_IF_ERROR(checker.Run());
+    if (is_cluster) RETURN_IF_ERROR(checker.CheckComplete());
+    if (pass == 1) {
+      CopyFindings(checker, report);
+      damaged = checker.errors_of_deep_reads();
+    }
+    report->errors_left = checker.errors() + (pass == 1 ? 0 : damaged);
+    checker.Describe(report);
+    const bool delete_leaked = !keep_objects && !checker.leaked().empty();
+    if (checker.repairs().empty() && !delete_leaked) return {};
+    RETURN_IF_ERROR(Apply(commit, checker));
+    report->repaired += checker.repairs().size();
+    if (!delete_leaked) continue;
+    std::vector<object::ObjectName> leaked;
+    for (const auto& object : checker.leaked()) leaked.push_back(object.name);
+    RETURN_IF_ERROR(objects.DeleteMany(leaked));
+    report->repaired += leaked.size();
+  }
+  return {Code::kCorrupt,
+          "the repair did not converge; this is a bug in curvefs, so keep the metadata and report it"};
+}
+
+Result<uint64_t> HighestObjectId(object::ObjectStore& objects) {
+  uint64_t highest = 0;
+  RETURN_IF_ERROR(objects.List(ObjectId(0), [&](const object::ObjectName& name) {
+    highest = std::max(highest, name.object_id.value);
+    return true;
+  }));
+  return highest;
+}
+
+// The next mount deletes the unreferenced objects with the most recent ids, as leftovers of a crash.
+// Advancing the id counter past `highest` protects them.
+Status ProtectFromSweep(OfflineStore& store, uint64_t highest) {
+  const meta::FsContext fs{};
+  ASSIGN_OR_RETURN(meta::PartitionRecord counters,
+                   meta::Reader(store.view(), fs).GetPartition(PartitionId(0)));
+  counters.next_object_id = std::max(counters.next_object_id, highest + 1 + metaserver::kObjectIdWindow);
+  counters.sweep_from = 0;
+  kv::WriteBatch batch;
+  batch.Set(meta::PartitionKey(fs.fs, PartitionId(0)), meta::EncodePartition(counters));
+  return store.Commit(batch);
+}
+
+}  // namespace
+
+Status Checker::Run() {
+  RETURN_IF_ERROR(ScanAll());
+  CheckSuper();
+  RETURN_IF_ERROR(ScanEntries());
+  CheckReachability();
+  CheckInodes();
+  CheckPartitions();
+  RETURN_IF_ERROR(CheckObjects());
+  for (const auto& [id, inode] : edited_inodes_) Set(meta::InodeKey(fs_, id), meta::EncodeInode(inode));
+  return {};
+}
+
+void Checker::AddFinding(Finding::Level level, std::string_view kind, std::string what) {
+  ++counts_[std::string(kind)];
+  errors_ += level != Finding::Level::kNote;
+  if (findings_.size() < FsckReport::kMaxFindings)
+    findings_.push_back({level, std::string(kind), std::move(what)});
+}
+
+Checker::InodeFacts* Checker::Find(InodeId id) {
+  auto found = inodes_.find(id.value);
+  return found == inodes_.end() ? nullptr : &found->second;
+}
+
+meta::Inode* Checker::EditInode(InodeId id) {
+  auto [it, fresh] = edited_inodes_.try_emplace(id);
+  if (fresh) {
+    std::string value;
+    if (view_.Get(meta::InodeKey(fs_, id), &value).ok()) {
+      if (auto inode = meta::DecodeInode(id, value)) it->second = *std::move(inode);
+    }
+    it->second.id = id;
+  }
+  return &it->second;
+}
+
+void Checker::Describe(FsckReport* report) const {
+  report->directories = report->files = report->others = report->bytes = 0;
+  for (const auto& [id, facts] : inodes_) {
+    (facts.is_dir() ? report->directories : facts.is_file() ? report->files : report->others) += 1;
+    report->bytes += facts.chunk_bytes;
+  }
+  report->objects = 0;
+  for (const auto& [object_id, object] : object_facts_) report->objects += object.uses > 0;
+  report->orphans = orphans_;
+  report->leaked += leaked_.size();
+  report->leaked_bytes += leaked_bytes_;
+  report->verified += verified_;
+}
+
+Result<FsckReport> Fsck(Disk& disk, const std::string& path, const FsckOptions& options,
+                        object::ObjectStore* objects) {
+  fs::DirLockHolder user{.command = "fsck"};
+  ASSIGN_OR_RETURN(auto dir, fs::FsDir::Open(disk, path, fs::FsDir::Create::kNo, {}, user, !options.repair));
+  std::unique_ptr<object::ObjectStore> own;
+  bool is_copy = false;
+  if (objects == nullptr) {
+    ASSIGN_OR_RETURN(fs::OpenedObjects opened,
+                     fs::OpenObjects(disk, *dir, dir->description().url, {},
+                                     options.repair ? fs::ObjectsUse::kUse : fs::ObjectsUse::kRead));
+    if (!opened.writable.ok()) RETURN_IF_ERROR(dir->MarkClean());
+    RETURN_IF_ERROR(opened.writable);
+    is_copy = dir->IsMarkedCopy();
+    ASSIGN_OR_RETURN(fs::DataStack stack,
+                     fs::MakeDataStack(disk, *dir, std::move(opened.store), {.secret = options.secret},
+                                       options.repair ? fs::StackUse::kRepair : fs::StackUse::kCheck));
+    own = std::move(stack.objects);
+    objects = own.get();
+  }
+  FsckReport report;
+  uint64_t highest = 0;
+  if (options.repair) {
+    // Start with a read-only pass. Metadata that is missing rather than damaged cannot be repaired, and the
+    // remains must stay untouched so that the operator can restore it.
+    ASSIGN_OR_RETURN(auto preview,
+                     OfflineStore::Open(disk, *dir, {.write = false, .truncate_at_corruption = true}));
+    Checker checker(preview->view(), *objects, Checker::Depth::kNames);
+    RETURN_IF_ERROR(checker.Run());
+    if (!preview->recovery().corruption.empty()) {
+      ASSIGN_OR_RETURN(highest, HighestObjectId(*objects));
+    }
+    if (!checker.has_super()) {
+      CopyFindings(checker, &report);
+      report.errors_left = report.errors;
+      checker.Describe(&report);
+      RETURN_IF_ERROR(dir->MarkClean());
+      return report;
+    }
+  }
+  ASSIGN_OR_RETURN(
+      auto store,
+      OfflineStore::Open(disk, *dir, {.write = options.repair, .truncate_at_corruption = options.repair}));
+  report.journal_batches = store->recovery().batches;
+  const std::string& cut = store->recovery().corruption;
+  if (options.repair) {
+    // The discarded part of the journal may have referenced objects that now look leaked. Protect them at
+    // once, because the repair may be interrupted, and again afterward, because the counters may need repair
+    // first.
+    if (!cut.empty() && ProtectFromSweep(*store, highest).ok()) RETURN_IF_ERROR(store->Finish());
+    auto commit = [&](const kv::WriteBatch& batch) { return store->Commit(batch); };
+    RETURN_IF_ERROR(Repair(store->view(), commit, *objects, options,
+                           /*keep_objects=*/!cut.empty() || is_copy, /*is_cluster=*/false, &report));
+    if (!cut.empty()) {
+      RETURN_IF_ERROR(ProtectFromSweep(*store, highest));
+      report.findings.insert(report.findings.begin(),
+                             {Finding::Level::kRepairable, "journal", "truncated at the corruption: " + cut});
+      ++report.counts["journal"];
+      ++report.errors;
+      ++report.repaired;
+    }
+    RETURN_IF_ERROR(store->Finish());
+  } else {
+    Checker checker(store->view(), *objects, DepthOf(options.deep), options.progress);
+    RETURN_IF_ERROR(checker.Run());
+    CopyFindings(checker, &report);
+    report.errors_left = report.errors;
+    checker.Describe(&report);
+  }
+  RETURN_IF_ERROR(dir->MarkClean());
+  return report;
+}
+
+Result<FsckReport> FsckCluster(ClusterState& state, object::ObjectStore& objects,
+                               const FsckOptions& options) {
+  CURVEFS_CHECK(!options.repair);
+  ASSIGN_OR_RETURN(const ClusterState::Checkpoint checkpoint, state.ReadCheckpoint());
+  Checker checker(*checkpoint.store, objects, DepthOf(options.deep), options.progress,
+                  [&] { return state.ReferencedObjects(); });
+  RETURN_IF_ERROR(checker.Run());
+  RETURN_IF_ERROR(checker.CheckComplete());
+  FsckReport report;
+  CopyFindings(checker, &report);
+  checker.Describe(&report);
+  report.leaked = report.leaked_bytes = 0;
+  for (const Finding& found : checkpoint.findings) {
+    ++report.counts[found.kind];
+    report.errors += found.level != Finding::Level::kNote;
+  }
+  report.findings.insert(report.findings.begin(), checkpoint.findings.begin(), checkpoint.findings.end());
+  report.errors_left = report.errors;
+  return report;
+}
+
+Result<FsckReport> RepairCluster(ExclusiveState& state, object::ObjectStore& objects,
+                                 const FsckOptions& options) {
+  FsckReport report;
+  auto commit = [&](const kv::WriteBatch& batch) { return state.Commit(batch); };
+  RETURN_IF_ERROR(
+      Repair(state.view(), commit, objects, options, /*keep_objects=*/true, /*is_cluster=*/true, &report));
+  report.leaked = report.leaked_bytes = 0;
+  return report;
+}
+
+}  // namespace curvefs::tools

@@ -1,0 +1,68 @@
+// Checks the consistency of a file system and repairs it. See docs/operations.md.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <string>
+#include <vector>
+
+#include "base/disk.h"
+#include "base/status.h"
+#include "fs/data_stack.h"
+#include "object/object_store.h"
+
+namespace curvefs::tools {
+
+class ClusterState;
+class ExclusiveState;
+
+struct FsckOptions {
+  bool repair = false;  // If false, nothing is modified.
+  bool deep = false;    // Read every object and verify its checksums.
+  fs::Secret secret;    // Needed to read the objects of an encrypted file system.
+  // Receives the number of objects examined so far. `total` is 0 if unknown. May be null.
+  std::function<void(uint64_t done, uint64_t total)> progress;
+};
+
+// One problem or observation. `kind` is a stable keyword such as "link-count", and `what` is a message for
+// the operator.
+struct Finding {
+  enum class Level {
+    kNote,        // Not an error, for example space that can be reclaimed.
+    kRepairable,  // An error that --repair fixes.
+    kLost,        // An error that fsck cannot fix, because the data is gone.
+  };
+  Level level = Level::kNote;
+  std::string kind;
+  std::string what;
+};
+
+struct FsckReport {
+  static constexpr size_t kMaxFindings = 1000;
+  // A repair takes several passes. `findings`, `counts` and `errors` describe the state before it.
+  std::vector<Finding> findings;           // The first kMaxFindings.
+  std::map<std::string, uint64_t> counts;  // The number of findings of each kind.
+  uint64_t errors = 0;
+  uint64_t errors_left = 0;  // The errors after the repair. Equal to `errors` if there was none.
+  uint64_t repaired = 0;     // The records that were rewritten, plus the leaked objects that were deleted.
+  uint64_t directories = 0, files = 0, others = 0, orphans = 0, objects = 0, leaked = 0, verified = 0;
+  uint64_t bytes = 0;  // The total length of all data extents.
+  uint64_t leaked_bytes = 0;
+  uint64_t journal_batches = 0;  // The batches that were replayed from the journal.
+};
+
+// Checks the unmounted standalone file system in `dir`. A non-null `objects` replaces its data store.
+// Findings are not errors of the call. It fails only if the check cannot run (kNotFound, kBusy, kIo), or with
+// kCorrupt if the checkpoint or the journal is corrupt. A repair truncates a corrupt journal instead.
+Result<FsckReport> Fsck(Disk& disk, const std::string& dir, const FsckOptions& options,
+                        object::ObjectStore* objects = nullptr);
+
+// Checks a cluster file system, which may be in use. `options.repair` must be false. Unreferenced objects are
+// left to gc. Returns the errors of ClusterState::ReadCheckpoint.
+Result<FsckReport> FsckCluster(ClusterState& state, object::ObjectStore& objects, const FsckOptions& options);
+// Repairs a cluster file system. Deletes no objects. Returns the errors of ExclusiveState::Commit.
+Result<FsckReport> RepairCluster(ExclusiveState& state, object::ObjectStore& objects,
+                                 const FsckOptions& options);
+
+}  // namespace curvefs::tools

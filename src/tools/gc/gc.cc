@@ -1,0 +1,152 @@
+#include "tools/gc/gc.h"
+
+#include <algorithm>
+#include <memory>
+#include <span>
+#include <utility>
+
+#include "base/format.h"
+#include "fs/data_stack.h"
+#include "fs/objects.h"
+#include "tools/cluster_state.h"
+#include "tools/fsck/fsck_checker.h"
+#include "tools/offline.h"
+
+namespace curvefs::tools {
+namespace {
+
+constexpr size_t kDeleteSlice = 1'000;
+constexpr Duration kMinLeaderTenure = std::chrono::seconds(
+    15);  // Mounts retry several times a second, so all have reached a leader of this age.
+
+Status WithAdvice(const Status& s) {
+  if (s.code() != Code::kNotSupported && !IsOutOfSpace(s.code())) return s;
+  return {s.code(), s.message() + "; if nothing has been written recently, give --older-than 0s"};
+}
+
+// Returns the unreferenced objects that are old enough.
+Result<std::vector<GcObject>> OldEnough(const Checker& checker, const Clock& clock,
+                                        object::ObjectStore& objects, const GcOptions& options,
+                                        GcReport* report) {
+  std::vector<GcObject> old;
+  Timestamp now = clock.Wall();
+  // A deletion must not depend on the local clock. Reading the store's clock needs a write, so a dry run does
+  // not.
+  if (options.remove && options.older_than.count() > 0 && !checker.leaked().empty()) {
+    auto store_time = objects.StoreTime();
+    if (!store_time) return Fail(WithAdvice(store_time.error()));
+    now = *store_time;
+  }
+  uint64_t examined = 0;
+  for (const auto& leaked : checker.leaked()) {
+    if (options.progress) options.progress(++examined, checker.leaked().size());
+    GcObject object{.name = leaked.name, .size = leaked.size.value_or(0)};
+    if (options.older_than.count() > 0) {
+      Result<Timestamp> written =
+          leaked.written.ns != 0 ? Result<Timestamp>(leaked.written) : objects.WrittenAt(leaked.name);
+      if (!written && written.error().code() == Code::kNotFound) continue;
+      if (!written) return Fail(WithAdvice(written.error()));
+      object.age = Duration(now.ns - written->ns);
+      if (object.age < options.older_than) {
+        ++report->kept_young;
+        continue;
+      }
+    }
+    old.push_back(object);
+  }
+  return old;
+}
+
+// Adds `old` to the report, and deletes the objects if `options` says so.
+Status ReportAndDelete(const Checker& checker, const std::vector<GcObject>& old, object::ObjectStore& objects,
+                       const GcOptions& options, GcReport* report) {
+  report->in_use = checker.objects_in_use();
+  report->waiting = checker.objects_freed();
+  std::vector<object::ObjectName> remove;
+  for (const GcObject& object : old) {
+    ++report->found;
+    report->bytes += object.size;
+    remove.push_back(object.name);
+    if (report->objects.size() < GcReport::kMaxListed) report->objects.push_back(object);
+  }
+  if (!options.remove) return {};
+  const std::span<const object::ObjectName> all(remove);
+  for (size_t at = 0; at < all.size(); at += kDeleteSlice) {
+    const auto slice = all.subspan(at, std::min(kDeleteSlice, all.size() - at));
+    RETURN_IF_ERROR(objects.DeleteMany(slice));
+    report->deleted += slice.size();
+    if (options.progress) options.progress(report->deleted, all.size());
+  }
+  return {};
+}
+
+}  // namespace
+
+Result<GcReport> Gc(Disk& disk, const Clock& clock, const std::string& path, const GcOptions& options,
+                    object::ObjectStore* objects) {
+  fs::DirLockHolder user{.command = "gc"};
+  ASSIGN_OR_RETURN(auto dir, fs::FsDir::Open(disk, path, fs::FsDir::Create::kNo, {}, user, !options.remove));
+  std::unique_ptr<object::ObjectStore> own;
+  if (objects == nullptr) {
+    ASSIGN_OR_RETURN(fs::OpenedObjects opened,
+                     fs::OpenObjects(disk, *dir, dir->description().url, {},
+                                     options.remove ? fs::ObjectsUse::kUse : fs::ObjectsUse::kRead));
+    if (!opened.writable.ok()) RETURN_IF_ERROR(dir->MarkClean());
+    RETURN_IF_ERROR(opened.writable);
+    ASSIGN_OR_RETURN(fs::DataStack stack,
+                     fs::MakeDataStack(disk, *dir, std::move(opened.store), {},
+                                       options.remove ? fs::StackUse::kRepair : fs::StackUse::kCheck));
+    own = std::move(stack.objects);
+    objects = own.get();
+  }
+  ASSIGN_OR_RETURN(auto store, OfflineStore::Open(disk, *dir, {.write = false}));
+  Checker checker(store->view(), *objects, Checker::Depth::kNames, options.progress);
+  RETURN_IF_ERROR(checker.Run());
+  if (!checker.has_super() || checker.metadata_errors() > 0) {
+    RETURN_IF_ERROR(dir->MarkClean());
+    return Fail(
+        Code::kCorrupt,
+        fmt::format("the metadata of {0} has errors, so gc cannot determine which objects are in use; "
+                    "run 'curvefs fsck --repair {0}' first",
+                    path));
+  }
+  GcReport report;
+  ASSIGN_OR_RETURN(const auto old, OldEnough(checker, clock, *objects, options, &report));
+  RETURN_IF_ERROR(ReportAndDelete(checker, old, *objects, options, &report));
+  if (options.remove && report.kept_young == 0) RETURN_IF_ERROR(dir->MarkCopy(false));
+  RETURN_IF_ERROR(dir->MarkClean());
+  return report;
+}
+
+Result<GcReport> GcCluster(ClusterState& state, const Clock& clock, object::ObjectStore& objects,
+                           const GcOptions& options) {
+  ASSIGN_OR_RETURN(const ClusterState::Checkpoint checkpoint, state.ReadCheckpoint());
+  Checker checker(*checkpoint.store, objects, Checker::Depth::kNames, options.progress);
+  RETURN_IF_ERROR(checker.Run());
+  RETURN_IF_ERROR(checker.CheckComplete());
+  if (!checker.has_super() || checker.metadata_errors() > 0) {
+    return Fail(
+        Code::kCorrupt,
+        "the metadata has errors, so gc cannot determine which objects are in use; run 'curvefs fsck' to "
+        "list them");
+  }
+  GcReport report;
+  ASSIGN_OR_RETURN(std::vector<GcObject> old, OldEnough(checker, clock, objects, options, &report));
+  std::erase_if(old, [&](const GcObject& object) { return object.name.fs != checker.fs(); });
+  if (!old.empty() && checker.objects_in_use() > 0 && !checker.found_any_in_use()) {
+    return Fail(Code::kInvalid,
+                "the data store has objects, but none that the metadata references; check that it is not the "
+                "store of another file system");
+  }
+  // A mount may have uploaded an object and then waited for an election. It commits the extent as soon as it
+  // finds the new leader.
+  if (!old.empty()) {
+    ASSIGN_OR_RETURN(const auto referenced, state.ReferencedObjects(kMinLeaderTenure));
+    std::erase_if(old,
+                  [&](const GcObject& object) { return referenced.contains(object.name.object_id.value); });
+  }
+  RETURN_IF_ERROR(ReportAndDelete(checker, old, objects, options, &report));
+  return report;
+}
+
+}  // namespace curvefs::tools

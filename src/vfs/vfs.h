@@ -1,0 +1,310 @@
+// Vfs is the POSIX file system interface of a mount, as plain blocking functions. VfsImpl (vfs_impl.h)
+// implements it on top of the metadata client and the data cache. src/fuse translates kernel requests into
+// these calls, and tests call them directly.
+//
+// The Vfs does not check file permissions; the kernel does (default_permissions). It does not rely on the
+// kernel's inode locks, so any thread may call any function at any time.
+//
+// Inode lifetime: each Entry that is returned holds one reference on its inode, which the caller releases
+// with Forget(). An unlinked inode is purged once its last reference and its last handle are gone, or after a
+// crash by the next mount.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "base/buffer.h"
+#include "base/clock.h"
+#include "base/ids.h"
+#include "base/limits.h"
+#include "base/status.h"
+#include "client/delegation/deferred_flush.h"
+#include "client/meta_client.h"
+#include "data/data_cache.h"
+#include "meta/file_locks.h"
+#include "meta/records.h"
+#include "vfs/control.h"
+
+namespace curvefs::vfs {
+
+// The credentials of the process that made a request.
+struct Caller {
+  uint32_t uid = 0;
+  uint32_t gid = 0;
+  uint32_t pid = 0;
+  uint32_t umask = 0;
+};
+
+// The result of a lookup: an inode and one reference on it.
+struct Entry {
+  meta::Inode inode;      // Includes the effect of dirty data, for example on the length.
+  bool cacheable = true;  // False if the kernel must not cache the dentry or the attributes.
+};
+
+using HandleId = uint64_t;  // Identifies an open file or directory. Zero means none.
+
+struct Opened {
+  HandleId handle = 0;
+  bool keep_cache = true;  // The pages that the kernel has cached are still valid.
+  // The handle must bypass the page cache. Not needed for O_DIRECT, which the kernel handles itself.
+  bool direct = false;
+  bool attributes_changed = false;  // The attributes that the kernel has cached are now stale.
+};
+
+// The arguments of SetAttributes(). The bits of `what` select the fields to apply.
+struct SetAttr {
+  enum : uint32_t {
+    kMode = 1,
+    kUid = 2,
+    kGid = 4,
+    kSize = 8,
+    kAtime = 16,
+    kMtime = 32,
+    kCtime = 64,
+    kAtimeNow = 128,
+    kMtimeNow = 256,
+    kKillSuidGid = 512,  // The caller lacks CAP_FSETID, so truncation clears the set-id bits.
+  };
+  uint32_t what = 0;
+  uint32_t mode = 0;  // Permission bits (07777).
+  uint32_t uid = 0, gid = 0;
+  uint64_t size = 0;
+  Timestamp atime, mtime, ctime;
+};
+
+struct StatFs {
+  uint64_t total_bytes = 0, free_bytes = 0;
+  uint64_t total_inodes = 0, free_inodes = 0;
+};
+
+struct DirEntry {
+  std::string_view name;  // Valid only while the visitor runs.
+  InodeId inode;
+  uint32_t type = 0;    // As d_type in readdir(3).
+  uint64_t cookie = 0;  // Resumes the listing after this entry. In [1, 2^63 - 1].
+  // Set if attributes were requested, except for "." and "..". If the visitor accepts the entry, it owns the
+  // reference.
+  const Entry* entry = nullptr;
+};
+
+// The work needed to read a whole file, which measures its fragmentation.
+struct ReadCost {
+  uint64_t records = 0;
+  uint64_t objects = 0;
+  uint64_t object_bytes = 0;  // The total size of those objects, including data of other files.
+  uint64_t requests = 0;      // Object reads, one for each contiguous byte range.
+  ReadCost& operator+=(const ReadCost& o) {
+    records += o.records;
+    objects += o.objects;
+    object_bytes += o.object_bytes;
+    requests += o.requests;
+    return *this;
+  }
+  friend bool operator==(const ReadCost&, const ReadCost&) = default;
+};
+
+enum class RenameMode { kReplace, kNoReplace, kExchange, kWhiteout, kWhiteoutNoReplace };
+
+// Bits of `mode` for Fallocate.
+enum : uint32_t { kFallocKeepSize = 1, kFallocPunchHole = 2, kFallocZeroRange = 4 };
+
+struct VfsOptions {
+  bool read_only = false;
+  bool sync_close = false;   // close(2) is as durable as fsync(2).
+  bool store_close = false;  // close(2) stores dirty data, so that other mounts see it.
+  // With `store_close`, decides which files may be stored after close(2) returns. Null means none.
+  client::DeferredFlush* deferred_flush = nullptr;
+  bool gather_appends = false;  // On a shared file system, batches bursts of O_APPEND writes.
+  bool direct_io = false;       // On a shared file system, bypasses the kernel's page cache.
+  // True if the kernel's writeback cache is on. The kernel then maintains mtime and ctime, and sends them
+  // when it writes pages back. Otherwise each write sets them.
+  bool kernel_times = true;
+  enum class Atime { kRelatime, kNoatime, kStrict } atime = Atime::kRelatime;
+  bool dir_atime = true;                    // Listing a directory updates its access time.
+  Duration trash = Duration();              // The trash retention period. Zero disables the trash.
+  std::string config_text;                  // The contents of the virtual file .config.
+  std::function<std::string()> stats_text;  // Returns additional lines for .stats. May be null.
+  // Returns how many objects a write-back cache has lost before their upload. When the number rises, the next
+  // fsync of each open file fails. May be null.
+  std::function<uint64_t()> lost_objects;
+  ControlService control;    // Serves the virtual file .control. If null, that file does not exist.
+  uint32_t control_uid = 0;  // The owner of .control. Only this user and root may open it.
+};
+
+class Vfs {
+ public:
+  struct Created {
+    Entry entry;
+    Opened opened;
+  };
+
+  struct WriteFlags {
+    bool append = false;           // Write at the end of the file, and ignore the offset.
+    bool from_page_cache = false;  // This is kernel writeback, not a write(2) call.
+    bool sync = false;             // Make the data durable before returning.
+    bool kill_suid_gid = false;    // Clear the set-id bits, because the writer lacks CAP_FSETID.
+    Caller caller;                 // Used only with `kill_suid_gid`.
+    // Receives whether the mode or the block count that the kernel has cached is now stale.
+    bool* changes_attributes = nullptr;
+    // Receives whether the write bypassed cached pages. If so, the caller must invalidate them before the
+    // kernel learns the new length.
+    bool* bypassed_pages = nullptr;
+  };
+
+  // Describes the pages of an open file that the kernel must drop, and the state of the file afterwards.
+  struct StalePages {
+    InodeId inode;
+    uint64_t version = 0, length = 0;  // The current data version and length.
+    uint64_t truncated_from = 0;       // The length that the kernel has cached, if it exceeds `length`.
+    std::vector<data::Range> ranges;   // The stale byte ranges. Empty means the whole file.
+    bool only_appended = false;        // `ranges` holds only data that this mount has appended.
+    // Counters that let PageCacheTracker detect events that happen while the pages are being dropped.
+    uint32_t invalidations = 0;
+    uint64_t writes = 0;
+  };
+
+  virtual ~Vfs() = default;
+
+  // ---- Namespace operations
+
+  virtual Result<Entry> Lookup(const Caller&, InodeId parent, std::string_view name) = 0;
+  // Releases `count` references on the inode.
+  virtual void Forget(InodeId inode, uint64_t count) = 0;
+  // Returns whether the trash can create this name without a request from the kernel. If so, the kernel must
+  // not cache a failed lookup of it.
+  virtual bool MayAppearExternally(InodeId parent, std::string_view name) = 0;
+  virtual Result<Entry> MkNod(const Caller&, InodeId parent, std::string_view name, uint32_t mode,
+                              uint32_t rdev) = 0;
+  virtual Result<Entry> MkDir(const Caller&, InodeId parent, std::string_view name, uint32_t mode) = 0;
+  virtual Result<Entry> Symlink(const Caller&, InodeId parent, std::string_view name,
+                                std::string_view target) = 0;
+  virtual Result<Entry> Link(const Caller&, InodeId inode, InodeId parent, std::string_view name) = 0;
+  virtual Status Unlink(const Caller&, InodeId parent, std::string_view name) = 0;
+  virtual Status RmDir(const Caller&, InodeId parent, std::string_view name) = 0;
+  virtual Status Rename(const Caller&, InodeId parent, std::string_view name, InodeId new_parent,
+                        std::string_view new_name, RenameMode mode) = 0;
+  virtual Result<std::string> ReadLink(InodeId inode) = 0;
+
+  // ---- Attributes
+
+  virtual Result<meta::Inode> GetAttr(InodeId inode) = 0;
+  virtual Result<meta::Inode> SetAttributes(const Caller&, InodeId inode, const SetAttr& change) = 0;
+  virtual Status SetXattr(const Caller&, InodeId inode, std::string_view name, std::string_view value,
+                          bool create, bool replace, bool kill_sgid) = 0;
+  virtual Result<std::string> GetXattr(InodeId inode, std::string_view name) = 0;
+  // Returns the names, each followed by a zero byte.
+  virtual Result<std::string> ListXattr(const Caller&, InodeId inode) = 0;
+  virtual Status RemoveXattr(const Caller&, InodeId inode, std::string_view name) = 0;
+  // Returns capacity and usage, bounded by the quotas that apply to `inode`.
+  virtual Result<StatFs> GetStatFs(InodeId inode) = 0;
+
+  // ---- Open files
+
+  // In the next three functions, `flags` are those of open(2) without O_CREAT, O_EXCL and O_NOCTTY.
+  virtual Result<Created> Create(const Caller&, InodeId parent, std::string_view name, uint32_t mode,
+                                 int flags) = 0;
+  virtual Result<Created> TmpFile(const Caller&, InodeId parent, uint32_t mode, int flags) = 0;
+  virtual Result<Opened> Open(const Caller&, InodeId inode, int flags, bool kill_suid_gid = false) = 0;
+  virtual Result<BufferList> Read(InodeId inode, HandleId handle, uint64_t offset, size_t n) = 0;
+  // Accepts all of `data` or fails; there are no short writes.
+  virtual Result<size_t> Write(InodeId inode, HandleId handle, uint64_t offset, BufferSlice data,
+                               WriteFlags flags) = 0;
+  // Returns true while writeback from the kernel has filled the write cache beyond its limit. The caller
+  // should then hold back write(2) calls with ThrottleWriter. Never blocks.
+  virtual bool WritersMustWait() = 0;
+  // Waits until the write cache is within its limit. Returns the flush error if the cache cannot be flushed.
+  virtual Status ThrottleWriter() = 0;
+  // Called for close(2) of each descriptor that refers to the handle.
+  virtual Status Flush(InodeId inode, HandleId handle) = 0;
+  // Stores the dirty data of these files, which need not be open. Data that cannot be stored stays dirty.
+  virtual Status Store(std::vector<InodeId> inodes) = 0;
+  // Makes the file durable. If acknowledged writes were lost, fails once for each handle.
+  virtual Status Fsync(InodeId inode, HandleId handle, bool data_only) = 0;
+  virtual Status SyncFs() = 0;
+  // Closes a handle and releases the locks that were acquired through it. Returns true if the kernel must
+  // invalidate the attributes, because it may have cached a placeholder block count for an empty file.
+  virtual bool Release(InodeId inode, HandleId handle) = 0;
+  virtual Status Fallocate(const Caller&, InodeId inode, uint32_t mode, uint64_t offset, uint64_t len) = 0;
+  virtual Result<size_t> CopyFileRange(const Caller&, InodeId from, uint64_t from_offset, InodeId to,
+                                       uint64_t to_offset, uint64_t len) = 0;
+  // Implements SEEK_DATA (if `data`) or SEEK_HOLE, at a granularity of aligned 4 KiB blocks.
+  virtual Result<uint64_t> Seek(InodeId inode, uint64_t offset, bool data) = 0;
+  // Returns whether the file is open for writing, in which case the kernel may hold dirty pages of it.
+  virtual bool HasWriters(InodeId inode) = 0;
+  // Returns whether the handle was opened with O_SYNC or O_DSYNC.
+  virtual bool SyncsWrites(HandleId handle) = 0;
+  // Appends `part` to the request on a handle of .control. Returns kNotSupported for any other file.
+  virtual Status Control(InodeId inode, HandleId handle, std::string_view part) = 0;
+
+  // ---- Advisory locks. Only a shared file system uses these; otherwise the kernel manages the locks.
+
+  // Acquires or releases a lock. Returns kWouldBlock instead of waiting. Stores dirty data before it releases
+  // or downgrades a lock.
+  virtual Status SetLock(InodeId inode, HandleId handle, meta::FileLock lock) = 0;
+  // Returns a lock that conflicts with `wanted`, if there is one.
+  virtual Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& wanted) = 0;
+  // Releases all fcntl(2) locks of `owner` on the file, as close(2) requires. Returns whether there were any.
+  virtual bool ReleaseLocks(InodeId inode, uint64_t owner) = 0;
+
+  // ---- Directories
+
+  virtual Result<Opened> OpenDir(InodeId inode) = 0;
+  // Calls `visit` for each entry after `cookie`. Cookie 0 starts at the beginning, with "." and "..". `visit`
+  // returns false to reject an entry and stop. With `attributes`, each DirEntry carries an Entry. With
+  // `accessed`, the directory's access time is updated.
+  virtual Status ReadDir(InodeId inode, uint64_t cookie, bool attributes,
+                         const std::function<bool(const DirEntry&)>& visit, bool accessed = true) = 0;
+  virtual void ReleaseDir(InodeId inode, HandleId handle) = 0;
+  // On the root directory, this is equivalent to SyncFs().
+  virtual Status FsyncDir(InodeId inode, HandleId handle) = 0;
+
+  // ---- Coherence of the kernel's caches (see ADRs 0019 and 0027)
+
+  // Call before an open file is read or locked, with the result of GetAttr(). If the kernel may hold stale
+  // pages, the caller must invalidate them and then call NotePagesInvalidated().
+  virtual std::optional<StalePages> FindStalePages(const meta::Inode& now) = 0;
+  // Returns whether the kernel has received a newer and smaller length since `stale` was computed.
+  virtual bool TruncatedSince(const StalePages& stale) = 0;
+  virtual void NotePagesInvalidated(const StalePages& stale) = 0;
+  // For a file without stale pages, may return the mtime that the kernel already has. Replying to a reader
+  // with it keeps the kernel from dropping valid pages.
+  virtual std::optional<Timestamp> MtimeForReader(const meta::Inode& now) = 0;
+  // Records that these attributes are about to be sent to the kernel, and returns how long it may cache them.
+  virtual Duration AttrTtl(const meta::Inode& inode) = 0;
+  // Returns whether the dentry of directory `dir` is covered by a lease as well. Call after AttrTtl().
+  virtual bool DentryLeaseHolds(InodeId parent, std::string_view name, InodeId dir) = 0;
+  // Registers callbacks for lease recalls. An empty watcher unregisters them and waits for running calls.
+  virtual void WatchAttributes(client::AttributeWatcher watcher) = 0;
+  // Registers a callback for each directory that the Vfs modifies without a request from the kernel. Null
+  // unregisters it and waits for a running call.
+  virtual void WatchDirectories(std::function<void(InodeId)> watcher) = 0;
+
+  // ---- Administration
+
+  // Records that the kernel mount was remounted read-only, or writable again. The kernel rejects writes
+  // itself; while this is set, the Vfs also stops updating access times and expiring the trash.
+  virtual void SetRemountedReadOnly(bool read_only) = 0;
+  virtual bool remounted_read_only() const = 0;
+  // Changes VfsOptions::trash.
+  virtual void SetTrashRetention(Duration retention) = 0;
+  // Removes at most `max` expired entries from the trash, and returns how many it removed.
+  virtual Result<size_t> ExpireTrash(size_t max) = 0;
+  // Returns the recursive usage of a directory, including dirty data. The first call may scan all inodes.
+  virtual Result<client::DirUsage> DirectoryUsage(InodeId dir) = 0;
+  // Returns the cost of reading the file's stored data. It is zero for anything but a regular file.
+  virtual Result<ReadCost> CostOfReading(InodeId inode) = 0;
+  // Stores the file's dirty data and compacts all its chunks. Returns kInterrupted once `cancelled` returns
+  // true.
+  virtual Status Compact(InodeId inode, const std::function<bool()>& cancelled) = 0;
+  // Returns the contents of .stats.
+  virtual std::string StatsText() = 0;
+  // Makes everything durable and stops background work. Afterwards the object may only be destroyed.
+  virtual Status Shutdown() = 0;
+};
+
+}  // namespace curvefs::vfs
