@@ -97,12 +97,14 @@ def test_read_only_mount_does_not_create_file_system(standalone):
     standalone.assert_mount_fails("--read-only", says="holds no CurveFS")
 
 
-def test_mount_rejects_newer_format(populated):
-    path = populated.dir / "curvefs.toml"
+@pytest.mark.parametrize("engine", ["memory", "rocksdb"])
+def test_mount_rejects_newer_format(standalone, engine):
+    standalone.mount("--meta-engine", engine).umount()
+    path = standalone.dir / "curvefs.toml"
     text, count = re.subn(r"(?m)^format *=.*", "format = 99", path.read_text())
     assert count == 1
     path.write_text(text)
-    populated.assert_mount_fails(says="format 99")
+    standalone.assert_mount_fails(says="format 99")
 
 
 def test_mount_rejects_options_of_another_engine(populated):
@@ -120,7 +122,9 @@ def test_mount_serves_files_config_and_stats(box, standalone):
     assert any("journal_durable" in name for name in mount.stats())
 
 
-def test_mounted_file_system_is_locked(box, standalone, mount):
+@pytest.mark.parametrize("engine", ["memory", "rocksdb"])
+def test_mounted_file_system_is_locked(box, standalone, engine):
+    mount = standalone.mount("--meta-engine", engine)
     assert f"pid {mount.pid}" in (standalone.dir / "LOCK").read_text().splitlines()
     standalone.assert_mount_fails(says=[rf"\b{mount.pid}\b", re.escape(str(mount))])
     for command in (["fsck"], ["fsck", "--repair"], ["gc"]):

@@ -79,7 +79,8 @@ def test_mounted_file_system_cannot_be_deleted_or_repaired(box, home):
 def test_killed_mount_does_not_block_its_mount_point(home):
     killed = home.mount(foreground=True)
     killed.kill()
-    home.mount(at=killed.path)
+    home.mount(at=killed.path).umount()
+    assert home.info()["mounts"] == [], "the record of the killed mount was not replaced"
 
 
 def test_capacity_is_enforced_and_can_be_raised(box, cluster):
@@ -91,6 +92,8 @@ def test_capacity_is_enforced_and_can_be_raised(box, cluster):
     (mount / "large").unlink()
     fs.update("--capacity", "128M", says="128 ?MiB")
     box.curvefs("quota", "set", mount, "--bytes", "1G", code=OPERATION_FAILED, says="fs update")
+    box.unmount_all()
+    fs.assert_clean_after_gc()
 
 
 def test_info_compact_and_warmup_work_on_a_cluster_mount(box, home):
@@ -106,6 +109,8 @@ def test_info_compact_and_warmup_work_on_a_cluster_mount(box, home):
     caching = home.mount("--cache-dir", box.mkdir("cache"))
     box.curvefs("warmup", caching / "tree", caching / "pieces")
     assert any(path.stat().st_size > 100 * KIB for path in files_below(box / "cache"))
+    box.unmount_all()
+    home.assert_clean_after_gc()
 
 
 def test_fs_update_parses_the_trash_retention(cluster_fs):
@@ -117,7 +122,7 @@ def test_fs_update_parses_the_trash_retention(cluster_fs):
     cluster_fs.update("--trash", 0)
 
 
-def test_running_mounts_start_to_use_the_trash(cluster_fs):
+def test_running_mounts_start_to_use_the_trash(box, cluster_fs):
     a, b = cluster_fs.mount(), cluster_fs.mount()
     (a / "f").touch()
     (a / "f").unlink()
@@ -142,6 +147,8 @@ def test_running_mounts_start_to_use_the_trash(cluster_fs):
         (a / ".trash").rmdir()
     with pytest.raises(OSError):
         (b / ".trash").rename(b / "t")
+    box.unmount_all()
+    cluster_fs.assert_clean_after_gc()
 
 
 def test_deletions_into_one_trash_directory_cause_few_recalls(box, cluster):
@@ -174,6 +181,8 @@ def test_new_mount_purges_only_expired_trash(box, cluster):
     wait_until(lambda: not expired.exists(), "the expired directory is purged")
     assert (mount / ".trash/mine").is_dir()
     assert list(mount.path.glob(".trash/*/*-recent"))
+    box.unmount_all()
+    fs.assert_clean_after_gc()
 
 
 def test_directory_quota_applies_to_all_mounts(box, cluster_fs):
@@ -199,6 +208,8 @@ def test_directory_quota_applies_to_all_mounts(box, cluster_fs):
     box.curvefs("quota", "remove", b / "q")
     (a / "q/c").mkdir()
     shutil.rmtree(a / "q")
+    box.unmount_all()
+    cluster_fs.assert_clean_after_gc()
 
 
 def test_new_leader_recomputes_directory_usage(box, private_cluster):

@@ -61,6 +61,8 @@ def test_data_is_compressed_and_encrypted_everywhere(box, cluster, encrypted_fs,
     for name in os.listdir(a):
         (a / name).unlink()
     wait_until(lambda: not files_below(encrypted_fs.store / "objects"), "the objects of deleted files are freed")
+    box.unmount_all()
+    encrypted_fs.fsck(*key_option)
 
 
 def test_deep_fsck_requires_the_passphrase(box, encrypted_fs, key_option, wrong_key_option):

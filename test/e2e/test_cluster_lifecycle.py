@@ -43,6 +43,11 @@ def test_new_cluster_becomes_healthy_and_keeps_its_configuration(box):
     wait_until(lambda: not box.running_pids(), "all processes have exited")
 
 
+def test_cluster_with_tls_stops_all_its_processes(box):
+    Cluster(box).up_small("--tls").down()
+    wait_until(lambda: not box.running_pids(), "all processes have exited")
+
+
 def test_loss_of_the_mds_leader_and_a_metaserver_causes_no_error(box, large_cluster):
     cluster = large_cluster
     fs = cluster.create_fs(box)
@@ -53,7 +58,7 @@ def test_loss_of_the_mds_leader_and_a_metaserver_causes_no_error(box, large_clus
     mds_leader = next(name for name, row in cluster.processes().items() if row["leads"])
     cluster.kill(mds_leader, "metaserver2")
 
-    retry(lambda: cluster.curvefs("fs", "list", says=fs.name), "another MDS leads")
+    cluster.curvefs("fs", "list", "--timeout", f"{DEADLINE}s", says=fs.name)  # the command waits for a new leader
     cluster.curvefs("status", code=1, says="degraded")
     box.curvefs("cluster", "status", cluster.dir, code=1, says="killed")
     for _ in range(3):
@@ -65,6 +70,8 @@ def test_loss_of_the_mds_leader_and_a_metaserver_causes_no_error(box, large_clus
     load.verify(b / "load")
     cluster.start(mds_leader, "metaserver2")
     cluster.wait_until_healthy()
+    box.unmount_all()
+    fs.assert_clean_after_gc()
 
 
 def test_metaservers_restart_without_an_mds(box, private_cluster):
@@ -109,7 +116,7 @@ def test_rolled_back_metaserver_cannot_outvote_synced_changes(box, private_clust
     cluster = private_cluster
     cluster.replace_mds("--heartbeat-interval", "200ms", "--unstable-after", "1s")
     fs = retry(lambda: cluster.create_fs(box, name="fs"), "the file system is created")
-    files = {f"file{i}": bytes([i]) * 100_000 for i in range(5)}
+    files = {f"file{i}": bytes([i + 1]) * 100_000 for i in range(5)}
     directory, backup = cluster.dir / "metaserver2", box / "backup"
     with fs.mount(foreground=True) as mount:
         cluster.kill("metaserver3")

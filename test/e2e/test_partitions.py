@@ -92,6 +92,8 @@ def test_trash_has_a_directory_in_each_partition(box, cluster):
     (a / ".trash/2020-01-01-00").mkdir()
     fs.mount()
     wait_until(lambda: not list(a.path.glob(".trash/2020-*")), "the expired directories are purged")
+    box.unmount_all()
+    fs.assert_clean_after_gc()
 
 
 @pytest.mark.parametrize("layout", ["four-mounts"])

@@ -9,6 +9,7 @@ import pytest
 
 from harness.cluster import METASERVERS
 from harness.filesystem import Standalone
+from harness.messages import expect_message
 from harness.s3 import Forwarder, start_test_server
 from harness.sandbox import ANY_FAILURE
 from harness.util import (DEADLINE, MIB, OPERATION_FAILED, files_below, has_data, raises_errno, wait_until,
@@ -63,7 +64,8 @@ def test_running_mount_follows_a_changed_s3_endpoint(box, cluster, s3):
     fs = cluster.create_fs(box, "--s3-endpoint", first.endpoint, "--s3-region", s3.region, data="s3://bucket/moved")
     with fs.mount() as mount:
         write_synced(mount / "old", OLD)
-        fs.update("--s3-endpoint", start_test_server(box).endpoint, code=OPERATION_FAILED, says="curvefs.json")
+        fs.update("--s3-endpoint", start_test_server(box).endpoint, code=OPERATION_FAILED,
+                  says="curvefs.json is missing")
         fs.curvefs("fs", "info", fs.name, says=first.endpoint)
         first.close()
         fs.update("--s3-endpoint", s3.endpoint, says=s3.endpoint)
@@ -74,20 +76,23 @@ def test_running_mount_follows_a_changed_s3_endpoint(box, cluster, s3):
 
 def test_meta_url_verifies_the_data_store(box, cluster, cluster_fs):
     empty, foreign = box.mkdir("empty"), cluster.create_fs(box).store
-    for store, cause in ((empty, "curvefs.json"), (foreign, "another file system")):
+    for store, cause in ((empty, "curvefs.json is missing"), (foreign, "another file system")):
         wrong = cluster_fs.without_mds(store)
         wrong.assert_mount_fails(says=cause)
         box.curvefs("fsck", *wrong.target, "--repair", code=OPERATION_FAILED, says=cause)
         box.curvefs("gc", *wrong.target, "--delete", code=OPERATION_FAILED, says=cause)
     assert os.listdir(empty) == []
     write_file(cluster_fs.without_mds(), "old", OLD)
+    assert has_data(cluster_fs.mount() / "old", OLD)
 
 
 def test_restored_cluster_needs_a_takeover(box, private_cluster, s3):
     """The copy runs on the original's addresses, before the original has written anything new."""
     cluster, store = private_cluster, box / "store"
     local = cluster.create_fs(box, data=f"dir:{store}")
-    remote = cluster.create_fs(box, *s3.options, data="s3://bucket/fs")
+    remote = cluster.create_fs(box, "--s3-endpoint", Forwarder(box, s3.endpoint).endpoint, "--s3-region", s3.region,
+                               data="s3://bucket/fs")
+    remote.update("--s3-endpoint", s3.endpoint)  # a new endpoint must not change the owner
     write_file(local, "old", OLD)
     write_file(remote, "old", OLD)
     before = contents_of(store)
@@ -141,8 +146,9 @@ def test_repeated_fs_create_completes_an_interrupted_one(box, cluster):
     cluster.create_fs(box, name=fs.name, data=f"dir:{box / 'store'}")
     assert record()["state"] == "ready"
     write_file(fs, "file", OLD)
-    cluster.curvefs("fs", "create", fs.name, "--data", f"dir:{box / 'store'}", code=ANY_FAILURE,
-                    says="'interrupted' already exists")
+    result = cluster.curvefs("fs", "create", fs.name, "--data", f"dir:{box / 'store'}", code=ANY_FAILURE)
+    expect_message(result.stderr, "'interrupted' already exists", "the standard error")
+    assert has_data(fs.mount() / "file", OLD)
 
 
 def test_etcd_restore_keeps_revocations_ids_and_replicas(box, private_cluster):

@@ -192,7 +192,7 @@ def test_quota_of_the_root_is_the_capacity(box, standalone, mount):
     standalone.assert_mount_fails("--capacity", "5G", says="quota set")
 
 
-def test_limits_given_at_creation_are_enforced(standalone):
+def test_limits_given_at_creation_are_enforced(box, standalone):
     limits = ("--capacity", "5M", "--inodes", 3)
     with standalone.mount(*limits) as mount:
         for name in "abc":
@@ -201,7 +201,9 @@ def test_limits_given_at_creation_are_enforced(standalone):
             os.truncate(mount / "a", 6 * MIB)
         with raises_errno(errno.ENOSPC):
             (mount / "d").touch()
-    standalone.mount(*limits)
+    mount = standalone.mount(*limits)
+    box.curvefs("quota", "set", mount, "--inodes", 100)
+    (mount / "d").touch()
 
 
 def test_trash_lists_restores_and_purges_deleted_files(box, standalone):

@@ -98,6 +98,7 @@ def test_token_create_and_list(box, cluster_fs):
     fs.curvefs("fs", "token", "list", fs.name, says="the tests")
     assert [token["comment"] for token in fs.json("fs", "token", "list", fs.name)] == ["the tests"]
     assert fs.info()["token"]
+    fs.curvefs("fs", "info", fs.name, says="token.* required")
 
 
 @pytest.fixture(scope="module")
