@@ -31,11 +31,10 @@ std::vector<Option> MakeMountTable() {
                   "Make the kernel forward each write immediately instead of batching writes in its page "
                   "cache."),
            Text("data", &C::data, "URL",
-                "Location of the data store. For a new standalone file system, s3://BUCKET/PREFIX, which "
-                "must not be shared with another file system; the default is DIR/objects, and later mounts "
-                "remember the location. For a cluster file system, dir:PATH, if this machine reaches the "
-                "shared data directory under a different path. S3 credentials are read from the environment "
-                "or ~/.aws/credentials."),
+                "Location of the data store. A new standalone file system takes an unused "
+                "s3://BUCKET/PREFIX (default: DIR/objects) and remembers it. A cluster mount takes dir:PATH "
+                "if the shared data directory has another path here. S3 credentials come from the "
+                "environment or ~/.aws/credentials."),
        }},
       {"Durability",
        {
