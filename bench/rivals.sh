@@ -37,14 +37,14 @@ start_cluster() {
 }
 stop_cluster() { "$curvefs" umount "$mnt" || detach; wait "$served" 2>/dev/null || true; served=; "$curvefs" cluster down "$disk/cluster" >/dev/null 2>&1 || "$curvefs" cluster down --force "$disk/cluster" >/dev/null 2>&1 || true; }
 
-# ---- The same cluster, mounted with --write-lease
-build_leased() { build_cluster; }
-start_leased() {
-  plain=${CLUSTER_OPTIONS:-}; CLUSTER_OPTIONS="--write-lease $plain"; leased=0
-  start_cluster || leased=1
-  CLUSTER_OPTIONS=$plain; return "$leased"
+# ---- The same cluster, mounted with --sync-metadata, which disables delegations
+build_synchronous() { build_cluster; }
+start_synchronous() {
+  plain=${CLUSTER_OPTIONS:-}; CLUSTER_OPTIONS="--sync-metadata $plain"; failed=0
+  start_cluster || failed=1
+  CLUSTER_OPTIONS=$plain; return "$failed"
 }
-stop_leased() { stop_cluster; }
+stop_synchronous() { stop_cluster; }
 
 # ---- libfuse's passthrough_hp example, built from Debian's source package. It shows the overhead of FUSE itself.
 build_passthrough() {

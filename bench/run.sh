@@ -8,7 +8,7 @@
 #   --rivals   The file systems to compare (default: "curvefs passthrough"):
 #                curvefs       CurveFS, standalone
 #                cluster       a CurveFS cluster on this machine
-#                leased        the same cluster, mounted with --write-lease
+#                synchronous   the same cluster, mounted with --sync-metadata
 #                passthrough   libfuse's passthrough_hp
 #                moosefs, ceph
 #   --million  Also measure the memory per file and the remount time with 1,000,000 files.

@@ -4,6 +4,8 @@
 Breaks down the latency of a file creation on a local cluster (`curvefs cluster up`). Creates files one at a time while
 `perf` records the FUSE, socket and fdatasync tracepoints, follows each request through the processes, and prints the
 median of each span as a Markdown table. Tracing adds some overhead. Needs root, perf and a kernel with these tracepoints.
+
+MNT must be mounted with --sync-metadata. Under a delegation, a creation sends no request of its own.
 """
 import collections
 import re
@@ -64,7 +66,7 @@ def main():
         except StopIteration:
             pass
     if not followed:
-        sys.exit("spans.py: no create passed through two local metaservers; MNT must be a mount of a local cluster, without --write-lease")
+        sys.exit("spans.py: no create passed through two local metaservers; MNT must be a mount of a local cluster, with --sync-metadata")
     print(f"| span ({len(followed)} of {len(creates)} creates traced) | median, µs |\n|---|---:|")
     for text in followed[0]:
         print(f"| {text} | {statistics.median(spans[text] for spans in followed):.0f} |")

@@ -51,7 +51,6 @@ MAX_COLUMNS = 120  # clang-format wraps at 110, but cannot break every line.
 EXEMPT = {
     "test/e2e/crash_writer.cc": "sleep",  # Writes until it is killed.
     "test/integration/wire/idle_main.cc": "sleep",  # Measures for a fixed time.
-    "test/integration/cluster/write_lease_test.cc": "sleep",  # Simulates a slow upload.
 }
 TEST_MAP = "docs/reference/guarantees.md"
 

@@ -5,6 +5,8 @@
 #include <atomic>
 #include <limits>
 
+#include "base/scheduler.h"
+
 namespace curvefs {
 namespace {
 
@@ -23,10 +25,14 @@ class SystemClock final : public Clock {
   }
   // Follows the system clock if it is set back by more than kMaxLeadNs.
   Timestamp Wall() const override {
+    if (Scheduler::Current() != nullptr) return Scheduler::Current()->clock().Wall();
     const int64_t now = Coarse().ns, least = lower_bound_ns_.load(std::memory_order_relaxed);
     return {least > now && least - now <= kMaxLeadNs ? least : now};
   }
-  SteadyTime Steady() const override { return SteadyTime(std::chrono::steady_clock::now()); }
+  SteadyTime Steady() const override {
+    if (Scheduler::Current() != nullptr) return Scheduler::Current()->clock().Steady();
+    return SteadyTime(std::chrono::steady_clock::now());
+  }
   void ObserveKernelTime(Timestamp time) const override {
     const int64_t now = Coarse().ns;
     if (time.ns <= now || time.ns - now > kMaxLeadNs) return;

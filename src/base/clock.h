@@ -35,7 +35,7 @@ class Clock {
   // afterwards. A timestamp more than a few clock ticks from the present is ignored.
   virtual void ObserveKernelTime(Timestamp) const {}
 
-  // Returns the operating system's clock.
+  // Returns the operating system's clock. On a thread that has a Scheduler, it shows the scheduler's time.
   static Clock& System();
 };
 

@@ -25,7 +25,7 @@ void DeferredTask::Stop() {
     stop_ = true;
     wake_.NotifyAll();
   }
-  if (thread_.joinable()) thread_.join();
+  thread_.Join();
 }
 
 void DeferredTask::Run() {

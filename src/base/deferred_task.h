@@ -2,7 +2,6 @@
 #pragma once
 
 #include <functional>
-#include <thread>
 
 #include "base/clock.h"
 #include "base/mutex.h"
@@ -35,7 +34,7 @@ class DeferredTask {
   bool scheduled_ CURVEFS_GUARDED_BY(mu_) = false;
   bool skip_delay_ CURVEFS_GUARDED_BY(mu_) = false;
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
-  std::thread thread_;
+  Thread thread_;
 };
 
 }  // namespace curvefs

@@ -45,6 +45,10 @@ inline constexpr size_t kMaxSessionLocks = 100'000;  // Locks that a session can
 inline constexpr size_t kMaxReply = 64 << 10;        // Bytes in one cached reply.
 inline constexpr size_t kMaxSessionBytes = 1 << 20;  // Bytes of cached replies per session.
 
+// Limits on delegations; see metaserver/delegation/delegation_manager.h.
+inline constexpr size_t kMaxSessionDelegations = 20'000;
+inline constexpr size_t kMaxDelegatedOperations = 8'192;  // Per ApplyOperations request.
+
 static_assert(kChunkSize % kBlockSize == 0);
 static_assert(kBlockSize % kChecksumUnit == 0);
 static_assert(kMaxCodecOverhead % kChecksumUnit == 0);

@@ -49,8 +49,31 @@ void ClusterMeta::Stop() {
   router_.Stop();
 }
 
-void ClusterMeta::Finish() {
-  for (auto& [id, session] : router_.OpenSessions()) session->meta->Finish();
+Status ClusterMeta::Finish() {
+  Status first;
+  for (auto& [id, session] : router_.OpenSessions()) {
+    if (Status s = session->meta->Finish(); first.ok()) first = std::move(s);
+  }
+  return first;
+}
+
+Status ClusterMeta::Sync() {
+  const auto sessions = router_.OpenSessions();
+  for (const auto& [id, session] : sessions) session->meta->delegations().StartFlush();
+  Status first;
+  for (const auto& [id, session] : sessions) {
+    if (Status s = session->meta->delegations().Sync(); first.ok()) first = std::move(s);
+  }
+  return first;
+}
+
+uint64_t ClusterMeta::LostWriteCount() {
+  return router_.LostOperations();
+}
+
+Result<MetaUsage> ClusterMeta::Usage() {
+  RETURN_IF_ERROR(router_.FlushDelegated());
+  return limits_.FetchUsage();
 }
 
 Result<Layout> ClusterMeta::FetchLayout() {
@@ -65,12 +88,6 @@ Result<Layout> ClusterMeta::FetchLayout() {
   }
   context_.chunk_size = layout->chunk_size;
   return layout;
-}
-
-ClusterMeta::Sole ClusterMeta::SoleCopyset() {
-  if (router_.partition_count() != 1) return {};
-  auto session = router_.SessionFor(PartitionId(0));
-  return session ? Sole{(*session)->client.get(), (*session)->meta.get()} : Sole();
 }
 
 void ClusterMeta::RunMaintenance() {
@@ -121,7 +138,7 @@ Result<meta::Inode> ClusterMeta::Run(const meta::LookupOp& op) {
   }
 }
 
-Status ClusterMeta::FillInodes(std::vector<meta::DirEntry>* page) {
+Status ClusterMeta::FillInodes(std::vector<meta::DirEntry>* page, bool skip_delegated) {
   std::map<PartitionId, std::vector<meta::DirEntry*>> missing;
   for (meta::DirEntry& entry : *page) {
     if (!entry.inode.id) missing[PartitionOf(entry.dentry.inode)].push_back(&entry);
@@ -136,11 +153,21 @@ Status ClusterMeta::FillInodes(std::vector<meta::DirEntry>* page) {
       for (size_t i = 0; i < ids.size(); ++i) entries[at + i]->inode = std::move(inodes[i]);
     }
   }
+  if (skip_delegated) return {};
+  // A request for a single inode recalls its delegation.
+  for (meta::DirEntry& entry : *page) {
+    if (entry.inode.id) continue;
+    auto inode = GetInode(entry.dentry.inode);
+    if (!inode && inode.error().code() != Code::kNotFound) return inode.error();
+    if (inode) entry.inode = *std::move(inode);
+  }
+  // Drop entries that were deleted between the two reads.
+  std::erase_if(*page, [](const meta::DirEntry& entry) { return !entry.inode.id; });
   return {};
 }
 
 Result<std::vector<meta::DirEntry>> ClusterMeta::Run(const meta::ReadDirOp& op) {
-  auto [dir, cookie, max, with_inodes] = op;
+  auto [dir, cookie, max, with_inodes, skip_delegated] = op;
   ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(dir));
   std::vector<meta::DirEntry> all;
   for (;;) {
@@ -148,11 +175,7 @@ Result<std::vector<meta::DirEntry>> ClusterMeta::Run(const meta::ReadDirOp& op) 
     ASSIGN_OR_RETURN(auto page, session->meta->List(dir, cookie, wanted, with_inodes));
     const bool last = page.size() < wanted;
     if (!page.empty()) cookie = page.back().cookie;
-    if (with_inodes) {
-      RETURN_IF_ERROR(FillInodes(&page));
-      // Drop entries that were deleted between the two reads.
-      std::erase_if(page, [](const meta::DirEntry& entry) { return !entry.inode.id; });
-    }
+    if (with_inodes) RETURN_IF_ERROR(FillInodes(&page, skip_delegated));
     if (all.empty()) {
       all = std::move(page);
     } else {
@@ -219,14 +242,29 @@ Result<meta::RenameReply> ClusterMeta::Run(const meta::RenameOp& request) {
 
 Duration ClusterMeta::AttrTtl(const meta::Inode& inode) {
   const auto session = router_.SessionFor(inode.id);
-  return session ? (*session)->client->leases().RemainingTtl(inode) : Duration();
+  return session ? (*session)->meta->AttrTtl(inode) : Duration();
 }
 
-bool ClusterMeta::DentryLeaseHolds(InodeId parent, std::string_view name, InodeId dir) {
-  const auto session = router_.SessionFor(parent);
-  if (!session) return false;
-  const auto found = (*session)->client->leases().Lookup(parent, name);
-  return found && found->inode == dir;
+Duration ClusterMeta::NameTtl(InodeId dir, std::string_view name, InodeId inode) {
+  const auto session = router_.SessionFor(dir);
+  return session ? (*session)->meta->NameTtl(dir, name, inode) : Duration();
+}
+
+bool ClusterMeta::IsDelegated(InodeId inode) {
+  const auto session = router_.SessionFor(inode);
+  return session && (*session)->meta->delegations().Covers(inode);
+}
+
+bool ClusterMeta::DeferData(InodeId file, std::optional<uint64_t> version) {
+  // With a limit, close(2) must be able to report that the data does not fit.
+  if (limits_.Get().any()) return false;
+  const auto session = router_.SessionFor(file);
+  return session && (*session)->meta->delegations().DeferData(file, version);
+}
+
+bool ClusterMeta::IsDataDeferred(InodeId file) {
+  const auto session = router_.SessionFor(file);
+  return session && (*session)->meta->delegations().IsDataDeferred(file);
 }
 
 Status ClusterMeta::NoteAccess(InodeId inode, Timestamp time) {
@@ -260,7 +298,7 @@ bool ClusterMeta::HoldsLock(InodeId inode, const std::function<bool(const meta::
 Status ClusterMeta::CheckLocks(InodeId inode) {
   ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(inode));
   const auto fence = session->meta->SessionFor(inode);
-  return fence ? Status() : fence.error();
+  return fence ? session->meta->delegations().CheckIntact(inode) : fence.error();
 }
 bool ClusterMeta::ReleaseLocks(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) {
   auto session = router_.SessionFor(inode);
@@ -405,6 +443,7 @@ std::vector<Limit> ClusterMeta::LimitsAbove(InodeId inode) {
 std::string ClusterMeta::StatsText() {
   CopysetClientCounters sum;
   LeaseCache::Counters leases;
+  DelegationCounters d;
   size_t open = 0;
   const auto sessions = router_.OpenSessions();
   for (const auto& [id, session] : sessions) {
@@ -421,6 +460,7 @@ std::string ClusterMeta::StatsText() {
     leases.misses += l.misses;
     leases.recalls += l.recalls;
     leases.entries += l.entries;
+    d += session->meta->delegations().counters();
   }
   const TransactionClient::Counters t = transactions_.counters();
   std::string text;
@@ -428,8 +468,8 @@ std::string ClusterMeta::StatsText() {
   line("calls", sum.calls);
   line("lease_hits", leases.hits);
   line("lease_misses", leases.misses);
-  line("lease_news", leases.recalls);
-  line("lease_kept", leases.entries);
+  line("lease_recalls", leases.recalls);
+  line("lease_entries", leases.entries);
   line("attempts", sum.attempts);
   line("not_leader", sum.not_leader);
   line("unavailable", sum.unavailable);
@@ -441,6 +481,21 @@ std::string ClusterMeta::StatsText() {
   line("transactions", t.transactions);
   line("lock_waits", t.lock_waits);
   line("transactions_settled", t.resolved);
+  const std::pair<const char*, uint64_t> delegation_lines[] = {
+      {"held", d.held},
+      {"grants", d.grants},
+      {"refusals", d.refusals},
+      {"recalls", d.recalls},
+      {"recall_microseconds", d.recall_time / std::chrono::microseconds(1)},
+      {"operations", d.operations},
+      {"batches", d.batches},
+      {"queued_operations", d.queued_operations},
+      {"queued_bytes", d.queued_bytes},
+      {"deferred_files", d.deferred_files},
+      {"cached_bytes", d.cached_bytes},
+      {"lost_operations", d.lost_operations},
+  };
+  for (const auto& [name, value] : delegation_lines) text += fmt::format("delegation_{} {}\n", name, value);
   return text;
 }
 

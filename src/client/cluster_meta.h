@@ -4,7 +4,8 @@
 // It sends each operation to the copyset that holds its inode or parent directory (PartitionRouter). An
 // operation that needs records from several copysets runs as a transaction (TransactionClient). Directories
 // directly below the root are spread over the partitions; every other inode is created in its parent's
-// partition. A mutation is durable when it is acknowledged.
+// partition. A mutation under a delegation (ADR 0042) is durable after Sync(), and any other when it is
+// acknowledged.
 //
 // Thread-safe, except where a function says otherwise.
 #pragma once
@@ -32,8 +33,9 @@ class ClusterMeta final : public MetaClient {
 
   // Fails the calls that are waiting, and limits later calls to one attempt. Used during shutdown.
   void Stop();
-  // Sends deferred updates, such as access times, on a best-effort basis. Call at unmount.
-  void Finish();
+  // Commits the queued operations, and sends deferred access times on a best-effort basis. Call at unmount.
+  Status Finish();
+
   // Fetches the block and chunk size of the file system. Call before other threads use this object.
   Result<Layout> FetchLayout();
   // Sets the directory that is mounted. Call before other threads use this object.
@@ -42,14 +44,6 @@ class ClusterMeta final : public MetaClient {
   void SetLimits(const meta::Quota& limits) { limits_.Set(limits); }
   // Returns the clients of all reachable copysets, and opens sessions as needed.
   std::vector<std::shared_ptr<CopysetClient>> Copysets() { return router_.ConnectAll(); }
-  // The session of a file system with a single partition. The pointers are valid for the lifetime of the
-  // ClusterMeta. They are null if there are several partitions.
-  struct Sole {
-    CopysetClient* copyset = nullptr;
-    RemoteMeta* meta = nullptr;
-  };
-  Sole SoleCopyset();
-  const meta::FsContext& context() const { return context_; }
   // Discovers new partitions and finishes abandoned transactions. Call it every few seconds from a single
   // thread; most calls do nothing.
   void RunMaintenance();
@@ -78,7 +72,13 @@ class ClusterMeta final : public MetaClient {
   Result<meta::Inode> CreateOpen(const meta::CreateOp& request) override;
   bool shared() const override { return true; }
   Duration AttrTtl(const meta::Inode& inode) override;
-  bool DentryLeaseHolds(InodeId parent, std::string_view name, InodeId dir) override;
+  Duration NameTtl(InodeId dir, std::string_view name, InodeId inode) override;
+  bool IsDelegated(InodeId inode) override;
+  bool DeferData(InodeId file, std::optional<uint64_t> version) override;
+  bool IsDataDeferred(InodeId file) override;
+  void HandleDeferredData(DeferredDataHandler handler) override {
+    router_.HandleDeferredData(std::move(handler));
+  }
   void WatchAttributes(AttributeWatcher watcher) override { router_.WatchAttributes(std::move(watcher)); }
   void WatchLocks(std::function<void(InodeId)> lost) override { router_.WatchLocks(std::move(lost)); }
   Status SetLock(InodeId inode, const meta::FileLock& lock) override;
@@ -87,9 +87,9 @@ class ClusterMeta final : public MetaClient {
   Status CheckLocks(InodeId inode) override;
   bool ReleaseLocks(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) override;
   void ReleaseOrphan(InodeId) override {}
-  // A mutation is committed before it is acknowledged, so there is nothing to wait for.
-  Status Sync() override { return {}; }
-  Result<MetaUsage> Usage() override { return limits_.FetchUsage(); }
+  Status Sync() override;
+  uint64_t LostWriteCount() override;
+  Result<MetaUsage> Usage() override;
 
   // Directory usage and quotas need a file system with a single partition, and return kNotSupported
   // otherwise. The copyset tracks them for committed data only, so lengths are not announced.
@@ -125,8 +125,8 @@ class ClusterMeta final : public MetaClient {
   Result<InodeId> TrashFor(InodeId dir, InodeId trash);
   // Creates an inode in a partition other than its parent's.
   Result<meta::Inode> CreateRemote(const meta::CreateOp& request, PartitionId partition);
-  // Fetches the attributes of the entries whose inodes are in other copysets.
-  Status FillInodes(std::vector<meta::DirEntry>* page);
+  // Fetches the attributes of the entries whose inodes are in other copysets or delegated.
+  Status FillInodes(std::vector<meta::DirEntry>* page, bool skip_delegated);
   Result<std::vector<Limit>> QuotasAbove(InodeId inode);
 
   meta::FsContext context_;

@@ -106,7 +106,8 @@ class LockClient {
   // Releases this mount's locks on the file that match the predicate. Returns whether there were any.
   virtual bool ReleaseLocks(InodeId, const std::function<bool(const meta::FileLock&)>&) { return false; }
   // Returns kFenced if this mount has lost a write lock on the file and the lock's owner has neither released
-  // nor reacquired it. The file's data must not be modified in that state. Sends no request.
+  // nor reacquired it, or if it has lost data of the file with a delegation and the file is still open. The
+  // file's data must not be modified in that state. Sends no request.
   virtual Status CheckLocks(InodeId) { return {}; }
   // Sets a callback that runs on a client thread when a write lock is lost because the session expired. It
   // must discard the data that was written under the lock and is not yet stored. No data of the file is
@@ -161,15 +162,32 @@ class QuotaClient {
   virtual Result<std::vector<InodeId>> CheckUsage(bool repair) = 0;
 };
 
+// Names that other mounts are about to modify.
+struct NameRecall {
+  bool all = false;                                    // Any name may be affected.
+  std::vector<InodeId> directories;                    // Any name in these may be affected.
+  std::vector<std::pair<InodeId, std::string>> names;  // These will change. Each has its directory.
+};
+
 // Callbacks for a cache above the client, such as the kernel's. They must return quickly and must not call
 // the metadata client.
 struct AttributeWatcher {
   // The attributes of these inodes are about to change, by this mount or another. The mutation does not
   // become visible before the callback returns. An empty span means all inodes.
   std::function<void(std::span<const InodeId>)> changed;
-  // Another mount is about to move or remove the directories among these inodes. Returns how much longer
-  // their cached dentries may be used; the mutation waits that long. An empty span means all directories.
-  std::function<Duration(std::span<const InodeId>)> dentries_recalled;
+  // Returns true if none of the names is cached. Otherwise the mutation waits until the watcher calls `done`,
+  // from another thread, or until the time from CoherenceClient::NameTtl has passed.
+  std::function<bool(const NameRecall&, std::function<void()> done)> names_recalled;
+};
+
+// Callbacks for the dirty data of files whose commit is deferred (CoherenceClient::DeferData). They run on a
+// thread of the client, and may block and call the client.
+struct DeferredDataHandler {
+  // Commits the current dirty data of the files, and returns those for which that failed. `urgent` means that
+  // a caller or another mount is waiting.
+  std::function<std::vector<InodeId>(std::span<const InodeId> files, bool urgent)> store;
+  // Discards the dirty data of a file, because earlier writes to it were lost with their delegation.
+  std::function<void(InodeId)> discard;
 };
 
 // Reports how long cached metadata stays valid while other mounts modify the file system.
@@ -182,11 +200,21 @@ class CoherenceClient {
   // Returns how much longer these attributes stay valid, unless the watcher is notified about the inode or
   // has been since they were requested. Zero means that they must not be cached.
   virtual Duration AttrTtl(const meta::Inode&) { return Duration(); }
-  // Given (parent, name, dir), returns whether that dentry stays valid as long as the attributes of `dir`.
-  // Call it after AttrTtl.
-  virtual bool DentryLeaseHolds(InodeId, std::string_view, InodeId) { return false; }
+  // Given (directory, name, inode), returns how much longer the name refers to that inode, unless the watcher
+  // is notified about it or has been since it was looked up. Zero means that it must not be cached.
+  virtual Duration NameTtl(InodeId, std::string_view, InodeId) { return Duration(); }
   // Sets the watcher. Passing an empty one removes it and waits for running callbacks.
   virtual void WatchAttributes(AttributeWatcher) {}
+
+  // Returns whether a delegation covers the inode, so that its mutations probably need no round trip.
+  virtual bool IsDelegated(InodeId) { return false; }
+  // Tries to make the file's current dirty data count as complete without storing it now. If this returns
+  // true, the handler stores it shortly, and before any other mount can access the file. With `version`, it
+  // fails if Inode::version differs. Never blocks. The caller must keep flushes of the file from running.
+  virtual bool DeferData(InodeId, std::optional<uint64_t> /*version*/) { return false; }
+  virtual bool IsDataDeferred(InodeId) { return false; }
+  // Sets the handler. Passing an empty one removes it and waits for running callbacks.
+  virtual void HandleDeferredData(DeferredDataHandler) {}
 };
 
 class MetaClient : public NamespaceClient,

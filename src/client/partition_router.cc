@@ -27,7 +27,24 @@ PartitionRouter::PartitionRouter(RouterOptions options)
 void PartitionRouter::Stop() {
   stopped_ = true;
   MutexLock lock(mu_);
-  for (auto& [id, session] : sessions_) session->client->Stop();
+  for (auto& [id, session] : sessions_) {
+    session->meta->delegations().Stop();
+    session->client->Stop();
+  }
+}
+
+Status PartitionRouter::FlushDelegated() {
+  const auto sessions = OpenSessions();
+  for (const auto& [id, session] : sessions) session->meta->delegations().StartFlush();
+  for (const auto& [id, session] : sessions) RETURN_IF_ERROR(session->meta->delegations().Flush());
+  return {};
+}
+
+uint64_t PartitionRouter::LostOperations() {
+  uint64_t lost = 0;
+  MutexLock lock(mu_);
+  for (const auto& [id, session] : sessions_) lost += session->meta->delegations().lost_operations();
+  return lost;
 }
 
 void PartitionRouter::Close() {
@@ -119,12 +136,17 @@ CopysetSessionPtr PartitionRouter::FindSession(uint64_t copyset) {
 Result<CopysetSessionPtr> PartitionRouter::OpenSession(uint64_t copyset) {
   AboutToBlock();
   CopysetClientOptions options = options_.client;
+  DelegationOptions delegations = options_.delegations;
   bool first = false;
   {
     MutexLock lock(mu_);
     options.servers = routes_.copysets[copyset];
     first = sessions_.empty();
+    // Each copyset gets an equal share, of which half is for its lease cache.
+    delegations.memory_bytes /= 2 * routes_.copysets.size();
   }
+  delegations.timeout = options.timeout;
+  options.max_cached_entries = delegations.memory_bytes / LeaseCache::kBytesPerEntry;
   options.copyset = copyset;
   options.partition = PartitionId(0);  // Requests for another partition name it in their header.
   if (!first) options.open_timeout = kOpenAttemptTimeout;
@@ -147,10 +169,11 @@ Result<CopysetSessionPtr> PartitionRouter::OpenSession(uint64_t copyset) {
     if (opened) {
       auto session = std::make_shared<CopysetSession>();
       session->client = *std::move(opened);
-      session->meta =
-          std::make_unique<RemoteMeta>(*session->client, [this](InodeId inode) { NotifyLostLock(inode); });
+      session->meta = std::make_unique<RemoteMeta>(
+          *session->client, [this](InodeId inode) { NotifyLostLock(inode); }, delegations);
       MutexLock lock(mu_);
       if (watcher_.changed) session->client->leases().Watch(watcher_);
+      session->meta->delegations().SetDataHandler(data_handler_);
       sessions_[copyset] = session;
       return session;
     }
@@ -185,6 +208,15 @@ void PartitionRouter::WatchAttributes(AttributeWatcher watcher) {
   MutexLock lock(mu_);
   for (auto& [id, session] : sessions_) session->client->leases().Watch(watcher);
   watcher_ = std::move(watcher);
+}
+
+// A running handler uses the router, so `mu_` must not be held while the sessions wait for it.
+void PartitionRouter::HandleDeferredData(DeferredDataHandler handler) {
+  {
+    MutexLock lock(mu_);
+    data_handler_ = handler;
+  }
+  for (auto& [id, session] : OpenSessions()) session->meta->delegations().SetDataHandler(handler);
 }
 
 void PartitionRouter::WatchLocks(std::function<void(InodeId)> lost) {

@@ -33,6 +33,8 @@ struct RouterOptions {
   // The template for each copyset's client. The router sets `servers`, `copyset`, `partition` and
   // `find_servers`.
   CopysetClientOptions client;
+  // Its `memory_bytes` is the limit for all cached metadata and queued operations. The router divides it.
+  DelegationOptions delegations{.memory_bytes = 256 << 20};
   Routes routes;  // The initial routing table.
   // Fetches the current routing table, and may block for several seconds. kNotFound means that the file
   // system was deleted. If null, the table never changes.
@@ -66,7 +68,13 @@ class PartitionRouter {
 
   // These register the callbacks of MetaClient with all current and future sessions.
   void WatchAttributes(AttributeWatcher watcher);
+  void HandleDeferredData(DeferredDataHandler handler);
   void WatchLocks(std::function<void(InodeId)> lost);
+
+  // Waits until the delegated operations of all sessions are committed; see Delegations::Flush.
+  Status FlushDelegated();
+  // Returns the number of delegated operations that all sessions have lost.
+  uint64_t LostOperations();
 
   // Fails the calls that are waiting, limits later calls to one attempt, and opens no more sessions.
   void Stop();
@@ -93,6 +101,7 @@ class PartitionRouter {
   std::array<Mutex, 64> open_mu_;
   Mutex mu_;  // Acquired before the mutex of a LeaseCache.
   AttributeWatcher watcher_ CURVEFS_GUARDED_BY(mu_);
+  DeferredDataHandler data_handler_ CURVEFS_GUARDED_BY(mu_);
   Routes routes_ CURVEFS_GUARDED_BY(mu_);
   SteadyTime refreshed_at_ CURVEFS_GUARDED_BY(mu_){};
   bool fs_deleted_ CURVEFS_GUARDED_BY(mu_) = false;  // According to the last refresh.

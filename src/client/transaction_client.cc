@@ -47,6 +47,7 @@ TransactionClient::TransactionClient(PartitionRouter& router, const meta::FsCont
 Status TransactionClient::RunTransaction(PartitionId coordinator,
                                          const std::function<Status(meta::Txn&)>& evaluate) {
   transactions_.fetch_add(1, std::memory_order_relaxed);
+  RETURN_IF_ERROR(router_.FlushDelegated());  // The transaction reads the records from the leaders.
   const LeaseCachePause pause(router_);
   return meta::RunTransaction(calls_, context_, coordinator, [&](meta::Txn& txn) -> Result<bool> {
     RETURN_IF_ERROR(evaluate(txn));

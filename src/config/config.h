@@ -43,6 +43,7 @@ struct MountConfig {
   uint64_t inline_max = kDefaultInlineMax;
   uint64_t stage_max = kStagedInlineMax;
   bool sync_close = false;
+  bool sync_metadata = false;
   Duration trash = Duration();
   std::string atime = "relatime";
   uint64_t threads = 0;
@@ -50,8 +51,7 @@ struct MountConfig {
   bool allow_other = false;
   std::string cluster;
   Duration timeout = Duration();
-  bool write_lease = false;
-  bool store_at_close = false;
+  uint64_t metadata_cache_size = 256 << 20;
   bool direct_io = false;
   Duration upload_wait = std::chrono::seconds(60);
   Duration attr_cache = Duration(), entry_cache = Duration();

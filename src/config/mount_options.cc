@@ -41,6 +41,11 @@ std::vector<Option> MakeMountTable() {
            Time("commit-interval", &C::commit_interval, 10, 60'000,
                 "Maximum time until an acknowledged write or metadata update is durable without fsync."),
            Switch("sync-close", &C::sync_close, "Make close as durable as fsync."),
+           Switch(
+               "sync-metadata", &C::sync_metadata,
+               "Make every namespace and attribute operation durable before it returns, like '-o dirsync'. "
+               "By default, a killed mount can lose its most recent unsynced operations. A cluster mount "
+               "with this option uses no delegations. See docs/semantics.md."),
            Size("inline-max", &C::inline_max, 0, kMaxInlineRecord,
                 "Store files up to this size in the metadata instead of in objects. 0 disables this. "
                 "Encrypted file systems never store data inline."),
@@ -95,14 +100,8 @@ std::vector<Option> MakeMountTable() {
            Time("timeout", &C::timeout, 0, 86'400'000,
                 "How long an operation waits for an unreachable cluster before it fails with EIO. With 0s, "
                 "it waits until the cluster is back."),
-           Switch("write-lease", &C::write_lease,
-                  "While no other mount uses the file system, apply metadata updates locally and send them "
-                  "in batches about 10 ms later. This is much faster, but if the mount is killed, the most "
-                  "recent updates are lost unless they were fsynced. See docs/semantics.md."),
-           Switch("store-at-close", &C::store_at_close,
-                  "Always make written data durable before close returns. By default, a mount that is the "
-                  "only user of the file system stores closed files in batches shortly afterwards, and "
-                  "before any other mount can see them. See docs/semantics.md."),
+           Size("metadata-cache-size", &C::metadata_cache_size, 16 * kMiB, kTiB,
+                "Memory for cached metadata and for operations that are not yet sent to the metaservers."),
            Switch("direct-io", &C::direct_io,
                   "Bypass the kernel's page cache, as O_DIRECT does but without alignment rules. Use it for "
                   "programs that read files without locking while other mounts change their length. Small "

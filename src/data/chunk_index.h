@@ -39,7 +39,7 @@ class ChunkIndex {
   struct FileRecords {
     InodeId inode;
     std::vector<meta::ChunkRecord> records;
-    std::optional<uint64_t> base_fingerprint, version;  // Preconditions; see meta::AppendRequest.
+    std::optional<uint64_t> base_fingerprint;  // A precondition; see meta::AppendRequest.
   };
   using Appended = Result<std::vector<ChunkLoad>>;
   // Adds records to several distinct files. The records become the newest of their chunks, in the given
@@ -50,11 +50,10 @@ class ChunkIndex {
   // may be dropped, and kBusy if the file no longer meets the precondition. An error of the whole call means
   // that nothing changed, unless MayHaveHappened() is true for it.
   virtual Result<std::vector<Appended>> Append(std::vector<FileRecords> files) = 0;
-  // Returns the value for FileRecords::version. kNotFound means that the file's dirty data must be dropped,
-  // as if the inode had been deleted. After other errors the caller retries later.
-  virtual Result<std::optional<uint64_t>> MayAppend(InodeId) { return std::nullopt; }
-  // Reports that the file has no dirty data left. Called under the file's lock, so it must not block.
-  virtual void Clean(InodeId) {}
+  // Returns whether the commit of the file's dirty data is deferred under a delegation. Such a file never
+  // shares a pack with one that is not: their common commit would have to wait until the delegation is
+  // returned, which in turn waits for the data. Called under the file's flush lock.
+  virtual bool IsDeferred(InodeId) { return false; }
 
   struct Replacement {
     InodeId inode;

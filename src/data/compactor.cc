@@ -1,7 +1,5 @@
 #include "data/compactor.h"
 
-#include <pthread.h>
-
 #include <algorithm>
 #include <optional>
 #include <utility>
@@ -57,13 +55,13 @@ Compactor::Compactor(const DataOptions& options, ChunkIndex& index, FileTable& f
       io_(io),
       counters_(counters),
       repacker_(options, index, files, io, counters, [this] { return stopping(); }) {
-  thread_ = std::thread([this] { Run(); });
-  pthread_setname_np(thread_.native_handle(), "cfs-compact");
+  thread_ = Thread([this] { Run(); });
+  thread_.SetName("cfs-compact");
 }
 
 Compactor::~Compactor() {
   RequestStop();
-  thread_.join();
+  thread_.Join();
 }
 
 void Compactor::RequestStop() {

@@ -5,7 +5,6 @@
 
 #include <cstdint>
 #include <map>
-#include <thread>
 #include <vector>
 
 #include "base/clock.h"
@@ -94,7 +93,7 @@ class Compactor {
   uint64_t moving_ CURVEFS_GUARDED_BY(mu_) = 0;  // The staged bytes of the current batch.
   // The number of records that the last compaction left, for chunks where it left many.
   std::map<ChunkKey, uint32_t> irreducible_records_ CURVEFS_GUARDED_BY(mu_);
-  std::thread thread_;
+  Thread thread_;
 };
 
 }  // namespace curvefs::data

@@ -103,8 +103,12 @@ Status DataCache::FlushForShutdown() {
   return parts_->write_back.FlushForShutdown();
 }
 
-void DataCache::FlushWithin(InodeId inode, Duration time) {
-  parts_->write_back.FlushWithin(inode, time);
+std::vector<InodeId> DataCache::FlushFiles(std::span<const InodeId> inodes, bool urgent) {
+  return parts_->write_back.FlushFiles(inodes, urgent);
+}
+
+bool DataCache::RunBetweenFlushes(InodeId inode, const std::function<bool()>& f) {
+  return parts_->write_back.RunBetweenFlushes(inode, f);
 }
 
 Status DataCache::MutateRange(InodeId inode, uint64_t offset, uint64_t len,

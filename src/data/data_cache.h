@@ -18,6 +18,8 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <span>
+#include <vector>
 
 #include "base/buffer.h"
 #include "base/clock.h"
@@ -81,8 +83,13 @@ class DataCache {
   // Like FlushAll, but retries for `final_flush_timeout` while the store fails, because the data that remains
   // dirty is lost.
   Status FlushForShutdown();
-  // Schedules a background flush of the current dirty data after `time`, unless one is due earlier.
-  void FlushWithin(InodeId inode, Duration time);
+  // Flushes several files, the small ones as packs. If the store fails or makes no progress for a few
+  // seconds, stages what it can. With `urgent`, prefers staging to an upload. Returns the files that still
+  // have the data that was dirty when the call began; their flushes are retried in the background.
+  std::vector<InodeId> FlushFiles(std::span<const InodeId> inodes, bool urgent);
+  // Runs `f` and returns its result, unless a flush of the file is in progress. Returns false in that case.
+  // No flush starts while `f` runs.
+  bool RunBetweenFlushes(InodeId inode, const std::function<bool()>& f);
 
   // Runs `commit`, a metadata mutation that replaces the file's data in [offset, offset + len), such as a
   // truncation. Waits for a flush in progress, blocks new flushes, and discards the dirty data in the range.

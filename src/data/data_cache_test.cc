@@ -266,6 +266,7 @@ TEST_F(DataCacheTest, DataBeforeFullBlockIsFlushedWithIt) {
 }
 
 TEST_F(DataCacheTest, FullBlocksDoNotPostponeOlderData) {
+  options_.flush_age = std::chrono::milliseconds(50);
   options_.flush_threads = 1;
   Start();
   objects_.HoldPuts(true);
@@ -273,12 +274,12 @@ TEST_F(DataCacheTest, FullBlocksDoNotPostponeOlderData) {
   objects_.AwaitBlockedPuts(1);
   ASSERT_TRUE(Write(0, "header").ok());
   ASSERT_TRUE(Write(2 * kBlockSize, Pattern(kBlockSize)).ok());
-  cache_->FlushWithin(kFile, Duration(0));
   objects_.HoldPuts(false);
   EXPECT_TRUE(test::Eventually([&] { return !cache_->IsDirty(kFile); }));
 }
 
 TEST_F(DataCacheTest, SlowUploadDoesNotBlockOtherFiles) {
+  options_.flush_age = std::chrono::milliseconds(50);
   constexpr InodeId kOther{8};
   index_.Create(kOther);
   Start();
@@ -287,7 +288,6 @@ TEST_F(DataCacheTest, SlowUploadDoesNotBlockOtherFiles) {
   objects_.AwaitBlockedPuts(1);
   ASSERT_TRUE(Write(kBlockSize, Pattern(kBlockSize)).ok());
   ASSERT_TRUE(cache_->Write(kOther, 0, BufferSlice::CopyOf("small")).ok());
-  cache_->FlushWithin(kOther, Duration(0));
   EXPECT_TRUE(test::Eventually([&] { return index_.Length(kOther) == 5; }));
   objects_.HoldPuts(false);
 }

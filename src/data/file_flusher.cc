@@ -109,14 +109,12 @@ Status FileFlusher::EndFlush(const FilePtr& file, Status s) {
   counters_.flushing_bytes -= file->flushing.bytes();  // Zero if the flush succeeded.
   if (s.code() == Code::kNotFound || file->forgotten) {
     file->flushing.Clear();  // The inode has been deleted.
-    if (file->dirty.empty()) index_.Clean(file->inode);
     return {};
   }
   const bool conflict = s.code() == Code::kBusy;  // Another client changed the file. This is not a failure.
   if (!conflict && !cancelled) file->space_error = IsOutOfSpace(s.code()) ? s.code() : Code::kOk;
   if (s.ok()) {
     file->failures = 0;
-    if (file->dirty.empty()) index_.Clean(file->inode);
     return {};
   }
   file->dirty.InsertUnder(&file->flushing);
@@ -306,22 +304,10 @@ std::vector<Status> FileFlusher::Commit(std::vector<PendingCommit> stored) {
       MutexLock lock(file.mu);
       if (file.forgotten) continue;
     }
-    const auto version = index_.MayAppend(file.inode);
-    if (!version) {
-      if (version.error().code() == Code::kNotFound) {
-        // Drop the remaining dirty data too. Later writes are valid.
-        MutexLock lock(file.mu);
-        file.dirty.Clear();
-        file.dirty_bytes = 0;
-        index_.Clean(file.inode);
-      }
-      statuses[i] = version.error();
-      continue;
-    }
     inline_records += static_cast<uint64_t>(std::ranges::count_if(records, &meta::ChunkRecord::is_inline));
     // The end of the last record determines the file's length.
     std::ranges::sort(records, {}, &meta::ChunkRecord::offset);
-    files.push_back({file.inode, std::move(records), stored[i].base_fingerprint, *version});
+    files.push_back({file.inode, std::move(records), stored[i].base_fingerprint});
     positions.push_back(i);
   }
   Status failure;

@@ -102,18 +102,19 @@ std::vector<FilePtr> Packer::FlushSmallFiles(const std::vector<FilePtr>& all,
   std::vector<Member> members;
   uint64_t bytes = 0;
   size_t records = 0;
+  std::optional<bool> deferred;  // Whether the files in the packs are deferred; see ChunkIndex::IsDeferred.
   auto store = [&] {
     StorePack(std::exchange(members, {}), &left);
     bytes = records = 0;
   };
   for (const FilePtr& file : files) {
-    // Commit before calling the next partition, which may wait for a lease whose release waits for these
-    // files.
+    // Commit before locking a file of the next partition, whose delegation may be waiting for that file.
     if (!members.empty() && PartitionOf(members.back().file->inode) != PartitionOf(file->inode)) store();
     Member m{.file = file};
     if (file->dirty_bytes <= PackThreshold(options_.layout) && !window.tripped())
       m.flush_lock = std::unique_lock(file->flush_mu, std::try_to_lock);
-    if (!m.flush_lock.owns_lock()) {
+    if (m.flush_lock.owns_lock() && !deferred) deferred = index_.IsDeferred(file->inode);
+    if (!m.flush_lock.owns_lock() || *deferred != index_.IsDeferred(file->inode)) {
       left.push_back(file);
       continue;
     }

@@ -3,6 +3,7 @@
 
 #include <algorithm>
 #include <map>
+#include <set>
 #include <string>
 #include <thread>
 
@@ -368,6 +369,98 @@ TEST_F(PackTest, MutationsDuringRepackSurvive) {
   repacker.join();
   ExpectAllReadable();
   EXPECT_EQ(StoredObjects(), 1u) << "the remaining data of the changed files must move too";
+}
+
+TEST_F(PackTest, DeferredFilesNeverSharePackWithOthers) {
+  index_.SetDeferred({InodeId(1), InodeId(3), InodeId(5)});
+  Start();
+  for (uint64_t file = 1; file <= 6; ++file) Write(file, 100'000);
+  ASSERT_TRUE(cache_->FlushAll().ok());
+  std::set<ObjectId> deferred;
+  for (const uint64_t file : {1, 3, 5}) deferred.insert(index_.All(InodeId(file)).at(0).object_id);
+  EXPECT_EQ(deferred.size(), 1u);
+  for (const uint64_t file : {2, 4, 6})
+    EXPECT_FALSE(deferred.contains(index_.All(InodeId(file)).at(0).object_id)) << file;
+  ExpectAllReadable();
+}
+
+class FlushFilesTest : public PackTest {
+ protected:
+  // Flushes the files from 1 to `count`, and returns those that were not stored.
+  std::vector<InodeId> FlushFirst(uint64_t count, bool urgent) {
+    std::vector<InodeId> files;
+    for (uint64_t file = 1; file <= count; ++file) files.emplace_back(file);
+    return cache_->FlushFiles(files, urgent);
+  }
+  bool IsStaged(uint64_t file) {
+    const auto records = index_.All(InodeId(file));
+    return !records.empty() && std::ranges::all_of(records, &meta::ChunkRecord::is_inline);
+  }
+};
+
+TEST_F(FlushFilesTest, PacksOnlyTheGivenFiles) {
+  Start();
+  for (uint64_t file = 1; file <= 11; ++file) Write(file, 20'000);
+  EXPECT_TRUE(FlushFirst(10, /*urgent=*/false).empty());
+  EXPECT_EQ(StoredObjects(), 1u);
+  EXPECT_EQ(index_.append_calls(), 1u);
+  for (uint64_t file = 1; file <= 11; ++file) EXPECT_EQ(cache_->IsDirty(InodeId(file)), file == 11) << file;
+  ExpectAllReadable();
+}
+
+TEST_F(FlushFilesTest, StoresLargeFilesAndSkipsCleanOnes) {
+  Start();
+  Write(1, 3 << 20);
+  Write(2, 100'000);
+  EXPECT_TRUE(FlushFirst(3, /*urgent=*/true).empty());
+  EXPECT_EQ(index_.Length(InodeId(1)), 3u << 20);
+  EXPECT_EQ(index_.Length(InodeId(2)), 100'000u);
+  ExpectAllReadable();
+}
+
+TEST_F(FlushFilesTest, StagesSmallAmountsWhenUrgent) {
+  Start();
+  for (uint64_t file = 1; file <= 2; ++file) Write(file, 20'000);
+  EXPECT_TRUE(FlushFirst(2, /*urgent=*/true).empty());
+  EXPECT_TRUE(IsStaged(1) && IsStaged(2));
+  EXPECT_EQ(objects_.puts(), 0u);
+  ExpectAllReadable();
+}
+
+TEST_F(FlushFilesTest, StagesWhatFitsAndReturnsTheRestWhenStoreFails) {
+  Start();
+  Write(1, 20'000);
+  Write(2, 20'000);
+  Write(3, 3 << 20);
+  objects_.SetFaults({.put_fails = 1});
+  EXPECT_EQ(FlushFirst(3, /*urgent=*/false), std::vector{InodeId(3)});
+  EXPECT_TRUE(IsStaged(1) && IsStaged(2));
+  EXPECT_TRUE(cache_->IsDirty(InodeId(3)));
+  objects_.SetFaults({});
+  EXPECT_TRUE(test::Eventually([&] { return FlushFirst(3, /*urgent=*/false).empty(); }));
+  EXPECT_EQ(index_.Length(InodeId(3)), 3u << 20);
+  ExpectAllReadable();
+}
+
+TEST_F(FlushFilesTest, RunBetweenFlushesExcludesFlushes) {
+  constexpr InodeId kInode{1};
+  Start();
+  Write(1, 100'000);
+  EXPECT_FALSE(cache_->RunBetweenFlushes(kInode, [] { return false; }));
+  objects_.HoldPuts(true);
+  std::thread flusher;
+  EXPECT_TRUE(cache_->RunBetweenFlushes(kInode, [&] {
+    flusher = std::thread([&] { EXPECT_TRUE(cache_->Flush(kInode, false).ok()); });
+    EXPECT_EQ(cache_->stats().flushing_bytes, 0u);
+    return true;
+  }));
+  objects_.AwaitBlockedPuts(1);
+  bool ran = false;
+  EXPECT_FALSE(cache_->RunBetweenFlushes(kInode, [&] { return ran = true; }));
+  EXPECT_FALSE(ran);
+  objects_.HoldPuts(false);
+  flusher.join();
+  EXPECT_TRUE(cache_->RunBetweenFlushes(kInode, [] { return true; }));
 }
 
 }  // namespace

@@ -1,7 +1,5 @@
 #include "data/read_cache.h"
 
-#include <pthread.h>
-
 #include <algorithm>
 #include <utility>
 
@@ -23,7 +21,7 @@ ReadCache::ReadCache(object::ObjectStore& objects, uint64_t limit_bytes, uint32_
     : objects_(objects), limit_(limit_bytes) {
   for (uint32_t i = 0; i < threads; ++i) {
     threads_.emplace_back([this] { ReadAheadMain(); });
-    pthread_setname_np(threads_.back().native_handle(), ("cfs-ahead-" + std::to_string(i)).c_str());
+    threads_.back().SetName(("cfs-ahead-" + std::to_string(i)).c_str());
   }
 }
 
@@ -33,7 +31,7 @@ ReadCache::~ReadCache() {
     stop_ = true;
   }
   work_.NotifyAll();
-  for (auto& t : threads_) t.join();
+  for (auto& t : threads_) t.Join();
 }
 
 std::shared_ptr<Buffer> ReadCache::Find(const object::ObjectName& name, bool sequential) {

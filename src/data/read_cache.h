@@ -11,7 +11,6 @@
 #include <map>
 #include <memory>
 #include <optional>
-#include <thread>
 #include <utility>
 #include <vector>
 
@@ -114,7 +113,7 @@ class ReadCache {
   std::map<object::ObjectName, uint64_t> spent_ CURVEFS_GUARDED_BY(mu_);  // The cost of their partial reads.
   uint64_t watched_bytes_ CURVEFS_GUARDED_BY(mu_) = 0;
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
-  std::vector<std::thread> threads_;
+  std::vector<Thread> threads_;
 };
 
 }  // namespace curvefs::data

@@ -1,7 +1,6 @@
 #include "data/reader.h"
 
 #include <algorithm>
-#include <thread>
 #include <utility>
 
 #include "base/blocking.h"
@@ -167,7 +166,7 @@ Result<BufferList> Reader::WaitForUploads(InodeId inode, Range range, bool seque
                               inode, result.error().message(), where));
     }
     if (IsCancelled()) return Fail(CancelledError());
-    std::this_thread::sleep_for(pause);
+    SleepFor(pause);
   }
 }
 

@@ -1,7 +1,5 @@
 #include "data/workers.h"
 
-#include <pthread.h>
-
 #include <algorithm>
 
 #include "base/cancellation.h"
@@ -11,7 +9,7 @@ namespace curvefs::data {
 Workers::Workers(uint32_t threads, const std::string& name) {
   for (uint32_t i = 0; i < threads; ++i) {
     threads_.emplace_back([this] { Main(); });
-    pthread_setname_np(threads_.back().native_handle(), (name + "-" + std::to_string(i % 1000)).c_str());
+    threads_.back().SetName((name + "-" + std::to_string(i % 1000)).c_str());
   }
 }
 
@@ -21,7 +19,7 @@ Workers::~Workers() {
     stop_ = true;
   }
   work_.NotifyAll();
-  for (auto& t : threads_) t.join();
+  for (auto& t : threads_) t.Join();
 }
 
 // Runs the next part of the job without the lock. Returns false if all parts have started.

@@ -1,7 +1,5 @@
 #include "data/write_back.h"
 
-#include <pthread.h>
-
 #include <algorithm>
 #include <optional>
 #include <utility>
@@ -37,13 +35,13 @@ WriteBack::WriteBack(const DataOptions& options, ChunkIndex& index, FileTable& f
       packer_(options, index, io, flusher_) {
   for (uint32_t n = 0; n < options_.flush_threads; ++n) {
     threads_.emplace_back([this] { RunFlushThread(); });
-    pthread_setname_np(threads_.back().native_handle(), fmt::format("cfs-flush-{}", n % 1000).c_str());
+    threads_.back().SetName(fmt::format("cfs-flush-{}", n % 1000).c_str());
   }
 }
 
 WriteBack::~WriteBack() {
   queue_.Stop();
-  for (auto& t : threads_) t.join();
+  for (auto& t : threads_) t.Join();
 }
 
 // Dirty data counts as used, so that the writer gets the error now instead of a flush later.
@@ -217,29 +215,69 @@ Status WriteBack::FlushForShutdown() {
   const CancellationScope scope([&] { return clock_.Steady() >= deadline && store_fails(); });
   if (!store_fails()) return first;
   while (clock_.Steady() < deadline) {
-    std::this_thread::sleep_for(kShutdownRetryInterval);
+    SleepFor(kShutdownRetryInterval);
     if (FlushAll().ok()) return {};
   }
   return first;
 }
 
-void WriteBack::FlushWithin(InodeId inode, Duration time) {
-  FilePtr file = files_.FindOrCreate(inode);
-  AdvanceDeadline(file, time);
-  files_.Release(std::move(file));
+std::vector<InodeId> WriteBack::FlushFiles(std::span<const InodeId> inodes, bool urgent) {
+  constexpr uint64_t kAlwaysStagedBytes = 16 << 10;  // An object for less costs more than the metadata log.
+  constexpr Duration kUploadPatience = std::chrono::seconds(5), kStagingPatience = std::chrono::seconds(1);
+  std::vector<FilePtr> files;
+  uint64_t total_bytes = 0;
+  for (const InodeId inode : inodes) {
+    const uint64_t bytes = DirtyBytes(inode);
+    total_bytes += bytes;
+    if (FilePtr file = bytes > 0 ? files_.Find(inode) : nullptr) files.push_back(std::move(file));
+  }
+
+  std::vector<FilePtr> left = files;
+  SteadyTime deadline = clock_.Steady() + kUploadPatience;
+  const CancellationScope scope([&] { return clock_.Steady() >= deadline; });
+  const bool stage = (urgent || total_bytes <= kAlwaysStagedBytes) && compactor_.MayStage(total_bytes);
+  if (!stage && !io_.breaker().last_failed()) {
+    left = packer_.FlushSmallFiles(files, CircuitBreaker::Window(io_.breaker()));
+    for (const FilePtr& file : left) ScheduleNow(file);  // The flush threads upload in parallel.
+    std::erase_if(left, [&](const FilePtr& file) {
+      if (file->failures > 0 || IsCancelled() || !flusher_.FlushFile(file, FlushMode::kAll).ok())
+        return false;
+      deadline = clock_.Steady() + kUploadPatience;
+      return true;
+    });
+  }
+
+  deadline = clock_.Steady() + kStagingPatience;
+  std::vector<InodeId> unstored;
+  for (const FilePtr& file : left) {
+    if (compactor_.MayStage(DirtyBytes(file->inode)) &&
+        flusher_.FlushFile(file, FlushMode::kDurableSoon).ok())
+      continue;
+    ScheduleNow(file);
+    unstored.push_back(file->inode);
+  }
+  left.clear();
+  for (FilePtr& file : files) files_.Release(std::move(file));
+  return unstored;
 }
 
-void WriteBack::AdvanceDeadline(const FilePtr& file, Duration time) {
-  SteadyTime due = clock_.Steady() + time;
+bool WriteBack::RunBetweenFlushes(InodeId inode, const std::function<bool()>& f) {
+  FilePtr file = files_.FindOrCreate(inode);
+  bool result = false;
+  if (const std::unique_lock flush_lock(file->flush_mu, std::try_to_lock); flush_lock) result = f();
+  files_.Release(std::move(file));
+  return result;
+}
+
+// Does nothing if the file is waiting for a retry.
+void WriteBack::ScheduleNow(const FilePtr& file) {
+  const SteadyTime now = clock_.Steady();
   {
     MutexLock lock(file->mu);
-    if (file->dirty.empty() && file->flushing.empty())
-      index_.Clean(file->inode);  // A flush finished after the caller checked.
     if (file->dirty.empty() || file->failures > 0) return;
-    file->oldest = std::min(file->oldest, due - options_.flush_age);  // Backdate the write.
-    due = file->oldest + options_.flush_age;
+    file->oldest = std::min(file->oldest, now - options_.flush_age);  // Backdate the write.
   }
-  queue_.Schedule(file, due);
+  queue_.Schedule(file, now);
 }
 
 void WriteBack::FlushInBackground(const FilePtr& file, FlushMode mode) {

@@ -4,11 +4,11 @@
 
 #include <cstdint>
 #include <functional>
-#include <thread>
 #include <vector>
 
 #include "base/buffer.h"
 #include "base/clock.h"
+#include "base/scheduler.h"
 #include "data/budget.h"
 #include "data/chunk_index.h"
 #include "data/compactor.h"
@@ -43,12 +43,13 @@ class WriteBack {
   Status Flush(InodeId inode, FlushMode mode);
   Status FlushAll();
   Status FlushForShutdown();
-  void FlushWithin(InodeId inode, Duration time);
+  std::vector<InodeId> FlushFiles(std::span<const InodeId> inodes, bool urgent);
+  bool RunBetweenFlushes(InodeId inode, const std::function<bool()>& f);
 
  private:
   Status CheckSpace(uint64_t more);
   Status WritePiece(InodeId inode, uint64_t offset, const BufferSlice& data, bool may_overdraw);
-  void AdvanceDeadline(const FilePtr& file, Duration time);
+  void ScheduleNow(const FilePtr& file);
   void FlushInBackground(const FilePtr& file, FlushMode mode);
   void FlushGroup(const std::vector<FilePtr>& group);
   void RunFlushThread();
@@ -64,7 +65,7 @@ class WriteBack {
   FlushQueue queue_;
   FileFlusher flusher_;
   Packer packer_;
-  std::vector<std::thread> threads_;
+  std::vector<Thread> threads_;
 };
 
 }  // namespace curvefs::data

@@ -11,8 +11,6 @@
 #include "base/mutex.h"
 #include "base/printable.h"
 #include "client/cluster_meta.h"
-#include "client/delegation/content_lease.h"
-#include "client/delegation/leased_meta.h"
 #include "client/mds/mds_routes.h"
 #include "client/mds/mds_session.h"
 #include "client/mds/writeback_registry.h"
@@ -69,6 +67,8 @@ class ClusterBackend final : public Backend {
     to.client.owner = options.cluster.session_owner;
     to.client.token = options.cluster.token;
     to.client.timeout = options.cluster.timeout;
+    to.delegations = {.enabled = options.cluster.delegations && !read_only_,
+                      .memory_bytes = options.cluster.metadata_cache_bytes};
     to.routes = std::move(initial_routes_);
     ASSIGN_OR_RETURN(meta_, client::ClusterMeta::Open(std::move(to)));
 
@@ -97,14 +97,12 @@ class ClusterBackend final : public Backend {
     // Compaction would move data that other clients read from the store into this machine's write-back cache.
     options->data.compact_existing_data = !read_only_ && !options->stack.writeback;
     if (registry_) options->data.locate_pending_uploads = [this] { return registry_->DescribeOtherCaches(); };
-    options->vfs.gather_appends = options->cluster.defer_flush && !options->cluster.write_lease;
+    options->vfs.gather_appends = options->cluster.delegations;
     options->vfs.stats_text = [this] {
-      return opened_->stats_text() + (content_ ? content_->StatsText() : std::string()) +
-             (cache_ != nullptr ? CacheStatsText(cache_->stats()) : std::string());
+      return opened_->stats_text() + (cache_ != nullptr ? CacheStatsText(cache_->stats()) : std::string());
     };
     if (cache_ != nullptr) options->vfs.lost_objects = [cache = cache_] { return cache->lost(); };
     options->vfs.store_close = true;  // Close-to-open consistency.
-    ASSIGN_OR_RETURN(options->vfs.deferred_flush, CreateLeases(options->cluster));
     return {};
   }
 
@@ -130,18 +128,14 @@ class ClusterBackend final : public Backend {
     return fmt::format("fs.place = \"{}\"\n{}", name(), config_text_);
   }
   bool expires_trash() const override { return session_ && !session_->confined(); }
-  client::MetaClient& meta() override {
-    return leased_ ? static_cast<client::MetaClient&>(*leased_) : *meta_;
-  }
+  client::MetaClient& meta() override { return *meta_; }
   InodeId root() const override { return meta_->root(); }
 
   Status ShutdownMetadata() override {
-    if (content_) content_->Finish();
-    if (leased_) leased_->Finish();
-    meta_->Finish();
+    Status finished = meta_->Finish();
     CancelRequests();  // The remaining steps must not wait for unreachable metaservers.
     freed_.reset();
-    return {};
+    return finished;
   }
 
   Status OnUploadsFinished() override {
@@ -159,9 +153,7 @@ class ClusterBackend final : public Backend {
       const MutexLock lock(mu_);
       attached_ = false;
     }
-    if (content_ || leased_) CancelRequests();  // Both call the vfs from their own threads.
-    if (content_) content_->Finish();
-    if (leased_) leased_->Finish();
+    if (meta_) CancelRequests();  // The vfs waits for a deferred flush that is in progress.
     if (registry_) registry_->Stop();
     if (mds_) mds_->Stop();
     freed_.reset();
@@ -169,8 +161,6 @@ class ClusterBackend final : public Backend {
 
   void CloseMetadata() override {
     session_.reset();
-    content_.reset();
-    leased_.reset();
     meta_.reset();
   }
 
@@ -280,34 +270,6 @@ class ClusterBackend final : public Backend {
     return at;
   }
 
-  // Sets up the leases that a client can hold while it is the only one. Returns the object that decides which
-  // closed files may stay dirty, or null if close must always flush.
-  Result<client::DeferredFlush*> CreateLeases(const FileSystemOptions::Cluster& options) {
-    const bool confined = session_ && session_->confined();
-    client::CopysetClient* sole = meta_->SoleCopyset().copyset;
-    if (options.write_lease && confined) {
-      return Fail(Code::kNotSupported,
-                  "--write-lease needs access to the whole file system, but the token is for a directory; "
-                  "mount without --write-lease");
-    }
-    if (options.write_lease && sole == nullptr) {
-      return Fail(Code::kNotSupported,
-                  fmt::format("--write-lease needs a file system with one partition, but "
-                              "{} has several; mount without --write-lease",
-                              name()));
-    }
-    if (read_only_ || confined || sole == nullptr) return nullptr;
-    auto store = [this](const std::vector<InodeId>& inodes) { return vfs_->Store(inodes).ok(); };
-    if (options.write_lease) {
-      leased_ = std::make_unique<client::LeasedMeta>(
-          *meta_, client::WriteLease::Options{.store = store, .timeout = options.timeout});
-      return options.defer_flush ? &leased_->deferred_flush() : nullptr;
-    }
-    if (options.defer_flush)
-      content_ = std::make_unique<client::ContentLease>(*sole, client::ContentLease::Options{.store = store});
-    return content_.get();
-  }
-
   // Applies the settings that the MDS stores for all mounts of the file system.
   void ApplySettings(const proto::FsInfo& fs) {
     const MutexLock lock(mu_);
@@ -331,8 +293,6 @@ class ClusterBackend final : public Backend {
   }
 
   void CancelRequests() {
-    if (content_) content_->Stop();
-    if (leased_) leased_->Stop();
     meta_->Stop();
     if (mds_) mds_->Stop();
   }
@@ -360,9 +320,7 @@ class ClusterBackend final : public Backend {
   std::unique_ptr<client::MdsClient> mds_;
   std::unique_ptr<client::WritebackRegistry> registry_;
   std::unique_ptr<client::ClusterMeta> meta_;
-  std::unique_ptr<client::LeasedMeta> leased_;     // Null without --write-lease.
-  std::unique_ptr<client::ContentLease> content_;  // Null if close flushes or `leased_` is set.
-  std::shared_ptr<client::MdsSession> session_;    // The store holds a weak pointer, to fetch credentials.
+  std::shared_ptr<client::MdsSession> session_;  // The store holds a weak pointer, to fetch credentials.
   std::unique_ptr<client::FreedObjects> freed_;
 };
 

@@ -203,8 +203,7 @@ TEST_F(DataStackTest, FsyncReportsObjectLostBeforeUpload) {
   ASSERT_TRUE(file);
   const InodeId inode = file->entry.inode.id;
   ASSERT_TRUE(fs_->vfs().Write(inode, file->opened.handle, 0, BufferSlice::CopyOf(large_), {}));
-  ASSERT_TRUE(fs_->vfs().Store({inode}).ok());
-  ASSERT_TRUE(fs_->copyset()->Sync().ok());
+  ASSERT_TRUE(fs_->vfs().Fsync(inode, file->opened.handle, false).ok());
   for (const auto& [path, content] : disk_.Files()) {
     if (path.starts_with("/cache/") && path.find("/write/") != path.npos) disk_.SetContent(path, "damaged");
   }

@@ -49,8 +49,9 @@ struct FileSystemOptions {
     std::string token;          // The access token, if the file system requires one.
     std::string session_owner;  // A description of this client, shown to operators.
     Duration timeout{};         // How long a request is retried without a reply. 0 means no limit.
-    bool write_lease = false;   // See client/delegation/leased_meta.h.
-    bool defer_flush = true;    // close may return before the data is stored; see content_lease.h.
+    // Use delegations (ADR 0042). Without them, every mutation is durable when it returns.
+    bool delegations = true;
+    uint64_t metadata_cache_bytes = 256 << 20;  // The limit for cached metadata and queued operations.
   };
 
   ObjectsOptions objects;  // The data store. A meta:// source requires `objects.data` to be dir:PATH.

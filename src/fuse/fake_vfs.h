@@ -117,7 +117,7 @@ class FakeVfs final : public vfs::Vfs {
   }
   void WatchDirectories(std::function<void(InodeId)>) override {}
   Duration AttrTtl(const meta::Inode&) override { return attr_ttl; }
-  bool DentryLeaseHolds(InodeId, std::string_view, InodeId) override { return true; }
+  Duration NameTtl(InodeId, std::string_view, InodeId) override { return attr_ttl; }
   void WatchAttributes(client::AttributeWatcher w) override { watcher = std::move(w); }
   Result<vfs::StatFs> GetStatFs(InodeId) override {
     Note("statfs");
@@ -228,7 +228,6 @@ class FakeVfs final : public vfs::Vfs {
   }
 
   // No FUSE request leads to these functions.
-  Status Store(std::vector<InodeId>) override { return Code::kNotSupported; }
   void SetRemountedReadOnly(bool) override {}
   bool remounted_read_only() const override { return false; }
   void SetTrashRetention(Duration) override {}

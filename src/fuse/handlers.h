@@ -8,6 +8,7 @@
 #include "fuse/decode.h"
 #include "fuse/directory_aliases.h"
 #include "fuse/kernel_attributes.h"
+#include "fuse/kernel_names.h"
 #include "fuse/lock_queue.h"
 #include "fuse/page_dropper.h"
 #include "fuse/reply.h"
@@ -48,7 +49,10 @@ class Handlers {
         options_(options),
         pages_(vfs),
         locks_(vfs, pages_, closing_, unmounted_),
-        attributes_([this, fd](InodeId inode) { return InvalidateAttributes(fd, ToKernelInode(inode)); }) {}
+        attributes_([this, fd](InodeId inode) { return InvalidateAttributes(fd, ToKernelInode(inode)); }),
+        names_([this, fd](InodeId dir, std::string_view name, bool expire_only) {
+          InvalidateName(fd, ToKernelInode(dir), name, expire_only);
+        }) {}
 
   // The kernel calls the mounted directory node 1. These two functions translate from and to that numbering.
   void TranslateRoot(Request* request) const;
@@ -58,8 +62,10 @@ class Handlers {
 
   client::AttributeWatcher Watcher() {
     return {.changed = [this](std::span<const InodeId> inodes) { attributes_.Invalidate(inodes); },
-            .dentries_recalled =
-                [this](std::span<const InodeId> dirs) { return attributes_.RemainingDentryTtl(dirs); }};
+            .names_recalled =
+                [this](const client::NameRecall& recall, std::function<void()> done) {
+                  return names_.Recall(recall, std::move(done));
+                }};
   }
 
   // Makes running requests stop waiting for unreachable servers, because no process awaits their replies.
@@ -70,6 +76,7 @@ class Handlers {
     pages_.Stop();
     locks_.Stop();
     aliases_.Stop();
+    names_.Stop();
   }
 
  private:
@@ -77,7 +84,8 @@ class Handlers {
     const Request& request;
     Workspace& workspace;
     Responder reply;
-    uint64_t begun = 0;  // From KernelAttributes::Begin().
+    uint64_t begun = 0;        // From KernelAttributes::Begin().
+    uint64_t names_begun = 0;  // From KernelNames::Begin().
   };
 
   // handlers_names.cc
@@ -159,6 +167,7 @@ class Handlers {
   // Files whose mode an ACL may have changed while they were open for writing.
   std::set<InodeId> acl_changed_ CURVEFS_GUARDED_BY(acl_changed_mu_);
   KernelAttributes attributes_;  // Unused unless the file system is shared.
+  KernelNames names_;            // Likewise.
 };
 
 }  // namespace curvefs::fuse

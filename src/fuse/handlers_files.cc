@@ -34,7 +34,7 @@ void Handlers::TranslateRoot(Request* request) const {
 }
 
 void Handlers::Handle(const Request& request, Workspace& workspace, int fd) {
-  Exchange x{request, workspace, Responder(fd, request.unique), attributes_.Begin()};
+  Exchange x{request, workspace, Responder(fd, request.unique), attributes_.Begin(), names_.Begin()};
   const client::RequestContext caller(request.caller.pid, &unmounted_, [this, unique = request.unique] {
     return locks_.WasInterrupted(unique);
   });

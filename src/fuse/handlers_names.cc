@@ -14,16 +14,14 @@ CacheTimes Handlers::CacheTimesFor(const Exchange& x, const meta::Inode& inode, 
   const bool hides_pages = MayHideDirtyPages(inode);
   if (hides_pages) times.attr = {};
   if (!options_.shared) return times;
-  const Duration hold = vfs_.AttrTtl(inode);
+  if (!name.empty() && name != "." && name != "..") {
+    const InodeId dir = x.request.inode;
+    const Duration hold = vfs_.NameTtl(dir, name, inode.id);
+    times.entry = std::max<Duration>(times.entry, names_.GrantTtl(x.names_begun, dir, name, hold));
+  }
   if (hides_pages) return times;
   if (times.attr > Duration() && inode.is_file() && vfs_.FindStalePages(inode)) times.attr = {};
-  const bool with_dentry = hold > Duration() && !name.empty() && inode.is_dir() &&
-                           attributes_.WasTraversed(inode.id) &&
-                           vfs_.DentryLeaseHolds(x.request.inode, name, inode.id);
-  const Duration time = attributes_.GrantTtl(x.begun, inode.id, hold, with_dentry);
-  times.attr = std::max<Duration>(times.attr, time);
-  if (with_dentry)
-    times.entry = std::max<Duration>(times.entry, std::min(time, KernelAttributes::kDirectoryLease));
+  times.attr = std::max<Duration>(times.attr, attributes_.GrantTtl(x.begun, inode.id, vfs_.AttrTtl(inode)));
   return times;
 }
 
@@ -42,7 +40,6 @@ void Handlers::NoteDirectoryDentry(const Exchange& x, const meta::Inode& inode, 
 }
 
 void Handlers::On(Exchange& x, const Lookup& op) {
-  attributes_.NoteTraversal(x.request.inode);
   aliases_.AwaitOverdue();
   Result<vfs::Entry> entry = vfs_.Lookup(x.request.caller, x.request.inode, op.name);
   // Let the kernel cache a negative entry, except for ".", which is a lookup of an NFS file handle.
@@ -90,12 +87,26 @@ void Handlers::On(Exchange& x, const RmDir& op) {
 }
 
 void Handlers::On(Exchange& x, const Rename& op) {
+  const InodeId parent = x.request.inode;
+  // Returns whether the source's and the target's dentries are cached and move.
+  const auto note_move = [&]() -> std::pair<bool, bool> {
+    if (!options_.shared) return {};
+    return {names_.NoteMove(parent, op.name, op.new_parent, op.new_name),
+            op.mode == vfs::RenameMode::kExchange &&
+                names_.NoteMove(op.new_parent, op.new_name, parent, op.name)};
+  };
+  note_move();
   const Status done =
       vfs_.Rename(x.request.caller, x.request.inode, op.name, op.new_parent, op.new_name, op.mode);
   if (done.ok() && options_.shared)
     aliases_.NoteRename(ToKernelInode(x.request.inode), op.name, ToKernelInode(op.new_parent), op.new_name,
                         op.mode == vfs::RenameMode::kExchange);
+  const auto [moves_dentry, moves_back] = note_move();  // A concurrent lookup may have renewed a dentry.
   ReplyStatus(x, done);
+  // The lease in the other partition can end before the timeout that the dentry has brought along.
+  if (!done.ok() || PartitionOf(parent) == PartitionOf(op.new_parent)) return;
+  if (moves_dentry) names_.Expire(op.new_parent, op.new_name);
+  if (moves_back) names_.Expire(parent, op.name);
 }
 
 void Handlers::On(Exchange& x, const Link& op) {
@@ -142,7 +153,7 @@ void Handlers::On(Exchange& x, const Create& op) {
       op.unnamed ? vfs_.TmpFile(caller, x.request.inode, op.mode, op.flags) : CreateOrOpen(x.request, op);
   if (!created) return Fail(x, created.error());
   AddPlaceholderBlock(&created->entry.inode);
-  CacheTimes times = CacheTimesFor(x, created->entry.inode);
+  CacheTimes times = CacheTimesFor(x, created->entry.inode, op.unnamed ? std::string_view() : op.name);
   if (ThrottlesWriters()) times.attr = {};
   if (x.reply.Structs(EncodeEntry(created->entry, times), EncodeOpen(created->opened))) return;
   InodeId inode = created->entry.inode.id;
@@ -167,7 +178,8 @@ void Handlers::On(Exchange& x, const ReadDir& op) {
   Status status = vfs_.ReadDir(
       x.request.inode, op.cookie, op.plus,
       [&](const vfs::DirEntry& entry) {
-        if (!writer.Add(entry, entry.entry == nullptr ? CacheTimes() : CacheTimesFor(x, entry.entry->inode)))
+        if (!writer.Add(entry, entry.entry == nullptr ? CacheTimes()
+                                                      : CacheTimesFor(x, entry.entry->inode, entry.name)))
           return false;
         if (entry.entry != nullptr) NoteDirectoryDentry(x, entry.entry->inode, entry.name);
         return true;

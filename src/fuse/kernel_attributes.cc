@@ -6,45 +6,25 @@
 namespace curvefs::fuse {
 namespace {
 
-// The kernel starts a timeout only when the requesting process resumes, which can be late on a busy machine.
-// It also rounds up twice to jiffies, which are up to 10 ms long.
-constexpr Duration kSafetyMargin = std::chrono::milliseconds(150);
-constexpr Duration kMaxTtl = std::chrono::milliseconds(500);  // Each lookup renews the timeout.
 // The kernel may not have an inode yet because it is still processing the reply that contains it.
 constexpr int kInvalidateRetries = 20;
 constexpr Duration kInvalidateRetryDelay = std::chrono::microseconds(50);
 
 }  // namespace
 
-Duration KernelAttributes::GrantTtl(uint64_t begun, InodeId inode, Duration hold, bool with_dentry) {
-  const Duration time = std::min(hold, kMaxTtl) - kSafetyMargin;
-  if (time <= Duration()) return Duration();
+Duration KernelAttributes::GrantTtl(uint64_t begun, InodeId inode, Duration hold) {
+  const Duration time = KernelTtl(hold);
+  if (time == Duration()) return Duration();
   const SteadyTime now = clock_.Steady();
   MutexLock lock(mu_);
   if (all_ > begun || slots_[SlotOf(inode)] > begun) return Duration();
-  if (attr_expiry_.size() + dentry_expiry_.size() >= prune_at_) {
-    for (auto* times : {&attr_expiry_, &dentry_expiry_})
-      std::erase_if(*times, [&](const auto& given) { return given.second < now; });
-    prune_at_ = std::max<size_t>(1024, 2 * (attr_expiry_.size() + dentry_expiry_.size()));
+  if (attr_expiry_.size() >= prune_at_) {
+    std::erase_if(attr_expiry_, [&](const auto& given) { return given.second < now; });
+    prune_at_ = std::max<size_t>(1024, 2 * attr_expiry_.size());
   }
   SteadyTime& until = attr_expiry_[inode];
-  until = std::max(until, now + time + kSafetyMargin);
-  if (with_dentry)
-    dentry_expiry_[inode] =
-        std::max(dentry_expiry_[inode], now + std::min(time, kDirectoryLease) + kSafetyMargin);
+  until = std::max(until, now + time + kKernelTtlMargin);
   return time;
-}
-
-Duration KernelAttributes::RemainingDentryTtl(std::span<const InodeId> dirs) {
-  SteadyTime last{};
-  MutexLock lock(mu_);
-  for (const InodeId dir : dirs) {
-    if (auto it = dentry_expiry_.find(dir); it != dentry_expiry_.end()) last = std::max(last, it->second);
-  }
-  if (dirs.empty()) {
-    for (const auto& [dir, until] : dentry_expiry_) last = std::max(last, until);
-  }
-  return std::max(last - clock_.Steady(), Duration());
 }
 
 void KernelAttributes::Invalidate(std::span<const InodeId> inodes) {

@@ -184,9 +184,11 @@ void InvalidateDirectory(int fd, InodeId inode) {
   NotifyInvalInode(fd, inode, 0, 0);
 }
 
-void InvalidateName(int fd, InodeId parent, std::string_view name) {
-  fuse_notify_inval_entry_out body{
-      .parent = parent.value, .namelen = static_cast<uint32_t>(name.size()), .flags = 0};
+void InvalidateName(int fd, InodeId parent, std::string_view name, bool expire_only) {
+  constexpr uint32_t kExpireOnly = 1;  // FUSE_EXPIRE_ONLY
+  fuse_notify_inval_entry_out body{.parent = parent.value,
+                                   .namelen = static_cast<uint32_t>(name.size()),
+                                   .flags = expire_only ? kExpireOnly : 0};
   const std::string terminated(name);  // The message includes the zero byte, but `namelen` does not.
   fuse_out_header header{.len = static_cast<uint32_t>(sizeof header + sizeof body + terminated.size() + 1),
                          .error = FUSE_NOTIFY_INVAL_ENTRY,

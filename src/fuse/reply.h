@@ -96,8 +96,9 @@ bool InvalidateAttributes(int fd, InodeId inode);
 // Invalidates the cached attributes and listing of a directory.
 void InvalidateDirectory(int fd, InodeId inode);
 
-// Invalidates a cached dentry. Blocks until the kernel's lock on `parent` is free.
-void InvalidateName(int fd, InodeId parent, std::string_view name);
+// Invalidates a cached dentry. Blocks until the kernel's lock on `parent` is free. With `expire_only`, a
+// kernel since Linux 6.2 keeps the dentry, but looks it up again before its next use.
+void InvalidateName(int fd, InodeId parent, std::string_view name, bool expire_only = false);
 
 // Makes the kernel write back and drop the pages in a range; `bytes` = 0 means to the end of the file. Blocks
 // until that is done, so other threads must be available to serve the WRITEs.

@@ -11,9 +11,11 @@
 #include <unistd.h>
 
 #include <cstring>
+#include <future>
 
 #include "base/log.h"
 #include "fuse/fake_vfs.h"
+#include "fuse/kernel_attributes.h"
 
 namespace curvefs::fuse {
 namespace {
@@ -587,7 +589,7 @@ TEST_F(SessionTest, SharedMountCachesAttributesUnderLease) {
   Start({.shared = true});
   fake().attr_ttl = std::chrono::milliseconds(300);
   const auto entry = Call(FUSE_LOOKUP, 1, std::string("name", 5)).As<fuse_entry_out>();
-  EXPECT_EQ(entry.entry_valid + entry.entry_valid_nsec + entry.attr_valid, 0u);
+  EXPECT_EQ(entry.entry_valid + entry.attr_valid, 0u);
   EXPECT_EQ(entry.attr_valid_nsec, 150'000'000u);
   EXPECT_EQ(Call(FUSE_GETATTR, 42, Bytes(fuse_getattr_in{})).As<fuse_attr_out>().attr_valid_nsec,
             150'000'000u);
@@ -599,21 +601,37 @@ TEST_F(SessionTest, SharedMountCachesAttributesUnderLease) {
   EXPECT_EQ(notice.As<fuse_notify_inval_inode_out>().off, -1);
 }
 
-// Dentries are not invalidated, so a mutation on another mount waits until they expire.
-TEST_F(SessionTest, SharedMountCachesTraversedDirectoryDentries) {
+TEST_F(SessionTest, SharedMountInvalidatesRecalledNameBeforeAcknowledging) {
+  Start({.shared = true});
+  fake().attr_ttl = std::chrono::hours(1);
+  // The session uses the real clock. Repeat if this thread was so slow that the dentry has expired.
+  for (uint64_t dir = 2;; ++dir) {
+    ASSERT_EQ(Call(FUSE_LOOKUP, dir, Name("name")).As<fuse_entry_out>().entry_valid_nsec, 350'000'000u);
+    const SteadyTime before = Clock::System().Steady();
+    const auto acknowledged = std::make_shared<std::promise<void>>();
+    if (fake().watcher.names_recalled({.names = {{InodeId(dir), "name"}}},
+                                      [acknowledged] { acknowledged->set_value(); })) {
+      ASSERT_LT(dir, 10u);
+      continue;
+    }
+    acknowledged->get_future().wait();
+    char byte = 0;
+    const bool notified = ::recv(kernel_, &byte, 1, MSG_PEEK | MSG_DONTWAIT) > 0;
+    if (!notified && Clock::System().Steady() - before > kKernelTtlMargin) continue;
+    ASSERT_TRUE(notified);
+    const Reply notice = Receive();
+    EXPECT_EQ(-notice.error, FUSE_NOTIFY_INVAL_ENTRY);
+    EXPECT_EQ(notice.body, Bytes(fuse_notify_inval_entry_out{.parent = dir, .namelen = 4}) + Name("name"));
+    break;
+  }
+}
+
+TEST_F(SessionTest, SharedMountDoesNotCacheDotEntries) {
   Start({.shared = true});
   fake().attr_ttl = std::chrono::milliseconds(300);
-  fake().entry.inode.mode = S_IFDIR | 0755;
-  const InodeId dir = fake().entry.inode.id, other[] = {InodeId(dir.value + 1)};
-  EXPECT_EQ(Call(FUSE_LOOKUP, 1, std::string("name", 5)).As<fuse_entry_out>().entry_valid_nsec, 0u)
-      << "no lookup has traversed the directory yet";
-  EXPECT_EQ(fake().watcher.dentries_recalled({}), Duration());
-  (void)Call(FUSE_LOOKUP, dir.value, std::string(".", 2));
-  const auto entry = Call(FUSE_LOOKUP, 1, std::string("name", 5)).As<fuse_entry_out>();
-  EXPECT_EQ(entry.entry_valid_nsec, 100'000'000u);
-  EXPECT_GT(fake().watcher.dentries_recalled(std::span(&dir, 1)), std::chrono::milliseconds(100));
-  EXPECT_GT(fake().watcher.dentries_recalled({}), Duration());
-  EXPECT_EQ(fake().watcher.dentries_recalled(other), Duration());
+  for (const char* name : {".", ".."})
+    EXPECT_EQ(Call(FUSE_LOOKUP, 2, Name(name)).As<fuse_entry_out>().entry_valid_nsec, 0u) << name;
+  EXPECT_TRUE(fake().watcher.names_recalled({.all = true}, nullptr));
 }
 
 TEST_F(SessionTest, SharedMountUsesConfiguredCacheTimes) {

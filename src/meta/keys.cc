@@ -138,6 +138,26 @@ PartitionId PartitionOfKey(std::string_view key) {
   return PartitionId(static_cast<uint32_t>(GetBe(key.data() + 4, 3)));
 }
 
+std::string SessionPrefix(KeyKind kind, uint64_t session) {
+  std::string k = KindPrefix(FsId(0), PartitionId(0), kind);
+  PutBe(&k, session, 8);
+  return k;
+}
+
+std::string DelegationKey(uint64_t session, FsId fs, InodeId inode) {
+  std::string k = SessionPrefix(KeyKind::kDelegation, session);
+  PutBe(&k, fs.value, 4);
+  PutBe(&k, inode.value, 8);
+  return k;
+}
+
+std::string AccountKey(uint64_t session, FsId fs, PartitionId partition) {
+  std::string k = SessionPrefix(KeyKind::kAccount, session);
+  PutBe(&k, fs.value, 4);
+  PutBe(&k, partition.value, 4);
+  return k;
+}
+
 bool ParseKey(std::string_view key, ParsedKey* out) {
   *out = {};
   ByteReader r(key);
@@ -169,6 +189,13 @@ bool ParseKey(std::string_view key, ParsedKey* out) {
     case KeyKind::kGrant:
       r.Be(4);  // The file system that the ids belong to.
       out->object_id = ObjectId(r.Be(8));
+      break;
+    case KeyKind::kDelegation:
+    case KeyKind::kAccount:
+      out->session = r.Be(8);
+      out->delegated_fs = FsId(static_cast<uint32_t>(r.Be(4)));
+      if (out->kind == KeyKind::kDelegation) out->inode = InodeId(r.Be(8));
+      if (out->kind == KeyKind::kAccount) out->partition = PartitionId(static_cast<uint32_t>(r.Be(4)));
       break;
     case KeyKind::kPartition:
     case KeyKind::kSuperBlock:

@@ -29,6 +29,8 @@
 //   'E' session      session id (8)          Session 0 holds the last allocated id.
 //   'Y' reply cache  session id (8), sequence (8)
 //   'G' grant        file system id (4), last object id (8)               See meta/object_grants.h.
+//   'W' delegation   session id (8), file system id (4), inode id (8)     See meta/delegation.h.
+//   'A' account      session id (8), file system id (4), partition id (4)
 //
 // An inode id consists of the partition id and a 40-bit inode counter. A dentry is stored in the partition of
 // its parent, and all other records of an inode in the inode's own partition.
@@ -58,6 +60,8 @@ enum class KeyKind : char {
   kSession = 'E',
   kReplyCache = 'Y',
   kGrant = 'G',
+  kDelegation = 'W',
+  kAccount = 'A',
   kLock = 'K',
   kIntent = 'T',
   kDecision = 'V',
@@ -104,6 +108,10 @@ std::string ReplyCachePrefix(uint64_t session);
 std::string ReplyCacheKey(uint64_t session, uint64_t sequence);
 std::string GrantPrefix(FsId fs);
 std::string GrantKey(FsId fs, ObjectId last);
+// The common prefix of a session's records of one kind: kReplyCache, kDelegation or kAccount.
+std::string SessionPrefix(KeyKind kind, uint64_t session);
+std::string DelegationKey(uint64_t session, FsId fs, InodeId inode);
+std::string AccountKey(uint64_t session, FsId fs, PartitionId partition);
 
 // Returns the key of the lock on `key`, which may also be a prefix. Requires key.size() >= kKeyHeader.
 std::string LockKey(std::string_view key);
@@ -121,14 +129,15 @@ struct ParsedKey {
   FsId fs;
   PartitionId partition;
   KeyKind kind{};
-  InodeId inode;              // I D C X O L Q. For a dentry, the parent.
+  InodeId inode;              // I D C X O L Q W. For a dentry, the parent.
   uint64_t name_hash = 0;     // D
   std::string_view name;      // D X L. For K, the locked key from its kind on. Points into the key.
   InodeId parent;             // L
   uint32_t chunk_index = 0;   // C
   uint64_t sequence = 0;      // C Y
   ObjectId object_id;         // F R U G
-  uint64_t session = 0;       // E Y
+  uint64_t session = 0;       // E Y W A
+  FsId delegated_fs;          // W A. For A, `partition` is the account's.
   TransactionId transaction;  // T V
 };
 bool ParseKey(std::string_view key, ParsedKey* out);  // Returns false if the key is malformed.

@@ -334,7 +334,7 @@ TEST_F(FileData, AppendAlsoSetsAttributes) {
   EXPECT_EQ(append({.inode = b, .mode = 0600}).error().code(), Code::kInvalid);
 }
 
-TEST_F(FileData, AppendFailsWhenLengthOrVersionDiffers) {
+TEST_F(FileData, AppendFailsWhenLengthDiffers) {
   std::mt19937_64 rng(1);
   std::string bytes;
   auto append = [&](uint64_t length) {
@@ -348,9 +348,6 @@ TEST_F(FileData, AppendFailsWhenLengthOrVersionDiffers) {
   EXPECT_EQ(late.error().code(), Code::kBusy);
   EXPECT_EQ(Get(a).length, 10u);
   EXPECT_TRUE(append(10));
-  const AppendRequest once{.inode = a, .version = Get(a).version};
-  EXPECT_TRUE(Mutate([&](Txn& t) { return AppendChunks(t, once); }));
-  EXPECT_FALSE(Mutate([&](Txn& t) { return AppendChunks(t, once); }));
 }
 
 TEST_F(FileData, TruncateUpAfterDownReadsZeros) {

@@ -16,7 +16,7 @@ std::string EncodeSession(const Session& s) {
   w.Fixed64(2, static_cast<uint64_t>(s.opened.ns));
   w.Varint(3, s.acknowledged);
   w.Varint(4, s.last);
-  w.Varint(6, s.write_lease.value);
+  w.Varint(6, s.repair_lock.value);
   w.Fixed64(7, s.principal);
   return out;
 }
@@ -29,7 +29,7 @@ Result<Session> DecodeSession(std::string_view value) {
     if (r.field() == 2) s.opened.ns = static_cast<int64_t>(r.number());
     if (r.field() == 3) s.acknowledged = r.number();
     if (r.field() == 4) s.last = r.number();
-    if (r.field() == 6) s.write_lease = FsId(static_cast<uint32_t>(r.number()));
+    if (r.field() == 6) s.repair_lock = FsId(static_cast<uint32_t>(r.number()));
     if (r.field() == 7) s.principal = r.number();
   }
   if (!r.ok()) return Fail(Code::kCorrupt, "malformed session record");
@@ -95,13 +95,12 @@ Result<Session> GetSession(const Txn& txn, uint64_t session) {
   return DecodeSession(value);
 }
 
-Status DeleteCachedReplies(Txn& txn, uint64_t session, uint64_t below) {
+Status DeleteRange(Txn& txn, std::string_view begin, std::string_view end) {
   std::vector<std::string> keys;
-  RETURN_IF_ERROR(txn.view().Scan(ReplyCacheKey(session, 0), ReplyCacheKey(session, below),
-                                  [&](std::string_view key, std::string_view) {
-                                    keys.emplace_back(key);
-                                    return true;
-                                  }));
+  RETURN_IF_ERROR(txn.view().Scan(begin, end, [&](std::string_view key, std::string_view) {
+    keys.emplace_back(key);
+    return true;
+  }));
   for (const std::string& key : keys) txn.Del(key);
   return {};
 }
@@ -111,19 +110,23 @@ Status DeleteCachedReplies(Txn& txn, uint64_t session, uint64_t below) {
 Status EndSession(Txn& txn, uint64_t session) {
   ASSIGN_OR_RETURN(Session found, GetSession(txn, session));
   txn.Del(SessionKey(session));
-  return DeleteCachedReplies(txn, session, ~uint64_t{0});
+  for (const KeyKind kind : {KeyKind::kReplyCache, KeyKind::kDelegation, KeyKind::kAccount}) {
+    const std::string prefix = SessionPrefix(kind, session);
+    RETURN_IF_ERROR(DeleteRange(txn, prefix, kv::PrefixEnd(prefix)));
+  }
+  return {};
 }
 
 Status Acknowledge(Txn& txn, uint64_t session, uint64_t acknowledged) {
   ASSIGN_OR_RETURN(Session found, GetSession(txn, session));
   found.acknowledged = std::max(found.acknowledged, acknowledged);
   txn.Set(SessionKey(session), EncodeSession(found));
-  return DeleteCachedReplies(txn, session, acknowledged);
+  return DeleteRange(txn, ReplyCacheKey(session, 0), ReplyCacheKey(session, acknowledged));
 }
 
-Status SetWriteLease(Txn& txn, uint64_t session, FsId fs) {
+Status SetRepairLock(Txn& txn, uint64_t session, FsId fs) {
   ASSIGN_OR_RETURN(Session found, GetSession(txn, session));
-  found.write_lease = fs;
+  found.repair_lock = fs;
   txn.Set(SessionKey(session), EncodeSession(found));
   return {};
 }

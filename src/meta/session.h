@@ -24,7 +24,7 @@ struct Session {
   Timestamp opened;
   uint64_t acknowledged = 0;  // A reply cache entry may hold a higher value.
   uint64_t last = 0;          // Only in session 0: the last allocated counter value.
-  FsId write_lease;           // The file system whose write lease the session holds, or 0.
+  FsId repair_lock;           // The file system whose repair lock the session holds, or 0.
   uint64_t principal = 0;     // Identifies the token that opened the session. 0: no token.
 };
 std::string EncodeSession(const Session& session);
@@ -43,11 +43,11 @@ Result<ReplyCacheEntry> DecodeReplyCacheEntry(std::string_view value);
 Result<uint64_t> OpenSession(Txn& txn, std::string_view owner, uint64_t salt = 0, uint64_t principal = 0);
 // The following functions return kFenced if the session does not exist.
 
-// Deletes the session and its reply cache.
+// Deletes the session, its reply cache and its delegations.
 Status EndSession(Txn& txn, uint64_t session);
 // Raises Session::acknowledged and deletes the reply cache entries below it.
 Status Acknowledge(Txn& txn, uint64_t session, uint64_t acknowledged);
-// Sets Session::write_lease.
-Status SetWriteLease(Txn& txn, uint64_t session, FsId fs);
+// Sets Session::repair_lock.
+Status SetRepairLock(Txn& txn, uint64_t session, FsId fs);
 
 }  // namespace curvefs::meta

@@ -77,6 +77,24 @@ TEST_F(SessionRecords, KeysBelongToFileSystemZero) {
   EXPECT_LT(ReplyCacheKey(5, 255), ReplyCacheKey(5, 256));
 }
 
+TEST_F(SessionRecords, EndDeletesDelegationsAndAccountsOfThatSession) {
+  for (const uint64_t session : {1, 2}) {
+    ASSERT_EQ(*Do([](Txn& txn) { return OpenSession(txn, "a"); }), session);
+    ASSERT_TRUE(Do([&](Txn& txn) -> Status {
+      for (const FsId fs : {FsId(1), FsId(2)}) {
+        txn.Set(DelegationKey(session, fs, InodeId(session)), {});
+        txn.Set(AccountKey(session, fs, PartitionId(0)), {});
+      }
+      return {};
+    }));
+  }
+  for (const uint64_t session : {1, 2}) {
+    ASSERT_TRUE(Do([&](Txn& txn) { return EndSession(txn, session); }));
+    EXPECT_EQ(Records(KeyKind::kDelegation), session == 1 ? 2u : 0u);
+    EXPECT_EQ(Records(KeyKind::kAccount), session == 1 ? 2u : 0u);
+  }
+}
+
 TEST_F(SessionRecords, OpenAcknowledgeAndEndUpdateTheRecords) {
   EXPECT_EQ(*Do([](Txn& txn) { return OpenSession(txn, "a"); }), 1u);
   EXPECT_EQ(*Do([](Txn& txn) { return OpenSession(txn, "b"); }), 2u);

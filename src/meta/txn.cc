@@ -218,13 +218,28 @@ Result<PartitionRecord*> Txn::Counters(PartitionId partition) {
   return &counters_.back().record;
 }
 
-Result<InodeId> Txn::NewInode(PartitionId partition) {
+Result<uint64_t> Txn::ReserveInodeIds(PartitionId partition, uint64_t n) {
   ASSIGN_OR_RETURN(PartitionRecord * p, Counters(partition));
-  uint64_t counter = std::max<uint64_t>(p->next_inode, kRootInode.value + 1);
-  if (counter > kInodeCounterMask) return Fail(Code::kNoSpace, "the partition has run out of inode ids");
-  p->next_inode = counter + 1;
+  const uint64_t first = std::max<uint64_t>(p->next_inode, kRootInode.value + 1);
+  if (first > kInodeCounterMask + 1 - n)
+    return Fail(Code::kNoSpace, "the partition has run out of inode ids");
+  p->next_inode = first + n;
+  return first;
+}
+
+Result<InodeId> Txn::NewInode(PartitionId partition) {
+  InodeId id;
+  if (assigned_inode_) {
+    id = std::exchange(*assigned_inode_, InodeId());
+    if (!id || PartitionOf(id) != partition)
+      return Fail(Code::kNoSpace, "the delegated operation has no inode id in this partition");
+  } else {
+    ASSIGN_OR_RETURN(const uint64_t counter, ReserveInodeIds(partition, 1));
+    id = MakeInodeId(partition, counter);
+  }
+  ASSIGN_OR_RETURN(PartitionRecord * p, Counters(partition));
   ++p->inodes;
-  return MakeInodeId(partition, counter);
+  return id;
 }
 
 Result<ObjectId> Txn::AllocateObjectIds(PartitionId partition, uint32_t n) {

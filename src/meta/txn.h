@@ -91,6 +91,15 @@ class Txn : public Reader {
 
   Timestamp now() const { return now_; }
 
+  // Starts the next of several operations that a client has evaluated under a delegation. The operation
+  // happens at `now`. If it creates an inode, that gets the id `new_inode`; with 0, it fails with kNoSpace.
+  void BeginDelegatedOperation(Timestamp now, InodeId new_inode) {
+    now_ = now;
+    assigned_inode_ = new_inode;
+  }
+  // Returns the `new_inode` of the current delegated operation, or 0 once the operation has used it.
+  InodeId unused_inode_id() const { return assigned_inode_.value_or(InodeId()); }
+
   // Like those of Reader, but they also record the inode's initial usage share. Read an existing inode
   // through them before PutInode.
   Result<Inode> GetInode(InodeId id) const;
@@ -113,6 +122,8 @@ class Txn : public Reader {
 
   // Allocates an inode id and counts the inode. Returns kNoSpace if the partition has no ids left.
   Result<InodeId> NewInode(PartitionId partition);
+  // Allocates `n` consecutive inode counters for later use and returns the first. Can fail like NewInode.
+  Result<uint64_t> ReserveInodeIds(PartitionId partition, uint64_t n);
   // Allocates `n` consecutive object ids and returns the first.
   Result<ObjectId> AllocateObjectIds(PartitionId partition, uint32_t n);
   Status SetSweepFrom(PartitionId partition, uint64_t object_id);  // See PartitionRecord::sweep_from.
@@ -137,6 +148,7 @@ class Txn : public Reader {
 
   // Exempts the operation from quota checks, because its space was charged earlier or it releases space.
   void BypassQuotas() { bypass_quotas_ = true; }
+  void EnforceQuotas() { bypass_quotas_ = false; }  // Undoes BypassQuotas.
   bool bypasses_quotas() const { return bypass_quotas_; }
 
   // Records that a directory moves to another parent. Such moves must be serialized to prevent cycles
@@ -168,6 +180,7 @@ class Txn : public Reader {
 
   kv::Overlay overlay_;
   Timestamp now_;
+  std::optional<InodeId> assigned_inode_;  // Set only for delegated operations.
   // The counters of the partitions that the operation touches. There is almost always just one.
   struct Counted {
     PartitionId partition;

@@ -1,5 +1,5 @@
-// Validation of records that a client encodes itself, in a cross-partition transaction or under a write
-// lease, and that the metaserver stores unchanged.
+// Validation of records that a client encodes itself, in a cross-partition transaction or under the repair
+// lock, and that the metaserver stores unchanged.
 #pragma once
 
 #include <string_view>

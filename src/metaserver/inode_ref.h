@@ -2,6 +2,7 @@
 #pragma once
 
 #include <compare>
+#include <utility>
 
 #include "base/ids.h"
 
@@ -11,6 +12,10 @@ struct InodeRef {
   FsId fs;
   InodeId inode;
   friend auto operator<=>(const InodeRef&, const InodeRef&) = default;
+  template <typename H>
+  friend H AbslHashValue(H hash, const InodeRef& ref) {
+    return H::combine(std::move(hash), ref.fs.value, ref.inode.value);
+  }
 };
 
 }  // namespace curvefs::metaserver

@@ -50,15 +50,6 @@ Status SkipIdsAfterDataLoss(const kv::View& state, kv::WriteBatch* batch) {
   return {};
 }
 
-Status SkipIds(meta::Txn& txn, PartitionId partition) {
-  constexpr uint64_t kSkipped = uint64_t{1} << 20;
-  ASSIGN_OR_RETURN(meta::PartitionRecord record, txn.GetPartition(partition));
-  record.next_inode += kSkipped;
-  record.next_object_id += kSkipped;
-  txn.Set(meta::PartitionKey(txn.fs().fs, partition), meta::EncodePartition(record));
-  return {};
-}
-
 Status FindFreed(const kv::View& state, FsId fs, PartitionId partition,
                  std::vector<object::ObjectName>* found, size_t max) {
   const std::string begin = meta::KindPrefix(fs, partition, meta::KeyKind::kFree);

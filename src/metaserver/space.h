@@ -37,10 +37,6 @@ Status ForEachPartition(const kv::View& state, const std::function<bool(FsId, Pa
 // exist.
 Status SkipIdsAfterDataLoss(const kv::View& state, kv::WriteBatch* batch);
 
-// Advances the id counters of one partition past any id that the holder of a write lease can have used
-// without reporting it.
-Status SkipIds(meta::Txn& txn, PartitionId partition);
-
 // Appends the freed objects that await deletion to *found, until it has `max` elements.
 Status FindFreed(const kv::View& state, FsId fs, PartitionId partition,
                  std::vector<object::ObjectName>* found, size_t max = SIZE_MAX);

@@ -7,6 +7,13 @@
 #include "base/format.h"
 
 namespace curvefs::metaserver {
+namespace {
+
+bool RemovesDirectory(const meta::UsageChange& change) {
+  return change.before.is_dir && !change.after.primary_parent;
+}
+
+}  // namespace
 
 UsageTree::Node* UsageTree::NodeOf(InodeId dir) {
   Node& node = nodes_[dir];
@@ -89,7 +96,15 @@ void UsageTree::ApplyOne(const meta::UsageChange& change) {
 
 void UsageTree::Apply(std::span<const meta::UsageChange> changes) {
   for (const auto& c : changes) {
-    if (c.inode <= counted_to_) ApplyOne(c);
+    if (c.inode <= counted_to_ && !RemovesDirectory(c)) ApplyOne(c);
+  }
+  // A directory goes after its former contents. Its node stays while that of a subdirectory refers to it.
+  for (auto c = changes.rbegin(); c != changes.rend(); ++c) {
+    if (c->inode <= counted_to_ && RemovesDirectory(*c)) ApplyOne(*c);
+  }
+  for (const auto& c : changes) {
+    const auto node = RemovesDirectory(c) && c.inode <= counted_to_ ? nodes_.find(c.inode) : nodes_.end();
+    if (node != nodes_.end() && node->second.children == 0) nodes_.erase(node);
   }
 }
 
@@ -111,11 +126,19 @@ Status UsageTree::CheckLimit(const Node& node, const Delta& delta) {
                       limit, unit)};
 }
 
-Status UsageTree::Check(std::span<const meta::UsageChange> changes) const {
-  if (quotas_ == 0) return {};
+// Returns the change below each directory that has a quota. One transaction can create or remove whole trees.
+std::vector<std::pair<const UsageTree::Node*, UsageTree::Delta>> UsageTree::Deltas(
+    std::span<const meta::UsageChange> changes) const {
   std::vector<std::pair<const Node*, Delta>> deltas;
-  auto count = [&](InodeId primary_parent, const Usage& weight, int64_t sign) {
-    for (const Node* at = Find(primary_parent); at != nullptr; at = at->parent) {
+  if (quotas_ == 0) return deltas;
+  std::unordered_map<InodeId, InodeId> parent_of_new;
+  for (const auto& c : changes) {
+    if (c.after.is_dir && !c.before.primary_parent) parent_of_new[c.inode] = c.after.primary_parent;
+  }
+  auto count = [&](InodeId dir, const Usage& weight, int64_t sign) {
+    for (size_t steps = 0; steps < parent_of_new.size() && parent_of_new.contains(dir); ++steps)
+      dir = parent_of_new[dir];
+    for (const Node* at = Find(dir); at != nullptr; at = at->parent) {
       if (!at->quota.any()) continue;
       auto it = std::ranges::find(deltas, at, [](const auto& d) { return d.first; });
       if (it == deltas.end()) it = deltas.insert(it, {at, {}});
@@ -124,11 +147,27 @@ Status UsageTree::Check(std::span<const meta::UsageChange> changes) const {
     }
   };
   for (const auto& c : changes) {
-    if (c.before.primary_parent) count(c.before.primary_parent, WeightOf(c.inode, c.before), -1);
+    // The former contents of a removed directory have changes of their own.
+    const Usage weight = RemovesDirectory(c) ? Usage{.subdirs = 1} : WeightOf(c.inode, c.before);
+    if (c.before.primary_parent) count(c.before.primary_parent, weight, -1);
     if (c.after.primary_parent) count(c.after.primary_parent, WeightOf(c.inode, c.after), +1);
   }
-  for (const auto& [node, delta] : deltas) RETURN_IF_ERROR(CheckLimit(*node, delta));
+  return deltas;
+}
+
+Status UsageTree::Check(std::span<const meta::UsageChange> changes) const {
+  for (const auto& [node, delta] : Deltas(changes)) RETURN_IF_ERROR(CheckLimit(*node, delta));
   return {};
+}
+
+std::vector<std::pair<QuotaUsage, meta::Allowance>> UsageTree::Growth(
+    std::span<const meta::UsageChange> changes) const {
+  const auto positive = [](int64_t n) { return static_cast<uint64_t>(std::max<int64_t>(n, 0)); };
+  std::vector<std::pair<QuotaUsage, meta::Allowance>> growth;
+  for (const auto& [node, delta] : Deltas(changes))
+    growth.push_back(
+        {{node->id, node->quota, node->below}, {positive(delta.bytes), positive(delta.entries)}});
+  return growth;
 }
 
 Status UsageTree::Announce(InodeId file, const meta::UsageShare& share, uint64_t end, bool exactly,

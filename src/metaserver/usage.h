@@ -17,6 +17,7 @@
 
 #include "base/ids.h"
 #include "base/status.h"
+#include "meta/delegation.h"
 #include "meta/records.h"
 #include "meta/txn.h"
 
@@ -35,6 +36,14 @@ struct QuotaUsage {
   InodeId dir;
   meta::Quota quota;
   Usage used;
+
+  // Returns the space that is left. It is UINT64_MAX in a dimension without a limit.
+  meta::Allowance Headroom() const {
+    const auto left = [](uint64_t limit, uint64_t n) {
+      return limit == 0 ? UINT64_MAX : limit - std::min(limit, n);
+    };
+    return {left(quota.bytes, used.bytes), left(quota.inodes, used.entries())};
+  }
 };
 
 class UsageTree {
@@ -57,6 +66,9 @@ class UsageTree {
   // Fails with kNoSpace or kQuotaExceeded if the changes would exceed a limit. A change that does not
   // increase usage always passes.
   Status Check(std::span<const meta::UsageChange> changes) const;
+  // Returns the quotas that the changes affect, each with its usage before them and its net increase.
+  std::vector<std::pair<QuotaUsage, meta::Allowance>> Growth(
+      std::span<const meta::UsageChange> changes) const;
   void Apply(std::span<const meta::UsageChange> changes);
 
   // Announces that a file will be `end` bytes long once its dirty data is stored. `share` is the file's
@@ -88,6 +100,7 @@ class UsageTree {
   const Node* Find(InodeId dir) const;
   uint64_t EffectiveBytes(InodeId inode, const meta::UsageShare& share) const;
   Usage WeightOf(InodeId inode, const meta::UsageShare& share) const;
+  std::vector<std::pair<const Node*, Delta>> Deltas(std::span<const meta::UsageChange> changes) const;
   void ApplyOne(const meta::UsageChange& change);
   static void SetParent(Node* node, Node* parent);
   static void AddToAncestors(Node* from, const Usage& what);

@@ -1,6 +1,7 @@
 // Tests quotas, and compares directory usage with a full tree walk under random operations and restarts.
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <functional>
 #include <map>
 #include <random>
@@ -41,6 +42,80 @@ TEST(UsageTree, ToleratesCyclesAndDetachedDirectories) {
     EXPECT_EQ(tree.Below(InodeId(primary_parent)).bytes, 7u);
   }
   EXPECT_EQ(tree.Below(kRootInode).bytes, 0u);
+}
+
+// A batch of delegated operations can create or remove a whole tree, and lists its inodes in any order.
+class UsageOfWholeTree : public testing::Test {
+ protected:
+  static constexpr InodeId kTop{2};
+  static constexpr Usage kWhole{.files = 2, .subdirs = 3, .bytes = 30};
+
+  // Returns a tree in which kTop is an empty directory with this quota.
+  static std::unique_ptr<UsageTree> NewTree(const meta::Quota& quota) {
+    auto tree = std::make_unique<UsageTree>(meta::Quota());
+    tree->Add(kTop, {.primary_parent = kRootInode, .is_dir = true});
+    tree->Complete();
+    tree->SetQuota(kTop, quota);
+    return tree;
+  }
+  static std::vector<meta::UsageChange> Inverse(std::vector<meta::UsageChange> changes) {
+    for (meta::UsageChange& change : changes) std::swap(change.before, change.after);
+    return changes;
+  }
+  bool NextOrder() { return std::ranges::next_permutation(creation_, {}, &meta::UsageChange::inode).found; }
+
+  // Creates three nested directories in kTop, with a file in the first and in the last.
+  std::vector<meta::UsageChange> creation_{{InodeId(3), {}, {.primary_parent = kTop, .is_dir = true}},
+                                           {InodeId(4), {}, {.primary_parent = InodeId(3), .is_dir = true}},
+                                           {InodeId(5), {}, {.primary_parent = InodeId(4), .is_dir = true}},
+                                           {InodeId(6), {}, {.primary_parent = InodeId(3), .bytes = 10}},
+                                           {InodeId(7), {}, {.primary_parent = InodeId(5), .bytes = 20}}};
+};
+
+TEST_F(UsageOfWholeTree, CreationCountsAgainstQuotaAboveIt) {
+  do {
+    EXPECT_EQ(NewTree({.inodes = 4})->Check(creation_).code(), Code::kQuotaExceeded);
+    EXPECT_EQ(NewTree({.bytes = 29})->Check(creation_).code(), Code::kQuotaExceeded);
+    const auto tree = NewTree({.bytes = 30, .inodes = 5});
+    EXPECT_TRUE(tree->Check(creation_).ok());
+    const auto growth = tree->Growth(creation_);
+    ASSERT_EQ(growth.size(), 1u);
+    EXPECT_EQ(growth[0].first.dir, kTop);
+    EXPECT_EQ(growth[0].second, (meta::Allowance{.bytes = 30, .inodes = 5}));
+    tree->Apply(creation_);
+    EXPECT_EQ(tree->Below(kTop), kWhole);
+    EXPECT_EQ(tree->Below(InodeId(4)), (Usage{.files = 1, .subdirs = 1, .bytes = 20}));
+  } while (NextOrder() && !HasFailure());
+}
+
+TEST_F(UsageOfWholeTree, RemovalReleasesEachInodeOnce) {
+  do {
+    const auto tree = NewTree({.bytes = 30, .inodes = 5});
+    tree->Apply(creation_);
+    std::vector<meta::UsageChange> changes = Inverse(creation_);
+    for (uint64_t file = 10; file < 15; ++file) changes.push_back({InodeId(file), {}, {kTop, false, 6}});
+    EXPECT_TRUE(tree->Check(changes).ok());
+    changes.back().after.bytes = 7;
+    EXPECT_EQ(tree->Check(changes).code(), Code::kQuotaExceeded);
+    changes.back().after.bytes = 6;
+    changes.push_back({InodeId(15), {}, {kTop, false, 0}});
+    EXPECT_EQ(tree->Check(changes).code(), Code::kQuotaExceeded);
+
+    tree->Apply(Inverse(creation_));
+    EXPECT_EQ(tree->Below(kTop), Usage());
+    EXPECT_EQ(tree->Below(kRootInode), Usage{.subdirs = 1});
+  } while (NextOrder() && !HasFailure());
+}
+
+TEST_F(UsageOfWholeTree, FileThatLeavesRemovedTreeStaysCharged) {
+  do {
+    const auto tree = NewTree({.bytes = 30});
+    tree->Apply(creation_);
+    std::vector<meta::UsageChange> changes = Inverse(creation_);
+    std::ranges::find(changes, InodeId(7), &meta::UsageChange::inode)->after = {kTop, false, 20};
+    tree->Apply(changes);
+    EXPECT_EQ(tree->Below(kTop), (Usage{.files = 1, .bytes = 20}));
+  } while (NextOrder() && !HasFailure());
 }
 
 class UsageTest : public testing::Test {

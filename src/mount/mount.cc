@@ -68,9 +68,9 @@ std::vector<std::string> CacheDirs(const config::MountConfig& c) {
   return dirs;
 }
 
-// Whether the mount has the option sync or dirsync.
+// Whether the mount has --sync-metadata, or the option sync or dirsync.
 bool IsSynchronous(const config::MountConfig& c) {
-  return (c.kernel_flags & (MS_SYNCHRONOUS | MS_DIRSYNC)) != 0;
+  return c.sync_metadata || (c.kernel_flags & (MS_SYNCHRONOUS | MS_DIRSYNC)) != 0;
 }
 
 Status CheckCacheDirs(const MountRequest& r) {
@@ -203,8 +203,6 @@ Status CheckRequest(const MountRequest& r) {
   RETURN_IF_ERROR(CheckFilesOutsideMount(r));
   if (r.is_cluster()) {
     RETURN_IF_ERROR(CheckClusterOptions(r));
-    if (IsSynchronous(r.config) && r.config.write_lease)
-      return {Code::kInvalid, "--write-lease cannot be combined with the 'sync' or 'dirsync' mount option"};
   } else {
     RETURN_IF_ERROR(CheckStandaloneOptions(r));
     RETURN_IF_ERROR(CheckDir(r));
@@ -608,8 +606,8 @@ fs::FileSystemOptions ToFileSystemOptions(const MountRequest& r) {
     o.cluster.tls = {.ca = c.tls_ca, .cert = c.tls_cert, .key = c.tls_key};
     o.cluster.session_owner = SessionOwner(r);
     o.cluster.timeout = c.timeout;
-    o.cluster.write_lease = c.write_lease;
-    o.cluster.defer_flush = !c.store_at_close && !IsSynchronous(c);
+    o.cluster.delegations = !IsSynchronous(c);
+    o.cluster.metadata_cache_bytes = c.metadata_cache_size;
     o.vfs.direct_io = c.direct_io;
     o.data.upload_wait_timeout = c.upload_wait;
   } else {

@@ -68,7 +68,7 @@ enum class MetaCall : uint16_t {
   kSetQuota,
   kListQuotas,
   kCheckUsage,
-  kTakeWriteLease,
+  kLockForRepair,
   kWriteRecords,
   kReadRecords,
   kPinState,
@@ -77,6 +77,9 @@ enum class MetaCall : uint16_t {
   kUnpinState,
   kListUnderusedPacks,
   kAdvanceStoreGeneration,
+  kAcquireDelegation,
+  kReadDelegated,
+  kApplyOperations,
 };
 
 // The frame type of LeaseRecall, which the server sends unsolicited.

@@ -16,7 +16,7 @@ namespace {
 using meta::KeyKind;
 using proto::MetaCall;
 
-// A metaserver revokes a contended lease if its holder has been silent for a few seconds.
+// A metaserver revokes a contended repair lock if its holder has been silent for a few seconds.
 constexpr Duration kHeartbeatInterval = std::chrono::seconds(1);
 
 // Long enough for the sessions of crashed mounts to expire, including the grace period of a new leader.
@@ -48,9 +48,9 @@ Result<std::unique_ptr<ExclusiveState>> ExclusiveState::Acquire(Copysets copyset
   std::unique_ptr<ExclusiveState> state(new ExclusiveState(std::move(copysets)));
   state->heartbeat_.Schedule();
   for (const SteadyTime until = Clock::System().Steady() + kAcquireTimeout;;) {
-    const Status acquired = state->AcquireLeases();
+    const Status acquired = state->AcquireLocks();
     if (acquired.ok()) break;
-    state->ReleaseLeases();  // Do not block other clients while waiting.
+    state->ReleaseLocks();  // Do not block other clients while waiting.
     if (acquired.code() != Code::kBusy || Clock::System().Steady() >= until) return Fail(acquired);
     client::PauseFor(kAcquirePause);
   }
@@ -58,12 +58,11 @@ Result<std::unique_ptr<ExclusiveState>> ExclusiveState::Acquire(Copysets copyset
   return state;
 }
 
-Status ExclusiveState::AcquireLeases() {
+Status ExclusiveState::AcquireLocks() {
   if (copysets_.size() > 1) RETURN_IF_ERROR(FinishTransactions());
-  proto::TakeWriteLeaseRequest take;
-  take.set_repairs(true);
+  proto::LockForRepairRequest take;
   for (client::CopysetClient* copyset : all_) {
-    const auto acquired = copyset->Mutate<proto::TakeWriteLeaseResponse>(MetaCall::kTakeWriteLease, take);
+    const auto acquired = copyset->Mutate<proto::LockForRepairResponse>(MetaCall::kLockForRepair, take);
     if (!acquired) return acquired.error();
   }
   return {};
@@ -86,12 +85,12 @@ Status ExclusiveState::FinishTransactions() {
 
 ExclusiveState::~ExclusiveState() {
   heartbeat_.Stop();
-  ReleaseLeases();
+  ReleaseLocks();
 }
 
-void ExclusiveState::ReleaseLeases() {
+void ExclusiveState::ReleaseLocks() {
   proto::WriteRecordsRequest last;
-  last.set_release_lease(true);
+  last.set_unlock(true);
   for (client::CopysetClient* copyset : all_)
     (void)copyset->Mutate<proto::WriteRecordsResponse>(MetaCall::kWriteRecords, last);
 }
@@ -143,7 +142,6 @@ Status ExclusiveState::Commit(const kv::WriteBatch& batch) {
   for (const auto& [copyset, part] : parts) {
     proto::WriteRecordsRequest request;
     request.set_records(std::string(part.encoded()));
-    request.set_repairs(true);
     const auto written = copyset->Mutate<proto::WriteRecordsResponse>(MetaCall::kWriteRecords, request);
     if (!written) return written.error();
   }

@@ -1,5 +1,5 @@
-// Exclusive access to the metadata of a cluster file system, for repairs. An ExclusiveState holds the write
-// lease of every copyset of the file system and a full copy of the metadata in memory. Other clients wait
+// Exclusive access to the metadata of a cluster file system, for repairs. An ExclusiveState holds the repair
+// // lock in every copyset of the file system and a full copy of the metadata in memory. Other clients wait
 // until it is destroyed. See ADR 0016. Not thread-safe.
 #pragma once
 
@@ -21,23 +21,23 @@ class ExclusiveState {
   // The client for each partition. The clients must not use read leases, and must outlive this object.
   using Copysets = std::map<PartitionId, client::CopysetClient*>;
 
-  // Resolves abandoned cross-partition transactions, acquires the leases and reads the metadata. Returns
+  // Resolves abandoned cross-partition transactions, acquires the locks and reads the metadata. Returns
   // kBusy if other clients are still using the file system after 45 s.
   static Result<std::unique_ptr<ExclusiveState>> Acquire(Copysets copysets, FsId fs);
-  // Releases the leases. If that fails, they expire with the sessions.
+  // Releases the locks. If that fails, they expire with the sessions.
   ~ExclusiveState();
   ExclusiveState(const ExclusiveState&) = delete;
   ExclusiveState& operator=(const ExclusiveState&) = delete;
 
   const kv::View& view() const { return *store_; }
   // Commits `batch` in the cluster and applies it to view(). The commit is not atomic across copysets, so the
-  // caller must start its repair again after an error. Returns kStale if a lease has been lost.
+  // caller must start its repair again after an error. Returns kStale if a lock has been lost.
   Status Commit(const kv::WriteBatch& batch);
 
  private:
   explicit ExclusiveState(Copysets copysets);
-  Status AcquireLeases();
-  void ReleaseLeases();
+  Status AcquireLocks();
+  void ReleaseLocks();
   Status FinishTransactions();
   Status ReadAll(FsId fs);
   Status ReadKind(client::CopysetClient& copyset, const std::string& prefix);

@@ -1,7 +1,6 @@
 #include "vfs/appender.h"
 
 #include <algorithm>
-#include <thread>
 
 #include "base/blocking.h"
 #include "client/request_context.h"
@@ -138,7 +137,7 @@ Status Appender::Lock(InodeId inode, File& file, bool wait) {
     if (s.code() != Code::kWouldBlock || !wait || (pause >= kCheckCallerAfter && client::CallerWasKilled()))
       return s;
     AboutToBlock();
-    std::this_thread::sleep_for(pause);
+    SleepFor(pause);
   }
   return {};
 }

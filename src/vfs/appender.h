@@ -44,9 +44,10 @@ class Appender {
   Appender(Target& target, Duration window) : target_(target), window_(window) {}
   ~Appender();
 
-  // Appends `bytes`. Unless `gather` is set, they are stored before the call returns. On failure they are
-  // discarded. `append_error` may be null; otherwise OnAppendsDropped() is expected to set it. If it is set,
-  // Append() clears and returns it, so that a writer never continues unaware of a gap.
+  // Appends `bytes`. Unless `gather` is set, they are stored, or deferred under a delegation, before the call
+  // returns. On failure they are discarded. `append_error` may be null; otherwise OnAppendsDropped() is
+  // expected to set it. If it is set, Append() clears and returns it, so that a writer never continues
+  // unaware of a gap.
   Status Append(InodeId inode, const BufferSlice& bytes, bool gather, std::atomic<Code>* append_error);
 
   // Stores gathered appends. OK means that none remain: they were either stored or dropped.

@@ -109,12 +109,9 @@ Result<meta::Inode> VfsImpl::SetAttributes(const Caller& caller, InodeId id, con
     if (request.uid || request.gid) request.caller_in_group = InGroup(caller, current.gid);
     return {};
   };
-  if (!resized && c.CanDeferOwnerChange(request)) {
-    RETURN_IF_ERROR(check_owner());
-    if (c.DeferOwnerChange(request)) return c.Attributes(id);
-  }
   // Flush first, which can be slow, so that the ownership check below is not stale when it is used.
-  if (caller.uid != 0 && (request.mode || request.uid || request.gid) && c.written.Get(id))
+  if (caller.uid != 0 && (request.mode || request.uid || request.gid) && c.written.Get(id) &&
+      !c.meta.IsDelegated(id))
     c.FlushAttributes(id);
   // Deferred attributes were already acknowledged. Restore them if the mutation that carries them fails.
   const auto had = c.dirty_attrs.GetDeferred(id);
@@ -130,8 +127,8 @@ Result<meta::Inode> VfsImpl::SetAttributes(const Caller& caller, InodeId id, con
   if (resized) {
     request.size = change.size;
     inode = c.Truncate(request);
-    dirty.end = 0;  // Any remaining dirty data is below the new length.
-    dirty.bytes = c.data.DirtyBytes(id);
+    dirty = c.DirtyOf(id);  // The truncation has committed or superseded the deferred attributes.
+    dirty.end = 0;          // Any remaining dirty data is below the new length.
     if (inode && request.kill_suid_gid) inode = c.DropForeignSetgid(caller, *std::move(inode));
   } else {
     inode = c.meta.Execute(request);

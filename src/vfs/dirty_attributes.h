@@ -2,9 +2,8 @@
 // which saves a round trip on a shared file system (see ADR 0021). This mount reports the new values in the
 // meantime.
 //
-// Timestamps that a program sets on a file with dirty data are deferred until that data is stored. Owner and
-// mode are deferred only while no other mount can observe the file. Otherwise the caller records them here
-// and flushes the file at once.
+// Timestamps that a program sets on a file with dirty data are deferred until that data is stored. For owner
+// and mode, the caller records them here and flushes the file at once.
 //
 // Thread-safe.
 #pragma once
@@ -35,13 +34,11 @@ class DirtyAttributes {
   // Replaces the file's dirty attributes. Returns false, and does nothing, while a commit is in flight.
   //
   // If `deferred`, they stay until the next flush; otherwise the caller flushes and then removes what
-  // remains. If the caller finds afterwards that the file has no dirty data, it must Remove() them. `stored`
-  // is the committed inode, for OwnerChangedSince().
-  bool Put(InodeId inode, const meta::SetAttrOp& attributes, bool deferred, const meta::Inode& stored) {
+  // remains. If the caller finds afterwards that the file has no dirty data, it must Remove() them.
+  bool Put(InodeId inode, const meta::SetAttrOp& attributes, bool deferred) {
     MutexLock lock(mu_);
     File& file = files_[inode];
     if (file.committing) return false;
-    if (!file.attributes) file.base_owner = OwnerOf(stored);
     file.attributes = attributes;
     file.deferred = deferred;
     any_ = true;
@@ -56,13 +53,6 @@ class DirtyAttributes {
     if (!both.ctime) both.ctime = attributes.ctime;
     file.attributes = both;
     file.deferred = any_ = true;
-  }
-  // Returns whether the committed owner or mode has changed since the file's attributes became dirty.
-  bool OwnerChangedSince(const meta::Inode& stored) const {
-    if (!any_) return false;
-    MutexLock lock(mu_);
-    auto it = files_.find(stored.id);
-    return it != files_.end() && it->second.base_owner && *it->second.base_owner != OwnerOf(stored);
   }
   // Drops a dirty mtime, because a later write supersedes it.
   void NoteWrite(InodeId inode) {
@@ -129,11 +119,8 @@ class DirtyAttributes {
   }
 
  private:
-  using Owner = std::array<uint32_t, 3>;
-  static Owner OwnerOf(const meta::Inode& inode) { return {inode.mode, inode.uid, inode.gid}; }
   struct File {
     std::optional<meta::SetAttrOp> attributes, sent;
-    std::optional<Owner> base_owner;  // The committed mode, uid and gid when the attributes became dirty.
     bool deferred = false, committing = false;
   };
   void Erase(std::unordered_map<InodeId, File>::iterator it) CURVEFS_REQUIRES(mu_) {

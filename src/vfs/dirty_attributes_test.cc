@@ -7,11 +7,6 @@ namespace {
 
 constexpr InodeId kAttrFile{7};
 
-meta::Inode Stored(uint32_t mode) {
-  return {.id = kAttrFile, .mode = mode};
-}
-const meta::Inode kStored = Stored(0644);
-
 meta::SetAttrOp Time(int64_t ns) {
   return {.inode = kAttrFile, .mtime = Timestamp{ns}};
 }
@@ -19,8 +14,8 @@ meta::SetAttrOp Time(int64_t ns) {
 TEST(DirtyAttributes, AreCommittedWithNextData) {
   DirtyAttributes dirty_attrs;
   EXPECT_EQ(dirty_attrs.Get(kAttrFile), std::nullopt);
-  ASSERT_TRUE(dirty_attrs.Put(kAttrFile, Time(1), true, kStored));
-  ASSERT_TRUE(dirty_attrs.Put(kAttrFile, Time(2), true, kStored));
+  ASSERT_TRUE(dirty_attrs.Put(kAttrFile, Time(1), true));
+  ASSERT_TRUE(dirty_attrs.Put(kAttrFile, Time(2), true));
   EXPECT_EQ(dirty_attrs.BeginCommit(kAttrFile)->mtime, Timestamp{2});
   EXPECT_EQ(dirty_attrs.Get(kAttrFile)->mtime, Timestamp{2}) << "they are reported until the commit finishes";
   dirty_attrs.EndCommit(kAttrFile, true);
@@ -30,9 +25,9 @@ TEST(DirtyAttributes, AreCommittedWithNextData) {
 TEST(DirtyAttributes, PutFailsWhileCommitIsInFlight) {
   DirtyAttributes dirty_attrs;
   EXPECT_EQ(dirty_attrs.BeginCommit(kAttrFile), std::nullopt);
-  EXPECT_FALSE(dirty_attrs.Put(kAttrFile, Time(1), true, kStored));
+  EXPECT_FALSE(dirty_attrs.Put(kAttrFile, Time(1), true));
   dirty_attrs.EndCommit(kAttrFile, false);
-  ASSERT_TRUE(dirty_attrs.Put(kAttrFile, Time(1), true, kStored));
+  ASSERT_TRUE(dirty_attrs.Put(kAttrFile, Time(1), true));
   dirty_attrs.BeginCommit(kAttrFile);
   dirty_attrs.EndCommit(kAttrFile, false);
   EXPECT_EQ(dirty_attrs.BeginCommit(kAttrFile)->mtime, Timestamp{1})
@@ -46,10 +41,10 @@ TEST(DirtyAttributes, PutFailsWhileCommitIsInFlight) {
 
 TEST(DirtyAttributes, OnlyDeferredAttributesAreListed) {
   DirtyAttributes dirty_attrs;
-  ASSERT_TRUE(dirty_attrs.Put(kAttrFile, {.inode = kAttrFile, .mode = 0600}, /*deferred=*/false, kStored));
+  ASSERT_TRUE(dirty_attrs.Put(kAttrFile, {.inode = kAttrFile, .mode = 0600}, /*deferred=*/false));
   EXPECT_EQ(dirty_attrs.GetDeferred(kAttrFile), std::nullopt);
   EXPECT_TRUE(dirty_attrs.Remove(kAttrFile).has_value());
-  ASSERT_TRUE(dirty_attrs.Put(kAttrFile, {.inode = kAttrFile, .mode = 0600}, /*deferred=*/true, kStored));
+  ASSERT_TRUE(dirty_attrs.Put(kAttrFile, {.inode = kAttrFile, .mode = 0600}, /*deferred=*/true));
   EXPECT_EQ(dirty_attrs.ListDeferred(), std::vector{kAttrFile});
   const auto waiting = dirty_attrs.GetDeferred(kAttrFile);
   ASSERT_TRUE(waiting.has_value());
@@ -64,7 +59,7 @@ TEST(DirtyAttributes, RestoreKeepsNewerValues) {
   DirtyAttributes dirty_attrs;
   dirty_attrs.Restore(kAttrFile, {.inode = kAttrFile, .mode = 0600});
   EXPECT_EQ(dirty_attrs.GetDeferred(kAttrFile)->mode, 0600u);
-  ASSERT_TRUE(dirty_attrs.Put(kAttrFile, {.inode = kAttrFile, .mode = 0640}, true, kStored));
+  ASSERT_TRUE(dirty_attrs.Put(kAttrFile, {.inode = kAttrFile, .mode = 0640}, true));
   dirty_attrs.BeginCommit(kAttrFile);
   dirty_attrs.Restore(kAttrFile, {.inode = kAttrFile, .mode = 0600, .uid = 7});
   dirty_attrs.EndCommit(kAttrFile, true);
@@ -72,19 +67,9 @@ TEST(DirtyAttributes, RestoreKeepsNewerValues) {
   EXPECT_EQ(dirty_attrs.GetDeferred(kAttrFile)->uid, 7u) << "the uid was not part of the commit";
 }
 
-TEST(DirtyAttributes, DetectsOwnerChangeByAnotherMount) {
-  DirtyAttributes dirty_attrs;
-  EXPECT_FALSE(dirty_attrs.OwnerChangedSince(kStored));
-  ASSERT_TRUE(dirty_attrs.Put(kAttrFile, {.inode = kAttrFile, .mode = 0600}, true, kStored));
-  ASSERT_TRUE(dirty_attrs.Put(kAttrFile, {.inode = kAttrFile, .mode = 0640}, true, Stored(0777)));
-  EXPECT_FALSE(dirty_attrs.OwnerChangedSince(kStored));
-  EXPECT_TRUE(dirty_attrs.OwnerChangedSince(Stored(0600)));
-}
-
 TEST(DirtyAttributes, AreCommittedOnceDespiteConcurrentWrite) {
   DirtyAttributes dirty_attrs;
-  ASSERT_TRUE(
-      dirty_attrs.Put(kAttrFile, {.inode = kAttrFile, .mode = 0600, .mtime = Timestamp{1}}, true, kStored));
+  ASSERT_TRUE(dirty_attrs.Put(kAttrFile, {.inode = kAttrFile, .mode = 0600, .mtime = Timestamp{1}}, true));
   dirty_attrs.BeginCommit(kAttrFile);
   dirty_attrs.NoteWrite(kAttrFile);
   dirty_attrs.EndCommit(kAttrFile, true);
@@ -94,8 +79,8 @@ TEST(DirtyAttributes, AreCommittedOnceDespiteConcurrentWrite) {
 TEST(DirtyAttributes, WriteSupersedesDirtyMtime) {
   DirtyAttributes dirty_attrs;
   dirty_attrs.NoteWrite(kAttrFile);
-  ASSERT_TRUE(dirty_attrs.Put(kAttrFile, {.inode = kAttrFile, .atime = Timestamp{3}, .mtime = Timestamp{1}},
-                              true, kStored));
+  ASSERT_TRUE(
+      dirty_attrs.Put(kAttrFile, {.inode = kAttrFile, .atime = Timestamp{3}, .mtime = Timestamp{1}}, true));
   dirty_attrs.NoteWrite(kAttrFile);
   EXPECT_EQ(dirty_attrs.Get(kAttrFile)->mtime, std::nullopt);
   EXPECT_EQ(dirty_attrs.Get(kAttrFile)->atime, Timestamp{3});

@@ -4,7 +4,6 @@
 #include <algorithm>
 #include <atomic>
 #include <optional>
-#include <thread>
 
 #include "base/blocking.h"
 #include "vfs/vfs_core.h"
@@ -17,10 +16,9 @@ constexpr uint64_t kChangeStep = kChunkSize;
 // Limits on attempts to read a range with a hole while the file keeps changing. Rereading a pure hole is
 // cheap, because it needs no object.
 constexpr int kMaxReadAttempts = 8, kMaxHoleReadAttempts = 100;
-constexpr uint64_t kMaxCopy = uint64_t{1} << 30;                     // Bytes per CopyFileRange call.
-constexpr Duration kMaxFlushDelay = std::chrono::milliseconds(100);  // The longest delay of a deferred flush.
-constexpr uint64_t kMaxDeferredBytes =
-    64 << 20;  // With more dirty bytes than this, close(2) does not defer its flush.
+constexpr uint64_t kMaxCopy = uint64_t{1} << 30;  // Bytes per CopyFileRange call.
+// With more dirty bytes than this, no data is deferred, which bounds what a recall has to wait for.
+constexpr uint64_t kMaxDeferredBytes = 32 << 20;
 // With its writeback cache the kernel refreshes the block count only at close. We invalidate it whenever
 // writeback passes a multiple of this many bytes.
 constexpr uint64_t kBlockCountStep = 64 << 10;
@@ -91,6 +89,7 @@ Result<Opened> VfsImpl::Open(const Caller& caller, InodeId id, int flags, bool k
     return opened;
   }
   if (c.options.read_only && (Writes(flags) || (flags & O_TRUNC) != 0)) return Fail(Code::kReadOnly);
+  RETURN_IF_ERROR(c.AwaitDiscard(id));
   // Commit deferred timestamps first, so that they cannot overwrite the access time of this open.
   if (c.dirty_attrs.Get(id)) c.FlushAttributes(id);
   const Core::Dirty dirty = c.DirtyOf(id);
@@ -142,6 +141,7 @@ Result<BufferList> VfsImpl::Read(InodeId id, HandleId handle, uint64_t offset, s
   }
   if (c.meta.shared()) c.pages.NoteRead(id, n);
   const auto file = c.files.Find(handle);
+  RETURN_IF_ERROR(c.AwaitDiscard(id));
   for (int attempt = 1;; ++attempt) {
     const uint64_t truncations = c.TruncationsOf(id);
     const Core::Dirty dirty = c.DirtyOf(id);
@@ -266,15 +266,16 @@ Status VfsImpl::Flush(InodeId inode, HandleId handle) {
   if (c.options.read_only || VirtualFiles::IsVirtual(inode)) return Status();
   RETURN_IF_ERROR(c.appender.Store(inode));
   auto may_wait = [&] {
-    if (c.options.deferred_flush == nullptr) return false;
+    // A reader has nothing to store, and must not fail because the writer's data is waiting for the store.
+    if (const auto file = c.files.Find(handle); file && !Writes(file->flags) && c.meta.IsDataDeferred(inode))
+      return true;
     // The data must be stored before the lock is released, and close(2) must report a failure.
     if (c.meta.HoldsLock(inode,
                          [](const meta::FileLock& held) { return held.type == meta::LockType::kWrite; }))
       return false;
     // O_TRUNC has already destroyed the old data, so the new data must not stay volatile.
     if (const auto file = c.files.Find(handle); file && file->truncated.exchange(false)) return false;
-    const auto known = c.meta.GetInode(inode);
-    return known && c.TryDeferFlush(*known);
+    return c.TryDefer(inode);
   };
   const bool store =
       !c.options.sync_close && c.options.store_close && c.data.DirtyEnd(inode) > 0 && !may_wait();
@@ -286,33 +287,22 @@ Status VfsImpl::Flush(InodeId inode, HandleId handle) {
   return file ? file->write_error.load() : Code::kOk;
 }
 
-// Small files go first, because they are stored inline and need no upload. Data that fails stays dirty, since
-// the file may have no handle to report the error to.
-Status VfsImpl::Store(std::vector<InodeId> inodes) {
-  constexpr size_t kConcurrency = 8;
-  std::ranges::partition(inodes, [&](InodeId id) { return core_->data.DirtyBytes(id) <= kStagedInlineMax; });
-  std::atomic<size_t> next = 0;
-  std::atomic<Code> failure = Code::kOk;
-  auto work = [&] {
-    for (size_t i = next++; i < inodes.size(); i = next++) {
-      const Status s = failure == Code::kOk ? core_->Flush(inodes[i], true) : Status();
-      if (!s.ok()) failure = s.code();
-      core_->CommitDeferredAttributes(inodes[i]);
-    }
-  };
-  std::vector<std::thread> others;
-  for (size_t i = 1; i < std::min(kConcurrency, inodes.size()); ++i) others.emplace_back(work);
-  work();
-  for (std::thread& other : others) other.join();
-  return failure.load();
+bool VfsImpl::Core::HasSpaceToDefer() const {
+  const data::DataStats stats = data.stats();
+  return stats.dirty_bytes + stats.flushing_bytes <= kMaxDeferredBytes;
 }
 
-bool VfsImpl::Core::TryDeferFlush(const meta::Inode& inode) {
-  if (data.stats().dirty_bytes > kMaxDeferredBytes ||
-      !options.deferred_flush->TryDefer(inode.id, inode.version))
-    return false;
-  data.FlushWithin(inode.id, kMaxFlushDelay);
-  return true;
+bool VfsImpl::Core::TryDefer(InodeId id) {
+  return meta.IsDelegated(id) && HasSpaceToDefer() &&
+         data.RunBetweenFlushes(id, [&] { return meta.DeferData(id, std::nullopt); });
+}
+
+std::vector<InodeId> VfsImpl::Core::StoreDeferred(std::span<const InodeId> ids, bool urgent) {
+  std::vector<InodeId> failed = data.FlushFiles(ids, urgent);
+  for (const InodeId id : ids) {
+    if (std::ranges::find(failed, id) == failed.end()) CommitDeferredAttributes(id);
+  }
+  return failed;
 }
 
 Status VfsImpl::Fsync(InodeId inode, HandleId handle, bool) {

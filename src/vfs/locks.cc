@@ -97,11 +97,7 @@ void VfsImpl::NotePagesInvalidated(const StalePages& stale) {
 void VfsImpl::Core::DiscardDirty(InodeId id, Code why) {
   const CancellationScope uninterruptible(nullptr);  // The data must not reach the store later.
   files.SetWriteError(id, why);
-  (void)data.MutateRange(id, 0, ~uint64_t{0}, [&] {
-    if (options.deferred_flush != nullptr)
-      options.deferred_flush->Stored(id);  // The file no longer has a deferred flush.
-    return Status();
-  });
+  (void)data.MutateRange(id, 0, ~uint64_t{0}, [] { return Status(); });
   AfterDiscard(id);
   pages.Invalidate(id);
 }
@@ -130,8 +126,9 @@ bool VfsImpl::ReleaseLocks(InodeId inode, uint64_t owner) {
 Status VfsImpl::Core::AppendShared(InodeId id, OpenFile* file, const BufferSlice& bytes, bool synced) {
   constexpr Duration kMaxBurstPause = std::chrono::milliseconds(2);  // The longest pause within a burst.
   constexpr uint64_t kMinBurstLength = 16;
-  if (file == nullptr || !options.gather_appends)
-    return appender.Append(id, bytes, /*gather=*/false, nullptr);
+  // Under a delegation, the write cache gathers the appends.
+  if (file == nullptr || !options.gather_appends || meta.IsDelegated(id))
+    return appender.Append(id, bytes, /*gather=*/false, file != nullptr ? &file->append_error : nullptr);
   const auto burst = refs.BurstOf(id);
   const uint64_t in_a_row = clock.Steady() - burst.ended > kMaxBurstPause ? 1 : burst.appends + 1;
   const bool gather =
@@ -149,12 +146,23 @@ Status VfsImpl::Core::LockEnd(InodeId id, bool locked) {
 }
 
 Status VfsImpl::Core::StoreAtEnd(InodeId id, const BufferSlice& bytes) {
-  const uint64_t dirty_end = data.DirtyEnd(id);
-  ASSIGN_OR_RETURN(const meta::Inode stored, meta.GetInode(id));
-  const uint64_t end = std::max(stored.length, dirty_end);
-  index.ExpectLength(id, stored.length);
-  Status s = BufferWrite(id, end, bytes, /*timed=*/true);
+  // The write below may wait for memory while it blocks the file's flushes, so the file must hold little.
+  constexpr uint64_t kMaxDirtyBytes = 1 << 20;
+  if (data.DirtyBytes(id) > kMaxDirtyBytes) RETURN_IF_ERROR(Flush(id, false));
+  uint64_t end = ~uint64_t{0};
+  bool deferred = false;
+  // No flush may commit the bytes before they are either deferred or conditional on the file's length.
+  Status s = data.MutateRange(id, 0, 0, [&]() -> Status {
+    const uint64_t dirty_end = data.DirtyEnd(id);
+    ASSIGN_OR_RETURN(const meta::Inode stored, meta.GetInode(id));
+    end = std::max(stored.length, dirty_end);
+    const Status written = BufferWrite(id, end, bytes, /*timed=*/true);
+    deferred = written.ok() && HasSpaceToDefer() && meta.DeferData(id, stored.version);
+    if (!deferred) index.ExpectLength(id, stored.length);
+    return written;
+  });
   pages.Invalidate(id);
+  if (deferred || end == ~uint64_t{0}) return s;
   if (s.ok()) s = data.Flush(id, true);
   // The next append uses the same offset, so these bytes must never be stored later.
   if (!s.ok()) {

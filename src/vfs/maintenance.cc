@@ -80,8 +80,8 @@ Duration VfsImpl::AttrTtl(const meta::Inode& inode) {
   return core_->meta.AttrTtl(inode);
 }
 
-bool VfsImpl::DentryLeaseHolds(InodeId parent, std::string_view name, InodeId dir) {
-  return core_->meta.DentryLeaseHolds(parent, name, dir);
+Duration VfsImpl::NameTtl(InodeId dir, std::string_view name, InodeId inode) {
+  return core_->meta.NameTtl(dir, name, inode);
 }
 
 void VfsImpl::WatchAttributes(client::AttributeWatcher watcher) {

@@ -149,8 +149,18 @@ Status VfsImpl::Rename(const Caller& caller, InodeId parent, std::string_view na
   // Programs replace a file by writing a new one and renaming it, often without fsync. Commit the data before
   // the rename, so that a crash leaves the old file or the new one, never an empty one.
   if (c.AnyDirty()) {
+    const uint64_t lost = c.meta.LostWriteCount();
     auto source = c.meta.Lookup(parent, name);
-    if (source && source->is_file()) RETURN_IF_ERROR(c.FlushFirst(source->id));
+    if (source && source->is_file()) {
+      RETURN_IF_ERROR(c.appender.Store(source->id));
+      // Deferred data keeps its place in the order of operations unless the store fails. That is not enough
+      // for a rename that destroys the old data.
+      const bool deferred = c.data.IsDirty(source->id) && c.meta.IsDelegated(source->id) &&
+                            !c.meta.Lookup(new_parent, new_name) && c.TryDefer(source->id);
+      if (!deferred) RETURN_IF_ERROR(c.FlushFirst(source->id));
+      if (c.meta.shared() && c.meta.LostWriteCount() != lost)
+        return {Code::kIo, "the file's data may have been lost; see the mount's log"};
+    }
   }
   meta::RenameOp request{.parent = parent,
                          .name = name,
@@ -206,17 +216,18 @@ Status VfsImpl::ReadDir(InodeId id, uint64_t cookie, bool attributes,
   const bool in_trash = c.trash.IsTrashDirectory(id);
   for (uint32_t page = kFirstPage;; page = std::min(page * 2, kLastPage)) {
     const bool dirty = c.AnyDirty();
-    ASSIGN_OR_RETURN(auto listed, c.meta.List(id, cookie, page, attributes));
+    ASSIGN_OR_RETURN(auto listed, c.meta.Execute(meta::ReadDirOp{id, cookie, page, attributes,
+                                                                 /*skip_delegated_inodes=*/true}));
     for (auto& l : listed) {
       DirEntry e{l.name, l.dentry.inode, l.dentry.type, l.cookie, nullptr};
       Entry entry;
-      if (attributes) {
+      if (l.inode.id && attributes) {
         entry = c.MakeEntry(std::move(l.inode), dirty);
         entry.cacheable = !in_trash && !c.trash.IsName(id, l.name);
         e.entry = &entry;
       }
       if (!visit(e)) {
-        if (attributes) Forget(l.dentry.inode, 1);
+        if (e.entry != nullptr) Forget(l.dentry.inode, 1);
         return Status();
       }
       cookie = l.cookie;

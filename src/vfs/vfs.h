@@ -23,7 +23,6 @@
 #include "base/ids.h"
 #include "base/limits.h"
 #include "base/status.h"
-#include "client/delegation/deferred_flush.h"
 #include "client/meta_client.h"
 #include "data/data_cache.h"
 #include "meta/file_locks.h"
@@ -115,10 +114,8 @@ enum : uint32_t { kFallocKeepSize = 1, kFallocPunchHole = 2, kFallocZeroRange = 
 
 struct VfsOptions {
   bool read_only = false;
-  bool sync_close = false;   // close(2) is as durable as fsync(2).
-  bool store_close = false;  // close(2) stores dirty data, so that other mounts see it.
-  // With `store_close`, decides which files may be stored after close(2) returns. Null means none.
-  client::DeferredFlush* deferred_flush = nullptr;
+  bool sync_close = false;      // close(2) is as durable as fsync(2).
+  bool store_close = false;     // close(2) stores or defers dirty data, so that other mounts see it.
   bool gather_appends = false;  // On a shared file system, batches bursts of O_APPEND writes.
   bool direct_io = false;       // On a shared file system, bypasses the kernel's page cache.
   // True if the kernel's writeback cache is on. The kernel then maintains mtime and ctime, and sends them
@@ -221,8 +218,6 @@ class Vfs {
   virtual Status ThrottleWriter() = 0;
   // Called for close(2) of each descriptor that refers to the handle.
   virtual Status Flush(InodeId inode, HandleId handle) = 0;
-  // Stores the dirty data of these files, which need not be open. Data that cannot be stored stays dirty.
-  virtual Status Store(std::vector<InodeId> inodes) = 0;
   // Makes the file durable. If acknowledged writes were lost, fails once for each handle.
   virtual Status Fsync(InodeId inode, HandleId handle, bool data_only) = 0;
   virtual Status SyncFs() = 0;
@@ -276,8 +271,8 @@ class Vfs {
   virtual std::optional<Timestamp> MtimeForReader(const meta::Inode& now) = 0;
   // Records that these attributes are about to be sent to the kernel, and returns how long it may cache them.
   virtual Duration AttrTtl(const meta::Inode& inode) = 0;
-  // Returns whether the dentry of directory `dir` is covered by a lease as well. Call after AttrTtl().
-  virtual bool DentryLeaseHolds(InodeId parent, std::string_view name, InodeId dir) = 0;
+  // Returns how long the name of `inode` in `dir` may be cached; see CoherenceClient::NameTtl.
+  virtual Duration NameTtl(InodeId dir, std::string_view name, InodeId inode) = 0;
   // Registers callbacks for lease recalls. An empty watcher unregisters them and waits for running calls.
   virtual void WatchAttributes(client::AttributeWatcher watcher) = 0;
   // Registers a callback for each directory that the Vfs modifies without a request from the kernel. Null

@@ -9,6 +9,7 @@
 #include "base/blocking.h"
 #include "base/cancellation.h"
 #include "base/log.h"
+#include "client/rpc/pause.h"
 #include "meta/acl.h"
 
 namespace curvefs::vfs {
@@ -30,25 +31,6 @@ Result<std::vector<meta::ChunkRecord>> MetaChunkIndex::Records(InodeId inode, ui
   return meta_.GetChunkRecords(inode, offset, len);
 }
 
-Result<std::optional<uint64_t>> MetaChunkIndex::MayAppend(InodeId id) {
-  if (deferred_flush_ == nullptr) return std::nullopt;
-  const auto may = deferred_flush_->MayStore(id, [&](bool exposed) -> Result<uint64_t> {
-    ASSIGN_OR_RETURN(const meta::Inode inode, meta_.GetInode(id));
-    // The data version does not cover owner and mode, so check those separately.
-    if (exposed && dirty_attrs_.OwnerChangedSince(inode)) (void)dirty_attrs_.Remove(id);
-    return inode.version;
-  });
-  if (may || (may.error().code() != Code::kStale && may.error().code() != Code::kNotFound)) return may;
-  (void)written_.Forget(id);
-  (void)dirty_attrs_.Remove(id);
-  if (may.error().code() == Code::kStale) lost_(id);
-  return Fail(Code::kNotFound);
-}
-
-void MetaChunkIndex::Clean(InodeId id) {
-  if (deferred_flush_ != nullptr) deferred_flush_->Stored(id);
-}
-
 // The data can never be committed and would occupy the write cache permanently. Open handles report the loss.
 Status MetaChunkIndex::DiscardOutOfScope(InodeId id) {
   LogError("discarded dirty data because the file was moved out of the directory that the token grants",
@@ -67,7 +49,6 @@ Result<std::vector<MetaChunkIndex::Appended>> MetaChunkIndex::Append(std::vector
                         .written = written_.Get(file.inode),
                         .base_fingerprint = file.base_fingerprint,
                         .length = ExpectedLength(file.inode),
-                        .version = file.version,
                         .attributes = meta_.shared() ? dirty_attrs_.BeginCommit(file.inode) : std::nullopt});
   }
   auto sent = [&](size_t i, bool stored) {
@@ -97,8 +78,6 @@ Result<std::vector<MetaChunkIndex::Appended>> MetaChunkIndex::Append(std::vector
       continue;
     }
     if (requests[i].written) written_.MarkCommitted(requests[i].inode, *requests[i].written);
-    if (deferred_flush_ != nullptr)
-      deferred_flush_->Changed(requests[i].inode, reply->inode.length, 1, reply->inode.version);
     sent(i, true);
     if (requests[i].length) {
       MutexLock lock(lengths_mu_);
@@ -158,6 +137,22 @@ Result<ObjectId> MetaChunkIndex::AllocateObjectIds(uint32_t n) {
   return first;
 }
 
+bool VfsImpl::Core::HasLostData(InodeId inode) {
+  if (!meta.shared() || data.DirtyEnd(inode) == 0) return false;
+  // A mount that was frozen notices that it is fenced when it next relies on the delegation.
+  if (meta.IsDataDeferred(inode)) (void)meta.GetInode(inode);
+  return meta.CheckLocks(inode).code() == Code::kFenced;
+}
+
+Status VfsImpl::Core::AwaitDiscard(InodeId inode) {
+  constexpr int kMaxPolls = 2'000;
+  for (int polls = 0; HasLostData(inode); ++polls) {
+    if (polls == kMaxPolls) return {Code::kIo, "earlier writes to the file were lost; see the mount's log"};
+    client::PauseFor(std::chrono::milliseconds(5));
+  }
+  return {};
+}
+
 Result<meta::Inode> VfsImpl::Core::Attributes(InodeId id) {
   if (VirtualFiles::IsVirtual(id)) return virtuals.Get(id);
   const Dirty dirty = DirtyOf(id);
@@ -173,10 +168,6 @@ bool IsPlain(const meta::Inode& inode) {
   return (inode.mode & (S_ISUID | S_ISGID)) == 0 && (inode.flags & meta::kHasXattrs) == 0;
 }
 
-bool SetsOwner(const meta::SetAttrOp& change) {
-  return change.mode || change.uid || change.gid;
-}
-
 }  // namespace
 
 std::optional<uint32_t> VfsImpl::Core::ModeInsteadOfAcl(InodeId id, std::string_view value) {
@@ -187,35 +178,10 @@ std::optional<uint32_t> VfsImpl::Core::ModeInsteadOfAcl(InodeId id, std::string_
   return (inode->mode & S_ISVTX) | meta::ModeOf(*acl);
 }
 
-bool VfsImpl::Core::CanDeferOwnerChange(const meta::SetAttrOp& request) {
-  const InodeId id = request.inode;
-  if (options.deferred_flush == nullptr || !written.Get(id) || data.DirtyEnd(id) == 0) return false;
-  const auto had = dirty_attrs.Get(id);
-  if (!SetsOwner(request) && !(had && SetsOwner(*had))) return false;
-  const auto inode = meta.GetInode(id);
-  return inode && inode->length == 0 && inode->bytes == 0 && IsPlain(*inode) &&
-         (request.mode.value_or(0) & (S_ISUID | S_ISGID)) == 0 && TryDeferFlush(*inode);
-}
-
-bool VfsImpl::Core::DeferOwnerChange(const meta::SetAttrOp& request) {
-  const InodeId id = request.inode;
-  const auto stored = meta.GetInode(id);
-  if (!stored) return false;
-  const auto had = dirty_attrs.Get(id);
-  meta::SetAttrOp set = request;
-  if (had) MergeEarlier(*had, &set);
-  if (!set.ctime) set.ctime = clock.Wall();
-  if (!dirty_attrs.Put(id, set, /*deferred=*/true, *stored))
-    return false;  // A commit without them is in flight.
-  if (CanDeferOwnerChange(request)) return true;
-  // A flush ran concurrently. If the attributes are gone, it committed them.
-  if (!dirty_attrs.Remove(id)) return true;
-  if (had) dirty_attrs.Restore(id, *had);
-  return false;
-}
-
 Result<bool> VfsImpl::Core::SetAttributesWithData(meta::SetAttrOp* request) {
   const InodeId id = request->inode;
+  // Under a delegation, a mutation of its own costs less than a flush. An mtime must follow the data anyway.
+  if (!request->mtime && !request->atime && meta.IsDelegated(id)) return false;
   bool noted = false;
   if (written.Get(id) && data.DirtyEnd(id) > 0) {
     ASSIGN_OR_RETURN(const meta::Inode inode, meta.GetInode(id));
@@ -228,7 +194,7 @@ Result<bool> VfsImpl::Core::SetAttributesWithData(meta::SetAttrOp* request) {
     const bool times_only = same && (IsPlain(inode) || !(set.uid || set.gid || set.kill_suid_gid));
     if (times_only) set = {.inode = id, .atime = set.atime, .mtime = set.mtime};
     if (!set.ctime) set.ctime = clock.Wall();
-    noted = dirty_attrs.Put(id, set, times_only, inode);  // Fails if a commit is in flight.
+    noted = dirty_attrs.Put(id, set, times_only);  // Fails if a commit is in flight.
     if (noted && times_only && written.Get(id)) return true;
     (void)data.Flush(id, true);
   }
@@ -276,7 +242,6 @@ void VfsImpl::Core::PurgeOrphan(InodeId inode) {
   data.Forget(inode);
   (void)written.Forget(inode);
   (void)dirty_attrs.Remove(inode);
-  if (options.deferred_flush != nullptr) options.deferred_flush->Stored(inode);
   meta.ReleaseOrphan(inode);
 }
 
@@ -336,16 +301,12 @@ Result<meta::Inode> VfsImpl::Core::Truncate(meta::SetAttrOp request) {
       MergeEarlier(*waiting, &request);
       request.mtime = mtime;
     }
-    uint64_t steps = 0;
     do {  // A file with very many records is truncated in several steps.
       reply = meta.Execute(request);
       if (!reply) return reply.error();
       pages.NoteAttributes(*reply);
-      ++steps;
     } while (reply->length > size);
     if (waiting) dirty_attrs.MarkCommitted(request.inode, *waiting);
-    if (options.deferred_flush != nullptr)
-      options.deferred_flush->Changed(request.inode, size, steps, reply->version);
     return Status();
   });
   if (!truncated.ok()) return Fail(truncated);

@@ -229,20 +229,13 @@ class VirtualFiles {
 // Implements data::ChunkIndex on top of the metadata client. Allocates object ids in runs. Thread-safe.
 class MetaChunkIndex final : public data::ChunkIndex {
  public:
-  // `deferred_flush` may be null. `lost` is called when a file's dirty data is discarded because it can no
+  // `lost` is called when a file's dirty data is discarded because it can no
   // longer be committed.
   MetaChunkIndex(client::MetaClient& meta, DirtyMtimes& written, PageCacheTracker& pages,
-                 DirtyAttributes& dirty_attrs, client::DeferredFlush* deferred_flush,
-                 std::function<void(InodeId)> lost)
-      : meta_(meta),
-        written_(written),
-        pages_(pages),
-        dirty_attrs_(dirty_attrs),
-        deferred_flush_(deferred_flush),
-        lost_(std::move(lost)) {}
+                 DirtyAttributes& dirty_attrs, std::function<void(InodeId)> lost)
+      : meta_(meta), written_(written), pages_(pages), dirty_attrs_(dirty_attrs), lost_(std::move(lost)) {}
   Result<std::vector<meta::ChunkRecord>> Records(InodeId inode, uint64_t offset, uint64_t len) override;
-  Result<std::optional<uint64_t>> MayAppend(InodeId inode) override;
-  void Clean(InodeId inode) override;
+  bool IsDeferred(InodeId inode) override { return meta_.IsDataDeferred(inode); }
   Result<std::vector<Appended>> Append(std::vector<FileRecords> files) override;
   Result<std::vector<Status>> Replace(std::vector<Replacement> chunks) override;
   std::vector<meta::SharedObject> NextUnderusedPacks(uint32_t max) override {
@@ -268,7 +261,6 @@ class MetaChunkIndex final : public data::ChunkIndex {
   DirtyMtimes& written_;
   PageCacheTracker& pages_;
   DirtyAttributes& dirty_attrs_;
-  client::DeferredFlush* const deferred_flush_;
   const std::function<void(InodeId)> lost_;
   Mutex lengths_mu_;  // No other mutex is acquired while this one is held.
   std::map<InodeId, uint64_t> lengths_ CURVEFS_GUARDED_BY(lengths_mu_);
@@ -297,7 +289,7 @@ struct VfsImpl::Core final : Appender::Target {
         high_latency_store(d.high_latency_store),
         inline_max(d.inline_max),
         clock(c),
-        index(m, written, pages, dirty_attrs, options.deferred_flush,
+        index(m, written, pages, dirty_attrs,
               [this](InodeId id) {
                 files.SetWriteError(id, Code::kIo);
                 pages.Invalidate(id);
@@ -307,8 +299,14 @@ struct VfsImpl::Core final : Appender::Target {
               [this](InodeId dir) { NotifyDirectoryChanged(dir); }),
         control(options.control) {
     meta.WatchLocks([this](InodeId id) { HandleLostLock(id); });
+    meta.HandleDeferredData(
+        {.store = [this](std::span<const InodeId> ids, bool urgent) { return StoreDeferred(ids, urgent); },
+         .discard = [this](InodeId id) { DiscardDirty(id, Code::kIo); }});
   }
-  ~Core() override { meta.WatchLocks(nullptr); }
+  ~Core() override {
+    meta.HandleDeferredData({});
+    meta.WatchLocks(nullptr);
+  }
 
   client::MetaClient& meta;
   object::ObjectStore& objects;
@@ -352,8 +350,14 @@ struct VfsImpl::Core final : Appender::Target {
     std::optional<Timestamp> written;
     std::optional<meta::SetAttrOp> dirty_attrs;
   };
+  // Returns whether the file has dirty data that was lost with a delegation or a lock. Such data is discarded
+  // in the background. It must be ignored until then, because another mount may have changed the file.
+  bool HasLostData(InodeId inode);
+  // Waits until such data is gone. Returns kIo if that takes too long.
+  Status AwaitDiscard(InodeId inode);
   Dirty DirtyOf(InodeId inode) {
     (void)appender.Store(inode);
+    if (HasLostData(inode)) return {};
     const uint64_t end = data.DirtyEnd(inode);
     return {.end = end,
             .bytes = end == 0 ? 0 : data.DirtyBytes(inode),
@@ -380,12 +384,6 @@ struct VfsImpl::Core final : Appender::Target {
   }
   // Returns the inode with its uncommitted state applied.
   Result<meta::Inode> Attributes(InodeId inode);
-  // Returns whether a change of owner or mode can be deferred until the file's data is stored. That requires
-  // that no data is committed yet, which the old permissions could expose, and that the file's flush can be
-  // deferred. If it returns true, other mounts wait for that flush.
-  bool CanDeferOwnerChange(const meta::SetAttrOp& request);
-  // Returns false if the change can no longer be deferred.
-  bool DeferOwnerChange(const meta::SetAttrOp& request);
   // Sets attributes in the same mutation as the file's dirty data. Timestamps are deferred; anything else
   // flushes the file. If it returns false, the caller must commit `*request`, into which earlier deferred
   // attributes have been merged.
@@ -400,7 +398,7 @@ struct VfsImpl::Core final : Appender::Target {
   // Call after some or all of a file's dirty data was discarded.
   void AfterDiscard(InodeId inode);
   Result<Opened> MakeOpenedFile(const meta::Inode& inode, int flags);  // `inode` must be current.
-  // Like DataCache::Flush(), but retries once if the version check of a deferred flush fails.
+  // Like DataCache::Flush(), but retries once if another mount has modified the file concurrently.
   Status Flush(InodeId id, bool durable_soon);
   // Flushes the file before a mutation that must not be committed without its data. Where an upload would be
   // slow, small files are stored inline.
@@ -425,8 +423,11 @@ struct VfsImpl::Core final : Appender::Target {
   // Discards the file's dirty data. Its writable handles report `why`.
   void DiscardDirty(InodeId id, Code why);
   void HandleLostLock(InodeId id);  // Called when the session lost a write lock on the file.
-  // Returns whether the flush of the file may be deferred, and schedules it if so.
-  bool TryDeferFlush(const meta::Inode& inode);
+  // Tries to defer the commit of the file's dirty data; see CoherenceClient::DeferData.
+  bool TryDefer(InodeId id);
+  bool HasSpaceToDefer() const;
+  // Implements DeferredDataHandler::store.
+  std::vector<InodeId> StoreDeferred(std::span<const InodeId> ids, bool urgent);
   // Returns whether the file may have capabilities (security.capability), which a write must remove.
   bool HasCapabilities(const meta::Inode& inode, HandleId handle);
   // Adds data to the write cache. With `timed`, the write gets its own mtime, which is committed with it.

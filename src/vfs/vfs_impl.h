@@ -94,7 +94,6 @@ class VfsImpl final : public Vfs {
   bool WritersMustWait() override;
   Status ThrottleWriter() override;
   Status Flush(InodeId inode, HandleId handle) override;
-  Status Store(std::vector<InodeId> inodes) override;
   Status Fsync(InodeId inode, HandleId handle, bool data_only) override;
   Status SyncFs() override;
   bool Release(InodeId inode, HandleId handle) override;
@@ -118,7 +117,7 @@ class VfsImpl final : public Vfs {
   void NotePagesInvalidated(const StalePages& stale) override;
   std::optional<Timestamp> MtimeForReader(const meta::Inode& now) override;
   Duration AttrTtl(const meta::Inode& inode) override;
-  bool DentryLeaseHolds(InodeId parent, std::string_view name, InodeId dir) override;
+  Duration NameTtl(InodeId dir, std::string_view name, InodeId inode) override;
   void WatchAttributes(client::AttributeWatcher watcher) override;
   void WatchDirectories(std::function<void(InodeId)> watcher) override;
   void SetRemountedReadOnly(bool read_only) override;

@@ -218,7 +218,7 @@ def partitioned_fs(cluster, module_box):
     fs.assert_clean_after_gc()
 
 
-@pytest.fixture(params=["two-mounts", full("write-lease"), full("four-mounts")])
+@pytest.fixture(params=["two-mounts", full("sync-metadata"), full("four-mounts")])
 def layout(request):
     """Selects the configuration of `mounts`. A test can override the list with pytest.mark.parametrize."""
     return request.param
@@ -229,7 +229,7 @@ def mounts(request, box, layout):
     """New mounts of a shared file system.
 
     The layout "four-mounts" has four mounts of `partitioned_fs`. The others have two mounts of the file system
-    of `metaservers`, with the option --write-lease or --direct-io if the layout is named so.
+    of `metaservers`, with the option --sync-metadata or --direct-io if the layout is named so.
     """
     if layout == "four-mounts":
         shared = request.getfixturevalue("partitioned_fs")

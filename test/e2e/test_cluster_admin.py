@@ -160,11 +160,11 @@ def test_deletions_into_one_trash_directory_cause_few_recalls(box, cluster):
         create_empty_files(directory, 21)
     for directory in directories:
         (directory / "0").unlink()
-    before = a.counter("meta_lease_news")
+    before = a.counter("meta_lease_recalls")
     for i in range(1, 21):
         for directory in directories:
             (directory / str(i)).unlink()
-    assert a.counter("meta_lease_news") - before <= 30
+    assert a.counter("meta_lease_recalls") - before <= 30
 
 
 def test_new_mount_purges_only_expired_trash(box, cluster):

@@ -4,6 +4,7 @@ import os
 import pytest
 
 from harness import disks
+from harness.filesystem import acquire_delegation
 from harness.messages import expect_message
 from harness.util import (KIB, MIB, OPERATION_FAILED, disk_usage, files_below, has_data, wait_until,
                           write_in_synced_pieces, write_synced)
@@ -78,9 +79,8 @@ def test_deep_fsck_requires_the_passphrase(box, encrypted_fs, key_option, wrong_
 
 def test_small_blocks_and_chunks(box, cluster):
     fs = cluster.create_fs(box, "--block-size", "256K", "--chunk-size", "1M")
-    with fs.mount("--write-lease") as a:
-        for i in range(6):  # enough mutations to acquire the write lease
-            (a / str(i)).touch()
+    with fs.mount() as a:
+        acquire_delegation(a)
         (box / "text").write_bytes(TEXT)
         for directory in (box.path, a):
             box.shell(f"""

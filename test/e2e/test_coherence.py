@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from harness.filesystem import counter_at
+from harness.filesystem import acquire_delegation, counter_at, wait_until_cheap
 from harness.sandbox import join_all
 from harness.util import (GUEST, MIB, create_empty_files, full, has_data, mode_of, opened, raises_errno, sample_tree,
                           wait_until)
@@ -230,22 +230,6 @@ def test_punching_a_huge_range_skips_existing_holes(box, views):
     (views[0] / "f").unlink()
 
 
-def wait_until_cheap(mount, counter, action, limit):
-    """Repeats `action` until it adds at most `limit` to the counter.
-
-    One attempt can be expensive because a lease expires on a busy machine. Without caching, all are.
-    """
-    costs = []
-
-    def attempt():
-        before = mount.counter(counter)
-        action()
-        costs.append(mount.counter(counter) - before)
-        return costs[-1] <= limit
-
-    wait_until(attempt, lambda: f"{counter} grows by at most {limit}; it grew by {costs[-10:]}")
-
-
 def test_read_lease_serves_repeated_stats(mounts, views):
     (views[0] / "f").touch()
     wait_until_cheap(mounts[0], "meta_calls", lambda: [os.stat(views[0] / "f") for _ in range(1000)], 100)
@@ -272,7 +256,7 @@ def test_long_listing_fetches_attributes_in_batches(box, mounts, views, scale):
 
 
 # Dentry leases let the kernel resolve directories on its own. These tests also run with several partitions.
-also_partitioned = pytest.mark.parametrize("layout", ["two-mounts", full("write-lease"), "four-mounts"])
+also_partitioned = pytest.mark.parametrize("layout", ["two-mounts", full("sync-metadata"), "four-mounts"])
 
 
 @also_partitioned
@@ -340,11 +324,10 @@ def test_directory_moved_by_the_other_mount_can_be_moved_again(views, scale):
         shutil.rmtree(first / "q")
 
 
-@pytest.mark.parametrize("layout", ["write-lease"])
-def test_holder_of_the_write_lease_sees_a_moved_directory(mounts, views):
+@pytest.mark.parametrize("layout", ["two-mounts"])
+def test_holder_of_a_delegation_sees_a_moved_directory(views):
+    acquire_delegation(views[0])
     (views[0] / "a").mkdir()
-    wait_until(lambda: os.utime(views[0]) or mounts[0].counter("write_lease_held"),
-               "the mount acquires the write lease", interval=0)
     (views[0] / "a/b").mkdir()
     (views[1] / "a/b").rename(views[1] / "b")
     assert_missing(views[0] / "a/b")

@@ -1,26 +1,28 @@
 """Data and attributes that a mount stores late, and what another mount sees of them.
 
-A mount that is the only active one takes a lease (the content lease, or the write lease with --write-lease).
-It then stores closed files in batches, together with the attributes that were set while they were open.
+A mount that holds the delegation on a directory stores its closed files in batches, together with the attributes
+that were set while they were open.
 """
 import contextlib
-import math
 import os
 import random
 import struct
-import tempfile
 import time
 
 import pytest
 
+from harness.filesystem import acquire_delegation
 from harness.sandbox import ANY_FAILURE
 from harness.system import frozen
-from harness.util import MIB, full, has_data, wait_until
-
-pytestmark = pytest.mark.parametrize("layout", ["two-mounts", full("write-lease")])
+from harness.util import MIB, has_data, wait_until
 
 OLD_TIME = 1_000_000_000
 ACL = "system.posix_acl_access"
+
+
+@pytest.fixture
+def layout():
+    return "two-mounts"
 
 
 def matches(path, data):
@@ -36,11 +38,8 @@ def wait_until_unstored_below(mount, size):
 
 
 def write_until_deferred(mount, directory, seed):
-    """Writes, appends to and renames files until 20 of them were deferred. Returns their data by name."""
+    """Writes, appends to and renames files until some of them are deferred. Returns their data by name."""
     rng, files = random.Random(seed), {}
-
-    def deferred_files():
-        return sum(value for name, value in mount.stats().items() if name.endswith("_lease_files"))
 
     def write_ten_files():
         for _ in range(10):
@@ -56,10 +55,9 @@ def write_until_deferred(mount, directory, seed):
             else:
                 (directory / name).write_bytes(data)
                 files[name] = data
-        return deferred_files() >= target
+        return len(files) >= 20 and mount.counter("delegation_deferred_files") > 0
 
     directory.mkdir(exist_ok=True)
-    target = deferred_files() + 20
     wait_until(write_ten_files, "the mount defers files", interval=0.02)
     return files
 
@@ -104,12 +102,12 @@ def test_stopped_mount_neither_blocks_nor_overwrites_the_other(box, mounts, view
     with frozen(mounts[0].pid):
         began = time.monotonic()
         os.listdir(views[1])
-        assert time.monotonic() - began < 15  # the lease lasts a few seconds, the session 30
+        assert time.monotonic() - began < 15  # the holder is fenced after 7 s; its session would last 30 s
         (views[1] / "both").write_bytes(b"later data")
     time.sleep(3)  # by now, the deferred data has been stored or discarded
     assert matches(views[0] / "both", b"later data")
     assert matches(views[1] / "both", b"later data")
-    if mounts[0].stats().get("write_lease_lost"):  # the next sync reports the loss once
+    if mounts[0].counter("delegation_lost_operations"):  # the next sync reports the loss once
         box.run("sync", mounts[0], code=ANY_FAILURE)
     (views[0] / "after").write_bytes(b"still works")
     assert matches(views[1] / "after", b"still works")
@@ -118,29 +116,17 @@ def test_stopped_mount_neither_blocks_nor_overwrites_the_other(box, mounts, view
 class Unpacker:
     """Creates files as tar does, and checks them on both mounts.
 
-    If `alone` is set, the first mount holds its lease, and the checks on the second are postponed to finish().
+    If `alone` is set, the first mount holds the delegation, and the checks on the second are postponed to finish().
     """
 
-    def __init__(self, mount, views, layout, alone):
+    def __init__(self, mount, views, alone):
         self.mount, self.views, self.alone = mount, views, alone
-        self.write_lease = layout == "write-lease"
         self.open_files = contextlib.ExitStack()
         self._postponed = []
 
-    def _acquire_lease(self):
-        def write_files():
-            if self.mount.counter("write_lease_held" if self.write_lease else "content_lease_held"):
-                return True
-            for _ in range(10):
-                with tempfile.NamedTemporaryFile(dir=self.views[0]) as file:
-                    file.write(b"x")
-            return False
-
-        wait_until(write_files, "the mount acquires its lease", interval=0)
-
     def create(self, name="f", mode=0o600):
         if self.alone:
-            self._acquire_lease()
+            acquire_delegation(self.views[0])
         return OpenFile(self, name, mode)
 
     def on_other_mount(self, check):
@@ -213,8 +199,8 @@ def can_open(path):
 
 
 @pytest.fixture(params=["alone", "observed"])
-def unpacker(request, box, mounts, views, layout):
-    result = Unpacker(mounts[0], views, layout, alone=request.param == "alone")
+def unpacker(request, box, mounts, views):
+    result = Unpacker(mounts[0], views, alone=request.param == "alone")
     with result.open_files:
         yield result
     if not box.failed:
@@ -251,10 +237,15 @@ def wait_until_cheap(unpacker, set_attributes, count, limit):
     return wait_until(create_file, lambda: f"files need fewer than {limit} requests: {requests[-100:]}", interval=0)
 
 
-def test_unpacking_needs_few_requests(unpacker, scale):
-    # A mount that has tried to acquire the write lease has dropped its cached names.
-    expected = 1 if unpacker.alone else 3 if unpacker.write_lease else 2
-    wait_until_cheap(unpacker, lambda file: file.restore_attributes(owner=0), scale(10, 100), 1.5 * expected)
+# Without delegations, a file needs one request for its creation and one for its data and attributes.
+request_limits = pytest.mark.parametrize("layout, unpacker, limit",
+                                         [("two-mounts", "alone", 0.5), ("sync-metadata", "observed", 3)],
+                                         indirect=["unpacker"])
+
+
+@request_limits
+def test_unpacking_needs_few_requests(unpacker, limit, scale):
+    wait_until_cheap(unpacker, lambda file: file.restore_attributes(owner=0), scale(10, 100), limit)
 
 
 def test_fsync_stores_the_attributes(unpacker):
@@ -273,6 +264,15 @@ def test_later_write_overrides_the_restored_time(unpacker):
     file.close()
     file.expect(mode=0o640)
     file.expect_on_other_mount(lambda path: path.stat().st_mtime > began - 60)
+
+
+def test_truncation_overrides_a_deferred_time(unpacker):
+    file = unpacker.create()
+    file.close()
+    os.utime(file.path, (OLD_TIME, OLD_TIME))
+    os.truncate(file.path, 3)
+    assert file.path.stat().st_mtime > OLD_TIME
+    file.expect_on_other_mount(lambda path: path.stat().st_mtime > OLD_TIME)
 
 
 def test_write_and_chown_clear_set_id_bits(unpacker):
@@ -305,12 +305,12 @@ def test_acl_overrides_a_deferred_mode(unpacker):
     file.expect_on_other_mount(lambda path: os.getxattr(path, ACL) == acl)
 
 
-def test_acl_that_equals_a_mode_is_deferred_like_one(unpacker, scale):
+def test_acl_that_equals_a_mode_is_applied_like_one(unpacker, scale):
     def set_attributes(file):
         os.utime(file.fd, (OLD_TIME, OLD_TIME))
         os.setxattr(file.fd, ACL, encode_acl((1, 7, -1), (4, 5, -1), (32, 1, -1)))
 
-    file = wait_until_cheap(unpacker, set_attributes, scale(10, 30), 2.5 if unpacker.alone else math.inf)
+    file = wait_until_cheap(unpacker, set_attributes, scale(10, 30), 0.5)
     file.expect(mode=0o751, mtime=OLD_TIME)
 
 

@@ -15,7 +15,7 @@ import pytest
 
 from harness import system
 from harness.cluster import METASERVERS, Cluster
-from harness.util import DEADLINE, full, mode_of, opened
+from harness.util import DEADLINE, full, mode_of, opened, wait_until
 
 WORKERS = 4
 
@@ -157,6 +157,7 @@ class LeaseCheck:
         mount = self.mounts[0]
         with self._pause:
             time.sleep(0.5)  # lets the calls in progress finish
+            wait_until(lambda: self.mounts[1].counter("delegation_held") == 0, "the mount returns its delegations")
             with system.frozen(self.mounts[1].pid):
                 began = time.monotonic()
                 for i in range(20):
@@ -177,7 +178,7 @@ class LeaseCheck:
             self._signal_metaserver(name, kill=fault == "kill", seconds=0 if fault == "kill" else 1.5)
 
     def run_on_both_mounts(self, seconds, faults=True, max_delay=6):
-        """`max_delay` is the time in seconds that a stopped mount may hold up the other."""
+        """`max_delay` is the time in seconds that a stopped, idle mount may hold up the other."""
         with contextlib.ExitStack() as stack:
             for worker in range(WORKERS):
                 (self.mounts[0] / f"w{worker}").mkdir()
@@ -196,7 +197,7 @@ class LeaseCheck:
                 time.sleep(1)
 
     def run_on_one_mount(self):
-        """Changes names on one mount, which then holds the write lease, while the metaservers fail in turn."""
+        """Changes names on one mount, which then holds delegations, while the metaservers fail in turn."""
         acknowledged = [{} for _ in range(8)]  # the inode number of each name, for each thread
 
         def create_rename_unlink(thread):
@@ -231,13 +232,13 @@ def test_changes_are_visible_at_once_despite_faults(box, seed, partitions, secon
 
 
 @pytest.mark.full
-def test_write_lease_loses_nothing_despite_faults(box, seed):
-    check = LeaseCheck(box, seed, options=[["--write-lease"]] * 2)
+@pytest.mark.parametrize("partitions", [1, 3])
+def test_delegations_lose_nothing_despite_server_faults(box, seed, partitions):
+    check = LeaseCheck(box, seed, partitions)
     check.run_on_one_mount()
-    check.run_on_both_mounts(30, max_delay=18)  # a stopped holder of the lease must be fenced first
     assert check.problems == []
-    assert sum(mount.counter("write_lease_changes") for mount in check.mounts) >= 100
-    assert sum(mount.counter("write_lease_lost") for mount in check.mounts) == 0
+    assert check.mounts[0].counter("delegation_operations") >= 100
+    assert check.mounts[0].counter("delegation_lost_operations") == 0
 
 
 @pytest.mark.full

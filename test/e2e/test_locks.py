@@ -21,7 +21,7 @@ from harness.util import DEADLINE, full, opened, wait_until
 LOCK_FUNCTIONS = {"flock": fcntl.flock, "lockf": fcntl.lockf}
 
 # For the tests that also run on four mounts of a file system with three partitions in the default set.
-also_on_four_mounts = pytest.mark.parametrize("layout", ["two-mounts", full("write-lease"), "four-mounts"])
+also_on_four_mounts = pytest.mark.parametrize("layout", ["two-mounts", full("sync-metadata"), "four-mounts"])
 
 
 def try_lock(function, *args):

@@ -243,7 +243,8 @@ def test_sighup_reopens_the_logs_of_servers(box, cluster):
     for command in (["metaserver", "--dir", box / "metaserver", "--id", 1],
                     ["mds", "--etcd", processes["etcd1"]["address"], "--cluster", "another"]):
         log = box / f"{command[0]}.log"
-        server = box.spawn(box.program("curvefs"), *command, "--listen", "127.0.0.1:0", "--log-file", log,
+        (port,) = system.free_ports(1)  # the server also needs the next ports, which must not be ephemeral ones
+        server = box.spawn(box.program("curvefs"), *command, "--listen", f"127.0.0.1:{port}", "--log-file", log,
                            stdout=subprocess.PIPE)
         expect_message(server.stdout.readline(), "listen")
         assert_reopens_log(server.pid, log)

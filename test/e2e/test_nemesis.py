@@ -1,8 +1,11 @@
 """Random faults in a whole cluster under load, in the style of Jepsen.
 
 Servers and mounts are killed, stopped and cut off, disks fill up or slow down, and the power fails. Afterward,
-both mounts must have everything that was synced and show the same tree, the replicas must be equal, and fsck must
-find nothing. --seed repeats the sequence of faults, but not their exact timing. --faults restricts their kinds.
+both mounts must have everything that was synced or seen on the other mount, and show the same tree. Unsynced
+operations must have survived in order, and only a mount that was killed or cut off may have lost any. The replicas
+must be equal, and fsck must find nothing.
+
+--seed repeats the sequence of faults, but not their exact timing. --faults restricts their kinds.
 """
 import collections
 import concurrent.futures
@@ -84,6 +87,9 @@ def verify(nemesis):
         for check in [pool.submit(writer.verify, client.path / name)
                       for client in clients for name, writer in writers.items()]:
             check.result()
+    for client, other in zip(clients, reversed(clients)):
+        for name, sequence in client.sequences.items():
+            sequence.verify(other.path / name, fenced=name in client.fenced_sequences)
     if nemesis.has_storms:
         models = [model for client in clients for model in client.models]
         assert RenameStorm.find_problems(clients[0].path / "storm", models) == []
@@ -115,6 +121,7 @@ def long_run(*values, id):
 @pytest.mark.parametrize("seconds, partitions, use_s3", [
     pytest.param(0, 3, True, id="short", marks=pytest.mark.timeout(900)),
     long_run(300, 3, True, id="partitions-s3"),
+    long_run(1800, 3, False, id="half-hour"),
     long_run(3600, 1, False, id="one-hour"),
 ])
 def test_cluster_survives_random_faults(pytestconfig, box, network, seed, seconds, partitions, use_s3):

@@ -44,10 +44,9 @@ def test_retire_warns_if_no_other_metaserver_can_take_the_replicas(cluster, part
     assert cluster.json("topology", "list") == before
 
 
-def test_quotas_and_the_write_lease_require_one_partition(box, cluster, partitioned_fs):
+def test_quotas_require_one_partition(box, cluster, partitioned_fs):
     fs = cluster.fs(box, partitioned_fs.name)
     assert len(fs.copysets()) == 3
-    fs.assert_mount_fails("--write-lease", says="one partition")
     box.curvefs("quota", "set", fs.mount(), "--bytes", "1G", code=ANY_FAILURE, says="has 3")
 
 

@@ -12,7 +12,7 @@ import pytest
 from harness.sandbox import join_all
 from harness.util import full, opened, wait_until
 
-buffered_and_direct = pytest.mark.parametrize("layout", ["two-mounts", "direct-io", full("write-lease")])
+buffered_and_direct = pytest.mark.parametrize("layout", ["two-mounts", "direct-io", full("sync-metadata")])
 direct = pytest.mark.parametrize("layout", ["direct-io"])
 
 

@@ -192,8 +192,7 @@ def test_running_subdirectory_mount_starts_to_use_the_trash(cluster_fs):
     assert not (docs / ".trash").exists()
 
 
-def test_subdirectory_token_cannot_lease_or_check_the_file_system(protected, tokens):
-    protected.assert_mount_fails("--token-file", tokens["docs"], "--write-lease", says="token is for a directory")
+def test_subdirectory_token_cannot_check_the_file_system(protected, tokens):
     protected.curvefs("fsck", protected.url, "--token-file", tokens["docs"], code=OPERATION_FAILED,
                       says="token is confined to a directory")
 

@@ -2,7 +2,6 @@
 // but the client must not crash or hang, including at shutdown.
 #include <fcntl.h>
 
-#include "client/delegation/leased_meta.h"
 #include "object/object_store.h"
 #include "test/fuzz/random_messages.h"
 #include "test/integration/cluster/meta_of_three.h"
@@ -175,13 +174,14 @@ int RunWorkload(vfs::Vfs& vfs, uint64_t seed) {
 
 class MetaserverReplies : public metaserver::ThreeServers {
  protected:
-  // The seed selects one or two partitions, and whether to use the write lease.
+  // The seed selects one or two partitions, and whether to use delegations.
   void RunWithSeed(uint64_t seed) {
     const uint32_t partitions = seed % 4 == 0 ? 2 : 1;
     std::vector<std::unique_ptr<CorruptingProxy>> proxies;
     ClusterMetaOptions options;
     options.client.fs = FsId(1);
     options.client.timeout = 300ms;
+    options.delegations.enabled = seed % 3 != 0;
     for (uint32_t partition = 0; partition < partitions; ++partition) {
       const uint64_t copyset = 2 * seed + partition;
       ASSERT_NO_FATAL_FAILURE(MakeCopyset(copyset, partition));
@@ -191,21 +191,13 @@ class MetaserverReplies : public metaserver::ThreeServers {
     }
     const auto meta = ClusterMeta::Open(std::move(options));
     if (!meta) return;  // The leader has changed.
-    const auto leased =
-        seed % 4 == 2
-            ? std::make_unique<LeasedMeta>(
-                  **meta, WriteLease::Options{.store = [](const auto&) { return true; }, .timeout = 300ms})
-            : nullptr;
     const auto objects = object::MakeMemoryObjectStore();
-    vfs::VfsImpl vfs(leased ? static_cast<MetaClient&>(*leased) : **meta, *objects, {},
-                     {.store_close = true, .kernel_times = false}, Clock::System());
+    vfs::VfsImpl vfs(**meta, *objects, {}, {.store_close = true, .kernel_times = false}, Clock::System());
     for (const auto& proxy : proxies) proxy->Begin();
     good_ += RunWorkload(vfs, seed);
     (*meta)->RunMaintenance();
     (void)vfs.Shutdown();
-    if (leased) leased->Finish();
-    (*meta)->Finish();
-    if (leased) leased->Stop();
+    (void)(*meta)->Finish();
     (*meta)->Stop();
     for (const auto& proxy : proxies) corruptions_ += proxy->corruptions();
   }

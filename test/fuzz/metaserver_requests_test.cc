@@ -17,6 +17,7 @@ using Pairs = std::vector<std::pair<std::string, std::string>>;
 
 constexpr int kRequestsPerRun = 2'000;
 constexpr uint32_t kBystander = 2, kOwn = 3;  // File system ids. Requests go to kOwn.
+constexpr const char* kDelegatedCreate = "Create within ApplyOperations";  // Counted like a method.
 
 struct DiscardingLink final : ClientLink {
   uint64_t number() const override { return 1; }
@@ -56,7 +57,10 @@ class FuzzRun final : public HandlersTest {
         some.clear();
         for (int n = 0; n < 8; ++n) some.push_back(&random_.OneOf(MetaMethods()));
         if (random_.OneIn(4))
-          some = {some[0], FindMetaMethod("TakeWriteLease"), FindMetaMethod("WriteRecords")};
+          some = {some[0], FindMetaMethod("LockForRepair"), FindMetaMethod("WriteRecords")};
+        else if (random_.OneIn(4))
+          some = {some[0], FindMetaMethod("AcquireDelegation"), FindMetaMethod("ReadDelegated"),
+                  FindMetaMethod("ApplyOperations"), FindMetaMethod("ApplyOperations")};
       }
       if (random_.OneIn(500) && open_.empty()) RestartReplica();
       Send(*random_.OneOf(some));
@@ -158,12 +162,47 @@ class FuzzRun final : public HandlersTest {
     random_.Texts("value", {value});
   }
 
+  // Replaces most of the random operations and charges with plausible ones. Others are always rejected.
+  void MakePlausible(proto::ApplyOperationsRequest* batch) {
+    static constexpr std::string_view kMethods[] = {
+        "Create",          "Create",        "Create",      "Link",     "Unlink",
+        "RemoveDirectory", "Rename",        "UpdateInode", "SetXattr", "RemoveXattr",
+        "AppendChunks",    "ReplaceChunks", "ZeroRange",   "Allocate", "CloneRange"};
+    if (!random_.OneIn(8)) batch->clear_charge();
+    if (!random_.OneIn(8)) batch->clear_returned_inode_id();
+    if (!random_.OneIn(4)) batch->clear_return_all();
+    for (auto& operation : *batch->mutable_operation()) {
+      const MetaMethod& method =
+          random_.OneIn(20) ? random_.OneOf(MetaMethods()) : *FindMetaMethod(random_.OneOf(kMethods));
+      const auto request = NewMessage(method.name, "Request");
+      random_.Fill(request.get());
+      if (!random_.OneIn(20)) operation.set_method(method.number);
+      operation.set_request(request->SerializeAsString());
+      if (!random_.OneIn(20)) operation.set_new_inode_id(method.name == "Create" ? next_inode_++ : 0);
+    }
+  }
+  void LearnAccount(const proto::DelegationAccount& encoded) {
+    const auto account = meta::DecodeAccount(encoded.record());
+    ASSERT_TRUE(account.has_value());
+    if (!account->inode_ids.empty()) next_inode_ = account->inode_ids.front().begin;
+  }
+  // Asks for the records of an inode that the session has acquired, if there is one.
+  void MakePlausible(proto::ReadDelegatedRequest* read) {
+    if (!delegated_ || random_.OneIn(2)) return;
+    read->set_begin(meta::InodePrefix(FsId(kOwn), meta::KeyKind::kDentry, delegated_));
+    read->set_end(kv::PrefixEnd(read->begin()));
+  }
+
   void Send(const MetaMethod& method) {
     const uint64_t number = ++sent_;
     OfferRecords();
     random_.Numbers("order", {number, number, 0});
-    const auto request = NewMessage(method.name, "Request");
+    const std::shared_ptr<Message> request = NewMessage(method.name, "Request");
     random_.Fill(request.get());
+    if (method.name == "ApplyOperations")
+      MakePlausible(static_cast<proto::ApplyOperationsRequest*>(request.get()));
+    if (method.name == "ReadDelegated")
+      MakePlausible(static_cast<proto::ReadDelegatedRequest*>(request.get()));
     auto* header = HeaderOf<proto::RequestHeader>(request.get());
     if (!random_.OneIn(20)) {  // Random headers are almost always rejected, so mostly send a valid one.
       header->Clear();
@@ -175,12 +214,13 @@ class FuzzRun final : public HandlersTest {
     header->set_copyset_id(0);
     header->set_fs_id(kOwn);
     open_[number] = method.name;
-    method.run(target, request->SerializeAsString(), [this, &method, number](const std::string& bytes) {
-      EXPECT_EQ(open_.erase(number), 1u) << method.name << " got two replies";
-      OnReply(method, bytes);
-    });
+    method.run(target, request->SerializeAsString(),
+               [this, &method, number, request](const std::string& bytes) {
+                 EXPECT_EQ(open_.erase(number), 1u) << method.name << " got two replies";
+                 OnReply(method, *request, bytes);
+               });
   }
-  void OnReply(const MetaMethod& method, const std::string& bytes) {
+  void OnReply(const MetaMethod& method, const Message& request, const std::string& bytes) {
     const auto response = NewMessage(method.name, "Response");
     ASSERT_TRUE(response->ParseFromString(bytes)) << method.name;
     const Code code = StatusOf(*HeaderOf<proto::ResponseHeader>(response.get())).code();
@@ -192,7 +232,16 @@ class FuzzRun final : public HandlersTest {
     for (const char* file :
          {" inode_id: 5 fs_id", " inode_id: 5 type", " inode_id: 6 fs_id", " inode_id: 6 type"})
       saw_outside_ |= text.contains(file);
+    if (method.name == "AcquireDelegation") {
+      delegated_ = InodeId(static_cast<const proto::AcquireDelegationRequest&>(request).inode_id());
+      LearnAccount(static_cast<proto::AcquireDelegationResponse&>(*response).account());
+    }
+    if (method.name == "ApplyOperations") {
+      for (const auto& operation : static_cast<const proto::ApplyOperationsRequest&>(request).operation())
+        served_[kDelegatedCreate] += operation.method() == FindMetaMethod("Create")->number;
+    }
     if (method.name != "OpenSession") return;
+    delegated_ = InodeId();
     session_ = static_cast<proto::OpenSessionResponse&>(*response).session_id();
     sequence_ = 0;
   }
@@ -203,7 +252,9 @@ class FuzzRun final : public HandlersTest {
   bool saw_outside_ = false;
   std::map<uint64_t, std::string> open_;  // Requests in flight.
   uint64_t sent_ = 0, session_ = 0, sequence_ = 0;
-  bool ended_ = false;  // True if the session has ended.
+  bool ended_ = false;       // True if the session has ended.
+  InodeId delegated_;        // The last inode that the session has acquired.
+  uint64_t next_inode_ = 0;  // The next reserved inode id.
 };
 
 TEST(MetaserverRequests, DoNotAffectOtherFileSystem) {
@@ -216,6 +267,7 @@ TEST(MetaserverRequests, DoNotAffectOtherFileSystem) {
   if (HasFailure()) return;
   for (const MetaMethod& method : MetaMethods())
     EXPECT_GT(served[method.name], 0) << "no " << method.name << " request succeeded";
+  EXPECT_GT(served[kDelegatedCreate], 0);
 }
 
 TEST(MetaserverRequests, DetectsChangeToOtherFileSystem) {
@@ -234,9 +286,10 @@ TEST(MetaserverRequests, SubdirTokenCannotReachOutside) {
     EXPECT_FALSE(run.ChangedOutside());
     EXPECT_FALSE(run.saw_outside());
   });
-  for (const char* call : {"Create", "Link", "Rename", "Unlink", "AppendChunks", "SetQuota"})
+  for (const char* call : {"Create", "Link", "Rename", "Unlink", "AppendChunks", "SetQuota",
+                           "AcquireDelegation", "ReadDelegated", kDelegatedCreate})
     EXPECT_GT(served[call], 0) << call;
-  for (const char* call : {"GetRecords", "ReadState", "TakeWriteLease", "CommitTransaction"})
+  for (const char* call : {"GetRecords", "ReadState", "LockForRepair", "CommitTransaction"})
     EXPECT_EQ(served[call], 0) << call;
 }
 

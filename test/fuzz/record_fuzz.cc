@@ -4,6 +4,7 @@
 #include <string_view>
 
 #include "meta/acl.h"
+#include "meta/delegation.h"
 #include "meta/session.h"
 #include "meta/transaction.h"
 #include "meta/well_formed.h"
@@ -36,6 +37,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   RoundTrip(value, DecodeRefs, EncodeRefs);
   RoundTrip(value, DecodeSession, EncodeSession);
   RoundTrip(value, DecodeReplyCacheEntry, EncodeReplyCacheEntry);
+  RoundTrip(value, DecodeDelegation, EncodeDelegation);
+  RoundTrip(value, DecodeAccount, EncodeAccount);
   RoundTrip(value, DecodeLock, EncodeLock);
   RoundTrip(value, DecodeIntent, EncodeIntent);
   RoundTrip(value, DecodeDecision, EncodeDecision);

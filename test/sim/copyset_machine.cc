@@ -127,6 +127,12 @@ std::unique_ptr<Machine> MakeClusterMachine(Disk& disk, const Clock& clock, cons
   return std::make_unique<CopysetMachine>(disk, clock, dir, first, std::move(watcher), options, false);
 }
 
+std::unique_ptr<Machine> MakeMetaserverMachine(Disk& disk, const Clock& clock, const std::string& dir,
+                                               const raft::Members& first, Watcher watcher) {
+  const metaserver::ReplicatedOptions options;
+  return std::make_unique<CopysetMachine>(disk, clock, dir, first, std::move(watcher), options, false);
+}
+
 void Format(Machine& machine, const std::vector<PartitionId>& partitions, std::function<void(Status)> done) {
   const meta::SuperBlock super{.fs = kFs.fs,
                                .uuid = std::string(16, 'u'),

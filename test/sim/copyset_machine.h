@@ -21,6 +21,9 @@ std::unique_ptr<Machine> MakeCopysetMachine(Disk& disk, const Clock& clock, cons
 // Uses the machine's wall clock, which transaction locks need in order to expire.
 std::unique_ptr<Machine> MakeClusterMachine(Disk& disk, const Clock& clock, const std::string& dir,
                                             const raft::Members& first, Watcher watcher);
+// Also has the session timeout of a real metaserver, from which the times of delegations follow.
+std::unique_ptr<Machine> MakeMetaserverMachine(Disk& disk, const Clock& clock, const std::string& dir,
+                                               const raft::Members& first, Watcher watcher);
 // Creates these partitions of kFs in the copyset. Idempotent.
 void Format(Machine& machine, const std::vector<PartitionId>& partitions, std::function<void(Status)> done);
 

@@ -7,6 +7,7 @@
 
 #include <gtest/gtest.h>
 
+#include <cerrno>
 #include <cstdint>
 #include <cstdlib>
 
@@ -27,9 +28,9 @@ uint64_t RunSeeds(Options options, uint64_t by_default, Take take) {
   const testing::TestInfo& test = *testing::UnitTest::GetInstance()->current_test_info();
   for (options.seed = first; options.seed < first + count; ++options.seed) {
     const auto result = RunSeed(options);
-    EXPECT_EQ(result.failure, "") << "replay: CURVEFS_SIM_SEED=" << options.seed
-                                  << " CURVEFS_SIM_TRACE=1 sim_test --gtest_filter=" << test.test_suite_name()
-                                  << "." << test.name();
+    EXPECT_EQ(result.failure, "") << "replay: CURVEFS_SIM_SEED=" << options.seed << " CURVEFS_SIM_TRACE=1 "
+                                  << program_invocation_short_name
+                                  << " --gtest_filter=" << test.test_suite_name() << "." << test.name();
     take(result);
   }
   return count;

@@ -49,7 +49,7 @@ Result<std::vector<data::ChunkIndex::Appended>> FakeChunkIndex::Append(std::vect
     return Fail(Code::kQuotaExceeded);
   size_t records = 0;
   std::set<InodeId> conflicting;  // Files whose records no longer match base_fingerprint.
-  for (const auto& [inode, added, base_fingerprint, version] : files) {
+  for (const auto& [inode, added, base_fingerprint] : files) {
     records += added.size();
     if (!files_.contains(inode)) continue;
     if (base_fingerprint) {
@@ -65,7 +65,7 @@ Result<std::vector<data::ChunkIndex::Appended>> FakeChunkIndex::Append(std::vect
   }
   CURVEFS_CHECK(records <= 1000);
   std::vector<Appended> appended;
-  for (auto& [inode, added, base_fingerprint, version] : files) {
+  for (auto& [inode, added, base_fingerprint] : files) {
     auto it = files_.find(inode);
     if (conflicting.contains(inode)) {
       appended.push_back(Fail(Code::kBusy));

@@ -26,9 +26,11 @@ class FakeChunkIndex final : public data::ChunkIndex {
   Result<std::vector<Status>> Replace(std::vector<Replacement> chunks) override;
   std::vector<meta::SharedObject> NextUnderusedPacks(uint32_t max) override;
   Result<ObjectId> AllocateObjectIds(uint32_t n) override;
+  bool IsDeferred(InodeId inode) override { return deferred_.contains(inode); }
   FsId fs() const override { return FsId(1); }
   bool commits_durably() const override { return commits_durably_; }
-  void SetCommitsDurably(bool so) { commits_durably_ = so; }  // Call before the first use.
+  void SetCommitsDurably(bool so) { commits_durably_ = so; }                     // Call before the first use.
+  void SetDeferred(std::set<InodeId> inodes) { deferred_ = std::move(inodes); }  // Likewise.
 
   void Create(InodeId inode);
   void Remove(InodeId inode);
@@ -74,6 +76,7 @@ class FakeChunkIndex final : public data::ChunkIndex {
   InodeId over_quota_{0};
   uint64_t append_calls_ = 0;
   bool commits_durably_ = false;
+  std::set<InodeId> deferred_;
 };
 
 }  // namespace curvefs::test

@@ -83,17 +83,21 @@ void LeaseCache::Insert(const Ticket& ticket, const Attempt& attempt, const prot
     }
     if (directory != nullptr) PutPage(directory, facts.page);
   }
-  if (facts.extents && SlotOf(inode_slots_, facts.extents_of) <= ticket.sequence && !busy(facts.extents_of)) {
-    auto& cached = extents_[facts.extents_of];
-    std::erase_if(cached, [&](const auto& old) CURVEFS_REQUIRES(mu_) {
-      if (old->begin < facts.extents->begin || old->end > facts.extents->end) return false;
-      records_ -= SizeOf(*old);
-      return true;
-    });
-    cached.push_back(facts.extents);
-    records_ += SizeOf(*facts.extents);
+  for (const auto& [inode, extents] : facts.extents) {
+    if (SlotOf(inode_slots_, inode) <= ticket.sequence && !busy(inode)) PutExtents(inode, extents);
   }
   EvictIfFull();
+}
+
+void LeaseCache::PutExtents(InodeId inode, const std::shared_ptr<const Extents>& extents) {
+  auto& cached = extents_[inode];
+  std::erase_if(cached, [&](const auto& old) CURVEFS_REQUIRES(mu_) {
+    if (old->begin < extents->begin || old->end > extents->end) return false;
+    records_ -= SizeOf(*old);
+    return true;
+  });
+  cached.push_back(extents);
+  records_ += SizeOf(*extents);
 }
 
 std::shared_ptr<const LeaseCache::Extents> LeaseCache::FindExtents(InodeId inode, uint64_t begin,
@@ -169,6 +173,7 @@ void LeaseCache::PutPage(Directory* directory, const std::shared_ptr<const Page>
   });
   directory->pages.push_back(page);
   names_ += page->entries.size();
+  directory->complete |= page->after <= meta::kMaxReservedCookie && page->last;
 }
 
 void LeaseCache::Drop(InodeId inode) {
@@ -204,6 +209,15 @@ void LeaseCache::DropNames(InodeId dir) {
   directories_.erase(it);
 }
 
+void LeaseCache::DropName(InodeId dir, const std::string& name) {
+  SlotOf(name_slots_, dir) = sequence_;
+  const auto it = directories_.find(dir);
+  if (it == directories_.end()) return;
+  DropPages(&it->second);
+  names_ -= it->second.names.erase(name);
+  it->second.complete = false;
+}
+
 void LeaseCache::DropPages(Directory* directory) {
   for (const auto& page : directory->pages) names_ -= page->entries.size();
   directory->pages.clear();
@@ -226,16 +240,54 @@ void LeaseCache::NotifyWatcher(const std::vector<InodeId>& changed) {
   if (watcher_.changed) watcher_.changed(changed);
 }
 
-Duration LeaseCache::RemainingDentryTtl(const proto::LeaseRecall& recall) const {
-  const std::unordered_set<uint64_t> unmoved(recall.unmoved_inode_id().begin(),
-                                             recall.unmoved_inode_id().end());
-  std::vector<InodeId> moved;
-  for (const uint64_t inode : recall.inode_id()) {
-    if (!unmoved.contains(inode)) moved.emplace_back(inode);
-  }
-  if (moved.empty() && !recall.all()) return {};
+std::optional<meta::Inode> LeaseCache::Peek(InodeId inode) const {
   MutexLock lock(mu_);
-  return watcher_.dentries_recalled ? watcher_.dentries_recalled(moved) : Duration();
+  const auto it = inodes_.find(inode);
+  return it == inodes_.end() ? std::nullopt : std::optional(it->second);
+}
+
+Duration LeaseCache::RemainingNameTtl(InodeId dir, std::string_view name, InodeId inode) const {
+  MutexLock lock(mu_);
+  const auto directory = directories_.find(dir);
+  if (directory == directories_.end() || !Usable(dir)) return {};
+  const auto entry = directory->second.names.find(name);
+  if (entry == directory->second.names.end() || entry->second.inode != inode) return {};
+  return until_ - clock_.Steady();
+}
+
+Duration LeaseCache::Remaining() const {
+  MutexLock lock(mu_);
+  return std::max(until_ - clock_.Steady(), Duration());
+}
+
+bool LeaseCache::NeedsRenewal() {
+  MutexLock lock(mu_);
+  return ShouldRenew();
+}
+
+void LeaseCache::NotifyChanged(const std::vector<InodeId>& inodes) {
+  if (inodes.empty()) return;
+  MutexLock lock(mu_);
+  NotifyWatcher(inodes);
+}
+
+void LeaseCache::Invalidate(const std::vector<InodeId>& inodes) {
+  MutexLock lock(mu_);
+  ++sequence_;
+  for (const InodeId inode : inodes) {
+    Drop(inode);
+    DropNames(inode);
+  }
+}
+
+bool LeaseCache::RecallNames(const proto::LeaseRecall& recall, std::function<void()> done) const {
+  NameRecall names{.all = recall.all()};
+  for (const uint64_t dir : recall.dir_inode_id()) names.directories.emplace_back(dir);
+  for (const proto::LeaseName& name : recall.changing_name())
+    names.names.emplace_back(InodeId(name.dir_inode_id()), name.name());
+  if (!names.all && names.directories.empty() && names.names.empty()) return true;
+  MutexLock lock(mu_);
+  return !watcher_.names_recalled || watcher_.names_recalled(names, std::move(done));
 }
 
 void LeaseCache::ApplyRecall(const proto::LeaseRecall& recall) {
@@ -250,6 +302,12 @@ void LeaseCache::ApplyRecall(const proto::LeaseRecall& recall) {
   if (!changed.empty()) NotifyWatcher(changed);
   for (const uint64_t inode : recall.inode_id()) Drop(InodeId(inode));
   for (const uint64_t dir : recall.dir_inode_id()) DropNames(InodeId(dir));
+  for (const proto::LeaseName& name : recall.changing_name())
+    DropName(InodeId(name.dir_inode_id()), name.name());
+  for (const auto& accessed : recall.accessed()) {
+    if (const auto it = inodes_.find(InodeId(accessed.inode_id())); it != inodes_.end())
+      it->second.atime = std::max(it->second.atime, Timestamp{accessed.atime_ns()});
+  }
   for (const proto::Inode& inode : recall.inode()) {
     Drop(InodeId(inode.inode_id()));
     if (current) Put(FromWire(inode));
@@ -313,7 +371,7 @@ void LeaseCache::DropLease() {
 }
 
 void LeaseCache::EvictIfFull() {
-  if (inodes_.size() + names_ + directories_.size() + records_ > kMaxEntries) DropEntries();
+  if (inodes_.size() + names_ + directories_.size() + records_ > max_entries_) DropEntries();
 }
 
 void LeaseCache::Pause() {

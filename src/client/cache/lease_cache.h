@@ -32,10 +32,13 @@ namespace curvefs::client {
 
 class LeaseCache {
  public:
-  // The limit on the total number of inodes, dentries and records. Above it, the cache is emptied.
-  static constexpr size_t kMaxEntries = 200'000;
+  // The memory that one inode, dentry or extent record takes, approximately.
+  static constexpr size_t kBytesPerEntry = 256;
+  static constexpr size_t kDefaultMaxEntries = 200'000;
 
-  explicit LeaseCache(const Clock& clock = Clock::System()) : clock_(clock) {}
+  // With more than `max_entries` inodes, dentries and records in total, the cache is emptied.
+  explicit LeaseCache(const Clock& clock = Clock::System(), size_t max_entries = kDefaultMaxEntries)
+      : clock_(clock), max_entries_(max_entries) {}
 
   // Orders a request relative to invalidations. Obtain it with Begin() before the first attempt.
   struct Ticket {
@@ -75,8 +78,7 @@ class LeaseCache {
     // The page's dentries and attributes are cached too. An entry without attributes is in another copyset.
     std::shared_ptr<const Page> page;
     InodeId page_of;  // The directory that `page` belongs to.
-    std::shared_ptr<const Extents> extents;
-    InodeId extents_of;  // The file that `extents` belongs to.
+    std::vector<std::pair<InodeId, std::shared_ptr<const Extents>>> extents;  // With the file of each.
   };
   // Caches `facts` and extends the lease, unless the reply may be stale.
   void Insert(const Ticket& ticket, const Attempt& attempt, const proto::ResponseHeader& header,
@@ -85,6 +87,8 @@ class LeaseCache {
   // Returns nullopt on a miss. Near the end of the lease it occasionally reports a miss on purpose, so that
   // the resulting request renews the lease.
   std::optional<meta::Inode> Inode(InodeId inode);
+  // Returns the last known attributes, even if they may be stale. Use them only as a hint.
+  std::optional<meta::Inode> Peek(InodeId inode) const;
   struct Found {
     InodeId inode;        // Zero means that the name does not exist.
     bool remote = false;  // The inode is in another copyset.
@@ -104,14 +108,25 @@ class LeaseCache {
   // Returns how long these attributes remain valid, or zero if they differ from the cached ones or are not
   // cached. The watcher is called if they are invalidated earlier.
   Duration RemainingTtl(const meta::Inode& inode) const;
+  // Like RemainingTtl, for the name of `inode` in `dir`.
+  Duration RemainingNameTtl(InodeId dir, std::string_view name, InodeId inode) const;
+  // Returns how long the lease as a whole lasts, or zero if it has expired.
+  Duration Remaining() const;
+  // Returns true, at a limited rate, when the lease should be renewed.
+  bool NeedsRenewal();
   // Replaces the watcher. An empty one disables notifications.
   void Watch(AttributeWatcher watcher);
 
   // Applies a recall or an update from the leader. Call in order of arrival. The watcher has run when it
   // returns.
   void ApplyRecall(const proto::LeaseRecall& recall);
-  // Returns how long the kernel may still use cached dentries of the recalled directories.
-  Duration RemainingDentryTtl(const proto::LeaseRecall& recall) const;
+  // Passes the names of a recall to the watcher; see AttributeWatcher::names_recalled. Call after
+  // ApplyRecall.
+  bool RecallNames(const proto::LeaseRecall& recall, std::function<void()> done) const;
+  // Notifies the watcher that the attributes of `inodes`, which may be empty, are about to change.
+  void NotifyChanged(const std::vector<InodeId>& inodes);
+  // Drops the attributes, extents and names of `inodes`, without notifying the watcher.
+  void Invalidate(const std::vector<InodeId>& inodes);
   // Call when the connection to the server was lost, or could not be established.
   void OnDisconnect(size_t server);
   // Returns whether the cache has a lease epoch from a leader.
@@ -181,9 +196,12 @@ class LeaseCache {
   void Put(const meta::Inode& inode) CURVEFS_REQUIRES(mu_);
   void PutName(Directory* directory, std::string_view name, const CachedName& cached) CURVEFS_REQUIRES(mu_);
   void PutPage(Directory* directory, const std::shared_ptr<const Page>& page) CURVEFS_REQUIRES(mu_);
+  void PutExtents(InodeId inode, const std::shared_ptr<const Extents>& extents) CURVEFS_REQUIRES(mu_);
+  void DropName(InodeId dir, const std::string& name) CURVEFS_REQUIRES(mu_);
   void EvictIfFull() CURVEFS_REQUIRES(mu_);
 
   const Clock& clock_;
+  const size_t max_entries_;
   // The watcher runs under this mutex, so that no thread sees new state before the kernel's copy is
   // invalidated. Only the watcher's own mutexes are acquired under it.
   mutable Mutex mu_;

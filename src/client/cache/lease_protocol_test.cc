@@ -1,14 +1,17 @@
 // A simulation of both sides of the read lease protocol (LeaseTable and LeaseCache). It has ordered links
 // with delays, drifting client clocks, slow threads, broken connections and leader changes. It checks that
-// every cache hit, in a client or in its kernel (see fuse/kernel_attributes.h), matches the leader's state at
-// that moment. A second test omits one protocol rule at a time, and expects the check to fail.
+// every cache hit, in a client or in its kernel (see fuse/kernel_attributes.h and fuse/kernel_names.h),
+// matches the leader's state at that moment. A second test omits one protocol rule at a time, and expects the
+// check to fail.
 #include <gtest/gtest.h>
 
 #include <deque>
 #include <functional>
+#include <map>
 #include <memory>
 #include <optional>
 #include <random>
+#include <set>
 #include <string>
 
 #include "base/format.h"
@@ -30,12 +33,16 @@ enum class Broken {
   kSilentBreak,           // A client does not notice a lost connection.
   kOwnNotMarked,          // A client serves cached state that it is mutating.
   kKernelNotInvalidated,  // A client does not invalidate its kernel's attributes.
-  kDentryNotAwaited,      // A mutation does not wait for dentries that a kernel has cached.
+  kDentryNotAwaited,  // A client acknowledges the recall of a name before its kernel has dropped the dentry.
+  kDirectoryNotAwaited,       // A client acknowledges the recall of a directory before its dentries expire.
+  kFullRecallNotAwaited,      // A client acknowledges the recall of all leases before its dentries expire.
+  kCumulativeAcknowledgment,  // An acknowledgment also counts for the earlier recalls.
+  kNotAdopted,                // The leader records no lease on a name that the session has modified.
+  kReconnectNotAwaited,       // The leader ignores the dentries from a session's earlier connection.
 };
 
 constexpr FsId kFs{1};
 constexpr int kInodes = 6, kDirs = 2, kNames = 3, kClients = 3;
-constexpr uint64_t kDentry = 1'000;  // A pseudo name that stands for the inode's own dentry.
 constexpr double kDrift = 0.05;
 constexpr Duration kLease = std::chrono::milliseconds(500);
 
@@ -44,11 +51,12 @@ class World {
   World(uint64_t seed, Broken broken) : random_(seed), broken_(broken) {
     for (int i = 1; i <= kClients; ++i) {
       clients_.push_back(std::make_unique<Client>(*this, i));
-      if (broken_ == Broken::kKernelNotInvalidated) continue;
-      clients_.back()->cache->Watch(
-          {.changed = [&c = *clients_.back()](std::span<const InodeId> gone) { c.Forget(gone); },
-           .dentries_recalled = [&c = *clients_.back()](
-                                    std::span<const InodeId> dirs) { return c.RemainingDentryTtl(dirs); }});
+      Client& client = *clients_.back();
+      AttributeWatcher watcher{.names_recalled =
+                                   std::bind_front(&World::RecallDentries, this, std::ref(client))};
+      if (broken_ != Broken::kKernelNotInvalidated)
+        watcher.changed = std::bind_front(&Client::Forget, &client);
+      client.cache->Watch(std::move(watcher));
     }
     StartTerm();
   }
@@ -59,6 +67,7 @@ class World {
     return wrong_;
   }
   uint64_t hits() const { return hits_; }
+  uint64_t dentry_hits() const { return dentry_hits_; }
   uint64_t recalls() const { return recalls_; }
 
  private:
@@ -68,9 +77,9 @@ class World {
   struct Key {
     uint64_t inode = 0, name = 0;
     friend auto operator<=>(const Key&, const Key&) = default;
+    LeaseTable::Item item() const { return {kFs, InodeId(inode), name}; }
     uint8_t part() const { return name != 0 ? LeaseTable::kNames : LeaseTable::kAttributes; }
-    uint8_t held() const { return name != 0 ? uint8_t{LeaseTable::kNames} : kItself; }
-    static constexpr uint8_t kItself = LeaseTable::kAttributes | LeaseTable::kDentry;
+    std::string text() const { return std::to_string(name); }
   };
 
   class DriftingClock final : public Clock {
@@ -102,9 +111,18 @@ class World {
       uint64_t value = 0;
       SteadyTime until{};
     };
-    std::map<uint64_t, Cached> kernel;
-    // Cached dentries of directories. They cannot be invalidated, and only expire.
-    std::map<uint64_t, Cached> places;
+    std::map<Key, Cached> kernel;
+    // When each dentry expires at the latest. Like fuse::KernelNames, this outlasts an invalidation.
+    std::map<Key, SteadyTime> dentry_expiry;
+    // The names that this client is mutating. Its kernel holds the locks of their directories.
+    std::set<Key> mutating;
+    // Work for the thread that invalidates dentries.
+    struct Invalidation {
+      Time due = 0;
+      std::vector<Key> names;
+      std::function<void()> done;
+    };
+    std::deque<Invalidation> invalidation_queue;
     std::map<uint64_t, uint64_t> invalidated_at;
     uint64_t invalidations = 0, all_invalidated_at = 0;
 
@@ -112,54 +130,91 @@ class World {
       ++invalidations;
       if (inodes.empty()) {
         all_invalidated_at = invalidations;
-        kernel.clear();
+        std::erase_if(kernel, [](const auto& cached) { return cached.first.name == 0; });
       }
       for (const InodeId inode : inodes) {
         invalidated_at[inode.value] = invalidations;
-        kernel.erase(inode.value);
+        kernel.erase({inode.value});
       }
     }
     // Replies to a kernel request that began after `begun` invalidations.
     void Reply(uint64_t begun, const meta::Inode& inode) {
       if (all_invalidated_at > begun || invalidated_at[inode.id.value] > begun) return;
-      if (const Duration hold = cache->RemainingTtl(inode); hold > Duration()) {
-        kernel[inode.id.value] = {inode.length, clock.Steady() + hold};
-        places[inode.id.value] = {inode.uid, clock.Steady() + hold};
-      }
+      if (const Duration hold = cache->RemainingTtl(inode); hold > Duration())
+        kernel[{inode.id.value}] = {inode.length, clock.Steady() + hold};
     }
-    Duration RemainingDentryTtl(std::span<const InodeId> dirs) const {
-      SteadyTime last{};
-      for (const auto& [dir, cached] : places) {
-        if (dirs.empty() || std::ranges::find(dirs, InodeId(dir)) != dirs.end())
-          last = std::max(last, cached.until);
-      }
-      return std::max(last - clock.Steady(), Duration());
+    // Replies to a lookup by the kernel, which caches only positive dentries.
+    void ReplyName(const Key& key, InodeId inode) {
+      const Duration hold = cache->RemainingNameTtl(InodeId(key.inode), key.text(), inode);
+      if (!inode || hold <= Duration()) return;
+      kernel[key] = {inode.value, clock.Steady() + hold};
+      dentry_expiry[key] = std::max(dentry_expiry[key], kernel[key].until);
     }
+    bool HoldsDirectoryLock(const Key& key) const {
+      return key.name != 0 && std::ranges::find(mutating, key.inode, &Key::inode) != mutating.end();
+    }
+  };
+
+  // A system call that modifies `key`. With a `source`, it renames that name to `key`. The call returns when
+  // the last message or event that refers to it is gone.
+  struct Mutation {
+    Mutation(Client& caller, Key modified, std::optional<Key> renamed)
+        : client(caller), key(modified), source(renamed), keys{modified} {
+      if (key.name == 0) return;
+      if (source) {
+        keys.push_back(*source);
+        client.dentry_expiry[key] = std::max(client.dentry_expiry[key], client.dentry_expiry[*source]);
+      }
+      client.mutating.insert(keys.begin(), keys.end());
+    }
+    ~Mutation() {
+      if (key.name == 0) return;
+      for (const Key& name : keys) client.mutating.erase(name);
+      if (!applied) return;
+      client.kernel.erase(key);
+      // The kernel moves a dentry together with its timeout.
+      if (auto moved = source ? client.kernel.extract(*source) : decltype(client.kernel)::node_type())
+        client.kernel[key] = moved.mapped();
+    }
+
+    Client& client;
+    const Key key;
+    const std::optional<Key> source;
+    std::vector<Key> keys;
+    std::optional<LeaseCache::MutationGuard> guard;
+    bool applied = false;
   };
 
   int Pick(int n) { return static_cast<int>(random_() % static_cast<uint64_t>(n)); }
   void At(Time time, std::function<void()> f) { events_.emplace(time, std::move(f)); }
   SteadyTime LeaderClock() const { return SteadyTime(Duration(now_)); }
 
+  // The bounds are low, so that entire listings and all leases of a session are recalled too.
   void StartTerm() {
     ++term_;
     changing_ = 0;
+    delegated_.clear();
     table_ = std::make_unique<LeaseTable>(
-        [this](uint64_t session, uint64_t number, const LeaseTable::Parts& gone, bool all) {
-          if (broken_ == Broken::kNoRecall) return;
-          proto::LeaseRecall message = RecallFor(session);
-          message.set_number(number);
-          message.set_all(all);
-          for (const auto& [item, parts] : gone) {
-            if ((parts & (LeaseTable::kAttributes | LeaseTable::kDentry)) != 0)
-              message.add_inode_id(item.inode.value);
-            if ((parts & LeaseTable::kNames) != 0) message.add_dir_inode_id(item.inode.value);
-            if ((parts & LeaseTable::kDentry) == 0) message.add_unmoved_inode_id(item.inode.value);
-          }
-          Push(session, message);
-        },
-        LeaseTable::Bounds{.items_per_session = 10, .items = 100});
+        std::bind_front(&World::SendRecall, this),
+        LeaseTable::Bounds{.items_per_session = static_cast<size_t>(6 + Pick(8)),
+                           .items = 100,
+                           .names_per_listing = static_cast<size_t>(2 + Pick(kNames))});
     table_->Start((term_ << 24) + 1);
+  }
+
+  void SendRecall(uint64_t session, uint64_t number, const LeaseTable::Recalled& recalled) {
+    if (broken_ == Broken::kNoRecall) return;
+    proto::LeaseRecall message = RecallFor(session);
+    message.set_number(number);
+    message.set_all(recalled.all);
+    for (const InodeId inode : recalled.attributes) message.add_inode_id(inode.value);
+    for (const InodeId dir : recalled.directories) message.add_dir_inode_id(dir.value);
+    for (const auto& [dir, name] : recalled.names) {
+      proto::LeaseName* changing = message.add_changing_name();
+      changing->set_dir_inode_id(dir.value);
+      changing->set_name(name);
+    }
+    Push(session, message);
   }
 
   proto::LeaseRecall RecallFor(uint64_t session) {
@@ -183,16 +238,50 @@ class World {
       return;  // The leader pushes on the connection of the last request.
     Deliver(client, &client.last_down, [this, &client, message, term = term_] {
       client.cache->ApplyRecall(message);
-      if (message.number() == 0) return;
-      // The kernel's timeout runs on the client's clock, which may be slow.
-      const Duration places =
-          broken_ == Broken::kDentryNotAwaited ? Duration() : client.cache->RemainingDentryTtl(message);
-      const Duration at_most(static_cast<int64_t>(static_cast<double>(places.count()) / (1 - kDrift)));
-      Deliver(client, &client.last_up, [this, &client, number = message.number(), at_most, term] {
-        const SteadyTime until = at_most > Duration() ? LeaderClock() + at_most : SteadyTime();
-        if (term == term_) table_->AcknowledgeRecall(client.session, number, until);
-      });
+      const auto acknowledge = [this, &client, number = message.number(), term] {
+        if (number != 0) Acknowledge(client, number, term);
+      };
+      if (client.cache->RecallNames(message, acknowledge)) acknowledge();
     });
+  }
+
+  void Acknowledge(Client& client, uint64_t number, uint64_t term) {
+    Deliver(client, &client.last_up, [this, &client, number, term] {
+      if (term != term_) return;
+      const uint64_t earlier =
+          broken_ == Broken::kCumulativeAcknowledgment ? std::min<uint64_t>(number, 20) : 0;
+      for (uint64_t n = number - earlier; n <= number; ++n) table_->AcknowledgeRecall(client.session, n);
+    });
+  }
+
+  // Follows fuse::KernelNames::Recall. Single names are invalidated later. Any other recall of cached
+  // dentries is never acknowledged.
+  bool RecallDentries(Client& client, const NameRecall& recall, std::function<void()> done) {
+    std::vector<Key> names;
+    for (const auto& [key, expiry] : client.dentry_expiry) {
+      if (expiry <= client.clock.Steady()) continue;
+      const InodeId dir(key.inode);
+      if (recall.all && broken_ != Broken::kFullRecallNotAwaited) return false;
+      if (std::ranges::count(recall.directories, dir) > 0 && broken_ != Broken::kDirectoryNotAwaited)
+        return false;
+      if (std::ranges::count(recall.names, std::pair(dir, key.text())) > 0) names.push_back(key);
+    }
+    if (names.empty()) return true;
+    const Time due = now_ + Pick(Pick(10) == 0 ? 800'000'000 : 1'000'000);
+    client.invalidation_queue.push_back({due, std::move(names), std::move(done)});
+    return broken_ == Broken::kDentryNotAwaited;
+  }
+
+  // An invalidation needs the lock of the directory.
+  void InvalidateDentries(Client& client) {
+    for (auto& queue = client.invalidation_queue; !queue.empty() && queue.front().due <= now_;
+         queue.pop_front()) {
+      for (auto& names = queue.front().names; !names.empty(); names.pop_back()) {
+        if (client.HoldsDirectoryLock(names.back())) return;
+        client.kernel.erase(names.back());
+      }
+      queue.front().done();
+    }
   }
 
   uint64_t& Value(const Key& key) { return state_[key]; }
@@ -204,126 +293,201 @@ class World {
                          answered, key.inode, key.name, Value(key), now_);
   }
 
+  // ---- Reads
+
+  void CheckKernel(Client& client, const Key& key) {
+    const auto cached = client.kernel.find(key);
+    if (cached == client.kernel.end() || cached->second.until <= client.clock.Steady()) return;
+    if (client.mutating.contains(key)) return;  // The kernel updates the dentry when the call returns.
+    dentry_hits_ += key.name != 0;
+    Check(client, key, cached->second.value);
+  }
+
   void Read(Client& client, const Key& key) {
-    const std::string name = std::to_string(key.name);
-    const uint64_t begun = client.invalidations;
+    CheckKernel(client, key);
     if (key.name == 0) {
-      if (auto cached = client.places.find(key.inode);
-          cached != client.places.end() && client.clock.Steady() < cached->second.until)
-        Check(client, {key.inode, kDentry}, cached->second.value);
-      if (auto cached = client.kernel.find(key.inode);
-          cached != client.kernel.end() && client.clock.Steady() < cached->second.until)
-        Check(client, key, cached->second.value);
       if (const auto content = client.cache->FindExtents(InodeId(key.inode), 1, 2))
         Check(client, key, content->records.front().len);
-      if (auto kept = client.cache->Inode(InodeId(key.inode))) {
-        client.Reply(begun, *kept);
-        return Check(client, key, kept->length);
+      if (const auto cached = client.cache->Inode(InodeId(key.inode))) {
+        client.Reply(client.invalidations, *cached);
+        return Check(client, key, cached->length);
       }
-    } else if (auto kept = client.cache->Lookup(InodeId(key.inode), name)) {
-      return Check(client, key, kept->inode.value);
+    } else if (const auto cached = client.cache->Lookup(InodeId(key.inode), key.text())) {
+      client.ReplyName(key, cached->inode);
+      return Check(client, key, cached->inode.value);
     }
+    Fetch(client, key, key.part());
+  }
+
+  void List(Client& client, uint64_t dir) {
+    const auto page = client.cache->PageAfter(InodeId(dir), 0);
+    if (!page) return Fetch(client, {dir}, LeaseTable::kNames);
+    for (Key key{dir, 1}; key.name <= kNames; ++key.name) {
+      const auto entry = std::ranges::find(page->entries, key.text(), &meta::DirEntry::name);
+      const InodeId inode = entry == page->entries.end() ? InodeId() : entry->dentry.inode;
+      client.ReplyName(key, inode);
+      Check(client, key, inode.value);
+    }
+  }
+
+  LeaseCache::Facts FactsOf(const Key& key, uint8_t part) {
+    const InodeId inode(key.inode);
+    if (key.name != 0) return {.names = {{inode, key.text(), InodeId(Value(key))}}};
+    if (part == LeaseTable::kAttributes) {
+      const LeaseCache::Extents extents{.begin = 0, .end = 4, .records = {{.len = Value(key)}}};
+      return {.inodes = {{.id = inode, .length = Value(key)}},
+              .extents = {{inode, std::make_shared<LeaseCache::Extents>(extents)}}};
+    }
+    const auto page = std::make_shared<LeaseCache::Page>(LeaseCache::Page{.last = true});
+    for (Key name{key.inode, 1}; name.name <= kNames; ++name.name) {
+      if (Value(name) == 0) continue;
+      page->entries.emplace_back().name = name.text();
+      page->entries.back().dentry.inode = InodeId(Value(name));
+    }
+    return {.page = page, .page_of = inode};
+  }
+
+  // Follows metaserver::ReadLeaseManager::Grant.
+  proto::ResponseHeader Grant(Client& client, const Key& key, uint8_t part) {
+    if (broken_ == Broken::kReconnectNotAwaited && client.last_connection != client.connection)
+      table_->RemoveSession(client.session);
+    const uint64_t epoch = table_->Touch(client.session, client.connection);
+    if (epoch == 0) return {};
+    client.last_connection = client.connection;
+    proto::ResponseHeader header;
+    if (!table_->Grant(client.session, key.item(), part) && broken_ != Broken::kGrantDuringMutation)
+      header.add_busy_inode_id(key.inode);
+    const Duration left = kLease / 2 + Duration(Pick(static_cast<int>(kLease.count() / 2)));
+    if (!table_->Extend(client.session, LeaderClock() + left)) return {};
+    promised_ = std::max(promised_, now_ + left.count());
+    const double share = broken_ == Broken::kLongLease ? 3 : (1 - kDrift) / (1 + kDrift);
+    header.set_lease_epoch(epoch);
+    header.set_lease_us(static_cast<uint32_t>(static_cast<double>(left.count()) * share / 1'000));
+    return header;
+  }
+
+  void Fetch(Client& client, const Key& key, uint8_t part) {
+    const uint64_t begun = client.invalidations;
     LeaseCache::Ticket ticket = client.cache->Begin();
     if (broken_ == Broken::kStaleReplies) ticket.sequence = ~uint64_t{0};
     const LeaseCache::Attempt attempt = client.cache->BeginAttempt(term_ % 2);
-    Deliver(client, &client.last_up, [this, &client, key, name, begun, ticket, attempt, term = term_] {
-      if (term != term_) return;
-      LeaseCache::Facts answer;
-      if (key.name == 0) {
-        answer.inodes.push_back({.id = InodeId(key.inode),
-                                 .uid = static_cast<uint32_t>(Value({key.inode, kDentry})),
-                                 .length = Value(key)});
-        answer.extents = std::make_shared<LeaseCache::Extents>(
-            LeaseCache::Extents{.begin = 0, .end = 4, .records = {{.len = Value(key)}}});
-        answer.extents_of = InodeId(key.inode);
-      } else {
-        answer.names.push_back({InodeId(key.inode), name, InodeId(Value(key))});
-      }
-      proto::ResponseHeader header;
-      const uint64_t epoch = table_->Touch(client.session, client.connection);
-      client.last_connection = client.connection;
-      if (epoch != 0) {
-        const Duration left = kLease / 2 + Duration(Pick(static_cast<int>(kLease.count() / 2)));
-        if (!table_->Grant(client.session, {kFs, InodeId(key.inode)}, key.held()) &&
-            broken_ != Broken::kGrantDuringMutation)
-          header.add_busy_inode_id(key.inode);
-        table_->Extend(client.session, LeaderClock() + left);
-        promised_ = std::max(promised_, now_ + left.count());
-        const double share = broken_ == Broken::kLongLease ? 3 : (1 - kDrift) / (1 + kDrift);
-        header.set_lease_epoch(epoch);
-        header.set_lease_us(static_cast<uint32_t>(static_cast<double>(left.count()) * share / 1'000));
-      }
-      Deliver(client, &client.last_down, [this, &client, begun, ticket, attempt, header, answer] {
-        // The calling thread wakes up after a delay.
-        At(now_ + Pick(Pick(10) == 0 ? 50'000'000 : 50'000),
-           [&client, begun, ticket, attempt, header, answer] {
-             client.cache->Insert(ticket, attempt, header, answer);
-             for (const meta::Inode& inode : answer.inodes) client.Reply(begun, inode);
-           });
-      });
+    Deliver(client, &client.last_up, [this, &client, key, part, begun, ticket, attempt, term = term_] {
+      if (term != term_ || delegated_.contains(key.inode)) return;
+      const auto finish = [&client, key, begun, ticket, attempt, facts = FactsOf(key, part),
+                           header = Grant(client, key, part)] {
+        client.cache->Insert(ticket, attempt, header, facts);
+        for (const meta::Inode& inode : facts.inodes) client.Reply(begun, inode);
+        for (const LeaseCache::Name& name : facts.names) client.ReplyName(key, name.inode);
+      };
+      // The calling thread wakes up after a delay.
+      Deliver(client, &client.last_down,
+              [this, finish] { At(now_ + Pick(Pick(10) == 0 ? 50'000'000 : 50'000), finish); });
     });
   }
+
+  // ---- Mutations
 
   void Mutate(Client& client, const Key& key) {
-    auto changing = std::make_shared<std::optional<LeaseCache::MutationGuard>>();
+    std::optional<Key> source;
+    if (key.name != 0 && Pick(2) == 0) source = RandomName();
+    if (client.HoldsDirectoryLock(key) || (source && (source == key || client.HoldsDirectoryLock(*source))))
+      return;
+    const auto mutation = std::make_shared<Mutation>(client, key, source);
     if (broken_ != Broken::kOwnNotMarked)
-      changing->emplace(*client.cache, std::initializer_list<InodeId>{InodeId(key.inode)});
-    Deliver(client, &client.last_up, [this, &client, key, changing, term = term_] {
-      if (term == term_) Evaluate(client, key, changing);
+      mutation->guard.emplace(*client.cache,
+                              std::vector{InodeId(key.inode), InodeId(source.value_or(key).inode)});
+    Deliver(client, &client.last_up, [this, mutation, term = term_] {
+      if (term == term_) Evaluate(mutation);
     });
   }
 
-  void Evaluate(Client& client, const Key& key,
-                std::shared_ptr<std::optional<LeaseCache::MutationGuard>> changing) {
-    // A third of the attribute mutations also move the inode.
-    const bool moves = key.name == 0 && (last_value_ + key.inode) % 3 == 0;
-    const auto part = static_cast<uint8_t>(key.part() | (moves ? LeaseTable::kDentry : 0));
-    const LeaseTable::Parts parts{{{kFs, InodeId(key.inode)}, part}};
-    const uint64_t recall = table_->Recall(client.session, parts, LeaderClock());
+  // Returns true if the mutation must wait for a recall. In that case `retry` runs afterwards.
+  bool AwaitRecall(uint64_t session, const LeaseTable::Changes& changes, std::function<void()> retry) {
+    const uint64_t recall = table_->Recall(session, changes, LeaderClock());
+    if (recall == 0) return false;
     const bool wait = broken_ != Broken::kNoRecall && broken_ != Broken::kNoWait;
-    if (recall != 0 && !wait) {
-      table_->OnRecallDone(recall, [] {});
-    } else if (recall != 0) {
-      ++recalls_;
-      return table_->OnRecallDone(recall, [this, &client, key, changing, term = term_] {
-        if (term == term_) Evaluate(client, key, changing);
-      });
-    }
+    recalls_ += wait;
+    table_->OnRecallDone(recall, [this, wait, retry = std::move(retry), term = term_] {
+      if (wait && term == term_) retry();
+    });
+    return wait;
+  }
+
+  // Runs `apply` after a delay, in the order of the proposals.
+  void Propose(const LeaseTable::Parts& parts, std::function<void()> apply) {
     if (broken_ != Broken::kGrantDuringMutation) table_->BeginMutation(parts);
     ++changing_;
     applied_ = std::max(applied_ + 1, now_ + 100'000 + Pick(2'000'000));
-    At(applied_, [this, &client, key, parts, moves, changing, term = term_] {
+    At(applied_, [this, parts, apply = std::move(apply), term = term_] {
       if (term != term_) return;
       --changing_;
-      Value(key) = key.name != 0 && Pick(3) == 0 ? 0 : ++last_value_;
-      if (moves) {
-        Value({key.inode, kDentry}) = last_value_;
-        client.places.erase(key.inode);  // The client's kernel updates its own dentry.
-      }
       if (broken_ != Broken::kGrantDuringMutation) table_->EndMutation(parts);
-      const LeaseTable::Item item{kFs, InodeId(key.inode)};
-      if (table_->HasSession(client.session)) {
-        proto::LeaseRecall message = RecallFor(client.session);
-        if (key.name == 0) {
-          if (table_->Grant(client.session, item, Key::kItself)) {
-            message.add_inode()->set_inode_id(key.inode);
-            message.mutable_inode(0)->set_length(Value(key));
-            message.mutable_inode(0)->set_uid(static_cast<uint32_t>(Value({key.inode, kDentry})));
-          } else {
-            message.add_inode_id(key.inode);
-          }
-        } else if ((table_->HeldParts(client.session, item) & LeaseTable::kNames) != 0) {
-          proto::LeaseName* name = message.add_name();
-          name->set_dir_inode_id(key.inode);
-          name->set_name(std::to_string(key.name));
-          name->set_inode_id(Value(key));
-        }
-        Push(client.session, message);
-      }
-      Deliver(client, &client.last_down,
-              [this, changing] { At(now_ + Pick(1'000'000), [changing] { changing->reset(); }); });
+      apply();
     });
   }
+
+  void Evaluate(const std::shared_ptr<Mutation>& mutation) {
+    const uint64_t session = mutation->client.session;
+    LeaseTable::Changes changes;
+    for (const Key& key : mutation->keys) {
+      if (delegated_.contains(key.inode)) return;
+      changes.parts[key.item()] = key.part();
+      if (key.name != 0) changes.names[key.item()] = key.text();
+    }
+    if (AwaitRecall(session, changes, [this, mutation] { Evaluate(mutation); })) return;
+    Propose(changes.parts, [this, mutation] { Apply(mutation); });
+    if (broken_ == Broken::kNotAdopted) return;
+    for (const auto& [item, name] : changes.names) table_->Adopt(session, item);
+  }
+
+  void Apply(const std::shared_ptr<Mutation>& mutation) {
+    const Key& key = mutation->key;
+    if (mutation->source) {
+      Value(key) = std::exchange(Value(*mutation->source), 0);
+    } else {
+      Value(key) = key.name != 0 && Pick(5) == 0 ? 0 : ++last_value_;
+    }
+    mutation->applied = true;
+    Client& client = mutation->client;
+    if (table_->HasSession(client.session)) SendUpdate(client.session, mutation->keys);
+    Deliver(client, &client.last_down, [this, mutation] { At(now_ + Pick(1'000'000), [mutation] {}); });
+  }
+
+  // Follows metaserver::ReadLeaseManager::SendUpdate.
+  void SendUpdate(uint64_t session, const std::vector<Key>& keys) {
+    proto::LeaseRecall message = RecallFor(session);
+    for (const Key& key : keys) {
+      if (key.name == 0 && table_->Grant(session, key.item(), LeaseTable::kAttributes)) {
+        message.add_inode()->set_inode_id(key.inode);
+        message.mutable_inode(0)->set_length(Value(key));
+      } else if (key.name == 0) {
+        message.add_inode_id(key.inode);
+      } else if (table_->HeldParts(session, key.item()) != 0) {
+        proto::LeaseName* name = message.add_name();
+        name->set_dir_inode_id(key.inode);
+        name->set_name(key.text());
+        name->set_inode_id(Value(key));
+      } else if (broken_ == Broken::kNotAdopted) {
+        message.add_dir_inode_id(key.inode);  // Only the moved dentry can then be stale.
+      }
+    }
+    Push(session, message);
+  }
+
+  // Another mount acquires a delegation, modifies everything in the directory, and returns the delegation.
+  // The leader serves no request for the directory in the meantime.
+  void Delegate(uint64_t dir) {
+    const LeaseTable::Changes changes{
+        .parts = {{Key{dir}.item(), LeaseTable::kAttributes | LeaseTable::kNames | LeaseTable::kCovered}}};
+    if (delegated_.contains(dir) || AwaitRecall(0, changes, [this, dir] { Delegate(dir); })) return;
+    delegated_.insert(dir);
+    Propose(changes.parts, [this, dir] {
+      for (Key key{dir}; key.name <= kNames; ++key.name) Value(key) = ++last_value_;
+      delegated_.erase(dir);
+    });
+  }
+
+  // ---- Random steps
 
   void Break(Client& client) {
     ++client.connection;
@@ -331,9 +495,10 @@ class World {
     if (broken_ != Broken::kSilentBreak) client.cache->OnDisconnect(term_ % 2);
   }
 
+  uint64_t RandomDirectory() { return static_cast<uint64_t>(1 + Pick(kDirs)); }
+  Key RandomName() { return {.inode = RandomDirectory(), .name = static_cast<uint64_t>(1 + Pick(kNames))}; }
   Key RandomKey() {
-    if (Pick(2) == 0) return {.inode = static_cast<uint64_t>(1 + Pick(kInodes)), .name = 0};
-    return {.inode = static_cast<uint64_t>(1 + Pick(kDirs)), .name = static_cast<uint64_t>(1 + Pick(kNames))};
+    return Pick(2) == 0 ? Key{.inode = static_cast<uint64_t>(1 + Pick(kInodes))} : RandomName();
   }
 
   void Step() {
@@ -347,11 +512,16 @@ class World {
     }
     if (Pick(5) == 0) table_->Tick(LeaderClock());
     Client& client = *clients_[static_cast<size_t>(Pick(kClients))];
+    InvalidateDentries(client);
     const int what = Pick(1'000);
-    if (what < 850) {
+    if (what < 800) {
       Read(client, RandomKey());
-    } else if (what < 990) {
+    } else if (what < 880) {
+      List(client, RandomDirectory());
+    } else if (what < 988) {
       Mutate(client, RandomKey());
+    } else if (what < 990) {
+      Delegate(RandomDirectory());
     } else if (what < 997) {
       Break(client);
     } else if (now_ > promised_ && changing_ == 0) {
@@ -363,24 +533,27 @@ class World {
   std::mt19937_64 random_;
   const Broken broken_;
   Time now_ = 1'000'000'000, promised_ = 0, applied_ = 0;
-  uint64_t term_ = 0, last_value_ = 100, hits_ = 0, recalls_ = 0;
+  uint64_t term_ = 0, last_value_ = 100, hits_ = 0, dentry_hits_ = 0, recalls_ = 0;
   int changing_ = 0;
   std::vector<std::unique_ptr<Client>> clients_;  // Destroyed last, because pending events refer to them.
   std::map<Key, uint64_t> state_;
+  std::set<uint64_t> delegated_;
   std::unique_ptr<LeaseTable> table_;
   std::multimap<Time, std::function<void()>> events_;
   std::string wrong_;
 };
 
 TEST(LeaseProtocol, CachedReadsAreNeverStale) {
-  uint64_t hits = 0, recalls = 0;
+  uint64_t hits = 0, dentry_hits = 0, recalls = 0;
   for (uint64_t seed = 1; seed <= 300; ++seed) {
     World world(seed, Broken::kNothing);
     ASSERT_EQ(world.Run(3'000), "") << "seed " << seed;
     hits += world.hits();
+    dentry_hits += world.dentry_hits();
     recalls += world.recalls();
   }
   EXPECT_GT(hits, 100'000u);
+  EXPECT_GT(dentry_hits, 10'000u);
   EXPECT_GT(recalls, 1'000u);
 }
 
@@ -395,7 +568,9 @@ INSTANTIATE_TEST_SUITE_P(EachRule, LeaseProtocolSabotage,
                          testing::Values(Broken::kNoRecall, Broken::kNoWait, Broken::kGrantDuringMutation,
                                          Broken::kLongLease, Broken::kStaleReplies, Broken::kSilentBreak,
                                          Broken::kOwnNotMarked, Broken::kKernelNotInvalidated,
-                                         Broken::kDentryNotAwaited));
+                                         Broken::kDentryNotAwaited, Broken::kDirectoryNotAwaited,
+                                         Broken::kFullRecallNotAwaited, Broken::kCumulativeAcknowledgment,
+                                         Broken::kNotAdopted, Broken::kReconnectNotAwaited));
 
 }  // namespace
 }  // namespace curvefs::client

@@ -7,6 +7,7 @@
 #include "base/format.h"
 #include "base/log.h"
 #include "client/request_context.h"
+#include "net/blocking_client.h"
 
 namespace curvefs::client {
 namespace {
@@ -30,6 +31,19 @@ constexpr size_t kMaxServers = 4096;
 constexpr Duration kMinRefreshInterval = std::chrono::seconds(1);
 constexpr Duration kReplayRetryDelay = std::chrono::milliseconds(500);
 
+class RpcConnection final : public ServerConnection {
+ public:
+  RpcConnection(net::ClientOptions options, net::Client::Events events)
+      : client_(std::move(options), std::move(events)) {}
+  Result<std::string> Call(net::FrameType type, std::string bytes, Duration timeout) override {
+    return client_.Call(type, std::move(bytes), timeout);
+  }
+  void Notify(net::FrameType type, std::string bytes) override { client_.Notify(type, std::move(bytes)); }
+
+ private:
+  net::BlockingClient client_;
+};
+
 proto::ResponseHeader HeaderOf(const std::string& bytes) {
   // Every response has its header in the same field; parsing skips the rest.
   proto::CloseSessionResponse any;
@@ -45,17 +59,22 @@ Result<std::unique_ptr<CopysetClient>> CopysetClient::Open(CopysetClientOptions 
                 fmt::format("no metaserver address is known for copyset {}", options.copyset));
   std::unique_ptr<CopysetClient> client(new CopysetClient(std::move(options)));
   RETURN_IF_ERROR(client->ReopenSession(0, client->options_.open_timeout));
-  client->keep_alive_ = std::thread([p = client.get()] { p->RunKeepAlive(); });
+  client->keep_alive_ = Thread([p = client.get()] { p->RunKeepAlive(); });
   return client;
 }
 
-CopysetClient::CopysetClient(CopysetClientOptions options) : options_(std::move(options)) {
+CopysetClient::CopysetClient(CopysetClientOptions options)
+    : options_(std::move(options)), leases_(Clock::System(), options_.max_cached_entries) {
   for (const net::Address& address : options_.servers) (void)FindOrAddServer(address.ToString());
 }
 
 CopysetClient::~CopysetClient() {
   Stop();
-  if (keep_alive_.joinable()) keep_alive_.join();
+  keep_alive_.Join();
+  {
+    MutexLock lock(lifetime_->mu);
+    lifetime_->alive = false;
+  }
   proto::CloseSessionRequest request;
   FillHeader(request.mutable_header());
   {
@@ -128,9 +147,19 @@ void CopysetClient::OnNewLeader(std::function<bool()> f) {
   on_new_leader_ = std::move(f);
 }
 
-void CopysetClient::OnWriteLeaseWanted(std::function<void()> f) {
+CopysetClient::SessionState CopysetClient::session_state() {
+  MutexLock lock(mu_);
+  return {session_, confirmed_at_};
+}
+
+void CopysetClient::ScheduleLeaseRenewal() {
+  MutexLock lock(mu_);
+  if (options_.leases && !std::exchange(renew_leases_, true)) changed_.NotifyAll();
+}
+
+void CopysetClient::OnDelegationRecall(std::function<void(const proto::LeaseRecall&)> f) {
   MutexLock lock(callbacks_mu_);
-  on_wanted_ = std::move(f);
+  on_delegation_recall_ = std::move(f);
 }
 
 void CopysetClient::OnRecall(std::function<OpenInodeList(std::span<const InodeId>)> f) {
@@ -139,8 +168,9 @@ void CopysetClient::OnRecall(std::function<OpenInodeList(std::span<const InodeId
 }
 
 // The first session has no state to replay.
-void CopysetClient::ObserveSession(uint64_t session, uint64_t term) {
+void CopysetClient::ObserveSession(uint64_t session, uint64_t term, SteadyTime sent) {
   MutexLock lock(mu_);
+  confirmed_at_ = session == session_ ? std::max(confirmed_at_, sent) : sent;
   const bool first = session_ == 0;
   if (session == session_ && term == term_) return;
   if (session != session_) {
@@ -325,6 +355,7 @@ Status CopysetClient::ReopenSession(uint64_t ended, Duration timeout) {
     LogWarning("metaserver session expired; opening a new one",
                {{"session", ended}, {"copyset", options_.copyset}});
   }
+  const SteadyTime sent = Clock::System().Steady();
   proto::OpenSessionRequest request;
   request.set_owner(options_.owner);
   FillHeader(request.mutable_header());
@@ -336,24 +367,33 @@ Status CopysetClient::ReopenSession(uint64_t ended, Duration timeout) {
     MutexLock lock(mu_);
     lease_ = std::chrono::milliseconds(std::max(opened.lease_ms(), 100U));
   }
-  ObserveSession(opened.session_id(), opened.term());
+  ObserveSession(opened.session_id(), opened.term(), sent);
   return {};
 }
 
-Status CopysetClient::KeepAlive() {
+// A periodic renewal does not extend the read leases, so that no mutation waits for an idle mount.
+Status CopysetClient::KeepAlive(bool with_leases) {
+  const LeaseCache::Ticket ticket = leases_.Begin();
   proto::RenewSessionRequest request;
   FillHeader(request.mutable_header());
   const uint64_t session = SetSession(request.mutable_header());
+  request.mutable_header()->set_wants_leases(with_leases);
   CallResult result = Call(proto::MetaCall::kRenewSession, request.SerializeAsString(), options_.timeout);
   if (result.session_expired) return ReopenSession(session, options_.timeout);
   ASSIGN_OR_RETURN(const auto response, Decode<proto::RenewSessionResponse>(std::move(result.reply)));
-  ObserveSession(session, response.term());
+  // The mutex keeps a late reply from reinstating a session that another thread has replaced.
+  if (!LockUnlessCancelled(renewing_)) return CancelledError();
+  const AdoptedLock renewing(renewing_);
+  if (session != this->session()) return {};
+  ObserveSession(session, response.term(), result.attempt.sent);
+  leases_.Insert(ticket, result.attempt, response.header(), {});
   return {};
 }
 
 void CopysetClient::RunKeepAlive() {
   for (;;) {
     std::function<bool()> replay;
+    bool with_leases = false;
     {
       MutexLock lock(mu_);
       const SteadyTime begin = Clock::System().Steady();
@@ -362,8 +402,10 @@ void CopysetClient::RunKeepAlive() {
         return begin +
                (expedited_ ? kExpeditedKeepAliveInterval : std::min(lease_ / 3, kMaxKeepAliveInterval));
       };
-      while (!stopped_ && replayed_ && Clock::System().Steady() < until()) changed_.WaitUntil(mu_, until());
+      while (!stopped_ && replayed_ && !renew_leases_ && Clock::System().Steady() < until())
+        changed_.WaitUntil(mu_, until());
       if (stopped_) return;
+      with_leases = std::exchange(renew_leases_, false);
       if (!replayed_) replay = on_new_leader_;
       replayed_ = true;
       replaying_ = replay != nullptr;
@@ -377,7 +419,7 @@ void CopysetClient::RunKeepAlive() {
       }
       if (replayed) continue;
     }
-    if (Status s = KeepAlive(); !s.ok())
+    if (Status s = KeepAlive(with_leases); !s.ok())
       LogWarning("failed to renew the metaserver session", {{"copyset", options_.copyset}, {"error", s}});
     MutexLock lock(mu_);
     expedited_ = false;
@@ -404,7 +446,7 @@ bool CopysetClient::Pause(Duration time) {
   return !stopped_;
 }
 
-net::BlockingClient& CopysetClient::server(size_t i) {
+ServerConnection& CopysetClient::server(size_t i) {
   MutexLock lock(servers_mu_);
   return *servers_[i].client;
 }
@@ -434,50 +476,63 @@ size_t CopysetClient::FindOrAddServer(const std::string& text) {
   options.dialer.address = *address;
   options.dialer.connection = options_.connection;
   options.dialer.hello.cluster = options_.cluster;
-  auto self = std::make_shared<std::atomic<net::BlockingClient*>>();
+  auto self = std::make_shared<std::atomic<ServerConnection*>>();
   net::Client::Events events{.push =
                                  [this, self](net::FrameType type, std::string_view bytes) {
-                                   net::BlockingClient* from = self->load();
+                                   ServerConnection* from = self->load();
                                    if (type == proto::kLeaseRecallFrame && from != nullptr)
                                      HandleRecall(*from, bytes);
                                  },
                              .up = {},
                              .down = [this, at](const Status&) { leases_.OnDisconnect(at); }};
-  servers_.push_back({*address, std::make_unique<net::BlockingClient>(options, std::move(events))});
+  servers_.push_back({*address, options_.connect
+                                    ? options_.connect(*address, std::move(events))
+                                    : std::make_unique<RpcConnection>(options, std::move(events))});
   *self = servers_.back().client.get();
   rotation_.push_back(at);
   return at;
 }
 
 // Runs on the thread that drives the connection.
-void CopysetClient::HandleRecall(net::BlockingClient& from, std::string_view bytes) {
+void CopysetClient::HandleRecall(ServerConnection& from, std::string_view bytes) {
   proto::LeaseRecall recall;
   if (!recall.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
     recall.Clear();
     recall.set_all(true);  // Dropping every lease is safe for any recall.
   }
   if (recall.copyset_id() != 0 && recall.copyset_id() != options_.copyset) return;
-  if (recall.write_lease_wanted()) {
+  if (recall.delegation_size() > 0 || recall.all_delegations()) {
     MutexLock lock(callbacks_mu_);
-    if (on_wanted_) on_wanted_();
+    if (on_delegation_recall_) on_delegation_recall_(recall);
     return;
   }
   leases_.ApplyRecall(recall);
-  if (recall.number() == 0) return;
+  if (recall.number() == 0) return static_cast<void>(leases_.RecallNames(recall, nullptr));
+
+  constexpr auto call = static_cast<uint16_t>(proto::MetaCall::kDropLeases);
   proto::DropLeasesRequest dropped;
   FillHeader(dropped.mutable_header());
   dropped.mutable_header()->set_session_id(recall.session_id());
-  dropped.set_number(recall.number());
   std::vector<InodeId> inodes;
   for (const uint64_t inode : recall.inode_id()) inodes.emplace_back(inode);
-  if (MutexLock lock(callbacks_mu_); on_recall_ && (recall.all() || !inodes.empty())) {
-    const OpenInodeList opened = on_recall_(inodes);
-    for (const InodeId inode : opened.inodes) dropped.add_open_inode_id(inode.value);
-    dropped.set_open_order(opened.order);
+  // The open files go first and separately, because the acknowledgment may be delayed or never sent.
+  OpenInodeList opened;
+  if (MutexLock lock(callbacks_mu_); on_recall_ && (recall.all() || !inodes.empty()))
+    opened = on_recall_(inodes);
+  if (!opened.inodes.empty()) {
+    proto::DropLeasesRequest report = dropped;
+    for (const InodeId inode : opened.inodes) report.add_open_inode_id(inode.value);
+    report.set_open_order(opened.order);
+    from.Notify(call, report.SerializeAsString());
   }
-  dropped.set_dentry_ttl_us(static_cast<uint32_t>(
-      std::chrono::duration_cast<std::chrono::microseconds>(leases_.RemainingDentryTtl(recall)).count()));
-  from.Notify(static_cast<uint16_t>(proto::MetaCall::kDropLeases), dropped.SerializeAsString());
+
+  dropped.set_number(recall.number());
+  const std::string acknowledgment = dropped.SerializeAsString();
+  const auto acknowledge_later = [lifetime = lifetime_, &from, acknowledgment] {
+    MutexLock lock(lifetime->mu);
+    if (lifetime->alive) from.Notify(call, acknowledgment);
+  };
+  if (leases_.RecallNames(recall, acknowledge_later)) from.Notify(call, acknowledgment);
 }
 
 }  // namespace curvefs::client

@@ -14,7 +14,6 @@
 #include <set>
 #include <span>
 #include <string>
-#include <thread>
 #include <vector>
 
 #include "base/clock.h"
@@ -22,8 +21,8 @@
 #include "base/mutex.h"
 #include "base/status.h"
 #include "client/cache/lease_cache.h"
+#include "client/rpc/server_connection.h"
 #include "meta/transaction.h"
-#include "net/blocking_client.h"
 #include "proto/meta_methods.h"
 #include "proto/meta_wire.h"
 
@@ -51,6 +50,8 @@ struct CopysetClientOptions {
   Duration open_timeout = std::chrono::seconds(15);  // The timeout of Open().
   Duration timeout = Duration();  // The timeout of a call, over all attempts. Zero waits until Stop().
   bool leases = true;             // Whether to request read leases and cache replies in the LeaseCache.
+  size_t max_cached_entries = LeaseCache::kDefaultMaxEntries;
+  Connector connect;  // If null, the client uses the RPC transport.
 };
 
 struct CopysetClientCounters {
@@ -117,6 +118,7 @@ class CopysetClient {
     }
   }
   LeaseCache& leases() { return leases_; }
+  FsId fs() const { return options_.fs; }
   uint64_t copyset() const { return options_.copyset; }
   bool wants_leases() const { return options_.leases; }
 
@@ -180,6 +182,16 @@ class CopysetClient {
 
   // Returns the id of the current session.
   uint64_t session();
+  struct SessionState {
+    uint64_t id = 0;
+    SteadyTime
+        confirmed_at{};  // The leader has received a renewal of the session that was sent at this time.
+  };
+  SessionState session_state();
+  // Renews the session now, or opens a new one if it has expired.
+  Status RenewSession() { return KeepAlive(/*with_leases=*/false); }
+  // Makes the keep-alive thread extend the read leases. Does not wait.
+  void ScheduleLeaseRenewal();
   // Opens a new session to replace `ended`, unless another thread already has.
   Status ReopenSession(uint64_t ended) { return ReopenSession(ended, options_.timeout); }
 
@@ -193,10 +205,9 @@ class CopysetClient {
   // client's.
   void ScheduleReplay();
 
-  // `f` runs when another session requests the write lease that this session holds. It runs on a thread that
-  // drives a connection, so it must not make calls.
-  void OnWriteLeaseWanted(std::function<void()> f);
-
+  // `f` runs when the leader recalls delegations. It runs on a thread that drives a connection, so it must
+  // not make calls.
+  void OnDelegationRecall(std::function<void(const proto::LeaseRecall&)> f);
   // `f` runs when the leader recalls the read leases on `inodes` (all inodes if empty). It returns those that
   // this mount has open, so that the leader does not purge them when they are unlinked. It runs on a thread
   // that drives a connection, so it must not make calls.
@@ -239,18 +250,18 @@ class CopysetClient {
   // Returns true if the request hit a transaction lock and should be retried.
   bool WaitForLock(CallResult* result, meta::LockedBy* by, int round);
   Status ReopenSession(uint64_t ended, Duration timeout);
-  Status KeepAlive();
+  Status KeepAlive(bool with_leases);
   void RunKeepAlive();
   void ExpediteKeepAlive();
-  void ObserveSession(uint64_t session, uint64_t term);
+  void ObserveSession(uint64_t session, uint64_t term, SteadyTime sent);
   bool Pause(Duration time);  // Returns false if the client was stopped.
   Status RefreshServers();    // Returns the error of `find_servers`.
-  net::BlockingClient& server(size_t i);
+  ServerConnection& server(size_t i);
   size_t servers();
   size_t NextServer(size_t at, size_t* rotation_size);
   // Returns the server's index, or a value >= servers() if the address is invalid or the table is full.
   size_t FindOrAddServer(const std::string& address);
-  void HandleRecall(net::BlockingClient& from, std::string_view bytes);
+  void HandleRecall(ServerConnection& from, std::string_view bytes);
 
   template <typename Response>
   static Result<Response> Decode(Result<std::string> bytes) {
@@ -263,10 +274,16 @@ class CopysetClient {
 
   const CopysetClientOptions options_;
   LeaseCache leases_;
+  // Lets an acknowledgment that the watcher has delayed find out whether the connections still exist.
+  struct Lifetime {
+    Mutex mu;  // Held while such an acknowledgment is sent.
+    bool alive CURVEFS_GUARDED_BY(mu) = true;
+  };
+  const std::shared_ptr<Lifetime> lifetime_ = std::make_shared<Lifetime>();
   Mutex servers_mu_;  // No other mutex is acquired while this one is held.
   struct Server {
     net::Address address;
-    std::unique_ptr<net::BlockingClient> client;
+    std::unique_ptr<ServerConnection> client;
   };
   std::vector<Server> servers_ CURVEFS_GUARDED_BY(servers_mu_);  // Only grows, so indexes are stable.
   // The indexes of the servers that are tried in turn: the last result of `find_servers` (initially the
@@ -288,14 +305,16 @@ class CopysetClient {
   Duration lease_ CURVEFS_GUARDED_BY(mu_) = std::chrono::seconds(1);
   uint64_t term_ CURVEFS_GUARDED_BY(mu_) = 0;     // The last leader term seen.
   bool replayed_ CURVEFS_GUARDED_BY(mu_) = true;  // `on_new_leader_` has run for `term_` and `session_`.
+  SteadyTime confirmed_at_ CURVEFS_GUARDED_BY(mu_){};
+  bool renew_leases_ CURVEFS_GUARDED_BY(mu_) = false;
   bool expedited_ CURVEFS_GUARDED_BY(mu_) = false;
   std::function<bool()> on_new_leader_ CURVEFS_GUARDED_BY(mu_);
   bool replaying_ CURVEFS_GUARDED_BY(mu_) = false;  // `on_new_leader_` is running.
   Mutex callbacks_mu_;                              // Held while the next two callbacks run.
-  std::function<void()> on_wanted_ CURVEFS_GUARDED_BY(callbacks_mu_);
+  std::function<void(const proto::LeaseRecall&)> on_delegation_recall_ CURVEFS_GUARDED_BY(callbacks_mu_);
   std::function<OpenInodeList(std::span<const InodeId>)> on_recall_ CURVEFS_GUARDED_BY(callbacks_mu_);
   Mutex renewing_;  // Held while a session is being opened. Acquired before `mu_`.
-  std::thread keep_alive_;
+  Thread keep_alive_;
 };
 
 }  // namespace curvefs::client

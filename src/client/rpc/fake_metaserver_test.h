@@ -25,6 +25,7 @@ struct RecordedCall {
   proto::MetaCall call;
   proto::RequestHeader header;
   std::vector<uint64_t> inodes;  // For OpenInode, CloseInode, TouchInodes and DropLeases.
+  uint64_t acknowledged = 0;     // For DropLeases, the number of the recall.
 };
 
 // Opens and renews sessions, and opens and closes inodes, as requested. It answers any other request with the
@@ -115,7 +116,8 @@ class FakeServer {
     if (call == proto::MetaCall::kDropLeases) {
       proto::DropLeasesRequest in;
       CURVEFS_CHECK(in.ParseFromArray(request.bytes.data(), static_cast<int>(request.bytes.size())));
-      seen_.push_back({call, in.header(), {in.open_inode_id().begin(), in.open_inode_id().end()}});
+      seen_.push_back(
+          {call, in.header(), {in.open_inode_id().begin(), in.open_inode_id().end()}, in.number()});
       return reply(proto::DropLeasesResponse().SerializeAsString());
     }
     if (call == proto::MetaCall::kTouchInodes) {

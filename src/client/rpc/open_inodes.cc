@@ -25,6 +25,10 @@ OpenInodes::OpenInodes(CopysetClient& copyset, Duration linger)
 
 OpenInodes::~OpenInodes() {
   copyset_.OnRecall(nullptr);
+  Stop();
+}
+
+void OpenInodes::Stop() {
   open_task_.Stop();
   close_task_.Stop();
 }
@@ -103,16 +107,30 @@ CopysetClient::OpenInodeList OpenInodes::CollectForRecall(std::span<const InodeI
 void OpenInodes::ReportOpened() {
   MutexLock report_lock(report_mu_);
   for (;;) {
+    std::vector<InodeId> candidates;
+    {
+      MutexLock lock(mu_);
+      std::erase_if(unreported_, [&](InodeId inode) CURVEFS_REQUIRES(mu_) {
+        const auto it = open_.find(inode);
+        return it == open_.end() || it->second.count == 0 || it->second.confirmed;
+      });
+      candidates.assign(unreported_.begin(), unreported_.end());
+    }
+    if (must_wait_ && std::erase_if(candidates, must_wait_) > 0) open_task_.Schedule();
+    if (candidates.empty()) return;
+    candidates.resize(std::min(candidates.size(), kMaxReportedInodes));
+
     proto::OpenInodeRequest request;
     {
       MutexLock lock(mu_);
-      while (!unreported_.empty() && request.inode_id_size() < static_cast<int>(kMaxReportedInodes)) {
-        auto it = open_.find(unreported_.extract(unreported_.begin()).value());
-        if (it == open_.end() || it->second.count == 0 || it->second.confirmed) continue;
+      for (const InodeId inode : candidates) {
+        unreported_.erase(inode);
+        const auto it = open_.find(inode);
+        if (it == open_.end() || it->second.count == 0) continue;
         it->second.reported = true;
-        request.add_inode_id(it->first.value);
+        request.add_inode_id(inode.value);
       }
-      if (request.inode_id_size() == 0) return;
+      if (request.inode_id_size() == 0) continue;
       request.set_order(++order_);
     }
     auto response = copyset_.CallInSession<proto::OpenInodeResponse>(MetaCall::kOpenInode, request);
@@ -125,6 +143,8 @@ void OpenInodes::ReportOpened() {
         if (!response) unreported_.insert(it->first);
       }
     }
+    // Inodes that were opened in the meantime get their own delay.
+    if (response && candidates.size() < kMaxReportedInodes) return;
     if (response) continue;
     LogWarning(
         "failed to report open inodes to the metaserver; will retry",
@@ -201,9 +221,17 @@ size_t OpenInodes::size() {
   return static_cast<size_t>(std::ranges::count_if(open_, [](const auto& e) { return e.second.count > 0; }));
 }
 
-void OpenInodes::Note(InodeId inode) {
+void OpenInodes::OpenDelegated(InodeId inode) {
   MutexLock lock(mu_);
   ++open_[inode].count;
+  unreported_.insert(inode);
+  open_task_.Schedule();
+}
+
+bool OpenInodes::IsOpen(InodeId inode) {
+  MutexLock lock(mu_);
+  const auto it = open_.find(inode);
+  return it != open_.end() && it->second.count > 0;
 }
 
 Status OpenInodes::Replay() {

@@ -2,9 +2,9 @@
 // is not purged until it is closed. Thread-safe.
 //
 // An inode under a read lease (lease_cache.h) is opened without a request. That is safe because the leader
-// recalls the lease before another mount may unlink the inode, and the acknowledgment lists the open inodes.
-// An inode that stays open is also reported after a short delay. Most files are closed by then, and are never
-// reported.
+// recalls the lease before another mount may unlink the inode, and the client reports the open inodes before
+// it acknowledges. An inode that stays open is also reported after a short delay. Most files are closed by
+// then, and are never reported.
 #pragma once
 
 #include <cstdint>
@@ -51,8 +51,14 @@ class OpenInodes {
   Creating BeginCreate();
   Status Created(const Creating& creating, InodeId inode);
 
-  // Counts an open without reporting it before the next Replay(). Only for the holder of the write lease.
-  void Note(InodeId inode);
+  // Counts an open of an inode that a delegation covers. It is reported like one under a lease.
+  void OpenDelegated(InodeId inode);
+  bool IsOpen(InodeId inode);
+  // Delays the report of the inodes for which `must_wait` returns true, such as those that the leader does
+  // not know yet. Call it before any open. The function must stay valid until Stop().
+  void DelayReports(std::function<bool(InodeId)> must_wait) { must_wait_ = std::move(must_wait); }
+  // Ends the background reports. Idempotent.
+  void Stop();
 
   // Sends all open and lingering inodes to a new leader or session.
   Status Replay();
@@ -71,6 +77,7 @@ class OpenInodes {
   std::vector<InodeId> TakeClosed(uint64_t* order) CURVEFS_REQUIRES(mu_);
 
   CopysetClient& copyset_;
+  std::function<bool(InodeId)> must_wait_;
   Mutex report_mu_;  // Keeps background open and close reports in order. Acquired before `mu_`.
   Mutex mu_;         // Acquired before the mutexes of the DeferredTasks.
   uint64_t order_ CURVEFS_GUARDED_BY(mu_) = 0;

@@ -3,9 +3,12 @@
 #include <gtest/gtest.h>
 
 #include <algorithm>
+#include <atomic>
+#include <future>
 #include <thread>
 
 #include "client/rpc/fake_metaserver_test.h"
+#include "test/support/eventually.h"
 
 namespace curvefs::client {
 namespace {
@@ -123,7 +126,7 @@ TEST(OpenInodes, CallsLeaderWhenLeaseIsAboutToExpire) {
   EXPECT_EQ(f.Calls(MetaCall::kOpenInode), 1u);
 }
 
-TEST(OpenInodes, RecallAcknowledgmentListsOpenInodes) {
+TEST(OpenInodes, ReportsOpenInodesOnRecall) {
   Fixture f(1h);
   for (const InodeId inode : {kOpenFile, kOther, InodeId(7)}) {
     GrantLease(*f.copyset, inode);
@@ -135,11 +138,45 @@ TEST(OpenInodes, RecallAcknowledgmentListsOpenInodes) {
   EXPECT_EQ(f.InodesOf(MetaCall::kDropLeases), std::vector<uint64_t>{5});
   f.server.Recall(7, {});  // Recalls everything.
   f.Await(MetaCall::kDropLeases, 2);
-  // An acknowledgment can be lost, so each inode is also reported with a call.
+  // Such a report can be lost, so each inode is also reported with a call.
   f.Await(MetaCall::kOpenInode, 2);
   auto reported = f.InodesOf(MetaCall::kOpenInode);
   std::ranges::sort(reported);
   EXPECT_EQ(reported, (std::vector<uint64_t>{5, 7}));
+}
+
+TEST(OpenInodes, ReportsOpenInodesWhileAcknowledgmentIsDelayed) {
+  std::promise<std::function<void()>> acknowledge;
+  Fixture f(1h);
+  GrantLease(*f.copyset, kOpenFile);
+  ASSERT_TRUE(f.inodes->Open(kOpenFile));
+  f.copyset->leases().Watch({.names_recalled = [&](const NameRecall&, std::function<void()> done) {
+    acknowledge.set_value(std::move(done));
+    return false;
+  }});
+  const auto acknowledged = [&] {
+    return std::ranges::count(f.server.Requests(), 1u, &RecordedCall::acknowledged) > 0;
+  };
+  f.server.Recall(7, {});
+  f.Await(MetaCall::kDropLeases, 1);
+  EXPECT_EQ(f.InodesOf(MetaCall::kDropLeases), std::vector<uint64_t>{5});
+  EXPECT_FALSE(acknowledged());
+  acknowledge.get_future().get()();
+  EXPECT_TRUE(test::Eventually(acknowledged));
+}
+
+TEST(OpenInodes, ReportsDelegatedInodeOnlyAfterItsCreationIsCommitted) {
+  std::atomic<bool> committed = false;
+  Fixture f(1h);
+  f.inodes->DelayReports([&](InodeId inode) { return inode == kOpenFile && !committed; });
+  f.inodes->OpenDelegated(kOpenFile);
+  f.inodes->OpenDelegated(kOther);
+  EXPECT_TRUE(f.inodes->IsOpen(kOpenFile));
+  f.Await(MetaCall::kOpenInode, 1);
+  EXPECT_EQ(f.InodesOf(MetaCall::kOpenInode), std::vector<uint64_t>{6});
+  committed = true;
+  f.Await(MetaCall::kOpenInode, 2);
+  EXPECT_EQ(f.InodesOf(MetaCall::kOpenInode), (std::vector<uint64_t>{6, 5}));
 }
 
 TEST(OpenInodes, CloseDoesNotBlock) {

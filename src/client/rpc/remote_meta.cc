@@ -36,6 +36,47 @@ Request RequestFor(InodeId inode) {
   return request;
 }
 
+using ReadIf = Delegations::ReadIf;
+
+// Describes the extents that a reply carries in addition to attributes.
+void AddExtentFacts(const google::protobuf::RepeatedPtrField<proto::FileExtents>& files,
+                    LeaseCache::Facts* facts) {
+  for (const proto::FileExtents& file : files) {
+    const InodeId inode(file.inode_id());
+    auto records = FromWire(inode, file.chunk());
+    if (!records) continue;
+    facts->extents.emplace_back(inode,
+                                std::make_shared<LeaseCache::Extents>(0, UINT64_MAX, *std::move(records)));
+  }
+}
+
+// With `conditional`, the request includes the preconditions.
+void EncodeAppend(const meta::AppendRequest& r, bool conditional, proto::AppendChunksRequest::File* file) {
+  file->set_inode_id(r.inode.value);
+  if (r.written) file->set_written_ns(r.written->ns);
+  if (conditional && r.base_fingerprint) file->set_base_fingerprint(*r.base_fingerprint);
+  if (conditional && r.length) file->set_length(*r.length);
+  if (r.attributes) ToWire(*r.attributes, file->mutable_attributes());
+  for (const meta::ChunkRecord& record : r.records) ToWire(r.inode, record, file->add_chunk());
+}
+
+proto::ReplaceChunksRequest EncodeReplace(const std::vector<meta::ReplaceRequest>& requests) {
+  proto::ReplaceChunksRequest request;
+  for (const meta::ReplaceRequest& r : requests) {
+    auto* file = request.add_file();
+    file->set_inode_id(r.inode.value);
+    for (const meta::ChunkRecord& record : r.before) ToWire(r.inode, record, file->add_before());
+    for (const meta::ChunkRecord& record : r.after) ToWire(r.inode, record, file->add_after());
+  }
+  return request;
+}
+
+std::vector<meta::Operand> OperandsFor(const std::vector<InodeId>& files) {
+  std::vector<meta::Operand> operands;
+  for (const InodeId file : files) operands.push_back({file});
+  return operands;
+}
+
 DirUsage UsageFrom(const proto::DirUsage& in) {
   return {.files = in.files(), .subdirs = in.subdirs(), .bytes = in.bytes()};
 }
@@ -48,8 +89,16 @@ void AppendLimits(std::vector<Limit>* limits, const Limits& in) {
 
 }  // namespace
 
-RemoteMeta::RemoteMeta(CopysetClient& copyset, std::function<void(InodeId)> lost_lock)
-    : copyset_(copyset), access_(copyset), open_(copyset), locks_(copyset, std::move(lost_lock)) {
+RemoteMeta::RemoteMeta(CopysetClient& copyset, std::function<void(InodeId)> lost_lock,
+                       DelegationOptions delegations)
+    : copyset_(copyset),
+      access_(copyset),
+      open_(copyset),
+      locks_(copyset, std::move(lost_lock)),
+      delegations_(copyset, delegations, [this](InodeId inode) { return open_.IsOpen(inode); }) {
+  // No other mount can delete an inode while it is delegated.
+  open_.DelayReports(
+      [this](InodeId inode) { return delegations_.Covers(inode) || delegations_.IsUncommitted(inode); });
   copyset_.OnNewLeader([this] {
     // kFenced needs no retry: a new session will be opened, and this callback will run again.
     auto should_retry = [](const Status& s) {
@@ -70,34 +119,117 @@ Result<meta::Inode> RemoteMeta::WithAccessTime(Result<meta::Inode> inode) {
   return inode;
 }
 
+RemoteMeta::~RemoteMeta() {
+  copyset_.OnNewLeader(nullptr);
+  open_.Stop();
+}
+
+Status RemoteMeta::Finish() {
+  const Status flushed = delegations_.Flush();
+  access_.Finish();
+  return flushed;
+}
+
+std::optional<Result<meta::Inode>> RemoteMeta::DelegatedInode(InodeId inode) {
+  return ReadLocally(inode, ReadIf::kCovered,
+                     [&](const meta::Reader& reader) { return reader.GetInode(inode); });
+}
+
+// The lease cache is outdated for an inode that this mount has modified under a delegation, so it comes
+// second.
+std::optional<Result<meta::Inode>> RemoteMeta::CachedInode(InodeId inode) {
+  if (auto delegated = DelegatedInode(inode)) return WithAccessTime(*std::move(delegated));
+  if (auto cached = leases().Inode(inode)) return WithAccessTime(*std::move(cached));
+  return std::nullopt;
+}
+
+Duration RemoteMeta::AttrTtl(const meta::Inode& inode) {
+  const auto delegated = delegations_.AttrTtl(inode.id);
+  return delegated ? *delegated : leases().RemainingTtl(inode);
+}
+
+Duration RemoteMeta::NameTtl(InodeId dir, std::string_view name, InodeId inode) {
+  const auto delegated = delegations_.NameTtl(dir, name, inode);
+  return delegated ? *delegated : leases().RemainingNameTtl(dir, name, inode);
+}
+
+Status RemoteMeta::NoteAccess(InodeId inode, Timestamp time) {
+  if (delegations_.Covers(inode)) {
+    const meta::SetAttrOp touch{.inode = inode, .atime = time, .touch_atime = true};
+    if (const auto touched = MutateLocally(touch, /*background=*/true); touched && *touched) return {};
+  }
+  access_.Note(inode, time);
+  return {};
+}
+
+// Fetches the next entries of a directory whose files are being accessed one by one. Returns whether it did.
+bool RemoteMeta::Prefetch(InodeId dir) {
+  if (!dir || !leases().active()) return false;
+  const std::optional<uint64_t> cookie = prefetch_.BeginPage(dir, Clock::System().Steady());
+  if (!cookie) return false;
+  const auto page = FetchPage(dir, *cookie, DirectoryPrefetch::kPageEntries, /*with_inodes=*/true);
+  const bool more = page && !(*page)->last && !(*page)->entries.empty();
+  prefetch_.EndPage(dir, more ? std::optional((*page)->entries.back().cookie) : std::nullopt,
+                    Clock::System().Steady());
+  return page.has_value();
+}
+
+std::optional<Result<meta::Inode>> RemoteMeta::LookupCached(InodeId parent, std::string_view name,
+                                                            InodeId* remote) {
+  std::optional<LeaseCache::Found> found;
+  if (const auto dentry = ReadLocally(parent, ReadIf::kCovered, [&](const meta::Reader& reader) {
+        return reader.GetDentry(parent, name);
+      })) {
+    if (!*dentry) return Fail(dentry->error());
+    found = {.inode = (*dentry)->inode, .remote = true};
+  } else {
+    found = leases().Lookup(parent, name);
+  }
+  if (!found) return std::nullopt;
+  if (!found->inode) return Fail(Code::kNotFound);
+  if (auto inode = found->remote ? DelegatedInode(found->inode) : CachedInode(found->inode))
+    return WithAccessTime(*std::move(inode));
+  if (!found->remote) return std::nullopt;
+  *remote = found->inode;
+  return meta::Inode();
+}
+
 Result<meta::Inode> RemoteMeta::LookupLocal(InodeId parent, std::string_view name, InodeId* remote) {
   if (name.size() > kMaxName) return Fail(Code::kNameTooLong);
-  if (const auto cached = leases().Lookup(parent, name)) {
-    if (!cached->inode) return Fail(Code::kNotFound);
-    if (cached->remote) {
-      *remote = cached->inode;
-      return meta::Inode();
-    }
-    if (auto inode = leases().Inode(cached->inode)) return WithAccessTime(*std::move(inode));
-  }
+  auto cached = LookupCached(parent, name, remote);
+  const bool name_is_cached = cached || leases().Lookup(parent, name);
+  if (!name_is_cached && Prefetch(parent)) cached = LookupCached(parent, name, remote);
+  if (cached) return *std::move(cached);
   auto describe = [&](const proto::LookupResponse& r, LeaseCache::Facts* facts) {
     const InodeId remote_id(r.remote_inode_id());
     const InodeId inode = remote_id ? remote_id : InodeId(r.inode().inode_id());
     facts->names.push_back({parent, std::string(name), inode, static_cast<bool>(remote_id)});
     if (r.has_inode()) facts->inodes.push_back(FromWire(r.inode()));
+    AddExtentFacts(r.extents(), facts);
   };
+  const SteadyTime now = Clock::System().Steady();
   proto::LookupRequest request;
+  request.set_with_extents(prefetch_.WantsExtents(now));
   request.set_parent_inode_id(parent.value);
   request.set_name(std::string(name));
   ASSIGN_OR_RETURN(const auto response, copyset_.ReadAndCache<proto::LookupResponse>(
                                             MetaCall::kLookup, std::move(request), describe));
   *remote = InodeId(response.remote_inode_id());
+  if (!name_is_cached && S_ISREG(response.inode().mode())) prefetch_.NoteMiss(parent, now);
   return WithAccessTime(FromWire(response.inode()));
 }
 
 Result<std::vector<meta::Inode>> RemoteMeta::GetInodes(const std::vector<InodeId>& inodes) {
   proto::GetInodesRequest request;
-  for (const InodeId inode : inodes) request.add_inode_id(inode.value);
+  std::vector<meta::Inode> found(inodes.size());
+  for (size_t i = 0; i < inodes.size(); ++i) {
+    if (auto cached = CachedInode(inodes[i])) {
+      ASSIGN_OR_RETURN(found[i], *std::move(cached));
+    } else {
+      request.add_inode_id(inodes[i].value);
+    }
+  }
+  if (request.inode_id().empty()) return found;
   auto describe = [](const proto::GetInodesResponse& r, LeaseCache::Facts* facts) {
     for (const proto::Inode& inode : r.inode()) {
       if (inode.inode_id() != 0) facts->inodes.push_back(FromWire(inode));
@@ -105,13 +237,13 @@ Result<std::vector<meta::Inode>> RemoteMeta::GetInodes(const std::vector<InodeId
   };
   ASSIGN_OR_RETURN(const auto response,
                    copyset_.ReadAndCache<proto::GetInodesResponse>(MetaCall::kGetInodes, request, describe));
-  if (static_cast<size_t>(response.inode_size()) != inodes.size())
+  if (response.inode_size() != request.inode_id_size())
     return Fail(Code::kIo, "malformed GetInodes reply from the metaserver: wrong number of inodes");
-  std::vector<meta::Inode> found;
-  found.reserve(inodes.size());
-  for (const proto::Inode& inode : response.inode()) {
-    found.push_back(FromWire(inode));
-    access_.Apply(&found.back());
+  int next = 0;
+  for (meta::Inode& inode : found) {
+    if (inode.id || next == response.inode_size()) continue;
+    inode = FromWire(response.inode(next++));
+    access_.Apply(&inode);
   }
   return found;
 }
@@ -131,7 +263,7 @@ Result<InodeId> RemoteMeta::Reserve(PartitionId partition, uint32_t mode) {
 
 Result<meta::Inode> RemoteMeta::Execute(const meta::GetInodeOp& op) {
   const InodeId inode = op.inode;
-  if (auto cached = leases().Inode(inode)) return WithAccessTime(*std::move(cached));
+  if (auto cached = CachedInode(inode)) return *std::move(cached);
   auto describe = [](const proto::GetInodeResponse& r, LeaseCache::Facts* facts) {
     facts->inodes.push_back(FromWire(r.inode()));
   };
@@ -147,6 +279,7 @@ Result<std::shared_ptr<const LeaseCache::Page>> RemoteMeta::FetchPage(InodeId di
   request.set_cookie(cookie);
   request.set_count(max);
   request.set_with_inodes(with_inodes);
+  request.set_with_extents(with_inodes && prefetch_.WantsExtents(Clock::System().Steady()));
   auto page = std::make_shared<LeaseCache::Page>();
   auto fill_page = [&](const proto::ReadDirResponse& r) {
     page->after = cookie;
@@ -170,6 +303,7 @@ Result<std::shared_ptr<const LeaseCache::Page>> RemoteMeta::FetchPage(InodeId di
     fill_page(r);
     facts->page = page;
     facts->page_of = dir;
+    AddExtentFacts(r.extents(), facts);
   };
   ASSIGN_OR_RETURN(const auto response,
                    copyset_.ReadAndCache<proto::ReadDirResponse>(MetaCall::kReadDir, request, describe));
@@ -183,13 +317,7 @@ Result<std::shared_ptr<const LeaseCache::Page>> RemoteMeta::FetchPage(InodeId di
 Status RemoteMeta::RefreshInodes(std::vector<meta::DirEntry>* page) {
   std::vector<meta::DirEntry*> unknown;
   for (meta::DirEntry& entry : *page) {
-    if (!entry.inode.id) continue;  // In another copyset.
-    if (auto cached = leases().Inode(entry.dentry.inode)) {
-      entry.inode = *std::move(cached);
-      access_.Apply(&entry.inode);
-    } else {
-      unknown.push_back(&entry);
-    }
+    if (entry.inode.id) unknown.push_back(&entry);  // The caller fetches the others.
   }
   for (size_t at = 0; at < unknown.size(); at += kMaxInodesPerRequest) {
     const size_t n = std::min(kMaxInodesPerRequest, unknown.size() - at);
@@ -203,6 +331,16 @@ Status RemoteMeta::RefreshInodes(std::vector<meta::DirEntry>* page) {
 
 Result<std::vector<meta::DirEntry>> RemoteMeta::List(InodeId dir, uint64_t cookie, uint32_t max,
                                                      bool with_inodes) {
+  auto delegated = ReadLocally(dir, ReadIf::kCovered, [&](const meta::Reader& reader) {
+    auto page = meta::ReadDirOp{dir, cookie, max}.Evaluate(reader);
+    for (size_t i = 0; page && with_inodes && i < page->size(); ++i) {
+      (*page)[i].inode = reader.GetInode((*page)[i].dentry.inode).value_or(meta::Inode());
+      access_.Apply(&(*page)[i].inode);
+    }
+    return page;
+  });
+  if (delegated) return *std::move(delegated);
+
   const bool use_leases = copyset_.wants_leases();
   std::vector<meta::DirEntry> listed;
   bool from_cache = false;
@@ -240,25 +378,37 @@ Result<meta::Inode> RemoteMeta::Execute(const meta::SetAttrOp& op) {
 // Returns true only if the cached inode proves it.
 bool RemoteMeta::HasNoXattrs(InodeId inode) {
   constexpr uint32_t kAny = meta::kHasXattrs | meta::kHasDefaultAcl | meta::kHasAccessAcl;
-  const auto cached = leases().Inode(inode);
-  return cached && (cached->flags & kAny) == 0;
+  const auto cached = CachedInode(inode);
+  return cached && *cached && ((*cached)->flags & kAny) == 0;
 }
 
 Result<std::string> RemoteMeta::Execute(const meta::GetXattrOp& op) {
   if (HasNoXattrs(op.inode)) return Fail(Code::kNoAttribute);
+  if (auto delegated = ReadLocally(op.inode, ReadIf::kModified,
+                                   [&](const meta::Reader& reader) { return op.Evaluate(reader); }))
+    return *std::move(delegated);
   return Call(op, [] {});
 }
 
 Result<std::string> RemoteMeta::Execute(const meta::ListXattrsOp& op) {
   if (HasNoXattrs(op.inode)) return std::string();
+  if (auto delegated = ReadLocally(op.inode, ReadIf::kModified,
+                                   [&](const meta::Reader& reader) { return op.Evaluate(reader); }))
+    return *std::move(delegated);
   return Call(op, [] {});
 }
 
 Result<std::vector<meta::ChunkRecord>> RemoteMeta::GetChunkRecords(InodeId inode, uint64_t offset,
                                                                    uint64_t len) {
+  if (auto delegated = ReadLocally(inode, ReadIf::kModified, [&](const meta::Reader& reader) {
+        return meta::RecordsInRange(reader, inode, offset, len);
+      }))
+    return *std::move(delegated);
   // Version 0 means that the file has never been written.
-  if (const auto cached = leases().Inode(inode); cached && cached->version == 0)
-    return std::vector<meta::ChunkRecord>();
+  const auto attributes = leases().Inode(inode);
+  if (attributes && attributes->version == 0) return std::vector<meta::ChunkRecord>();
+  const SteadyTime now = Clock::System().Steady();
+  prefetch_.NoteDataRead(now);
   const uint64_t end = len > kMaxFileSize ? kMaxFileSize : offset + len;
   const auto within = [&](const std::vector<meta::ChunkRecord>& all) {
     std::vector<meta::ChunkRecord> records;
@@ -267,6 +417,11 @@ Result<std::vector<meta::ChunkRecord>> RemoteMeta::GetChunkRecords(InodeId inode
     return records;
   };
   if (const auto cached = leases().FindExtents(inode, offset, end)) return within(cached->records);
+  if (const InodeId dir = attributes && offset == 0 ? meta::CoveringDirectory(*attributes) : InodeId()) {
+    if (const auto cached = Prefetch(dir) ? leases().FindExtents(inode, offset, end) : nullptr)
+      return within(cached->records);
+    prefetch_.NoteMiss(dir, now);
+  }
   // Fetch the surrounding range too, because later reads are likely to be nearby.
   const uint64_t unit = !leases().active()             ? 1
                         : leases().ExtentsChurn(inode) ? kChurningRecordFetchBytes
@@ -301,8 +456,8 @@ Result<std::vector<meta::ChunkRecord>> RemoteMeta::FetchRecords(InodeId inode, u
     result = FromWire(inode, r.chunk());
     if (!result) return;
     content->records = *result;
-    facts->extents = content;
-    facts->extents_of = inode;
+    facts->extents.emplace_back(inode, content);
+    if (r.has_inode()) facts->inodes.push_back(FromWire(r.inode()));
   };
   ASSIGN_OR_RETURN(const auto response, copyset_.ReadAndCache<proto::ListChunksResponse>(
                                             MetaCall::kListChunks, request, describe));
@@ -315,19 +470,30 @@ Result<std::vector<Result<meta::AppendReply>>> RemoteMeta::AppendChunks(
   std::vector<InodeId> files;
   for (const meta::AppendRequest& r : requests) files.push_back(r.inode);
   ASSIGN_OR_RETURN(const uint64_t session, locks_.SessionFor(files));
+  for (const meta::AppendRequest& r : requests) {
+    if (r.attributes && r.attributes->atime) access_.Forget(r.inode);
+  }
+
+  Result<std::vector<Result<meta::AppendReply>>> evaluated;
+  const auto evaluate = [&](meta::Txn& txn) {
+    return (evaluated = meta::AppendChunks(txn, requests)) ? Status() : evaluated.error();
+  };
+  // The preconditions have been checked, and no other mount can invalidate them.
+  const auto encode = [&] {
+    proto::AppendChunksRequest request;
+    for (size_t i = 0; i < requests.size(); ++i) {
+      if ((*evaluated)[i]) EncodeAppend(requests[i], /*conditional=*/false, request.add_file());
+    }
+    return request.SerializeAsString();
+  };
+  ASSIGN_OR_RETURN(const bool local,
+                   delegations_.TryMutate({DelegableMutation::Kind::kAppend, MetaCall::kAppendChunks,
+                                           OperandsFor(files), evaluate, encode}));
+  if (local) return evaluated;
+
   const LeaseCache::MutationGuard bypass_cache(leases(), std::move(files));
   proto::AppendChunksRequest request;
-  for (const meta::AppendRequest& r : requests) {
-    auto* file = request.add_file();
-    file->set_inode_id(r.inode.value);
-    if (r.written) file->set_written_ns(r.written->ns);
-    if (r.base_fingerprint) file->set_base_fingerprint(*r.base_fingerprint);
-    if (r.length) file->set_length(*r.length);
-    if (r.version) file->set_version(*r.version);
-    if (r.attributes) ToWire(*r.attributes, file->mutable_attributes());
-    if (r.attributes && r.attributes->atime) access_.Forget(r.inode);
-    for (const meta::ChunkRecord& record : r.records) ToWire(r.inode, record, file->add_chunk());
-  }
+  for (const meta::AppendRequest& r : requests) EncodeAppend(r, /*conditional=*/true, request.add_file());
   ASSIGN_OR_RETURN(const proto::AppendChunksResponse response,
                    copyset_.Mutate<proto::AppendChunksResponse>(MetaCall::kAppendChunks, std::move(request),
                                                                 Duration(), nullptr, session));
@@ -355,14 +521,28 @@ Result<std::vector<Result<meta::AppendReply>>> RemoteMeta::AppendChunks(
 Result<std::vector<Status>> RemoteMeta::ReplaceChunks(const std::vector<meta::ReplaceRequest>& requests) {
   std::vector<InodeId> files;
   for (const meta::ReplaceRequest& r : requests) files.push_back(r.inode);
+  proto::ReplaceChunksRequest request = EncodeReplace(requests);
+
+  Result<std::vector<Status>> evaluated;
+  const auto evaluate = [&](meta::Txn& txn) {
+    return (evaluated = meta::ReplaceChunks(txn, requests)) ? Status() : evaluated.error();
+  };
+  // The caller deletes the objects of a replacement that has failed here, so the leader must not apply it.
+  const auto encode = [&] {
+    proto::ReplaceChunksRequest applied;
+    for (int i = 0; i < request.file_size(); ++i) {
+      if ((*evaluated)[static_cast<size_t>(i)].ok()) *applied.add_file() = request.file(i);
+    }
+    return applied.SerializeAsString();
+  };
+  const Result<bool> local = delegations_.TryMutate(
+      {DelegableMutation::Kind::kBackground, MetaCall::kReplaceChunks, OperandsFor(files), evaluate, encode});
+  if (!local && local.error().code() == Code::kBusy)
+    return std::vector<Status>(requests.size(), local.error());
+  if (!local) return Fail(local.error());
+  if (*local) return evaluated;
+
   const LeaseCache::MutationGuard bypass_cache(leases(), std::move(files));
-  proto::ReplaceChunksRequest request;
-  for (const meta::ReplaceRequest& r : requests) {
-    auto* file = request.add_file();
-    file->set_inode_id(r.inode.value);
-    for (const meta::ChunkRecord& record : r.before) ToWire(r.inode, record, file->add_before());
-    for (const meta::ChunkRecord& record : r.after) ToWire(r.inode, record, file->add_after());
-  }
   ASSIGN_OR_RETURN(
       const proto::ReplaceChunksResponse response,
       copyset_.Mutate<proto::ReplaceChunksResponse>(MetaCall::kReplaceChunks, std::move(request)));
@@ -401,7 +581,42 @@ Result<ObjectId> RemoteMeta::AllocateObjectIds(uint32_t n) {
   return ObjectId(response.chunk_id());
 }
 
+// Waits until the leader knows an inode that this mount has created.
+Status RemoteMeta::CommitCreation(InodeId inode) {
+  return delegations_.IsUncommitted(inode) ? delegations_.Flush() : Status();
+}
+
+// The holder of a delegation is the only writer, so it needs no append lock. If it has to return the
+// delegation before it commits, the commit is conditional on the file's length.
+Status RemoteMeta::SetLock(InodeId inode, const meta::FileLock& lock) {
+  const auto is_append = [](const meta::FileLock& held) { return held.kind == meta::LockKind::kAppend; };
+  if (is_append(lock) && lock.type == meta::LockType::kUnlock && !locks_.Holds(inode, is_append)) return {};
+  if (is_append(lock) && lock.type != meta::LockType::kUnlock) {
+    const meta::Operand file{inode};
+    bool regular_file = false;
+    const auto probe = [&](meta::Txn& txn) {
+      regular_file = txn.GetInode(inode).value_or(meta::Inode()).is_file();
+      return Status();
+    };
+    ASSIGN_OR_RETURN(const bool local, delegations_.TryMutate({.kind = DelegableMutation::Kind::kProbe,
+                                                               .operands = {&file, 1},
+                                                               .evaluate = probe}));
+    if (local && regular_file) return {};
+  }
+  if (lock.type != meta::LockType::kUnlock) RETURN_IF_ERROR(CommitCreation(inode));
+  return locks_.Set(inode, lock);
+}
+
+Result<std::optional<meta::FileLock>> RemoteMeta::LockConflict(InodeId inode, const meta::FileLock& wanted) {
+  RETURN_IF_ERROR(CommitCreation(inode));
+  return locks_.Conflict(inode, wanted);
+}
+
 Result<meta::Inode> RemoteMeta::OpenInode(InodeId inode) {
+  if (auto delegated = DelegatedInode(inode)) {
+    if (*delegated) open_.OpenDelegated(inode);
+    return WithAccessTime(*std::move(delegated));
+  }
   ASSIGN_OR_RETURN(std::optional<meta::Inode> opened, open_.Open(inode));
   if (opened) return WithAccessTime(*std::move(opened));
   Result<meta::Inode> found = Execute(meta::GetInodeOp{inode});
@@ -410,6 +625,12 @@ Result<meta::Inode> RemoteMeta::OpenInode(InodeId inode) {
 }
 
 Result<meta::Inode> RemoteMeta::CreateOpen(const meta::CreateOp& in) {
+  if (in.name.empty()) {
+    RETURN_IF_ERROR(delegations_.Flush());
+  } else if (auto delegated = MutateLocally(in)) {
+    if (*delegated) open_.OpenDelegated((*delegated)->id);
+    return *std::move(delegated);
+  }
   const LeaseCache::MutationGuard bypass_cache(leases(), {in.parent});
   const OpenInodes::Creating creating = open_.BeginCreate();
   Result<meta::Inode> created = Fail(Code::kInvalid);
@@ -438,6 +659,7 @@ Result<MetaUsage> RemoteMeta::UsageOf(PartitionId partition) {
 }
 
 Result<RemoteMeta::UsageAndLimits> RemoteMeta::GetDirUsage(InodeId inode) {
+  RETURN_IF_ERROR(delegations_.Flush());
   ASSIGN_OR_RETURN(const auto response,
                    copyset_.Read<proto::GetDirUsageResponse>(MetaCall::kGetDirUsage,
                                                              RequestFor<proto::GetDirUsageRequest>(inode)));
@@ -447,6 +669,7 @@ Result<RemoteMeta::UsageAndLimits> RemoteMeta::GetDirUsage(InodeId inode) {
 }
 
 Status RemoteMeta::SetQuota(InodeId dir, const meta::Quota& quota) {
+  RETURN_IF_ERROR(delegations_.Flush());
   const LeaseCache::MutationGuard bypass_cache(leases(), {dir});
   auto request = RequestFor<proto::SetQuotaRequest>(dir);
   request.set_bytes(quota.bytes);
@@ -457,6 +680,7 @@ Status RemoteMeta::SetQuota(InodeId dir, const meta::Quota& quota) {
 }
 
 Result<std::vector<Limit>> RemoteMeta::ListQuotas() {
+  RETURN_IF_ERROR(delegations_.Flush());
   std::vector<Limit> limits;
   for (;;) {
     proto::ListQuotasRequest request;
@@ -469,6 +693,7 @@ Result<std::vector<Limit>> RemoteMeta::ListQuotas() {
 }
 
 Result<std::vector<InodeId>> RemoteMeta::CheckUsage(bool repair) {
+  RETURN_IF_ERROR(delegations_.Flush());
   proto::CheckUsageRequest request;
   request.set_repair(repair);
   ASSIGN_OR_RETURN(const auto response,

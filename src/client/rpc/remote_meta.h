@@ -1,9 +1,9 @@
-// RemoteMeta: the part of a file system's metadata that one copyset holds. It turns operations into RPCs and
-// serves reads from the lease cache where it can. An operation that needs another copyset fails with
-// kWrongPartition; ClusterMeta combines the copysets.
+// RemoteMeta: the part of a file system's metadata that one copyset holds. It evaluates an operation
+// under its delegations or serves it from the lease cache where it can, and otherwise turns it into an RPC.
+// An operation that needs another copyset fails with kWrongPartition; ClusterMeta combines the copysets.
 //
-// Thread-safe. An acknowledged mutation is durable on a majority of the replicas. Methods without a comment
-// behave like their counterparts in client/meta_client.h.
+// Thread-safe. A mutation is durable on a majority of the replicas after Delegations::Sync. Methods without a
+// comment behave like their counterparts in client/meta_client.h.
 #pragma once
 
 #include <functional>
@@ -15,7 +15,9 @@
 #include <vector>
 
 #include "client/cache/access_times.h"
+#include "client/cache/directory_prefetch.h"
 #include "client/cache/list_ahead.h"
+#include "client/delegation/delegations.h"
 #include "client/meta_client.h"
 #include "client/rpc/copyset_client.h"
 #include "client/rpc/held_locks.h"
@@ -27,10 +29,11 @@ namespace curvefs::client {
 class RemoteMeta final {
  public:
   // `copyset` must outlive this object. `lost_lock` is called when a write lock is lost; see HeldLocks.
-  RemoteMeta(CopysetClient& copyset, std::function<void(InodeId)> lost_lock);
-  ~RemoteMeta() { copyset_.OnNewLeader(nullptr); }
+  RemoteMeta(CopysetClient& copyset, std::function<void(InodeId)> lost_lock,
+             DelegationOptions delegations = {});
+  ~RemoteMeta();
 
-  // Executes an operation with one RPC.
+  // Executes an operation locally or with one RPC.
   template <proto::HasRpc Op>
   Result<typename Op::Reply> Execute(const Op& op) {
     return Call(op, [] {});
@@ -41,20 +44,18 @@ class RemoteMeta final {
   Result<std::string> Execute(const meta::GetXattrOp& op);
   Result<std::string> Execute(const meta::ListXattrsOp& op);
 
-  // If the dentry's inode is in another copyset, stores its id in `*remote` and returns an empty inode.
-  // Otherwise `*remote` stays 0.
+  // If the dentry's inode is in another copyset or must be requested separately, stores its id in `*remote`
+  // and returns an empty inode. Otherwise `*remote` stays 0.
   Result<meta::Inode> LookupLocal(InodeId parent, std::string_view name, InodeId* remote);
-  // An entry whose inode is in another copyset has `inode.id` 0.
+  // An entry whose inode is in another copyset or delegated may have `inode.id` 0.
   Result<std::vector<meta::DirEntry>> List(InodeId dir, uint64_t cookie, uint32_t max, bool with_inodes);
-  // Fetches up to 1,000 inodes. One that this copyset does not have is returned with id 0.
+  // Fetches up to 1,000 inodes. One that this copyset does not have, or that another mount holds, is returned
+  // with id 0.
   Result<std::vector<meta::Inode>> GetInodes(const std::vector<InodeId>& inodes);
   // Calls meta::ReserveInode. The inode counts as open until NoteClosed.
   Result<InodeId> Reserve(PartitionId partition, uint32_t mode);
 
-  Status NoteAccess(InodeId inode, Timestamp time) {
-    access_.Note(inode, time);
-    return {};
-  }
+  Status NoteAccess(InodeId inode, Timestamp time);
 
   Result<std::vector<meta::ChunkRecord>> GetChunkRecords(InodeId inode, uint64_t offset, uint64_t len);
   Result<std::vector<Result<meta::AppendReply>>> AppendChunks(
@@ -66,12 +67,13 @@ class RemoteMeta final {
   Result<std::vector<meta::SharedObject>> ListUnderusedPacks(PartitionId partition, std::string* cursor);
 
   Result<meta::Inode> OpenInode(InodeId inode);
-  void NoteClosed(InodeId inode) { open_.Close(inode); }
-  Result<meta::Inode> CreateOpen(const meta::CreateOp& request);
-  Status SetLock(InodeId inode, const meta::FileLock& lock) { return locks_.Set(inode, lock); }
-  Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& wanted) {
-    return locks_.Conflict(inode, wanted);
+  void NoteClosed(InodeId inode) {
+    open_.Close(inode);
+    delegations_.NoteClosed(inode);
   }
+  Result<meta::Inode> CreateOpen(const meta::CreateOp& request);
+  Status SetLock(InodeId inode, const meta::FileLock& lock);
+  Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& wanted);
   // Returns the session under which the file is write-locked, 0 if it is not, or kFenced if the lock is lost.
   Result<uint64_t> SessionFor(InodeId inode) { return locks_.SessionFor({&inode, 1}); }
   bool HoldsLock(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) {
@@ -92,48 +94,92 @@ class RemoteMeta final {
   Result<std::vector<Limit>> ListQuotas();
   Result<std::vector<InodeId>> CheckUsage(bool repair);
 
-  // The holder of the write lease sends no ordinary requests. It calls FlushAccessTimes before acquiring the
-  // lease, records opens with NoteOpened, and calls ReportOpenInodes before releasing the lease.
-  void FlushAccessTimes() { access_.Flush(); }
-  Status ReportOpenInodes() { return open_.Replay(); }
-  void NoteOpened(InodeId inode) { open_.Note(inode); }
+  Duration AttrTtl(const meta::Inode& inode);
+  Duration NameTtl(InodeId dir, std::string_view name, InodeId inode);
 
+  Delegations& delegations() { return delegations_; }
   LeaseCache& leases() { return copyset_.leases(); }
   size_t open_inodes() { return open_.size(); }
 
-  // Sends the buffered access times on a best-effort basis. Call it when unmounting.
-  void Finish() { access_.Finish(); }
+  // Commits the queued operations, and sends the buffered access times on a best-effort basis. Call it when
+  // unmounting.
+  Status Finish();
 
  private:
-  // Sends the RPC of `op`. For a mutation, `before_send` runs once the lock check has passed.
+  // Returns the result if the mutation was evaluated under a delegation or has failed. Otherwise the caller
+  // must send its RPC.
+  template <typename Op>
+  std::optional<Result<typename Op::Reply>> MutateLocally(const Op& op, bool background = false) {
+    using Rpc = proto::OpRpc<Op>;
+    using enum DelegableMutation::Kind;
+    auto operands = op.operands();
+    std::swap(operands.front(), *std::ranges::find(operands, op.routing_inode(), &meta::Operand::inode));
+    const bool file_data = op.flags().file_data || op.flags().needs_intact_locks;
+    Result<typename Op::Reply> reply;
+    const Result<bool> local = delegations_.TryMutate(
+        {.kind = background  ? kBackground
+                 : file_data ? kFileData
+                             : kMetadata,
+         .method = Rpc::kCall,
+         .operands = operands,
+         .evaluate = [&](meta::Txn& txn) { return (reply = op.Evaluate(txn)) ? Status() : reply.error(); },
+         .encode =
+             [&] {
+               typename Rpc::Request request;
+               Rpc::EncodeRequest(op, &request);
+               return request.SerializeAsString();
+             }});
+    if (!local) return Fail(local.error());
+    return *local ? std::optional(std::move(reply)) : std::nullopt;
+  }
+
+  // Like MutateLocally, for a read. `read(reader)` returns a Result.
+  template <typename F>
+  auto ReadLocally(InodeId subject, Delegations::ReadIf condition, F read)
+      -> std::optional<decltype(read(std::declval<const meta::Reader&>()))> {
+    std::optional<decltype(read(std::declval<const meta::Reader&>()))> result;
+    const Result<bool> local =
+        delegations_.TryRead(subject, condition, [&](const meta::Reader& reader) { result = read(reader); });
+    if (!local) return Fail(local.error());
+    return *local ? std::move(result) : std::nullopt;
+  }
+
+  // Executes `op`. For a mutation, `before_send` runs once the lock check has passed.
   template <typename Op, typename F>
   Result<typename Op::Reply> Call(const Op& op, F before_send) {
     using Rpc = proto::OpRpc<Op>;
     using Response = typename Rpc::Response;
     typename Rpc::Request request;
-    Rpc::EncodeRequest(op, &request);
     if constexpr (meta::kIsMutation<Op>) {
       uint64_t session = 0;
       if (op.flags().needs_intact_locks) {
         ASSIGN_OR_RETURN(session, SessionFor(op.routing_inode()));
       }
+      before_send();
+      if (auto reply = MutateLocally(op)) return *std::move(reply);
+      Rpc::EncodeRequest(op, &request);
       const LeaseCache::MutationGuard bypass_cache = std::apply(
           [this](const auto&... operand) {
             return LeaseCache::MutationGuard(leases(), {operand.inode...},
                                              {{operand.inode, operand.affected_entry}...});
           },
           op.operands());
-      before_send();
       auto response = copyset_.Mutate<Response>(Rpc::kCall, std::move(request), Duration(), nullptr, session);
       if (!response) return Fail(std::move(response).error());
       return Rpc::DecodeReply(*response);
     } else {
+      Rpc::EncodeRequest(op, &request);
       auto response = copyset_.Read<Response>(Rpc::kCall, std::move(request));
       if (!response) return Fail(std::move(response).error());
       return Rpc::DecodeReply(*response);
     }
   }
 
+  std::optional<Result<meta::Inode>> DelegatedInode(InodeId inode);
+  std::optional<Result<meta::Inode>> CachedInode(InodeId inode);
+  std::optional<Result<meta::Inode>> LookupCached(InodeId parent, std::string_view name, InodeId* remote);
+  bool Prefetch(InodeId dir);
+  Status CommitCreation(InodeId inode);
   bool HasNoXattrs(InodeId inode);
   Result<std::shared_ptr<const LeaseCache::Page>> FetchPage(InodeId dir, uint64_t cookie, uint32_t max,
                                                             bool with_inodes);
@@ -147,6 +193,8 @@ class RemoteMeta final {
   OpenInodes open_;
   HeldLocks locks_;
   ListAhead list_ahead_;
+  DirectoryPrefetch prefetch_;
+  Delegations delegations_;  // Its threads use `open_`.
 };
 
 }  // namespace curvefs::client

@@ -153,7 +153,6 @@ class NewObjects {
 // Returns kBusy if one of the request's preconditions does not hold.
 Status CheckPreconditions(const Txn& txn, const Inode& inode, const AppendRequest& request) {
   if (request.length && *request.length != inode.length) return Code::kBusy;
-  if (request.version && *request.version != inode.version) return Code::kBusy;
   if (!request.base_fingerprint || request.records.empty()) return {};
   const ChunkRecord& record = request.records.front();
   ASSIGN_OR_RETURN(auto covered, txn.ChunkRecords(request.inode, ChunkOf(txn, record.offset)));

@@ -26,11 +26,10 @@ struct AppendRequest {
   InodeId inode;
   std::vector<ChunkRecord> records;  // Each lies within one chunk. Their sequences are ignored.
   std::optional<Timestamp> written;  // The time of the write. Without it, mtime and ctime do not change.
-  // The next three are preconditions. If one does not hold, the file is left unchanged with kBusy.
+  // The next two are preconditions. If one does not hold, the file is left unchanged with kBusy.
   // The first record was derived from the records that it overlaps, and this is their FingerprintOf().
   std::optional<uint64_t> base_fingerprint;
   std::optional<uint64_t> length;       // The expected length of the file.
-  std::optional<uint64_t> version;      // The expected Inode::version.
   std::optional<SetAttrOp> attributes;  // Applied to the same file after the records. Must not set a size.
 };
 struct AppendReply {

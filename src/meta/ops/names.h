@@ -57,6 +57,8 @@ struct ReadDirOp {
   uint64_t cookie = 0;
   uint32_t max_entries = 0;
   bool with_inodes = false;
+  // With `with_inodes`, an entry whose inode is delegated to another mount may have `inode.id` 0.
+  bool skip_delegated_inodes = false;
 
   using Reply = std::vector<DirEntry>;
   OpFlags flags() const { return {}; }

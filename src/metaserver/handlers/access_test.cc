@@ -3,6 +3,7 @@
 #include "meta/keys.h"
 #include "meta/object_grants.h"
 #include "metaserver/handlers/handlers_fixture_test.h"
+#include "proto/meta_methods.h"
 
 namespace curvefs::metaserver {
 namespace {
@@ -318,7 +319,7 @@ TEST_F(EncryptedFsTest, AppendAndReplaceRejectPlaintext) {
   EXPECT_EQ(Append(admin, {ann_file}, Plaintext()), Code::kOk) << "this file system is not encrypted";
 }
 
-TEST_F(EncryptedFsTest, WriteLeaseAndTransactionRejectPlaintext) {
+TEST_F(EncryptedFsTest, RepairAndTransactionRejectPlaintext) {
   const auto batch_of = [&](std::string data) {
     kv::WriteBatch batch;
     batch.Set(meta::ChunkKey(FsId(now), InodeId(file), 0, 1),
@@ -330,13 +331,27 @@ TEST_F(EncryptedFsTest, WriteLeaseAndTransactionRejectPlaintext) {
   commit.mutable_part()->set_writes(batch_of("forged"));
   EXPECT_EQ(Try(admin, "CommitTransaction", commit), Code::kInvalid);
 
-  target.link = std::make_shared<SilentLink>();
-  ASSERT_EQ(Try(admin, "TakeWriteLease", proto::TakeWriteLeaseRequest()), Code::kOk);
+  ASSERT_EQ(Try(admin, "LockForRepair", proto::LockForRepairRequest()), Code::kOk);
   proto::WriteRecordsRequest write;
   write.set_records(batch_of("forged"));
   EXPECT_EQ(Try(admin, "WriteRecords", write), Code::kInvalid);
   write.set_records(batch_of(""));
   EXPECT_EQ(Try(admin, "WriteRecords", write), Code::kOk) << "a hole contains no data";
+}
+
+TEST_F(EncryptedFsTest, DelegatedAppendRejectsPlaintext) {
+  target.link = std::make_shared<SilentLink>();
+  proto::AcquireDelegationRequest acquire;
+  acquire.set_inode_id(kRootInode.value);
+  EXPECT_TRUE(As<proto::AcquireDelegationResponse>(admin, "AcquireDelegation", acquire).encrypted());
+  proto::AppendChunksRequest append;
+  append.add_file()->set_inode_id(file);
+  *append.mutable_file(0)->add_chunk() = Plaintext();
+  proto::ApplyOperationsRequest batch;
+  batch.add_operation()->set_method(std::to_underlying(proto::MetaCall::kAppendChunks));
+  batch.mutable_operation(0)->set_request(append.SerializeAsString());
+  EXPECT_EQ(Try(admin, "ApplyOperations", batch), Code::kInvalid);
+  EXPECT_EQ(Chunks(file).chunk_size(), 0);
 }
 
 }  // namespace

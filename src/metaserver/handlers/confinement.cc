@@ -121,6 +121,12 @@ void AllowInodes(Rules& rules) {
   Allow<SetLockRequest>(rules, [](const Scope& s, auto& in) {
     return in.lock().type() == UNLOCK ? Status() : s.Has(in.inode_id());
   });
+  Allow<AcquireDelegationRequest>(rules, [](const Scope& s, auto& in) {
+    return in.regular_file() ? s.tree.CheckInode(InodeId(in.inode_id()), std::nullopt)
+                             : s.HasDirectory(in.inode_id());
+  });
+  // ReadDelegated needs a delegation, and ApplyOperations checks each of its operations.
+  Allow<ReadDelegatedRequest, ApplyOperationsRequest>(rules, [](const Scope&, auto&) { return Status(); });
   Allow<SetQuotaRequest>(rules, [](const Scope& s, auto& in) {
     return InodeId(in.inode_id()) == s.tree.top() ? NeedsFullTokenError() : s.HasDirectory(in.inode_id());
   });
@@ -165,14 +171,23 @@ Status CheckConfinedCall(const Message& request) {
   return AllRules().contains(request.GetDescriptor()) ? Status() : NeedsFullTokenError();
 }
 
+Status ConfineOperation(const MetaTarget& target, const meta::Reader& reader, uint64_t session,
+                        Message* request, std::optional<meta::Subtree>* tree) {
+  if (!target.subdir) return {};
+  RETURN_IF_ERROR(CheckConfinedCall(*request));
+  const DelegationTable::Unguarded unguarded(target.copyset->delegations().table());
+  if (!*tree) {
+    ASSIGN_OR_RETURN(meta::Subtree created, meta::Subtree::At(reader, *target.subdir));
+    tree->emplace(std::move(created));
+  }
+  return AllRules().at(request->GetDescriptor())({**tree, target, session, target.copyset->now()}, *request);
+}
+
 Result<InodeId> Confine(const MetaTarget& target, const meta::Reader& reader, uint64_t session,
                         Message* request) {
-  if (!target.subdir) return InodeId();
-  RETURN_IF_ERROR(CheckConfinedCall(*request));
-  ASSIGN_OR_RETURN(const meta::Subtree tree, meta::Subtree::At(reader, *target.subdir));
-  RETURN_IF_ERROR(
-      AllRules().at(request->GetDescriptor())({tree, target, session, target.copyset->now()}, *request));
-  return tree.top();
+  std::optional<meta::Subtree> tree;
+  RETURN_IF_ERROR(ConfineOperation(target, reader, session, request, &tree));
+  return tree ? tree->top() : InodeId();
 }
 
 }  // namespace curvefs::metaserver

@@ -5,6 +5,7 @@
 
 #include <google/protobuf/message.h>
 
+#include "meta/subtree.h"
 #include "meta/txn.h"
 #include "metaserver/handlers/handlers.h"
 
@@ -19,6 +20,11 @@ Status CheckConfinedCall(const google::protobuf::Message& request);
 // by 0, which is never valid.
 Result<InodeId> Confine(const MetaTarget& target, const meta::Reader& reader, uint64_t session,
                         google::protobuf::Message* request);
+
+// Like Confine, for the operations of one ApplyOperations request. They share `tree`, which the first call
+// creates, and with it one limit on the work that the checks may cause.
+Status ConfineOperation(const MetaTarget& target, const meta::Reader& reader, uint64_t session,
+                        google::protobuf::Message* request, std::optional<meta::Subtree>* tree);
 
 // Like Confine, for callers that do not need the root of the subtree.
 template <typename Request>

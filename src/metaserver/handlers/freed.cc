@@ -77,7 +77,7 @@ void DropFreed(const MetaTarget& target, std::string_view bytes, ReplyCallback r
                                                                  kControlRequest);
 }
 
-// This is a control request: the generation is not covered by write leases, so none is recalled.
+// This is a control request: neither delegations nor the repair lock cover the generation.
 void AdvanceStoreGeneration(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
   auto advance = [](meta::Txn& txn, const proto::AdvanceStoreGenerationRequest& in,
                     proto::AdvanceStoreGenerationResponse* out) -> Status {

@@ -88,6 +88,20 @@ Result<std::string> EncodeReadReply(const MetaTarget& target, const Request& req
   return response->SerializeAsString();
 }
 
+// Returns the mode for a request that has no hand-written way of running.
+template <typename Request>
+RequestMode ModeOf(const Request& request) {
+  if constexpr (std::is_same_v<Request, proto::LookupRequest>) {
+    return {.on_delegation = OnDelegation::kHide, .directory = InodeId(request.parent_inode_id())};
+  } else if constexpr (std::is_same_v<Request, proto::ReadDirRequest>) {
+    return {.on_delegation = OnDelegation::kHide, .directory = InodeId(request.dir_inode_id())};
+  } else if constexpr (std::is_same_v<Request, proto::GetInodesRequest>) {
+    return {.on_delegation = OnDelegation::kHide};
+  } else {
+    return kClientRequest;
+  }
+}
+
 // A listing allocates tens of thousands of small messages and frees them together, so reads use an arena.
 inline google::protobuf::ArenaOptions ReadArenaOptions() {
   google::protobuf::ArenaOptions options;
@@ -111,7 +125,7 @@ void RunCall(Status (*f)(const meta::Reader&, const Request&, Response*), MetaTa
         const Status s = f(reader, *request, response);
         return EncodeReadReply(target, *request, s, response);
       },
-      ReplySender(target, std::move(reply)), kClientRequest, request->header().session_id());
+      ReplySender(target, std::move(reply)), ModeOf(*request), request->header().session_id());
 }
 
 // Runs `f` on state that exists only in the leader's memory, such as sessions and open files. It runs as a
@@ -195,7 +209,9 @@ void RunMutation(std::function<Status(meta::Txn&, const Request&, Response*)> f,
 template <typename Request, typename Response>
 void RunCall(Status (*f)(meta::Txn&, const Request&, Response*), const MetaTarget& target,
              std::string_view bytes, ReplyCallback reply) {
-  RunMutation<Request, Response>(f, target, bytes, std::move(reply));
+  constexpr bool kAccessTimes = std::is_same_v<Request, proto::TouchInodesRequest>;
+  RunMutation<Request, Response>(f, target, bytes, std::move(reply),
+                                 kAccessTimes ? kAccessTimeRequest : kClientRequest);
 }
 
 template <auto F>

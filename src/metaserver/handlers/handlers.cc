@@ -8,17 +8,18 @@
 
 #include "base/bytes.h"
 #include "base/format.h"
+#include "metaserver/handlers/delegations.h"
 #include "metaserver/handlers/freed.h"
 #include "metaserver/handlers/handler_call.h"
 #include "metaserver/handlers/inodes.h"
 #include "metaserver/handlers/leases.h"
 #include "metaserver/handlers/locks.h"
 #include "metaserver/handlers/names.h"
+#include "metaserver/handlers/repair.h"
 #include "metaserver/handlers/sessions.h"
 #include "metaserver/handlers/state.h"
 #include "metaserver/handlers/transactions.h"
 #include "metaserver/handlers/usage.h"
-#include "metaserver/handlers/write_leases.h"
 #include "net/token.h"
 #include "proto/meta_methods.h"
 
@@ -70,7 +71,7 @@ constexpr auto kHandWrittenMethods = std::to_array<MetaMethod>({
     {to_underlying(MetaCall::kSetQuota), "SetQuota", true, &calls::SetQuota},
     {to_underlying(MetaCall::kListQuotas), "ListQuotas", false, &calls::ListQuotas},
     {to_underlying(MetaCall::kCheckUsage), "CheckUsage", false, &calls::CheckUsage},
-    {to_underlying(MetaCall::kTakeWriteLease), "TakeWriteLease", true, &calls::TakeWriteLease},
+    {to_underlying(MetaCall::kLockForRepair), "LockForRepair", true, &calls::LockForRepair},
     {to_underlying(MetaCall::kWriteRecords), "WriteRecords", true, &calls::WriteRecords},
     {to_underlying(MetaCall::kReadRecords), "ReadRecords", false, &calls::ReadRecords},
     {to_underlying(MetaCall::kPinState), "PinState", true, &calls::PinState},
@@ -80,6 +81,9 @@ constexpr auto kHandWrittenMethods = std::to_array<MetaMethod>({
     {to_underlying(MetaCall::kListUnderusedPacks), "ListUnderusedPacks", false, &calls::ListUnderusedPacks},
     {to_underlying(MetaCall::kAdvanceStoreGeneration), "AdvanceStoreGeneration", true,
      &calls::AdvanceStoreGeneration},
+    {to_underlying(MetaCall::kAcquireDelegation), "AcquireDelegation", true, &calls::AcquireDelegation},
+    {to_underlying(MetaCall::kReadDelegated), "ReadDelegated", false, &calls::ReadDelegated},
+    {to_underlying(MetaCall::kApplyOperations), "ApplyOperations", true, &calls::ApplyOperations},
 });
 
 // The handler of an operation that has a descriptor.

@@ -46,14 +46,17 @@ struct Inline final : Background {
 // Serves replica 1 of one copyset.
 class HandlersTest : public testing::Test {
  protected:
-  HandlersTest() {
+  // Without a `lease_tick` there is no leader lease, and the leader grants no read leases.
+  explicit HandlersTest(std::optional<Duration> lease_tick = std::nullopt) {
     SetLogSink([](LogLevel, const std::string&) {});
     EXPECT_TRUE(disk.MakeDir("/log").ok() && disk.SyncDir("/").ok());
     log = *raft::LogStore::Open(disk, "/log",
                                 {.journal = {.segment_bytes = 64 << 10, .prepare_ahead = false}}, nullptr);
     syncer = std::make_unique<Syncer>(loop, *log);
     engine = raft::MakeEtcdEngine();
-    host = std::make_unique<raft::Host>(raft::GroupOptions(), *engine, *log, transport, *syncer);
+    raft::GroupOptions options;
+    if (lease_tick) options.lease = {.clock = &loop, .tick = *lease_tick};
+    host = std::make_unique<raft::Host>(options, *engine, *log, transport, *syncer);
   }
   // Creates the copyset or, without `voters`, restarts it from the disk.
   void Start(std::vector<raft::ReplicaId> voters = {}) {

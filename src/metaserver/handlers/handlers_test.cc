@@ -7,7 +7,7 @@
 #include <set>
 
 #include "meta/ops/file_data.h"
-#include "metaserver/handlers/handlers_fixture_test.h"
+#include "metaserver/handlers/mounts_fixture_test.h"
 #include "metaserver/space.h"
 
 namespace curvefs::metaserver {
@@ -818,9 +818,12 @@ TEST_F(HandlersTest, FollowerRedirectsToTheLeader) {
   heartbeat.term = 7;
   host->Receive(heartbeat);
   for (int i = 0; i < 10; ++i) Turn();
+  target.link = std::make_shared<RecordingLink>();
   for (const MetaMethod& method : MetaMethods()) {
     proto::CloseSessionRequest request;
     request.mutable_header()->set_fs_id(1);
+    // Without a session this request is invalid, and any replica rejects it.
+    if (method.name == "AcquireDelegation") request.mutable_header()->set_session_id(1);
     proto::CloseSessionResponse response;
     ASSERT_TRUE(response.ParseFromString(Raw(method.name, request.SerializeAsString())));
     EXPECT_EQ(CodeOf(response), Code::kNotLeader) << method.name;

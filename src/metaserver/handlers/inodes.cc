@@ -106,6 +106,9 @@ Status TouchInodes(Txn& txn, const proto::TouchInodesRequest& in, proto::TouchIn
 Status ListChunks(const Reader& reader, const proto::ListChunksRequest& in, proto::ListChunksResponse* out) {
   constexpr uint64_t kMaxReplyBytes = 6 << 20;  // Fits easily into a frame and does not stall the event loop.
   const InodeId file(in.inode_id());
+  const auto inode = reader.GetInode(file);
+  if (inode) ToWire(reader.fs().fs, *inode, out->mutable_inode());
+  if (!inode && inode.error().code() != Code::kNotFound) return inode.error();
   ASSIGN_OR_RETURN(const auto records,
                    meta::RecordsInRange(reader, file, in.offset(), in.len(), kMaxReplyBytes));
   for (const meta::ChunkRecord& record : records) ToWire(file, record, out->add_chunk());
@@ -131,7 +134,6 @@ Status AppendChunks(Txn& txn, const proto::AppendChunksRequest& in, proto::Appen
                         .written = written,
                         .base_fingerprint = base_fingerprint,
                         .length = length,
-                        .version = file.has_version() ? std::optional(file.version()) : std::nullopt,
                         .attributes = attributes});
   }
   ASSIGN_OR_RETURN(const auto replies, meta::AppendChunks(txn, requests));

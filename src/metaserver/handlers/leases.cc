@@ -7,16 +7,16 @@
 namespace curvefs::metaserver {
 namespace {
 
-std::pair<InodeId, uint8_t> LeaseOnInode(const proto::Inode& inode) {
-  const bool is_dir = S_ISDIR(inode.mode());
-  return {InodeId(inode.inode_id()),
-          is_dir ? LeaseTable::kAttributes | LeaseTable::kDentry : LeaseTable::kAttributes};
+ReadLeaseManager::Wanted LeaseOnInode(const proto::Inode& in) {
+  const meta::Inode inode{
+      .id = InodeId(in.inode_id()), .mode = in.mode(), .nlink = in.nlink(), .parent = InodeId(in.parent())};
+  return {.inode = inode.id, .parts = LeaseTable::kAttributes, .covering = meta::CoveringDirectory(inode)};
 }
 
 }  // namespace
 
 LeasedParts LeasedPartsOf(const proto::LookupRequest& in, const proto::LookupResponse& out) {
-  LeasedParts parts{{InodeId(in.parent_inode_id()), LeaseTable::kNames}};
+  LeasedParts parts{{InodeId(in.parent_inode_id()), LeaseTable::kNames, in.name()}};
   if (out.has_inode()) parts.push_back(LeaseOnInode(out.inode()));
   return parts;
 }
@@ -48,7 +48,8 @@ LeasedParts LeasedPartsOf(const proto::OpenInodeRequest&, const proto::OpenInode
   return parts;
 }
 
-LeasedParts LeasedPartsOf(const proto::ListChunksRequest& in, const proto::ListChunksResponse&) {
+LeasedParts LeasedPartsOf(const proto::ListChunksRequest& in, const proto::ListChunksResponse& out) {
+  if (out.has_inode()) return {LeaseOnInode(out.inode())};
   return {{InodeId(in.inode_id()), LeaseTable::kAttributes}};
 }
 
@@ -84,8 +85,7 @@ void DropLeases(const MetaTarget& at, std::string_view bytes, ReplyCallback repl
              .ok())
       break;
   }
-  target.copyset->read_leases().AcknowledgeRecall(session, request->number(),
-                                                  std::chrono::microseconds(request->dentry_ttl_us()));
+  target.copyset->read_leases().AcknowledgeRecall(session, request->number());
   reply(proto::DropLeasesResponse().SerializeAsString());
 }
 

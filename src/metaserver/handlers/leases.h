@@ -17,15 +17,19 @@ void DropLeases(const MetaTarget& target, std::string_view request, ReplyCallbac
 
 namespace curvefs::metaserver {
 
-using LeasedParts = std::vector<std::pair<InodeId, uint8_t>>;
+using LeasedParts = std::vector<ReadLeaseManager::Wanted>;
 
-// Return the inodes that a client may cache from a response, each with a mask of LeaseTable::Part.
+// Return what a client may cache from a response. The results point into `in`.
 LeasedParts LeasedPartsOf(const proto::LookupRequest& in, const proto::LookupResponse& out);
 LeasedParts LeasedPartsOf(const proto::GetInodeRequest& in, const proto::GetInodeResponse& out);
 LeasedParts LeasedPartsOf(const proto::GetInodesRequest& in, const proto::GetInodesResponse& out);
 LeasedParts LeasedPartsOf(const proto::ReadDirRequest& in, const proto::ReadDirResponse& out);
 LeasedParts LeasedPartsOf(const proto::OpenInodeRequest& in, const proto::OpenInodeResponse& out);
 LeasedParts LeasedPartsOf(const proto::ListChunksRequest& in, const proto::ListChunksResponse& out);
+// A renewal only extends the leases that the session has.
+inline LeasedParts LeasedPartsOf(const proto::RenewSessionRequest&, const proto::RenewSessionResponse&) {
+  return {};
+}
 
 // Grants the leases and describes the grant in `out`. Must be called while the read is being evaluated.
 void GrantLeases(const MetaTarget& target, const proto::RequestHeader& in, const LeasedParts& parts,

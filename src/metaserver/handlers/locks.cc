@@ -90,7 +90,7 @@ Status ServeReplayLocks(const MetaTarget& target, const meta::Reader&, const pro
 }  // namespace
 
 void SetLock(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  RunAtLeader(&ServeSetLock, target, bytes, std::move(reply));
+  RunAtLeader(&ServeSetLock, target, bytes, std::move(reply), kSessionStateRequest);
 }
 void GetLock(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
   RunAtLeader(&ServeGetLock, target, bytes, std::move(reply));

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "meta/ops/create.h"
+#include "meta/ops/file_data.h"
 #include "meta/ops/names.h"
 #include "metaserver/handlers/handlers.h"
 #include "proto/meta_methods.h"
@@ -22,6 +23,20 @@ void PutDentry(const Reader& reader, InodeId parent, std::string_view name, cons
 
 size_t PageSize(uint32_t requested) {
   return requested == 0 ? kMaxListed : std::min<size_t>(requested, kMaxListed);
+}
+
+// Adds the extents of a small file to `out`, and returns their size in bytes. They are only a prefetch, so a
+// file whose extents are large or cannot be read is skipped.
+size_t AddExtents(const Reader& reader, const meta::Inode& inode,
+                  google::protobuf::RepeatedPtrField<proto::FileExtents>* out) {
+  constexpr uint64_t kMaxFileBytes = 16 << 20, kMaxExtentBytes = 16 << 10;
+  if (!inode.is_file() || inode.length == 0 || inode.length > kMaxFileBytes) return 0;
+  const auto records = meta::RecordsInRange(reader, inode.id, 0, inode.length, kMaxExtentBytes);
+  if (!records) return 0;
+  proto::FileExtents* extents = out->Add();
+  extents->set_inode_id(inode.id.value);
+  for (const meta::ChunkRecord& record : *records) ToWire(inode.id, record, extents->add_chunk());
+  return extents->ByteSizeLong();
 }
 
 // Removes a dentry of any type: rmdir for a directory, unlink otherwise.
@@ -104,6 +119,7 @@ Status Lookup(const Reader& reader, const proto::LookupRequest& in, proto::Looku
   auto inode = reader.GetInode(dentry.inode);
   if (inode) {
     ToWire(reader.fs().fs, *inode, out->mutable_inode());
+    if (in.with_extents()) AddExtents(reader, *inode, out->mutable_extents());
   } else if (inode.error().code() == Code::kWrongPartition) {
     out->set_remote_inode_id(dentry.inode.value);
   } else {
@@ -131,6 +147,7 @@ Status ReadDir(const Reader& reader, const proto::ReadDirRequest& in, proto::Rea
     if (!inode && inode.error().code() != Code::kWrongPartition) return inode.error();
     if (inode) ToWire(reader.fs().fs, *inode, encoded);
     bytes += encoded->ByteSizeLong();
+    if (inode && in.with_extents()) bytes += AddExtents(reader, *inode, out->mutable_extents());
   }
   // Drop the dentries whose inodes did not fit. The page is then large enough for the client to ask for more.
   out->mutable_dentry()->DeleteSubrange(out->inode_size(), out->dentry_size() - out->inode_size());

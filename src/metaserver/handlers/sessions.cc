@@ -20,6 +20,7 @@ uint32_t SessionLeaseMs(const MetaTarget& target) {
 Status ServeRenewSession(const MetaTarget& target, const meta::Reader&, const proto::RenewSessionRequest& in,
                          proto::RenewSessionResponse* out) {
   RETURN_IF_ERROR(TouchSession(target, in.header()));
+  target.copyset->delegations().table().SetLink(in.header().session_id(), target.link, /*create=*/false);
   const raft::Term term = target.group->status().term;
   out->set_lease_ms(SessionLeaseMs(target));
   out->set_term(term);
@@ -44,6 +45,9 @@ Status ServeOpenInode(const MetaTarget& target, const meta::Reader& reader, cons
   if (in.inode_id_size() > kMaxOpenInodes) return TooManyItems("inodes", kMaxOpenInodes);
   const uint64_t session = in.header().session_id();
   RETURN_IF_ERROR(TouchSession(target, in.header()));
+  // Only the attributes can be outdated. A report must not wait, because the leader could purge the inode.
+  std::optional<DelegationTable::Unguarded> unguarded;
+  if (!in.with_inodes()) unguarded.emplace(target.copyset->delegations().table());
   for (const uint64_t id : in.inode_id()) {
     const Result<meta::Inode> inode = MayOpen(target, reader, InodeId(id), in.replay());
     Status s = inode ? Status() : inode.error();
@@ -91,6 +95,7 @@ void CloseSession(const MetaTarget& at, std::string_view bytes, ReplyCallback re
   if (!request) return;
   target.copyset->sessions().EndSession(
       request->header().session_id(), [target, reply = std::move(reply)](const Status& s) {
+        target.copyset->repair_locks().Refresh();
         reply(s.ok() ? proto::CloseSessionResponse().SerializeAsString() : FailureOf(target, s));
       });
 }

@@ -6,10 +6,15 @@
 namespace curvefs::metaserver {
 namespace {
 
-constexpr uint64_t kUntilExpiry = ~uint64_t{0};  // A Blocker::recall that no acknowledgment satisfies.
+constexpr uint64_t kUntilExpiry = ~uint64_t{0};  // A recall number that no acknowledgment satisfies.
 
-bool MovesDirectory(const LeaseTable::Parts& parts) {
-  return std::ranges::any_of(parts, [](const auto& p) { return (p.second & LeaseTable::kDentry) != 0; });
+LeaseTable::Item InodeItemOf(const LeaseTable::Item& item) {
+  return {item.fs, item.inode};
+}
+
+bool TouchesInode(const LeaseTable::Parts& parts, const LeaseTable::Item& item) {
+  const auto first = parts.lower_bound(InodeItemOf(item));
+  return first != parts.end() && InodeItemOf(first->first) == InodeItemOf(item);
 }
 
 }  // namespace
@@ -22,6 +27,7 @@ void LeaseTable::Start(uint64_t epoch) {
 void LeaseTable::Clear() {
   sessions_.clear();
   holders_.clear();
+  covered_.clear();
   lease_count_ = full_recalls_ = 0;
   mutating_.clear();
   for (auto& [number, waiting] : std::exchange(recalls_, {})) waiting.then();
@@ -31,40 +37,136 @@ uint64_t LeaseTable::Touch(uint64_t session, uint64_t connection) {
   Entry& entry = sessions_[session];
   if (connection < entry.connection) return 0;
   if (connection > entry.connection) {
-    entry.dentries_until = std::max(entry.dentries_until, entry.until);
-    WaitForDentryExpiry(session, entry.until);
-    ReleaseAll(&entry, session);
+    if (entry.connection != 0) {
+      full_recalls_ += entry.full_recall == 0;
+      entry.full_recall = kUntilExpiry;
+    }
     entry.connection = connection;
     entry.epoch = next_epoch_++;
   }
-  return entry.epoch;
+  return entry.full_recall == 0 ? entry.epoch : 0;
 }
 
-// Makes pending directory moves wait until `until`, even if the session acknowledges them, because its kernel
-// still has the old dentries.
-void LeaseTable::WaitForDentryExpiry(uint64_t session, SteadyTime until) {
-  for (auto& [number, waiting] : recalls_) {
-    auto it = waiting.sessions.find(session);
-    if (it != waiting.sessions.end() && MovesDirectory(waiting.parts))
-      it->second = {.until = std::min(it->second.until, until), .recall = kUntilExpiry};
+// ---- The set of leases
+
+void LeaseTable::SetCovering(const Item& item, Holders* holders, InodeId covering) {
+  if (holders->covering == covering) return;
+  if (const auto old = covered_.find({item.fs, holders->covering}); old != covered_.end()) {
+    old->second.erase(item);
+    if (old->second.empty()) covered_.erase(old);
   }
+  holders->covering = covering;
+  if (covering) covered_[{item.fs, covering}].insert(item);
 }
 
-template <typename F>
-void LeaseTable::DropHolders(const Item& item, F which) {
+void LeaseTable::Add(uint64_t session, Entry* entry, const Item& item, uint8_t parts, InodeId covering) {
+  Holders& holders = holders_[item];
+  SetCovering(item, &holders, item.name != 0 ? item.inode : covering);
+  if (item.name == 0 && (parts & kNames) != 0) entry->exceptions.erase(item);
+  if (auto mine = std::ranges::find(holders.list, session, &Holder::session); mine != holders.list.end()) {
+    mine->parts |= parts;
+    return;
+  }
+  holders.list.push_back({session, parts});
+  entry->items.insert(item);
+  ++lease_count_;
+}
+
+// Returns the parts that the session held.
+uint8_t LeaseTable::Remove(uint64_t session, Item item, uint8_t parts) {
+  const auto found = holders_.find(item);
+  if (found == holders_.end()) return 0;
+  auto& list = found->second.list;
+  const auto mine = std::ranges::find(list, session, &Holder::session);
+  if (mine == list.end()) return 0;
+  Entry& entry = sessions_.at(session);
+  const auto held = static_cast<uint8_t>(mine->parts & parts);
+  if ((held & kNames) != 0) entry.exceptions.erase(item);
+  mine->parts &= static_cast<uint8_t>(~parts);
+  if (mine->parts != 0) return held;
+  list.erase(mine);
+  entry.items.erase(item);
+  --lease_count_;
+  if (list.empty()) {
+    SetCovering(item, &found->second, InodeId());
+    holders_.erase(found);
+  }
+  return held;
+}
+
+bool LeaseTable::Grant(uint64_t session, const Item& item, uint8_t parts, InodeId covering) {
+  const auto found = sessions_.find(session);
+  if (found == sessions_.end() || found->second.full_recall != 0) return false;
+  Entry& entry = found->second;
+  const uint8_t held = HeldParts(session, item);
+  // A lease that is still held during a mutation belongs to the mutating session. Listings are the exception,
+  // because they survive the recall of a name.
+  const bool listing = item.name == 0 && (parts & kNames) != 0;
+  if (mutating_.contains(item) && (listing || (held & parts) != parts)) return false;
+  if (held == 0) {
+    if (entry.items.size() >= bounds_.items_per_session) return RecallAll(&entry, session), false;
+    if (holders_.size() >= bounds_.items || lease_count_ >= bounds_.leases) return Evict(), false;
+  }
+  Add(session, &entry, item, parts, covering);
+  return true;
+}
+
+void LeaseTable::Adopt(uint64_t session, const Item& item) {
+  const auto found = sessions_.find(session);
+  if (found == sessions_.end()) return;
+  Entry& entry = found->second;
+  Add(session, &entry, item, kNames, InodeId());
+  if (entry.full_recall == 0 && entry.items.size() > bounds_.items_per_session) RecallAll(&entry, session);
+}
+
+void LeaseTable::Release(uint64_t session, const Item& item) {
+  Remove(session, item, kAttributes | kNames);
+}
+
+bool LeaseTable::Extend(uint64_t session, SteadyTime until) {
+  const auto it = sessions_.find(session);
+  if (it == sessions_.end() || it->second.full_recall != 0) return false;
+  it->second.until = std::max(it->second.until, until);
+  return true;
+}
+
+uint8_t LeaseTable::HeldParts(uint64_t session, const Item& item) const {
   const auto it = holders_.find(item);
-  if (it == holders_.end()) return;
-  it->second.erase(std::remove_if(it->second.begin(), it->second.end(), which), it->second.end());
-  if (it->second.empty()) holders_.erase(it);
+  if (it == holders_.end()) return 0;
+  const auto mine = std::ranges::find(it->second.list, session, &Holder::session);
+  return mine == it->second.list.end() ? 0 : mine->parts;
 }
 
+std::vector<uint64_t> LeaseTable::OtherHolders(uint64_t self, const Item& item, uint8_t parts) const {
+  std::vector<uint64_t> others;
+  const auto it = holders_.find(item);
+  if (it == holders_.end()) return others;
+  for (const Holder& holder : it->second.list) {
+    if (holder.session != self && (holder.parts & parts) != 0) others.push_back(holder.session);
+  }
+  return others;
+}
+
+std::vector<uint64_t> LeaseTable::HoldersOf(const Item& item) const {
+  return OtherHolders(0, item, kAttributes);
+}
+
+bool LeaseTable::InUseByOthers(uint64_t session, SteadyTime now) const {
+  return std::ranges::any_of(
+      sessions_, [&](const auto& entry) { return entry.first != session && entry.second.until > now; });
+}
+
+// ---- Recalls of all leases of a session
+
+// The leases stay recorded until the client acknowledges or they expire, because its kernel may still use
+// cached names.
 void LeaseTable::RecallAll(Entry* entry, uint64_t session) {
   entry->full_recall = ++next_recall_;
   ++full_recalls_;
-  send_recall_(session, entry->full_recall, {}, true);
+  send_recall_(session, entry->full_recall, {.all = true});
 }
 
-// Recalls about an eighth of all leases. They are freed when the sessions acknowledge or end.
+// Recalls about an eighth of all leases.
 void LeaseTable::Evict() {
   if (full_recalls_ > 0) return;
   std::vector<std::pair<SteadyTime, uint64_t>> by_age;
@@ -80,165 +182,144 @@ void LeaseTable::Evict() {
   }
 }
 
-// Called when the client has dropped its whole cache.
 void LeaseTable::ReleaseAll(Entry* entry, uint64_t session) {
-  for (const Item& item : entry->items)
-    DropHolders(item, [&](const Holder& h) { return h.session == session; });
-  lease_count_ -= std::exchange(entry->items, {}).size();
+  for (const Item& item : std::exchange(entry->items, {})) Release(session, item);
   full_recalls_ -= std::exchange(entry->full_recall, 0) != 0;
-  entry->until = {};
+}
+
+void LeaseTable::StopWaitingFor(uint64_t session) {
   for (auto& [number, waiting] : recalls_) {
-    auto it = waiting.sessions.find(session);
-    if (it != waiting.sessions.end() && it->second.recall != kUntilExpiry) waiting.sessions.erase(it);
+    waiting.blockers.erase(waiting.blockers.lower_bound({session, 0}),
+                           waiting.blockers.lower_bound({session, kUntilExpiry}));
   }
 }
 
-bool LeaseTable::Grant(uint64_t session, const Item& item, uint8_t parts) {
-  auto found = sessions_.find(session);
-  if (found == sessions_.end() || found->second.full_recall != 0) return false;
-  Entry& entry = found->second;
-  auto it = holders_.find(item);
-  if (it != holders_.end()) {
-    auto mine = std::ranges::find(it->second, session, &Holder::session);
-    if (mine != it->second.end() && (mine->parts & parts) == parts) return true;
-    if (mutating_.contains(item)) return false;
-    if (mine != it->second.end()) {
-      mine->parts |= parts;
-      return true;
+// ---- Recalls for a mutation
+
+void LeaseTable::TakeItem(uint64_t self, const Item& item, uint8_t parts, RecalledBySession* recalled) {
+  for (const uint64_t session : OtherHolders(self, item, parts)) {
+    const uint8_t held = Remove(session, item, parts);
+    if ((held & kAttributes) != 0) (*recalled)[session].attributes.insert(item.inode);
+    if ((held & kNames) != 0) (*recalled)[session].directories.insert(item.inode);
+  }
+}
+
+void LeaseTable::TakeName(uint64_t self, const Item& item, const std::string& name, SteadyTime now,
+                          RecalledBySession* recalled) {
+  for (const uint64_t session : OtherHolders(self, item, kNames)) {
+    Remove(session, item, kNames);
+    (*recalled)[session].names.emplace(item.inode, name);
+  }
+  const Item listing = InodeItemOf(item);
+  for (const uint64_t session : OtherHolders(self, listing, kNames)) {
+    Entry& entry = sessions_.at(session);
+    auto& exceptions = entry.exceptions[listing];
+    if (!exceptions.insert(item.name).second) continue;
+    (*recalled)[session].names.emplace(item.inode, name);
+    // End the stream of recalls to a session that is idle, or that has listed a busy directory only once.
+    if (entry.until > now && exceptions.size() < bounds_.names_per_listing) continue;
+    Remove(session, listing, kNames);
+    (*recalled)[session].directories.insert(item.inode);
+  }
+}
+
+// A session that has not acknowledged an overlapping recall may still use the item. It gets no second
+// message; otherwise two mutations could recall from it in turn forever.
+void LeaseTable::InheritBlockers(uint64_t self, SteadyTime now, PendingRecall* waiting) const {
+  for (const auto& [number, before] : recalls_) {
+    const auto overlaps = [&](const auto& part) { return TouchesInode(waiting->parts, part.first); };
+    if (std::ranges::none_of(before.parts, overlaps)) continue;
+    for (const auto& [blocker, until] : before.blockers) {
+      if (blocker.first != self && until > now) waiting->blockers[blocker] = until;
     }
   }
-  if (mutating_.contains(item)) return false;
-  if (entry.items.size() >= bounds_.items_per_session) return RecallAll(&entry, session), false;
-  if (holders_.size() >= bounds_.items || lease_count_ >= bounds_.leases) return Evict(), false;
-  ++lease_count_;
-  holders_[item].push_back({session, parts});
-  entry.items.insert(item);
-  return true;
 }
 
-void LeaseTable::Release(uint64_t session, const Item& item) {
-  DropHolders(item, [&](const Holder& h) { return h.session == session; });
-  if (auto entry = sessions_.find(session); entry != sessions_.end())
-    lease_count_ -= entry->second.items.erase(item);
-}
-
-void LeaseTable::Extend(uint64_t session, SteadyTime until) {
-  if (auto it = sessions_.find(session); it != sessions_.end())
-    it->second.until = std::max(it->second.until, until);
-}
-
-bool LeaseTable::InUseByOthers(uint64_t session, SteadyTime now) const {
-  return std::ranges::any_of(sessions_, [&](const auto& entry) {
-    return entry.first != session && std::max(entry.second.until, entry.second.dentries_until) > now;
-  });
-}
-
-uint8_t LeaseTable::HeldParts(uint64_t session, const Item& item) const {
-  auto it = holders_.find(item);
-  if (it == holders_.end()) return 0;
-  auto mine = std::ranges::find(it->second, session, &Holder::session);
-  return mine == it->second.end() ? 0 : mine->parts & static_cast<uint8_t>(~kDentry);
-}
-
-uint64_t LeaseTable::Recall(uint64_t self, const Parts& parts, SteadyTime now) {
-  std::map<uint64_t, Parts> recalled;
-  for (const auto& [item, part] : parts) {
-    auto it = holders_.find(item);
-    if (it == holders_.end()) continue;
-    for (Holder& holder : it->second) {
-      const auto held = static_cast<uint8_t>(holder.parts & part);
-      if (holder.session == self || held == 0) continue;
-      recalled[holder.session][item] = held;
-      holder.parts &= static_cast<uint8_t>(~held);
-      if (holder.parts == 0) lease_count_ -= sessions_[holder.session].items.erase(item);
+uint64_t LeaseTable::Recall(uint64_t self, const Changes& changes, SteadyTime now) {
+  RecalledBySession recalled;
+  Parts covered_files;
+  for (const auto& [item, parts] : changes.parts) {
+    if (item.name != 0) {
+      TakeName(self, item, changes.names.at(item), now, &recalled);
+      continue;
     }
-    DropHolders(item, [](const Holder& h) { return h.parts == 0; });
+    TakeItem(self, item, parts, &recalled);
+    const auto covered = (parts & kCovered) != 0 ? covered_.find(item) : covered_.end();
+    if (covered == covered_.end()) continue;
+    for (const Item& child : ItemSet(covered->second)) {
+      TakeItem(self, child, kAttributes | kNames, &recalled);
+      if (child.name == 0) covered_files[child] = kAttributes;
+    }
   }
+
   PendingRecall waiting;
-  // Also wait for the sessions that an overlapping recall still waits for. They get no second message;
-  // otherwise two mutations could recall from them in turn forever.
-  for (const auto& [other, before] : recalls_) {
-    const bool overlaps = std::ranges::any_of(parts, [&](const auto& p) {
-      auto it = before.parts.find(p.first);
-      return it != before.parts.end() && (it->second & p.second) != 0;
-    });
-    if (!overlaps) continue;
-    for (const auto& [session, blocker] : before.sessions) {
-      if (session == self || blocker.until <= now) continue;
-      Blocker& longest = waiting.sessions[session];
-      if (blocker.recall > longest.recall) longest = blocker;
-    }
-  }
   const uint64_t number = ++next_recall_;
-  for (const auto& [session, session_parts] : recalled) {
-    const SteadyTime until = sessions_[session].until;
-    if (until > now) waiting.sessions[session] = {.until = until, .recall = number};
-    send_recall_(session, until > now ? number : 0, session_parts, false);
+  for (const auto& [session, items] : recalled) {
+    const SteadyTime until = sessions_.at(session).until;
+    if (until > now) waiting.blockers[{session, number}] = until;
+    send_recall_(session, until > now ? number : 0, items);
   }
-  const bool moves = MovesDirectory(parts);
-  for (const auto& [session, entry] : sessions_) {
-    if (!moves || session == self || entry.dentries_until <= now) continue;
-    Blocker& blocker = waiting.sessions[session];
-    blocker = {.until = std::max(blocker.until, entry.dentries_until), .recall = kUntilExpiry};
-  }
-  if (waiting.sessions.empty()) return 0;
-  waiting.parts = parts;
-  BeginMutation(parts);
+  if (waiting.blockers.empty() && recalls_.empty()) return 0;
+  waiting.parts = changes.parts;
+  waiting.parts.merge(covered_files);
+  InheritBlockers(self, now, &waiting);
+  if (waiting.blockers.empty()) return 0;
+  BeginMutation(waiting.parts);
   recalls_[number] = std::move(waiting);
   return number;
 }
 
+// The mutation of a name is also one of the listing.
 void LeaseTable::BeginMutation(const Parts& parts) {
-  for (const auto& [item, part] : parts) ++mutating_[item];
+  for (const auto& [item, part] : parts) {
+    ++mutating_[item];
+    if (item.name != 0) ++mutating_[InodeItemOf(item)];
+  }
 }
 
 void LeaseTable::EndMutation(const Parts& parts) {
-  for (const auto& [item, part] : parts) {
-    auto it = mutating_.find(item);
+  const auto end = [this](const Item& item) {
+    const auto it = mutating_.find(item);
     if (it != mutating_.end() && --it->second == 0) mutating_.erase(it);
+  };
+  for (const auto& [item, part] : parts) {
+    end(item);
+    if (item.name != 0) end(InodeItemOf(item));
   }
 }
 
-void LeaseTable::AcknowledgeRecall(uint64_t session, uint64_t number, SteadyTime dentries_until) {
-  auto entry = sessions_.find(session);
-  if (entry != sessions_.end() && entry->second.full_recall != 0 && entry->second.full_recall == number) {
-    const SteadyTime until = entry->second.until;
-    entry->second.dentries_until = std::max(entry->second.dentries_until, std::min(until, dentries_until));
-    WaitForDentryExpiry(session, dentries_until);
+void LeaseTable::AcknowledgeRecall(uint64_t session, uint64_t number) {
+  if (number == 0 || number == kUntilExpiry) return;
+  if (const auto entry = sessions_.find(session);
+      entry != sessions_.end() && entry->second.full_recall == number) {
     ReleaseAll(&entry->second, session);
-    entry->second.until = until;
-  } else {
-    // The client processes recalls in order, so this acknowledges the earlier ones too.
-    for (auto& [recall, waiting] : recalls_) {
-      auto it = waiting.sessions.find(session);
-      if (it == waiting.sessions.end() || it->second.recall > number) continue;
-      if (dentries_until > SteadyTime() && MovesDirectory(waiting.parts)) {
-        it->second = {.until = std::min(it->second.until, dentries_until), .recall = kUntilExpiry};
-      } else {
-        waiting.sessions.erase(it);
-      }
-    }
+    StopWaitingFor(session);
   }
+  for (auto& [recall, waiting] : recalls_) waiting.blockers.erase({session, number});
   FinishRecalls();
 }
 
 void LeaseTable::RemoveSession(uint64_t session) {
-  auto it = sessions_.find(session);
+  const auto it = sessions_.find(session);
   if (it == sessions_.end()) return;
   ReleaseAll(&it->second, session);
+  StopWaitingFor(session);
   sessions_.erase(it);
   FinishRecalls();
 }
 
 void LeaseTable::Tick(SteadyTime now) {
+  for (auto it = sessions_.begin(); it != sessions_.end() && full_recalls_ > 0; ++it) {
+    if (it->second.full_recall != 0 && it->second.until <= now) ReleaseAll(&it->second, it->first);
+  }
   for (auto& [number, waiting] : recalls_)
-    std::erase_if(waiting.sessions, [&](const auto& s) { return s.second.until <= now; });
+    std::erase_if(waiting.blockers, [&](const auto& blocker) { return blocker.second <= now; });
   FinishRecalls();
 }
 
 void LeaseTable::FinishRecalls() {
   for (;;) {
-    auto ready = std::ranges::find_if(recalls_, [](const auto& r) { return r.second.sessions.empty(); });
+    auto ready = std::ranges::find_if(recalls_, [](const auto& r) { return r.second.blockers.empty(); });
     if (ready == recalls_.end()) return;
     const PendingRecall waiting = std::move(ready->second);
     recalls_.erase(ready);

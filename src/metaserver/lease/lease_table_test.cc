@@ -9,10 +9,17 @@ namespace {
 constexpr LeaseTable::Item kDir{FsId(1), InodeId(1)}, kFile{FsId(1), InodeId(2)};
 constexpr uint8_t kA = LeaseTable::kAttributes, kN = LeaseTable::kNames;
 
+using Inodes = std::set<InodeId>;
+using Names = std::set<std::pair<InodeId, std::string>>;
+
+// Returns an entry of kDir. Its text is the decimal number.
+constexpr LeaseTable::Item Name(uint64_t number) {
+  return {kDir.fs, kDir.inode, number};
+}
+
 struct SentRecall {
   uint64_t session = 0, number = 0;
-  LeaseTable::Parts parts_recalled;
-  bool all = false;
+  LeaseTable::Recalled items;
 };
 
 class Leases : public testing::Test {
@@ -26,46 +33,21 @@ class Leases : public testing::Test {
   }
   // Starts a mutation by session `self` at time `now`. Returns the recall that it waits for, or 0.
   uint64_t Mutate(uint64_t self, const LeaseTable::Item& item, uint8_t parts, int now) {
-    const uint64_t recall = table_.Recall(self, {{item, parts}}, At(now));
+    LeaseTable::Changes changes{.parts = {{item, parts}}};
+    if (item.name != 0) changes.names[item] = std::to_string(item.name);
+    const uint64_t recall = table_.Recall(self, changes, At(now));
     if (recall != 0) table_.OnRecallDone(recall, [this] { ++ready_; });
     return recall;
   }
 
   std::vector<SentRecall> recalls_;
   int ready_ = 0;
-  LeaseTable table_{[this](uint64_t session, uint64_t number, const LeaseTable::Parts& parts_recalled,
-                           bool all) { recalls_.push_back({session, number, parts_recalled, all}); },
-                    LeaseTable::Bounds{.items_per_session = 3, .items = 5, .leases = 7}};
+  LeaseTable table_{
+      [this](uint64_t session, uint64_t number, const LeaseTable::Recalled& items) {
+        recalls_.push_back({session, number, items});
+      },
+      LeaseTable::Bounds{.items_per_session = 3, .items = 5, .leases = 7, .names_per_listing = 3}};
 };
-
-// The client's kernel uses a cached directory dentry until it expires, even after the client acknowledges a
-// recall.
-TEST_F(Leases, DentryLeaseSurvivesAttributeRecall) {
-  constexpr uint8_t kP = LeaseTable::kDentry;
-  GrantUntil(1, kDir, kA | kP, 100);
-  table_.AcknowledgeRecall(1, Mutate(2, kDir, kA | kN, 10));
-  EXPECT_EQ(table_.HeldParts(1, kDir), 0);
-  const uint64_t moved = Mutate(2, kDir, kA | kP, 11);
-  ASSERT_NE(moved, 0u);
-  EXPECT_EQ(recalls_.back().parts_recalled, (LeaseTable::Parts{{kDir, kP}}));
-  ready_ = 0;
-  table_.AcknowledgeRecall(1, moved, At(30));
-  EXPECT_EQ(ready_, 0);
-  table_.Tick(At(31));
-  EXPECT_EQ(ready_, 1);
-  EXPECT_EQ(Mutate(2, kDir, kA | kP, 32), 0u);
-  // After a reconnect the client has dropped its cache, but its kernel has not.
-  ready_ = 0;
-  GrantUntil(1, kDir, kA | kP, 100);
-  ASSERT_NE(table_.Touch(1, 2), 0u);
-  EXPECT_EQ(Mutate(2, kFile, kA, 33), 0u);
-  const uint64_t other = Mutate(2, kDir, kA | kP, 33);
-  ASSERT_NE(other, 0u);
-  table_.AcknowledgeRecall(1, other);
-  EXPECT_EQ(ready_, 0);
-  table_.Tick(At(101));
-  EXPECT_EQ(ready_, 1);
-}
 
 TEST_F(Leases, MutationWaitsOnlyForOtherHoldersOfThatPart) {
   GrantUntil(1, kDir, kA | kN, 100);
@@ -75,9 +57,10 @@ TEST_F(Leases, MutationWaitsOnlyForOtherHoldersOfThatPart) {
   ASSERT_NE(recall, 0u);
   ASSERT_EQ(recalls_.size(), 1u);
   EXPECT_EQ(recalls_[0].session, 2u);
-  EXPECT_EQ(recalls_[0].parts_recalled, (LeaseTable::Parts{{kDir, kN}}));
+  EXPECT_EQ(recalls_[0].items.directories, Inodes{kDir.inode});
+  EXPECT_EQ(recalls_[0].items.attributes, Inodes{});
   EXPECT_FALSE(table_.Grant(2, kDir, kN));  // A mutation is pending.
-  EXPECT_TRUE(table_.Grant(1, kDir, kN));   // An existing lease stays valid.
+  EXPECT_TRUE(table_.Grant(1, kDir, kA));   // An existing lease stays valid.
   table_.AcknowledgeRecall(3, recall);
   EXPECT_EQ(ready_, 0);
   table_.AcknowledgeRecall(2, recall);
@@ -113,7 +96,7 @@ TEST_F(Leases, SecondMutationSharesPendingRecall) {
 TEST_F(Leases, TwoMutationsDoNotLivelock) {
   GrantUntil(1, kFile, kA, 100);
   std::function<void()> evaluate = [&] {
-    const uint64_t recall = table_.Recall(2, {{kFile, kA}}, At(10));
+    const uint64_t recall = table_.Recall(2, {.parts = {{kFile, kA}}}, At(10));
     if (recall == 0) {
       ++ready_;
     } else {
@@ -141,23 +124,26 @@ TEST_F(Leases, NoGrantWhileItemIsBeingMutated) {
   EXPECT_TRUE(table_.Grant(1, kFile, kA));
 }
 
-TEST_F(Leases, NewConnectionStartsNewEpoch) {
+TEST_F(Leases, NewConnectionStartsNewEpochWhenOldLeasesExpire) {
   const uint64_t epoch = table_.Touch(1, 5);
   ASSERT_TRUE(table_.Grant(1, kFile, kA));
   table_.Extend(1, At(100));
   EXPECT_EQ(table_.Touch(1, 5), epoch);
   const uint64_t recall = Mutate(2, kFile, kA, 10);
   ASSERT_NE(recall, 0u);
-  EXPECT_NE(table_.Touch(1, 6), epoch);
+  EXPECT_EQ(table_.Touch(1, 6), 0u);
+  table_.Tick(At(99));
+  EXPECT_EQ(ready_, 0);  // The client has dropped its cache, but its kernel may not have.
+  table_.Tick(At(100));
+  EXPECT_EQ(ready_, 1);
+  EXPECT_GT(table_.Touch(1, 6), epoch);
   EXPECT_EQ(table_.Touch(1, 5), 0u);  // A late request on the old connection.
-  table_.Tick(At(11));
-  EXPECT_EQ(ready_, 1);  // The client has dropped its cache.
 }
 
 TEST_F(Leases, SessionAtItsLimitLosesAllLeases) {
   for (uint64_t i = 1; i <= 3; ++i) GrantUntil(1, {FsId(1), InodeId(i)}, kA, 100);
   EXPECT_FALSE(table_.Grant(1, {FsId(1), InodeId(4)}, kA));
-  ASSERT_TRUE(recalls_.back().all);
+  ASSERT_TRUE(recalls_.back().items.all);
   EXPECT_FALSE(table_.Grant(1, {FsId(1), InodeId(4)}, kA));
   EXPECT_EQ(table_.HeldParts(1, {FsId(1), InodeId(1)}), kA);  // Until the recall is acknowledged.
   table_.AcknowledgeRecall(1, recalls_.back().number);
@@ -170,13 +156,13 @@ TEST_F(Leases, FullTableEvictsLeastRecentlyActiveSession) {
   const LeaseTable::Item more{FsId(1), InodeId(6)};
   EXPECT_FALSE(table_.Grant(1, more, kA) || table_.Grant(1, more, kA));
   ASSERT_EQ(recalls_.size(), 1u);
-  EXPECT_TRUE(recalls_[0].all && recalls_[0].session == 2);
+  EXPECT_TRUE(recalls_[0].items.all && recalls_[0].session == 2);
   table_.AcknowledgeRecall(2, recalls_[0].number);
   EXPECT_TRUE(table_.Grant(1, more, kA));
   // The same applies when many sessions lease one item.
   for (uint64_t session = 3; session <= 6; ++session) GrantUntil(session, more, kA, 200);
   EXPECT_FALSE(table_.Grant(2, more, kA));
-  EXPECT_TRUE(recalls_.back().all && recalls_.back().session == 1);
+  EXPECT_TRUE(recalls_.back().items.all && recalls_.back().session == 1);
   table_.RemoveSession(1);
   EXPECT_TRUE(table_.Grant(2, more, kA));
 }
@@ -200,7 +186,132 @@ TEST_F(Leases, RecallEndsWithSessionOrLeadership) {
   EXPECT_EQ(ready_, 1);
   table_.Clear();
   EXPECT_EQ(ready_, 2);
-  EXPECT_FALSE(table_.has_sessions());
+  EXPECT_FALSE(table_.HasSession(2));
+}
+
+// ---- Names and listings
+
+TEST_F(Leases, MutationOfNameRecallsOnlyThatName) {
+  GrantUntil(1, Name(7), kN, 100);
+  GrantUntil(1, Name(8), kN, 100);
+  EXPECT_EQ(Mutate(2, Name(9), kN, 10), 0u);
+  EXPECT_EQ(Mutate(2, kDir, kA, 10), 0u);
+  const uint64_t recall = Mutate(2, Name(7), kN, 10);
+  ASSERT_EQ(recalls_.size(), 1u);
+  EXPECT_EQ(recalls_[0].items.names, (Names{{kDir.inode, "7"}}));
+  EXPECT_EQ(recalls_[0].items.directories, Inodes{});
+  EXPECT_EQ(table_.HeldParts(1, Name(7)), 0);
+  EXPECT_EQ(table_.HeldParts(1, Name(8)), kN);
+  table_.AcknowledgeRecall(1, recall);
+  EXPECT_EQ(ready_, 1);
+}
+
+TEST_F(Leases, PendingMutationOfNameBlocksThatNameAndListing) {
+  GrantUntil(1, kDir, kN, 100);
+  table_.BeginMutation({{Name(7), kN}});
+  EXPECT_FALSE(table_.Grant(1, Name(7), kN));
+  EXPECT_FALSE(table_.Grant(1, kDir, kN)) << "a renewed listing would cover the name again";
+  EXPECT_TRUE(table_.Grant(1, Name(8), kN));
+  table_.EndMutation({{Name(7), kN}});
+  EXPECT_TRUE(table_.Grant(1, Name(7), kN));
+  EXPECT_TRUE(table_.Grant(1, kDir, kN));
+}
+
+TEST_F(Leases, NameIsRecalledFromListingOnceUntilItIsReadAgain) {
+  const auto recalls_name = [&] {
+    const uint64_t recall = Mutate(2, Name(7), kN, 10);
+    table_.AcknowledgeRecall(1, recall);
+    return recall != 0 && recalls_.back().items.names == Names{{kDir.inode, "7"}};
+  };
+  GrantUntil(1, kDir, kN, 100);
+  EXPECT_TRUE(recalls_name());
+  EXPECT_EQ(table_.HeldParts(1, kDir), kN);
+  EXPECT_FALSE(recalls_name());
+  GrantUntil(1, kDir, kA, 100);
+  EXPECT_FALSE(recalls_name());
+  for (const LeaseTable::Item& read : {Name(7), kDir}) {
+    GrantUntil(1, read, kN, 100);
+    EXPECT_TRUE(recalls_name());
+    EXPECT_FALSE(recalls_name());
+  }
+}
+
+TEST_F(Leases, SecondMutationOfListedNameSharesPendingRecall) {
+  GrantUntil(1, kDir, kN, 100);
+  const uint64_t first = Mutate(2, Name(7), kN, 10);
+  ASSERT_NE(Mutate(3, Name(7), kN, 10), 0u);
+  EXPECT_EQ(recalls_.size(), 1u);
+  table_.AcknowledgeRecall(1, first);
+  EXPECT_EQ(ready_, 2);
+}
+
+TEST_F(Leases, ListingIsRecalledAfterTooManyOfItsNames) {
+  GrantUntil(1, kDir, kA | kN, 100);
+  for (uint64_t name = 1; name <= 3; ++name) {
+    table_.AcknowledgeRecall(1, Mutate(2, Name(name), kN, 10));
+    EXPECT_EQ(recalls_.back().items.directories, name < 3 ? Inodes{} : Inodes{kDir.inode});
+  }
+  EXPECT_EQ(table_.HeldParts(1, kDir), kA);
+  EXPECT_EQ(Mutate(2, Name(4), kN, 10), 0u);
+  EXPECT_EQ(recalls_.size(), 3u);
+}
+
+TEST_F(Leases, ExpiredListingIsRecalledEntirelyWithoutWaiting) {
+  GrantUntil(1, kDir, kN, 100);
+  EXPECT_EQ(Mutate(2, Name(7), kN, 100), 0u);
+  ASSERT_EQ(recalls_.size(), 1u);
+  EXPECT_EQ(recalls_[0].items.directories, Inodes{kDir.inode});
+  EXPECT_EQ(table_.size(), 0u);
+}
+
+TEST_F(Leases, AdoptedNameIsRecalled) {
+  table_.Adopt(1, Name(7));
+  EXPECT_EQ(table_.size(), 0u) << "the session has never had a lease";
+  GrantUntil(1, kFile, kA, 100);
+  table_.Adopt(1, Name(7));
+  EXPECT_NE(Mutate(2, Name(7), kN, 10), 0u);
+}
+
+// After a reconnect the client has dropped its cache, but its kernel may still use the names.
+TEST_F(Leases, ReconnectDelaysOnlyMutationsOfLeasedNamesAndOnlyUntilExpiry) {
+  GrantUntil(1, Name(7), kN, 100);
+  GrantUntil(1, Name(8), kN, 100);
+  table_.Touch(1, 2);
+  EXPECT_TRUE(table_.InUseByOthers(2, At(99)));
+  EXPECT_EQ(Mutate(2, Name(9), kN, 10), 0u);
+  ASSERT_NE(Mutate(2, Name(7), kN, 10), 0u);
+  table_.Touch(1, 3);
+  table_.AcknowledgeRecall(1, ~uint64_t{0});
+  EXPECT_FALSE(table_.Grant(1, kFile, kA));
+  EXPECT_FALSE(table_.Extend(1, At(200)));
+  table_.Tick(At(99));
+  EXPECT_EQ(ready_, 0);
+  table_.Tick(At(100));
+  EXPECT_EQ(ready_, 1);
+  EXPECT_EQ(table_.size(), 0u);
+  EXPECT_FALSE(table_.has_recalls());
+}
+
+// ---- Delegations
+
+TEST_F(Leases, DelegationRecallsCoveredNamesAndFiles) {
+  constexpr LeaseTable::Item kMoved{FsId(1), InodeId(3)};
+  GrantUntil(1, Name(7), kN, 100);
+  ASSERT_TRUE(table_.Grant(1, kFile, kA, kDir.inode));
+  ASSERT_TRUE(table_.Grant(1, kMoved, kA, kDir.inode));
+  ASSERT_TRUE(table_.Grant(1, kMoved, kA, InodeId(9)));
+  GrantUntil(2, Name(8), kN, 100);
+  const uint64_t recall = Mutate(2, kDir, kA | kN | LeaseTable::kCovered, 10);
+  ASSERT_EQ(recalls_.size(), 1u);
+  EXPECT_EQ(recalls_[0].items.attributes, Inodes{kFile.inode});
+  EXPECT_EQ(recalls_[0].items.directories, Inodes{kDir.inode});
+  EXPECT_EQ(table_.HeldParts(1, Name(7)), 0);
+  EXPECT_EQ(table_.HeldParts(1, kMoved), kA);
+  EXPECT_EQ(table_.HeldParts(2, Name(8)), kN);
+  EXPECT_FALSE(table_.Grant(1, kFile, kA, kDir.inode));
+  EXPECT_NE(Mutate(3, kFile, kA, 10), 0u) << "session 1 may still use the file";
+  table_.AcknowledgeRecall(1, recall);
+  EXPECT_EQ(ready_, 2);
 }
 
 }  // namespace

@@ -15,6 +15,8 @@ std::string MetaServer::MetricsText() {
     size_t sessions, open_files;
     std::shared_ptr<const CopysetMeters> meters;  // Shared, because the copyset may be destroyed meanwhile.
     std::shared_ptr<const TimeHistogram> apply;
+    size_t delegations;
+    DelegationTable::Counters delegation_counters;
   };
   struct LoopRow {
     uint64_t copysets = 0, runs = 0, syncs = 0;
@@ -27,10 +29,11 @@ std::string MetaServer::MetricsText() {
     loops[loop.number()] = {loop.copysets().size(), loop.host().runs(), loop.host().syncs()};
     for (const auto& [id, hosted] : loop.copysets()) {
       const kv::StoreStats store = hosted->copyset->store().stats();
-      rows.push_back({std::to_string(id.value), hosted->group->status(), store.pairs, store.memory_bytes,
-                      LogBytes(id), hosted->copyset->session_table().size(),
-                      hosted->copyset->session_table().open_files(), hosted->meters,
-                      hosted->copyset->state_machine().apply_times()});
+      rows.push_back(
+          {std::to_string(id.value), hosted->group->status(), store.pairs, store.memory_bytes, LogBytes(id),
+           hosted->copyset->session_table().size(), hosted->copyset->session_table().open_files(),
+           hosted->meters, hosted->copyset->state_machine().apply_times(),
+           hosted->copyset->delegations().table().size(), hosted->copyset->delegations().table().counters()});
     }
   });
 
@@ -119,6 +122,8 @@ std::string MetaServer::MetricsText() {
         [](const Row& r) { return r.sessions; });
   gauge("curvefs_copyset_open_files", "Files that clients have open. 0 on a follower.",
         [](const Row& r) { return r.open_files; });
+  gauge("curvefs_copyset_delegations", "Delegations that clients hold. 0 on a follower.",
+        [](const Row& r) { return r.delegations; });
   auto counter = [&](std::string_view name, std::string_view help, auto value) {
     out.Begin(name, "counter", help);
     for (const Row& row : rows) out.Sample({{"copyset", row.id}}, static_cast<uint64_t>(value(row)));
@@ -127,6 +132,15 @@ std::string MetaServer::MetricsText() {
           [](const Row& r) { return r.status.lease_reads; });
   counter("curvefs_copyset_read_rounds_total", "Quorum rounds that confirmed the leader for reads.",
           [](const Row& r) { return r.status.read_rounds; });
+  counter("curvefs_copyset_delegation_grants_total", "Delegations granted, including new directories.",
+          [](const Row& r) { return r.delegation_counters.grants; });
+  counter("curvefs_copyset_delegation_recalls_total", "Delegations recalled.",
+          [](const Row& r) { return r.delegation_counters.recalls; });
+  counter("curvefs_copyset_delegation_recall_microseconds_total",
+          "Time from the recall of a delegation to its return, summed over all recalls.",
+          [](const Row& r) { return r.delegation_counters.recall_time / std::chrono::microseconds(1); });
+  counter("curvefs_copyset_fenced_holders_total", "Sessions that were fenced because they ignored a recall.",
+          [](const Row& r) { return r.delegation_counters.fenced_holders; });
   out.BeginHistogram("curvefs_copyset_commit_seconds",
                      "Time from receiving a mutation to sending its reply.");
   for (const Row& row : rows) {

@@ -21,7 +21,7 @@ Status FileSystemTable::BecomeLeader() {
   RETURN_IF_ERROR(Reload());
   for (auto& [id, fs] : file_systems_) {
     ASSIGN_OR_RETURN(const bool has_quotas, UsageTracker::HasQuotas(proposals_.applied_state(), fs.super));
-    if (has_quotas && write_leases_.Find(id) == nullptr) RETURN_IF_ERROR(StartTracking(&fs));
+    if (has_quotas && !repair_locks_.IsLocked(id)) RETURN_IF_ERROR(StartTracking(&fs));
   }
   ContinueCounting(UsageTracker::kCountSlice);
   return {};
@@ -86,8 +86,8 @@ UsageTracker* FileSystemTable::FindTracker(FsId fs) {
 }
 
 Status FileSystemTable::StartTracking(FileSystem* fs) {
-  // The holder of a write lease would bypass the counters.
-  RETURN_IF_ERROR(write_leases_.AdmitOrRecall(fs->super.fs, 0, Origin::kClient));
+  // The holder of a repair lock would bypass the counters.
+  RETURN_IF_ERROR(repair_locks_.Admit(fs->super.fs, 0));
   RETURN_IF_ERROR(fs->usage.Start(proposals_.proposed_state(), fs->super));
   fs->context.track_usage = true;
   return {};
@@ -98,8 +98,7 @@ void FileSystemTable::RestartTracking(FsId fs) {
   if (found != file_systems_.end() && found->second.usage.started()) (void)StartTracking(&found->second);
 }
 
-// A file system with quotas has a write lease only during a repair.
-void FileSystemTable::RecountAfterWriteLease(FsId fs) {
+void FileSystemTable::RecountAfterRepair(FsId fs) {
   auto found = file_systems_.find(fs);
   if (found == file_systems_.end()) return;
   const auto has_quotas = UsageTracker::HasQuotas(proposals_.applied_state(), found->second.super);

@@ -18,7 +18,7 @@
 #include "meta/records.h"
 #include "meta/txn.h"
 #include "metaserver/replica/proposal_queue.h"
-#include "metaserver/replica/write_lease_table.h"
+#include "metaserver/replica/repair_lock_table.h"
 #include "metaserver/usage.h"
 #include "metaserver/usage_tracker.h"
 
@@ -28,12 +28,12 @@ class FileSystemTable {
  public:
   // `default_fs` is the file system that the copyset was created for. All arguments must outlive the table.
   FileSystemTable(const meta::FsContext& default_fs, const ProposalQueue& proposals,
-                  WriteLeaseTable& write_leases, const Clock& clock)
-      : default_fs_(default_fs), proposals_(proposals), write_leases_(write_leases), clock_(clock) {}
+                  RepairLockTable& repair_locks, const Clock& clock)
+      : default_fs_(default_fs), proposals_(proposals), repair_locks_(repair_locks), clock_(clock) {}
 
   static meta::FsContext MakeContext(const meta::SuperBlock& super);
 
-  // Called on election, after the write leases are loaded, and on loss of leadership.
+  // Called on election, after the repair locks are loaded, and on loss of leadership.
   Status BecomeLeader();
   void StepDown();
   // Rereads the super blocks from the applied state and retains the usage counters. Invalidates all
@@ -49,8 +49,8 @@ class FileSystemTable {
   UsageTracker* FindTracker(FsId fs);
   // Discards the counters of a tracked file system and counts again.
   void RestartTracking(FsId fs);
-  // The holder of a write lease does not update the counters, so call this when a lease ends.
-  void RecountAfterWriteLease(FsId fs);
+  // The holder of a repair lock does not update the counters, so call this when it is released.
+  void RecountAfterRepair(FsId fs);
   // Counts the next inodes of one file system whose count is incomplete.
   void ContinueCounting(size_t max_inodes = kLargeCountSlice);
 
@@ -83,7 +83,7 @@ class FileSystemTable {
 
   const meta::FsContext& default_fs_;
   const ProposalQueue& proposals_;
-  WriteLeaseTable& write_leases_;
+  RepairLockTable& repair_locks_;
   const Clock& clock_;
   std::map<FsId, FileSystem> file_systems_;
 };

@@ -9,12 +9,12 @@
 namespace curvefs::metaserver {
 
 OrphanCollector::OrphanCollector(RequestPipeline& pipeline, const ProposalQueue& proposals,
-                                 const FileSystemTable& file_systems, const WriteLeaseTable& write_leases,
+                                 const FileSystemTable& file_systems, const RepairLockTable& repair_locks,
                                  const SessionTable& sessions, ReadViews& pins)
     : pipeline_(pipeline),
       proposals_(proposals),
       file_systems_(file_systems),
-      write_leases_(write_leases),
+      repair_locks_(repair_locks),
       sessions_(sessions),
       pins_(pins),
       purger_(OrphanPurger::Policy{
@@ -30,15 +30,8 @@ void OrphanCollector::StepDown() {
   intact_.clear();
 }
 
-// The holder of a full write lease purges orphans itself. A client that waits for a lease cannot report its
-// open files.
-bool OrphanCollector::IsBlockedByWriteLease(FsId fs) const {
-  const WriteLeaseTable::Lease* lease = write_leases_.Find(fs);
-  return lease != nullptr && (!lease->content || lease->wanted);
-}
-
 bool OrphanCollector::MayPurge(InodeRef orphan) const {
-  if (IsBlockedByWriteLease(orphan.fs)) return false;
+  if (repair_locks_.IsLocked(orphan.fs)) return false;
   if (auto intact = intact_.find(orphan); intact != intact_.end() && intact->second >= scans_) return false;
   return !sessions_.IsOpen(orphan);
 }
@@ -49,7 +42,7 @@ void OrphanCollector::Scan() {
   for (auto it = intact_.begin(); it != intact_.end();) {
     auto& [orphan, until] = *it;
     // The retention time does not run while the orphan is open, or while clients cannot report opens.
-    if (until >= scans_ && (sessions_.IsOpen(orphan) || IsBlockedByWriteLease(orphan.fs))) ++until;
+    if (until >= scans_ && (sessions_.IsOpen(orphan) || repair_locks_.IsLocked(orphan.fs))) ++until;
     const bool linked =
         until + 1 == scans_ && !ProposedState(orphan.fs).IsOrphan(orphan.inode).value_or(true);
     it = linked ? intact_.erase(it) : std::next(it);
@@ -57,7 +50,7 @@ void OrphanCollector::Scan() {
   purger_.ClearQueue();
   const kv::View& state = proposals_.applied_state();
   const Status s = ForEachPartition(state, [&](FsId fs, PartitionId partition) {
-    return IsBlockedByWriteLease(fs) ||
+    return repair_locks_.IsLocked(fs) ||
            purger_.EnqueueAll(state, fs, partition, kMaxOrphansPerPartition).ok();
   });
   if (!s.ok()) LogWarning("failed to list orphans", {{"copyset", proposals_.group().id()}, {"error", s}});
@@ -75,7 +68,7 @@ void OrphanCollector::PurgeNextBatch() {
           purger_.FinishStep(step, gone);
           if (gone && !purger_.has_steps_in_flight()) pins_.WhenResumed([this] { PurgeNextBatch(); });
         },
-        kLeaderRequest);
+        kClientRequest);
   }
 }
 

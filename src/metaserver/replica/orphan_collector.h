@@ -2,8 +2,8 @@
 // Raft.
 //
 // An orphan is retained while a session has it open, during the grace period after a failover, and while a
-// write lease hides the open files of clients. A new orphan is also retained for a short time, because a
-// client may have opened it under a read lease and not reported that yet.
+// repair lock hides the open files of clients. A new orphan is also retained for a short time, because a
+// client may have opened it under a read lease or a delegation and not reported that yet.
 //
 // It has state only on the leader. Not thread-safe; it belongs to the event loop of the copyset.
 #pragma once
@@ -17,8 +17,8 @@
 #include "metaserver/replica/file_system_table.h"
 #include "metaserver/replica/proposal_queue.h"
 #include "metaserver/replica/read_views.h"
+#include "metaserver/replica/repair_lock_table.h"
 #include "metaserver/replica/request_pipeline.h"
-#include "metaserver/replica/write_lease_table.h"
 #include "metaserver/session/session_table.h"
 
 namespace curvefs::metaserver {
@@ -27,7 +27,7 @@ class OrphanCollector {
  public:
   // All arguments must outlive the collector.
   OrphanCollector(RequestPipeline& pipeline, const ProposalQueue& proposals,
-                  const FileSystemTable& file_systems, const WriteLeaseTable& write_leases,
+                  const FileSystemTable& file_systems, const RepairLockTable& repair_locks,
                   const SessionTable& sessions, ReadViews& pins);
 
   void StepDown();
@@ -48,7 +48,6 @@ class OrphanCollector {
  private:
   static constexpr int kScansToWaitForLink = 60;
 
-  bool IsBlockedByWriteLease(FsId fs) const;
   bool MayPurge(InodeRef orphan) const;
   meta::Reader ProposedState(FsId fs) const {
     return {proposals_.proposed_state(), file_systems_.ContextOf(fs)};
@@ -58,7 +57,7 @@ class OrphanCollector {
   RequestPipeline& pipeline_;
   const ProposalQueue& proposals_;
   const FileSystemTable& file_systems_;
-  const WriteLeaseTable& write_leases_;
+  const RepairLockTable& repair_locks_;
   const SessionTable& sessions_;
   ReadViews& pins_;
 

@@ -5,30 +5,47 @@
 
 #include "base/bytes.h"
 #include "meta/keys.h"
+#include "meta/ops/trash.h"
+#include "meta/transaction.h"
 #include "proto/meta_methods.h"
 #include "proto/meta_wire.h"
 
 namespace curvefs::metaserver {
 namespace {
 
-// Returns the LeaseTable::Part that covers records of this kind, or 0 if clients do not cache them.
-uint8_t LeasedPartOf(meta::KeyKind kind) {
-  if (kind == meta::KeyKind::kInode || kind == meta::KeyKind::kChunk) return LeaseTable::kAttributes;
-  return kind == meta::KeyKind::kDentry ? LeaseTable::kNames : 0;
+// Adds the item that a key or, for a lock, a key prefix belongs to. Returns the item if it is a single name.
+std::optional<LeaseTable::Item> AddChange(std::string_view key, LeaseTable::Changes* changes) {
+  const FsId fs(static_cast<uint32_t>(GetBe(key.data(), 4)));
+  const InodeId owner = meta::OwnerOfKey(fs, key);
+  const meta::KeyKind kind = meta::KindOfKey(key);
+  if (!owner) return std::nullopt;
+  if (kind == meta::KeyKind::kInode || kind == meta::KeyKind::kChunk)
+    changes->parts[{fs, owner}] |= LeaseTable::kAttributes;
+  if (kind != meta::KeyKind::kDentry) return std::nullopt;
+  meta::ParsedKey parsed;
+  if (!meta::ParseKey(key, &parsed)) {
+    changes->parts[{fs, owner}] |= LeaseTable::kNames;
+    return std::nullopt;
+  }
+  const LeaseTable::Item name{fs, owner, parsed.name_hash + 1};
+  changes->parts[name] = LeaseTable::kNames;
+  changes->names[name] = parsed.name;
+  return name;
 }
 
 }  // namespace
 
 ReadLeaseManager::ReadLeaseManager(const ProposalQueue& proposals, const FileSystemTable& file_systems,
-                                   const WriteLeaseTable& write_leases, SessionTable& sessions,
-                                   const Clock& clock)
+                                   const RepairLockTable& repair_locks, const DelegationTable& delegations,
+                                   SessionTable& sessions, const Clock& clock)
     : proposals_(proposals),
       file_systems_(file_systems),
-      write_leases_(write_leases),
+      repair_locks_(repair_locks),
+      delegations_(delegations),
       sessions_(sessions),
       clock_(clock),
-      table_([this](uint64_t session, uint64_t number, const LeaseTable::Parts& recalled, bool all) {
-        SendRecall(session, number, recalled, all);
+      table_([this](uint64_t session, uint64_t number, const LeaseTable::Recalled& recalled) {
+        SendRecall(session, number, recalled);
       }) {}
 
 void ReadLeaseManager::BecomeLeader(uint64_t first_epoch) {
@@ -49,9 +66,8 @@ void ReadLeaseManager::Tick() {
 
 ReadLeaseManager::LeaseGrant ReadLeaseManager::Grant(FsId fs, uint64_t session,
                                                      const std::shared_ptr<ClientLink>& link,
-                                                     std::span<const std::pair<InodeId, uint8_t>> parts) {
-  if (!link || !proposals_.leads() || write_leases_.IsEvaluatedByClient(fs)) return {};
-  if (write_leases_.Find(fs) != nullptr && !write_leases_.IsHolder(fs, session)) return {};
+                                                     std::span<const Wanted> wanted) {
+  if (!link || !proposals_.leads() || repair_locks_.IsLocked(fs)) return {};
   const SteadyTime now = clock_.Steady();
   const auto [until, time] = proposals_.group().GrantableLease();
   if (until <= now || !sessions_.Touch(session, 0, now)) return {};
@@ -61,17 +77,15 @@ ReadLeaseManager::LeaseGrant ReadLeaseManager::Grant(FsId fs, uint64_t session,
   LeaseGrant grant{.epoch = table_.Touch(session, link->number()), .time = time, .busy = {}};
   if (grant.epoch == 0) return {};
   links_[session] = link;
-  for (const auto& [inode, part] : parts) {
-    if (!table_.Grant(session, {fs, inode}, part)) grant.busy.push_back(inode);
+  const uint64_t seed = file_systems_.ContextOf(fs).hash_seed;
+  for (const Wanted& lease : wanted) {
+    const LeaseTable::Item item{fs, lease.inode,
+                                lease.name.empty() ? 0 : meta::NameHash(seed, lease.name) + 1};
+    if (!table_.Grant(session, item, lease.parts, lease.covering)) grant.busy.push_back(lease.inode);
   }
-  table_.Extend(session, until);
+  if (!table_.Extend(session, until)) return {};
   proposals_.group().RecordGrant(until);
   return grant;
-}
-
-void ReadLeaseManager::AcknowledgeRecall(uint64_t session, uint64_t number, Duration dentry_ttl) {
-  table_.AcknowledgeRecall(session, number,
-                           dentry_ttl > Duration() ? clock_.Steady() + dentry_ttl : SteadyTime());
 }
 
 void ReadLeaseManager::RemoveSession(uint64_t session) {
@@ -79,61 +93,55 @@ void ReadLeaseManager::RemoveSession(uint64_t session) {
   table_.RemoveSession(session);
 }
 
-uint64_t ReadLeaseManager::RecallConflicts(uint64_t session, meta::Txn& txn) {
-  if (!tracking_after_) return 0;
-  const auto batch = txn.ToBatch();  // If this fails, the transaction will not be proposed.
-  return batch ? table_.Recall(session, WriteSetOf(*batch).parts, clock_.Steady()) : 0;
-}
-
-// A transaction lock counts as a write of the locked key, because another copyset can commit the transaction
-// and reply to the client before the write is applied here.
-//
-// A batch that modifies dentries may move or remove a directory. It therefore also conflicts with the dentry
-// leases on the directories that it updates, except for those that contain the modified dentries.
-ReadLeaseManager::WriteSet ReadLeaseManager::WriteSetOf(const kv::WriteBatch& batch) const {
+ReadLeaseManager::WriteSet ReadLeaseManager::WriteSetOf(const kv::WriteBatch& batch, RequestMode mode) const {
   WriteSet writes;
   if (!tracking_after_) return writes;
-  bool has_locks = false;
-  std::set<LeaseTable::Item> files;
+  // The holder of a delegation has the new values already.
+  writes.update_writer = mode.on_delegation != OnDelegation::kHolder && !mode.access_times;
   kv::WriteBatch::ForEachTrusted(
       batch.encoded(), [&](kv::RecordType type, std::string_view key, std::string_view value) {
         meta::ParsedKey parsed;
         if (!meta::ParseKey(key, &parsed)) return;
-        if (parsed.kind != meta::KeyKind::kLock) {
-          const uint8_t part = LeasedPartOf(parsed.kind);
-          if (part == 0) return;
-          const LeaseTable::Item item{parsed.fs, parsed.inode};
-          writes.parts[item] |= part;
-          if (part == LeaseTable::kNames) writes.dentries.emplace_back(item, parsed.name);
-          if (parsed.kind == meta::KeyKind::kInode && type == kv::RecordType::kSet) {
-            const auto inode = meta::DecodeInode(item.inode, value);
-            if (inode && !inode->is_dir()) files.insert(item);
-          }
-          return;
+        const bool set = type == kv::RecordType::kSet;
+        std::optional<LeaseTable::Item> name;
+        if (mode.access_times) {
+          if (parsed.kind != meta::KeyKind::kInode) return;
+          if (const auto inode = meta::DecodeInode(parsed.inode, value))
+            writes.accessed.push_back({{parsed.fs, parsed.inode}, inode->atime});
+        } else if (parsed.kind == meta::KeyKind::kDelegation) {
+          const LeaseTable::Item item{parsed.delegated_fs, parsed.inode};
+          if (set)
+            writes.changes.parts[item] = LeaseTable::kAttributes | LeaseTable::kNames | LeaseTable::kCovered;
+          if (!set) writes.adopted.push_back(item);
+        } else if (parsed.kind == meta::KeyKind::kLock) {
+          // A lock counts as the write that it announces, because another copyset can commit the transaction
+          // and reply to the client before the write is applied here.
+          if (set && meta::DecodeLock(value).value_or(meta::Lock{.writes = true}).writes)
+            name = AddChange(meta::LockedKeyOf(key), &writes.changes);
+        } else {
+          name = AddChange(key, &writes.changes);
+          if (name) writes.dentries.push_back(*name);
         }
-        // The name of a lock is the locked key or key prefix: a kind, an inode counter and an optional
-        // suffix.
-        constexpr size_t kCounter = meta::kInodePrefix - meta::kKeyHeader;
-        if (type != kv::RecordType::kSet || parsed.name.size() < 1 + kCounter) return;
-        const uint8_t part = LeasedPartOf(static_cast<meta::KeyKind>(parsed.name[0]));
-        if (part == 0) return;
-        const uint64_t counter = GetBe(parsed.name.data() + 1, kCounter);
-        uint8_t& parts = writes.parts[{parsed.fs, MakeInodeId(parsed.partition, counter)}];
-        parts |= part;
-        // A lock on all dentries of a directory means that the directory is being removed.
-        if (part == LeaseTable::kNames && parsed.name.size() == 1 + kCounter) parts |= LeaseTable::kDentry;
-        has_locks = true;  // The transaction may modify dentries in another partition.
+        if (name && writes.update_writer) writes.adopted.push_back(*name);
       });
-  for (auto& [item, parts] : writes.parts) {
-    if (parts == LeaseTable::kAttributes && (has_locks || !writes.dentries.empty()) && !files.contains(item))
-      parts |= LeaseTable::kDentry;
-  }
   return writes;
 }
 
+// The leases are adopted at once, so that a later mutation recalls them even if this one is still pending.
+void ReadLeaseManager::BeginMutation(const WriteSet& writes, uint64_t session) {
+  table_.BeginMutation(writes.changes.parts);
+  for (const LeaseTable::Item& item : writes.adopted) table_.Adopt(session, item);
+}
+
 void ReadLeaseManager::EndMutation(const WriteSet& writes, uint64_t session, bool committed) {
-  table_.EndMutation(writes.parts);
-  if (committed && table_.HasSession(session)) SendUpdate(session, writes);
+  table_.EndMutation(writes.changes.parts);
+  if (!committed) return;
+  if (writes.update_writer && table_.HasSession(session)) SendUpdate(session, writes);
+  for (const auto& [item, parts] : writes.changes.parts) {
+    // The holder of a delegation drops its own cached copies of the inodes that it has modified.
+    if (!writes.update_writer && parts == LeaseTable::kAttributes) table_.ReleaseAttributes(session, item);
+  }
+  SendAccessTimes(writes);
 }
 
 proto::LeaseRecall ReadLeaseManager::NewMessage(uint64_t session) const {
@@ -144,30 +152,51 @@ proto::LeaseRecall ReadLeaseManager::NewMessage(uint64_t session) const {
   return message;
 }
 
-void ReadLeaseManager::SendRecall(uint64_t session, uint64_t number, const LeaseTable::Parts& recalled,
-                                  bool all) {
+void ReadLeaseManager::SendRecall(uint64_t session, uint64_t number, const LeaseTable::Recalled& recalled) {
   auto link = links_.find(session);
   if (link == links_.end()) return;
   proto::LeaseRecall message = NewMessage(session);
   message.set_number(number);
-  message.set_all(all);
-  for (const auto& [item, parts] : recalled) {
-    if ((parts & (LeaseTable::kAttributes | LeaseTable::kDentry)) != 0)
-      message.add_inode_id(item.inode.value);
-    if ((parts & LeaseTable::kNames) != 0) message.add_dir_inode_id(item.inode.value);
-    if ((parts & LeaseTable::kDentry) == 0) message.add_unmoved_inode_id(item.inode.value);
+  message.set_all(recalled.all);
+  for (const InodeId inode : recalled.attributes) message.add_inode_id(inode.value);
+  for (const InodeId dir : recalled.directories) message.add_dir_inode_id(dir.value);
+  for (const auto& [dir, name] : recalled.names) {
+    proto::LeaseName* changing = message.add_changing_name();
+    changing->set_dir_inode_id(dir.value);
+    changing->set_name(name);
   }
   link->second->Send(proto::kLeaseRecallFrame, message.SerializeAsString());
+}
+
+// Nothing waits for these messages, so mounts that read the same files do not slow each other down.
+void ReadLeaseManager::SendAccessTimes(const WriteSet& writes) {
+  std::map<uint64_t, proto::LeaseRecall> messages;
+  for (const auto& [item, atime] : writes.accessed) {
+    for (const uint64_t session : table_.HoldersOf(item)) {
+      auto message = messages.find(session);
+      if (message == messages.end()) message = messages.emplace(session, NewMessage(session)).first;
+      auto* accessed = message->second.add_accessed();
+      accessed->set_inode_id(item.inode.value);
+      accessed->set_atime_ns(atime.ns);
+    }
+  }
+  for (const auto& [session, message] : messages) {
+    if (const auto link = links_.find(session); link != links_.end())
+      link->second->Send(proto::kLeaseRecallFrame, message.SerializeAsString());
+  }
 }
 
 // The update precedes the reply to the mutation on the connection. Pending mutations of other sessions cannot
 // make it stale, because they have recalled the items that they modify.
 void ReadLeaseManager::SendUpdate(uint64_t session, const WriteSet& writes) {
   auto link = links_.find(session);
-  if (link == links_.end() || writes.parts.empty()) return;
+  if (link == links_.end() || writes.changes.parts.empty()) return;
   const kv::View& state = proposals_.applied_state();
+  // The deletions of all other mounts would have to recall the listing of an hourly trash directory.
+  const bool creates_trash = std::ranges::any_of(
+      writes.changes.names, [](const auto& name) { return meta::ParseHourName(name.second).has_value(); });
   proto::LeaseRecall message = NewMessage(session);
-  for (const auto& [item, parts] : writes.parts) {
+  for (const auto& [item, parts] : writes.changes.parts) {
     if ((parts & LeaseTable::kAttributes) == 0) continue;
     const meta::Reader reader(state, file_systems_.ContextOf(item.fs));
     const auto inode = reader.GetInode(item.inode);
@@ -180,19 +209,23 @@ void ReadLeaseManager::SendUpdate(uint64_t session, const WriteSet& writes) {
     }
     // Do not lease a directory that the client has not read, such as the trash. Clients that all modify it
     // would recall it from each other on every mutation.
-    if (inode->is_dir() && inode->length > 0 && table_.HeldParts(session, item) == 0) continue;
-    const uint8_t inode_parts =
-        inode->is_dir() ? LeaseTable::kAttributes | LeaseTable::kDentry : LeaseTable::kAttributes;
-    if (!table_.Grant(session, item, inode_parts)) {
+    if (inode->is_dir() && inode->length > 0 &&
+        (table_.HeldParts(session, item) & LeaseTable::kAttributes) == 0)
+      continue;
+    // A later proposal may have delegated the inode.
+    if (delegations_.FindCovering(item.fs, *inode) != nullptr ||
+        !table_.Grant(session, item, LeaseTable::kAttributes, meta::CoveringDirectory(*inode))) {
       message.add_inode_id(item.inode.value);
       continue;
     }
     ToWire(item.fs, *inode, message.add_inode());
-    if (inode->is_dir() && inode->length == 0 && table_.Grant(session, item, LeaseTable::kNames))
+    if (inode->is_dir() && inode->length == 0 && !creates_trash &&
+        table_.Grant(session, item, LeaseTable::kNames))
       message.add_empty_dir_inode_id(item.inode.value);
   }
-  for (const auto& [dir, name] : writes.dentries) {
-    if ((table_.HeldParts(session, dir) & LeaseTable::kNames) == 0) continue;
+  for (const LeaseTable::Item& dir : writes.dentries) {
+    if (table_.HeldParts(session, dir) == 0) continue;  // A later mutation has recalled the name.
+    const std::string& name = writes.changes.names.at(dir);
     const auto dentry = meta::Reader(state, file_systems_.ContextOf(dir.fs)).GetDentry(dir.inode, name);
     proto::LeaseName* update = message.add_name();
     update->set_dir_inode_id(dir.inode.value);

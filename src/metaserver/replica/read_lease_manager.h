@@ -19,11 +19,13 @@
 #include "base/ids.h"
 #include "kv/write_batch.h"
 #include "meta/txn.h"
+#include "metaserver/delegation/delegation_table.h"
 #include "metaserver/lease/client_link.h"
 #include "metaserver/lease/lease_table.h"
 #include "metaserver/replica/file_system_table.h"
 #include "metaserver/replica/proposal_queue.h"
-#include "metaserver/replica/write_lease_table.h"
+#include "metaserver/replica/repair_lock_table.h"
+#include "metaserver/replica/request_mode.h"
 #include "metaserver/session/session_table.h"
 
 namespace curvefs::proto {
@@ -39,15 +41,27 @@ class ReadLeaseManager {
     Duration time{};            // Measured from when the client sent the request.
     std::vector<InodeId> busy;  // The inodes that the client must not cache.
   };
-  // The leasable items that a batch modifies.
+  // A lease that a read asks for.
+  struct Wanted {
+    InodeId inode;
+    uint8_t parts = 0;      // A mask of LeaseTable::Part.
+    std::string_view name;  // With kNames, one name instead of the listing.
+    InodeId covering;       // For a file, its meta::CoveringDirectory.
+  };
+
+  // The effect of a batch on leases.
   struct WriteSet {
-    LeaseTable::Parts parts;
-    std::vector<std::pair<LeaseTable::Item, std::string>> dentries;  // The directory and the name.
+    LeaseTable::Changes changes;
+    std::vector<LeaseTable::Item> dentries;  // The names that the batch writes, as opposed to locks.
+    std::vector<LeaseTable::Item> adopted;   // See LeaseTable::Adopt.
+    std::vector<std::pair<LeaseTable::Item, Timestamp>> accessed;
+    bool update_writer = false;  // The mutating session receives the new values.
   };
 
   // All arguments must outlive the manager.
   ReadLeaseManager(const ProposalQueue& proposals, const FileSystemTable& file_systems,
-                   const WriteLeaseTable& write_leases, SessionTable& sessions, const Clock& clock);
+                   const RepairLockTable& repair_locks, const DelegationTable& delegations,
+                   SessionTable& sessions, const Clock& clock);
 
   // No other leader may have used an epoch at or above `first_epoch`.
   void BecomeLeader(uint64_t first_epoch);
@@ -56,42 +70,43 @@ class ReadLeaseManager {
   // Completes the recalls whose leases have expired. Call it every few milliseconds.
   void Tick();
 
-  // Leases the given parts (LeaseTable::Part) of inodes to a session, and extends its other leases. Call it
+  // Grants leases to a session, and extends its other leases. Call it
   // from the function that evaluates a read. Grants nothing if `link` is null, because the lease could not be
   // recalled.
   LeaseGrant Grant(FsId fs, uint64_t session, const std::shared_ptr<ClientLink>& link,
-                   std::span<const std::pair<InodeId, uint8_t>> parts);
-  // Records that the client has processed recall `number`. Its kernel may use cached dentries of directories
-  // for another `dentry_ttl`.
-  void AcknowledgeRecall(uint64_t session, uint64_t number, Duration dentry_ttl);
-  // Drops the leases of a session without notifying it.
-  void DropLeases(uint64_t session) { table_.RemoveSession(session); }
+                   std::span<const Wanted> wanted);
+  // See LeaseTable::AcknowledgeRecall.
+  void AcknowledgeRecall(uint64_t session, uint64_t number) { table_.AcknowledgeRecall(session, number); }
   void RemoveSession(uint64_t session);
   // Returns true if any other session has an unexpired lease.
   bool InUseByOthers(uint64_t session) const { return table_.InUseByOthers(session, clock_.Steady()); }
 
-  // Recalls the leases of other sessions that conflict with `txn`. Returns 0 if the transaction may be
+  // Recalls the leases of other sessions that conflict with `writes`. Returns 0 if the batch may be
   // proposed now. Otherwise returns a recall, which the caller must pass to OnRecallDone.
-  uint64_t RecallConflicts(uint64_t session, meta::Txn& txn);
+  uint64_t RecallConflicts(uint64_t session, const WriteSet& writes) {
+    return writes.changes.parts.empty() ? 0 : table_.Recall(session, writes.changes, clock_.Steady());
+  }
   void OnRecallDone(uint64_t recall, std::function<void()> then) {
     table_.OnRecallDone(recall, std::move(then));
   }
 
   // Returns an empty set until the first lease of this term is requested, which saves parsing the batch.
-  WriteSet WriteSetOf(const kv::WriteBatch& batch) const;
+  WriteSet WriteSetOf(const kv::WriteBatch& batch, RequestMode mode) const;
   // Bracket a proposal. In between, the items in `writes` cannot be leased. If the batch was committed,
   // EndMutation sends the new values to the session that made the mutation, so that it can keep its leases.
-  void BeginMutation(const WriteSet& writes) { table_.BeginMutation(writes.parts); }
+  void BeginMutation(const WriteSet& writes, uint64_t session);
   void EndMutation(const WriteSet& writes, uint64_t session, bool committed);
 
  private:
   proto::LeaseRecall NewMessage(uint64_t session) const;
-  void SendRecall(uint64_t session, uint64_t number, const LeaseTable::Parts& recalled, bool all);
+  void SendRecall(uint64_t session, uint64_t number, const LeaseTable::Recalled& recalled);
+  void SendAccessTimes(const WriteSet& writes);
   void SendUpdate(uint64_t session, const WriteSet& writes);
 
   const ProposalQueue& proposals_;
   const FileSystemTable& file_systems_;
-  const WriteLeaseTable& write_leases_;
+  const RepairLockTable& repair_locks_;
+  const DelegationTable& delegations_;
   SessionTable& sessions_;
   const Clock& clock_;
 

@@ -46,16 +46,18 @@ ReplicatedCopyset::ReplicatedCopyset(std::unique_ptr<CopysetStateMachine> state_
       proposals_(state_machine_->view()),
       pins_(state_machine_->view()),
       object_jobs_(state_machine_->view(), clock),
-      write_lease_table_(clock),
-      file_systems_(default_fs, proposals_, write_lease_table_, clock),
-      read_leases_(proposals_, file_systems_, write_lease_table_, session_table_, clock),
-      pipeline_(proposals_, file_systems_, write_lease_table_, read_leases_, pins_, clock,
+      delegation_table_(clock),
+      file_systems_(default_fs, proposals_, repair_lock_table_, clock),
+      read_leases_(proposals_, file_systems_, repair_lock_table_, delegation_table_, session_table_, clock),
+      pipeline_(proposals_, file_systems_, repair_lock_table_, delegation_table_, read_leases_, pins_, clock,
                 [this](InodeRef orphan) { orphans_.AddOrphan(orphan); }),
-      sessions_(session_table_, pipeline_, proposals_, file_systems_, write_lease_table_, read_leases_, pins_,
-                clock, options_.session_timeout, [this] { return options_.handle_salt(); }),
-      write_leases_(write_lease_table_, pipeline_, proposals_, file_systems_, read_leases_, sessions_,
+      sessions_(session_table_, pipeline_, proposals_, file_systems_, repair_lock_table_, delegation_table_,
+                read_leases_, pins_, clock, options_.session_timeout,
+                [this] { return options_.handle_salt(); }),
+      delegations_(delegation_table_, proposals_, file_systems_, sessions_, session_table_, clock),
+      repair_locks_(repair_lock_table_, proposals_, file_systems_, read_leases_, delegation_table_, sessions_,
                     session_table_, clock),
-      orphans_(pipeline_, proposals_, file_systems_, write_lease_table_, session_table_, pins_) {
+      orphans_(pipeline_, proposals_, file_systems_, repair_lock_table_, session_table_, pins_) {
   state_machine_->set_observer(this);
 }
 
@@ -74,7 +76,7 @@ Result<std::unique_ptr<ReplicatedCopyset>> ReplicatedCopyset::Open(Disk& disk, s
 
 void ReplicatedCopyset::Attach(raft::Group* group) {
   proposals_.Attach(group);
-  if (group != nullptr) write_lease_table_.set_copyset(group->id());
+  if (group != nullptr) delegation_table_.set_copyset(group->id().value);
 }
 
 void ReplicatedCopyset::BeforeApply(std::string_view batch) {
@@ -89,7 +91,8 @@ void ReplicatedCopyset::LeadershipChanged(bool leads, raft::Term term) {
     object_jobs_.Clear();
     orphans_.StepDown();
     read_leases_.StepDown();
-    write_leases_.StepDown();
+    delegation_table_.Clear();
+    repair_locks_.StepDown();
     pins_.Clear();
     return;
   }
@@ -99,7 +102,8 @@ void ReplicatedCopyset::LeadershipChanged(bool leads, raft::Term term) {
   read_leases_.BecomeLeader(first_id);
   pins_.Start(first_id);
   Status s = sessions_.BecomeLeader();
-  write_leases_.BecomeLeader();
+  repair_locks_.BecomeLeader();
+  if (s.ok()) s = delegation_table_.Load(proposals_.applied_state());
   if (s.ok()) s = file_systems_.BecomeLeader();
   // Without its reply cache, the leader could execute a request twice.
   if (!s.ok()) CheckFailed(__FILE__, __LINE__, "the new leader failed to load its state:", s.ToString());
@@ -107,12 +111,14 @@ void ReplicatedCopyset::LeadershipChanged(bool leads, raft::Term term) {
 
 void ReplicatedCopyset::Tick() {
   read_leases_.Tick();
+  delegations_.Tick();
   if (!pins_.empty()) pins_.Tick(clock_.Steady());
 }
 
 void ReplicatedCopyset::RunMaintenance() {
   if (!proposals_.leads()) return;
-  write_leases_.RevokeExpired();
+  delegation_table_.RunMaintenance();
+  repair_locks_.RunMaintenance();
   sessions_.RunMaintenance();
   file_systems_.ContinueCounting();
   if (!sessions_.in_grace_period()) orphans_.Scan();
@@ -133,7 +139,9 @@ void ReplicatedCopyset::Format(meta::SuperBlock super, const std::vector<Partiti
   Status s = AddPartitions(txn, super, partitions, mode, uid, gid);
   auto reload = [this, done](const Status& result) { done(result.ok() ? file_systems_.Reload() : result); };
   if (!s.ok() || txn.empty()) return pipeline_.ReplyAfterPending(std::move(s), std::move(reload));
-  if (Status rejected = pipeline_.Commit(txn, nullptr, 0, reload); !rejected.ok()) done(rejected);
+  const RequestPipeline::Evaluation unchecked(pipeline_, super.fs,
+                                              {.mutation = true, .mode = kControlRequest});
+  if (Status rejected = pipeline_.Commit(txn, unchecked, reload); !rejected.ok()) done(rejected);
 }
 
 void ReplicatedCopyset::SetQuota(FsId fs, InodeId dir, const meta::Quota& quota,
@@ -142,10 +150,12 @@ void ReplicatedCopyset::SetQuota(FsId fs, InodeId dir, const meta::Quota& quota,
   auto current = file_systems_.PrepareQuotaChange(fs);
   if (!current) return done(current.error());
   auto super = std::make_shared<meta::SuperBlock>(*std::move(current));
+  delegations_.BeginQuotaChange();
   Mutate(
       fs, [dir, quota, super](meta::Txn& txn) { return WriteQuota(txn, dir, quota, super.get()); },
       [this, fs, dir, quota, super, done = std::move(done)](const Status& s) {
         if (s.ok()) file_systems_.CommitQuotaChange(fs, dir, quota, *super);
+        delegations_.EndQuotaChange();
         done(s);
       });
 }
@@ -153,8 +163,8 @@ void ReplicatedCopyset::SetQuota(FsId fs, InodeId dir, const meta::Quota& quota,
 void ReplicatedCopyset::PinState(PinOwner owner, Duration max_pause,
                                  std::function<void(Result<uint64_t>)> done) {
   if (!proposals_.leads()) return done(Fail(Code::kNotLeader));
-  if (Status s = write_lease_table_.AdmitOrRecall(owner.fs, 0, Origin::kClient); !s.ok())
-    return done(Fail(s));
+  if (Status s = repair_lock_table_.Admit(owner.fs, 0); !s.ok()) return done(Fail(s));
+  if (Status s = delegation_table_.RecallAll(owner.fs); !s.ok()) return done(Fail(s));
   const auto pin = pins_.Pause(owner, max_pause, clock_.Steady(), options_.handle_salt());
   if (!pin) return done(pin);
   proposals_.WaitForPending([this, id = *pin, owner, done = std::move(done)](const Status& s) {

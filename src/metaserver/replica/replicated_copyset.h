@@ -10,7 +10,8 @@
 //   RequestPipeline       the stages of a read and of a mutation
 //   SessionManager        sessions, the reply cache and advisory locks
 //   ReadLeaseManager      read leases and their recall
-//   WriteLeaseManager     write leases
+//   DelegationManager     delegations and their recall
+//   RepairLockManager     the exclusive lock of fsck --repair
 //   FileSystemTable       super blocks, directory usage and quotas
 //   OrphanCollector       purging of deleted files
 //   ObjectJobs            which client deletes and repacks objects
@@ -35,6 +36,7 @@
 #include "meta/lock_guard.h"
 #include "meta/session.h"
 #include "meta/txn.h"
+#include "metaserver/delegation/delegation_manager.h"
 #include "metaserver/engine.h"
 #include "metaserver/replica/background.h"
 #include "metaserver/replica/file_system_table.h"
@@ -43,12 +45,12 @@
 #include "metaserver/replica/proposal_queue.h"
 #include "metaserver/replica/read_lease_manager.h"
 #include "metaserver/replica/read_views.h"
+#include "metaserver/replica/repair_lock_manager.h"
+#include "metaserver/replica/repair_lock_table.h"
 #include "metaserver/replica/request_mode.h"
 #include "metaserver/replica/request_pipeline.h"
 #include "metaserver/replica/session_manager.h"
 #include "metaserver/replica/state_machine.h"
-#include "metaserver/replica/write_lease_manager.h"
-#include "metaserver/replica/write_lease_table.h"
 #include "metaserver/session/session_table.h"
 #include "raft/group.h"
 
@@ -78,8 +80,9 @@ class ReplicatedCopyset final : private CopysetStateMachine::Observer {
   // Sets the Raft group that was created with state_machine(). Call it before any request.
   void Attach(raft::Group* group);
 
-  // Completes the recalls of read leases that have expired. Also drops idle point-in-time views ("pins", see
-  // ReadViews) and ends the mutation pauses of PinState that have timed out. Call it every few milliseconds.
+  // Completes the recalls of read leases that have expired, and advances those of delegations. Also drops
+  // idle point-in-time views ("pins", see ReadViews) and ends the mutation pauses of PinState that have timed
+  // out. Call it every few milliseconds.
   void Tick();
   // Fences expired sessions, trims the reply cache, counts usage and purges orphans. Call it about once a
   // second. It does nothing on a follower.
@@ -115,6 +118,11 @@ class ReplicatedCopyset final : private CopysetStateMachine::Observer {
   meta::Reader ProposedState(FsId fs) const {
     return {proposals_.proposed_state(), file_systems_.ContextOf(fs)};
   }
+  // Returns the committed state that this replica has applied. It may be outdated.
+  meta::Reader AppliedState(FsId fs) const {
+    return {proposals_.applied_state(), file_systems_.ContextOf(fs)};
+  }
+
   // See RequestPipeline::locked_by.
   const meta::LockedBy& locked_by() const { return pipeline_.locked_by(); }
   void set_locked_by(const meta::LockedBy& by) { pipeline_.set_locked_by(by); }
@@ -128,7 +136,7 @@ class ReplicatedCopyset final : private CopysetStateMachine::Observer {
   void SetQuota(FsId fs, InodeId dir, const meta::Quota& quota, std::function<void(Status)> done);
 
   // Pauses client mutations for at most `max_pause`, waits for pending proposals, and returns a pin on the
-  // resulting state. See ReadViews.
+  // resulting state. See ReadViews. Fails with kUnavailable while delegations are being recalled.
   void PinState(PinOwner owner, Duration max_pause, std::function<void(Result<uint64_t>)> done);
   // See ReadViews::Find.
   const kv::View* FindPinnedState(uint64_t pin, PinOwner owner) {
@@ -140,7 +148,8 @@ class ReplicatedCopyset final : private CopysetStateMachine::Observer {
   SessionManager& sessions() { return sessions_; }
   SessionTable& session_table() { return session_table_; }
   ReadLeaseManager& read_leases() { return read_leases_; }
-  WriteLeaseManager& write_leases() { return write_leases_; }
+  DelegationManager& delegations() { return delegations_; }
+  RepairLockManager& repair_locks() { return repair_locks_; }
   FileSystemTable& file_systems() { return file_systems_; }
   OrphanCollector& orphans() { return orphans_; }
   ObjectJobs& object_jobs() { return object_jobs_; }
@@ -167,12 +176,14 @@ class ReplicatedCopyset final : private CopysetStateMachine::Observer {
   ReadViews pins_;
   ObjectJobs object_jobs_;
   SessionTable session_table_;
-  WriteLeaseTable write_lease_table_;
+  RepairLockTable repair_lock_table_;
+  DelegationTable delegation_table_;
   FileSystemTable file_systems_;
   ReadLeaseManager read_leases_;
   RequestPipeline pipeline_;
   SessionManager sessions_;
-  WriteLeaseManager write_leases_;
+  DelegationManager delegations_;
+  RepairLockManager repair_locks_;
   OrphanCollector orphans_;
 };
 

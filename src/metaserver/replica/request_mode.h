@@ -1,6 +1,8 @@
 // Selects the checks that the RequestPipeline applies to a read or a mutation.
 #pragma once
 
+#include "base/ids.h"
+
 namespace curvefs::metaserver {
 
 // Whether the pipeline evaluates the request through a meta::LockGuard.
@@ -12,24 +14,40 @@ enum class TxnLocks {
   kSkip,
 };
 
-// Where a request comes from. This decides whether it must wait for the write lease of the file system.
-enum class Origin {
-  kClient,            // A file system operation. It recalls the write lease of any other session.
-  kWriteLeaseHolder,  // A request that acquires or uses the write lease.
-  kControl,           // Bookkeeping, such as a session renewal, that touches nothing under a write lease.
-  kLeader,            // The leader's own work, such as an orphan purge. Only a full lease blocks it.
+// Whether the request is rejected while another session holds the repair lock of the file system.
+enum class RepairLockCheck { kCheck, kSkip };
+
+// What happens if the request touches a record that a delegation covers.
+enum class OnDelegation {
+  // The delegation is recalled. A read by its holder is exempt, because the holder knows which records it has
+  // modified and does not request those.
+  kRecall,
+  // Like kRecall for RequestMode::directory and its files. Any other delegated inode appears to be in another
+  // copyset, so that the client requests it separately if it needs it.
+  kHide,
+  // The request acquires or uses the session's own delegations. Those of other sessions are recalled.
+  kHolder,
+  // The request reveals and modifies nothing that a holder relies on.
+  kIgnore,
 };
 
 struct RequestMode {
   TxnLocks txn_locks = TxnLocks::kCheck;
-  Origin origin = Origin::kClient;
+  RepairLockCheck repair_lock = RepairLockCheck::kCheck;
+  OnDelegation on_delegation = OnDelegation::kRecall;
+  InodeId directory{};  // For OnDelegation::kHide.
+  // The mutation only raises access times. Holders of read leases are notified instead of recalled.
+  bool access_times = false;
 };
 
 // The combinations that are in use.
-inline constexpr RequestMode kClientRequest{TxnLocks::kCheck, Origin::kClient};
-inline constexpr RequestMode kUncheckedRequest{TxnLocks::kSkip, Origin::kClient};
-inline constexpr RequestMode kWriteLeaseRequest{TxnLocks::kSkip, Origin::kWriteLeaseHolder};
-inline constexpr RequestMode kControlRequest{TxnLocks::kSkip, Origin::kControl};
-inline constexpr RequestMode kLeaderRequest{TxnLocks::kCheck, Origin::kLeader};
+inline constexpr RequestMode kClientRequest{};
+inline constexpr RequestMode kUncheckedRequest{.txn_locks = TxnLocks::kSkip};
+// For advisory locks and open files.
+inline constexpr RequestMode kSessionStateRequest{.on_delegation = OnDelegation::kIgnore};
+inline constexpr RequestMode kAccessTimeRequest{.on_delegation = OnDelegation::kIgnore, .access_times = true};
+inline constexpr RequestMode kHolderRequest{.on_delegation = OnDelegation::kHolder};
+// For bookkeeping, such as a session renewal, and for the holder of the repair lock.
+inline constexpr RequestMode kControlRequest{TxnLocks::kSkip, RepairLockCheck::kSkip, OnDelegation::kIgnore};
 
 }  // namespace curvefs::metaserver

@@ -6,14 +6,42 @@
 
 namespace curvefs::metaserver {
 
-Status RequestPipeline::Commit(meta::Txn& txn, const meta::LockGuard* guard, uint64_t session,
-                               ProposalQueue::Done done) {
+RequestPipeline::Evaluation::Evaluation(RequestPipeline& pipeline, FsId fs, DelegationGuard::Request request)
+    : request_(request),
+      state_(request.mutation ? pipeline.proposals_.proposed_state() : pipeline.proposals_.applied_state()),
+      locks_(state_, pipeline.file_systems_.ContextOf(fs), pipeline.clock_.Wall(), std::nullopt,
+             meta::LockGuard::Partitions::kSome),
+      delegations_(request.mode.txn_locks == TxnLocks::kCheck ? locks_ : state_, pipeline.delegations_,
+                   pipeline.file_systems_.ContextOf(fs), request) {}
+
+RequestPipeline::Recall RequestPipeline::RecallConflicts(Evaluation& evaluation, meta::Txn* txn) {
+  const uint64_t session = evaluation.request_.session;
+  // A batch that cannot be built is rejected by Commit.
+  const kv::WriteBatch batch = txn != nullptr ? txn->ToBatch().value_or(kv::WriteBatch()) : kv::WriteBatch();
+  if (!batch.empty())
+    evaluation.delegations_.CheckWrites(*txn, batch, file_systems_.FindTracker(txn->fs().fs));
+  if (const DelegationConflict& conflict = evaluation.delegations_.conflict(); !conflict.empty()) {
+    return [this, conflict, session](std::function<void(Status)> then) {
+      delegations_.Recall(conflict, session, std::move(then));
+    };
+  }
+  if (batch.empty()) return nullptr;
+  const uint64_t recall =
+      read_leases_.RecallConflicts(session, read_leases_.WriteSetOf(batch, evaluation.request_.mode));
+  if (recall == 0) return nullptr;
+  return [this, recall](std::function<void(Status)> then) {
+    read_leases_.OnRecallDone(recall, [then = std::move(then)] { then(Status()); });
+  };
+}
+
+Status RequestPipeline::Commit(meta::Txn& txn, const Evaluation& evaluation, ProposalQueue::Done done) {
+  const auto [session, mutation, mode] = evaluation.request_;
   ASSIGN_OR_RETURN(const kv::WriteBatch batch, txn.ToBatch());
-  if (guard != nullptr) {
-    Status s = txn.moves_directory() ? guard->CheckDirectoryRename() : Status();
-    if (s.ok()) s = guard->CheckWrites(batch);
+  if (mode.txn_locks == TxnLocks::kCheck) {
+    Status s = txn.moves_directory() ? evaluation.locks_.CheckDirectoryRename() : Status();
+    if (s.ok()) s = evaluation.locks_.CheckWrites(batch);
     if (!s.ok()) {
-      RecordLockConflict(s, guard);
+      RecordLockConflict(s, evaluation);
       return s;
     }
   }
@@ -23,15 +51,25 @@ Status RequestPipeline::Commit(meta::Txn& txn, const meta::LockGuard* guard, uin
   if (usage != nullptr) {
     ASSIGN_OR_RETURN(changes, usage->Check(txn));
   }
-  auto writes = std::make_shared<const ReadLeaseManager::WriteSet>(read_leases_.WriteSetOf(batch));
-  RETURN_IF_ERROR(proposals_.Propose(batch, [this, fs, counted = !changes.empty(), session, writes,
+  struct Effects {
+    ReadLeaseManager::WriteSet leases;
+    DelegationTable::Update delegations;
+  };
+  auto effects = std::make_shared<Effects>(Effects{.leases = read_leases_.WriteSetOf(batch, mode)});
+  RETURN_IF_ERROR(proposals_.Propose(batch, [this, fs, counted = !changes.empty(), writer = session, effects,
                                              done = std::move(done)](const Status& s) {
-    read_leases_.EndMutation(*writes, session, s.ok());
-    // The counters already include the failed batch. This is rare enough to justify a full recount.
-    if (!s.ok() && counted && proposals_.leads()) file_systems_.RestartTracking(fs);
+    read_leases_.EndMutation(effects->leases, writer, s.ok());
+    if (s.ok()) {
+      delegations_.OnCommitted(effects->delegations, proposals_.proposed_state());
+    } else if (proposals_.leads()) {
+      // The indexes already include the failed batch. This is rare enough to justify rebuilding them.
+      if (counted) file_systems_.RestartTracking(fs);
+      if (effects->delegations.any) CURVEFS_CHECK(delegations_.Load(proposals_.proposed_state()).ok());
+    }
     done(s);
   }));
-  read_leases_.BeginMutation(*writes);
+  read_leases_.BeginMutation(effects->leases, session);
+  effects->delegations = delegations_.OnProposed(batch);
   for (const InodeId orphan : txn.new_orphans()) on_new_orphan_({fs, orphan});
   // The counters follow the proposed state, against which the next mutation is evaluated.
   if (usage != nullptr) usage->Apply(changes);

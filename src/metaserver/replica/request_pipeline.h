@@ -1,9 +1,10 @@
 // RequestPipeline runs reads and mutations on the leader of a copyset.
 //
 // A mutation passes these stages:
-//   1. It is rejected if another session holds the write lease.
+//   1. It is rejected if another session holds the repair lock.
 //   2. It is evaluated against the applied state plus all pending proposals.
-//   3. Conflicting read leases are recalled. After waiting for a recall, the mutation starts over.
+//   3. Conflicting delegations and then conflicting read leases are recalled. After waiting for a recall, the
+//      mutation starts over.
 //   4. Its writes are checked against transaction locks and quotas.
 //   5. The batch is proposed to Raft, and the caller gets the result once the batch is applied.
 //
@@ -23,13 +24,14 @@
 #include "kv/view.h"
 #include "meta/lock_guard.h"
 #include "meta/txn.h"
+#include "metaserver/delegation/delegation_guard.h"
 #include "metaserver/inode_ref.h"
 #include "metaserver/replica/file_system_table.h"
 #include "metaserver/replica/proposal_queue.h"
 #include "metaserver/replica/read_lease_manager.h"
 #include "metaserver/replica/read_views.h"
+#include "metaserver/replica/repair_lock_table.h"
 #include "metaserver/replica/request_mode.h"
-#include "metaserver/replica/write_lease_table.h"
 
 namespace curvefs::metaserver {
 
@@ -37,12 +39,13 @@ class RequestPipeline {
  public:
   // All references must outlive the pipeline. `on_new_orphan` is called for each inode that a proposed
   // mutation turns into an orphan.
-  RequestPipeline(ProposalQueue& proposals, FileSystemTable& file_systems, WriteLeaseTable& write_leases,
-                  ReadLeaseManager& read_leases, ReadViews& pins, const Clock& clock,
-                  std::function<void(InodeRef)> on_new_orphan)
+  RequestPipeline(ProposalQueue& proposals, FileSystemTable& file_systems, RepairLockTable& repair_locks,
+                  DelegationTable& delegations, ReadLeaseManager& read_leases, ReadViews& pins,
+                  const Clock& clock, std::function<void(InodeRef)> on_new_orphan)
       : proposals_(proposals),
         file_systems_(file_systems),
-        write_leases_(write_leases),
+        repair_locks_(repair_locks),
+        delegations_(delegations),
         read_leases_(read_leases),
         pins_(pins),
         clock_(clock),
@@ -52,55 +55,59 @@ class RequestPipeline {
   // succeeds. Calls done(result) exactly once, after everything that `f` read or wrote is committed.
   //
   // kNotLeader, kUnavailable, kWrongPartition and kLocked mean that the mutation had no effect. kTimedOut
-  // means that its outcome is unknown. If the mutation conflicts with a read lease, `f` runs again after this
-  // call has returned.
+  // means that its outcome is unknown. If the mutation conflicts with a lease or a delegation, `f` runs again
+  // after this call has returned.
   template <typename F, typename Done>
   void Mutate(FsId fs, F&& f, Done done, RequestMode mode) {
     using R = decltype(f(std::declval<meta::Txn&>()));
     if (!proposals_.leads()) return done(ErrorAs<R>(Code::kNotLeader));
-    if (Status s = write_leases_.AdmitOrRecall(fs, 0, mode.origin); !s.ok()) return done(ErrorAs<R>(s));
-    const meta::LockGuard guard = GuardOf(proposals_.proposed_state(), fs);
-    const meta::LockGuard* checked = mode.txn_locks == TxnLocks::kCheck ? &guard : nullptr;
-    meta::Txn txn(checked != nullptr ? *checked : proposals_.proposed_state(), file_systems_.ContextOf(fs),
-                  clock_.Wall());
+    if (Status s = repair_locks_.Admit(fs, 0, mode.repair_lock); !s.ok()) return done(ErrorAs<R>(s));
+    Evaluation evaluation(*this, fs, {.mutation = true, .mode = mode});
+    meta::Txn txn(evaluation.view(), file_systems_.ContextOf(fs), clock_.Wall());
     R result = f(txn);
-    if (const Status* error = ErrorOf(result)) {
-      RecordLockConflict(*error, checked);
-      // The caller retries these errors, so they need not reflect a committed state.
-      if (error->code() == Code::kLocked || error->code() == Code::kWrongPartition)
-        return done(std::move(result));
-    }
-    if (ErrorOf(result) != nullptr || txn.empty())
-      return ReplyAfterPending(std::move(result), std::move(done));
-    if (const uint64_t recall = read_leases_.RecallConflicts(0, txn)) {
+    const Status* error = ErrorOf(result);
+    if (const Recall recall = RecallConflicts(evaluation, error == nullptr ? &txn : nullptr)) {
       auto retry = std::make_shared<std::pair<std::decay_t<F>, Done>>(std::forward<F>(f), std::move(done));
-      return read_leases_.OnRecallDone(recall, [this, fs, mode, retry] {
+      return recall([this, fs, mode, retry](const Status& s) {
+        if (!s.ok()) return retry->second(ErrorAs<R>(s));
         pins_.WhenResumed(
             [this, fs, mode, retry] { Mutate(fs, std::move(retry->first), std::move(retry->second), mode); });
       });
     }
+    if (error != nullptr) {
+      RecordLockConflict(*error, evaluation);
+      // The caller retries these errors, so they need not reflect a committed state.
+      if (error->code() == Code::kLocked || error->code() == Code::kWrongPartition)
+        return done(std::move(result));
+    }
+    if (error != nullptr || txn.empty()) return ReplyAfterPending(std::move(result), std::move(done));
     auto reply = std::make_shared<std::pair<R, Done>>(std::move(result), std::move(done));
-    const Status rejected = Commit(txn, checked, 0, [reply](const Status& s) {
+    const Status rejected = Commit(txn, evaluation, [reply](const Status& s) {
       reply->second(s.ok() ? std::move(reply->first) : ErrorAs<R>(s));
     });
     if (!rejected.ok()) reply->second(ErrorAs<R>(rejected));
   }
 
   // A linearizable read. Evaluates f(const meta::Reader&) against a state that includes every mutation that
-  // was committed before this call, and calls done(result). `session` is the caller's session, or 0.
+  // was committed before this call, and calls done(result). `session` is the caller's session, or 0. If the
+  // read conflicts with a delegation, `f` runs again.
   template <typename F, typename Done>
   void Read(FsId fs, F f, Done done, RequestMode mode, uint64_t session) {
     using R = decltype(f(std::declval<const meta::Reader&>()));
     proposals_.group().Read(
         [this, fs, mode, session, f = std::move(f), done = std::move(done)](const Status& s) {
           if (!s.ok()) return done(ErrorAs<R>(s));
-          if (Status admitted = write_leases_.AdmitOrRecall(fs, session, mode.origin); !admitted.ok())
+          if (Status admitted = repair_locks_.Admit(fs, session, mode.repair_lock); !admitted.ok())
             return done(ErrorAs<R>(admitted));
-          const meta::LockGuard guard = GuardOf(proposals_.applied_state(), fs);
-          const meta::LockGuard* checked = mode.txn_locks == TxnLocks::kCheck ? &guard : nullptr;
-          R result = f(meta::Reader(checked != nullptr ? *checked : proposals_.applied_state(),
-                                    file_systems_.ContextOf(fs)));
-          if (const Status* error = ErrorOf(result)) RecordLockConflict(*error, checked);
+          Evaluation evaluation(*this, fs, {.session = session, .mode = mode});
+          R result = f(meta::Reader(evaluation.view(), file_systems_.ContextOf(fs)));
+          if (const Recall recall = RecallConflicts(evaluation, nullptr)) {
+            return recall([this, fs, mode, session, f, done](const Status& recalled) {
+              if (!recalled.ok()) return done(ErrorAs<R>(recalled));
+              Read(fs, f, done, mode, session);
+            });
+          }
+          if (const Status* error = ErrorOf(result)) RecordLockConflict(*error, evaluation);
           done(std::move(result));
         });
   }
@@ -108,15 +115,30 @@ class RequestPipeline {
   // The remaining methods are the building blocks of Mutate, for callers that evaluate a transaction
   // themselves.
 
-  // Returns a view of `state` that enforces transaction locks and partition ownership.
-  meta::LockGuard GuardOf(const kv::View& state, FsId fs) const {
-    return {state, file_systems_.ContextOf(fs), clock_.Wall(), std::nullopt,
-            meta::LockGuard::Partitions::kSome};
-  }
+  // One evaluation of a request. Its view enforces what the request's mode asks for: partition ownership,
+  // transaction locks and delegations. A mutation sees the proposed state, and a read the applied state.
+  class Evaluation {
+   public:
+    Evaluation(RequestPipeline& pipeline, FsId fs, DelegationGuard::Request request);
+    const kv::View& view() const { return delegations_; }
 
-  // Runs stages 4 and 5. A null `guard` skips the check of transaction locks. `session` made the mutation, or
-  // is 0. If this fails, nothing was proposed and `done` never runs.
-  Status Commit(meta::Txn& txn, const meta::LockGuard* guard, uint64_t session, ProposalQueue::Done done);
+   private:
+    friend class RequestPipeline;
+    const DelegationGuard::Request request_;
+    const kv::View& state_;
+    const meta::LockGuard locks_;
+    DelegationGuard delegations_;
+  };
+
+  // Registers the function that runs when a recall has finished: with OK if the request must start over, and
+  // otherwise with the error for the client. The function does not run inside this call.
+  using Recall = std::function<void(std::function<void(Status)>)>;
+  // Runs stage 3. `txn` is the transaction of a mutation that has succeeded, or null. Returns null if the
+  // request may proceed. Otherwise the caller must discard its result and call the returned function.
+  Recall RecallConflicts(Evaluation& evaluation, meta::Txn* txn);
+
+  // Runs stages 4 and 5. If this fails, nothing was proposed and `done` never runs.
+  Status Commit(meta::Txn& txn, const Evaluation& evaluation, ProposalQueue::Done done);
 
   // Delivers the result of an evaluation that wrote nothing. The result is valid only if the proposals that
   // it read commit and this replica is still the leader, so it waits for both.
@@ -130,9 +152,10 @@ class RequestPipeline {
   // The transaction that caused the last kLocked error. Valid inside the callback that receives that error.
   const meta::LockedBy& locked_by() const { return locked_by_; }
   void set_locked_by(const meta::LockedBy& by) { locked_by_ = by; }
-  // Sets locked_by() if `error` is kLocked and `guard` is not null.
-  void RecordLockConflict(const Status& error, const meta::LockGuard* guard) {
-    if (guard != nullptr && error.code() == Code::kLocked) locked_by_ = guard->by();
+  // Sets locked_by() if `error` is a kLocked from the evaluation's view.
+  void RecordLockConflict(const Status& error, const Evaluation& evaluation) {
+    if (evaluation.request_.mode.txn_locks == TxnLocks::kCheck && error.code() == Code::kLocked)
+      locked_by_ = evaluation.locks_.by();
   }
 
  private:
@@ -153,7 +176,8 @@ class RequestPipeline {
 
   ProposalQueue& proposals_;
   FileSystemTable& file_systems_;
-  WriteLeaseTable& write_leases_;
+  RepairLockTable& repair_locks_;
+  DelegationTable& delegations_;
   ReadLeaseManager& read_leases_;
   ReadViews& pins_;
   const Clock& clock_;

@@ -57,9 +57,9 @@ void SessionManager::MutateOnce(FsId fs, const RequestId& id, Evaluate evaluate,
       MutateOnce(fs, id, evaluate, done, mode);
     });
   }
-  // The holder of a full write lease must release it before the leader evaluates an operation for it.
-  const uint64_t requester = write_leases_.IsEvaluatedByClient(fs) ? 0 : id.session;
-  if (Status s = write_leases_.AdmitOrRecall(fs, requester, mode.origin); !s.ok()) return done(Fail(s));
+  // Even the holder of the repair lock must release it before the leader evaluates an operation for it.
+  if (Status s = repair_locks_.Admit(fs, 0, mode.repair_lock); !s.ok()) return done(Fail(s));
+
   Status rejection;
   switch (table_.Admit(id, clock_.Steady(), &done, &rejection)) {
     case SessionTable::Verdict::kNew:
@@ -94,28 +94,26 @@ Result<std::string> SessionManager::ReadCachedReply(const RequestId& id) const {
 void SessionManager::EvaluateAndCommit(FsId fs, const RequestId& id, const Evaluate& evaluate, Done done,
                                        RequestMode mode) {
   const kv::View& state = proposals_.proposed_state();
-  const meta::LockGuard guard = pipeline_.GuardOf(state, fs);
-  const meta::LockGuard* checked = mode.txn_locks == TxnLocks::kCheck ? &guard : nullptr;
+  RequestPipeline::Evaluation evaluation(pipeline_, fs,
+                                         {.session = id.session, .mutation = true, .mode = mode});
   const Timestamp now = clock_.Wall();
-  auto txn =
-      std::make_unique<meta::Txn>(checked != nullptr ? *checked : state, file_systems_.ContextOf(fs), now);
+  auto txn = std::make_unique<meta::Txn>(evaluation.view(), file_systems_.ContextOf(fs), now);
   Result<std::string> result = id.withdraw ? Fail(Code::kWouldBlock) : evaluate(*txn);
   if (result && result->size() > kMaxReply) {
     result = Fail(Code::kTooBig, fmt::format("the reply has {} bytes, but the reply cache allows at most {}",
                                              result->size(), kMaxReply));
   }
+  if (const auto recall = pipeline_.RecallConflicts(evaluation, result ? txn.get() : nullptr)) {
+    return recall([this, fs, id, evaluate, done = std::move(done), mode](const Status& s) mutable {
+      if (!s.ok()) return done(Fail(s));
+      MutateOnce(fs, id, evaluate, std::move(done), mode);
+    });
+  }
   if (!result && IsRetryable(result.error().code())) {
-    pipeline_.RecordLockConflict(result.error(), checked);
+    pipeline_.RecordLockConflict(result.error(), evaluation);
     return done(std::move(result));
   }
-  if (result && !txn->empty()) {
-    if (const uint64_t recall = read_leases_.RecallConflicts(id.session, *txn)) {
-      return read_leases_.OnRecallDone(recall,
-                                       [this, fs, id, evaluate, done = std::move(done), mode]() mutable {
-                                         MutateOnce(fs, id, evaluate, std::move(done), mode);
-                                       });
-    }
-  }
+
   // If Commit rejects the mutation, for example because of a quota, a second attempt caches that error.
   for (int attempt = 0;; ++attempt) {
     meta::ReplyCacheEntry cached;
@@ -138,7 +136,7 @@ void SessionManager::EvaluateAndCommit(FsId fs, const RequestId& id, const Evalu
         retry(reply);
       done(std::move(reply));
     };
-    const Status rejected = pipeline_.Commit(*txn, checked, id.session, std::move(finished));
+    const Status rejected = pipeline_.Commit(*txn, evaluation, std::move(finished));
     if (rejected.ok()) return;
     (void)table_.AbortRequest(id);  // No retry can have joined yet.
     if (attempt > 0 || !result || IsRetryable(rejected.code())) return done(Fail(rejected));
@@ -175,23 +173,14 @@ void SessionManager::OpenSession(const std::string& owner, const std::string& ma
 void SessionManager::EndSession(uint64_t session, std::function<void(Status)> done) {
   if (!proposals_.leads()) return done(Code::kNotLeader);
   table_.SetEnding(session, true);
-  const std::optional<FsId> leased = write_leases_.HeldBy(session);
   pipeline_.Mutate(
-      leased.value_or(file_systems_.default_fs()),
-      [session, leased](meta::Txn& txn) -> Status {
-        RETURN_IF_ERROR(meta::EndSession(txn, session));
-        // The holder of a write lease may have used ids that it never reported.
-        return leased ? SkipIds(txn, PartitionId(0)) : Status();
-      },
-      [this, session, leased, done = std::move(done)](Status s) {
+      file_systems_.default_fs(), [session](meta::Txn& txn) { return meta::EndSession(txn, session); },
+      [this, session, done = std::move(done)](Status s) {
         if (s.ok()) {
           table_.Remove(session);
           locks_.RemoveSession(session);
+          delegations_.RemoveSession(session);
           read_leases_.RemoveSession(session);
-          if (leased && write_leases_.IsHolder(*leased, session)) {
-            write_leases_.Erase(*leased);
-            file_systems_.RecountAfterWriteLease(*leased);
-          }
         } else {
           table_.SetEnding(session, false);
         }

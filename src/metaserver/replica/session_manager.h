@@ -27,9 +27,9 @@
 #include "metaserver/replica/proposal_queue.h"
 #include "metaserver/replica/read_lease_manager.h"
 #include "metaserver/replica/read_views.h"
+#include "metaserver/replica/repair_lock_table.h"
 #include "metaserver/replica/request_mode.h"
 #include "metaserver/replica/request_pipeline.h"
-#include "metaserver/replica/write_lease_table.h"
 #include "metaserver/session/lock_table.h"
 #include "metaserver/session/session_table.h"
 
@@ -43,13 +43,15 @@ class SessionManager {
 
   // All references must outlive the manager. See ReplicatedOptions for `timeout` and `handle_salt`.
   SessionManager(SessionTable& table, RequestPipeline& pipeline, ProposalQueue& proposals,
-                 FileSystemTable& file_systems, WriteLeaseTable& write_leases, ReadLeaseManager& read_leases,
-                 ReadViews& pins, const Clock& clock, Duration timeout, std::function<uint64_t()> handle_salt)
+                 FileSystemTable& file_systems, RepairLockTable& repair_locks, DelegationTable& delegations,
+                 ReadLeaseManager& read_leases, ReadViews& pins, const Clock& clock, Duration timeout,
+                 std::function<uint64_t()> handle_salt)
       : table_(table),
         pipeline_(pipeline),
         proposals_(proposals),
         file_systems_(file_systems),
-        write_leases_(write_leases),
+        repair_locks_(repair_locks),
+        delegations_(delegations),
         read_leases_(read_leases),
         pins_(pins),
         clock_(clock),
@@ -107,7 +109,8 @@ class SessionManager {
   RequestPipeline& pipeline_;
   ProposalQueue& proposals_;
   FileSystemTable& file_systems_;
-  WriteLeaseTable& write_leases_;
+  RepairLockTable& repair_locks_;
+  DelegationTable& delegations_;
   ReadLeaseManager& read_leases_;
   ReadViews& pins_;
   const Clock& clock_;

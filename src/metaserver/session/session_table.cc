@@ -36,7 +36,7 @@ Status SessionTable::Load(const kv::View& state, SteadyTime now) {
     entry.owner = session.owner;
     entry.principal = session.principal;
     entry.acknowledged = session.acknowledged;
-    entry.write_lease = session.write_lease;
+    entry.repair_lock = session.repair_lock;
     entry.last_contact = now;  // Every session gets a full timeout under a new leader.
     return {};
   });
@@ -201,10 +201,10 @@ void SessionTable::RecordTrimmed(uint64_t session, uint64_t acknowledged) {
     TrimReplies(&found->second, acknowledged);
 }
 
-std::vector<std::pair<FsId, uint64_t>> SessionTable::WriteLeases() const {
+std::vector<std::pair<FsId, uint64_t>> SessionTable::RepairLocks() const {
   std::vector<std::pair<FsId, uint64_t>> leases;
   for (const auto& [id, entry] : sessions_) {
-    if (entry.write_lease) leases.emplace_back(entry.write_lease, id);
+    if (entry.repair_lock) leases.emplace_back(entry.repair_lock, id);
   }
   return leases;
 }
@@ -212,17 +212,6 @@ std::vector<std::pair<FsId, uint64_t>> SessionTable::WriteLeases() const {
 SteadyTime SessionTable::LastContact(uint64_t session) const {
   auto found = sessions_.find(session);
   return found == sessions_.end() ? SteadyTime() : found->second.last_contact;
-}
-
-std::vector<InodeId> SessionTable::OpenByOthers(uint64_t session, FsId fs, size_t max) const {
-  std::vector<InodeId> open;
-  for (const auto& [id, entry] : sessions_) {
-    if (id == session) continue;
-    for (const auto& [file, order] : entry.open) {
-      if (file.fs == fs && open.size() < max) open.push_back(file.inode);
-    }
-  }
-  return open;
 }
 
 bool SessionTable::HasOpen(uint64_t session, OpenFile file) const {

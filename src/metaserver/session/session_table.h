@@ -95,11 +95,9 @@ class SessionTable {
   Status RecordClose(uint64_t session, OpenFile file, uint64_t order);
   bool IsOpen(OpenFile file) const { return open_.contains(file); }
   bool HasOpen(uint64_t session, OpenFile file) const;
-  // Returns the write leases that Load found, as {file system, session}.
-  std::vector<std::pair<FsId, uint64_t>> WriteLeases() const;
+  // Returns the repair locks that Load found, as {file system, session}.
+  std::vector<std::pair<FsId, uint64_t>> RepairLocks() const;
   SteadyTime LastContact(uint64_t session) const;  // The zero time point for an unknown session.
-  // Returns up to `max` inodes of `fs` that other sessions have open.
-  std::vector<InodeId> OpenByOthers(uint64_t session, FsId fs, size_t max) const;
   size_t open_files() const { return open_.size(); }
 
   size_t size() const { return sessions_.size(); }
@@ -128,7 +126,7 @@ class SessionTable {
     std::map<uint64_t, InFlight> in_flight;
     size_t bytes = 0;  // The total of `cached` and `in_flight`.
     bool ending = false;
-    FsId write_lease;                   // As of Load.
+    FsId repair_lock;                   // As of Load.
     std::map<OpenFile, uint64_t> open;  // The value is the order of the last open.
   };
   void TrimReplies(Entry* entry, uint64_t below);

@@ -217,6 +217,8 @@ Status ValueToJson(const meta::ParsedKey& key, std::string_view value, Json* j) 
     case KeyKind::kSession:  // Only clusters have these kinds. They are dumped raw.
     case KeyKind::kReplyCache:
     case KeyKind::kGrant:
+    case KeyKind::kDelegation:
+    case KeyKind::kAccount:
     case KeyKind::kLock:
     case KeyKind::kIntent:
     case KeyKind::kDecision:
@@ -319,6 +321,8 @@ Json KeyToJson(const meta::ParsedKey& key) {
     case KeyKind::kSession:
     case KeyKind::kReplyCache:
     case KeyKind::kGrant:
+    case KeyKind::kDelegation:
+    case KeyKind::kAccount:
     case KeyKind::kLock:
     case KeyKind::kIntent:
     case KeyKind::kDecision:
@@ -376,6 +380,8 @@ Result<Pair> FieldsToPair(KeyKind kind, Fields& f) {
     case KeyKind::kSession:
     case KeyKind::kReplyCache:
     case KeyKind::kGrant:
+    case KeyKind::kDelegation:
+    case KeyKind::kAccount:
     case KeyKind::kLock:
     case KeyKind::kIntent:
     case KeyKind::kDecision:

@@ -24,10 +24,18 @@ class CrashWriter:
 
     def wait_for_progress(self, records=20):
         """Waits until the manifest has grown by `records` lines."""
-        def count():
-            return self.manifest.read_bytes().count(b"\n")
-        target = count() + records
-        wait_until(lambda: count() > target, "the writer makes progress")
+        target = self.position() + records
+        wait_until(lambda: self.position() > target, "the writer makes progress")
+
+    def position(self):
+        """Returns the number of lines in the manifest."""
+        return self.manifest.read_bytes().count(b"\n")
+
+    def withdraw_promises(self, position):
+        """Marks the paths as unknown that the stopped writer has recorded since `position`."""
+        paths = [line.split("\t")[1] for line in self.manifest.read_text().splitlines()[position:]]
+        with open(self.manifest, "a") as manifest:
+            manifest.writelines(f"D\t{path}\t0\t0\t0\t0\n" for path in paths)
 
     def verify(self, directory):
         """Checks that `directory` has everything in the manifest."""

@@ -82,6 +82,32 @@ def counter_at(path, name):
     return parse_stats((root / ".stats").read_text())[name]
 
 
+def acquire_delegation(directory):
+    """Modifies the directory until its mount does so locally. An idle mount soon returns the delegation."""
+    def is_delegated():
+        before = counter_at(directory, "delegation_operations")
+        os.utime(directory)
+        return counter_at(directory, "delegation_operations") > before
+
+    wait_until(is_delegated, f"{directory} is delegated", interval=0.005)
+
+
+def wait_until_cheap(mount, counter, action, limit):
+    """Repeats `action` until it adds at most `limit` to the counter.
+
+    One attempt can be expensive because a lease expires on a busy machine. Without caching, all are.
+    """
+    costs = []
+
+    def attempt():
+        before = mount.counter(counter)
+        action()
+        costs.append(mount.counter(counter) - before)
+        return costs[-1] <= limit
+
+    wait_until(attempt, lambda: f"{counter} grows by at most {limit}; it grew by {costs[-10:]}")
+
+
 class FileSystem:
     """A file system that a test mounts and checks. Mounts and commands belong to the sandbox `box`."""
 

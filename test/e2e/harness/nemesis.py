@@ -1,7 +1,9 @@
 """A cluster with two loaded mounts, and the faults that test_nemesis.py injects into it."""
 import contextlib
+import errno
 import fcntl
 import os
+import shutil
 import signal
 import struct
 import time
@@ -13,8 +15,8 @@ from harness import disks, system
 from harness.cluster import Cluster
 from harness.crash_writer import CrashWriter
 from harness.s3 import start_test_server
-from harness.util import DEADLINE, retry
-from harness.workloads import RenameStorm
+from harness.util import DEADLINE, fsync, retry
+from harness.workloads import RenameStorm, Sequence
 
 RECOVERY_DEADLINE = 2 * DEADLINE
 SESSION_TIMEOUT = 30  # seconds; the default of the metaservers
@@ -103,33 +105,83 @@ class Client:
         self.mount = None
         self.writers = {}  # by the name of their directory
         self.models = []  # of the rename storms that have stopped
+        self.sequences = {}  # by the name of their directory
+        self.fenced_sequences = set()  # the names of those that ran while the mount lost operations
+        self.silenced = self.expired = False  # what the current round has done to the mount
+        self._lost = 0  # the operations that the running mount is known to have lost
+        self._position = 0  # of the writer's manifest when the current round began
         self._fs, self._seed, self._with_storm, self._options = fs, seed, with_storm, options
-        self._writer_process = self._storm = None
+        self._writer_process = self._storm = self._sequence = None
 
     def start_mount(self):
         capabilities = "+sys_admin,+dac_override"
         wrapper = ["setpriv", "--reuid", self.uid, "--securebits", "+no_setuid_fixup", "--inh-caps", capabilities,
                    "--ambient-caps", capabilities]
         self.mount = self._fs.mount("--allow-other", *self._options, at=self.path, foreground=True, wrapper=wrapper)
+        self._lost = 0
 
     def start_load(self):
         box, name = self._fs.box, f"{self.name}-{len(self.writers) + 1}"
-        retry(lambda: box.run("mkdir", "-p", self.path / name), f"{name} is created", RECOVERY_DEADLINE)
+        retry(lambda: box.run("mkdir", "-p", self.path / name, self.path / f"{name}-sequence"),
+              f"{name} is created", RECOVERY_DEADLINE)
         box.run("sync", self.path, code=None)
         self.writers[name] = CrashWriter(box, name)
         self._writer_process = self.writers[name].start(self.path / name, threads=1,
                                                         seed=self._seed * 100 + len(self.writers))
         self._storm = RenameStorm(box, self.path / "storm", name) if self._with_storm else None
+        self._sequence = Sequence(box, self.path / f"{name}-sequence", sync_rate=0.02, pause=0.04)
+        self.sequences[f"{name}-sequence"] = self._sequence
 
-    def assert_load_runs(self):
+    def use_new_directories(self):
+        self.stop_load()
+        self.start_load()
+        self._sequence.wait_for_progress()
+        self.begin_round()
+
+    def observe_from(self, other):
+        """Lists the current sequence on the other mount. Returns whether it shows all completed files."""
+        return self._sequence.observe(other.path / next(reversed(self.sequences)))
+
+    def begin_round(self):
+        self.silenced = self.expired = False
+        self._position = next(reversed(self.writers.values())).position()
+
+    def end_round(self):
+        """Checks that the load runs. Only a mount that was silent may lose operations, and then its load restarts."""
+        error = None
+        try:
+            fsync(self.path)  # afterward, the mount has counted all its losses
+        except OSError as raised:
+            error = raised
+        if self.expired:  # the operations that were in flight may fail, because their outcome is unknown
+            self.stop_load()
+        lost = self.mount.counter("delegation_lost_operations") - self._lost
+        assert not error or self.expired or (lost and error.errno == errno.EIO), f"fsync on {self.name}: {error}"
+        if lost:
+            assert self.silenced, f"{self.name} has lost {lost} operations although it was not cut off"
+            print(f"{self.name} was fenced and has lost {lost} operations", flush=True)
+            self.stop_load()
+            self._lost = self.mount.counter("delegation_lost_operations")
+            # Another process may have received the EIO, and the writer may have continued after the loss.
+            name, writer = next(reversed(self.writers.items()))
+            writer.withdraw_promises(self._position)
+            for directory in (self.path / name).glob("t*/order-*"):
+                shutil.rmtree(directory)
+            self.fenced_sequences.add(next(reversed(self.sequences)))
+        if lost or self.expired:
+            self.start_load()
         assert self._writer_process.poll() is None, f"the writer on {self.name} got an error"
-        if self._storm and not self._storm.running():
-            self._storm.stop()  # reports the error
+        for workload in filter(None, [self._storm, self._sequence]):
+            if not workload.running():
+                workload.stop()  # reports the error
 
     def stop_load(self):
         if self._storm:
             self.models.append(self._storm.stop(allow_error=True))
             self._storm = None
+        if self._sequence:
+            self._sequence.stop(allow_error=True)
+            self._sequence = None
         self._writer_process.kill()
         self._writer_process.wait(RECOVERY_DEADLINE)
 
@@ -176,8 +228,8 @@ class Nemesis:
 
         self.faults = {"kill": self._kill_server, "stop": self._stop_server, "partition": self._partition_server,
                        "full-disk": self._fill_disk, "kill-mount": self._kill_mount, "stop-mount": self._stop_mount,
-                       "partition-mount": self._partition_mount, "expire-session": self._expire_session,
-                       "power": self._cut_power}
+                       "partition-mount": self._partition_mount, "fence-mount": self._fence_mount,
+                       "expire-session": self._expire_session, "power": self._cut_power}
         if use_s3:
             self.faults["stop-s3"] = self._stop_s3
         self._throttle = WriteThrottle.create(self.cluster.dir)
@@ -198,15 +250,24 @@ class Nemesis:
 
     def run_round(self, names, max_seconds):
         """Injects the faults together for a few seconds, and waits for the cluster to recover."""
+        for client in self.clients:
+            client.begin_round()
         with contextlib.ExitStack() as recovery:
             for name in names:
                 recovery.enter_context(self.faults[name]())
             time.sleep(self.rng.uniform(1, max_seconds))
         self._log("faults removed")
         for client in self.clients:
-            client.assert_load_runs()
+            client.end_round()
         self.cluster.wait_until_healthy(RECOVERY_DEADLINE)
+        self._observe(self.rng.choice(self.clients))
         time.sleep(self.rng.uniform(0.5, max(0.5, max_seconds / 4)))
+
+    def _other(self, client):
+        return self.clients[client is self.clients[0]]
+
+    def _observe(self, client):
+        assert client.observe_from(self._other(client)), f"files of {client.name} are missing on the other mount"
 
     def _pick_server(self):
         return self.rng.choice(sorted(self.cluster.pids().items()))
@@ -266,6 +327,8 @@ class Nemesis:
     def _kill_mount(self):
         client = self.rng.choice(self.clients)
         self._log(f"kill {client.name}")
+        if self.rng.random() < 0.5:
+            self._observe(client)
         client.kill()
         yield
         client.restart()
@@ -273,22 +336,33 @@ class Nemesis:
     def _stop_mount(self, client=None):
         client = client or self.rng.choice(self.clients)
         self._log(f"stop {client.name}")
+        client.silenced = True
         return system.frozen(client.mount.pid)
 
     def _partition_mount(self, client=None):
         client = client or self.rng.choice(self.clients)
         self._log(f"drop the packets of {client.name}")
+        client.silenced = True
         return self._dropping_packets([f"uidrange {client.uid}-{client.uid}"])
+
+    @contextlib.contextmanager
+    def _fence_mount(self):
+        client = self.rng.choice(self.clients)
+        client.use_new_directories()  # one that was recalled recently is not delegated
+        with self.rng.choice([self._stop_mount, self._partition_mount])(client):
+            began = time.monotonic()
+            client.observe_from(self._other(client))
+            self._log(f"the other mount has waited {time.monotonic() - began:.1f} s for its directory")
+            yield
 
     @contextlib.contextmanager
     def _expire_session(self):
         client = self.rng.choice(self.clients)
+        client.expired = True
         with self.rng.choice([self._stop_mount, self._partition_mount])(client):
             self._log("wait until its session expires")
             time.sleep(SESSION_TIMEOUT + 2)
             yield
-        client.stop_load()  # the operations that were in flight may fail, because their outcome is unknown
-        client.start_load()
 
     def _stop_s3(self):
         self._log("stop the S3 server")

@@ -4,8 +4,26 @@ import errno
 import mmap
 import os
 import random
+import time
 
-from harness.util import DEADLINE, wait_until, write_synced
+from harness.filesystem import counter_at
+from harness.util import DEADLINE, fsync, wait_until, write_synced
+
+
+class Syncer:
+    """Makes a mount's operations durable, and raises EIO if it has lost any since this object was created.
+
+    A mount reports a loss to only one fsync, which another workload may have called.
+    """
+
+    def __init__(self, directory):
+        self._directory = directory
+        self._lost = counter_at(directory, "delegation_lost_operations")
+
+    def sync(self):
+        fsync(self._directory)
+        if counter_at(self._directory, "delegation_lost_operations") != self._lost:
+            raise OSError(errno.EIO, "the mount has lost operations")
 
 
 class Workload:
@@ -17,6 +35,9 @@ class Workload:
 
     def step(self):
         raise NotImplementedError
+
+    def finish(self):
+        """Runs after the last step, unless an operation has failed."""
 
     def result(self):
         """Returns what stop() passes to the parent process."""
@@ -31,6 +52,7 @@ class Workload:
             while not self._shared[1]:
                 self.step()
                 self._shared[0] += 1
+            self.finish()
         except OSError as error:
             return self.result(), str(error)
         return self.result(), None
@@ -68,11 +90,70 @@ class SyncedFiles(Workload):
         assert [i for i in range(self.steps) if (directory / str(i)).read_bytes() != b"file %d" % i] == []
 
 
+class Sequence(Workload):
+    """Creates numbered files in an empty directory, and syncs after `sync_rate` of them, chosen at random.
+
+    The odd ones are written under a temporary name and renamed. Each step ends with `pause` seconds of sleep.
+    """
+
+    SIZES = [1, 100, 700, 20, 5000, 300, 10, 70_000, 50]
+
+    def __init__(self, box, directory, sync_rate, pause=0):
+        self._directory, self._sync_rate, self._pause = directory, sync_rate, pause
+        self._syncer = Syncer(directory)
+        self._synced = memoryview(mmap.mmap(-1, 8)).cast("q")  # the number of files before the last fsync
+        self._seen = 0  # the number of names that another mount has listed
+        super().__init__(box)
+
+    @classmethod
+    def data_of(cls, number):
+        return bytes([1 + number % 255]) * cls.SIZES[number % len(cls.SIZES)]
+
+    @staticmethod
+    def _numbers_in(directory):
+        return sorted(int(name) for name in os.listdir(directory) if name != "new")
+
+    def step(self):
+        path = self._directory / str(self.steps)
+        if self.steps % 2:
+            path.with_name("new").write_bytes(self.data_of(self.steps))
+            path.with_name("new").rename(path)
+        else:
+            path.write_bytes(self.data_of(self.steps))
+        if random.random() < self._sync_rate:
+            self._syncer.sync()
+            self._synced[0] = self.steps + 1
+        time.sleep(self._pause)
+
+    def observe(self, directory):
+        """Lists the files through another mount, which must see all completed ones and makes them durable."""
+        completed = self.steps
+        self._seen = max(self._seen, len(self._numbers_in(directory)))
+        return completed <= self._seen
+
+    def verify(self, directory, fenced=False):
+        """Checks the files after a crash of the mount, and returns their number.
+
+        A mount that was `fenced` continues after its loss, so the files that were not durable can have a gap, or
+        can lack their data.
+        """
+        numbers = self._numbers_in(directory)
+        ordered = max(self._synced[0], self._seen, 0 if fenced else len(numbers))
+        assert numbers[:ordered] == list(range(ordered)), f"{self._synced[0]} were synced and {self._seen} seen"
+        for number in numbers:
+            data, expected = (directory / str(number)).read_bytes(), self.data_of(number)
+            complete = number < self._synced[0] or (not fenced and (number < ordered - 1 or number % 2 == 1))
+            intact = data == expected if complete else expected.startswith(data)
+            assert intact, f"{directory}/{number} has {len(data)} of {len(expected)} bytes, {data.count(0)} zeros"
+        return len(numbers)
+
+
 class RenameStorm(Workload):
     """Renames, links and removes entries between the directories d0 to d5, which are in different partitions.
 
     Each storm has its own files and directories. All storms also move the directories s0 to s5, even into each
-    other. stop() returns a model of the acknowledged operations for find_problems().
+    other. stop() returns a model of the acknowledged operations for find_problems(). If the storm has failed, the
+    operations since its last fsync are in doubt.
     """
 
     COUNT = 6
@@ -87,17 +168,30 @@ class RenameStorm(Workload):
         self._root, self._name, self._rng = root, name, random.Random(name)
         self._files = {}  # the paths of each file, by its id, which is also its data
         self._directories = {}  # the path of each directory, by its id
-        self._in_doubt = None  # the id of the entry whose operation is in progress
+        self._in_doubt = set()  # the ids of the entries that were modified since the last fsync
+        self._unsynced = set()  # those of them that were also created since then
+        self._syncer = Syncer(root)
         self._ids = self._shared_moves = self._stale_errors = 0
         super().__init__(box)
 
     def result(self):
         return {"links": {key: len(paths) for key, paths in self._files.items()},
-                "directories": len(self._directories), "in_doubt": self._in_doubt}
+                "directories": set(self._directories), "in_doubt": self._in_doubt, "unsynced": self._unsynced}
 
     def _new_id(self):
         self._ids += 1
         return f"{self._name}.{self._ids}"
+
+    def _new_entry(self):
+        key = self._new_id()
+        self._in_doubt.add(key)
+        self._unsynced.add(key)
+        return key
+
+    def _pick(self, entries):
+        key = self._rng.choice(list(entries))
+        self._in_doubt.add(key)
+        return key
 
     def _top(self):
         return f"{self._root}/d{self._rng.randrange(self.COUNT)}"
@@ -107,18 +201,23 @@ class RenameStorm(Workload):
             [self._create, self._rename, self._link, self._unlink, self._mkdir, self._rename_directory, self._rmdir,
              self._rename_shared_directory, self._mkdir_in_root], [1, 3, 1, 1, 1, 2, 1, 2, 1])
         (operation if self._files else self._create)()
-        self._in_doubt = None
+        if self._rng.random() < 0.1:
+            self.finish()
+
+    def finish(self):
+        self._syncer.sync()
+        self._in_doubt.clear()
+        self._unsynced.clear()
 
     def _create(self):
-        self._in_doubt = key = self._new_id()
+        key = self._new_entry()
         path = f"{self._top()}/{key}"
         with open(path, "x") as file:
             file.write(key)
         self._files[key] = [path]
 
     def _pick_link(self):
-        self._in_doubt = self._rng.choice(list(self._files))
-        paths = self._files[self._in_doubt]
+        paths = self._files[self._pick(self._files)]
         return paths, self._rng.randrange(len(paths))
 
     def _rename(self):
@@ -138,26 +237,26 @@ class RenameStorm(Workload):
             del paths[i]
 
     def _mkdir(self):
-        self._in_doubt = key = self._new_id()
+        key = self._new_entry()
         path = f"{self._top()}/{key}.dir"
         os.mkdir(path)
         self._directories[key] = path
 
     def _rename_directory(self):
         if self._directories:
-            self._in_doubt = key = self._rng.choice(list(self._directories))
-            target = f"{self._top()}/{self._new_id()}.dir"
+            key = self._pick(self._directories)
+            target = f"{self._top()}/{self._new_id()}+{key}.dir"
             os.rename(self._directories[key], target)
             self._directories[key] = target
 
     def _rmdir(self):
         if self._directories:
-            self._in_doubt = key = self._rng.choice(list(self._directories))
+            key = self._pick(self._directories)
             os.rmdir(self._directories[key])
             del self._directories[key]
 
     def _mkdir_in_root(self):
-        path = f"{self._root}/{self._new_id()}.dir"
+        path = f"{self._root}/{self._new_entry()}.dir"
         os.mkdir(path)
         os.rmdir(path)
 
@@ -204,7 +303,7 @@ class RenameStorm(Workload):
                     if entry.name in shared_names:
                         shared.append(entry.name)
                     if entry.name.endswith(".dir") and not in_trash:
-                        directories.append(entry.path)
+                        directories.append(entry.name.removesuffix(".dir").rpartition("+")[2])
                     walk(entry.path, depth + 1)
                     continue
                 names[child.st_ino] += 1
@@ -221,14 +320,16 @@ class RenameStorm(Workload):
                      for inode, count in names.items() if link_counts[inode] != count]
         if sorted(shared) != shared_names:
             problems.append(f"the shared directories are {sorted(shared)}")
-        in_doubt = {model["in_doubt"] for model in models} - {None}
+        in_doubt, unsynced, expected = ({key for model in models for key in model[field]}
+                                        for field in ("in_doubt", "unsynced", "directories"))
         links = {key: count for model in models for key, count in model["links"].items()}
         for key, count in links.items():
             found = [names[inode] for inode in inodes.get(key, ())]
-            if key not in in_doubt and found != [count]:
+            if key not in unsynced and (len(found) != 1 if key in in_doubt else found != [count]):
                 problems.append(f"file {key}: expected one inode with {count} names, found {found}")
         problems += [f"file {key!r} was never created" for key in inodes.keys() - links.keys() - in_doubt - {""}]
-        expected = sum(model["directories"] for model in models)
-        if abs(len(directories) - expected) > len(in_doubt) + len(models):
-            problems.append(f"{len(directories)} directories exist, but {expected} were acknowledged")
+        problems += [f"directory {key}: exists {directories.count(key)} times, expected {int(key in expected)}"
+                     for key in (expected ^ set(directories)) - in_doubt]
+        if len(set(directories)) != len(directories):
+            problems.append("a renamed directory also exists under its old name")
         return problems

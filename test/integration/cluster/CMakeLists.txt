@@ -10,12 +10,12 @@ target_link_libraries(cluster_bench PRIVATE curvefs_test_cluster)
 add_dependencies(cluster_bench curvefs-metaserver)
 
 # Metadata clients against three in-process metaservers.
-add_executable(write_lease_test large_files_test.cc write_lease_test.cc)
-target_include_directories(write_lease_test PRIVATE ${CMAKE_SOURCE_DIR})
-target_link_libraries(write_lease_test PRIVATE curvefs_vfs curvefs_metaserver_process curvefs_raft_etcd curvefs_test_support
+add_executable(large_files_test large_files_test.cc)
+target_include_directories(large_files_test PRIVATE ${CMAKE_SOURCE_DIR})
+target_link_libraries(large_files_test PRIVATE curvefs_vfs curvefs_metaserver_process curvefs_raft_etcd curvefs_test_support
                       GTest::gtest_main)
-add_test(NAME write_lease COMMAND write_lease_test)
-set_tests_properties(write_lease PROPERTIES TIMEOUT 300 RUN_SERIAL ON)
+add_test(NAME large_files COMMAND large_files_test)
+set_tests_properties(large_files PROPERTIES TIMEOUT 300 RUN_SERIAL ON)
 
 add_executable(cluster_test cluster_test.cc fsck_test.cc recover_test.cc signals_test.cc tls_test.cc)
 target_link_libraries(cluster_test PRIVATE curvefs_test_cluster curvefs_tools curvefs_test_support GTest::gtest_main)

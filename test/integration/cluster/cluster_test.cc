@@ -45,6 +45,10 @@ class ClusterTest : public testing::Test {
   void RunFor(Duration d, const Workers& workers) {
     cluster->loop().RunUntil([&] { return !workers.first_violation().empty(); }, d);
   }
+  std::string LogOf(size_t server) {
+    std::ifstream log(cluster->servers().log(server));
+    return {std::istreambuf_iterator<char>(log), {}};
+  }
   // Repeatedly kills or pauses a random server and brings it back.
   void InjectFaults(Workers& workers, std::mt19937_64& random, SteadyTime until) {
     auto some = [&](int from, int to) {
@@ -125,8 +129,9 @@ class ClusterTest : public testing::Test {
   }
 
   // A full disk must stop only the replicas on it, even leaders. They must catch up once there is space
-  // again.
-  void FillDisk(const std::string& below, const char* size, uint64_t seed) {
+  // again. The disk stays full until the server has logged `awaited_log`.
+  void FillDisk(const std::string& below, const char* size, uint64_t seed,
+                std::string_view awaited_log = "") {
     const std::string dir = cluster->servers().dir(2) + below;
     std::filesystem::create_directories(dir);
     if (::mount("tmpfs", dir.c_str(), "tmpfs", 0, (std::string("mode=700,size=") + size).c_str()) != 0)
@@ -170,6 +175,7 @@ class ClusterTest : public testing::Test {
     const uint64_t before = workers.done();
     RunFor(std::chrono::seconds(3), workers);
     EXPECT_GT(workers.done(), before + 100) << "the other two servers should make progress";
+    for (int i = 0; i < 60 && !LogOf(2).contains(awaited_log); ++i) RunFor(std::chrono::seconds(1), workers);
     EXPECT_EQ(workers.first_violation(), "");
     ASSERT_TRUE(std::filesystem::remove(ballast, ignored));
     ASSERT_EQ(::mount("tmpfs", dir.c_str(), "tmpfs", MS_REMOUNT, "size=200m"), 0);
@@ -273,9 +279,9 @@ TEST_F(ClusterTest, RecoversFromFullDisk) {
 // Only the disk of the databases fills up, so the Raft log keeps growing. Databases that failed to apply it
 // are reopened.
 TEST_F(RocksClusterTest, RecoversFromFullDisk) {
-  FillDisk("/copysets", "40m", 7);
-  std::ifstream log(cluster->servers().log(2));
-  const std::string text(std::istreambuf_iterator<char>(log), {});
+  // On a slow machine, it takes a while until a database flushes and notices the full disk.
+  FillDisk("/copysets", "40m", 7, "Raft replica stopped");
+  const std::string text = LogOf(2);
   EXPECT_NE(text.find("reopening a replica that stopped because the disk was full"), text.npos) << text;
 }
 

@@ -118,7 +118,7 @@ TEST_F(FsckTest, DetectsAndRepairsWrongLinkCount) {
   proto::GetInodeRequest now;
   now.set_inode_id(file);
   EXPECT_EQ(Call<proto::GetInodeResponse>("GetInode", now, false).inode().nlink(), 1u);
-  Make("another");  // Succeeds only if fsck has released the write lease.
+  Make("another");  // Succeeds only if fsck has released the repair lock.
 }
 
 TEST_F(FsckTest, GcLeavesTheObjectsOfAnotherFileSystem) {
@@ -196,7 +196,7 @@ TEST_F(FsckTest, RepairsAcrossPartitions) {
   look.set_parent_inode_id(kRootInode.value);
   look.set_name("lost+found");
   EXPECT_TRUE(S_ISDIR(Call<proto::LookupResponse>("Lookup", look, false).inode().mode()));
-  Make("another");  // Succeeds only if the write leases have been released.
+  Make("another");  // Succeeds only if the repair locks have been released.
 }
 
 }  // namespace

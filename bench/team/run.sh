@@ -1,0 +1,77 @@
+#!/bin/sh
+# usage: run.sh SYSTEM [TEAMBENCH_OPTION...]
+#
+# Runs teambench.py on several mounts of one file system. The servers run in one network namespace and the mounts in
+# another, with a delayed link between them. All state is on a fresh ext4 image.
+#
+#   SYSTEM   curvefs         a CurveFS cluster
+#            standalone      one standalone CurveFS mount, as an upper bound
+#            moosefs         MooseFS 3, from the packages moosefs-master, moosefs-chunkserver and moosefs-client
+#            juicefs_redis   JuiceFS, with its metadata in the package redis-server
+#
+# Environment:
+#   MOUNTS          The number of mounts (default: 4).
+#   RTT_US          The round-trip time of the link in microseconds (default: 500).
+#   CURVEFS         The curvefs program (default: build/release/curvefs).
+#   JUICEFS         The juicefs program (default: the one on PATH).
+#   FS_OPTIONS      Options for `curvefs fs create`, such as "--partitions 3".
+#   MOUNT_OPTIONS   Options for `curvefs mount` or `juicefs mount`.
+#   DISK_SIZE       The size of the image, which is created in TMPDIR (default: 30G).
+#   RUN             A command to run instead of teambench.py. The mount points are appended to it.
+#
+# CurveFS and JuiceFS store file data in a directory, so their data does not cross the link, unlike that of MooseFS.
+# The create, rm_rf and stat rows involve no file data.
+#
+# Needs root, /dev/fuse, /dev/net/tun, loop devices, g++, iproute2 and Python 3. Caches its tools in
+# ~/.cache/curvefs-bench. Cleans up all mounts and processes on exit.
+set -eu
+here=$(cd "$(dirname "$0")" && pwd)
+case ${1:-} in
+curvefs | standalone | moosefs | juicefs_redis) system=$1; shift ;;
+*) sed -n '2,/^set /s/^# \?//p' "$0" >&2; exit 2 ;;
+esac
+mounts=${MOUNTS:-4} rtt_us=${RTT_US:-500}
+curvefs=${CURVEFS:-$here/../../build/release/curvefs} juicefs=${JUICEFS:-juicefs}
+cache=${XDG_CACHE_HOME:-$HOME/.cache}/curvefs-bench
+. "$here/environment.sh"
+. "$here/systems.sh"
+
+[ "$(id -u)" = 0 ] || die "needs root"
+[ -e /dev/fuse ] || die "/dev/fuse does not exist; load the fuse module"
+require ip nsenter g++ python3
+"check_$system"
+mkdir -p "$cache"
+build_link
+build_archive "$cache/team-tree.tar"
+
+base=$(mktemp -d "${TMPDIR:-/tmp}/curvefs-team.XXXXXX")
+disk=$base/disk
+cleanup() {
+  status=$?
+  trap - EXIT INT TERM
+  set +e
+  for i in $(seq "$mounts"); do detach "$disk/m$i"; done
+  for i in $(seq "$mounts"); do stop_process "m$i"; done
+  "stop_$system"
+  stop_link
+  remove_disk
+  rm -rf --one-file-system "$base"
+  exit "$status"
+}
+trap cleanup EXIT
+trap 'exit 130' INT TERM
+
+create_disk
+start_link
+"start_$system"
+for i in $(seq "$mounts"); do
+  mkdir "$disk/m$i"
+  "mount_$system" "m$i"
+  await 30 is_mounted "$disk/m$i" || die_with_log "m$i" "mount $i did not appear"
+  set -- "$@" "$disk/m$i"
+done
+if [ -n "${RUN:-}" ]; then
+  $RUN "$@"
+else
+  python3 "$here/teambench.py" --tar "$cache/team-tree.tar" "$@"
+fi

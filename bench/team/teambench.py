@@ -1,0 +1,209 @@
+#!/usr/bin/env python3
+"""Measures one file system through several mounts at once. run.sh sets up the mounts and calls this script.
+
+Each row is a rate per second, summed over the active mounts. A workload stops after --cap seconds and then reports the
+rate of the part that it has done. A timed workload that modifies a directory ends with an fsync of that directory.
+
+    alone.untar        One mount unpacks an archive, and the others are idle.
+    neighbor.untar     The same, while another mount reads an unrelated file ten times a second.
+    private.untar      Every mount unpacks the archive into its own directory.
+    private.create     Every mount creates empty files in its own directory.
+    private.rm_rf      Every mount removes its tree.
+    shared.create      Every mount creates empty files in the same directory.
+    shared.read_cold   The other mounts read a tree that the first has written.
+    shared.read_warm   They read it again.
+    neighbor.stat      One mount stats the files of that tree, while another writes elsewhere.
+    handoff            Two mounts take turns: one writes, closes and renames a file, and the other reads it.
+    handoff.stale      The number of handoffs whose first read missed the new file; 0 with strict coherence.
+"""
+import argparse
+import json
+import multiprocessing as mp
+import os
+import subprocess
+import sys
+import time
+
+now = time.monotonic
+
+
+def sync_dir(path):
+    fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    os.fsync(fd)
+    os.close(fd)
+
+
+def count_lines(command, cap):
+    """Runs a command that prints one line per file, and returns how many it has printed within `cap` seconds."""
+    done = subprocess.run(["timeout", str(cap), "stdbuf", "-oL", *command], stdout=subprocess.PIPE)
+    if done.returncode not in (0, 124):
+        raise RuntimeError(f"{command[0]} failed with {done.returncode}")
+    return done.stdout.count(b"\n")
+
+
+def untar(path, tar, cap):
+    n = count_lines(["tar", "-xvf", tar, "-C", path], cap)
+    sync_dir(path)
+    return n
+
+
+def rm_rf(path, cap):
+    n = count_lines(["rm", "-rfv", *[f"{path}/{name}" for name in os.listdir(path)]], cap)
+    sync_dir(path)
+    return n
+
+
+def create(path, prefix, cap, max_files=10000):
+    end, n = now() + cap, 0
+    while n < max_files and now() < end:
+        os.close(os.open(f"{path}/{prefix}-{n}", os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o644))
+        n += 1
+    sync_dir(path)
+    return n
+
+
+def files_below(path):
+    return [os.path.relpath(f"{top}/{name}", path) for top, _, names in os.walk(path) for name in names]
+
+
+def read_all(path, names, cap):
+    end, n = now() + cap, 0
+    for name in names:
+        with open(f"{path}/{name}", "rb", buffering=0) as file:
+            file.read()
+        n += 1
+        if now() > end:
+            break
+    return n
+
+
+def stat_all(path, names, seconds):
+    end, n = now() + seconds, 0
+    while now() < end:
+        os.stat(f"{path}/{names[n % len(names)]}")
+        n += 1
+    return n
+
+
+def run_jobs(*jobs):
+    """Runs each job, a tuple (function, arguments...), in its own process. Returns their total count per second."""
+    with mp.Pool(len(jobs)) as pool:
+        start = now()
+        results = [pool.apply_async(job[0], job[1:]) for job in jobs]
+        return sum(result.get() for result in results) / (now() - start)
+
+
+def read_forever(path):
+    while True:
+        with open(path, "rb") as file:
+            file.read()
+        time.sleep(0.1)
+
+
+def write_forever(path):
+    for n in range(sys.maxsize):
+        with open(f"{path}/log-{n}", "wb") as file:
+            file.write(b"x" * 100)
+        time.sleep(0.02)
+
+
+def run_with_neighbor(background, argument, job):
+    """Measures `job` while another process runs background(argument)."""
+    neighbor = mp.Process(target=background, args=(argument,))
+    neighbor.start()
+    time.sleep(1)
+    try:
+        return run_jobs(job)
+    finally:
+        neighbor.terminate()
+        neighbor.join()
+
+
+def handoff(a, b, seconds):
+    """`a` and `b` are the same directory on two mounts. Returns the rate, and the number of stale first reads."""
+    start, n, stale = now(), 0, 0
+    while now() < start + seconds:
+        text = b"%d" % n
+        with open(f"{a}/next.tmp", "wb") as file:
+            file.write(text)
+        os.rename(f"{a}/next.tmp", f"{a}/current")
+        missed, give_up = False, now() + 30
+        while now() < give_up:
+            try:
+                with open(f"{b}/current", "rb") as file:
+                    if file.read() == text:
+                        break
+            except OSError:
+                pass
+            missed = True
+            time.sleep(0.001)
+        stale += missed
+        n += 1
+        a, b = b, a
+    return n / (now() - start), stale
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("mounts", nargs="+", metavar="MOUNT", help="two or more mounts of the file system")
+    parser.add_argument("--tar", required=True, metavar="FILE", help="the archive to unpack")
+    parser.add_argument("--cap", type=float, default=6, metavar="SECONDS", help="the limit per row (default: 6)")
+    parser.add_argument("--only", default="", metavar="ROW,...", help="run these rows and those that they need")
+    parser.add_argument("--out", metavar="FILE", help="also write the results as JSON")
+    args = parser.parse_args()
+    mounts, cap, results = args.mounts, args.cap, {}
+    if len(mounts) < 2:
+        parser.error("at least two mounts are needed")
+    ids = range(len(mounts))
+
+    # The directories are directly below the root, so that a file system that shards there can distribute them.
+    def at(mount, name):
+        return f"{mounts[mount]}/team{os.getpid()}.{name}"
+
+    def wanted(*rows):
+        return not args.only or any(row in args.only.split(",") for row in rows)
+
+    def report(row, value):
+        results[row] = round(value, 1)
+        print(f"{row:18} {value:10.0f}", flush=True)
+        time.sleep(1)
+
+    for name in ["alone", "neighbor", "other", "shared", "handoff"]:
+        os.mkdir(at(0, name))
+    for i in ids:
+        os.mkdir(at(i, f"tree{i}"))
+        os.mkdir(at(i, f"flat{i}"))
+    with open(at(1, "other") + "/settings", "w") as file:
+        file.write("x")
+    time.sleep(2)
+
+    if wanted("alone.untar", "shared.read_cold", "shared.read_warm", "neighbor.stat"):
+        report("alone.untar", run_jobs((untar, at(0, "alone"), args.tar, cap)))
+        names = files_below(at(0, "alone"))[:2000]
+    if wanted("neighbor.untar"):
+        job = (untar, at(0, "neighbor"), args.tar, cap)
+        report("neighbor.untar", run_with_neighbor(read_forever, at(1, "other") + "/settings", job))
+    if wanted("private.untar", "private.rm_rf"):
+        report("private.untar", run_jobs(*[(untar, at(i, f"tree{i}"), args.tar, cap) for i in ids]))
+    if wanted("private.create"):
+        report("private.create", run_jobs(*[(create, at(i, f"flat{i}"), "f", cap) for i in ids]))
+    if wanted("private.rm_rf"):
+        report("private.rm_rf", run_jobs(*[(rm_rf, at(i, f"tree{i}"), cap) for i in ids]))
+    if wanted("shared.create"):
+        report("shared.create", run_jobs(*[(create, at(i, "shared"), f"m{i}", cap) for i in ids]))
+    if wanted("shared.read_cold", "shared.read_warm", "neighbor.stat"):
+        for row in ["shared.read_cold", "shared.read_warm"]:
+            report(row, run_jobs(*[(read_all, at(i, "alone"), names, cap) for i in ids[1:]]))
+        job = (stat_all, at(1, "alone"), names, cap / 2)
+        report("neighbor.stat", run_with_neighbor(write_forever, at(0, "other"), job))
+    if wanted("handoff"):
+        rate, stale = handoff(at(0, "handoff"), at(1, "handoff"), cap)
+        report("handoff", rate)
+        report("handoff.stale", stale)
+    if args.out:
+        with open(args.out, "w") as file:
+            json.dump(results, file, indent=1)
+
+
+if __name__ == "__main__":
+    main()

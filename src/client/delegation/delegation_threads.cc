@@ -1,0 +1,248 @@
+// Delegations: the thread that sends batches, and the thread that has deferred data stored.
+#include <algorithm>
+
+#include "base/log.h"
+#include "client/delegation/delegations.h"
+
+namespace curvefs::client {
+namespace {
+
+// How long operations and deferred data wait for others to share a batch or a pack with.
+constexpr Duration kBatchDelay = std::chrono::milliseconds(30);
+constexpr Duration kDataDelay = std::chrono::milliseconds(50);
+
+// A delegation is returned after this long without a mutation of the mount, or of the inodes that it covers.
+constexpr Duration kMountIdle = std::chrono::milliseconds(400);
+constexpr Duration kDelegationIdle = std::chrono::seconds(1);
+constexpr Duration kIdleCheckInterval = std::chrono::milliseconds(50);
+constexpr size_t kHeldBeforeEviction = 8'192;
+
+constexpr Duration kStalledRetryInterval = std::chrono::milliseconds(250);
+// After the store has failed, close(2) stores data itself for this long, and so reports the errors.
+constexpr Duration kPauseAfterStall = std::chrono::seconds(30);
+constexpr Duration kResendPause = std::chrono::milliseconds(100);
+constexpr Duration kNoTimeout = std::chrono::hours(24 * 365 * 100);
+
+}  // namespace
+
+// ---- The sender
+
+void Delegations::RunSender() {
+  const MutexLock lock(mu_);
+  OperationQueue& queue = state_.queue();
+  for (SteadyTime next_idle_check{}; !stop_;) {
+    if (session_ended_) Reset({Code::kFenced, "the metaserver has ended the session"}, 0);
+    const SteadyTime now = Clock::System().Steady();
+    if (now >= next_idle_check) {
+      ReturnUnneeded(now);
+      next_idle_check = now + kIdleCheckInterval;
+    }
+    const bool due = flush_to_ > queue.taken() || (queued_at_ && now >= *queued_at_ + kBatchDelay);
+    const bool with_operations = due && queue.LastCut() > queue.taken();
+    returns_due_ = returns_due_ && !state_.Returnable(queue.last()).empty();
+    if (with_operations || return_all_ || (returns_due_ && !state_.Returnable(queue.taken()).empty())) {
+      Send(state_.TakeBatch(with_operations));
+      continue;
+    }
+    // If the queue is due but blocked, the data writer wakes this thread.
+    SteadyTime until = state_.delegations().empty() ? SteadyTime::max() : next_idle_check;
+    if (queued_at_ && !due) until = std::min(until, *queued_at_ + kBatchDelay);
+    if (until == SteadyTime::max()) {
+      sender_wake_.Wait(mu_);
+    } else {
+      sender_wake_.WaitUntil(mu_, until);
+    }
+  }
+  if (queue.last() > queue.committed())
+    Reset({Code::kUnavailable, "the mount stopped before they were sent"}, 0);
+}
+
+// Returns the idle delegations, and the least recently used ones if there are too many.
+void Delegations::ReturnUnneeded(SteadyTime now) {
+  std::vector<std::pair<SteadyTime, InodeId>> held;
+  for (const auto& [inode, delegation] : state_.delegations()) {
+    if (delegation.phase == Phase::kHeld) held.emplace_back(delegation.used_at, inode);
+    returns_due_ |= delegation.phase == Phase::kDraining;
+  }
+  std::ranges::sort(held);
+  const bool too_many =
+      held.size() > kHeldBeforeEviction || state_.records().bytes() > options_.memory_bytes / 2;
+  const size_t evicted = too_many ? (held.size() + 1) / 2 : 0;
+  // Returning them in bulk costs fewer commits.
+  const bool any_idle = !held.empty() && now - held.front().first >= kDelegationIdle;
+  for (size_t i = 0; i < held.size(); ++i) {
+    const bool idle =
+        now - mutated_at_ >= kMountIdle || (any_idle && now - held[i].first >= kDelegationIdle * 3 / 4);
+    if (i < evicted || idle) RequestReturn(held[i].second);
+  }
+}
+
+Result<proto::ApplyOperationsResponse> Delegations::Transmit(const proto::ApplyOperationsRequest& request,
+                                                             uint64_t session) {
+  if (request.operation().empty() && request.returned_inode_id().empty() && !request.return_all())
+    return proto::ApplyOperationsResponse();
+  for (;; SleepFor(kResendPause)) {
+    auto response = copyset_.Mutate<proto::ApplyOperationsResponse>(proto::MetaCall::kApplyOperations,
+                                                                    request, kNoTimeout, nullptr, session);
+    const Code code = response ? Code::kOk : response.error().code();
+    const bool transient = code == Code::kIo || code == Code::kNoMemory || code == Code::kInterrupted ||
+                           code == Code::kUnavailable;
+    if (!transient || copyset_.session() != session) return response;
+    if (const MutexLock lock(mu_); stop_) return response;
+    LogWarning("failed to commit delegated operations; will retry",
+               {{"copyset", copyset_.copyset()}, {"error", response.error()}});
+  }
+}
+
+void Delegations::Send(DelegationState::Batch batch) {
+  OperationQueue& queue = state_.queue();
+  batch.request.set_return_all(return_all_);
+  if (options_.bug.Is(DelegationBug::kReturnEarly)) {
+    for (const auto& [inode, delegation] : state_.delegations()) {
+      if (delegation.phase == Phase::kDraining) batch.request.add_returned_inode_id(inode.value);
+    }
+  }
+  if (queue.taken() == queue.last()) queued_at_.reset();
+  std::vector<InodeId> leaving, deleted;
+  for (const InodeId delegation : batch.returned) {
+    std::ranges::copy(state_.records().CoveredBy(delegation),
+                      std::back_inserter(state_.Find(delegation)->granted ? leaving : deleted));
+  }
+  changed_.NotifyAll();  // The queue has space again.
+  const uint64_t session = session_;
+  mu_.Unlock();
+  // Other mounts can modify these inodes as soon as the batch commits, and no lease would be recalled.
+  std::ranges::copy_if(deleted, std::back_inserter(leaving), is_open_);
+  copyset_.leases().NotifyChanged(leaving);
+  const auto response = Transmit(batch.request, session);
+  mu_.Lock();
+
+  if (!response) {
+    const bool again = return_all_;
+    Reset(response.error(), batch.reported_operations);
+    if (again) sender_wake_.WaitUntil(mu_, Clock::System().Steady() + kResendPause);
+    return;
+  }
+  ++counters_.batches;
+  return_all_ = false;
+  const SteadyTime now = Clock::System().Steady();
+  for (const InodeId inode : batch.returned) {
+    if (const SteadyTime recalled_at = state_.Find(inode)->recalled_at; recalled_at != SteadyTime())
+      counters_.recall_time += now - recalled_at;
+  }
+  // The lease cache did not see the delegated operations.
+  const std::vector<InodeId> dropped = state_.NoteCommitted(batch, *response);
+  if (!options_.bug.Is(DelegationBug::kKeepLeaseCache)) copyset_.leases().Invalidate(dropped);
+  changed_.NotifyAll();
+}
+
+// Later operations may depend on those that were lost, so all of them go.
+void Delegations::Reset(const Status& why, size_t lost_in_flight) {
+  std::vector<InodeId> damaged;
+  const size_t lost = lost_in_flight + state_.Clear(&damaged);
+  for (const InodeId file : damaged) damaged_[file] = false;
+  any_damaged_ = !damaged_.empty();
+  discard_due_ = discarding_ = true;
+  copyset_.leases().Clear();
+  if (lost > 0 && !options_.bug.Is(DelegationBug::kHideLoss)) {
+    lost_operations_ += lost;
+    LogError("lost acknowledged operations that were not yet committed; the next fsync fails",
+             {{"copyset", copyset_.copyset()},
+              {"session", session_},
+              {"operations", lost},
+              {"files_with_lost_data", damaged.size()},
+              {"error", why}});
+  }
+  // If the leader only rejected the batch, it still records the delegations. A refused token cannot return
+  // them.
+  const bool rejected = why.code() != Code::kFenced && copyset_.session() == session_;
+  return_all_ = rejected && !return_all_;
+  if (!rejected) session_ = 0;
+  session_ended_ = deferrals_paused_ = false;
+  valid_until_ = {};
+  queued_at_.reset();
+  deferred_at_.reset();
+  changed_.NotifyAll();
+  writer_wake_.NotifyOne();
+}
+
+// ---- The data writer
+
+void Delegations::RunDataWriter() {
+  const MutexLock lock(mu_);
+  data_writer_id_ = std::this_thread::get_id();
+  OperationQueue& queue = state_.queue();
+  for (SteadyTime next_retry{}; !stop_;) {
+    const SteadyTime now = Clock::System().Steady();
+    const bool any = queue.deferred_files() > queue.stalled_files();
+    if (!any) deferred_at_.reset();
+    if (discard_due_) {
+      DiscardDamaged();
+    } else if (any && (flush_to_ > queue.LastCut() || !deferred_at_ || now >= *deferred_at_ + kDataDelay)) {
+      StoreDeferred(/*stalled=*/false);
+    } else if (queue.stalled_files() > 0 && now >= next_retry) {
+      StoreDeferred(/*stalled=*/true);
+      next_retry = Clock::System().Steady() + kStalledRetryInterval;
+    } else if (any || queue.stalled_files() > 0) {
+      writer_wake_.WaitUntil(mu_, any ? *deferred_at_ + kDataDelay : next_retry);
+    } else {
+      deferrals_paused_ = false;
+      writer_wake_.Wait(mu_);
+    }
+  }
+}
+
+void Delegations::StoreDeferred(bool stalled) {
+  OperationQueue& queue = state_.queue();
+  const std::vector<InodeId> files = queue.DeferredFiles(stalled);
+  const uint64_t through = queue.last();
+  const bool urgent = awaited_ > queue.taken();
+  if (!stalled) deferred_at_.reset();
+  mu_.Unlock();
+  std::vector<InodeId> failed = files;
+  if (const MutexLock running(handler_mu_); handler_.store) failed = handler_.store(files, urgent);
+  mu_.Lock();
+
+  std::ranges::sort(failed);
+  for (const InodeId file : files) {
+    if (std::ranges::binary_search(failed, file)) {
+      queue.NoteStalled(file);
+    } else {
+      queue.NoteStored(file, through);
+    }
+  }
+  if (queue.stalled_files() > 0) {
+    no_deferrals_until_ = Clock::System().Steady() + kPauseAfterStall;
+    LogWarning(
+        "failed to store the data of closed files; other mounts wait for their directories until a retry "
+        "succeeds",
+        {{"copyset", copyset_.copyset()}, {"files", queue.stalled_files()}});
+  }
+  // A file that was modified again after newer files were deferred ties this round to the next. That could go
+  // on forever, so the next round takes no new files.
+  deferrals_paused_ = queue.LastCut() < through;
+  flush_to_ = std::max(flush_to_, through);
+  returns_due_ = true;
+  sender_wake_.NotifyOne();
+}
+
+void Delegations::DiscardDamaged() {
+  discard_due_ = false;
+  std::vector<InodeId> files;
+  for (const auto& [file, discarded] : damaged_) {
+    if (!discarded) files.push_back(file);
+  }
+  mu_.Unlock();
+  for (const InodeId file : files) {
+    if (const MutexLock running(handler_mu_); handler_.discard) handler_.discard(file);
+    {
+      const MutexLock lock(mu_);
+      damaged_[file] = true;
+    }
+    NoteClosed(file);
+  }
+  mu_.Lock();
+  discarding_ = discard_due_;
+}
+
+}  // namespace curvefs::client

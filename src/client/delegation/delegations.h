@@ -1,0 +1,204 @@
+// Delegations runs a mount's operations locally on the directories and files that the leader of one copyset
+// has delegated to it (ADR 0042). It acquires and returns the delegations, and sends the queued operations.
+//
+//   ASSIGN_OR_RETURN(const bool local, delegations.TryMutate(mutation));
+//   if (!local) ... send the mutation as a request of its own ...
+//
+// One thread sends the batches, one at a time. Another has the data of deferred files stored.
+//
+// Thread-safe. A call that waits for the leader fails with kUnavailable after Options::timeout, after Stop(),
+// or if its caller is killed (client/request_context.h).
+#pragma once
+
+#include <atomic>
+#include <functional>
+#include <map>
+#include <optional>
+#include <vector>
+
+#include "base/injected_bug.h"
+#include "base/mutex.h"
+#include "client/delegation/delegation_policy.h"
+#include "client/delegation/delegation_state.h"
+#include "client/meta_client.h"
+#include "client/rpc/copyset_client.h"
+
+namespace curvefs::client {
+
+// Injected bugs for the mutation tests in test/sim/client.
+enum class DelegationBug {
+  kNone,
+  kReturnEarly,      // Returns a delegation before its operations and deferred data are sent.
+  kIgnoreExpiry,     // Relies on delegations although the leader may have fenced the session.
+  kOvertakeQueue,    // Sends a synchronous mutation without waiting for the queue.
+  kKeepLeaseCache,   // Does not invalidate the lease cache after a return.
+  kCutBeforeData,    // Ends a batch between a close and its deferred data.
+  kHideLoss,         // Does not report lost operations.
+  kSyncDoesNotWait,  // Sync returns before the queue is committed.
+};
+
+struct DelegationOptions {
+  bool enabled = false;               // If false, nothing is ever delegated.
+  uint64_t memory_bytes = 128 << 20;  // The limit for cached records and queued operations.
+  Duration timeout{};                 // Zero waits indefinitely.
+  InjectedBug<DelegationBug> bug{};
+};
+
+struct DelegationCounters {
+  // Current values.
+  uint64_t held = 0, queued_operations = 0, queued_bytes = 0, deferred_files = 0, cached_bytes = 0;
+  // Totals. `grants` does not count new directories.
+  uint64_t grants = 0, refusals = 0, recalls = 0, operations = 0, batches = 0, lost_operations = 0;
+  Duration recall_time{};  // From the arrival of a recall to the commit of the return, summed over all.
+
+  DelegationCounters& operator+=(const DelegationCounters& other) {
+    using C = DelegationCounters;
+    for (uint64_t C::* field :
+         {&C::held, &C::queued_operations, &C::queued_bytes, &C::deferred_files, &C::cached_bytes, &C::grants,
+          &C::refusals, &C::recalls, &C::operations, &C::batches, &C::lost_operations})
+      this->*field += other.*field;
+    recall_time += other.recall_time;
+    return *this;
+  }
+};
+
+class Delegations {
+ public:
+  // `copyset` must outlive this object. `is_open` returns whether the mount has an inode open; it is called
+  // without a lock.
+  Delegations(CopysetClient& copyset, DelegationOptions options, std::function<bool(InodeId)> is_open);
+  // Queued operations are lost; call Flush() first. Stops the copyset client if delegations are enabled.
+  ~Delegations();
+
+  // Returns true if the mutation was evaluated locally, whether it succeeded or not. Returns false if the
+  // caller must send it to the leader; all earlier operations are committed by then. Returns kFenced for a
+  // mutation of the data of a file that has lost data.
+  Result<bool> TryMutate(const DelegableMutation& mutation);
+
+  enum class ReadIf {
+    kCovered,   // A delegation covers the inode.
+    kModified,  // In addition, this mount has modified it. Otherwise the lease cache serves it as well.
+  };
+  // Returns true if `read` has run on the local records. It may run several times, under a mutex, and must
+  // tolerate that inodes other than `subject` cannot be read. Returns false if the leader's state is current.
+  Result<bool> TryRead(InodeId subject, ReadIf condition,
+                       const std::function<void(const meta::Reader&)>& read);
+
+  // These implement the methods of CoherenceClient with similar names. The first two return nullopt if no
+  // delegation covers the inode or the directory.
+  std::optional<Duration> AttrTtl(InodeId inode);
+  std::optional<Duration> NameTtl(InodeId dir, std::string_view name, InodeId inode);
+  bool Covers(InodeId inode);
+  bool DeferData(InodeId file, std::optional<uint64_t> version);
+  bool IsDataDeferred(InodeId file);
+  void SetDataHandler(DeferredDataHandler handler);
+
+  // Returns whether this mount has created the inode and the leader may not know it yet.
+  bool IsUncommitted(InodeId inode);
+  // Returns kFenced if data of the file was lost. Further writes would leave a hole in its place, so they
+  // fail until the file is closed.
+  Status CheckIntact(InodeId file);
+  // Call after an inode was closed.
+  void NoteClosed(InodeId inode);
+
+  // Starts to send all queued operations, without waiting.
+  void StartFlush();
+  // Waits until all operations so far are committed or lost.
+  Status Flush();
+  // Like Flush, but returns kIo once after operations were lost.
+  Status Sync();
+
+  // Fails the calls that are waiting. Used during shutdown, together with CopysetClient::Stop.
+  void Stop();
+  DelegationCounters counters();
+  uint64_t lost_operations() const { return lost_operations_.load(std::memory_order_relaxed); }
+
+ private:
+  using Phase = DelegationState::Phase;
+  using Attempt = DelegationState::Attempt;
+  // What one mutation has already tried, so that it tries nothing twice.
+  struct Tried {
+    absl::InlinedVector<InodeId, 4> fetched, acquired;
+    bool flushed = false;
+  };
+
+  // delegations.cc: the callers' side.
+  Result<bool> RemoveObstacle(const DelegableMutation& mutation, const Attempt& attempt, Tried* tried)
+      CURVEFS_REQUIRES(mu_);
+  Result<bool> ObtainInode(const DelegableMutation& mutation, InodeId inode, Tried* tried)
+      CURVEFS_REQUIRES(mu_);
+  Result<bool> Acquire(InodeId inode, bool regular_file) CURVEFS_REQUIRES(mu_);
+  Status Fetch(const DelegatedRecords::Range& range) CURVEFS_REQUIRES(mu_);
+  Status PrepareRequest(const DelegableMutation& mutation, const Attempt& attempt) CURVEFS_REQUIRES(mu_);
+  Status CheckIntactLocked(InodeId file) const CURVEFS_REQUIRES(mu_);
+  bool IsValid(SteadyTime now) CURVEFS_REQUIRES(mu_);
+  Status Revalidate() CURVEFS_REQUIRES(mu_);
+  Status AwaitReset() CURVEFS_REQUIRES(mu_);
+  Status AwaitSettled(InodeId delegation) CURVEFS_REQUIRES(mu_);
+  Status CheckMayAwaitData() CURVEFS_REQUIRES(mu_);
+  Status AwaitCommit() CURVEFS_REQUIRES(mu_);
+  Status Await(const std::function<bool()>& done) CURVEFS_REQUIRES(mu_);
+  Duration LeaseTtl(InodeId delegation) CURVEFS_REQUIRES(mu_);
+  bool QueueIsFull() CURVEFS_REQUIRES(mu_);
+  void NoteQueued(SteadyTime now) CURVEFS_REQUIRES(mu_);
+  void RequestFlush() CURVEFS_REQUIRES(mu_);
+  void RequestReturn(InodeId delegation) CURVEFS_REQUIRES(mu_);
+  void OnRecall(const proto::LeaseRecall& recall);
+
+  // delegation_threads.cc: the background threads.
+  void RunSender();
+  void ReturnUnneeded(SteadyTime now) CURVEFS_REQUIRES(mu_);
+  void Send(DelegationState::Batch batch) CURVEFS_REQUIRES(mu_);
+  Result<proto::ApplyOperationsResponse> Transmit(const proto::ApplyOperationsRequest& request,
+                                                  uint64_t session);
+  void Reset(const Status& why, size_t lost_in_flight) CURVEFS_REQUIRES(mu_);
+  void RunDataWriter();
+  void StoreDeferred(bool stalled) CURVEFS_REQUIRES(mu_);
+  void DiscardDamaged() CURVEFS_REQUIRES(mu_);
+
+  CopysetClient& copyset_;
+  const DelegationOptions options_;
+  const std::function<bool(InodeId)> is_open_;
+  // Lets callers skip the mutex while nothing is delegated, or no file is damaged.
+  std::atomic<bool> active_{false}, any_damaged_{false};
+  std::atomic<uint64_t> lost_operations_{0};
+
+  Mutex handler_mu_;  // Held while `handler_` runs. Acquired before `mu_`.
+  DeferredDataHandler handler_ CURVEFS_GUARDED_BY(handler_mu_);
+
+  Mutex mu_;  // Not held during RPCs. Acquired before the mutexes of the CopysetClient and its LeaseCache.
+  CondVar changed_, sender_wake_, writer_wake_;
+  DelegationState state_ CURVEFS_GUARDED_BY(mu_);
+  DelegationPolicy policy_ CURVEFS_GUARDED_BY(mu_);
+  bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
+
+  uint64_t session_ CURVEFS_GUARDED_BY(mu_) = 0;  // The session that holds the delegations.
+  Duration validity_ CURVEFS_GUARDED_BY(mu_){};
+  SteadyTime valid_until_ CURVEFS_GUARDED_BY(mu_){};
+  bool session_ended_ CURVEFS_GUARDED_BY(mu_) = false;  // The sender must reset the state.
+  bool return_all_ CURVEFS_GUARDED_BY(mu_) =
+      false;  // The leader still records delegations from before a reset.
+  uint64_t losses_reported_ CURVEFS_GUARDED_BY(mu_) = 0;
+
+  uint64_t flush_to_ CURVEFS_GUARDED_BY(mu_) = 0;  // Entries up to this position are sent without delay.
+  uint64_t awaited_ CURVEFS_GUARDED_BY(mu_) = 0;   // A caller or another mount is waiting for this position.
+  bool returns_due_ CURVEFS_GUARDED_BY(mu_) = false;
+  // When the oldest unsent entry and the oldest unstored deferral were added. Nullopt if there is none.
+  std::optional<SteadyTime> queued_at_ CURVEFS_GUARDED_BY(mu_), deferred_at_ CURVEFS_GUARDED_BY(mu_);
+  SteadyTime mutated_at_ CURVEFS_GUARDED_BY(mu_){};
+
+  bool has_handler_ CURVEFS_GUARDED_BY(mu_) = false;
+  bool deferrals_paused_ CURVEFS_GUARDED_BY(mu_) = false;  // Until a batch can end somewhere.
+  SteadyTime no_deferrals_until_ CURVEFS_GUARDED_BY(mu_){};
+  // Files that have lost data, and whether their remaining dirty data has been discarded.
+  std::map<InodeId, bool> damaged_ CURVEFS_GUARDED_BY(mu_);
+  bool discard_due_ CURVEFS_GUARDED_BY(mu_) = false;
+  bool discarding_ CURVEFS_GUARDED_BY(mu_) =
+      false;  // From a reset until the data writer has caught up with it.
+
+  DelegationCounters counters_ CURVEFS_GUARDED_BY(mu_);
+  std::thread::id data_writer_id_ CURVEFS_GUARDED_BY(mu_);
+  Thread sender_, data_writer_;
+};
+
+}  // namespace curvefs::client

@@ -1,0 +1,136 @@
+#include "fuse/kernel_names.h"
+
+#include <algorithm>
+
+#include "fuse/kernel_attributes.h"
+
+namespace curvefs::fuse {
+namespace {
+
+// Abseil's own string_view is not the standard one in every build.
+absl::string_view AsKey(std::string_view name) {
+  return {name.data(), name.size()};
+}
+
+}  // namespace
+
+void KernelNames::Record(InodeId dir, std::string_view name, SteadyTime until) {
+  Directory& directory = directories_[dir];
+  const auto [entry, added] = directory.expiry.try_emplace(AsKey(name), until);
+  names_ += added;
+  for (SteadyTime* time : {&entry->second, &directory.last_expiry, &last_expiry_})
+    *time = std::max(*time, until);
+}
+
+SteadyTime KernelNames::ExpiryOf(InodeId dir, std::string_view name) const {
+  const auto directory = directories_.find(dir);
+  if (directory == directories_.end()) return {};
+  const auto entry = directory->second.expiry.find(AsKey(name));
+  return entry == directory->second.expiry.end() ? SteadyTime() : entry->second;
+}
+
+void KernelNames::Prune(SteadyTime now) {
+  names_ = 0;
+  for (auto it = directories_.begin(); it != directories_.end();) {
+    Directory& directory = it->second;
+    absl::erase_if(directory.expiry, [&](const auto& entry) { return entry.second < now; });
+    names_ += directory.expiry.size();
+    if (directory.expiry.empty() && directory.contended_until < now) {
+      directories_.erase(it++);
+    } else {
+      ++it;
+    }
+  }
+  prune_at_ = std::max<size_t>(4096, 2 * names_);
+}
+
+Duration KernelNames::GrantTtl(uint64_t begun, InodeId dir, std::string_view name, Duration hold) {
+  const Duration time = KernelTtl(hold);
+  if (time == Duration()) return {};
+  const SteadyTime now = clock_.Steady();
+  const MutexLock lock(mu_);
+  if (stop_ || all_ > begun || slots_[SlotOf(dir)] > begun) return {};
+  if (const auto found = directories_.find(dir);
+      found != directories_.end() && now < found->second.contended_until)
+    return {};
+  if (names_ >= prune_at_) Prune(now);
+  Record(dir, name, now + time + kKernelTtlMargin);
+  return time;
+}
+
+bool KernelNames::Recall(const client::NameRecall& recall, std::function<void()> done) {
+  const SteadyTime now = clock_.Steady();
+  const MutexLock lock(mu_);
+  const uint64_t sequence = sequence_.load(std::memory_order_relaxed) + 1;
+  if (recall.all) all_ = sequence;
+  bool must_expire = recall.all && last_expiry_ >= now;
+  for (const InodeId dir : recall.directories) {
+    slots_[SlotOf(dir)] = sequence;
+    const auto found = directories_.find(dir);
+    must_expire |= found != directories_.end() && found->second.last_expiry >= now;
+  }
+  Job job;
+  for (const auto& [dir, name] : recall.names) {
+    slots_[SlotOf(dir)] = sequence;
+    const auto found = directories_.find(dir);
+    if (found == directories_.end()) continue;
+    const bool cached = ExpiryOf(dir, name) >= now;
+    if (cached) job.names.emplace_back(dir, name);
+    if (cached || now < found->second.contended_until) found->second.contended_until = now + kContendedTime;
+  }
+  sequence_.store(sequence, std::memory_order_release);
+  if (must_expire || job.names.empty()) return !must_expire;
+  job.done = std::move(done);
+  Post(std::move(job));
+  return false;
+}
+
+bool KernelNames::NoteMove(InodeId dir, std::string_view name, InodeId new_dir, std::string_view new_name) {
+  const MutexLock lock(mu_);
+  const SteadyTime until = ExpiryOf(dir, name);
+  if (until < clock_.Steady()) return false;
+  Record(new_dir, new_name, until);
+  return true;
+}
+
+void KernelNames::Expire(InodeId dir, std::string_view name) {
+  const MutexLock lock(mu_);
+  Post({.names = {{dir, std::string(name)}}, .expire_only = true});
+}
+
+void KernelNames::Post(Job job) {
+  if (stop_) return;
+  if (!std::exchange(started_, true)) thread_ = Thread([this] { Run(); });
+  jobs_.push_back(std::move(job));
+  wake_.NotifyOne();
+}
+
+// A name stays recorded until it expires, even after its invalidation. A reply that granted it may still be
+// on its way to the kernel, or a concurrent rename may have moved the dentry here.
+void KernelNames::Run() {
+  RelockableMutexLock lock(mu_);
+  for (;;) {
+    while (!stop_ && jobs_.empty()) wake_.Wait(mu_);
+    if (stop_) return;
+    Job job = std::move(jobs_.front());
+    jobs_.pop_front();
+    const SteadyTime now = clock_.Steady();
+    std::erase_if(job.names, [&](const auto& name)
+                                 CURVEFS_REQUIRES(mu_) { return ExpiryOf(name.first, name.second) < now; });
+    lock.Unlock();
+    for (const auto& [dir, name] : job.names) invalidate_(dir, name, job.expire_only);
+    if (job.done) job.done();
+    lock.Lock();
+  }
+}
+
+void KernelNames::Stop() {
+  {
+    const MutexLock lock(mu_);
+    stop_ = true;
+    wake_.NotifyAll();
+  }
+  thread_.Join();
+}
+
+}  // namespace curvefs::fuse

@@ -1,0 +1,95 @@
+// KernelNames tracks which names of a shared file system the kernel has cached, and until when (ADR 0023).
+//
+// A reply lets the kernel cache a name for as long as the mount's lease on it lasts. Before another mount
+// changes the name, the lease is recalled, and the dentry is invalidated before the recall is acknowledged.
+// Invalidation needs the lock of the directory, which a process that waits for that very mount may hold. It
+// therefore runs on a separate thread. If it takes too long, the dentry and the lease simply expire.
+//
+// Names that do not change are never invalidated, because that would detach mounts below them and break
+// getcwd(2). A recall of a whole directory waits until its dentries have expired. Thread-safe.
+#pragma once
+
+#include <absl/container/flat_hash_map.h>
+
+#include <array>
+#include <atomic>
+#include <deque>
+#include <functional>
+#include <string>
+#include <string_view>
+
+#include "base/clock.h"
+#include "base/ids.h"
+#include "base/mutex.h"
+#include "client/meta_client.h"
+
+namespace curvefs::fuse {
+
+class KernelNames {
+ public:
+  // After another mount has changed a cached name, the directory's names are not cached for this long.
+  static constexpr Duration kContendedTime = std::chrono::seconds(2);
+
+  // Invalidates a dentry in the kernel, and may block. With `expire_only`, the kernel keeps the dentry but
+  // looks it up again before its next use.
+  using Invalidator = std::function<void(InodeId dir, std::string_view name, bool expire_only)>;
+
+  explicit KernelNames(Invalidator invalidate, const Clock& clock = Clock::System())
+      : invalidate_(std::move(invalidate)), clock_(clock) {}
+  ~KernelNames() { Stop(); }
+
+  // Call at the start of a request, before reading anything for its reply.
+  uint64_t Begin() const { return sequence_.load(std::memory_order_acquire); }
+  // Returns how long the kernel may cache the name. `begun` is the request's result of Begin(), and `hold` is
+  // the result of Vfs::NameTtl().
+  Duration GrantTtl(uint64_t begun, InodeId dir, std::string_view name, Duration hold);
+
+  // Implements client::AttributeWatcher::names_recalled.
+  bool Recall(const client::NameRecall& recall, std::function<void()> done);
+
+  // Call before a rename through this mount, because the kernel moves the dentry together with its timeout.
+  // Returns whether the dentry is cached.
+  bool NoteMove(InodeId dir, std::string_view name, InodeId new_dir, std::string_view new_name);
+  // Makes the kernel look the name up again soon. Does not wait.
+  void Expire(InodeId dir, std::string_view name);
+
+  // Joins the thread, which unblocks at the latest when the FUSE connection ends. Idempotent.
+  void Stop();
+
+ private:
+  struct Directory {
+    absl::flat_hash_map<std::string, SteadyTime> expiry;
+    SteadyTime last_expiry{};
+    SteadyTime contended_until{};
+  };
+  struct Job {
+    std::vector<std::pair<InodeId, std::string>> names;
+    bool expire_only = false;
+    std::function<void()> done;
+  };
+
+  static size_t SlotOf(InodeId dir) { return dir.value * 0x9E3779B97F4A7C15U >> 53; }
+  void Record(InodeId dir, std::string_view name, SteadyTime until) CURVEFS_REQUIRES(mu_);
+  SteadyTime ExpiryOf(InodeId dir, std::string_view name) const CURVEFS_REQUIRES(mu_);
+  void Prune(SteadyTime now) CURVEFS_REQUIRES(mu_);
+  void Post(Job job) CURVEFS_REQUIRES(mu_);
+  void Run();
+
+  const Invalidator invalidate_;
+  const Clock& clock_;
+  std::atomic<uint64_t> sequence_{1};  // Counts recalls. Written under `mu_`.
+  Mutex mu_;
+  // The value of `sequence_` at the last recall of all names, and of a directory in each hash slot.
+  uint64_t all_ CURVEFS_GUARDED_BY(mu_) = 0;
+  std::array<uint64_t, 2048> slots_ CURVEFS_GUARDED_BY(mu_){};
+  absl::flat_hash_map<InodeId, Directory> directories_ CURVEFS_GUARDED_BY(mu_);
+  SteadyTime last_expiry_ CURVEFS_GUARDED_BY(mu_){};
+  size_t names_ CURVEFS_GUARDED_BY(mu_) = 0;
+  size_t prune_at_ CURVEFS_GUARDED_BY(mu_) = 4096;  // Expired names are removed at this number.
+  CondVar wake_;
+  std::deque<Job> jobs_ CURVEFS_GUARDED_BY(mu_);
+  bool started_ CURVEFS_GUARDED_BY(mu_) = false, stop_ CURVEFS_GUARDED_BY(mu_) = false;
+  Thread thread_;  // Started on first use, under `mu_`.
+};
+
+}  // namespace curvefs::fuse

@@ -1,0 +1,237 @@
+#include "metaserver/handlers/delegations.h"
+
+#include "base/limits.h"
+#include "meta/keys.h"
+#include "meta/ops/operations.h"
+#include "metaserver/handlers/handler_call.h"
+#include "metaserver/handlers/inodes.h"
+#include "proto/meta_methods.h"
+
+namespace curvefs::metaserver::calls {
+namespace {
+
+constexpr size_t kMaxDelegatedRangeBytes = 256 << 10;
+
+Status CheckRecallable(const MetaTarget& target, const proto::RequestHeader& header) {
+  if (header.session_id() != 0 && target.link) return {};
+  return {Code::kInvalid, "delegations require a session on the native RPC transport, not gRPC"};
+}
+
+void EncodeAccountOf(PartitionId partition, const meta::DelegationAccount& account,
+                     proto::DelegationAccount* out) {
+  out->set_partition_id(partition.value);
+  out->set_record(meta::EncodeAccount(account));
+}
+
+// ---- Reading
+
+bool CoversForSession(const MetaTarget& target, uint64_t session, const meta::Inode& inode) {
+  const auto* entry = target.copyset->delegations().table().FindCovering(target.fs, inode);
+  return entry != nullptr && entry->session == session;
+}
+
+// Reads records of an inode that is delegated to the session. They change only through its own requests.
+Status ReadRange(const MetaTarget& target, const meta::Reader& reader, uint64_t session,
+                 std::string_view begin, std::string_view end, proto::DelegatedRange* out) {
+  const InodeId owner = meta::OwnerOfKey(target.fs, begin);
+  if (!owner || begin >= end || end > kv::PrefixEnd(begin.substr(0, meta::kInodePrefix)))
+    return {Code::kInvalid, "invalid key range: it must lie within one record kind of one inode"};
+  const auto inode = reader.GetInode(owner);
+  if (!inode && inode.error().code() != Code::kNotFound) return inode.error();
+  if (!inode || !CoversForSession(target, session, *inode))
+    return {Code::kStale, "no delegation of the session covers the inode"};
+
+  out->set_begin(begin.data(), begin.size());
+  out->set_end(end.data(), end.size());
+  kv::WriteBatch records;
+  RETURN_IF_ERROR(reader.view().Scan(begin, end, [&](std::string_view key, std::string_view value) {
+    if (records.encoded().size() >= kMaxDelegatedRangeBytes) {
+      out->set_end(key.data(), key.size());
+      return false;
+    }
+    records.Set(key, value);
+    if (meta::KindOfKey(key) != meta::KeyKind::kDentry) return true;
+    // The inode is only a prefetch. If it cannot be read, the client gets the error when it needs it.
+    const auto child = reader.GetInode(meta::DecodeDentry(value).value_or(meta::Dentry()).inode);
+    if (child && !child->is_dir() && CoversForSession(target, session, *child))
+      records.Set(meta::InodeKey(target.fs, child->id), meta::EncodeInode(*child));
+    return true;
+  }));
+  out->set_records(std::string(records.encoded()));
+  return {};
+}
+
+Status ServeReadDelegated(const MetaTarget& target, const meta::Reader& reader,
+                          const proto::ReadDelegatedRequest& in, proto::ReadDelegatedResponse* out) {
+  RETURN_IF_ERROR(TouchSession(target, in.header()));
+  return ReadRange(target, reader, in.header().session_id(), in.begin(), in.end(), out->mutable_range());
+}
+
+// The records are added after the commit, so that they do not pass through the log and the reply cache.
+std::string WithFirstRecords(const MetaTarget& target, const proto::AcquireDelegationRequest& in,
+                             std::string encoded) {
+  proto::AcquireDelegationResponse response;
+  if (!response.ParseFromString(encoded) || response.header().status() != proto::OK) return encoded;
+  for (const meta::KeyKind kind :
+       {meta::KeyKind::kInode, in.regular_file() ? meta::KeyKind::kXattr : meta::KeyKind::kDentry}) {
+    const std::string begin = meta::InodePrefix(target.fs, kind, InodeId(in.inode_id()));
+    const Status read = ReadRange(target, target.copyset->AppliedState(target.fs), in.header().session_id(),
+                                  begin, kv::PrefixEnd(begin), response.add_range());
+    if (!read.ok()) return encoded;  // The client requests them separately.
+  }
+  return response.SerializeAsString();
+}
+
+// ---- Delegated operations
+
+// Evaluates the operations of one ApplyOperations request.
+class DelegatedBatch {
+ public:
+  DelegatedBatch(const MetaTarget& target, meta::Txn& txn, uint64_t session)
+      : target_(target),
+        txn_(txn),
+        session_(session),
+        records_(target.copyset->delegations(), txn, session) {}
+
+  Status Apply(const proto::ApplyOperationsRequest& in, proto::ApplyOperationsResponse* out) {
+    if (static_cast<size_t>(in.operation_size()) > kMaxDelegatedOperations)
+      return TooManyItems("operations", kMaxDelegatedOperations);
+    if (static_cast<size_t>(in.returned_inode_id_size()) > kMaxSessionDelegations)
+      return TooManyItems("delegations", kMaxSessionDelegations);
+    for (const auto& operation : in.operation()) {
+      const InodeId new_inode(operation.new_inode_id());
+      if (new_inode) RETURN_IF_ERROR(records_.ConsumeInodeId(new_inode));
+      txn_.BeginDelegatedOperation(Timestamp{operation.time_ns()}, new_inode);
+      RETURN_IF_ERROR(Evaluate(static_cast<proto::MetaCall>(operation.method()), operation.request()));
+      if (txn_.moves_directory()) return {Code::kInvalid, "a directory cannot be moved under a delegation"};
+    }
+    txn_.EnforceQuotas();  // A deletion must not exempt the other operations.
+
+    for (const auto& charge : in.charge())
+      RETURN_IF_ERROR(records_.Charge(PartitionId(charge.partition_id()), {charge.bytes(), charge.inodes()}));
+    for (const uint64_t inode : in.returned_inode_id()) RETURN_IF_ERROR(records_.Return(InodeId(inode)));
+    if (in.return_all()) RETURN_IF_ERROR(records_.ReturnAll());
+    ASSIGN_OR_RETURN(const auto accounts, records_.Finish());
+    for (const auto& [partition, account] : accounts) EncodeAccountOf(partition, account, out->add_account());
+    return {};
+  }
+
+ private:
+  template <typename Request>
+  Status ParseAndAuthorize(std::string_view bytes, Request* request) {
+    RETURN_IF_ERROR(proto::ParseRequest(bytes, request));
+    return ConfineOperation(target_, txn_, session_, request, &subtree_);
+  }
+
+  Status Evaluate(proto::MetaCall method, std::string_view bytes) {
+    if (method == proto::MetaCall::kAppendChunks) return EvaluateAppend(bytes);
+    if (method == proto::MetaCall::kReplaceChunks) {
+      // A compaction that is skipped leaves the data unchanged.
+      proto::ReplaceChunksRequest request;
+      proto::ReplaceChunksResponse response;
+      RETURN_IF_ERROR(ParseAndAuthorize(bytes, &request));
+      return ReplaceChunks(txn_, request, &response);
+    }
+    std::optional<Status> status;
+    meta::ForEachOpType([&]<typename Op>() {
+      if constexpr (proto::HasRpc<Op> && meta::kIsMutation<Op>) {
+        if (method == proto::OpRpc<Op>::kCall) status = EvaluateOp<Op>(bytes);
+      }
+    });
+    return status ? *std::move(status) : Status(Code::kInvalid, "this method cannot run under a delegation");
+  }
+
+  template <typename Op>
+  Status EvaluateOp(std::string_view bytes) {
+    using Rpc = proto::OpRpc<Op>;
+    typename Rpc::Request request;
+    RETURN_IF_ERROR(ParseAndAuthorize(bytes, &request));
+    RETURN_IF_ERROR(Rpc::Validate(request));
+    Op op = Rpc::DecodeRequest(request);
+    if constexpr (requires { op.trash; }) op.trash = InodeId();  // A move to the trash is never delegated.
+    ASSIGN_OR_RETURN(const auto reply, op.Evaluate(txn_));
+    if constexpr (std::is_same_v<Op, meta::CreateOp>) {
+      if (reply.is_dir()) return records_.GrantNewDirectory(reply);
+    }
+    return {};
+  }
+
+  Status EvaluateAppend(std::string_view bytes) {
+    proto::AppendChunksRequest request;
+    proto::AppendChunksResponse response;
+    RETURN_IF_ERROR(ParseAndAuthorize(bytes, &request));
+    RETURN_IF_ERROR(AppendChunks(txn_, request, &response));
+    for (const auto& file : response.file()) {
+      // The holder may have deleted the file, and the leader purged it, before its data was stored.
+      if (file.status() != proto::OK && file.status() != proto::NOT_FOUND) return FromWire(file.status());
+    }
+    return {};
+  }
+
+  const MetaTarget& target_;
+  meta::Txn& txn_;
+  const uint64_t session_;
+  DelegationTxn records_;
+  std::optional<meta::Subtree> subtree_;
+};
+
+}  // namespace
+
+void AcquireDelegation(const MetaTarget& at, std::string_view bytes, ReplyCallback reply) {
+  MetaTarget target = at;
+  auto request = Decode<proto::AcquireDelegationRequest>(target, bytes, reply);
+  if (!request) return;
+  const uint64_t session = request->header().session_id();
+  const InodeRef ref{target.fs, InodeId(request->inode_id())};
+  if (Status s = CheckRecallable(target, request->header()); !s.ok()) return reply(FailureOf(target, s));
+  // A refusal needs no commit. It is safe even for a retry, because the leader recalls any delegation that
+  // the client does not know about.
+  if (target.group->leads() &&
+      CheckInSubtree(target, target.copyset->ProposedState(ref.fs), request.get()).ok()) {
+    const auto inode = target.copyset->delegations().CheckGrantable(ref, request->regular_file(), session);
+    if (!inode && inode.error().code() == Code::kBusy) return reply(FailureOf(target, inode.error()));
+  }
+
+  auto grant = [target, ref, session](meta::Txn& txn, const proto::AcquireDelegationRequest& in,
+                                      proto::AcquireDelegationResponse* out) -> Status {
+    DelegationManager& manager = target.copyset->delegations();
+    ASSIGN_OR_RETURN(const meta::Inode inode, manager.CheckGrantable(ref, in.regular_file(), session));
+    proto::GetUsageRequest any;
+    ASSIGN_OR_RETURN(const InodeId subtree, Confine(target, txn, session, &any));
+    DelegationTxn records(manager, txn, session);
+    ASSIGN_OR_RETURN(const meta::Delegation delegation, records.Grant(inode, subtree));
+    ASSIGN_OR_RETURN(const auto accounts, records.Finish());
+    manager.table().SetLink(session, target.link, /*create=*/true);
+    EncodeAccountOf(PartitionOf(inode.id), accounts.at(PartitionOf(inode.id)), out->mutable_account());
+    out->set_valid_ms(static_cast<uint32_t>(manager.validity() / std::chrono::milliseconds(1)));
+    out->set_under_quota(delegation.under_quota);
+    out->set_hash_seed(txn.fs().hash_seed);
+    out->set_chunk_size(txn.fs().chunk_size);
+    out->set_encrypted(txn.fs().encrypted);
+    return {};
+  };
+  auto add_records = [target, request, reply = std::move(reply)](std::string encoded) {
+    reply(WithFirstRecords(target, *request, std::move(encoded)));
+  };
+  RunMutation<proto::AcquireDelegationRequest, proto::AcquireDelegationResponse>(
+      grant, at, bytes, std::move(add_records), kHolderRequest);
+}
+
+void ReadDelegated(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+  RunAtLeader(&ServeReadDelegated, target, bytes, std::move(reply), kControlRequest);
+}
+
+void ApplyOperations(const MetaTarget& at, std::string_view bytes, ReplyCallback reply) {
+  auto apply = [at](meta::Txn& txn, const proto::ApplyOperationsRequest& in,
+                    proto::ApplyOperationsResponse* out) -> Status {
+    MetaTarget target = at;
+    target.fs = txn.fs().fs;
+    RETURN_IF_ERROR(CheckRecallable(target, in.header()));
+    target.copyset->delegations().table().SetLink(in.header().session_id(), target.link, /*create=*/false);
+    return DelegatedBatch(target, txn, in.header().session_id()).Apply(in, out);
+  };
+  RunMutation<proto::ApplyOperationsRequest, proto::ApplyOperationsResponse>(
+      apply, at, bytes, std::move(reply), kHolderRequest);
+}
+
+}  // namespace curvefs::metaserver::calls

@@ -1,0 +1,172 @@
+#include "metaserver/handlers/repair.h"
+
+#include <algorithm>
+#include <chrono>
+
+#include "base/bytes.h"
+#include "base/limits.h"
+#include "meta/keys.h"
+#include "meta/well_formed.h"
+#include "metaserver/handlers/handler_call.h"
+
+namespace curvefs::metaserver::calls {
+namespace {
+
+constexpr int kMaxRanges = 100;
+
+// ---- Writing
+
+// The holder may write the namespace, attributes and extents, but not sessions, transactions or quotas.
+bool MayWrite(meta::KeyKind kind) {
+  switch (kind) {
+    case meta::KeyKind::kInode:
+    case meta::KeyKind::kDentry:
+    case meta::KeyKind::kChunk:
+    case meta::KeyKind::kXattr:
+    case meta::KeyKind::kOrphan:
+    case meta::KeyKind::kFree:
+    case meta::KeyKind::kRefs:
+    case meta::KeyKind::kLink:
+    case meta::KeyKind::kShared:
+    case meta::KeyKind::kPartition:
+      return true;
+    default:
+      return false;
+  }
+}
+
+// The holder may write to any partition of the file system in this copyset.
+bool MayWriteIn(const meta::Txn& txn, std::string_view key) {
+  if (key.size() < meta::kKeyHeader || GetBe(key.data(), 4) != txn.fs().fs.value) return false;
+  const PartitionId partition = meta::PartitionOfKey(key);
+  std::string counters;
+  return partition == PartitionId(0) ||
+         txn.view().Get(meta::PartitionKey(txn.fs().fs, partition), &counters).ok();
+}
+
+// Applies one record. Orphans and freed objects are registered as if the operation had been evaluated here.
+Status WriteOne(meta::Txn& txn, kv::RecordType type, std::string_view key, std::string_view value) {
+  meta::ParsedKey parsed;
+  const bool known = meta::ParseKey(key, &parsed);
+  const bool removable = type == kv::RecordType::kDel && (!known || parsed.kind == meta::KeyKind::kQuota);
+  if (!MayWriteIn(txn, key) || (!removable && (!known || !MayWrite(parsed.kind))))
+    return {Code::kInvalid, "the repair lock does not allow writing this record"};
+  if (type == kv::RecordType::kDel) {
+    txn.Del(key);
+  } else if (!meta::IsWellFormed(parsed, value)) {
+    return {Code::kInvalid, "malformed record in WriteRecords"};
+  } else if (parsed.kind == meta::KeyKind::kChunk) {
+    ASSIGN_OR_RETURN(const meta::ChunkRecord record, meta::DecodeChunk(parsed.inode, parsed.sequence, value));
+    RETURN_IF_ERROR(meta::CheckNoPlaintext(txn.fs(), record));
+    txn.Set(key, std::string(value));
+  } else if (parsed.kind == meta::KeyKind::kOrphan) {
+    txn.PutOrphan(parsed.inode);
+  } else if (parsed.kind == meta::KeyKind::kFree) {
+    ASSIGN_OR_RETURN(const meta::FreeObject object, meta::DecodeFreeObject(parsed.object_id, value));
+    txn.PutFreed({object.object_id, object.block, object.compaction, object.inode});
+  } else {
+    txn.Set(key, std::string(value));
+  }
+  return {};
+}
+
+Status WriteAll(meta::Txn& txn, std::string_view records) {
+  ASSIGN_OR_RETURN(const uint32_t count, kv::WriteBatch::Verify(records));
+  if (count > kMaxBatchRecords) return TooManyItems("records", kMaxBatchRecords);
+  Status failure;
+  kv::WriteBatch::ForEachTrusted(records,
+                                 [&](kv::RecordType type, std::string_view key, std::string_view value) {
+                                   if (failure.ok()) failure = WriteOne(txn, type, key, value);
+                                 });
+  return failure;
+}
+
+// Reloads the repair locks from the replicated state when the mutation completes, then sends the response.
+ReplyCallback ThenRefresh(const MetaTarget& target, ReplyCallback reply, uint64_t taken_by = 0) {
+  return [target, taken_by, reply = std::move(reply)](std::string bytes) {
+    target.copyset->repair_locks().Refresh(taken_by);
+    reply(std::move(bytes));
+  };
+}
+
+// ---- Reading
+
+class RangeReader {
+ public:
+  RangeReader(const meta::Reader& reader, proto::ReadRecordsResponse* out) : reader_(reader), out_(out) {}
+
+  Status Read(const proto::ReadRecordsRequest::Range& range) {
+    const FsId fs = reader_.fs().fs;
+    if (range.begin().size() < meta::kKeyHeader || range.begin() >= range.end() ||
+        range.end() > kv::PrefixEnd(range.begin().substr(0, meta::kKeyHeader)) ||
+        range.begin().substr(0, 4) !=
+            meta::KindPrefix(fs, PartitionId(0), meta::KeyKind::kInode).substr(0, 4))
+      return {Code::kInvalid, "invalid key range: it must lie within one record kind of this file system"};
+    auto* part = out_->add_part();
+    part->set_until(range.end());
+    return reader_.view().Scan(range.begin(), range.end(), [&](std::string_view key, std::string_view value) {
+      if (bytes_ >= kMaxListedBytes) {
+        part->set_until(key.data(), key.size());
+        return false;
+      }
+      auto* pair = part->add_pair();
+      pair->set_key(key.data(), key.size());
+      pair->set_value(value.data(), value.size());
+      bytes_ += key.size() + value.size();
+      return true;
+    });
+  }
+
+ private:
+  const meta::Reader& reader_;
+  proto::ReadRecordsResponse* out_;
+  size_t bytes_ = 0;
+};
+
+Status ServeReadRecords(const MetaTarget& target, const meta::Reader& reader,
+                        const proto::ReadRecordsRequest& in, proto::ReadRecordsResponse* out) {
+  const uint64_t session = in.header().session_id();
+  RETURN_IF_ERROR(TouchSession(target, in.header()));
+  if (!target.copyset->repair_locks().IsHolder(target.fs, session))
+    return {Code::kStale, "the session does not hold the repair lock"};
+  if (in.range_size() > kMaxRanges) return TooManyItems("ranges", kMaxRanges);
+  RangeReader ranges(reader, out);
+  for (const auto& range : in.range()) RETURN_IF_ERROR(ranges.Read(range));
+  return {};
+}
+
+}  // namespace
+
+void LockForRepair(const MetaTarget& at, std::string_view bytes, ReplyCallback reply) {
+  MetaTarget target = at;
+  auto request = Decode<proto::LockForRepairRequest>(target, bytes, reply);
+  if (!request) return;
+  const uint64_t session = request->header().session_id();
+  if (Status s = target.copyset->repair_locks().Acquire(target.fs, session); !s.ok())
+    return reply(FailureOf(target, s));
+  auto take = [session](meta::Txn& txn, const proto::LockForRepairRequest&, proto::LockForRepairResponse*) {
+    return meta::SetRepairLock(txn, session, txn.fs().fs);
+  };
+  RunMutation<proto::LockForRepairRequest, proto::LockForRepairResponse>(
+      take, at, bytes, ThenRefresh(target, std::move(reply), session), kControlRequest);
+}
+
+void WriteRecords(const MetaTarget& at, std::string_view bytes, ReplyCallback reply) {
+  auto write = [copyset = at.copyset](meta::Txn& txn, const proto::WriteRecordsRequest& in,
+                                      proto::WriteRecordsResponse*) -> Status {
+    const uint64_t session = in.header().session_id();
+    const FsId fs = txn.fs().fs;
+    if (!copyset->repair_locks().IsHolder(fs, session))
+      return {Code::kStale, "the session does not hold the repair lock"};
+    RETURN_IF_ERROR(WriteAll(txn, in.records()));
+    return in.unlock() ? meta::SetRepairLock(txn, session, FsId()) : Status();
+  };
+  RunMutation<proto::WriteRecordsRequest, proto::WriteRecordsResponse>(
+      write, at, bytes, ThenRefresh(at, std::move(reply)), kControlRequest);
+}
+
+void ReadRecords(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+  RunAtLeader(&ServeReadRecords, target, bytes, std::move(reply), kControlRequest);
+}
+
+}  // namespace curvefs::metaserver::calls
