@@ -17,7 +17,7 @@ Duration KernelAttributes::GrantTtl(uint64_t begun, InodeId inode, Duration hold
   if (time == Duration()) return Duration();
   const SteadyTime now = clock_.Steady();
   MutexLock lock(mu_);
-  if (all_ > begun || slots_[SlotOf(inode)] > begun) return Duration();
+  if (invalidations_.InvalidatedSince(begun, inode)) return Duration();
   if (attr_expiry_.size() >= prune_at_) {
     std::erase_if(attr_expiry_, [&](const auto& given) { return given.second < now; });
     prune_at_ = std::max<size_t>(1024, 2 * attr_expiry_.size());
@@ -32,22 +32,20 @@ void KernelAttributes::Invalidate(std::span<const InodeId> inodes) {
   const SteadyTime now = clock_.Steady();
   {
     MutexLock lock(mu_);
-    const uint64_t sequence = sequence_.load(std::memory_order_relaxed) + 1;
     if (inodes.empty()) {
-      all_ = sequence;
+      invalidations_.AddAll();
       for (const auto& [inode, until] : attr_expiry_) {
         if (until >= now) cached.push_back(inode);
       }
       attr_expiry_.clear();
     }
     for (const InodeId inode : inodes) {
-      slots_[SlotOf(inode)] = sequence;
+      invalidations_.Add(inode);
       auto given = attr_expiry_.find(inode);
       if (given == attr_expiry_.end()) continue;
       if (given->second >= now) cached.push_back(inode);
       attr_expiry_.erase(given);
     }
-    sequence_.store(sequence, std::memory_order_release);
   }
   std::erase_if(cached, invalidate_);
   for (int retry = 0; retry < kInvalidateRetries && !cached.empty(); ++retry) {

@@ -6,8 +6,6 @@
 // does not cache a reply that was in flight at that time.
 #pragma once
 
-#include <array>
-#include <atomic>
 #include <cstdint>
 #include <functional>
 #include <span>
@@ -17,6 +15,7 @@
 #include "base/clock.h"
 #include "base/ids.h"
 #include "base/mutex.h"
+#include "fuse/invalidation_log.h"
 
 namespace curvefs::fuse {
 
@@ -41,7 +40,7 @@ class KernelAttributes {
       : invalidate_(std::move(invalidate)), clock_(clock) {}
 
   // Call at the start of a request, before reading anything for its reply.
-  uint64_t Begin() const { return sequence_.load(std::memory_order_acquire); }
+  uint64_t Begin() const { return invalidations_.Begin(); }
   // Returns how long the kernel may cache the inode's attributes. `begun` is the request's result of Begin(),
   // and `hold` is the result of Vfs::AttrTtl().
   Duration GrantTtl(uint64_t begun, InodeId inode, Duration hold);
@@ -50,15 +49,10 @@ class KernelAttributes {
   void Invalidate(std::span<const InodeId> inodes);
 
  private:
-  static size_t SlotOf(InodeId inode) { return inode.value * 0x9E3779B97F4A7C15U >> 53; }
-
   const Invalidator invalidate_;
   const Clock& clock_;
-  std::atomic<uint64_t> sequence_{1};  // Counts invalidations. Written under `mu_`.
   Mutex mu_;
-  // The value of `sequence_` at the last invalidation of all inodes, and of an inode in each hash slot.
-  uint64_t all_ CURVEFS_GUARDED_BY(mu_) = 0;
-  std::array<uint64_t, 2048> slots_ CURVEFS_GUARDED_BY(mu_){};
+  InvalidationLog invalidations_;  // Guarded by `mu_`, except for Begin().
   std::unordered_map<InodeId, SteadyTime> attr_expiry_ CURVEFS_GUARDED_BY(mu_);
   size_t prune_at_ CURVEFS_GUARDED_BY(mu_) = 1024;  // Expired entries are removed at this size.
 };

@@ -49,7 +49,7 @@ Duration KernelNames::GrantTtl(uint64_t begun, InodeId dir, std::string_view nam
   if (time == Duration()) return {};
   const SteadyTime now = clock_.Steady();
   const MutexLock lock(mu_);
-  if (stop_ || all_ > begun || slots_[SlotOf(dir)] > begun) return {};
+  if (stop_ || invalidations_.InvalidatedSince(begun, dir)) return {};
   if (const auto found = directories_.find(dir);
       found != directories_.end() && now < found->second.contended_until)
     return {};
@@ -61,24 +61,22 @@ Duration KernelNames::GrantTtl(uint64_t begun, InodeId dir, std::string_view nam
 bool KernelNames::Recall(const client::NameRecall& recall, std::function<void()> done) {
   const SteadyTime now = clock_.Steady();
   const MutexLock lock(mu_);
-  const uint64_t sequence = sequence_.load(std::memory_order_relaxed) + 1;
-  if (recall.all) all_ = sequence;
+  if (recall.all) invalidations_.AddAll();
   bool must_expire = recall.all && last_expiry_ >= now;
   for (const InodeId dir : recall.directories) {
-    slots_[SlotOf(dir)] = sequence;
+    invalidations_.Add(dir);
     const auto found = directories_.find(dir);
     must_expire |= found != directories_.end() && found->second.last_expiry >= now;
   }
   Job job;
   for (const auto& [dir, name] : recall.names) {
-    slots_[SlotOf(dir)] = sequence;
+    invalidations_.Add(dir);
     const auto found = directories_.find(dir);
     if (found == directories_.end()) continue;
     const bool cached = ExpiryOf(dir, name) >= now;
     if (cached) job.names.emplace_back(dir, name);
     if (cached || now < found->second.contended_until) found->second.contended_until = now + kContendedTime;
   }
-  sequence_.store(sequence, std::memory_order_release);
   if (must_expire || job.names.empty()) return !must_expire;
   job.done = std::move(done);
   Post(std::move(job));

@@ -11,8 +11,6 @@
 
 #include <absl/container/flat_hash_map.h>
 
-#include <array>
-#include <atomic>
 #include <deque>
 #include <functional>
 #include <string>
@@ -22,6 +20,7 @@
 #include "base/ids.h"
 #include "base/mutex.h"
 #include "client/meta_client.h"
+#include "fuse/invalidation_log.h"
 
 namespace curvefs::fuse {
 
@@ -39,7 +38,7 @@ class KernelNames {
   ~KernelNames() { Stop(); }
 
   // Call at the start of a request, before reading anything for its reply.
-  uint64_t Begin() const { return sequence_.load(std::memory_order_acquire); }
+  uint64_t Begin() const { return invalidations_.Begin(); }
   // Returns how long the kernel may cache the name. `begun` is the request's result of Begin(), and `hold` is
   // the result of Vfs::NameTtl().
   Duration GrantTtl(uint64_t begun, InodeId dir, std::string_view name, Duration hold);
@@ -68,7 +67,6 @@ class KernelNames {
     std::function<void()> done;
   };
 
-  static size_t SlotOf(InodeId dir) { return dir.value * 0x9E3779B97F4A7C15U >> 53; }
   void Record(InodeId dir, std::string_view name, SteadyTime until) CURVEFS_REQUIRES(mu_);
   SteadyTime ExpiryOf(InodeId dir, std::string_view name) const CURVEFS_REQUIRES(mu_);
   void Prune(SteadyTime now) CURVEFS_REQUIRES(mu_);
@@ -77,11 +75,8 @@ class KernelNames {
 
   const Invalidator invalidate_;
   const Clock& clock_;
-  std::atomic<uint64_t> sequence_{1};  // Counts recalls. Written under `mu_`.
   Mutex mu_;
-  // The value of `sequence_` at the last recall of all names, and of a directory in each hash slot.
-  uint64_t all_ CURVEFS_GUARDED_BY(mu_) = 0;
-  std::array<uint64_t, 2048> slots_ CURVEFS_GUARDED_BY(mu_){};
+  InvalidationLog invalidations_;  // Guarded by `mu_`, except for Begin().
   absl::flat_hash_map<InodeId, Directory> directories_ CURVEFS_GUARDED_BY(mu_);
   SteadyTime last_expiry_ CURVEFS_GUARDED_BY(mu_){};
   size_t names_ CURVEFS_GUARDED_BY(mu_) = 0;
